@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -451,12 +452,12 @@ func TestJournal_UnreadableBlocks(t *testing.T) {
 // failingBehind is a store that takes nothing any more from some moment on.
 type failingBehind struct {
 	*behind
-	err error
+	fails atomic.Bool // the journal's own goroutine writes to it
 }
 
 func (s *failingBehind) StoreLogs(l []*raft.Log) error {
-	if s.err != nil {
-		return s.err
+	if s.fails.Load() {
+		return syscall.EIO
 	}
 	return s.behind.StoreLogs(l)
 }
@@ -466,7 +467,7 @@ func TestJournal_DiskFails_NothingIsAcknowledged(t *testing.T) {
 	for name, fail := range map[string]func(*volatile, *failingBehind){
 		"write": func(f *volatile, _ *failingBehind) { f.refuses = syscall.ENOSPC },
 		"sync":  func(f *volatile, _ *failingBehind) { f.err = syscall.EIO },
-		"move":  func(_ *volatile, s *failingBehind) { s.err = syscall.EIO },
+		"move":  func(_ *volatile, s *failingBehind) { s.fails.Store(true) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
