@@ -28,7 +28,7 @@ const (
 	// moveAfter is how long entries wait for others to go to the store with.
 	moveAfter = 500 * time.Millisecond
 
-	readBytes = 32 * blockBytes // at a time
+	readBlocks = 32 // at a time
 
 	journalMagic = 0x31306a62 // "bj01"
 )
@@ -47,6 +47,7 @@ type journal struct {
 
 	// writing is full while somebody writes to the file, or must not find it written to. Others wait for it while the disk is slow.
 	writing chan struct{}
+	blocks  []byte        // of who writes, used again
 	wake    chan struct{} // there are entries to be moved
 	hurry   chan struct{} // somebody waits for that
 	over    chan struct{}
@@ -371,7 +372,8 @@ func (j *journal) write(payload []byte, last uint64) error {
 	number, from, at := j.number+1, j.needed(), j.next
 	j.mu.Unlock()
 	parts := partsOf(len(payload))
-	b := make([]byte, 2*parts*blockBytes)
+	b := append(j.blocks[:0], make([]byte, 2*parts*blockBytes)...)
+	j.blocks = b
 	for i := range 2 * parts {
 		block, part := b[i*blockBytes:(i+1)*blockBytes], i%parts
 		data := payload[min(len(payload), part*partBytes):min(len(payload), (part+1)*partBytes)]
@@ -419,13 +421,9 @@ func (f *found) whole() bool {
 
 // recover reads the records, and keeps the entries that the store lacks.
 func (j *journal) recover() error {
-	all := make([]byte, journalBlocks*blockBytes)
-	if err := j.read(all); err != nil {
-		return fmt.Errorf("read %s: %w", j.path, err)
-	}
 	list := map[uint64]*found{}
-	for at := range journalBlocks {
-		j.number = max(j.number, take(list, all[at*blockBytes:(at+1)*blockBytes], at))
+	if err := j.read(func(at int, block []byte) { j.number = max(j.number, take(list, block, at)) }); err != nil {
+		return fmt.Errorf("read %s: %w", j.path, err)
 	}
 	newest := j.number
 	if newest == 0 {
@@ -472,19 +470,22 @@ func (j *journal) recover() error {
 	return nil
 }
 
-// read reads the file. One block that the disk does not give is like a damaged one, and stays empty; of several both copies may be among them.
-func (j *journal) read(all []byte) error {
-	missing := 0
-	for at := 0; at < len(all); at += readBytes {
-		if _, err := j.file.ReadAt(all[at:at+readBytes], int64(at)); err == nil {
-			continue
-		}
-		for block := at; block < at+readBytes; block += blockBytes {
-			if _, err := j.file.ReadAt(all[block:block+blockBytes], int64(block)); err != nil {
-				clear(all[block : block+blockBytes])
-				if missing++; missing > 1 {
-					return err
-				}
+// read gives each block of the file to f, with its number; f may not keep it. One block that the disk does not give is like a damaged one, and is left out; of several
+// both copies may be among them.
+func (j *journal) read(f func(at int, block []byte)) error {
+	some, missing := make([]byte, readBlocks*blockBytes), 0
+	for first := 0; first < journalBlocks; first += readBlocks {
+		_, failed := j.file.ReadAt(some, int64(first)*blockBytes)
+		for i := range readBlocks {
+			at, block := first+i, some[i*blockBytes:(i+1)*blockBytes]
+			var err error
+			if failed != nil {
+				_, err = j.file.ReadAt(block, int64(at)*blockBytes)
+			}
+			if err == nil {
+				f(at, block)
+			} else if missing++; missing > 1 {
+				return err
 			}
 		}
 	}
@@ -514,7 +515,7 @@ func take(list map[uint64]*found, block []byte, at int) uint64 {
 	if len(r.parts) != parts {
 		return 0
 	}
-	r.parts[part] = block[headerBytes : headerBytes+n : headerBytes+n]
+	r.parts[part] = append([]byte{}, block[headerBytes:headerBytes+n]...) // not nil, also when it is empty
 	return number
 }
 
