@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"net"
 	"slices"
 	"strings"
@@ -152,11 +151,9 @@ func (h *Host) Listen(address string) (net.Listener, error) {
 // cut.
 func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	to := hostOf(address)
-	if err := h.network.late(ctx, nil, link{h.name, to}, 0); err != nil {
-		return nil, &net.OpError{Op: "dial", Net: "memory", Err: err}
-	}
-	if err := h.network.pass(ctx, resendOpen, nil, link{h.name, to}, link{to, h.name}); err != nil {
-		return nil, &net.OpError{Op: "dial", Net: "memory", Err: err}
+	there, back, s := link{h.name, to}, link{to, h.name}, &sleeper{done: ctx.Done()}
+	if !h.network.late(s, there, 0) || !h.network.pass(s, resendOpen, there, back) {
+		return nil, &net.OpError{Op: "dial", Net: "memory", Err: ctx.Err()}
 	}
 	h.network.mu.Lock()
 	l := h.network.listeners[address]
@@ -188,132 +185,48 @@ const (
 	resendMax   = 2 * time.Minute
 )
 
-// pass waits until something has gone over all of the links. resend is when it is sent again if it was lost.
-func (n *Network) pass(ctx context.Context, resend time.Duration, done <-chan struct{}, links ...link) error {
+// pass waits until something has gone over all of the links, and reports false when the sleeper was woken before. resend is when it is sent again if it was lost.
+func (n *Network) pass(s *sleeper, resend time.Duration, links ...link) bool {
 	for {
 		delay, cut := n.state(links)
 		if cut {
 			delay = resend
 			resend = min(2*resend, resendMax)
 		}
-		if err := wait(ctx, done, delay); err != nil || !cut {
-			return err
+		if slept := s.sleep(delay); !slept || !cut {
+			return slept
 		}
 	}
 }
 
-// late waits as long as Late says.
-func (n *Network) late(ctx context.Context, done <-chan struct{}, l link, bytes int) error {
-	if n.Late == nil {
-		return nil
-	}
-	return wait(ctx, done, n.Late(l.from, l.to, bytes))
+// late waits as long as Late says, and reports false when the sleeper was woken before.
+func (n *Network) late(s *sleeper, l link, bytes int) bool {
+	return n.Late == nil || s.sleep(n.Late(l.from, l.to, bytes))
 }
 
-func wait(ctx context.Context, done <-chan struct{}, d time.Duration) error {
-	if d <= 0 {
-		return nil
+// sleeper sleeps again and again with one timer, until a channel is closed.
+type sleeper struct {
+	done  <-chan struct{}
+	timer *time.Timer
+}
+
+// sleep reports whether the time has passed.
+func (s *sleeper) sleep(d time.Duration) bool {
+	switch {
+	case d <= 0:
+		return true
+	case s.timer == nil:
+		s.timer = time.NewTimer(d)
+	default:
+		s.timer.Reset(d)
 	}
 	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-done:
-		return io.ErrClosedPipe
+	case <-s.timer.C:
+		return true
+	case <-s.done:
+		return false
 	}
 }
-
-// pair is a connection: two pipes, and two goroutines that carry bytes from one to the other as the links allow.
-//
-//	a's end ═ pipe ═ carry ═▶ pipe ═ b's end
-type pair struct {
-	network *Network
-	number  uint64
-	a, b    string
-	ends    [2]net.Conn // given out
-	inner   [2]net.Conn // the network's
-	once    sync.Once
-	done    chan struct{}
-
-	mu     sync.Mutex
-	closed *end // the end that was closed first
-}
-
-func (n *Network) connect(a, b string) (net.Conn, net.Conn) {
-	p := &pair{network: n, a: a, b: b, done: make(chan struct{})}
-	p.ends[0], p.inner[0] = net.Pipe()
-	p.ends[1], p.inner[1] = net.Pipe()
-	n.mu.Lock()
-	n.connected++
-	p.number = n.connected
-	n.conns[p] = struct{}{}
-	n.mu.Unlock()
-	go p.carry(0, 1, a, b)
-	go p.carry(1, 0, b, a)
-	return &end{p.ends[0], p, addr(a), addr(b)}, &end{p.ends[1], p, addr(b), addr(a)}
-}
-
-// carry moves bytes from one end to the other until one of them is closed.
-func (p *pair) carry(from, to int, fromHost, toHost string) {
-	buf := make([]byte, 32<<10)
-	for {
-		n, err := p.inner[from].Read(buf)
-		if p.network.late(context.Background(), p.done, link{fromHost, toHost}, n) != nil {
-			return
-		}
-		// News of a close is held up by a cut link as bytes are.
-		if p.network.pass(context.Background(), resendBytes, p.done, link{fromHost, toHost}) != nil {
-			return
-		}
-		if err != nil {
-			p.close()
-			return
-		}
-		if _, err := p.inner[to].Write(buf[:n]); err != nil {
-			p.close()
-			return
-		}
-	}
-}
-
-// close ends the connection: who reads from either end finds that the other one is closed.
-func (p *pair) close() {
-	p.once.Do(func() {
-		close(p.done)
-		p.network.mu.Lock()
-		delete(p.network.conns, p)
-		p.network.mu.Unlock()
-		for i := range p.inner {
-			_ = p.inner[i].Close()
-		}
-	})
-}
-
-// end is one end of a connection, with addresses.
-type end struct {
-	net.Conn
-	pair          *pair
-	local, remote addr
-}
-
-// Close closes the end; the other one learns of it when the link lets the news pass.
-func (e *end) Close() error {
-	err := e.Conn.Close()
-	e.pair.mu.Lock()
-	both := e.pair.closed != nil && e.pair.closed != e
-	if e.pair.closed == nil {
-		e.pair.closed = e
-	}
-	e.pair.mu.Unlock()
-	if both {
-		e.pair.close()
-	}
-	return err
-}
-
-func (e *end) LocalAddr() net.Addr  { return e.local }
-func (e *end) RemoteAddr() net.Addr { return e.remote }
 
 type addr string
 

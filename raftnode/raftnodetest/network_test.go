@@ -1,13 +1,17 @@
 package raftnodetest
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"io"
 	"net"
 	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"golang.org/x/net/nettest"
 )
 
 // A process that is killed has no connection any more, also none that somebody was just opening.
@@ -94,4 +98,48 @@ func TestNetwork_OtherEndCloses_ReadsEOF(t *testing.T) {
 			})
 		}
 	}
+}
+
+// connected returns both ends of a new connection.
+func connected(n *Network) (near, far net.Conn, err error) {
+	l, err := n.Host("b").Listen("b:1")
+	if err != nil {
+		return nil, nil, err
+	}
+	accepted := make(chan net.Conn, 1)
+	go func() {
+		c, _ := l.Accept() // nil when nobody could dial
+		accepted <- c
+	}()
+	near, err = n.Host("a").Dial(context.Background(), "b:1")
+	return near, <-accepted, errors.Join(err, l.Close())
+}
+
+func TestConn_KeepsTheContractOfNetConn(t *testing.T) {
+	nettest.TestConn(t, func() (near, far net.Conn, stop func(), err error) {
+		near, far, err = connected(NewNetwork())
+		return near, far, func() { _, _ = near.Close(), far.Close() }, err
+	})
+}
+
+// One piece is on its way at a time, and the news of a close comes behind the last.
+func TestConn_SlowLink_CarriesPieceByPiece(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := NewNetwork()
+		near, far, err := connected(n)
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.Delay("a", "b", time.Second)
+		begin, sent := time.Now(), bytes.Repeat([]byte("abc"), pieceBytes)
+		go func() {
+			if _, err := near.Write(sent); err != nil || time.Since(begin) != 2*time.Second {
+				t.Errorf("three pieces are written after %v: %v", time.Since(begin), err)
+			}
+			_ = near.Close()
+		}()
+		if got, err := io.ReadAll(far); err != nil || !bytes.Equal(got, sent) || time.Since(begin) != 4*time.Second {
+			t.Errorf("%d of %d bytes and their end are read after %v: %v", len(got), len(sent), time.Since(begin), err)
+		}
+	})
 }
