@@ -26,7 +26,7 @@ var (
 	seededFile string
 )
 
-// patches are the changes of Go 1.26 that take away all chance: below src/runtime, but for one. What is on the heap must be at the same
+// patches are the changes of Go 1.26 that take away all chance: their files are named from src/runtime. What is on the heap must be at the same
 // place in each run, since maps of pointers are in the order of where those point.
 var patches = []struct{ file, pattern, text string }{
 	// What is random is random by a seed, from the beginning of the process on.
@@ -57,6 +57,10 @@ var patches = []struct{ file, pattern, text string }{
 	// Goroutines that are put aside run when the others are through, and not at every sixty-first switch: what the runtime does
 	// beside the program would count as switches.
 	{"proc.go", "if pp.schedtick%61 == 0 && ", "if !seededOn && pp.schedtick%61 == 0 && "},
+	// Files are mapped one behind the other, from a fixed address on. Package unix has a map of their addresses: whether that has to grow depends on them.
+	{"../syscall/syscall_linux.go", "func Syscall6(trap, a1, a2, a3, a4, a5, a6 uintptr) (r1, r2 uintptr, err Errno) {\n",
+		"func Syscall6(trap, a1, a2, a3, a4, a5, a6 uintptr) (r1, r2 uintptr, err Errno) {\n\tif trap == SYS_MMAP && a1 == 0 {\n\t\ta1 = seededMapped\n\t\tseededMapped += a2&^0xffff + 0x10000\n\t}\n"},
+	{"../syscall/syscall_linux.go", "func rawSyscallNoError(", "var seededMapped uintptr = 1 << 45\n\nfunc rawSyscallNoError("},
 	// Goroutines can be made to pause before they take a mutex, and it is counted how many each has.
 	{"runtime2.go", "\tvalgrindStackID uintptr\n", "\tvalgrindStackID uintptr\n\n\tseededHeld int32\n"},
 	{"proc.go", "\tnewg.gopc = callerpc\n", "\tnewg.gopc = callerpc\n\tnewg.seededHeld = 0\n"}, // it may have been another goroutine's
@@ -87,7 +91,8 @@ func BuildWith(ctx context.Context, root, output string, f overlay.Files, args .
 	}
 	// Go puts the heap anywhere, and maps whose keys are pointers are in the order of where these point to.
 	env := []string{"GOEXPERIMENT=norandomizedheapbase64"}
-	return f.Build(ctx, root, output, env, "test", slices.Concat([]string{"-c"}, args, []string{"./jepsen-lite/sim"})...)
+	// Each seed copies the program: it does without what only a debugger reads.
+	return f.Build(ctx, root, output, env, "test", slices.Concat([]string{"-c", "-ldflags=-w"}, args, []string{"./jepsen-lite/sim"})...)
 }
 
 // Arguments are those with which such a program runs one seed; drop has the numbers of the faults that are left out, with commas

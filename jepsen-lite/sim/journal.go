@@ -38,12 +38,12 @@ func (j *journal) Record(e history.Event) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	e.At = j.now()
-	line, err := history.Append(nil, &e)
-	if err != nil && j.err == nil {
+	var err error
+	if j.line, err = history.Append(j.line[:0], &e); err != nil && j.err == nil {
 		j.err = err
 	}
 	j.events = append(j.events, e)
-	j.trace.Write(line)
+	j.trace.Write(j.line)
 }
 
 // Invoke begins an operation.
@@ -86,10 +86,10 @@ func (j *journal) fault(f Fault) (over func()) {
 	}
 }
 
-// hash is that of everything so far, and of the state of what is random.
-func (j *journal) hash(state uint64) string {
+// hash is that of everything so far, of the state of what is random, and of where files are mapped.
+func (j *journal) hash(chance uint64, mapped uintptr) string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	fmt.Fprintln(j.trace, state)
+	fmt.Fprintln(j.trace, chance, mapped)
 	return hex.EncodeToString(j.trace.Sum(nil)[:12])
 }

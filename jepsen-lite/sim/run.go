@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
+	"reflect"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/berth/berth/jepsen-lite/check"
 	"github.com/berth/berth/jepsen-lite/history"
@@ -27,8 +29,8 @@ type Outcome struct {
 	Found []string
 	// Replayed says that the servers had the whole log between them: the history was held against it.
 	Replayed bool
-	// Trace is the hash of all that happened: each operation, each belief, each of the network's messages with its moment, and how
-	// often chance was asked.
+	// Trace is the hash of all that happened: each operation, each belief, each of the network's messages with its moment, how
+	// often chance was asked, and where files were mapped.
 	Trace string
 	// History is what was noted.
 	History *history.History
@@ -64,7 +66,7 @@ func Run(t *testing.T, p Plan) *Outcome {
 		p.beginStalls()
 	}
 	out := &Outcome{}
-	var trace func(uint64) string
+	var trace func(chance uint64, mapped uintptr) string
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, p)
 		work := []string{check.WorkLookup, check.WorkActivation, check.WorkLock, check.WorkWatch, check.WorkExport, check.WorkSummon}
@@ -97,11 +99,21 @@ func Run(t *testing.T, p Plan) *Outcome {
 	var state uint64
 	if seeded != nil {
 		state = seeded(false, 0)
-		debug.SetGCPercent(100)
 	}
-	out.Trace = trace(state)
+	out.Trace = trace(state, nextMapping(t))
 	out.check(t)
 	return out
+}
+
+// nextMapping is the address at which the next file would be mapped. Where those are changes few runs, and these seldom: in the trace it shows each time.
+func nextMapping(t *testing.T) uintptr {
+	t.Helper()
+	b, err := unix.Mmap(-1, 0, 1, unix.PROT_READ, unix.MAP_ANON|unix.MAP_PRIVATE)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = unix.Munmap(b) }()
+	return reflect.ValueOf(b).Pointer()
 }
 
 // Lines is the history as a file has it.
