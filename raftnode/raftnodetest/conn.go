@@ -104,6 +104,9 @@ func (p *pair) close() {
 	p.mu.Lock()
 	before := p.over
 	p.over = true
+	for i := range p.ways {
+		p.ways[i].piece, p.ways[i].unread = nil, nil // the timer of a deadline keeps the pair until then
+	}
 	p.wake()
 	p.mu.Unlock()
 	if before {
