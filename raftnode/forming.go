@@ -123,6 +123,9 @@ func (n *Node) join(s sighting, list []sighting) (bool, error) {
 			return false, refused(fmt.Errorf("%w: %s is of cluster %s, and %s of %s", ErrForming, s.greeting.Server, cluster, o.greeting.Server, o.hello.Cluster),
 				"--join must name servers of one cluster")
 		}
+		if slices.Contains(o.hello.Removed, n.config.Name) {
+			return false, n.removed(o.greeting.Server)
+		}
 		if disk, ok := o.hello.Servers[n.config.Name]; ok && disk != id.Incarnation {
 			return false, n.otherDisk(o.greeting.Server)
 		}

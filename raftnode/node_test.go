@@ -425,6 +425,27 @@ func TestNode_RemovedServer_EndsAndStaysOut(t *testing.T) {
 	})
 }
 
+// The state has no disk for the name of a founder that is removed before it has registered. It is told that it was removed all the same, and not that its
+// disk is another one: whether it reads that in its own state, or hears it before it has a cluster.
+func TestNode_FounderIsRemovedBeforeItHasRegistered_IsToldSo(t *testing.T) {
+	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		l := c.Leader(nil)
+		out := c.Others(l)[0]
+		bar, err := fsm.Encode(fsm.Command{Body: &fsm.RemoveServer{Name: out.Name}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := l.Node.Group().Propose(t.Context(), bar); err != nil {
+			t.Fatal(err)
+		}
+		refusal(t, out, raftnode.ErrRemoved, "under a new --name")
+		out.Stop()
+		out.Dir = t.TempDir()
+		out.Start()
+		refusal(t, out, raftnode.ErrRemoved, "under a new --name")
+	})
+}
+
 // A removal is cut short when the server is out of the group and its name is not barred yet. The leader ends it, and the server does not
 // undo it, whether it runs or comes back later.
 func TestNode_RemovalIsCutShort_ServerStaysOut(t *testing.T) {

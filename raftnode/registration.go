@@ -81,6 +81,8 @@ func (n *Node) settle(g *group.Group) error {
 		return n.otherDisk("the cluster's log")
 	case !ok || s.Incarnation == id.Incarnation && !id.Joining:
 		return nil
+	case s.Removed: // perhaps before it had registered: then the name has no disk
+		return n.removed("the cluster's state")
 	case s.Incarnation != id.Incarnation:
 		return n.otherDisk("the cluster's state")
 	}
