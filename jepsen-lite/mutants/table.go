@@ -180,6 +180,7 @@ func ofLocks() []Mutant {
 	return []Mutant{
 		{
 			Name: "delay-within-lease", About: "the lock-delay of a broken lock begins at once, and not when its holder's lease is over", Checkers: two,
+			Seeds:   300, // one of forty finds it
 			patches: []patch{{"placement/lock.go", "c.Delay += ttl", "c.Delay = max(c.Delay, ttl)"}},
 		},
 		{
@@ -188,6 +189,7 @@ func ofLocks() []Mutant {
 		},
 		{
 			Name: "sessions-from-the-answer", About: "a session counts its lease from the answer, and not from when it asked", Checkers: two,
+			Seeds:   300, // one of forty finds it
 			patches: []patch{{"lookupclient/locksession.go", "s.life.extend(asked, resp.Ttl.AsDuration())", "s.life.extend(s.now(), resp.Ttl.AsDuration())"}},
 		},
 		{
