@@ -185,8 +185,8 @@ func checkRequests(h *history.History, o *Options, f *finding) {
 		request := list[0].Request
 		f.looked++
 		last := slices.MaxFunc(list, func(a, b *history.Op) int { return cmp.Compare(a.End, b.End) })
-		if len(carried) > 1 {
-			f.bad(list[0].Identity+list[0].Lock, list[0].Begin, last.End, ops(list...), "the request %s was carried out at index %d and again at %d", request, carried[0].Index, carried[1].Index)
+		if first, second, ok := twice(carried); ok {
+			f.bad(list[0].Identity+list[0].Lock, list[0].Begin, last.End, ops(list...), "the request %s was carried out at index %d and again at %d", request, first, second)
 		}
 		if epoch := list[0].Epoch; epoch != 0 && len(carried) > 0 && carried[0].Asked != epoch && (list[0].F == history.Remove || list[0].F == history.Move) {
 			f.bad(list[0].Identity, list[0].Begin, last.End, ops(list...), "the %s was to be of epoch %d, and at index %d it was of epoch %d", list[0].F, epoch, carried[0].Index, carried[0].Asked)
@@ -214,6 +214,17 @@ func checkRequests(h *history.History, o *Options, f *finding) {
 			}
 		}
 	}
+}
+
+// twice finds two log indexes at which one call was carried out. A Place may go on when what it has placed came to nothing.
+func twice(carried []replay.Carried) (first, second uint64, ok bool) {
+	carried = slices.SortedFunc(slices.Values(carried), func(a, b replay.Carried) int { return cmp.Compare(a.Index, b.Index) })
+	for i := 1; i < len(carried); i++ {
+		if !carried[i-1].Unconfirmed {
+			return carried[i-1].Index, carried[i].Index, true
+		}
+	}
+	return 0, 0, false
 }
 
 // late says that a request cannot have been carried out at a log index when its call was answered: an attempt of the call came later.

@@ -273,6 +273,9 @@ func TestReplay_Requests_SayWhatWasPlaced(t *testing.T) {
 			switch {
 			case op.F == history.Place && c.Placed == op.Identity:
 				placed++
+				if c.Unconfirmed != (line.Settled(c) == 0) {
+					t.Errorf("%s is settled at index %d, and unconfirmed: %t", c.Placed, line.Settled(c), c.Unconfirmed)
+				}
 			case op.F != history.Place && c.Placed == "":
 				others++
 			default:

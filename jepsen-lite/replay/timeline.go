@@ -40,6 +40,8 @@ type Carried struct {
 	Position int
 	// Placed is the identity that a Place gave an owner there; empty for what others did.
 	Placed string
+	// Unconfirmed says that neither that owner nor a candidate after it has confirmed: the placement came to nothing, or is pending still.
+	Unconfirmed bool
 	// Asked is the epoch of the placement that a Remove or a Move asked back there, or ended; zero for what others did.
 	Asked uint64
 }
@@ -146,6 +148,7 @@ func Replay(entries []Entry, base *snapshot.View, committed uint64) (*Timeline, 
 		base = snapshot.Empty()
 	}
 	r := &replaying{
+		pending: map[placement.Identity]string{},
 		Timeline: &Timeline{
 			First: base.Index + 1, Identities: map[string][]Version{}, Claims: map[uint64]*Claim{}, Requests: map[string][]Carried{}, Digests: map[uint64]string{},
 		},
@@ -205,6 +208,7 @@ type replaying struct {
 	machine *fsm.Machine
 	model   *model
 	view    *snapshot.View
+	pending map[placement.Identity]string // the request that placed each last, until it is settled
 }
 
 func (r *replaying) apply(e *Entry) error {
@@ -222,6 +226,7 @@ func (r *replaying) apply(e *Entry) error {
 	for i := range out.Changes {
 		c := &out.Changes[i]
 		r.request(e.Index, c)
+		r.confirmed(c)
 		r.unasked(e.Index, c, before)
 		r.model.change(r.Timeline, e.Index, c, r.view.Barrier)
 		if c.Type == fsm.PlacementChanged {
@@ -263,9 +268,25 @@ func (r *replaying) request(index uint64, c *fsm.Change) {
 	switch {
 	case c.Type != fsm.PlacementChanged:
 	case c.Cause == fsm.CausePlace:
-		list[i].Placed = c.Identity.String()
+		list[i].Placed, list[i].Unconfirmed = c.Identity.String(), true
 	case c.Cause == fsm.CauseEvict || c.Cause == fsm.CauseMove:
 		list[i].Asked = uint64(c.Before.Epoch)
+	}
+}
+
+// confirmed follows what a request has placed until it is settled.
+func (r *replaying) confirmed(c *fsm.Change) {
+	if c.Type != fsm.PlacementChanged {
+		return
+	}
+	if c.Cause == fsm.CausePlace {
+		r.pending[c.Identity] = ulid.ULID(c.Request).String()
+	}
+	if c.Entry.Phase == placement.Settled {
+		if list := r.Requests[r.pending[c.Identity]]; len(list) > 0 {
+			list[len(list)-1].Unconfirmed = false
+		}
+		delete(r.pending, c.Identity)
 	}
 }
 

@@ -235,7 +235,7 @@ func (p *placing) propose(ctx context.Context) error {
 // take looks at the result of the Place. An Unsettled one is no error: settle goes on with it.
 func (p *placing) take(r fsm.Result, err error) error {
 	p.again, p.old = false, r.Remembered && r.Verdict != placement.Unsettled
-	p.kept = r.Remembered || p.command.Again
+	p.kept = r.Remembered || p.command.Again || r.Verdict == placement.Done
 	if err != nil {
 		return p.failed(err)
 	}
@@ -269,7 +269,7 @@ func (p *placing) settle(ctx context.Context) (*snapshot.View, error) {
 		switch e.Phase {
 		case placement.Settled:
 			p.driver.Unwatch(w)
-			if !p.unsure() {
+			if !p.unsure() && (own || !p.overtaken(v, p.group.Events().Lived)) {
 				return v, nil
 			}
 			p.renew()
@@ -335,16 +335,18 @@ func (p *placing) restart(ctx context.Context, v *snapshot.View) error {
 // unsure says that a former attempt of the call may have gone on behind the answer that is remembered, as this one would, and have made what is there.
 func (p *placing) unsure() bool { return p.again && p.kept }
 
-// renew makes the command one that places the identity again, after its owner died before it confirmed, or somebody removed it. A request that was
-// carried out made what it made: this is another placement, and the answer of the first is not wanted again. One that was not is to make this one:
-// without it the call, made again, would place the identity once more, after somebody has removed it. When its answer is remembered nothing
+// overtaken says, when somebody else's placement is there, that what the request had placed came to nothing. A former attempt may be about to place the identity
+// again then: this one goes on as that would, so that it finds an answer.
+func (p *placing) overtaken(v *snapshot.View, lived func(placement.Identity, placement.Epoch, uint64) bool) bool {
+	return p.command.Again && p.created && !lived(p.id, p.epoch, v.Index)
+}
+
+// renew makes the command one that places the identity again, after its owner died before it confirmed, or somebody removed it. It has a request all the same:
+// without one, an attempt that comes late would place the identity once more, after somebody has removed it. When the answer to a request is remembered nothing
 // can be made under it any more, and the next one takes its place: all attempts of the call come to the same, one after the other, and each
 // finds what another has done there.
 func (p *placing) renew() {
-	switch {
-	case p.changed:
-		p.command.Request, p.command.Again = snapshot.RequestID{}, false
-	case p.kept:
+	if p.kept {
 		p.command.Request = p.command.Request.Next()
 	}
 }

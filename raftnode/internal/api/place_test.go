@@ -94,8 +94,8 @@ func TestPlacing_Renew_RequestIsCarriedOutOnce(t *testing.T) {
 		{"it was there, and was removed before anybody looked", 0, []fsm.Result{other}, first},
 		{"a removal was in the way", 0, []fsm.Result{removed}, first},
 		{"a removal was in the way, and another request was first", 0, []fsm.Result{removed, other}, first},
-		{"its owner ended before it confirmed", 0, []fsm.Result{done}, snapshot.RequestID{}},
-		{"so did the owner of the next one", 0, []fsm.Result{done, other}, snapshot.RequestID{}},
+		{"its owner ended before it confirmed", 0, []fsm.Result{done}, first.Next()},
+		{"so did that of a former attempt", 5, []fsm.Result{of(done)}, first.Next()},
 		{"a removal was in the way of a later attempt, which is remembered", 5, []fsm.Result{removed}, first.Next()},
 		{"it was in the way of that, and this is the first attempt", 0, []fsm.Result{of(removed)}, first.Next()},
 	} {
@@ -106,7 +106,7 @@ func TestPlacing_Renew_RequestIsCarriedOutOnce(t *testing.T) {
 			}
 		}
 		p.renew()
-		if got := p.command.Request; got != tt.want || got != (snapshot.RequestID{}) && p.command.Again != (tt.again != 0) {
+		if got := p.command.Request; got != tt.want || p.command.Again != (tt.again != 0) {
 			t.Errorf("%s: the request is %x, want %x", tt.name, got, tt.want)
 		}
 	}

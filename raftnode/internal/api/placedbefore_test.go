@@ -8,40 +8,90 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// A removal is in the way of the second attempt of a call. It waits for that, makes the placement, and its answer is lost. The third one is answered.
-func TestPlacing_RemovalWasInTheWayOfALaterAttempt_NextOneSaysCreated(t *testing.T) {
-	m, index, barrier := fsm.New(snapshot.Empty()), uint64(1), uint64(0)
+// stepped is a state machine with one member, which a test gives one command after the other.
+type stepped struct {
+	*fsm.Machine
+	t              *testing.T
+	id             placement.Identity
+	member         placement.Incarnation
+	index, barrier uint64
+}
+
+func newStepped(t *testing.T) *stepped {
+	m := &stepped{Machine: fsm.New(snapshot.Empty()), t: t, id: placement.Identity{Kind: "cart", Key: "1"}, index: 1}
 	if _, err := m.Apply(1, 1, fsm.EncodeStart(fsm.Start{ClusterID: "C", Seed: 1})); err != nil {
 		t.Fatal(err)
 	}
-	do := func(c fsm.Command) fsm.Result {
-		t.Helper()
-		b, err := fsm.Encode(c)
-		if err != nil {
-			t.Fatal(err)
-		}
-		index++
-		out, err := m.Apply(index, 1, fsm.AppendEntry(nil, fsm.Batch{Term: 1, Barrier: barrier}, [][]byte{b}))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return out.Results[0]
+	m.member = m.do(fsm.Command{Body: &fsm.Join{Member: placement.Member{ID: "m", Address: "h:1", Kinds: []string{"cart"}}}}).Incarnation
+	return m
+}
+
+func (m *stepped) do(c fsm.Command) fsm.Result {
+	m.t.Helper()
+	b, err := fsm.Encode(c)
+	if err != nil {
+		m.t.Fatal(err)
 	}
-	id := placement.Identity{Kind: "cart", Key: "1"}
-	inc := do(fsm.Command{Body: &fsm.Join{Member: placement.Member{ID: "m", Address: "h:1", Kinds: []string{"cart"}}}}).Incarnation
+	m.index++
+	out, err := m.Apply(m.index, 1, fsm.AppendEntry(nil, fsm.Batch{Term: 1, Barrier: m.barrier}, [][]byte{b}))
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	return out.Results[0]
+}
+
+// take carries out the command of an attempt, and gives it the result.
+func (m *stepped) take(p *placing) {
+	m.t.Helper()
+	if err := p.take(m.do(p.command), nil); err != nil {
+		m.t.Fatal(err)
+	}
+}
+
+// What a call has placed comes to nothing, and its first attempt stands still before it places the identity again. Meanwhile the second attempt is answered, with a
+// placement of its own or with somebody else's, and that is removed. It stays so.
+func TestPlacing_AttemptStandsStillBeforeItPlacesAgain_RemovedStaysRemoved(t *testing.T) {
+	for name, others := range map[string]bool{"its own": false, "somebody else's": true} {
+		m := newStepped(t)
+		call := fsm.Command{Request: snapshot.RequestID{1}, Since: 2, Body: &fsm.Place{Identity: m.id}}
+		first, second := &placing{id: m.id, command: call}, &placing{id: m.id, command: call}
+		second.command.Again = true
+		m.take(first)
+		m.take(second)
+		m.do(fsm.Command{Body: &fsm.Evict{Identity: m.id}})
+		if others {
+			m.do(fsm.Command{Body: &fsm.Place{Identity: m.id}})
+			if !second.overtaken(m.Publish(), func(placement.Identity, placement.Epoch, uint64) bool { return false }) {
+				t.Errorf("%s: it is answered at once", name)
+			}
+			if second.overtaken(m.Publish(), func(placement.Identity, placement.Epoch, uint64) bool { return true }) {
+				t.Errorf("%s: it would ask again when what the call has placed was settled", name)
+			}
+		}
+		second.renew()
+		m.take(second)
+		m.do(fsm.Command{Body: &fsm.Confirm{Identity: m.id, Incarnation: m.member, Epoch: second.epoch}})
+		m.do(fsm.Command{Body: &fsm.Release{Identity: m.id, Incarnation: m.member, Epoch: second.epoch}})
+		m.barrier = m.index
+		first.renew()
+		m.take(first)
+		if e, _ := m.Publish().Lookup(m.id); e.Phase != placement.Absent || !first.old {
+			t.Errorf("%s: it is %v under epoch %d, and the first attempt has an answer that was remembered: %t", name, e.Phase, e.Epoch, first.old)
+		}
+	}
+}
+
+// A removal is in the way of the second attempt of a call. It waits for that, makes the placement, and its answer is lost. The third one is answered.
+func TestPlacing_RemovalWasInTheWayOfALaterAttempt_NextOneSaysCreated(t *testing.T) {
+	m := newStepped(t)
+	id, inc, do, take := m.id, m.member, m.do, m.take
 	old := do(fsm.Command{Body: &fsm.Place{Identity: id}}).Entry.Epoch
 	do(fsm.Command{Body: &fsm.Confirm{Identity: id, Incarnation: inc, Epoch: old}})
 	do(fsm.Command{Body: &fsm.Release{Identity: id, Incarnation: inc, Epoch: old}})
 	again := fsm.Command{Request: snapshot.RequestID{1}, Since: 2, Again: true, Body: &fsm.Place{Identity: id}}
 	second, third := &placing{id: id, command: again}, &placing{id: id, command: again}
-	take := func(p *placing) {
-		t.Helper()
-		if err := p.take(do(p.command), nil); err != nil {
-			t.Fatal(err)
-		}
-	}
 	take(second)
-	barrier = index
+	m.barrier = m.index
 	second.renew() // as restart does when the removal is complete
 	take(second)
 	do(fsm.Command{Body: &fsm.Confirm{Identity: id, Incarnation: inc, Epoch: second.epoch}})
