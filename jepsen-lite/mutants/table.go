@@ -425,7 +425,8 @@ func ofRaft() []Mutant {
 		},
 		{
 			Name: "double-vote", About: "hashicorp/raft: a server votes for everybody who asks in a term", Checkers: lost,
-			raft: []patch{{"raft.go", "if lastVoteTerm == req.Term && lastVoteCandBytes != nil {", "if false && lastVoteTerm == req.Term && lastVoteCandBytes != nil {"}},
+			Seeds: 300, // one of forty finds it
+			raft:  []patch{{"raft.go", "if lastVoteTerm == req.Term && lastVoteCandBytes != nil {", "if false && lastVoteTerm == req.Term && lastVoteCandBytes != nil {"}},
 		},
 		{
 			Name: "vote-in-two-steps", About: "the term of a vote and its candidate are written one after the other (hashicorp/raft#661)", Checkers: lost,
