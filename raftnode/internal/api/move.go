@@ -8,6 +8,7 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/events"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -134,9 +135,9 @@ func (m *moving) await(ctx context.Context, s *Server, wait time.Duration) (*api
 func (m *moving) place(ctx context.Context, v *snapshot.View) error {
 	ended := fail(apiv1.ReasonEpochMismatch, identityData(m.id), "%v was on its way to %s; that is over, and it is not placed any more", m.id, m.to)
 	place := &fsm.Place{Identity: m.id}
-	if events := m.group.Events(); m.going(v) {
+	if m.going(v) {
 		place.Moving = m.to // or somebody has removed it since
-	} else if m.epoch == 0 || m.over(v, events.Lived) || events.Evicted(m.id, v.Index) { // what this call has placed itself may go to another candidate
+	} else if !m.cameToNothing(v, m.group.Events()) {
 		return ended
 	}
 	if failures := m.driver.Failures(m.id); m.epoch != 0 && len(failures) > 0 {
@@ -148,6 +149,12 @@ func (m *moving) place(ctx context.Context, v *snapshot.View) error {
 		return ended
 	}
 	return err
+}
+
+// cameToNothing says that the placement which ended the move, whoever made it, has ended by itself before its owner confirmed it: then the identity may go to
+// another candidate. Once it has had an owner, it is absent because somebody wanted that, or that owner ended.
+func (m *moving) cameToNothing(v *snapshot.View, told *events.Ring) bool {
+	return m.epoch != 0 && !m.old && !told.OwnedSince(m.id, m.epoch, v.Index) && !told.Evicted(m.id, v.Index)
 }
 
 func (m *moving) waitsFor(e placement.Entry, owner *placement.Member, there bool) string {

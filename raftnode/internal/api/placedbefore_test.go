@@ -5,6 +5,7 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/events"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -12,6 +13,7 @@ import (
 type stepped struct {
 	*fsm.Machine
 	t              *testing.T
+	ring           events.Ring
 	id             placement.Identity
 	member         placement.Incarnation
 	index, barrier uint64
@@ -22,6 +24,8 @@ func newStepped(t *testing.T) *stepped {
 	if _, err := m.Apply(1, 1, fsm.EncodeStart(fsm.Start{ClusterID: "C", Seed: 1})); err != nil {
 		t.Fatal(err)
 	}
+	m.Observed = true
+	m.ring.Begin(m.Publish())
 	m.member = m.do(fsm.Command{Body: &fsm.Join{Member: placement.Member{ID: "m", Address: "h:1", Kinds: []string{"cart"}}}}).Incarnation
 	return m
 }
@@ -37,6 +41,7 @@ func (m *stepped) do(c fsm.Command) fsm.Result {
 	if err != nil {
 		m.t.Fatal(err)
 	}
+	m.ring.Add([]*fsm.Output{out}, m.Publish())
 	return out.Results[0]
 }
 
@@ -61,7 +66,7 @@ func TestPlacing_AttemptStandsStillBeforeItPlacesAgain_RemovedStaysRemoved(t *te
 		m.do(fsm.Command{Body: &fsm.Evict{Identity: m.id}})
 		if others {
 			m.do(fsm.Command{Body: &fsm.Place{Identity: m.id}})
-			if !second.overtaken(m.Publish(), func(placement.Identity, placement.Epoch, uint64) bool { return false }) {
+			if !second.overtaken(m.Publish(), m.ring.Lived) {
 				t.Errorf("%s: it is answered at once", name)
 			}
 			if second.overtaken(m.Publish(), func(placement.Identity, placement.Epoch, uint64) bool { return true }) {
@@ -105,5 +110,49 @@ func TestPlacing_RemovalWasInTheWayOfALaterAttempt_NextOneSaysCreated(t *testing
 	third.follow(e, func(_, _ placement.Epoch) bool { return false })
 	if !second.made(e) || !third.made(e) {
 		t.Errorf("epoch %d was made by the call; its second attempt says created: %t, and the third, whose answer arrives, %t", e.Epoch, second.made(e), third.made(e))
+	}
+}
+
+// A Move has made the placement that ends the move, or found it, and stands still. When it looks again the identity is absent. It places it again only when
+// nobody has owned it since.
+func TestMoving_StandsStill_RemovedStaysRemoved(t *testing.T) {
+	owned := func(m *stepped) {
+		epoch := m.do(fsm.Command{Body: &fsm.Place{Identity: m.id}}).Entry.Epoch
+		m.do(fsm.Command{Body: &fsm.Confirm{Identity: m.id, Incarnation: m.member, Epoch: epoch}})
+		m.do(fsm.Command{Body: &fsm.Release{Identity: m.id, Incarnation: m.member, Epoch: epoch}})
+		m.barrier = m.index
+		m.do(fsm.Command{Body: &fsm.Drain{Incarnation: m.member, Off: true}}) // any entry brings the barrier
+	}
+	failed := func(m *stepped) {
+		e, _ := m.Publish().Lookup(m.id)
+		m.do(fsm.Command{Body: &fsm.Fail{Identity: m.id, Epoch: e.Epoch}})
+		m.do(fsm.Command{Body: &fsm.Unblock{Subject: snapshot.Subject{Identity: m.id}}}) // it may count as a crash
+	}
+	evicted := func(m *stepped) { m.do(fsm.Command{Body: &fsm.Evict{Identity: m.id}}) }
+	for name, tt := range map[string]struct {
+		meanwhile []func(*stepped)
+		again     bool
+	}{
+		"it is not confirmed":                  {[]func(*stepped){failed}, true},
+		"it is removed before it is confirmed": {[]func(*stepped){evicted}, false},
+		"it is confirmed and removed":          {[]func(*stepped){owned}, false},
+		"another one is confirmed and removed": {[]func(*stepped){failed, owned}, false},
+	} {
+		for _, found := range []bool{false, true} {
+			m := newStepped(t)
+			owned(m) // before the move
+			x := &moving{placing: placing{id: m.id, command: fsm.Command{Body: &fsm.Place{Identity: m.id}}}}
+			if found {
+				m.do(x.command)
+			}
+			m.take(&x.placing)
+			for _, f := range tt.meanwhile {
+				f(m)
+			}
+			v := m.Publish()
+			if e, _ := v.Lookup(m.id); e.Phase != placement.Absent || x.cameToNothing(v, &m.ring) != tt.again {
+				t.Errorf("%s, found %t: it is %v, and placed again: %t", name, found, e.Phase, x.cameToNothing(v, &m.ring))
+			}
+		}
 	}
 }

@@ -94,18 +94,44 @@ func (r *Ring) Lived(id placement.Identity, epoch placement.Epoch, upTo uint64) 
 			}
 			placed = nil
 		}
-		switch {
-		case e.Type == Settled, e.Type == Placed && e.Now == placement.Settled:
+		if e.settles() {
 			settled = e.Epoch
 		}
 		if e.Type == Placed && e.Epoch == settled {
 			placed = e
 		}
 		lived = settled == epoch
-		known = lived || e.Epoch == epoch && (e.Type == Placed || e.Was == placement.Pending) // it began, or ended before it was settled
+		known = lived || e.bounds(epoch)
 		return !known
 	})
 	return lived || !known
+}
+
+// OwnedSince says whether the placement of an identity under an epoch, or any later one, was settled, at most at a log index. It says yes when that is not
+// known any more.
+func (r *Ring) OwnedSince(id placement.Identity, epoch placement.Epoch, upTo uint64) (owned bool) {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	known := false
+	r.thread(identityHash(id), func(_ uint64, e *Event) bool {
+		if e.Detail != nil || e.Identity != id || e.Index > upTo {
+			return true
+		}
+		owned = e.Epoch >= epoch && e.settles()
+		known = owned || e.bounds(epoch)
+		return !known
+	})
+	return owned || !known
+}
+
+// settles says that the placement is settled by the event.
+func (e *Event) settles() bool {
+	return e.Type == Settled || e.Type == Placed && e.Now == placement.Settled
+}
+
+// bounds says that the placement under an epoch began with the event, or ended before it was settled: nothing older tells whether it was.
+func (e *Event) bounds(epoch placement.Epoch) bool {
+	return e.Epoch == epoch && (e.Type == Placed || e.Was == placement.Pending)
 }
 
 // Evicted says whether the newest that happened to an identity, at most at a log index, is that somebody removed it before its owner had confirmed it.
