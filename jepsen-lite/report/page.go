@@ -83,7 +83,10 @@ func newPage(h *history.History, r *check.Results, o Options) *view {
 	}
 	for _, x := range h.Phases {
 		m := mark{At: ms(x.At), Percent: percent(x.At, end), Name: x.V.Name}
-		if m.Percent > 92 {
+		if n := len(p.Phases); n > 0 && m.Percent > 92 && m.Percent-p.Phases[n-1].Percent < 12 {
+			p.Phases[n-1].Class = "late" // there is no room between the two for both names
+		}
+		if m.Percent > 94 {
 			m.Class = "late" // its name stands before it
 		}
 		p.Phases = append(p.Phases, m)
