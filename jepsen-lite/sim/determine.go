@@ -97,13 +97,16 @@ func BuildWith(ctx context.Context, root, output string, f overlay.Files, args .
 
 // Arguments are those with which such a program runs one seed; drop has the numbers of the faults that are left out, with commas
 // between them, and until is Plan.Until's. Others may give another trace: what is not on the heap any more, but kept for the next who
-// wants it, differs. A seed that fails leaves its history in the folder in which the program ends, as HistoryFile.
+// wants it, differs. A seed that fails leaves its history and its servers' logs in the folder in which the program ends: see Outcome.Keep.
 func Arguments(seed uint64, drop string, until time.Duration) []string {
 	return []string{"-test.run", "^TestSeeds$", "-test.v", "-seeds", "1", "-first", strconv.FormatUint(seed, 10), "-drop", drop, "-until", until.String(), "-keep", "."}
 }
 
 // HistoryFile is the name of the file with the history of a seed.
 func HistoryFile(seed uint64) string { return fmt.Sprint("seed-", seed, ".jsonl") }
+
+// LogFile is the name of the file with the log of a server of a seed.
+func LogFile(seed uint64, server string) string { return fmt.Sprint("seed-", seed, "-log.", server) }
 
 // statusLacking is the exit status of such a program when it cannot begin to run a seed where it is.
 const statusLacking = 3

@@ -1,9 +1,12 @@
 package sim
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"reflect"
 	"strings"
 	"sync"
@@ -116,16 +119,21 @@ func nextMapping(t *testing.T) uintptr {
 	return reflect.ValueOf(b).Pointer()
 }
 
-// Lines is the history as a file has it.
-func (o *Outcome) Lines() ([]byte, error) {
+// Keep writes all that the run of a seed is judged by into a directory: the history as HistoryFile, and the log of each server as LogFile.
+func (o *Outcome) Keep(dir string, seed uint64) error {
 	var b []byte
 	for i := range o.events {
 		var err error
 		if b, err = history.Append(b, &o.events[i]); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return b, nil
+	errs := []error{os.WriteFile(filepath.Join(dir, HistoryFile(seed)), b, 0o600)}
+	for server, entries := range o.logs {
+		var log bytes.Buffer
+		errs = append(errs, replay.Write(&log, entries), os.WriteFile(filepath.Join(dir, LogFile(seed, server)), log.Bytes(), 0o600))
+	}
+	return errors.Join(errs...)
 }
 
 // check judges the history.

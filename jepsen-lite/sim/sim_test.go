@@ -18,7 +18,7 @@ import (
 var (
 	seeds = flag.Int("seeds", 1, "how many seeds are run")
 	first = flag.Uint64("first", 0, "the first of them; 0 for one that was not run yet")
-	keep  = flag.String("keep", "", "a directory for the histories of seeds that fail")
+	keep  = flag.String("keep", "", "a directory for the histories and logs of seeds that fail")
 	until = flag.Duration("until", 0, "how long a run lasts, without what comes afterwards; 0 for as long as its plan")
 	drop  = flag.String("drop", "", "numbers of the faults that are left out, from 0 on, with commas between them")
 )
@@ -83,13 +83,10 @@ func TestSeeds(t *testing.T) {
 			t.Logf("fault %d: %v", i, f)
 		}
 		if *keep != "" {
-			path := filepath.Join(*keep, HistoryFile(seed))
-			if b, err := out.Lines(); err != nil {
-				t.Error(err)
-			} else if err := os.WriteFile(path, b, 0o600); err != nil {
+			if err := out.Keep(*keep, seed); err != nil {
 				t.Error(err)
 			}
-			t.Log(path)
+			t.Log(filepath.Join(*keep, HistoryFile(seed)))
 		}
 		t.Logf("again: make sim SEEDS=1 FIRST=%d DROP=%s UNTIL=%v", seed, *drop, lasts)
 	}

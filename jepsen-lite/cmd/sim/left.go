@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/berth/berth/jepsen-lite/check"
@@ -38,7 +39,32 @@ func (r *runs) folder(seed uint64, history, out string) (d rundir.Dir, err error
 		err = rundir.WriteFile(d.Output(), []byte(out))
 	}
 	if err == nil {
+		err = copyLogs(filepath.Join(filepath.Dir(history), sim.LogFile(seed, "")), d)
+	}
+	if err == nil {
 		_, err = judge.Dir(d, check.Options{})
 	}
 	return d, err
+}
+
+// copyLogs copies the logs of servers into a folder. The path of each is prefix and the server's name.
+func copyLogs(prefix string, d rundir.Dir) error {
+	paths, err := filepath.Glob(prefix + "*")
+	if err != nil {
+		return err
+	}
+	for _, path := range paths {
+		server := strings.TrimPrefix(path, prefix)
+		b, err := os.ReadFile(path)
+		if err == nil {
+			_, err = d.Server(server)
+		}
+		if err == nil {
+			err = rundir.WriteFile(d.Log(server), b)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/berth/berth/internal/scratch"
 	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/replay"
+	"github.com/berth/berth/jepsen-lite/sim"
 )
 
 // A seed whose process the machine ended, or gave no room, did not fail: nothing is left out of its faults, and what was missing is said.
@@ -52,8 +55,13 @@ func TestAll_SeedFails_LeavesAFolder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	var entries bytes.Buffer
+	log := filepath.Join(t.TempDir(), "log")
+	if err := errors.Join(replay.Write(&entries, []replay.Entry{{Index: 1, Term: 1}}), os.WriteFile(log, entries.Bytes(), 0o600)); err != nil {
+		t.Fatal(err)
+	}
 	r := &runs{store: t.TempDir(), build: func(_ context.Context, _, output string) error {
-		return os.WriteFile(output, fmt.Appendf(nil, "#!/bin/sh\nmkdir $TMPDIR/sim-1 && cp %s $TMPDIR/sim-1/seed-7.jsonl\necho no promise is kept\nexit 1\n", golden), 0o700)
+		return os.WriteFile(output, fmt.Appendf(nil, "#!/bin/sh\nmkdir $TMPDIR/sim-1 && cp %s $TMPDIR/sim-1/seed-7.jsonl\ncp %s $TMPDIR/sim-1/%s\necho no promise is kept\nexit 1\n", golden, log, sim.LogFile(7, "s2")), 0o700)
 	}}
 	if err := r.all(t.Context(), 7, 1, 1); !errors.Is(err, errFailed) {
 		t.Errorf("all: %v", err)
@@ -62,7 +70,7 @@ func TestAll_SeedFails_LeavesAFolder(t *testing.T) {
 	if err != nil || len(dirs) != 1 {
 		t.Fatalf("the folders %v, %v", dirs, err)
 	}
-	for _, name := range []string{"history.jsonl", "results.json", "report.html", "output.txt"} {
+	for _, name := range []string{"history.jsonl", "results.json", "report.html", "output.txt", "servers/s2/log.jsonl"} {
 		if fi, err := os.Stat(filepath.Join(dirs[0], name)); err != nil || fi.Size() == 0 {
 			t.Errorf("%s: %v, %v", name, fi, err)
 		}
