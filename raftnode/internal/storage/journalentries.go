@@ -1,0 +1,57 @@
+package storage
+
+import (
+	"encoding/binary"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// encodeEntries writes entries one behind the other.
+func encodeEntries(logs []*raft.Log) []byte {
+	b := make([]byte, 0, entriesBytes(logs))
+	for _, l := range logs {
+		appended := int64(0)
+		if !l.AppendedAt.IsZero() {
+			appended = l.AppendedAt.UnixNano()
+		}
+		b = binary.LittleEndian.AppendUint64(b, l.Index)
+		b = binary.LittleEndian.AppendUint64(b, l.Term)
+		b = binary.LittleEndian.AppendUint64(b, uint64(appended))
+		b = binary.LittleEndian.AppendUint32(b, uint32(len(l.Data)))
+		b = binary.LittleEndian.AppendUint32(b, uint32(len(l.Extensions)))
+		b = append(b, byte(l.Type))
+		b = append(append(b, l.Data...), l.Extensions...)
+	}
+	return b
+}
+
+// entriesBytes is the length of that.
+func entriesBytes(logs []*raft.Log) (n int) {
+	for _, l := range logs {
+		n += entryBytes + len(l.Data) + len(l.Extensions)
+	}
+	return n
+}
+
+// entryBytes come before the data of an entry.
+const entryBytes = 8 + 8 + 8 + 4 + 4 + 1
+
+func decodeEntries(b []byte) (logs []*raft.Log, ok bool) {
+	for len(b) > 0 {
+		if len(b) < entryBytes {
+			return nil, false
+		}
+		l := &raft.Log{Index: binary.LittleEndian.Uint64(b), Term: binary.LittleEndian.Uint64(b[8:]), Type: raft.LogType(b[32])}
+		if at := int64(binary.LittleEndian.Uint64(b[16:])); at != 0 {
+			l.AppendedAt = time.Unix(0, at)
+		}
+		data, more := uint64(binary.LittleEndian.Uint32(b[24:])), uint64(binary.LittleEndian.Uint32(b[28:]))
+		if b = b[entryBytes:]; data+more > uint64(len(b)) {
+			return nil, false
+		}
+		l.Data, l.Extensions, b = b[:data:data], b[data:data+more:data+more], b[data+more:]
+		logs = append(logs, l)
+	}
+	return logs, true
+}
