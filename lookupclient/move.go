@@ -25,7 +25,8 @@ type MoveRequest struct {
 
 // Move has another member own an identity: the owner is asked to stop and to release it, then the member is given it, under another epoch. It
 // waits until it is settled there, as long as ctx lasts. When the member cannot be given it any more by then, or somebody has moved it on,
-// another one owns it: look at the placement. When ctx ends after OnWaiting was told the error wraps its cause, and the move goes on: whoever
+// another one owns it: look at the placement. When the member ends on the way, or somebody removes the identity, the move is over: the error is
+// ErrFenced, and the identity has no owner until the next Place. When ctx ends after OnWaiting was told the error wraps its cause, and the move goes on: whoever
 // places the identity next finds it at the member. It fails with ErrNotPlaced, ErrFenced, ErrMemberUnknown, ErrNoMember, ErrBlocked,
 // ErrUnavailable, ErrUnknown or ErrInvalid.
 func (c *Client) Move(ctx context.Context, r MoveRequest) (Placement, error) {

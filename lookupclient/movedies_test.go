@@ -12,9 +12,9 @@ import (
 	"github.com/berth/berth/raftnode"
 )
 
-// The member that an identity is moved to ends before it confirms. That the caller has asked again meanwhile, as Client.Move does every second,
-// does not leave the identity without an owner.
-func TestMove_MemberDiesBeforeItConfirms_AnotherOwnsIt(t *testing.T) {
+// The member that an identity is moved to ends before it confirms. The move ends with it, also when the caller has asked again meanwhile, as Client.Move does
+// every second: the caller is told so, and the next Place gives the identity an owner.
+func TestMove_MemberDiesBeforeItConfirms_IsOver(t *testing.T) {
 	for _, asked := range []bool{false, true} { // again before the member ends
 		bubbleWith(t, 3, func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }, func(t *testing.T, w *world) {
 			w.member("a", nil)
@@ -41,11 +41,11 @@ func TestMove_MemberDiesBeforeItConfirms_AnotherOwnsIt(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			p, err := c.Move(ctx, lookupclient.MoveRequest{Identity: cart(1), To: "b", OnWaiting: func(what string) { t.Log(what) }})
-			if err != nil || p.Member != "a" {
+			if !errors.Is(err, lookupclient.ErrFenced) || !strings.Contains(err.Error(), "not placed any more") {
 				t.Errorf("asked again: %t: moved: %+v, %v", asked, p, err)
 			}
-			if p, err := c.Lookup(ctx, cart(1)); err != nil {
-				t.Errorf("asked again: %t: afterwards: %+v, %v", asked, p, err)
+			if p, created, err := c.Place(ctx, cart(1)); err != nil || !created || p.Member != "a" {
+				t.Errorf("asked again: %t: placed afterwards: %+v, created: %t, %v", asked, p, created, err)
 			}
 		})
 	}

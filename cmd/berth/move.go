@@ -32,7 +32,7 @@ func (a *app) moveCommand() *cobra.Command {
 	c.Long = `Ask the owner of an identity to stop and to release it, and have the member that is named own it then. Nothing is taken away
 from a member that may still act: an owner that does not answer is waited for until its lease is over. While it waits, it
 says for what. When it stops waiting the move goes on: whoever places the identity next finds it at the member. Removing the
-identity ends the move.`
+identity ends the move, and so does the end of that member: then it has no owner until somebody places it.`
 	c.Example = `  berth move cart/42 --to host-2
   berth move cart/42 --to host-2 --epoch 18423    only if that is still the placement`
 	c.Flags().StringVar(&to, "to", "", "the member that is to own it")

@@ -8,7 +8,6 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/internal/events"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -36,7 +35,7 @@ func (s *Server) Move(ctx context.Context, req *apiv1.MoveRequest) (*apiv1.MoveR
 	if err != nil {
 		return nil, err
 	}
-	m := moving{placing: placing{tenured: t, server: s, id: id, changed: r.Verdict == placement.Done, old: r.Remembered}, to: placement.MemberID(req.To), from: r.Entry.Epoch}
+	m := moving{placing: placing{tenured: t, server: s, id: id, changed: r.Verdict == placement.Done}, to: placement.MemberID(req.To), from: r.Entry.Epoch}
 	if err := m.begun(&r); err != nil {
 		return nil, err
 	}
@@ -99,11 +98,8 @@ func (m *moving) await(ctx context.Context, s *Server, wait time.Duration) (*api
 			m.driver.Unwatch(w)
 			return &apiv1.MoveResponse{Done: true, Placement: placementMessage(m.id, e, owner), Read: s.proof(ctx, v)}, nil
 		}
-		if owner != nil {
-			m.old = false // what becomes of this placement is seen here
-		}
 		if m.changed && m.epoch == 0 && there && e.Phase == placement.Pending {
-			m.epoch, m.created = e.Epoch, true // a former call of this request has placed it
+			m.epoch = e.Epoch // a former call of this request has placed it
 		}
 		if e.Phase == placement.Absent {
 			m.driver.Unwatch(w)
@@ -129,33 +125,25 @@ func (m *moving) await(ctx context.Context, s *Server, wait time.Duration) (*api
 	}
 }
 
-// place gives the identity an owner, the one that it is on its way to if that is possible still. When all candidates
-// failed, it stays absent. So it does when somebody removes it on its way, or while the member begins with it, or when an earlier attempt of the
-// request has placed it, and that placement has ended.
+// place gives the identity an owner, the one that it is on its way to if that is possible still. It stays absent when the move is over: all candidates
+// failed, somebody has removed it, or the member has ended.
 func (m *moving) place(ctx context.Context, v *snapshot.View) error {
-	ended := fail(apiv1.ReasonEpochMismatch, identityData(m.id), "%v was on its way to %s; that is over, and it is not placed any more", m.id, m.to)
-	place := &fsm.Place{Identity: m.id}
-	if m.going(v) {
-		place.Moving = m.to // or somebody has removed it since
-	} else if !m.cameToNothing(v, m.group.Events()) {
-		return ended
-	}
 	if failures := m.driver.Failures(m.id); m.epoch != 0 && len(failures) > 0 {
 		return noEligible(v, m.id, failures)
 	}
-	m.command.Body = place
-	err := m.propose(ctx)
-	if r, _, _ := apiv1.ReasonOf(err); r == apiv1.ReasonNotPlaced {
-		return ended
+	if m.going(v) {
+		m.command.Body = m.next()
+		err := m.propose(ctx)
+		if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonNotPlaced {
+			return err
+		}
 	}
-	return err
+	return fail(apiv1.ReasonEpochMismatch, identityData(m.id), "%v was on its way to %s; that is over, and it is not placed any more", m.id, m.to)
 }
 
-// cameToNothing says that the placement which ended the move, whoever made it, has ended by itself before its owner confirmed it: then the identity may go to
-// another candidate. Once it has had an owner, it is absent because somebody wanted that, or that owner ended.
-func (m *moving) cameToNothing(v *snapshot.View, told *events.Ring) bool {
-	return m.epoch != 0 && !m.old && !told.OwnedSince(m.id, m.epoch, v.Index) && !told.Evicted(m.id, v.Index)
-}
+// next is the only Place that a move makes. The state machine looks whether the move still goes on: whatever was seen here may be old when the command
+// is carried out, and somebody may have removed the identity by then.
+func (m *moving) next() *fsm.Place { return &fsm.Place{Identity: m.id, Moving: m.to} }
 
 func (m *moving) waitsFor(e placement.Entry, owner *placement.Member, there bool) string {
 	if there {

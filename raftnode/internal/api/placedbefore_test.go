@@ -113,46 +113,56 @@ func TestPlacing_RemovalWasInTheWayOfALaterAttempt_NextOneSaysCreated(t *testing
 	}
 }
 
-// A Move has made the placement that ends the move, or found it, and stands still. When it looks again the identity is absent. It places it again only when
-// nobody has owned it since.
+// A Move finds the identity absent, and stands still before its Place is proposed. Meanwhile somebody else places the identity, and that is removed. It stays so,
+// whatever the Move had seen before.
 func TestMoving_StandsStill_RemovedStaysRemoved(t *testing.T) {
-	owned := func(m *stepped) {
-		epoch := m.do(fsm.Command{Body: &fsm.Place{Identity: m.id}}).Entry.Epoch
-		m.do(fsm.Command{Body: &fsm.Confirm{Identity: m.id, Incarnation: m.member, Epoch: epoch}})
-		m.do(fsm.Command{Body: &fsm.Release{Identity: m.id, Incarnation: m.member, Epoch: epoch}})
+	complete := func(m *stepped) {
 		m.barrier = m.index
 		m.do(fsm.Command{Body: &fsm.Drain{Incarnation: m.member, Off: true}}) // any entry brings the barrier
 	}
-	failed := func(m *stepped) {
-		e, _ := m.Publish().Lookup(m.id)
-		m.do(fsm.Command{Body: &fsm.Fail{Identity: m.id, Epoch: e.Epoch}})
-		m.do(fsm.Command{Body: &fsm.Unblock{Subject: snapshot.Subject{Identity: m.id}}}) // it may count as a crash
+	owned := func(m *stepped) {
+		e := m.do(fsm.Command{Body: &fsm.Place{Identity: m.id}}).Entry
+		m.do(fsm.Command{Body: &fsm.Confirm{Identity: m.id, Incarnation: e.Owner, Epoch: e.Epoch}})
+		m.do(fsm.Command{Body: &fsm.Evict{Identity: m.id}})
+		m.do(fsm.Command{Body: &fsm.Release{Identity: m.id, Incarnation: e.Owner, Epoch: e.Epoch}})
+		complete(m)
 	}
-	evicted := func(m *stepped) { m.do(fsm.Command{Body: &fsm.Evict{Identity: m.id}}) }
-	for name, tt := range map[string]struct {
-		meanwhile []func(*stepped)
-		again     bool
-	}{
-		"it is not confirmed":                  {[]func(*stepped){failed}, true},
-		"it is removed before it is confirmed": {[]func(*stepped){evicted}, false},
-		"it is confirmed and removed":          {[]func(*stepped){owned}, false},
-		"another one is confirmed and removed": {[]func(*stepped){failed, owned}, false},
+	placed := func(m *stepped, x *moving) {
+		x.command.Body = x.next()
+		m.take(&x.placing)
+	}
+	found := func(m *stepped, x *moving) {
+		m.do(fsm.Command{Body: &fsm.Place{Identity: m.id}})
+		placed(m, x)
+	}
+	dies := func(m *stepped, x *moving) {
+		m.do(fsm.Command{Body: &fsm.Expire{Incarnation: m.Publish().Roster.Find(x.to).Incarnation}})
+		complete(m)
+	}
+	for name, before := range map[string][]func(*stepped, *moving){
+		"the owner has let go":                   nil,
+		"what it has placed was never confirmed": {placed, dies},
+		"what it has found was never confirmed":  {found, dies},
 	} {
-		for _, found := range []bool{false, true} {
-			m := newStepped(t)
-			owned(m) // before the move
-			x := &moving{placing: placing{id: m.id, command: fsm.Command{Body: &fsm.Place{Identity: m.id}}}}
-			if found {
-				m.do(x.command)
-			}
-			m.take(&x.placing)
-			for _, f := range tt.meanwhile {
-				f(m)
-			}
-			v := m.Publish()
-			if e, _ := v.Lookup(m.id); e.Phase != placement.Absent || x.cameToNothing(v, &m.ring) != tt.again {
-				t.Errorf("%s, found %t: it is %v, and placed again: %t", name, found, e.Phase, x.cameToNothing(v, &m.ring))
-			}
+		m := newStepped(t)
+		e := m.do(fsm.Command{Body: &fsm.Place{Identity: m.id}}).Entry
+		m.do(fsm.Command{Body: &fsm.Confirm{Identity: m.id, Incarnation: e.Owner, Epoch: e.Epoch}})
+		m.do(fsm.Command{Body: &fsm.Join{Member: placement.Member{ID: "n", Address: "h:2", Kinds: []string{"cart"}}}})
+		m.do(fsm.Command{Body: &fsm.Move{Identity: m.id, To: "n"}})
+		m.do(fsm.Command{Body: &fsm.Release{Identity: m.id, Incarnation: e.Owner, Epoch: e.Epoch}})
+		complete(m)
+		x := &moving{placing: placing{id: m.id}, to: "n"}
+		for _, f := range before {
+			f(m, x)
+		}
+		if e, _ := m.Publish().Lookup(m.id); e.Phase != placement.Absent {
+			t.Fatalf("%s: it is %v when the Move looks", name, e.Phase)
+		}
+		late := x.next()
+		owned(m)
+		m.do(fsm.Command{Body: late})
+		if e, _ := m.Publish().Lookup(m.id); e.Phase != placement.Absent {
+			t.Errorf("%s: it is %v again", name, e.Phase)
 		}
 	}
 }

@@ -3,7 +3,6 @@ package events
 import (
 	"slices"
 
-	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
 )
 
@@ -94,58 +93,18 @@ func (r *Ring) Lived(id placement.Identity, epoch placement.Epoch, upTo uint64) 
 			}
 			placed = nil
 		}
-		if e.settles() {
+		switch {
+		case e.Type == Settled, e.Type == Placed && e.Now == placement.Settled:
 			settled = e.Epoch
 		}
 		if e.Type == Placed && e.Epoch == settled {
 			placed = e
 		}
 		lived = settled == epoch
-		known = lived || e.bounds(epoch)
+		known = lived || e.Epoch == epoch && (e.Type == Placed || e.Was == placement.Pending) // it began, or ended before it was settled
 		return !known
 	})
 	return lived || !known
-}
-
-// OwnedSince says whether the placement of an identity under an epoch, or any later one, was settled, at most at a log index. It says yes when that is not
-// known any more.
-func (r *Ring) OwnedSince(id placement.Identity, epoch placement.Epoch, upTo uint64) (owned bool) {
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	known := false
-	r.thread(identityHash(id), func(_ uint64, e *Event) bool {
-		if e.Detail != nil || e.Identity != id || e.Index > upTo {
-			return true
-		}
-		owned = e.Epoch >= epoch && e.settles()
-		known = owned || e.bounds(epoch)
-		return !known
-	})
-	return owned || !known
-}
-
-// settles says that the placement is settled by the event.
-func (e *Event) settles() bool {
-	return e.Type == Settled || e.Type == Placed && e.Now == placement.Settled
-}
-
-// bounds says that the placement under an epoch began with the event, or ended before it was settled: nothing older tells whether it was.
-func (e *Event) bounds(epoch placement.Epoch) bool {
-	return e.Epoch == epoch && (e.Type == Placed || e.Was == placement.Pending)
-}
-
-// Evicted says whether the newest that happened to an identity, at most at a log index, is that somebody removed it before its owner had confirmed it.
-func (r *Ring) Evicted(id placement.Identity, upTo uint64) (evicted bool) {
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	r.thread(identityHash(id), func(_ uint64, e *Event) bool {
-		if e.Detail != nil || e.Identity != id || e.Index > upTo {
-			return true
-		}
-		evicted = e.Type == Removed && e.Cause == fsm.CauseEvict
-		return false
-	})
-	return evicted
 }
 
 // owns says that the member has the identity after the event.

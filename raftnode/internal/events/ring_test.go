@@ -397,34 +397,6 @@ func TestRing_Lived_PlacedLongAgo_EndSaysIt(t *testing.T) {
 	}
 }
 
-func TestRing_Evicted(t *testing.T) {
-	m := newMachine(t)
-	for _, name := range []string{"a", "b"} {
-		m.do(&fsm.Join{Member: placement.Member{ID: placement.MemberID(name), Address: "h:1", Kinds: []string{"cart"}}})
-	}
-	is := func(what string, want bool) {
-		t.Helper()
-		if got := m.ring.Evicted(cart, m.index); got != want {
-			t.Errorf("%s: somebody removed it: %t, want %t", what, got, want)
-		}
-	}
-	is("it was never there", false)
-	e := m.do(&fsm.Place{Identity: cart})[0].Entry
-	is("it is placed", false)
-	m.do(&fsm.Evict{Identity: cart, Epoch: e.Epoch})
-	before := m.index
-	is("it was removed before it was confirmed", true)
-	e = m.do(&fsm.Place{Identity: cart})[0].Entry
-	is("it is placed again", false)
-	m.do(&fsm.Confirm{Identity: cart, Incarnation: e.Owner, Epoch: e.Epoch})
-	m.do(&fsm.Evict{Identity: cart, Epoch: e.Epoch}, &fsm.Release{Identity: cart, Incarnation: e.Owner, Epoch: e.Epoch})
-	m.complete()
-	is("its owner released it", false)
-	if !m.ring.Evicted(cart, before) {
-		t.Error("what came later counts")
-	}
-}
-
 func own(owned map[placement.Incarnation]map[placement.Identity]placement.Epoch, e placement.Entry, id placement.Identity) {
 	if owned[e.Owner] == nil {
 		owned[e.Owner] = map[placement.Identity]placement.Epoch{}
