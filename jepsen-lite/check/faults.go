@@ -2,6 +2,7 @@ package check
 
 import (
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/berth/berth/jepsen-lite/history"
@@ -35,4 +36,16 @@ func checkFaults(h *history.History, _ *Options, f *finding) {
 			f.unknown("no %s came about, of %d: %s", kind, len(why), why[0])
 		}
 	}
+}
+
+// firstFault is the moment from which on one of the faults that count can have had an effect; math.MaxInt64 when there is none. That is before it is recorded:
+// a member that is told to end has left long before its process is gone.
+func firstFault(h *history.History, counts func(*history.Fault) bool) int64 {
+	first := int64(math.MaxInt64)
+	for i := range h.Faults {
+		if x := &h.Faults[i]; counts(&x.V) {
+			first = min(first, x.At-x.V.Took)
+		}
+	}
+	return first
 }

@@ -85,10 +85,7 @@ type Partition struct {
 
 // causes are the moments from which on something may end a placement that no client asked to end.
 func causes(h *history.History) int64 {
-	first := int64(math.MaxInt64)
-	if len(h.Faults) > 0 {
-		first = h.Faults[0].At
-	}
+	first := firstFault(h, func(*history.Fault) bool { return true })
 	for _, p := range h.Processes {
 		if p.V.What != history.ProcessStart && p.V.What != history.ProcessReady && p.V.What != history.ProcessGoOn {
 			first = min(first, p.At)

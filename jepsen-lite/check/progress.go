@@ -241,10 +241,7 @@ func actedOn(h *history.History, f *finding) {
 
 // gaps looks at the time between two changes that were acknowledged, from the first one to the first fault that is not orderly.
 func gaps(h *history.History, bound int64, f *finding) {
-	end := h.Last
-	if i := slices.IndexFunc(h.Faults, func(x history.Timed[history.Fault]) bool { return !x.V.Orderly }); i >= 0 {
-		end = h.Faults[i].At
-	}
+	end := min(h.Last, firstFault(h, func(x *history.Fault) bool { return !x.Orderly }))
 	if t, ok := phase(h, history.PhaseTeardown); ok {
 		end = min(end, t)
 	}

@@ -144,6 +144,32 @@ func TestDurable_SeenAfterItsMemberWasKilled_MayBeOver(t *testing.T) {
 	}
 }
 
+// A fault is recorded when it has been brought about. What it does may be seen from the moment on at which that was begun, and no earlier.
+func TestFault_TookAWhile_CountsFromItsBeginning(t *testing.T) {
+	place := history.Call{F: history.Place, Identity: "cart/1"}
+	for _, tt := range []struct {
+		checker string
+		second  history.Answer
+		took    int64
+		want    Valid
+	}{
+		{"linearizable", settledAt(30, true), 700, True},
+		{"linearizable", settledAt(30, true), 500, False},
+		{"progress", settledAt(20, false), 700, True},
+		{"progress", settledAt(20, false), 500, False},
+	} {
+		s := &small{bounds: history.Bounds{Gap: 150}}
+		s.op(1, 50, place, settledAt(20, true))
+		s.op(100, 200, place, settledAt(20, false))
+		s.op(350, 400, place, tt.second)
+		s.add(990, history.Event{Fault: &history.Fault{Fault: 2, Kind: "kill", Targets: []string{"s1"}, Took: 1}})
+		s.add(1000, history.Event{Fault: &history.Fault{Fault: 1, Kind: "kill", Targets: []string{"m1"}, Took: tt.took}})
+		if r := s.result(t, tt.checker, Options{}); r.Valid != tt.want {
+			t.Errorf("the fault began at %d: %s says %s: %s", 1000-tt.took, tt.checker, r.Valid, r.Why)
+		}
+	}
+}
+
 // A look-up that sees what was removed before it asked is refused, whether the removal named what it ended or not.
 func TestOrder_SeenAfterItsRemoval_IsFound(t *testing.T) {
 	for _, epoch := range []uint64{made(20), 0} {

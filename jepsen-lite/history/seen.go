@@ -158,7 +158,7 @@ type Fault struct {
 	Kind    string   `json:"kind"`
 	Targets []string `json:"targets,omitempty"`
 	Detail  string   `json:"detail,omitempty"`
-	// Ends says that it is over; otherwise it begins. Took is how long that took, in nanoseconds.
+	// Ends says that it is over; otherwise it begins. Took is how long that took, in nanoseconds: it is recorded afterwards.
 	Ends bool  `json:"ends,omitempty"`
 	Took int64 `json:"took_ns,omitempty"`
 	// Orderly says that nobody is to be held up by it: whoever ends says so before, and a majority of the servers is well. Since format 6.
