@@ -43,6 +43,9 @@ func (r *run) step(ctx context.Context, number uint64, s nemesis.Step) error {
 		r.rec.Record(history.Event{Fault: &history.Fault{Fault: number, Kind: string(s.Kind), Targets: b.Targets, Detail: b.Detail, Ends: ends, Took: int64(took), Orderly: s.Orderly(), Undone: ends && b.Undone}})
 	}
 	say(false, time.Since(began))
+	if s.Kind == nemesis.Pause {
+		began = time.Now() // it is to outlast leases, however long it took to find the process and to stop it
+	}
 	r.config.Note("%s %v %s", s, b.Targets, b.Detail)
 	if b.Do != nil {
 		err = errors.Join(err, b.Do(ctx))
