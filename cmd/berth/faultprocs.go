@@ -16,15 +16,15 @@ import (
 func (a *app) faultProcesses() []*cobra.Command {
 	var m workload.MemberConfig
 	member := command("member", "Be a member of a fault test", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		return workload.RunMember(ctx, m, func() { a.joined(m.Name) })
+		return ending(workload.RunMember(ctx, m, func() { a.joined(m.Name) }))
 	})
 	var l workload.LockerConfig
 	locker := command("locker", "Hold locks in a fault test", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		return workload.RunLocker(ctx, l, func() { a.joined(l.Name) })
+		return ending(workload.RunLocker(ctx, l, func() { a.joined(l.Name) }))
 	})
 	var k workload.AskerConfig
 	asker := command("asker", "Be clients of a fault test", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		return workload.RunAsker(ctx, k, func() { a.joined(k.Name) })
+		return ending(workload.RunAsker(ctx, k, func() { a.joined(k.Name) }))
 	})
 	disk := command("disk", "Be a disk that loses power", cobra.NoArgs, func(context.Context, []string) error {
 		return lossyfs.Serve(os.Stdin, a.out)

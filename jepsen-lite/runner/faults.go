@@ -3,6 +3,7 @@ package runner
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -12,22 +13,41 @@ import (
 
 // faults brings about what was planned, and ends it.
 func (r *run) faults(ctx context.Context) error {
+	orderly := r.config.Scenario.orderly()
+	return follow(ctx, r.report.Steps, r.config.Duration, orderly, func(number uint64, s nemesis.Step) error {
+		err := r.step(ctx, number, s)
+		if orderly && err == nil {
+			err = r.awaitReady(ctx, healTimeout, fmt.Sprintf("after %s the cluster did not become whole again", s.Fault))
+		}
+		return err
+	})
+}
+
+// follow does each step at its time, and returns when all are over and the duration has passed. A step may take longer than was planned. With inTurn the next
+// one waits for it, as in a rolling update, and none comes after one that has failed.
+func follow(ctx context.Context, steps []nemesis.Step, duration time.Duration, inTurn bool, do func(number uint64, s nemesis.Step) error) error {
 	begin := time.Now()
 	var group sync.WaitGroup
 	var mu sync.Mutex
 	var errs []error
-	for i, s := range r.report.Steps {
+	for i, s := range steps {
 		if sleep(ctx, time.Until(begin.Add(s.At))) != nil {
 			break
 		}
 		group.Go(func() {
-			err := r.step(ctx, uint64(i+1), s)
+			err := do(uint64(i+1), s)
 			mu.Lock()
 			defer mu.Unlock()
 			errs = append(errs, err)
 		})
+		if inTurn {
+			group.Wait()
+			if err := errors.Join(errs...); err != nil {
+				return err
+			}
+		}
 	}
-	_ = sleep(ctx, time.Until(begin.Add(r.config.Duration))) // ctx is looked at below
+	_ = sleep(ctx, time.Until(begin.Add(duration))) // ctx is looked at below
 	group.Wait()
 	return errors.Join(append(errs, ctx.Err())...)
 }
