@@ -205,16 +205,17 @@ func (w *world) run() {
 	healed := time.Now()
 	w.coverage.Anew()
 	time.Sleep(afterwards)
-	// A session that was cut off before holds the lock until its lease is over, and what is drawn seldom may not have been.
-	w.until(healed, "each kind of operation works", func(context.Context) error {
-		if owed := w.coverage.Owed(); len(owed) > 0 {
-			return fmt.Errorf("no %v has", owed)
-		}
-		return nil
-	})
 	w.until(healed, "members activate by themselves", func(context.Context) error {
 		if !w.summoned.Load() {
 			return errors.New("none has")
+		}
+		return nil
+	})
+	// A session that was cut off before holds the lock until its lease is over, and what is drawn seldom may not have been. This comes last: a kind may be
+	// asked for the first time as long as there is work.
+	w.until(healed, "each kind of operation works", func(context.Context) error {
+		if owed := w.coverage.Owed(); len(owed) > 0 {
+			return fmt.Errorf("no %v has", owed)
 		}
 		return nil
 	})

@@ -35,7 +35,9 @@ func (c *Coverage) Invoke(x history.Call) (op uint64) {
 	b := begun{x.F, c.round} // before the journal has it: what begins now may not count for a round that begins meanwhile
 	c.asked++
 	if !slices.Contains(c.ever, x.F) {
-		c.ever = append(c.ever, x.F)
+		if c.ever = append(c.ever, x.F); c.round > 0 {
+			c.owed = append(c.owed, x.F)
+		}
 	}
 	c.mu.Unlock()
 	op = c.to.Invoke(x)
@@ -64,7 +66,7 @@ func (c *Coverage) Record(e history.Event) {
 	}
 }
 
-// Anew has each kind of operation that was asked for before be owed: one has to end ok that begins from now on.
+// Anew has each kind of operation that was asked for, or will be, be owed: one has to end ok that begins from now on.
 func (c *Coverage) Anew() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -27,7 +27,7 @@ func TestCoverage_Anew_EachKindThatWasIsOwedOnceMore(t *testing.T) {
 	}
 	w.Again()
 	works(before)
-	works(begins(history.Place)) // of what has an owner, which nobody had asked for
+	w.journal.Record(history.Event{OK: &history.Answer{Op: begins(history.Place), Created: true}}) // which nobody had asked for
 	works(begins(history.Lookup))
 	w.journal.Record(history.Event{OK: &history.Answer{Op: begins(history.Move), Reason: "NOT_PLACED"}})
 	w.journal.Record(history.Event{Fail: &history.Answer{Op: begins(history.Move)}})
@@ -49,5 +49,20 @@ func TestCoverage_Anew_EachKindThatWasIsOwedOnceMore(t *testing.T) {
 	}
 	if asked, done := w.Counts(); asked != 7 || done != 6 {
 		t.Errorf("%d operations were asked for, and %d ended ok", asked, done)
+	}
+}
+
+// What is drawn seldom may be asked for the first time when everything has healed. The checker wants to see that work as well.
+func TestCoverage_FirstAskedForAfterAnew_IsOwed(t *testing.T) {
+	c := NewCoverage(&numbers{})
+	c.Anew()
+	c.Record(history.Event{Fail: &history.Answer{Op: c.Invoke(history.Call{F: history.Move})}})
+	if owed := c.Owed(); len(owed) != 1 || owed[0] != history.Move {
+		t.Errorf("%v are owed when the only move was refused", owed)
+	}
+	c.Record(history.Event{OK: &history.Answer{Op: c.Invoke(history.Call{F: history.Move})}})
+	c.Invoke(history.Call{F: history.Move})
+	if owed := c.Owed(); len(owed) != 0 {
+		t.Errorf("%v are owed when one has worked", owed)
 	}
 }

@@ -87,7 +87,9 @@ func (s *streaming) run(ctx context.Context) {
 
 // update records what it is told.
 func (s *streaming) update(u lookupclient.Update) {
-	s.reset = s.reset || u.Reset != 0
+	if u.Reset != 0 { // also in the middle of a snapshot
+		s.reset, s.records = true, nil
+	}
 	if s.records = append(s.records, u.Records...); u.Partial {
 		return
 	}
