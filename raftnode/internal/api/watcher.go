@@ -9,7 +9,6 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/events"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -21,13 +20,20 @@ const (
 	watchBytes = 64 << 10
 )
 
+// watched is what a watcher asks of its server's group.Group.
+type watched interface {
+	View() *snapshot.View
+	AwaitIndex(ctx context.Context, index uint64) (*snapshot.View, error)
+	Leader() (server string, term uint64)
+}
+
 // watcher is one stream of events. It belongs to the goroutine of its call, which sends and waits for the reader; meanwhile it
 // holds nothing but a place in the ring, and the message that is being sent.
 type watcher struct {
 	server *Server
 	stream grpc.ServerStreamingServer[apiv1.WatchResponse]
 	filter *watchFilter
-	group  *group.Group
+	group  watched
 	ring   *events.Ring
 
 	at     events.Reading

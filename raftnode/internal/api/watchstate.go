@@ -25,8 +25,13 @@ type watchPin struct {
 	free  func()
 }
 
-// pin waits for its turn, and keeps the newest view.
+// pin waits for its turn, and keeps the newest view. Events come before their view, also when they begin anew: one that they
+// do not go on from is of no use, so it waits for the next.
 func (w *watcher) pin(ctx context.Context) (*watchPin, error) {
+	after, _ := w.ring.Span()
+	if _, err := w.group.AwaitIndex(ctx, after); err != nil {
+		return nil, err
+	}
 	turns := w.server.watching.snapshots
 	select {
 	case turns <- struct{}{}:
