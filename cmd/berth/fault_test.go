@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -76,6 +77,21 @@ func TestFaultRun_Apart_NamesABinaryThatWasNamed(t *testing.T) {
 		f := faultRun{app: &app{}, other: other}
 		if got := slices.Contains(f.arguments(runner.Config{Binary: "./berth"}), "--binary"); got != other {
 			t.Errorf("named: %t, passed on: %t", other, got)
+		}
+	}
+}
+
+// A run ends its processes with a signal, and has their logs alone to tell why one did not end well.
+func TestFaultProcesses_FailAfterTheSignal_SayWhy(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	noFolder := filepath.Join(os.DevNull, "histories")
+	for _, process := range []string{"member", "locker", "asker"} {
+		var said bytes.Buffer
+		a := &app{out: io.Discard, err: &said}
+		status := a.run(ctx, []string{"fault", process, "--name", "p1", "--dir", noFolder})
+		if status != exitOther || !bytes.Contains(said.Bytes(), []byte(os.DevNull)) {
+			t.Errorf("%s ends with status %d, and says %q", process, status, &said)
 		}
 	}
 }
