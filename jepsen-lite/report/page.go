@@ -81,16 +81,7 @@ func newPage(h *history.History, r *check.Results, o Options) *view {
 	for i := range 11 {
 		p.Ticks = append(p.Ticks, tick{At: float64(i) * 10, Text: short(end / 10 * int64(i))})
 	}
-	for _, x := range h.Phases {
-		m := mark{At: ms(x.At), Percent: percent(x.At, end), Name: x.V.Name}
-		if n := len(p.Phases); n > 0 && m.Percent > 92 && m.Percent-p.Phases[n-1].Percent < 12 {
-			p.Phases[n-1].Class = "late" // there is no room between the two for both names
-		}
-		if m.Percent > 94 {
-			m.Class = "late" // its name stands before it
-		}
-		p.Phases = append(p.Phases, m)
-	}
+	p.phases(h, end)
 	p.bands(h, end)
 	p.Rate = newRate(h, end)
 	p.Latency = newLatency(h)
@@ -104,6 +95,27 @@ func newPage(h *history.History, r *check.Results, o Options) *view {
 		p.Notes = append(p.Notes, fmt.Sprintf("the plot of latency shows %s of %s operations", humanize.Comma(PointsMax), humanize.Comma(int64(n))))
 	}
 	return p
+}
+
+// phases marks where each phase begins. Its name stands behind the mark, or before it ("late") when there is no room.
+func (p *view) phases(h *history.History, end int64) {
+	for _, x := range h.Phases {
+		m := mark{At: ms(x.At), Percent: percent(x.At, end), Name: x.V.Name}
+		if n := len(p.Phases); n > 0 {
+			before := &p.Phases[n-1]
+			gap, name := m.Percent-before.Percent, 100*float64(len(before.Name)+1)/letters
+			switch {
+			case gap < name && before.Percent < name:
+				before.Class = "unnamed"
+			case gap < name, m.Percent > 92 && gap < 12: // at the end both names would stand between the two
+				before.Class = "late"
+			}
+		}
+		if m.Percent > 94 {
+			m.Class = "late"
+		}
+		p.Phases = append(p.Phases, m)
+	}
 }
 
 func percent(at, end int64) float64 { return float64(at) / float64(end) * 100 }
@@ -312,7 +324,7 @@ func (p *view) bands(h *history.History, end int64) {
 
 const (
 	// bandRowsMax is how many rows of faults the page has room for, and letters how many letters its width has.
-	bandRowsMax, letters = 6, 180
+	bandRowsMax, letters = 6, 160
 	// targetsMax is how many targets the name of a fault has.
 	targetsMax = 3
 )

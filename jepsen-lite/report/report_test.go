@@ -369,3 +369,25 @@ func TestRoles_AskedSeldom_AreDrawnThrough(t *testing.T) {
 		}
 	}
 }
+
+// In a long run the faults begin soon after the steady phase. Its name stands before it then, or nowhere when there is no room.
+func TestPhases_CloseTogether_NamesDoNotCoverEachOther(t *testing.T) {
+	for _, x := range []struct {
+		steady, faults time.Duration
+		class          string
+	}{{2 * time.Second, 20 * time.Second, ""}, {8 * time.Second, 10 * time.Second, "late"}, {time.Second, 3 * time.Second, "unnamed"}} {
+		h, err := history.FromEvents([]history.Event{
+			{Run: &history.Run{Format: 1, Scenario: "x"}},
+			{At: int64(x.steady), Phase: &history.Phase{Name: history.PhaseSteady}},
+			{At: int64(x.faults), Phase: &history.Phase{Name: history.PhaseFaults}},
+			{At: int64(100 * time.Second), Phase: &history.Phase{Name: history.PhaseTeardown}},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		p := newPage(h, check.Run(h, check.Options{Only: []string{"run"}}), Options{})
+		if p.Phases[0].Class != x.class || p.Phases[1].Class != "" {
+			t.Errorf("steady at %v, faults at %v: %+v, want the first to be %q", x.steady, x.faults, p.Phases, x.class)
+		}
+	}
+}
