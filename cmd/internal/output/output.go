@@ -12,10 +12,11 @@ import (
 	"io"
 	"strings"
 	"text/tabwriter"
-	"unicode"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/berth/berth/internal/safetext"
 )
 
 // Format is how an answer is printed. It is a pflag.Value.
@@ -126,22 +127,12 @@ func (r *Rows) Row(cells ...any) {
 		if i > 0 {
 			_, _ = io.WriteString(r.w, "\t")
 		}
-		_, _ = io.WriteString(r.w, printable(s))
+		_, _ = io.WriteString(r.w, safetext.Line(s))
 	}
 	_, _ = io.WriteString(r.w, "\n")
 }
 
 // Line adds a line that is no part of the columns.
 func (r *Rows) Line(format string, args ...any) {
-	_, _ = io.WriteString(r.w, printable(fmt.Sprintf(format, args...))+"\n")
-}
-
-// printable keeps what comes from others from moving the cursor, turning the line around or making columns.
-func printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		if !unicode.IsGraphic(r) {
-			return unicode.ReplacementChar
-		}
-		return r
-	}, s)
+	_, _ = io.WriteString(r.w, safetext.Line(fmt.Sprintf(format, args...))+"\n")
 }
