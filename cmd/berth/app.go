@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
 	"strings"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/localcluster"
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
@@ -35,6 +35,8 @@ type app struct {
 	tracer  trace.TracerProvider // of the client; nil: nothing is traced
 	logger  *slog.Logger         // of the client; nil: nothing is logged
 
+	environmentNotes []string // the variables that change what the command creates
+
 	terminal func(io.Writer) bool // for tests; nil looks
 }
 
@@ -42,6 +44,7 @@ type app struct {
 func (a *app) run(ctx context.Context, args []string) int {
 	a.printer = output.Printer{Format: output.Table, Out: a.out}
 	root := a.root()
+	acceptTypedValues(root)
 	root.SetArgs(args)
 	root.SetIn(a.in)
 	root.SetOut(a.out)
@@ -61,6 +64,7 @@ Begin with:  berth dev        three servers and three demo members on this machi
              berth lookup cart/42
 
 Every flag can be given in the environment: --data-dir is BERTH_DATA_DIR. A flag beats the environment.
+Durations take the units ms, s, m, h, d and w. Lists are separated by commas.
 Exit status: 0 done, 1 other error, 2 wrong usage, 3 not there, 4 cluster unavailable, 5 lost to somebody else,
 6 not settled yet, 7 not allowed, 8 a check failed, 9 outcome unknown, 130 interrupted.`,
 		SilenceErrors: true,
@@ -69,7 +73,7 @@ Exit status: 0 done, 1 other error, 2 wrong usage, 3 not there, 4 cluster unavai
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.PersistentFlags().VarP(&a.printer.Format, "output", "o", strings.Join(output.Formats(), "|"))
-	root.PersistentPreRunE = func(c *cobra.Command, _ []string) error { return environment(c.Flags()) }
+	root.PersistentPreRunE = a.prepareFlags
 	root.AddGroup(
 		&cobra.Group{ID: "use", Title: "Identities:"},
 		&cobra.Group{ID: "look", Title: "The cluster:"},
@@ -98,23 +102,6 @@ func helpTopic(c *cobra.Command, args []string) error {
 		err = fmt.Errorf("unknown command %q for %q", rest[0], found.CommandPath())
 	}
 	return err
-}
-
-// notFromEnvironment marks a flag that counts on the command line alone.
-const notFromEnvironment = "berth_not_from_environment"
-
-// environment gives flags that are not on the command line the values of BERTH_ variables.
-func environment(flags *pflag.FlagSet) error {
-	var errs []error
-	flags.VisitAll(func(f *pflag.Flag) {
-		name := "BERTH_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
-		if v, ok := os.LookupEnv(name); ok && !f.Changed && f.Name != "help" && f.Annotations[notFromEnvironment] == nil {
-			if err := flags.Set(f.Name, v); err != nil {
-				errs = append(errs, usage("%s=%q: %v", name, v, err))
-			}
-		}
-	})
-	return errors.Join(errs...)
 }
 
 // noZeros refuses zeros that were given for flags where nothing stands for the default.
@@ -239,5 +226,7 @@ func (a *app) ask(f func(*lookupclient.Client) error) error {
 // warn has the client say what it cannot do at the moment: for commands that go on meanwhile, which would be silent.
 func (a *app) warn() { a.logger = slog.New(slog.NewTextHandler(a.err, nil)) }
 
-// say prints what is no answer.
-func (a *app) say(format string, args ...any) { _, _ = fmt.Fprintf(a.err, format+"\n", args...) }
+// say prints a message on standard error, with control and direction characters neutralized.
+func (a *app) say(format string, args ...any) {
+	_, _ = fmt.Fprintln(a.err, safetext.Lines(fmt.Sprintf(format, args...)))
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/internal/advertise"
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/placement"
 )
 
@@ -91,6 +92,6 @@ func (i *issuing) run(name string, server bool) error {
 		if !server && len(i.hosts) > 0 {
 			r.Line("it is for %s, as the one before", strings.Join(i.hosts, ", "))
 		}
-		r.Line("--tls-cert %s --tls-key %s --tls-ca %s", files.Cert, files.Key, files.CA)
+		r.Line("--tls-cert %s --tls-key %s --tls-ca %s", safetext.Shell(files.Cert), safetext.Shell(files.Key), safetext.Shell(files.CA))
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/berth/berth/cmd/internal/localcluster"
 	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/cmd/internal/telemetry"
+	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient"
 )
 
@@ -89,7 +90,7 @@ func (d *developing) run(ctx context.Context) error {
 	if d.config.Detach {
 		which := ""
 		if d.dir != "" {
-			which = " --data-dir " + localcluster.Command([]string{d.dir})
+			which = " --data-dir " + safetext.Shell(d.dir)
 		}
 		d.say("\nIt goes on in the background: berth dev status%[1]s, berth dev stop%[1]s.", which)
 		return nil
@@ -126,7 +127,7 @@ func (d *developing) show(s localcluster.State) error {
 	}
 	d.say("\ndata and logs in %s; loopback only, no encryption", s.Directory)
 	if d.dir != "" {
-		d.say("\n  export BERTH_SERVER=%s", strings.Join(s.Addresses(), ","))
+		d.say("\n  export BERTH_SERVER=%s", safetext.Shell(strings.Join(s.Addresses(), ",")))
 	}
 	id := s.Kinds
 	if len(id) == 0 {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
@@ -142,14 +143,15 @@ func (a *app) failAfter(reason apiv1.Reason, message string, metadata map[string
 		}
 		b, err := output.Marshal(e, false)
 		if err == nil {
-			a.say(`{"error":%s}`, b)
+			a.say(`{"error":%s}`, safetext.JSON(string(b)))
 			return
 		}
 	}
 	if reason != "" {
 		message = string(reason) + "  " + message
 	}
-	a.say("error: %s", strings.TrimSpace(message))
+	// Further lines are indented, so that no text in the message can pass for a hint or an error.
+	a.say("error: %s", strings.ReplaceAll(strings.TrimSpace(message), "\n", "\n       "))
 	if next != "" {
 		a.say("  next: %s", next)
 	}
@@ -170,12 +172,13 @@ func nextStep(e *lookupclient.Error) string {
 	case e.Reason == apiv1.ReasonLockHeld && permits != "":
 		fix = "Ask for it with --permits " + permits + ", or for another lock: this one can have another size when nobody holds it or waits for it."
 	}
-	if kind, key := e.Metadata["kind"], e.Metadata["key"]; kind != "" && key != "" {
-		fix = strings.ReplaceAll(fix, "KIND/KEY", kind+"/"+key)
-		fix = strings.ReplaceAll(fix, "KIND", kind)
-	}
 	if e.RetryAfter > 0 {
 		fix = strings.Replace(fix, "Ask again in a moment", fmt.Sprintf("Ask again in %v", e.RetryAfter), 1)
+	}
+	if kind, key := e.Metadata["kind"], e.Metadata["key"]; kind != "" && key != "" {
+		// One pass, and the last: a key can contain a placeholder. A kind never starts with a dash,
+		// so the word cannot pass for a flag, whatever the key starts with.
+		fix = strings.NewReplacer("KIND/KEY", safetext.Shell(kind+"/"+key), "KIND", safetext.Shell(kind)).Replace(fix)
 	}
 	return fix + "\n        berth explain " + string(e.Reason)
 }

@@ -33,7 +33,7 @@ func (a *app) explainCommand() *cobra.Command {
 		if len(args) == 0 {
 			return a.explainAll()
 		}
-		info, ok := apiv1.Reason(strings.ToUpper(args[0])).Info()
+		info, ok := apiv1.Reason(strings.ToUpper(strings.ReplaceAll(strings.TrimSpace(args[0]), "-", "_"))).Info()
 		if !ok {
 			return usage("there is no reason %q; berth explain lists all", args[0])
 		}

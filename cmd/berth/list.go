@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
@@ -100,7 +101,7 @@ func (l *listing) run(ctx context.Context) error {
 		}
 	}
 	if l.all.NextPageToken != "" {
-		l.say("%s more: --page %s, or --all", l.more(), l.all.NextPageToken)
+		l.say("%s more: --page %s, or --all", l.more(), safetext.Shell(l.all.NextPageToken))
 	}
 	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -272,7 +272,7 @@ func (a *app) listLocks(ctx context.Context, c *lookupclient.Client, req *apiv1.
 		}
 	})
 	if err == nil && all.NextPageToken != "" && a.printer.Format != output.JSON {
-		a.say("there are more after these %s: --page %s, or --all", humanize.Comma(int64(len(all.Locks))), strconv.Quote(all.NextPageToken))
+		a.say("there are more after these %s: --page %s, or --all", humanize.Comma(int64(len(all.Locks))), safetext.Shell(all.NextPageToken))
 	}
 	return err
 }

@@ -110,7 +110,7 @@ func (p *planning) read(v *snapshot.View) error {
 		p.what.Remove = append(p.what.Remove, placement.MemberID(name))
 	}
 	for _, text := range p.weigh {
-		name, weight, _ := strings.Cut(text, "=")
+		name, weight, _ := strings.Cut(trimPair(text), "=")
 		n, err := strconv.ParseUint(weight, 10, 32)
 		if err != nil {
 			return usage("--weight %.80q: want NAME=WEIGHT", text)
@@ -133,13 +133,13 @@ const noAddress = "unknown.invalid:1"
 // newMember reads a member that would join.
 func newMember(v *snapshot.View, text string) (m placement.Member, err error) {
 	name, rest, _ := strings.Cut(text, ",")
-	m.ID, m.Address = placement.MemberID(name), noAddress
+	m.ID, m.Address = placement.MemberID(strings.TrimSpace(name)), noAddress
 	for _, part := range strings.Split(rest, ",") {
-		if part == "" {
+		if part = trimPair(part); part == "" {
 			continue
 		}
 		key, value, _ := strings.Cut(part, "=")
-		switch key {
+		switch strings.ToLower(key) {
 		case "kinds":
 			m.Kinds = strings.Split(value, "+")
 		case "weight":

@@ -9,6 +9,8 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/schollz/progressbar/v3"
 	"golang.org/x/term"
+
+	"github.com/berth/berth/internal/safetext"
 )
 
 const (
@@ -38,7 +40,7 @@ type progress struct {
 
 func (a *app) progress(what string, total int64, shows ...progressbar.Option) *progress {
 	now := time.Now()
-	return &progress{app: a, what: what, total: total, shows: shows, begun: now, said: now, draws: a.isTerminal(a.err)}
+	return &progress{app: a, what: safetext.Line(what), total: total, shows: shows, begun: now, said: now, draws: a.isTerminal(a.err)}
 }
 
 // newProgress shows how far a stream of identities is. A log gets a line a second; where the answer itself scrolls by

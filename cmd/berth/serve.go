@@ -14,6 +14,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/cmd/internal/telemetry"
+	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
 )
@@ -115,7 +116,10 @@ func (s *serving) run(ctx context.Context) error {
 		return usage("--read-leases %q: there are on and off", s.leases)
 	}
 	s.config.NoReadLeases = s.leases == "off"
-	s.config.Logger = hclog.New(&hclog.LoggerOptions{Name: s.config.Name, Level: level, Output: s.err, JSONFormat: s.format == "json"})
+	s.config.Logger = s.newLogger(level)
+	for _, note := range s.environmentNotes {
+		s.config.Logger.Info(note)
+	}
 	s.config.Version = thisVersion().Version
 	var err error
 	if s.telemetry, err = startTelemetry(s.otlp, "berth", s.config.Name, func(text string) { s.config.Logger.Warn(text) }); err != nil {
@@ -130,6 +134,15 @@ func (s *serving) run(ctx context.Context) error {
 		}
 		s.config.Logger.Info("opening again", "reason", err)
 	}
+}
+
+// newLogger returns the server's logger. hclog writes messages, and some values, unescaped.
+func (s *serving) newLogger(level hclog.Level) hclog.Logger {
+	out := safetext.Writer{Out: s.err, Filter: safetext.Lines}
+	if s.format == "json" {
+		out.Filter = safetext.JSON
+	}
+	return hclog.New(&hclog.LoggerOptions{Name: s.config.Name, Level: level, Output: out, JSONFormat: s.format == "json"})
 }
 
 // closeTimeout bounds the handing over of a server that is told to end.

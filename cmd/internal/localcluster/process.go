@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/berth/berth/internal/safetext"
 )
 
 // alive says whether there is a process of that number.
@@ -124,9 +126,7 @@ func (p *Process) Command() string { return Command(p.Args) }
 func Command(args []string) string {
 	quoted := make([]string, len(args))
 	for i, a := range args {
-		if quoted[i] = a; a == "" || strings.ContainsAny(a, " \t'\"$\\*?;&|<>()") {
-			quoted[i] = "'" + strings.ReplaceAll(a, "'", `'\''`) + "'"
-		}
+		quoted[i] = safetext.Shell(a)
 	}
 	return strings.Join(quoted, " ")
 }
