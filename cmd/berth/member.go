@@ -40,7 +40,11 @@ func memberTable(r *output.Rows, members ...*apiv1.Member) {
 		if m.Capacity > 0 {
 			capacity = humanize.Comma(int64(m.Capacity))
 		}
-		r.Row(m.Name, m.Address, strings.ToLower(m.State.String()), leaseLeft(m), humanize.Comma(int64(m.Settled)), humanize.Comma(int64(m.Pending)),
+		state := strings.ToLower(m.State.String())
+		if m.State == apiv1.Member_UNSPECIFIED {
+			state = "gone"
+		}
+		r.Row(m.Name, m.Address, state, leaseLeft(m), humanize.Comma(int64(m.Settled)), humanize.Comma(int64(m.Pending)),
 			strings.Join(m.Kinds, ","), m.Weight, capacity, m.Incarnation)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/cmd/internal/output"
@@ -24,16 +25,15 @@ func (a *app) memberDrainCommand() *cobra.Command {
 	var rate uint32
 	c := command("drain NAME", "Take everything from a member in order, and give it nothing new", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
 		return a.ask(func(c *lookupclient.Client) error {
-			if err := a.drain(ctx, c, &apiv1.DrainMemberRequest{Name: args[0], Rate: rate}); err != nil || wait == 0 {
-				return err
-			}
-			return a.awaitDrained(ctx, c, args[0], wait)
+			return a.drain(ctx, c, &apiv1.DrainMemberRequest{Name: args[0], Rate: rate}, wait)
 		})
 	})
 	c.Long = `Give a member nothing new, and ask it to stop and to release what it owns, some at a time. Identities that it has released are
 placed on other members when somebody asks for them. berth member list shows how much is left. It goes on when the leader
 changes, until berth member undrain. A process that joins again, since it was started anew or had lost its lease, drains no longer:
-to keep one away, block it.`
+to keep one away, block it.
+
+With --wait, it prints the state of the member after the wait, also if the wait times out.`
 	c.Example = `  berth member drain host-3
   berth member drain host-3 --rate 200 --wait 5m`
 	c.Flags().Uint32Var(&rate, "rate", 0, "the most placements a second that it is asked for (0: as many as it can let go)")
@@ -45,7 +45,7 @@ to keep one away, block it.`
 func (a *app) memberUndrainCommand() *cobra.Command {
 	c := command("undrain NAME", "Let a member be given new placements again", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
 		return a.ask(func(c *lookupclient.Client) error {
-			return a.drain(ctx, c, &apiv1.DrainMemberRequest{Name: args[0], Off: true})
+			return a.drain(ctx, c, &apiv1.DrainMemberRequest{Name: args[0], Off: true}, 0)
 		})
 	})
 	c.Example = "  berth member undrain host-3"
@@ -53,21 +53,43 @@ func (a *app) memberUndrainCommand() *cobra.Command {
 	return c
 }
 
-func (a *app) drain(ctx context.Context, c *lookupclient.Client, req *apiv1.DrainMemberRequest) error {
-	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+// drain starts or ends a drain, waits unless wait is zero, and prints the last state that it saw.
+func (a *app) drain(ctx context.Context, c *lookupclient.Client, req *apiv1.DrainMemberRequest, wait time.Duration) error {
+	call, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
-	resp, err := apiv1.NewMembersClient(c.Conn()).DrainMember(ctx, req)
+	resp, err := apiv1.NewMembersClient(c.Conn()).DrainMember(call, req)
 	if err != nil {
 		return err
 	}
 	if resp.Member == nil {
 		return fmt.Errorf("member %s has ended meanwhile", req.Name)
 	}
-	return a.printer.Print(resp, func(r *output.Rows) { memberTable(r, resp.Member) })
+	if wait != 0 {
+		err = a.awaitDrained(ctx, c, resp, wait)
+	}
+	return errors.Join(err, a.printer.Print(resp, func(r *output.Rows) { memberTable(r, resp.Member) }))
+}
+
+// latestIncarnation returns the newest incarnation of a member in a list. If the list has none,
+// the member has left or expired; the result then has no state and owns nothing.
+func latestIncarnation(list []*apiv1.Member, last *apiv1.Member) *apiv1.Member {
+	var latest *apiv1.Member
+	for _, m := range list {
+		if m.Name == last.Name && m.Incarnation >= latest.GetIncarnation() {
+			latest = m
+		}
+	}
+	if latest == nil {
+		latest = proto.CloneOf(last)
+		latest.State, latest.LeaseLeft, latest.Settled, latest.Pending = apiv1.Member_UNSPECIFIED, nil, 0, 0
+	}
+	return latest
 }
 
 // awaitDrained waits until no incarnation of a member owns anything, and no server answers any more that one does.
-func (a *app) awaitDrained(ctx context.Context, c *lookupclient.Client, name string, wait time.Duration) error {
+// It keeps state up to date.
+func (a *app) awaitDrained(ctx context.Context, c *lookupclient.Client, state *apiv1.DrainMemberResponse, wait time.Duration) error {
+	name := state.Member.Name
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	say := a.waiting()
@@ -76,6 +98,9 @@ func (a *app) awaitDrained(ctx context.Context, c *lookupclient.Client, name str
 		resp, err := apiv1.NewMembersClient(c.Conn()).ListMembers(ctx, &apiv1.ListMembersRequest{})
 		if err != nil && ctx.Err() == nil {
 			return err
+		}
+		if err == nil {
+			state.Member, state.Read = latestIncarnation(resp.Members, state.Member), resp.Read
 		}
 		left := int64(0)
 		for _, m := range resp.GetMembers() {

@@ -229,7 +229,7 @@ func (s *rejoining) ListMembers(context.Context, *apiv1.ListMembersRequest) (*ap
 // Whoever waits for a drain is about to stop the machine: that it owns nothing is no answer for a member that is given placements again.
 func TestDrain_MemberJoinsAgain_IsNoSuccess(t *testing.T) {
 	said := asks(t, func(g *grpc.Server) { apiv1.RegisterMembersServer(g, &rejoining{}) }, func(ctx context.Context, a *app, c *lookupclient.Client) {
-		if err := a.awaitDrained(ctx, c, "host-1", time.Minute); a.report(ctx, err) != exitLost {
+		if err := a.awaitDrained(ctx, c, &apiv1.DrainMemberResponse{Member: &apiv1.Member{Name: "host-1"}}, time.Minute); a.report(ctx, err) != exitLost {
 			t.Errorf("it ends with %v", err)
 		}
 	})
