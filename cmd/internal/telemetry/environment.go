@@ -1,70 +1,160 @@
 package telemetry
 
 import (
-	"errors"
 	"fmt"
+	"math"
 	"net/url"
 	"os"
+	"slices"
+	"strconv"
 	"strings"
+	"time"
+
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+
+	"github.com/berth/berth/internal/typed"
 )
 
-// wanted says what is sent.
-type wanted struct{ traces, metrics bool }
-
-// wanted finds out what is sent: both when there is an endpoint, unless the environment says otherwise.
-func (c *Config) wanted() (w wanted, err error) {
-	err = CheckEndpoint(c.Endpoint)
-	if strings.EqualFold(os.Getenv("OTEL_SDK_DISABLED"), "true") {
-		return w, err
-	}
-	var errs [2]error
-	w.traces, errs[0] = c.signal("TRACES")
-	w.metrics, errs[1] = c.signal("METRICS")
-	return w, errors.Join(err, errs[0], errs[1])
+// export says whether and how one signal, traces or metrics, is sent.
+type export struct {
+	on       bool
+	endpoint string // empty for the exporter's default
+	gzip     bool
 }
 
-// signal says whether traces, or metrics, are sent.
-func (c *Config) signal(name string) (bool, error) {
-	exporter := os.Getenv("OTEL_" + name + "_EXPORTER")
-	if exporter == "none" {
-		return false, nil
+// settings reads the OTEL_ variables. As the OpenTelemetry specification requires, it reads enums
+// in any letter case, and it ignores a value that it does not support, with a warning.
+type settings struct {
+	endpoint string       // Config.Endpoint
+	say      func(string) // Config.Say
+	warnings []string
+}
+
+// exports returns how traces and metrics are sent. An endpoint turns both on, unless the
+// environment turns them off.
+func (s *settings) exports() (traces, metrics export) {
+	if s.enum([]string{"true", "false"}, "OTEL_SDK_DISABLED") == "true" {
+		return export{}, export{}
 	}
-	variable, value := first("OTEL_EXPORTER_OTLP_"+name+"_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT")
-	if c.Endpoint == "" && value == "" {
-		return exporter == "otlp", nil
+	traces, metrics = s.signal("TRACES"), s.signal("METRICS")
+	if traces.on {
+		s.enumList("OTEL_PROPAGATORS", "tracecontext")
 	}
-	if exporter != "" && exporter != "otlp" {
-		return false, fmt.Errorf("OTEL_%s_EXPORTER=%.80q: there are otlp and none", name, exporter)
+	return traces, metrics
+}
+
+// signal returns how TRACES or METRICS are sent.
+func (s *settings) signal(name string) export {
+	variables := func(option string) []string {
+		return []string{"OTEL_EXPORTER_OTLP_" + name + "_" + option, "OTEL_EXPORTER_OTLP_" + option}
 	}
-	if c.Endpoint != "" {
-		return true, nil
+	exporters := s.enumList("OTEL_"+name+"_EXPORTER", "otlp", "none")
+	if slices.Contains(exporters, "none") {
+		return export{}
 	}
-	if variable, protocol := first("OTEL_EXPORTER_OTLP_"+name+"_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"); protocol != "" && protocol != "grpc" {
-		return false, fmt.Errorf("%s=%.80q: there is grpc alone", variable, protocol)
+	e := export{endpoint: s.endpoint}
+	if e.endpoint == "" {
+		var variable string
+		variable, e.endpoint = first(variables("ENDPOINT")...)
+		if err := CheckEndpoint(e.endpoint); err != nil {
+			// A fallback would send the data to a collector that the operator did not choose.
+			s.warn("%s are not sent: invalid %s %v", strings.ToLower(name), variable, err)
+			return export{}
+		}
 	}
-	if err := CheckEndpoint(value); err != nil {
-		return false, fmt.Errorf("%s: %w", variable, err)
+	if e.endpoint == "" && !slices.Contains(exporters, "otlp") {
+		return export{}
 	}
-	return true, nil
+	if s.endpoint == "" {
+		s.enum([]string{"grpc"}, variables("PROTOCOL")...)
+	}
+	e.on, e.gzip = true, s.enum([]string{"gzip", "none"}, variables("COMPRESSION")...) == "gzip"
+	return e
+}
+
+// queueMax bounds the span queue, which the SDK allocates at the start.
+const queueMax = 1 << 20
+
+// batchOptions returns the settings of the span queue. The SDK would read the variables itself,
+// but it ignores text without a warning, and panics on a negative size.
+func (s *settings) batchOptions() []sdktrace.BatchSpanProcessorOption {
+	queue := s.integer("OTEL_BSP_MAX_QUEUE_SIZE", 1, queueMax, sdktrace.DefaultMaxQueueSize)
+	batch := s.integer("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", 1, queueMax, sdktrace.DefaultMaxExportBatchSize)
+	delay := s.integer("OTEL_BSP_SCHEDULE_DELAY", 1, math.MaxInt32, sdktrace.DefaultScheduleDelay)
+	timeout := s.integer("OTEL_BSP_EXPORT_TIMEOUT", 0, math.MaxInt32, sdktrace.DefaultExportTimeout)
+	return []sdktrace.BatchSpanProcessorOption{
+		sdktrace.WithMaxQueueSize(queue), sdktrace.WithMaxExportBatchSize(min(batch, queue)),
+		sdktrace.WithBatchTimeout(time.Duration(delay) * time.Millisecond),
+		sdktrace.WithExportTimeout(time.Duration(timeout) * time.Millisecond),
+	}
+}
+
+// integer returns the value of a variable, or fallback if it is unset or out of range.
+func (s *settings) integer(variable string, least, most, fallback int) int {
+	_, value := first(variable)
+	if n, err := strconv.Atoi(value); err == nil && least <= n && n <= most {
+		return n
+	}
+	if value != "" {
+		s.warn("ignoring %.80q in %s: must be an integer from %d to %d", value, variable, least, most)
+	}
+	return fallback
+}
+
+// enum returns the first supported value among the variables, or the empty string.
+func (s *settings) enum(supported []string, variables ...string) string {
+	for _, variable := range variables {
+		if name := s.match(variable, os.Getenv(variable), supported); name != "" {
+			return name
+		}
+	}
+	return ""
+}
+
+// enumList returns the supported values in a comma-separated variable.
+func (s *settings) enumList(variable string, supported ...string) (names []string) {
+	for value := range strings.SplitSeq(os.Getenv(variable), ",") {
+		if name := s.match(variable, value, supported); name != "" {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// match returns the supported spelling of a value, or the empty string.
+func (s *settings) match(variable, value string, supported []string) string {
+	name, ok := typed.Enum(value, supported...)
+	if value = strings.TrimSpace(value); !ok && value != "" {
+		s.warn("ignoring %.80q in %s: berth supports only %s", value, variable, strings.Join(supported, " and "))
+	}
+	return name
+}
+
+// warn reports a warning once: both signals read some of the variables.
+func (s *settings) warn(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(s.warnings, text) {
+		s.warnings = append(s.warnings, text)
+		s.say(text)
+	}
 }
 
 // first is the first of the variables that is set to something.
 func first(names ...string) (name, value string) {
 	for _, name := range names {
-		if v := os.Getenv(name); v != "" {
+		if v := strings.TrimSpace(os.Getenv(name)); v != "" {
 			return name, v
 		}
 	}
 	return "", ""
 }
 
-// CheckEndpoint looks at an endpoint; the empty one is none.
+// CheckEndpoint validates an endpoint; the empty one is none. Only https:// has a default port, 443.
 func CheckEndpoint(s string) error {
 	if s == "" {
 		return nil
 	}
 	u, err := url.Parse(s)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.Port() == "" {
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.Port() == "" && u.Scheme == "http" {
 		return fmt.Errorf("%.80q: want http://HOST:PORT of a collector's OTLP over gRPC, or https://HOST:PORT with encryption", s)
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/go-logr/logr/funcr"
 	"github.com/prometheus/client_golang/prometheus"
 	bridge "go.opentelemetry.io/contrib/bridges/prometheus"
 	"go.opentelemetry.io/otel"
@@ -46,30 +47,37 @@ type Telemetry struct {
 }
 
 // Start makes what Config and environment ask for, and returns nil when that is nothing. It does not wait for the collector.
-// The errors are faults of Endpoint and of the environment.
+// An invalid Endpoint is an error. An invalid environment variable only causes a warning.
 func Start(c Config) (*Telemetry, error) {
-	w, err := c.wanted()
-	if err != nil || !w.traces && !w.metrics {
+	if err := CheckEndpoint(c.Endpoint); err != nil {
 		return nil, err
 	}
+	env := settings{endpoint: c.Endpoint, say: c.Say}
+	traces, metrics := env.exports()
+	if !traces.on && !metrics.on {
+		return nil, nil
+	}
+	// The SDK reads the other variables. Report each of its warnings now, and throttle later ones.
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { c.Say("telemetry: " + err.Error()) }))
+	defer otel.SetErrorHandler(newTeller("telemetry", c.Say))
+	otel.SetLogger(funcr.New(func(_, text string) { c.Say("telemetry: " + text) }, funcr.Options{Verbosity: 1})) // errors and warnings
 	ctx := context.Background()
 	r, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithAttributes(
 		attribute.String("service.name", c.Service), attribute.String("service.instance.id", c.Instance), attribute.String("service.version", c.Version),
 	), resource.WithFromEnv())
-	if err != nil {
-		return nil, err
+	if err != nil { // r has the valid attributes.
+		c.Say("ignoring a part of OTEL_RESOURCE_ATTRIBUTES: " + err.Error())
 	}
 	t := &Telemetry{teller: newTeller("the collector has not taken what was left", c.Say)}
-	otel.SetErrorHandler(newTeller("telemetry", c.Say)) // what the library finds by itself
-	if w.traces {
-		e, err := c.spanExporter(ctx)
+	if traces.on {
+		e, err := c.spanExporter(ctx, traces)
 		if err != nil {
 			return nil, err
 		}
-		t.traces = sdktrace.NewTracerProvider(sdktrace.WithResource(r), sdktrace.WithBatcher(e))
+		t.traces = sdktrace.NewTracerProvider(sdktrace.WithResource(r), sdktrace.WithBatcher(e, env.batchOptions()...))
 	}
-	if w.metrics {
-		e, err := c.metricExporter(ctx)
+	if metrics.on {
+		e, err := c.metricExporter(ctx, metrics)
 		if err != nil {
 			return nil, errors.Join(err, t.stop(ctx))
 		}
@@ -79,10 +87,13 @@ func Start(c Config) (*Telemetry, error) {
 	return t, nil
 }
 
-func (c *Config) spanExporter(ctx context.Context) (sdktrace.SpanExporter, error) {
+func (c *Config) spanExporter(ctx context.Context, to export) (sdktrace.SpanExporter, error) {
 	options := []otlptracegrpc.Option{otlptracegrpc.WithRetry(otlptracegrpc.RetryConfig{Enabled: true, InitialInterval: retryFirst, MaxInterval: retryMost, MaxElapsedTime: retryEnd})}
-	if c.Endpoint != "" {
-		options = append(options, otlptracegrpc.WithEndpointURL(c.Endpoint))
+	if to.endpoint != "" { // Also from the environment, where OTEL_EXPORTER_OTLP_INSECURE would override https://.
+		options = append(options, otlptracegrpc.WithEndpointURL(to.endpoint))
+	}
+	if to.gzip {
+		options = append(options, otlptracegrpc.WithCompressor("gzip"))
 	}
 	e, err := otlptracegrpc.New(ctx, options...)
 	if err != nil {
@@ -91,10 +102,13 @@ func (c *Config) spanExporter(ctx context.Context) (sdktrace.SpanExporter, error
 	return &spanExporter{e, newTeller("the collector does not take traces, which are dropped", c.Say)}, nil
 }
 
-func (c *Config) metricExporter(ctx context.Context) (sdkmetric.Exporter, error) {
+func (c *Config) metricExporter(ctx context.Context, to export) (sdkmetric.Exporter, error) {
 	options := []otlpmetricgrpc.Option{otlpmetricgrpc.WithRetry(otlpmetricgrpc.RetryConfig{Enabled: true, InitialInterval: retryFirst, MaxInterval: retryMost, MaxElapsedTime: retryEnd})}
-	if c.Endpoint != "" {
-		options = append(options, otlpmetricgrpc.WithEndpointURL(c.Endpoint))
+	if to.endpoint != "" {
+		options = append(options, otlpmetricgrpc.WithEndpointURL(to.endpoint))
+	}
+	if to.gzip {
+		options = append(options, otlpmetricgrpc.WithCompressor("gzip"))
 	}
 	e, err := otlpmetricgrpc.New(ctx, options...)
 	if err != nil {

@@ -67,52 +67,6 @@ func environment(t *testing.T, pairs ...string) {
 	}
 }
 
-func TestConfig_Wanted(t *testing.T) {
-	const at = "http://127.0.0.1:1"
-	for _, tt := range []struct {
-		name     string
-		endpoint string
-		env      []string
-		want     wanted
-		fault    string // part of the error
-	}{
-		{"nothing", "", nil, wanted{}, ""},
-		{"the flag", at, nil, wanted{true, true}, ""},
-		{"the environment", "", []string{"EXPORTER_OTLP_ENDPOINT", at}, wanted{true, true}, ""},
-		{"traces alone have an endpoint", "", []string{"EXPORTER_OTLP_TRACES_ENDPOINT", "https://c:4317"}, wanted{true, false}, ""},
-		{"metrics alone have an endpoint", "", []string{"EXPORTER_OTLP_METRICS_ENDPOINT", at}, wanted{false, true}, ""},
-		{"no traces", at, []string{"TRACES_EXPORTER", "none"}, wanted{false, true}, ""},
-		{"no metrics", "", []string{"METRICS_EXPORTER", "none", "EXPORTER_OTLP_ENDPOINT", at}, wanted{true, false}, ""},
-		{"an exporter, and no endpoint", "", []string{"TRACES_EXPORTER", "otlp", "METRICS_EXPORTER", "prometheus"}, wanted{true, false}, ""},
-		{"disabled", at, []string{"SDK_DISABLED", "TRUE"}, wanted{}, ""},
-		{"another exporter", at, []string{"TRACES_EXPORTER", "zipkin"}, wanted{}, "OTEL_TRACES_EXPORTER"},
-		{"another protocol", "", []string{"EXPORTER_OTLP_ENDPOINT", at, "EXPORTER_OTLP_PROTOCOL", "http/protobuf"}, wanted{}, "OTEL_EXPORTER_OTLP_PROTOCOL"},
-		{"another protocol of metrics", "", []string{"EXPORTER_OTLP_ENDPOINT", at, "EXPORTER_OTLP_METRICS_PROTOCOL", "http/json"}, wanted{}, "OTEL_EXPORTER_OTLP_METRICS_PROTOCOL"},
-		{"grpc", "", []string{"EXPORTER_OTLP_ENDPOINT", at, "EXPORTER_OTLP_PROTOCOL", "grpc"}, wanted{true, true}, ""},
-		{"no URL in the flag", "collector:4317", nil, wanted{}, "want http://HOST:PORT"},
-		{"no URL in the environment", "", []string{"EXPORTER_OTLP_TRACES_ENDPOINT", "collector"}, wanted{}, "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"},
-		{"no port", "http://collector", nil, wanted{}, "want http://HOST:PORT"},
-		{"another scheme", "unix://collector:1", nil, wanted{}, "want http://HOST:PORT"},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			environment(t, tt.env...)
-			got, err := (&Config{Endpoint: tt.endpoint}).wanted()
-			if tt.fault == "" && (err != nil || got != tt.want) {
-				t.Errorf("%+v, %v, want %+v", got, err, tt.want)
-			}
-			if tt.fault != "" && (err == nil || !strings.Contains(err.Error(), tt.fault)) {
-				t.Errorf("%v, want an error with %q", err, tt.fault)
-			}
-			if tt.fault == "" {
-				return
-			}
-			if s, err := Start(Config{Endpoint: tt.endpoint}); s != nil || err == nil {
-				t.Errorf("started: %v, %v", s, err)
-			}
-		})
-	}
-}
-
 // What is not asked for does nothing.
 func TestStart_Nothing_IsNil(t *testing.T) {
 	environment(t)
