@@ -2,7 +2,10 @@
 
 package main
 
-import "syscall"
+import (
+	"os/signal"
+	"syscall"
+)
 
 // childAttributes are none: the system does not tell a child that the process that started it has died.
 func childAttributes() *syscall.SysProcAttr { return nil }
@@ -10,5 +13,13 @@ func childAttributes() *syscall.SysProcAttr { return nil }
 // groupAttributes give a child a process group of its own: Ctrl-C is its parent's.
 func groupAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// marked is nobody: the system does not show what environment a process has.
-func marked(string) []int { return nil }
+// The following functions need Linux. Without them, a processTree tracks only its command.
+
+func adoptOrphans()            {}
+func listProcesses() []process { return nil }
+func isListed(int) bool        { return false }
+func hasEnv(int, string) bool  { return false }
+func ignoreReservedSignals()   {}
+
+// ignoredByParent reports whether berth was started with sig ignored.
+func ignoredByParent(sig syscall.Signal) bool { return signal.Ignored(sig) }

@@ -3,8 +3,8 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
 	"net"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -124,19 +124,10 @@ func serveLocks(t *testing.T, server interface {
 
 // Who has lost the lock is told so when the command has ended, and not when the cluster could have been told, too.
 func TestLockRun_ClusterIsGone_EndsWithTheCommand(t *testing.T) {
-	c, err := lookupclient.Open(lookupclient.Config{Servers: []string{serveDeaf(t)}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = c.Close() }()
-	var out bytes.Buffer
-	r := &lockRun{
-		app:   &app{timeout: time.Hour, out: &out, err: &out},
-		flags: lockFlags{ttl: time.Second, holder: "me"}, grace: time.Second, name: "nightly", command: []string{"sleep", "1000"},
-	}
-	err = r.hold(t.Context(), c, placement.LockExclusive)
-	var lost *statusError
-	if !errors.As(err, &lost) || lost.status != exitLost {
-		t.Errorf("it ended with %v, and said:\n%s", err, &out)
+	ctx, cancel := context.WithTimeout(t.Context(), scriptPatience) // shorter than --timeout
+	defer cancel()
+	c := exec.CommandContext(ctx, binary, "lock", "run", "nightly", "--server", serveDeaf(t), "--timeout", "1m", "--ttl", "1s", "--", "sleep", "1000")
+	if out, err := c.CombinedOutput(); c.ProcessState.ExitCode() != exitLost {
+		t.Errorf("berth exited with %v and printed:\n%s", err, out)
 	}
 }

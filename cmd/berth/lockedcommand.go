@@ -2,148 +2,199 @@ package main
 
 import (
 	"context"
-	"crypto/rand"
-	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"runtime"
-	"slices"
-	"strings"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
-
-// lockedCommand is a command that may run only as long as a lock is held, with everything that it starts.
-type lockedCommand struct {
-	cmd   *exec.Cmd
-	grace time.Duration // how long it may take to end
-	// mark is an entry of the environment that the command has, and what it starts has from it: whatever session, group or
-	// parent such a process has by now, it is known by that.
-	mark string
-}
-
-func newLockedCommand(args []string, grace time.Duration) *lockedCommand {
-	c := &lockedCommand{cmd: exec.Command(args[0], args[1:]...), grace: grace, mark: "BERTH_LOCK_RUN=" + rand.Text()}
-	c.cmd.Env = append(os.Environ(), c.mark)
-	c.cmd.SysProcAttr = childAttributes()
-	c.cmd.WaitDelay = max(grace, time.Millisecond) // for its output, which others may hold open
-	return c
-}
-
-// run runs the command until it ends by itself, or by a signal, or one of the contexts does: but for the first, nothing is left of it when run
-// returns. Its error is that of exec.Cmd.Run.
-func (c *lockedCommand) run(ctx, held context.Context) error {
-	begun, ended := make(chan error, 1), make(chan error, 1)
-	go func() { // a thread of its own: the child is bound to the life of the one that started it
-		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
-		err := c.cmd.Start()
-		begun <- err
-		if err == nil {
-			ended <- c.cmd.Wait()
-		}
-	}()
-	if err := <-begun; err != nil {
-		return err
-	}
-	select {
-	case err := <-ended:
-		var exit *exec.ExitError
-		if !errors.As(err, &exit) || exit.ExitCode() >= 0 {
-			return err
-		}
-		ended <- err // a signal has ended it, and what it has started may go on
-		select {
-		case <-ctx.Done(): // berth was told by the same terminal
-		case <-held.Done():
-		case <-time.After(endingTick):
-		}
-	case <-ctx.Done():
-	case <-held.Done():
-	}
-	left := c.end(ctx, held)
-	select {
-	case err := <-ended:
-		if !left {
-			return err
-		}
-	case <-time.After(killing):
-	}
-	return errGoesOn
-}
-
-// errGoesOn is the error of a command that goes on, or something that it has started: it waits for a disk, or is another user's, as under sudo.
-var errGoesOn = errors.New("it was to end, and goes on")
 
 const (
-	// endingTick is how often those that have to end are looked for: they may start others meanwhile.
-	endingTick = 20 * time.Millisecond
-	// killing is how long it may take until a process that was killed is gone.
-	killing = time.Second
+	// pollInterval is how often berth lists the processes of a job that it stops or suspends.
+	pollInterval = 20 * time.Millisecond
+	// signalLatency is how long berth waits for its own copy of a signal that may have been sent to
+	// the whole process group. The command can exit before that copy arrives.
+	signalLatency = 200 * time.Millisecond
+	// killTimeout is how long a process may take to exit after SIGKILL.
+	killTimeout = time.Second
+	// survivorInterval replaces pollInterval after killTimeout, because that wait has no limit.
+	survivorInterval = 500 * time.Millisecond
 )
 
-// end has the command end, and all that it has started: they are asked to, and killed when the grace is over. Whom the terminal has
-// told is given the grace before that, too, as long as the lock is held. It says whether any of them is left.
-func (c *lockedCommand) end(ctx, held context.Context) bool {
-	var asked time.Time // when they were
-	told := map[int]bool{}
-	heard, begin := heardFromTerminal(ctx), time.Now()
+// heldLock is the part of a lookupclient.Lock that a lockedCommand uses.
+type heldLock interface {
+	Context() context.Context
+	Check() error
+}
+
+// lockedCommand runs a command only while a lock is held. The job is the command and every process
+// that it starts, directly or not.
+//
+// It takes over the signal handling, the standard files and the children of the whole process, so a
+// process can run only one, and tests have to use the berth binary.
+type lockedCommand struct {
+	lock  heldLock
+	grace time.Duration // between SIGTERM and SIGKILL
+	note  func(format string, args ...any)
+
+	job       *processTree
+	signals   chan os.Signal
+	forwarded bool // the command was sent a signal that may have made it exit
+	suspended bool // berth has suspended the job and itself
+	overdue   bool // the lock was lost while berth was suspended, so there is no time for the grace
+}
+
+// survivorsError reports that the lock was lost and that berth could not kill all of the job. Such
+// a process belongs to another user, as under sudo, or is blocked in the kernel.
+type survivorsError struct{ pids []int }
+
+// Error names the processes.
+func (e *survivorsError) Error() string {
+	return "the job is still running and cannot be killed" + formatPIDs(e.pids)
+}
+
+// formatPIDs returns a suffix for a message. pids is empty if /proc hides the processes.
+func formatPIDs(pids []int) string {
+	if len(pids) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" (pids %v)", pids[:min(len(pids), 10)])
+}
+
+// run runs cmd and returns its exit status as a shell reports it. If berth receives a stop signal,
+// the lock is lost, or a signal may have ended the command, run stops the whole job before it
+// returns. The error is ctx's, that of starting cmd, or a *survivorsError.
+func (c *lockedCommand) run(ctx context.Context, cmd *exec.Cmd) (status int, err error) {
+	runtime.LockOSThread() // Linux kills the command when the thread that started it exits
+	defer runtime.UnlockOSThread()
+	ctx, c.signals = catchSignals(ctx)
+	defer ignoreSuspendSignals()
+	if err := ctx.Err(); err != nil {
+		return 0, err
+	}
+	if c.job, err = startProcessTree(cmd); err != nil {
+		return 0, err
+	}
+	ignoreReservedSignals()
+	if c.supervise(ctx) {
+		err = c.stop(sentByTerminal(ctx))
+	}
+	return c.job.status, err
+}
+
+// supervise handles signals while the command runs, and reports whether the job has to be stopped.
+func (c *lockedCommand) supervise(ctx context.Context) bool {
+	var settled <-chan time.Time // set when the command has exited and left processes behind
 	for {
-		left, pid := marked(c.mark), c.cmd.Process.Pid
-		if err := c.cmd.Process.Signal(syscall.Signal(0)); (err == nil || errors.Is(err, os.ErrPermission)) && !slices.Contains(left, pid) {
-			left = append(left, pid) // a program may write over its environment, or be another user's
+		select {
+		case <-ctx.Done():
+			return true
+		case <-c.lock.Context().Done():
+			return true
+		case sig := <-c.signals:
+			if isSuspendSignal(sig) && !c.job.exited {
+				c.suspend(ctx)
+			} else {
+				c.handle(sig)
+			}
+		case <-settled:
+			if c.forwarded || diedOfSignal(c.job.status) || ctx.Err() != nil || c.lock.Check() != nil {
+				return true
+			}
+			if left, running := c.job.remaining(); running {
+				c.note("note: the command left background processes%s, which the lock no longer covers", formatPIDs(pidsOf(left)))
+			}
+			return false
 		}
-		now := time.Now()
-		if asked.IsZero() && (!heard || held.Err() != nil || now.Sub(begin) >= c.grace) {
-			asked = now
+		if c.job.exited && settled == nil {
+			if _, running := c.job.remaining(); !running {
+				return false
+			}
+			settled = time.After(signalLatency)
 		}
-		switch since := now.Sub(asked); {
-		case len(left) == 0 || !asked.IsZero() && since > c.grace+killing:
-			return len(left) > 0
-		case asked.IsZero():
-		default:
-			for _, p := range left {
-				if since >= c.grace {
-					_ = syscall.Kill(p, syscall.SIGKILL) // it may have ended
-				} else if !told[p] {
-					_ = syscall.Kill(p, syscall.SIGTERM)
-					told[p] = true
-				}
+	}
+}
+
+// diedOfSignal reports whether an exit status is what a shell uses for a death by a signal.
+func diedOfSignal(status int) bool { return status > 128 && status <= 128+signalMax }
+
+// handle handles a signal other than a stop signal. It drops suspend signals.
+func (c *lockedCommand) handle(sig os.Signal) {
+	switch {
+	case sig == syscall.SIGCHLD:
+		c.job.reap()
+	case sig == syscall.SIGCONT:
+		c.resume()
+	case !isSuspendSignal(sig):
+		c.forwarded = c.forwarded || sig != syscall.SIGWINCH
+		_ = c.job.signalCommand(sig.(syscall.Signal)) // fails for another user's command
+	}
+}
+
+// sleep handles signals for the duration d.
+func (c *lockedCommand) sleep(d time.Duration) {
+	for done := time.After(d); ; {
+		select {
+		case sig := <-c.signals:
+			c.handle(sig)
+		case <-done:
+			return
+		}
+	}
+}
+
+// stop sends SIGTERM to every process of the job, and SIGKILL after the grace. If the terminal has
+// signaled the job already, it first gets the grace to exit by itself. stop returns when no process
+// is left. It gives up only if the lock is lost, because berth renews the lock while it waits.
+func (c *lockedCommand) stop(signaled bool) error {
+	var termAt time.Time // zero: in the first round
+	if signaled {
+		termAt = time.Now().Add(c.grace)
+	}
+	terminated, noted := map[processID]bool{}, false
+	for interval := pollInterval; ; c.sleep(interval) {
+		left, running := c.job.remaining()
+		if !running {
+			return nil
+		}
+		now, lost := time.Now(), c.lock.Check() != nil
+		if termAt.IsZero() || lost && now.Before(termAt) {
+			termAt = now
+		}
+		elapsed := now.Sub(termAt)
+		switch {
+		case elapsed >= c.grace || c.overdue || lost && c.suspended:
+			signalAll(left, syscall.SIGKILL)
+		case elapsed >= 0:
+			terminate(left, terminated)
+		}
+		if elapsed <= c.grace+killTimeout {
+			continue
+		}
+		if interval == survivorInterval { // SIGKILL had its time, even if berth itself was delayed
+			if lost {
+				return &survivorsError{pidsOf(left)}
+			}
+			if !noted {
+				noted = true
+				go c.note("note: the job cannot be killed%s; keeping the lock until it exits", formatPIDs(pidsOf(left)))
 			}
 		}
-		time.Sleep(endingTick)
+		interval = survivorInterval
 	}
 }
 
-// heardFromTerminal says whether a context has ended by what the command was told as well: a Ctrl-C, which the terminal sends to everybody in its
-// foreground, or its end.
-func heardFromTerminal(ctx context.Context) bool {
-	if ctx.Err() == nil {
-		return false
+// terminate sends SIGTERM to the processes that are not in sent, and adds them. It resumes
+// suspended processes, so that they can handle the signal.
+func terminate(list []process, sent map[processID]bool) {
+	for _, p := range list {
+		if !sent[p.processID] {
+			sent[p.processID] = true
+			p.signal(syscall.SIGTERM)
+		}
+		if p.idle {
+			p.signal(syscall.SIGCONT)
+		}
 	}
-	switch why := context.Cause(ctx).Error(); {
-	case strings.HasPrefix(why, syscall.SIGHUP.String()):
-		// The terminal cannot be asked any more. A shell tells all of a job; where there is none, only the leader of the session is told.
-		session, err := unix.Getsid(0)
-		return err == nil && session != os.Getpid()
-	case !strings.HasPrefix(why, os.Interrupt.String()):
-		return false
-	}
-	tty, err := os.Open("/dev/tty")
-	if err != nil {
-		return false // there is none
-	}
-	defer func() { _ = tty.Close() }()
-	group, err := unix.IoctlGetInt(int(tty.Fd()), unix.TIOCGPGRP)
-	return err == nil && group == unix.Getpgrp()
-}
-
-// shellStatus is the exit status that a shell has for a command that failed.
-func shellStatus(e *exec.ExitError) int {
-	if status, ok := e.Sys().(syscall.WaitStatus); ok && status.Signaled() {
-		return 128 + int(status.Signal())
-	}
-	return e.ExitCode()
 }

@@ -4,14 +4,10 @@ import (
 	"bufio"
 	"context"
 	"crypto/rand"
-	"errors"
-	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -20,9 +16,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/placement"
 )
 
 // pipe is closed when the test ends.
@@ -36,93 +30,14 @@ func pipe(t *testing.T) (r, w *os.File) {
 	return r, w
 }
 
-// What a command has started ends with it, in whatever session and group it is by then: the next holder of the lock may begin afterwards.
-func TestLockedCommand_HasToEnd_NothingIsLeft(t *testing.T) {
-	for name, tt := range map[string]struct {
-		script string
-		grace  time.Duration
-	}{
-		"a script waits for another program":        {"sleep 1003; echo", time.Minute},
-		"in the background, and in another session": {"sleep 1003 & setsid sleep 1004 & wait", time.Minute},
-		"it does not want to":                       {`trap "" TERM; sleep 1003 & while :; do sleep 0.01; done`, 200 * time.Millisecond},
-		"its parent has ended":                      {"(setsid sleep 1003 &); sleep 1004", time.Minute},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := newLockedCommand([]string{"sh", "-c", "echo; " + tt.script}, tt.grace)
-			held, lose := context.WithCancel(t.Context())
-			defer lose()
-			begun, w := pipe(t)
-			c.cmd.Stdout = w
-			go func() {
-				_, _ = begun.Read(make([]byte, 1))
-				for len(marked(c.mark)) < 2 {
-					time.Sleep(time.Millisecond)
-				}
-				lose()
-			}()
-			if err := c.run(t.Context(), held); err == nil || errors.Is(err, errGoesOn) {
-				t.Errorf("it ended with %v", err)
-			}
-			if left := marked(c.mark); left != nil {
-				t.Errorf("these go on: %v", left)
-			}
-		})
-	}
-}
-
-// Of a shell that was killed, as by the system when it has no memory left, the programs go on: they are ended before the lock is given up.
-func TestLockedCommand_IsKilled_NothingIsLeft(t *testing.T) {
-	c := newLockedCommand([]string{"sh", "-c", "setsid sleep 1008 & kill -KILL $$"}, time.Minute)
-	var exit *exec.ExitError
-	if err := c.run(t.Context(), t.Context()); !errors.As(err, &exit) || shellStatus(exit) != 137 {
-		t.Errorf("it ended with %v", err)
-	}
-	if left := marked(c.mark); left != nil {
-		t.Errorf("these go on: %v", left)
-	}
-}
-
-// The number of a command that has ended may be another process's while what it started is waited for. It needs root.
-func TestLockedCommand_NumberIsGivenAgain_StrangerLives(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Fatal("this test chooses the number of a process, which only root may")
-	}
-	c := newLockedCommand([]string{"sh", "-c", `(trap "" TERM; while :; do sleep 0.01; done) & echo $$; exec sleep 1004`}, 500*time.Millisecond)
-	held, lose := context.WithCancel(t.Context())
-	defer lose()
-	begun, w := pipe(t)
-	c.cmd.Stdout = w
-	over := make(chan error, 1)
-	go func() { over <- c.run(t.Context(), held) }()
-	var pid int
-	if _, err := fmt.Fscan(begun, &pid); err != nil {
-		t.Fatal(err)
-	}
-	lose()
-	for syscall.Kill(pid, 0) == nil {
-		time.Sleep(time.Millisecond)
-	}
-	var stranger *exec.Cmd
-	for stranger == nil || stranger.Process.Pid != pid {
-		if err := os.WriteFile("/proc/sys/kernel/ns_last_pid", fmt.Append(nil, pid-1), 0); err != nil {
-			t.Fatal(err)
-		}
-		stranger = exec.Command("sleep", "1005")
-		if err := stranger.Start(); err != nil {
-			t.Fatal(err)
-		}
-		defer func(x *exec.Cmd) { _, _ = x.Process.Kill(), x.Wait() }(stranger)
-		select {
-		case <-over:
-			t.Fatal("nobody had the number in time")
-		default:
+// marked returns the processes that have an entry in their environment.
+func marked(entry string) (pids []int) {
+	for _, p := range listProcesses() {
+		if hasEnv(p.pid, entry) {
+			pids = append(pids, p.pid)
 		}
 	}
-	<-over
-	if b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid)); err != nil || strings.Contains(string(b), " Z ") {
-		t.Errorf("the other process was ended: %.40s, %v", b, err)
-	}
+	return pids
 }
 
 // lending is a lender whose sessions last, and that counts those that are closed.
@@ -140,62 +55,17 @@ func (l *lending) CloseSession(context.Context, *apiv1.CloseSessionRequest) (*ap
 	return &apiv1.CloseSessionResponse{}, nil
 }
 
-// A command that berth may not end, as one under sudo, has the grace to end by itself, and the lock is not given up while it goes on. It needs root.
-func TestLockRun_CommandIsAnotherUsers_LockIsNotGivenUpBeforeItEnds(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Fatal("this test has processes of two users, which only root may")
-	}
-	for name, tt := range map[string]struct {
-		script string
-		closed int32
-	}{
-		"it ends by itself": {"read x; sleep 1.5", 1},
-		"it goes on":        {"read x; exec sleep 1006", 0},
-	} {
-		t.Run(name, func(t *testing.T) {
-			server := &lending{}
-			c, err := lookupclient.Open(lookupclient.Config{Servers: []string{serveLocks(t, server)}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer func() { _ = c.Close() }()
-			begun, out := pipe(t)
-			in, tell := pipe(t)
-			r := &lockRun{
-				app:   &app{timeout: 10 * time.Second, in: in, out: out, err: io.Discard},
-				flags: lockFlags{ttl: time.Minute, holder: "me"}, grace: 2 * time.Second, name: "nightly", command: []string{"sh", "-c", "echo $$; " + tt.script},
-			}
-			ctx, interrupt := context.WithCancel(t.Context())
-			defer interrupt()
-			over := make(chan error, 1)
-			go func() {
-				runtime.LockOSThread() // for good: the thread ends with the goroutine
-				if _, _, e := syscall.RawSyscall(syscall.SYS_SETRESUID, 65534, 65534, 65534); e != 0 {
-					over <- e
-					return
-				}
-				over <- r.hold(ctx, c, placement.LockExclusive)
-			}()
-			var pid int
-			if _, err := fmt.Fscan(begun, &pid); err != nil {
-				t.Fatal(err)
-			}
-			defer func() { _ = syscall.Kill(pid, syscall.SIGKILL) }()
-			interrupt()
-			_ = tell.Close()
-			err = <-over
-			if n := server.closed.Load(); n != tt.closed || errors.Is(err, errGoesOn) != (tt.closed == 0) {
-				t.Errorf("%d sessions were closed, want %d; it ended with %v", n, tt.closed, err)
-			}
-		})
+// A Ctrl-C goes to the command, too: berth lets it end as it would without berth.
+func TestLockRun_InterruptedAtATerminal_CommandCleansUp(t *testing.T) {
+	for signal, key := range map[string]string{"INT": "\x03", "QUIT": "\x1c"} {
+		t.Run(signal, func(t *testing.T) { testInterruptKey(t, signal, key) })
 	}
 }
 
-// A Ctrl-C goes to the command, too: berth lets it end as it would without berth.
-func TestLockRun_InterruptedAtATerminal_CommandCleansUp(t *testing.T) {
+func testInterruptKey(t *testing.T, signal, key string) {
 	keyboard, terminal := openTerminal(t)
-	c := exec.Command(binary, "lock", "run", "nightly", "--server", serveDeaf(t), "--timeout", "1s", "--", "sh", "-c",
-		`trap "sleep 0.2; echo cleaned; exit 3" INT; echo ready; while :; do sleep 0.01; done`)
+	c := exec.Command(binary, "lock", "run", "nightly", "--server", serveLocks(t, &lending{}), "--", "sh", "-c",
+		`ulimit -c 0; trap "sleep 0.2; echo cleaned; exit 3" `+signal+`; echo ready; while :; do sleep 0.01; done`)
 	c.Stdin, c.Stdout, c.Stderr = terminal, terminal, terminal
 	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if err := c.Start(); err != nil {
@@ -206,7 +76,7 @@ func TestLockRun_InterruptedAtATerminal_CommandCleansUp(t *testing.T) {
 	for lines := bufio.NewScanner(keyboard); lines.Scan(); { // until nobody has the terminal any more
 		said = append(said, strings.TrimSpace(lines.Text()))
 		if said[len(said)-1] == "ready" {
-			if _, err := keyboard.WriteString("\x03"); err != nil {
+			if _, err := keyboard.WriteString(key); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,14 +24,27 @@ func (a *app) lockRunCommand() *cobra.Command {
 the name of the lock in BERTH_LOCK and its token in BERTH_FENCING_TOKEN; give the token to whatever it changes, and have that refuse
 smaller ones, unless the lock is shared.
 
-When the lock is lost, because the cluster cannot be reached for --ttl or somebody broke it, the command and everything that it has
-started are sent SIGTERM, and SIGKILL after --grace; the exit status is 5. The lock stays taken for that time, so that nobody else
-begins meanwhile. The same happens when berth is told to end: it gives the lock up when all of them have ended. After Ctrl-C, or when the
-terminal is closed, which the command hears as well, they have the grace to end by themselves before that. Under nohup the job goes on.
+The job is the command and every process that it starts, including a nested lock run. berth stops
+the job with SIGTERM, and with SIGKILL after --grace. The lock stays taken for that time.
 
-If berth itself is killed, the command is killed too (on Linux), and what it has started is not. Otherwise the exit status is that of
-the command as a shell has it: 128 and the signal's number when a signal ended it, 126 when it cannot be run, and 127 when there is no
-such command. Flags behind the command are its own, also without the dashes before it.`
+  The lock is lost    berth stops the job and exits with 5. A lock is lost if it is broken, or if
+                      the cluster is unreachable for --ttl.
+  TERM, INT, HUP,     berth stops the job, then releases the lock. Repeating the signal changes
+  QUIT, ABRT, SEGV…   nothing. After Ctrl-C, Ctrl-\ or a hangup, the job first gets --grace to exit
+                      by itself. Under nohup, berth ignores HUP.
+  TSTP (Ctrl-Z)       berth suspends the job and itself. If the lock expires in the meantime,
+                      berth kills the job when it is resumed.
+  USR1, USR2, ALRM…   berth forwards the signal to the command.
+
+SIGKILL and SIGSTOP cannot be caught. After SIGKILL, Linux kills the command, but not the processes
+that it started. After SIGSTOP, the whole job keeps running. In both cases the lock expires, and
+only the fencing token protects against the job. Outside Linux, berth can stop only the command
+itself. If the command exits by itself and no signal was involved, berth leaves its background
+processes running, and says so.
+
+The exit status is the command's, as in a shell: 128 plus the number of the signal that killed it,
+126 if it cannot be run, and 127 if it does not exist. Flags after the command belong to the
+command, even without the dashes before it.`
 	c.Example = `  berth lock run nightly --wait 1m -- ./report.sh
   berth lock run db -- sh -c 'import --token "$BERTH_FENCING_TOKEN"'
   berth lock run builds --permits 3 -- make`
@@ -111,9 +123,10 @@ func (r *lockRun) hold(ctx context.Context, c *lookupclient.Client, mode placeme
 	held := time.Now()
 	runErr := r.child(ctx, lock)
 	lost, took := lock.Check(), time.Since(held).Round(100*time.Millisecond)
+	var survivors *survivorsError
 	switch {
-	case errors.Is(runErr, errGoesOn):
-		r.say("note: the command goes on, so the lock is not given up: it is free when its lease is over")
+	case errors.As(runErr, &survivors):
+		r.say("note: %v; the lock is left to expire", survivors)
 	case lost != nil:
 		r.close(ctx, s, min(r.timeout, lostTimeout))
 	default:
@@ -157,24 +170,22 @@ func (r *lockRun) close(ctx context.Context, s *lookupclient.Session, within tim
 	}
 }
 
-// child runs the command until it ends, the lock is lost, or berth is interrupted.
+// child runs the command until it exits, the lock is lost, or berth receives a stop signal.
 func (r *lockRun) child(ctx context.Context, lock *lookupclient.Lock) error {
-	c := newLockedCommand(r.command, r.grace)
-	c.cmd.Stdin, c.cmd.Stdout, c.cmd.Stderr = r.in, r.out, r.err
-	c.cmd.Env = append(c.cmd.Env, "BERTH_LOCK="+r.name, fmt.Sprintf("BERTH_FENCING_TOKEN=%d", lock.Token))
-	err := c.run(ctx, lock.Context())
-	var exit *exec.ExitError
+	cmd := exec.Command(r.command[0], r.command[1:]...)
+	cmd.Env = append(os.Environ(), "BERTH_LOCK="+r.name, fmt.Sprintf("BERTH_FENCING_TOKEN=%d", lock.Token))
+	c := &lockedCommand{lock: lock, grace: r.grace, note: r.say}
+	status, err := c.run(ctx, cmd)
+	var survivors *survivorsError
 	switch {
-	case errors.Is(err, errGoesOn):
-		return ending(fmt.Errorf("%s: %w", strings.Join(r.command, " "), err))
-	case err == nil || lock.Check() != nil:
-		return nil // what became of the lock is said by the caller
-	case errors.As(err, &exit):
-		return ending(&statusError{status: shellStatus(exit)}) // also when it was interrupted
+	case err == nil && status != 0:
+		return ending(&statusError{status: status}) // also after a stop signal
+	case err == nil || errors.As(err, &survivors):
+		return err
+	case errors.Is(err, context.Canceled):
+		return &statusError{status: exitInterrupted, err: errors.New("interrupted")}
 	case errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist):
 		return &statusError{status: exitNoCommand, err: fmt.Errorf("%s: there is no such command", r.command[0])}
-	case c.cmd.Process == nil:
-		return &statusError{status: exitCannotRun, err: fmt.Errorf("%s cannot be run: %w", r.command[0], err)}
 	}
-	return fmt.Errorf("%s: %w", strings.Join(r.command, " "), err)
+	return &statusError{status: exitCannotRun, err: fmt.Errorf("%s cannot be run: %w", r.command[0], err)}
 }
