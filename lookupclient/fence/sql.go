@@ -10,7 +10,9 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// TableSQL makes the table that FenceSQL needs, unless it is there.
+// TableSQL creates the table that [FenceSQL] needs, unless it exists. It is one statement for both
+// PostgreSQL and SQLite, and any number of processes may run it concurrently. With SQLite, set a
+// busy timeout, as for any concurrent write.
 //
 //go:embed table.sql
 var TableSQL string
