@@ -1,10 +1,27 @@
--- Shows a token at a resource: what follows is run when the token is as large as every one before; otherwise the reply is
--- the error STALE and the newest token. KEYS[1] is where the resource's newest token is kept, without an expiry, and ARGV[1]
--- the token, as 20 decimal digits: numbers of Lua are too short, and texts of one length have the order of their numbers.
+-- Checks a fencing token. The rest of the script runs only if the token is at least as large as
+-- every earlier one. Otherwise the reply is the error "STALE <newest token>".
+-- KEYS[1] stores the newest token and must not expire. ARGV[1] is the token: decimal digits, any
+-- number of them, with or without leading zeros. Pass it as a string, because a double rounds it.
 do
-  local newest = redis.call('GET', KEYS[1])
-  if newest and ARGV[1] < newest then
+  -- Lua's numbers are doubles too, so tokens are compared as strings: by length, then by digits.
+  -- They are stored padded to 20 digits, which earlier versions of this script rely on.
+  local function normalize(s)
+    if not s or not string.find(s, '^%d+$') then
+      return nil
+    end
+    local digits = string.match(s, '^0*(.*)')
+    return string.rep('0', 20 - #digits) .. digits
+  end
+  local token = normalize(ARGV[1])
+  if not token then
+    return redis.error_reply('ERR the fencing token is not a decimal number')
+  end
+  local newest = normalize(redis.call('GET', KEYS[1]) or '0')
+  if not newest then
+    return redis.error_reply('ERR the stored fencing token is not a decimal number')
+  end
+  if #token < #newest or (#token == #newest and token < newest) then
     return redis.error_reply('STALE ' .. newest)
   end
-  redis.call('SET', KEYS[1], ARGV[1])
+  redis.call('SET', KEYS[1], token)
 end

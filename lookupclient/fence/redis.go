@@ -51,15 +51,16 @@ func Redis(ctx context.Context, eval Eval, resource string, token placement.Epoc
 // newestOf is the token that an error of FenceLua has; zero for other errors, also for those of a script that begin in the same way.
 func newestOf(err error) placement.Epoch {
 	_, text, _ := strings.Cut(err.Error(), "STALE ")
-	if len(text) < redisDigits {
+	digits := len(text) - len(strings.TrimLeft(text, "0123456789"))
+	n, err := strconv.ParseUint(text[:digits], 10, 64)
+	if err != nil || digits != redisDigits {
 		return 0
 	}
-	n, _ := strconv.ParseUint(text[:redisDigits], 10, 64)
 	return placement.Epoch(n)
 }
 
-// redisDigits is how many digits a token has for FenceLua.
+// redisDigits is the width to which FenceLua pads the tokens that it stores and reports.
 const redisDigits = 20
 
-// RedisToken is a token as FenceLua compares it.
+// RedisToken returns a token as [FenceLua] stores it. The script also accepts it without the padding.
 func RedisToken(token placement.Epoch) string { return fmt.Sprintf("%0*d", redisDigits, uint64(token)) }

@@ -80,7 +80,7 @@ func TestRedis_Outcomes(t *testing.T) {
 	if _, err := fence.Redis(ctx, eval, "{report}:fence", 7, set); !errors.As(err, &stale) || stale.Newest != 1<<64-1 || stale.Token != 7 {
 		t.Errorf("stale: %v", err)
 	}
-	for _, text := range []string{"connection lost", "STALE version of the report", "STALE 9"} { // the last two are the script's own
+	for _, text := range []string{"connection lost", "STALE 100000000000000000000", "STALE version of the report", "STALE 9"} { // the last two are the script's own
 		fails = errors.New(text)
 		if _, err := fence.Redis(ctx, eval, "{report}:fence", 7, set); !errors.Is(err, fails) || errors.As(err, &stale) {
 			t.Errorf("fails with %q: %v", text, err)
