@@ -48,6 +48,7 @@ var mayImport = map[string][]string{
 	"raftnode":                  {"placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/lease", "raftnode/internal/", "internal/advertise", "internal/mtls"},
 	"raftnode/raftnodetest":     {"snapshot", "lookupclient/apiv1", "raftnode", "raftnode/lease"},
 	"cmd/internal/output":       {"internal/safetext"},
+	"cmd/internal/idlist":       {"placement"},
 	"cmd/internal/telemetry":    {"internal/typed"},
 	"internal/advertise":        nil,
 	"internal/freeport":         nil,

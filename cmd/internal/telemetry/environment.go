@@ -15,7 +15,7 @@ import (
 	"github.com/berth/berth/internal/typed"
 )
 
-// export says whether and how one signal, traces or metrics, is sent.
+// export is the configuration of one signal: traces or metrics.
 type export struct {
 	on       bool
 	endpoint string // empty for the exporter's default
