@@ -35,6 +35,7 @@ type app struct {
 	tracer  trace.TracerProvider // of the client; nil: nothing is traced
 	logger  *slog.Logger         // of the client; nil: nothing is logged
 
+	tableStarted     bool     // see firstTable
 	environmentNotes []string // the variables that change what the command creates
 
 	terminal func(io.Writer) bool // for tests; nil looks

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -58,27 +59,28 @@ func whoami() string {
 
 func (a *app) blockCommand() *cobra.Command {
 	var flags blockFlags
-	c := command("block ID...", "Keep identities from being given an owner", cobra.MinimumNArgs(1), func(ctx context.Context, args []string) error {
-		ids, err := arguments(args)
+	var from identities
+	c := command("block ID...", "Keep identities from being given an owner", nil, func(ctx context.Context, args []string) error {
+		template, err := flags.request()
 		if err != nil {
 			return err
 		}
-		var all []*apiv1.BlockRequest
-		for _, id := range ids {
-			r, err := flags.request()
-			if err != nil {
-				return err
+		return a.changeBlocks(ctx, from, args, func(c *lookupclient.Client, ids []placement.Identity) error {
+			var all []*apiv1.BlockRequest
+			for _, id := range ids {
+				r := proto.CloneOf(template)
+				r.Kind, r.Key = id.Kind, id.Key
+				all = append(all, r)
 			}
-			r.Kind, r.Key = id.Kind, id.Key
-			all = append(all, r)
-		}
-		return a.ask(func(c *lookupclient.Client) error { return a.block(ctx, c, all...) })
+			return a.block(ctx, c, all...)
+		})
 	})
 	c.Long = `Put identities on the block list: they are given no owner, and the owner that one has is asked to stop and to release it.
 To block a member: berth member block.`
 	c.Example = `  berth block cart/42 --reason "it crashes its host" --for 1h
   berth block list`
 	flags.flags(c)
+	from.explicitFlags(c)
 	list := command("list", "List the blocked members and identities", cobra.NoArgs, func(ctx context.Context, _ []string) error {
 		return a.ask(func(c *lookupclient.Client) error { return a.listBlocks(ctx, c) })
 	})
@@ -88,20 +90,32 @@ To block a member: berth member block.`
 }
 
 func (a *app) unblockCommand() *cobra.Command {
-	c := command("unblock ID...", "Let identities be given an owner again", cobra.MinimumNArgs(1), func(ctx context.Context, args []string) error {
-		ids, err := arguments(args)
-		if err != nil {
-			return err
-		}
-		var all []*apiv1.UnblockRequest
-		for _, id := range ids {
-			all = append(all, &apiv1.UnblockRequest{Kind: id.Kind, Key: id.Key})
-		}
-		return a.ask(func(c *lookupclient.Client) error { return a.unblock(ctx, c, all...) })
+	var from identities
+	c := command("unblock ID...", "Let identities be given an owner again", nil, func(ctx context.Context, args []string) error {
+		return a.changeBlocks(ctx, from, args, func(c *lookupclient.Client, ids []placement.Identity) error {
+			var all []*apiv1.UnblockRequest
+			for _, id := range ids {
+				all = append(all, &apiv1.UnblockRequest{Kind: id.Kind, Key: id.Key})
+			}
+			return a.unblock(ctx, c, all...)
+		})
 	})
+	c.Long = "Take identities off the block list."
+	from.explicitFlags(c)
 	c.Example = "  berth unblock cart/42"
 	a.asking(c)
 	return c
+}
+
+// changeBlocks calls change with each batch of the command's identities.
+func (a *app) changeBlocks(ctx context.Context, from identities, args []string, change func(*lookupclient.Client, []placement.Identity) error) error {
+	return a.ask(func(c *lookupclient.Client) error {
+		var failed failures
+		if err := a.inBatches(ctx, from, args, &failed, func(ids []placement.Identity) error { return change(c, ids) }); err != nil {
+			return err
+		}
+		return failed.err()
+	})
 }
 
 func (a *app) block(ctx context.Context, c *lookupclient.Client, all ...*apiv1.BlockRequest) error {
@@ -115,11 +129,20 @@ func (a *app) block(ctx context.Context, c *lookupclient.Client, all ...*apiv1.B
 		answers = append(answers, resp)
 	}
 	return errors.Join(err, printEach(a, answers, func(r *output.Rows) {
-		blockHeader(r)
+		if a.firstTable() {
+			blockHeader(r)
+		}
 		for _, x := range answers {
 			blockRow(r, x.Block)
 		}
 	}))
+}
+
+// firstTable reports whether this is its first call. A table that is printed in batches has one header.
+func (a *app) firstTable() bool {
+	first := !a.tableStarted
+	a.tableStarted = true
+	return first
 }
 
 // printEach prints one table of all answers, or each answer as a document.
@@ -157,7 +180,9 @@ func (a *app) unblock(ctx context.Context, c *lookupclient.Client, all ...*apiv1
 		answers = append(answers, resp)
 	}
 	return errors.Join(err, printEach(a, answers, func(r *output.Rows) {
-		r.Row("WHAT", "OUTCOME")
+		if a.firstTable() {
+			r.Row("WHAT", "OUTCOME")
+		}
 		for i, x := range answers {
 			outcome := "was not blocked"
 			if x.Changed {

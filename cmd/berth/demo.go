@@ -183,7 +183,7 @@ func (d *demo) place(ctx context.Context) error {
 		return err
 	}
 	begin := time.Now()
-	cmd := d.command(ctx, "place", "--stdin", "--total", fmt.Sprint(len(files)), "-o", "jsonl")
+	cmd := d.command(ctx, "place", "--stdin", "--literal", "--total", fmt.Sprint(len(files)), "-o", "jsonl")
 	cmd.Stdin = strings.NewReader(strings.Join(files, "\n") + "\n")
 	out, err := cmd.StdoutPipe()
 	if err != nil {

@@ -28,7 +28,7 @@ var readOnlyCommands = setOf("lookup", "list", "get", "watch", "status", "sessio
 
 // ambientFlags say how a command reaches the cluster, reads, waits and prints, not what it creates.
 var ambientFlags = setOf("server", "cluster", "timeout", "tls-cert", "tls-key", "tls-ca",
-	"output", "quiet", "log-level", "log-format", "otlp-endpoint", "stdin", "total", "wait")
+	"output", "quiet", "log-level", "log-format", "otlp-endpoint", "stdin", "literal", "total", "wait")
 
 // prepareFlags completes and checks the flags before any command runs.
 func (a *app) prepareFlags(c *cobra.Command, _ []string) error {

@@ -94,11 +94,8 @@ type looking struct {
 
 func (l *looking) run(ctx context.Context, from identities, args []string) error {
 	if from.stdin {
-		err := stream(ctx, l.in, l.call, func(b *batch[*apiv1.BatchLookupResponse]) error {
-			for _, bad := range b.bad {
-				l.failures.add(apiv1.ReasonInvalidArgument)
-				l.say("error: %v", bad)
-			}
+		err := stream(ctx, l.app, from, l.call, func(b *batch[*apiv1.BatchLookupResponse]) error {
+			l.failures.badLines(l.app, b.bad)
 			if b.results == nil {
 				return nil
 			}

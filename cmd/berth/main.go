@@ -1,8 +1,8 @@
 // Command berth is the one binary: a server of a cluster, a demo member, and the command line for people and scripts. Run
 // `berth help`, or begin with `berth dev`.
 //
-// The files follow the commands. What they share is in app.go (flags, environment, the client), exit.go (errors and exit
-// codes) and stream.go (identities by the thousand). cmd/internal/output prints, cmd/internal/localcluster runs the
+// The files follow the commands. What they share is in app.go (flags, the client), flagvalues.go, environment.go, exit.go
+// (errors and exit codes) and stream.go (identities by the thousand). cmd/internal/output prints, cmd/internal/localcluster runs the
 // servers and members of `berth dev` and `berth demo` as processes.
 package main
 

@@ -70,8 +70,13 @@ func (a *app) move(ctx context.Context, c *lookupclient.Client, r lookupclient.M
 // call may. Each answer that says what is waited for is given to waiting, and from the first one on the context ends when the command
 // has taken as long as it is to wait.
 func (a *app) patience(ctx context.Context, wait time.Duration) (within context.Context, waiting func(what string), cancel func()) {
+	return waitContext(ctx, wait, a.waiting())
+}
+
+// waitContext is [app.patience] with another function that reports what is waited for.
+func waitContext(ctx context.Context, wait time.Duration, say func(string)) (within context.Context, waiting func(what string), cancel func()) {
 	within, end := context.WithCancelCause(ctx)
-	begin, say := time.Now(), a.waiting()
+	begin := time.Now()
 	waiting = func(what string) {
 		say(what)
 		left := wait - time.Since(begin)

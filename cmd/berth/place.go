@@ -29,14 +29,14 @@ func (a *app) placeCommand() *cobra.Command {
 	c.Long = `Give each identity (kind/key) an owner, and wait until the owner has confirmed. An identity that has one keeps it: placing
 is idempotent, and asked for again after an unknown outcome it is carried out once.
 
-With --stdin, identities are read one a line and placed by the thousand; a bad line is reported and passed over. Every
-line of the answer is acknowledged. Placing the same input again shows what is placed already.
+With --stdin, identities are placed by the thousand. Every line of the output is acknowledged. Placing the same input again
+shows what is placed already.
 
 With --near, kinds whose strategy is prefer-local (berth kind set) are placed on that member, or on one that carries the
 label, as long as it has room.`
 	c.Example = `  berth place cart/42 room/lobby
   berth place cart/42 --near zone=a
-  find . -name '*.go' | sed 's|^|file/|' | berth place --stdin -o jsonl > placed.jsonl`
+  find . -name '*.go' | sed 's|^|file/|' | berth place --stdin --literal -o jsonl > placed.jsonl`
 	ids.flags(c)
 	c.Flags().Int64Var(&total, "total", 0, "with --stdin: how many identities will come, for the progress bar")
 	c.Flags().StringVar(&near, "near", "", "where the request comes from: a member's NAME, or LABEL=VALUE of the members near by")
@@ -60,7 +60,7 @@ type placing struct {
 
 func (p *placing) run(ctx context.Context, from identities, args []string) error {
 	if from.stdin {
-		return p.stream(ctx)
+		return p.stream(ctx, from)
 	}
 	ids, err := arguments(args)
 	if err != nil {
@@ -102,14 +102,13 @@ func (p *placing) call(ctx context.Context, ids []placement.Identity) (*apiv1.Ba
 	return p.api.BatchPlace(ctx, &apiv1.BatchPlaceRequest{Identities: messages(ids), Near: p.near})
 }
 
-func (p *placing) stream(ctx context.Context) error {
+func (p *placing) stream(ctx context.Context, from identities) error {
 	begin := time.Now()
 	bar := newProgress(p.app, "placing", p.total)
-	err := stream(ctx, p.in, p.call, func(b *batch[*apiv1.BatchPlaceResponse]) error {
-		for _, bad := range b.bad {
+	err := stream(ctx, p.app, from, p.call, func(b *batch[*apiv1.BatchPlaceResponse]) error {
+		if len(b.bad) > 0 {
 			bar.pause()
-			p.failures.add(apiv1.ReasonInvalidArgument)
-			p.say("error: %v", bad)
+			p.failures.badLines(p.app, b.bad)
 		}
 		if b.results == nil {
 			return nil
@@ -213,6 +212,14 @@ type failures struct {
 func (f *failures) add(r apiv1.Reason) {
 	if f.n++; f.n == 1 {
 		f.first = r
+	}
+}
+
+// badLines reports and counts the lines of a list that have no identity.
+func (f *failures) badLines(a *app, errs []error) {
+	for _, err := range errs {
+		f.add(apiv1.ReasonInvalidArgument)
+		a.say("error: %v", err)
 	}
 }
 

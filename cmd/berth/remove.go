@@ -17,7 +17,16 @@ import (
 func (a *app) removeCommand() *cobra.Command {
 	var epoch uint64
 	var wait time.Duration
-	c := command("remove ID", "Have the owner of an identity stop and release it", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
+	var from identities
+	c := command("remove ID…", "Have the owners of identities stop and release them", nil, func(ctx context.Context, args []string) error {
+		if from.stdin || len(args) > 1 {
+			if epoch != 0 {
+				return usage("--epoch is for one identity: each placement has its own epoch")
+			}
+			return a.ask(func(c *lookupclient.Client) error {
+				return (&bulkRemoval{app: a, client: c, wait: wait}).run(ctx, from, args)
+			})
+		}
 		ids, err := arguments(args)
 		if err != nil {
 			return err
@@ -26,9 +35,14 @@ func (a *app) removeCommand() *cobra.Command {
 	})
 	c.Long = `Ask the owner of an identity to stop and to release it, and wait until nobody can see the placement any more. Only the
 owner's release, or the end of its lease, frees an identity: berth never takes it away from a member that may still act.
-While it waits, it says for what. When it stops waiting the removal goes on.`
+While it waits, it says for what. When it stops waiting the removal goes on.
+
+Several identities are removed concurrently, and --wait applies to each. An identity that is not placed, or whose owner does not
+release it in time, is reported and does not stop the others. Any other error stops the command.`
 	c.Example = `  berth remove cart/42
-  berth remove cart/42 --epoch 18423    only if that is still the placement`
+  berth remove cart/42 --epoch 18423    only if that is still the placement
+  berth remove --stdin < carts.jsonl    as saved by: berth list --kind cart --all -o jsonl`
+	from.explicitFlags(c)
 	c.Flags().Uint64Var(&epoch, "epoch", 0, "remove only the placement with this epoch (0: whatever is there)")
 	c.Flags().DurationVar(&wait, "wait", time.Minute, "how long to wait for the owner (0: a second at most)")
 	a.asking(c)

@@ -11,7 +11,7 @@ import (
 func TestReadLines_InputFailsWithinALine_PartIsNoIdentity(t *testing.T) {
 	lines := make(chan line, 8)
 	broken := errors.New("input/output error")
-	readLines(t.Context(), io.MultiReader(strings.NewReader("cart/41\ncart/4"), iotest.ErrReader(broken)), lines)
+	readLines(t.Context(), io.MultiReader(strings.NewReader("cart/41\ncart/4"), iotest.ErrReader(broken)), false, lines)
 	var got []string
 	for l := range lines {
 		if l.end {
