@@ -994,7 +994,9 @@ func (c *countedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// Elections, kills and cuts of members while everything is placed and removed: no two act on one identity at once.
+// Members and leaders are partitioned while clients place and remove identities. No two members
+// run one identity concurrently, and in each round another member takes over an identity that the
+// partitioned member was running.
 func TestMember_Turmoil_OneOwner(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		for i := range 4 {
@@ -1027,10 +1029,14 @@ func TestMember_Turmoil_OneOwner(t *testing.T) {
 		for round := range underrace.Rounds(6, 1) {
 			l := w.c.Leader(nil)
 			victim := fmt.Sprint("m", round%4)
+			owned := w.placeOn(ctx, c, victim, 100*(round+1))
 			w.isolate(victim, true)
+			var handOver sync.WaitGroup
+			handOver.Go(func() { w.awaitHandOver(ctx, c, owned, victim) })
 			time.Sleep(time.Second)
 			l.Isolate(true)
 			time.Sleep(8 * time.Second)
+			handOver.Wait()
 			w.isolate(victim, false)
 			l.Isolate(false)
 			time.Sleep(2 * time.Second)
@@ -1048,6 +1054,41 @@ func TestMember_Turmoil_OneOwner(t *testing.T) {
 		}
 		t.Errorf("after two minutes: %v", errors.Join(faults...))
 	})
+}
+
+// placeOn places carts, starting at number first, until one is on member, and returns that one.
+func (w *world) placeOn(ctx context.Context, c *lookupclient.Client, member string, first int) placement.Identity {
+	w.t.Helper()
+	for n := first; n < first+100; n++ {
+		_, _, _ = c.Place(ctx, cart(n))    // the owner decides below, whatever the outcome
+		time.Sleep(100 * time.Millisecond) // the member may still be rejoining
+		if w.runnerOf(cart(n)) == member {
+			return cart(n)
+		}
+	}
+	w.t.Errorf("none of 100 carts was placed on %s", member)
+	return cart(first)
+}
+
+// awaitHandOver requests id until a member other than from runs it, for at most 20 seconds.
+func (w *world) awaitHandOver(ctx context.Context, c *lookupclient.Client, id placement.Identity, from string) {
+	w.t.Helper()
+	for deadline := time.Now().Add(20 * time.Second); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
+		call, cancel := context.WithTimeout(ctx, 3*time.Second)
+		_, _, _ = c.Place(call, id) // fails until the lease of from has expired
+		cancel()
+		if now := w.runnerOf(id); now != "" && now != from {
+			return
+		}
+	}
+	w.t.Errorf("%v was not handed over from partitioned member %s", id, from)
+}
+
+// runnerOf returns the member that runs id, or "" if none does.
+func (w *world) runnerOf(id placement.Identity) string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.owner[id]
 }
 
 // atRest says what keeps the carts from being placed, each on the member that acts on it.

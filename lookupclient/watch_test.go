@@ -337,8 +337,18 @@ func TestWatch_EveryType_IsTold(t *testing.T) {
 		members, blocks := apiv1.NewMembersClient(c.Conn()), apiv1.NewBlocksClient(c.Conn())
 		_, err = members.DrainMember(ctx, &apiv1.DrainMemberRequest{Name: "a"})
 		must(err)
+		time.Sleep(time.Second) // a releases what it owns
 		_, err = members.DrainMember(ctx, &apiv1.DrainMemberRequest{Name: "a", Off: true})
 		must(err)
+		// The block must count the three placements of a, and not the one of b.
+		for i, owner := range []placement.MemberID{"a", "a", "a", "b"} {
+			p, _, err := c.Place(ctx, cart(10+i))
+			must(err)
+			if p.Member != owner {
+				_, err = c.Move(ctx, lookupclient.MoveRequest{Identity: p.Identity, To: owner})
+				must(err)
+			}
+		}
 		_, err = blocks.Block(ctx, &apiv1.BlockRequest{Member: "a", Reason: "repair", By: "ops"})
 		must(err)
 		_, err = blocks.Unblock(ctx, &apiv1.UnblockRequest{Member: "a"})
@@ -428,8 +438,8 @@ func TestWatch_EveryType_IsTold(t *testing.T) {
 				t.Errorf("%v says %q, want %q: %v", tt.t, got, tt.want, seen[tt.t])
 			}
 		}
-		if e := seen[apiv1.Event_BLOCK_ADDED]; e.Placements > 1 {
-			t.Errorf("%v", e)
+		if e := seen[apiv1.Event_BLOCK_ADDED]; e.Placements != 3 {
+			t.Errorf("the block counts %d placements, want 3: %v", e.Placements, e)
 		}
 		// What is held back stands behind its block, and that one behind the failure, all of one log index.
 		list := o.told()
