@@ -4,10 +4,13 @@ import (
 	"context"
 	_ "embed"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
+
+	"golang.org/x/mod/modfile"
 
 	"github.com/berth/berth/jepsen-lite/overlay"
 )
@@ -61,11 +64,15 @@ func time_now() (sec int64, nsec int32, mono int64) {
 	{"netpoll_epoll.go", "func netpoll(delay int64) (gList, int32) {\n", "func netpoll(delay int64) (gList, int32) {\n\tdelay = trueWait(delay)\n"},
 }
 
+const berthModule = "github.com/berth/berth"
+
 // bootClocks are the files of berth that read CLOCK_BOOTTIME.
 var bootClocks = []string{"raftnode/clock_linux.go", "lookupclient/clock_linux.go"}
 
 // Build builds the program with a clock that can be skewed. It fails with ErrUnsupported where that cannot be done, and
-// with a *overlay.PatternError when the files are not those that it knows. It takes a minute or two at the first time; ctx ends it.
+// with a *overlay.PatternError when the files are not those that it knows. If Root is berth's
+// module and a lease clock file is missing, the error wraps fs.ErrNotExist. The first build takes a
+// minute or two; ctx cancels it.
 func Build(ctx context.Context, c Config) error {
 	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
 		return ErrUnsupported
@@ -90,20 +97,34 @@ func (c *Config) add() error {
 			return err
 		}
 	}
-	for _, file := range bootClocks {
-		path := filepath.Join(c.Root, file)
-		if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
-			continue // another module than berth
-		}
-		err := errors.Join(
-			c.Files.Patch(path, "import (\n", "import (\n\t\"runtime/debug\"\n"),
-			c.Files.Patch(path, "time.Duration(ts.Nano())", "time.Duration(ts.Nano()+debug.ClockSkew())"))
-		if err != nil {
-			return err
-		}
+	if err := c.patchBootClocks(); err != nil {
+		return err
 	}
 	return errors.Join(
 		c.Files.Add(filepath.Join(dir, "clockskew.go"), runtimeFile),
 		c.Files.Add(filepath.Join(dir, "debug", "clockskew.go"), debugFile),
 		c.Files.Add(filepath.Join(c.Root, c.Package, "clockskew.go"), controlFile))
+}
+
+// patchBootClocks skews berth's lease clocks. Other modules have none. In berth a missing file is
+// an error, because the clock scenarios would otherwise pass with a lease clock that is not skewed.
+func (c *Config) patchBootClocks() error {
+	goMod, err := os.ReadFile(filepath.Join(c.Root, "go.mod"))
+	if err != nil {
+		return fmt.Errorf("clockskew: %s is not the root of a module: %w", c.Root, err)
+	}
+	if modfile.ModulePath(goMod) != berthModule {
+		return nil
+	}
+	for _, file := range bootClocks {
+		path := filepath.Join(c.Root, file)
+		err := c.Files.Patch(path, "import (\n", "import (\n\t\"runtime/debug\"\n")
+		if err == nil {
+			err = c.Files.Patch(path, "time.Duration(ts.Nano())", "time.Duration(ts.Nano()+debug.ClockSkew())")
+		}
+		if err != nil {
+			return fmt.Errorf("clockskew: patch the lease clock (if it has moved, update bootClocks): %w", err)
+		}
+	}
+	return nil
 }

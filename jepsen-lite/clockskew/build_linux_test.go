@@ -1,0 +1,57 @@
+package clockskew
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/berth/berth/jepsen-lite/overlay"
+)
+
+// If a lease clock moved and the build ignored that, the clock scenarios would run with a lease
+// clock that is not skewed, and pass without testing anything.
+func TestPatch_MovedClockFile(t *testing.T) {
+	const berth = "github.com/berth/berth"
+	for _, tt := range []struct {
+		name, module string
+		present      []string
+		missing      string // the file that the error must name; empty if the patches must apply
+	}{
+		{"all files", berth, bootClocks, ""},
+		{"server clock moved", berth, bootClocks[1:], bootClocks[0]},
+		{"client clock moved", berth, bootClocks[:1], bootClocks[1]},
+		{"both moved", berth, nil, bootClocks[0]},
+		{"another module", "example.com/other", nil, ""},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			root := t.TempDir()
+			files := map[string][]byte{"go.mod": []byte("module " + tt.module + "\n\ngo 1.26\n")}
+			for _, name := range tt.present {
+				b, err := os.ReadFile(filepath.Join("../..", name))
+				must(t, err)
+				files[name] = b
+			}
+			for name, b := range files {
+				must(t, os.MkdirAll(filepath.Dir(filepath.Join(root, name)), 0o700))
+				must(t, os.WriteFile(filepath.Join(root, name), b, 0o600))
+			}
+			c := Config{Root: root, Package: "cmd/berth", Files: &overlay.Files{}}
+			err := c.add()
+			if tt.missing != "" {
+				if !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), tt.missing) {
+					t.Fatalf("got %v, want an error that names %s", err, tt.missing)
+				}
+				return
+			}
+			must(t, err)
+			for _, name := range tt.present {
+				if !strings.Contains(c.Files.Contents(filepath.Join(root, name)), "debug.ClockSkew()") {
+					t.Errorf("%s is not patched", name)
+				}
+			}
+		})
+	}
+}
