@@ -1,25 +1,35 @@
-# berth: what there is to do. `make` alone says it.
+# Run `make` to list the targets.
 #
-# Nothing has to be installed but Go, git, make and a C compiler (for the race detector): Go fetches the rest. The tests of what
-# berth ships for databases need a PostgreSQL and a Redis, which `make databases` installs on Debian.
+# `make demo` and `make test` need only Go, git, make and a C compiler. docs/testing.md explains the test targets.
 
 GO       ?= go
 FUZZTIME ?= 10s
 HOURS    ?= 1
 SEED     ?= 0
 CACHE    := .ci/cache
-TIDY     := $(GO) mod tidy -diff
 DRIVERS  := lookupclient/fence/drivers
 # One package more at a time than there are processors: some wait for real time to pass. Those that take longest begin first.
 ATONCE   := -p $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1)
 LONGEST  := $(addprefix github.com/berth/berth/,jepsen-lite/runner lookupclient raftnode cmd/berth fsm)
 ALL      = $(LONGEST) $(filter-out $(LONGEST),$(shell $(GO) list ./...))
 
-.DEFAULT_GOAL := help
-.PHONY: help build demo test testdrivers databases emulator test32 race lint gen gencheck fuzz model sim bench bench10m churn overlap peers determinism jepsen soak faults mutants verify clean
+# Randomized tests take their seed from the commit, so one commit always runs the same cases. See internal/testseed.
+ifndef TEST_SEED
+TEST_SEED := $(shell printf %d 0x$$(git rev-parse HEAD 2>/dev/null | cut -c1-12 | grep . || echo 1))
+endif
+export TEST_SEED
 
-help: ## say what there is to do
-	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "  make %-11s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+# $(call install,CHECK,PACKAGES) installs Debian packages unless the shell command CHECK succeeds.
+install = if ! { $(1); } >/dev/null 2>&1; then \
+		test "$$(id -u)" = 0 && command -v apt-get >/dev/null || { echo "make $@: install these Debian packages, or run this as root on Debian: $(2)"; exit 1; }; \
+		apt-get update -q && DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -q -y --no-install-recommends $(2); \
+	fi
+
+.DEFAULT_GOAL := help
+.PHONY: help build demo test test-system testdrivers databases emulator test32 race race-full seeds lint gen gencheck fuzz model sim bench bench10m churn overlap peers determinism jepsen soak faults mutants verify verify-full clean
+
+help: ## list the targets
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: ## build bin/berth
 	$(GO) build -o bin/berth ./cmd/berth
@@ -27,19 +37,32 @@ build: ## build bin/berth
 demo: build ## run the main job: place real files, kill the leader, prove that nothing was lost
 	./bin/berth demo
 
-# Runs of fault tests that failed leave their folders in .ci/failed.
-test: testdrivers ## run all tests: at most 10 minutes on 2 cores
-	@rm -rf .ci/failed && mkdir -p .ci/failed
-	$(GO) test -count=1 $(ATONCE) -artifacts -outputdir $(CURDIR)/.ci/failed $(ALL)
-	@rm -rf .ci/failed
+# A fault test that fails leaves its run directory in .ci/failed.
+FAILED := .ci/failed
 
-testdrivers: databases ## run the tests of fencing in real databases
+test: ## run the tests that any user can run: about 5 minutes on 2 cores
+	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
+	$(GO) test -count=1 $(ATONCE) -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ $(ALL)
+	@rm -rf $(FAILED)/$@
+	@echo "make test passed. The tests that need root, PostgreSQL or Redis are in: make test-system"
+
+# System tests are the tests in files named *_system_test.go, which have the build tag "system".
+SYSTEM_FILES = $(shell find . -name '.?*' -prune -o -name '*_system_test.go' -print)
+SYSTEM_TESTS = $(shell sed -n 's/^func \(Test[A-Za-z0-9_]*\).*testing\.T.*/\1/p' $(SYSTEM_FILES) | paste -s -d '|' -)
+
+test-system: ## run the tests that need root on Linux, PostgreSQL or Redis; installs what they need on Debian
+	@test "$$(uname -s) $$(id -u)" = "Linux 0" || { echo "make test-system must run as root on Linux: it creates network namespaces and mounts"; exit 1; }
+	@$(call install,command -v unshare && command -v setpriv && command -v mount,util-linux mount)
+	@$(MAKE) --no-print-directory testdrivers
+	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
+	$(GO) test -count=1 $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '^($(SYSTEM_TESTS))$$' $(sort $(dir $(SYSTEM_FILES)))
+	@rm -rf $(FAILED)/$@
+
+testdrivers: databases # the part of test-system that tests fencing in real databases
 	$(GO) -C $(DRIVERS) test -count=1 ./...
 
-databases: ## install the databases that tests start: PostgreSQL and Redis
-	@if command -v redis-server >/dev/null && ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1; then exit 0; fi; \
-	test "$$(id -u)" = 0 || { echo "make databases: root can install redis-server and postgresql"; exit 1; }; \
-	apt-get update -q && DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -q -y --no-install-recommends redis-server postgresql
+databases:
+	@$(call install,command -v redis-server && ls /usr/lib/postgresql/*/bin/initdb,redis-server postgresql)
 
 # 32-bit programs are those of the 386, or, on a kernel that runs none, those of an arm in an emulator: qemu runs Go's of the 386 wrongly. It is slow,
 # so it is spared the tests that fill tables up to their limits.
@@ -52,9 +75,7 @@ test32: ## run the tests of what replicas must agree on as 32-bit programs
 	fi
 
 emulator: # for test32
-	@if command -v qemu-arm >/dev/null; then exit 0; fi; \
-	test "$$(id -u)" = 0 || { echo "make test32: this kernel runs no 32-bit programs; root can install qemu-user, which does"; exit 1; }; \
-	apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends qemu-user
+	@$(call install,command -v qemu-arm,qemu-user)
 
 # Packages that run whole clusters in virtual time. Under the race detector they get one processor: go1.26's synctest runs the
 # timers of a bubble in one context of the detector, and does so on two processors at once, which ends the process now and then
@@ -69,57 +90,33 @@ MEMORY = $(shell df -Pk /dev/shm 2>/dev/null | awk '$$6 == "/dev/shm" && $$4 > 2
 # What readers and the writer of the index share is read in one test while it is written.
 ALONE := $(addprefix github.com/berth/berth/,cmd/internal/houserules fsm placement raftnode/lease snapshot)
 
-# Left out under the detector, since they take long: they show it what other tests with the same code do, have one goroutine, or run
-# programs that are built without it.
-UNDETECTED := ^(TestContracts_CallsFail|TestRun_CorruptedHistory_NamedCheckersRefuse|TestList_FewAreWanted_EachCallIsBounded|\
-TestList_CountMore_SaysHowMany|TestRing_IsBounded|TestWatch_NeverRead_TakesLittle|TestWatch_SlowReader_IsGivenASnapshot|\
-TestReadLease_NobodyReads_NothingIsWritten|TestMember_MachinesOfAllServersVanish_KeepsItsIncarnation|TestClient_MachinesOfAllServersVanish_GoesOn|\
-TestSession_TwentyElections_LivingOnesLast|TestRun_ServersAreReplaced_OthersTakeTheirPlace|TestRun_MembersAndIdentitiesAreBlocked_WatchersAreTold|\
-TestOverlap_ClocksThatDoNotCountAStop_AreFound|TestGroup_Heal_WithoutTheGate_IsSlow|TestBerth_WithoutSync_IsFound|\
-TestBerth_LeaderJumpsAhead_MembersJoinAgain|TestRun_MembersThatDoNotFence_AreFound|TestRun_ClocksBeyond_AreFound|TestRun_LocksUnfenced_AreFound|\
-TestRun_StaleLookups_AreFound|TestRun_HostsJoinedByVethPairs_CutOff_Passes|TestRun_Clients_StoppedAndKilled_Passes|\
-TestRestore_Killed_NothingOrTheWhole|TestOverlap_StoppedAndKilledMembers_OneActsAtATime|TestClient_EveryServerIsReplaced_AllGoOn|\
-TestClient_Lookup_AsksWhoIsNear|TestMember_ShortestTTL_IsKept|TestMember_NoSession_WarningsAreFew|TestClient_ServerIsCutOffFromTheOthers_IsPassedOver|\
-TestMember_LeaveAtARate|TestDrain_AtARate|TestClient_ServersOutOfReach_AreNotDialled|TestBlock_Identity_IsRefusedAndAskedBack|TestRemoveAndMove_NoMajorityWhileTheyWait_GoOn|\
-TestNode_RemovedServer_IsLeftAlone|TestMembers_SayMuch_AreListedByEveryServer|TestExplain_SinceWhenAndWhoElse|TestBadInput_EveryPort_ConnectionEnds|\
-TestTLS_CertificatesAreReplaced_ClusterGoesOn|TestWatcher_MembersEnd_ManyWatch_StateIsLookedThroughOnce|TestEndings_MembersEndOneAfterTheOther_EachIsLookedForOnce|TestStorage_WaiterGivesUp_LockIsGranted|\
-TestStorage_StoreIsCutShort_DoneOrNothing|TestGroup_FarBehindASlowLink_CatchesUp|TestGroup_SlowSnapshot_ArrivesOnce|\
-TestClient_PlaceWasAnsweredElsewhere_RemovedStaysRemoved|TestClient_RemoveWasAnsweredElsewhere_PlacedStaysPlaced|TestClient_ReleaseWasAnsweredElsewhere_LockHasOneHolder|\
-TestClient_IdleWhileOthersAsk_SilentServer_ChangeIsMade|TestForward_AnsweredByTheNextLeader_RemovedStaysRemoved|TestClient_PlaceAll_ByAServerThatIsBehind_ArePlaced|\
-TestClient_PlaceAll_WaitsWhileOthersAsk_ArePlaced|TestGroup_SnapshotTakesLongerThanUntilTheNextOne_FollowerCatchesUp|\
-TestGroup_Heal_SnapshotOnItsWay_CaughtUpWithinASecond|TestGroup_PeerIsRemoved_SnapshotOnItsWay_IsLeftAlone|TestNode_AnotherClustersAddressIsReused_ServerInUseGoesOn|\
-TestNode_WipedDisksOfAllFounders_AreRefused|TestRestore_LockGrantedAfterTheFile_HasNoSecondHolder|TestSession_GivenUpAndAskedForAgain_LateReleaseFreesNothing|\
-TestSession_OfAnotherCluster_IsRefused|TestBatching_LeaderVanishes_LookupsGoOn|TestMember_FirstJoinIsForgotten_AServerIsDown_Joins|\
-TestClient_AnotherClusterIsWhereServersWereReplaced_AllGoOn|TestDisk_FlippedByte_RefusedOrNothingLost|TestCache_MuchEndsAtOnce_SlowLink_CatchesUp|\
-TestCluster_NothingFails_OwnersStay|TestGroup_Failover_SnapshotOnItsWay_FollowerVotes|TestMember_LeaderFallsSilent_KeepsItsIncarnation|\
-ExampleCluster_Cut|TestNode_NamesOfServersRunOut_NewOneStaysOut|TestClient_Hedge_Turmoil_LookUpsAreLinearizable|\
-TestNode_DeadlineComesDuringATransfer_OutcomeIsUnknown|TestClient_IdleDuringReplacements_GoesOn|TestRun_LongTMPDIR_Passes|TestRun_RoomRunsOut_IsBrokenOffAndRemoved|\
-TestBerth_KilledAndPowerLost_KeepsWhatItAcknowledged|TestTelemetry_CollectorNeverAnswers_ServerServes|TestMemory_CallsFail|TestRead_BadInput_NamesTheLine|\
-TestRing_ChosenKeys_AreApart|TestMove_MovedOnMeanwhile_RequestIsForgotten_IsNotMovedBack|TestBlock_MemberThatDoesNotLetGo_EndsWithItsLease)$$|\
-^TestScripts$$/^(fault|demo|dev|restore|history|kind|rebalance|levels|plan|diff|fulldisk|usage|list|names|why|lock|drain|block|foreground)$$
-
 # A process under the race detector sleeps for a second when it ends, to hear of more, and tests start a thousand.
-race: export GORACE := atexit_sleep_ms=10
-race: ## run the tests with the race detector
+race race-full: export GORACE := atexit_sleep_ms=10
+race: RACE := -race -short -timeout 20m
+race-full: RACE := -race -timeout 2h
+race: ## run the short tests with the race detector
+race-full: ## run all tests of `make test` with the race detector
+race race-full:
 	@scratch=$$(mktemp -d $(addsuffix /berth.XXXXXX,$(MEMORY))) || exit 1; trap 'rm -rf "$$scratch"' EXIT; trap 'exit 1' INT TERM; \
 	export GOTMPDIR=$${TMPDIR:-/tmp} TMPDIR=$$scratch; set -x; \
-	$(GO) test -count=1 $(ATONCE) -race -timeout 20m -cpu 1 -skip '$(subst $() $(),,$(UNDETECTED))' $(CLUSTERS)
-	$(GO) test -count=1 $(ATONCE) -race -timeout 20m -skip '$(subst $() $(),,$(UNDETECTED))' $(filter-out $(CLUSTERS) $(ALONE),$(ALL))
+	$(GO) test -count=1 $(ATONCE) $(RACE) -cpu 1 $(CLUSTERS)
+	$(GO) test -count=1 $(ATONCE) $(RACE) $(filter-out $(CLUSTERS) $(ALONE),$(ALL))
 	@$(GO) test -list '^TestView_ReadWhileItIsEdited$$' ./snapshot | grep -q ^TestView || { echo "the test of readers and the writer is gone"; exit 1; }
 	$(GO) test -count=1 -race -run '^TestView_ReadWhileItIsEdited$$' ./snapshot
 
-lint: $(CACHE)/staticcheck ## gofmt, vet, staticcheck, go.mod, and that the other systems build
+# Every module, and every build tag that hides tests. peers imports berth through its go.work, which go mod tidy ignores.
+MODULES = $(dir $(shell git ls-files '*go.mod'))
+TAGS   := system,determinism
+
+lint: $(CACHE)/staticcheck ## run gofmt, vet, staticcheck and go mod tidy on all modules, and build for macOS and Windows
 	@bad=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$bad" || { echo "gofmt would change: $$bad"; exit 1; }
-	$(GO) vet ./...
-	$(CACHE)/staticcheck ./...
-	$(TIDY)
-	$(GO) -C .ci/tools mod tidy -diff
-	$(GO) -C .ci/tools vet ./...
-	$(GO) -C $(DRIVERS) mod tidy -diff
-	$(GO) -C $(DRIVERS) vet ./...
-	cd $(DRIVERS) && $(CURDIR)/$(CACHE)/staticcheck ./...
-	$(GO) -C peers vet .
-	cd peers && $(CURDIR)/$(CACHE)/staticcheck .
+	@bad=$$(git grep -lE '^//go:build.*\bsystem\b' -- '*.go' ':!*_system_test.go'); test -z "$$bad" || { echo "make test-system runs only files named *_system_test.go, not: $$bad"; exit 1; }
+	@set -e; for module in $(MODULES); do ( \
+		echo "lint $$module"; cd $$module; \
+		$(GO) vet -tags $(TAGS) ./...; \
+		$(CURDIR)/$(CACHE)/staticcheck -tags $(TAGS) ./...; \
+		test -e go.work || $(GO) mod tidy -diff; \
+	); done
 	@! grep -nE '^(replace|exclude)\b' go.mod || { echo "go install refuses a go.mod with replace or exclude"; exit 1; }
 	GOOS=darwin $(GO) build ./...
 	GOOS=windows $(GO) build $$($(GO) list ./lookupclient/... | grep -v /lookuptest) # which runs servers
@@ -163,6 +160,9 @@ sim: ## run SEEDS seeds from FIRST on, or such that were not run yet, of whole c
 	@$(GO) build -o $(CACHE)/sim ./jepsen-lite/cmd/sim
 	exec $(CACHE)/sim -seeds $(or $(SEEDS),20) -first $(or $(FIRST),0) -drop "$(DROP)" -until $(or $(UNTIL),0) -for $(or $(FOR),0) -mutant "$(MUTANT)"
 
+seeds: ## run the 60 simulation seeds that belong to this commit
+	@$(MAKE) --no-print-directory sim SEEDS=60 FIRST=$(TEST_SEED) UNTIL=6s
+
 churn: ## what 100 million updates of a million identities do to the memory of the process: some minutes
 	$(GO) test ./snapshot -run '^$$' -bench Churn -benchtime 1x -timeout 60m -churn 100000000
 
@@ -170,10 +170,7 @@ overlap: ## stop and kill members' processes 1,000 times, and look for two that 
 	$(GO) test -count=1 ./lookupclient -run TestOverlap_Stopped -v -timeout 60m -overlap.rounds 1000
 
 peers: build ## do berth's job with etcd, ZooKeeper and Redis too, and compare: some four minutes, and root on Debian the first time
-	@if ! { command -v redis-server && command -v java && ls /usr/share/java/zookeeper.jar; } >/dev/null 2>&1; then \
-		test "$$(id -u)" = 0 || { echo "make peers: root can install redis-server and libzookeeper-java"; exit 1; }; \
-		apt-get update -q && DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -q -y --no-install-recommends redis-server libzookeeper-java default-jre-headless; \
-	fi
+	@$(call install,command -v redis-server && command -v java && ls /usr/share/java/zookeeper.jar,redis-server libzookeeper-java default-jre-headless)
 	$(GO) -C peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
 	$(GO) -C peers run . -built $(CURDIR)/bin
 
@@ -189,12 +186,16 @@ soak: build ## the same for HOURS hours, each time with another seed
 
 faults: ## break clusters for some minutes: SEEDS new ones, or 200, of the simulation, real processes, and real networks; root, Linux
 	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=$(or $(SEEDS),200) UNTIL=12s,\
-		$(GO) test -count=1 -v -run '^(TestRun_Processes_KilledAndStopped_Passes|TestRun_Hosts_CutOff_Passes)$$' ./jepsen-lite/runner)
+		$(GO) test -count=1 -tags system -v -run '^(TestRun_Processes_KilledAndStopped_Passes|TestRun_Hosts_CutOff_Passes)$$' ./jepsen-lite/runner)
 
 mutants: ## show that the fault tests find berths that are broken on purpose: some twenty-five minutes, root, Linux; or SAMPLE of them, or ONLY some
 	$(GO) run ./jepsen-lite/cmd/mutants -store .ci/faults $(if $(SAMPLE)$(ONLY),-sample $(or $(SAMPLE),0) -only "$(ONLY)" -table jepsen-lite/README.md,-write jepsen-lite/README.md)
 
-verify: test test32 race lint gencheck demo ## all that guards main, but the fuzzing
+verify: ## run what CI runs: about 15 minutes, root, Linux
+	.ci/run
+
+verify-full: ## run the checks that are too slow for CI: some hours, root, Linux
+	$(MAKE) --no-print-directory -j 1 --keep-going race-full test32 determinism fuzz model overlap mutants jepsen soak
 
 clean: ## remove what was built
-	rm -rf bin $(CACHE) .ci/faults .ci/failed
+	rm -rf bin $(CACHE) .ci/faults $(FAILED)

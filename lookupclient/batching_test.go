@@ -338,6 +338,9 @@ func TestBatching_Closed_AllEnd(t *testing.T) {
 
 // While a leader is elected, and the server that is asked hears from nobody, look-ups in batches are answered as soon as single ones.
 func TestBatching_LeaderVanishes_LookupsGoOn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	batchingWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ func(string) int64) {
 		over := time.Now().Add(5 * time.Second)
 		var mu sync.Mutex

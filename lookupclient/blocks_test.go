@@ -56,6 +56,9 @@ func block(t *testing.T, c *lookupclient.Client, req *apiv1.BlockRequest) *apiv1
 }
 
 func TestBlock_Identity_IsRefusedAndAskedBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("a", nil)
 		c := w.client("client")
@@ -495,6 +498,9 @@ func TestMove_MovedOnMeanwhile_IsNotMovedBack(t *testing.T) {
 // While the owner is waited for a majority of the servers dies. What has begun goes on when they are back, as long as the caller waits; and who
 // does not is not told that nothing was changed.
 func TestRemoveAndMove_NoMajorityWhileTheyWait_GoOn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, deadline := range []bool{true, false} {
 		for name, do := range map[string]func(ctx context.Context, c *lookupclient.Client, waiting func(string)) error{
 			"Remove": func(ctx context.Context, c *lookupclient.Client, waiting func(string)) error {
@@ -646,6 +652,9 @@ func TestKind_SettledOnPlace_IsActivatedWhenItIsUsed(t *testing.T) {
 
 // A drain at a rate takes so many a second, and goes on over a failover.
 func TestDrain_AtARate(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("a", nil)
 		c := w.client("client")
@@ -682,6 +691,9 @@ func TestDrain_AtARate(t *testing.T) {
 // A member that leaves at a rate stops so many a second, whoever asks for them, also when another life of it has taken its
 // place and the cluster asks for nothing; what it had not stopped at the deadline it names. Nobody acts beside another one.
 func TestMember_LeaveAtARate(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for name, superseded := range map[string]bool{"the member": false, "its former life": true} {
 		bubble(t, 3, func(t *testing.T, w *world) {
 			change := func(c *lookupclient.MemberConfig) { c.LeaveRate = 10 }

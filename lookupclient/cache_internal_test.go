@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/berth/berth/internal/testseed"
 	"github.com/berth/berth/internal/underrace"
 	"github.com/berth/berth/placement"
 )
@@ -101,7 +102,7 @@ func TestCache_Full_KeepsWhatIsAskedFor(t *testing.T) {
 
 // Whatever comes in whatever order, what is remembered was put, has not ended since, and is not older than what was seen before.
 func TestCache_AgreesWithTheModel(t *testing.T) {
-	seed := uint64(rand.Int64())
+	seed := testseed.Get(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	c := newCache(cacheSplit)

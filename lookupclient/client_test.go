@@ -347,6 +347,9 @@ func TestClient_Close_EndsCallsAtOnce(t *testing.T) {
 
 // The shortest lease that is allowed is kept by a member in an idle cluster.
 func TestMember_ShortestTTL_IsKept(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubbleWith(t, 3, func(c *raftnode.Config) { c.MemberTTL = time.Second }, func(t *testing.T, w *world) {
 		m := w.member("m", nil)
 		time.Sleep(time.Minute)

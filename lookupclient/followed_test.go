@@ -75,6 +75,9 @@ func (w *world) order(s *raftnodetest.Server, last bool) []*raftnodetest.Server 
 
 // Whoever was given three servers goes on when none of them is left.
 func TestClient_EveryServerIsReplaced_AllGoOn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, tt := range []struct {
 		name  string
 		last  bool // the leader is replaced last
@@ -161,6 +164,9 @@ func TestClient_EveryServerIsReplaced_AllGoOn(t *testing.T) {
 // Machines that vanish are waited for. A member asks them all at once, so its lease outlasts that; a lease of 20 s is given up after 10, and the
 // first one is asked for 3 more.
 func TestMember_MachinesOfAllServersVanish_KeepsItsIncarnation(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, last := range []bool{false, true}[:underrace.Rounds(2, 1)] {
 		bubbleWith(t, 3, func(c *raftnode.Config) { c.MemberTTL = 20 * time.Second }, func(t *testing.T, w *world) {
 			m := w.member("m", nil)
@@ -181,6 +187,9 @@ func TestMember_MachinesOfAllServersVanish_KeepsItsIncarnation(t *testing.T) {
 
 // There is always another server that a look-up is asked of when the first one says nothing.
 func TestClient_MachinesOfAllServersVanish_GoesOn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, last := range []bool{false, true}[:underrace.Rounds(2, 1)] {
 		bubble(t, 3, func(t *testing.T, w *world) {
 			w.member("m", nil)
@@ -274,6 +283,9 @@ func unreachable(t *testing.T, c *lookupclient.Client) *lookupclient.Error {
 // What the cluster announces may be out of a client's reach: it is not dialled while a configured server is there, also one that
 // comes back.
 func TestClient_ServersOutOfReach_AreNotDialled(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var d dialling
 		c := w.clientWith("client", func(c *lookupclient.Config) {
@@ -360,6 +372,9 @@ func TestClient_ServersOnly_NobodyElseIsAsked(t *testing.T) {
 
 // Who did not ask anything for a minute, while all servers but one were replaced, goes on when that one is, too.
 func TestClient_IdleDuringReplacements_GoesOn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		c := w.client("client")
 		askOften(t, c, time.Second)
@@ -505,6 +520,9 @@ func TestMember_LearnedServersAreOfAnotherCluster_GivenOneRestarts_GoesOn(t *tes
 
 // All servers that a program was given were replaced, and another cluster has servers at their addresses by now.
 func TestClient_AnotherClusterIsWhereServersWereReplaced_AllGoOn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, taken := range []int{1, 3} {
 		bubble(t, 3, func(t *testing.T, w *world) {
 			other := raftnodetest.NewCluster(t, 1, nil)

@@ -25,6 +25,9 @@ type placed struct {
 // Look-ups are asked of two servers nearly always, most of them in batches, on links whose delays change, while one server after the other is cut
 // off: each answer was so at a moment between the call and the answer.
 func TestClient_Hedge_Turmoil_LookUpsAreLinearizable(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		writer := w.client("writer")

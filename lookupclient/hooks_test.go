@@ -152,6 +152,9 @@ func reasonOf(err error) apiv1.Reason {
 
 // A member that finds no session says so at once, and then now and then.
 func TestMember_NoSession_WarningsAreFew(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		log := &lockedBuffer{}
 		c := w.clientWith("m", func(c *lookupclient.Config) { c.Logger = slog.New(slog.NewTextHandler(log, nil)) })

@@ -116,6 +116,9 @@ func late(t *testing.T, play func(t *testing.T, s *scene)) {
 // A Place is answered by another server than the one that it was sent to first. What it has found is removed later, and the first one comes to the leader: nobody asks for the
 // identity any more.
 func TestClient_PlaceWasAnsweredElsewhere_RemovedStaysRemoved(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	late(t, func(t *testing.T, s *scene) {
 		b, ctx := s.client("b"), context.Background()
 		if _, _, err := b.Place(ctx, cart(1)); err != nil {
@@ -145,6 +148,9 @@ func TestClient_PlaceWasAnsweredElsewhere_RemovedStaysRemoved(t *testing.T) {
 
 // The same with a Remove that found nothing to remove: what is placed later stays.
 func TestClient_RemoveWasAnsweredElsewhere_PlacedStaysPlaced(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	late(t, func(t *testing.T, s *scene) {
 		b, ctx := s.client("b"), context.Background()
 		heal, err := s.elsewhere(func(ctx context.Context, c *lookupclient.Client) error { return c.Remove(ctx, cart(1), 0, nil) })
@@ -166,6 +172,9 @@ func TestClient_RemoveWasAnsweredElsewhere_PlacedStaysPlaced(t *testing.T) {
 
 // A session gives its place in the queue of a lock up, as Acquire does whose context ends, by a call that is answered elsewhere. Then it asks again, and holds the lock.
 func TestClient_ReleaseWasAnsweredElsewhere_LockHasOneHolder(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	late(t, func(t *testing.T, s *scene) {
 		a, b := s.session("a", time.Minute), s.session("b", time.Minute)
 		heal, err := s.elsewhere(func(ctx context.Context, c *lookupclient.Client) error {
@@ -187,6 +196,9 @@ func TestClient_ReleaseWasAnsweredElsewhere_LockHasOneHolder(t *testing.T) {
 
 // A client asks for nothing for a while, and others for much. Then it asks a server that does not answer: the next one does.
 func TestClient_IdleWhileOthersAsk_SilentServer_ChangeIsMade(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	late(t, func(t *testing.T, s *scene) {
 		s.meanwhile()
 		time.Sleep(time.Minute)
@@ -204,6 +216,9 @@ func TestClient_IdleWhileOthersAsk_SilentServer_ChangeIsMade(t *testing.T) {
 // A caller without a request id asks a follower, which passes the call on. The leader does not get it, another one leads and answers, and the first one leads again
 // when it comes.
 func TestForward_AnsweredByTheNextLeader_RemovedStaysRemoved(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", func(m *lookupclient.MemberConfig) { m.Kinds["file"] = lookupclient.Kind{} })
 		b, ctx := w.client("b"), context.Background()
@@ -251,6 +266,9 @@ func TestForward_AnsweredByTheNextLeader_RemovedStaysRemoved(t *testing.T) {
 
 // A server was started again and is behind, and a client asks it to place some identities.
 func TestClient_PlaceAll_ByAServerThatIsBehind_ArePlaced(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", func(m *lookupclient.MemberConfig) { m.Kinds["file"] = lookupclient.Kind{} })
 		leader := w.c.Leader(nil)
@@ -285,6 +303,9 @@ func TestClient_PlaceAll_ByAServerThatIsBehind_ArePlaced(t *testing.T) {
 
 // One call places two identities. The first one takes some seconds to activate, and a removal of the second is just being completed.
 func TestClient_PlaceAll_WaitsWhileOthersAsk_ArePlaced(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", func(m *lookupclient.MemberConfig) { m.Kinds["file"] = lookupclient.Kind{} })
 		f := w.c.Others(w.c.Leader(nil))[0]
@@ -350,6 +371,9 @@ func TestClient_PlaceAll_WaitsWhileOthersAsk_ArePlaced(t *testing.T) {
 
 // Who could not join at first joins when the cluster can be reached, however much it has done by then, and also while a server is down.
 func TestMember_FirstJoinIsForgotten_AServerIsDown_Joins(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", func(m *lookupclient.MemberConfig) { m.Kinds["file"] = lookupclient.Kind{} })
 		w.changeMuch()

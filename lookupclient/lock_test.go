@@ -505,6 +505,9 @@ func TestSession_LockIsBroken_HolderIsToldFirst(t *testing.T) {
 // Twenty forced elections in a minute, half of them by a leader that is cut off, cost nobody a lease of 30 s who keeps it:
 // neither sessions nor members. Dead ones end when the longest lease, stretched, is over since the last change of tenure.
 func TestSession_TwentyElections_LivingOnesLast(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const ttl = 30 * time.Second
 	bubbleWith(t, 3, func(c *raftnode.Config) { c.MemberTTL = ttl }, func(t *testing.T, w *world) {
 		var locks []*lookupclient.Lock
@@ -602,6 +605,9 @@ func TestSession_ClockJumpsAnHour_EndsAtOnce(t *testing.T) {
 
 // Sessions of a cluster that was restored mean nothing to the new one.
 func TestSession_OfAnotherCluster_IsRefused(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		s := w.session("a", 4*time.Second)
 		l := acquire(t, s, "nightly", lookupclient.LockOptions{})
@@ -638,6 +644,9 @@ func TestLock_Release_GivenUpBefore_SaysSo(t *testing.T) {
 // A release that gives a place in the queue up may be on its way twice, when the connection broke under it. The one that comes late must not
 // free what the same session was granted since.
 func TestSession_GivenUpAndAskedForAgain_LateReleaseFreesNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 5, func(t *testing.T, w *world) {
 		client, b := w.client("a"), w.session("b", 0)
 		a, err := client.OpenSession(t.Context(), lookupclient.SessionConfig{Holder: "a", Now: memberNow})

@@ -142,6 +142,9 @@ func TestMember_SlowLinks_LeaseIsCountedFromTheRequest(t *testing.T) {
 
 // A leader that falls silent, wherever it stands in the member's list, costs the member less than its lease.
 func TestMember_LeaderFallsSilent_KeepsItsIncarnation(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for n := range 5 {
 		bubble(t, 5, func(t *testing.T, w *world) {
 			m := w.member("a", nil)

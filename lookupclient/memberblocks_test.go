@@ -97,6 +97,9 @@ func TestBlock_Member_ReleasesAndEnds(t *testing.T) {
 // A blocked member that does not let go ends with its lease: by its own clock, and only then somebody else may act; when its
 // block is over before, and when the leader is another one meanwhile, too.
 func TestBlock_MemberThatDoesNotLetGo_EndsWithItsLease(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for name, meanwhile := range map[string]func(t *testing.T, w *world, c *lookupclient.Client){
 		"nothing happens": func(*testing.T, *world, *lookupclient.Client) {},
 		"unblocked":       func(t *testing.T, _ *world, c *lookupclient.Client) { unblock(t, c, "a") },

@@ -17,6 +17,9 @@ import (
 
 // An owner takes long to stop, and so much is placed meanwhile that the cluster does not remember the request of the move any more.
 func TestMove_MovedOnMeanwhile_RequestIsForgotten_IsNotMovedBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 1, func(t *testing.T, w *world) {
 		stop := make(chan struct{})
 		w.member("a", func(m *lookupclient.MemberConfig) {

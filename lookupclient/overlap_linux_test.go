@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/freeport"
+	"github.com/berth/berth/internal/testseed"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -62,7 +63,7 @@ type child struct {
 
 func newSite(t *testing.T, blind bool) *site {
 	t.Helper()
-	s := &site{t: t, blind: blind, seed: uint64(time.Now().UnixNano()), owners: map[placement.Identity]placement.MemberID{}, busy: map[string]bool{}, procs: map[string]*child{}}
+	s := &site{t: t, blind: blind, seed: testseed.Get(t), owners: map[placement.Identity]placement.MemberID{}, busy: map[string]bool{}, procs: map[string]*child{}}
 	t.Logf("seed %d", s.seed)
 	var configs []raftnode.Config
 	var join []string
@@ -324,6 +325,9 @@ func (s *site) report(rounds int, all []acting) (found []overlap, handed int) {
 // Members' processes are stopped and killed while they own something: whoever acted before does not act again once another
 // one has, by one clock for all.
 func TestOverlap_StoppedAndKilledMembers_OneActsAtATime(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	s := newSite(t, false)
 	found, handed := s.report(*overlapRounds, s.rounds(*overlapRounds))
 	for _, o := range found[:min(len(found), 10)] {
@@ -336,6 +340,9 @@ func TestOverlap_StoppedAndKilledMembers_OneActsAtATime(t *testing.T) {
 
 // The same finds overlaps when a member's clock does not count the time for which it was stopped.
 func TestOverlap_ClocksThatDoNotCountAStop_AreFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const rounds = 9
 	s := newSite(t, true)
 	if found, handed := s.report(rounds, s.rounds(rounds)); len(found) == 0 {

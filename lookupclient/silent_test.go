@@ -145,6 +145,9 @@ func TestClient_ServerVanishesUnderAWaitingCall_IsNoticed(t *testing.T) {
 
 // A server is there, but cut off from the others: calls go to the others as soon as its lease is over.
 func TestClient_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	place := func(c *lookupclient.Client, n int) error {
 		_, _, err := c.Place(context.Background(), cart(1000+n))
 		return err
@@ -225,6 +228,9 @@ func TestWatch_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 
 // Look-ups go to the server that is near, and now and then to the others, so that it is noticed when another one is.
 func TestClient_Lookup_AsksWhoIsNear(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		c := w.clientWith("client", func(c *lookupclient.Config) { c.HedgeAfter = time.Second }) // bytes queue up on a slow link

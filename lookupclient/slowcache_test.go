@@ -17,6 +17,9 @@ import (
 
 // What a member released at once as it left takes longer to be told than a server may be silent. The cache takes it in all the same, and is used again.
 func TestCache_MuchEndsAtOnce_SlowLink_CatchesUp(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		const many, rate = 3000, 5 << 10 // bytes a second
 		var slow atomic.Bool

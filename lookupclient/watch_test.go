@@ -460,6 +460,9 @@ func long(i int) placement.Identity {
 
 // Who does not read slows nobody, and is given a snapshot when he reads again.
 func TestWatch_SlowReader_IsGivenASnapshot(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 		defer cancel()
@@ -539,6 +542,9 @@ func TestWatch_SlowReader_IsGivenASnapshot(t *testing.T) {
 
 // Those who never read hold no turn and no state: others are given their snapshots, and the memory that they take is little.
 func TestWatch_NeverRead_TakesLittle(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 1, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 		defer cancel()

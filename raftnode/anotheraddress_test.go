@@ -14,6 +14,9 @@ import (
 // Two clusters that have nothing to do with each other. One has a single server, which has been in use for long. A machine of the other one is lost, and
 // the single server is given its address, as happens to pods; both servers have the name that the same manifest gives them.
 func TestNode_AnotherClustersAddressIsReused_ServerInUseGoesOn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(c *raftnode.Config) {
 		if strings.HasPrefix(c.RaftAddress, "elsewhere") || c.Expect > 3 {
 			c.Join, c.Expect = nil, 1

@@ -14,6 +14,9 @@ import (
 
 // What members say of themselves may be more than the 4 MiB that gRPC lets in unless it is told otherwise.
 func TestMembers_SayMuch_AreListedByEveryServer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		kinds := make([]string, placement.MemberKindsMax)
 		for i := range kinds {

@@ -90,6 +90,9 @@ func serves(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client, 
 
 // What no server, client or browser sends ends its connection, in time and without a heap of memory, on every port.
 func TestBadInput_EveryPort_ConnectionEnds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
 		good := newcomer(l)

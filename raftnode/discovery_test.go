@@ -381,6 +381,9 @@ func (d dials) Dial(ctx context.Context, address string) (net.Conn, error) {
 
 // Nobody looks for a server that was removed for ever. Its address may be somebody else's by now.
 func TestNode_RemovedServer_IsLeftAlone(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	var n atomic.Int64
 	bubble(t, 4, func(c *raftnode.Config) {
 		c.Seams.Network = dials{c.Seams.Network, "s4", &n}

@@ -235,6 +235,9 @@ func TestDisk_DamagedFile_RefusedOrNothingLost(t *testing.T) {
 
 // Wherever one byte is another, the server refuses or has everything.
 func TestDisk_FlippedByte_RefusedOrNothingLost(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const placed = 5
 	whole := filledDir(t, placed)
 	for _, name := range []string{"log.db", "log.journal", "vote.db", "server.json"} {

@@ -43,6 +43,9 @@ func propose(t *testing.T, c *raftnodetest.Cluster, body fsm.Body) fsm.Result {
 // An explanation says since when, exactly as long as the events are remembered and about so afterwards, and it says of each
 // member whether it may be chosen.
 func TestExplain_SinceWhenAndWhoElse(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
 		defer cancel()

@@ -512,6 +512,9 @@ func TestReadLease_RemovalWhenItHasJustEnded_IsAcknowledged(t *testing.T) {
 
 // Nobody reads, nobody writes: the log does not grow for the sake of leases.
 func TestReadLease_NobodyReads_NothingIsWritten(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		api := apiv1.NewPlacementsClient(c.Dial("client", c.Others(l)[0]))

@@ -486,6 +486,9 @@ func TestNode_RemovalIsCutShort_ServerStaysOut(t *testing.T) {
 
 // A server whose name the cluster has no room for is not in the group either, and says why.
 func TestNode_NamesOfServersRunOut_NewOneStaysOut(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	var log bytes.Buffer
 	logged := func(c *raftnode.Config) {
 		if c.Name == "s2" {
@@ -1059,6 +1062,9 @@ func refused(err error) bool {
 
 // "Nothing was changed" is not said of a transfer that has begun when the deadline comes.
 func TestNode_DeadlineComesDuringATransfer_OutcomeIsUnknown(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		agree(t, c, 3)
 		slow(c, 40*time.Millisecond)

@@ -468,6 +468,9 @@ func TestRestore_SessionsLongerThanMembers_LocksAloneWait(t *testing.T) {
 // A lock that was granted after the file was made has no second holder while the first one may rely on it, and one in the file keeps its lock-delay, also when
 // the leader changes meanwhile. Whoever asks is told, or waits.
 func TestRestore_LockGrantedAfterTheFile_HasNoSecondHolder(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		ctx := t.Context()
 		_, locks := locksOf(c, c.Leader(nil))

@@ -15,6 +15,9 @@ import (
 // Two servers formed the cluster, and three joined it since. Both founders lose their disks at once, which five servers bear, and are started by the
 // command lines that they always had, while the others go on. --join names the two alone.
 func TestNode_WipedDisksOfAllFounders_AreRefused(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, after := range []time.Duration{0, 300 * time.Millisecond, 700 * time.Millisecond, 1100 * time.Millisecond, 1500 * time.Millisecond} {
 		bubble(t, 5, func(c *raftnode.Config) {
 			c.Join = []string{"s1:7421", "s2:7421"}

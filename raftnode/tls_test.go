@@ -36,6 +36,9 @@ func issuer(t *testing.T, valid time.Duration) func(name string, hosts ...string
 
 // A cluster with certificates goes on when those it began with are no longer valid, and were replaced before.
 func TestTLS_CertificatesAreReplaced_ClusterGoesOn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const valid = time.Minute
 	var issue func(name string, hosts ...string) mtls.Files
 	bubble(t, 3, func(c *raftnode.Config) {

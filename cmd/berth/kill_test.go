@@ -46,6 +46,9 @@ func writeSnapshot(t *testing.T, path string, n int) {
 // A restore that is killed, whenever that is, leaves nothing that a server would take for a restored state, or the whole of
 // it; and it can be done again.
 func TestRestore_Killed_NothingOrTheWhole(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const placed = 100_000
 	file := filepath.Join(t.TempDir(), "state.berth")
 	writeSnapshot(t, file, placed)

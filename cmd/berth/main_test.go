@@ -65,8 +65,12 @@ func stopClusters(e *testscript.Env) {
 // TestScripts runs testdata/script/*.txtar: what a person or a script types, and what they get. The commands that the
 // scripts have beside those of testscript are in script_test.go.
 func TestScripts(t *testing.T) {
+	runScripts(t, "testdata/script")
+}
+
+func runScripts(t *testing.T, dir string) {
 	testscript.Run(t, testscript.Params{
-		Dir:                 "testdata/script",
+		Dir:                 dir,
 		RequireExplicitExec: true,
 		Cmds:                scriptCommands,
 		Condition: func(name string) (bool, error) {

@@ -264,6 +264,9 @@ func metricNames(t *testing.T, address string) (names []string) {
 
 // A server whose collector takes connections and never answers serves as any other, says it once, and ends in time.
 func TestTelemetry_CollectorNeverAnswers_ServerServes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

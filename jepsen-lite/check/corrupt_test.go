@@ -669,6 +669,9 @@ var corruptions = []struct {
 
 // Each edit of a history that is right is refused by the checkers that are named, and by no other.
 func TestRun_CorruptedHistory_NamedCheckersRefuse(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	seen := map[string]bool{}
 	for _, tt := range corruptions {
 		t.Run(tt.name, func(t *testing.T) {

@@ -16,6 +16,9 @@ import (
 // A leader whose clock jumps ahead was suspended, as far as it can know, and members' leases have ended: this is the clock
 // that berth counts leases by. One whose clock is a tenth faster, which is within the bound, takes nothing from anybody.
 func TestBerth_LeaderJumpsAhead_MembersJoinAgain(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	dir := t.TempDir()
 	binary, socket := filepath.Join(dir, "berth"), filepath.Join(dir, "clock")
 	must(t, Build(t.Context(), Config{Root: "../..", Package: "cmd/berth", Output: binary}))

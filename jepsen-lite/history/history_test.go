@@ -181,6 +181,9 @@ func TestEverything_EachField_IsSet(t *testing.T) {
 const head = `{"at":0,"run":{"format":1,"scenario":"x","seed":1}}` + "\n"
 
 func TestRead_BadInput_NamesTheLine(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, tt := range []struct {
 		name, text string
 		line       int

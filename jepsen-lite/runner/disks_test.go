@@ -103,30 +103,6 @@ func TestCluster_PowerLoss_ServerEndsBeforeItIsKilled_IsNoCrash(t *testing.T) {
 	}
 }
 
-// It needs root and /dev/fuse.
-func TestLeaks_DiskThatIsMounted_IsCounted(t *testing.T) {
-	binary, err := berth()
-	if err != nil {
-		t.Fatal(err)
-	}
-	before := leaksBefore()
-	r := &run{cluster: &cluster{}, tmp: t.TempDir()}
-	disk, err := lossyfs.Start([]string{binary, "fault", "disk"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.cluster.mu.disks = append(r.cluster.mu.disks, disk)
-	if l := before.since(r); l.Mounts != 1 || len(l.What) != 1 || l.What[0] != disk.Dir() {
-		t.Errorf("while it is there: %+v", l)
-	}
-	if err := disk.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if l := before.since(r); l.Mounts != 0 {
-		t.Errorf("when it is closed: %+v", l)
-	}
-}
-
 // As many faults of disks at a time as there can be leave a majority of disks whole.
 func TestScenarios_DisksThatFail_AreAMinority(t *testing.T) {
 	for _, s := range Scenarios() {

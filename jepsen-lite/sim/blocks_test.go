@@ -11,6 +11,9 @@ import (
 
 // Members and identities are on the block list for a while, over a change of the leader: watchers are told, and everything goes on afterwards.
 func TestRun_MembersAndIdentitiesAreBlocked_WatchersAreTold(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	p := PlanOf(1) // for its clocks
 	p.Servers, p.Spares, p.Members, p.Length = 3, 0, 2, 20*time.Second
 	p.Faults = []Fault{

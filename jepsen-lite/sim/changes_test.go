@@ -10,6 +10,9 @@ import (
 
 // Servers are replaced while there is work, two at a time: those that take their place have everything, and answer.
 func TestRun_ServersAreReplaced_OthersTakeTheirPlace(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	p := PlanOf(1) // for its clocks
 	p.Servers, p.Length, p.SnapshotEntries, p.Patient = 3, 25*time.Second, 100, "s3"
 	for _, s := range []string{"s1", "s2", "s3", "s4", "s5", "locker-s1", "locker-s2", "locker-s3"} {

@@ -38,6 +38,9 @@ func TestClock_HostJumps_OthersDoNot(t *testing.T) {
 // A member and a server are cut off for longer than their leases last. While all clocks keep within the bound, as they do in the plan of every seed, each promise is
 // kept; when one does not, the checkers find what that breaks.
 func TestRun_ClocksBeyond_AreFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, x := range []struct {
 		name  string
 		rates map[string]int64 // of those whose clocks do not go at the true rate

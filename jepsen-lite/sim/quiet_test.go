@@ -56,6 +56,9 @@ func TestServers_NobodyAsks_OneLeads(t *testing.T) {
 // What is used and never disturbed goes on as it is: two minutes of servers, members that act under their leases, and clients who look up
 // what they own. The log says what that costs.
 func TestCluster_NothingFails_OwnersStay(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const lives = 2 * time.Minute
 	p := Plan{Seed: 1, Servers: 3, Members: 2, Clients: 2, Length: lives, Latency: time.Millisecond, Tail: 1, Rates: map[string]int64{}}
 	for _, h := range p.all() {

@@ -12,12 +12,13 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/scratch"
+	"github.com/berth/berth/internal/testseed"
 	"github.com/berth/berth/internal/underrace"
 )
 
 var (
 	seeds = flag.Int("seeds", 1, "how many seeds are run")
-	first = flag.Uint64("first", 0, "the first of them; 0 for one that was not run yet")
+	first = flag.Uint64("first", 0, "the first of them; 0 for TEST_SEED, or a random one")
 	keep  = flag.String("keep", "", "a directory for the histories and logs of seeds that fail")
 	until = flag.Duration("until", 0, "how long a run lasts, without what comes afterwards; 0 for as long as its plan")
 	drop  = flag.String("drop", "", "numbers of the faults that are left out, from 0 on, with commas between them")
@@ -52,7 +53,7 @@ func without(t *testing.T, p Plan, numbers string) Plan {
 func TestSeeds(t *testing.T) {
 	from := *first
 	if from == 0 {
-		from = uint64(time.Now().UnixNano()) / 1000
+		from = testseed.Get(t)
 	}
 	lasts := *until
 	if lasts == 0 && underrace.On {

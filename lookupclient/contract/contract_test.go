@@ -119,7 +119,12 @@ var ofCluster = placementtest.Factory{
 }
 
 // The same holds while one call of five fails.
-func TestContracts_CallsFail(t *testing.T) { placementtest.Run(t, placementtest.Failing(ofCluster, 1)) }
+func TestContracts_CallsFail(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	placementtest.Run(t, placementtest.Failing(ofCluster, 1))
+}
 
 func within(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -367,6 +372,9 @@ func TestStorage_Spaces_AreApart(t *testing.T) {
 
 // A Store that is cut short anywhere is done, or has stored nothing.
 func TestStorage_StoreIsCutShort_DoneOrNothing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s, host := w.storage(contract.Config{})
@@ -563,6 +571,9 @@ func TestStorage_WaitersPass_LockIsGranted(t *testing.T) {
 
 // Whoever gives up waiting is in nobody's way either, at whatever moment, by a deadline or without one.
 func TestStorage_WaiterGivesUp_LockIsGranted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s, _ := w.storage(contract.Config{})

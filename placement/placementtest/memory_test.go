@@ -24,6 +24,9 @@ func TestMemory(t *testing.T) { placementtest.Run(t, memory) }
 
 // The same holds while one call of five fails.
 func TestMemory_CallsFail(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { placementtest.Run(t, placementtest.Failing(memory, seed)) })
 	}

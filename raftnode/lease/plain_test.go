@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/berth/berth/internal/testseed"
 )
 
 // plain is a tenure's table as the rules say it, without anything remembered.
@@ -51,7 +53,7 @@ func (p *plain) move(now Instant, index uint64) uint64 {
 // What a tenure remembers of its table must not show: whatever is granted, acknowledged and lapses, in any order, it is as if
 // the table were looked at each time.
 func TestTenure_AgreesWithThePlainTable(t *testing.T) {
-	seed := rand.Uint64()
+	seed := testseed.Get(t)
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
 	for range 300 {

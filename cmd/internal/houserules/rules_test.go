@@ -56,6 +56,7 @@ var mayImport = map[string][]string{
 	"internal/safetext":         nil,
 	"internal/typed":            nil,
 	"internal/scratch":          nil,
+	"internal/testseed":         nil,
 	"internal/underrace":        nil,
 	"cmd/internal/localcluster": {"lookupclient", "lookupclient/apiv1", "internal/freeport", "internal/safetext"},
 	"cmd/internal/houserules":   nil,

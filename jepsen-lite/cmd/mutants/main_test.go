@@ -52,7 +52,7 @@ func TestInTurn_OfAll_AreThoseThatMustBeFound(t *testing.T) {
 // Runs that follow one another turn by turn try all mutants, and so do those at the same time of each day.
 func TestInTurn_RunAfterRun_AllAreTried(t *testing.T) {
 	all := len((&hunt{sample: 1000, processes: true}).inTurn(everyone(), time.Now()))
-	for _, sample := range []int{6, 3} { // those of .ci/run that are the rule
+	for _, sample := range []int{6, 3} {
 		h, parts := hunt{sample: sample, processes: true}, (all+sample-1)/sample
 		for _, every := range []time.Duration{24 * time.Hour / turnsADay, 24 * time.Hour} {
 			tried := map[string]bool{}

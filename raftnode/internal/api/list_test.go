@@ -78,6 +78,9 @@ func all(t *testing.T, s *Server, req *apiv1.ListRequest) (keys []string, pages 
 
 // What a call looks at is bounded, whatever is wanted: a list that finds little goes on page by page.
 func TestList_FewAreWanted_EachCallIsBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	e := listed(t, 2*listScanMax+listScanMax/2)
 	s := New(&holder{view: e.Publish()}, nil)
 	for _, tt := range []struct {
@@ -105,6 +108,9 @@ func TestList_FewAreWanted_EachCallIsBounded(t *testing.T) {
 }
 
 func TestList_CountMore_SaysHowMany(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	s := New(&holder{view: listed(t, 500).Publish()}, nil)
 	resp, err := s.List(t.Context(), &apiv1.ListRequest{PageSize: 20, Unsettled: true, CountMore: true})
 	if err != nil || len(resp.Placements) != 20 || resp.More != 30 || resp.MoreAtLeast {

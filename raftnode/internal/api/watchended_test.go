@@ -92,6 +92,9 @@ func (x *endedMembers) watch(t *testing.T, s *Server, told func()) map[placement
 
 // Many watch, and the members of a rack end together. What they owned is looked for once, and not for each and by each.
 func TestWatcher_MembersEnd_ManyWatch_StateIsLookedThroughOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	took := func(members, watchers int) time.Duration {
 		x := endTogether(t, members, 2, 50_000)
 		least := time.Hour
@@ -176,6 +179,9 @@ func TestEndings_NobodyAsksForAWhile_NothingIsKept(t *testing.T) {
 // What is kept is bounded, and what one who watches is told of makes no room for what another one is told of: the state would be looked through for each
 // message.
 func TestEndings_MembersEndOneAfterTheOther_EachIsLookedForOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	var all endings
 	var ends []endedMembers
 	var found []*ending

@@ -415,6 +415,9 @@ func fill(r *Ring, index uint64, key string) {
 
 // The oldest make room, and the ring says from where on it is whole.
 func TestRing_IsBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	r := &Ring{}
 	for i := range uint64(EventsMax) {
 		fill(r, i+1, "a")
@@ -482,6 +485,9 @@ func TestRing_MembersHostMany_IsBounded(t *testing.T) {
 
 // Who chooses keys for their hashes, as anybody can compute them, does not choose what is looked through for each.
 func TestRing_ChosenKeys_AreApart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const most = 32
 	r := &Ring{}
 	for i, n := 0, uint64(0); n < most; i++ {

@@ -197,6 +197,9 @@ func TestGroup_Heal_AnyOutage_CaughtUpWithinASecond(t *testing.T) {
 
 // The library alone backs off up to ten seconds: the tests above can fail.
 func TestGroup_Heal_WithoutTheGate_IsSlow(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	var most time.Duration
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		for range 6 {
@@ -947,6 +950,9 @@ var slowSnapshots = withConfig(func(c *group.Config) { c.SnapshotEntries, c.Trai
 // Raft's goroutine reads a snapshot from its connection, and the leader's writes it: neither must wait for what TCP sends
 // again when the network is long back. After 4.1 s the first heartbeat comes as late as it can.
 func TestGroup_Heal_SnapshotOnItsWay_CaughtUpWithinASecond(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		c.leader(nil).fill(20_000)
 		for _, outage := range []time.Duration{200 * time.Millisecond, 450 * time.Millisecond, 700 * time.Millisecond, 1300 * time.Millisecond, 4100 * time.Millisecond, 30 * time.Second} {
@@ -971,6 +977,9 @@ func TestGroup_Heal_SnapshotOnItsWay_CaughtUpWithinASecond(t *testing.T) {
 
 // A follower that is sent a snapshot by a leader whose machine is gone is needed for the next election.
 func TestGroup_Failover_SnapshotOnItsWay_FollowerVotes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	var took []time.Duration
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		c.leader(nil).fill(20_000)
@@ -1014,6 +1023,9 @@ func TestGroup_Failover_SnapshotForACandidate_Votes(t *testing.T) {
 
 // A transfer that goes on, however slowly, is left alone: heartbeats fail all the while, and the library's own time for it would long be over.
 func TestGroup_SlowSnapshot_ArrivesOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		c.leader(nil).fill(40_000)
 		l, victim := c.snapshotOnItsWay()
@@ -1064,6 +1076,9 @@ func (b *bottleneck) late(_, to string, bytes int) time.Duration {
 
 // A follower that is behind by more than its link carries in the time that a message has, or a heartbeat, catches up all the same.
 func TestGroup_FarBehindASlowLink_CatchesUp(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	least := 0 // bytes that a fast link carries
 	for _, rate := range []int{4 << 20, 320 << 10, 64 << 10} {
 		var b bottleneck
@@ -1145,6 +1160,9 @@ func TestGroup_SnapshotOnADeadConnection_IsSentAgain(t *testing.T) {
 
 // A peer that was removed while it was sent a snapshot, and was cut off, is left alone at once.
 func TestGroup_PeerIsRemoved_SnapshotOnItsWay_IsLeftAlone(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		c.leader(nil).fill(40_000)
 		l, victim := c.snapshotOnItsWay()

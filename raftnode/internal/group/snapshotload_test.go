@@ -13,6 +13,9 @@ import (
 // A follower that is sent a snapshot while others go on writing has to catch up, when its link carries several times what is written: what lies behind
 // the snapshot must still be there when it has arrived. The leader's own snapshots take a while as well, in which a hundred entries come.
 func TestGroup_SnapshotTakesLongerThanUntilTheNextOne_FollowerCatchesUp(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const patience = 3 * time.Minute
 	var b bottleneck
 	bubble(t, 3, func(t *testing.T, c *cluster) {

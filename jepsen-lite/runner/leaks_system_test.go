@@ -1,3 +1,5 @@
+//go:build system && linux
+
 package runner
 
 import (
@@ -6,6 +8,8 @@ import (
 	"os/exec"
 	"syscall"
 	"testing"
+
+	"github.com/berth/berth/jepsen-lite/lossyfs"
 )
 
 // What is in a host's namespace and about to end, as a thread is for a moment after its goroutine, was not left behind.
@@ -30,5 +34,29 @@ func TestLeaks_NamespaceIsInUse_OnlyWhatStaysIsLeft(t *testing.T) {
 		}
 		_ = user.Process.Kill()
 		_ = user.Wait()
+	}
+}
+
+// It needs root and /dev/fuse.
+func TestLeaks_DiskThatIsMounted_IsCounted(t *testing.T) {
+	binary, err := berth()
+	if err != nil {
+		t.Fatal(err)
+	}
+	before := leaksBefore()
+	r := &run{cluster: &cluster{}, tmp: t.TempDir()}
+	disk, err := lossyfs.Start([]string{binary, "fault", "disk"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.cluster.mu.disks = append(r.cluster.mu.disks, disk)
+	if l := before.since(r); l.Mounts != 1 || len(l.What) != 1 || l.What[0] != disk.Dir() {
+		t.Errorf("while it is there: %+v", l)
+	}
+	if err := disk.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if l := before.since(r); l.Mounts != 0 {
+		t.Errorf("when it is closed: %+v", l)
 	}
 }

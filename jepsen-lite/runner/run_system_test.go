@@ -1,0 +1,79 @@
+//go:build system && linux
+
+package runner
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/berth/berth/jepsen-lite/check"
+	"github.com/berth/berth/jepsen-lite/mutants"
+	"github.com/berth/berth/jepsen-lite/nemesis"
+	"github.com/berth/berth/jepsen-lite/switchnet"
+)
+
+// It needs root and /dev/net/tun, and fails without them.
+func TestRun_Hosts_CutOff_Passes(t *testing.T) {
+	c := short(t, fault(nemesis.Cut, nemesis.Leader, 800*ms, 1200*ms), fault(nemesis.Cut, nemesis.Member, 2700*ms, 2800*ms))
+	c.Tier = 3
+	passes(t, c)
+}
+
+// It needs root, and a kernel with bridge, veth and nf_tables.
+func TestRun_HostsJoinedByVethPairs_CutOff_Passes(t *testing.T) {
+	c := short(t, fault(nemesis.Mute, nemesis.Leader, 800*ms, 1200*ms), fault(nemesis.Cut, nemesis.Member, 2700*ms, 2800*ms))
+	c.Tier, c.Network = 3, switchnet.Veth
+	passes(t, c)
+}
+
+func TestRun_LinksThatOnlyTAPDevicesMake_CannotBeRunWithout(t *testing.T) {
+	c := short(t, fault(nemesis.Cut, nemesis.Leader, 800*ms, 1200*ms), fault(nemesis.Lose, nemesis.Leader, 800*ms, 1200*ms))
+	c.Tier, c.Network = 3, switchnet.Veth
+	cannot(t, c, "/dev/net/tun")
+}
+
+func TestRun_MembersThatDoNotFence_AreFound(t *testing.T) {
+	c := short(t, fault(nemesis.Cut, nemesis.Member, 3600*ms, 3900*ms))
+	c.Binary = filepath.Join(built, "no-self-fence")
+	c.Mutant = "no-self-fence"
+	for _, m := range mutants.All() {
+		if m.Name == c.Mutant {
+			if err := m.Build(t.Context(), "../..", c.Binary); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	for c.Seed = 1; c.Seed <= 6; c.Seed++ {
+		report, err := Run(t.Context(), c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		results, err := Judge(report.Dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, x := range results.Checkers {
+			if x.Checker == "owner" && x.Valid == check.False {
+				t.Logf("seed %d: %s", c.Seed, x.Why)
+				return
+			}
+		}
+	}
+	t.Error("two owners at one time were not found")
+}
+
+// It needs root, and what joins hosts.
+func TestRun_StaleLookups_AreFound(t *testing.T) {
+	passes(t, expected(t, "stale-lookups"))
+}
+
+// They build a berth whose clocks can be skewed.
+func TestRun_ClocksBeyond_AreFound(t *testing.T) {
+	for _, name := range []string{"clocks-beyond", "server-clocks-beyond"} {
+		t.Run(name, func(t *testing.T) {
+			c := expected(t, name)
+			c.Source = "../.."
+			passes(t, c)
+		})
+	}
+}
