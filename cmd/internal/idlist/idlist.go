@@ -43,7 +43,7 @@ var ErrFormat = errors.New("not a list of identities")
 // errSkip marks a line that has no identity and is no mistake, such as a header.
 var errSkip = errors.New("skip the line")
 
-// Read yields the identities in r, in order. For a bad line it yields a [*LineError]. Any other
+// Read yields the identities in r sequentially. A bad line yields a [*LineError]. Any other
 // error is the last thing that it yields: [ErrFormat], or an error of r.
 func Read(r io.Reader, o Options) iter.Seq2[placement.Identity, error] {
 	return func(yield func(placement.Identity, error) bool) {

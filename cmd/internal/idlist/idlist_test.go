@@ -14,7 +14,7 @@ import (
 	"github.com/berth/berth/cmd/internal/idlist"
 )
 
-// read returns the identities, and the errors and warnings with "!" or "?" before them, in order.
+// read returns the identities, and the errors and warnings with "!" or "?" before them.
 func read(r io.Reader, literal bool) (got []string) {
 	warn := func(text string) { got = append(got, "?"+text) }
 	for id, err := range idlist.Read(r, idlist.Options{Literal: literal, Warn: warn}) {
