@@ -3,6 +3,7 @@ package raftnode
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"time"
 
@@ -91,6 +92,8 @@ func (c *RestoreConfig) dirError(err error) error {
 		return refused(fmt.Errorf("%w: %w", ErrNotEmpty, err), "give --data-dir a directory that is empty or not there; a cluster that is restored shares no disk with the one before it")
 	case errors.Is(err, storage.ErrInUse):
 		return refused(fmt.Errorf("%w: %w", ErrDataDir, err), "stop the process that uses %s, or choose another --data-dir", c.DataDir)
+	case errors.Is(err, fs.ErrPermission):
+		return refused(fmt.Errorf("%w: %w", ErrDataDir, err), "let the user that runs berth write to %s, or choose another --data-dir; then restore again", c.DataDir)
 	}
 	return refused(fmt.Errorf("%w: %w", ErrDataDir, err), "check that %s is on a disk that is there, writable and not full, or choose another --data-dir; then restore again", c.DataDir)
 }

@@ -17,3 +17,16 @@ func (f dataFile) Sync() error {
 		}
 	}
 }
+
+// syncFileSystem makes everything durable on the file system that holds path, if that is possible.
+func syncFileSystem(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }()
+	if err := unix.Syncfs(int(f.Fd())); !syncUnsupported(err) {
+		return os.NewSyscallError("syncfs", err)
+	}
+	return nil
+}

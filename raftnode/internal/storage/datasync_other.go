@@ -6,3 +6,6 @@ import "os"
 
 // dataFile is a file.
 type dataFile struct{ *os.File }
+
+// syncFileSystem does nothing: only Linux can sync a single file system.
+func syncFileSystem(string) error { return nil }

@@ -33,7 +33,8 @@ type Dir struct {
 // OpenDir makes the directory when it is not there, and locks it. It fails with ErrInUse when another process has it, and does
 // not let go of it for two seconds: one that was killed holds it until its last write has come down.
 func OpenDir(path string) (*Dir, error) {
-	if err := makeDir(path); err != nil {
+	path = filepath.Clean(path) // as filepath.Join does for the files in it
+	if err := makeDir(path, syncPath); err != nil {
 		return nil, fmt.Errorf("make data directory: %w", err)
 	}
 	lock, err := os.OpenFile(filepath.Join(path, lockFile), os.O_RDWR|os.O_CREATE, 0o600)
@@ -70,23 +71,38 @@ func flock(f *os.File) error {
 	}
 }
 
-// makeDir makes a directory when it is not there, and those above it, and makes their entries durable from above: else a
-// power loss could take the directory, and what was synced in it. Each start does it for the directory itself, since the one
-// that made it may have been killed right then.
-func makeDir(path string) error {
-	parent := filepath.Dir(path)
-	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) && parent != path {
-		if err := makeDir(parent); err != nil {
+// makeDir creates a directory and its missing parents, and calls sync for the parent of each: a
+// power loss could otherwise take the directory and everything in it. It also syncs the parent of
+// an existing directory, because the process that created it may have been killed before the sync.
+func makeDir(path string, sync func(path string) error) error {
+	_, err := os.Stat(path)
+	missing := errors.Is(err, fs.ErrNotExist)
+	if parent := filepath.Dir(filepath.Clean(path)); missing && parent != path {
+		if err := makeDir(parent, sync); err != nil {
 			return err
 		}
-		if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-			return err
+		if err = os.Mkdir(path, 0o700); errors.Is(err, fs.ErrExist) {
+			err = nil
 		}
 	}
-	if err := syncPath(parent); err != nil && !errors.Is(err, fs.ErrPermission) { // then somebody else made it
+	if err != nil {
 		return err
 	}
+	// Not filepath.Dir, which is wrong for "." and for a symbolic link.
+	if err := sync(path + "/.."); !syncUnsupported(err) {
+		return err
+	}
+	if missing {
+		return syncFileSystem(path)
+	}
 	return nil
+}
+
+// syncUnsupported reports whether a sync failed because the directory is unlistable or read-only,
+// or because its file system cannot sync directories, like squashfs. A failing disk is none of these.
+func syncUnsupported(err error) bool {
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, errors.ErrUnsupported) ||
+		errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EROFS)
 }
 
 // holderOf reads who locked the directory, for the error.

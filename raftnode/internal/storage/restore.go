@@ -59,7 +59,7 @@ const lostAndFound = "lost+found"
 // CheckRestore says whether a restore may use the directory: it is not there, or empty, or a restore into it was not
 // finished. Otherwise the error is ErrNotEmpty, or one of the file system.
 func CheckRestore(path string) error {
-	entries, err := os.ReadDir(path)
+	entries, err := os.ReadDir(filepath.Clean(path)) // the directory that OpenDir uses
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -100,9 +100,6 @@ func Restore(path string, id Identity, view *snapshot.View, on Progress) (err er
 	defer func() { err = errors.Join(err, d.Close()) }()
 	d.onRead = on.Read
 	if err := CheckRestore(path); err != nil { // now that nobody else uses it
-		return err
-	}
-	if err := syncPath(filepath.Dir(path)); err != nil {
 		return err
 	}
 	if err := d.writeFile(restoringFile, []byte("berth snapshot restore fills this directory; it is not that of a server yet\n")); err != nil {
