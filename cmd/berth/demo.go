@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
 	"os"
 	"os/exec"
@@ -34,8 +33,10 @@ func (a *app) demoCommand() *cobra.Command {
 	c.Long = `Run three servers and three demo members as processes of their own, place every file below Go's source tree, query the placement
 snapshot, kill the leader with SIGKILL while lookups and placements run, start it again with the same command line, and prove
 that all servers agree and that no acknowledged placement is missing. Everything is in a temporary directory that is removed
-at the end. A step that fails is named, and the exit status is not 0.`
-	c.Flags().StringVar(&d.tree, "tree", "", "directory whose files are placed (default: Go's own source, src below what go env GOROOT says)")
+at the end. A step that fails is named, and the exit status is not 0.
+
+If Go is not installed, the demo places 10,000 built-in sample paths instead.`
+	c.Flags().StringVar(&d.tree, "tree", "", "directory whose files are placed (default: Go's source tree, or built-in samples without Go)")
 	return c
 }
 
@@ -80,6 +81,10 @@ func (d *demo) run(ctx context.Context) (err error) {
 	begin := time.Now()
 	ctx, cancel := context.WithTimeoutCause(ctx, demoTimeout, fmt.Errorf("it took more than %v", demoTimeout))
 	defer cancel()
+	files, source, err := demoFiles(ctx, d.tree)
+	if err != nil {
+		return fmt.Errorf("--tree: %w", err)
+	}
 	if d.berth, err = os.Executable(); err != nil {
 		return err
 	}
@@ -92,7 +97,7 @@ func (d *demo) run(ctx context.Context) (err error) {
 		do    func(context.Context) error
 	}{
 		{"three servers form a cluster, three members join", d.start},
-		{"place every file below Go's source tree", d.place},
+		{"place " + source, func(ctx context.Context) error { return d.place(ctx, files) }},
 		{"query the placement snapshot", d.query},
 		{"kill the leader while lookups and placements run", d.kill},
 		{"all servers agree", d.agree},
@@ -141,31 +146,6 @@ func (d *demo) start(ctx context.Context) error {
 	return nil
 }
 
-// files are the identities of the tree's files.
-func (d *demo) files(ctx context.Context) ([]string, error) {
-	if d.tree == "" {
-		out, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
-		if err != nil {
-			return nil, fmt.Errorf("go env GOROOT: %w (another tree can be named with --tree)", err)
-		}
-		d.tree = filepath.Join(strings.TrimSpace(string(out)), "src")
-	}
-	var list []string
-	base := filepath.Dir(d.tree)
-	err := filepath.WalkDir(d.tree, func(path string, e fs.DirEntry, err error) error {
-		if err != nil || !e.Type().IsRegular() {
-			return err
-		}
-		name, err := filepath.Rel(base, path)
-		list = append(list, "file/"+filepath.ToSlash(name))
-		return err
-	})
-	if err == nil && len(list) == 0 {
-		err = fmt.Errorf("there is no file below %s", d.tree)
-	}
-	return list, err
-}
-
 // command is a berth command of its own process, which asks the cluster.
 func (d *demo) command(ctx context.Context, args ...string) *exec.Cmd {
 	d.say("   $ berth %s", strings.ReplaceAll(localcluster.Command(args), d.dir, "$DIR"))
@@ -177,11 +157,7 @@ func (d *demo) command(ctx context.Context, args ...string) *exec.Cmd {
 }
 
 // place streams all files to `berth place --stdin`.
-func (d *demo) place(ctx context.Context) error {
-	files, err := d.files(ctx)
-	if err != nil {
-		return err
-	}
+func (d *demo) place(ctx context.Context, files []string) error {
 	begin := time.Now()
 	cmd := d.command(ctx, "place", "--stdin", "--literal", "--total", fmt.Sprint(len(files)), "-o", "jsonl")
 	cmd.Stdin = strings.NewReader(strings.Join(files, "\n") + "\n")
