@@ -14,6 +14,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/jepsen-lite/check"
+	"github.com/berth/berth/jepsen-lite/rundir"
 	"github.com/berth/berth/jepsen-lite/runner"
 )
 
@@ -125,7 +126,8 @@ func (f *faultRun) makeRoom(results []faultResult, bytes uint64) {
 		if runner.HasRoom(f.config.Root, bytes) {
 			return
 		}
-		if err := os.RemoveAll(r.Folder); err != nil {
+		dir, _ := rundir.Open(r.Folder) // it is removed with or without a history
+		if err := dir.Remove(); err != nil {
 			f.say("%s cannot be removed to make room: %v", r.Folder, err)
 			return
 		}

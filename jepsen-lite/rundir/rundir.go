@@ -42,24 +42,34 @@ const sameMax = 1000
 
 // Create makes the folder of a run that begins at the moment started, in root, and has root/latest point to it. After an error
 // nothing is left.
-func Create(root, scenario string, seed uint64, started time.Time) (_ Dir, err error) {
+func Create(root, scenario string, seed uint64, started time.Time) (Dir, error) {
+	d, err := Prepare(root, scenario, seed, started)
+	if err != nil {
+		return d, err
+	}
+	if err := d.MarkLatest(); err != nil {
+		return d, errors.Join(err, d.Remove())
+	}
+	return d, nil
+}
+
+// Prepare is like [Create], but does not change root/latest. It is for a run that may turn out to
+// be impossible; call [Dir.MarkLatest] when the run starts.
+func Prepare(root, scenario string, seed uint64, started time.Time) (_ Dir, err error) {
 	if err := checkName(scenario); err != nil {
 		return Dir{}, fmt.Errorf("scenario: %w", err)
 	}
 	folder := filepath.Join(root, scenario)
 	d := Dir{made: missing(folder)}
 	defer func() {
-		switch {
-		case err != nil && d.path != "":
-			err = errors.Join(err, d.Remove())
-		case err != nil:
+		if err != nil {
 			err = errors.Join(err, unmake(folder, d.made))
 		}
 	}()
 	if err := os.MkdirAll(folder, 0o755); err != nil {
 		return d, err
 	}
-	name := fmt.Sprintf("%s-seed%d", started.UTC().Format("20060102T150405Z"), seed)
+	name := fmt.Sprintf("%s-seed%d", started.UTC().Format(timeLayout), seed)
 	for n := 1; ; n++ {
 		in := filepath.Join(scenario, name)
 		if n > 1 {
@@ -73,7 +83,7 @@ func Create(root, scenario string, seed uint64, started time.Time) (_ Dir, err e
 			return d, err
 		}
 		d.path = filepath.Join(root, in)
-		return d, link(root, in)
+		return d, nil
 	}
 }
 
@@ -88,19 +98,16 @@ func missing(path string) string {
 	}
 }
 
-// Remove removes the folder of a run that is worth nothing, the link to it, and what Create made around it that is empty.
+// Remove removes the folder of a run, and the empty folders that were created for it. If
+// ROOT/latest points to the run, it then points to the newest other run.
 func (d Dir) Remove() error {
-	scenario := filepath.Dir(d.path)
-	latest := filepath.Join(filepath.Dir(scenario), "latest")
-	if to, err := os.Readlink(latest); err == nil && to == filepath.Join(filepath.Base(scenario), filepath.Base(d.path)) {
-		if err := remove(latest); err != nil {
-			return err
-		}
+	if err := d.unmarkLatest(); err != nil {
+		return err
 	}
 	if err := os.RemoveAll(d.path); err != nil {
 		return err
 	}
-	return unmake(scenario, d.made)
+	return unmake(filepath.Dir(d.path), d.made)
 }
 
 // unmake removes empty folders, from one outwards to the one that was made first.
@@ -113,18 +120,6 @@ func unmake(path, made string) error {
 		if err := remove(path); err != nil || path == made {
 			return err
 		}
-	}
-	return nil
-}
-
-// link has root/latest point to a run.
-func link(root, in string) error {
-	tmp := filepath.Join(root, fmt.Sprintf(".latest-%d", os.Getpid()))
-	if err := os.Symlink(in, tmp); err != nil {
-		return err
-	}
-	if err := os.Rename(tmp, filepath.Join(root, "latest")); err != nil {
-		return errors.Join(err, os.Remove(tmp))
 	}
 	return nil
 }

@@ -72,6 +72,7 @@ type run struct {
 	resource *workload.Resource
 	clients  *workload.Clients
 	report   *Report
+	started  bool // the set-up has succeeded, and ROOT/latest points to the run
 }
 
 // Run runs a scenario and returns its folder, in which the history is, also when there is an error. The error is one of the test:
@@ -88,7 +89,7 @@ func Run(ctx context.Context, c Config) (_ *Report, err error) {
 		return nil, err
 	}
 	before := leaksBefore()
-	if r.dir, err = rundir.Create(c.Root, c.Scenario.Name, c.Seed, time.Now()); err != nil {
+	if r.dir, err = rundir.Prepare(c.Root, c.Scenario.Name, c.Seed, time.Now()); err != nil {
 		return nil, r.broken(&UnavailableError{fmt.Errorf("the folder for its results: %w", err)})
 	}
 	r.report.Dir = r.dir
@@ -133,6 +134,9 @@ func (r *run) broken(err error) error {
 	if space := r.noRoom(err); space != nil {
 		err = space
 	} else if !errors.As(err, &missing) {
+		if err != nil && !r.started { // the folder stays, with the history of the failed set-up
+			err = errors.Join(err, r.dir.MarkLatest())
+		}
 		return err
 	}
 	if r.dir != (rundir.Dir{}) {
@@ -199,6 +203,10 @@ func (r *run) body(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := r.dir.MarkLatest(); err != nil {
+		return &UnavailableError{fmt.Errorf("the link to its results: %w", err)}
+	}
+	r.started = true
 	return r.live(ctx)
 }
 
