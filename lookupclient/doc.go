@@ -86,6 +86,13 @@
 //	err = l.Release(ctx)
 //	err = s.Close(ctx)
 //
+// # Paused machines
+//
+// Members and sessions measure their leases with the machine's clock. Outside Linux, that clock may
+// stop while the machine sleeps. On any system, including Linux, it may stop while a virtual machine
+// is paused, migrated, or saved and resumed. [Activation.Check] and [Lock.Check] then succeed
+// although there may be a new owner or holder, and only the fencing token protects a resource.
+//
 // # Errors
 //
 // A call to the cluster has one of three outcomes: it is done; it was refused and nothing has changed (ErrUnavailable, ErrOverloaded,

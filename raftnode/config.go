@@ -42,6 +42,7 @@ type Config struct {
 	// Name is the server's name, which it keeps for ever: letters, digits, '.', '_' and '-'. Needed.
 	Name string
 	// DataDir is where it keeps its part of the state; made when it is not there. Needed.
+	// If it exists, its parent may be read-only or unlistable.
 	DataDir string
 	// RaftAddress is where it listens for other servers, host:port. Default 127.0.0.1:7421.
 	RaftAddress string

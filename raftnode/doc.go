@@ -4,6 +4,16 @@
 // them or takes its place in it again, and serves. Use the same Config at every start. Wait returns when the server has ended,
 // by Close or by itself; the error says why, and what to do.
 //
+// # Requirements
+//
+// On Linux, leases use CLOCK_BOOTTIME. That clock may stop while a virtual machine is paused,
+// migrated, or saved and resumed. The server then trusts a read lease that has expired, and may
+// return outdated lookups. If that can happen, set [Config.NoReadLeases] on all servers.
+//
+// A program that imports this package must stay on github.com/hashicorp/raft-boltdb/v2 v2.3.0.
+// v2.3.1 imports github.com/hashicorp/go-metrics/compat, which does not exist in the go-metrics
+// v0.7.0 that hashicorp/raft requires.
+//
 // # Parts
 //
 //	Node            this package: finds the others, wires the parts, and ends them in order

@@ -15,6 +15,9 @@
 // s2 …), the clients, and the members by their names. A test can cut and heal the links between hosts, and kill a server and start it
 // again on its data.
 //
+// Because the servers are real, a module that imports this package must stay on
+// github.com/hashicorp/raft-boltdb/v2 v2.3.0. Package raftnode explains why v2.3.1 does not build.
+//
 // # Virtual time
 //
 // Within a bubble of testing/synctest the same cluster runs in virtual time: a test that waits an hour for a lease to run out is done

@@ -34,5 +34,6 @@
 // machines are never compared. A lease of length d runs for d on its holder's clock, from when the holder asked for it. For the one
 // who granted it, it runs for 1.25 times d ([Stretch]), from a later moment. So it has ended for the holder before anybody else can be
 // granted the same, as long as no clock runs more than 1.25 times as fast as another. (With chrony alone, two clocks may differ by
-// a factor of 1.18 while they are adjusted.)
+// a factor of 1.18 while they are adjusted.) A hypervisor that stops the clock of a paused virtual
+// machine violates this assumption.
 package lease
