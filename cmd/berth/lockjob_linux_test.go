@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
@@ -31,6 +33,7 @@ type lockJob struct {
 	t      *testing.T
 	cmd    *exec.Cmd
 	exited chan struct{}
+	ttl    time.Duration // of a renewed session; set it before start
 
 	broken  atomic.Bool  // the server reports the lock "outer" as broken
 	overlap atomic.Int32 // sessions that were closed while the worker was running
@@ -39,7 +42,7 @@ type lockJob struct {
 // newLockJob prepares a shell script that has berth in its PATH and ./work in its directory.
 func newLockJob(t *testing.T, script string) *lockJob {
 	t.Helper()
-	j := &lockJob{t: t, cmd: exec.Command("sh", "-c", script), exited: make(chan struct{})}
+	j := &lockJob{t: t, cmd: exec.Command("sh", "-c", script), exited: make(chan struct{}), ttl: time.Minute}
 	j.cmd.Dir = t.TempDir()
 	// Another test may fork while this process has the file open, and exec would fail with ETXTBSY.
 	syscall.ForkLock.RLock()
@@ -85,6 +88,7 @@ func (j *lockJob) start() *lockJob {
 
 func (j *lockJob) KeepSession(ctx context.Context, req *apiv1.KeepSessionRequest) (*apiv1.KeepSessionResponse, error) {
 	resp, err := j.lending.KeepSession(ctx, req)
+	resp.Ttl = durationpb.New(j.ttl)
 	if j.broken.Load() {
 		resp.Lost = []*apiv1.LostLock{{Name: "outer", Token: 5}}
 	}
@@ -306,11 +310,15 @@ func TestLockRun_Suspend(t *testing.T) {
 		"TSTP":          {args: job, sig: syscall.SIGTSTP},
 		"TTIN":          {args: job, sig: syscall.SIGTTIN, group: true},
 		"nested Ctrl-Z": {args: "sh -c '\"$@\"; true' - berth lock run inner " + job, sig: syscall.SIGTSTP, group: true},
-		"lock expires":  {args: "--ttl 2s --grace 1m " + job, sig: syscall.SIGTSTP, expires: true},
+		"lock expires":  {args: "--ttl 3s --grace 1m " + job, sig: syscall.SIGTSTP, expires: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			j := newLockJob(t, "exec berth lock run outer "+tt.args).start()
+			j := newLockJob(t, "exec berth lock run outer "+tt.args)
+			if tt.expires {
+				j.ttl = 3 * time.Second
+			}
+			j.start()
 			berth, worker, target := j.cmd.Process.Pid, j.pid("worker"), j.cmd.Process.Pid
 			if tt.group {
 				target = -berth
@@ -321,7 +329,7 @@ func TestLockRun_Suspend(t *testing.T) {
 				t.Error("the worker runs while berth is suspended")
 			}
 			if tt.expires {
-				time.Sleep(2 * time.Second) // the lease
+				time.Sleep(j.ttl)
 				_ = syscall.Kill(target, syscall.SIGCONT)
 				j.wantExclusion(exitLost) // without the grace
 				return
