@@ -1,0 +1,118 @@
+package compat
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// probeModFile returns a go.mod that builds berth with testdata/probe.go added to its copy of
+// cobra. That binary reports its command tree, hidden parts included, and runs no command. It
+// depends neither on help texts nor on how berth's own code is laid out.
+func probeModFile(t *testing.T, v *version) string {
+	const cobra, entry = "github.com/spf13/cobra", "func (c *Command) ExecuteC() (cmd *Command, err error) {"
+	original := strings.TrimSpace(string(v.goTool(t, "list", "-m", "-f", "{{.Dir}}", cobra)))
+	dir := filepath.Join(v.bin, "cobra")
+	must(t, os.RemoveAll(dir))
+	must(t, os.CopyFS(dir, os.DirFS(original)))
+	command := string(read(t, filepath.Join(dir, "command.go")))
+	if !strings.Contains(command, entry) {
+		t.Fatalf("%s/command.go no longer contains %q", original, entry)
+	}
+	for path, content := range map[string][]byte{
+		"cobra/command.go": []byte(strings.Replace(command, entry, entry+" probe(c);", 1)),
+		"cobra/probe.go":   read(t, "testdata/probe.go"),
+		"probe.mod":        read(t, filepath.Join(v.src, "go.mod")),
+		"probe.sum":        read(t, filepath.Join(v.src, "go.sum")),
+	} {
+		must(t, os.WriteFile(filepath.Join(v.bin, path), content, 0o644))
+	}
+	modFile := filepath.Join(v.bin, "probe.mod")
+	v.goTool(t, "mod", "edit", "-replace", cobra+"="+dir, modFile)
+	return modFile
+}
+
+// flagTrial is the type of the same name in testdata/probe.go.
+type flagTrial struct {
+	Command, Canonical, Flag, Shorthand string
+	Values                              []string
+}
+
+// typedValues are tried on every flag that parses its value. A flag's type is defined by the
+// values that it accepts, so the name of the type may change.
+var typedValues = []string{
+	"1", "0x2", "65535", "4294967295", "9223372036854775807", "18446744073709551615",
+	"2s", "1500ms", "0.5m", "1h2m3.5s", "250000us", "true", "false", "a=b", "a=b,c=d",
+	"table", "json", "jsonl",
+}
+
+// textValues are valid values of flags that take any string at first and validate it later. A
+// later version may validate while it parses, so arbitrary strings would report false breaks.
+var textValues = map[string][]string{
+	"consistency": {"leased", "leader", "stale"},
+	"log-format":  {"text", "json"},
+	"log-level":   {"trace", "debug", "info", "warn", "error"},
+	"network":     {"tap", "veth"},
+	"only":        {"owner", "owner,fence"},
+	"phase":       {"pending", "settled", "tombstone"},
+	"read-leases": {"on", "off"},
+	"require":     {"zone=a", "none"},
+	"settle":      {"on-confirm", "on-place"},
+	"strategy":    {"rendezvous", "least-loaded"},
+	"timing":      {"lan", "local", "wan"},
+	"type":        {"placed", "settled,member-expired"},
+	"weight":      {"m1=200", "m1=200,m2=100"},
+
+	"otlp-endpoint": {"http://127.0.0.1:4317"},
+	"join":          {"127.0.0.1:7421", "s1:7421,s2:7421"},
+	"server":        {"127.0.0.1:7420", "s1:7420,s2:7420"},
+}
+
+func checkFlags(t *testing.T, release, tree *version) {
+	var flags []struct {
+		flagTrial
+		Type, Default string
+	}
+	must(t, json.Unmarshal(output(t, exec.Command(release.probe(), "list")), &flags))
+	var trials []flagTrial
+	for _, f := range flags {
+		switch {
+		case f.Type != "string" && f.Type != "stringSlice" && f.Type != "stringArray":
+			f.Values = typedValues
+		case textValues[f.Flag] != nil:
+			f.Values = textValues[f.Flag]
+		case f.Default == "" || f.Default == "[]":
+			f.Values = []string{"a"}
+		}
+		if f.Default != "" && !strings.HasPrefix(f.Default, "[") {
+			f.Values = append([]string{f.Default}, f.Values...)
+		}
+		trials = append(trials, f.flagTrial)
+	}
+	input, err := json.Marshal(trials)
+	must(t, err)
+	observe := func(v *version) (f facts) {
+		cmd := exec.Command(v.probe(), "try")
+		cmd.Env, cmd.Stdin = []string{"HOME=" + t.TempDir()}, bytes.NewReader(input)
+		must(t, json.Unmarshal(output(t, cmd), &f))
+		return f
+	}
+	before := observe(release)
+	expect(t, "commands, flags and variables", before, observe(tree), 2500)
+	for _, fact := range []string{ // one of each kind
+		"berth get is berth lookup",
+		"berth fault locker is berth fault locker",
+		"berth place: -q is --quiet",
+		"berth place: --quiet needs no value",
+		"berth serve: --snapshot-entries accepts 65535",
+		"berth serve: BERTH_DATA_DIR sets --data-dir: true",
+	} {
+		if !before[fact] {
+			t.Errorf("did not observe of the release that %s", fact)
+		}
+	}
+}

@@ -1,0 +1,17 @@
+// The checks behind `make compat`. They are a module of their own, so that the root module gains no
+// dependency and `go test ./...` does not run them.
+module github.com/berth/berth/compat
+
+go 1.26.0
+
+require (
+	github.com/bufbuild/protocompile v0.14.1
+	golang.org/x/exp v0.0.0-20261211212107-2c960c75c82f
+	google.golang.org/genproto/googleapis/api v0.0.0-20261208174415-ec42e8b014cb
+	google.golang.org/protobuf v1.36.12
+)
+
+require (
+	golang.org/x/sync v0.25.0 // indirect
+	golang.org/x/tools v0.54.0 // indirect
+)

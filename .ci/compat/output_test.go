@@ -1,0 +1,260 @@
+package compat
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+)
+
+// checkOutput runs the same command lines with both versions, and compares exit statuses, error
+// reasons, JSON fields and metrics. It also runs each version's client against the other's servers.
+func checkOutput(t *testing.T, release, tree *version) {
+	var online, metrics, offline [4]facts
+	var passed [4]bool
+	var runs sync.WaitGroup
+	pairs := [][2]*version{{release, release}, {tree, tree}, {tree, release}, {release, tree}}
+	name := func(i int) string { return pairs[i][0].name + " with servers of " + pairs[i][1].name }
+	for i, pair := range pairs {
+		runs.Go(func() {
+			passed[i] = t.Run(name(i), func(t *testing.T) {
+				c := newCluster(t)
+				online[i], metrics[i] = observeCluster(c, pair[0], pair[1])
+				if pair[0] == pair[1] {
+					offline[i] = observeOffline(c, pair[0])
+				}
+			})
+		})
+	}
+	runs.Wait()
+	if !passed[0] {
+		return // there is nothing to compare with
+	}
+	for i := 1; i < len(pairs); i++ {
+		if online[i] != nil { // else the run has failed
+			expect(t, "output of "+name(i), online[0], online[i], 500)
+		}
+	}
+	if offline[1] != nil {
+		expect(t, "metrics", metrics[0], metrics[1], 60)
+		expect(t, "output of commands without a cluster", offline[0], offline[1], 300)
+	}
+}
+
+func observeCluster(c *cluster, client, servers *version) (out, metrics facts) {
+	t := c.t
+	out, metrics = facts{}, facts{}
+	c.useTLS(servers)
+	// Slow elections and long leases keep the leader and the members in place on a busy machine.
+	addShape(t, out, "serve", c.serveAll(servers, "--timing=wan", "--member-ttl=10m", "--read-lease=500ms"))
+	if client == servers {
+		observeExport(c, client, metrics)
+	}
+	out.add("host exits with %d after SIGTERM", c.host(client, "m0", out).stop(syscall.SIGTERM))
+	c.host(client, "m1", out)
+	c.host(client, "m2", out)
+	runScript(c, client, out, "testdata/online.txt", c.clientFlags())
+	for _, s := range c.servers[:2] { // the script has removed the third
+		b, err := c.get(s, "/metrics")
+		must(t, err)
+		addMetrics(metrics, string(b))
+	}
+	for _, s := range c.servers[:2] {
+		out.add("serve exits with %d after SIGTERM", s.stop(syscall.SIGTERM))
+	}
+	return out, metrics
+}
+
+// host starts a member and adds the shape of its output to f.
+func (c *cluster) host(v *version, name string, f facts, env ...string) *process {
+	cmd := c.command(v.berth(), append([]string{"host", "-o", "json", "--until-eof=3",
+		"--name", name, "--kinds=cart,room", "--label=zone=a", "--capacity=1000"}, c.clientFlags()...)...)
+	cmd.Env = append(cmd.Env, env...)
+	p := start(c.t, cmd)
+	addShape(c.t, f, "host", p.next())
+	return p
+}
+
+// observeExport adds the metrics that berth host sends over OTLP, and checks the OTEL_ variables.
+func observeExport(c *cluster, v *version, metrics facts) {
+	for env, want := range map[string]bool{
+		"OTEL_EXPORTER_OTLP_ENDPOINT=URL":                            true,
+		"OTEL_EXPORTER_OTLP_METRICS_ENDPOINT=URL":                    true,
+		"OTEL_EXPORTER_OTLP_ENDPOINT=URL OTEL_METRICS_EXPORTER=none": false,
+		"OTEL_EXPORTER_OTLP_ENDPOINT=URL OTEL_SDK_DISABLED=true":     false,
+	} {
+		url, received := startCollector(c.t)
+		c.host(v, "exporter", facts{}, strings.Fields(strings.Replace(env, "URL", url, 1))...).stop(syscall.SIGTERM)
+		names := regexp.MustCompile(`berth_\w+`).FindAll(received(), -1)
+		if (len(names) > 0) != want {
+			c.t.Errorf("with %s, host exported the metrics %q", env, names)
+		}
+		for _, name := range names {
+			metrics.add("host exports %s", name)
+		}
+	}
+}
+
+func observeOffline(c *cluster, v *version) facts {
+	f := facts{}
+	c.t.Cleanup(func() { _ = c.command(v.berth(), "dev", "stop", "--data-dir=xdg/berth/dev").Run() })
+	runScript(c, v, f, "testdata/offline.txt", nil)
+	must(c.t, walkJSON(output(c.t, c.command(v.berth(), "explain", "-o", "jsonl")), func(path string, value any) {
+		if e, ok := value.(map[string]any); ok && path == "" {
+			f.add("reason %v has code %v, retry %v, exit status %v",
+				e["reason"], e["code"], e["retry"], e["exitStatus"])
+		}
+	}))
+	if !f["reason NOT_PLACED has code NotFound, retry false, exit status 3"] {
+		c.t.Error("berth explain does not list NOT_PLACED as before")
+	}
+	return f
+}
+
+// runScript runs the command lines of a file and adds the shape of their output to f.
+//
+// A line is the allowed exit statuses (0, or 0|8), any VARIABLE=value, and berth's arguments, which
+// follow "-o json" and flags. ${.a.b} is the value that the field had in the latest output with
+// such a field, ${closed} is an address where nothing listens, and a word in 'quotes' is literal.
+func runScript(c *cluster, v *version, f facts, path string, flags []string) {
+	t := c.t
+	values := map[string]string{"closed": freeAddress(t), "dir": c.dir}
+	stdin := "" // enough identities that every member owns some, whatever the cluster's seed
+	for i := range 40 {
+		stdin += fmt.Sprintf("cart/in%d\nroom/in%d\n", i, i)
+	}
+	for line := range strings.Lines(string(read(t, path))) {
+		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
+			continue
+		}
+		words := scriptWord.FindAllString(line, -1)
+		statuses := strings.Split(words[0], "|")
+		args, env := append([]string{"-o", "json"}, flags...), []string{}
+		for _, word := range words[1:] {
+			if word[0] == '\'' {
+				word = strings.Trim(word, "'")
+			} else {
+				word = os.Expand(word, func(name string) string { return values[name] })
+			}
+			if scriptVariable.MatchString(word) {
+				env = append(env, word)
+			} else {
+				args = append(args, word)
+			}
+		}
+		var stdout, stderr bytes.Buffer
+		for attempt := 1; ; attempt++ {
+			stdout.Reset()
+			stderr.Reset()
+			cmd := c.command(v.berth(), args...)
+			cmd.Env = append(cmd.Env, env...)
+			cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &stdout, &stderr
+			err := cmd.Run()
+			status := cmd.ProcessState.ExitCode()
+			if slices.Contains(statuses, fmt.Sprint(status)) {
+				break
+			}
+			// On a busy machine, a command may give up before it has connected.
+			if status != exitUnavailable || attempt == 3 {
+				t.Errorf("%s: %s: got exit status %d (%v)\n%.500s%.2000s", path, line, status, err, &stdout, &stderr)
+				break
+			}
+		}
+		// JSON leaves out zeros, so a field counts if any line of the same command prints it.
+		command := strings.TrimSpace(scriptCommand.FindString(line))
+		if strings.Contains(line, "-o jsonl") {
+			command += " -o jsonl"
+		}
+		addShape(t, f, command, stdout.Bytes())
+		for _, doc := range scriptError.FindAll(stderr.Bytes(), -1) {
+			addShape(t, f, line+" (stderr)", doc)
+		}
+		_ = walkJSON(stdout.Bytes(), func(path string, value any) { values[path] = fmt.Sprint(value) })
+	}
+}
+
+const exitUnavailable = 4
+
+var (
+	scriptWord     = regexp.MustCompile(`'[^']*'|\S+`)
+	scriptVariable = regexp.MustCompile(`^[A-Z_]+=`)
+	scriptCommand  = regexp.MustCompile(`( [a-z]+\b)+( |$)`)
+	scriptError    = regexp.MustCompile(`(?m)^\{.*`)
+
+	// volatile matches fields that appear or not depending on timing, because zeros are left out.
+	// All but the last group are protobuf fields, which checkProto covers.
+	volatile = regexp.MustCompile(`` +
+		`\.read\.(forwardedBy|floor|leaseLeft|grantedBy|grantedTerm|age)$|\.hold\b|` +
+		`\.(behind|readLease|leaseLeft|barrier|tombstones|completeIndex|waitsFor|retryAfter)$|` +
+		`^\.(spread\.|runs\[\]\.why)`)
+)
+
+// addShape adds the path and type of every field of the JSON documents, and the reason of an error.
+func addShape(t *testing.T, f facts, what string, docs []byte) {
+	err := walkJSON(docs, func(path string, value any) {
+		if strings.HasSuffix(path, ".error.reason") {
+			f.add("%s: %s is %v", what, path, value)
+		} else if !volatile.MatchString(path) {
+			f.add("%s: %s has type %s", what, "$"+path, jsonType(value))
+		}
+	})
+	if err != nil {
+		t.Errorf("%s: output is not JSON: %v\n%.300s", what, err, docs)
+	}
+}
+
+var (
+	metricType   = regexp.MustCompile(`(?m)^# TYPE (berth_\w+) (\w+)$`)
+	metricSample = regexp.MustCompile(`(?m)^(berth_\w+)\{(.*)\} `)
+	metricLabel  = regexp.MustCompile(`(\w+)="([^"]*)"`)
+)
+
+// addMetrics adds the names, types and labels of berth's metrics in Prometheus text format. It
+// includes the values of labels that have a fixed set of them.
+func addMetrics(f facts, text string) {
+	for _, m := range metricType.FindAllStringSubmatch(text, -1) {
+		f.add("%s is a %s", m[1], m[2])
+	}
+	for _, m := range metricSample.FindAllStringSubmatch(text, -1) {
+		for _, label := range metricLabel.FindAllStringSubmatch(m[2], -1) {
+			f.add("%s has label %s", m[1], label[1])
+			open := slices.Contains([]string{"server", "version", "cluster", "le"}, label[1])
+			if !open && !strings.Contains(m[1], "_duration_") {
+				f.add("%s has %s", m[1], label[0])
+			}
+		}
+	}
+}
+
+// startCollector starts a gRPC server that accepts every request. It returns the URL, and a
+// function that returns the bytes received.
+func startCollector(t *testing.T) (url string, received func() []byte) {
+	var mu sync.Mutex
+	var all []byte
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		b, _ := io.ReadAll(r.Body) // a truncated request shows as a missing metric
+		mu.Lock()
+		defer mu.Unlock()
+		all = append(all, b...)
+		w.Header().Set("Content-Type", "application/grpc")
+		w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
+		_, _ = w.Write(make([]byte, 5)) // an empty message
+	}))
+	s.Config.Protocols = &http.Protocols{}
+	s.Config.Protocols.SetUnencryptedHTTP2(true)
+	s.Start()
+	t.Cleanup(s.Close)
+	return s.URL, func() []byte {
+		mu.Lock()
+		defer mu.Unlock()
+		return slices.Clone(all)
+	}
+}

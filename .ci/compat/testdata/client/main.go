@@ -1,0 +1,79 @@
+// Command client is a user's program. The checks build it once with each version of berth, so it
+// may use only what every release exports. It prints JSON, and exits with status 1 on any error.
+//
+//	client load SERVERS NAME       see load.go
+//	client populate SERVERS ROUND  see populate.go
+//	client log DIR                 see records.go
+//	client snapshot FILE           see records.go
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"log"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/placement"
+)
+
+const timeout = time.Minute
+
+var ctx = context.Background()
+
+func main() {
+	log.SetFlags(0)
+	switch args := os.Args[2:]; os.Args[1] {
+	case "load":
+		runLoad(open(args[0]), args[1])
+	case "populate":
+		populate(open(args[0]), args[1])
+	case "log":
+		emit(logRecords(args[0]))
+	case "snapshot":
+		emit(snapshotRecords(args[0]))
+	default:
+		log.Fatalf("unknown command %q", os.Args[1])
+	}
+}
+
+func open(servers string) *lookupclient.Client {
+	return must(lookupclient.Open(lookupclient.Config{Servers: strings.Split(servers, ","), Timeout: timeout}))
+}
+
+func join(c *lookupclient.Client, name string, kinds map[string]lookupclient.Kind) *lookupclient.Member {
+	return must(c.Join(ctx, lookupclient.MemberConfig{
+		Name: placement.MemberID(name), Address: name + ":1", Kinds: kinds,
+		Labels: map[string]string{"zone": "a"}, Capacity: 1_000_000,
+	}))
+}
+
+func emit(v any) { check(json.NewEncoder(os.Stdout).Encode(v)) }
+
+func check(err error) {
+	if err != nil {
+		log.SetFlags(log.Lshortfile)
+		_ = log.Output(2, err.Error())
+		os.Exit(1)
+	}
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		log.SetFlags(log.Lshortfile)
+		_ = log.Output(2, err.Error())
+		os.Exit(1)
+	}
+	return v
+}
+
+// await polls until done reports true.
+func await(what string, done func() bool) {
+	for deadline := time.Now().Add(timeout); !done(); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			log.Fatalf("timed out waiting for %s", what)
+		}
+	}
+}

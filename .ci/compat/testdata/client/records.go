@@ -1,0 +1,91 @@
+package main
+
+import (
+	"encoding/binary"
+	"fmt"
+	"os"
+
+	"github.com/klauspost/compress/zstd"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protopath"
+	"google.golang.org/protobuf/reflect/protorange"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/berth/berth/fsm/commandpb"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/snapshot"
+	"github.com/berth/berth/snapshot/snapshotpb"
+)
+
+// records describes a log or a snapshot.
+type records struct {
+	// Index is the last log index that it covers.
+	Index uint64
+	// Newest has every kind of record that the format defines, with the index of the newest log
+	// entry or the snapshot that holds one. It is zero for a kind that is absent.
+	Newest map[string]uint64
+}
+
+func newRecords(schema protoreflect.FileDescriptor) *records {
+	r := &records{Newest: map[string]uint64{}}
+	for i := range schema.Messages().Len() {
+		r.Newest[string(schema.Messages().Get(i).Name())] = 0
+	}
+	return r
+}
+
+func (r *records) add(b []byte, m proto.Message) {
+	check(proto.Unmarshal(b, m))
+	check(protorange.Range(m.ProtoReflect(), func(p protopath.Values) error {
+		if m, ok := p.Index(-1).Value.Interface().(protoreflect.Message); ok {
+			r.Newest[string(m.Descriptor().Name())] = r.Index
+		}
+		return nil
+	}))
+}
+
+func logRecords(dir string) *records {
+	r := newRecords(commandpb.File_fsm_commandpb_command_proto)
+	check(raftnode.ReadLog(dir, func(e raftnode.LogEntry) error {
+		if r.Index = e.Index; e.Command != nil {
+			r.add(e.Command, &commandpb.Entry{})
+		}
+		return nil
+	}))
+	return r
+}
+
+// snapshotRecords reads the frames of a snapshot file, as snapshot/FORMAT.md defines them.
+func snapshotRecords(path string) *records {
+	const placements, end, magicBytes, headerBytes = 6, 255, 10, 16
+	payloads := map[byte]proto.Message{
+		1: &snapshotpb.Header{}, 2: &snapshotpb.Kinds{}, 3: &snapshotpb.Servers{}, 4: &snapshotpb.Slots{},
+		5: &snapshotpb.Results{}, 7: &snapshotpb.Sessions{}, 8: &snapshotpb.Locks{}, 9: &snapshotpb.Blocks{},
+		10: &snapshotpb.Moves{}, 12: &snapshotpb.Timeline{}, 13: &snapshotpb.Crashes{},
+	}
+	view := must(snapshot.Decode(must(os.Open(path))))
+	r := newRecords(snapshotpb.File_snapshot_snapshotpb_snapshot_proto)
+	r.Index = view.Index
+	decoder := must(zstd.NewReader(nil))
+	for b := must(os.ReadFile(path))[magicBytes:]; b[0] != end; {
+		frame, compressed, size := b[0], b[1] == 1, headerBytes+binary.LittleEndian.Uint32(b[8:])
+		payload := b[headerBytes:size]
+		if b = b[size:]; compressed {
+			payload = must(decoder.DecodeAll(payload, nil))
+		}
+		if m := payloads[frame]; m != nil {
+			r.add(payload, m)
+		} else if frame != placements {
+			check(fmt.Errorf("%s: add frame type %d to snapshotRecords", path, frame))
+		}
+	}
+	// Placements are not stored as protobuf.
+	for _, phase := range []placement.Phase{placement.Pending, placement.Settled, placement.Tombstone} {
+		r.Newest[phase.String()] = 0
+	}
+	for p := range view.Placements() {
+		r.Newest[p.Entry.Phase.String()] = r.Index
+	}
+	return r
+}

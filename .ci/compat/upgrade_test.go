@@ -1,0 +1,49 @@
+package compat
+
+import (
+	"fmt"
+	"syscall"
+	"testing"
+)
+
+// checkUpgrade replaces the servers one at a time, as the README describes it. Two processes with
+// the release's library and one with the tree's run throughout; see testdata/client/load.go for
+// what each of them does and verifies.
+func checkUpgrade(t *testing.T, release, tree *version) {
+	c := newCluster(t)
+	c.serveAll(release)
+	var clients []*process
+	for i, v := range []*version{release, release, tree} {
+		p := start(t, c.command(v.client(), "load", c.addresses(), fmt.Sprintf("%s-%d", v.name, i)))
+		p.next()
+		clients = append(clients, p)
+	}
+	step := func(name string, action func()) {
+		t.Log(name)
+		send := func(line string) {
+			for _, p := range clients {
+				_, _ = fmt.Fprintln(p.stdin, line) // if it has exited, next reports why
+			}
+		}
+		send("run")
+		action()
+		send("verify")
+		for _, p := range clients {
+			t.Logf("  %s", p.next())
+		}
+		c.checkDigests(name)
+	}
+	upgrade := func(s *server) {
+		if status := s.stop(syscall.SIGTERM); status != 0 {
+			t.Fatalf("%s exited with status %d\n%s", s.name, status, s.logTail())
+		}
+		c.serve(tree, s)
+		c.awaitReady(c.servers...)
+	}
+	s1, s2, s3 := c.servers[0], c.servers[1], c.servers[2]
+	step("all servers are old", func() { c.elect(release, s3) })
+	step("s1 is new and follows an old leader", func() { upgrade(s1) })
+	step("s1 leads two old servers", func() { c.elect(release, s1) })
+	step("s2 is new, and s3 leads two new servers", func() { upgrade(s2); c.elect(release, s3) })
+	step("all servers are new", func() { upgrade(s3) })
+}
