@@ -26,7 +26,7 @@ install = if ! { $(1); } >/dev/null 2>&1; then \
 	fi
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-system testdrivers databases emulator test32 race race-full seeds lint gen gencheck fuzz model sim bench bench10m churn overlap peers determinism jepsen soak faults mutants verify verify-full clean
+.PHONY: help build demo test test-system compat testdrivers databases emulator test32 race race-full seeds lint gen gencheck fuzz model sim bench bench10m churn overlap peers determinism jepsen soak faults mutants verify verify-full clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -57,6 +57,10 @@ test-system: ## run the tests that need root on Linux, PostgreSQL or Redis; inst
 	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
 	$(GO) test -count=1 $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '^($(SYSTEM_TESTS))$$' $(sort $(dir $(SYSTEM_FILES)))
 	@rm -rf $(FAILED)/$@
+
+# The checks mostly wait, so all of them run at the same time.
+compat: ## check that the tree is compatible with every released commit: see docs/compatibility.md
+	$(GO) -C .ci/compat test -count=1 -parallel 16 .
 
 testdrivers: databases # the part of test-system that tests fencing in real databases
 	$(GO) -C $(DRIVERS) test -count=1 ./...
