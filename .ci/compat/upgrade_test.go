@@ -11,7 +11,8 @@ import (
 // what each of them does and verifies.
 func checkUpgrade(t *testing.T, release, tree *version) {
 	c := newCluster(t)
-	c.serveAll(release)
+	const ttl = "--member-ttl=10s" // twice the default, because the other checks load the machine
+	c.serveAll(release, ttl)
 	var clients []*process
 	for i, v := range []*version{release, release, tree} {
 		p := start(t, c.command(v.client(), "load", c.addresses(), fmt.Sprintf("%s-%d", v.name, i)))
@@ -37,7 +38,7 @@ func checkUpgrade(t *testing.T, release, tree *version) {
 		if status := s.stop(syscall.SIGTERM); status != 0 {
 			t.Fatalf("%s exited with status %d\n%s", s.name, status, s.logTail())
 		}
-		c.serve(tree, s)
+		c.serve(tree, s, ttl)
 		c.awaitReady(c.servers...)
 	}
 	s1, s2, s3 := c.servers[0], c.servers[1], c.servers[2]

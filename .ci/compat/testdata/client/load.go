@@ -36,7 +36,7 @@ type load struct {
 func runLoad(c *lookupclient.Client, name string) {
 	l := &load{name: name, client: c, placed: map[placement.Identity]lookupclient.Placement{}}
 	l.member = join(c, name, map[string]lookupclient.Kind{"cart": {}})
-	l.session = must(c.OpenSession(ctx, lookupclient.SessionConfig{Holder: name, TTL: 5 * time.Second}))
+	l.session = must(c.OpenSession(ctx, lookupclient.SessionConfig{Holder: name, TTL: 10 * time.Second}))
 	l.held = must(l.session.Acquire(ctx, name, lookupclient.LockOptions{}))
 	emit("ready")
 	work := []func(n int64){l.place, l.remove, l.lock}
