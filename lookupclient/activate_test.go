@@ -88,6 +88,9 @@ func TestActivate_MemberLeaves_SaysSo(t *testing.T) {
 
 // An identity that could not be activated, and is wanted again before the cluster has heard of that: it is placed anew.
 func TestActivate_FailedJustBefore_IsPlacedAnew(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var begun atomic.Int64
 		a := w.member("a", func(c *lookupclient.MemberConfig) {

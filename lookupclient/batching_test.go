@@ -158,6 +158,9 @@ func TestBatching_NobodyAnswers_TimeoutIsKept(t *testing.T) {
 
 // Where a server asks the others before it answers, and they are far away, batches have the time for that.
 func TestBatching_AnswersTakeLong_AreWaitedFor(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	everyTime := func(c *raftnode.Config) { c.NoReadLeases = true }
 	batchingWorldWith(t, everyTime, nil, func(t *testing.T, w *world, c *lookupclient.Client, calls func(string) int64) {
 		for _, a := range w.c.Servers {

@@ -288,6 +288,9 @@ func TestMove_GoesWhereItIsTold(t *testing.T) {
 // The process joins again as soon as it is told that its incarnation ends. Whoever asked to end that one does not end the next one as
 // well, when the leader ends during the call.
 func TestExpire_LeaderEnds_OneIncarnationEnds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, named := range []bool{false, true} {
 		bubble(t, 3, func(t *testing.T, w *world) {
 			a := w.member("a", nil)
@@ -556,6 +559,9 @@ func TestRemoveAndMove_NoMajorityWhileTheyWait_GoOn(t *testing.T) {
 
 // The owner does not answer: its lease has to end first. Whoever places the identity meanwhile finds it where it was told.
 func TestMove_OwnerDoesNotAnswer_WaitsForItsLease(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("a", nil)
 		c, other := w.client("client"), w.client("other")

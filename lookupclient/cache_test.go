@@ -199,6 +199,9 @@ func TestCache_CutOff_IsNotAskedAndCatchesUp(t *testing.T) {
 
 // A client that was cut off while much ended does not answer from its cache before it has heard of all that.
 func TestCache_CutOffWhileMuchEnds_IsNotAskedBeforeItHasCaughtUp(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		const many = 1000
@@ -236,6 +239,9 @@ func TestCache_CutOffWhileMuchEnds_IsNotAskedBeforeItHasCaughtUp(t *testing.T) {
 
 // The server that tells what ends is cut off from the client without a word: another one goes on behind what was told.
 func TestCache_ServerFallsSilent_AnotherTells(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		c, other := w.caching("client", nil), w.client("other")
@@ -261,6 +267,9 @@ func TestCache_ServerFallsSilent_AnotherTells(t *testing.T) {
 
 // The server that tells what ends is cut off from the others, together with the client: what it goes on saying is of a state that has no future.
 func TestCache_CutOffWithAServer_IsNotAsked(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		c, other := w.caching("client", nil), w.client("other")

@@ -464,6 +464,9 @@ func TestClient_LeaderKilled_CallsGoOn(t *testing.T) {
 
 // A batch that is on its way when the leadership is handed over goes on like a single call: every identity is placed, and by that call.
 func TestClient_PlaceAll_LeadershipIsHandedOver_EverythingIsPlaced(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		for _, a := range w.c.Servers {

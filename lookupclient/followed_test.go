@@ -315,6 +315,9 @@ func TestClient_ServersOutOfReach_AreNotDialled(t *testing.T) {
 
 // Servers that were not given answer while those that were are away, and no longer.
 func TestClient_GivenServerIsBack_IsUsedAgain(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var d dialling
 		c := w.clientWith("client", func(c *lookupclient.Config) {
@@ -432,6 +435,9 @@ func TestClient_IdleForHalfAnHourDuringReplacements_GoesOn(t *testing.T) {
 // An address that was learned may lead elsewhere by now, or from where a client is: what answers there for another cluster is passed over, and
 // ends nobody.
 func TestClient_LearnedServerIsOfAnotherCluster_IsPassedOver(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		other := raftnodetest.NewCluster(t, 1, nil)
 		defer other.Close()
@@ -577,6 +583,9 @@ func TestClient_AnotherClusterIsWhereServersWereReplaced_AllGoOn(t *testing.T) {
 
 // Asking where servers are is seldom, and no program is told of it.
 func TestClient_AsksWhereServersAre_SeldomAndSilently(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	recorder := tracetest.NewSpanRecorder()
 	var methods sync.Map
 	var asked atomic.Int64

@@ -22,6 +22,9 @@ import (
 // When all is well, few look-ups are asked for twice: of those that take one to two milliseconds none but what a pause of a server holds up,
 // and in a cluster that is slow altogether no more than one in ten.
 func TestClient_AllIsWell_FewAreAskedForTwice(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, x := range []struct {
 		name string
 		late func(rng *rand.Rand) time.Duration

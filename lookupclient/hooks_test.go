@@ -19,6 +19,9 @@ import (
 
 // A program is told what its client does, and warned of what does not work: once at first, and then every ten seconds.
 func TestClient_Hooks_AreToldAndWarningsAreFew(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
 		var mu sync.Mutex

@@ -109,6 +109,9 @@ func TestSession_Acquire_NoMajorityForAWhile_KeepsItsPlace(t *testing.T) {
 
 // So does who is cut off alone, while everybody else goes on.
 func TestSession_Acquire_CutOffForAWhile_KeepsItsPlace(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	outageWhileItWaits(t, func(w *world) {
 		w.isolate("waits", true)
 		time.Sleep(time.Minute)
@@ -377,6 +380,9 @@ func TestSession_GivesUpUnheard_OthersGetTheLock(t *testing.T) {
 // A holder that is cut off stops by its own clock before another one is granted the lock, also when clocks run at different
 // rates.
 func TestSession_CutOff_EndsBeforeAnotherHoldsTheLock(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	rate := func(percent int64) func() time.Duration {
 		return func() time.Duration { return memberNow() / 100 * time.Duration(percent) }
 	}

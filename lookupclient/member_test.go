@@ -173,6 +173,9 @@ func TestMember_LeaderFallsSilent_KeepsItsIncarnation(t *testing.T) {
 
 // Two servers of five are stopped at once, the leader and the one that members ask first. Both go on accepting connections. Another leads soon.
 func TestMember_TwoOfFiveServersFallSilent_KeepsItsIncarnation(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for n := range underrace.Rounds(4, 1) {
 		bubble(t, 5, func(t *testing.T, w *world) {
 			var stopped atomic.Bool
@@ -222,6 +225,9 @@ func TestMember_TwoOfFiveServersFallSilent_KeepsItsIncarnation(t *testing.T) {
 
 // A leader that the member was not given, but told of, is asked again when its session has ended: all others say that it leads.
 func TestMember_LeaderWasLearned_HasASessionAgain(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 5, func(t *testing.T, w *world) {
 		leader := w.c.Leader(nil)
 		c := w.clientWith("m", func(c *lookupclient.Config) {
@@ -251,6 +257,9 @@ func TestMember_LeaderWasLearned_HasASessionAgain(t *testing.T) {
 
 // Two clocks may run at different rates, up to the bound: a member that is cut off has stopped before another one begins.
 func TestMember_CutOff_ClocksOfDifferentRates_OneOwner(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	rate := func(percent int64) func() time.Duration {
 		return func() time.Duration { return memberNow() / 100 * time.Duration(percent) }
 	}
@@ -296,6 +305,9 @@ func TestMember_CutOff_ClocksOfDifferentRates_OneOwner(t *testing.T) {
 // A new leader knows nothing of what the former one granted. A member that it has not heard yet is not replaced before its
 // lease has run out, also when the new leader grants less.
 func TestMember_LeaderKilled_NewTenureGrantsTheFullTime(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for name, next := range map[string]time.Duration{"the same lease": 5 * time.Second, "a shorter lease": time.Second} {
 		ttl := 5 * time.Second
 		bubbleWith(t, 3, func(c *raftnode.Config) { c.MemberTTL = ttl }, func(t *testing.T, w *world) {
@@ -1123,6 +1135,9 @@ func (w *world) atRest(ctx context.Context, c *lookupclient.Client, n int) (faul
 // What crashes again and again is kept from being placed, for longer each time, on whichever member and over a change of the
 // leader. Before it is active and after that count alike; the reason is said; taking the block away forgives.
 func TestMember_CrashLoop_IdentityIsBlockedWithBackoff(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var broken, starts atomic.Bool
 		broken.Store(true)
@@ -1222,6 +1237,9 @@ func TestMember_CrashLoop_IdentityIsBlockedWithBackoff(t *testing.T) {
 
 // A process that is started beside the one that it is to take the place of, and fails, leaves that one as it was.
 func TestMember_SuccessorFails_FormerOneIsGivenPlacementsAgain(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		old := w.member("m", nil)
 		next := w.member("m", nil) // the new version, which does not come up

@@ -41,6 +41,9 @@ func unblock(t *testing.T, c *lookupclient.Client, member string) *apiv1.Unblock
 // A blocked member lets go of what it owns, long before its lease is over, and ends. It is refused, with who wants it and why, and
 // says so now and then; unblocked, it joins as a new incarnation and is given placements again.
 func TestBlock_Member_ReleasesAndEnds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		log := &lockedBuffer{}
 		a := w.hostOn("a", log, lookupclient.Kind{Run: w.run("a")})

@@ -21,6 +21,9 @@ import (
 // server of the new cluster answers, and stays out; the client's calls are refused. Started anew, both are at home. A
 // member that nobody in the new cluster knows, and that is cut off, is not overtaken: the world notes two who act at once.
 func TestRestore_MemberAndClientLiveThroughIt(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 		defer cancel()
@@ -159,6 +162,9 @@ func (stranger) Session(grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMembe
 
 // An address that is wrong does not end a member while servers of its own cluster answer, even with no leader among them.
 func TestMember_OneAddressIsAnotherClusters_GoesOn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		l, err := w.c.Network.Host("wrong").Listen("wrong:7420")
 		if err != nil {
@@ -203,6 +209,9 @@ func TestMember_OneAddressIsAnotherClusters_GoesOn(t *testing.T) {
 // Two servers of three come back with older states: one was stopped meanwhile, and the disk of the other is put back from a copy. What was
 // acknowledged since is lost, and may be given to somebody else. The member that has it lives on, and stops it; what the state has goes on.
 func TestMember_ServersComeBackWithAnOlderState_StopsWhatTheyDoNotHave(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubbleWith(t, 3, func(c *raftnode.Config) { c.MemberTTL = time.Minute }, func(t *testing.T, w *world) {
 		m, c := w.member("m", nil), w.client("client")
 		place := func(ids []placement.Identity) {

@@ -46,6 +46,9 @@ func lookupPlaced(c *lookupclient.Client, n int) error {
 // A server vanishes without a word. Look-ups are asked of another one too, and changes go to another one when it does not say that
 // it is there; gRPC would take over ten seconds to notice.
 func TestClient_ServerVanishes_CallsGoOn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, x := range []struct {
 		name   string
 		most   time.Duration

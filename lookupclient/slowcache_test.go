@@ -64,6 +64,9 @@ func TestCache_MuchEndsAtOnce_SlowLink_CatchesUp(t *testing.T) {
 
 // A client with a cache is told of a member that ended, and not of each thing that it owned.
 func TestCache_MemberWithMuchEnds_IsToldInAWord(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		const many = 3000
 		var sent atomic.Int64

@@ -190,6 +190,9 @@ func (w *world) turmoil(ctx context.Context, c *lookupclient.Client) {
 // Whatever happens to the servers that tell it, everybody who watches is told all that is wanted, once, in order, whole, and can
 // go on anywhere; all servers tell the same.
 func TestWatch_Turmoil_EveryPromiseHolds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 		defer cancel()
@@ -615,6 +618,9 @@ func TestWatch_NeverRead_TakesLittle(t *testing.T) {
 
 // While the log moves, a mark comes every second; and when it does not, every five seconds.
 func TestWatch_Marks_ComeWithoutEvents(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -729,6 +735,9 @@ func TestWatch_ServerIsCutOff_AnotherGoesOn(t *testing.T) {
 
 // A cluster that was restored is another one: who watches it is told so, and a position of the former one is none of its own.
 func TestWatch_Restored_IsAReset(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 		defer cancel()

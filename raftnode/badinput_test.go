@@ -265,6 +265,9 @@ func TestBadInput_ManySilentConnections_ServersGoOn(t *testing.T) {
 
 // Whoever says hello under ever new names is not remembered for ever, and not looked for.
 func TestBadInput_HellosUnderManyNames_AreForgotten(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
 		hello := map[string]any{"cluster": l.Node.Cluster(), "removed": []string{strings.Repeat("x", 28<<10)}}

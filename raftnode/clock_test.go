@@ -290,6 +290,9 @@ func TestClock_AllJump_ServersAgree(t *testing.T) {
 // The servers once ran with longer leases than now. The first leader since waits for those, and the next ones do not: a member that dies then
 // is expired after what it was granted, and a removal is complete as soon as ever.
 func TestClock_LeasesWereLongerOnce_AreWaitedForOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	longer := true
 	bubble(t, 3, func(c *raftnode.Config) {
 		if longer {

@@ -289,6 +289,9 @@ func TestNode_RemovedServer_HelloSaysSo(t *testing.T) {
 
 // An address of Join is another cluster's by now. Servers whose own cluster is there do not end of it, whether somebody leads or not.
 func TestNode_JoinHasAnotherClustersAddress_TheOwnClusterGoesOn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(c *raftnode.Config) {
 		if c.Name == "x" {
 			c.Join, c.Expect = nil, 1

@@ -332,6 +332,9 @@ func peerConn(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) *gr
 // A follower that was cut off answers a second after it has healed: it does not wait for what TCP sends again on the
 // connection to its leader, which is later the longer the cut was.
 func TestReads_FollowerHeals_AnswersWithinASecond(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		if _, _, err := client.Place(context.Background(), file("a")); err != nil {
 			t.Fatal(err)

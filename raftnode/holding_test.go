@@ -495,6 +495,9 @@ func TestReadLease_RemovalWhileTheFirstIsOnItsWay_IsAcknowledged(t *testing.T) {
 
 // The leader counts a read lease for longer than its holder does. A removal in between does not wait for a holder that has seen it.
 func TestReadLease_RemovalWhenItHasJustEnded_IsAcknowledged(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]

@@ -446,6 +446,9 @@ func TestLocks_WaitIsLongerThanTheTTL_SessionIsKept(t *testing.T) {
 
 // A call that has no deadline, as those of HTTP, waits for as long as it says.
 func TestLocks_NoDeadline_WaitIsWhatWasAskedFor(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		for _, s := range []*raftnodetest.Server{l, c.Others(l)[0]} {
@@ -536,6 +539,9 @@ func TestLocks_ReleaseIsRefused_SessionStays(t *testing.T) {
 
 // A release that closes the session is two changes. When the time is over after the first, that is not "nothing was changed".
 func TestLocks_ReleasedAndNotClosed_OutcomeIsUnknown(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		sessions, locks := locksOf(c, l)

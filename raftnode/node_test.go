@@ -139,6 +139,9 @@ func TestNode_JoinNamesOneServer_FormOneCluster(t *testing.T) {
 // One that formed the cluster by what the others told it, and tells them before they have seen that they could, does not
 // leave them out.
 func TestNode_FormingIsSeenHalfway_AllAreFounders(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for i := 0; i < 30; i += underrace.Rounds(1, 3) {
 		bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 			// Links of different speed, so that hellos cross.
@@ -1090,6 +1093,9 @@ func TestNode_DeadlineComesDuringATransfer_OutcomeIsUnknown(t *testing.T) {
 
 // "Nothing was changed" is not said of a removal that is half carried out when the deadline comes.
 func TestNode_DeadlineComesDuringARemoval_OutcomeIsUnknown(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	unknown := 0
 	for limit := 160 * time.Millisecond; limit < 480*time.Millisecond; limit += 20 * time.Millisecond {
 		bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {

@@ -16,6 +16,9 @@ import (
 
 // All servers are there, and cannot agree on a leader. Whoever waits is told that, however many they are.
 func TestReads_NoLeader_ManyWait_NobodyIsToldThatAMajorityIsMissing(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	var mute atomic.Bool
 	change := func(c *raftnode.Config) {
 		c.Seams.Intercept = func(string, string, bool) error {

@@ -58,6 +58,9 @@ func TestNode_WipedDisksOfAllFounders_AreRefused(t *testing.T) {
 // The same with three servers, of which two formed the cluster: there is no majority any more, and the third has the only copy of everything. It must
 // not be told to give that up for an empty cluster.
 func TestNode_WipedDisksOfAllFounders_LastCopyIsKept(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, after := range []time.Duration{0, 500 * time.Millisecond, 1000 * time.Millisecond, 1500 * time.Millisecond} {
 		bubble(t, 3, func(c *raftnode.Config) {
 			c.Join = []string{"s1:7421", "s2:7421"}
@@ -95,6 +98,9 @@ func TestNode_WipedDisksOfAllFounders_LastCopyIsKept(t *testing.T) {
 // The first server of a cluster began it alone, and names nobody in its --join. All lose their power, and the first one its disk too. It is started before
 // the others, and nobody looks for it: so it begins a second cluster, and clients know its address.
 func TestNode_WipedFirstServerIsStartedFirst_OthersLeadAndItEnds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, servers := range []int{2, 3} {
 		bubble(t, servers, func(c *raftnode.Config) {
 			if c.Join, c.Expect = nil, 1; c.Name != "s1" {
@@ -165,6 +171,9 @@ func TestRestore_OldClusterGoesOn_RestoredOneDoesToo(t *testing.T) {
 // All servers of a cluster move, and the first one is started late. Until then the others look for it at its old address, where a new cluster's only
 // server has its name by now.
 func TestNode_AnotherClusterMoves_ServerAtAnOldAddressGoesOn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, 3, func(c *raftnode.Config) {
 		if c.RaftAddress == "s1:7421" && c.Expect > 3 {
 			c.Join, c.Expect = nil, 1

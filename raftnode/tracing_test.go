@@ -224,6 +224,9 @@ func TestTracing_HTTP_GoesOnWithTheTrace(t *testing.T) {
 
 // Nothing but calls of the API is traced: no streams, and nothing that servers ask each other by themselves.
 func TestTracing_Idle_HasNoSpans(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	traced(t, func(t *testing.T, c *raftnodetest.Cluster, r recording) {
 		client := r.client(t, c, c.Leader(nil))
 		defer client.Close()

@@ -16,6 +16,9 @@ import (
 // Where nothing happens, nothing changes: two minutes later the same server leads, in the same term. The log says what the
 // life of servers alone costs, without anybody who asks them for anything.
 func TestServers_NobodyAsks_OneLeads(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const lives = 2 * time.Minute
 	p := Plan{Seed: 1, Servers: 3, Latency: time.Millisecond, Tail: 1, Rates: map[string]int64{}}
 	for _, s := range p.hosts("s", p.Servers) {

@@ -56,7 +56,9 @@ func TestSeeds(t *testing.T) {
 		from = testseed.Get(t)
 	}
 	lasts := *until
-	if lasts == 0 && underrace.On {
+	if lasts == 0 && testing.Short() {
+		lasts = 6 * time.Second
+	} else if lasts == 0 && underrace.On {
 		lasts = 20 * time.Second // a whole plan would take two minutes
 	}
 	for i := range uint64(*seeds) {

@@ -108,7 +108,12 @@ func (w *world) host(member placement.MemberID, kinds map[string]func(placement.
 }
 
 // A cluster keeps the contracts, through different servers.
-func TestContracts(t *testing.T) { placementtest.Run(t, ofCluster) }
+func TestContracts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	placementtest.Run(t, ofCluster)
+}
 
 var ofCluster = placementtest.Factory{
 	New: func(t testing.TB) placementtest.Place {
@@ -527,6 +532,9 @@ func TestStorage_ReleasedWithinAStore_StoreStands(t *testing.T) {
 
 // Whoever waited for a lock has it for a moment, to let go: nobody is refused for that.
 func TestStorage_WaitersPass_LockIsGranted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s, _ := w.storage(contract.Config{})

@@ -119,6 +119,9 @@ func TestWatcher_MembersEnd_ManyWatch_StateIsLookedThroughOnce(t *testing.T) {
 
 // Who is told slowly is told of all the same, each once, also when others have taken the room, or there was too much to keep.
 func TestWatcher_MembersEnd_EachPlacementIsToldOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, n := range [][2]int{{1, 3*watchSend + 1}, {3, 2 * watchSend}, {2, endingsMax/2 + 1}} {
 		x, s, count := endTogether(t, n[0], n[1], 100), &Server{watching: newWatching()}, 0
 		told := x.watch(t, s, func() {
@@ -139,6 +142,9 @@ func TestWatcher_MembersEnd_EachPlacementIsToldOnce(t *testing.T) {
 
 // Whoever knows by the end of a member what has ended is told of a rack that fails, however much its members owned: it is not looked for.
 func TestWatcher_RackFails_EndsByMember_AreAllTold(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const members = events.ViewsMax + 1
 	x, s := endTogether(t, members, endingsMax/members+1, 0), &Server{watching: newWatching()}
 	filter, err := watchFilterOf(&apiv1.WatchRequest{EndsByMember: true})

@@ -213,6 +213,9 @@ func TestFault612_RefusedAppend(t *testing.T) {
 // hashicorp/raft#696: two leadership transfers to a server that does not answer leave the leader refusing every write,
 // even when it is elected again.
 func TestFault696_TransferToAStuckServer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		s := newStock(t, func(*raft.Config) {})
 		l := s.leader(nil)

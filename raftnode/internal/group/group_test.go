@@ -144,6 +144,9 @@ func TestGroup_Heal_CaughtUpWithinASecond(t *testing.T) {
 
 // However it was lost: one way only, behind what the log still has, or because it did not run.
 func TestGroup_Heal_AnyOutage_CaughtUpWithinASecond(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	oneWay := func(from, to func(c *cluster, victim *node) []*node) func(*cluster, *node, bool) {
 		return func(c *cluster, victim *node, cut bool) {
 			for _, a := range from(c, victim) {
@@ -1132,6 +1135,9 @@ func (d *deadEnd) Write(b []byte) (int, error) {
 
 // A snapshot whose connection is dead, while heartbeats come and go on another, is sent again.
 func TestGroup_SnapshotOnADeadConnection_IsSentAgain(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	var left atomic.Int64
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		c.leader(nil).fill(20_000)

@@ -79,6 +79,9 @@ func TestCheckBolt_WholeFile_NamesItsBuckets(t *testing.T) {
 // Whatever the check lets through, bbolt opens and reads to the end: it has assertions on goroutines of its own, which
 // nobody can recover from.
 func TestCheckBolt_FlippedBytes_BboltIsNeverAskedInVain(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	path := bushyBolt(t)
 	whole, err := os.ReadFile(path)
 	if err != nil {

@@ -180,6 +180,9 @@ func sameLogs(a, b []raft.Log) bool {
 // Whenever power is lost, what was appended is there, what was deleted is not, and what was under way is there or not as a whole. So it is again after
 // the next loss, right behind the start.
 func TestJournal_PowerIsLost_NothingElseIs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		for seed := range uint64(underrace.Rounds(100, 5)) {
 			r := rand.New(rand.NewPCG(seed, 1))
@@ -270,6 +273,9 @@ func TestJournal_PowerIsLost_NothingElseIs(t *testing.T) {
 
 // Whichever block is damaged, nothing is lost without a word.
 func TestJournal_DamagedBlock_NothingIsLost(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		file, store := newVolatile(), &behind{}
 		j, err := newJournal("journal", file, store, testGuard(t), false)
