@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 	"unicode/utf8"
@@ -30,7 +31,10 @@ func Open(c Config) (*Client, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	conn, err := newConn(c.withDefaults())
+	c = c.withDefaults()
+	c.Servers, _ = c.serverAddresses() // validated above
+	c.Logger = slog.New(safeHandler{c.Logger.Handler()})
+	conn, err := newConn(c)
 	if err != nil {
 		return nil, err
 	}

@@ -22,6 +22,9 @@ type Config struct {
 	// Servers are gRPC addresses of servers of the cluster, host:port. One is enough; with more, the client can begin while one is
 	// down. Default: DefaultServer. The client learns the other servers from the cluster, and asks those too while fewer than
 	// two of Servers can be reached, or while the only one cannot.
+	//
+	// An address may have surrounding spaces, and http:// or https:// in front; blank entries are
+	// skipped. Only TLS turns encryption on, so https:// without TLS is an error.
 	Servers []string
 	// ServersOnly has the client ask no server that Servers does not name. Members still follow the named ones to the leader.
 	// Default: the client asks others as well.
@@ -94,10 +97,8 @@ func (c Config) withDefaults() Config {
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	var errs []error
-	for _, s := range c.Servers {
-		if host, port, err := net.SplitHostPort(s); err != nil || host == "" || port == "" || strings.Contains(host, " ") {
-			errs = append(errs, fmt.Errorf("config: Servers %q: want host:port, the gRPC address of a server", s))
-		}
+	if _, err := c.serverAddresses(); err != nil {
+		errs = append(errs, err)
 	}
 	if c.Timeout < 0 || c.Timeout > timeoutMax {
 		errs = append(errs, fmt.Errorf("config: Timeout %v: 0 to %v is allowed", c.Timeout, timeoutMax))

@@ -299,11 +299,22 @@ func (s *stream) SendMsg(m any) error {
 	return s.conn.streamError(s.call, unfit(m, err))
 }
 
-// unfit is the error of a call whose request fits into no message, since a text in it is not UTF-8: gRPC has that for a fault of its own.
+// unfit marks the error of a call as unsent if no server can have accepted its request: a string in
+// it is not UTF-8, or it is too large. gRPC reports both with codes that a failed response can
+// have too.
 func unfit(request any, err error) error {
-	if m, ok := request.(proto.Message); ok && status.Code(err) == codes.Internal {
+	m, ok := request.(proto.Message)
+	if !ok {
+		return err
+	}
+	switch status.Code(err) {
+	case codes.Internal:
 		if _, why := proto.Marshal(m); why != nil {
-			return status.Error(codes.InvalidArgument, why.Error())
+			return unsentError{status.Error(codes.InvalidArgument, why.Error())}
+		}
+	case codes.ResourceExhausted:
+		if proto.Size(m) > apiv1.RequestBytesMax {
+			return unsentError{err}
 		}
 	}
 	return err

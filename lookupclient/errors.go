@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
@@ -78,13 +79,14 @@ type Error struct {
 	ended error // the context's, when its end is why the call failed
 }
 
-// Error is the reason and the message, and what became of later attempts.
+// Error returns the reason, the message and the result of later attempts, with U+FFFD in place of
+// control and direction characters.
 func (e *Error) Error() string {
 	s := fmt.Sprintf("%s: %s", e.Reason, e.Message)
 	if e.Attempts > 1 {
 		s += fmt.Sprintf(" (%d attempts, the last: %s)", e.Attempts, e.LastReason)
 	}
-	return s
+	return safetext.Line(s)
 }
 
 // Unwrap returns the error of the call as gRPC gave it.
@@ -178,11 +180,11 @@ func errorOf(err error, changes bool) error {
 	if reason != "" {
 		return &Error{Reason: reason, Message: message, Metadata: metadata, RetryAfter: retry, err: err}
 	}
-	switch code := status.Code(err); code {
+	if changes && apiv1.HidesOutcome(err) {
+		return &Error{Reason: apiv1.ReasonOutcomeUnknown, Message: "the answer did not come: " + message, err: err}
+	}
+	switch status.Code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
-		if changes {
-			return &Error{Reason: apiv1.ReasonOutcomeUnknown, Message: "the answer did not come: " + message, err: err}
-		}
 		return &Error{Reason: apiv1.ReasonUnreachable, Message: message, err: err}
 	case codes.Unauthenticated:
 		return &Error{Reason: apiv1.ReasonUnauthenticated, Message: message, err: err}

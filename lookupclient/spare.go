@@ -13,7 +13,7 @@ import (
 func (f *followed) resolved() resolver.State {
 	state := resolver.State{Attributes: attributes.New(followedKey{}, f)}
 	for _, s := range f.own() {
-		state.Addresses = append(state.Addresses, resolver.Address{Addr: s})
+		state.Addresses = append(state.Addresses, resolverAddress(s))
 	}
 	return state
 }
@@ -59,7 +59,7 @@ func (n *nearest) connect() error {
 	if n.few && n.followed != nil {
 		s.ResolverState.Addresses = slices.Clone(s.ResolverState.Addresses)
 		for _, a := range n.followed.others() {
-			s.ResolverState.Addresses = append(s.ResolverState.Addresses, resolver.Address{Addr: a})
+			s.ResolverState.Addresses = append(s.ResolverState.Addresses, resolverAddress(a))
 		}
 	}
 	return n.Balancer.UpdateClientConnState(s)

@@ -48,3 +48,16 @@ func ReasonOf(err error) (r Reason, metadata map[string]string, retry time.Durat
 	}
 	return r, metadata, retry
 }
+
+// HidesOutcome reports whether a write that was sent and failed with err may have been applied,
+// although err does not say so. That is true of an error without a reason: it comes from gRPC or a
+// proxy, which can fail a call after the server has applied it. The exceptions are the codes that
+// reject a call before it runs: Unimplemented, Unauthenticated and PermissionDenied.
+func HidesOutcome(err error) bool {
+	switch status.Code(err) {
+	case codes.OK, codes.Unimplemented, codes.Unauthenticated, codes.PermissionDenied:
+		return false
+	}
+	reason, _, _ := ReasonOf(err)
+	return reason == ""
+}

@@ -14,7 +14,7 @@ import (
 
 const (
 	// RequestBytesMax is the size of the largest request.
-	RequestBytesMax = 4 << 20
+	RequestBytesMax = apiv1.RequestBytesMax
 	// ReceiveBytesMax is what gRPC lets in, so that a request that is too large is refused with a reason. What is larger
 	// than this, too, gRPC cuts off itself, with the code RESOURCE_EXHAUSTED.
 	ReceiveBytesMax = 2 * RequestBytesMax
