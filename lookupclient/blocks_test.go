@@ -140,7 +140,7 @@ func TestListBlocks_PagesAreWhole(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Errorf("the pages are %q, want %q", got, want)
 		}
-		for _, bad := range []*apiv1.ListBlocksRequest{{PageSize: 1001}, {PageToken: "%"}} {
+		for _, bad := range []*apiv1.ListBlocksRequest{{PageToken: "%"}} {
 			if _, err := blocks.ListBlocks(context.Background(), bad); !errors.Is(err, lookupclient.ErrInvalid) {
 				t.Errorf("%v: %v", bad, err)
 			}

@@ -439,7 +439,6 @@ func TestBadInput_Requests_NameTheRule(t *testing.T) {
 			{"long wait", remove(&apiv1.RemoveRequest{Kind: "file", Key: "a", Wait: durationpb.New(10*time.Second + 1)}), apiv1.ReasonInvalidArgument, "0 to 10s"},
 			{"wait beyond all", remove(&apiv1.RemoveRequest{Kind: "file", Key: "a", Wait: &durationpb.Duration{Seconds: math.MaxInt64, Nanos: math.MaxInt32}}), apiv1.ReasonInvalidArgument, "0 to 10s"},
 			{"wait before all", remove(&apiv1.RemoveRequest{Kind: "file", Key: "a", Wait: &durationpb.Duration{Seconds: math.MinInt64}}), apiv1.ReasonInvalidArgument, "0 to 10s"},
-			{"page size", list(&apiv1.ListRequest{PageSize: 1001}), apiv1.ReasonInvalidArgument, "at most 1000"},
 			{"phase", list(&apiv1.ListRequest{Phase: 9}), apiv1.ReasonInvalidArgument, "phase 9"},
 			{"page token", list(&apiv1.ListRequest{PageToken: "nonsense"}), apiv1.ReasonInvalidArgument, "page token"},
 			{"page token of a list that is not kept", list(&apiv1.ListRequest{PageToken: strings.Repeat("A", 38)}), apiv1.ReasonIndexCompacted, "begin again"},

@@ -654,7 +654,6 @@ func TestLocks_BadInput_NamesTheRule(t *testing.T) {
 				return err
 			}, apiv1.ReasonLockLost, "session 9 is over"},
 			{"no name to get", func() error { _, err := locks.GetLock(ctx, &apiv1.GetLockRequest{}); return err }, apiv1.ReasonInvalidArgument, "the name is empty"},
-			{"page", func() error { _, err := locks.ListLocks(ctx, &apiv1.ListLocksRequest{PageSize: 1001}); return err }, apiv1.ReasonInvalidArgument, "at most 1000"},
 			{"page token", func() error { _, err := locks.ListLocks(ctx, &apiv1.ListLocksRequest{PageToken: "\n"}); return err }, apiv1.ReasonInvalidArgument, "page token"},
 			{"page token of sessions", func() error {
 				_, err := sessions.ListSessions(ctx, &apiv1.ListSessionsRequest{PageToken: "x"})

@@ -543,7 +543,7 @@ func TestRestore_FormerHoldersAreReleased_LocksAreGranted(t *testing.T) {
 		}
 		former := list.Locks[0]
 		_, err = locks.AcquireLock(t.Context(), &apiv1.AcquireLockRequest{Name: "nightly", Holder: "hasty"})
-		if how := fmt.Sprintf("berth lock release %q --session %d", former.Name, former.Claims[0].Session); err == nil || !strings.Contains(err.Error(), how) {
+		if how := fmt.Sprintf("berth lock release '%s' --session %d", former.Name, former.Claims[0].Session); err == nil || !strings.Contains(err.Error(), how) {
 			t.Errorf("%v, want %s", err, how)
 		}
 		if _, err := locks.ReleaseLock(t.Context(), &apiv1.ReleaseLockRequest{Name: former.Name, Session: former.Claims[0].Session, Close: true}); err != nil {

@@ -8,7 +8,11 @@
 // only the leader can answer is forwarded to it once, and the answer says so.
 //
 // In JSON, 64-bit numbers are strings and fields that are not set are left out. Errors carry a google.rpc.ErrorInfo
-// whose reason is one of a closed list (`berth explain`), with domain "berth".
+// whose reason is one of a closed list (`berth explain`), with domain "berth". If a write fails without a reason, treat
+// its outcome as unknown, unless the code is UNIMPLEMENTED, UNAUTHENTICATED or PERMISSION_DENIED.
+//
+// Errors and responses fit gRPC's default limits, 8 KiB of metadata and 4 MiB a message; the server shortens long error
+// messages for that. The one exception is ListMembers without a page size. A page size above 1,000 counts as 1,000.
 
 package apiv1
 
@@ -2950,7 +2954,12 @@ func (x *Member) GetDrainRate() uint32 {
 }
 
 type ListMembersRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 1,000; a page also ends before it reaches 4 MiB. Without a page size and a token, the response has all
+	// members and can be larger than that.
+	PageSize uint32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// From the previous response. Each page is as of its own moment.
+	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2985,12 +2994,28 @@ func (*ListMembersRequest) Descriptor() ([]byte, []int) {
 	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{27}
 }
 
+func (x *ListMembersRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListMembersRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
 type ListMembersResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Members []*Member              `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
 	Read    *Read                  `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"`
 	// Removals up to this log index are complete: no server answers any more that a member owns what it has released, or owned when it ended.
 	CompleteIndex uint64 `protobuf:"varint,3,opt,name=complete_index,json=completeIndex,proto3" json:"complete_index,omitempty"`
+	// Empty on the last page.
+	NextPageToken string `protobuf:"bytes,4,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3044,6 +3069,13 @@ func (x *ListMembersResponse) GetCompleteIndex() uint64 {
 		return x.CompleteIndex
 	}
 	return 0
+}
+
+func (x *ListMembersResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
 }
 
 type DrainMemberRequest struct {
@@ -9883,7 +9915,7 @@ type WatchRecord struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Placement *Placement             `protobuf:"bytes,1,opt,name=placement,proto3" json:"placement,omitempty"`
 	Member    *Member                `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
-	// A lock of more than 100 claims comes in several records.
+	// A lock of more than 100 claims comes in several records, and those possibly in several messages.
 	Lock          *Lock       `protobuf:"bytes,3,opt,name=lock,proto3" json:"lock,omitempty"`
 	Session       *Session    `protobuf:"bytes,4,opt,name=session,proto3" json:"session,omitempty"`
 	Kind          *Kind       `protobuf:"bytes,5,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -11224,12 +11256,16 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\n" +
 	"SUPERSEDED\x10\x06\x12\n" +
 	"\n" +
-	"\x06ENDING\x10\a\"\x14\n" +
-	"\x12ListMembersRequest\"\x8c\x01\n" +
+	"\x06ENDING\x10\a\"P\n" +
+	"\x12ListMembersRequest\x12\x1b\n" +
+	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\"\xb4\x01\n" +
 	"\x13ListMembersResponse\x12*\n" +
 	"\amembers\x18\x01 \x03(\v2\x10.berth.v1.MemberR\amembers\x12\"\n" +
 	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\x12%\n" +
-	"\x0ecomplete_index\x18\x03 \x01(\x04R\rcompleteIndex\"u\n" +
+	"\x0ecomplete_index\x18\x03 \x01(\x04R\rcompleteIndex\x12&\n" +
+	"\x0fnext_page_token\x18\x04 \x01(\tR\rnextPageToken\"u\n" +
 	"\x12DrainMemberRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03off\x18\x02 \x01(\bR\x03off\x12%\n" +

@@ -8,7 +8,11 @@
 // only the leader can answer is forwarded to it once, and the answer says so.
 //
 // In JSON, 64-bit numbers are strings and fields that are not set are left out. Errors carry a google.rpc.ErrorInfo
-// whose reason is one of a closed list (`berth explain`), with domain "berth".
+// whose reason is one of a closed list (`berth explain`), with domain "berth". If a write fails without a reason, treat
+// its outcome as unknown, unless the code is UNIMPLEMENTED, UNAUTHENTICATED or PERMISSION_DENIED.
+//
+// Errors and responses fit gRPC's default limits, 8 KiB of metadata and 4 MiB a message; the server shortens long error
+// messages for that. The one exception is ListMembers without a page size. A page size above 1,000 counts as 1,000.
 
 package apiv1
 
@@ -66,7 +70,9 @@ type PlacementsClient interface {
 	// List returns placements, page by page, all as of one log index and in one order. The server that gave the first page
 	// keeps that state for a minute after each page; any server passes the request for the next one on to it. A page may
 	// have fewer placements than were asked for, or none, and others follow all the same: one call looks at 100,000
-	// placements at most, however few of them are wanted. Errors: INDEX_COMPACTED when a page comes too late.
+	// placements at most, however few of them are wanted. A server that runs out of room evicts lists whose second page
+	// has not been requested yet, and no list that is further. Errors: INDEX_COMPACTED if a page comes too late, or if the
+	// list was evicted (the metadata has "evicted"): retry from the first page; OVERLOADED if there is no room for a new list.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
 	// History returns what became of an identity lately, as the server that is asked remembers it: in memory, bounded, from
 	// where its process began. It says where that is. An identity of which nothing is remembered has no events, and that is no
@@ -218,7 +224,9 @@ type PlacementsServer interface {
 	// List returns placements, page by page, all as of one log index and in one order. The server that gave the first page
 	// keeps that state for a minute after each page; any server passes the request for the next one on to it. A page may
 	// have fewer placements than were asked for, or none, and others follow all the same: one call looks at 100,000
-	// placements at most, however few of them are wanted. Errors: INDEX_COMPACTED when a page comes too late.
+	// placements at most, however few of them are wanted. A server that runs out of room evicts lists whose second page
+	// has not been requested yet, and no list that is further. Errors: INDEX_COMPACTED if a page comes too late, or if the
+	// list was evicted (the metadata has "evicted"): retry from the first page; OVERLOADED if there is no room for a new list.
 	List(context.Context, *ListRequest) (*ListResponse, error)
 	// History returns what became of an identity lately, as the server that is asked remembers it: in memory, bounded, from
 	// where its process began. It says where that is. An identity of which nothing is remembered has no events, and that is no

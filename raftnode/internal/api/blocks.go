@@ -32,13 +32,7 @@ func blockMessage(b *snapshot.Block) *apiv1.BlockEntry {
 // ListBlocks returns a page of the block list. The token of a page is the last subject of the one before, so a list goes
 // on anywhere and keeps nothing.
 func (s *Server) ListBlocks(ctx context.Context, req *apiv1.ListBlocksRequest) (*apiv1.ListBlocksResponse, error) {
-	size := int(req.PageSize)
-	if size == 0 {
-		size = pageMax
-	}
-	if size > pageMax {
-		return nil, invalid("page size %d: at most %d is allowed", size, pageMax)
-	}
+	size := pageSize(req.PageSize, pageMax)
 	after, err := base64.RawURLEncoding.DecodeString(req.PageToken)
 	if err != nil {
 		return nil, invalid("page token: it is none of a list's")

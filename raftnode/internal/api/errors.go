@@ -10,7 +10,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -163,19 +162,6 @@ func asStatus(err error) error {
 		return outcomeError(err)
 	}
 	return fail(apiv1.ReasonInternal, nil, "%v", err)
-}
-
-// itemError is an error as an item of a batch carries it.
-func itemError(err error) *apiv1.Error {
-	r, metadata, retry := apiv1.ReasonOf(err)
-	if r == "" {
-		r = apiv1.ReasonInternal
-	}
-	e := &apiv1.Error{Reason: string(r), Message: status.Convert(err).Message(), Metadata: metadata}
-	if retry > 0 {
-		e.RetryAfter = durationpb.New(retry)
-	}
-	return e
 }
 
 // invalid is the error for a request that breaks a rule.

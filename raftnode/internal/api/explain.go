@@ -58,7 +58,7 @@ func (s *Server) sinceWhen(v *snapshot.View, id placement.Identity, e *placement
 	if g == nil {
 		return
 	}
-	for _, event := range g.Events().History(id, historyDefault, v.Index).Events {
+	for _, event := range g.Events().History(id, pageDefault, v.Index).Events {
 		switch {
 		case event.Epoch != e.Epoch:
 		case event.Type == events.Placed:

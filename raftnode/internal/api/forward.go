@@ -51,6 +51,9 @@ var leaderOnly = map[string]bool{
 	apiv1.Cluster_TransferLeadership_FullMethodName: true,
 }
 
+// IsWrite reports whether a unary method changes the state of the cluster.
+func IsWrite(method string) bool { return leaderOnly[method] }
+
 type forwardedKey struct{}
 
 // forwardedBy is the server that passed a call on. Clients cannot claim to be one: the header counts on the port between
@@ -234,10 +237,10 @@ func (c *leaderCall) forwardError(leader string, sent bool, err error) error {
 	if r, _, _ := apiv1.ReasonOf(err); r != "" {
 		return err
 	}
+	if c.changes && sent && apiv1.HidesOutcome(err) {
+		return fail(apiv1.ReasonOutcomeUnknown, nil, "the leader %s did not answer: %s", leader, status.Convert(err).Message())
+	}
 	if status.Code(err) == codes.Unavailable || status.Code(err) == codes.DeadlineExceeded || status.Code(err) == codes.Canceled {
-		if c.changes && sent {
-			return fail(apiv1.ReasonOutcomeUnknown, nil, "the leader %s did not answer: %s", leader, status.Convert(err).Message())
-		}
 		return fail(apiv1.ReasonNoLeader, nil, "the leader %s did not answer: %s", leader, status.Convert(err).Message())
 	}
 	return err

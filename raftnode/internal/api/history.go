@@ -13,24 +13,12 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-const (
-	historyDefault = 50
-	historyMax     = 1000
-)
-
 // History returns what this server remembers of an identity, up to a view that has everything that was acknowledged before
 // the call.
 func (s *Server) History(ctx context.Context, req *apiv1.HistoryRequest) (*apiv1.HistoryResponse, error) {
 	id, err := identityOf(req.Kind, req.Key)
 	if err != nil {
 		return nil, err
-	}
-	limit := int(req.Limit)
-	if limit == 0 {
-		limit = historyDefault
-	}
-	if limit > historyMax {
-		return nil, invalid("limit %d: at most %d is allowed", limit, historyMax)
 	}
 	v, err := s.readView(ctx)
 	if err != nil {
@@ -40,7 +28,7 @@ func (s *Server) History(ctx context.Context, req *apiv1.HistoryRequest) (*apiv1
 	if err != nil {
 		return nil, err
 	}
-	h := g.Events().History(id, limit, v.Index)
+	h := g.Events().History(id, pageSize(req.Limit, pageDefault), v.Index)
 	resp := &apiv1.HistoryResponse{AfterIndex: h.After, More: h.More, Read: s.proof(ctx, v)}
 	for i := range h.Events {
 		resp.Events = append(resp.Events, eventMessage(&h.Events[i]))

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/typed"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/snapshot"
@@ -18,13 +20,7 @@ import (
 // ListKinds returns a page of the kinds, ascending by name. The token of a page is the last name of the one before, so a
 // list goes on anywhere and keeps nothing.
 func (s *Server) ListKinds(ctx context.Context, req *apiv1.ListKindsRequest) (*apiv1.ListKindsResponse, error) {
-	size := int(req.PageSize)
-	if size == 0 {
-		size = pageMax
-	}
-	if size > pageMax {
-		return nil, invalid("page size %d: at most %d is allowed", size, pageMax)
-	}
+	size := pageSize(req.PageSize, pageMax)
 	if req.PageToken != "" && placement.ValidateKind(req.PageToken) != nil {
 		return nil, invalid("page token: it is none of a list's")
 	}
@@ -84,7 +80,10 @@ func kindOf(req *apiv1.SetKindRequest) (*fsm.SetKind, error) {
 		return nil, invalid("attempts %d: 1 to %d is allowed", req.Attempts, placement.AttemptsMax)
 	}
 	c := &fsm.SetKind{Kind: req.Name}
-	c.Settings.Strategy, c.Settings.Attempts, c.Settings.Settle = req.Strategy, uint8(req.Attempts), placement.SettleModeNamed(req.Settle)
+	strategy, _ := typed.Enum(req.Strategy, placement.StrategyNames()...)
+	settle, _ := typed.Enum(req.Settle, placement.SettleOnConfirm.String(), placement.SettleOnPlace.String())
+	c.Settings.Strategy = cmp.Or(strategy, req.Strategy) // the state machine rejects an unknown one
+	c.Settings.Attempts, c.Settings.Settle = uint8(req.Attempts), placement.SettleModeNamed(settle)
 	if req.Settle != "" && c.Settings.Settle == 0 {
 		return nil, invalid("settle %.80q: there are %v and %v", req.Settle, placement.SettleOnConfirm, placement.SettleOnPlace)
 	}

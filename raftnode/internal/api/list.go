@@ -12,13 +12,9 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-const (
-	pageDefault = 50
-	pageMax     = 1000
-	// listScanMax is how many records one call looks at: some 4 ms. Not more, since a filter that wants nothing would hold
-	// a processor for as long as the index is large; not less, since each call has its own price.
-	listScanMax = 100_000
-)
+// listScanMax is how many records one call looks at: some 4 ms. Not more, since a filter that wants nothing would hold
+// a processor for as long as the index is large; not less, since each call has its own price.
+const listScanMax = 100_000
 
 // List returns a page of the placements as of the view of the list's first page.
 func (s *Server) List(ctx context.Context, req *apiv1.ListRequest) (*apiv1.ListResponse, error) {
@@ -60,7 +56,9 @@ func (s *Server) List(ctx context.Context, req *apiv1.ListRequest) (*apiv1.ListR
 		resp.MoreAtLeast = !counted
 	}
 	c.at = next
-	resp.NextPageToken = s.pins.keep(s.backend.Self().Name, c)
+	if resp.NextPageToken, err = s.pins.keep(s.backend.Self().Name, c); err != nil {
+		return nil, err
+	}
 	return resp, nil
 }
 
@@ -79,13 +77,7 @@ func since(v *snapshot.View, e placement.Entry) *timestamppb.Timestamp {
 
 // listOf reads what a request wants.
 func listOf(req *apiv1.ListRequest) (size int, f snapshot.Filter, err error) {
-	size = int(req.PageSize)
-	if size == 0 {
-		size = pageDefault
-	}
-	if size > pageMax {
-		return 0, f, invalid("page size %d: at most %d is allowed", size, pageMax)
-	}
+	size = pageSize(req.PageSize, pageDefault)
 	if req.Phase < apiv1.Placement_UNSPECIFIED || req.Phase > apiv1.Placement_TOMBSTONE || req.Phase == apiv1.Placement_ABSENT {
 		return 0, f, invalid("phase %d: there are PENDING, SETTLED and TOMBSTONE", req.Phase)
 	}

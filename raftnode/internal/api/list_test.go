@@ -161,16 +161,11 @@ func TestList_StateMovesOn_PagesStay(t *testing.T) {
 				t.Errorf("the token with another %s: %v", name, err)
 			}
 		}
-		for i := range pinsMax {
-			time.Sleep(time.Millisecond)
-			if _, err := s.List(t.Context(), &apiv1.ListRequest{PageSize: uint32(1 + i)}); err != nil {
-				t.Fatal(err)
-			}
-		}
+		time.Sleep(pinTime + time.Second)
 		_, err = s.List(t.Context(), &apiv1.ListRequest{PageToken: resp.NextPageToken})
 		_, data, _ := apiv1.ReasonOf(err)
 		if reasonOf(err) != apiv1.ReasonIndexCompacted || data["index"] != "9" || data["server"] != "s1" {
-			t.Errorf("the oldest of too many lists: %v with %v", err, data)
+			t.Errorf("a page that comes too late: %v with %v", err, data)
 		}
 	})
 }
@@ -178,7 +173,6 @@ func TestList_StateMovesOn_PagesStay(t *testing.T) {
 func TestList_BadRequests_NameTheRule(t *testing.T) {
 	s := New(&holder{view: listed(t, 10).Publish()}, nil)
 	for rule, req := range map[string]*apiv1.ListRequest{
-		"page size":  {PageSize: pageMax + 1},
 		"phase":      {Phase: apiv1.Placement_ABSENT},
 		"phase 9":    {Phase: 9},
 		"prefix has": {Prefix: strings.Repeat("x", placement.KeyBytesMax+1)},

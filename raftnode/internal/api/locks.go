@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/lease"
@@ -121,7 +122,7 @@ func notFree(t tenured, name string) error {
 		left += lease.Stretch(c.Delay)
 	}
 	text := fmt.Sprintf("the lock %.80q is not granted for %v more: the cluster was restored, and whoever held a lock in the former one may rely on it for so long. "+
-		"When all of those have ended, end it with: berth lock release %q --session %d", name, left.Round(100*time.Millisecond), former, c.Session)
+		"When all of those have ended, end it with: berth lock release %s --session %d", name, left.Round(100*time.Millisecond), safetext.Shell(former), c.Session)
 	return apiv1.Status(apiv1.ReasonLockHeld, text, map[string]string{"lock": name}, left).Err()
 }
 
@@ -253,10 +254,7 @@ func (s *Server) GetLock(ctx context.Context, req *apiv1.GetLockRequest) (*apiv1
 
 // ListLocks returns a page of the locks. The token of a page is the last name of the one before.
 func (s *Server) ListLocks(ctx context.Context, req *apiv1.ListLocksRequest) (*apiv1.ListLocksResponse, error) {
-	size, err := pageSize(req.PageSize)
-	if err != nil {
-		return nil, err
-	}
+	size := pageSize(req.PageSize, pageDefault)
 	if req.PageToken != "" && placement.ValidateLockName(req.PageToken) != nil {
 		return nil, invalid("page token: it is none of a list's")
 	}

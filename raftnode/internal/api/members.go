@@ -1,45 +1,69 @@
 package api
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/group"
 )
 
 // ListMembers returns the members, ascending by name, then by incarnation, with what their leader knows of their leases.
-func (s *Server) ListMembers(ctx context.Context, _ *apiv1.ListMembersRequest) (*apiv1.ListMembersResponse, error) {
-	t, err := s.tenure()
+// A request without a page size and a token gets all members, because its caller may not know of pages.
+func (s *Server) ListMembers(ctx context.Context, req *apiv1.ListMembersRequest) (*apiv1.ListMembersResponse, error) {
+	after, err := memberOfToken(req.PageToken)
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.readView(ctx)
+	t, v, err := s.leaderView(ctx)
 	if err != nil {
-		return nil, s.readError(ctx, err)
+		return nil, err
 	}
+	var members []*placement.Member
+	for m := range v.Members() {
+		if compareMembers(m, after) > 0 {
+			members = append(members, m)
+		}
+	}
+	slices.SortFunc(members, compareMembers)
 	resp := &apiv1.ListMembersResponse{Read: s.proof(ctx, v), CompleteIndex: group.CompleteIndex(v)}
-	for m, load := range v.Members() {
-		out := memberMessage(m, load)
+	paged, size, bytes := req.PageSize != 0 || req.PageToken != "", pageSize(req.PageSize, pageMax), 0
+	for i, m := range members {
+		out := memberMessage(m, v.MemberLoad(m.Incarnation))
 		if !group.Complete(v, m.Ended) {
 			out.State = apiv1.Member_ENDING // a server with a read lease may still answer that it owns something
 		}
 		if m.State.Alive() {
 			out.LeaseLeft = durationpb.New(t.driver.LeaseLeft(m.Incarnation))
 		}
+		if bytes += proto.Size(out); paged && (i == size || bytes > responseBytesMax) {
+			resp.NextPageToken = fmt.Sprintf("%s~%d", members[i-1].ID, members[i-1].Incarnation)
+			break
+		}
 		resp.Members = append(resp.Members, out)
 	}
-	slices.SortFunc(resp.Members, func(a, b *apiv1.Member) int {
-		if c := strings.Compare(a.Name, b.Name); c != 0 {
-			return c
-		}
-		if a.Incarnation < b.Incarnation {
-			return -1
-		}
-		return 1
-	})
 	return resp, nil
+}
+
+func compareMembers(a, b *placement.Member) int {
+	return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Incarnation, b.Incarnation))
+}
+
+// memberOfToken returns the last member of the previous page. For the first page it returns a
+// member that sorts before all others.
+func memberOfToken(token string) (*placement.Member, error) {
+	name, number, _ := strings.Cut(token, "~")
+	incarnation, err := strconv.ParseUint(number, 10, 64)
+	if token != "" && err != nil {
+		return nil, invalid("invalid page token %.80q: must be the next_page_token of ListMembers", token)
+	}
+	return &placement.Member{ID: placement.MemberID(name), Incarnation: placement.Incarnation(incarnation)}, nil
 }

@@ -1,10 +1,12 @@
 package api
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,27 +15,55 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// pinsMax is how many views are kept for lists that are being read, and pinTime for how long after their last page. A view
-// that is kept holds the memory of what was changed since: not more of them, and not longer.
-//
-// pinLast is how long it is kept after the last page: as long as a client may ask for that page again, whose answer was lost.
 const (
-	pinsMax = 16
+	// pinTime is how long a list keeps its view after a page. pinLast replaces it after the last
+	// page, which a client requests again only if the response was lost.
 	pinTime = time.Minute
 	pinLast = 10 * time.Second
+	// pinsMax bounds the number of lists. Lists of one view share its memory.
+	pinsMax = 4096
+	// A pinned view retains whatever has changed since, at worst a copy of the state. A server pins
+	// pinnedViewsMin views of any size, and more only if all have at most pinnedEntriesMax entries.
+	pinnedViewsMin   = 16
+	pinnedEntriesMax = 1 << 20
+	// viewEntriesMin is charged for the parts of a view that viewEntries does not count. It limits a
+	// server to 256 views.
+	viewEntriesMin = 4096
 )
 
 // pins keeps the views of lists that are being read, so that all their pages show one moment.
 type pins struct {
-	mu    sync.Mutex
-	next  uint64
-	list  map[uint64]*pin
-	timer *time.Timer // runs while there is a pin
+	mu      sync.Mutex
+	next    uint64
+	list    []*pin
+	evicted []uint64    // numbers of the last pinsMax pins that were evicted, for the error message
+	timer   *time.Timer // runs while there is a pin
 }
 
+// pin is the view of one list.
 type pin struct {
-	view *snapshot.View
-	used time.Time
+	number  uint64
+	view    *snapshot.View
+	state   pinState
+	expires time.Time
+}
+
+// pinState is the progress of a list. Lists are evicted in the order of their states.
+type pinState uint8
+
+const (
+	// pinFinished: the last page was served.
+	pinFinished pinState = iota
+	// pinFirstPage: only the first page was served. Many callers want no more, so if these lists
+	// could not be evicted, one dashboard would block all lists.
+	pinFirstPage
+	// pinReading: the caller has requested a later page. The list is never evicted.
+	pinReading
+)
+
+// comparePins sorts the pin first that is the better one to evict.
+func comparePins(a, b *pin) int {
+	return cmp.Or(cmp.Compare(a.state, b.state), a.expires.Compare(b.expires))
 }
 
 // A page token is the pin's number, the index of its view and where the list goes on, eight bytes each, four bytes that tell
@@ -50,53 +80,104 @@ func tokenHolder(token string) string {
 	return string(b[tokenHead:])
 }
 
-// keep pins the view of a list, or goes on with its pin, and returns the token of the next page.
-func (p *pins) keep(server string, c cursor) string {
+// keep pins the view of a list, or extends its pin, and returns the token of the next page. It
+// returns OVERLOADED if lists that are being read leave no room.
+func (p *pins) keep(server string, c cursor) (string, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.list == nil {
-		p.list = map[uint64]*pin{}
-		p.next = rand.Uint64() // a token of the process before this one names none of ours
-	}
-	if p.list[c.pin] == nil {
-		p.sweepLocked(pinsMax - 1)
+	x := p.findLocked(c.pin)
+	if x == nil {
+		if !p.makeRoomLocked(c.view) {
+			return "", apiv1.Status(apiv1.ReasonOverloaded, fmt.Sprintf("cannot start a list: %d others are being read on %s; "+
+				"retry later, or on another server", len(p.list), server), nil, time.Second).Err()
+		}
+		if p.next == 0 {
+			p.next = rand.Uint64() >> 1 // a token of the process before this one names none of ours
+		}
 		p.next++
-		c.pin = p.next
-		p.list[c.pin] = &pin{view: c.view}
+		x = &pin{number: p.next, view: c.view, state: pinFirstPage}
+		p.list = append(p.list, x)
 	}
-	p.list[c.pin].used = time.Now()
+	x.expires = time.Now().Add(pinTime)
 	if p.timer == nil {
 		p.timer = time.AfterFunc(pinTime, p.letGo)
 	}
 	b := make([]byte, tokenHead, tokenHead+len(server))
-	binary.BigEndian.PutUint64(b[0:], c.pin)
+	binary.BigEndian.PutUint64(b[0:], x.number)
 	binary.BigEndian.PutUint64(b[8:], c.view.Index)
 	binary.BigEndian.PutUint64(b[16:], uint64(c.at))
 	binary.BigEndian.PutUint32(b[24:], c.filter)
-	return base64.RawURLEncoding.EncodeToString(append(b, server...))
+	return base64.RawURLEncoding.EncodeToString(append(b, server...)), nil
 }
 
-// sweepLocked lets go of views that nobody came back for, and of the oldest when there are more than so many.
-func (p *pins) sweepLocked(most int) {
-	for len(p.list) > 0 {
-		oldest := uint64(0)
-		for n, x := range p.list {
-			if oldest == 0 || x.used.Before(p.list[oldest].used) {
-				oldest = n
-			}
-		}
-		if len(p.list) <= most && time.Since(p.list[oldest].used) < pinTime {
-			return
-		}
-		delete(p.list, oldest)
+func (p *pins) findLocked(number uint64) *pin {
+	if i := slices.IndexFunc(p.list, func(x *pin) bool { return x.number == number }); i >= 0 {
+		return p.list[i]
 	}
+	return nil
+}
+
+func (p *pins) expireLocked() {
+	now := time.Now()
+	p.list = slices.DeleteFunc(p.list, func(x *pin) bool { return !now.Before(x.expires) })
+}
+
+// makeRoomLocked evicts lists until there is room for another one with view v, and reports whether
+// it succeeded.
+func (p *pins) makeRoomLocked(v *snapshot.View) bool {
+	p.expireLocked()
+	// A view is as valuable as the most valuable of its lists.
+	var views []*pin
+	position := map[*snapshot.View]int{}
+	entries := viewEntries(v)
+	for _, x := range p.list {
+		switch i, seen := position[x.view]; {
+		case x.view == v:
+		case !seen:
+			position[x.view], views = len(views), append(views, x)
+			entries += viewEntries(x.view)
+		case comparePins(x, views[i]) > 0:
+			views[i] = x
+		}
+	}
+	slices.SortStableFunc(views, comparePins)
+	for ; len(views) >= pinnedViewsMin && entries > pinnedEntriesMax; views = views[1:] {
+		victim := views[0]
+		if victim.state == pinReading {
+			return false
+		}
+		entries -= viewEntries(victim.view)
+		p.evictLocked(func(x *pin) bool { return x.view == victim.view })
+	}
+	if len(p.list) >= pinsMax {
+		victim := slices.MinFunc(p.list, comparePins)
+		if victim.state == pinReading {
+			return false
+		}
+		p.evictLocked(func(x *pin) bool { return x == victim })
+	}
+	return true
+}
+
+// viewEntries estimates the size of a view.
+func viewEntries(v *snapshot.View) int {
+	return viewEntriesMin + v.RecordCount() + v.Roster.Len() + v.SessionCount() + v.ClaimCount() + v.BlockCount() + v.CrashCount()
+}
+
+func (p *pins) evictLocked(evict func(*pin) bool) {
+	for _, x := range p.list {
+		if evict(x) {
+			p.evicted = append(p.evicted[max(0, len(p.evicted)-pinsMax+1):], x.number)
+		}
+	}
+	p.list = slices.DeleteFunc(p.list, evict)
 }
 
 // letGo lets go of what nobody came back for, also when no other list begins.
 func (p *pins) letGo() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.sweepLocked(pinsMax)
+	p.expireLocked()
 	if p.timer = nil; len(p.list) > 0 {
 		p.timer = time.AfterFunc(pinTime, p.letGo)
 	}
@@ -106,7 +187,7 @@ func (p *pins) letGo() {
 func (p *pins) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	clear(p.list)
+	p.list = nil
 	if p.timer != nil {
 		p.timer.Stop()
 	}
@@ -116,8 +197,8 @@ func (p *pins) close() {
 func (p *pins) finished(number uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if x := p.list[number]; x != nil {
-		x.used = time.Now().Add(pinLast - pinTime)
+	if x := p.findLocked(number); x != nil {
+		x.state, x.expires = pinFinished, time.Now().Add(pinLast)
 	}
 }
 
@@ -129,10 +210,16 @@ func (p *pins) find(token string) (cursor, error) {
 	number, index := binary.BigEndian.Uint64(b[0:]), binary.BigEndian.Uint64(b[8:])
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	x := p.list[number]
-	if x == nil || x.view.Index != index || time.Since(x.used) > pinTime {
-		return cursor{}, fail(apiv1.ReasonIndexCompacted, map[string]string{"index": fmt.Sprint(index), "server": tokenHolder(token)}, "the list as of index %d is no longer kept on this server; begin again", index)
+	x := p.findLocked(number)
+	if x == nil || x.view.Index != index || time.Now().After(x.expires) {
+		data := map[string]string{"index": fmt.Sprint(index), "server": tokenHolder(token)}
+		if !slices.Contains(p.evicted, number) {
+			return cursor{}, fail(apiv1.ReasonIndexCompacted, data, "the list as of index %d is no longer kept on this server; begin again", index)
+		}
+		data["evicted"] = "true"
+		return cursor{}, apiv1.Status(apiv1.ReasonIndexCompacted, fmt.Sprintf("the list as of index %d was evicted, because other callers "+
+			"started too many lists; retry from the first page", index), data, retrySoon).Err()
 	}
-	x.used = time.Now()
+	x.state, x.expires = pinReading, time.Now().Add(pinTime)
 	return cursor{pin: number, view: x.view, at: snapshot.Cursor(binary.BigEndian.Uint64(b[16:])), filter: binary.BigEndian.Uint32(b[24:])}, nil
 }

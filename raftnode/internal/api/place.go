@@ -403,7 +403,7 @@ func noEligible(v *snapshot.View, id placement.Identity, failures []leader.Failu
 	for _, f := range failures {
 		if !failed[f.Member] {
 			why = append(why, fmt.Sprintf("%s %v", f.Member, f.Failure))
-			data["member."+string(f.Member)] = f.Failure.String()
+			data[candidatePrefix+string(f.Member)] = f.Failure.String()
 		}
 		failed[f.Member] = true
 	}
@@ -423,7 +423,7 @@ func noEligible(v *snapshot.View, id placement.Identity, failures []leader.Failu
 		}
 		if len(why) < named {
 			why = append(why, fmt.Sprintf("%s %s", m.ID, because))
-			data["member."+string(m.ID)] = because
+			data[candidatePrefix+string(m.ID)] = because
 		}
 	}
 	switch {

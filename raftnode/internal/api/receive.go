@@ -66,7 +66,8 @@ func received(message any, err error) error {
 	return nil
 }
 
-// registrar registers services whose requests are refused with a reason when they cannot be read.
+// registrar registers services whose requests are refused with a reason when they cannot be read,
+// and whose errors pass through [FitError].
 type registrar struct{ grpc.ServiceRegistrar }
 
 // RegisterService registers a service.
@@ -76,12 +77,13 @@ func (r registrar) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	for i := range d.Methods {
 		handle := d.Methods[i].Handler
 		d.Methods[i].Handler = func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
-			return handle(srv, ctx, func(m any) error { return received(m, decode(m)) }, interceptor)
+			resp, err := handle(srv, ctx, func(m any) error { return received(m, decode(m)) }, interceptor)
+			return resp, FitError(err)
 		}
 	}
 	for i := range d.Streams {
 		handle := d.Streams[i].Handler
-		d.Streams[i].Handler = func(srv any, s grpc.ServerStream) error { return handle(srv, &stream{s}) }
+		d.Streams[i].Handler = func(srv any, s grpc.ServerStream) error { return FitError(handle(srv, &stream{s})) }
 	}
 	r.ServiceRegistrar.RegisterService(&d, impl)
 }

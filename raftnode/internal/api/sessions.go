@@ -157,12 +157,10 @@ func (s *Server) CloseSession(ctx context.Context, req *apiv1.CloseSessionReques
 
 // ListSessions returns a page of the open sessions. The token of a page is the last number of the one before.
 func (s *Server) ListSessions(ctx context.Context, req *apiv1.ListSessionsRequest) (*apiv1.ListSessionsResponse, error) {
-	size, err := pageSize(req.PageSize)
-	if err != nil {
-		return nil, err
-	}
+	size := pageSize(req.PageSize, pageDefault)
 	var above uint64
 	if req.PageToken != "" {
+		var err error
 		if above, err = strconv.ParseUint(req.PageToken, 10, 64); err != nil {
 			return nil, invalid("page token: it is none of a list's")
 		}
@@ -180,16 +178,6 @@ func (s *Server) ListSessions(ctx context.Context, req *apiv1.ListSessionsReques
 		resp.Sessions = append(resp.Sessions, t.sessionMessage(v, x))
 	}
 	return resp, nil
-}
-
-func pageSize(n uint32) (int, error) {
-	if n > pageMax {
-		return 0, invalid("page size %d: at most %d is allowed", n, pageMax)
-	}
-	if n == 0 {
-		n = pageDefault
-	}
-	return int(n), nil
 }
 
 // leaderView is a view that has everything that was acknowledged before the call, at the leader, who knows of leases.

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -231,23 +230,35 @@ func (s *stateScan) sessions(v *snapshot.View) (whole bool) {
 	return true
 }
 
-// locks has all claims to a lock on one page.
+// locks can end a page within a lock, whose claims alone may exceed a message. s.cursor counts the
+// claims of that lock that earlier pages have.
 func (s *stateScan) locks(v *snapshot.View) (whole bool) {
 	for l := range v.Locks(s.name) {
-		if s.full() {
-			return false
-		}
-		s.name = l.Name
 		var claims []*apiv1.LockClaim
+		flush := func() {
+			s.add(&apiv1.WatchRecord{Lock: &apiv1.Lock{Name: l.Name, Permits: l.Use.Permits, Held: uint32(l.Use.Held), Waiting: uint32(l.Use.Waiting), Claims: claims}})
+			s.cursor, claims = s.cursor+snapshot.Cursor(len(claims)), nil
+		}
+		n := snapshot.Cursor(0)
 		for c, held := range l.Claims() {
+			if n++; n <= s.cursor {
+				continue
+			}
+			if s.full() {
+				return false
+			}
 			holder, _ := v.Session(c.Session)
 			claims = append(claims, &apiv1.LockClaim{
 				Token: uint64(c.Token), Session: uint64(c.Session), Holder: holder.Holder, Mode: apiv1.LockMode_Name(c.Mode), Held: held, Lost: apiv1.LockClaim_Loss(c.Lost),
 			})
+			if len(claims) == claimsShown {
+				flush()
+			}
 		}
-		for part := range slices.Chunk(claims, claimsShown) {
-			s.add(&apiv1.WatchRecord{Lock: &apiv1.Lock{Name: l.Name, Permits: l.Use.Permits, Held: uint32(l.Use.Held), Waiting: uint32(l.Use.Waiting), Claims: part}})
+		if len(claims) > 0 {
+			flush()
 		}
+		s.name, s.cursor = l.Name, 0
 	}
 	return true
 }
