@@ -3,8 +3,10 @@ package raftnode
 import (
 	"bytes"
 	"encoding/json"
+	"io"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	"google.golang.org/protobuf/proto"
 )
 
 // compactJSON is JSON with the same bytes for the same message, a line each. protojson varies its spaces from build to
@@ -27,3 +29,20 @@ func (c *compactJSON) Marshal(v any) ([]byte, error) {
 
 // Delimiter is nothing: each message of a stream is a line already.
 func (c *compactJSON) Delimiter() []byte { return nil }
+
+// NewDecoder returns a decoder that also accepts enums and durations as people type them.
+func (c *compactJSON) NewDecoder(r io.Reader) runtime.Decoder {
+	d := json.NewDecoder(r)
+	return runtime.DecoderFunc(func(v any) (err error) {
+		var raw json.RawMessage
+		if err := d.Decode(&raw); err != nil {
+			return err
+		}
+		if m, ok := v.(proto.Message); ok {
+			if raw, err = canonicalJSON(raw, m.ProtoReflect().Descriptor()); err != nil {
+				return err
+			}
+		}
+		return c.Unmarshal(raw, v)
+	})
+}

@@ -1,10 +1,10 @@
 package raftnode
 
 import (
-	"context"
 	"errors"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -26,7 +26,7 @@ const (
 	// streamsMax is how many calls one connection may have at once; more wait in the client until one of them ends. Not fewer: all calls by
 	// HTTP share a connection, and those for a lock may wait for the one that releases it.
 	streamsMax       = 100_000
-	handshakeWait    = 5 * time.Second // also how long a connection that says nothing can hold up the end of the server
+	handshakeWait    = 5 * time.Second
 	httpHeaderWait   = 5 * time.Second
 	httpBodyWait     = 30 * time.Second
 	httpIdle         = 2 * time.Minute
@@ -39,15 +39,32 @@ const (
 
 // serving is what listens for clients and for calls of other servers.
 type serving struct {
-	node     *Node
-	public   *grpc.Server
-	peer     *grpc.Server
-	web      *http.Server
-	inner    *bufconn.Listener // by which the JSON gateway reaches the public server
-	gateway  *grpc.ClientConn
-	health   *health.Server
-	drained  sync.Once
-	finished sync.Once
+	node   *Node
+	public *grpc.Server
+	// forGateway serves the same API on inner. It is separate from public so that each port can
+	// drain without waiting for the other.
+	forGateway *grpc.Server
+	peer       *grpc.Server
+	web        *http.Server
+	inner      *bufconn.Listener
+	gateway    *grpc.ClientConn
+	health     *health.Server
+	calls      callCounter // of public
+	unused     unusedConns
+	drained    sync.Once
+	finished   sync.Once
+}
+
+// newAPIServer returns a gRPC server for clients. The interceptors in options run first.
+func (n *Node) newAPIServer(options ...grpc.ServerOption) *grpc.Server {
+	server := grpc.NewServer(append(slices.Concat(options, n.tracing.server(n.metrics.unary, n.api.Unary)),
+		grpc.ChainStreamInterceptor(n.api.Stream), grpc.ForceServerCodecV2(api.Codec()), grpc.MaxRecvMsgSize(api.ReceiveBytesMax), grpc.MaxHeaderListSize(headerBytesMax),
+		grpc.MaxConcurrentStreams(streamsMax), grpc.ConnectionTimeout(handshakeWait),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
+	)...)
+	n.api.Register(server)
+	return server
 }
 
 // listen opens the public ports and serves them.
@@ -64,13 +81,8 @@ func (n *Node) listen() error {
 	n.grpcAddress = n.config.advertisedFor(n.config.GRPCAddress, grpcListener.Addr())
 	n.httpAddress = n.config.advertisedFor(n.config.HTTPAddress, webListener.Addr())
 	s := &serving{node: n, inner: bufconn.Listen(1 << 20), health: health.NewServer()}
-	s.public = grpc.NewServer(append(n.tracing.server(n.metrics.unary, n.api.Unary),
-		grpc.StreamInterceptor(n.api.Stream), grpc.ForceServerCodecV2(api.Codec()), grpc.MaxRecvMsgSize(api.ReceiveBytesMax), grpc.MaxHeaderListSize(headerBytesMax),
-		grpc.MaxConcurrentStreams(streamsMax), grpc.ConnectionTimeout(handshakeWait),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
-	)...)
-	n.api.Register(s.public)
+	s.public = n.newAPIServer(s.unused.grpcOption(), grpc.ChainUnaryInterceptor(s.calls.unary), grpc.ChainStreamInterceptor(s.calls.stream))
+	s.forGateway = n.newAPIServer()
 	healthpb.RegisterHealthServer(s.public, s.health)
 	reflection.Register(s.public)
 	s.peer = grpc.NewServer(append(n.tracing.server(n.api.UnaryPeer),
@@ -85,7 +97,7 @@ func (n *Node) listen() error {
 	n.serving = s
 	for _, serve := range []func() error{
 		func() error { return s.public.Serve(grpcListener) },
-		func() error { return s.public.Serve(s.inner) },
+		func() error { return s.forGateway.Serve(s.inner) },
 		func() error { return s.peer.Serve(n.port.Peer()) },
 		func() error { return s.web.Serve(webListener) },
 	} {
@@ -98,33 +110,6 @@ func (n *Node) listen() error {
 	n.tasks.Go(func() { s.reportHealth(n.ctx) })
 	return nil
 }
-
-// drain takes no new calls and lets those that are being answered finish, while ctx lasts.
-func (s *serving) drain(ctx context.Context) {
-	if s == nil {
-		return
-	}
-	s.drained.Do(func() {
-		s.health.Shutdown()
-		done := make(chan struct{})
-		go func() {
-			_ = s.web.Shutdown(ctx)
-			s.public.GracefulStop()
-			close(done)
-		}()
-		select {
-		case <-done:
-		case <-ctx.Done():
-		case <-time.After(drainTimeout):
-		}
-		s.public.Stop()
-		_ = s.web.Close()
-		<-done
-	})
-}
-
-// drainTimeout is how long calls that are being answered hold up a server that stops.
-const drainTimeout = 3 * time.Second
 
 // close ends what serves other servers, and the gateway.
 func (s *serving) close() {

@@ -16,7 +16,7 @@ import (
 // slashKey answers POST /v1/placements/KIND/KEY:VERB and /v1/locks/NAME:VERB for a key or a name that ends in a slash, which
 // the gateway's patterns cannot express: to them the last part of such a path is a verb of nothing. It says whether the
 // request was one of these.
-func (s *serving) slashKey(mux *runtime.ServeMux, w http.ResponseWriter, r *http.Request) bool {
+func (j *jsonAPI) slashKey(w http.ResponseWriter, r *http.Request) bool {
 	at := strings.LastIndex(r.URL.Path, "/:")
 	if at < 0 || r.Method != http.MethodPost {
 		return false
@@ -29,17 +29,19 @@ func (s *serving) slashKey(mux *runtime.ServeMux, w http.ResponseWriter, r *http
 		if key == "" {
 			return false
 		}
-		req, call = s.slashPlacement(kind, key, verb)
+		req, call = j.slashPlacement(kind, key, verb)
 	} else if name, ok := strings.CutPrefix(path, "/v1/locks/"); ok && name != "" {
-		req, call = s.slashLock(name, verb)
+		req, call = j.slashLock(name, verb)
 	}
 	if req == nil {
 		return false
 	}
-	in, out := runtime.MarshalerForRequest(mux, r)
-	ctx, err := runtime.AnnotateContext(r.Context(), mux, r, "/berth.v1/"+verb)
+	in, out := runtime.MarshalerForRequest(j.mux, r)
+	ctx, err := runtime.AnnotateContext(r.Context(), j.mux, r, "/berth.v1/"+verb)
 	if err == nil {
-		err = in.NewDecoder(r.Body).Decode(req)
+		if _, err = canonicalQuery(r.URL.RawQuery, nil); err == nil {
+			err = in.NewDecoder(r.Body).Decode(req)
+		}
 		if errors.Is(err, io.EOF) {
 			err = nil // no body is an empty one
 		}
@@ -52,16 +54,16 @@ func (s *serving) slashKey(mux *runtime.ServeMux, w http.ResponseWriter, r *http
 		resp, err = call(ctx)
 	}
 	if err != nil {
-		runtime.HTTPError(ctx, mux, out, w, r, err)
+		runtime.HTTPError(ctx, j.mux, out, w, r, err)
 		return true
 	}
-	runtime.ForwardResponseMessage(runtime.NewServerMetadataContext(ctx, runtime.ServerMetadata{}), mux, out, w, r, resp)
+	runtime.ForwardResponseMessage(runtime.NewServerMetadataContext(ctx, runtime.ServerMetadata{}), j.mux, out, w, r, resp)
 	return true
 }
 
 // slashPlacement is the request of a verb on an identity, to be filled in from the body, and the call; nil for another verb.
-func (s *serving) slashPlacement(kind, key, verb string) (proto.Message, func(context.Context) (proto.Message, error)) {
-	client := apiv1.NewPlacementsClient(s.gateway)
+func (j *jsonAPI) slashPlacement(kind, key, verb string) (proto.Message, func(context.Context) (proto.Message, error)) {
+	client := apiv1.NewPlacementsClient(j.conn)
 	switch verb {
 	case "place":
 		m := &apiv1.PlaceRequest{}
@@ -86,8 +88,8 @@ func (s *serving) slashPlacement(kind, key, verb string) (proto.Message, func(co
 }
 
 // slashLock is slashPlacement for the verbs on a lock.
-func (s *serving) slashLock(name, verb string) (proto.Message, func(context.Context) (proto.Message, error)) {
-	client := apiv1.NewLocksClient(s.gateway)
+func (j *jsonAPI) slashLock(name, verb string) (proto.Message, func(context.Context) (proto.Message, error)) {
+	client := apiv1.NewLocksClient(j.conn)
 	switch verb {
 	case "acquire":
 		m := &apiv1.AcquireLockRequest{}

@@ -1,0 +1,54 @@
+package raftnode_test
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/raftnode/raftnodetest"
+)
+
+func TestHTTP_ProxyHeaders(t *testing.T) {
+	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+		w := memoryWeb(t, c, c.Servers[0])
+		for _, tt := range []struct {
+			method, path string
+			status       int
+			stream       bool
+		}{
+			{"GET", "/v1/placements/file/a", 404, false},
+			{"POST", "/v1/placements/file/a:place", 200, false},
+			{"POST", "/v1/placements/file/a/:place", 200, false},
+			{"GET", "/v1/placements/file/a", 200, false},
+			{"GET", "/v1/placements?knid=file", 400, false},
+			{"PUT", "/v1/cluster", 405, false},
+			{"GET", "/v1/placements:watch", 200, true},
+			{"GET", "/v1/snapshot", 200, true},
+			{"GET", "/", 200, false},
+			{"GET", "/nothing", 404, false},
+			{"GET", "/livez", 200, false},
+			{"GET", "/readyz", 200, false},
+			{"GET", "/metrics", 200, false},
+		} {
+			req, _ := http.NewRequest(tt.method, w.base+tt.path, nil)
+			resp, err := w.client.Do(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_ = resp.Body.Close()
+			if h := resp.Header; resp.StatusCode != tt.status || h.Get("Cache-Control") != "no-store" || (h.Get("X-Accel-Buffering") == "no") != tt.stream {
+				t.Errorf("%s %s: %d, %v", tt.method, tt.path, resp.StatusCode, h)
+			}
+		}
+	})
+}
+
+// The settings of a kind are strings in the API, but enums for people.
+func TestHTTP_KindSettingsInAnyCase(t *testing.T) {
+	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		a := memoryWeb(t, c, c.Leader(nil)).call("PATCH", "/v1/kinds/Cart", `{"strategy":"LEAST_LOADED","settle":"On-Place","confirmWithin":"1m"}`)
+		if k := at(a.ok(), "kind"); at(k, "name") != "Cart" || at(k, "strategy") != "least-loaded" || at(k, "settle") != "on-place" || at(k, "confirmWithin") != "60s" {
+			t.Errorf("%s", a.body)
+		}
+	})
+}
