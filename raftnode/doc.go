@@ -50,6 +50,7 @@
 //	tenure        one per tenure: leader.Driver, promotions       ends with the tenure
 //	serve ×4      gRPC on its port and for the JSON gateway, gRPC between servers, HTTP; ends with Close
 //	health        keeps the gRPC health service                   ends with Close
+//	member log    logs joins, leaves, expiries and blocks         ends with Close
 //	read          one while reads of this server ask the leader   ends when none does
 //	holding ×2    keeps this server's read lease, and acknowledges removals; ends with Close
 //	end           closes the parts in order when the server ends  the last one

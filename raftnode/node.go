@@ -29,6 +29,7 @@ type Node struct {
 	peers   *peers
 	reads   *reads
 	metrics *metrics
+	members *memberLog
 	holding *holding
 	tracing tracing
 	serving *serving
@@ -69,8 +70,10 @@ func Open(c Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{config: c.withDefaults(), started: time.Now(), neighbours: newNeighbours(), done: make(chan struct{}), membership: make(chan struct{}, 1)}
+	n.config.Logger = safeLogger{n.config.Logger}
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	n.peers, n.reads, n.metrics, n.holding = newPeers(n), &reads{node: n}, newMetrics(n), newHolding(n)
+	n.members = newMemberLog(n.config.Logger, n.metrics.registry)
 	n.tracing = newTracing(c.TracerProvider)
 	n.api = api.New(backend{n}, n.tracing.tracer)
 	if err := n.open(); err != nil {
@@ -79,6 +82,7 @@ func Open(c Config) (*Node, error) {
 	}
 	n.tasks.Go(n.discover)
 	n.tasks.Go(n.run)
+	n.tasks.Go(func() { n.members.run(n.ctx) })
 	go n.awaitEnd()
 	return n, nil
 }
@@ -171,6 +175,7 @@ func (n *Node) closeParts(ctx context.Context) error {
 		errs = append(errs, n.port.Close())
 	}
 	n.tasks.Wait()
+	n.members.flush()
 	n.mu.Lock()
 	stores := n.mu.stores // openGroup may have opened them meanwhile
 	n.mu.Unlock()

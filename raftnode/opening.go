@@ -12,6 +12,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/storage"
 )
@@ -83,7 +84,7 @@ func (n *Node) dirError(err error) error {
 	case errors.Is(err, storage.ErrInUse):
 		return refused(err, "a server runs on %s already; stop it, or give this one its own --data-dir", n.config.DataDir)
 	case errors.Is(err, storage.ErrUnfinished):
-		return refused(err, "run berth snapshot restore with --data-dir %s again", n.config.DataDir)
+		return refused(err, "run berth snapshot restore with --data-dir %s again", safetext.Shell(n.config.DataDir))
 	case errors.Is(err, storage.ErrNewerVersion):
 		return refused(err, "start this server with the version of berth that wrote %s, or with a newer one", n.config.DataDir)
 	case errors.Is(err, storage.ErrIncomplete), errors.As(err, &corrupt):
@@ -127,7 +128,7 @@ func (n *Node) openGroup() error {
 	g, err := group.Open(group.Config{
 		Server: n.config.Name, Cluster: id.Cluster, Seed: rand.Uint64(), Founders: founders, Abstains: func() bool { return n.identity().Joining }, Timing: n.config.timing(),
 		FeatureLevel: n.config.Seams.FeatureLevel, MemberTTL: n.config.MemberTTL, ReadLease: n.config.readLease(), Stores: stores, Stream: n.port.Raft(), CloseStreams: n.port.CloseStreams,
-		Now: n.config.Seams.Now, OnTenure: n.onTenure, Stop: n.failStop,
+		Now: n.config.Seams.Now, OnTenure: n.onTenure, OnMember: n.members.record, Stop: n.failStop,
 		Reopen:    func(err error) { n.stop(fmt.Errorf("%w: %w", ErrReopen, err)) },
 		Intercept: n.intercept(), Tracer: n.tracing.tracer, Logger: newSparseLog(n.config.Logger.Named("raft")),
 		SnapshotEntries: n.config.Seams.SnapshotEntries, TrailingLogs: n.config.Seams.SnapshotEntries / 4,

@@ -46,6 +46,9 @@ type Config struct {
 	// OnTenure is called when a tenure begins, with the state that it begins with and what changes from then on. It must not wait. Open may not have
 	// returned yet.
 	OnTenure func(*Group, *Tenure, *Feed)
+	// OnMember is called for each member event, except for those that a starting server replays. It
+	// runs on the state machine's goroutine and must not block. It may be nil.
+	OnMember func(MemberEvent)
 	// Stop ends the server: something is broken that going on would make worse. It is called on any goroutine.
 	Stop func(error)
 	// Reopen asks for the group to be closed and opened again: the library is stuck, the disk is fine.
@@ -94,6 +97,7 @@ func Open(c Config) (*Group, error) {
 	g.leader = &leader{group: g, over: make(chan *Tenure, 1)}
 	g.transfers.turn = make(chan struct{}, 1)
 	g.machine.removed, g.machine.timed = g.removed, c.Tracer != nil
+	g.machine.onMember = c.OnMember
 	cache, err := raft.NewLogCache(512, c.Stores.Log)
 	if err != nil {
 		return nil, err
@@ -103,10 +107,14 @@ func Open(c Config) (*Group, error) {
 	if c.Abstains == nil {
 		c.Abstains = func() bool { return false }
 	}
-	g.trans = newTransport(&c, logs)
+	g.trans = newTransport(&c, logs, &g.machine.horizon)
 	conf := g.raftConfig()
 	if err := g.form(conf, logs); err != nil {
 		return nil, errors.Join(err, g.closeTransport())
+	}
+	// The transport must run before this first read, which can be slow: it times incoming messages.
+	if err := g.machine.horizon.begin(c.Stores.Log); err != nil {
+		return nil, errors.Join(fmt.Errorf("read the end of the log: %w", err), g.closeTransport())
 	}
 	c.Stores.Log.OnTail(c.Stores.Snapshots.Newest(), func() {
 		c.Reopen(errors.New("a snapshot was installed over a log that reached as far"))

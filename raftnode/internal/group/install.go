@@ -137,6 +137,9 @@ func (t *transport) consume() {
 		if t.denyPreVote(rpc) {
 			continue
 		}
+		if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+			t.horizon.observe(req)
+		}
 		if req, ok := rpc.Command.(*raft.TimeoutNowRequest); ok && t.late(req) {
 			rpc.Respond(&raft.TimeoutNowResponse{}, errLost)
 			continue

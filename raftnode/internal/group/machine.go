@@ -32,6 +32,9 @@ type machine struct {
 	removed func(index uint64) // told of the newest removal of a state that is published
 	events  events.Ring
 	applied atomic.Uint64 // commands
+
+	horizon  replayHorizon
+	onMember func(MemberEvent) // may be nil
 }
 
 var errBroken = errors.New("the state machine is stopped")
@@ -117,6 +120,9 @@ func (m *machine) publish(v *snapshot.View, outputs []*fsm.Output, feed *Feed) {
 		feed.add(prev.Index, v, outputs)
 	}
 	for _, out := range outputs {
+		if m.onMember != nil && m.horizon.isNew(out.Index, out.Term) {
+			reportMembers(out, v, m.onMember)
+		}
 		m.fsm.Reuse(out) // events and feed have copies, and who proposed looks at the results alone
 	}
 	m.waiters.wake(v)

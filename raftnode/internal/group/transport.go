@@ -59,6 +59,7 @@ type transport struct {
 	pace      pace
 	known     known
 	behind    *behind
+	horizon   *replayHorizon
 	tasks     sync.WaitGroup // messages that are on their way, also those that were given up
 
 	mu    sync.Mutex
@@ -72,7 +73,7 @@ type transport struct {
 const connsKept = 3
 
 // newTransport returns a transport that takes messages from now on. logs is the log as Raft sees it.
-func newTransport(c *Config, logs logs) *transport {
+func newTransport(c *Config, logs logs, horizon *replayHorizon) *transport {
 	stream, timing := c.Stream, c.Timing
 	in := &inbound{StreamLayer: stream}
 	config := raft.NetworkTransportConfig{
@@ -85,7 +86,7 @@ func newTransport(c *Config, logs logs) *transport {
 	t := &transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&config), heart: raft.NewNetworkTransportWithConfig(&heart),
 		self: c.Server, inbound: in, consumer: make(chan raft.RPC), raft: logs.raft, logs: logs, behind: logs.behind, abstains: c.Abstains, timing: timing, intercept: c.Intercept,
-		gates: map[raft.ServerID]chan struct{}{}, lost: map[raft.ServerID]chan struct{}{}, quit: make(chan struct{}),
+		gates: map[raft.ServerID]chan struct{}{}, lost: map[raft.ServerID]chan struct{}{}, quit: make(chan struct{}), horizon: horizon,
 	}
 	t.TimeoutScale = snapshotScale
 	t.tasks.Go(t.consume)
