@@ -239,7 +239,7 @@ func TestSession_AcquireIsCancelled_PlaceIsGivenUp(t *testing.T) {
 func TestSession_AcquireIsCancelledOnItsWay_NobodyHoldsTheLock(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a, b := w.session("a", 0), w.session("b", 0)
-		far := w.c.Servers[2].Host
+		far := w.c.Leader(nil).Host // a near leader would get all calls, and none would be late
 		w.c.Network.Delay("a", far, 50*time.Millisecond)
 		w.c.Network.Delay(far, "a", 50*time.Millisecond)
 		time.Sleep(10 * time.Second)
