@@ -49,6 +49,7 @@ var mayImport = map[string][]string{
 	"raftnode/raftnodetest":     {"snapshot", "lookupclient/apiv1", "raftnode", "raftnode/lease"},
 	"cmd/internal/output":       {"internal/safetext"},
 	"cmd/internal/idlist":       {"placement"},
+	"cmd/internal/bench":        {"placement", "lookupclient", "lookupclient/apiv1"},
 	"cmd/internal/telemetry":    {"internal/typed"},
 	"internal/advertise":        nil,
 	"internal/freeport":         nil,
