@@ -162,9 +162,11 @@ func runScript(c *cluster, v *version, f facts, path string, flags []string) {
 			if slices.Contains(statuses, fmt.Sprint(status)) {
 				break
 			}
-			// On a busy machine, a command may give up before it has connected.
-			if status != exitUnavailable || attempt == 3 {
-				t.Errorf("%s: %s: got exit status %d (%v)\n%.500s%.2000s", path, line, status, err, &stdout, &stderr)
+			// On a busy machine, a command may give up before it has connected, and the demo's own
+			// cluster may miss its deadlines.
+			if retry := status == exitUnavailable || words[1] == "demo"; !retry || attempt == 3 {
+				tail := stderr.Bytes()[max(0, stderr.Len()-2000):]
+				t.Errorf("%s: %s: got exit status %d (%v)\n%.500s%s", path, line, status, err, &stdout, tail)
 				break
 			}
 		}
