@@ -18,8 +18,6 @@ const (
 	// watchersMax is how many watch one server at most. Not more: one that does not read takes up to 200 KiB, what gRPC has
 	// under way and a message that waits. Not fewer: every process of a large site may want to watch.
 	watchersMax = 2048
-	// watchSnapshotsMax is how many of them are given a snapshot at once; the others wait for their turn.
-	watchSnapshotsMax = 16
 	// markEvery is how long a mark is put off while the log moves, and markIdle while it does not.
 	markEvery = time.Second
 	markIdle  = 5 * time.Second
@@ -29,15 +27,15 @@ const (
 
 // watching is what all watchers of a server share.
 type watching struct {
-	count     atomic.Int64
-	sent      atomic.Uint64
-	resets    atomic.Uint64
-	snapshots chan struct{}
-	wires     wires
-	endings   endings
+	count   atomic.Int64
+	sent    atomic.Uint64
+	resets  atomic.Uint64
+	views   watchViews
+	wires   wires
+	endings endings
 }
 
-func newWatching() *watching { return &watching{snapshots: make(chan struct{}, watchSnapshotsMax)} }
+func newWatching() *watching { return &watching{} }
 
 // Watching is what a server counts of its watchers.
 type Watching struct {

@@ -2,9 +2,6 @@ package api
 
 import (
 	"context"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -15,54 +12,16 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// watchPin keeps the view of a snapshot that is being sent, as long as its reader goes on reading: pinTime from page to page.
-// One that does not read keeps no view in memory.
-type watchPin struct {
-	view  atomic.Pointer[snapshot.View]
-	timer *time.Timer
-	once  sync.Once
-	free  func()
-}
-
-// pin waits for its turn, and keeps the newest view. Events come before their view, also when they begin anew: one that they
-// do not go on from is of no use, so it waits for the next.
-func (w *watcher) pin(ctx context.Context) (*watchPin, error) {
-	after, _ := w.ring.Span()
-	if _, err := w.group.AwaitIndex(ctx, after); err != nil {
-		return nil, err
-	}
-	turns := w.server.watching.snapshots
-	select {
-	case turns <- struct{}{}:
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	case <-w.server.stopping:
-		return nil, stopped()
-	}
-	p := &watchPin{free: func() { <-turns }}
-	p.view.Store(w.group.View())
-	p.timer = time.AfterFunc(pinTime, p.release)
-	return p, nil
-}
-
-// release lets go of the view, and lets the next one have its turn. It may be called twice.
-func (p *watchPin) release() {
-	p.once.Do(func() {
-		p.timer.Stop()
-		p.view.Store(nil)
-		p.free()
-	})
-}
-
 // reset sends a snapshot of what is wanted, and goes on behind it. When the reader is so slow that the view is let go of, or
 // events behind it are lost, it begins again.
 func (w *watcher) reset(ctx context.Context, why apiv1.WatchReset_Why) error {
-	for {
+	// A watcher that starts over evicts no view. Otherwise slow readers could evict each other forever.
+	for evict := true; ; evict = false {
 		w.out, w.count, w.lost = nil, 0, false
 		if why != apiv1.WatchReset_BEGIN {
 			w.server.watching.resets.Add(1)
 		}
-		p, err := w.pin(ctx)
+		p, err := w.pin(ctx, evict)
 		if err != nil {
 			return err
 		}
@@ -96,7 +55,7 @@ func (w *watcher) sendState(p *watchPin, why apiv1.WatchReset_Why) (whole bool, 
 		if err := w.stream.Send(m); err != nil {
 			return false, err
 		}
-		p.timer.Reset(pinTime)
+		p.touch()
 	}
 	return p.view.Load() != nil, nil
 }

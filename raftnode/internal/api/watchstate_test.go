@@ -34,7 +34,7 @@ func TestWatch_ServerInstallsASnapshot_FormerViewIsNotSent(t *testing.T) {
 	g := &restoring{view: snapshot.Empty(), next: m.Publish()}
 	w := &watcher{server: New(nil, nil), group: g, ring: &events.Ring{}}
 	w.ring.Begin(g.next)
-	p, err := w.pin(t.Context())
+	p, err := w.pin(t.Context(), true)
 	if err != nil {
 		t.Fatal(err)
 	}
