@@ -69,6 +69,9 @@ func (s *Server) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	if err := s.introduce(ctx, func(md metadata.MD) error { return grpc.SetHeader(ctx, md) }); err != nil {
 		return nil, err
 	}
+	if err := rejectionOf(ctx); err != nil {
+		return nil, err
+	}
 	ctx, cancel := budgetOf(ctx, req, budgetMargin)
 	defer cancel()
 	changes, ok := leaderOnly[info.FullMethod]

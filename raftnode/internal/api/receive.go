@@ -6,7 +6,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -20,76 +19,141 @@ const (
 	ReceiveBytesMax = 2 * RequestBytesMax
 )
 
-// Codec is the codec of a gRPC server that serves the API. gRPC answers for a request that it cannot decode, before anybody
-// can give a reason; so this codec decodes everything, and what is no request becomes one that is marked.
+// Codec returns the codec of a gRPC server that serves the API. It checks a request's size and item
+// counts, and charges it to the byte budget, before it decodes it.
 func Codec() encoding.CodecV2 { return &codec{encoding.GetCodecV2("proto")} }
 
 type codec struct{ encoding.CodecV2 }
 
-// Unmarshal decodes.
+// inbound is what the API's services ask gRPC to decode. It carries the rejection past gRPC, which
+// would respond to an error of the codec with INTERNAL and no reason.
+type inbound struct {
+	message   proto.Message
+	memory    *callReservation // nil if the message bypasses the budget
+	rejection error
+}
+
+// Unmarshal implements [encoding.CodecV2].
 func (c *codec) Unmarshal(data mem.BufferSlice, message any) error {
-	err := c.CodecV2.Unmarshal(data, message)
-	m, ok := message.(proto.Message)
-	if err == nil || !ok || m.ProtoReflect().Descriptor().ParentFile() != apiv1.File_lookupclient_apiv1_berth_proto {
-		return err
+	in, ok := message.(*inbound)
+	if !ok {
+		return c.CodecV2.Unmarshal(data, message)
 	}
-	proto.Reset(m)
-	m.ProtoReflect().SetUnknown(protowire.AppendString(protowire.AppendTag(nil, markField, protowire.BytesType), err.Error()))
+	in.rejection = in.decode(data)
 	return nil
 }
 
-// markField is a field that no message has: the largest number that there is. Who sends it refuses his own request.
-const markField = protowire.MaxValidNumber
-
-// mark is why a message is no request, empty when it is one.
-func mark(m proto.Message) string {
-	field, kind, n := protowire.ConsumeTag(m.ProtoReflect().GetUnknown())
-	if n < 0 || field != markField || kind != protowire.BytesType {
-		return ""
+func (in *inbound) decode(data mem.BufferSlice) error {
+	size := data.Len()
+	if size > RequestBytesMax {
+		return fail(apiv1.ReasonInvalidArgument, nil, "the request has %d bytes, at most %d are allowed; nothing was changed", size, RequestBytesMax)
 	}
-	text, _ := protowire.ConsumeString(m.ProtoReflect().GetUnknown()[n:])
-	return text
-}
-
-// received is the error for a message that came in: one that cannot be read breaks a rule, as one does that is too large.
-func received(message any, err error) error {
-	m, ok := message.(proto.Message)
-	if err != nil || !ok {
+	if err := in.reserve(size); err != nil {
 		return err
 	}
-	if why := mark(m); why != "" {
-		return fail(apiv1.ReasonInvalidArgument, nil, "the request cannot be decoded: %.200s; nothing was changed", why)
+	buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
+	defer buffer.Free()
+	var items itemScanner
+	if err := items.scan(buffer.ReadOnlyData(), in.message.ProtoReflect().Descriptor()); err != nil {
+		return err
 	}
-	if n := proto.Size(m); n > RequestBytesMax {
-		return fail(apiv1.ReasonInvalidArgument, nil, "the request has %d bytes, at most %d are allowed; nothing was changed", n, RequestBytesMax)
+	if err := in.reserve(size + items.bytes); err != nil {
+		return err
+	}
+	if err := proto.Unmarshal(buffer.ReadOnlyData(), in.message); err != nil {
+		proto.Reset(in.message)
+		return fail(apiv1.ReasonInvalidArgument, nil, "the request cannot be decoded: %.200s; nothing was changed", err.Error())
 	}
 	return nil
 }
 
-// registrar registers services whose requests are refused with a reason when they cannot be read,
-// and whose errors pass through [FitError].
-type registrar struct{ grpc.ServiceRegistrar }
+func (in *inbound) reserve(cost int) error {
+	if in.memory == nil {
+		return nil
+	}
+	return in.memory.growTo(cost)
+}
+
+// registrar registers services whose requests are decoded as [inbound], and whose errors pass
+// through [FitError].
+type registrar struct {
+	grpc.ServiceRegistrar
+	memory *requestMemory
+}
 
 // RegisterService registers a service.
 func (r registrar) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	d := *desc
 	d.Methods, d.Streams = append([]grpc.MethodDesc(nil), desc.Methods...), append([]grpc.StreamDesc(nil), desc.Streams...)
 	for i := range d.Methods {
-		handle := d.Methods[i].Handler
-		d.Methods[i].Handler = func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
-			resp, err := handle(srv, ctx, func(m any) error { return received(m, decode(m)) }, interceptor)
-			return resp, FitError(err)
-		}
+		d.Methods[i].Handler = r.unary(d.Methods[i].Handler)
 	}
 	for i := range d.Streams {
-		handle := d.Streams[i].Handler
-		d.Streams[i].Handler = func(srv any, s grpc.ServerStream) error { return FitError(handle(srv, &stream{s})) }
+		d.Streams[i].Handler = r.stream(d.Streams[i])
 	}
 	r.ServiceRegistrar.RegisterService(&d, impl)
 }
 
-// stream is a stream whose messages are refused with a reason when they cannot be read.
-type stream struct{ grpc.ServerStream }
+func (r registrar) reservation(ctx context.Context) *callReservation {
+	return &callReservation{Reservation{memory: r.memory}, ctx}
+}
+
+type rejectionKey struct{}
+
+// rejectionOf returns why the request of a unary call was not decoded, or nil.
+func rejectionOf(ctx context.Context) error {
+	err, _ := ctx.Value(rejectionKey{}).(error)
+	return err
+}
+
+// unary passes a rejected request through the interceptors, so that it is counted and traced, but
+// never to its method. An interceptor that forwards requests must check [rejectionOf].
+func (r registrar) unary(handle grpc.MethodHandler) grpc.MethodHandler {
+	return func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
+		in := &inbound{memory: r.reservation(ctx)}
+		defer in.memory.Release()
+		receive := func(m any) error {
+			in.message = m.(proto.Message)
+			return decode(in)
+		}
+		resp, err := handle(srv, ctx, receive, func(ctx context.Context, req any, info *grpc.UnaryServerInfo, method grpc.UnaryHandler) (any, error) {
+			if in.rejection != nil {
+				ctx = context.WithValue(ctx, rejectionKey{}, in.rejection)
+				method = func(context.Context, any) (any, error) { return nil, in.rejection }
+			}
+			if interceptor == nil {
+				return method(ctx, req)
+			}
+			return interceptor(ctx, req, info, method)
+		})
+		return resp, FitError(err)
+	}
+}
+
+// stream charges the single request of a server stream until the stream ends. A member's stream
+// bypasses the budget, because its lease depends on it.
+func (r registrar) stream(desc grpc.StreamDesc) grpc.StreamHandler {
+	return func(srv any, raw grpc.ServerStream) error {
+		s := &stream{ServerStream: raw}
+		if !desc.ClientStreams {
+			s.memory = r.reservation(raw.Context())
+			defer s.memory.Release()
+		}
+		return FitError(desc.Handler(srv, s))
+	}
+}
+
+// stream is a stream whose messages are decoded as [inbound].
+type stream struct {
+	grpc.ServerStream
+	memory *callReservation
+}
 
 // RecvMsg receives a message.
-func (s *stream) RecvMsg(m any) error { return received(m, s.ServerStream.RecvMsg(m)) }
+func (s *stream) RecvMsg(m any) error {
+	in := &inbound{message: m.(proto.Message), memory: s.memory}
+	if err := s.ServerStream.RecvMsg(in); err != nil {
+		return err
+	}
+	return in.rejection
+}

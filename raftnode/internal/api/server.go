@@ -44,6 +44,7 @@ type Server struct {
 	pins     pins
 	watching *watching
 	exports  exports
+	memory   requestMemory
 
 	// stopping is closed when the server stops: sessions end, and so do the streams of events.
 	stopping chan struct{}
@@ -65,7 +66,7 @@ func (s *Server) Stop() {
 // Register adds the services to a gRPC server, which has the Codec and lets messages of
 // ReceiveBytesMax in.
 func (s *Server) Register(to grpc.ServiceRegistrar) {
-	g := registrar{to}
+	g := registrar{to, &s.memory}
 	apiv1.RegisterPlacementsServer(g, s)
 	apiv1.RegisterMembersServer(g, s)
 	apiv1.RegisterKindsServer(g, s)
