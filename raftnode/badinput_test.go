@@ -161,7 +161,7 @@ func TestBadInput_EveryPort_ConnectionEnds(t *testing.T) {
 			{"7422", "half a header", []byte("GET / HTT"), headerBound, ""},
 			{"7422", "a header without end", []byte("GET / HTTP/1.1\r\nHost: s1\r\nX: " + strings.Repeat("x", 1<<20)), headerBound, "431 Request Header Fields Too Large"},
 			{"7422", "a negative length", []byte("POST / HTTP/1.1\r\nHost: s1\r\nContent-Length: -1\r\n\r\n"), 0, "400 Bad Request"},
-			{"7422", "a huge length and silence", []byte("POST /v1/placements:batchPlace HTTP/1.1\r\nHost: s1\r\nContent-Length: 9223372036854775807\r\n\r\n{"), bodyBound, "408 Request Timeout"},
+			{"7422", "a huge length and silence", []byte("POST /v1/placements:batchPlace HTTP/1.1\r\nHost: s1\r\nContent-Length: 9223372036854775807\r\n\r\n{"), 0, "413 Request Entity Too Large"},
 			{"7422", "a body without end", []byte("POST /livez HTTP/1.1\r\nHost: s1\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n"), bodyBound, "408 Request Timeout"},
 			{"7422", "chunks that are none", []byte("POST /v1/placements:batchPlace HTTP/1.1\r\nHost: s1\r\nTransfer-Encoding: chunked\r\n\r\nnonsense\r\n"), bodyBound, "400 Bad Request"},
 			{"7422", "a huge chunk", []byte("POST /v1/placements:batchPlace HTTP/1.1\r\nHost: s1\r\nTransfer-Encoding: chunked\r\n\r\n7fffffffffffffff\r\n"), bodyBound, "408 Request Timeout"},

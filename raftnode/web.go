@@ -1,17 +1,14 @@
 package raftnode
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
@@ -38,7 +35,8 @@ func (s *serving) openWeb() error {
 	}
 	s.web = &http.Server{
 		Handler: s.route(api), ReadHeaderTimeout: httpHeaderWait, IdleTimeout: httpIdle, MaxHeaderBytes: headerBytesMax,
-		ErrorLog: s.node.config.Logger.Named("http").StandardLogger(nil), ConnContext: s.unused.httpContext,
+		ReadTimeout: httpBodyWait, // net/http lifts it at the end of the body, so it does not limit the response
+		ErrorLog:    s.node.config.Logger.Named("http").StandardLogger(nil), ConnContext: s.unused.httpContext,
 	}
 	return nil
 }
@@ -53,11 +51,21 @@ func (s *serving) route(api *jsonAPI) http.Handler {
 		if cluster := s.node.Cluster(); cluster != "" {
 			w.Header().Set(apiv1.ClusterHeader, cluster)
 		}
-		if r.TLS != nil && len(r.TLS.PeerCertificates) == 0 && r.URL.Path != "/livez" && r.URL.Path != "/readyz" { // whoever probes has none
+		anonymous := r.TLS != nil && len(r.TLS.PeerCertificates) == 0
+		if anonymous {
+			skipBody(w, r)
+		}
+		if anonymous && r.URL.Path != "/livez" && r.URL.Path != "/readyz" { // probes have no certificate
 			api.fail(w, r, apiv1.Status(apiv1.ReasonUnauthenticated, "show a certificate of an authority that this server believes", nil, 0).Err())
 			return
 		}
-		if err := takeRequest(w, r); err != nil {
+		memory := s.node.api.Reserve(httpClientName(r))
+		defer memory.Release()
+		var err error
+		if !anonymous {
+			err = bufferBody(w, r, memory)
+		}
+		if err = cmp.Or(err, checkURL(r.URL)); err != nil {
 			api.fail(w, r, err)
 			return
 		}
@@ -86,30 +94,12 @@ func (s *serving) route(api *jsonAPI) http.Handler {
 	})
 }
 
-// takeRequest reads the body whole, within its limits of size and of time, so that nobody holds up the server by a body
-// that never comes; and it refuses texts that cannot be names.
-func takeRequest(w http.ResponseWriter, r *http.Request) error {
-	query, err := url.QueryUnescape(r.URL.RawQuery)
-	if !utf8.ValidString(r.URL.Path) || err == nil && !utf8.ValidString(query) {
+// checkURL rejects texts that cannot be names.
+func checkURL(u *url.URL) error {
+	query, err := url.QueryUnescape(u.RawQuery)
+	if !utf8.ValidString(u.Path) || err == nil && !utf8.ValidString(query) {
 		return httpError(http.StatusBadRequest, "the path is not valid UTF-8")
 	}
-	if r.ContentLength == 0 {
-		return nil
-	}
-	connection := http.NewResponseController(w)
-	_ = connection.SetReadDeadline(time.Now().Add(httpBodyWait))
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, httpBodyBytesMax))
-	_ = connection.SetReadDeadline(time.Time{})
-	var large *http.MaxBytesError
-	switch {
-	case errors.As(err, &large):
-		return httpError(http.StatusRequestEntityTooLarge, "the body has more than %d bytes", large.Limit)
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		return httpError(http.StatusRequestTimeout, "the body did not come within %v", httpBodyWait)
-	case err != nil:
-		return httpError(http.StatusBadRequest, "read body: %v", err)
-	}
-	r.Body = io.NopCloser(bytes.NewReader(body))
 	return nil
 }
 
