@@ -556,28 +556,26 @@ func TestLocks_ReleasedAndNotClosed_OutcomeIsUnknown(t *testing.T) {
 			c.Network.Delay(l.Host, o.Host, 20*time.Millisecond)
 			c.Network.Delay(o.Host, l.Host, 20*time.Millisecond)
 		}
-		var others sync.WaitGroup // who have a change wait for those before it
-		ctx, cancel := context.WithCancel(t.Context())
-		placements, many := apiv1.NewPlacementsClient(c.Dial("client", l)), &apiv1.BatchPlaceRequest{}
-		for i := range 300 { // several entries
-			many.Identities = append(many.Identities, &apiv1.Identity{Kind: "file", Key: fmt.Sprintf("%0400d", i)})
-		}
-		for range 2 {
-			others.Go(func() {
-				for ctx.Err() == nil {
-					_, _ = placements.BatchPlace(ctx, many)
-				}
-			})
-		}
+		blocks := apiv1.NewBlocksClient(c.Dial("client", l))
 		between := false
-		for d := 200 * time.Millisecond; d < 2*time.Second && !between; d += 50 * time.Millisecond {
+		for d := 100 * time.Millisecond; d < 2*time.Second && !between; d += 50 * time.Millisecond {
 			id := open()
 			if _, err := locks.AcquireLock(t.Context(), &apiv1.AcquireLockRequest{Name: "n", Session: id}); err != nil {
 				t.Fatal(err)
 			}
 			short, end := context.WithTimeout(t.Context(), d)
+			// Several entries' worth of commands arrive behind the release, with the same priority.
+			// The end of the session has to wait for them.
+			var others sync.WaitGroup
+			for range 500 {
+				others.Go(func() {
+					time.Sleep(time.Millisecond)
+					_, _ = blocks.Unblock(t.Context(), &apiv1.UnblockRequest{Kind: "file", Key: strings.Repeat("k", placement.KeyBytesMax)})
+				})
+			}
 			_, err := locks.ReleaseLock(short, &apiv1.ReleaseLockRequest{Name: "n", Session: id, Close: true})
 			end()
+			others.Wait()
 			r, _, _ := apiv1.ReasonOf(err)
 			_, got := locks.GetLock(t.Context(), &apiv1.GetLockRequest{Name: "n"})
 			if err != nil && got != nil && r != apiv1.ReasonOutcomeUnknown {
@@ -591,8 +589,6 @@ func TestLocks_ReleasedAndNotClosed_OutcomeIsUnknown(t *testing.T) {
 		if !between {
 			t.Error("no call ended between the release and the end of the session")
 		}
-		cancel()
-		others.Wait()
 	})
 }
 

@@ -39,7 +39,7 @@ var mayImport = map[string][]string{
 	"raftnode/internal/port":    nil,
 	"raftnode/internal/storage": {"snapshot"},
 	"raftnode/internal/events":  {"placement", "snapshot", "fsm"},
-	"raftnode/internal/group":   {"placement", "snapshot", "fsm", "raftnode/lease", "raftnode/internal/events", "raftnode/internal/storage"},
+	"raftnode/internal/group":   {"placement", "snapshot", "fsm", "fsm/commandpb", "raftnode/lease", "raftnode/internal/events", "raftnode/internal/storage"},
 	"raftnode/internal/leader":  {"placement", "snapshot", "fsm", "raftnode/lease", "raftnode/internal/group"},
 	"raftnode/internal/api": {
 		"placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/events", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/peerv1",

@@ -22,7 +22,7 @@ const (
 	// batchBytes is where a batch stops to take more. Not larger: entries of 64 KiB make two to four times as many
 	// writes. A single command may be larger.
 	batchBytes = 32 << 10
-	// queueCommandsMax and queueBytesMax are where the queue takes no more calls. The last one may have more commands than there was room for: those
+	// queueCommandsMax and queueBytesMax are where one class of the queue takes no more calls. The last one may have more commands than there was room for: those
 	// with many are taken as often as others. There are so few that the answers to all of them are remembered, or the last ones would be too late: the
 	// release of a lock has two, for it renews that to the request it was granted under.
 	queueCommandsMax = snapshot.ResultsMax * 3 / 8
@@ -56,8 +56,7 @@ type batcher struct {
 	work     chan struct{} // holds one token for each worker that should look
 	tenure   *Tenure       // nil: nothing is taken
 	paused   bool          // commands are taken, but not proposed
-	queue    list.List     // of *item
-	bytes    int
+	queue    commandQueue
 	pulses   list.List // of *pulseWait
 	inFlight int
 	idle     chan struct{}  // closed when nothing is in flight; nil when nobody waits for that
@@ -72,7 +71,7 @@ type item struct {
 	command []byte
 	call    *call
 	at      int           // its place in the call
-	place   *list.Element // in the queue
+	place   *list.Element // in the queue; nil if it is not waiting
 }
 
 // pulseWait is one caller that waits for a pulse.
@@ -86,15 +85,13 @@ type pulseResult struct {
 	err   error
 }
 
-// submit queues commands, all or none. j notes their way; nil for none.
+// submit queues commands, all or none, in the class of the first. j records their trace and may be nil.
 func (b *batcher) submit(ctx context.Context, commands [][]byte, j *journey) (*call, error) {
 	c := newCall(len(commands))
-	c.journey = j
-	size := 0
+	c.journey, c.priority = j, priorityOf(commands[0])
 	c.items = make([]item, len(commands))
 	for i, cmd := range commands {
 		c.items[i] = item{command: cmd, call: c, at: i}
-		size += len(cmd)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -106,13 +103,12 @@ func (b *batcher) submit(ctx context.Context, commands [][]byte, j *journey) (*c
 	case ctx.Err() != nil:
 		// Invariant: what a tenure decided is proposed in that tenure alone (F1). Its context has ended before the next one is here.
 		return nil, context.Cause(ctx)
-	case b.queue.Len() >= queueCommandsMax || b.bytes >= queueBytesMax:
+	case b.queue.full(c.priority):
 		return nil, ErrQueueFull
 	}
 	for i := range c.items {
-		c.items[i].place = b.queue.PushBack(&c.items[i])
+		b.queue.push(&c.items[i])
 	}
-	b.bytes += size
 	b.wakeLocked()
 	return c, nil
 }
@@ -146,9 +142,7 @@ func (b *batcher) withdraw(c *call, cause error) (term uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i := range c.items {
-		it, before := &c.items[i], b.queue.Len()
-		if b.queue.Remove(it.place); b.queue.Len() < before { // it was there still
-			b.bytes -= len(it.command)
+		if b.queue.remove(&c.items[i]) {
 			c.finish(i, Outcome{Err: cause})
 		}
 	}
@@ -238,13 +232,13 @@ func (b *batcher) close() {
 }
 
 func (b *batcher) refuseLocked(cause error) {
-	for _, it := range takeAll[*item](&b.queue) {
+	for it := b.queue.front(); it != nil; it = b.queue.front() {
+		b.queue.remove(it)
 		it.call.finish(it.at, Outcome{Err: cause})
 	}
 	for _, w := range takeAll[*pulseWait](&b.pulses) {
 		w.ch <- pulseResult{err: cause}
 	}
-	b.bytes = 0
 }
 
 // takeAll empties a list.
@@ -306,26 +300,24 @@ func (b *batcher) run(ctx context.Context) {
 func (b *batcher) take() *batch {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.tenure == nil || b.paused || b.queue.Len() == 0 && !b.urgentLocked() {
+	if b.tenure == nil || b.paused || b.queue.front() == nil && !b.urgentLocked() {
 		return nil
 	}
 	next, size := &batch{tenure: b.tenure, pulses: takeAll[*pulseWait](&b.pulses)}, 0
-	for e := b.queue.Front(); e != nil && len(next.items) < placement.BatchCommandsMax; e = b.queue.Front() {
-		it := e.Value.(*item)
+	for it := b.queue.front(); it != nil && len(next.items) < placement.BatchCommandsMax; it = b.queue.front() {
 		if len(next.items) > 0 && size+len(it.command) > batchBytes {
 			break
 		}
-		b.queue.Remove(e)
+		b.queue.remove(it)
 		next.items, size = append(next.items, it), size+len(it.command)
 	}
-	b.bytes -= size
 	b.inFlight++
 	b.carried.Add(1)
 	b.batches.Add(1)
 	if len(next.items) == 0 {
 		b.pulsesEmpty.Add(1)
 	}
-	if b.queue.Len() > 0 {
+	if b.queue.front() != nil {
 		b.wakeLocked() // there is enough for the other worker
 	}
 	if b.tracer != nil {

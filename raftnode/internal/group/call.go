@@ -8,9 +8,10 @@ import (
 
 // call is what one caller proposed together.
 type call struct {
-	done    chan struct{} // closed when every outcome is there
-	journey *journey      // nil when it is not traced
-	items   []item        // its commands
+	done     chan struct{} // closed when every outcome is there
+	journey  *journey      // nil when it is not traced
+	items    []item        // its commands
+	priority priority
 
 	mu       sync.Mutex
 	left     int

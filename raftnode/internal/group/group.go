@@ -401,7 +401,7 @@ type Counters struct {
 // Counters returns the counters.
 func (g *Group) Counters() Counters {
 	g.batcher.mu.Lock()
-	waiting := g.batcher.queue.Len()
+	waiting := g.batcher.queue.len()
 	g.batcher.mu.Unlock()
 	return Counters{Applied: g.machine.applied.Load(), Batches: g.batcher.batches.Load(), Pulses: g.batcher.pulsesEmpty.Load(), Waiting: waiting}
 }
