@@ -64,7 +64,7 @@ type Config struct {
 	Timing string
 	// MemberTTL is how long a member's lease lasts, 1 s to 1 h. Default MemberTTLDefault.
 	MemberTTL time.Duration
-	// ActivationTimeout is how long a member may take to confirm an activation, 100 ms to 1 h. Default
+	// ActivationTimeout is how long a member may take to confirm an activation that it has started, 100 ms to 1 h. Default
 	// ActivationTimeoutDefault.
 	ActivationTimeout time.Duration
 	// PlacementsMax is how many placements there may be while this server leads. When it is reached, new ones are refused, and those that

@@ -2,7 +2,6 @@ package leader
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/berth/berth/fsm"
@@ -41,6 +40,7 @@ func (d *Driver) watchClock(ctx context.Context) {
 		if late := d.overdue(now); len(late) > 0 {
 			d.tasks.Go(func() { d.fail(ctx, late) })
 		}
+		d.updateSaturated(now)
 		if due := d.dueLocks(now); len(due.sessions)+len(due.delays)+len(due.withdrawn) > 0 {
 			d.tasks.Go(func() { d.proposeLocks(ctx, due) })
 		}
@@ -115,31 +115,35 @@ func (d *Driver) standAgain(ctx context.Context, back []placement.Incarnation) {
 // late is one placement whose owner has not confirmed in time, or may not.
 type late struct {
 	id  placement.Identity
-	o   *open
+	o   *pendingOrder
 	why placement.Failure
 }
 
+// overdue marks and returns the activations that have timed out, at most one batch of them. An
+// activation may wait for its kind's confirmation timeout in the member's queue, and has that time
+// again once the member starts it. A timeout in the queue does not count as a crash.
 func (d *Driver) overdue(now lease.Instant) (out []late) {
 	v := d.group.View()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for id, o := range d.mu.open {
-		if o.stop || o.failed {
-			continue
-		}
-		why := confirmedNot
-		if m := v.Incarnation(o.owner); m != nil && m.State.Barred() {
-			why = ownerBlocked // it may not confirm any more
-		} else if now < o.since.Add(d.confirmTime(v, id.Kind)) {
-			continue
-		}
-		o.failed = true
-		out = append(out, late{id, o, why})
-		if len(out) == placement.BatchCommandsMax {
-			break
+	for inc, m := range d.mu.orders.byOwner {
+		owner := v.Incarnation(inc)
+		for o := range ordersIn(&m.started, &m.waiting) {
+			why := confirmedNot
+			switch {
+			case o.failed || len(out) == placement.BatchCommandsMax:
+				continue
+			case owner != nil && owner.State.Barred():
+				why = ownerBlocked // it may no longer confirm
+			case now < o.since.Add(d.confirmTime(v, o.Identity.Kind)):
+				continue
+			case o.list == &m.waiting:
+				why = triedNot
+			}
+			o.failed = true
+			out = append(out, late{o.Identity, o, why})
 		}
 	}
-	d.untriedLocked(out)
 	for _, l := range out {
 		d.failureLocked(l.id, l.o.owner, l.why)
 	}
@@ -149,30 +153,6 @@ func (d *Driver) overdue(now lease.Instant) (out []late) {
 		}
 	}
 	return out
-}
-
-// untriedLocked finds those among the late ones that their owners have not tried yet: a member makes so many ready at once, in the order in
-// which it was given them. That others are slow is no crash of theirs.
-func (d *Driver) untriedLocked(list []late) {
-	given := map[placement.Incarnation][]placement.Epoch{} // what each of their owners has to make ready, in that order
-	for i, l := range list {
-		if l.why != confirmedNot || len(d.mu.owed[l.o.owner]) <= placement.ActivatingMax {
-			continue
-		}
-		all, ok := given[l.o.owner]
-		if !ok {
-			for id := range d.mu.owed[l.o.owner] {
-				if o := d.mu.open[id]; !o.stop {
-					all = append(all, o.epoch)
-				}
-			}
-			slices.Sort(all)
-			given[l.o.owner] = all
-		}
-		if len(all) > placement.ActivatingMax && l.o.epoch >= all[placement.ActivatingMax] {
-			list[i].why = triedNot
-		}
-	}
 }
 
 // confirmTime is how long the owner of an identity of a kind may take to confirm.
@@ -191,7 +171,7 @@ var (
 
 // fail proposes that activations failed.
 func (d *Driver) fail(ctx context.Context, list []late) {
-	outcomes, err := proposeEach(ctx, d.group, list, func(l late) fsm.Body { return &fsm.Fail{Identity: l.id, Epoch: l.o.epoch, Failure: l.why} })
+	outcomes, err := proposeEach(ctx, d.group, list, func(l late) fsm.Body { return &fsm.Fail{Identity: l.id, Epoch: l.o.Epoch, Failure: l.why} })
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for i, l := range list {

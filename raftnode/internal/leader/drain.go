@@ -2,6 +2,7 @@ package leader
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -13,9 +14,12 @@ import (
 )
 
 const (
-	// drainWindow is how many placements a member that drains may be asked to stop at once. Not larger: what is asked
-	// has no other owner until the member has let it go. Not smaller: a step is made every clockTick.
+	// drainWindow is how many placements a draining member is asked to stop concurrently at first.
+	// Not larger: an identity has no other owner until the member has released it. Not smaller: a
+	// step is made every clockTick.
 	drainWindow = 256
+	// drainWindowMax is how far that window can grow.
+	drainWindowMax = placement.BatchCommandsMax
 	// drainScan is how many placements one step looks at for those of members that drain: a few milliseconds.
 	drainScan = 1 << 15
 )
@@ -28,6 +32,7 @@ type drain struct {
 
 	// Owned by the goroutine of the clock.
 	leaving map[placement.Incarnation]bool
+	windows map[placement.Incarnation]*stopWindow
 	paces   map[placement.Incarnation]*pace // of those that drain at a rate
 	at      snapshot.Cursor                 // where the next step goes on; of an older view, so it says about where
 }
@@ -74,6 +79,7 @@ func (d *Driver) drainStep(ctx context.Context) {
 	v := d.group.View()
 	if changed {
 		d.drain.leaving = leaving(v)
+		maps.DeleteFunc(d.drain.windows, func(inc placement.Incarnation, _ *stopWindow) bool { return !d.drain.leaving[inc] })
 		d.drain.paces = paced(v, d.drain.leaving, d.drain.paces, d.config.Now())
 	}
 	if len(d.drain.leaving) == 0 {
@@ -129,18 +135,37 @@ func (d *Driver) released() (free []placement.Incarnation) {
 	return free
 }
 
+// stopWindow is how many placements a member may be stopping concurrently.
+type stopWindow struct {
+	size  int
+	asked int // in the previous step
+}
+
+// adapt sets the window for a step at which the member has yet to release stopping placements.
+// It doubles if the member has released at least half a window since the previous step and has
+// nothing left to release, and halves if the member is behind.
+func (w *stopWindow) adapt(stopping int) {
+	switch {
+	case stopping > 0:
+		w.size /= 2
+	case 2*w.asked >= w.size:
+		w.size *= 2
+	}
+	*w = stopWindow{size: min(max(w.size, drainWindow), drainWindowMax)}
+}
+
 // evictions are settled placements that may be asked back now, from where the step before ended on.
 func (d *Driver) evictions(v *snapshot.View) (list []snapshot.Placement) {
 	room := map[placement.Incarnation]int{}
+	d.mu.Lock()
 	for inc := range d.drain.leaving {
 		if v.MemberLoad(inc).Settled > 0 {
-			room[inc] = drainWindow
-		}
-	}
-	d.mu.Lock()
-	for _, o := range d.mu.open {
-		if o.stop && room[o.owner] > 0 {
-			room[o.owner]--
+			stopping := d.mu.orders.stopping(inc)
+			if d.drain.windows[inc] == nil {
+				d.drain.windows[inc] = &stopWindow{}
+			}
+			d.drain.windows[inc].adapt(stopping)
+			room[inc] = max(0, d.drain.windows[inc].size-stopping)
 		}
 	}
 	d.mu.Unlock()
@@ -163,6 +188,7 @@ func (d *Driver) evictions(v *snapshot.View) (list []snapshot.Placement) {
 		if e := &p.Entry; !e.Draining && room[e.Owner] > 0 {
 			room[e.Owner]--
 			list = append(list, p)
+			d.drain.windows[e.Owner].asked++
 			if pace := d.drain.paces[e.Owner]; pace != nil {
 				pace.asked(1)
 			}

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -45,18 +46,18 @@ type Driver struct {
 	begun  lease.Instant // from then on what former leaders granted is waited for
 	tasks  sync.WaitGroup
 
-	acked   chan struct{} // a holder of a read lease has said something
-	pushing atomic.Bool   // a batch for the barrier's sake is on its way
-	told    atomic.Uint64 // the newest removal that a batch was made for
-	drain   drain
-	record  record
+	acked     chan struct{} // a holder of a read lease has said something
+	pushing   atomic.Bool   // a batch for the barrier's sake is on its way
+	told      atomic.Uint64 // the newest removal that a batch was made for
+	drain     drain
+	record    record
+	saturated atomic.Pointer[map[string]map[placement.Incarnation]Saturation] // by kind
 
 	mu struct {
 		sync.Mutex
 		members  *lease.Members
 		sessions map[placement.Incarnation]*Session
-		open     map[placement.Identity]*open
-		owed     owed // by whom
+		orders   orderBook
 		watches  map[placement.Identity]map[*Watch]struct{}
 		removing map[placement.Identity]struct{} // those of them that were being removed when somebody began to watch
 		failures map[placement.Identity][]Failure
@@ -65,31 +66,6 @@ type Driver struct {
 		again    []placement.SessionID          // sessions whose expiry has to be proposed again
 		ended    map[placement.Incarnation]bool // an operator wants them to end: they are not kept any more
 		heirless []placement.Incarnation        // they are kept, and who superseded them has ended
-	}
-}
-
-// open is a placement that its owner has to do something about.
-type open struct {
-	owner  placement.Incarnation
-	epoch  placement.Epoch
-	stop   bool
-	since  lease.Instant // when this driver learned of it
-	failed bool          // its failure is on its way
-}
-
-// owed has the identities of what is open, by owner: there may be many of both.
-type owed map[placement.Incarnation]map[placement.Identity]struct{}
-
-func (o owed) add(owner placement.Incarnation, id placement.Identity) {
-	if o[owner] == nil {
-		o[owner] = map[placement.Identity]struct{}{}
-	}
-	o[owner][id] = struct{}{}
-}
-
-func (o owed) drop(owner placement.Incarnation, id placement.Identity) {
-	if delete(o[owner], id); len(o[owner]) == 0 {
-		delete(o, owner)
 	}
 }
 
@@ -104,7 +80,8 @@ type Failure struct {
 func New(t *group.Tenure, g Proposer, c Config) *Driver {
 	d := &Driver{config: c, tenure: t, group: g, acked: make(chan struct{}, 1)}
 	d.mu.sessions = map[placement.Incarnation]*Session{}
-	d.mu.open, d.mu.owed = map[placement.Identity]*open{}, owed{}
+	d.drain.windows = map[placement.Incarnation]*stopWindow{}
+	d.mu.orders = newOrderBook()
 	d.mu.watches, d.mu.removing = map[placement.Identity]map[*Watch]struct{}{}, map[placement.Identity]struct{}{}
 	d.mu.failures = map[placement.Identity][]Failure{}
 	d.mu.proposed = map[placement.Incarnation]bool{}
@@ -158,11 +135,7 @@ func (d *Driver) look(v *snapshot.View) {
 			alive[m.Incarnation] = true
 		}
 	}
-	found, by := map[placement.Identity]*open{}, owed{}
-	for p := range v.Open() {
-		found[p.Identity] = &open{owner: p.Entry.Owner, epoch: p.Entry.Epoch, stop: p.Entry.Draining}
-		by.add(p.Entry.Owner, p.Identity)
-	}
+	open := slices.SortedFunc(v.Open(), func(a, b snapshot.Placement) int { return cmp.Compare(a.Entry.Epoch, b.Entry.Epoch) })
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	newest := d.group.View()
@@ -175,22 +148,21 @@ func (d *Driver) look(v *snapshot.View) {
 			d.memberEndedLocked(inc)
 		}
 	}
-	for id, o := range found {
-		if was := d.mu.open[id]; was != nil && was.epoch == o.epoch && was.stop == o.stop {
-			found[id] = was
+	for id, o := range d.mu.orders.byID {
+		e, _ := v.Lookup(id)
+		if e.Epoch == o.Epoch && needsOrder(e) && e.Draining == o.Stop {
 			continue
 		}
-		o.since = now
-		if s := d.mu.sessions[o.owner]; s != nil {
-			s.add(Order{id, o.epoch, o.stop})
+		d.mu.orders.remove(id, now)
+		if !o.Stop && e.Epoch != o.Epoch {
+			d.passedOverLocked(id, o.owner, o.Epoch)
 		}
 	}
-	for id, o := range d.mu.open {
-		if e, _ := v.Lookup(id); !o.stop && e.Epoch != o.epoch {
-			d.passedOverLocked(id, o.owner, o.epoch)
+	for _, p := range open {
+		if d.mu.orders.byID[p.Identity] == nil {
+			d.orderLocked(p.Identity, p.Entry, now)
 		}
 	}
-	d.mu.open, d.mu.owed = found, by
 	d.lookLocksLocked(v, now)
 	d.wakeAllLocked()
 }
@@ -211,10 +183,7 @@ func (d *Driver) note(changes []fsm.Change) {
 		case fsm.MemberEnded:
 			d.memberEndedLocked(c.Member.Incarnation)
 		case fsm.PlacementChanged:
-			if o := d.mu.open[c.Identity]; o != nil {
-				delete(d.mu.open, c.Identity)
-				d.mu.owed.drop(o.owner, c.Identity)
-			}
+			d.mu.orders.remove(c.Identity, now)
 			said := c.Cause == fsm.CauseRelease || c.Failed != nil && c.Failed.Code != placement.FailureTimeout && *c.Failed != triedNot // by the candidate
 			if c.Before.Phase == placement.Pending && c.Before.Epoch != c.Entry.Epoch && !said {
 				d.passedOverLocked(c.Identity, c.Before.Owner, c.Before.Epoch)
@@ -222,7 +191,7 @@ func (d *Driver) note(changes []fsm.Change) {
 			if c.Cause != fsm.CauseFail { // it is not about another candidate
 				delete(d.mu.failures, c.Identity)
 			}
-			if c.Entry.Phase == placement.Pending || c.Entry.Draining {
+			if needsOrder(c.Entry) {
 				d.orderLocked(c.Identity, c.Entry, now)
 			}
 			d.wakeLocked(c.Identity)
@@ -234,12 +203,15 @@ func (d *Driver) note(changes []fsm.Change) {
 	}
 }
 
+// needsOrder reports whether the owner of a placement has to activate or stop it.
+func needsOrder(e placement.Entry) bool { return e.Phase == placement.Pending || e.Draining }
+
 // orderLocked notes what an owner has to do, and tells it when it is there.
 func (d *Driver) orderLocked(id placement.Identity, e placement.Entry, now lease.Instant) {
-	d.mu.open[id] = &open{owner: e.Owner, epoch: e.Epoch, stop: e.Draining, since: now}
-	d.mu.owed.add(e.Owner, id)
+	order := Order{id, e.Epoch, e.Draining}
+	d.mu.orders.add(e.Owner, order, now)
 	if s := d.mu.sessions[e.Owner]; s != nil {
-		s.add(Order{id, e.Epoch, e.Draining})
+		s.add(order)
 	}
 }
 
@@ -258,11 +230,10 @@ func (d *Driver) memberEndedLocked(inc placement.Incarnation) {
 	if s := d.mu.sessions[inc]; s != nil {
 		s.end(ErrGone)
 	}
-	for id := range d.mu.owed[inc] {
-		delete(d.mu.open, id)
-		delete(d.mu.failures, id)
+	for o := range d.mu.orders.of(inc) {
+		delete(d.mu.failures, o.Identity)
 	}
-	delete(d.mu.owed, inc)
+	d.mu.orders.removeOwner(inc)
 	d.wakeAllLocked() // whoever waits for something that it owned
 }
 
@@ -278,9 +249,8 @@ func (d *Driver) Attach(inc placement.Incarnation) (*Session, error) {
 		old.end(ErrReplaced)
 	}
 	var all []Order
-	for id := range d.mu.owed[inc] {
-		o := d.mu.open[id]
-		all = append(all, Order{id, o.epoch, o.stop})
+	for o := range d.mu.orders.of(inc) {
+		all = append(all, o.Order)
 	}
 	s := newSession(inc, all...)
 	d.mu.sessions[inc] = s

@@ -204,8 +204,8 @@ func TestDriver_MemberEnds_SessionIsGone(t *testing.T) {
 	if _, err := d.Keepalive(t.Context(), inc); !errors.Is(err, ErrGone) {
 		t.Errorf("keepalive: %v, want ErrGone", err)
 	}
-	if len(d.mu.open) != 0 || d.LeaseLeft(inc) != 0 {
-		t.Errorf("the driver keeps %d orders of it, and a lease of %v", len(d.mu.open), d.LeaseLeft(inc))
+	if len(d.mu.orders.byID) != 0 || d.LeaseLeft(inc) != 0 {
+		t.Errorf("the driver keeps %d orders of it, and a lease of %v", len(d.mu.orders.byID), d.LeaseLeft(inc))
 	}
 }
 

@@ -1,0 +1,81 @@
+package leader
+
+import (
+	"testing"
+	"time"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/placement"
+)
+
+// confirm confirms the identities numbered from up to to.
+func (s *state) confirm(d *Driver, from, to int) {
+	s.doAll(to-from, func(i int) fsm.Body {
+		e, _ := s.view.Lookup(id(from + i))
+		return &fsm.Confirm{Identity: id(from + i), Incarnation: e.Owner, Epoch: e.Epoch}
+	})
+	s.feed(d)
+}
+
+func TestOverdue_TimeoutStartsWithActivation(t *testing.T) {
+	const first = placement.ActivatingMax
+	s, d := begun(t, func(s *state) { s.join("a") })
+	s.doAll(first+1, func(i int) fsm.Body { return &fsm.Place{Identity: id(i)} })
+	s.feed(d)
+	s.now = s.now.Add(activate - 1)
+	s.confirm(d, 0, first) // only now does the member start the last one
+	s.now = s.now.Add(activate - 1)
+	if late := d.overdue(s.now); len(late) != 0 {
+		t.Fatalf("%v timed out before it had its full time", late[0].id)
+	}
+	s.now = s.now.Add(1)
+	if late := d.overdue(s.now); len(late) != 1 || late[0].id != id(first) || late[0].why != confirmedNot {
+		t.Errorf("timed out: %v, want %v", late, id(first))
+	}
+}
+
+// The same queue saturates a slow member and not a fast one.
+func TestSaturated(t *testing.T) {
+	for each, want := range map[time.Duration]Saturation{activate / 500: 0, activate / 18: Busy, activate / 5: Full} {
+		var inc placement.Incarnation
+		s, d := begun(t, func(s *state) { inc = s.join("a") })
+		const n = 10 * placement.ActivatingMax
+		s.doAll(n, func(i int) fsm.Body { return &fsm.Place{Identity: id(i)} })
+		s.feed(d)
+		s.now = s.now.Add(each)
+		s.confirm(d, 0, placement.ActivatingMax)
+		s.now = s.now.Add(clockTick)
+		d.updateSaturated(s.now)
+		if got := d.Saturated(id(0).Kind)[inc]; got != want || len(d.Saturated("other")) != 0 {
+			t.Errorf("activations of %v: saturation %d, want %d; for another kind: %v", each, got, want, d.Saturated("other"))
+		}
+		s.confirm(d, placement.ActivatingMax, n)
+		d.updateSaturated(s.now)
+		if got := d.Saturated(id(0).Kind); len(got) != 0 {
+			t.Errorf("activations of %v: saturated with an empty queue: %v", each, got)
+		}
+	}
+}
+
+// A member that releases promptly is asked for twice as many in each step.
+func TestDrain_WindowGrows(t *testing.T) {
+	var inc placement.Incarnation
+	s, d := begun(t, func(s *state) {
+		inc = s.join("a")
+		s.settle(0, 15*drainWindow)
+	})
+	s.do(&fsm.Drain{Incarnation: inc})
+	s.feed(d)
+	for want := drainWindow; want <= 8*drainWindow; want *= 2 {
+		s.step(d)
+		var releases []fsm.Body
+		for p := range s.view.Open() {
+			releases = append(releases, &fsm.Release{Identity: p.Identity, Incarnation: inc, Epoch: p.Entry.Epoch})
+		}
+		if len(releases) != want {
+			t.Fatalf("asked to stop %d, want %d", len(releases), want)
+		}
+		s.doAll(want, func(i int) fsm.Body { return releases[i] })
+		s.feed(d)
+	}
+}
