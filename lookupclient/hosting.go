@@ -202,7 +202,7 @@ func (l *loop) outcome(o *apiv1.HeldOutcome) {
 	if r == nil || o.Held.GetNonce() < r.first {
 		return // it answers something that was said before, and has been answered
 	}
-	delete(l.reports.open, p)
+	l.reports.close(p)
 	a := l.activations[p.Identity]
 	switch {
 	case r.kind != ready:

@@ -20,9 +20,13 @@ func (l *loop) beginLeave(x *leaving) {
 	}
 	x.under <- x
 	l.leaving, x.since = x, l.m.config.Now()
+	x.queue = slices.Collect(maps.Values(l.activations)) // none starts from now on
 	l.m.left.Store(x)
-	l.stopSome()
 }
+
+// stopsPerStep is how many activations Leave stops before the loop handles other events again, so
+// that a member with millions of activations keeps renewing its lease.
+const stopsPerStep = 1000
 
 // stopSome stops what leaving may stop by now. The cluster is told of the rate too, and asks for no more by itself: whoever
 // is first with one counts it.
@@ -32,24 +36,30 @@ func (l *loop) stopSome() {
 		seconds, rest := (l.m.config.Now()-x.since)/time.Second, (l.m.config.Now()-x.since)%time.Second
 		room = int(int64(seconds)*int64(rate)+int64(rest)*int64(rate)/int64(time.Second)) - x.stopped
 	}
-	if room <= 0 {
-		return
-	}
-	for _, a := range l.activations {
-		if room > 0 && !a.stopped {
+	for n := min(room, stopsPerStep); n > 0 && len(x.queue) > 0; {
+		a := x.queue[0]
+		x.queue[0], x.queue = nil, x.queue[1:]
+		if l.mine(a) && !a.stopped {
 			l.stopActivation(a, ErrLeaving)
 			x.stopped++
-			room--
+			n--
 		}
 	}
+	x.more = room > stopsPerStep && len(x.queue) > 0
+}
+
+// unreleased returns the identities that the cluster may still attribute to this incarnation.
+func (l *loop) unreleased() []placement.Identity {
+	ids := slices.Collect(maps.Keys(l.activations))
+	for p := range l.reports.open {
+		ids = append(ids, p.Identity)
+	}
+	return ids
 }
 
 // left are the identities whose activations have not stopped, also of a life that has ended, or whose release the cluster has not answered.
 func (l *loop) left() []placement.Identity {
-	ids := slices.AppendSeq(slices.Collect(maps.Keys(l.activations)), maps.Keys(l.ghosts))
-	for p := range l.reports.open {
-		ids = append(ids, p.Identity)
-	}
+	ids := slices.AppendSeq(l.unreleased(), maps.Keys(l.ghosts))
 	slices.SortFunc(ids, placement.Identity.Compare)
 	return slices.Compact(ids)
 }
@@ -64,7 +74,7 @@ func (l *loop) leaveStep() bool {
 	case l.life == nil && l.connecting && !over:
 		l.m.enough.Store(true) // a server may be letting it join just now: that incarnation has to leave, too
 	case l.life == nil && len(l.ghosts) == 0:
-		l.finishLeave(nil) // nothing is held, and no incarnation is there to leave
+		l.finishLeave(l.leaving.leaseError()) // there is no incarnation left to leave
 	case l.session == nil:
 		return false
 	case !l.drained:
@@ -73,6 +83,16 @@ func (l *loop) leaveStep() bool {
 		l.session.until("leave", l.m.config.Now(), &apiv1.FromMember{Message: &apiv1.FromMember_Leave{Leave: &apiv1.Leave{}}})
 	}
 	return l.m.ctx.Err() != nil
+}
+
+// leaseError returns the result of a Leave whose incarnation has ended: an error if the lease
+// expired before everything was released, and otherwise nil.
+func (x *leaving) leaseError() error {
+	if len(x.unreleased) == 0 {
+		return nil
+	}
+	slices.SortFunc(x.unreleased, placement.Identity.Compare)
+	return &LeaveError{slices.Compact(x.unreleased), ErrLeaseLost}
 }
 
 func (l *loop) finishLeave(err error) {

@@ -44,7 +44,7 @@ func newLoop(m *Member) *loop {
 	return &loop{
 		m: m, backoff: b, asking: lease.NewAsking(uint64(time.Now().UnixNano())), activations: map[placement.Identity]*Activation{}, ghosts: map[placement.Identity]*Activation{},
 		waiting: map[placement.Identity]*apiv1.Held{}, wanted: map[placement.Identity][]chan<- activated{},
-		reports: reports{open: map[placed]*report{}}, found: make(chan found),
+		reports: newReports(0), found: make(chan found),
 	}
 }
 
@@ -56,6 +56,9 @@ const (
 	// reportAgain is when a report that was not answered is made again.
 	reportAgain = 2 * time.Second
 )
+
+// alwaysReady is a closed channel.
+var alwaysReady = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
 // run is the member's life.
 func (l *loop) run() {
@@ -71,7 +74,12 @@ func (l *loop) run() {
 		if l.session != nil {
 			inbox, down = l.session.inbox, l.session.down
 		}
+		var more <-chan struct{}
+		if l.leaving != nil && l.leaving.more {
+			more = alwaysReady
+		}
 		select {
+		case <-more: // leaveStep continues below
 		case f := <-l.m.events:
 			f()
 			l.rest()
@@ -92,11 +100,11 @@ func (l *loop) run() {
 			l.close()
 			return
 		}
-		l.flush()
 		if l.leaving != nil && l.leaveStep() {
 			l.close()
 			return
 		}
+		l.flush()
 	}
 }
 
@@ -183,6 +191,9 @@ func (l *loop) gone() {
 // not activated again in this process.
 func (l *loop) dropLife(cause error) {
 	l.life.cancel(cause)
+	if x := l.leaving; x != nil {
+		x.queue, x.unreleased = nil, append(x.unreleased, l.unreleased()...)
+	}
 	l.life, l.fenced, l.drained = nil, nil, false
 	for id, a := range l.activations {
 		a.endSpan(cause)
@@ -196,7 +207,7 @@ func (l *loop) dropLife(cause error) {
 	for id := range l.wanted {
 		l.tell(id, activated{err: cause})
 	}
-	l.reports = reports{open: map[placed]*report{}, nonce: l.reports.nonce}
+	l.reports = newReports(l.reports.nonce)
 	l.held = 0
 }
 
@@ -231,7 +242,7 @@ func (l *loop) take(msg *apiv1.ToMember) {
 		if x.Left.Draining {
 			l.drained = true
 		} else if l.leaving != nil {
-			l.finishLeave(nil)
+			l.finishLeave(l.leaving.leaseError())
 		}
 	}
 }

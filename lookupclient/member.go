@@ -189,6 +189,8 @@ func (m *Member) Err() error {
 // ends first, what has not stopped is left to the lease, and the error is a *LeaveError that says what that is: functions of Kind may
 // still run then, for which Close waits. When the member leaves already, or has left, Leave waits for that and returns the same; the end of its ctx
 // then ends the waiting alone. Of a member that was closed it returns ErrClosed.
+//
+// If the lease expires before everything is released, the *LeaveError wraps ErrLeaseLost.
 func (m *Member) Leave(ctx context.Context) error {
 	x := &leaving{ctx: ctx, under: make(chan *leaving, 1), done: make(chan struct{})}
 	var l *leaving
@@ -232,7 +234,7 @@ func (m *Member) Close() {
 type LeaveError struct {
 	// Left are the identities, ascending.
 	Left []placement.Identity
-	// Err is the cause of the context's end.
+	// Err is the cause of the context's end, or ErrLeaseLost.
 	Err error
 }
 
@@ -255,6 +257,10 @@ type leaving struct {
 	err     error         // what it ended with
 	since   time.Duration // by the member's clock
 	stopped int           // activations that were stopped, by the member or the cluster
+
+	queue      []*Activation        // those that Leave has yet to stop
+	more       bool                 // the loop should stop more of them without waiting for an event
+	unreleased []placement.Identity // those that were not released when the lease expired
 }
 
 func (x *leaving) finish(err error) {

@@ -1,6 +1,7 @@
 package lookupclient
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -20,24 +21,26 @@ func placedOf(h *apiv1.Held) placed {
 
 func placedAs(a *Activation) placed { return placed{a.Identity, a.Epoch} }
 
-// reports is what the cluster has to be told, and what it was told and has not answered.
+// reports holds the member's reports until the leader has answered them. At most reportWindow are
+// in flight, so the member's stream never holds a backlog that a keepalive would wait behind.
 type reports struct {
-	open  map[placed]*report
-	nonce uint64 // of the newest report; it only grows
+	open     map[placed]*report
+	unsent   []*report          // oldest first; may include reports that are no longer open
+	inFlight map[placed]*report // sent in this session
+	nonce    uint64             // of the newest report that was sent; it only grows
+}
 
-	// What the next messages say.
-	confirm  []*apiv1.Held
-	released []*apiv1.Held
-	crashed  []*apiv1.Failure
-	failures []*apiv1.Failure
+func newReports(nonce uint64) reports {
+	return reports{open: map[placed]*report{}, inFlight: map[placed]*report{}, nonce: nonce}
 }
 
 // report is what the cluster is told about one epoch until it answers.
 type report struct {
+	placed
 	kind   reportKind
 	reason string        // of an end by a fault
-	first  uint64        // the nonce that it was told under first: smaller ones were of other reports
-	since  time.Duration // when it was told last
+	first  uint64        // its nonces are at least this; smaller ones belong to earlier reports
+	since  time.Duration // when it was last sent
 }
 
 // reportKind is what a report says. After each but ready the epoch is not used again.
@@ -54,42 +57,30 @@ const (
 // report has the cluster told of an epoch, now or when there is a session, and again until it answers. The reason is a program's text, and
 // one that no message can have would end each session that is to carry it.
 func (l *loop) report(p placed, kind reportKind, reason string) {
-	r := &report{kind: kind, reason: placement.FitText(reason, placement.ReasonBytesMax), first: l.reports.nonce + 1}
+	r := &report{placed: p, kind: kind, reason: placement.FitText(reason, placement.ReasonBytesMax), first: l.reports.nonce + 1}
+	l.reports.close(p)
 	l.reports.open[p] = r
-	l.say(p, r)
+	l.reports.unsent = append(l.reports.unsent, r)
 }
 
-func (l *loop) say(p placed, r *report) {
-	x := &l.reports
-	x.nonce++
-	r.since = l.m.config.Now()
-	h := &apiv1.Held{Kind: p.Kind, Key: p.Key, Epoch: uint64(p.epoch), Nonce: x.nonce}
-	switch r.kind {
-	case ready:
-		x.confirm = append(x.confirm, h)
-	case released:
-		x.released = append(x.released, h)
-	case crashed:
-		x.crashed = append(x.crashed, &apiv1.Failure{Held: h, Reason: r.reason})
-	case failed, refused:
-		x.failures = append(x.failures, &apiv1.Failure{Held: h, Reason: r.reason, Refused: r.kind == refused})
-	}
+// close discards the report about p.
+func (r *reports) close(p placed) {
+	delete(r.open, p)
+	delete(r.inFlight, p)
 }
 
-// reportAll makes every report anew that has no answer.
+// reportAll queues the reports in flight again, ahead of those that were never sent.
 func (l *loop) reportAll() {
-	l.reports.said()
-	for p, r := range l.reports.open {
-		l.say(p, r)
+	r := &l.reports
+	if len(r.inFlight) > 0 {
+		r.unsent = append(slices.Collect(maps.Values(r.inFlight)), r.unsent...)
+		clear(r.inFlight)
 	}
 }
 
-// said forgets what the next messages were to say.
-func (r *reports) said() { r.confirm, r.released, r.crashed, r.failures = nil, nil, nil, nil }
-
-// overdue says whether an answer is waited for too long.
+// overdue reports whether a report has been in flight for too long.
 func (r *reports) overdue(now time.Duration) bool {
-	for _, x := range r.open {
+	for _, x := range r.inFlight {
 		if now >= x.since+reportAgain {
 			return true
 		}
@@ -97,27 +88,53 @@ func (r *reports) overdue(now time.Duration) bool {
 	return false
 }
 
-// reportMax is how many activations one message names.
-const reportMax = 1000
+const (
+	// reportMax is how many activations one message names.
+	reportMax = 1000
+	// reportWindow is how many reports may be in flight: enough to keep the leader's log busy.
+	reportWindow = 4 * reportMax
+)
 
-// flush sends what has to be said, when there is somebody to say it to. The loop calls it once a turn, so that what came
-// about together is one message, and one entry of the log.
+// flush sends the reports that fit into the window, if there is a session. The loop calls it once
+// per iteration, so reports that arise together share a message and a log entry.
 func (l *loop) flush() {
-	if l.session == nil {
+	r := &l.reports
+	if l.session == nil || len(r.unsent) == 0 {
 		return
 	}
-	r := &l.reports
-	for part := range slices.Chunk(r.confirm, reportMax) {
+	var confirms, releases []*apiv1.Held
+	var crashes, failures []*apiv1.Failure
+	now := l.m.config.Now()
+	for len(r.unsent) > 0 && len(r.inFlight) < reportWindow {
+		x := r.unsent[0]
+		r.unsent[0], r.unsent = nil, r.unsent[1:]
+		if r.open[x.placed] != x {
+			continue
+		}
+		r.nonce++
+		x.since, r.inFlight[x.placed] = now, x
+		h := &apiv1.Held{Kind: x.Kind, Key: x.Key, Epoch: uint64(x.epoch), Nonce: r.nonce}
+		switch x.kind {
+		case ready:
+			confirms = append(confirms, h)
+		case released:
+			releases = append(releases, h)
+		case crashed:
+			crashes = append(crashes, &apiv1.Failure{Held: h, Reason: x.reason})
+		case failed, refused:
+			failures = append(failures, &apiv1.Failure{Held: h, Reason: x.reason, Refused: x.kind == refused})
+		}
+	}
+	for part := range slices.Chunk(confirms, reportMax) {
 		l.session.send(&apiv1.FromMember{Message: &apiv1.FromMember_Confirm{Confirm: &apiv1.Confirm{Held: part}}})
 	}
-	for part := range slices.Chunk(r.released, reportMax) {
+	for part := range slices.Chunk(releases, reportMax) {
 		l.session.send(&apiv1.FromMember{Message: &apiv1.FromMember_Released{Released: &apiv1.Released{Held: part}}})
 	}
-	for part := range slices.Chunk(r.crashed, reportMax) {
+	for part := range slices.Chunk(crashes, reportMax) {
 		l.session.send(&apiv1.FromMember{Message: &apiv1.FromMember_Released{Released: &apiv1.Released{Crashed: part}}})
 	}
-	for part := range slices.Chunk(r.failures, reportMax) {
+	for part := range slices.Chunk(failures, reportMax) {
 		l.session.send(&apiv1.FromMember{Message: &apiv1.FromMember_Failed{Failed: &apiv1.Failed{Failures: part}}})
 	}
-	r.said()
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/berth/berth/raftnode/internal/leader"
 )
 
-// report runs f beside the stream; the stream waits when too many do.
-func (m *memberStream) report(f func()) error {
+// handle runs f concurrently with the stream. It waits if requestsInFlight are running.
+func (m *memberStream) handle(f func()) error {
 	select {
 	case m.slots <- struct{}{}:
 	case <-m.ctx.Done():
@@ -60,7 +60,7 @@ func (m *memberStream) starting(list []*apiv1.Held) error {
 	if len(over) == 0 {
 		return nil
 	}
-	return m.report(func() { _ = m.sendOrders(over) }) // when that fails the session is over, and the member asks in the next one
+	return m.handle(func() { _ = m.sendOrders(over) }) // when that fails the session is over, and the member asks in the next one
 }
 
 // released takes in what has stopped: by request or by itself, and by a fault.
@@ -98,10 +98,22 @@ func (m *memberStream) heldReport(list []*apiv1.Held, body func(int, placement.I
 		}
 		commands = append(commands, c)
 	}
-	return m.report(func() { m.proposeReport(list, commands) })
+	if m.reports.add(memberReport{list, commands}) {
+		m.tasks.Go(func() {
+			for reports := m.reports.take(); len(reports) > 0; reports = m.reports.take() {
+				m.proposeReports(reports)
+			}
+		})
+	}
+	return nil
 }
 
-func (m *memberStream) proposeReport(list []*apiv1.Held, commands [][]byte) {
+// proposeReports proposes reports together and answers each separately.
+func (m *memberStream) proposeReports(reports []memberReport) {
+	var commands [][]byte
+	for _, r := range reports {
+		commands = append(commands, r.commands...)
+	}
 	ctx, cancel := context.WithTimeout(m.ctx, confirmBudget)
 	defer cancel()
 	outcomes, err := m.group.ProposeAll(ctx, commands)
@@ -109,6 +121,13 @@ func (m *memberStream) proposeReport(list []*apiv1.Held, commands [][]byte) {
 		m.unknown(err)
 		return
 	}
+	for _, r := range reports {
+		m.answerReport(r.held, outcomes[:len(r.held)])
+		outcomes = outcomes[len(r.held):]
+	}
+}
+
+func (m *memberStream) answerReport(list []*apiv1.Held, outcomes []group.Outcome) {
 	answer := &apiv1.Outcome{}
 	removed := uint64(0)
 	for i, o := range outcomes {

@@ -19,8 +19,11 @@ import (
 const (
 	// heldMax is how many activations one message may name.
 	heldMax = 1000
-	// reportsInFlight is how many messages of one member may wait for the log at once; its stream waits then.
-	reportsInFlight = 8
+	// reportsInFlight is how many proposals with reports of one member may be in flight.
+	reportsInFlight = 4
+	// requestsInFlight is how many keepalives, drains and leaves of one member may be in flight. A
+	// correct member has at most a few; beyond the limit its stream is not read.
+	requestsInFlight = 8
 	// answersWaiting is how many answers to one member may wait for removals to be complete. Those beyond it are left out, and the member
 	// reports again.
 	answersWaiting = 256
@@ -42,7 +45,7 @@ func (s *Server) Session(stream grpc.BidiStreamingServer[apiv1.FromMember, apiv1
 	if err != nil {
 		return s.redirect(stream)
 	}
-	m := &memberStream{server: s, tenured: t, stream: stream, ctx: ctx, cancel: cancel, slots: make(chan struct{}, reportsInFlight), removals: make(chan removalAnswer, answersWaiting)}
+	m := &memberStream{server: s, tenured: t, stream: stream, ctx: ctx, cancel: cancel, slots: make(chan struct{}, requestsInFlight), removals: make(chan removalAnswer, answersWaiting)}
 	defer m.tasks.Wait()
 	defer cancel()
 	defer func() {
@@ -103,7 +106,8 @@ type memberStream struct {
 	cancel   context.CancelFunc
 	tasks    sync.WaitGroup
 	session  *leader.Session
-	slots    chan struct{}
+	slots    chan struct{} // of requestsInFlight
+	reports  reportQueue
 	removals chan removalAnswer
 
 	mu   sync.Mutex // of stream.Send, and over
@@ -312,7 +316,7 @@ func (m *memberStream) receive() error {
 func (m *memberStream) take(msg *apiv1.FromMember) error {
 	switch x := msg.Message.(type) {
 	case *apiv1.FromMember_Keepalive:
-		return m.report(func() { m.keepalive(x.Keepalive.Nonce) })
+		return m.handle(func() { m.keepalive(x.Keepalive.Nonce) })
 	case *apiv1.FromMember_Confirm:
 		return m.heldReport(x.Confirm.Held, func(_ int, id placement.Identity, e placement.Epoch) fsm.Body {
 			return &fsm.Confirm{Identity: id, Incarnation: m.session.Incarnation, Epoch: e}
@@ -324,9 +328,9 @@ func (m *memberStream) take(msg *apiv1.FromMember) error {
 	case *apiv1.FromMember_Starting:
 		return m.starting(x.Starting.Held)
 	case *apiv1.FromMember_Drain:
-		return m.report(func() { m.end(&fsm.Drain{Incarnation: m.session.Incarnation, Rate: x.Drain.GetRate()}, true) })
+		return m.handle(func() { m.end(&fsm.Drain{Incarnation: m.session.Incarnation, Rate: x.Drain.GetRate()}, true) })
 	case *apiv1.FromMember_Leave:
-		return m.report(func() { m.end(&fsm.Leave{Incarnation: m.session.Incarnation}, false) })
+		return m.handle(func() { m.end(&fsm.Leave{Incarnation: m.session.Incarnation}, false) })
 	}
 	return nil // a newer member says something that this version does not know
 }
