@@ -21,9 +21,10 @@ const BatchMax = 1000
 
 // Client asks a cluster who owns what, and has identities placed and removed. It is safe for concurrent use.
 type Client struct {
-	conn *Conn
-	api  apiv1.PlacementsClient
-	kept *remembering // nil without a cache
+	conn   *Conn
+	api    apiv1.PlacementsClient
+	kept   *remembering // nil without a cache
+	leases leasePoller
 }
 
 // Open returns a client. It connects when it is first used. Errors are those of Config.Validate.

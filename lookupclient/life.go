@@ -73,7 +73,10 @@ func (c *leased) Err() error {
 const fenceTick = 50 * time.Millisecond
 
 // fence ends the life when its lease has run out. It depends on nothing but the clock.
-func (l *life) fence() {
+func (l *life) fence() { l.fenceEvery(fenceTick) }
+
+// fenceEvery is fence with the longest time between two readings of the clock.
+func (l *life) fenceEvery(tick time.Duration) {
 	for {
 		left := l.left()
 		if left <= 0 {
@@ -81,7 +84,7 @@ func (l *life) fence() {
 			return
 		}
 		select {
-		case <-time.After(min(left, fenceTick)):
+		case <-time.After(min(left, tick)):
 		case <-l.ctx.Done():
 			return
 		}

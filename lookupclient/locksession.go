@@ -53,7 +53,8 @@ func (c *Client) OpenSession(ctx context.Context, config SessionConfig) (*Sessio
 	if config.TTL == 0 {
 		config.TTL = SessionTTLDefault
 	}
-	if config.Now == nil {
+	bootClock := config.Now == nil
+	if bootClock {
 		config.Now = BootClock
 	}
 	asked := config.Now() // before it is sent
@@ -70,7 +71,7 @@ func (c *Client) OpenSession(ctx context.Context, config SessionConfig) (*Sessio
 		s.life.cancel(ErrLeaseLost)
 		return nil, fmt.Errorf("session of %v: the answer came too late: %w", s.ttl, ErrLeaseLost)
 	}
-	s.tasks.Go(s.life.fence)
+	s.tasks.Go(func() { c.leases.fence(s.life, bootClock) })
 	s.tasks.Go(func() { s.keep(asked) })
 	return s, nil
 }
