@@ -60,7 +60,11 @@ func (b backend) Peer(name string) (grpc.ClientConnInterface, error) {
 	if _, err := b.node.resolve(name); err != nil {
 		return nil, err
 	}
-	return b.node.peers.get(name)
+	conn, err := b.node.peers.get(name)
+	if err != nil {
+		return nil, err
+	}
+	return forwarder{conn, b.node.peers, name}, nil
 }
 
 // Quorum asks every voter whether it is there.

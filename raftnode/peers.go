@@ -34,35 +34,79 @@ const peerIdle = time.Minute
 // What a cut network lost TCP sends again at times that double, so a connection that was in use stays silent for as long
 // again after the network has healed. So when a call is not answered soon, the other server is asked for what it knows by
 // heart; when that is not answered either, the connection is broken, and gRPC makes another.
+//
+// Forwarded batches of placements have a connection of their own. They can fill it for seconds, and
+// read leases, session keepalives and single calls must not wait behind them.
 type peers struct {
 	node  *Node
 	tasks sync.WaitGroup
 	mu    sync.Mutex
-	list  map[string]*peer
+	list  map[peerKey]*peer
 	roll  *roll // that is being called; nil when none is
 	over  bool
 }
 
-// peer is the connection to one server.
+type peerKey struct {
+	server string
+	bulk   bool
+}
+
+// peer is one connection to a server.
 type peer struct {
 	server string
 	grpc   *grpc.ClientConn
 
 	mu      sync.Mutex
-	conn    net.Conn // the newest
-	checked bool     // a check is on its way
+	conn    *countingConn // the newest
+	checked bool          // a check is on its way
 }
 
-func newPeers(n *Node) *peers { return &peers{node: n, list: map[string]*peer{}} }
+func newPeers(n *Node) *peers { return &peers{node: n, list: map[peerKey]*peer{}} }
 
 // get returns the connection to a server, which is made when it is first used and again whenever it breaks.
 func (p *peers) get(server string) (*grpc.ClientConn, error) {
+	return p.connect(peerKey{server: server})
+}
+
+// forwarder is a connection to a server that sends batches of placements over the bulk connection.
+type forwarder struct {
+	*grpc.ClientConn
+	peers  *peers
+	server string
+}
+
+// Invoke makes a unary call.
+func (f forwarder) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
+	conn := f.ClientConn
+	if method == apiv1.Placements_BatchPlace_FullMethodName {
+		var err error
+		if conn, err = f.peers.connect(peerKey{f.server, true}); err != nil {
+			return status.Error(codes.Unavailable, err.Error())
+		}
+	}
+	return conn.Invoke(ctx, method, req, reply, opts...)
+}
+
+// countingConn counts the bytes that it has read.
+type countingConn struct {
+	net.Conn
+	read atomic.Uint64
+}
+
+func (c *countingConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.read.Add(uint64(n))
+	return n, err
+}
+
+func (p *peers) connect(key peerKey) (*grpc.ClientConn, error) {
+	server := key.server
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.over {
 		return nil, net.ErrClosed
 	}
-	if x := p.list[server]; x != nil {
+	if x := p.list[key]; x != nil {
 		return x.grpc, nil
 	}
 	x := &peer{server: server}
@@ -71,12 +115,13 @@ func (p *peers) get(server string) (*grpc.ClientConn, error) {
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // the port's greeting says who is who
 		grpc.WithContextDialer(func(ctx context.Context, server string) (net.Conn, error) {
 			conn, err := p.node.port.DialPeer(ctx, server)
+			if err != nil {
+				return nil, err
+			}
 			x.mu.Lock()
 			defer x.mu.Unlock()
-			if err == nil {
-				x.conn = conn
-			}
-			return conn, err
+			x.conn = &countingConn{Conn: conn}
+			return x.conn, nil
 		}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 200 * time.Millisecond},
@@ -96,11 +141,12 @@ func (p *peers) get(server string) (*grpc.ClientConn, error) {
 		return nil, err
 	}
 	x.grpc = c
-	p.list[server] = x
+	p.list[key] = x
 	return c, nil
 }
 
-// check breaks a connection on which nothing is answered.
+// check closes a connection on which nothing arrives. If the probe times out while other data
+// arrives, the connection is only busy, and check probes again.
 func (p *peers) check(x *peer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -112,11 +158,18 @@ func (p *peers) check(x *peer) {
 	x.checked = true
 	conn := x.conn
 	p.tasks.Go(func() {
-		ctx, cancel := context.WithTimeout(p.node.ctx, peerAnswer)
-		defer cancel()
-		_, err := peerv1.NewPeerClient(x.grpc).Progress(ctx, &peerv1.ProgressRequest{})
-		if status.Code(err) == codes.DeadlineExceeded {
-			_ = conn.Close()
+		for {
+			before := conn.read.Load()
+			ctx, cancel := context.WithTimeout(p.node.ctx, peerAnswer)
+			_, err := peerv1.NewPeerClient(x.grpc).Progress(ctx, &peerv1.ProgressRequest{})
+			cancel()
+			if status.Code(err) != codes.DeadlineExceeded {
+				break
+			}
+			if conn.read.Load() == before {
+				_ = conn.Close()
+				break
+			}
 		}
 		x.mu.Lock()
 		defer x.mu.Unlock()
