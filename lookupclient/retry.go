@@ -21,7 +21,7 @@ import (
 const (
 	pauseFirst, pauseMax           = 20 * time.Millisecond, 500 * time.Millisecond
 	overloadedFirst, overloadedMax = 100 * time.Millisecond, 2 * time.Second
-	// askedMax bounds what is kept of a pause that a server asks for.
+	// askedMax caps a server's retry hint. The hint of an overloaded server is capped at overloadedMax.
 	askedMax = 200 * time.Millisecond
 )
 
@@ -38,11 +38,11 @@ func newPauses() pauses {
 
 // next is how long to wait after an error: as long as the server asks for, give or take a quarter, at least.
 func (p pauses) next(e *Error) time.Duration {
-	b := p.usual
+	b, most := p.usual, askedMax
 	if errors.Is(e, ErrOverloaded) && apiv1.LateIndex(e.Metadata) == 0 {
-		b = p.overloaded
+		b, most = p.overloaded, overloadedMax
 	}
-	asked := min(e.RetryAfter, askedMax)
+	asked := min(e.RetryAfter, most)
 	if asked > 0 {
 		asked = asked*3/4 + rand.N(asked/2+1)
 	}

@@ -230,7 +230,7 @@ func (s *Server) passOn(ctx context.Context, to string, conn grpc.ClientConnInte
 	}
 	ctx, span := s.span(ctx, "forward")
 	var other peer.Peer // known when a connection takes the call
-	err = conn.Invoke(metadata.AppendToOutgoingContext(ctx, forwardedHeader, s.backend.Self().Name), method, req, resp, grpc.Peer(&other))
+	err = conn.Invoke(metadata.AppendToOutgoingContext(ctx, forwardedHeader, s.backend.Self().Name, clientHeader, clientOf(ctx)), method, req, resp, grpc.Peer(&other))
 	end(span, err, spanTo.String(to))
 	return resp, other.Addr != nil, err
 }

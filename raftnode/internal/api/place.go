@@ -83,6 +83,11 @@ func (s *Server) Place(ctx context.Context, req *apiv1.PlaceRequest) (*apiv1.Pla
 	if err != nil {
 		return nil, err
 	}
+	admitted, err := s.admission.admit(ctx, t, near, id)
+	if err != nil {
+		return nil, err
+	}
+	defer admitted.done()
 	if err := s.room(t.group.View()).refuse(id, command.Again); err != nil {
 		return nil, err
 	}
@@ -91,6 +96,7 @@ func (s *Server) Place(ctx context.Context, req *apiv1.PlaceRequest) (*apiv1.Pla
 	if err := p.propose(ctx); err != nil {
 		return nil, err
 	}
+	admitted.committed()
 	within, span := s.span(ctx, "settle")
 	v, err := p.settle(within)
 	end(span, err)
@@ -118,6 +124,15 @@ func (s *Server) BatchPlace(ctx context.Context, req *apiv1.BatchPlaceRequest) (
 	if err != nil {
 		return nil, err
 	}
+	ids := make([]placement.Identity, len(req.Identities))
+	for i, x := range req.Identities {
+		ids[i] = placement.Identity{Kind: x.GetKind(), Key: x.GetKey()}
+	}
+	admitted, err := s.admission.admit(ctx, t, near, ids...)
+	if err != nil {
+		return nil, err
+	}
+	defer admitted.done()
 	room := s.room(t.group.View())
 	results := make([]*apiv1.PlaceResult, len(req.Identities))
 	var all []*placing
@@ -146,6 +161,7 @@ func (s *Server) BatchPlace(ctx context.Context, req *apiv1.BatchPlaceRequest) (
 	if err != nil {
 		return nil, outcomeError(err)
 	}
+	admitted.committed()
 	v := t.group.View()
 	within, span := s.span(ctx, "settle")
 	defer end(span, nil)

@@ -92,7 +92,7 @@ func (r *callReservation) growTo(cost int) error {
 		}
 		// The clients of a follower get separate shares. A client that sets the header itself gains
 		// no more than by opening more connections.
-		if names := metadata.ValueFromIncomingContext(r.ctx, "berth-client"); len(names) > 0 {
+		if names := metadata.ValueFromIncomingContext(r.ctx, clientHeader); len(names) > 0 {
 			r.client += " " + names[0]
 		}
 	}

@@ -39,12 +39,13 @@ type Server struct {
 	apiv1.UnimplementedClusterServer
 	apiv1.UnimplementedSnapshotsServer
 
-	backend  Backend
-	tracer   trace.Tracer // nil: nothing is traced
-	pins     pins
-	watching *watching
-	exports  exports
-	memory   requestMemory
+	backend   Backend
+	tracer    trace.Tracer // nil: nothing is traced
+	pins      pins
+	watching  *watching
+	exports   exports
+	memory    requestMemory
+	admission *admissionControl
 
 	// stopping is closed when the server stops: sessions end, and so do the streams of events.
 	stopping chan struct{}
@@ -53,7 +54,10 @@ type Server struct {
 
 // New returns the API of a server. The tracer makes the spans of what calls wait for; nil: none.
 func New(b Backend, t trace.Tracer) *Server {
-	return &Server{backend: b, tracer: t, watching: newWatching(), exports: make(exports, exportsMax), stopping: make(chan struct{})}
+	return &Server{
+		backend: b, tracer: t, watching: newWatching(), exports: make(exports, exportsMax),
+		admission: newAdmissionControl(), stopping: make(chan struct{}),
+	}
 }
 
 // Stop ends the sessions of members and the streams of those who watch, who go to another server, and lets go of the views of
