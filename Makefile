@@ -52,7 +52,7 @@ SYSTEM_TESTS = $(shell sed -n 's/^func \(Test[A-Za-z0-9_]*\).*testing\.T.*/\1/p'
 
 test-system: ## run the tests that need root on Linux, PostgreSQL or Redis; installs what they need on Debian
 	@test "$$(uname -s) $$(id -u)" = "Linux 0" || { echo "make test-system must run as root on Linux: it creates network namespaces and mounts"; exit 1; }
-	@$(call install,command -v unshare && command -v setpriv && command -v mount,util-linux mount)
+	@$(call install,command -v unshare && command -v setpriv && command -v mount && command -v nginx,util-linux mount nginx-light)
 	@$(MAKE) --no-print-directory testdrivers
 	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
 	$(GO) test -count=1 $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '^($(SYSTEM_TESTS))$$' $(sort $(dir $(SYSTEM_FILES)))
@@ -110,7 +110,9 @@ race race-full:
 
 # Every module, and every build tag that hides tests. peers imports berth through its go.work, which go mod tidy ignores.
 MODULES = $(dir $(shell git ls-files '*go.mod'))
-TAGS   := system,determinism
+TAGS    := system,determinism
+# Programs that tests build. The pattern ./... skips them.
+TESTDATA := ./jepsen-lite/clockskew/testdata/measure .ci/compat/testdata/client
 
 lint: $(CACHE)/staticcheck ## run gofmt, vet, staticcheck and go mod tidy on all modules, and build for macOS and Windows
 	@bad=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$bad" || { echo "gofmt would change: $$bad"; exit 1; }
@@ -121,6 +123,7 @@ lint: $(CACHE)/staticcheck ## run gofmt, vet, staticcheck and go mod tidy on all
 		$(CURDIR)/$(CACHE)/staticcheck -tags $(TAGS) ./...; \
 		test -e go.work || $(GO) mod tidy -diff; \
 	); done
+	@set -e; for program in $(TESTDATA); do echo "lint $$program"; $(GO) vet $$program/*.go; $(CACHE)/staticcheck $$program/*.go; done
 	@! grep -nE '^(replace|exclude)\b' go.mod || { echo "go install refuses a go.mod with replace or exclude"; exit 1; }
 	GOOS=darwin $(GO) build ./...
 	GOOS=windows $(GO) build $$($(GO) list ./lookupclient/... | grep -v /lookuptest) # which runs servers
