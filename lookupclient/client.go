@@ -24,7 +24,7 @@ type Client struct {
 	conn   *Conn
 	api    apiv1.PlacementsClient
 	kept   *remembering // nil without a cache
-	leases leasePoller
+	leases *leasePoller
 }
 
 // Open returns a client. It connects when it is first used. Errors are those of Config.Validate.
@@ -39,7 +39,7 @@ func Open(c Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	client := &Client{conn: conn, api: apiv1.NewPlacementsClient(conn)}
+	client := &Client{conn: conn, api: apiv1.NewPlacementsClient(conn), leases: &leasePoller{}}
 	if c.Cache > 0 {
 		client.kept = newRemembering(client, c.Cache)
 	}
