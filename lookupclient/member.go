@@ -230,7 +230,7 @@ func (m *Member) Close() {
 	<-m.done
 }
 
-// LeaveError says what had not stopped when Leave had to end.
+// LeaveError names what Leave had not released when its context ended or the lease expired.
 type LeaveError struct {
 	// Left are the identities, ascending.
 	Left []placement.Identity
@@ -243,7 +243,11 @@ func (e *LeaveError) Error() string {
 	if len(e.Left) > len(first) {
 		more = " …"
 	}
-	return fmt.Sprintf("%d activations had not stopped, %v%s: %v", len(e.Left), first, more, e.Err)
+	what := "had not stopped"
+	if errors.Is(e.Err, ErrLeaseLost) {
+		what = "were not released"
+	}
+	return fmt.Sprintf("%d activations %s, %v%s: %v", len(e.Left), what, first, more, e.Err)
 }
 
 // Unwrap returns Err.

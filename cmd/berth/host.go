@@ -152,7 +152,12 @@ func (h *hosting) stay(ctx context.Context, c *lookupclient.Client, address stri
 	}
 	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.leave)
 	defer cancel()
-	return errors.Join(err, ending(m.Leave(end)))
+	left := m.Leave(end)
+	if errors.Is(left, lookupclient.ErrLeaseLost) { // everything has stopped, so the exit status stays 0
+		h.note(left.Error())
+		left = nil
+	}
+	return errors.Join(err, ending(left))
 }
 
 // held is what a member says of an activation.

@@ -80,7 +80,10 @@ func RunMember(ctx context.Context, c MemberConfig, joined func()) (err error) {
 	}
 	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 	defer cancel()
-	return m.Leave(end)
+	if err := m.Leave(end); !errors.Is(err, lookupclient.ErrLeaseLost) { // a fault may have caused that
+		return err
+	}
+	return nil
 }
 
 // summonEvery is how long it takes at most until somebody activates an identity by itself, or takes it from its owner.
