@@ -8,9 +8,11 @@ HOURS    ?= 1
 SEED     ?= 0
 CACHE    := .ci/cache
 DRIVERS  := lookupclient/fence/drivers
-# One package more at a time than there are processors: some wait for real time to pass. Those that take longest begin first.
-ATONCE   := -p $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1)
-LONGEST  := $(addprefix github.com/berth/berth/,jepsen-lite/runner lookupclient raftnode cmd/berth fsm)
+# Many tests wait for real time to pass, so run more of them concurrently than there are processors, the longest first.
+# make lint runs go vet.
+JOBS     := $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
+ATONCE   := -p $(JOBS) -parallel $(JOBS) -vet=off
+LONGEST  := $(addprefix github.com/berth/berth/,cmd/berth lookupclient raftnode jepsen-lite/runner jepsen-lite/clockskew raftnode/internal/storage fsm raftnode/lease lookupclient/lookuptest)
 ALL      = $(LONGEST) $(filter-out $(LONGEST),$(shell $(GO) list ./...))
 
 # Randomized tests take their seed from the commit, so one commit always runs the same cases. See internal/testseed.
