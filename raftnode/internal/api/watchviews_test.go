@@ -42,14 +42,19 @@ func TestWatchViews_StalledReaders(t *testing.T) {
 				t.Fatalf("no current view after %v", time.Since(start))
 			}
 		}
-		views := &w.server.watching.views
-		if len(views.list) != watchViewsMax {
-			t.Errorf("%d views are pinned", len(views.list))
+		pinned := func() int {
+			views := &w.server.watching.views
+			views.mu.Lock()
+			defer views.mu.Unlock()
+			return len(views.list)
+		}
+		if n := pinned(); n != watchViewsMax {
+			t.Errorf("%d views are pinned", n)
 		}
 		time.Sleep(pinTime)
 		synctest.Wait()
-		if len(views.list) != 0 {
-			t.Errorf("%d views did not expire", len(views.list))
+		if n := pinned(); n != 0 {
+			t.Errorf("%d views did not expire", n)
 		}
 	})
 }
