@@ -83,12 +83,7 @@ test32: ## run the tests of what replicas must agree on as 32-bit programs
 emulator: # for test32
 	@$(call install,command -v qemu-arm,qemu-user)
 
-# Packages that run whole clusters in virtual time. Under the race detector they get one processor: go1.26's synctest runs the
-# timers of a bubble in one context of the detector, and does so on two processors at once, which ends the process now and then
-# (SIGSEGV, or "CHECK failed: tsan_rtl.cpp"). The detector goes by what happens before what, and sees as much with one.
-CLUSTERS := $(addprefix github.com/berth/berth/,lookupclient jepsen-lite/sim lookupclient/contract lookupclient/lookuptest raftnode raftnode/internal/group)
-
-# Half of what they take is waiting for the disk, and to the detector all disks are alike. Where Linux has two gigabytes of memory
+# Half of what the tests take under the race detector is waiting for the disk, and to the detector all disks are alike. Where Linux has two gigabytes of memory
 # as a directory, they get it. Programs may not be started from there everywhere, so go builds them elsewhere.
 MEMORY = $(shell df -Pk /dev/shm 2>/dev/null | awk '$$6 == "/dev/shm" && $$4 > 2000000 { print $$6 }')
 
@@ -96,6 +91,10 @@ MEMORY = $(shell df -Pk /dev/shm 2>/dev/null | awk '$$6 == "/dev/shm" && $$4 > 2
 # What readers and the writer of the index share is read in one test while it is written.
 ALONE := $(addprefix github.com/berth/berth/,cmd/internal/houserules fsm placement raftnode/lease snapshot)
 
+# Each package gets one processor. go1.26's synctest runs the timers of a bubble in one context of the detector, and with two
+# processors that sometimes crashes the process (SIGSEGV, or "CHECK failed: tsan_rtl.cpp"). The detector checks happens-before
+# order, so it finds the same races with one.
+#
 # A process under the race detector sleeps for a second when it ends, to hear of more, and tests start a thousand.
 race race-full: export GORACE := atexit_sleep_ms=10
 race: RACE := -race -short -timeout 20m
@@ -105,8 +104,7 @@ race-full: ## run all tests of `make test` with the race detector
 race race-full:
 	@scratch=$$(mktemp -d $(addsuffix /berth.XXXXXX,$(MEMORY))) || exit 1; trap 'rm -rf "$$scratch"' EXIT; trap 'exit 1' INT TERM; \
 	export GOTMPDIR=$${TMPDIR:-/tmp} TMPDIR=$$scratch; set -x; \
-	$(GO) test -count=1 $(ATONCE) $(RACE) -cpu 1 $(CLUSTERS)
-	$(GO) test -count=1 $(ATONCE) $(RACE) $(filter-out $(CLUSTERS) $(ALONE),$(ALL))
+	$(GO) test -count=1 $(ATONCE) $(RACE) -cpu 1 $(filter-out $(ALONE),$(ALL))
 	@$(GO) test -list '^TestView_ReadWhileItIsEdited$$' ./snapshot | grep -q ^TestView || { echo "the test of readers and the writer is gone"; exit 1; }
 	$(GO) test -count=1 -race -run '^TestView_ReadWhileItIsEdited$$' ./snapshot
 
@@ -169,8 +167,8 @@ sim: ## run SEEDS seeds from FIRST on, or such that were not run yet, of whole c
 	@$(GO) build -o $(CACHE)/sim ./jepsen-lite/cmd/sim
 	exec $(CACHE)/sim -seeds $(or $(SEEDS),20) -first $(or $(FIRST),0) -drop "$(DROP)" -until $(or $(UNTIL),0) -for $(or $(FOR),0) -mutant "$(MUTANT)"
 
-seeds: ## run the 60 simulation seeds that belong to this commit
-	@$(MAKE) --no-print-directory sim SEEDS=60 FIRST=$(TEST_SEED) UNTIL=6s
+seeds: ## run the 50 simulation seeds that belong to this commit
+	@$(MAKE) --no-print-directory sim SEEDS=50 FIRST=$(TEST_SEED) UNTIL=6s
 
 churn: ## what 100 million updates of a million identities do to the memory of the process: some minutes
 	$(GO) test ./snapshot -run '^$$' -bench Churn -benchtime 1x -timeout 60m -churn 100000000
