@@ -126,6 +126,7 @@ func TestTracing_CommitFails_SaysSo(t *testing.T) {
 		if len(commit) != 1 || len(replicate) != 1 || commit[0].Status().Code != codes.Error || replicate[0].Status().Code != codes.Error || len(named(r, "apply")) != 0 {
 			t.Errorf("the leader is deposed: %v", r.Ended())
 		}
+		time.Sleep(time.Millisecond) // the caller is answered just before the tenure ends
 		r.Reset()
 		if _, err := l.group.Propose(within, encode(t, place("3"))); !errors.Is(err, group.ErrNotLeader) {
 			t.Fatal(err)
