@@ -105,6 +105,7 @@ func TestLockRun_TerminalIsClosed_NothingOfTheJobIsLeft(t *testing.T) {
 	signal.Notify(heard, syscall.SIGHUP) // also where the tests run under nohup
 	defer signal.Stop(heard)
 	const run = ` lock run nightly --timeout 5s -- sh -c 'trap "sleep 0.3; echo >cleaned; exit" SIGNAL; setsid sh -c "echo ready; exec sleep 1007" & while :; do sleep 0.01; done'`
+	skipWithoutSetsid(t, run)
 	for name, script := range map[string]string{
 		"it is a shell's": `"$BERTH"` + strings.Replace(run, "SIGNAL", "HUP", 1) + "; exit",
 		"it is berth's":   `exec "$BERTH"` + strings.Replace(run, "SIGNAL", "TERM", 1),

@@ -42,6 +42,7 @@ type lockJob struct {
 // newLockJob prepares a shell script that has berth in its PATH and ./work in its directory.
 func newLockJob(t *testing.T, script string) *lockJob {
 	t.Helper()
+	skipWithoutSetsid(t, script)
 	j := &lockJob{t: t, cmd: exec.Command("sh", "-c", script), exited: make(chan struct{}), ttl: time.Minute}
 	j.cmd.Dir = t.TempDir()
 	// Another test may fork while this process has the file open, and exec would fail with ETXTBSY.
@@ -339,5 +340,14 @@ func TestLockRun_Suspend(t *testing.T) {
 			j.signal(syscall.SIGTERM)
 			j.wantExclusion(143)
 		})
+	}
+}
+
+// skipWithoutSetsid skips a test whose script needs setsid(1), if that is not installed. The test
+// would otherwise wait for a process that never starts.
+func skipWithoutSetsid(t *testing.T, script string) {
+	t.Helper()
+	if _, err := exec.LookPath("setsid"); err != nil && strings.Contains(script, "setsid") {
+		t.Skip("needs setsid of util-linux")
 	}
 }

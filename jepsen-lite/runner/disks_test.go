@@ -1,14 +1,11 @@
 package runner
 
 import (
-	"bytes"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 
-	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/lossyfs"
 	"github.com/berth/berth/jepsen-lite/nemesis"
 	"github.com/berth/berth/jepsen-lite/procs"
@@ -67,39 +64,6 @@ func TestWorker_EndedByItself_NamesWhatItsDiskDid(t *testing.T) {
 		if got := w.mayEnd(); got != x.want {
 			t.Errorf("it says %q, its disk did %q, excused %t: %t", x.log, x.blamed, x.excused, got)
 		}
-	}
-}
-
-// A server that the power loss ends before the kill does, since what it synced failed, has not crashed: another disk may answer late.
-func TestCluster_PowerLoss_ServerEndsBeforeItIsKilled_IsNoCrash(t *testing.T) {
-	site := procs.OpenMachine()
-	defer site.Close()
-	dir := t.TempDir()
-	off := filepath.Join(dir, "off")
-	disk, err := lossyfs.Start([]string{"sh", "-c", "echo {}; while read request; do touch " + off + "; sleep 0.3; echo {}; done"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = disk.Close() }()
-	var b bytes.Buffer
-	rec := history.NewRecorder(&b, func() int64 { return 0 })
-	k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
-	w := &worker{kind: "server", polite: true, Process: &procs.Process{Config: procs.Config{
-		Name: "s1", Args: []string{"sh", "-c", "while [ ! -e " + off + " ]; do sleep 0.01; done; exit 70"}, Log: filepath.Join(dir, "stdout.log"), Site: site,
-	}}}
-	k.mu.servers = []*server{{worker: w, disk: disk}}
-	if err := k.launch(w); err != nil {
-		t.Fatal(err)
-	}
-	if err := k.PowerLoss([]string{"s1"}, 0, 1); err != nil {
-		t.Error(err)
-	}
-	k.watchers.Wait()
-	if err := rec.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if !strings.Contains(b.String(), `"what":"exit","status":"exit status 70"`) {
-		t.Errorf("it ended otherwise:\n%s", b.String())
 	}
 }
 

@@ -3,13 +3,18 @@
 package runner
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/lossyfs"
+	"github.com/berth/berth/jepsen-lite/procs"
 )
 
 // What is in a host's namespace and about to end, as a thread is for a moment after its goroutine, was not left behind.
@@ -58,5 +63,38 @@ func TestLeaks_DiskThatIsMounted_IsCounted(t *testing.T) {
 	}
 	if l := before.since(r); l.Mounts != 0 {
 		t.Errorf("when it is closed: %+v", l)
+	}
+}
+
+// A server that the power loss ends before the kill does, since what it synced failed, has not crashed: another disk may answer late.
+func TestCluster_PowerLoss_ServerEndsBeforeItIsKilled_IsNoCrash(t *testing.T) {
+	site := procs.OpenMachine()
+	defer site.Close()
+	dir := t.TempDir()
+	off := filepath.Join(dir, "off")
+	disk, err := lossyfs.Start([]string{"sh", "-c", "echo {}; while read request; do touch " + off + "; sleep 0.3; echo {}; done"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = disk.Close() }()
+	var b bytes.Buffer
+	rec := history.NewRecorder(&b, func() int64 { return 0 })
+	k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
+	w := &worker{kind: "server", polite: true, Process: &procs.Process{Config: procs.Config{
+		Name: "s1", Args: []string{"sh", "-c", "while [ ! -e " + off + " ]; do sleep 0.01; done; exit 70"}, Log: filepath.Join(dir, "stdout.log"), Site: site,
+	}}}
+	k.mu.servers = []*server{{worker: w, disk: disk}}
+	if err := k.launch(w); err != nil {
+		t.Fatal(err)
+	}
+	if err := k.PowerLoss([]string{"s1"}, 0, 1); err != nil {
+		t.Error(err)
+	}
+	k.watchers.Wait()
+	if err := rec.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(b.String(), `"what":"exit","status":"exit status 70"`) {
+		t.Errorf("it ended otherwise:\n%s", b.String())
 	}
 }
