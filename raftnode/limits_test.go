@@ -146,6 +146,9 @@ func TestListMembers_PagesFit(t *testing.T) {
 		}) {
 			want = append(want, uint64(r.Incarnation))
 		}
+		for ofOneName := range slices.Chunk(want, 8) {
+			slices.Sort(ofOneName) // two entries in flight can commit in either order
+		}
 		conn := strictConn(t, c, c.Servers[0])
 		defer conn.Close()
 		api, pages := apiv1.NewMembersClient(conn), 0
