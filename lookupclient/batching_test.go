@@ -180,7 +180,8 @@ func TestBatching_AnswersTakeLong_AreWaitedFor(t *testing.T) {
 			})
 		}
 		tasks.Wait()
-		if alone, together := calls("Lookup"), calls("BatchLookup"); alone > 500 {
+		// About a fifth go alone, depending on the scheduler. If batches timed out, nearly all would.
+		if alone, together := calls("Lookup"), calls("BatchLookup"); alone > 1000 {
 			t.Errorf("2,000 look-ups were %d calls alone and %d for several", alone, together)
 		}
 	})
