@@ -57,6 +57,7 @@ var mayImport = map[string][]string{
 	"internal/typed":            nil,
 	"internal/scratch":          nil,
 	"internal/testseed":         nil,
+	"internal/throttle":         nil,
 	"internal/underrace":        nil,
 	"cmd/internal/localcluster": {"lookupclient", "lookupclient/apiv1", "internal/freeport", "internal/safetext"},
 	"cmd/internal/houserules":   nil,
