@@ -195,8 +195,11 @@ faults: ## break clusters for some minutes: SEEDS new ones, or 200, of the simul
 	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=$(or $(SEEDS),200) UNTIL=12s,\
 		$(GO) test -count=1 -tags system -v -run '^(TestRun_Processes_KilledAndStopped_Passes|TestRun_Hosts_CutOff_Passes)$$' ./jepsen-lite/runner)
 
-mutants: ## show that the fault tests find berths that are broken on purpose: some twenty-five minutes, root, Linux; or SAMPLE of them, or ONLY some
-	$(GO) run ./jepsen-lite/cmd/mutants -store .ci/faults $(if $(SAMPLE)$(ONLY),-sample $(or $(SAMPLE),0) -only "$(ONLY)" -table jepsen-lite/README.md,-write jepsen-lite/README.md)
+# Each mutant starts with the simulation seed that detected it last time. A full run updates the file.
+MUTANT_SEEDS := jepsen-lite/mutants/seeds.json
+
+mutants: ## check that the fault tests detect deliberate bugs: about 25 minutes, root, Linux; SAMPLE=n or ONLY=names runs fewer
+	$(GO) run ./jepsen-lite/cmd/mutants -store .ci/faults -table $(MUTANT_SEEDS) $(if $(SAMPLE)$(ONLY),-sample $(or $(SAMPLE),0) -only "$(ONLY)",-write $(MUTANT_SEEDS))
 
 verify: ## run what CI runs: about 15 minutes, root, Linux
 	.ci/run

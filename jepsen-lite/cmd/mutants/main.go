@@ -27,17 +27,17 @@ func main() {
 	flag.Uint64Var(&h.seeds, "seeds", 3, "how many seeds of a scenario with real processes a mutant may survive")
 	flag.Uint64Var(&h.simulated, "simulated", 0, "how many seeds of the simulation; 0 for each one's own number")
 	flag.IntVar(&h.sample, "sample", 0, "how many to try at most of those that must be found, and can be on this machine, in turn: see turnsADay; 0 for all")
-	table := flag.String("table", "", "a file that has the table: the seed that found a mutant before is the first")
+	table := flag.String("table", "", "seed file to read; each mutant starts with its recorded seed")
 	only := flag.String("only", "", "the mutants to try, with commas between them; none is the berth without a fault")
 	scenario := flag.String("scenario", "", "the scenario to try them with, or sim; empty for each one's own")
-	write := flag.String("write", "", "a file that has the table: what was found is written into it")
+	write := flag.String("write", "", "seed file to update with the seeds that detect the mutants")
 	flag.Parse()
 	h.processes = runsProcesses()
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, cancel) // a second signal ends the process at once
 	var err error
 	if *table != "" {
-		h.known, err = seedsOfTable(*table)
+		h.known, err = readSeeds(*table)
 	}
 	var rows []row
 	if err == nil {
@@ -45,7 +45,7 @@ func main() {
 		err = errors.Join(err, printTable(rows))
 	}
 	if *write != "" && rows != nil {
-		err = errors.Join(err, writeTable(*write, rows))
+		err = errors.Join(err, updateSeeds(*write, rows))
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "mutants:", err)

@@ -1,0 +1,53 @@
+package main
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/berth/berth/jepsen-lite/mutants"
+)
+
+// A new mutant must be run once. To record its seed, pass -only NAME -write with the seed file.
+func TestSeedFile_MatchesMutants(t *testing.T) {
+	seeds, err := readSeeds("../../mutants/seeds.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range mutants.All() {
+		seed, budget := seeds[m.Name], cmp.Or(m.Seeds, mutants.SeedsDefault)
+		delete(seeds, m.Name)
+		if m.Scenario == "" && m.Test == "" && m.Gap == "" && (seed == 0 || seed > budget) {
+			t.Errorf("%s has seed %d, want 1 to %d", m.Name, seed, budget)
+		}
+	}
+	for name := range seeds {
+		t.Errorf("%s has a seed but is not a mutant", name)
+	}
+}
+
+func TestUpdateSeeds(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "seeds.json")
+	if err := os.WriteFile(path, []byte(`{"stale-reads": 1, "removed": 1, "no-wait": 6, "no-stretch": 4}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	result := func(name, scenario, checker string, seed uint64) row {
+		return row{Mutant: mutants.Mutant{Name: name, Scenario: scenario}, found: found{checker: checker, seed: seed}}
+	}
+	if err := updateSeeds(path, []row{
+		result("stale-reads", simulation, "order", 2),
+		result("no-stretch", simulation, "", 72),
+		result("no-sync", "power-loss", "run", 1),
+		result(unbroken.Name, simulation, "order", 3),
+	}); err != nil {
+		t.Fatal(err)
+	}
+	const want = "{\n\t\"no-stretch\": 4,\n\t\"no-wait\": 6,\n\t\"stale-reads\": 2\n}\n"
+	if got, err := os.ReadFile(path); err != nil || string(got) != want {
+		t.Errorf("got %q, %v; want %q", got, err, want)
+	}
+	if _, err := readSeeds("main.go"); err == nil {
+		t.Error("a file that is not a seed file was accepted")
+	}
+}
