@@ -6,10 +6,10 @@ import "time"
 
 var started = time.Now()
 
-// Clock returns a clock that counts nanoseconds from the moment start on, which Now has given.
+// Clock returns a clock that counts nanoseconds since start, a value of [Now].
 func Clock(start int64) func() int64 {
 	return func() int64 { return Now() - start }
 }
 
-// Now is the process's monotonic clock in nanoseconds.
+// Now returns the process's monotonic clock in nanoseconds.
 func Now() int64 { return int64(time.Since(started)) }

@@ -5,12 +5,13 @@ import (
 	"fmt"
 )
 
-// Format is the number of the newest form of a history that this package writes, and reads with all before it.
+// Format is the version of the file format that this package writes. It also reads all earlier
+// versions.
 const Format = 8
 
-// Event is one line: the moment and what happened there, which is one of the other fields.
+// Event is one line of a history. Exactly one field besides At is set.
 type Event struct {
-	// At is the moment in nanoseconds since the run's beginning.
+	// At is the time of the event, in nanoseconds since the start of the run.
 	At int64 `json:"at"`
 
 	Run      *Run      `json:"run,omitempty"`
@@ -32,13 +33,13 @@ type Event struct {
 	End      *End      `json:"end,omitempty"`
 }
 
-// body is what can stand in an event.
+// body is the payload of an event.
 type body interface{ validate() error }
 
-// body returns the one thing that the event says, and how many things it says.
+// body returns the event's payload and the number of payload fields that are set.
 func (e *Event) body() (b body, n int) {
-	take := func(there bool, x body) {
-		if there {
+	take := func(present bool, x body) {
+		if present {
 			b = x
 			n++
 		}
@@ -63,48 +64,49 @@ func (e *Event) body() (b body, n int) {
 	return b, n
 }
 
-// Validate reports the first rule that the event breaks.
+// Validate returns an error for the first rule that the event violates.
 func (e *Event) Validate() error {
 	b, n := e.body()
 	switch {
 	case n != 1:
-		return fmt.Errorf("it says %d things, and one line says one", n)
+		return fmt.Errorf("event has %d payload fields: must have exactly one", n)
 	case e.At < 0:
-		return errors.New("its moment is before the run's beginning")
+		return errors.New("timestamp is before the start of the run")
 	}
 	return b.validate()
 }
 
-// textBytesMax is the length of the longest text in an event, and listMax that of the longest list.
+// textBytesMax and listMax limit the length of a string and of a list in an event.
 const textBytesMax, listMax = 4096, 1024
 
-// texts reports the first text that is too long. They come in pairs: what it is, and the text.
-func texts(pairs ...string) error {
+// checkLengths returns an error for the first string that is too long. The arguments are pairs of
+// field name and value.
+func checkLengths(pairs ...string) error {
 	for i := 0; i < len(pairs); i += 2 {
 		if n := len(pairs[i+1]); n > textBytesMax {
-			return fmt.Errorf("%s has %d bytes, at most %d are allowed", pairs[i], n, textBytesMax)
+			return fmt.Errorf("%s has %d bytes: must have at most %d", pairs[i], n, textBytesMax)
 		}
 	}
 	return nil
 }
 
-// list reports a list that is too long, or a text in it.
-func list(what string, l []string) error {
+// checkList returns an error if the list, or a string in it, is too long.
+func checkList(what string, l []string) error {
 	if len(l) > listMax {
-		return fmt.Errorf("%s: there are %d, at most %d are allowed", what, len(l), listMax)
+		return fmt.Errorf("%s has %d entries: must have at most %d", what, len(l), listMax)
 	}
 	for _, s := range l {
-		if err := texts(what, s); err != nil {
+		if err := checkLengths(what, s); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// named reports a name that is missing or too long.
-func named(what, s string) error {
+// checkRequired returns an error if s is empty or too long.
+func checkRequired(what, s string) error {
 	if s == "" {
 		return fmt.Errorf("%s is missing", what)
 	}
-	return texts(what, s)
+	return checkLengths(what, s)
 }

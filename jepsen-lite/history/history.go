@@ -9,45 +9,46 @@ import (
 	"slices"
 )
 
-// Outcome says how an operation ended.
+// Outcome is how an operation ended.
 type Outcome uint8
 
-// The outcomes.
+// The outcomes of an operation.
 const (
-	// OutcomeUnknown: it may have happened, or may yet.
+	// OutcomeUnknown means that the operation may have taken effect, or still may.
 	OutcomeUnknown Outcome = iota
-	// OutcomeOK: it happened.
+	// OutcomeOK means that the operation took effect.
 	OutcomeOK
-	// OutcomeFail: it certainly changed nothing.
+	// OutcomeFail means that the operation definitely changed nothing.
 	OutcomeFail
 )
 
-// String is the outcome's word.
+// String returns "unknown", "ok" or "fail".
 func (o Outcome) String() string { return [...]string{"unknown", "ok", "fail"}[o] }
 
-// Never is the end of an operation that was not answered.
+// Never is the end time of an operation that has no result.
 const Never = math.MaxInt64
 
-// Op is one operation from its call to its answer.
+// Op is one operation: an invocation joined with its result.
 type Op struct {
 	Call
-	// Begin and End are the moments of call and answer; Never for an operation without an answer.
+	// Begin and End are the times of the invocation and the result. End is [Never] if there is no
+	// result.
 	Begin, End int64
 	Outcome    Outcome
-	// Answer is what was answered; the zero value, but for the number, when nothing was.
+	// Answer is the result. If there is none, only its Op field is set.
 	Answer Answer
 }
 
-// Timed is something with its moment.
+// Timed is a value with its timestamp.
 type Timed[T any] struct {
 	At int64
 	V  T
 }
 
-// History is a whole history, each kind of event in the order of time.
+// History is a loaded history. Each slice is sorted by time.
 type History struct {
 	Run       Run
-	Ops       []Op // by Begin
+	Ops       []Op // sorted by Begin
 	Holds     []Timed[Hold]
 	Writes    []Timed[Write]
 	Watches   []Timed[Watch]
@@ -59,15 +60,15 @@ type History struct {
 	Restored  []Timed[Restored]
 	Usages    []Timed[Usage]
 	Leaks     []Timed[Leaks]
-	// End is the last line of a run that came to its end; nil when the history was broken off.
+	// End is the last event of a completed run. It is nil if the run was interrupted.
 	End *Timed[End]
-	// Last is the moment of the last event.
+	// Last is the time of the last event.
 	Last int64
-	// Torn says that the last line was not whole.
+	// Torn reports whether the last line was incomplete.
 	Torn bool
 }
 
-// Open reads a history from a file.
+// Open loads a history from a file.
 func Open(path string) (*History, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -81,20 +82,21 @@ func Open(path string) (*History, error) {
 	return h, nil
 }
 
-// Load reads a history. Errors are those of Read, and ErrOrder in a *LineError.
+// Load reads a history from r. It returns the errors of [Read], or [ErrOrder] in a [*LineError].
 func Load(r io.Reader, limits Limits) (*History, error) {
 	h := &History{}
-	l := loading{History: h, open: map[uint64]int{}}
+	l := loader{History: h, open: map[uint64]int{}}
 	var err error
-	if h.Torn, err = Read(r, limits, l.take); err != nil {
+	if h.Torn, err = Read(r, limits, l.add); err != nil {
 		return nil, err
 	}
 	h.sort()
 	return h, nil
 }
 
-// FinalServers are the servers of the cluster at the end: those that the run began with and those that were started later,
-// without those that were taken out, also when one of these was started once more: no name is used twice.
+// FinalServers returns the servers in the cluster at the end of the run: the initial servers plus
+// those started later, minus those removed. A removed server does not count even if it was
+// restarted afterwards, because server names are never reused.
 func (h *History) FinalServers() []string {
 	list := slices.Clone(h.Run.Servers)
 	for _, p := range h.Processes {
@@ -107,10 +109,11 @@ func (h *History) FinalServers() []string {
 	})
 }
 
-// FromEvents makes a history of events, of which the first is that of the run. Errors are those of Load.
+// FromEvents builds a history from events, the first of which must be the run event. It returns the
+// same errors as [Load].
 func FromEvents(events []Event) (*History, error) {
 	h := &History{}
-	l := loading{History: h, open: map[uint64]int{}}
+	l := loader{History: h, open: map[uint64]int{}}
 	for i := range events {
 		e := &events[i]
 		err := e.Validate()
@@ -118,7 +121,7 @@ func FromEvents(events []Event) (*History, error) {
 			err = ErrNotAHistory
 		}
 		if err == nil {
-			err = l.take(i+1, e)
+			err = l.add(i+1, e)
 		}
 		if err != nil {
 			return nil, &LineError{i + 1, err}
@@ -128,31 +131,31 @@ func FromEvents(events []Event) (*History, error) {
 	return h, nil
 }
 
-// loading is a history that is being read.
-type loading struct {
+// loader builds a History one event at a time.
+type loader struct {
 	*History
-	open map[uint64]int // operations by number: their place in Ops, or answered
+	open map[uint64]int // operation number to index in Ops, or answered
 }
 
 func timed[T any](e *Event, v *T) Timed[T] { return Timed[T]{e.At, *v} }
 
-func (l *loading) take(line int, e *Event) error {
+func (l *loader) add(line int, e *Event) error {
 	l.Last = max(l.Last, e.At)
 	switch {
 	case e.Run != nil:
 		l.Run = *e.Run
 	case e.Invoke != nil:
 		if _, ok := l.open[e.Invoke.Op]; ok {
-			return &LineError{line, fmt.Errorf("%w: %d is begun twice", ErrOrder, e.Invoke.Op)}
+			return &LineError{line, fmt.Errorf("%w: operation %d is invoked twice", ErrOrder, e.Invoke.Op)}
 		}
 		l.open[e.Invoke.Op] = len(l.Ops)
 		l.Ops = append(l.Ops, Op{Call: *e.Invoke, Begin: e.At, End: Never, Answer: Answer{Op: e.Invoke.Op}})
 	case e.OK != nil:
-		return l.answer(line, e.At, OutcomeOK, e.OK)
+		return l.addResult(line, e.At, OutcomeOK, e.OK)
 	case e.Fail != nil:
-		return l.answer(line, e.At, OutcomeFail, e.Fail)
+		return l.addResult(line, e.At, OutcomeFail, e.Fail)
 	case e.Unknown != nil:
-		return l.answer(line, e.At, OutcomeUnknown, e.Unknown)
+		return l.addResult(line, e.At, OutcomeUnknown, e.Unknown)
 	case e.Hold != nil:
 		l.Holds = append(l.Holds, timed(e, e.Hold))
 	case e.Write != nil:
@@ -182,42 +185,43 @@ func (l *loading) take(line int, e *Event) error {
 	return nil
 }
 
-// answered marks an operation in loading.open that has its answer.
+// answered marks an operation in loader.open that already has a result.
 const answered = -1
 
-func (l *loading) answer(line int, at int64, outcome Outcome, a *Answer) error {
-	place, ok := l.open[a.Op]
+func (l *loader) addResult(line int, at int64, outcome Outcome, a *Answer) error {
+	index, ok := l.open[a.Op]
 	switch {
 	case !ok:
-		return &LineError{line, fmt.Errorf("%w: %d is answered before it is begun", ErrOrder, a.Op)}
-	case place == answered:
-		return &LineError{line, fmt.Errorf("%w: %d is answered twice", ErrOrder, a.Op)}
+		return &LineError{line, fmt.Errorf("%w: operation %d has a result but no earlier invocation", ErrOrder, a.Op)}
+	case index == answered:
+		return &LineError{line, fmt.Errorf("%w: operation %d has two results", ErrOrder, a.Op)}
 	}
-	op := &l.Ops[place]
+	op := &l.Ops[index]
 	if at < op.Begin {
-		return &LineError{line, fmt.Errorf("%w: %d ends at %d and begins at %d", ErrOrder, a.Op, at, op.Begin)}
+		return &LineError{line, fmt.Errorf("%w: operation %d ends at %d, before it begins at %d", ErrOrder, a.Op, at, op.Begin)}
 	}
 	l.open[a.Op] = answered
 	op.End, op.Outcome, op.Answer = at, outcome, *a
 	return nil
 }
 
-func byTime[T any](list []Timed[T]) {
+func sortByTime[T any](list []Timed[T]) {
 	slices.SortStableFunc(list, func(a, b Timed[T]) int { return cmp.Compare(a.At, b.At) })
 }
 
-// sort puts everything in the order of time: recorders stamp an event before they write it.
+// sort orders all events by time. File order can differ, because a recorder stamps an event before
+// it takes the lock to append it.
 func (h *History) sort() {
 	slices.SortStableFunc(h.Ops, func(a, b Op) int { return cmp.Compare(a.Begin, b.Begin) })
-	byTime(h.Holds)
-	byTime(h.Writes)
-	byTime(h.Watches)
-	byTime(h.Servers)
-	byTime(h.Digests)
-	byTime(h.Faults)
-	byTime(h.Processes)
-	byTime(h.Phases)
-	byTime(h.Restored)
-	byTime(h.Usages)
-	byTime(h.Leaks)
+	sortByTime(h.Holds)
+	sortByTime(h.Writes)
+	sortByTime(h.Watches)
+	sortByTime(h.Servers)
+	sortByTime(h.Digests)
+	sortByTime(h.Faults)
+	sortByTime(h.Processes)
+	sortByTime(h.Phases)
+	sortByTime(h.Restored)
+	sortByTime(h.Usages)
+	sortByTime(h.Leaks)
 }

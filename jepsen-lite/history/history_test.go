@@ -19,9 +19,9 @@ import (
 	"time"
 )
 
-var update = flag.Bool("update", false, "write the golden file anew")
+var update = flag.Bool("update", false, "rewrite the golden file")
 
-// everything has an event of each type, with each field.
+// everything returns events that together cover every type and every field.
 func everything() []Event {
 	return []Event{
 		{Run: &Run{
@@ -84,7 +84,7 @@ func decode(r io.Reader) (events []Event, torn bool, err error) {
 	return events, torn, err
 }
 
-// The bytes of the newest format are those of the golden file, for ever.
+// The encoding of the newest format must never differ from the golden file.
 func TestAppend_Golden_SameBytes(t *testing.T) {
 	const golden = "testdata/history-8.jsonl"
 	got := encode(t, everything())
@@ -106,7 +106,7 @@ func TestAppend_Golden_SameBytes(t *testing.T) {
 	}
 }
 
-// What older formats wrote is read for ever.
+// Every older format stays readable.
 func TestRead_OldFormats_AreRead(t *testing.T) {
 	for format := 1; format < Format; format++ {
 		b, err := os.ReadFile(fmt.Sprintf("testdata/history-%d.jsonl", format))
@@ -141,7 +141,7 @@ func TestRead_OldFormats_AreRead(t *testing.T) {
 	}
 }
 
-// The golden file has each field of each event, so that a field that is renamed is noticed.
+// The golden file covers every field of every event, so that renaming a field fails a test.
 func TestEverything_EachField_IsSet(t *testing.T) {
 	seen := map[string]bool{}
 	var walk func(path string, v reflect.Value)
@@ -164,7 +164,7 @@ func TestEverything_EachField_IsSet(t *testing.T) {
 		walk("", reflect.ValueOf(e))
 	}
 	for path, set := range seen {
-		// The three answers share a type, and each field is set in one of them.
+		// The three results share a type. It is enough if one of them sets the field.
 		if _, field, answer := strings.Cut(path, "."); answer && !set {
 			for _, of := range []string{"OK", "Fail", "Unknown"} {
 				if _, f, _ := strings.Cut(field, "."); seen["."+of+"."+f] {
@@ -231,7 +231,7 @@ func TestRead_BadInput_NamesTheLine(t *testing.T) {
 	}
 }
 
-// A history is cut anywhere in its last line: that line is lost and nothing else.
+// If a history is truncated anywhere in its last line, only that line is lost.
 func TestLoad_TornAnywhere_LosesTheLastLine(t *testing.T) {
 	b := encode(t, everything())
 	last := bytes.LastIndexByte(b[:len(b)-1], '\n') + 1
@@ -290,8 +290,8 @@ func TestRecorder_ManyAtOnce_NothingIsLost(t *testing.T) {
 	if err := r.Close(); err != nil {
 		t.Errorf("closed again: %v", err)
 	}
-	// The first line is written first; the others are in any order, and Load sorts them. An answer is never before its call,
-	// since a client records it after.
+	// The run event is written first. The other events may be in any order, and Load sorts them. A
+	// result never precedes its invocation, because the client records it later.
 	h, err := Load(&b, Limits{})
 	if err != nil || len(h.Ops) != clients*each {
 		t.Fatalf("%d operations, %v", len(h.Ops), err)
@@ -303,7 +303,7 @@ func TestRecorder_ManyAtOnce_NothingIsLost(t *testing.T) {
 	}
 }
 
-// What is recorded is on its way to the file soon, also when nothing follows; virtual time is taken as it is.
+// An event is flushed promptly even if no other event follows. This also works in virtual time.
 func TestRecorder_NothingFollows_WrittenSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b lockedBuffer
@@ -311,10 +311,10 @@ func TestRecorder_NothingFollows_WrittenSoon(t *testing.T) {
 		r := NewRecorder(&b, func() int64 { return int64(time.Since(start)) })
 		time.Sleep(time.Second)
 		r.Record(Event{Run: &Run{Format: 1, Scenario: "x"}})
-		time.Sleep(flushEvery)
+		time.Sleep(flushInterval)
 		synctest.Wait()
 		if got, want := b.String(), `{"at":1000000000,"run":{"format":1,"scenario":"x","seed":0}}`+"\n"; got != want {
-			t.Errorf("after %v: %q, want %q", flushEvery, got, want)
+			t.Errorf("after %v: %q, want %q", flushInterval, got, want)
 		}
 		if err := r.Close(); err != nil {
 			t.Error(err)
@@ -322,7 +322,8 @@ func TestRecorder_NothingFollows_WrittenSoon(t *testing.T) {
 	})
 }
 
-// What is asked of a server is in the history before it is asked: who is killed while it asks leaves no request that nobody has made.
+// Invoke returns only after the invocation is written, so a killed client leaves no request that is
+// missing from the history.
 func TestRecorder_Invoke_ReturnsWhenItIsWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &slowWriter{gate: make(chan struct{})}
@@ -351,7 +352,7 @@ func TestRecorder_Invoke_ReturnsWhenItIsWritten(t *testing.T) {
 	})
 }
 
-// Who asks does not wait for a history that can't be written.
+// Invoke does not block forever if the history cannot be written.
 func TestRecorder_Invoke_DiskIsFull_Returns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewRecorder(&fullDisk{}, func() int64 { return 0 })
@@ -382,7 +383,7 @@ func (b *lockedBuffer) String() string {
 	return b.Buffer.String()
 }
 
-// slowWriter lets a write go when it is told to.
+// slowWriter blocks each write until its gate allows it.
 type slowWriter struct {
 	gate  chan struct{}
 	bytes atomic.Int64
@@ -394,7 +395,7 @@ func (w *slowWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// A disk that hangs makes whoever records wait, and the memory stays bounded.
+// If the disk hangs, Record blocks and memory stays bounded.
 func TestRecorder_DiskHangs_MemoryIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &slowWriter{gate: make(chan struct{})}
@@ -411,7 +412,7 @@ func TestRecorder_DiskHangs_MemoryIsBounded(t *testing.T) {
 		}()
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		// What waits, and what the write that hangs has taken.
+		// One full buffer is pending, and another is in the blocked write.
 		if got := recorded.Load() * textBytesMax; got > 2*bufferBytesMax {
 			t.Errorf("%d bytes are in memory, at most %d are wanted", got, 2*bufferBytesMax)
 		}
@@ -468,9 +469,10 @@ func TestRecorder_BadEvent_IsAnError(t *testing.T) {
 	}
 }
 
-// A process that is killed leaves whole lines, but for the last one, and loses only what was recorded in the last moment.
+// A killed process leaves only whole lines, except for the last, and loses only its most recent
+// events.
 func TestRecorder_Killed_LinesAreWhole(t *testing.T) {
-	if child := os.Getenv("HISTORY_CHILD"); child != "" { // before it makes a directory of its own, which would stay
+	if child := os.Getenv("HISTORY_CHILD"); child != "" { // before t.TempDir, which the killed child would leak
 		recordForEver(child)
 	}
 	path := filepath.Join(t.TempDir(), "history.jsonl")
@@ -483,7 +485,8 @@ func TestRecorder_Killed_LinesAreWhole(t *testing.T) {
 	if err := command.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := io.ReadFull(out, make([]byte, 1)); err != nil { // it says when it has recorded a lot
+	// the child signals when it has recorded many events
+	if _, err := io.ReadFull(out, make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
 	if err := command.Process.Kill(); err != nil {
@@ -501,7 +504,7 @@ func TestRecorder_Killed_LinesAreWhole(t *testing.T) {
 	}
 }
 
-// recordForEver is the process that is killed.
+// recordForEver is the body of the child process that gets killed.
 func recordForEver(path string) {
 	f, err := os.Create(path)
 	if err != nil {
@@ -569,7 +572,7 @@ func FuzzRead(f *testing.F) {
 		again := []byte(nil)
 		for i := range events {
 			if again, err = Append(again, &events[i]); errors.Is(err, ErrLineTooLong) {
-				return // escapes are longer than what was read
+				return // escaping made the line longer than the input
 			} else if err != nil {
 				t.Fatalf("event %d was read and cannot be written: %v", i, err)
 			}

@@ -7,25 +7,26 @@ import (
 	"slices"
 )
 
-// Merge writes one history of several, which have one clock: the run, the operations and the end are those of the first. What
-// the others say of runs and ends is left out, and their operations, streams and faults are given numbers of their own. One of
-// the others may be empty, as a process leaves it that was killed early. Errors are those of Read, and of w.
+// Merge combines histories that share a clock and writes the result to w. The run and end events
+// come from first; those of the other histories are dropped. Operations, streams and faults of the
+// other histories are renumbered so that numbers stay unique. Any of the others may be empty, which
+// happens if a process is killed early. Merge returns the errors of [Read] and of w.
 func Merge(w io.Writer, limits Limits, first io.Reader, others ...io.Reader) error {
 	var events []Event
-	var most numbers
-	var begun *Event
+	var highest maxIDs
+	var header *Event
 	for i, r := range append([]io.Reader{first}, others...) {
-		base := most
+		base := highest
 		_, err := Read(r, limits, func(_ int, e *Event) error {
 			switch {
 			case i > 0 && (e.Run != nil || e.End != nil):
 				return nil
 			case e.Run != nil:
-				begun = e
+				header = e
 				return nil
 			}
 			e.renumber(base)
-			most.take(e)
+			highest.observe(e)
 			events = append(events, *e)
 			return nil
 		})
@@ -38,7 +39,7 @@ func Merge(w io.Writer, limits Limits, first io.Reader, others ...io.Reader) err
 	}
 	slices.SortStableFunc(events, func(a, b Event) int { return cmp.Compare(a.At, b.At) })
 	var b []byte
-	for _, e := range append([]Event{*begun}, events...) {
+	for _, e := range append([]Event{*header}, events...) {
 		var err error
 		if b, err = Append(b, &e); err != nil {
 			return err
@@ -54,10 +55,10 @@ func Merge(w io.Writer, limits Limits, first io.Reader, others ...io.Reader) err
 	return err
 }
 
-// numbers are the largest that were given so far.
-type numbers struct{ op, stream, fault uint64 }
+// maxIDs holds the highest operation, stream and fault numbers seen so far.
+type maxIDs struct{ op, stream, fault uint64 }
 
-func (n *numbers) take(e *Event) {
+func (n *maxIDs) observe(e *Event) {
 	switch {
 	case e.Invoke != nil:
 		n.op = max(n.op, e.Invoke.Op)
@@ -68,8 +69,8 @@ func (n *numbers) take(e *Event) {
 	}
 }
 
-// renumber puts the event's number behind those that were given.
-func (e *Event) renumber(base numbers) {
+// renumber adds the matching field of base to the event's operation, stream or fault number.
+func (e *Event) renumber(base maxIDs) {
 	switch {
 	case e.Invoke != nil:
 		e.Invoke.Op += base.op

@@ -9,18 +9,20 @@ import (
 	"io"
 )
 
-// EventsMax is the number of events of the longest history that Read takes.
+// EventsMax is the default limit on the number of events in a history.
 const EventsMax = 50_000_000
 
-// Limits bound what Read takes.
+// Limits bounds the input that [Read] accepts.
 type Limits struct {
-	// Events is the number of lines. Default EventsMax.
+	// Events is the maximum number of lines. Zero means [EventsMax].
 	Events int
 }
 
-// Read gives the events of a history one by one to f, in the order of the file, and ends at f's first error, which it
-// returns. torn says that the last line was not whole, as a process leaves it that is killed: it is left out. Any other error is
-// a *LineError, or that of r.
+// Read calls f for each event in file order. If f returns an error, Read stops and returns it. Any
+// other error is a [*LineError] or comes from r.
+//
+// torn reports whether the last line was incomplete, which happens if the writer was killed. Read
+// skips such a line.
 func Read(r io.Reader, limits Limits, f func(line int, e *Event) error) (torn bool, err error) {
 	if limits.Events == 0 {
 		limits.Events = EventsMax
@@ -32,7 +34,7 @@ func Read(r io.Reader, limits Limits, f func(line int, e *Event) error) (torn bo
 		case errors.Is(err, bufio.ErrBufferFull):
 			return false, &LineError{n, ErrLineTooLong}
 		case errors.Is(err, io.EOF):
-			if n == 1 { // perhaps a torn first line
+			if n == 1 { // possibly a torn first line
 				return false, &LineError{1, ErrEmpty}
 			}
 			return len(line) > 0, nil
@@ -51,10 +53,11 @@ func Read(r io.Reader, limits Limits, f func(line int, e *Event) error) (torn bo
 	}
 }
 
-// parse reads one line.
+// parse decodes and validates one line.
 func parse(line []byte, e *Event, first bool) error {
 	if first {
-		// What a newer version wrote is told as that, and not as what this one does not understand of it.
+		// Check the version first, so that a newer history is reported as such and not as having
+		// unknown fields.
 		var peek struct{ Run *struct{ Format int } }
 		if err := json.Unmarshal(line, &peek); err != nil || peek.Run == nil {
 			return ErrNotAHistory
@@ -69,13 +72,13 @@ func parse(line []byte, e *Event, first bool) error {
 		return fmt.Errorf("%w: %w", ErrBadLine, err)
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return fmt.Errorf("%w: something follows it", ErrBadLine)
+		return fmt.Errorf("%w: unexpected data after the event", ErrBadLine)
 	}
 	if err := e.Validate(); err != nil {
 		return fmt.Errorf("%w: %w", ErrBadLine, err)
 	}
 	if first != (e.Run != nil) {
-		return fmt.Errorf("%w: a run stands in the first line, and there alone", ErrBadLine)
+		return fmt.Errorf("%w: a run event is allowed only in the first line", ErrBadLine)
 	}
 	return nil
 }

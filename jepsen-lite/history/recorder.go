@@ -12,19 +12,21 @@ import (
 
 // Limits of a recorder.
 const (
-	// LineBytesMax is the length of the longest line, its end included.
+	// LineBytesMax is the maximum length of a line, including the newline.
 	LineBytesMax = 64 << 10
-	// bufferBytesMax is how much may wait to be written. Whoever records more waits: not smaller, since a disk may take a
-	// moment, and not larger, since what waits is lost when the process is killed (calls are waited for).
+	// bufferBytesMax limits the unwritten data; Record blocks while the buffer is full. The size is
+	// enough to ride out a slow write. A larger buffer would lose more events if the process is
+	// killed. (Invocations are never lost, because Invoke waits for the write.)
 	bufferBytesMax = 1 << 20
-	// flushEvery is how long an event waits at most.
-	flushEvery = 10 * time.Millisecond
+	// flushInterval is the longest time that an event stays in the buffer.
+	flushInterval = 10 * time.Millisecond
 )
 
 // Recorder appends events to a history. It is safe for concurrent use.
 //
-// It writes whole lines, in one goroutine, which Close ends. When a write fails nothing more is written, and Err and Close
-// say so: the events of the run from then on are lost, and with them its verdict.
+// A single goroutine writes whole lines until Close is called. After a failed write the recorder
+// writes nothing more, and Err and Close return the error. The remaining events are lost, so the
+// run cannot be judged.
 type Recorder struct {
 	w     io.Writer
 	clock func() int64
@@ -32,68 +34,69 @@ type Recorder struct {
 
 	mu struct {
 		sync.Mutex
-		moved   sync.Cond // there is room in waiting, or a batch is written, or there was an error
-		waiting []byte    // whole lines
-		batch   uint64    // the number of what waits
-		written uint64    // what has a smaller number is written
+		changed sync.Cond // signaled when pending has room, a batch is written, or err is set
+		pending []byte    // whole lines that are not yet written
+		batch   uint64    // sequence number of the batch in pending
+		written uint64    // all batches with a lower number are written
 		err     error
 		closed  bool
 	}
-	flush  chan struct{} // something waits that must not wait longer; holds one
-	done   chan struct{} // the goroutine has ended
-	failed chan struct{} // mu.err is set
+	flush  chan struct{} // requests an immediate write; capacity 1
+	done   chan struct{} // closed when writeLoop returns
+	failed chan struct{} // closed when mu.err is set
 }
 
-// NewRecorder returns a recorder that writes to w, which it does not close. clock says the moment (Clock; in virtual time, one
-// that counts from the bubble's beginning).
+// NewRecorder returns a recorder that writes to w and does not close it. clock supplies the
+// timestamps: use [Clock], or in virtual time a clock that starts with the synctest bubble.
 func NewRecorder(w io.Writer, clock func() int64) *Recorder {
 	r := &Recorder{w: w, clock: clock, flush: make(chan struct{}, 1), done: make(chan struct{}), failed: make(chan struct{})}
-	r.mu.moved.L = &r.mu
-	go r.write()
+	r.mu.changed.L = &r.mu
+	go r.writeLoop()
 	return r
 }
 
-// Now is the moment on the recorder's clock.
+// Now returns the current time on the recorder's clock.
 func (r *Recorder) Now() int64 { return r.clock() }
 
-// Invoke records the beginning of an operation and returns the number that it gave it, when it is written or can't be: call it
-// before the request is made, and no process that is killed leaves a request that its history does not have.
+// Invoke records the start of an operation and returns the number assigned to it. It blocks until
+// the event is written or the recorder has failed. Call it before sending the request, so that a
+// killed process never leaves a request that is missing from its history.
 func (r *Recorder) Invoke(c Call) uint64 {
 	c.Op = r.ops.Add(1)
 	batch := r.record(&Event{Invoke: &c})
-	r.hurry()
+	r.requestFlush()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for r.mu.written <= batch && r.mu.err == nil {
-		r.mu.moved.Wait()
+		r.mu.changed.Wait()
 	}
 	return c.Op
 }
 
-// OK records that an operation happened. Call it when the reply is decoded.
+// OK records that an operation took effect. Call it after decoding the response.
 func (r *Recorder) OK(a Answer) { r.Record(Event{OK: &a}) }
 
-// Fail records that an operation certainly changed nothing.
+// Fail records that an operation definitely changed nothing.
 func (r *Recorder) Fail(a Answer) { r.Record(Event{Fail: &a}) }
 
-// Unknown records that nobody can say whether an operation happened.
+// Unknown records that an operation may or may not have taken effect.
 func (r *Recorder) Unknown(a Answer) { r.Record(Event{Unknown: &a}) }
 
-// Record records an event at this moment. It waits while too much is waiting to be written. An event that breaks a rule is an
-// error of the test: Err says which.
+// Record stamps e with the current time and records it. It blocks while the buffer is full. An
+// invalid event is a bug in the test: it fails the recorder, and Err returns the reason.
 func (r *Recorder) Record(e Event) { r.record(&e) }
 
-// record encodes an event and hands it over. It returns the number of the batch that the event is in.
+// record encodes e, appends it to the buffer and returns the number of its batch.
 func (r *Recorder) record(e *Event) uint64 {
 	e.At = r.clock()
 	line, err := Append(nil, e)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for len(r.mu.waiting)+len(line) > bufferBytesMax && r.mu.err == nil && !r.mu.closed {
-		r.mu.moved.Wait()
+	for len(r.mu.pending)+len(line) > bufferBytesMax && r.mu.err == nil && !r.mu.closed {
+		r.mu.changed.Wait()
 	}
 	if r.mu.closed {
-		err = errors.Join(err, errors.New("an event was recorded after the end"))
+		err = errors.Join(err, errors.New("event recorded after Close"))
 	}
 	if err != nil {
 		r.failLocked(err)
@@ -101,25 +104,25 @@ func (r *Recorder) record(e *Event) uint64 {
 	if r.mu.err != nil {
 		return r.mu.batch
 	}
-	r.mu.waiting = append(r.mu.waiting, line...)
-	if len(r.mu.waiting) > bufferBytesMax/2 {
-		r.hurry()
+	r.mu.pending = append(r.mu.pending, line...)
+	if len(r.mu.pending) > bufferBytesMax/2 {
+		r.requestFlush()
 	}
 	return r.mu.batch
 }
 
-func (r *Recorder) hurry() {
+func (r *Recorder) requestFlush() {
 	select {
 	case r.flush <- struct{}{}:
 	default:
 	}
 }
 
-// write writes what waits, now and then, until Close.
-func (r *Recorder) write() {
+// writeLoop writes the buffer periodically and on request, until Close.
+func (r *Recorder) writeLoop() {
 	defer close(r.done)
 	var lines []byte
-	timer := time.NewTicker(flushEvery)
+	timer := time.NewTicker(flushInterval)
 	defer timer.Stop()
 	for {
 		select {
@@ -128,29 +131,29 @@ func (r *Recorder) write() {
 		}
 		r.mu.Lock()
 		closed, err := r.mu.closed, r.mu.err
-		lines, r.mu.waiting = r.mu.waiting, lines[:0]
+		lines, r.mu.pending = r.mu.pending, lines[:0]
 		r.mu.batch++
 		batch := r.mu.batch
-		r.mu.moved.Broadcast()
+		r.mu.changed.Broadcast()
 		r.mu.Unlock()
 		if err == nil && len(lines) > 0 {
 			if _, err = r.w.Write(lines); err != nil {
 				r.fail(fmt.Errorf("write history: %w", err))
 			}
 		}
-		r.wrote(batch)
+		r.markWritten(batch)
 		if closed {
 			return
 		}
 	}
 }
 
-// wrote notes that what has a smaller number is written.
-func (r *Recorder) wrote(batch uint64) {
+// markWritten records that all batches numbered below batch are written.
+func (r *Recorder) markWritten(batch uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.written = batch
-	r.mu.moved.Broadcast()
+	r.mu.changed.Broadcast()
 }
 
 func (r *Recorder) fail(err error) {
@@ -159,38 +162,38 @@ func (r *Recorder) fail(err error) {
 	r.failLocked(err)
 }
 
-// failLocked notes the first error.
+// failLocked stores err unless the recorder has already failed.
 func (r *Recorder) failLocked(err error) {
 	if r.mu.err != nil {
 		return
 	}
 	r.mu.err = err
-	r.mu.moved.Broadcast()
+	r.mu.changed.Broadcast()
 	close(r.failed)
 }
 
-// Failed is closed when something goes wrong: nothing is recorded from then on.
+// Failed returns a channel that is closed when the recorder fails. Nothing is recorded after that.
 func (r *Recorder) Failed() <-chan struct{} { return r.failed }
 
-// Err is what went wrong, nil when nothing did.
+// Err returns the error that failed the recorder, or nil.
 func (r *Recorder) Err() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.mu.err
 }
 
-// Close writes what waits and ends the recorder. It returns Err. It may be called again.
+// Close flushes the buffer, stops the recorder and returns Err. It may be called more than once.
 func (r *Recorder) Close() error {
 	r.mu.Lock()
 	r.mu.closed = true
-	r.mu.moved.Broadcast()
+	r.mu.changed.Broadcast()
 	r.mu.Unlock()
-	r.hurry()
+	r.requestFlush()
 	<-r.done
 	return r.Err()
 }
 
-// Append appends the line of an event to b. The error says which rule the event breaks.
+// Append appends the encoded line for e to b. It returns an error if e is invalid or too long.
 func Append(b []byte, e *Event) ([]byte, error) {
 	if err := e.Validate(); err != nil {
 		return b, fmt.Errorf("%w: %w", ErrBadLine, err)

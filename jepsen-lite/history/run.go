@@ -6,76 +6,83 @@ import (
 	"time"
 )
 
-// Run is the first line of a history: what was run.
+// Run is the first event of a history. It describes the run.
 type Run struct {
-	// Format is the form of the history, at most Format.
+	// Format is the version of the file format, at most [Format].
 	Format int `json:"format"`
-	// Scenario is the name of what was run, and Workload and Faults what it consisted of.
+	// Scenario is the scenario's name. Workload and Faults list its parts.
 	Scenario string   `json:"scenario"`
 	Workload []string `json:"workload,omitempty"`
 	Faults   []string `json:"faults,omitempty"`
-	// Seed is where all its choices come from, and Tier how real it was: 1 virtual time, 2 processes, 3 hosts.
+	// Seed determines all random choices. Tier is 1 for the simulator, 2 for real processes, and 3
+	// for processes in separate network namespaces.
 	Seed uint64 `json:"seed"`
 	Tier int    `json:"tier,omitempty"`
-	// Started is the wall clock at the run's beginning, for people.
+	// Started is the wall-clock time at the start of the run. It is informational.
 	Started time.Time `json:"started,omitzero"`
-	// Version, Commit, Go and Kernel say what ran on what; Mutant names the fault that was put into the build, empty for none.
+	// Version, Commit, Go and Kernel describe the build and the machine. Mutant names the
+	// deliberate bug in the build, if any.
 	Version string `json:"version,omitempty"`
 	Commit  string `json:"commit,omitempty"`
 	Go      string `json:"go,omitempty"`
 	Kernel  string `json:"kernel,omitempty"`
 	Mutant  string `json:"mutant,omitempty"`
-	// Command repeats the run.
+	// Command is a command line that repeats the run.
 	Command string `json:"command,omitempty"`
-	// Servers and Members are the names of those that the run begins with.
+	// Servers and Members are the names of the initial servers and members.
 	Servers []string `json:"servers,omitempty"`
 	Members []string `json:"members,omitempty"`
-	// Bounds are what the run is held to.
+	// Bounds are the limits that the checkers enforce on this run.
 	Bounds Bounds `json:"bounds,omitzero"`
-	// ExpectedToFail says that a promise is broken on purpose: a run that passes is wrong.
+	// ExpectedToFail marks a run that violates a guarantee on purpose. Such a run fails if the
+	// checkers find nothing.
 	ExpectedToFail bool `json:"expected_to_fail,omitempty"`
-	// Breaks are the checkers that are to find it, one at least; what another one finds is a bug. Empty for any.
+	// Breaks lists the checkers that may report the deliberate violation; at least one must. A
+	// finding by any other checker is a bug. Empty means any checker.
 	Breaks []string `json:"breaks,omitempty"`
 }
 
-// Bounds are what a run is held to, in nanoseconds. A bound of zero is not checked.
+// Bounds are the limits that the checkers enforce on a run. Durations are in nanoseconds. A zero
+// bound is not checked.
 type Bounds struct {
-	// Progress is how long after everything has healed an operation of each kind must succeed again, and each server answer.
+	// Progress is the time after healing within which each operation type must succeed again and
+	// each server must respond.
 	Progress int64 `json:"progress_ns,omitempty"`
-	// Gap is the longest time between two changes that succeed, until the first fault that is not Orderly.
+	// Gap is the longest allowed time between two successful changes. It applies until the first
+	// fault that is not [Fault.Orderly].
 	Gap int64 `json:"gap_ns,omitempty"`
-	// Goroutines and Descriptors are how many a server may have more in the end, when the clients have left, than any had before they
-	// came. Since format 4.
+	// Goroutines and Descriptors limit leaks: how many more a server may have after the clients
+	// have left than any server had before they arrived. Since format 4.
 	Goroutines  int `json:"goroutines,omitempty"`
 	Descriptors int `json:"descriptors,omitempty"`
 }
 
 func (r *Run) validate() error {
 	if r.Format < 1 {
-		return fmt.Errorf("its format is %d", r.Format)
+		return fmt.Errorf("invalid format version %d", r.Format)
 	}
 	if min(r.Bounds.Progress, r.Bounds.Gap, int64(r.Bounds.Goroutines), int64(r.Bounds.Descriptors)) < 0 {
-		return fmt.Errorf("a bound is negative")
+		return fmt.Errorf("bounds must not be negative")
 	}
-	return cmp.Or(named("scenario", r.Scenario), list("workload", r.Workload), list("faults", r.Faults), list("servers", r.Servers), list("members", r.Members), list("breaks", r.Breaks),
-		texts("version", r.Version, "commit", r.Commit, "go", r.Go, "kernel", r.Kernel, "mutant", r.Mutant, "command", r.Command))
+	return cmp.Or(checkRequired("scenario", r.Scenario), checkList("workload", r.Workload), checkList("faults", r.Faults), checkList("servers", r.Servers), checkList("members", r.Members), checkList("breaks", r.Breaks),
+		checkLengths("version", r.Version, "commit", r.Commit, "go", r.Go, "kernel", r.Kernel, "mutant", r.Mutant, "command", r.Command))
 }
 
 // The phases of a run.
 const (
-	// PhaseSteady: no fault yet.
+	// PhaseSteady runs the workload before the first fault.
 	PhaseSteady = "steady"
-	// PhaseFaults: faults come and go.
+	// PhaseFaults injects and heals faults.
 	PhaseFaults = "faults"
-	// PhaseHealed: from now on there is no fault, and everything must work again within Bounds.Progress.
+	// PhaseHealed has no more faults. Everything must work again within [Bounds.Progress].
 	PhaseHealed = "healed"
-	// PhaseFinal: everything is read once more.
+	// PhaseFinal reads everything one last time.
 	PhaseFinal = "final"
-	// PhaseTeardown: the processes of the run are being ended.
+	// PhaseTeardown stops the processes of the run.
 	PhaseTeardown = "teardown"
 )
 
-// Phase says that a part of the run begins.
+// Phase marks the start of a phase of the run.
 type Phase struct {
 	Name string `json:"name"`
 }
@@ -85,70 +92,71 @@ func (p *Phase) validate() error {
 	case PhaseSteady, PhaseFaults, PhaseHealed, PhaseFinal, PhaseTeardown:
 		return nil
 	}
-	return fmt.Errorf("there is no phase %.40q", p.Name)
+	return fmt.Errorf("unknown phase %.40q", p.Name)
 }
 
-// Restored is a new cluster that was made of a saved state, and what was seen of it.
+// Restored describes a new cluster that was restored from a saved state.
 type Restored struct {
-	// Index and Digest are those of the saved state, and Settled is how many placements it has that are settled.
+	// Index and Digest identify the saved state. Settled is its number of settled placements.
 	Index   uint64 `json:"index"`
 	Digest  string `json:"digest"`
 	Settled int    `json:"settled"`
 	// From and To are the recovery generations of the saved state and of the new cluster.
 	From uint16 `json:"from"`
 	To   uint16 `json:"to"`
-	// Differs names what the new cluster had otherwise than the saved state.
+	// Differs lists the differences between the new cluster and the saved state.
 	Differs []string `json:"differs,omitempty"`
-	// Epochs are those of placements that the new cluster made, and Member is who owned them.
+	// Epochs are the epochs of placements that the new cluster made. Member is their owner.
 	Epochs []uint64 `json:"epochs,omitempty"`
 	Member string   `json:"member,omitempty"`
 }
 
 func (r *Restored) validate() error {
 	if r.Settled < 0 || len(r.Epochs) > listMax {
-		return fmt.Errorf("%d placements, %d epochs", r.Settled, len(r.Epochs))
+		return fmt.Errorf("invalid counts: %d placements, %d epochs", r.Settled, len(r.Epochs))
 	}
-	return cmp.Or(named("digest", r.Digest), list("differs", r.Differs), texts("member", r.Member))
+	return cmp.Or(checkRequired("digest", r.Digest), checkList("differs", r.Differs), checkLengths("member", r.Member))
 }
 
-// Usage is what a server has in use, as it says itself.
+// Usage is the resource usage that a server reports.
 type Usage struct {
 	Server      string `json:"server"`
 	Goroutines  int    `json:"goroutines"`
 	Descriptors int    `json:"descriptors"`
-	// Final says that it is what it has when everything has healed and the clients have left, and not before they came.
+	// Final is true for the sample taken after healing, when the clients have left, and false for
+	// the sample taken before they arrived.
 	Final bool `json:"final,omitempty"`
 }
 
 func (u *Usage) validate() error {
 	if min(u.Goroutines, u.Descriptors) < 0 {
-		return fmt.Errorf("a number is negative")
+		return fmt.Errorf("counts must not be negative")
 	}
-	return named("server", u.Server)
+	return checkRequired("server", u.Server)
 }
 
-// Leaks is what was left when everything had been taken down.
+// Leaks counts what was left over after teardown.
 type Leaks struct {
 	Goroutines int `json:"goroutines"`
 	Processes  int `json:"processes"`
 	Namespaces int `json:"namespaces"`
 	Mounts     int `json:"mounts"`
 	Files      int `json:"files"`
-	// What names some of them.
+	// What names some of the leaked resources.
 	What []string `json:"what,omitempty"`
 }
 
 func (l *Leaks) validate() error {
 	if min(l.Goroutines, l.Processes, l.Namespaces, l.Mounts, l.Files) < 0 {
-		return fmt.Errorf("a number is negative")
+		return fmt.Errorf("counts must not be negative")
 	}
-	return list("what", l.What)
+	return checkList("what", l.What)
 }
 
-// End is the last line of a run that came to its end. What has none was broken off.
+// End is the last event of a completed run. A history without one was interrupted.
 type End struct {
-	// Error is what went wrong with the test itself; empty when nothing did.
+	// Error describes a failure of the test itself, if there was one.
 	Error string `json:"error,omitempty"`
 }
 
-func (e *End) validate() error { return texts("error", e.Error) }
+func (e *End) validate() error { return checkLengths("error", e.Error) }

@@ -14,7 +14,8 @@ func TestFinalServers_AddedAndRemoved_ThoseOfTheEnd(t *testing.T) {
 		process(1, "s1", "server", ProcessStart), process(1, "s2", "server", ProcessStart), process(1, "m1", "member", ProcessStart),
 		process(2, "s3", "server", ProcessStart), process(3, "s1", "server", ProcessRemoved), process(4, "s1", "server", ProcessExit),
 		process(5, "s2", "server", ProcessKill),
-		process(6, "s4", "server", ProcessStart), process(7, "s4", "server", ProcessRemoved), process(8, "s4", "server", ProcessStart), // by a fault that ended meanwhile
+		// restarted by a fault that ended after the removal
+		process(6, "s4", "server", ProcessStart), process(7, "s4", "server", ProcessRemoved), process(8, "s4", "server", ProcessStart),
 	})
 	if err != nil {
 		t.Fatal(err)
