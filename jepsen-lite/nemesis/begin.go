@@ -9,66 +9,69 @@ import (
 	"time"
 )
 
-// Begun is a fault that has begun.
+// Begun is a fault in progress.
 type Begun struct {
-	// Targets are who it is done to, and Detail what exactly, for people.
+	// Targets lists what the fault affects. Detail describes it for a human reader.
 	Targets []string
 	Detail  string
-	// Undone says that it came to nothing, which Detail explains. It counts when End has returned.
+	// Undone reports that the fault could not be injected; Detail gives the reason. It is valid
+	// only after End has returned.
 	Undone bool
-	// Do is what is still to be done when it has been written down that the fault begins; nil for nothing: then it was done.
+	// Do injects the fault and must be called after its start has been recorded. It is nil if Begin
+	// already injected the fault.
 	Do func(ctx context.Context) error
-	// End ends it. The world is as it was before then, as far as this fault goes.
+	// End heals the fault. Other faults in progress stay in effect.
 	End func(ctx context.Context) error
 }
 
-// Begin begins a step. The error is one of the test, not of the cluster: a fault that finds nobody to be done to, as when
-// nobody leads, is done to somebody.
+// Begin starts the fault of step s. An error indicates a failure of the test, not of the cluster.
+// If the intended target does not exist, for example because there is no leader, Begin picks a
+// random server.
 func Begin(ctx context.Context, w World, s Step) (*Begun, error) {
-	targets := pick(w, s)
+	targets := pickTargets(w, s)
 	switch {
 	case s.Kind == Flap:
-		return flap(ctx, w, s, targets)
+		return beginFlap(ctx, w, s, targets)
 	case s.Clock():
-		return clock(w, s, targets)
+		return beginClockFault(w, s, targets)
 	case s.Network():
-		l := linksOf(s, w, targets)
+		l := linkFaultFor(s, w, targets)
 		undo, err := w.Degrade(l.change)
 		return &Begun{Targets: l.targets, Detail: l.detail, End: func(context.Context) error { return undo() }}, err
 	}
 	switch s.Kind {
 	case Kill:
-		return &Begun{Targets: targets, Detail: "SIGKILL", End: each(targets, w.Start)}, each(targets, w.Kill)(ctx)
+		return &Begun{Targets: targets, Detail: "SIGKILL", End: forEach(targets, w.Start)}, forEach(targets, w.Kill)(ctx)
 	case Pause:
-		return &Begun{Targets: targets, Detail: "SIGSTOP", End: each(targets, w.Resume)}, each(targets, w.Pause)(ctx)
+		return &Begun{Targets: targets, Detail: "SIGSTOP", End: forEach(targets, w.Resume)}, forEach(targets, w.Pause)(ctx)
 	case Restart:
-		return &Begun{Targets: targets, Detail: "SIGTERM", End: each(targets, w.Start)}, each(targets, w.Stop)(ctx)
+		return &Begun{Targets: targets, Detail: "SIGTERM", End: forEach(targets, w.Start)}, forEach(targets, w.Stop)(ctx)
 	case Transfer:
-		return transfer(ctx, w, s)
+		return beginTransfer(ctx, w, s)
 	case Block, BlockIdentity:
-		return block(w, s, targets), nil
+		return beginBlock(w, s, targets), nil
 	case Drain:
 		drain := func(ctx context.Context, on bool) error {
-			return each(targets, func(name string) error { return w.Drain(ctx, name, on) })(ctx)
+			return forEach(targets, func(name string) error { return w.Drain(ctx, name, on) })(ctx)
 		}
 		return &Begun{Targets: targets, Detail: "drained", End: func(ctx context.Context) error { return drain(ctx, false) }}, drain(ctx, true)
 	case Replace:
 		what, done, err := w.Replace(ctx, targets[0])
-		return &Begun{Targets: targets, Detail: what, Undone: !done, End: nothing}, err
+		return &Begun{Targets: targets, Detail: what, Undone: !done, End: noop}, err
 	case Damage:
 		what, done, err := w.Damage(ctx, targets[0], s.Draw)
-		return &Begun{Targets: targets, Detail: what, Undone: !done, End: nothing}, err
+		return &Begun{Targets: targets, Detail: what, Undone: !done, End: noop}, err
 	}
 	if s.Disk() {
-		return disk(w, s, targets)
+		return beginDiskFault(w, s, targets)
 	}
-	return nil, fmt.Errorf("nobody knows how to %s", s.Kind)
+	return nil, fmt.Errorf("unknown fault kind %q", s.Kind)
 }
 
-func nothing(context.Context) error { return nil }
+func noop(context.Context) error { return nil }
 
-// pick returns who a step is done to.
-func pick(w World, s Step) []string {
+// pickTargets resolves the step's target to names.
+func pickTargets(w World, s Step) []string {
 	rng := rand.New(rand.NewPCG(s.Draw, 4))
 	servers, leader := w.Servers(), w.Leader()
 	one := func(list []string) []string {
@@ -106,9 +109,10 @@ func pick(w World, s Step) []string {
 	return one(servers)
 }
 
-// block has somebody, or an identity, be on the block list until the end. What a member owns ends by that at once, so it is written
-// down before.
-func block(w World, s Step, targets []string) *Begun {
+// beginBlock returns a fault that keeps a member or an identity on the block list until End.
+// Blocking a member ends its placements immediately, so the block is deferred to Do, which runs
+// after the fault has been recorded.
+func beginBlock(w World, s Step, targets []string) *Begun {
 	b := &Begun{Targets: targets, Detail: "on the block list"}
 	if s.Kind == BlockIdentity {
 		b.Targets = w.Identities()
@@ -128,35 +132,36 @@ func block(w World, s Step, targets []string) *Begun {
 	return b
 }
 
-// flap cuts the targets off and lets them back, until the end.
-func flap(ctx context.Context, w World, s Step, targets []string) (*Begun, error) {
-	l := linksOf(Step{Fault: Fault{Kind: Cut}, Draw: s.Draw}, w, targets)
+// beginFlap repeatedly partitions and reconnects the targets until End.
+func beginFlap(ctx context.Context, w World, s Step, targets []string) (*Begun, error) {
+	l := linkFaultFor(Step{Fault: Fault{Kind: Cut}, Draw: s.Draw}, w, targets)
 	undo := func() error { return nil }
-	stop := repeat(ctx, flapEvery, func(n int) (err error) {
+	stop := repeat(ctx, flapInterval, func(n int) (err error) {
 		if n%2 == 1 {
 			return undo()
 		}
 		undo, err = w.Degrade(l.change)
 		return err
 	})
-	return &Begun{Targets: targets, Detail: fmt.Sprintf("every %v", flapEvery), End: func(context.Context) error { return errors.Join(stop(), undo()) }}, nil
+	return &Begun{Targets: targets, Detail: fmt.Sprintf("every %v", flapInterval), End: func(context.Context) error { return errors.Join(stop(), undo()) }}, nil
 }
 
-// transferEvery is how often the leadership is handed over.
-const transferEvery = 700 * time.Millisecond
+// transferInterval is the time between leadership transfers.
+const transferInterval = 700 * time.Millisecond
 
-// transfer hands the leadership over, again and again, until the end. That it cannot be, at times, is no error of the test.
-func transfer(ctx context.Context, w World, s Step) (*Begun, error) {
+// beginTransfer repeatedly transfers leadership until End. A failed transfer is expected at times
+// and does not fail the test.
+func beginTransfer(ctx context.Context, w World, s Step) (*Begun, error) {
 	var failed []string
 	tries := 0
-	stop := repeat(ctx, transferEvery, func(int) error {
+	stop := repeat(ctx, transferInterval, func(int) error {
 		tries++
 		if err := w.Transfer(ctx); err != nil {
 			failed = append(failed, err.Error())
 		}
 		return nil
 	})
-	b := &Begun{Detail: fmt.Sprintf("every %v", transferEvery)}
+	b := &Begun{Detail: fmt.Sprintf("every %v", transferInterval)}
 	b.End = func(context.Context) error {
 		err := stop()
 		if len(failed) > 0 {
@@ -168,7 +173,8 @@ func transfer(ctx context.Context, w World, s Step) (*Begun, error) {
 	return b, nil
 }
 
-// repeat does something every so often, on a goroutine of its own, until stop is called, which waits and returns the errors.
+// repeat calls do at the given interval on a new goroutine until stop is called. stop waits for the
+// goroutine and returns all errors from do.
 func repeat(ctx context.Context, every time.Duration, do func(n int) error) (stop func() error) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan error, 1)

@@ -17,7 +17,8 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// paperWorld is a World on paper. What it says of each name is how that one is: "" runs.
+// paperWorld is a fake World that only tracks state. It maps each name to a state, where "" means
+// running.
 type paperWorld struct {
 	mu      sync.Mutex
 	servers []string
@@ -49,7 +50,7 @@ func (w *paperWorld) Degrade(change func(from, to string, l *switchnet.Link)) (f
 	}, nil
 }
 
-// links are the pairs whose link is not perfect: cut ones as "a>b", others as "a~b".
+// links returns the faulty links: "a>b" if cut, and "a~b" if otherwise degraded.
 func (w *paperWorld) links() map[string]bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -79,7 +80,7 @@ func (w *paperWorld) note(what string) {
 	w.log = append(w.log, what)
 }
 
-// noted is how much was done.
+// noted returns the number of recorded actions.
 func (w *paperWorld) noted() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -257,14 +258,14 @@ func TestBegin_Drift_TwoClocksStayWithinWhatLeasesAllow(t *testing.T) {
 		if _, err := Begin(t.Context(), w, Step{Fault: Fault{Kind: Drift, Target: Everyone}, Draw: draw}); err != nil {
 			t.Fatal(err)
 		}
-		fast, slow := float64(slices.Max(w.rates)), float64(slices.Min(w.rates))
-		if ratio := (1e6 + fast) / (1e6 + slow); ratio > 1.25 || len(w.rates) != 9 {
+		fast, clockErr := float64(slices.Max(w.rates)), float64(slices.Min(w.rates))
+		if ratio := (1e6 + fast) / (1e6 + clockErr); ratio > 1.25 || len(w.rates) != 9 {
 			t.Fatalf("draw %d: the fastest of %d clocks goes %.3f times as fast as the slowest", draw, len(w.rates), ratio)
 		}
 	}
 }
 
-// ratesWorld keeps the rates of clocks.
+// ratesWorld records the requested clock rates.
 type ratesWorld struct {
 	*paperWorld
 	rates []int64
@@ -297,7 +298,7 @@ func TestBegin_NobodyLeads_SomebodyIsTaken(t *testing.T) {
 	}
 }
 
-// A disk is full, or fails, in each of the ways that there are, by the draw.
+// Across draws, FullDisk and BadDisk produce each of their variants.
 func TestBegin_Disks_FailInEveryWay(t *testing.T) {
 	seen := map[DiskFault]int{}
 	for draw := range uint64(40) {
@@ -320,7 +321,7 @@ func TestBegin_Disks_FailInEveryWay(t *testing.T) {
 	}
 }
 
-// diskWorld notes how a disk is to be.
+// diskWorld records the requested disk fault.
 type diskWorld struct {
 	*paperWorld
 	fault DiskFault
@@ -331,7 +332,8 @@ func (w *diskWorld) Disk(_ string, f DiskFault) (func() error, error) {
 	return func() error { return nil }, nil
 }
 
-// What is not read is any file, or one of each kind, and most of the servers begin on such a disk.
+// BadReads covers all files together and each file individually, and usually restarts the server on
+// the faulty disk.
 func TestBegin_BadReads_OfEachFileAndAtTheBeginning(t *testing.T) {
 	seen, began := map[string]bool{}, 0
 	const draws = 100
@@ -356,7 +358,8 @@ func TestBegin_BadReads_OfEachFileAndAtTheBeginning(t *testing.T) {
 	}
 }
 
-// Reads fail of each of the files that a server has, but of LOCK, which it reads for another's name alone.
+// readFiles covers every file in a data directory except LOCK, which a server reads only to name
+// the process that holds it.
 func TestReadFiles_AreAServers(t *testing.T) {
 	files := []string{""}
 	synctest.Test(t, func(t *testing.T) {

@@ -9,36 +9,37 @@ import (
 )
 
 const (
-	// driftMax is a tenth, in millionths: a clock that is a tenth fast beside one that is a tenth slow is within the quarter by
-	// which leases are stretched.
+	// driftMax is 10%, in parts per million. A clock that is 10% fast and one that is 10% slow stay
+	// within the 25% drift margin of leases.
 	driftMax = 100_000
-	// crawl is a tenth of the rate: a lease is to outlast what the others wait for also when they elect another leader meanwhile, which waits
-	// anew.
-	crawl = -900_000
-	// wallMax is how far the time of day jumps, and forwardMax how far a clock does.
+	// crawlPPM slows a clock to a tenth of its rate. A lease on that clock must outlast the
+	// cluster's wait even if a new leader is elected and restarts the wait.
+	crawlPPM = -900_000
+	// wallMax limits a jump of the wall clock, and forwardMax a jump of the monotonic clock.
 	wallMax, forwardMax = 24 * time.Hour, 10 * time.Second
 )
 
-// crawling has the targets' clocks go slowly, and cuts them off: nothing tells them that their leases are over. Servers are cut off from each
-// other alone, so that clients still ask them.
-func crawling(w World, s Step, targets []string) (*Begun, error) {
+// beginCrawl slows the targets' clocks and partitions them, so that they cannot learn that their
+// leases have expired. A server is partitioned only from the other servers, so that clients still
+// reach it.
+func beginCrawl(w World, s Step, targets []string) (*Begun, error) {
 	if s.Target != Member && s.Target != Locker {
 		s.Kind = CutPeers
 	}
-	l := linksOf(s, w, targets)
+	l := linkFaultFor(s, w, targets)
 	undo, err := w.Degrade(l.change)
-	well, slow := clocks(w, targets, func(string) ClockFault { return ClockFault{RatePPM: crawl} })
-	return &Begun{Targets: targets, Detail: "its clock goes at a tenth of its rate, " + l.detail, End: func(context.Context) error {
-		return errors.Join(undo(), well())
-	}}, errors.Join(err, slow)
+	restoreClocks, clockErr := skewClocks(w, targets, func(string) ClockFault { return ClockFault{RatePPM: crawlPPM} })
+	return &Begun{Targets: targets, Detail: "clock at a tenth of its rate, partitioned " + l.detail, End: func(context.Context) error {
+		return errors.Join(undo(), restoreClocks())
+	}}, errors.Join(err, clockErr)
 }
 
-// clocks has the targets' clocks go as of says, until undo is called.
-func clocks(w World, targets []string, of func(name string) ClockFault) (undo func() error, err error) {
+// skewClocks applies faultFor(name) to each target's clock until undo is called.
+func skewClocks(w World, targets []string, faultFor func(name string) ClockFault) (undo func() error, err error) {
 	var undos []func() error
 	var errs []error
 	for _, name := range targets {
-		undo, err := w.Clock(name, of(name))
+		undo, err := w.Clock(name, faultFor(name))
 		undos, errs = append(undos, undo), append(errs, err)
 	}
 	return func() error {
@@ -50,10 +51,10 @@ func clocks(w World, targets []string, of func(name string) ClockFault) (undo fu
 	}, errors.Join(errs...)
 }
 
-// clock begins a fault of the targets' clocks, each its own.
-func clock(w World, s Step, targets []string) (*Begun, error) {
+// beginClockFault starts a clock fault, with separate random parameters for each target.
+func beginClockFault(w World, s Step, targets []string) (*Begun, error) {
 	if s.Kind == Crawl {
-		return crawling(w, s, targets)
+		return beginCrawl(w, s, targets)
 	}
 	rng := rand.New(rand.NewPCG(s.Draw, 7))
 	b := &Begun{Targets: targets}
@@ -71,7 +72,7 @@ func clock(w World, s Step, targets []string) (*Begun, error) {
 		faults[name] = f
 		b.Detail += fmt.Sprintf("%s %+.1f %% %v %v; ", name, float64(f.RatePPM)/10_000, f.Step.Round(time.Millisecond), f.Wall.Round(time.Second))
 	}
-	undo, err := clocks(w, targets, func(name string) ClockFault { return faults[name] })
+	undo, err := skewClocks(w, targets, func(name string) ClockFault { return faults[name] })
 	b.End = func(context.Context) error { return undo() }
 	return b, err
 }

@@ -9,25 +9,25 @@ import (
 	"time"
 )
 
-// disk begins a fault of the targets' disks.
-func disk(w World, s Step, targets []string) (*Begun, error) {
+// beginDiskFault starts a fault of the targets' disks.
+func beginDiskFault(w World, s Step, targets []string) (*Begun, error) {
 	rng := rand.New(rand.NewPCG(s.Draw, 5))
 	b := &Begun{Targets: targets}
 	var fault DiskFault
-	again := false // whether the targets are killed and started on such a disk
+	restart := false // whether to kill the targets and restart them on the faulty disk
 	switch s.Kind {
 	case PowerLoss, TornLoss:
 		keep := 0
 		if s.Kind == TornLoss {
 			keep = 10 + rng.IntN(80)
 		}
-		b.Detail = fmt.Sprintf("%d %% of what was not synced is left", keep)
-		b.End = each(targets, w.Start)
+		b.Detail = fmt.Sprintf("%d%% of unsynced data survives", keep)
+		b.End = forEach(targets, w.Start)
 		return b, w.PowerLoss(targets, keep, s.Draw)
 	case FullDisk:
 		fault.Full, b.Detail = true, "no space left"
-		if rng.IntN(2) == 0 { // a log is written over what was made for it before, most of the time
-			fault.Copies, b.Detail = true, b.Detail+", nor to write over what is there"
+		if rng.IntN(2) == 0 { // the log mostly overwrites preallocated space
+			fault.Copies, b.Detail = true, b.Detail+", even for overwrites"
 		}
 	case BadDisk:
 		fault.BadSyncs, b.Detail = true, "every sync fails"
@@ -40,8 +40,8 @@ func disk(w World, s Step, targets []string) (*Begun, error) {
 	case BadReads:
 		fault.BadReads, fault.Files = true, readFiles[rng.IntN(len(readFiles))]
 		b.Detail = fmt.Sprintf("every read of %s fails", cmp.Or(fault.Files, "all files"))
-		if again = rng.IntN(4) > 0; again { // what a server reads it reads when it begins, most of it
-			b.Detail += ", and it begins anew"
+		if restart = rng.IntN(4) > 0; restart { // a server does most of its reads at startup
+			b.Detail += ", and the server restarts"
 		}
 	}
 	var undos []func() error
@@ -50,28 +50,29 @@ func disk(w World, s Step, targets []string) (*Begun, error) {
 		for _, undo := range undos {
 			errs = append(errs, undo())
 		}
-		return errors.Join(append(errs, each(targets, w.Revive)(ctx))...)
+		return errors.Join(append(errs, forEach(targets, w.Revive)(ctx))...)
 	}
-	return b, each(targets, func(name string) error {
-		if again {
+	return b, forEach(targets, func(name string) error {
+		if restart {
 			if err := w.Kill(name); err != nil {
 				return err
 			}
 		}
 		undo, err := w.Disk(name, fault)
 		undos = append(undos, undo)
-		if err != nil || !again {
+		if err != nil || !restart {
 			return err
 		}
 		return w.Start(name)
 	})(context.Background())
 }
 
-// readFiles are the patterns of the files of which one is not read: who began with another one would look at the first file alone.
+// readFiles are the file patterns for BadReads; the empty pattern matches all files. Failing one
+// file at a time matters: if all reads fail, a starting server never gets past its first file.
 var readFiles = []string{"", "server.json", "log.db", "log.journal", "vote.db", "meta.json", "meta.crc", "state.bin"}
 
-// each does something to all of a list.
-func each(list []string, do func(string) error) func(context.Context) error {
+// forEach returns a function that calls do for every name in list and joins the errors.
+func forEach(list []string, do func(string) error) func(context.Context) error {
 	return func(context.Context) error {
 		var errs []error
 		for _, name := range list {

@@ -1,6 +1,7 @@
-// Package nemesis decides which faults a run has, from a seed alone, and brings them about.
+// Package nemesis plans the faults of a run from a seed and injects them.
 //
-// Plan is pure: one menu, one seed and one duration give one list of steps. A step says what is done to whom in words that
-// are the same in every run: "kill the leader". Begin finds out who that is at the moment, does it through a World, and
-// returns what ends it; after the end of every step the world is whole again.
+// [Plan] is a pure function: the same menu of faults, seed and duration always yield the same
+// steps. A step names its target by role, such as "kill the leader", so it means the same in every
+// run. [Begin] resolves the role to a process, injects the fault through a [World], and returns a
+// function that heals it. Once every step has ended, no fault remains.
 package nemesis

@@ -5,97 +5,103 @@ import (
 	"time"
 )
 
-// Kind is what is done.
+// Kind is a type of fault.
 type Kind string
 
-// The kinds of faults. Those above the line need a network whose links can be changed.
+// The kinds of faults. Cut through Throttle need a network whose links can be changed.
 const (
-	// Cut takes the target off the network, for all others.
+	// Cut partitions the target from all other hosts.
 	Cut Kind = "cut"
-	// CutPeers takes a server off from the other servers alone: clients and members still reach it.
+	// CutPeers partitions a server from the other servers only. Clients and members still reach it.
 	CutPeers Kind = "cut-peers"
-	// Mute has nothing come from the target, and Deaf nothing come to it.
+	// Mute drops all traffic from the target. Deaf drops all traffic to it.
 	Mute Kind = "mute"
 	Deaf Kind = "deaf"
-	// Halve divides the servers into a majority and a minority, and everybody else among them.
+	// Halve splits the servers into a majority and a minority, and assigns every other host to one
+	// side.
 	Halve Kind = "halve"
-	// Bridge divides the servers into two halves that only one server sees both of.
+	// Bridge splits the servers into two halves, with one server connected to both.
 	Bridge Kind = "bridge"
-	// Flap cuts the target off and lets it back several times a second.
+	// Flap partitions and reconnects the target several times per second.
 	Flap Kind = "flap"
-	// Lose loses some of all frames, Slow delays, reorders and doubles them, Throttle lets few through.
+	// Lose drops a fraction of the frames. Slow delays, reorders and duplicates them. Throttle
+	// limits the bandwidth.
 	Lose     Kind = "lose"
 	Slow     Kind = "slow"
 	Throttle Kind = "throttle"
 
-	// Kill is SIGKILL, and a start at the end. Pause is SIGSTOP, and SIGCONT at the end. Restart is a stop in order, and a
-	// start at the end.
+	// Kill sends SIGKILL and restarts the target at the end. Pause sends SIGSTOP, and SIGCONT at
+	// the end. Restart shuts the target down gracefully and restarts it at the end.
 	Kill    Kind = "kill"
 	Pause   Kind = "pause"
 	Restart Kind = "restart"
-	// Transfer hands the leadership over, again and again.
+	// Transfer repeatedly transfers leadership.
 	Transfer Kind = "transfer"
-	// Replace adds a server and takes the target out for good.
+	// Replace adds a server and permanently removes the target.
 	Replace Kind = "replace"
-	// Damage kills a server, flips bits in a file of its disk or cuts it off, and starts it. When it refuses to start, as it
-	// should, it is replaced.
+	// Damage kills a server, flips bits in one of its files or truncates it, and restarts the
+	// server. If the server refuses to start, as it should, it is replaced.
 	Damage Kind = "damage"
 
-	// Block puts the target, or one of the identities that clients ask about, on the block list, and takes it off at the end.
+	// Block puts the target on the block list until the end. BlockIdentity does the same with one
+	// of the identities that clients use.
 	Block         Kind = "block"
 	BlockIdentity Kind = "block-identity"
-	// Drain takes everything from a member in order, and gives it nothing new until the end.
+	// Drain drains a member until the end: it releases its placements and gets no new ones.
 	Drain Kind = "drain"
 
-	// The kinds from here on need disks that fail on demand. PowerLoss kills the target and takes from its disk what was not
-	// synced, at the same moment; it is started at the end. TornLoss leaves a random part of that.
+	// PowerLoss kills the target, discards its unsynced data at the same instant, and restarts it
+	// at the end. TornLoss keeps a random part of the unsynced data. These and the next four kinds
+	// need disks that fail on demand.
 	PowerLoss Kind = "power-loss"
 	TornLoss  Kind = "torn-loss"
-	// FullDisk has no room on the disk, SlowDisk syncs slowly, BadDisk fails what is synced, or what is written. BadReads fails what is read, of
-	// all files or of some: of a server that runs, or of one that is killed and started on such a disk. A server that ends of it is started at
-	// the end.
+	// FullDisk fills the disk. SlowDisk delays syncs. BadDisk fails all syncs or all writes.
+	// BadReads fails reads of some or all files, on a running server or on one that it kills and
+	// restarts. If the fault makes a server exit, the server is restarted at the end.
 	FullDisk Kind = "full-disk"
 	SlowDisk Kind = "slow-disk"
 	BadDisk  Kind = "bad-disk"
 	BadReads Kind = "bad-reads"
 
-	// The kinds from here on need processes whose clocks can be skewed. Drift has a clock go up to a tenth faster or slower, which
-	// leases allow for; WallJump has the time of day jump by up to a day, which nothing may depend on; Forward has the clock of a
-	// member or a holder jump ahead, as if it had been stopped. Crawl has it go at a tenth of its rate, with the target cut off, a
-	// server from the other servers alone: no lease is safe from that.
+	// The remaining kinds need processes whose clocks can be skewed:
+	//   - Drift runs a clock up to 10% fast or slow, which leases tolerate.
+	//   - WallJump moves the wall clock by up to a day. Nothing may depend on the wall clock.
+	//   - Forward advances the clock of a member or lock holder, as if it had been paused.
+	//   - Crawl runs a clock at a tenth of its rate and partitions the target (a server only from
+	//     the other servers). No lease is safe under this fault.
 	Drift    Kind = "drift"
 	WallJump Kind = "wall-jump"
 	Forward  Kind = "forward"
 	Crawl    Kind = "crawl"
 )
 
-// Target says to whom it is done.
+// Target is the role of the processes that a fault affects.
 type Target string
 
 // The targets.
 const (
 	Leader   Target = "leader"
 	Follower Target = "follower"
-	Server   Target = "server" // any one
+	Server   Target = "server" // any one server
 	Minority Target = "minority"
-	Servers  Target = "servers" // all
+	Servers  Target = "servers" // all servers
 	Member   Target = "member"
 	Locker   Target = "locker"
-	Client   Target = "client"   // a process of clients
-	Clients  Target = "clients"  // those of the test's own process
+	Client   Target = "client"   // a client process
+	Clients  Target = "clients"  // the clients in the test's own process
 	Everyone Target = "everyone" // all processes
 	None     Target = ""
 )
 
-// Fault is something on the menu of a scenario.
+// Fault is an entry in a scenario's menu of faults.
 type Fault struct {
 	Kind   Kind
 	Target Target
-	// Least and Most bound how long it lasts.
+	// Least and Most are the minimum and maximum duration.
 	Least, Most time.Duration
 }
 
-// String is what is done to whom.
+// String returns the kind and the target.
 func (f Fault) String() string {
 	if f.Target == None {
 		return string(f.Kind)
@@ -103,7 +109,7 @@ func (f Fault) String() string {
 	return fmt.Sprintf("%s %s", f.Kind, f.Target)
 }
 
-// Network says whether the fault needs links that can be changed.
+// Network reports whether the fault needs links that can be changed.
 func (f Fault) Network() bool {
 	switch f.Kind {
 	case Cut, CutPeers, Mute, Deaf, Halve, Bridge, Flap, Lose, Slow, Throttle, Crawl:
@@ -112,10 +118,10 @@ func (f Fault) Network() bool {
 	return false
 }
 
-// Shapes says whether the fault needs links that can be more than cut: slow, or lossy.
+// Shapes reports whether the fault needs traffic shaping: delay, loss or a bandwidth limit.
 func (f Fault) Shapes() bool { return f.Kind == Lose || f.Kind == Slow || f.Kind == Throttle }
 
-// Disk says whether the fault needs disks that fail on demand.
+// Disk reports whether the fault needs disks that fail on demand.
 func (f Fault) Disk() bool {
 	switch f.Kind {
 	case PowerLoss, TornLoss, SlowDisk:
@@ -124,10 +130,10 @@ func (f Fault) Disk() bool {
 	return f.Fails()
 }
 
-// Fails says whether the fault leaves the target without a disk that works, so that the server may end of it.
+// Fails reports whether the fault makes the target's disk unusable, so that the server may exit.
 func (f Fault) Fails() bool { return f.Kind == FullDisk || f.Kind == BadDisk || f.Kind == BadReads }
 
-// Clock says whether the fault needs clocks that can be skewed.
+// Clock reports whether the fault needs clocks that can be skewed.
 func (f Fault) Clock() bool {
 	switch f.Kind {
 	case Drift, WallJump, Forward, Crawl:
@@ -136,10 +142,11 @@ func (f Fault) Clock() bool {
 	return false
 }
 
-// Adds says whether the fault adds servers to the cluster.
+// Adds reports whether the fault adds servers to the cluster.
 func (f Fault) Adds() bool { return f.Kind == Replace || f.Kind == Damage }
 
-// Orderly says whether nobody is to be held up by the fault: who ends says so before, one at a time.
+// Orderly reports whether the fault must not stall any client, because it is graceful and affects
+// one process at a time.
 func (f Fault) Orderly() bool {
 	switch f.Kind {
 	case Restart:
@@ -150,19 +157,19 @@ func (f Fault) Orderly() bool {
 	return false
 }
 
-// Blocks says whether the fault puts somebody, or something, on the block list.
+// Blocks reports whether the fault puts a member or an identity on the block list.
 func (f Fault) Blocks() bool { return f.Kind == Block || f.Kind == BlockIdentity }
 
-// Step is one fault of a run.
+// Step is one scheduled fault of a run.
 type Step struct {
 	Fault
-	// At is when it begins, counted from the beginning of the faults, and Lasts how long it lasts.
+	// At is the start time, relative to the start of the fault phase. Lasts is the duration.
 	At, Lasts time.Duration
-	// Draw decides what is open: which follower, how much is lost.
+	// Draw seeds the remaining choices, such as which follower to pick or how many frames to drop.
 	Draw uint64
 }
 
-// String is when what is done to whom, and how long.
+// String returns the start time, the fault and the duration.
 func (s Step) String() string {
 	return fmt.Sprintf("%6.2fs %s for %.2fs", s.At.Seconds(), s.Fault, s.Lasts.Seconds())
 }

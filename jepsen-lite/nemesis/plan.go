@@ -7,19 +7,24 @@ import (
 )
 
 const (
-	// restLeast and restMost bound the time between two faults. Not shorter: a cluster that never heals never does anything
-	// that could be wrong. Not longer: most that is found is found in the seconds after a change.
-	restLeast = 300 * time.Millisecond
-	restMost  = 1500 * time.Millisecond
-	// calm is of how many rests one is long: up to calmMost more.
-	calm     = 4
-	calmMost = 2 * time.Second
-	// stepsMax bounds a plan.
+	// gapMin and gapMax bound the time between two faults. With shorter gaps the cluster would
+	// never recover, and so would do no work that could go wrong. Longer gaps waste time, because
+	// most bugs appear within seconds of a change.
+	gapMin = 300 * time.Millisecond
+	gapMax = 1500 * time.Millisecond
+	// One gap in longGapOdds is extended by up to longGapExtra.
+	longGapOdds  = 4
+	longGapExtra = 2 * time.Second
+	// stepsMax limits the number of steps in one lane of a plan.
 	stepsMax = 10_000
 )
 
-// Plan is the steps of a run that lasts so long: each is over by the end, and at most two are under way at a time when
-// together is set, otherwise one. An empty menu gives none. Two begin with one half of the menu each, so that a short run has of both.
+// Plan returns the steps for a fault phase of the given duration. Every step ends within the
+// duration. An empty menu yields no steps.
+//
+// If together is false, one fault is in progress at a time. If it is true, two lanes of faults run
+// concurrently. Each lane starts with a different half of the menu, so that a short run has faults
+// from both halves.
 func Plan(menu []Fault, together bool, seed uint64, duration time.Duration) []Step {
 	if len(menu) == 0 {
 		return nil
@@ -27,17 +32,17 @@ func Plan(menu []Fault, together bool, seed uint64, duration time.Duration) []St
 	all, half := len(menu), len(menu)/2
 	rng := rand.New(rand.NewPCG(seed, 1))
 	if !together {
-		return lane(menu, rng.Perm(all), rng, duration)
+		return planLane(menu, rng.Perm(all), rng, duration)
 	}
-	steps := lane(menu, slices.Concat(perm(rng, 0, half), perm(rng, half, all)), rng, duration)
+	steps := planLane(menu, slices.Concat(permRange(rng, 0, half), permRange(rng, half, all)), rng, duration)
 	rng = rand.New(rand.NewPCG(seed, 2))
-	steps = append(steps, lane(menu, slices.Concat(perm(rng, half, all), perm(rng, 0, half)), rng, duration)...)
+	steps = append(steps, planLane(menu, slices.Concat(permRange(rng, half, all), permRange(rng, 0, half)), rng, duration)...)
 	slices.SortStableFunc(steps, func(a, b Step) int { return int(a.At - b.At) })
 	return steps
 }
 
-// perm is the numbers from one on, up to another one, in an order that is drawn.
-func perm(rng *rand.Rand, from, to int) []int {
+// permRange returns a random permutation of the integers in [from, to).
+func permRange(rng *rand.Rand, from, to int) []int {
 	order := rng.Perm(to - from)
 	for i := range order {
 		order[i] += from
@@ -45,49 +50,50 @@ func perm(rng *rand.Rand, from, to int) []int {
 	return order
 }
 
-// LeftOut are the faults of a menu for which the steps had no time.
+// LeftOut returns the faults in menu that no step uses.
 func LeftOut(menu []Fault, steps []Step) []Fault {
 	return slices.DeleteFunc(slices.Clone(menu), func(f Fault) bool {
 		return slices.ContainsFunc(steps, func(s Step) bool { return s.Fault == f })
 	})
 }
 
-// Certain is the duration from which on every plan of a menu has a step, whatever its seed.
+// Certain returns the shortest duration for which a plan of menu has at least one step, whatever
+// the seed.
 func Certain(menu []Fault) time.Duration {
 	longest := time.Duration(0)
 	for _, f := range menu {
 		longest = max(longest, f.Most)
 	}
-	return restLeast + longest
+	return gapMin + longest
 }
 
-// lane is steps of which one is over before the next begins. The first ones take the menu in an order that is given, so that none comes twice before
-// each was there.
-func lane(menu []Fault, order []int, rng *rand.Rand, duration time.Duration) []Step {
+// planLane returns steps that do not overlap. The first steps follow order, so that no fault
+// repeats before each has occurred once. Later steps are chosen at random.
+func planLane(menu []Fault, order []int, rng *rand.Rand, duration time.Duration) []Step {
 	var steps []Step
-	at := between(rng, 0, restLeast)
+	at := randomDuration(rng, 0, gapMin)
 	for len(steps) < stepsMax {
 		i := rng.IntN(len(menu))
 		if len(steps) < len(order) {
 			i = order[len(steps)]
 		}
 		f := menu[i]
-		lasts := between(rng, f.Least, f.Most)
+		lasts := randomDuration(rng, f.Least, f.Most)
 		draw := rng.Uint64()
 		if at+lasts > duration {
 			return steps
 		}
 		steps = append(steps, Step{f, at, lasts, draw})
-		at += lasts + between(rng, restLeast, restMost)
-		if rng.IntN(calm) == 0 {
-			at += between(rng, 0, calmMost)
+		at += lasts + randomDuration(rng, gapMin, gapMax)
+		if rng.IntN(longGapOdds) == 0 {
+			at += randomDuration(rng, 0, longGapExtra)
 		}
 	}
 	return steps
 }
 
-// between draws a time.
-func between(rng *rand.Rand, least, most time.Duration) time.Duration {
+// randomDuration returns a random duration in [least, most), or least if the range is empty.
+func randomDuration(rng *rand.Rand, least, most time.Duration) time.Duration {
 	if most <= least {
 		return least
 	}

@@ -81,7 +81,7 @@ func TestPlan_EmptyMenu_NoSteps(t *testing.T) {
 	}
 }
 
-// A run that has time for a few faults alone has some of each half of the menu, when two are under way at a time; and says which it has none of.
+// A short run with two lanes has faults from both halves of the menu, and LeftOut returns the rest.
 func TestPlan_ShortRun_HasOfBothHalves(t *testing.T) {
 	for seed := range uint64(100) {
 		steps := Plan(testMenu, true, seed, 8*time.Second)

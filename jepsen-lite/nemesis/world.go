@@ -7,69 +7,78 @@ import (
 	"github.com/berth/berth/jepsen-lite/switchnet"
 )
 
-// World is what faults are done to. Names are those of servers, members, lockers, askers and "clients".
+// World is the system into which faults are injected. A name identifies a server, a member, a lock
+// holder process, a client process, or [ClientsHost].
 type World interface {
-	// Servers are the names of the servers of the cluster; Members, Lockers and Askers, in which clients ask, those of the other processes.
+	// Servers returns the names of the cluster's servers. Members, Lockers and Askers return those
+	// of the member, lock holder and client processes.
 	Servers() []string
 	Members() []string
 	Lockers() []string
 	Askers() []string
-	// Leader is the server that leads as far as is known; empty when nobody does.
+	// Leader returns the last known leader, or "" if there is none.
 	Leader() string
-	// Degrade makes links worse: change is asked about each, on top of what others change, until undo is called. undo may be
-	// called more than once, and is not nil when there is an error.
+	// Degrade applies change to every link, on top of other faults, until undo is called. undo may
+	// be called more than once, and is not nil even if err is set.
 	Degrade(change func(from, to string, l *switchnet.Link)) (undo func() error, err error)
-	// Kill, Pause and Stop act on processes that run; of those that do not, Pause has them stopped as soon as they begin. Resume and Start undo them, each one of them: a process that was paused
-	// twice goes on when it was resumed twice, and one that was killed or stopped twice begins when it was started twice.
+	// Kill, Pause and Stop act on a running process. If the process is not running, Pause takes
+	// effect as soon as it starts. Resume undoes one Pause, and Start undoes one Kill or Stop. The
+	// calls nest: a process that was paused twice must be resumed twice, and one that was killed or
+	// stopped twice must be started twice.
 	Kill(name string) error
 	Pause(name string) error
 	Resume(name string) error
 	Stop(name string) error
 	Start(name string) error
-	// Revive starts a process that ended by itself, unless a fault has it killed or stopped.
+	// Revive restarts a process that exited by itself, unless a Kill or Stop is in effect.
 	Revive(name string) error
-	// Transfer hands the leadership to somebody.
+	// Transfer transfers leadership to another server.
 	Transfer(ctx context.Context) error
-	// Replace adds a server, and then takes one out. It says what came of it, and whether that was done.
+	// Replace adds a server and then removes the named one. It returns a description of the
+	// outcome, and whether the replacement succeeded.
 	Replace(ctx context.Context, name string) (what string, done bool, err error)
-	// Damage kills a server, damages its disk as draw says, and starts it again. When it refuses to start, as it should, it is replaced. It says what
-	// was done, if anything was, and what came of it.
+	// Damage kills a server, corrupts its disk in a way that draw selects, and restarts it. If the
+	// server refuses to start, as it should, Damage replaces it. It returns a description of the
+	// corruption and its outcome, and whether anything was corrupted.
 	Damage(ctx context.Context, name string, draw uint64) (what string, done bool, err error)
-	// Identities are some that clients ask about.
+	// Identities returns some of the identities that clients use.
 	Identities() []string
-	// Block puts a member, or an identity, on the block list, or takes it off.
+	// Block adds a member or an identity to the block list, or removes it.
 	Block(ctx context.Context, name string, on bool) error
-	// Drain takes everything from a member, and gives it nothing new, or lets it have something again. One that has ended is left alone.
+	// Drain starts or stops draining a member. It does nothing if the member has ended.
 	Drain(ctx context.Context, name string, on bool) error
-	// PowerLoss kills servers at one moment, and takes from their disks what was not synced, but for keepPercent of it. Start undoes it as it does Kill.
+	// PowerLoss kills the servers at the same instant and discards all but keepPercent of their
+	// unsynced data. Start undoes it, as it does Kill.
 	PowerLoss(names []string, keepPercent int, draw uint64) error
-	// Disk has a server's disk be so as well, on top of what other faults make of it, until undo is called. undo may be called more
-	// than once, and is not nil when there is an error.
+	// Disk applies f to a server's disk, on top of other faults, until undo is called. undo may be
+	// called more than once, and is not nil even if err is set.
 	Disk(name string, f DiskFault) (undo func() error, err error)
-	// Clock has a process's clock jump, and go at another rate until undo is called. Of several rates the newest counts. undo is not nil when there is an
-	// error.
+	// Clock applies the jumps in f to a process's clock, and changes its rate until undo is called.
+	// If several faults set a rate, the newest applies. undo is not nil even if err is set.
 	Clock(name string, f ClockFault) (undo func() error, err error)
 }
 
-// DiskFault says how a disk is to be. The zero value is a disk that is well.
+// DiskFault describes how a disk misbehaves. The zero value is a healthy disk.
 type DiskFault struct {
-	// Full has no room for another byte, and Copies none for what is written over either, as where that is copied first.
+	// Full fails writes that grow a file. Copies also fails overwrites, as a full copy-on-write
+	// file system does.
 	Full, Copies bool
-	// BadSyncs fails every sync, BadWrites every write, and BadReads every read of a file whose name fits into the pattern Files; empty
-	// for all files.
+	// BadSyncs fails every sync and BadWrites every write. BadReads fails every read of a file
+	// whose name matches the pattern Files; an empty pattern matches all files.
 	BadSyncs, BadWrites, BadReads bool
 	Files                         string
 	// Sync is how long each sync takes.
 	Sync time.Duration
 }
 
-// ClockFault says what a process's clock does.
+// ClockFault describes how a process's clock misbehaves.
 type ClockFault struct {
-	// RatePPM is by how many millionths it is fast; slow with a minus.
+	// RatePPM is the rate error in parts per million. A negative value slows the clock.
 	RatePPM int64
-	// Step is how far it jumps ahead, and Wall how far the time of day jumps, either way.
+	// Step is how far the monotonic clock jumps forward. Wall is how far the wall clock jumps, in
+	// either direction.
 	Step, Wall time.Duration
 }
 
-// ClientsHost is the host that the clients dial from.
+// ClientsHost is the host from which the clients in the test's own process connect.
 const ClientsHost = "clients"
