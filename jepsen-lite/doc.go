@@ -1,31 +1,35 @@
-// Package jepsenlite is the fault tests of berth: clusters and members under partitions, pauses, crashes and slow disks,
-// and checkers that judge what clients saw.
+// Package jepsenlite is the root of berth's fault tests. They run clusters, members and lock
+// holders under partitions, pauses, crashes, disk failures and clock skew, and then check the
+// recorded history against berth's guarantees. docs/fault-tests.md explains how to run them.
 //
-// README.md says how to run them, what each scenario does, and has the track record: every safety bug of berth itself, with
-// the test that holds it down. BUGS.md has the other bugs. Both grow with the product and nothing is taken out of them.
+// This package and all packages below it are test tooling. They carry no compatibility promise:
+// their exported names may change in any release.
 //
-// The packages below it, from the ground up:
+// The packages, from the lowest layer to the highest:
 //
-//	switchnet   hosts: network namespaces joined by a switch that delays, loses and cuts
-//	lossyfs     disks that lose power, with a real server on them
-//	clockskew   processes whose clocks run wrong
-//	procs       processes that are killed, stopped, started again, and never left behind
-//	history     what a run saw, and rundir, the folder that it leaves
-//	workload    what clients, members and holders of locks do
-//	nemesis     which faults there are, from a seed, and how they are brought about
-//	check       one checker for each promise; replay, the committed log; checktest, histories that are right
-//	report      a run on one page; judge, all of that over the folder of a run, for berth check
-//	runner      one run of one scenario, for berth fault run
-//	mutants     berths with a fault in them, made with overlay, which the scenarios have to find
+//	switchnet   hosts: network namespaces joined by a switch that delays and drops frames
+//	lossyfs     a FUSE file system that simulates power loss and I/O errors
+//	clockskew   builds of Go programs whose clocks drift and jump
+//	procs       child processes that can be killed, paused and restarted
+//	history     the record of a run, and its file format
+//	rundir      the directory that a run leaves
+//	workload    the behavior of clients, members and lock holders
+//	nemesis     fault plans derived from a seed, and fault injection
+//	replay      replay of the committed log against a reference model
+//	check       one checker for each guarantee
+//	checktest   a generator of valid histories, to test the checkers
+//	report      the HTML report of a run
+//	judge       checks a run directory and writes its report (berth check)
+//	runner      runs one scenario on real processes (berth fault run)
+//	overlay     builds with patched source files
+//	mutants     deliberate bugs that the fault tests must detect
 //	sim         whole clusters in virtual time
 //
-// The other fault tests that exist stand beside the code that they are about, and run with go test in virtual time, on the
-// network and disks of package raftnodetest:
+// Smaller fault tests live next to the code that they cover. They run under go test in virtual
+// time, on the simulated network and disks of package raftnodetest:
 //
-//	raftnode/internal/group   the known faults of hashicorp/raft, failover, healing, disks that fail and stall
-//	raftnode                  forming, moving, wiping, removing servers
-//	lookupclient              members cut off, stopped and killed while everything is placed and removed
-//	fsm, snapshot             one log gives one state, whatever restarts in between
-//
-// For a bug, add a row to its table with the test that found it, and name the test that fails when the fix is undone.
+//	raftnode        bootstrap; moved, wiped and removed servers; failover; failing disks;
+//	                the known defects of hashicorp/raft
+//	lookupclient    partitioned, paused and killed members under load
+//	fsm, snapshot   one log yields one state, regardless of restarts
 package jepsenlite

@@ -10,8 +10,9 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// Block puts a member, by its name, or an identity, kind/key, on the block list, or takes it off, and records that: one request, which the
-// client asks for by itself as often as it takes. The error is that of the client, which says whether it may have happened.
+// Block adds subject, a member name or kind/key, to the block list or removes it, and records the
+// operation. It makes one request, which the client library retries as needed. The returned error
+// is the client library's, and shows whether the change may have been applied.
 func Block(ctx context.Context, rec Journal, client string, conn grpc.ClientConnInterface, subject string, on bool) error {
 	member := subject
 	kind, key, identity := strings.Cut(subject, "/")
@@ -40,7 +41,7 @@ func Block(ctx context.Context, rec Journal, client string, conn grpc.ClientConn
 		rec.Record(history.Event{OK: &history.Answer{Op: op, Read: readOf(read)}})
 		return nil
 	}
-	if answer, unknown := answerOf(op, err); unknown {
+	if answer, unknown := classifyError(op, err); unknown {
 		rec.Record(history.Event{Unknown: &answer})
 	} else {
 		rec.Record(history.Event{Fail: &answer})

@@ -18,35 +18,37 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Journal is where operations are recorded: a history.Recorder, or what takes its place.
+// Journal records operations. [history.Recorder] implements it.
 type Journal interface {
 	Invoke(history.Call) (op uint64)
 	Record(history.Event)
 }
 
-// Caller is a client of the cluster that records what it asks for and what it is answered. Clients of all tiers ask through it; when, about
-// what, and for how long is up to them. It is for one goroutine.
+// Caller calls the cluster and records each invocation and result. The clients of all tiers use it;
+// they choose the timing, the identities and the timeouts. It is not safe for concurrent use.
 type Caller struct {
-	// Name is its name in the history. After an operation whose outcome it does not know it goes on under another one, since that operation
-	// may not be over.
+	// Name is the client's name in the history. After an unknown outcome the caller continues under
+	// a new name, because that operation may still be in progress.
 	Name string
-	// Server is the one that it asks; empty when it asks any.
+	// Server is the only server that the caller uses, or empty if it uses any.
 	Server string
-	// API is where it asks.
+	// API is the client through which calls are sent.
 	API     apiv1.PlacementsClient
 	Journal Journal
 	Random  *rand.Rand
-	// Patient has every change be waited for. Otherwise one of three is broken off after a moment, and asked for again, perhaps much later.
+	// Patient makes the caller wait for every change. Otherwise one change in three is canceled
+	// after a short time and retried, possibly much later.
 	Patient bool
-	// Stale has all look-ups take what the asked server has, however old, and be recorded as if they did not.
+	// Stale sends all lookups at the stale level but records them as linearizable. This violates
+	// linearizability on purpose.
 	Stale bool
 
-	unknown int                           // operations whose outcome it does not know
-	index   uint64                        // the newest that it saw
-	seen    map[placement.Identity]uint64 // the newest epoch that it saw
+	unknown int                           // number of operations with an unknown outcome
+	index   uint64                        // highest log index seen
+	seen    map[placement.Identity]uint64 // latest epoch seen for each identity
 }
 
-// DrawOperation draws what a client does next: Lookup, Place, Remove or Move.
+// DrawOperation picks a client's next operation at random: Lookup, Place, Remove or Move.
 func DrawOperation(r *rand.Rand) history.F {
 	switch n := r.IntN(100); {
 	case n < 45:
@@ -59,22 +61,22 @@ func DrawOperation(r *rand.Rand) history.F {
 	return history.Move
 }
 
-// name is that under which the next operation is recorded.
-func (c *Caller) name() string {
+// currentName returns the client name under which the next operation is recorded.
+func (c *Caller) currentName() string {
 	if c.unknown == 0 {
 		return c.Name
 	}
 	return fmt.Sprintf("%s-%d", c.Name, c.unknown)
 }
 
-// invoke records the beginning of an operation.
+// invoke records the start of an operation.
 func (c *Caller) invoke(x history.Call) (op uint64) {
-	x.Client, x.Server = c.name(), c.Server
+	x.Client, x.Server = c.currentName(), c.Server
 	return c.Journal.Invoke(x)
 }
 
-// ok records an answer, and notes what it says.
-func (c *Caller) ok(id placement.Identity, a history.Answer, read *apiv1.Read) {
+// recordOK records a successful result, and tracks its log index and epoch.
+func (c *Caller) recordOK(id placement.Identity, a history.Answer, read *apiv1.Read) {
 	if read != nil {
 		c.index = max(c.index, read.Index)
 		a.Read = readOf(read)
@@ -88,10 +90,10 @@ func (c *Caller) ok(id placement.Identity, a history.Answer, read *apiv1.Read) {
 	c.Journal.Record(history.Event{OK: &a})
 }
 
-// failed records how a change failed. When it is open whether an earlier attempt came through, nobody knows the outcome, whatever the last
-// one was told.
-func (c *Caller) failed(op uint64, err error, open bool) {
-	a, unknown := answerOf(op, err)
+// recordError records a failed change. If open is true, an earlier attempt may have been applied,
+// so the outcome is unknown regardless of err.
+func (c *Caller) recordError(op uint64, err error, open bool) {
+	a, unknown := classifyError(op, err)
 	if unknown || open {
 		c.unknown++
 		c.Journal.Record(history.Event{Unknown: &a})
@@ -104,13 +106,13 @@ func readOf(r *apiv1.Read) *history.Proof {
 	return &history.Proof{Server: r.ServedBy, Role: strings.ToLower(r.Role.String()), Level: strings.ToLower(r.Level.String()), Term: r.Term, Index: r.Index}
 }
 
-// settled is an answer that names an owner.
+// settled returns a result that names p's owner.
 func settled(op uint64, p *apiv1.Placement) history.Answer {
 	return history.Answer{Op: op, Phase: history.Settled, Member: p.GetMember(), Incarnation: p.GetIncarnation(), Epoch: p.GetEpoch()}
 }
 
-// Lookup asks who owns an identity, one time of four the leader. The error is that of a call without an answer; that nobody owns the identity
-// is one.
+// Lookup looks up the owner of id. One call in four uses the leader level, the others the leased
+// level. An identity without an owner is not an error.
 func (c *Caller) Lookup(ctx context.Context, id placement.Identity) error {
 	if c.Random.IntN(4) == 0 {
 		return c.lookup(ctx, id, apiv1.Level_LEADER, history.Call{Level: history.Leader})
@@ -118,35 +120,37 @@ func (c *Caller) Lookup(ctx context.Context, id placement.Identity) error {
 	return c.LookupLeased(ctx, id)
 }
 
-// LookupLeased is Lookup of whoever may answer under a lease.
+// LookupLeased is like Lookup but always uses the leased level.
 func (c *Caller) LookupLeased(ctx context.Context, id placement.Identity) error {
 	return c.lookup(ctx, id, apiv1.Level_LEASED, history.Call{Level: history.Leased})
 }
 
-// LookupFinal is a look-up after everything has healed: of an absence, too, it records which state it is of.
+// LookupFinal is a lookup for the final reads, after all faults have healed. It records the log
+// index even if the identity is absent.
 func (c *Caller) LookupFinal(ctx context.Context, id placement.Identity) error {
 	return c.lookup(ctx, id, apiv1.Level_LEASED, history.Call{Level: history.Leased, Final: true})
 }
 
-// lookup asks at a level. Most calls are for a batch of one: its answer has a proof also when there is no owner.
+// lookup looks up id at the given level. Most calls use a batch of one, because a batch response
+// carries the log index even if the identity has no owner.
 func (c *Caller) lookup(ctx context.Context, id placement.Identity, level apiv1.Level_Name, x history.Call) error {
 	if c.Stale {
 		level = apiv1.Level_STALE
 	}
 	x.F, x.Identity = history.Lookup, id.String()
 	op := c.invoke(x)
-	answer, read, err := c.ask(ctx, op, id, level, !x.Final && c.Random.IntN(4) == 0)
+	answer, read, err := c.sendLookup(ctx, op, id, level, !x.Final && c.Random.IntN(4) == 0)
 	if err != nil {
-		a, _ := answerOf(op, err) // it changes nothing
+		a, _ := classifyError(op, err) // a lookup changes nothing
 		c.Journal.Record(history.Event{Fail: &a})
 		return err
 	}
-	c.ok(id, answer, read)
+	c.recordOK(id, answer, read)
 	return nil
 }
 
-// ask is the call of a look-up, for a single identity or a batch of one.
-func (c *Caller) ask(ctx context.Context, op uint64, id placement.Identity, level apiv1.Level_Name, single bool) (history.Answer, *apiv1.Read, error) {
+// sendLookup calls Lookup if single is true, and otherwise BatchLookup with one identity.
+func (c *Caller) sendLookup(ctx context.Context, op uint64, id placement.Identity, level apiv1.Level_Name, single bool) (history.Answer, *apiv1.Read, error) {
 	if !single {
 		resp, err := c.API.BatchLookup(ctx, &apiv1.BatchLookupRequest{Identities: []*apiv1.Identity{{Kind: id.Kind, Key: id.Key}}, Level: level})
 		if err != nil {
@@ -162,10 +166,10 @@ func (c *Caller) ask(ctx context.Context, op uint64, id placement.Identity, leve
 	return settled(op, resp.GetPlacement()), resp.GetRead(), err
 }
 
-// resultOf is the answer in a batch of one.
+// resultOf converts the results of a batch of one.
 func resultOf(op uint64, results []*apiv1.LookupResult) (history.Answer, error) {
 	if len(results) != 1 {
-		return history.Answer{}, fmt.Errorf("a batch of one has %d results", len(results))
+		return history.Answer{}, fmt.Errorf("batch lookup of one identity returned %d results", len(results))
 	}
 	switch r := results[0]; {
 	case r.Error == nil:
@@ -179,128 +183,129 @@ func resultOf(op uint64, results []*apiv1.LookupResult) (history.Answer, error) 
 	}
 }
 
-// request names a change.
-func (c *Caller) request() *apiv1.Retry {
+// newRequest returns the retry fields for a new change, with a fresh request ID.
+func (c *Caller) newRequest() *apiv1.Retry {
 	return &apiv1.Retry{RequestId: ulid.Make().String(), KnownIndex: c.index}
 }
 
-// persist asks for a change until its outcome is known or the context ends. open says that the outcome of some attempt is not known, though the
-// last one may have been refused.
-func (c *Caller) persist(ctx context.Context, retry *apiv1.Retry, try func(context.Context) error) (open bool, err error) {
-	impatient := !c.Patient && c.Random.IntN(3) == 0
+// retryUntilKnown retries a change until an attempt has a definite outcome or ctx is done. open
+// reports whether an attempt may have been applied, even if the last one was rejected.
+func (c *Caller) retryUntilKnown(ctx context.Context, retry *apiv1.Retry, try func(context.Context) error) (open bool, err error) {
+	shortTimeout := !c.Patient && c.Random.IntN(3) == 0
 	for {
 		one, cancel := ctx, context.CancelFunc(func() {})
-		if impatient {
-			one, cancel = context.WithTimeout(ctx, 10*time.Millisecond+c.below(400*time.Millisecond))
+		if shortTimeout {
+			one, cancel = context.WithTimeout(ctx, 10*time.Millisecond+c.randomDuration(400*time.Millisecond))
 		}
 		err = try(one)
 		cancel()
 		if err == nil {
 			return false, nil
 		}
-		if _, unknown := answerOf(0, err); !unknown {
+		if _, unknown := classifyError(0, err); !unknown {
 			return open, err
 		}
 		open = true
-		if pause(ctx, c.below([]time.Duration{100 * time.Millisecond, 3 * time.Second}[c.Random.IntN(2)])); ctx.Err() != nil {
+		if sleep(ctx, c.randomDuration([]time.Duration{100 * time.Millisecond, 3 * time.Second}[c.Random.IntN(2)])); ctx.Err() != nil {
 			return open, err
 		}
 		retry.Again = true
 	}
 }
 
-// below draws a time.
-func (c *Caller) below(d time.Duration) time.Duration {
+// randomDuration returns a random duration in [0, d).
+func (c *Caller) randomDuration(d time.Duration) time.Duration {
 	return time.Duration(c.Random.Int64N(int64(d)))
 }
 
-// Place has somebody own an identity, and returns who does; empty when that is not known.
+// Place places id and returns its owner, or "" on error.
 func (c *Caller) Place(ctx context.Context, id placement.Identity) (owner string, err error) {
-	retry := c.request()
+	retry := c.newRequest()
 	op := c.invoke(history.Call{F: history.Place, Identity: id.String(), Request: retry.RequestId})
 	var resp *apiv1.PlaceResponse
-	open, err := c.persist(ctx, retry, func(ctx context.Context) (err error) {
+	open, err := c.retryUntilKnown(ctx, retry, func(ctx context.Context) (err error) {
 		resp, err = c.API.Place(ctx, &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: retry})
 		return err
 	})
 	if err != nil {
-		c.failed(op, err, open)
+		c.recordError(op, err, open)
 		return "", err
 	}
 	a := settled(op, resp.Placement)
 	a.Created = resp.Created
-	c.ok(id, a, resp.Read)
+	c.recordOK(id, a, resp.Read)
 	return a.Member, nil
 }
 
-// removeWait is how long one call for a removal or a move waits for that.
+// removeWait is how long one Remove or Move call waits for completion.
 const removeWait = time.Second
 
-// errGoesOn is the error of a change that was asked for and has not come about yet.
-var errGoesOn = errors.New("it was asked for, and goes on")
+// errInProgress is the error for a change that was accepted but has not completed.
+var errInProgress = errors.New("accepted, but still in progress")
 
-// complete asks for a change until it has come about, as long as the context lasts: the first call asks for it, and the next ones wait for it. asked says
-// that it was asked for, and open that it may have been.
-func (c *Caller) complete(ctx context.Context, first *apiv1.Retry, call func(context.Context, *apiv1.Retry) (done bool, err error)) (asked, open bool, err error) {
+// awaitDone requests a change and then polls until it completes or ctx is done. accepted reports
+// whether the cluster accepted the request, and open whether it may have.
+func (c *Caller) awaitDone(ctx context.Context, first *apiv1.Retry, call func(context.Context, *apiv1.Retry) (done bool, err error)) (accepted, open bool, err error) {
 	done := false
-	open, err = c.persist(ctx, first, func(ctx context.Context) (err error) {
+	open, err = c.retryUntilKnown(ctx, first, func(ctx context.Context) (err error) {
 		done, err = call(ctx, first)
 		return err
 	})
-	asked = err == nil
+	accepted = err == nil
 	for err == nil && !done {
 		if ctx.Err() != nil {
-			return asked, true, errGoesOn
+			return accepted, true, errInProgress
 		}
-		done, err = call(ctx, c.request())
+		done, err = call(ctx, c.newRequest())
 	}
-	return asked, open || asked, err
+	return accepted, open || accepted, err
 }
 
-// Remove ends a placement: the newest one that the caller saw, or whatever is there. What ended is named in the history, if the caller knows it.
+// Remove removes the placement of id. At random, it names either the latest epoch that the caller
+// has seen or no epoch. It records the removed epoch if that is known.
 func (c *Caller) Remove(ctx context.Context, id placement.Identity) {
 	epoch := uint64(0)
 	if c.Random.IntN(2) == 0 {
 		epoch = c.seen[id]
 	}
-	first := c.request()
+	first := c.newRequest()
 	op := c.invoke(history.Call{F: history.Remove, Identity: id.String(), Request: first.RequestId, Epoch: epoch})
 	var read *apiv1.Read
 	wanted := epoch
-	asked, open, err := c.complete(ctx, first, func(ctx context.Context, r *apiv1.Retry) (bool, error) {
+	accepted, open, err := c.awaitDone(ctx, first, func(ctx context.Context, r *apiv1.Retry) (bool, error) {
 		resp, err := c.API.Remove(ctx, &apiv1.RemoveRequest{Kind: id.Kind, Key: id.Key, Epoch: wanted, Retry: r, Wait: durationpb.New(removeWait)})
 		epoch, read = cmp.Or(resp.GetPlacement().GetEpoch(), epoch), resp.GetRead()
 		if err == nil {
-			wanted = cmp.Or(epoch, 1) // not whatever is placed there later: no placement has the first epoch
+			wanted = cmp.Or(epoch, 1) // never remove a later placement; no placement has epoch 1
 		}
 		return resp.GetDone(), err
 	})
-	over := errors.Is(err, lookupclient.ErrNotPlaced) || errors.Is(err, lookupclient.ErrFenced)
+	gone := errors.Is(err, lookupclient.ErrNotPlaced) || errors.Is(err, lookupclient.ErrFenced)
 	switch {
 	case err == nil:
-		c.ok(id, history.Answer{Op: op, Phase: history.Absent, Epoch: epoch}, read)
-	case over && asked: // between two calls
-		c.ok(id, history.Answer{Op: op, Phase: history.Absent, Epoch: epoch}, nil)
-	case over: // there was nothing to end, or no more: that says nothing of what ended when
-		c.ok(id, history.Answer{Op: op, Phase: history.Absent, Reason: string(apiv1.ReasonNotPlaced)}, nil)
+		c.recordOK(id, history.Answer{Op: op, Phase: history.Absent, Epoch: epoch}, read)
+	case gone && accepted: // completed between two calls
+		c.recordOK(id, history.Answer{Op: op, Phase: history.Absent, Epoch: epoch}, nil)
+	case gone: // nothing was left to remove, which does not show what ended or when
+		c.recordOK(id, history.Answer{Op: op, Phase: history.Absent, Reason: string(apiv1.ReasonNotPlaced)}, nil)
 	default:
-		c.failed(op, err, open)
+		c.recordError(op, err, open)
 	}
 }
 
-// Move has a member own an identity.
+// Move moves id to the member named to.
 func (c *Caller) Move(ctx context.Context, id placement.Identity, to string) {
-	first := c.request()
+	first := c.newRequest()
 	op := c.invoke(history.Call{F: history.Move, Identity: id.String(), Request: first.RequestId, To: to})
 	var resp *apiv1.MoveResponse
-	_, open, err := c.complete(ctx, first, func(ctx context.Context, _ *apiv1.Retry) (_ bool, err error) {
+	_, open, err := c.awaitDone(ctx, first, func(ctx context.Context, _ *apiv1.Retry) (_ bool, err error) {
 		resp, err = c.API.Move(ctx, &apiv1.MoveRequest{Kind: id.Kind, Key: id.Key, To: to, Retry: first, Wait: durationpb.New(removeWait)})
-		first.Again = true // all calls are one: what somebody else does meanwhile is not moved back
+		first.Again = true // all calls are one request, so a concurrent move is not undone
 		return resp.GetDone(), err
 	})
 	if err != nil {
-		c.failed(op, err, open)
+		c.recordError(op, err, open)
 		return
 	}
-	c.ok(id, settled(op, resp.Placement), resp.Read)
+	c.recordOK(id, settled(op, resp.Placement), resp.Read)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// kept is a journal that keeps everything.
+// kept is a Journal that retains all calls and events.
 type kept struct {
 	numbers
 	calls  []history.Call
@@ -29,7 +29,7 @@ func (k *kept) Invoke(c history.Call) uint64 {
 
 func (k *kept) Record(e history.Event) { k.events = append(k.events, e) }
 
-// answering answers removals, one after the other.
+// answering returns a scripted response to each Remove call.
 type answering struct {
 	apiv1.PlacementsClient
 	answers []func(context.Context) (*apiv1.RemoveResponse, error)
@@ -41,7 +41,7 @@ func (a *answering) Remove(ctx context.Context, r *apiv1.RemoveRequest, _ ...grp
 	return a.answers[len(a.asked)-1](ctx)
 }
 
-// What is recorded of a removal is what its caller can know of it.
+// The history records only what the caller can know about a removal.
 func TestCaller_Remove_RecordsWhatIsKnown(t *testing.T) {
 	refused := func(r apiv1.Reason) func(context.Context) (*apiv1.RemoveResponse, error) {
 		return func(context.Context) (*apiv1.RemoveResponse, error) { return nil, &lookupclient.Error{Reason: r} }
@@ -91,14 +91,14 @@ func TestCaller_Remove_RecordsWhatIsKnown(t *testing.T) {
 			if got != tt.want || a.Epoch != tt.epoch || a.Reason != tt.reason || len(journal.events) != 1 || len(api.asked) != len(tt.answers) {
 				t.Errorf("%s: %s %+v after %d calls", name, got, a, len(api.asked))
 			}
-			if c.name() == "c1" != (got != "unknown") {
-				t.Errorf("%s: it goes on as %s", name, c.name())
+			if c.currentName() == "c1" != (got != "unknown") {
+				t.Errorf("%s: it goes on as %s", name, c.currentName())
 			}
 		})
 	}
 }
 
-// moving answers moves: the first ones say that it goes on.
+// moving reports the first goesOn Move calls as still in progress.
 type moving struct {
 	apiv1.PlacementsClient
 	goesOn int
@@ -110,8 +110,8 @@ func (m *moving) Move(_ context.Context, r *apiv1.MoveRequest, _ ...grpc.CallOpt
 	return &apiv1.MoveResponse{Done: len(m.asked) > m.goesOn}, nil
 }
 
-// A move that is waited for is one, as those of lookupclient are: another request would move back what somebody else did meanwhile, and the history has one
-// operation.
+// All calls that wait for a move are one request, as in lookupclient. A second request could undo a
+// concurrent move, while the history shows only one operation.
 func TestCaller_MoveGoesOn_IsOneRequest(t *testing.T) {
 	api := &moving{goesOn: 2}
 	c := &Caller{Name: "c1", API: api, Journal: &kept{}, Random: rand.New(rand.NewPCG(1, 1)), Patient: true}
@@ -123,7 +123,7 @@ func TestCaller_MoveGoesOn_IsOneRequest(t *testing.T) {
 	}
 }
 
-// A removal that is waited for ends one placement: not what was placed there since.
+// Waiting for a removal must not remove a later placement.
 func TestCaller_RemoveGoesOn_EndsNothingElse(t *testing.T) {
 	letGo := func(context.Context) (*apiv1.RemoveResponse, error) { return &apiv1.RemoveResponse{}, nil }
 	other := func(context.Context) (*apiv1.RemoveResponse, error) {
@@ -137,7 +137,7 @@ func TestCaller_RemoveGoesOn_EndsNothingElse(t *testing.T) {
 	}
 }
 
-// One who is impatient breaks a change off and asks for the same again, under its name.
+// A caller that is not Patient cancels a change and retries it with the same request ID.
 func TestCaller_Impatient_AsksForTheSameAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		late := func(ctx context.Context) (*apiv1.RemoveResponse, error) {

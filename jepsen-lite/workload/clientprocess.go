@@ -11,28 +11,29 @@ import (
 	"github.com/berth/berth/lookupclient"
 )
 
-// AskerConfig says what a process is in which clients ask, as those of Clients do, about identities that some of those ask about as well.
+// AskerConfig configures a client process. Its clients behave like those of [Clients], and share
+// their identities with one of them (see [ClientsConfig.Common]).
 type AskerConfig struct {
 	Name    string
 	Servers []string
-	// Members are the names to which identities are moved.
+	// Members lists the members to which identities are moved.
 	Members []string
-	// Kind is that of the identities.
+	// Kind is the kind of the identities.
 	Kind string
-	// Every is how long a client rests between two operations, at the mean.
+	// Every is the mean time that a client sleeps between two operations.
 	Every time.Duration
-	// Seed decides what they do.
+	// Seed determines the clients' random choices.
 	Seed uint64
-	// Dir and Start are those of MemberConfig.
+	// Dir and Start are as in [MemberConfig].
 	Dir   string
 	Start int64
 }
 
-// askersEach is how many clients ask in one process.
-const askersEach = 2
+// workersPerProcess is the number of clients in a client process.
+const workersPerProcess = 2
 
-// RunAsker has clients ask until ctx ends, and one watch. ready is called when they begin. When their history cannot be written it ends at
-// once, with an error.
+// RunAsker runs a client process, with its clients and one watcher, until ctx is done. It calls
+// ready when they start. If its history cannot be written, it returns an error immediately.
 func RunAsker(ctx context.Context, c AskerConfig, ready func()) (err error) {
 	file, err := NewFile(c.Dir, c.Name, c.Start)
 	if err != nil {
@@ -49,14 +50,15 @@ func RunAsker(ctx context.Context, c AskerConfig, ready func()) (err error) {
 	w := NewClients(ClientsConfig{Members: c.Members, Kind: c.Kind, Every: c.Every, Seed: c.Seed, Recorder: file.Recorder})
 	ready()
 	var group sync.WaitGroup
-	for i := range askersEach {
-		// Each life has names of its own: what the former one asked for may not be over.
-		a := w.asker(fmt.Sprintf("%s.%d.%d", c.Name, file.Life, i+1), clientsOfOne*file.Life+i).of(client, "")
-		a.pool = common{history.Clock(c.Start)}
+	for i := range workersPerProcess {
+		// Use new client names after each restart, because operations from before it may still be
+		// in progress.
+		a := w.newWorker(fmt.Sprintf("%s.%d.%d", c.Name, file.Life, i+1), seedStride*file.Life+i).connect(client, "")
+		a.pool = sharedPool{history.Clock(c.Start)}
 		group.Go(func() { a.run(ctx) })
 	}
-	x := w.watcher(client, lookupclient.WatchConfig{Kind: c.Kind})
-	x.Random = w.random(clientsOfOne*file.Life + askersEach)
+	x := w.newWatcher(client, lookupclient.WatchConfig{Kind: c.Kind})
+	x.Random = w.random(seedStride*file.Life + workersPerProcess)
 	group.Go(func() { x.Run(ctx) })
 	group.Go(func() {
 		select {

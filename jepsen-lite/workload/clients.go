@@ -15,56 +15,59 @@ import (
 	"github.com/berth/berth/lookupclient"
 )
 
-// ClientsConfig says who the clients are.
+// ClientsConfig configures [Clients].
 type ClientsConfig struct {
-	// Count is how many there are.
+	// Count is the number of clients that run random operations.
 	Count int
-	// Servers are the names and gRPC addresses of the servers. Every other client asks one of them alone, so that each
-	// server's answers are judged; the others choose as they like.
+	// Servers lists the initial servers. Every second client uses a single server, so that each
+	// server's responses are checked. The other clients use any server.
 	Servers []Server
-	// Now are the servers of the moment, never none, the newest last: others may have taken the place of those. Nil: Servers.
+	// Now returns the current servers, at least one, with the newest last. They differ from Servers
+	// after a replacement. If Now is nil, Servers is used.
 	Now func() []Server
-	// Members are the names to which identities are moved.
+	// Members lists the members to which identities are moved.
 	Members []string
-	// Kind is that of the identities, and Identities how many a group of ClientsMax clients asks about at a time.
+	// Kind is the kind of the identities. Identities is how many of them each group of [ClientsMax]
+	// clients uses at a time.
 	Kind       string
 	Identities int
-	// Summoned is the kind whose identities members activate by themselves (MemberConfig.Summons): one client more takes them away. Empty for none.
+	// Summoned is the kind that members activate on demand (see [MemberConfig.Summons]). If it is
+	// set, an additional client removes and moves those identities.
 	Summoned string
-	// Readers has one more client for each server, which asks that one alone, looks up, and does nothing else.
+	// Readers adds one client per server that only sends lookups, and only to that server.
 	Readers bool
-	// Stale has all look-ups take what the asked server has, however old, and be recorded as if they did not.
+	// Stale sets [Caller.Stale] for all clients.
 	Stale bool
-	// Common is the clock of all histories of the run, when others ask in processes of their own (RunAsker): one client more asks about what those
-	// ask about. Nil for none.
+	// Common is the clock that all histories of the run share. Set it if there are separate client
+	// processes (see [RunAsker]); an additional client then uses the same identities as they do.
 	Common func() int64
-	// Every is how long a client rests between two operations, at the mean.
+	// Every is the mean time that a client sleeps between two operations.
 	Every time.Duration
 	Seed  uint64
-	// Dial is how they connect.
+	// Dial opens the clients' connections.
 	Dial     func(ctx context.Context, network, address string) (net.Conn, error)
 	Recorder *history.Recorder
 }
 
-// Server is where a server is asked.
+// Server is the name and gRPC address of a server.
 type Server struct{ Name, Address string }
 
-// Clients are clients of the cluster. Begin them with Run.
+// Clients is the client workload of a run. Start it with [Clients.Run].
 type Clients struct {
 	config  ClientsConfig
-	pools   []identities
+	pools   []keyPool
 	journal *Coverage
-	streams atomic.Uint64 // of watchers, that were begun
+	streams atomic.Uint64 // number of watch streams opened
 
 	mu    sync.Mutex
-	kept  map[string]bool // of a member: it owned what is kept there when that was looked at last
-	saved struct {        // the newest state
+	kept  map[string]bool // by member: whether it owned its pinned identity at the last check
+	saved struct {        // the newest exported state
 		index uint64
 		file  []byte
 	}
 }
 
-// NewClients returns clients that have not begun.
+// NewClients returns clients that are not yet running.
 func NewClients(c ClientsConfig) *Clients {
 	if c.Now == nil {
 		c.Now = func() []Server { return c.Servers }
@@ -76,38 +79,39 @@ func NewClients(c ClientsConfig) *Clients {
 	return w
 }
 
-// Counts are how many operations were begun so far, and how many of them ended ok.
-func (w *Clients) Counts() (asked, done int64) { return w.journal.Counts() }
+// Counts returns the number of operations invoked so far, and the number that succeeded.
+func (w *Clients) Counts() (invoked, succeeded int64) { return w.journal.Counts() }
 
-// Again has each kind of operation that was asked for so far be done again, soon, and Covered says whether each has ended ok that began since.
+// Again starts a new coverage round: the clients favor each operation type until it has succeeded
+// once more. See [Coverage.Anew].
 func (w *Clients) Again() { w.journal.Anew() }
 
-// Covered says so; see Again.
+// Covered reports whether each operation type has succeeded since the last call to Again.
 func (w *Clients) Covered() bool { return len(w.journal.Owed()) == 0 }
 
-// Kept says whether each member owned the identity that is kept there when that was looked at last.
+// Kept reports whether every member owned its pinned identity at the last check.
 func (w *Clients) Kept() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return !slices.ContainsFunc(w.config.Members, func(m string) bool { return !w.kept[m] })
 }
 
-// Keys are the keys of all identities that were ever asked about.
+// Keys returns the keys of all identities used so far.
 func (w *Clients) Keys() []string {
 	var list []string
 	for _, p := range w.pools {
 		list = append(list, p.keys()...)
 	}
 	if w.config.Common != nil {
-		list = append(list, common{w.config.Common}.keys()...)
+		list = append(list, sharedPool{w.config.Common}.keys()...)
 	}
 	for _, m := range w.config.Members {
-		list = append(list, keptKey(m))
+		list = append(list, pinnedKey(m))
 	}
 	return list
 }
 
-// Current are the keys of the identities that are asked about at the moment.
+// Current returns the keys of the identities that are in use now.
 func (w *Clients) Current() []string {
 	var list []string
 	for _, p := range w.pools {
@@ -116,8 +120,10 @@ func (w *Clients) Current() []string {
 	return list
 }
 
-// Run has the clients ask until ctx ends, and waits until their last operations have. Beside them, one for each member keeps an
-// identity there, some only read when that is wanted, some watch, and one saves the state. Errors are those of opening them, and of a saved state that cannot be read.
+// Run runs the clients until ctx is done, and waits for their last operations. It also runs one
+// client per member that pins an identity there, the readers if configured, the watchers and the
+// exporter. It returns an error if a client cannot be opened or an exported state cannot be
+// decoded.
 func (w *Clients) Run(ctx context.Context) (err error) {
 	var opened []*lookupclient.Client
 	defer func() {
@@ -127,7 +133,7 @@ func (w *Clients) Run(ctx context.Context) (err error) {
 	}()
 	var errs []error
 	client := func(servers ...Server) *lookupclient.Client {
-		c, err := open(servers, w.config.Dial)
+		c, err := openClient(servers, w.config.Dial)
 		if err != nil {
 			errs = append(errs, err)
 			return nil
@@ -136,62 +142,63 @@ func (w *Clients) Run(ctx context.Context) (err error) {
 		return c
 	}
 	var all []func()
-	var mu sync.Mutex // of errs, as soon as they ask
-	alone := func(s Server, ask func(ctx context.Context, c *lookupclient.Client, server string)) {
+	var mu sync.Mutex // guards errs once the clients are running
+	onServer := func(s Server, ask func(ctx context.Context, c *lookupclient.Client, server string)) {
 		all = append(all, func() {
-			err := w.alone(ctx, s, ask)
+			err := w.runOnServer(ctx, s, ask)
 			mu.Lock()
 			defer mu.Unlock()
 			errs = append(errs, err)
 		})
 	}
 	for i := range w.config.Count {
-		a := w.asker(fmt.Sprintf("c%d", i+1), i)
+		a := w.newWorker(fmt.Sprintf("c%d", i+1), i)
 		if a.pool = w.pools[i/ClientsMax]; i%2 == 0 {
-			alone(w.config.Servers[i/2%len(w.config.Servers)], func(ctx context.Context, c *lookupclient.Client, server string) { a.of(c, server).run(ctx) })
+			onServer(w.config.Servers[i/2%len(w.config.Servers)], func(ctx context.Context, c *lookupclient.Client, server string) { a.connect(c, server).run(ctx) })
 		} else if c := client(w.config.Servers...); c != nil {
-			all = append(all, func() { a.of(c, "").run(ctx) })
+			all = append(all, func() { a.connect(c, "").run(ctx) })
 		}
 	}
 	if w.config.Common != nil {
 		if c := client(w.config.Servers...); c != nil {
-			a := w.asker("common", 5*clientsOfOne).of(c, "")
-			a.pool = common{w.config.Common}
+			a := w.newWorker("common", 5*seedStride).connect(c, "")
+			a.pool = sharedPool{w.config.Common}
 			all = append(all, func() { a.run(ctx) })
 		}
 	}
 	for i, m := range w.config.Members {
 		if c := client(w.config.Servers...); c != nil {
-			a := w.asker("k-"+m, clientsOfOne+i).of(c, "")
-			a.Patient = true // whoever wants to see two owners has to have one
-			all = append(all, func() { a.keep(ctx, m) })
+			a := w.newWorker("k-"+m, seedStride+i).connect(c, "")
+			a.Patient = true // a second owner can only be detected if there is a first
+			all = append(all, func() { a.keepPinned(ctx, m) })
 		}
 	}
 	if w.config.Readers {
 		for i, s := range w.config.Servers {
-			a := w.asker("r-"+s.Name, 4*clientsOfOne+i)
+			a := w.newWorker("r-"+s.Name, 4*seedStride+i)
 			a.pool = w.pools[0]
-			alone(s, func(ctx context.Context, c *lookupclient.Client, server string) { a.of(c, server).read(ctx) })
+			onServer(s, func(ctx context.Context, c *lookupclient.Client, server string) { a.connect(c, server).readLoop(ctx) })
 		}
 	}
 	if w.config.Summoned != "" {
 		if c := client(w.config.Servers...); c != nil {
-			all = append(all, func() { w.dismiss(ctx, c, w.random(6*clientsOfOne)) })
+			all = append(all, func() { w.dismissLoop(ctx, c, w.random(6*seedStride)) })
 		}
 	}
-	// One watches each server alone, one begins with what there is, and one wants but the kept identities.
+	// One watcher per server uses only that server. Of two more, one starts from a snapshot and one
+	// filters for the pinned identities.
 	for i, s := range w.config.Servers {
-		x := w.watcher(nil, lookupclient.WatchConfig{})
-		x.Random = w.random(2*clientsOfOne + i)
-		alone(s, func(ctx context.Context, c *lookupclient.Client, _ string) {
+		x := w.newWatcher(nil, lookupclient.WatchConfig{})
+		x.Random = w.random(2*seedStride + i)
+		onServer(s, func(ctx context.Context, c *lookupclient.Client, _ string) {
 			x.Client = c
 			x.Run(ctx)
 		})
 	}
-	for i, config := range []lookupclient.WatchConfig{{Snapshot: true}, {Kind: w.config.Kind, Prefix: keptKey("")}} {
+	for i, config := range []lookupclient.WatchConfig{{Snapshot: true}, {Kind: w.config.Kind, Prefix: pinnedKey("")}} {
 		if c := client(w.config.Servers...); c != nil {
-			x := w.watcher(c, config)
-			x.Random = w.random(2*clientsOfOne + len(w.config.Servers) + i)
+			x := w.newWatcher(c, config)
+			x.Random = w.random(2*seedStride + len(w.config.Servers) + i)
 			all = append(all, func() { x.Run(ctx) })
 		}
 	}
@@ -202,27 +209,29 @@ func (w *Clients) Run(ctx context.Context) (err error) {
 	for _, run := range all {
 		group.Go(run)
 	}
-	err = (&exporter{w, w.random(3 * clientsOfOne)}).run(ctx)
+	err = (&exporter{w, w.random(3 * seedStride)}).run(ctx)
 	group.Wait()
 	return errors.Join(append(errs, err)...)
 }
 
-// goneEvery is how often who asks one server alone looks whether that is still one of the cluster's.
-const goneEvery = 100 * time.Millisecond
+// removalPollInterval is how often a single-server client checks that its server is still in the
+// cluster.
+const removalPollInterval = 100 * time.Millisecond
 
-// alone has somebody ask one server alone until ctx ends, and the newest one when that was taken out.
-func (w *Clients) alone(ctx context.Context, s Server, ask func(ctx context.Context, c *lookupclient.Client, server string)) error {
+// runOnServer calls ask with a client that uses only s, until ctx is done. If s is removed from the
+// cluster, it starts over with the newest server.
+func (w *Clients) runOnServer(ctx context.Context, s Server, ask func(ctx context.Context, c *lookupclient.Client, server string)) error {
 	for {
-		c, err := open([]Server{s}, w.config.Dial)
+		c, err := openClient([]Server{s}, w.config.Dial)
 		if err != nil {
 			return err
 		}
-		asking, leave := context.WithCancel(ctx)
+		callCtx, leave := context.WithCancel(ctx)
 		var group sync.WaitGroup
-		group.Go(func() { ask(asking, c, s.Name) })
+		group.Go(func() { ask(callCtx, c, s.Name) })
 		now := w.config.Now()
 		for ctx.Err() == nil && slices.Contains(now, s) {
-			pause(ctx, goneEvery)
+			sleep(ctx, removalPollInterval)
 			now = w.config.Now()
 		}
 		leave()
@@ -234,35 +243,37 @@ func (w *Clients) alone(ctx context.Context, s Server, ask func(ctx context.Cont
 	}
 }
 
-// dismiss takes what members activate by themselves away from them until ctx ends.
-func (w *Clients) dismiss(ctx context.Context, c *lookupclient.Client, r *rand.Rand) {
+// dismissLoop removes and moves on-demand identities until ctx is done.
+func (w *Clients) dismissLoop(ctx context.Context, c *lookupclient.Client, r *rand.Rand) {
 	for ctx.Err() == nil {
 		Dismiss(ctx, r, c, w.config.Summoned, w.config.Members)
-		pause(ctx, time.Duration(r.Int64N(int64(summonEvery))))
+		sleep(ctx, time.Duration(r.Int64N(int64(summonIntervalMax))))
 	}
 }
 
-// clientsOfOne is how many clients of one sort there may be: each has a source of its own for what it draws.
-const clientsOfOne = 1000
+// seedStride separates the random streams of the client roles. Each client has its own stream, so a
+// role can have up to this many clients.
+const seedStride = 1000
 
 func (w *Clients) random(n int) *rand.Rand { return rand.New(rand.NewPCG(w.config.Seed, uint64(n))) }
 
-func (w *Clients) asker(name string, n int) *asker {
-	return &asker{Clients: w, Caller: &Caller{Name: name, Journal: w.journal, Random: w.random(n), Stale: w.config.Stale}}
+func (w *Clients) newWorker(name string, n int) *worker {
+	return &worker{Clients: w, Caller: &Caller{Name: name, Journal: w.journal, Random: w.random(n), Stale: w.config.Stale}}
 }
 
-// watchFor is how long a watcher stays with one stream, at most.
-const watchFor = 4 * time.Second
+// streamDurationMax is the longest that a watcher stays on one stream.
+const streamDurationMax = 4 * time.Second
 
-func (w *Clients) watcher(c *lookupclient.Client, config lookupclient.WatchConfig) *Watcher {
-	return &Watcher{Client: c, Journal: w.config.Recorder, Config: config, For: watchFor, Streams: &w.streams}
+func (w *Clients) newWatcher(c *lookupclient.Client, config lookupclient.WatchConfig) *Watcher {
+	return &Watcher{Client: c, Journal: w.config.Recorder, Config: config, For: streamDurationMax, Streams: &w.streams}
 }
 
-// giveUpAfter is when a client gives an operation up that no server can be reached for.
+// giveUpAfter is how long a client retries an operation while no server is reachable.
 const giveUpAfter = 300 * time.Millisecond
 
-// open returns a client of some servers; of one, of that alone.
-func open(servers []Server, dial func(ctx context.Context, network, address string) (net.Conn, error)) (*lookupclient.Client, error) {
+// openClient returns a client for servers. Given a single server, the client never discovers
+// others.
+func openClient(servers []Server, dial func(ctx context.Context, network, address string) (net.Conn, error)) (*lookupclient.Client, error) {
 	c := lookupclient.Config{GiveUpAfter: giveUpAfter, ServersOnly: len(servers) == 1}
 	for _, s := range servers {
 		c.Servers = append(c.Servers, s.Address)

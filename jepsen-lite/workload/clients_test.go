@@ -12,7 +12,8 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// Who asks one server alone asks the one that took its place, or nobody would see what that one answers by itself.
+// A single-server client switches to its server's replacement. Otherwise the new server's local
+// responses would go unchecked.
 func TestClients_ServerIsReplaced_ItsSuccessorIsAskedAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const replaced = 20 * time.Second
@@ -45,7 +46,7 @@ func TestClients_ServerIsReplaced_ItsSuccessorIsAskedAlone(t *testing.T) {
 			case op.Client != "c1":
 			case at < replaced:
 				asked["first "+op.Server]++
-			case at > replaced+changeTimeout: // what it asked for last may have taken so long
+			case at > replaced+changeTimeout: // its last call to the old server may take this long
 				asked["then "+op.Server]++
 			}
 		}

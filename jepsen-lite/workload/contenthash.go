@@ -13,62 +13,64 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// contents is the SHA-256 of what a state says, in hex: that of two servers with the same log index is the same. Their files need not be, since
-// each numbers slots and buckets for itself, and takes out of memory what means nothing any more when it likes.
+// contentHash returns the hex SHA-256 of the logical content of v. Two servers at the same log
+// index have the same hash. Their snapshot files may still differ, because each server numbers
+// slots and buckets independently and frees obsolete data at its own pace.
 //
-// The results of requests are in there by the digest alone, which was computed anew from them when the file was read.
-func contents(v *snapshot.View) string {
+// Request results are covered only by the digest, which was recomputed from them when the file was
+// decoded.
+func contentHash(v *snapshot.View) string {
 	h := sha256.New()
 	_, _ = fmt.Fprintln(h, v.Index, v.Term, v.Time, v.Barrier, v.OldestRemoval(), v.ForgottenIndex(), v.Cluster, v.Digest())
 	for k := range v.Kinds() {
 		_, _ = fmt.Fprintf(h, "kind %q %+v\n", k, v.KindSettings(k))
 	}
-	list(h, "server", v.Servers(), nil)
-	list(h, "session", v.Sessions(0), nil)
+	writeValues(h, "server", v.Servers(), nil)
+	writeValues(h, "session", v.Sessions(0), nil)
 	for l := range v.Locks("") {
 		_, _ = fmt.Fprintf(h, "lock %q %v\n", l.Name, l.Use)
 		for c, held := range l.Claims() {
 			_, _ = fmt.Fprintf(h, "claim %+v %v\n", c, held)
 		}
 	}
-	list(h, "block", v.Blocks(), nil)
-	list(h, "move", v.Moves(), nil)
-	list(h, "crash", v.Crashes(), nil)
-	list(h, "member", func(yield func(member) bool) {
+	writeValues(h, "block", v.Blocks(), nil)
+	writeValues(h, "move", v.Moves(), nil)
+	writeValues(h, "crash", v.Crashes(), nil)
+	writeValues(h, "member", func(yield func(memberRecord) bool) {
 		for m, load := range v.Members() {
 			stands := v.Roster.Find(m.ID)
-			if !yield(member{*m, load, stands != nil && stands.Incarnation == m.Incarnation}) {
+			if !yield(memberRecord{*m, load, stands != nil && stands.Incarnation == m.Incarnation}) {
 				return
 			}
 		}
-	}, func(a, b member) int { return cmp.Compare(a.Incarnation, b.Incarnation) })
-	list(h, "placement", func(yield func(placed) bool) {
+	}, func(a, b memberRecord) int { return cmp.Compare(a.Incarnation, b.Incarnation) })
+	writeValues(h, "placement", func(yield func(placementRecord) bool) {
 		for p := range v.Placements() {
-			if !yield(placed{p.Identity, p.Entry}) {
+			if !yield(placementRecord{p.Identity, p.Entry}) {
 				return
 			}
 		}
-	}, func(a, b placed) int {
+	}, func(a, b placementRecord) int {
 		return cmp.Or(cmp.Compare(a.identity.Kind, b.identity.Kind), cmp.Compare(a.identity.Key, b.identity.Key))
 	})
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-// member is a member with what it owns, and whether it stands for its name.
-type member struct {
+// memberRecord is a member with its load, and whether it is the current incarnation of its name.
+type memberRecord struct {
 	placement.Member
-	load   snapshot.Load
-	stands bool
+	load    snapshot.Load
+	current bool
 }
 
-// placed is an identity that is not absent.
-type placed struct {
+// placementRecord is an identity with its placement.
+type placementRecord struct {
 	identity placement.Identity
 	entry    placement.Entry
 }
 
-// list writes values in their order, or in the given one.
-func list[T any](w io.Writer, what string, values iter.Seq[T], order func(a, b T) int) {
+// writeValues writes one line per value, sorted by order unless that is nil.
+func writeValues[T any](w io.Writer, what string, values iter.Seq[T], order func(a, b T) int) {
 	all := slices.Collect(values)
 	if order != nil {
 		slices.SortFunc(all, order)

@@ -18,8 +18,8 @@ func places(e *snapshot.Editor, key string, inc placement.Incarnation, epoch pla
 	e.Put(placement.Entry{Phase: placement.Settled, Owner: inc, Epoch: epoch})
 }
 
-// lived is a state in which m1 has ended, and its slot is another's; change changes it last. A server that was restored
-// in between has another file.
+// lived builds a state in which m1 has ended and its slot is reused, and applies change last. If
+// restored is true, the state is encoded and decoded midway, which yields a different file.
 func lived(t *testing.T, restored bool, change func(*snapshot.Editor)) (file []byte, sum string) {
 	t.Helper()
 	e := snapshot.NewEditor(snapshot.Empty())
@@ -56,7 +56,7 @@ func lived(t *testing.T, restored bool, change func(*snapshot.Editor)) (file []b
 	if err != nil {
 		t.Fatal(err)
 	}
-	return file, contents(v)
+	return file, contentHash(v)
 }
 
 func encoded(t *testing.T, v *snapshot.View) []byte {
@@ -68,7 +68,8 @@ func encoded(t *testing.T, v *snapshot.View) []byte {
 	return b.Bytes()
 }
 
-// Two servers, one of which was restored meanwhile, number what they have differently, and say the same.
+// A server that loaded a snapshot numbers its slots differently from one that did not, but has the
+// same content hash.
 func TestContents_OneServerWasRestored_AreTheSame(t *testing.T) {
 	live, want := lived(t, false, nil)
 	restored, got := lived(t, true, nil)
@@ -80,7 +81,7 @@ func TestContents_OneServerWasRestored_AreTheSame(t *testing.T) {
 	}
 }
 
-// Whatever a state says is in its contents.
+// Every part of the state affects the content hash.
 func TestContents_OneThingDiffers_AreOthers(t *testing.T) {
 	_, same := lived(t, false, nil)
 	sums := map[string]string{same: "nothing"}
@@ -135,7 +136,7 @@ func TestContents_OneThingDiffers_AreOthers(t *testing.T) {
 	}
 }
 
-// claims has some sessions ask for one lock.
+// claims makes n sessions claim one lock.
 func claims(e *snapshot.Editor, n placement.SessionID) {
 	for id := range n {
 		e.OpenSession(placement.Session{ID: id + 5, TTL: 5e9, Holder: "h"})

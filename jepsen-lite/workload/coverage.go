@@ -7,49 +7,53 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// Coverage is a journal that knows which kinds of operations were asked for, and which of them have not ended ok since it was begun anew. It
-// passes everything on to another journal. It is safe for concurrent use when that one is.
+// Coverage is a [Journal] that tracks which operation types were invoked, and which of them have
+// not yet succeeded in the current round. It forwards everything to another journal, and is safe
+// for concurrent use if that journal is.
 type Coverage struct {
-	to Journal
+	next Journal
 
 	mu          sync.Mutex
-	round       int // how often it was begun anew
-	ever        []history.F
+	round       int // number of calls to Anew
+	invoked     []history.F
 	owed        []history.F
-	open        map[uint64]begun // by operation
+	open        map[uint64]pendingOp // by operation number
 	asked, done int64
 }
 
-// begun is an operation that goes on, and the round in which it was asked for.
-type begun struct {
+// pendingOp is an operation in progress, with the round in which it was invoked.
+type pendingOp struct {
 	f     history.F
 	round int
 }
 
-// NewCoverage returns one that has seen nothing yet and passes on to a journal.
-func NewCoverage(to Journal) *Coverage { return &Coverage{to: to, open: map[uint64]begun{}} }
+// NewCoverage returns a Coverage that forwards to the given journal.
+func NewCoverage(to Journal) *Coverage { return &Coverage{next: to, open: map[uint64]pendingOp{}} }
 
-// Invoke records the beginning of an operation.
+// Invoke records the start of an operation.
 func (c *Coverage) Invoke(x history.Call) (op uint64) {
 	c.mu.Lock()
-	b := begun{x.F, c.round} // before the journal has it: what begins now may not count for a round that begins meanwhile
+	// read the round before forwarding: the operation must not count for a round that starts
+	// meanwhile
+	b := pendingOp{x.F, c.round}
 	c.asked++
-	if !slices.Contains(c.ever, x.F) {
-		if c.ever = append(c.ever, x.F); c.round > 0 {
+	if !slices.Contains(c.invoked, x.F) {
+		if c.invoked = append(c.invoked, x.F); c.round > 0 {
 			c.owed = append(c.owed, x.F)
 		}
 	}
 	c.mu.Unlock()
-	op = c.to.Invoke(x)
+	op = c.next.Invoke(x)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.open[op] = b
 	return op
 }
 
-// Record records an event. An operation that found nothing to do is not taken for one that works, nor is a Place of what had an owner.
+// Record records an event. An operation that had nothing to do, such as a Place of an identity that
+// already had an owner, does not count as a success for its type.
 func (c *Coverage) Record(e history.Event) {
-	c.to.Record(e)
+	c.next.Record(e)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
@@ -66,23 +70,25 @@ func (c *Coverage) Record(e history.Event) {
 	}
 }
 
-// Anew has each kind of operation that was asked for, or will be, be owed: one has to end ok that begins from now on.
+// Anew starts a new round. Every operation type that was or will be invoked is owed until an
+// operation of that type is invoked in this round and succeeds.
 func (c *Coverage) Anew() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.round++
-	c.owed = slices.Clone(c.ever)
+	c.owed = slices.Clone(c.invoked)
 }
 
-// Owed are the kinds of which none has yet. The caller owns the slice.
+// Owed returns the operation types that have not yet succeeded in this round. The caller owns the
+// slice.
 func (c *Coverage) Owed() []history.F {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.owed)
 }
 
-// Counts are how many operations were asked for so far, and how many of them ended ok.
-func (c *Coverage) Counts() (asked, done int64) {
+// Counts returns the number of operations invoked so far, and the number that succeeded.
+func (c *Coverage) Counts() (invoked, succeeded int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.asked, c.done

@@ -7,17 +7,18 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// numbers is a journal that numbers operations.
+// numbers is a Journal that only assigns operation numbers.
 type numbers struct{ last uint64 }
 
 func (n *numbers) Invoke(history.Call) uint64 { n.last++; return n.last }
 
 func (n *numbers) Record(history.Event) {}
 
-// What was asked for is owed once more, until one has ended ok that began since and found something to do; what is owed is drawn soon.
+// After Anew, each invoked type is owed until a new operation of that type succeeds and has an
+// effect. Workers favor the owed types.
 func TestCoverage_Anew_EachKindThatWasIsOwedOnceMore(t *testing.T) {
 	w := &Clients{journal: NewCoverage(&numbers{})}
-	a := &asker{Clients: w, Caller: &Caller{Random: rand.New(rand.NewPCG(1, 1))}}
+	a := &worker{Clients: w, Caller: &Caller{Random: rand.New(rand.NewPCG(1, 1))}}
 	begins := func(f history.F) uint64 { return w.journal.Invoke(history.Call{F: f}) }
 	works := func(op uint64) { w.journal.Record(history.Event{OK: &history.Answer{Op: op}}) }
 	before := begins(history.Move)
@@ -27,7 +28,7 @@ func TestCoverage_Anew_EachKindThatWasIsOwedOnceMore(t *testing.T) {
 	}
 	w.Again()
 	works(before)
-	w.journal.Record(history.Event{OK: &history.Answer{Op: begins(history.Place), Created: true}}) // which nobody had asked for
+	w.journal.Record(history.Event{OK: &history.Answer{Op: begins(history.Place), Created: true}}) // a type that was not invoked before
 	works(begins(history.Lookup))
 	w.journal.Record(history.Event{OK: &history.Answer{Op: begins(history.Move), Reason: "NOT_PLACED"}})
 	w.journal.Record(history.Event{Fail: &history.Answer{Op: begins(history.Move)}})
@@ -36,7 +37,7 @@ func TestCoverage_Anew_EachKindThatWasIsOwedOnceMore(t *testing.T) {
 	}
 	moves := 0
 	for range 100 {
-		if a.next() == history.Move {
+		if a.nextOperation() == history.Move {
 			moves++
 		}
 	}
@@ -52,7 +53,8 @@ func TestCoverage_Anew_EachKindThatWasIsOwedOnceMore(t *testing.T) {
 	}
 }
 
-// What is drawn seldom may be asked for the first time when everything has healed. The checker wants to see that work as well.
+// A rare operation type may first be invoked after healing. The progress checker requires it to
+// succeed too.
 func TestCoverage_FirstAskedForAfterAnew_IsOwed(t *testing.T) {
 	c := NewCoverage(&numbers{})
 	c.Anew()

@@ -1,16 +1,22 @@
-// Package workload is what a fault test does with a cluster, and writes down: clients who place, look up, move and remove
-// identities; members that activate them, say from when until when they believe to own each, and write to a resource that
-// is guarded by the epoch; and holders of locks who do the same. Beside them some watch what happens, one saves the state of one
-// server after the other, and one for each member keeps something placed there.
+// Package workload generates the load of a fault test and records it in a history:
+//   - Clients place, look up, move and remove identities.
+//   - Members activate identities, record the intervals in which they consider themselves the
+//     owner, and write to a resource that is fenced by the epoch.
+//   - Lock holders do the same with locks.
+//   - Watchers follow the event stream, and an exporter saves the state of random servers.
+//   - One client per member pins an identity to that member, so that it always owns something.
 //
-// What all tiers do is in Caller, Contender, Watcher, DrawOperation, DrawWish, Summon, Dismiss and Export: what is asked for, how often it is asked for
-// again, and what is recorded of the answer. In virtual time package sim decides when and about what, and records beliefs itself, since nobody is
-// late there.
+// All tiers share [Caller], [Contender], [Watcher], [DrawOperation], [DrawWish], [Summon],
+// [Dismiss] and [Export]. These define the requests, their retries and what is recorded. In virtual
+// time, package sim chooses the timing and the identities. It also records ownership intervals
+// itself, because it knows their exact bounds.
 //
-// The rest is for real processes. Clients runs within the process of the test. RunMember, RunLocker and RunAsker, in which clients ask as well, are for
-// processes of their own, so that they can be killed and stopped; each life of one writes a history of its own (NewFile), and the test merges them. Resource
-// is in the process of the test: it is what nobody stops, and it decides the order of the writes.
+// The rest of the package is for real processes. [Clients] runs inside the test process.
+// [RunMember], [RunLocker] and [RunAsker] run in separate processes, so that they can be killed and
+// paused. Each start of such a process writes its own history (see [NewFile]), and the test merges
+// them. [Resource] runs in the test process, where no fault affects it, and decides the order of
+// writes.
 //
-// The sizes keep a history checkable: at most ClientsMax clients ask about one identity, a bounded number of times, and
-// then a fresh identity takes its place.
+// To keep the linearizability check tractable, at most [ClientsMax] clients use one identity, and a
+// fresh identity replaces it after a bounded number of operations.
 package workload

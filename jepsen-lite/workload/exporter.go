@@ -17,33 +17,35 @@ import (
 )
 
 const (
-	// exportEvery is how long an exporter rests, at the mean, and exportTimeout how long a save may take.
-	exportEvery   = 700 * time.Millisecond
-	exportTimeout = 4 * time.Second
-	// exportBytesMax bounds a saved state, which has hundreds of bytes for each of a few hundred identities.
+	// exportInterval is the mean time between exports. exportTimeout limits one export.
+	exportInterval = 700 * time.Millisecond
+	exportTimeout  = 4 * time.Second
+	// exportBytesMax limits the size of an export. A normal one has a few hundred identities of a
+	// few hundred bytes each.
 	exportBytesMax = 64 << 20
 )
 
-// exporter saves the whole state of one server after the other, as it is.
+// exporter repeatedly saves the whole state of a random server.
 type exporter struct {
 	*Clients
 	rng *rand.Rand
 }
 
-// run saves until ctx ends. The error is that of a saved state that cannot be read, or of a client that cannot be opened.
+// run exports until ctx is done. It returns an error if a client cannot be opened or an exported
+// state cannot be decoded.
 func (e *exporter) run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		servers := e.config.Now()
 		if err := e.export(context.WithoutCancel(ctx), servers[e.rng.IntN(len(servers))]); err != nil {
 			return err
 		}
-		pause(ctx, time.Duration(e.rng.ExpFloat64()*float64(exportEvery)))
+		sleep(ctx, time.Duration(e.rng.ExpFloat64()*float64(exportInterval)))
 	}
 	return nil
 }
 
 func (e *exporter) export(ctx context.Context, s Server) error {
-	c, err := open([]Server{s}, e.config.Dial)
+	c, err := openClient([]Server{s}, e.config.Dial)
 	if err != nil {
 		return err
 	}
@@ -59,32 +61,34 @@ func (e *exporter) export(ctx context.Context, s Server) error {
 	return nil
 }
 
-// Export saves the whole state of the server at the other end, reads it, and records that and its digest, computed anew. Without an
-// answer the view is nil. The error is that of a saved state that cannot be read.
+// Export saves and decodes the whole state of the server behind conn. It records the operation and
+// the recomputed digest, and returns the state and its file. If the call fails, all results are
+// nil. Export returns an error only if the file cannot be decoded.
 func Export(ctx context.Context, rec Journal, server string, conn grpc.ClientConnInterface) (*snapshot.View, []byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, exportTimeout)
 	defer cancel()
 	op := rec.Invoke(history.Call{Client: "exporter-" + server, F: history.Export, Server: server})
 	file, err := Save(ctx, conn)
 	if err != nil {
-		answer, _ := answerOf(op, err) // it changes nothing
+		answer, _ := classifyError(op, err) // an export changes nothing
 		rec.Record(history.Event{Fail: &answer})
 		return nil, nil, nil
 	}
 	v, err := snapshot.Decode(bytes.NewReader(file))
 	if err != nil {
 		rec.Record(history.Event{Fail: &history.Answer{Op: op, Message: shorten(err.Error())}})
-		return nil, nil, fmt.Errorf("the state that %s saved cannot be read: %w", server, err)
+		return nil, nil, fmt.Errorf("decode the state exported by %s: %w", server, err)
 	}
 	rec.Record(history.Event{OK: &history.Answer{
-		Op: op, Hash: contents(v), Digest: v.Digest().String(), Read: &history.Proof{Server: server, Term: v.Term, Index: v.Index},
+		Op: op, Hash: contentHash(v), Digest: v.Digest().String(), Read: &history.Proof{Server: server, Term: v.Term, Index: v.Index},
 	}})
-	// What servers say of themselves is carried along; this one is of what the file has.
+	// Servers report an incrementally maintained digest. This one is recomputed from the file's
+	// content.
 	rec.Record(history.Event{Digest: &history.Digest{Server: server, Index: v.Index, Digest: v.RecomputeDigest().String(), Recomputed: true}})
 	return v, file, nil
 }
 
-// Save returns the whole state of the server at the other end, as a file has it.
+// Save returns the whole state of the server behind conn as a snapshot file.
 func Save(ctx context.Context, conn grpc.ClientConnInterface) ([]byte, error) {
 	stream, err := apiv1.NewSnapshotsClient(conn).Save(ctx, &apiv1.SaveRequest{})
 	if err != nil {
@@ -100,12 +104,12 @@ func Save(ctx context.Context, conn grpc.ClientConnInterface) ([]byte, error) {
 			return nil, err
 		}
 		if file = append(file, part.Data...); len(file) > exportBytesMax {
-			return nil, fmt.Errorf("a saved state has more than %d bytes", exportBytesMax)
+			return nil, fmt.Errorf("exported state exceeds %d bytes", exportBytesMax)
 		}
 	}
 }
 
-// Saved is the newest state that was saved so far; nil before the first.
+// Saved returns the newest state exported so far, or nil if there is none.
 func (w *Clients) Saved() []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// Who took the place of a server is asked for its state, and the former one is not.
+// After a replacement, the exporter calls the new server and not the old one.
 func TestExporter_ServerIsReplaced_ItsSuccessorIsAsked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex

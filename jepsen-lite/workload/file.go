@@ -9,24 +9,25 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// livesMax is how many lives of one process write a history.
-const livesMax = 1000
+// startsMax limits the number of history files, and so the number of starts, of one process.
+const startsMax = 1000
 
-// File is the history of one life of a process.
+// File is the history of a process from one start to its exit.
 type File struct {
 	*history.Recorder
-	// Life is the number of the life, from 1 on.
+	// Life counts the starts of the process. It is 1 for the first.
 	Life int
 	file *os.File
 }
 
-// NewFile makes the next history file in a directory: history-1.jsonl, history-2.jsonl and so on, for each life of the
-// process its own. start is the moment of the run's beginning, of history.Now. Close it.
+// NewFile creates the next history file in dir: history-1.jsonl, history-2.jsonl and so on, one for
+// each start of the process. start is the value of [history.Now] at the start of the run. The
+// caller must close the file.
 func NewFile(dir, name string, start int64) (*File, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	for life := 1; life <= livesMax; life++ {
+	for life := 1; life <= startsMax; life++ {
 		f, err := os.OpenFile(filepath.Join(dir, fmt.Sprintf("history-%d.jsonl", life)), os.O_CREATE|os.O_EXCL|os.O_WRONLY|os.O_APPEND, 0o600)
 		if errors.Is(err, os.ErrExist) {
 			continue
@@ -38,19 +39,19 @@ func NewFile(dir, name string, start int64) (*File, error) {
 		r.Record(history.Event{Run: &history.Run{Format: history.Format, Scenario: name}})
 		return &File{r, life, f}, nil
 	}
-	return nil, fmt.Errorf("%s has had %d lives", name, livesMax)
+	return nil, fmt.Errorf("create history file: %s has reached the limit of %d starts", name, startsMax)
 }
 
-// Close writes what waits, and that this is the end: a history without one was cut.
+// Close records the end event and flushes the file. A history without an end event was truncated.
 func (f *File) Close() error {
 	f.Record(history.Event{End: &history.End{}})
 	return errors.Join(f.Recorder.Close(), f.file.Close())
 }
 
-// Whole says whether the newest history file in a directory has its end, as that of a process that was not killed has. There may
-// be none yet.
+// Whole reports whether the newest history file in dir has an end event, as it must unless its
+// process was killed. It returns true if there is no file yet.
 func Whole(dir string) (bool, error) {
-	for life := livesMax; life > 0; life-- {
+	for life := startsMax; life > 0; life-- {
 		f, err := os.Open(filepath.Join(dir, fmt.Sprintf("history-%d.jsonl", life)))
 		if errors.Is(err, os.ErrNotExist) {
 			continue

@@ -30,7 +30,7 @@ func TestWhole_NewestLife_MustHaveItsEnd(t *testing.T) {
 	}
 	want(true)
 	second := life()
-	if err := second.Recorder.Close(); err != nil { // cut between two lines
+	if err := second.Recorder.Close(); err != nil { // truncated between two lines
 		t.Fatal(err)
 	}
 	want(false)
@@ -39,7 +39,7 @@ func TestWhole_NewestLife_MustHaveItsEnd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(path, b[:len(b)-5], 0o600); err != nil { // and within one
+	if err := os.WriteFile(path, b[:len(b)-5], 0o600); err != nil { // truncated within a line
 		t.Fatal(err)
 	}
 	want(false)

@@ -10,13 +10,14 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// ReadOne looks an identity up at one server, and records that, whatever comes of it.
+// ReadOne looks up one identity on one server and records the result, whatever it is.
 func ReadOne(ctx context.Context, rec *history.Recorder, api apiv1.PlacementsClient, server, kind, key string) {
 	_, _ = readBatch(ctx, rec, api, history.Call{Client: "probe-" + server, Server: server}, kind, []string{key})
 }
 
-// ReadAll looks all identities of a kind up at one server, and records that as final reads. It returns the keys of those that are on their way to an owner, or
-// from one. An answer that does not come in time is an error: nobody knows what it would have been.
+// ReadAll looks up the given identities on one server and records them as final reads. It returns
+// the keys whose placement is not settled. A timeout is an error, because the final state is then
+// unknown.
 func ReadAll(ctx context.Context, rec *history.Recorder, api apiv1.PlacementsClient, server, kind string, keys []string) (unsettled []string, err error) {
 	for batch := range slices.Chunk(keys, lookupclient.BatchMax) {
 		list, err := readBatch(ctx, rec, api, history.Call{Client: "final-" + server, Server: server, Final: true}, kind, batch)
@@ -28,10 +29,11 @@ func ReadAll(ctx context.Context, rec *history.Recorder, api apiv1.PlacementsCli
 	return unsettled, nil
 }
 
-// readTimeout bounds one call.
+// readTimeout limits one batch lookup.
 const readTimeout = 5 * time.Second
 
-// readBatch reads some identities as of one moment. Each is recorded as the call c. The keys of those that are not settled are returned.
+// readBatch looks up the keys in one atomic batch and records each as an operation based on c. It
+// returns the keys whose placement is not settled.
 func readBatch(ctx context.Context, rec *history.Recorder, api apiv1.PlacementsClient, c history.Call, kind string, keys []string) (unsettled []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()

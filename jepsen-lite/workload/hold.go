@@ -7,26 +7,28 @@ import (
 )
 
 const (
-	// lookEvery is how often an owner looks whether it is one. Not longer: an overlap that is shorter is not seen. Not
-	// shorter: dozens of owners look, on two cores.
-	lookEvery = 4 * time.Millisecond
-	// reportEvery is how long a hold lasts at most before it is recorded: what an owner that is killed has not said by then
-	// is not known.
-	reportEvery = 50 * time.Millisecond
+	// checkInterval is how often an owner checks its ownership. An overlap of two owners that is
+	// shorter than this goes undetected. A shorter interval would overload a small machine, on
+	// which dozens of owners poll.
+	checkInterval = 4 * time.Millisecond
+	// recordInterval is the longest that a hold goes unrecorded. If the owner is killed, the
+	// unrecorded part is lost.
+	recordInterval = 50 * time.Millisecond
 )
 
-// belief is the belief of one owner. It is for one goroutine.
+// holdTracker records the intervals in which one owner considered itself the owner. It is not safe
+// for concurrent use.
 //
-// Who was asked twice, and was the owner both times, was the owner from the end of the first look to the beginning of the
-// second, however long that is: one that has ended does not come back. Nothing else is recorded, so that two holds that overlap
-// prove two owners.
-type belief struct {
+// Ownership that has ended never returns. So if two checks succeed, the owner held from the end of
+// the first to the start of the second, however long that is. Only such intervals are recorded, so
+// two overlapping holds prove that there were two owners.
+type holdTracker struct {
 	rec  *history.Recorder
-	hold history.Hold // From is zero while there is none
+	hold history.Hold // From is zero until the first successful check
 }
 
-// look asks whether it is the owner, and records what that proves.
-func (b *belief) look(check func() error) error {
+// observe calls check and, if it succeeds, extends the hold.
+func (b *holdTracker) observe(check func() error) error {
 	before := b.rec.Now()
 	err := check()
 	after := b.rec.Now()
@@ -34,28 +36,29 @@ func (b *belief) look(check func() error) error {
 		return err
 	}
 	if b.hold.From == 0 {
-		b.hold.From, b.hold.To = after, after // which alone proves nothing: it may have been answered long before
+		// a single check proves nothing: it may have succeeded long before it returned
+		b.hold.From, b.hold.To = after, after
 		return nil
 	}
 	b.hold.To = before
-	if b.hold.To-b.hold.From >= int64(reportEvery) {
-		b.report()
+	if b.hold.To-b.hold.From >= int64(recordInterval) {
+		b.record()
 		b.hold.From = b.hold.To
 	}
 	return nil
 }
 
-// report records the hold so far.
-func (b *belief) report() {
+// record writes the hold so far to the history.
+func (b *holdTracker) record() {
 	h := b.hold
 	b.rec.Record(history.Event{Hold: &h})
 }
 
-// end records the end, and why.
-func (b *belief) end(why string) {
+// end records the end of the hold, with the reason.
+func (b *holdTracker) end(why string) {
 	if b.hold.From == 0 {
 		return
 	}
 	b.hold.Ended, b.hold.Why = true, why
-	b.report()
+	b.record()
 }

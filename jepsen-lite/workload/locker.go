@@ -13,27 +13,28 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// LockerConfig says what a process is that holds locks.
+// LockerConfig configures a lock holder process.
 type LockerConfig struct {
 	Name    string
 	Servers []string
-	// Locks are the names that it competes for; as many holders as there are locks run in it.
+	// Locks lists the locks that the process competes for. It runs one holder per entry.
 	Locks []string
-	// Careless are lock holders, itself among them, that are each to keep a lock of their own until they lose it, and want those of the
-	// others for a moment. Who holds one of those locks writes without a look at whether it still does. Empty for none.
+	// Careless lists lock holder processes, including this one, that violate fencing on purpose.
+	// Each keeps its own lock until it loses it, and briefly acquires those of the others. A holder
+	// of one of these locks writes without checking that it still holds it.
 	Careless []string
-	// TTL is that of its sessions.
+	// TTL is the TTL of the lock sessions.
 	TTL time.Duration
-	// Seed decides what it does.
+	// Seed determines the process's random choices.
 	Seed uint64
-	// Resource, Dir and Start are those of MemberConfig.
+	// Resource, Dir and Start are as in [MemberConfig].
 	Resource string
 	Dir      string
 	Start    int64
 }
 
-// RunLocker acquires, holds and releases locks until ctx ends. ready is called when its first session is open. When its history
-// cannot be written it ends at once, with an error.
+// RunLocker acquires, holds and releases locks until ctx is done. It calls ready when its first
+// session is open. If its history cannot be written, it returns an error immediately.
 func RunLocker(ctx context.Context, c LockerConfig, ready func()) (err error) {
 	file, err := NewFile(c.Dir, c.Name, c.Start)
 	if err != nil {
@@ -62,86 +63,88 @@ func RunLocker(ctx context.Context, c LockerConfig, ready func()) (err error) {
 	for i := range len(c.Locks) + len(c.Careless) {
 		h := &holder{config: c, rec: file.Recorder, writer: writer}
 		if n := i - len(c.Locks); n >= 0 {
-			h.careless, h.keeps = keptKey(c.Careless[n]), c.Careless[n] == c.Name
+			h.careless, h.keeps = pinnedKey(c.Careless[n]), c.Careless[n] == c.Name
 		}
 		name := fmt.Sprintf("%s.%d", c.Name, i+1)
 		h.Contender = Contender{
 			Caller: &Caller{Name: name, Journal: file.Recorder, Random: rand.New(rand.NewPCG(c.Seed, uint64(i)))},
 			Client: client, Session: lookupclient.SessionConfig{Holder: name, TTL: c.TTL}, Opened: func() { once.Do(ready) },
-			Want: h.wants, Use: h.uses, Rest: h.rests,
+			Want: h.nextWish, Use: h.useLock, Rest: h.sleepBetweenLocks,
 		}
 		group.Go(func() { h.Run(ctx) })
 	}
 	breaker := &Caller{Name: fmt.Sprintf("%s.%d", c.Name, len(c.Locks)+len(c.Careless)+1), Journal: file.Recorder, Random: rand.New(rand.NewPCG(c.Seed, breakerSeed))}
-	group.Go(func() { breaker.breaks(ctx, apiv1.NewLocksClient(client.Conn())) })
+	group.Go(func() { breaker.breakLoop(ctx, apiv1.NewLocksClient(client.Conn())) })
 	group.Wait()
 	close(ended)
 	return nil
 }
 
 const (
-	// breakEvery is how long it takes at most until a lock is broken.
-	breakEvery = 2 * time.Second
-	// breakerSeed sets what is drawn for that apart from what holders draw.
+	// breakIntervalMax is the longest time between two lock breaks.
+	breakIntervalMax = 2 * time.Second
+	// breakerSeed separates the breaker's random stream from those of the holders.
 	breakerSeed = 1 << 32
 )
 
-// breaks breaks one of the locks that several may hold at once, now and then, until ctx ends.
-func (c *Caller) breaks(ctx context.Context, api apiv1.LocksClient) {
-	for pause(ctx, c.below(breakEvery)); ctx.Err() == nil; pause(ctx, c.below(breakEvery)) {
+// breakLoop breaks [Book] or [Lanes] at random intervals until ctx is done.
+func (c *Caller) breakLoop(ctx context.Context, api apiv1.LocksClient) {
+	for sleep(ctx, c.randomDuration(breakIntervalMax)); ctx.Err() == nil; sleep(ctx, c.randomDuration(breakIntervalMax)) {
 		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 		c.Break(call, api, []string{Book, Lanes}[c.Random.IntN(2)])
 		cancel()
 	}
 }
 
-// longOf is of how many holds one is long.
-const longOf = 25
+// One hold in longHoldOdds is long.
+const longHoldOdds = 25
 
-// holder is one who asks for locks, one after the other.
+// holder acquires one lock after another.
 type holder struct {
 	Contender
 	config LockerConfig
 	rec    *history.Recorder
 	writer *Writer
-	// careless is the one lock that it asks for, and about which it is careless; empty for all the others. keeps says that it holds it
-	// until it loses it.
+	// careless, if set, is the only lock that the holder acquires, and it writes without checking
+	// that lock. If keeps is true, it holds the lock until it loses it.
 	careless string
 	keeps    bool
 }
 
-// wants draws the lock that it asks for next.
-func (h *holder) wants() Wish {
+// nextWish picks the next lock to acquire.
+func (h *holder) nextWish() Wish {
 	if h.careless != "" {
 		return Wish{Name: h.careless, Mode: history.Exclusive}
 	}
 	return DrawWish(h.Random, h.config.Locks, "")
 }
 
-// holding is for how long it holds a lock, and when that is over. Mostly short, so that many get it, and longer when others may have it as well;
-// sometimes up to two leases.
-func (h *holder) holding(ctx context.Context, mode string) (context.Context, context.CancelFunc) {
+// holdContext returns a context that ends when the holder should release the lock. Most holds are
+// short, so that the lock changes hands often. Shared holds are longer, and a few holds last up to
+// two TTLs.
+func (h *holder) holdContext(ctx context.Context, mode string) (context.Context, context.CancelFunc) {
 	if h.keeps {
 		return context.WithCancel(ctx)
 	}
-	length := h.below(60 * time.Millisecond)
+	length := h.randomDuration(60 * time.Millisecond)
 	switch {
-	case h.careless == "" && h.Random.IntN(longOf) == 0:
-		length = h.below(2 * h.config.TTL)
+	case h.careless == "" && h.Random.IntN(longHoldOdds) == 0:
+		length = h.randomDuration(2 * h.config.TTL)
 	case mode != history.Exclusive:
-		length = h.below(200 * time.Millisecond)
+		length = h.randomDuration(200 * time.Millisecond)
 	}
 	return context.WithTimeout(ctx, length)
 }
 
-// uses looks whether it has the lock, often, and writes to the resource, until it has had it for long enough or ctx ends.
-func (h *holder) uses(ctx context.Context, l *Holding) {
-	b := &belief{rec: h.rec, hold: history.Hold{Lock: l.Wish.Name, Member: l.By, Epoch: uint64(l.Token), Mode: l.Mode}}
-	holding, cancel := h.holding(l.Context(), l.Mode)
+// useLock repeatedly checks the lock and writes to the resource, until the hold time is up or ctx
+// is done.
+func (h *holder) useLock(ctx context.Context, l *Holding) {
+	b := &holdTracker{rec: h.rec, hold: history.Hold{Lock: l.Wish.Name, Member: l.By, Epoch: uint64(l.Token), Mode: l.Mode}}
+	holdCtx, cancel := h.holdContext(l.Context(), l.Mode)
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
-	act(holding, b, l.Check, h.careless != "", func() {
-		if l.Mode == history.Exclusive { // what several hold at once has no newest token
+	ownerLoop(holdCtx, b, l.Check, h.careless != "", func() {
+		if l.Mode == history.Exclusive { // concurrent holders have different tokens and would fence each other
 			_, _ = h.writer.Write(l.Wish.Name, l.By, uint64(l.Token))
 		}
 	})
@@ -152,10 +155,12 @@ func (h *holder) uses(ctx context.Context, l *Holding) {
 	b.end("released")
 }
 
-func (h *holder) rests(ctx context.Context) { pause(ctx, h.below(50*time.Millisecond)) }
+func (h *holder) sleepBetweenLocks(ctx context.Context) {
+	sleep(ctx, h.randomDuration(50*time.Millisecond))
+}
 
-// pause waits, as long as ctx lasts.
-func pause(ctx context.Context, d time.Duration) {
+// sleep waits until d has passed or ctx is done.
+func sleep(ctx context.Context, d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

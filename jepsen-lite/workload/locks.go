@@ -12,22 +12,24 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Wish is a lock that somebody wants, and how.
+// Wish names a lock to acquire and the mode to acquire it in.
 type Wish struct {
 	Name string
-	// Mode is that of the history; Options say the same to the cluster.
+	// Mode is the mode as the history records it. Options is the same mode for the client library.
 	Mode    string
 	Options lookupclient.LockOptions
 }
 
-// The locks that several may hold at once: some want the book alone, and more want it shared; two may hold the lanes.
+// The locks that can have several holders. Book is a readers-writer lock that is usually acquired
+// shared. Lanes is a semaphore.
 const Book, Lanes = "book", "lanes"
 
-// permits is how many may hold the lanes.
+// permits is the capacity of Lanes.
 const permits = 2
 
-// DrawWish draws what a holder wants next: mostly one of some locks, alone, and now and then the book or the lanes, to whose names suffix is added.
-func DrawWish(r *rand.Rand, alone []string, suffix string) Wish {
+// DrawWish picks a holder's next lock at random. Usually it is one of the given locks, in exclusive
+// mode. Otherwise it is [Book] or [Lanes], with suffix appended to the name.
+func DrawWish(r *rand.Rand, exclusive []string, suffix string) Wish {
 	switch n := r.IntN(40); {
 	case n < 1:
 		return Wish{Name: Book + suffix, Mode: history.Exclusive}
@@ -36,46 +38,48 @@ func DrawWish(r *rand.Rand, alone []string, suffix string) Wish {
 	case n < 7:
 		return Wish{Lanes + suffix, history.Semaphore, lookupclient.LockOptions{Mode: placement.LockPermit, Permits: permits}}
 	}
-	return Wish{Name: alone[r.IntN(len(alone))], Mode: history.Exclusive}
+	return Wish{Name: exclusive[r.IntN(len(exclusive))], Mode: history.Exclusive}
 }
 
-// Holding is a lock that a caller was given.
+// Holding is a lock that a caller has acquired.
 type Holding struct {
 	*lookupclient.Lock
 	Wish
-	// By is the name under which it was asked for.
+	// By is the client name under which the acquisition was recorded.
 	By string
 
 	session uint64
 }
 
-// Acquire waits for a lock under a session, as long as the context lasts.
+// Acquire waits for a lock in session s until ctx is done, and records the operation.
 func (c *Caller) Acquire(ctx context.Context, s *lookupclient.Session, x Wish) (*Holding, error) {
-	h := &Holding{Wish: x, By: c.name(), session: uint64(s.ID())}
+	h := &Holding{Wish: x, By: c.currentName(), session: uint64(s.ID())}
 	op := c.invoke(history.Call{F: history.Acquire, Lock: x.Name, Session: h.session, Mode: x.Mode, Permits: x.Options.Permits})
 	var err error
 	if h.Lock, err = s.Acquire(ctx, x.Name, x.Options); err != nil {
-		c.failed(op, err, false)
+		c.recordError(op, err, false)
 		return nil, err
 	}
 	c.Journal.Record(history.Event{OK: &history.Answer{Op: op, Session: h.session, Token: uint64(h.Token), Held: true}})
 	return h, nil
 }
 
-// Release gives a lock back, also one that was lost: what was broken is nobody's then.
+// Release releases a lock and records the operation. Call it for a lost lock too: that frees a lock
+// that was broken.
 func (c *Caller) Release(ctx context.Context, h *Holding) error {
 	op := c.invoke(history.Call{F: history.Release, Lock: h.Wish.Name, Session: h.session, Token: uint64(h.Token)})
 	if err := h.Lock.Release(ctx); err != nil {
-		c.failed(op, err, false)
+		c.recordError(op, err, false)
 		return err
 	}
 	c.Journal.Record(history.Event{OK: &history.Answer{Op: op, Session: h.session, Token: uint64(h.Token)}})
 	return nil
 }
 
-// Break takes a lock from whoever has it: it is given on when nobody can believe in it any more. That nobody has it is no failure.
+// Break force-releases a lock and records the operation. The cluster grants the lock again once no
+// previous holder can still consider it held. A lock without holders is not a failure.
 func (c *Caller) Break(ctx context.Context, api apiv1.LocksClient, name string) {
-	retry := c.request()
+	retry := c.newRequest()
 	op := c.invoke(history.Call{F: history.Break, Lock: name, Request: retry.RequestId})
 	resp, err := api.BreakLock(ctx, &apiv1.BreakLockRequest{Name: name, Retry: retry})
 	switch {
@@ -84,63 +88,64 @@ func (c *Caller) Break(ctx context.Context, api apiv1.LocksClient, name string) 
 	case errors.Is(err, lookupclient.ErrLockNotFound):
 		c.Journal.Record(history.Event{OK: &history.Answer{Op: op, Reason: string(apiv1.ReasonLockNotFound)}})
 	default:
-		c.failed(op, err, false)
+		c.recordError(op, err, false)
 	}
 }
 
-// Contender holds locks, one after the other, each as long as Use takes. It is for one goroutine.
+// Contender acquires one lock after another and holds each while Use runs. It is not safe for
+// concurrent use.
 type Contender struct {
 	*Caller
-	// Sessions are opened with Client, one when the one before is over.
+	// Client and Session are used to open a new session whenever the previous one has ended.
 	Client  *lookupclient.Client
 	Session lookupclient.SessionConfig
-	// Opened is called when a session is open; nil for nobody.
+	// Opened, if not nil, is called each time a session has been opened.
 	Opened func()
-	// Want is what it wants next.
+	// Want returns the next lock to acquire.
 	Want func() Wish
-	// Use is what it does with a lock. ctx is that of Run.
+	// Use runs while the lock is held. ctx is the context of Run.
 	Use func(ctx context.Context, h *Holding)
-	// Rest is what it does between two locks.
+	// Rest runs between two locks.
 	Rest func(ctx context.Context)
 }
 
-// How long a contender waits for a lock, for the release of one, and for the end of a session.
+// Timeouts for acquiring a lock, releasing it, and closing a session.
 const acquireTimeout, releaseTimeout, closeTimeout = 5 * time.Second, 5 * time.Second, time.Second
 
-// Run acquires, uses and releases locks until ctx ends.
+// Run acquires, uses and releases locks until ctx is done.
 func (c *Contender) Run(ctx context.Context) {
 	for ctx.Err() == nil {
-		opening, cancel := context.WithTimeout(ctx, acquireTimeout)
-		s, err := c.Client.OpenSession(opening, c.Session)
+		openCtx, cancel := context.WithTimeout(ctx, acquireTimeout)
+		s, err := c.Client.OpenSession(openCtx, c.Session)
 		cancel()
 		if err != nil {
-			pause(ctx, c.below(time.Second))
+			sleep(ctx, c.randomDuration(time.Second))
 			continue
 		}
 		if c.Opened != nil {
 			c.Opened()
 		}
-		for ctx.Err() == nil && s.Context().Err() == nil && c.once(ctx, s) {
+		for ctx.Err() == nil && s.Context().Err() == nil && c.holdOnce(ctx, s) {
 			c.Rest(ctx)
 		}
-		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
-		_ = s.Close(closing) // when it fails the locks are free when the lease is over
+		closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
+		_ = s.Close(closeCtx) // on failure, the locks are freed when the lease expires
 		cancel()
 	}
 }
 
-// once acquires, uses and releases a lock. It is false when a lock may be the session's until that is closed: when one is refused to it, or
-// was not released.
-func (c *Contender) once(ctx context.Context, s *lookupclient.Session) bool {
-	asking, cancel := context.WithTimeout(ctx, acquireTimeout)
-	h, err := c.Acquire(asking, s, c.Want())
+// holdOnce acquires, uses and releases one lock. It returns false if the session may still hold a
+// lock and must be closed: if Acquire failed with ErrLockHeld, or if Release failed.
+func (c *Contender) holdOnce(ctx context.Context, s *lookupclient.Session) bool {
+	callCtx, cancel := context.WithTimeout(ctx, acquireTimeout)
+	h, err := c.Acquire(callCtx, s, c.Want())
 	cancel()
 	if err != nil {
 		return !errors.Is(err, lookupclient.ErrLockHeld)
 	}
 	c.Use(ctx, h)
-	giving, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+	releaseCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
-	err = c.Release(giving, h)
+	err = c.Release(releaseCtx, h)
 	return err == nil || errors.Is(err, lookupclient.ErrLockLost)
 }

@@ -13,29 +13,30 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// MemberConfig says what a member of the test is.
+// MemberConfig configures a member process.
 type MemberConfig struct {
 	Name    string
 	Servers []string
 	Kinds   []string
-	// Summons is the one of them whose identities it activates by itself; empty for none.
+	// Summons, if set, is the one of Kinds whose identities the member activates on demand.
 	Summons string
-	// Resource is the path of the Resource.
+	// Resource is the socket path of the [Resource].
 	Resource string
-	// Dir gets the history, whose clock begins at Start.
+	// Dir is the directory for the history files. Start is the value of [history.Now] at the start
+	// of the run.
 	Dir   string
 	Start int64
 }
 
 const (
-	// writeEvery is after how many looks an owner writes to the resource.
-	writeEvery = 5
-	// leaveTimeout bounds leaving in order.
+	// checksPerWrite is the number of ownership checks per write to the resource.
+	checksPerWrite = 5
+	// leaveTimeout limits a graceful leave.
 	leaveTimeout = 5 * time.Second
 )
 
-// RunMember runs a member until ctx ends, and leaves. joined is called when it has joined. When its history cannot be written it
-// ends at once, with an error.
+// RunMember runs a member until ctx is done, and then leaves the cluster. It calls joined once the
+// member has joined. If its history cannot be written, it returns an error immediately.
 func RunMember(ctx context.Context, c MemberConfig, joined func()) (err error) {
 	file, err := NewFile(c.Dir, c.Name, c.Start)
 	if err != nil {
@@ -57,48 +58,48 @@ func RunMember(ctx context.Context, c MemberConfig, joined func()) (err error) {
 	m, err := client.Join(ctx, lookupclient.MemberConfig{Name: placement.MemberID(c.Name), Address: c.Name + ":1", Kinds: kinds})
 	if err != nil {
 		if ctx.Err() != nil {
-			return nil // told to end before it had joined
+			return nil // canceled before it joined
 		}
 		return err
 	}
-	defer m.Close() // what it sees is written down to its end
+	defer m.Close() // before the file closes, so that all holds are recorded
 	o.member.Store(m)
 	joined()
 	if c.Summons != "" {
-		var summoning sync.WaitGroup
-		defer summoning.Wait()
+		var wg sync.WaitGroup
+		defer wg.Wait()
 		summonCtx, stop := context.WithCancel(ctx)
 		defer stop()
-		summoning.Go(func() { summon(summonCtx, m, c.Summons) })
+		wg.Go(func() { summonLoop(summonCtx, m, c.Summons) })
 	}
 	select {
 	case <-ctx.Done():
 	case <-file.Failed():
-		return errors.New("what it sees cannot be written") // why is said by the file's end
+		return errors.New("cannot write the history") // file.Close adds the cause
 	case <-m.Done():
 		return errors.Join(errors.New("the member has ended"), m.Err())
 	}
 	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 	defer cancel()
-	if err := m.Leave(end); !errors.Is(err, lookupclient.ErrLeaseLost) { // a fault may have caused that
+	if err := m.Leave(end); !errors.Is(err, lookupclient.ErrLeaseLost) { // an injected fault may cause ErrLeaseLost
 		return err
 	}
 	return nil
 }
 
-// summonEvery is how long it takes at most until somebody activates an identity by itself, or takes it from its owner.
-const summonEvery = 200 * time.Millisecond
+// summonIntervalMax is the longest sleep between two calls to Summon, or to Dismiss.
+const summonIntervalMax = 200 * time.Millisecond
 
-// summon has a member activate identities until ctx ends.
-func summon(ctx context.Context, m *lookupclient.Member, kind string) {
+// summonLoop activates on-demand identities on m until ctx is done.
+func summonLoop(ctx context.Context, m *lookupclient.Member, kind string) {
 	r := rand.New(rand.NewPCG(uint64(m.State().Incarnation), 0))
 	for ctx.Err() == nil {
 		Summon(ctx, r, m, kind)
-		pause(ctx, time.Duration(r.Int64N(int64(summonEvery))))
+		sleep(ctx, time.Duration(r.Int64N(int64(summonIntervalMax))))
 	}
 }
 
-// owner is what the activations of a member do.
+// owner runs the activations of a member.
 type owner struct {
 	name   string
 	rec    *history.Recorder
@@ -106,36 +107,38 @@ type owner struct {
 	member atomic.Pointer[lookupclient.Member]
 }
 
-// own is the life of one activation: it looks whether it may act, often, and acts on the resource.
+// own runs one activation. It repeatedly checks that it may act, and writes to the resource.
 func (o *owner) own(a *lookupclient.Activation) {
-	b := &belief{rec: o.rec, hold: history.Hold{Identity: a.Identity.String(), Member: o.name, Epoch: uint64(a.Epoch)}}
+	b := &holdTracker{rec: o.rec, hold: history.Hold{Identity: a.Identity.String(), Member: o.name, Epoch: uint64(a.Epoch)}}
 	if m := o.member.Load(); m != nil {
 		b.hold.Incarnation = uint64(m.State().Incarnation)
 	}
-	act(a.Context(), b, a.Check, false, func() { _, _ = o.writer.Write(a.Identity.String(), o.name, uint64(a.Epoch)) })
-	b.end(ending(context.Cause(a.Context())))
+	ownerLoop(a.Context(), b, a.Check, false, func() { _, _ = o.writer.Write(a.Identity.String(), o.name, uint64(a.Epoch)) })
+	b.end(endReason(context.Cause(a.Context())))
 }
 
-// ending is why a belief ended, for the history.
-func ending(cause error) string {
+// endReason converts the cause of an activation's end to a value for [history.Hold.Why].
+func endReason(cause error) string {
 	if errors.Is(cause, lookupclient.ErrLeaseLost) {
 		return history.Lost
 	}
 	return cause.Error()
 }
 
-// act looks and writes until the owner's context ends. Who is careless writes whatever it saw, and once more when that is over, as one
-// that was stopped between its look and its write.
-func act(ctx context.Context, b *belief, check func() error, careless bool, write func()) {
+// ownerLoop checks ownership and writes until ctx is done. A careless owner writes regardless of
+// the check, and once more at the end, like a process that was paused between its check and its
+// write.
+func ownerLoop(ctx context.Context, b *holdTracker, check func() error, careless bool, write func()) {
 	if careless {
 		defer write()
 	}
-	t := time.NewTicker(lookEvery)
+	t := time.NewTicker(checkInterval)
 	defer t.Stop()
 	for n := 0; ; n++ {
-		// The context is no condition here: one that is late must be seen as an owner that goes on.
-		err := b.look(check)
-		if (err == nil || careless) && n%writeEvery == 0 {
+		// Do not test ctx first. If check still succeeds after ownership has ended, the history
+		// must show that.
+		err := b.observe(check)
+		if (err == nil || careless) && n%checksPerWrite == 0 {
 			write()
 		}
 		select {

@@ -8,10 +8,10 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// answerOf is how an operation that may change something failed, and whether it may have happened all the same. Only an error
-// with a reason other than OUTCOME_UNKNOWN says that nothing was changed; one without a reason, as that of a deadline, says
-// nothing.
-func answerOf(op uint64, err error) (a history.Answer, unknown bool) {
+// classifyError converts the error of a change to a result, and reports whether the change may have
+// been applied. Only an error with a reason other than OUTCOME_UNKNOWN guarantees that nothing
+// changed. An error without a reason, such as a deadline, guarantees nothing.
+func classifyError(op uint64, err error) (a history.Answer, unknown bool) {
 	a = history.Answer{Op: op, Message: shorten(err.Error())}
 	var e *lookupclient.Error
 	if !errors.As(err, &e) {
@@ -21,7 +21,7 @@ func answerOf(op uint64, err error) (a history.Answer, unknown bool) {
 	return a, e.Reason == apiv1.ReasonOutcomeUnknown
 }
 
-// messageBytesMax is how much of an error is recorded.
+// messageBytesMax limits the length of a recorded error message.
 const messageBytesMax = 300
 
 func shorten(s string) string { return s[:min(len(s), messageBytesMax)] }

@@ -5,20 +5,20 @@ import (
 	"time"
 )
 
-// keepEvery is how often a keeper looks after its identity. Not longer: when the owner's lease is over, somebody else is to own it
-// within a fraction of a lease.
-const keepEvery = 150 * time.Millisecond
+// pinInterval is how often a pinned identity is placed again. It is short so that the identity gets
+// a new owner within a fraction of a lease after the old owner's lease expires.
+const pinInterval = 150 * time.Millisecond
 
-// keptKey is the key of the identity that is kept at a member.
-func keptKey(member string) string { return "kept-" + member }
+// pinnedKey returns the key of the identity that is pinned to member.
+func pinnedKey(member string) string { return "kept-" + member }
 
-// keep has an identity be owned, by that member when it can be, until ctx ends. Nobody removes it: so each member that is well has
-// something to own at any moment.
-func (a *asker) keep(ctx context.Context, member string) {
-	id := a.identity(keptKey(member))
+// keepPinned keeps an identity placed until ctx is done, and moves it to member whenever possible.
+// No client removes it, so every healthy member always owns something.
+func (a *worker) keepPinned(ctx context.Context, member string) {
+	id := a.identity(pinnedKey(member))
 	for ctx.Err() == nil {
 		op, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
-		owner, _ := a.Place(op, id) // why it is not known is in the history
+		owner, _ := a.Place(op, id) // the history records the error
 		cancel()
 		a.mu.Lock()
 		a.kept[member] = owner == member
@@ -28,21 +28,23 @@ func (a *asker) keep(ctx context.Context, member string) {
 			a.Move(op, id, member)
 			cancel()
 		}
-		pause(ctx, keepEvery)
+		sleep(ctx, pinInterval)
 	}
 }
 
-// readTimeoutShort bounds a look-up of a reader. Not longer: a server that is cut off answers none of what is not settled there, and those that
-// are asked for next would come too late to see what it does answer.
-const readTimeoutShort = 150 * time.Millisecond
+// readerTimeout limits a reader's lookup. A partitioned server blocks lookups of identities that
+// are not settled in its state. With a longer timeout, the reader would miss the period in which
+// that server still serves the others.
+const readerTimeout = 150 * time.Millisecond
 
-// read looks up what others ask about, until ctx ends. It uses nothing of what may be asked for.
-func (a *asker) read(ctx context.Context) {
+// readLoop looks up the identities that other clients use, until ctx is done. Its lookups do not
+// count against opsPerKeyMax.
+func (a *worker) readLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		keys := a.pool.current()
-		op, cancel := context.WithTimeout(context.WithoutCancel(ctx), readTimeoutShort)
-		_ = a.LookupLeased(op, a.identity(keys[a.Random.IntN(len(keys))])) // what came of it is in the history
+		op, cancel := context.WithTimeout(context.WithoutCancel(ctx), readerTimeout)
+		_ = a.LookupLeased(op, a.identity(keys[a.Random.IntN(len(keys))])) // the history records the result
 		cancel()
-		a.rest(ctx)
+		a.sleepBetweenOps(ctx)
 	}
 }

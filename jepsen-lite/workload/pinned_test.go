@@ -14,7 +14,8 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// oneMember is a cluster in which everything is at one member: that to which it was moved last, once it may move.
+// oneMember is a fake cluster that places everything on one member: the target of the last move
+// that it allowed.
 type oneMember struct {
 	apiv1.PlacementsClient
 	at      atomic.Pointer[string]
@@ -47,8 +48,8 @@ func TestKept_EachMemberOwnsWhatIsKeptThere(t *testing.T) {
 		for i, m := range w.config.Members {
 			fakes[m] = &oneMember{}
 			fakes[m].at.Store(&w.config.Members[0])
-			a := &asker{Clients: w, Caller: &Caller{Name: "k-" + m, API: fakes[m], Journal: w.journal, Random: w.random(i), Patient: true}}
-			go a.keep(ctx, m)
+			a := &worker{Clients: w, Caller: &Caller{Name: "k-" + m, API: fakes[m], Journal: w.journal, Random: w.random(i), Patient: true}}
+			go a.keepPinned(ctx, m)
 		}
 		time.Sleep(10 * time.Second)
 		if w.Kept() {

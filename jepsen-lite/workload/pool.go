@@ -6,22 +6,23 @@ import (
 )
 
 const (
-	// ClientsMax is how many clients ask about one identity. Not more: the time to check a history grows steeply with them.
+	// ClientsMax is the number of clients that share an identity. The cost of the linearizability
+	// check grows steeply with it.
 	ClientsMax = 8
-	// askedMax is how often an identity is asked about before a fresh one takes its place.
-	askedMax = 200
+	// opsPerKeyMax is the number of operations after which a fresh identity replaces a used one.
+	opsPerKeyMax = 200
 )
 
-// identities are those that a group of clients asks about. They are safe for concurrent use.
-type identities interface {
-	// take returns the key of an identity to ask about; draw chooses among n.
+// keyPool supplies the identities that a group of clients uses. It is safe for concurrent use.
+type keyPool interface {
+	// take returns the key for the next operation. draw returns a random integer in [0, n).
 	take(draw func(n int) int) string
-	// keys are all keys that were ever offered, and current those that are offered at the moment.
+	// keys returns all keys offered so far, and current those on offer now.
 	keys() []string
 	current() []string
 }
 
-// pool is the identities of a group within one process.
+// pool is a keyPool for a group of clients in one process.
 type pool struct {
 	prefix string
 
@@ -31,13 +32,13 @@ type pool struct {
 	all   []string
 }
 
-// slot is one identity, and how often it may still be asked about.
+// slot is a key and the number of operations that it has left.
 type slot struct {
 	key  string
 	left int
 }
 
-// newPool returns a pool that offers so many identities at a time.
+// newPool returns a pool that offers size keys at a time.
 func newPool(prefix string, size int) *pool {
 	p := &pool{prefix: prefix, slots: make([]slot, size)}
 	for i := range p.slots {
@@ -48,7 +49,7 @@ func newPool(prefix string, size int) *pool {
 
 func (p *pool) fillLocked(i int) {
 	p.made++
-	p.slots[i] = slot{fmt.Sprintf("%s-%d", p.prefix, p.made), askedMax}
+	p.slots[i] = slot{fmt.Sprintf("%s-%d", p.prefix, p.made), opsPerKeyMax}
 	p.all = append(p.all, p.slots[i].key)
 }
 

@@ -12,11 +12,13 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// Resource is what activations and lock holders write to: it accepts a write whose token is not smaller than all that it has
-// accepted for the same name, and refuses others, unless it looks at no token. It records each in the order in which it decides.
+// Resource is the fenced resource that activations and lock holders write to. It rejects a write
+// whose token is lower than one it has already accepted for the same name, unless it is unfenced.
+// It records the writes in the order in which it decides them.
 //
-// It listens on a socket of the file system, which works from every network namespace and is cut by no fault of the
-// network. Each line of a writer is "NAME WRITER TOKEN VALUE", and is answered with "accepted" or "refused".
+// It listens on a Unix socket, which is reachable from every network namespace and unaffected by
+// network faults. A request is the line "NAME WRITER TOKEN VALUE", and the response is "accepted"
+// or "refused".
 type Resource struct {
 	rec      *history.Recorder
 	unfenced bool
@@ -26,16 +28,17 @@ type Resource struct {
 	mu struct {
 		sync.Mutex
 		tokens map[string]uint64
-		turns  map[string]int // how often a larger token came
+		turns  map[string]int // number of times that the token increased
 		conns  map[net.Conn]bool
 		closed bool
 	}
 }
 
-// writersMax is how many may be connected to a resource.
+// writersMax limits the number of connections to a resource.
 const writersMax = 1000
 
-// ListenResource returns a resource that listens at a path. One that is unfenced accepts every write. Close it.
+// ListenResource returns a resource that listens on path. If unfenced is true, it accepts every
+// write. The caller must close it.
 func ListenResource(path string, rec *history.Recorder, unfenced bool) (*Resource, error) {
 	l, err := net.Listen("unix", path)
 	if err != nil {
@@ -67,7 +70,7 @@ func (r *Resource) accept() {
 	}
 }
 
-// serve answers one writer until it goes.
+// serve handles one connection until it closes.
 func (r *Resource) serve(c net.Conn) {
 	defer func() {
 		r.mu.Lock()
@@ -94,7 +97,7 @@ func (r *Resource) serve(c net.Conn) {
 	}
 }
 
-// decide decides and records a write.
+// decide accepts or rejects a write, and records it.
 func (r *Resource) decide(w history.Write) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -107,14 +110,14 @@ func (r *Resource) decide(w history.Write) bool {
 	return w.Accepted
 }
 
-// Turns is how many owners one after the other have written to a resource.
+// Turns returns the number of successive owners that have written to the named resource.
 func (r *Resource) Turns(resource string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.mu.turns[resource]
 }
 
-// Close ends the resource; writers that are connected are cut off.
+// Close stops the listener and closes all connections.
 func (r *Resource) Close() error {
 	err := r.listener.Close()
 	r.mu.Lock()
@@ -127,7 +130,7 @@ func (r *Resource) Close() error {
 	return err
 }
 
-// Writer writes to a Resource for one process. It is safe for concurrent use.
+// Writer is one process's connection to a [Resource]. It is safe for concurrent use.
 type Writer struct {
 	path string
 
@@ -139,11 +142,12 @@ type Writer struct {
 	}
 }
 
-// NewWriter returns a writer for the resource at a path.
+// NewWriter returns a writer for the resource at path.
 func NewWriter(path string) *Writer { return &Writer{path: path} }
 
-// Write asks the resource in the name of who writes, and returns what it decided. After an error nobody knows.
-func (w *Writer) Write(resource, who string, token uint64) (accepted bool, err error) {
+// Write sends a write on behalf of writer and reports whether the resource accepted it. After an
+// error the outcome is unknown.
+func (w *Writer) Write(resource, writer string, token uint64) (accepted bool, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mu.conn == nil {
@@ -154,7 +158,7 @@ func (w *Writer) Write(resource, who string, token uint64) (accepted bool, err e
 		w.mu.conn, w.mu.lines = c, bufio.NewReader(c)
 	}
 	w.mu.wrote++
-	_, err = fmt.Fprintf(w.mu.conn, "%s %s %d %s.%d\n", resource, who, token, who, w.mu.wrote)
+	_, err = fmt.Fprintf(w.mu.conn, "%s %s %d %s.%d\n", resource, writer, token, writer, w.mu.wrote)
 	if err == nil {
 		var answer string
 		if answer, err = w.mu.lines.ReadString('\n'); err == nil {

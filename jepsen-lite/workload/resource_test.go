@@ -8,7 +8,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// recorder records into memory; the events are those of the history so far.
+// recorder returns an in-memory recorder and a function that loads the history so far.
 func recorder(t *testing.T) (*history.Recorder, func() *history.History) {
 	t.Helper()
 	var b bytes.Buffer

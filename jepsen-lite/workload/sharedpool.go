@@ -6,30 +6,32 @@ import (
 )
 
 const (
-	// commonCount is how many identities clients of several processes ask about at a time, and commonFor for how long: a few of them ask
-	// for as many operations in it as one identity is to have.
-	commonCount = 3
-	commonFor   = 8 * time.Second
+	// Clients in different processes share sharedCount identities, which are replaced every
+	// sharedPeriod. In that time a few clients run about opsPerKeyMax operations on each.
+	sharedCount  = 3
+	sharedPeriod = 8 * time.Second
 )
 
-// common is the identities that clients of several processes ask about. Which they are the clock decides, which is that of all histories of
-// a run, in nanoseconds since its beginning: so nobody has to be told.
-type common struct{ clock func() int64 }
+// sharedPool is a keyPool for clients in different processes. It derives the keys from the run's
+// clock, in nanoseconds since the start, so the processes need not coordinate.
+type sharedPool struct{ clock func() int64 }
 
-func commonKey(i int, period int64) string { return fmt.Sprintf("common-%d-%d", i+1, period+1) }
+func sharedKey(i int, period int64) string { return fmt.Sprintf("common-%d-%d", i+1, period+1) }
 
-func (c common) period() int64 { return c.clock() / int64(commonFor) }
+func (c sharedPool) period() int64 { return c.clock() / int64(sharedPeriod) }
 
-func (c common) take(draw func(n int) int) string { return commonKey(draw(commonCount), c.period()) }
+func (c sharedPool) take(draw func(n int) int) string {
+	return sharedKey(draw(sharedCount), c.period())
+}
 
-func (c common) keys() []string {
+func (c sharedPool) keys() []string {
 	var list []string
 	for p := range c.period() + 1 {
-		for i := range commonCount {
-			list = append(list, commonKey(i, p))
+		for i := range sharedCount {
+			list = append(list, sharedKey(i, p))
 		}
 	}
 	return list
 }
 
-func (c common) current() []string { return c.keys()[c.period()*commonCount:] }
+func (c sharedPool) current() []string { return c.keys()[c.period()*sharedCount:] }

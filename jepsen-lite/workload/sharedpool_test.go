@@ -5,18 +5,19 @@ import (
 	"testing"
 )
 
-// Whoever has the clock asks about the same identities at one time, about others later, and knows all that there were.
+// Pools with the same clock offer the same keys at any time, replace them later, and list all past
+// keys.
 func TestCommon_TimeGoesOn_IdentitiesAreOthers(t *testing.T) {
 	var now int64
-	c := common{func() int64 { return now }}
+	c := sharedPool{func() int64 { return now }}
 	var all []string
-	for _, now = range []int64{0, int64(commonFor), 3*int64(commonFor) - 1} {
+	for _, now = range []int64{0, int64(sharedPeriod), 3*int64(sharedPeriod) - 1} {
 		current := c.current()
-		if len(current) != commonCount || slices.ContainsFunc(current, func(key string) bool { return slices.Contains(all, key) }) {
+		if len(current) != sharedCount || slices.ContainsFunc(current, func(key string) bool { return slices.Contains(all, key) }) {
 			t.Errorf("at %d there are %v, after %v", now, current, all)
 		}
 		all = append(all, current...)
-		for i := range commonCount {
+		for i := range sharedCount {
 			if key := c.take(func(int) int { return i }); key != current[i] {
 				t.Errorf("at %d number %d is %s, and %s of the current ones", now, i, key, current[i])
 			}

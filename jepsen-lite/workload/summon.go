@@ -10,32 +10,34 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// summoned identities are of a kind that is settled as soon as it is placed, and activated when something is asked of it. Only members place them,
-// by activating them, and somebody removes and moves them all the while. No operation of it is recorded: what is seen of them is what their owners
-// believe and write.
-const summoned = 2
+// summonedCount is the number of on-demand ("summoned") identities. Their kind settles as soon as
+// it is placed, and members place them by activating them, while a client keeps removing and moving
+// them. These operations are not recorded; the history has only the owners' holds and writes.
+const summonedCount = 2
 
-// Summoned are those identities, of a kind.
+// Summoned returns the identities of kind that members activate on demand.
 func Summoned(kind string) []placement.Identity {
 	var list []placement.Identity
-	for i := range summoned {
+	for i := range summonedCount {
 		list = append(list, placement.Identity{Kind: kind, Key: fmt.Sprintf("summoned-%d", i)})
 	}
 	return list
 }
 
 func drawSummoned(r *rand.Rand, kind string) placement.Identity {
-	return Summoned(kind)[r.IntN(summoned)]
+	return Summoned(kind)[r.IntN(summonedCount)]
 }
 
-// Summon has a member activate one of them, if it can: whether any comes about is seen by what their owners do.
+// Summon tries to activate a random on-demand identity on m. It ignores errors; the owners' holds
+// and writes show whether activations succeed.
 func Summon(ctx context.Context, r *rand.Rand, m *lookupclient.Member, kind string) {
 	ctx, cancel := context.WithTimeout(ctx, summonTimeout(r))
 	defer cancel()
 	_, _ = m.Activate(ctx, drawSummoned(r, kind))
 }
 
-// Dismiss takes one of them from its owner, if it can: the identity is removed, or goes to one of some members.
+// Dismiss tries to take a random on-demand identity from its owner, by removing it or by moving it
+// to one of members.
 func Dismiss(ctx context.Context, r *rand.Rand, c *lookupclient.Client, kind string, members []string) {
 	ctx, cancel := context.WithTimeout(ctx, summonTimeout(r))
 	defer cancel()

@@ -13,81 +13,83 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// watchRest is how long a watcher waits when it was told nothing.
-const watchRest = 100 * time.Millisecond
+// watchBackoff is the delay after a stream that delivered nothing.
+const watchBackoff = 100 * time.Millisecond
 
-// Watcher watches what happens, and records it. After a while it leaves off, and goes on behind something that it was told before, at any server
-// that it knows, as one does who starts again; each time is a stream of its own. It is for one goroutine.
+// Watcher watches the cluster's events and records them. After a random time it closes its stream
+// and resumes from an earlier position on any server that it knows, as a restarted process would.
+// Each resumption is a new stream in the history. It is not safe for concurrent use.
 type Watcher struct {
 	Client  *lookupclient.Client
 	Journal Journal
 	Random  *rand.Rand
-	// Config is what it wants to be told, without the place to begin.
+	// Config configures the watch. Its Since field is ignored.
 	Config lookupclient.WatchConfig
-	// For is how long it stays with one stream, at most.
+	// For is the longest that the watcher stays on one stream.
 	For time.Duration
-	// Streams numbers the streams of a history; all its watchers have the same one.
+	// Streams allocates stream numbers. All watchers of one history must share it.
 	Streams *atomic.Uint64
 }
 
-// Run watches until ctx ends.
+// Run watches until ctx is done.
 func (w *Watcher) Run(ctx context.Context) {
 	var since *lookupclient.Position
 	for ctx.Err() == nil {
-		s := streaming{Watcher: w, number: w.Streams.Add(1), since: since}
+		s := watchStream{Watcher: w, number: w.Streams.Add(1), since: since}
 		s.run(ctx)
-		if since = s.since; s.told == 0 {
-			pause(ctx, watchRest)
+		if since = s.since; s.updates == 0 {
+			sleep(ctx, watchBackoff)
 		}
 	}
 }
 
-// streaming is one stream of a watcher.
-type streaming struct {
+// watchStream is one stream of a Watcher.
+type watchStream struct {
 	*Watcher
 	number uint64
-	// since is the place behind which it begins, nil for now; in the end that to go on from.
+	// since is the position after which the stream starts, or nil for the present. After run, it is
+	// the position from which to resume.
 	since   *lookupclient.Position
-	told    int // updates
+	updates int // number of updates received
 	opened  bool
-	reset   bool                 // a snapshot has begun
-	records []*apiv1.WatchRecord // of it
+	reset   bool                 // a snapshot is being received
+	records []*apiv1.WatchRecord // the snapshot's records so far
 }
 
-func (s *streaming) says(x history.Watch) {
+func (s *watchStream) record(x history.Watch) {
 	x.Stream = s.number
 	s.Journal.Record(history.Event{Watch: &x})
 }
 
-func (s *streaming) opens(index uint64) {
-	s.says(history.Watch{What: history.WatchOpen, Index: index, Kind: s.Config.Kind, Prefix: s.Config.Prefix})
+func (s *watchStream) recordOpen(index uint64) {
+	s.record(history.Watch{What: history.WatchOpen, Index: index, Kind: s.Config.Kind, Prefix: s.Config.Prefix})
 	s.opened = true
 }
 
-// run reads the stream for a while.
-func (s *streaming) run(ctx context.Context) {
+// run reads the stream for a random time.
+func (s *watchStream) run(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(1+s.Random.Int64N(int64(s.For))))
 	defer cancel()
 	config := s.Config
 	if config.Since = s.since; s.since != nil {
-		s.opens(s.since.Index)
+		s.recordOpen(s.since.Index)
 	}
 	for u, err := range s.Client.Watch(ctx, config) {
 		if err != nil {
 			var e *lookupclient.Error
 			if errors.As(err, &e) && e.Reason == apiv1.ReasonIndexCompacted {
-				s.since = nil // what follows is not known any more
+				s.since = nil // the server no longer retains the events after it
 			}
 			return
 		}
-		s.told++
+		s.updates++
 		s.update(u)
 	}
 }
 
-// update records what it is told.
-func (s *streaming) update(u lookupclient.Update) {
-	if u.Reset != 0 { // also in the middle of a snapshot
+// update records one update.
+func (s *watchStream) update(u lookupclient.Update) {
+	if u.Reset != 0 { // a reset can also interrupt a snapshot
 		s.reset, s.records = true, nil
 	}
 	if s.records = append(s.records, u.Records...); u.Partial {
@@ -96,30 +98,31 @@ func (s *streaming) update(u lookupclient.Update) {
 	switch {
 	case s.reset:
 		if !s.opened {
-			s.opens(0)
+			s.recordOpen(0)
 		}
-		s.says(history.Watch{What: history.WatchReset, Index: u.Position.Index})
+		s.record(history.Watch{What: history.WatchReset, Index: u.Position.Index})
 		for _, r := range s.records {
 			if entry, ok := watchEntry(r, u.Position.Index); ok {
-				s.says(entry)
+				s.record(entry)
 			}
 		}
 	case !s.opened && len(u.Events) > 0:
-		s.opens(u.Events[0].Index - 1)
+		s.recordOpen(u.Events[0].Index - 1)
 	case !s.opened:
-		s.opens(u.Position.Index)
+		s.recordOpen(u.Position.Index)
 	}
 	s.reset, s.records = false, nil
 	for _, e := range u.Events {
-		s.says(watched(e))
+		s.record(watchEvent(e))
 	}
-	s.says(history.Watch{What: history.WatchMark, Server: u.ServedBy, Index: u.Position.Index})
+	s.record(history.Watch{What: history.WatchMark, Server: u.ServedBy, Index: u.Position.Index})
 	if s.since == nil || s.Random.IntN(10) == 0 {
 		s.since = &u.Position
 	}
 }
 
-// watchEntry is what a record of a snapshot says is so at an index, if histories have that: the owner of an identity, or a block.
+// watchEntry converts a snapshot record at index. Histories contain only settled placements and
+// blocks; for other records ok is false.
 func watchEntry(r *apiv1.WatchRecord, index uint64) (entry history.Watch, ok bool) {
 	entry = history.Watch{What: history.WatchEntry, Index: index}
 	if b := r.GetBlock(); b != nil {
@@ -136,8 +139,8 @@ func watchEntry(r *apiv1.WatchRecord, index uint64) (entry history.Watch, ok boo
 	return entry, true
 }
 
-// watched is an event as a history has it.
-func watched(e *apiv1.Event) history.Watch {
+// watchEvent converts an API event for the history.
+func watchEvent(e *apiv1.Event) history.Watch {
 	x := history.Watch{
 		What: history.WatchEvent, Index: e.Index, Type: strings.ToLower(e.Type.String()), Lock: e.Lock,
 		Member: e.Member, Incarnation: e.Incarnation, Epoch: e.Epoch, Session: e.Session, Request: e.RequestId,

@@ -12,7 +12,7 @@ import (
 
 func TestWatcher_SnapshotBeginsAgain_FormerRecordsAreVoid(t *testing.T) {
 	j := &kept{}
-	s := streaming{Watcher: &Watcher{Journal: j, Random: rand.New(rand.NewPCG(1, 1))}}
+	s := watchStream{Watcher: &Watcher{Journal: j, Random: rand.New(rand.NewPCG(1, 1))}}
 	for _, epoch := range []uint64{1, 2} {
 		p := &apiv1.Placement{Kind: "cart", Key: "1", Phase: apiv1.Placement_SETTLED, Member: "m1", Epoch: epoch}
 		s.update(lookupclient.Update{Reset: apiv1.WatchReset_BEHIND, Partial: true, Records: []*apiv1.WatchRecord{{Placement: p}}})

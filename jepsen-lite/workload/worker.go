@@ -11,49 +11,51 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// asker is one of the Clients. What belongs to it belongs to its goroutine.
-type asker struct {
+// worker is one of the simulated clients in [Clients]. Only its own goroutine uses it.
+type worker struct {
 	*Clients
 	*Caller
-	pool identities
+	pool keyPool
 }
 
-// The time that operations may take. A change may have to wait for the lease of a member that is dead.
+// Operation timeouts. A change may have to wait for a dead member's lease to expire.
 const (
 	lookupTimeout = 1500 * time.Millisecond
 	changeTimeout = 4 * time.Second
 )
 
-// of has it ask by a client: one of the server that is named, or of all.
-func (a *asker) of(c *lookupclient.Client, server string) *asker {
+// connect makes the worker send its calls through c. server names the only server that c uses, or
+// is empty if c may use any.
+func (a *worker) connect(c *lookupclient.Client, server string) *worker {
 	a.API, a.Server = apiv1.NewPlacementsClient(c.Conn()), server
 	return a
 }
 
-func (a *asker) run(ctx context.Context) {
+func (a *worker) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		a.once(ctx, a.identity(a.pool.take(a.Random.IntN)), a.next())
-		a.rest(ctx)
+		a.doOperation(ctx, a.identity(a.pool.take(a.Random.IntN)), a.nextOperation())
+		a.sleepBetweenOps(ctx)
 	}
 }
 
-// rest waits until the next operation.
-func (a *asker) rest(ctx context.Context) {
-	pause(ctx, time.Duration(a.Random.ExpFloat64()*float64(a.config.Every)))
+// sleepBetweenOps sleeps for an exponentially distributed time.
+func (a *worker) sleepBetweenOps(ctx context.Context) {
+	sleep(ctx, time.Duration(a.Random.ExpFloat64()*float64(a.config.Every)))
 }
 
 func (w *Clients) identity(key string) placement.Identity {
 	return placement.Identity{Kind: w.config.Kind, Key: key}
 }
 
-// next draws what to do. Every other operation is one that is owed, while any is.
-func (a *asker) next() history.F {
+// nextOperation picks a random operation type. While some types have yet to succeed (see
+// [Coverage.Owed]), it picks one of those half of the time.
+func (a *worker) nextOperation() history.F {
 	drawn := DrawOperation(a.Random)
 	if a.Random.IntN(2) == 0 {
 		return drawn
 	}
 	owed := slices.DeleteFunc(a.journal.Owed(), func(f history.F) bool {
-		return !slices.Contains([]history.F{history.Lookup, history.Place, history.Remove, history.Move}, f) // others are for others
+		return !slices.Contains([]history.F{history.Lookup, history.Place, history.Remove, history.Move}, f) // workers do not run the other types
 	})
 	if len(owed) == 0 {
 		return drawn
@@ -61,8 +63,9 @@ func (a *asker) next() history.F {
 	return owed[a.Random.IntN(len(owed))]
 }
 
-// once asks for one thing. An operation that has begun is not broken off by the end of ctx: its outcome would be unknown.
-func (a *asker) once(ctx context.Context, id placement.Identity, f history.F) {
+// doOperation runs one operation. Canceling ctx does not interrupt it, because its outcome would
+// then be unknown.
+func (a *worker) doOperation(ctx context.Context, id placement.Identity, f history.F) {
 	timeout := changeTimeout
 	if f == history.Lookup {
 		timeout = lookupTimeout
@@ -71,7 +74,7 @@ func (a *asker) once(ctx context.Context, id placement.Identity, f history.F) {
 	defer cancel()
 	switch f {
 	case history.Lookup:
-		_ = a.Lookup(ctx, id) // what came of it is in the history
+		_ = a.Lookup(ctx, id) // the history records the result
 	case history.Place:
 		_, _ = a.Place(ctx, id)
 	case history.Remove:
