@@ -11,72 +11,74 @@ import (
 )
 
 const (
-	// CacheMax is the largest Config.Cache.
+	// CacheMax is the maximum value of [Config.Cache].
 	CacheMax = 10_000_000
 
-	// A cache of cacheSplit placements and more has cacheShards parts, each with a lock of its own.
-	cacheSplit  = 1024
-	cacheShards = 64
+	// A cache with a limit of at least shardThreshold has shardCount shards, each with its own
+	// lock.
+	shardThreshold = 1024
+	shardCount     = 64
 )
 
-// cache remembers settled placements, no more than a number of them. A placement is known as of a log index, and gives way to
-// whatever is known as of a later one.
+// cache holds a bounded number of settled placements. Each entry records the log index at which it
+// was read, and information from a later index overrides it.
 type cache struct {
 	seed   maphash.Seed
 	shards []cacheShard
 }
 
-// cacheShard is a part of a cache. When it is full, one that was not asked for lately makes room.
+// cacheShard is one shard of a cache. When it is full, it evicts an entry that was not read
+// recently (the CLOCK algorithm).
 type cacheShard struct {
-	mu    sync.Mutex
-	limit int
-	floor uint64 // what was so as of an earlier log index may have ended since
-	at    map[uint64]int32
-	slots []cacheSlot
-	free  []int32
-	hand  int // where the search for room goes on
+	mu     sync.Mutex
+	limit  int
+	floor  uint64 // entries read before this log index are rejected: they may be outdated
+	byHash map[uint64]int32
+	slots  []cacheSlot
+	free   []int32
+	hand   int // the next slot to consider for eviction
 }
 
-// cacheSlot is one placement. A slot that is free has no owner.
+// cacheSlot holds one placement. A free slot has no owner.
 type cacheSlot struct {
 	hash  uint64
 	kind  unique.Handle[string]
 	key   string
 	owner unique.Handle[cacheOwner]
 	epoch placement.Epoch
-	index uint64 // as of which it is known; the highest bit says that it was asked for
+	index uint64 // log index of the read, plus referencedBit if the entry was used recently
 }
 
-// cacheOwner is what placements of one member have in common.
+// cacheOwner holds the fields that all placements of a member share.
 type cacheOwner struct {
 	member   placement.MemberID
 	address  string
 	draining bool
 }
 
-const slotUsed = 1 << 63
+const referencedBit = 1 << 63
 
 func newCache(limit int) *cache {
 	n := 1
-	if limit >= cacheSplit {
-		n = cacheShards
+	if limit >= shardThreshold {
+		n = shardCount
 	}
 	c := &cache{seed: maphash.MakeSeed(), shards: make([]cacheShard, n)}
 	for i := range c.shards {
 		s := &c.shards[i]
-		s.limit, s.at = limit/n, map[uint64]int32{}
-		s.floor = ^uint64(0) // nothing is known of what ends
+		s.limit, s.byHash = limit/n, map[uint64]int32{}
+		s.floor = ^uint64(0) // reject everything until invalidations are being received
 	}
 	return c
 }
 
-// shard returns the part that an identity belongs to, and its hash.
+// shard returns the shard and the hash of id.
 func (c *cache) shard(id placement.Identity) (*cacheShard, uint64) {
 	h := maphash.String(c.seed, id.Key) ^ bits.RotateLeft64(maphash.String(c.seed, id.Kind), 1)
 	return &c.shards[h>>32%uint64(len(c.shards))], h
 }
 
-// get returns what is remembered of an identity.
+// get returns the cached placement of id.
 func (c *cache) get(id placement.Identity) (Placement, bool) {
 	s, h := c.shard(id)
 	s.mu.Lock()
@@ -86,16 +88,16 @@ func (c *cache) get(id placement.Identity) (Placement, bool) {
 		return Placement{}, false
 	}
 	x := &s.slots[n]
-	x.index |= slotUsed
+	x.index |= referencedBit
 	o := x.owner.Value()
 	return Placement{
 		Identity: id, Phase: placement.Settled, Member: o.member, Address: o.address, Epoch: x.epoch, Draining: o.draining,
-		Index: x.index &^ slotUsed, Level: Stale, Age: -1, Cached: true,
+		Index: x.index &^ referencedBit, Level: Stale, Age: -1, Cached: true,
 	}, true
 }
 
-// put remembers a placement, unless it is not settled, may have ended already, or another one is known under a larger epoch
-// or as of a later index.
+// put caches a placement. It does nothing if the placement is not settled, if it may already have
+// ended, or if the cache has one with a larger epoch or a later index.
 func (c *cache) put(p Placement) {
 	if p.Phase != placement.Settled || p.Level == Stale {
 		return
@@ -106,15 +108,15 @@ func (c *cache) put(p Placement) {
 	if p.Index < s.floor {
 		return
 	}
-	n, ok := s.at[h]
+	n, ok := s.byHash[h]
 	if ok {
 		x := &s.slots[n]
-		if x.is(p.Identity) && (x.epoch > p.Epoch || x.index&^slotUsed > p.Index) {
+		if x.is(p.Identity) && (x.epoch > p.Epoch || x.index&^referencedBit > p.Index) {
 			return
 		}
 	} else {
-		n = s.room()
-		s.at[h] = n
+		n = s.allocate()
+		s.byHash[h] = n
 	}
 	s.slots[n] = cacheSlot{
 		hash: h, kind: unique.Make(p.Identity.Kind), key: p.Identity.Key, epoch: p.Epoch, index: p.Index,
@@ -122,8 +124,9 @@ func (c *cache) put(p Placement) {
 	}
 }
 
-// forget drops a placement when its epoch is not larger; an epoch of zero drops whatever there is.
-func (c *cache) forget(id placement.Identity, epoch placement.Epoch) {
+// remove deletes the entry for id if its epoch is at most the given one. An epoch of zero matches
+// any entry.
+func (c *cache) remove(id placement.Identity, epoch placement.Epoch) {
 	s, h := c.shard(id)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -132,27 +135,27 @@ func (c *cache) forget(id placement.Identity, epoch placement.Epoch) {
 	}
 }
 
-// ended drops what is known of an identity as of an earlier index than the one at which its placement ended or changed.
-// Answers that are as old and arrive later are not remembered either.
-func (c *cache) ended(id placement.Identity, index uint64) {
+// invalidate handles a placement that ended or changed at the given log index. It deletes the entry
+// for id if that was read earlier, and rejects equally old entries that arrive later.
+func (c *cache) invalidate(id placement.Identity, index uint64) {
 	s, h := c.shard(id)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.floor = max(s.floor, index)
-	if n, ok := s.find(h, id); ok && s.slots[n].index&^slotUsed < index {
+	if n, ok := s.find(h, id); ok && s.slots[n].index&^referencedBit < index {
 		s.drop(n)
 	}
 }
 
-// memberEnded does the same with everything that a member owned.
-func (c *cache) memberEnded(member placement.MemberID, index uint64) {
+// invalidateMember is like invalidate, for all placements of a member.
+func (c *cache) invalidateMember(member placement.MemberID, index uint64) {
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.mu.Lock()
 		s.floor = max(s.floor, index)
 		for n := range s.slots {
 			x := &s.slots[n]
-			if x.taken() && x.index&^slotUsed < index && x.owner.Value().member == member {
+			if x.occupied() && x.index&^referencedBit < index && x.owner.Value().member == member {
 				s.drop(int32(n))
 			}
 		}
@@ -160,47 +163,47 @@ func (c *cache) memberEnded(member placement.MemberID, index uint64) {
 	}
 }
 
-// clear drops everything, and remembers nothing that is older than the index.
-func (c *cache) clear(floor uint64) {
+// reset deletes all entries. Afterwards the cache rejects entries that were read before floor.
+func (c *cache) reset(floor uint64) {
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.mu.Lock()
-		s.floor, s.at, s.slots, s.free, s.hand = floor, map[uint64]int32{}, nil, nil, 0
+		s.floor, s.byHash, s.slots, s.free, s.hand = floor, map[uint64]int32{}, nil, nil, 0
 		s.mu.Unlock()
 	}
 }
 
-// size is the number of placements that are remembered.
+// size returns the number of entries.
 func (c *cache) size() (n int) {
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.mu.Lock()
-		n += len(s.at)
+		n += len(s.byHash)
 		s.mu.Unlock()
 	}
 	return n
 }
 
-func (x *cacheSlot) taken() bool { return x.owner != unique.Handle[cacheOwner]{} }
+func (x *cacheSlot) occupied() bool { return x.owner != unique.Handle[cacheOwner]{} }
 
 func (x *cacheSlot) is(id placement.Identity) bool {
 	return x.key == id.Key && x.kind.Value() == id.Kind
 }
 
-// find returns the slot of an identity. Two identities of one hash take turns.
+// find returns the slot of id. Two identities with the same hash share a slot and evict each other.
 func (s *cacheShard) find(h uint64, id placement.Identity) (int32, bool) {
-	n, ok := s.at[h]
+	n, ok := s.byHash[h]
 	return n, ok && s.slots[n].is(id)
 }
 
 func (s *cacheShard) drop(n int32) {
-	delete(s.at, s.slots[n].hash)
+	delete(s.byHash, s.slots[n].hash)
 	s.slots[n] = cacheSlot{}
 	s.free = append(s.free, n)
 }
 
-// room returns a slot that is free.
-func (s *cacheShard) room() int32 {
+// allocate returns a free slot, evicting an entry if necessary.
+func (s *cacheShard) allocate() int32 {
 	if n := len(s.free); n > 0 {
 		slot := s.free[n-1]
 		s.free = s.free[:n-1]
@@ -216,11 +219,11 @@ func (s *cacheShard) room() int32 {
 	for {
 		n := s.hand
 		s.hand = (s.hand + 1) % len(s.slots)
-		if x := &s.slots[n]; x.index&slotUsed != 0 {
-			x.index &^= slotUsed
+		if x := &s.slots[n]; x.index&referencedBit != 0 {
+			x.index &^= referencedBit
 			continue
 		}
-		delete(s.at, s.slots[n].hash)
+		delete(s.byHash, s.slots[n].hash)
 		return int32(n)
 	}
 }

@@ -28,7 +28,7 @@ func TestCache_OlderAnswers_DoNotCount(t *testing.T) {
 	}
 	c.put(cached(1, 5, 10))
 	want("before the watch has begun", 1, 0)
-	c.clear(10)
+	c.reset(10)
 	c.put(cached(1, 5, 9))
 	want("as of before the watch", 1, 0)
 	c.put(cached(1, 5, 10))
@@ -43,20 +43,20 @@ func TestCache_OlderAnswers_DoNotCount(t *testing.T) {
 	}
 	c.put(cached(1, 6, 13))
 	want("a larger epoch", 1, 6)
-	c.ended(cached(1, 0, 0).Identity, 13)
+	c.invalidate(cached(1, 0, 0).Identity, 13)
 	want("what is told later than it was looked up", 1, 6)
-	c.ended(cached(1, 0, 0).Identity, 14)
+	c.invalidate(cached(1, 0, 0).Identity, 14)
 	want("ended", 1, 0)
 	c.put(cached(1, 6, 13))
 	want("an answer that came after the end and is of before it", 1, 0)
 	c.put(cached(1, 7, 15))
-	c.forget(cached(1, 0, 0).Identity, 6)
+	c.remove(cached(1, 0, 0).Identity, 6)
 	want("another epoch was met", 1, 7)
-	c.forget(cached(1, 0, 0).Identity, 7)
+	c.remove(cached(1, 0, 0).Identity, 7)
 	want("forgotten", 1, 0)
 	c.put(cached(1, 7, 15))
 	c.put(cached(2, 8, 15)) // of the member m1
-	c.memberEnded("m0", 16)
+	c.invalidateMember("m0", 16)
 	want("of a member that ended", 1, 0)
 	want("of another member", 2, 8)
 	c.put(cached(3, 14, 15)) // m0, looked up before it ended
@@ -79,9 +79,9 @@ func TestCache_OlderAnswers_DoNotCount(t *testing.T) {
 
 // A cache never has more than its limit, and keeps what is asked for.
 func TestCache_Full_KeepsWhatIsAskedFor(t *testing.T) {
-	for _, limit := range []int{1, 7, cacheSplit, 5000} {
+	for _, limit := range []int{1, 7, shardThreshold, 5000} {
 		c := newCache(limit)
-		c.clear(1)
+		c.reset(1)
 		for i := range 4 * limit {
 			c.put(cached(i, placement.Epoch(i+1), 1))
 			if limit > 1 {
@@ -105,8 +105,8 @@ func TestCache_AgreesWithTheModel(t *testing.T) {
 	seed := testseed.Get(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	c := newCache(cacheSplit)
-	c.clear(0)
+	c := newCache(shardThreshold)
+	c.reset(0)
 	type known struct {
 		epoch placement.Epoch
 		index uint64
@@ -114,18 +114,18 @@ func TestCache_AgreesWithTheModel(t *testing.T) {
 	put, end := map[int]map[known]bool{}, map[int]uint64{}
 	index := uint64(1)
 	for range underrace.Rounds(200_000, 30_000) {
-		i := rng.IntN(2 * cacheSplit)
+		i := rng.IntN(2 * shardThreshold)
 		id := cached(i, 0, 0).Identity
 		index += uint64(rng.IntN(2))
 		switch rng.IntN(8) {
 		case 0:
-			c.ended(id, index)
+			c.invalidate(id, index)
 			end[i] = index
 		case 1:
-			c.forget(id, 0)
+			c.remove(id, 0)
 		case 2:
 			if rng.IntN(200) == 0 {
-				c.memberEnded("m3", index)
+				c.invalidateMember("m3", index)
 				for j, all := range put {
 					for k := range all {
 						if k.epoch%7 == 3 && k.index < index {
@@ -148,7 +148,7 @@ func TestCache_AgreesWithTheModel(t *testing.T) {
 				t.Fatalf("%v is remembered as %+v, it ended at %d", id, p, end[i])
 			}
 		}
-		if n := c.size(); n > cacheSplit {
+		if n := c.size(); n > shardThreshold {
 			t.Fatalf("%d are remembered", n)
 		}
 	}
@@ -156,7 +156,7 @@ func TestCache_AgreesWithTheModel(t *testing.T) {
 
 func BenchmarkCache_Hit(b *testing.B) {
 	c := newCache(1_000_000)
-	c.clear(1)
+	c.reset(1)
 	ids := make([]placement.Identity, 1<<16)
 	for i := range 1_000_000 {
 		p := cached(i, placement.Epoch(i+1), 1)
@@ -187,7 +187,7 @@ func BenchmarkCache_Million(b *testing.B) {
 	for b.Loop() {
 		before := heap()
 		c := newCache(1_000_000)
-		c.clear(1)
+		c.reset(1)
 		for i := range 1_100_000 {
 			c.put(cached(i, placement.Epoch(i+1), 1))
 		}

@@ -73,7 +73,7 @@ func TestCache_Replaced_NobodyElseGoes(t *testing.T) {
 	for _, limit := range []int{2, 7, 100} {
 		open := func() remembers {
 			c := newCache(limit)
-			c.clear(1)
+			c.reset(1)
 			return c
 		}
 		if err := makesRoom(open, limit); err != nil {

@@ -16,18 +16,19 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// BatchMax is the number of identities that LookupAll and PlaceAll send in one call; longer lists take several.
+// BatchMax is the most identities that [Client.LookupAll] and [Client.PlaceAll] send in one call.
+// Longer lists are split into several calls.
 const BatchMax = 1000
 
-// Client asks a cluster who owns what, and has identities placed and removed. It is safe for concurrent use.
+// Client looks up, places and removes identities in one cluster. It is safe for concurrent use.
 type Client struct {
 	conn   *Conn
 	api    apiv1.PlacementsClient
-	kept   *remembering // nil without a cache
+	cache  *lookupCache // nil without a cache
 	leases *leasePoller
 }
 
-// Open returns a client. It connects when it is first used. Errors are those of Config.Validate.
+// Open returns a client, which connects on first use. It returns the errors of [Config.Validate].
 func Open(c Config) (*Client, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
@@ -41,46 +42,52 @@ func Open(c Config) (*Client, error) {
 	}
 	client := &Client{conn: conn, api: apiv1.NewPlacementsClient(conn), leases: &leasePoller{}}
 	if c.Cache > 0 {
-		client.kept = newRemembering(client, c.Cache)
+		client.cache = newLookupCache(client, c.Cache)
 	}
 	return client, nil
 }
 
-// Conn is the client's connection, for the parts of the API that have no method here.
+// Conn returns the client's connection. Use it for the parts of the API that Client has no method
+// for.
 func (c *Client) Conn() *Conn { return c.conn }
 
-// Close closes the client. Calls that are on their way fail, and later ones with ErrClosed. End its members and sessions first: a session
-// is not kept any more, so that its locks are lost with its lease, and a member goes on with what the cluster tells it to activate, but
-// its Activate fails.
+// Close closes the client. Calls in flight fail, and later calls return [ErrClosed].
+//
+// Close the client's members and sessions first. Otherwise a session is no longer renewed and loses
+// its locks when its lease expires. A member keeps following the cluster's activation orders, but
+// [Member.Activate] fails.
 func (c *Client) Close() error {
 	err := c.conn.Close()
-	if c.kept != nil {
-		c.kept.close()
+	if c.cache != nil {
+		c.cache.close()
 	}
 	return err
 }
 
-// Placement is who owns an identity, as an answer of the cluster has it.
+// Placement describes the owner of an identity, as reported by the cluster.
 type Placement struct {
 	Identity placement.Identity
-	// Phase is Settled in every answer of Lookup and Place.
+	// Phase is always Settled in the results of Lookup and Place.
 	Phase placement.Phase
-	// Member owns the identity, and Address is where it is reached.
+	// Member is the owner, and Address is where it accepts requests.
 	Member  placement.MemberID
 	Address string
-	// Epoch is the fencing token. Send it with what you ask of the owner, and have resources refuse smaller ones.
+	// Epoch is the fencing token. Send it with every request to the owner. Resources must reject
+	// smaller epochs.
 	Epoch placement.Epoch
-	// Draining says that the owner was asked to stop.
+	// Draining indicates that the owner has been asked to stop.
 	Draining bool
-	// Index is the log index of the state that answered, and ServedBy the server.
+	// Index is the log index of the state that was read, and ServedBy is the server that read it.
 	Index    uint64
 	ServedBy string
-	// Level is what the answer promises: Leased when the server answered under its read lease, Leader when the leader proved
-	// itself for it. Age is, of a Stale one, how old the state may be at most; negative when the server does not know.
+	// Level is the consistency of the result: [Leased] if the server read under its read lease, or
+	// [Leader] if the leader confirmed its leadership for this read. For a [Stale] result, Age is
+	// an upper bound on the age of the state, or negative if the server knows no bound.
 	Level Level
 	Age   time.Duration
-	// Cached says that nobody was asked for it: it is what this client, or a call that was on its way already, was answered
-	// before. It promises nothing, so Level is Stale and Age is negative; Index is that of the state that answered then.
+	// Cached indicates that the result came from the cache, or from a lookup that was already in
+	// flight. It has no consistency guarantee, so Level is Stale and Age is negative. Index is that
+	// of the original read.
 	Cached bool
 }
 
@@ -101,11 +108,15 @@ func ageOf(r *apiv1.Read) time.Duration {
 	return r.GetAge().AsDuration()
 }
 
-// Lookup returns the settled placement of an identity. The answer is linearizable: it was so at a moment between the
-// call and the answer. With Config.Cache it is not: it may be one that was remembered (Placement.Cached), which the owner is
-// asked about by its Epoch, and which is dropped with Forget when the owner is not there or is not the owner; LookupAt then
-// asks a server in any case. It waits, as long as ctx or Config.Timeout allows, for an identity that is not settled and for a
-// cluster that has no leader. It fails with ErrNotPlaced, ErrUnsettled, ErrUnavailable or ErrInvalid.
+// Lookup returns the settled placement of id. The result is linearizable: it was current at some
+// moment during the call. If id is not settled yet, or the cluster has no leader, Lookup waits as
+// long as ctx or [Config.Timeout] allows.
+//
+// With [Config.Cache], the result may come from the cache (see [Placement.Cached]) and is then not
+// linearizable. Send its Epoch to the owner, and call [Client.Forget] if the owner is unreachable
+// or rejects the epoch. [Client.LookupAt] bypasses the cache.
+//
+// Lookup returns [ErrNotPlaced], [ErrUnsettled], [ErrUnavailable] or [ErrInvalid].
 func (c *Client) Lookup(ctx context.Context, id placement.Identity) (Placement, error) {
 	hook := c.conn.config.Hooks.Lookup
 	if hook == nil {
@@ -118,50 +129,55 @@ func (c *Client) Lookup(ctx context.Context, id placement.Identity) (Placement, 
 }
 
 func (c *Client) lookup(ctx context.Context, id placement.Identity) (Placement, error) {
-	if c.kept != nil {
-		return c.kept.lookup(ctx, id)
+	if c.cache != nil {
+		return c.cache.lookup(ctx, id)
 	}
-	return c.ask(ctx, &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key})
+	return c.lookupRemote(ctx, &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key})
 }
 
-// Forget drops what the cache remembers of an identity, when its epoch is not larger than the given one, or any for zero. Whoever
-// finds nobody where a placement says, or is told of another epoch there, calls it and looks up again, after a pause: an
-// owner that died is the owner until its lease is over. Without a cache it does nothing.
+// Forget invalidates the cached placement of id if its epoch is at most the given one. An epoch of
+// zero matches any placement. Without a cache, Forget does nothing.
+//
+// Call it if the owner is unreachable or reports another epoch, then look up id again after a
+// backoff. A dead owner remains the owner until its lease expires.
 func (c *Client) Forget(id placement.Identity, epoch placement.Epoch) {
-	if c.kept != nil {
-		c.kept.forget(id, epoch)
+	if c.cache != nil {
+		c.cache.forget(id, epoch)
 	}
 }
 
-// ask has a server look an identity up.
-func (c *Client) ask(ctx context.Context, req *apiv1.LookupRequest) (Placement, error) {
+// lookupRemote sends a lookup to a server, and caches the result.
+func (c *Client) lookupRemote(ctx context.Context, req *apiv1.LookupRequest) (Placement, error) {
 	resp, err := c.api.Lookup(ctx, req)
 	if err != nil {
 		return Placement{}, err
 	}
-	return c.remember(placementOf(resp.Placement, resp.Read)), nil
+	return c.addToCache(placementOf(resp.Placement, resp.Read)), nil
 }
 
-// remember has the cache remember what was answered, and returns it.
-func (c *Client) remember(p Placement) Placement {
-	if c.kept != nil {
-		c.kept.put(p)
+// addToCache adds p to the cache, if there is one, and returns p.
+func (c *Client) addToCache(p Placement) Placement {
+	if c.cache != nil {
+		c.cache.put(p)
 	}
 	return p
 }
 
-// Result is the outcome for one identity of a batch.
+// Result is the outcome for one identity in a batch.
 type Result struct {
 	Placement Placement
-	// Created says that the call made the placement.
+	// Created reports whether this call made the placement.
 	Created bool
-	// Err is nil, or what Lookup or Place would have failed with.
+	// Err is the error that Lookup or Place would have returned for this identity.
 	Err error
 }
 
-// LookupAll looks identities up, each BatchMax of them as of one moment. It always asks a server, and does not wait for what is not settled at
-// that moment, as Lookup does: the result is ErrUnsettled. The results have the order of ids. The error is
-// that of a call as a whole; the results of the calls before it are returned with it.
+// LookupAll looks up many identities, and returns the results in the order of ids. It makes one
+// call per [BatchMax] identities, and each call reads a single consistent state.
+//
+// Unlike [Client.Lookup], it bypasses the cache and does not wait for an identity to settle: the
+// result for such an identity is [ErrUnsettled]. If a whole call fails, LookupAll returns that
+// error with the results of the earlier calls.
 func (c *Client) LookupAll(ctx context.Context, ids []placement.Identity) ([]Result, error) {
 	results := make([]Result, 0, len(ids))
 	for len(ids) > 0 {
@@ -170,7 +186,7 @@ func (c *Client) LookupAll(ctx context.Context, ids []placement.Identity) ([]Res
 		begin, done := time.Now(), len(results)
 		resp, err := c.api.BatchLookup(ctx, &apiv1.BatchLookupRequest{Identities: identities(part)})
 		for i, r := range resp.GetResults() {
-			results = append(results, Result{Placement: c.remember(placementOf(r.Placement, resp.Read)), Err: itemError(part[i], r.Error)})
+			results = append(results, Result{Placement: c.addToCache(placementOf(r.Placement, resp.Read)), Err: itemError(part[i], r.Error)})
 		}
 		if h := c.conn.config.Hooks.Lookup; h != nil {
 			eachResult(len(part), results[done:], err, func(r Result) { h(r.Placement, r.Err, time.Since(begin)) })
@@ -182,7 +198,8 @@ func (c *Client) LookupAll(ctx context.Context, ids []placement.Identity) ([]Res
 	return results, nil
 }
 
-// eachResult goes over the outcomes of a call for n identities: those of the call as a whole, when it failed.
+// eachResult calls f with each result of a call for n identities. If the whole call failed, it
+// calls f n times with that error.
 func eachResult(n int, results []Result, err error, f func(Result)) {
 	if err != nil {
 		for range n {
@@ -195,7 +212,8 @@ func eachResult(n int, results []Result, err error, f func(Result)) {
 	}
 }
 
-// identities are those of a call. One that is not UTF-8 fits into no message: it goes as an empty one, which is refused as well.
+// identities converts ids for a request. Protobuf cannot encode an identity that is not valid
+// UTF-8, so it is sent as an empty identity, which the server also rejects.
 func identities(ids []placement.Identity) []*apiv1.Identity {
 	out := make([]*apiv1.Identity, len(ids))
 	for i, id := range ids {
@@ -206,16 +224,21 @@ func identities(ids []placement.Identity) []*apiv1.Identity {
 	return out
 }
 
-// Place gives an identity an owner, or returns the one that it has, and waits until it is settled. It is idempotent, and
-// it is carried out once however often it has to be asked for; created says that this call made the placement. It fails
-// with ErrNoMember, ErrUnsettled (the owner did not confirm in time), ErrFenced (it was placed, and that has ended before the call was over,
-// since somebody removed it or the activation was done: a call that is made anew places it anew), ErrLimit, ErrUnavailable, ErrOverloaded, ErrInvalid,
-// or ErrUnknown, after which it may be placed or not, and placing again is safe.
+// Place assigns an owner to id, or returns its current owner, and waits until the placement is
+// settled. created reports whether this call made the placement. Place is idempotent, and its
+// internal retries are applied at most once.
+//
+// Besides [ErrNoMember], [ErrLimit], [ErrUnavailable], [ErrOverloaded] and [ErrInvalid], it
+// returns:
+//   - [ErrUnsettled] if the owner did not confirm in time.
+//   - [ErrFenced] if id was placed, but was removed or its activation finished before Place
+//     returned. A new call places it again.
+//   - [ErrUnknown] if id may or may not have been placed. It is safe to retry.
 func (c *Client) Place(ctx context.Context, id placement.Identity) (p Placement, created bool, err error) {
 	begin := time.Now()
 	resp, err := c.api.Place(ctx, &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key})
 	if err == nil {
-		p, created = c.remember(placementOf(resp.Placement, resp.Read)), resp.Created
+		p, created = c.addToCache(placementOf(resp.Placement, resp.Read)), resp.Created
 	}
 	if h := c.conn.config.Hooks.Place; h != nil {
 		h(p, created, err, time.Since(begin))
@@ -223,8 +246,8 @@ func (c *Client) Place(ctx context.Context, id placement.Identity) (p Placement,
 	return p, created, err
 }
 
-// ensure is Place for who needs the owner now, whatever was removed meanwhile.
-func (c *Client) ensure(ctx context.Context, id placement.Identity) (Placement, error) {
+// ensurePlaced is like Place, but places id again if the placement ends before Place returns.
+func (c *Client) ensurePlaced(ctx context.Context, id placement.Identity) (Placement, error) {
 	for {
 		p, _, err := c.Place(ctx, id)
 		if !errors.Is(err, ErrFenced) || ctx.Err() != nil {
@@ -233,15 +256,15 @@ func (c *Client) ensure(ctx context.Context, id placement.Identity) (Placement, 
 	}
 }
 
-// PlaceAll places identities, BatchMax at a time. The results have the order of ids. The error is that of a call as a
-// whole; the results of the calls before it are returned with it.
+// PlaceAll places many identities, [BatchMax] per call, and returns the results in the order of
+// ids. If a whole call fails, PlaceAll returns that error with the results of the earlier calls.
 func (c *Client) PlaceAll(ctx context.Context, ids []placement.Identity) ([]Result, error) {
 	results := make([]Result, 0, len(ids))
 	for len(ids) > 0 {
 		part := ids[:min(len(ids), BatchMax)]
 		ids = ids[len(part):]
 		begin := time.Now()
-		placed, err := c.placePart(ctx, part)
+		placed, err := c.placeBatch(ctx, part)
 		results = append(results, placed...)
 		if h := c.conn.config.Hooks.Place; h != nil {
 			eachResult(len(part), placed, err, func(r Result) { h(r.Placement, r.Created, r.Err, time.Since(begin)) })
@@ -253,23 +276,24 @@ func (c *Client) PlaceAll(ctx context.Context, ids []placement.Identity) ([]Resu
 	return results, nil
 }
 
-// placePart places identities by one call, and by another one those for which that came too late: nothing was done for them.
-func (c *Client) placePart(ctx context.Context, ids []placement.Identity) (results []Result, err error) {
+// placeBatch places ids in one call. It retries the identities that the server rejected because the
+// request's known index was too old; nothing was applied for those.
+func (c *Client) placeBatch(ctx context.Context, ids []placement.Identity) (results []Result, err error) {
 	resp, err := c.api.BatchPlace(ctx, &apiv1.BatchPlaceRequest{Identities: identities(ids)})
 	var late []int
-	var again []placement.Identity
+	var retry []placement.Identity
 	for i, r := range resp.GetResults() {
 		p := placementOf(r.Placement, resp.Read)
-		p.Index = r.Index // it may have ended by the index of the answer
-		results = append(results, Result{Placement: c.remember(p), Created: r.Created, Err: itemError(ids[i], r.Error)})
+		p.Index = r.Index // the placement may have ended by the index of the whole response
+		results = append(results, Result{Placement: c.addToCache(p), Created: r.Created, Err: itemError(ids[i], r.Error)})
 		if apiv1.LateIndex(r.GetError().GetMetadata()) != 0 {
-			late, again = append(late, i), append(again, ids[i])
+			late, retry = append(late, i), append(retry, ids[i])
 		}
 	}
 	if len(late) == 0 || ctx.Err() != nil {
 		return results, err
 	}
-	placed, err := c.placePart(ctx, again)
+	placed, err := c.placeBatch(ctx, retry)
 	for n, i := range late {
 		if results[i].Err = err; err == nil {
 			results[i] = placed[n]
@@ -278,70 +302,81 @@ func (c *Client) placePart(ctx context.Context, ids []placement.Identity) (resul
 	return results, nil
 }
 
-// removeWait is how long one call of Remove waits for the owner before it is made again.
-const removeWait = time.Second
+// pollWaitMax is the longest that one Remove or Move call waits on the server before the client
+// polls again.
+const pollWaitMax = time.Second
 
-// waitWithin is how long a call of Remove may wait, so that what it waits for is told before the context ends.
-func waitWithin(ctx context.Context) time.Duration {
+// pollWait returns how long one Remove or Move call may wait on the server. It is short enough for
+// the server to report what it is waiting for before ctx expires.
+func pollWait(ctx context.Context) time.Duration {
 	deadline, ok := ctx.Deadline()
 	if !ok {
-		return removeWait
+		return pollWaitMax
 	}
-	return max(50*time.Millisecond, min(removeWait, time.Until(deadline)/2))
+	return max(50*time.Millisecond, min(pollWaitMax, time.Until(deadline)/2))
 }
 
-// oneCall is the context of one call of Remove and Move. It lasts as long as its caller's, or has a time of its own when that has no deadline.
-func (c *Client) oneCall(ctx context.Context) (context.Context, context.CancelFunc) {
+// pollContext returns the context for one Remove or Move call. It adds a timeout if ctx has no
+// deadline.
+func (c *Client) pollContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeoutCause(ctx, removeWait+c.conn.config.Timeout, errPart)
+	return context.WithTimeoutCause(ctx, pollWaitMax+c.conn.config.Timeout, errCallTimeout)
 }
 
-// begun is the error of a call of Remove or Move, when an earlier one was told what it waits for: that nothing was changed by this one says
-// nothing of what that one has begun.
-func begun(err error, what, waitsFor string) error {
+// markOutcomeUnknown converts a "nothing was changed" error of a Remove or Move call into an
+// unknown outcome, if an earlier call has already started the operation. waitsFor is what the
+// earlier call reported, or empty if there was none.
+func markOutcomeUnknown(err error, what, waitsFor string) error {
 	var e *Error
 	if waitsFor == "" || !errors.As(err, &e) || !e.isUnavailable() && !errors.Is(e, ErrOverloaded) {
 		return err
 	}
 	unknown := *e
 	unknown.Reason = apiv1.ReasonOutcomeUnknown
-	unknown.Message = fmt.Sprintf("%s has begun, and waited for %s: whether it has come about is not known, for %s", what, waitsFor, e.Reason)
+	unknown.Message = fmt.Sprintf("%s was started and was waiting for %s; its outcome is unknown because of %s", what, waitsFor, e.Reason)
 	return &unknown
 }
 
-// Remove asks the owner of an identity to stop and to release it, and waits until nobody can see the placement any more. For an owner that
-// does not stop it waits as long as ctx lasts: give it a deadline. An epoch of zero removes whatever is there; another one only that. waiting,
-// unless it is nil, is told now and then what is waited for. When ctx ends after that the error wraps its cause, and the removal goes on without
-// the caller. It fails with ErrNotPlaced, ErrFenced, ErrUnavailable, ErrInvalid, or ErrUnknown, after which it may have begun.
+// Remove asks the owner of id to stop and release it, and waits until the placement is no longer
+// visible on any server. If epoch is not zero, only the placement with that epoch is removed. If
+// waiting is not nil, it is called periodically with a description of what Remove is waiting for.
+//
+// If the owner does not stop, Remove waits until ctx is done, so give ctx a deadline. If ctx is
+// done after the removal has started, the error wraps the context's cause, and the removal
+// continues in the cluster.
+//
+// Remove also returns [ErrNotPlaced], [ErrFenced], [ErrUnavailable], [ErrInvalid] or [ErrUnknown].
+// After ErrUnknown, the removal may have started.
 func (c *Client) Remove(ctx context.Context, id placement.Identity, epoch placement.Epoch, waiting func(what string)) error {
-	defer c.Forget(id, 0) // the watch may tell later what has ended
-	said := ""
+	defer c.Forget(id, 0) // the invalidation from the watch may arrive later
+	waitsFor := ""
 	for first := true; ; first = false {
-		call, cancel := c.oneCall(ctx)
-		resp, err := c.api.Remove(call, &apiv1.RemoveRequest{Kind: id.Kind, Key: id.Key, Epoch: uint64(epoch), Wait: durationpb.New(waitWithin(ctx))})
+		call, cancel := c.pollContext(ctx)
+		resp, err := c.api.Remove(call, &apiv1.RemoveRequest{Kind: id.Kind, Key: id.Key, Epoch: uint64(epoch), Wait: durationpb.New(pollWait(ctx))})
 		cancel()
 		if err != nil {
 			if e, ok := err.(*Error); ok && !first && (e.Is(ErrNotPlaced) || e.Is(ErrFenced)) {
-				return nil // it came about between two calls
+				return nil // the removal completed between two calls
 			}
-			if said != "" && ctx.Err() != nil {
-				return fmt.Errorf("removal of %v goes on, waiting for %s: %w", id, said, context.Cause(ctx))
+			if waitsFor != "" && ctx.Err() != nil {
+				return fmt.Errorf("removal of %v is still in progress, waiting for %s: %w", id, waitsFor, context.Cause(ctx))
 			}
-			return begun(err, fmt.Sprintf("removal of %v", id), said)
+			return markOutcomeUnknown(err, fmt.Sprintf("removal of %v", id), waitsFor)
 		}
 		if resp.Done {
 			return nil
 		}
-		// Not whatever is placed there later. What its owner has let go has no epoch any more, and no placement ever has the first one.
+		// Pin the epoch, so that the next call does not remove a newer placement. A released
+		// placement has no epoch; use 1 then, which no placement ever has.
 		epoch = cmp.Or(placement.Epoch(resp.Placement.GetEpoch()), epoch, 1)
 		if waiting != nil {
 			waiting(resp.WaitsFor)
 		}
-		said = resp.WaitsFor
+		waitsFor = resp.WaitsFor
 		if ctx.Err() != nil {
-			return fmt.Errorf("removal of %v goes on, waiting for %s: %w", id, resp.WaitsFor, context.Cause(ctx))
+			return fmt.Errorf("removal of %v is still in progress, waiting for %s: %w", id, resp.WaitsFor, context.Cause(ctx))
 		}
 	}
 }

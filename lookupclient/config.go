@@ -14,60 +14,66 @@ import (
 	"github.com/berth/berth/internal/mtls"
 )
 
-// DefaultServer is where a server of berth listens for gRPC unless it is told otherwise.
+// DefaultServer is the default gRPC address of a berth server.
 const DefaultServer = "127.0.0.1:7420"
 
-// Config says which cluster a client is of, and how it behaves. The zero value of a field is its default.
+// Config configures a [Client]. The zero value of each field selects its default.
 type Config struct {
-	// Servers are gRPC addresses of servers of the cluster, host:port. One is enough; with more, the client can begin while one is
-	// down. Default: DefaultServer. The client learns the other servers from the cluster, and asks those too while fewer than
-	// two of Servers can be reached, or while the only one cannot.
+	// Servers are gRPC addresses (host:port) of servers in the cluster. One is enough; with more,
+	// the client can start while one is down. Default: [DefaultServer].
 	//
-	// An address may have surrounding spaces, and http:// or https:// in front; blank entries are
-	// skipped. Only TLS turns encryption on, so https:// without TLS is an error.
+	// The client discovers the remaining servers from the cluster. It uses them while fewer than
+	// two of Servers are reachable or, if Servers has one entry, while that one is unreachable.
+	//
+	// An address may have surrounding spaces and an http:// or https:// prefix. Blank entries are
+	// skipped. Only the TLS field turns encryption on, so https:// without TLS is an error.
 	Servers []string
-	// ServersOnly has the client ask no server that Servers does not name. Members still follow the named ones to the leader.
-	// Default: the client asks others as well.
+	// ServersOnly disables discovery, so the client uses only Servers. Members still follow
+	// redirects to the leader.
 	ServersOnly bool
-	// Cluster is the id of the cluster that the client belongs to; servers of another one refuse its calls. Default: the cluster
-	// that answers first, for the life of the client.
+	// Cluster is the ID of the expected cluster. Servers of any other cluster reject the client's
+	// calls. By default, the client is bound to the first cluster that responds.
 	Cluster string
-	// Timeout bounds a call whose context has no deadline. Default 5 s; at most a minute. It does not bound Remove, Move and
-	// Session.Acquire, which make several calls: they wait for an owner to stop, or for a lock to be free, as long as their contexts last.
+	// Timeout limits a call whose context has no deadline. Default: 5s; maximum: 1m. It does not
+	// limit [Client.Remove], [Client.Move] or [Session.Acquire], which make several calls and wait
+	// until their context is done.
 	Timeout time.Duration
-	// GiveUpAfter ends a call with ErrUnavailable when no server at all could be reached for this long. Default: it goes on
-	// trying as long as its context lasts.
+	// GiveUpAfter makes a call fail with [ErrUnavailable] once no server has been reachable for
+	// this long. By default, the call is retried until its context is done.
 	GiveUpAfter time.Duration
-	// Attempts is how often a call is made at most, when it fails and may be repeated. Default 0: as often as its deadline
-	// allows. At most AttemptsMax. It does not count for keepalives and Watch.
+	// Attempts is the maximum number of attempts per call, up to [AttemptsMax]. The default, 0,
+	// retries until the deadline. It does not apply to keepalives or [Client.Watch].
 	Attempts int
-	// HedgeAfter is how long a look-up waits for one server before another one is asked as well, or four times as long as the nearest
-	// server usually takes, if that is longer. Default 50 ms; negative: never. At most a minute.
+	// HedgeAfter is how long a lookup waits for one server before it is also sent to a second. The
+	// actual delay is at least four times the latency of the nearest server. Default: 50ms;
+	// maximum: 1m. A negative value disables hedging.
 	HedgeAfter time.Duration
-	// Cache is how many placements Lookup may remember. Those that end are dropped when the servers tell the client, so an answer from the
-	// cache may be out of date. Default 0: nothing is remembered, and every Lookup is linearizable. At most CacheMax.
+	// Cache is how many placements [Client.Lookup] may cache, up to [CacheMax]. Entries are
+	// invalidated asynchronously by the servers, so a cached result may be out of date. The
+	// default, 0, disables the cache and makes every Lookup linearizable.
 	Cache int
-	// TLS are the client's certificate and key, and the authorities that it trusts; the files are read again when they change. The
-	// zero value is for servers without encryption.
+	// TLS names the client's certificate and key, and the CAs that it trusts. The files are
+	// reloaded when they change. The zero value disables encryption.
 	TLS TLSFiles
-	// Hooks are functions that are called with what the client does. Default: none.
+	// Hooks are optional callbacks for metrics.
 	Hooks Hooks
-	// TracerProvider gets a span of each call and of each of its attempts, and the servers are told of it (W3C Trace Context); a
-	// member's has one of each activation. What the cache answers has none. Default: nothing is traced, also where there is a
-	// global provider.
+	// TracerProvider receives a span for each call, each attempt and each activation. Cache hits
+	// have no span. The trace context is propagated to the servers (W3C Trace Context). By default
+	// nothing is traced, even if a global provider is set.
 	TracerProvider trace.TracerProvider
-	// Logger gets warnings of calls that the cluster did not answer, also when they are made again, and of members without a session:
-	// of each reason the first, and then one every ten seconds, with how many more there were. Default: nothing is logged.
+	// Logger receives warnings about attempts that the cluster could not serve, including retried
+	// ones, and about members that have no connection to the leader. Each reason is logged at most
+	// once every ten seconds, with the number of suppressed warnings. By default nothing is logged.
 	Logger *slog.Logger
-	// Dial takes the place of TCP, in tests.
+	// Dial replaces the TCP dialer. It is meant for tests.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 }
 
-// TLSFiles are the paths of PEM files: Cert and Key are the client's certificate and its private key, CA has the certificates of the
-// authorities that it trusts. berth certs makes them.
+// TLSFiles holds the paths of PEM files. Cert and Key are the client's certificate and private key,
+// and CA contains the trusted CA certificates. The command "berth certs" creates them.
 type TLSFiles = mtls.Files
 
-// AttemptsMax is the most that Config.Attempts may be.
+// AttemptsMax is the maximum value of [Config.Attempts].
 const AttemptsMax = 1000
 
 const (
@@ -93,7 +99,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate reports every fault of the Config at once.
+// Validate checks c, and returns an error that lists every invalid field.
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	var errs []error
@@ -101,25 +107,25 @@ func (c Config) Validate() error {
 		errs = append(errs, err)
 	}
 	if c.Timeout < 0 || c.Timeout > timeoutMax {
-		errs = append(errs, fmt.Errorf("config: Timeout %v: 0 to %v is allowed", c.Timeout, timeoutMax))
+		errs = append(errs, fmt.Errorf("config: Timeout %v: must be between 0 and %v", c.Timeout, timeoutMax))
 	}
 	if i := strings.IndexFunc(c.Cluster, func(r rune) bool { return r <= ' ' || r > '~' }); i >= 0 || len(c.Cluster) > clusterBytesMax {
-		errs = append(errs, fmt.Errorf("config: Cluster %.80q: want the id that berth status shows", c.Cluster))
+		errs = append(errs, fmt.Errorf("config: Cluster %.80q: must be a cluster ID as shown by berth status", c.Cluster))
 	}
 	if err := c.TLS.Validate(); err != nil {
 		errs = append(errs, fmt.Errorf("config: %w", err))
 	}
 	if c.GiveUpAfter < 0 {
-		errs = append(errs, fmt.Errorf("config: GiveUpAfter %v: it cannot be negative", c.GiveUpAfter))
+		errs = append(errs, fmt.Errorf("config: GiveUpAfter %v: must not be negative", c.GiveUpAfter))
 	}
 	if c.Attempts < 0 || c.Attempts > AttemptsMax {
-		errs = append(errs, fmt.Errorf("config: Attempts %d: 0 to %d is allowed", c.Attempts, AttemptsMax))
+		errs = append(errs, fmt.Errorf("config: Attempts %d: must be between 0 and %d", c.Attempts, AttemptsMax))
 	}
 	if c.HedgeAfter > timeoutMax {
-		errs = append(errs, fmt.Errorf("config: HedgeAfter %v: at most %v is allowed; negative for never", c.HedgeAfter, timeoutMax))
+		errs = append(errs, fmt.Errorf("config: HedgeAfter %v: must be at most %v, or negative to disable hedging", c.HedgeAfter, timeoutMax))
 	}
 	if c.Cache < 0 || c.Cache > CacheMax {
-		errs = append(errs, fmt.Errorf("config: Cache %d: 0 to %d is allowed", c.Cache, CacheMax))
+		errs = append(errs, fmt.Errorf("config: Cache %d: must be between 0 and %d", c.Cache, CacheMax))
 	}
 	return errors.Join(errs...)
 }

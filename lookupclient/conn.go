@@ -28,46 +28,49 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// Conn is a connection to a cluster: a grpc.ClientConnInterface whose calls go to any server that is there, are tried
-// again as long as that is safe and the context lasts, and fail with an *Error. A change is given a request id, so that
-// it is carried out once however often it is asked for.
+// Conn is a connection to a cluster. It implements [grpc.ClientConnInterface]. Calls go to any
+// available server, are retried while that is safe and the context allows, and fail with an
+// [*Error]. Each write gets a request ID, so it is applied at most once however often it is
+// retried.
 type Conn struct {
 	config  Config
-	keys    *mtls.Keys // nil without encryption
+	keys    *mtls.Keys // nil without TLS
 	cc      *grpc.ClientConn
-	dials   dials
+	dials   dialResults
 	tracing *tracing
 
-	followed  *followed
-	links     *links
-	distances *distances
-	hedges    hedges
-	batching  batching
-	probes    *probes
-	warnings  *warnings
+	endpoints   *endpointSet
+	conns       *connTracker
+	stats       *serverStats
+	hedgeBudget hedgeBudget
+	batcher     lookupBatcher
+	prober      *prober
+	warnings    *warnings
 
 	closed atomic.Bool
 
-	mu      sync.Mutex
-	index   uint64    // the newest log index that an answer showed
-	shown   time.Time // when the last answer showed one
-	cluster string    // the cluster that this is a connection to; empty until it is known
+	mu          sync.Mutex
+	index       uint64    // the highest log index seen in a response
+	indexSeenAt time.Time // when a response last carried an index
+	cluster     string    // the cluster's ID; empty until it is known
 }
 
-// dials remembers what became of the last try to reach each address, for the error when none can be reached.
-type dials struct {
+// dialResults records the result of the last dial to each address. It is used to explain why no
+// server is reachable.
+type dialResults struct {
 	mu   sync.Mutex
 	errs map[string]error
 }
 
-func (d *dials) note(address string, err error) {
+func (d *dialResults) record(address string, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.errs[address] = err
 }
 
-// connected notes a secured connection on which nothing was said yet: it may end as the last one did, when that was not believed.
-func (d *dials) connected(address string) {
+// connected records a TLS connection on which nothing has been read yet. It keeps an earlier TLS
+// error, because the server may reject the client's certificate again.
+func (d *dialResults) connected(address string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !mtls.Failed(d.errs[address]) {
@@ -75,15 +78,15 @@ func (d *dials) connected(address string) {
 	}
 }
 
-// forget drops what is not of the given addresses.
-func (d *dials) forget(but []string) {
+// retain discards the results of all addresses that are not in keep.
+func (d *dialResults) retain(keep []string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	maps.DeleteFunc(d.errs, func(address string, _ error) bool { return !slices.Contains(but, address) })
+	maps.DeleteFunc(d.errs, func(address string, _ error) bool { return !slices.Contains(keep, address) })
 }
 
-// describe says of each address what happened there.
-func (d *dials) describe(servers []string) string {
+// describe returns a summary of the last dial result for each server.
+func (d *dialResults) describe(servers []string) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var parts []string
@@ -92,26 +95,27 @@ func (d *dials) describe(servers []string) string {
 		case !tried:
 			parts = append(parts, s+": not tried")
 		case err == nil:
-			parts = append(parts, s+": connected, but nobody answers gRPC there: the server hangs, or it is another of its ports, or the server wants certificates")
+			parts = append(parts, s+": connected, but no gRPC response: the server is hung or requires TLS, or this is not its gRPC port")
 		default:
-			parts = append(parts, s+": "+plainDialError(err))
+			parts = append(parts, s+": "+describeDialError(err))
 		}
 	}
 	return strings.Join(parts, "; ")
 }
 
-// plainDialError tells a name that is not found from a port where nobody listens, and from a host that does not answer.
-func plainDialError(err error) string {
+// describeDialError returns a short description that distinguishes DNS failures, closed ports,
+// timeouts and rejected certificates.
+func describeDialError(err error) string {
 	var dns *net.DNSError
 	switch {
 	case errors.As(err, &dns):
-		return "the host name is not found"
+		return "host name not found"
 	case strings.Contains(err.Error(), "connection refused"):
-		return "connection refused: nobody listens there"
+		return "connection refused: nothing is listening on this port"
 	case errors.Is(err, context.DeadlineExceeded), strings.Contains(err.Error(), "i/o timeout"):
-		return "no answer"
+		return "connection timed out"
 	case strings.Contains(err.Error(), "remote error: tls: "):
-		return "the server does not believe this certificate, and its log says why: " + err.Error()
+		return "the server does not trust this certificate (see its log for the reason): " + err.Error()
 	}
 	return err.Error()
 }
@@ -121,17 +125,17 @@ func newConn(c Config) (*Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("config: %w", err)
 	}
-	conn := &Conn{config: c, keys: keys, cluster: c.Cluster, dials: dials{errs: map[string]error{}}, followed: newFollowed(c),
-		links: newLinks(), distances: newDistances(), probes: newProbes(), warnings: newWarnings(c.Logger), tracing: newTracing(c.TracerProvider)}
-	conn.batching.conn = conn
+	conn := &Conn{config: c, keys: keys, cluster: c.Cluster, dials: dialResults{errs: map[string]error{}}, endpoints: newEndpointSet(c),
+		conns: newConnTracker(), stats: newServerStats(), prober: newProber(), warnings: newWarnings(c.Logger), tracing: newTracing(c.TracerProvider)}
+	conn.batcher.conn = conn
 	r := manual.NewBuilderWithScheme("berth")
-	r.InitialState(conn.followed.resolved())
-	conn.followed.ask = conn.askServers
-	conn.followed.tell = func() {
-		conn.forget(conn.followed.all())
-		r.UpdateState(conn.followed.resolved())
+	r.InitialState(conn.endpoints.ResolverState())
+	conn.endpoints.discover = conn.discoverServers
+	conn.endpoints.onChange = func() {
+		conn.retainServers(conn.endpoints.All())
+		r.UpdateState(conn.endpoints.ResolverState())
 	}
-	cc, err := grpc.NewClient("berth:///servers", append(conn.dialOptions(conn.links), grpc.WithResolvers(r),
+	cc, err := grpc.NewClient("berth:///servers", append(conn.dialOptions(conn.conns), grpc.WithResolvers(r),
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"`+balancerName+`":{}}]}`))...)
 	if err != nil {
 		return nil, err
@@ -140,7 +144,7 @@ func newConn(c Config) (*Conn, error) {
 	return conn, nil
 }
 
-// dial connects to a server, and remembers what became of it.
+// dial connects to a server, and records the result.
 func (c *Conn) dial(ctx context.Context, address string) (conn net.Conn, err error) {
 	if c.config.Dial != nil {
 		conn, err = c.config.Dial(ctx, address)
@@ -153,40 +157,42 @@ func (c *Conn) dial(ctx context.Context, address string) (conn net.Conn, err err
 	}
 	if err == nil && c.keys != nil {
 		c.dials.connected(address)
-		return &believed{Conn: conn, dials: &c.dials, address: address}, nil
+		return &tlsAlertConn{Conn: conn, dials: &c.dials, address: address}, nil
 	}
-	c.dials.note(address, err)
+	c.dials.record(address, err)
 	return conn, err
 }
 
-// believed is a secured connection. That the server does not believe this end comes as an answer to its first words.
-type believed struct {
+// tlsAlertConn is a TLS connection that records the result of its first read. If the server rejects
+// the client's certificate, the alert arrives on that read, not during the handshake.
+type tlsAlertConn struct {
 	net.Conn
-	dials   *dials
-	address string
-	heard   bool // gRPC reads on one goroutine
+	dials    *dialResults
+	address  string
+	recorded bool // needs no lock: gRPC reads on one goroutine
 }
 
-// Read reads.
-func (b *believed) Read(p []byte) (int, error) {
+// Read implements [net.Conn].
+func (b *tlsAlertConn) Read(p []byte) (int, error) {
 	n, err := b.Conn.Read(p)
-	if !b.heard && (err == nil || mtls.Failed(err)) {
-		b.heard = true
-		b.dials.note(b.address, err)
+	if !b.recorded && (err == nil || mtls.Failed(err)) {
+		b.recorded = true
+		b.dials.record(b.address, err)
 	}
 	return n, err
 }
 
-// dialOptions are the same for the connection to all and for those to one server.
-func (c *Conn) dialOptions(links *links) []grpc.DialOption {
+// dialOptions returns the options for both the load-balanced connection and connections to a single
+// server.
+func (c *Conn) dialOptions(conns *connTracker) []grpc.DialOption {
 	params := grpc.ConnectParams{MinConnectTimeout: 2 * time.Second,
 		Backoff: grpcbackoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second}}
 	return append(c.tracing.dialOptions(),
-		grpc.WithTransportCredentials(insecure.NewCredentials()), // dial secures the connection
+		grpc.WithTransportCredentials(insecure.NewCredentials()), // dial does the TLS handshake
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := c.dial(ctx, address)
 			if err == nil {
-				links.add(address, conn)
+				conns.Add(address, conn)
 			}
 			return conn, err
 		}),
@@ -197,28 +203,30 @@ func (c *Conn) dialOptions(links *links) []grpc.DialOption {
 	)
 }
 
-// forget drops what is known of servers that are not of the given ones.
-func (c *Conn) forget(but []string) {
-	c.dials.forget(but)
-	c.links.forget(but)
-	c.distances.forget(but)
+// retainServers discards the state of all servers that are not in keep.
+func (c *Conn) retainServers(keep []string) {
+	c.dials.retain(keep)
+	c.conns.Retain(keep)
+	c.stats.Retain(keep)
 }
 
-// one returns a connection to one server alone. The caller breaks its links, and closes it.
-func (c *Conn) one(address string) (*grpc.ClientConn, *links, error) {
-	links := newLinks()
-	conn, err := grpc.NewClient("passthrough:///"+address, c.dialOptions(links)...)
-	return conn, links, err
+// connectTo returns a connection to a single server. The caller must call CloseAll on the tracker,
+// then close the connection.
+func (c *Conn) connectTo(address string) (*grpc.ClientConn, *connTracker, error) {
+	conns := newConnTracker()
+	conn, err := grpc.NewClient("passthrough:///"+address, c.dialOptions(conns)...)
+	return conn, conns, err
 }
 
-// classify gives an error its form. When no server could be reached, nothing was sent, and the error names each address.
-func (c *Conn) classify(ctx context.Context, err error, changes bool) *Error {
-	unreachable := status.Code(err) == codes.Unavailable && c.cc.GetState() != connectivity.Ready && !sent(err)
+// classify converts err to an *Error. If no server was reachable, nothing was sent, and the message
+// describes each address.
+func (c *Conn) classify(ctx context.Context, err error, isWrite bool) *Error {
+	unreachable := status.Code(err) == codes.Unavailable && c.cc.GetState() != connectivity.Ready && !maybeSent(err)
 	var e *Error
-	if r, _, _ := apiv1.ReasonOf(err); err == errStrange || r == "" && (unreachable || ctx.Err() != nil && c.cc.GetState() != connectivity.Ready && !sent(err)) {
-		return &Error{Reason: apiv1.ReasonUnreachable, Message: "no server could be reached: " + c.dials.describe(c.followed.all()), err: err}
+	if r, _, _ := apiv1.ReasonOf(err); err == errForeignCluster || r == "" && (unreachable || ctx.Err() != nil && c.cc.GetState() != connectivity.Ready && !maybeSent(err)) {
+		return &Error{Reason: apiv1.ReasonUnreachable, Message: "no server could be reached: " + c.dials.describe(c.endpoints.All()), err: err}
 	}
-	errors.As(errorOf(err, changes && sent(err)), &e)
+	errors.As(toError(err, isWrite && maybeSent(err)), &e)
 	return e
 }
 
@@ -228,81 +236,86 @@ func (c *Conn) knownIndex() uint64 {
 	return c.index
 }
 
-// saw notes the log index of an answer.
-func (c *Conn) saw(reply any) {
-	a, ok := reply.(answered)
+// observeIndex records the log index of a response.
+func (c *Conn) observeIndex(reply any) {
+	a, ok := reply.(readResponse)
 	if !ok {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.index, c.shown = max(c.index, a.GetRead().GetIndex()), time.Now()
+	c.index, c.indexSeenAt = max(c.index, a.GetRead().GetIndex()), time.Now()
 }
 
-// knownFor is how long a log index is new enough for a change to name it: servers remember the last 65,536 answers, and what is older may not be tried again.
-const knownFor = 250 * time.Millisecond
+// knownIndexMaxAge is how long an observed log index is recent enough to be sent with a write.
+// Servers retain only the last 65,536 request results, so a write with an older index cannot be
+// retried safely.
+const knownIndexMaxAge = 250 * time.Millisecond
 
-// freshTimeout bounds the question for one: a second server is asked when the first is silent.
-const freshTimeout = time.Second
+// freshIndexTimeout limits the call that fetches a fresh index. It leaves time to hedge to a second
+// server.
+const freshIndexTimeout = time.Second
 
-// freshIndex is a log index for a change to name. When none was shown lately it asks for one; without an answer it is the one that is known.
+// freshIndex returns a recent log index to send with a write. It fetches one if none was observed
+// recently. If that fails, it returns the last known index.
 func (c *Conn) freshIndex(ctx context.Context) uint64 {
 	c.mu.Lock()
-	index, old := c.index, time.Since(c.shown) > knownFor
+	index, old := c.index, time.Since(c.indexSeenAt) > knownIndexMaxAge
 	c.mu.Unlock()
 	if !old {
 		return index
 	}
-	ctx, cancel := context.WithTimeout(ctx, freshTimeout)
+	ctx, cancel := context.WithTimeout(ctx, freshIndexTimeout)
 	defer cancel()
 	reply := &apiv1.BatchLookupResponse{}
 	if _, err := c.attempt(ctx, false, apiv1.Placements_BatchLookup_FullMethodName, &apiv1.BatchLookupRequest{Level: apiv1.Level_STALE}, reply, nil); err == nil {
-		c.saw(reply)
+		c.observeIndex(reply)
 	}
 	return c.knownIndex()
 }
 
-// NewStream opens a stream at any server that is well; it is not tried again. What ends it, but for io.EOF, is an *Error.
+// NewStream opens a stream to any healthy server. Streams are not retried. A stream ends with
+// [io.EOF] or an [*Error].
 func (c *Conn) NewStream(ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	c.askLate()
-	r := &route{known: c.distances}
-	s, err := c.cc.NewStream(c.expecting(r.with(ctx)), d, method, append(opts, grpc.WaitForReady(false))...)
+	c.probeUnhealthy()
+	r := &route{Stats: c.stats}
+	s, err := c.cc.NewStream(c.withClusterID(r.Context(ctx)), d, method, append(opts, grpc.WaitForReady(false))...)
 	if err != nil {
-		return nil, c.streamError(ctx, r.failed(err))
+		return nil, c.streamError(ctx, r.WrapError(err))
 	}
-	return &stream{ClientStream: s, conn: c, route: r, call: ctx}, nil
+	return &clientStream{ClientStream: s, conn: c, route: r, callerCtx: ctx}, nil
 }
 
-// streamError gives the error of a stream its form.
+// streamError converts the error of a stream to this package's errors.
 func (c *Conn) streamError(ctx context.Context, err error) error {
 	if c.closed.Load() {
 		return errClientClosed
 	}
-	return c.classify(ctx, err, false).endedWith(ctx)
+	return c.classify(ctx, err, false).withContextErr(ctx)
 }
 
-// stream is a stream whose errors are those of this package.
-type stream struct {
+// clientStream wraps a gRPC stream so that it returns this package's errors.
+type clientStream struct {
 	grpc.ClientStream
-	conn       *Conn
-	route      *route
-	call       context.Context // its caller's: that of gRPC ends with each error
-	introduced bool
+	conn           *Conn
+	route          *route
+	callerCtx      context.Context // not the stream's own context, which gRPC cancels on any error
+	clusterChecked bool
 }
 
-// SendMsg sends a message.
-func (s *stream) SendMsg(m any) error {
+// SendMsg implements [grpc.ClientStream].
+func (s *clientStream) SendMsg(m any) error {
 	err := s.ClientStream.SendMsg(m)
 	if err == nil || err == io.EOF {
 		return err
 	}
-	return s.conn.streamError(s.call, unfit(m, err))
+	return s.conn.streamError(s.callerCtx, markInvalidRequest(m, err))
 }
 
-// unfit marks the error of a call as unsent if no server can have accepted its request: a string in
-// it is not UTF-8, or it is too large. gRPC reports both with codes that a failed response can
+// markInvalidRequest marks err as unsent if no server can have accepted the request, because it
+// contains invalid UTF-8 or is too large. gRPC reports both with codes that a failed response can
 // have too.
-func unfit(request any, err error) error {
+func markInvalidRequest(request any, err error) error {
 	m, ok := request.(proto.Message)
 	if !ok {
 		return err
@@ -320,49 +333,50 @@ func unfit(request any, err error) error {
 	return err
 }
 
-// RecvMsg receives a message.
-func (s *stream) RecvMsg(m any) error {
+// RecvMsg implements [grpc.ClientStream].
+func (s *clientStream) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
-	if err == nil && !s.introduced {
-		s.introduced = true
-		_, err = s.conn.heardOn(s.ClientStream)
+	if err == nil && !s.clusterChecked {
+		s.clusterChecked = true
+		_, err = s.conn.checkStreamClusterID(s.ClientStream)
 	}
 	if err == nil {
-		s.conn.followed.used()
+		s.conn.endpoints.MaybeRefresh()
 	}
 	if err == nil || err == io.EOF {
 		return err
 	}
-	err = s.conn.streamError(s.call, s.conn.ours(s.route.server(), s.route.failed(err)))
+	err = s.conn.streamError(s.callerCtx, s.conn.skipForeignCluster(s.route.Server(), s.route.WrapError(err)))
 	var e *Error
-	if server := s.route.server(); server != "" && errors.As(err, &e) && e.Reason == apiv1.ReasonNoLeader {
-		s.conn.distances.isLate(server) // the next stream begins elsewhere
+	if server := s.route.Server(); server != "" && errors.As(err, &e) && e.Reason == apiv1.ReasonNoLeader {
+		s.conn.stats.MarkUnhealthy(server) // open the next stream on another server
 	}
 	return err
 }
 
-// Cluster is the id of the cluster that this is a connection to: Config.Cluster, or the one that answered first; empty
-// before any has.
+// Cluster returns the ID of the cluster: [Config.Cluster] if it is set, and otherwise the ID of the
+// first cluster that responded. It is empty before any has responded.
 func (c *Conn) Cluster() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.cluster
 }
 
-// expecting says in a call which cluster it is for, when that is known.
-func (c *Conn) expecting(ctx context.Context) context.Context {
+// withClusterID adds the expected cluster ID to the outgoing metadata, if it is known.
+func (c *Conn) withClusterID(ctx context.Context) context.Context {
 	if cluster := c.Cluster(); cluster != "" {
 		return metadata.AppendToOutgoingContext(ctx, apiv1.ClusterHeader, cluster)
 	}
 	return ctx
 }
 
-// heard takes in which cluster has answered; own says that it is the one that this connection is to. Two calls that were
-// sent before any was known may reach two of them: the first that answers is the one, and the other's answer is an error.
-func (c *Conn) heard(header metadata.MD) (own bool, err error) {
+// checkClusterID checks the cluster ID in a response header, and reports whether the response came
+// from the client's own cluster. The first ID seen becomes the client's. Two calls that are sent
+// before then may reach different clusters; the later response is an error.
+func (c *Conn) checkClusterID(header metadata.MD) (own bool, err error) {
 	values := header.Get(apiv1.ClusterHeader)
 	if len(values) == 0 {
-		return false, nil // a server without a cluster
+		return false, nil // the server has not joined a cluster yet
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -373,42 +387,45 @@ func (c *Conn) heard(header metadata.MD) (own bool, err error) {
 		return true, nil
 	}
 	return false, &Error{
-		Reason: apiv1.ReasonClusterMismatch, Message: fmt.Sprintf("the answer is of cluster %s, and this client is of %s", values[0], c.cluster),
+		Reason: apiv1.ReasonClusterMismatch, Message: fmt.Sprintf("the response came from cluster %s, but this client belongs to cluster %s", values[0], c.cluster),
 		Metadata: map[string]string{"cluster": values[0]},
 	}
 }
 
-// ours gives the error of a call at a server its form, when that is of another cluster, and was learned, or is where one was replaced: it is
-// asked no more, and the call was not made. Whoever is given a wrong address is to know; who has learned it, or was given a right one, cannot help it.
-func (c *Conn) ours(server string, err error) error {
-	if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonClusterMismatch || !c.followed.leave(server) {
+// skipForeignCluster handles a cluster mismatch at a discovered address, or at a configured address
+// whose server was replaced. It stops using the address and reports the call as not executed. A
+// mismatch at any other address is returned unchanged, because that is a configuration error that
+// the caller can fix.
+func (c *Conn) skipForeignCluster(server string, err error) error {
+	if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonClusterMismatch || !c.endpoints.SkipForeign(server) {
 		return err
 	}
-	c.dials.note(server, errAnother)
-	return errStrange
+	c.dials.record(server, errOtherCluster)
+	return errForeignCluster
 }
 
-var errAnother = errors.New("another cluster answers there")
+var errOtherCluster = errors.New("the server belongs to another cluster")
 
-// errStrange is what a call fails with that reached another cluster at an address that is passed over for it.
-var errStrange = status.Error(codes.Unavailable, errAnother.Error())
+// errForeignCluster is the retryable error that skipForeignCluster returns for a skipped address.
+var errForeignCluster = status.Error(codes.Unavailable, errOtherCluster.Error())
 
-// heardOn takes in which cluster answers on a stream, after its first message.
-func (c *Conn) heardOn(s grpc.ClientStream) (own bool, err error) {
+// checkStreamClusterID is checkClusterID for a stream that has received its first message.
+func (c *Conn) checkStreamClusterID(s grpc.ClientStream) (own bool, err error) {
 	header, err := s.Header()
 	if err != nil {
 		return false, err
 	}
-	return c.heard(header)
+	return c.checkClusterID(header)
 }
 
-// Close closes the connection. Calls that are on their way end: those that may have been sent and change something with
-// ErrUnknown, all others with ErrClosed, as do later ones. It may be closed again, and returns nil.
+// Close closes the connection. Writes in flight that may have been sent fail with [ErrUnknown]. All
+// other calls in flight, and later calls, fail with [ErrClosed]. Close is idempotent and always
+// returns nil.
 func (c *Conn) Close() error {
 	c.closed.Store(true)
-	c.links.breakAll()
-	c.probes.close()
-	c.followed.close()
-	_ = c.cc.Close() // all that it can fail with is that it was closed before
+	c.conns.CloseAll()
+	c.prober.close()
+	c.endpoints.Close()
+	_ = c.cc.Close() // fails only if it is already closed
 	return nil
 }

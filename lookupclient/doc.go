@@ -1,35 +1,40 @@
-// Package lookupclient is the library that applications use. It asks a berth cluster who owns an identity, has identities
-// placed and removed, hosts activations (the identities that this process owns, as they run), and takes locks.
+// Package lookupclient is the Go client for berth. Applications use it to look up the owner of an
+// identity, to place and remove identities, to host activations (the running instances of the
+// identities that a process owns), and to take locks.
 //
 // # Looking up
 //
-// Open a Client with the gRPC address of at least one server. Client.Lookup is linearizable, whichever server answers: it returns an
-// owner that was current at some moment during the call, or says why there is none. It never guesses. Send the placement's
-// Epoch with every request to the owner. The owner, and every resource behind it, must refuse an epoch that is smaller than
-// one it has seen.
+// Open a [Client] with the gRPC address of at least one server. [Client.Lookup] is linearizable on
+// any server: it returns an owner that was current at some moment during the call, or an error that
+// explains why there is none. Send the placement's Epoch with every request to the owner. The
+// owner, and every resource that it uses, must reject an epoch that is smaller than one it has
+// seen.
 //
-//	c, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420", "s2:7420", "s3:7420"}})
-//	p, created, err := c.Place(ctx, placement.Identity{Kind: "cart", Key: "42"}) // gives it an owner, or finds the one it has
-//	p, err = c.Lookup(ctx, p.Identity)                                           // p.Address, p.Epoch
+//	c, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420", "s2:7420"}})
+//	id := placement.Identity{Kind: "cart", Key: "42"}
+//	p, created, err := c.Place(ctx, id) // assigns an owner, or returns the current one
+//	p, err = c.Lookup(ctx, id)          // p.Address, p.Epoch
 //	if errors.Is(err, lookupclient.ErrNotPlaced) { … }
 //
-// LookupAll and PlaceAll take many identities in few calls. Remove asks the owner to stop, and waits until nobody can see
-// the placement any more. Conn is the connection that all of this uses: make calls of apiv1 with it that have no method here.
+// [Client.LookupAll] and [Client.PlaceAll] handle many identities in few calls. [Client.Remove]
+// asks the owner to stop, and waits until the placement is no longer visible. For RPCs that Client
+// has no method for, pass [Client.Conn] to a client of package [apiv1].
 //
-// Look-ups go to the nearest healthy servers. If one is slow (Config.HedgeAfter), a second is asked too. Calls that fail are
-// repeated; Config.Attempts and Config.Timeout limit how often and for how long. Config.Hooks are functions of yours that are
-// called with what happens, for metrics.
+// Lookups go to the nearest healthy servers. A slow lookup is hedged: after [Config.HedgeAfter], it
+// is also sent to a second server. Failed calls are retried within the limits of [Config.Attempts]
+// and [Config.Timeout]. [Config.Hooks] provides callbacks for metrics.
 //
-// With Config.Cache a client remembers placements, and Lookup may answer from memory. Such an answer is marked Cached and may be
-// out of date, so use the cache only if you send the epoch to the owner. The servers tell the client which placements have ended,
-// and those are dropped; Forget drops one that the program has found to be wrong.
+// With [Config.Cache], Lookup may return a cached placement. Such a result is marked Cached and may
+// be out of date, so use the cache only if you send the epoch to the owner. The client watches the
+// cluster and invalidates placements that have ended. [Client.Forget] invalidates one that the
+// application has found to be wrong.
 //
-// Reach does all of it: it looks the owner up, or has the identity placed, calls your function to ask the owner, and begins again
-// when the function returns ErrGone.
+// [Client.Reach] combines these steps. It looks up or places the identity, calls your function with
+// the owner, and retries if the function returns [ErrGone].
 //
-//	err = c.Reach(ctx, cart, func(ctx context.Context, p lookupclient.Placement) error {
-//		err := ask(ctx, p.Address, p.Epoch)
-//		if isGone(err) { // nobody there, or an owner under another epoch
+//	err = c.Reach(ctx, id, func(ctx context.Context, p lookupclient.Placement) error {
+//		err := callOwner(ctx, p.Address, p.Epoch)
+//		if isGone(err) { // the owner is unreachable, or has another epoch
 //			return fmt.Errorf("%w: %w", lookupclient.ErrGone, err)
 //		}
 //		return err
@@ -37,84 +42,96 @@
 //
 // # Watching
 //
-// Client.Watch yields every event in the order of the log: of placements, members, locks, kinds and the block list. It begins now,
-// after a Position that you have kept, or with a snapshot of the current state. When its server is lost, it goes on at another one.
+// [Client.Watch] yields the events of placements, members, locks, kinds and the block list in log
+// order. It starts at the current index, after a saved [Position], or with a snapshot of the
+// current state. If its server fails, it resumes on another one.
 //
 //	for u, err := range c.Watch(ctx, lookupclient.WatchConfig{Kind: "cart", Snapshot: true}) {
-//		… // u.Records are the state at the beginning, u.Events what happened since; keep u.Position to go on from there
+//		… // u.Records hold the snapshot, u.Events the changes; save u.Position to resume
 //	}
 //
 // # Hosting
 //
-// Client.Join makes the process a member, which the cluster may choose as an owner. The member starts the activation and confirms
-// it to the cluster. From then on nobody else owns the identity until the Activation's context ends. When the cluster cannot be
-// reached, the context ends by the process's own clock as soon as the lease runs out, before another member can be chosen.
+// [Client.Join] makes the process a member, which the cluster can choose as an owner. The member
+// starts an [Activation] and confirms it to the cluster. From then on, it is the only owner of the
+// identity until the activation's context is canceled. If the cluster is unreachable, the context
+// is canceled when the lease expires by the local clock, before another member can be chosen.
 //
-// Call Check right before each effect: after a pause of the process the context may not have ended yet.
+// Call [Activation.Check] right before each side effect: after a process pause, the context may not
+// have been canceled yet.
 //
 //	m, err := c.Join(ctx, lookupclient.MemberConfig{
 //		Name: "host-1", Address: "host-1:9000",
 //		Kinds: map[string]lookupclient.Kind{"cart": {
 //			Activate: func(ctx context.Context, a *lookupclient.Activation) error {
-//				a.Value, err = load(ctx, a.Identity) // before anybody is sent here for it
+//				a.Value, err = load(ctx, a.Identity) // before any request is routed here
 //				return err
 //			},
-//			Run: func(a *lookupclient.Activation) { // may be left out
-//				… // what it does by itself, with a.Epoch, until a.Context() ends; call a.Check right before an effect
+//			Run: func(a *lookupclient.Activation) { // optional
+//				… // background work, fenced with a.Epoch, until a.Context() is done
 //			},
 //		}},
 //	})
-//	a, err := m.Activation(ctx, id, epoch) // when a request comes in: the activation, if it may act, or ErrGone
-//	err = m.Leave(ctx)                     // stops and releases everything, so that nobody has to wait for the lease to run out
+//	a, err := m.Activation(ctx, id, epoch) // for each request: the activation, or ErrGone
+//	err = m.Leave(ctx)                     // releases everything without waiting for the lease
 //
-// A member whose lease has run out joins again by itself, as a new incarnation that owns nothing. When Member.Done closes although the
-// program has ended nothing, the member is over for good, as after a restore of the cluster: end the process, and start it again.
+// A member whose lease has expired rejoins automatically, as a new incarnation that owns nothing.
+// If [Member.Done] closes without a call to Leave or Close, the member has stopped permanently, for
+// example because the cluster was restored. Restart the process then.
 //
 // # Locking
 //
-// Client.OpenSession opens a session: a lease that is renewed in the background, and that locks depend on. Session.Acquire waits for
-// a lock, first come, first served. Until the Lock's context ends, no other session holds the lock in a conflicting mode. The
-// context ends by the process's own clock, as an activation's does.
+// [Client.OpenSession] opens a session: a lease that is renewed in the background and that locks
+// depend on. [Session.Acquire] waits for a lock in FIFO order. Until the [Lock]'s context is
+// canceled, no other session holds the lock in a conflicting mode. Like an activation's context, it
+// is canceled by the local clock.
 //
-// A lock alone does not protect a resource: the process may be stopped for any time between its check and its write. Send the
-// Token of an exclusive lock with each write, and have the resource refuse smaller ones. Package fence has that check for Go
-// programs, SQL databases and Redis.
+// A lock does not protect a resource by itself, because the process can be paused for any length of
+// time between a check and a write. Send the Token of an exclusive lock with each write, and make
+// the resource reject smaller tokens. Package fence implements that check for Go programs, SQL
+// databases and Redis.
 //
 //	s, err := c.OpenSession(ctx, lookupclient.SessionConfig{Holder: "ci-7"})
 //	l, err := s.Acquire(ctx, "nightly", lookupclient.LockOptions{})
-//	… // work, with l.Token, until l.Context() ends
+//	… // work, fenced with l.Token, until l.Context() is done
 //	err = l.Release(ctx)
 //	err = s.Close(ctx)
 //
 // # Paused machines
 //
 // Members and sessions measure their leases with the machine's clock. Outside Linux, that clock may
-// stop while the machine sleeps. On any system, including Linux, it may stop while a virtual machine
-// is paused, migrated, or saved and resumed. [Activation.Check] and [Lock.Check] then succeed
-// although there may be a new owner or holder, and only the fencing token protects a resource.
+// stop while the machine sleeps. On any system, including Linux, it may stop while a virtual
+// machine is paused, migrated, or saved and resumed. [Activation.Check] and [Lock.Check] then
+// succeed although there may be a new owner or holder, and only the fencing token protects a
+// resource.
 //
 // # Errors
 //
-// A call to the cluster has one of three outcomes: it is done; it was refused and nothing has changed (ErrUnavailable, ErrOverloaded,
-// ErrInvalid …); or its outcome is unknown (ErrUnknown). Its error is an *Error, with a reason from a closed list. Calls are
-// repeated as long as that is safe: each change carries a request id, and is carried out once however often it is sent.
+// A call to the cluster has one of three outcomes:
+//   - It succeeded.
+//   - It was rejected and changed nothing ([ErrUnavailable], [ErrOverloaded], [ErrInvalid], …).
+//   - Its outcome is unknown ([ErrUnknown]).
 //
-// Errors that do not come from the cluster are not an *Error: ErrClosed, ErrOwnedElsewhere and ErrLeaseLost of a member, the end
-// of the context in which Session.Acquire waits, and *ReachError, which is about the owner. Tell them apart with errors.Is and
-// errors.As.
+// A failed call returns an [*Error] with a reason from a fixed list. Calls are retried while that
+// is safe. Each write carries a request ID, and is applied at most once however often it is sent.
+//
+// Errors that do not come from the cluster are not an *Error. These are [ErrClosed], a member's
+// [ErrOwnedElsewhere] and [ErrLeaseLost], the context error from a waiting Session.Acquire, and
+// [*ReachError], which concerns the owner. Use [errors.Is] and [errors.As] to distinguish them.
 //
 // # Goroutines
 //
-//   - A Client has those of its gRPC connection and, with a cache, one that hears which placements have ended. Close waits for them.
-//     Each look-up that waits has one until it ends, and so has each server that calls wait for.
-//   - A Member has one loop that owns its state, one that ends the incarnation by the clock, two for its connection to the cluster,
-//     and one for each function of Kind that runs. Close waits for all of them, and so does Leave while its context lasts.
-//   - A Session has one that renews it and one that ends it by the clock. Close waits for both.
+//   - A Client has the goroutines of its gRPC connection and, with a cache, one that watches for
+//     invalidations. Close waits for them. A slow lookup has one until it finishes, and so has each
+//     server that calls are waiting for.
+//   - A Member has an event loop that owns its state, one goroutine that enforces the lease expiry,
+//     two for its stream to the leader, and one for each running [Kind] callback. Close waits for
+//     all of them. So does Leave, until its context is done.
+//   - A Session has one goroutine that renews the lease and one that enforces its expiry. Close
+//     waits for both.
 //
 // # Testing
 //
-// Package lookuptest runs a cluster in the process of a test, with faults on demand, also in virtual time. Package contract makes a
-// cluster usable by adapters of actor frameworks.
-//
-// DESIGN.md explains the decisions, and names the test of each rule.
+// Package lookuptest runs a cluster inside a test process, with fault injection and optionally in
+// virtual time. Package contract adapts a cluster to the interfaces of actor frameworks.
 package lookupclient

@@ -15,68 +15,79 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Conditions that callers branch on, with errors.Is. The error itself is an *Error, which says more, but for ErrClosed.
+// Sentinel errors to test for with [errors.Is]. Except for ErrClosed, the returned error is an
+// [*Error], which has the details.
 var (
-	// ErrNotPlaced: nobody owns the identity.
+	// ErrNotPlaced indicates that the identity has no owner.
 	ErrNotPlaced = errors.New("not placed")
-	// ErrUnsettled: the identity has no settled owner at the moment.
+	// ErrUnsettled indicates that the identity currently has no settled owner.
 	ErrUnsettled = errors.New("not settled")
-	// ErrNoMember: no member may take the identity.
+	// ErrNoMember indicates that no member is eligible to own the identity.
 	ErrNoMember = errors.New("no eligible member")
-	// ErrBlocked: the identity is on the block list.
+	// ErrBlocked indicates that the identity is on the block list.
 	ErrBlocked = errors.New("blocked")
-	// ErrMemberBlocked: the member is on the block list, or was when its incarnation lived.
+	// ErrMemberBlocked indicates that the member is on the block list, or was during this
+	// incarnation.
 	ErrMemberBlocked = errors.New("member blocked")
-	// ErrMemberUnknown: there is no member of that name.
+	// ErrMemberUnknown indicates that no member has the given name.
 	ErrMemberUnknown = errors.New("member unknown")
-	// ErrFenced: the identity is placed under another epoch.
+	// ErrFenced indicates that the identity is placed under another epoch.
 	ErrFenced = errors.New("epoch mismatch")
-	// ErrLockHeld: the lock is not free.
+	// ErrLockHeld indicates that the lock is not free.
 	ErrLockHeld = errors.New("lock held")
-	// ErrLockLost: the lock is not held any more, or its session is over.
+	// ErrLockLost indicates that the lock is no longer held, or that its session has ended.
 	ErrLockLost = errors.New("lock lost")
-	// ErrLockNotFound: nobody holds the lock or waits for it.
+	// ErrLockNotFound indicates that the lock has no holders and no waiters.
 	ErrLockNotFound = errors.New("lock not found")
-	// ErrUnavailable: no leader, no majority, or no server could be reached, or none has a state as new as was asked for;
-	// nothing was changed.
+	// ErrUnavailable indicates that there is no leader, no quorum, no reachable server, or no
+	// server with a recent enough state. Nothing was changed.
 	ErrUnavailable = errors.New("cluster unavailable")
-	// ErrOverloaded: the cluster takes no more at the moment; nothing was changed.
+	// ErrOverloaded indicates that the cluster is shedding load. Nothing was changed.
 	ErrOverloaded = errors.New("cluster overloaded")
-	// ErrLimit: the cluster has as many placements, members, sessions or claims to locks as it takes; nothing was changed.
+	// ErrLimit indicates that the cluster has reached its limit of placements, members, sessions or
+	// lock claims. Nothing was changed.
 	ErrLimit = errors.New("limit reached")
-	// ErrUnknown: the outcome of a change is unknown.
+	// ErrUnknown indicates that a write may or may not have been applied.
 	ErrUnknown = errors.New("outcome unknown")
-	// ErrInvalid: the request breaks a rule.
+	// ErrOutcomeUnknown is an alias of [ErrUnknown].
+	ErrOutcomeUnknown = ErrUnknown
+	// ErrInvalid indicates that the request is invalid.
 	ErrInvalid = errors.New("invalid argument")
-	// ErrClusterMismatch: the server is of another cluster than the client, since the cluster was restored or the address is
-	// wrong; nothing was done. A client that is opened anew knows of no cluster.
+	// ErrClusterMismatch indicates that the server belongs to another cluster than the client,
+	// because the cluster was restored or the address is wrong. Nothing was changed. A newly opened
+	// client is not bound to a cluster unless [Config.Cluster] is set.
 	ErrClusterMismatch = errors.New("another cluster")
-	// ErrClosed: the client, or the member, was closed or has not been started.
+	// ErrClosed indicates that the client or member is closed, or was never started.
 	ErrClosed = errors.New("closed")
 )
 
-// errClientClosed is what calls of a client that was closed fail with.
+// errClientClosed is returned by calls on a closed client.
 var errClientClosed = fmt.Errorf("client: %w", ErrClosed)
 
-// Error is the error of a call: a reason of the closed list (apiv1.Reasons), and what the server said. When the call failed since its
-// context had ended, errors.Is finds context.Canceled or context.DeadlineExceeded in it as well, the latter also when Config.Timeout was over.
+// Error is the error of a call to the cluster. It holds one of [apiv1.Reasons] and the server's
+// message. If the call failed because its context was done, the error also matches
+// [context.Canceled] or [context.DeadlineExceeded]. It matches the latter when [Config.Timeout]
+// expired, too.
 type Error struct {
-	// Reason says why; `berth explain REASON` says what to do.
+	// Reason is the cause. "berth explain REASON" describes what to do about it.
 	Reason apiv1.Reason
-	// Message is a sentence for people.
+	// Message is a human-readable description.
 	Message string
-	// Metadata is what a program may want to know: kind, key, member, epoch, since.
+	// Metadata holds machine-readable details, such as kind, key, member, epoch and since.
 	Metadata map[string]string
-	// RetryAfter is when the same call may succeed; zero when nothing is known about that.
+	// RetryAfter is how long to wait before a retry may succeed, or zero if that is unknown.
 	RetryAfter time.Duration
-	// Attempts is how often the call was made, and LastReason why the last attempt failed: that is Reason, unless the outcome had
-	// become unknown before, or the context ended during that attempt: then Reason is what the one before was told, and LastReason
-	// UNREACHABLE. They are not set for an item of a batch, and on a stream.
+	// Attempts is the number of attempts, and LastReason is why the last one failed. They are not
+	// set for batch items or streams.
+	//
+	// LastReason differs from Reason in two cases. If an earlier attempt had an unknown outcome,
+	// Reason still reports that. If the context was done during the last attempt, Reason comes from
+	// the attempt before it, and LastReason is UNREACHABLE.
 	Attempts   int
 	LastReason apiv1.Reason
 
-	err   error
-	ended error // the context's, when its end is why the call failed
+	err    error
+	ctxErr error // the context's error, if that is why the call failed
 }
 
 // Error returns the reason, the message and the result of later attempts, with U+FFFD in place of
@@ -89,12 +100,13 @@ func (e *Error) Error() string {
 	return safetext.Line(s)
 }
 
-// Unwrap returns the error of the call as gRPC gave it.
+// Unwrap returns the underlying gRPC error.
 func (e *Error) Unwrap() error { return e.err }
 
-// Is makes errors.Is work with the conditions above, and with the end of the call's context.
+// Is reports whether e matches one of this package's sentinel errors, or the error of the call's
+// context.
 func (e *Error) Is(target error) bool {
-	if e.ended != nil && target == e.ended {
+	if e.ctxErr != nil && target == e.ctxErr {
 		return true
 	}
 	switch e.Reason {
@@ -134,40 +146,41 @@ func (e *Error) Is(target error) bool {
 	return false
 }
 
-// Epoch is the epoch under which the identity is placed now, when the error tells.
+// Epoch returns the identity's current epoch, or zero if the error does not include it.
 func (e *Error) Epoch() placement.Epoch {
 	n, _ := strconv.ParseUint(e.Metadata["epoch"], 10, 64)
 	return placement.Epoch(n)
 }
 
-// Member is who the error is about, when it tells: of ErrUnsettled the member that was chosen and has not confirmed yet, of
-// ErrFenced the owner of now.
+// Member returns the member that the error refers to, if any. For [ErrUnsettled], that is the
+// chosen member, which has not confirmed yet. For [ErrFenced], it is the current owner.
 func (e *Error) Member() placement.MemberID { return placement.MemberID(e.Metadata["member"]) }
 
-// Since is, of ErrUnsettled, when that member was chosen, by the clock of the leader that did it; the zero time when the error
-// does not tell.
+// Since returns, for [ErrUnsettled], when the member was chosen, by the clock of the leader that
+// chose it. It returns the zero time if the error does not include that.
 func (e *Error) Since() time.Time {
 	at, _ := time.Parse(time.RFC3339Nano, e.Metadata["since"])
 	return at
 }
 
-// errPart ends the contexts that bound one of several calls of a method: the time of the method's caller is not over then.
-var errPart = errors.New("the time for one call is over")
+// errCallTimeout is the cause of a context that limits one of several calls made by a method. It
+// shows that the caller's own context has not expired.
+var errCallTimeout = errors.New("call timed out")
 
-// endedWith notes that a call failed since its context has ended, if it has.
-func (e *Error) endedWith(ctx context.Context) *Error {
+// withContextErr attaches the error of ctx to e, if ctx is done, and returns e.
+func (e *Error) withContextErr(ctx context.Context) *Error {
 	if at, ok := ctx.Deadline(); ok && !time.Now().Before(at) {
-		<-ctx.Done() // the server has the deadline as well, and may say first that it is over
+		<-ctx.Done() // the server has the same deadline, and may report its expiry first
 	}
-	if context.Cause(ctx) != errPart {
-		e.ended = ctx.Err()
+	if context.Cause(ctx) != errCallTimeout {
+		e.ctxErr = ctx.Err()
 	}
 	return e
 }
 
-// errorOf gives the error of a call its form. changes says that the call would have changed something: when it is not
-// known whether it arrived, its outcome is unknown.
-func errorOf(err error, changes bool) error {
+// toError converts a gRPC error to an *Error. If isWrite is true and the request may have reached a
+// server, the outcome is reported as unknown.
+func toError(err error, isWrite bool) error {
 	if err == nil {
 		return nil
 	}
@@ -180,8 +193,8 @@ func errorOf(err error, changes bool) error {
 	if reason != "" {
 		return &Error{Reason: reason, Message: message, Metadata: metadata, RetryAfter: retry, err: err}
 	}
-	if changes && apiv1.HidesOutcome(err) {
-		return &Error{Reason: apiv1.ReasonOutcomeUnknown, Message: "the answer did not come: " + message, err: err}
+	if isWrite && apiv1.HidesOutcome(err) {
+		return &Error{Reason: apiv1.ReasonOutcomeUnknown, Message: "no response was received: " + message, err: err}
 	}
 	switch status.Code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
@@ -193,18 +206,18 @@ func errorOf(err error, changes bool) error {
 	case codes.Unimplemented:
 		return &Error{Reason: apiv1.ReasonUnsupportedVersion, Message: message, err: err}
 	case codes.InvalidArgument, codes.OutOfRange,
-		codes.ResourceExhausted: // gRPC's own, on either side: the message is too large
+		codes.ResourceExhausted: // from gRPC itself, on either side: the message is too large
 		return &Error{Reason: apiv1.ReasonInvalidArgument, Message: message, err: err}
 	}
 	return &Error{Reason: apiv1.ReasonInternal, Message: message, err: err}
 }
 
-// itemError is the error of one item of a batch.
+// itemError returns the error of one item in a batch.
 func itemError(id placement.Identity, e *apiv1.Error) error {
 	if e == nil {
 		return nil
 	}
-	if err := id.Validate(); err != nil { // the server may not have seen it as it is
+	if err := id.Validate(); err != nil { // the server may have received an empty identity instead
 		return &Error{Reason: apiv1.ReasonInvalidArgument, Message: err.Error(), err: err}
 	}
 	return &Error{Reason: apiv1.Reason(e.Reason), Message: e.Message, Metadata: e.Metadata, RetryAfter: e.RetryAfter.AsDuration()}

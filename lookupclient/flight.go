@@ -9,78 +9,81 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// flights lets look-ups of one identity share an answer: one asks, and those that come meanwhile wait for it.
-type flights struct {
-	mu   sync.Mutex
-	list map[placement.Identity]*flight
+// flightGroup deduplicates concurrent lookups of one identity. The first caller fetches the result,
+// and later callers wait for it.
+type flightGroup struct {
+	mu       sync.Mutex
+	inFlight map[placement.Identity]*flight
 }
 
-// flight is a look-up on its way. What it has found is read when done is closed.
+// flight is a lookup in flight. Its result may be read once done is closed.
 type flight struct {
-	done  chan struct{}
-	found Placement
-	err   error
-	left  bool // its caller has given up, so the error is the caller's alone
+	done      chan struct{}
+	result    Placement
+	err       error
+	abandoned bool // the fetching caller gave up, so err applies only to that caller
 }
 
-// do asks, or waits for who asks. An answer that is shared may be of before the call, so it is a hint. An error is not shared by
-// those that came after it was asked for: what was not there then may be placed by now.
-func (f *flights) do(ctx context.Context, id placement.Identity, ask func() (Placement, error)) (Placement, error) {
+// do calls fetch, or waits for a fetch in flight. A shared result may predate the call, so it is
+// marked as cached. An error is shared only with callers that arrived before the fetch started,
+// because an identity that was not placed then may have been placed since.
+func (f *flightGroup) do(ctx context.Context, id placement.Identity, fetch func() (Placement, error)) (Placement, error) {
 	for later := false; ; later = true {
-		x, mine := f.join(id)
-		if mine {
+		x, first := f.join(id)
+		if first {
 			defer f.end(id, x)
-			x.found, x.err = ask()
-			x.left = ctx.Err() != nil
-			return x.found, x.err
+			x.result, x.err = fetch()
+			x.abandoned = ctx.Err() != nil
+			return x.result, x.err
 		}
 		select {
 		case <-x.done:
 		case <-ctx.Done():
-			return Placement{}, (&Error{Reason: apiv1.ReasonUnreachable, Message: ctx.Err().Error()}).endedWith(ctx)
+			return Placement{}, (&Error{Reason: apiv1.ReasonUnreachable, Message: ctx.Err().Error()}).withContextErr(ctx)
 		}
 		switch {
 		case x.err == nil:
-			return x.found.hint(), nil
-		case later && !x.left: // it was asked for after this call
+			return x.result.asCached(), nil
+		case later && !x.abandoned: // this fetch started after the call did
 			return Placement{}, x.err
 		}
 	}
 }
 
-// join returns the flight of an identity; mine says that it is new, and that the caller has to ask.
-func (f *flights) join(id placement.Identity) (x *flight, mine bool) {
+// join returns the flight for id. If first is true, the flight is new and the caller must fetch.
+func (f *flightGroup) join(id placement.Identity) (x *flight, first bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if x = f.list[id]; x != nil {
+	if x = f.inFlight[id]; x != nil {
 		return x, false
 	}
-	x = &flight{done: make(chan struct{}), err: errNoAnswer, left: true}
-	f.list[id] = x
+	x = &flight{done: make(chan struct{}), err: errNoResult, abandoned: true}
+	f.inFlight[id] = x
 	return x, true
 }
 
-// errNoAnswer is what a look-up has found that did not come back: a hook has panicked, or ended the goroutine.
-var errNoAnswer = errors.New("the look-up did not come back")
+// errNoResult is the error of a flight whose fetch did not return, because a hook panicked or
+// exited the goroutine.
+var errNoResult = errors.New("the lookup did not return")
 
-func (f *flights) end(id placement.Identity, x *flight) {
+func (f *flightGroup) end(id placement.Identity, x *flight) {
 	defer close(x.done)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.list[id] == x {
-		delete(f.list, id)
+	if f.inFlight[id] == x {
+		delete(f.inFlight, id)
 	}
 }
 
-// forget has look-ups that come from now on ask anew.
-func (f *flights) forget(id placement.Identity) {
+// forget makes later lookups of id start a new fetch.
+func (f *flightGroup) forget(id placement.Identity) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.list, id)
+	delete(f.inFlight, id)
 }
 
-// hint is a placement that is answered without being asked for.
-func (p Placement) hint() Placement {
+// asCached marks p as a result that was not read for this call.
+func (p Placement) asCached() Placement {
 	p.Level, p.Age, p.Cached = Stale, -1, true
 	return p
 }

@@ -14,14 +14,14 @@ import (
 
 // asked is a look-up that takes a second, and fails as often as it is told to.
 type asked struct {
-	flights flights
+	flights flightGroup
 	mu      sync.Mutex
 	times   int
 	fail    int
 }
 
 func newAsked(fail int) *asked {
-	return &asked{flights: flights{list: map[placement.Identity]*flight{}}, fail: fail}
+	return &asked{flights: flightGroup{inFlight: map[placement.Identity]*flight{}}, fail: fail}
 }
 
 func (a *asked) lookup(ctx context.Context, id placement.Identity) (Placement, error) {
@@ -65,8 +65,8 @@ func TestFlights_ManyAtOnce_AskOnce(t *testing.T) {
 			})
 		}
 		tasks.Wait()
-		if a.times != 2 || hints != 198 || len(a.flights.list) != 0 {
-			t.Errorf("asked %d times for two identities, %d hints, %d left", a.times, hints, len(a.flights.list))
+		if a.times != 2 || hints != 198 || len(a.flights.inFlight) != 0 {
+			t.Errorf("asked %d times for two identities, %d hints, %d left", a.times, hints, len(a.flights.inFlight))
 		}
 	})
 }
@@ -175,8 +175,8 @@ func TestFlights_Forgotten_AsksAnew(t *testing.T) {
 			t.Errorf("%+v, %v", p, err)
 		}
 		tasks.Wait()
-		if len(a.flights.list) != 0 {
-			t.Errorf("%d left", len(a.flights.list))
+		if len(a.flights.inFlight) != 0 {
+			t.Errorf("%d left", len(a.flights.inFlight))
 		}
 	})
 }

@@ -6,32 +6,35 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// Hooks are told what a client does, for metrics. Each may be nil. They are called by the goroutines that do it, several at a
-// time, and must be quick. Of look-ups that went together one of those who made them tells, when they are answered.
+// Hooks are callbacks for collecting client metrics. Each may be nil. They run concurrently on the
+// callers' goroutines, and must be fast. For batched lookups, one caller's goroutine runs the hooks
+// when the batch completes.
 type Hooks struct {
-	// Lookup is told of each identity that Lookup, LookupAt and LookupAll have looked up: what was found, by Cached and Level from
-	// where; or the error; and how long the call took.
+	// Lookup is called for each identity passed to Lookup, LookupAt or LookupAll, with the result
+	// and the duration of the call. p.Cached and p.Level show where the result came from.
 	Lookup func(p Placement, err error, took time.Duration)
-	// Place is told of each identity that Place and PlaceAll have placed or found: created says that the call made the placement.
+	// Place is called for each identity passed to Place or PlaceAll. created reports whether the
+	// call made the placement.
 	Place func(p Placement, created bool, err error, took time.Duration)
-	// Call is told of each unary call to the cluster that ended. One method of Client makes none, when the cache answers, or several.
+	// Call is called when a unary call to the cluster finishes. One Client method can make several
+	// calls, or none on a cache hit.
 	Call func(Call)
-	// Retry is told why a call is made again, before the pause.
+	// Retry is called with the reason for a retry, before the backoff.
 	Retry func(why apiv1.Reason)
-	// Gone is told of a placement whose owner a function of Reach did not find there.
+	// Gone is called when the function passed to Reach returns [ErrGone] for placement p.
 	Gone func(p Placement)
-	// Hedge is told that another server was asked for a look-up as well.
+	// Hedge is called when a lookup was also sent to a second server.
 	Hedge func()
 }
 
-// Call is a call to the cluster that ended.
+// Call describes a finished call to the cluster.
 type Call struct {
-	// Method is the full name that gRPC gives it: /berth.v1.Placements/Lookup.
+	// Method is the full gRPC method name, such as /berth.v1.Placements/Lookup.
 	Method string
-	// Attempts is how often it was made: once, unless it was made again. A look-up that two servers were asked for at once is one.
+	// Attempts is the number of attempts, including the first. A hedged lookup counts as one.
 	Attempts int
-	// Err is nil, or what the caller was told.
+	// Err is the error returned to the caller, or nil.
 	Err error
-	// Took is how long all of it took, with the pauses.
+	// Took is the total duration of the call, including backoff.
 	Took time.Duration
 }

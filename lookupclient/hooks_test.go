@@ -173,7 +173,7 @@ func TestMember_NoSession_WarningsAreFew(t *testing.T) {
 		}
 		w.isolate("m", true)
 		time.Sleep(95 * time.Second)
-		lines := strings.Count(log.String(), "a member has no session")
+		lines := strings.Count(log.String(), "member cannot connect to the leader")
 		if lines < 5 || lines > 10 || !strings.Contains(log.String(), "more=0") {
 			t.Errorf("cut off for 95s: %d warnings:\n%s", lines, log.String())
 		}

@@ -14,50 +14,62 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// LockOptions say how a lock is asked for. The zero value asks for an exclusive one.
+// LockOptions configures a lock request. The zero value requests an exclusive lock.
 type LockOptions struct {
-	// Mode says with whom the lock is shared. Default placement.LockExclusive.
+	// Mode determines which other holders may share the lock. Default: [placement.LockExclusive].
 	Mode placement.LockMode
-	// Permits is the size of a semaphore, for placement.LockPermit: the same in every claim to it.
+	// Permits is the size of the semaphore in mode [placement.LockPermit]. All requests for one
+	// semaphore must use the same value.
 	Permits uint32
-	// Delay is how long the lock stays taken when its holder dies or is expired: for what the holder started and what does
-	// not look at tokens. Default 0, at most 5 min.
+	// Delay is the lock-delay: how long the lock stays unavailable after its holder dies or is
+	// expired. It covers work that the holder started and that does not check tokens. Default: 0;
+	// maximum: 5m.
 	Delay time.Duration
 }
 
-// Lock is a lock that a session holds.
+// Lock is a lock held by a [Session].
 type Lock struct {
-	// Name is what it is called.
+	// Name is the name of the lock.
 	Name string
-	// Token is the fencing token, larger than those of all that asked for the lock before. Send it to every resource that an exclusive lock
-	// protects, and have the resource refuse smaller ones. Those who share a lock, or a semaphore, hold it with different tokens at one time,
-	// and a resource that did so would refuse all but the last of them: package fence says what it can do.
+	// Token is the fencing token. It is larger than the tokens of all earlier requests for the
+	// lock. Send it to every resource that an exclusive lock protects. The resource must reject
+	// smaller tokens.
+	//
+	// Concurrent holders of a shared lock or semaphore have different tokens, so such a resource
+	// would reject all but the latest holder. Package fence describes the alternatives.
 	Token placement.Epoch
 
-	session *Session
-	ctx     *leased
-	cancel  context.CancelCauseFunc
-	claimed bool        // the cluster may have a claim to it, or may yet: of the call that asks for it
-	request string      // the id of all calls that ask for it
-	owed    bool        // it was given up, and the cluster has not answered that: guarded by the session
-	unclear bool        // a release that named no token had no answer, and may come late: guarded by the session
-	unsure  atomic.Bool // the last Release had no answer, and may have been carried out
+	session        *Session
+	ctx            *leaseContext
+	cancel         context.CancelCauseFunc
+	claimed        bool        // the acquire calls may have created a claim, or still may
+	requestID      string      // shared by all acquire calls for this Lock
+	releasePending bool        // the cluster has not acknowledged the release; guarded by session.mu
+	cancelUnknown  bool        // a release without a token may still be applied late; guarded by session.mu
+	releaseUnknown atomic.Bool // the outcome of the last Release is unknown
 }
 
-// ErrReleased ends the context of a lock that was released.
+// ErrReleased is the cause of a lock's context after [Lock.Release].
 var ErrReleased = errors.New("the lock was released")
 
-// Acquire waits for a lock as long as ctx lasts. Who asks first gets it first. It fails with ErrLockHeld when the session has
-// a claim to the lock already, or the lock is one of another kind; with ErrLockLost when the claim was broken while it waited,
-// with the end of the session, with ErrInvalid, ErrLimit, ErrUnavailable, ErrOverloaded and ErrUnknown, and with an error that wraps ctx's.
-// Whatever it fails with, the place in the queue is given up, or the error says that it is not known to be, and wraps ErrUnknown:
-// then the session goes on giving it up, and cannot ask for that lock any more. Close it, and open another one. While the
-// cluster does not answer, Acquire returns up to two seconds after ctx has ended: it tries to give the place up.
+// Acquire waits for a lock until ctx is done. Locks are granted in FIFO order.
+//
+// Besides [ErrInvalid], [ErrLimit], [ErrUnavailable], [ErrOverloaded] and [ErrUnknown], it returns:
+//   - [ErrLockHeld] if the session already holds or waits for the lock, or if the lock is in use as
+//     another kind of lock.
+//   - [ErrLockLost] if the claim was broken while it was waiting.
+//   - An error that wraps the cause, if ctx is done or the session ends.
+//
+// After any error, Acquire removes the claim from the lock's queue. If the cluster is unresponsive,
+// that can delay the return by up to two seconds after ctx is done. If the removal is not
+// acknowledged, the error wraps ErrUnknown. The session then keeps retrying the removal, and can no
+// longer request this lock: close the session and open a new one.
 func (s *Session) Acquire(ctx context.Context, name string, o LockOptions) (*Lock, error) {
 	return s.acquire(ctx, name, o, true)
 }
 
-// TryAcquire is Acquire without waiting: it fails with ErrLockHeld when the lock is not free.
+// TryAcquire is like [Session.Acquire], but returns [ErrLockHeld] instead of waiting if the lock is
+// not free.
 func (s *Session) TryAcquire(ctx context.Context, name string, o LockOptions) (*Lock, error) {
 	return s.acquire(ctx, name, o, false)
 }
@@ -66,42 +78,46 @@ func (s *Session) acquire(ctx context.Context, name string, o LockOptions, wait 
 	if err := s.check(); err != nil {
 		return nil, err
 	}
-	l := &Lock{Name: name, session: s, request: ulid.Make().String()}
-	own, end := context.WithCancelCause(s.life.ctx)
-	l.ctx, l.cancel = &leased{own, s.life}, end
-	if err := s.begin(ctx, l); err != nil {
-		l.cancel(err) // or the session would keep its context
+	l := &Lock{Name: name, session: s, requestID: ulid.Make().String()}
+	lockCtx, end := context.WithCancelCause(s.lease.ctx)
+	l.ctx, l.cancel = &leaseContext{lockCtx, s.lease}, end
+	if err := s.register(ctx, l); err != nil {
+		l.cancel(err) // detach the lock's context from the session's, or it would leak
 		return nil, err
 	}
-	both, cancel := context.WithCancelCause(ctx)
+	waitCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(s.life.ctx, func() { cancel(context.Cause(s.life.ctx)) })()
-	err := s.ask(both, l, o, wait)
+	defer context.AfterFunc(s.lease.ctx, func() { cancel(context.Cause(s.lease.ctx)) })()
+	err := s.requestLock(waitCtx, l, o, wait)
 	if err == nil {
 		return l, nil
 	}
 	if !l.claimed {
-		s.end(l)
-	} else if left := s.giveUp(both, l); left != nil {
-		err = fmt.Errorf("%w; after: %w", left, err)
+		s.unregister(l)
+	} else if cancelErr := s.cancelClaim(waitCtx, l); cancelErr != nil {
+		err = fmt.Errorf("%w; the acquire failed with: %w", cancelErr, err)
 	}
 	l.cancel(err)
 	return nil, err
 }
 
-// mayClaim says whether there may be a claim after a call that ended so, or may yet be: one that was broken keeps others out, and a server
-// that did not answer may carry the call out after another one has refused it.
-func mayClaim(err error) bool {
+// mayHaveClaimed reports whether a claim may exist, now or later, after an acquire call that
+// returned err. A broken claim still exists and blocks other sessions. After a retry, an
+// unresponsive server may still apply an earlier attempt, even though another server rejected the
+// last one.
+func mayHaveClaimed(err error) bool {
 	var e *Error
 	if !errors.As(err, &e) {
-		return !errors.Is(err, ErrClosed) // it waits, or has the lock, or nobody knows; a closed client has not asked
+		// after success or a foreign error, assume a claim; a closed client sent nothing
+		return !errors.Is(err, ErrClosed)
 	}
-	return isUnknown(e) || errors.Is(e, ErrLockLost) || e.decided() && e.Attempts > 1
+	return isUnknown(e) || errors.Is(e, ErrLockLost) || e.conclusive() && e.Attempts > 1
 }
 
-// begin notes that a lock is being asked for. It fails when the session has to do with the lock already. What it has released without an
-// answer is released first: the cluster would take the new claim for the old one.
-func (s *Session) begin(ctx context.Context, l *Lock) error {
+// register records that the session is acquiring l. It fails if the session already has a claim to
+// that lock. If an earlier release is unacknowledged, register retries it first, because the
+// cluster would mistake the new claim for the old one.
+func (s *Session) register(ctx context.Context, l *Lock) error {
 	s.mu.Lock()
 	old := s.claims[l.Name]
 	if old == nil {
@@ -109,23 +125,23 @@ func (s *Session) begin(ctx context.Context, l *Lock) error {
 		s.mu.Unlock()
 		return nil
 	}
-	unclear, owed := old.unclear, old.owed
+	cancelUnknown, releasePending := old.cancelUnknown, old.releasePending
 	s.mu.Unlock()
-	text, cause := "the session holds the lock %.80q already, or asks for it", error(nil)
-	if unclear {
-		text = "the session does not know whether it gave its place in the queue of %.80q up: close it, and open another one"
-	} else if owed {
-		over, err := old.letGo(ctx)
-		if over {
-			return s.begin(ctx, l)
+	format, cause := "the session already holds or is waiting for lock %.80q", error(nil)
+	if cancelUnknown {
+		format = "the session may still be in the queue of lock %.80q: close it and open a new session"
+	} else if releasePending {
+		done, err := old.sendRelease(ctx)
+		if done {
+			return s.register(ctx, l)
 		}
-		text, cause = "the session has released the lock %.80q, and the cluster has not answered that yet", err
+		format, cause = "the cluster has not yet acknowledged the session's release of lock %.80q", err
 	}
-	return &Error{Reason: apiv1.ReasonLockHeld, Message: fmt.Sprintf(text, l.Name), err: cause}
+	return &Error{Reason: apiv1.ReasonLockHeld, Message: fmt.Sprintf(format, l.Name), err: cause}
 }
 
-// end notes that the session has nothing to do with a lock any more.
-func (s *Session) end(l *Lock) {
+// unregister removes l from the session's claims.
+func (s *Session) unregister(l *Lock) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.claims[l.Name] == l {
@@ -134,33 +150,35 @@ func (s *Session) end(l *Lock) {
 }
 
 const (
-	// turnMax bounds one call that waits for a lock.
-	turnMax = 30 * time.Second
-	// lastMoment is too little time for another one. A server answers some 50 ms before the deadline.
-	lastMoment = 100 * time.Millisecond
+	// acquireWaitMax is the longest that one AcquireLock call waits on the server.
+	acquireWaitMax = 30 * time.Second
+	// acquireTimeMin is the least time left for which another call is made. A server responds about
+	// 50 ms before the deadline.
+	acquireTimeMin = 100 * time.Millisecond
 )
 
-// ask asks until the lock is held. Each call waits for half a TTL at most, since an answer counts as long as a lease does:
-// for a TTL from when it was asked for. All calls are one request: one that comes late, by a server that fell silent, claims nothing anew.
-func (s *Session) ask(ctx context.Context, l *Lock, o LockOptions, wait bool) error {
+// requestLock calls AcquireLock until the lock is granted. Like a lease, a grant is valid for one
+// TTL from the time of the request, so each call waits for at most half a TTL. All calls share one
+// request ID, so a call that an unresponsive server delivers late creates no new claim.
+func (s *Session) requestLock(ctx context.Context, l *Lock, o LockOptions, wait bool) error {
 	api := apiv1.NewLocksClient(s.client.conn)
-	turn, more := min(s.ttl/2, turnMax), s.client.conn.config.Timeout
+	waitPerCall, margin := min(s.ttl/2, acquireWaitMax), s.client.conn.config.Timeout
 	if wait {
-		more = max(more, s.ttl) // when nobody answers for so long the session is over: until then the place in the queue is kept
+		margin = max(margin, s.ttl) // keep the place in the queue until the session itself would expire
 	}
 	for {
 		req := &apiv1.AcquireLockRequest{
 			Name: l.Name, Session: uint64(s.id), Mode: apiv1.LockMode_Name(o.Mode), Permits: o.Permits, Delay: durationpb.New(o.Delay), Stay: wait,
-			Retry: &apiv1.Retry{RequestId: l.request, KnownIndex: s.client.conn.freshIndex(ctx)},
+			Retry: &apiv1.Retry{RequestId: l.requestID, KnownIndex: s.client.conn.freshIndex(ctx)},
 		}
 		if wait {
-			req.Wait = durationpb.New(turn)
+			req.Wait = durationpb.New(waitPerCall)
 		}
-		asked := s.now() // before it is sent
-		call, cancel := context.WithTimeoutCause(ctx, turn+more, errPart)
+		requestedAt := s.now() // read the clock before sending
+		call, cancel := context.WithTimeoutCause(ctx, waitPerCall+margin, errCallTimeout)
 		resp, err := api.AcquireLock(call, req)
 		cancel()
-		l.claimed = l.claimed || mayClaim(err)
+		l.claimed = l.claimed || mayHaveClaimed(err)
 		if ctx.Err() != nil && (err == nil || !errors.Is(err, ErrLockHeld)) {
 			return fmt.Errorf("acquire lock %.80q: %w", l.Name, context.Cause(ctx))
 		}
@@ -168,93 +186,101 @@ func (s *Session) ask(ctx context.Context, l *Lock, o LockOptions, wait bool) er
 			return err
 		}
 		if resp.Held {
-			if taken, err := s.hold(l, placement.Epoch(resp.Token), asked); taken {
+			if final, err := s.acceptGrant(l, placement.Epoch(resp.Token), requestedAt); final {
 				return err
 			}
 		}
-		if at, ok := ctx.Deadline(); ok && time.Until(at) < lastMoment {
+		if at, ok := ctx.Deadline(); ok && time.Until(at) < acquireTimeMin {
 			<-ctx.Done()
 			return fmt.Errorf("acquire lock %.80q: %w", l.Name, context.Cause(ctx))
 		}
 	}
 }
 
-// hold takes a lock that was granted when it was asked for at a time, unless its loss is known already. It is not taken when that was too long ago: a loss is not told
-// any more then. The clock is read with the mutex, since what is told meanwhile waits for it.
-func (s *Session) hold(l *Lock, token placement.Epoch, asked time.Duration) (taken bool, err error) {
+// acceptGrant records the token of a grant that was requested at requestedAt. It fails if the lock
+// is already known to be lost. It returns false if the grant is older than one TTL and must be
+// requested again, because keepalives may no longer report its loss. The clock is read under the
+// mutex, so that a concurrent keepalive response is handled entirely before or after.
+func (s *Session) acceptGrant(l *Lock, token placement.Epoch, requestedAt time.Duration) (final bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.now() >= asked+s.ttl {
+	if s.now() >= requestedAt+s.ttl {
 		return false, nil
 	}
 	if s.lost[token] {
-		return true, &Error{Reason: apiv1.ReasonLockLost, Message: fmt.Sprintf("the lock %.80q was broken", l.Name)}
+		return true, &Error{Reason: apiv1.ReasonLockLost, Message: fmt.Sprintf("lock %.80q was broken", l.Name)}
 	}
 	l.Token = token
 	return true, s.check()
 }
 
-// giveUpTimeout bounds the release of a lock by who has no time left.
-const giveUpTimeout = 2 * time.Second
+// cleanupTimeout limits a release after the caller's context is done.
+const cleanupTimeout = 2 * time.Second
 
-// ownTime is a context for such a release.
-func ownTime(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(context.WithoutCancel(ctx), giveUpTimeout, errPart)
+// cleanupContext returns a context for such a release.
+func cleanupContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(context.WithoutCancel(ctx), cleanupTimeout, errCallTimeout)
 }
 
-// errNotGivenUp: whether a claim was given up is not known. The release names no token, so one that is carried out late would
-// free whatever the session has by then: it must not ask for that lock again.
-var errNotGivenUp = &Error{Reason: apiv1.ReasonOutcomeUnknown, Message: "its place in the queue could not be given up"}
+// errCancelUnknown indicates that a claim may or may not have been canceled. The release carries no
+// token, so if it is applied late, it frees whatever claim the session has by then. The session
+// must therefore not request that lock again.
+var errCancelUnknown = &Error{Reason: apiv1.ReasonOutcomeUnknown, Message: "the claim could not be removed from the lock's queue"}
 
-// giveUp gives up what was asked for, also when the context has ended. It fails with errNotGivenUp.
-func (s *Session) giveUp(ctx context.Context, l *Lock) error {
-	free, cancel := ownTime(ctx)
+// cancelClaim cancels the claim of a failed acquire, even if ctx is done. Its error wraps
+// errCancelUnknown.
+func (s *Session) cancelClaim(ctx context.Context, l *Lock) error {
+	free, cancel := cleanupContext(ctx)
 	defer cancel()
-	if over, err := l.letGo(free); !over {
-		return fmt.Errorf("%w: %w", errNotGivenUp, err)
+	if done, err := l.sendRelease(free); !done {
+		return fmt.Errorf("%w: %w", errCancelUnknown, err)
 	}
 	return nil
 }
 
-// letGo tells the cluster that the session has done with a lock, and says whether it knows. A call that asked for the lock may still be on its way
-// by another server, and come after the release: then it is refused.
-func (l *Lock) letGo(ctx context.Context) (over bool, err error) {
+// sendRelease releases the lock or cancels the claim, and reports whether the cluster acknowledged
+// that. The request also cancels the acquire's request ID, so an acquire call that is still in
+// flight through another server is rejected.
+func (l *Lock) sendRelease(ctx context.Context) (done bool, err error) {
 	s := l.session
 	_, err = apiv1.NewLocksClient(s.client.conn).ReleaseLock(ctx, &apiv1.ReleaseLockRequest{
-		Name: l.Name, Session: uint64(s.id), Token: uint64(l.Token), Cancels: l.request,
+		Name: l.Name, Session: uint64(s.id), Token: uint64(l.Token), Cancels: l.requestID,
 	})
-	over = err == nil || errors.Is(err, ErrLockLost) || errors.Is(err, ErrLockNotFound)
+	done = err == nil || errors.Is(err, ErrLockLost) || errors.Is(err, ErrLockNotFound)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	l.owed, l.unclear = !over, l.unclear || !over && l.Token == 0
-	if over && !l.unclear && s.claims[l.Name] == l {
+	l.releasePending, l.cancelUnknown = !done, l.cancelUnknown || !done && l.Token == 0
+	if done && !l.cancelUnknown && s.claims[l.Name] == l {
 		delete(s.claims, l.Name)
 	}
-	return over, err
+	return done, err
 }
 
-// settle tells the cluster once more of what was given up without an answer: as long as the session keeps itself, nobody else is granted it.
-func (s *Session) settle() {
+// retryReleases resends all unacknowledged releases. Otherwise those locks would stay held for as
+// long as the session is renewed.
+func (s *Session) retryReleases() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.claims {
-		if l.owed {
+		if l.releasePending {
 			s.tasks.Go(func() {
-				ctx, cancel := context.WithTimeout(s.life.ctx, s.ttl/4) // the next keepalive comes then
+				ctx, cancel := context.WithTimeout(s.lease.ctx, s.ttl/4) // the next keepalive retries again
 				defer cancel()
-				_, _ = l.letGo(ctx)
+				_, _ = l.sendRelease(ctx)
 			})
 		}
 	}
 }
 
-// Context ends when the lock must not be relied on any more: it was released, broken, or its session has ended, at the latest
-// by the session's own clock. context.Cause says why. Its Err reads the clock, as Check does.
+// Context returns a context that is canceled when the lock can no longer be relied on: it was
+// released or broken, or its session has ended. That happens at the latest when the session's lease
+// expires by the local clock. [context.Cause] returns the reason. Like [Lock.Check], the context's
+// Err method reads the clock.
 func (l *Lock) Context() context.Context { return l.ctx }
 
-// Check says whether the lock may be relied on at this moment: nil, or why not. It reads the clock, so it is right also just
-// after the process was stopped for a while. Call it right before an effect; between the check and the effect only the
-// token protects.
+// Check returns nil if the lock is held right now, and otherwise the reason why not. It reads the
+// clock, so it is accurate even just after a process pause. Call it right before each side effect.
+// Between the check and the side effect, only the token protects the resource.
 func (l *Lock) Check() error {
 	if l.ctx.Err() == nil {
 		return nil
@@ -262,27 +288,30 @@ func (l *Lock) Check() error {
 	return context.Cause(l.ctx)
 }
 
-// Release gives the lock up. Call it when what it protects has stopped; its context ends. When ctx has ended it takes up to two seconds of its
-// own. It fails with ErrLockLost when the lock was lost before, or given up, and with the errors of a change: then the session goes on telling the
-// cluster, and the lock is free when that has heard it, or the session is over. Release may be called again, and returns nil when it is.
-// A lock that was broken is free for others as soon as it is released.
+// Release cancels the lock's context and releases the lock. Call it after the protected work has
+// stopped. If ctx is already done, Release uses its own timeout of two seconds. A broken lock
+// becomes available to others as soon as it is released.
+//
+// Release returns [ErrLockLost] if the lock was already lost or released. After any other error,
+// the session keeps retrying in the background, and the lock becomes free when a retry succeeds or
+// the session ends. Release may be called again then, and returns nil once the lock is released.
 func (l *Lock) Release(ctx context.Context) error {
 	before := l.Check()
 	l.cancel(ErrReleased)
-	if ctx.Err() != nil { // the work took all the time that there was
-		own, cancel := ownTime(ctx)
+	if ctx.Err() != nil { // the work used up the caller's time
+		own, cancel := cleanupContext(ctx)
 		defer cancel()
 		ctx = own
 	}
-	over, err := l.letGo(ctx)
-	if l.unsure.Swap(!over) && over && errors.Is(before, ErrReleased) {
-		return nil // it was held when Release was first called, and is not any more
+	done, err := l.sendRelease(ctx)
+	if l.releaseUnknown.Swap(!done) && done && errors.Is(before, ErrReleased) {
+		return nil // it was held at the first Release, and is released now
 	}
-	if over && err != nil && (errors.Is(before, ErrReleased) || errors.Is(before, ErrClosed)) {
-		return &Error{Reason: apiv1.ReasonLockLost, Message: fmt.Sprintf("the lock %.80q was given up before: %v", l.Name, before), err: err}
+	if done && err != nil && (errors.Is(before, ErrReleased) || errors.Is(before, ErrClosed)) {
+		return &Error{Reason: apiv1.ReasonLockLost, Message: fmt.Sprintf("lock %.80q was already released: %v", l.Name, before), err: err}
 	}
 	if errors.Is(err, ErrLockNotFound) || err == nil && errors.Is(before, ErrLockLost) {
-		return &Error{Reason: apiv1.ReasonLockLost, Message: fmt.Sprintf("the lock %.80q was lost before it was released", l.Name), err: err}
+		return &Error{Reason: apiv1.ReasonLockLost, Message: fmt.Sprintf("lock %.80q was lost before it was released", l.Name), err: err}
 	}
 	return err
 }

@@ -29,8 +29,8 @@ func (p *parent) AfterFunc(func()) (stop func() bool) {
 func TestSession_TryAcquire_HeldBySession_LeavesNothing(t *testing.T) {
 	now := func() time.Duration { return time.Second }
 	p := &parent{Context: context.Background(), done: make(chan struct{})}
-	s := &Session{now: now, life: newLife(p, 1, now, time.Second, time.Minute), claims: map[string]*Lock{"x": {}}}
-	s.life.ctx = p
+	s := &Session{now: now, lease: newIncarnation(p, 1, now, time.Second, time.Minute), claims: map[string]*Lock{"x": {}}}
+	s.lease.ctx = p
 	p.children = 0 // but for those of locks
 	for range 3 {
 		if _, err := s.TryAcquire(t.Context(), "x", LockOptions{}); !errors.Is(err, ErrLockHeld) {

@@ -640,7 +640,7 @@ func TestLock_Release_GivenUpBefore_SaysSo(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, l := range []*lookupclient.Lock{released, closed} {
-			if err := l.Release(t.Context()); !errors.Is(err, lookupclient.ErrLockLost) || !strings.Contains(err.Error(), "was given up before") {
+			if err := l.Release(t.Context()); !errors.Is(err, lookupclient.ErrLockLost) || !strings.Contains(err.Error(), "was already released") {
 				t.Errorf("%s: %v", l.Name, err)
 			}
 		}

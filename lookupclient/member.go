@@ -14,45 +14,57 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Kind is how a member hosts one kind of identities. All functions may be nil.
+// Kind holds the callbacks with which a member hosts one kind of identity. Both may be nil.
+//
+// A callback that exits its goroutine, as t.FailNow does, counts as having returned. For Activate,
+// that is a failure.
 type Kind struct {
-	// Activate makes an activation ready. It must not act on the outside yet: another member may have been chosen
-	// meanwhile. An error gives the identity to the next candidate, with the error's text as the reason. ctx ends when
-	// the answer is not wanted any more. Up to Activating calls run at once, in the order in which the identities were placed.
-	// When another member was chosen, or the activation is asked to stop before it begins, Run may not be called: what was made ready
-	// is given up when a.Context() ends (context.AfterFunc).
+	// Activate prepares an activation, for example by loading its state. It must have no external
+	// side effects, because another member may have been chosen in the meantime. If it returns an
+	// error, the identity goes to the next candidate, with the error text as the reason. ctx is
+	// canceled when the result is no longer needed. Up to [MaxConcurrentActivations] calls run
+	// concurrently, started in the order of placement.
+	//
+	// Run may never be called if another member was chosen or a stop is requested early. Release
+	// what Activate prepared when a.Context() is done, for example with [context.AfterFunc].
 	Activate func(ctx context.Context, a *Activation) error
-	// Run is the activation's life, on a goroutine of its own, from the moment when the cluster has agreed that this
-	// member owns the identity. It must return when a.Context() ends. When it returns by itself, the activation is over
-	// and the identity is free; Activation.Fail says that it ended by a fault. Without Run an activation lasts until its context ends.
-	// A function that ends its goroutine, as t.FailNow does, has returned; Activate has failed then.
+	// Run is called on its own goroutine once the cluster has confirmed that this member owns the
+	// identity. It must return when a.Context() is done. If it returns earlier, the activation ends
+	// and the identity is released; call [Activation.Fail] first to report a crash. If Run is nil,
+	// the activation lasts until its context is done.
 	Run func(a *Activation)
 }
 
-// Activating is how many calls of Kind.Activate a member runs at once.
-const Activating = placement.ActivatingMax
+// MaxConcurrentActivations is how many calls of [Kind.Activate] a member runs concurrently.
+const MaxConcurrentActivations = placement.ActivatingMax
 
-// MemberConfig says what a member is.
+// Activating is the original name of [MaxConcurrentActivations].
+const Activating = MaxConcurrentActivations
+
+// MemberConfig configures a [Member].
 type MemberConfig struct {
-	// Name is the member's alone, and is kept over restarts: what it had when it vanished comes back to it. When two processes have one
-	// name, the newer one takes the place of the other, which is given nothing any more. Needed.
+	// Name identifies the member, and is required. Keep it stable across restarts, so that the
+	// member is chosen again for the identities that it had. If two processes use the same name,
+	// the newer one supersedes the older, which gets no more placements.
 	Name placement.MemberID
-	// Address is where the member's activations are reached by whoever looks them up, host:port. berth never dials it.
-	// Needed.
+	// Address is the host:port at which clients reach the member's activations. berth returns it in
+	// lookups, and never dials it. It is required.
 	Address string
-	// Kinds are what the member hosts, by name. Needed.
+	// Kinds are the kinds that the member hosts, by name. At least one is required.
 	Kinds map[string]Kind
-	// Labels are what placement constraints can refer to.
+	// Labels are matched against placement constraints.
 	Labels map[string]string
-	// Weight is the member's share relative to the others. Default placement.WeightDefault.
+	// Weight is the member's share relative to other members. Default: [placement.WeightDefault].
 	Weight uint32
-	// Capacity is the most placements that it takes. Zero is no limit.
+	// Capacity is the maximum number of placements on the member. Zero means no limit.
 	Capacity uint32
-	// LeaveRate bounds how many activations a second Leave stops. Zero is all at once.
+	// LeaveRate is the maximum number of activations that Leave stops per second. Zero means no
+	// limit.
 	LeaveRate uint32
-	// OnChange, unless it is nil, is called after activations came or went, with how many are held; it must be quick.
+	// OnChange, if not nil, is called with the number of active activations after it changes. It
+	// must be fast.
 	OnChange func(held int)
-	// Now takes the place of the clock, in tests: the time since any moment.
+	// Now replaces [BootClock] in tests. It returns the time since an arbitrary fixed point.
 	Now func() time.Duration
 }
 
@@ -65,48 +77,52 @@ func (c *MemberConfig) description() placement.Member {
 	return m
 }
 
-// Member hosts activations for a cluster. It joins, renews its lease, activates what it is chosen for, and stops what it is
-// asked to stop. When its lease runs out it ends every activation by its own clock, before another member can be chosen, and
-// joins again as a new incarnation. It is safe for concurrent use.
+// Member hosts activations for a cluster. It joins, renews its lease, and starts and stops
+// activations as the cluster orders. If its lease expires by the local clock, it ends all
+// activations before another member can be chosen, and rejoins as a new incarnation. It is safe for
+// concurrent use.
 type Member struct {
-	client *Client
-	config MemberConfig
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	tasks  sync.WaitGroup
-	joined chan struct{} // closed at the first welcome
-	done   chan struct{} // closed when the loop has ended
-	leave  chan *leaving
-	events chan func()
-	turns  turns                   // of Kind.Activate
-	loop   *loop                   // its fields belong to its goroutine
-	enough atomic.Bool             // a search for the leader asks no other server any more
-	left   atomic.Pointer[leaving] // the first Leave; nil before
-	ready  sync.Map                // *Activation by placement.Identity, of those that act, or wait for the cluster's consent
+	client        *Client
+	config        MemberConfig
+	ctx           context.Context
+	cancel        context.CancelCauseFunc
+	tasks         sync.WaitGroup
+	joined        chan struct{} // closed at the first Welcome
+	done          chan struct{} // closed when the loop has exited
+	leave         chan *leaveOp
+	events        chan func()
+	activateSlots fifoSemaphore           // limits concurrent calls of Kind.Activate
+	loop          *memberLoop             // only the loop's goroutine may use its fields
+	stopSearch    atomic.Bool             // makes the current search dial no further servers
+	firstLeave    atomic.Pointer[leaveOp] // nil before Leave is called
+	ready         sync.Map                // placement.Identity to *Activation, if confirming or active
 
-	mu      sync.Mutex
-	state   MemberState
-	life    *life // that state is of; nil for none
-	refusal error // what the last search for a session failed with
+	mu          sync.Mutex
+	state       MemberState
+	incarnation *incarnation // the incarnation that state describes, or nil
+	searchErr   error        // the error of the last failed search for the leader
 }
 
-// MemberState is how a member is doing.
+// MemberState is a snapshot of a member's status.
 type MemberState struct {
-	// Incarnation is the current one; zero while there is none.
+	// Incarnation is the current incarnation, or zero while the member is not joined.
 	Incarnation placement.Incarnation
-	// Server is the server that the session is with; empty while there is none.
+	// Server is the server that the member is connected to, or empty while it is disconnected.
 	Server string
-	// Held is the number of activations that act.
+	// Held is the number of active activations.
 	Held int
-	// Lost is how often the member lost its lease.
+	// Lost is the number of times that the member has lost its lease.
 	Lost int
-	// LeaseLeft is how much of the lease there is.
+	// LeaseLeft is the time left on the lease.
 	LeaseLeft time.Duration
 }
 
-// Join starts a member and waits until it has joined. ctx bounds the waiting alone; the member lives until Leave or
-// Close. Errors are a description that is not valid (ErrInvalid), a client that was closed (ErrClosed), and ctx's, with the reason why
-// no server has taken the member, as far as there is one: ErrMemberBlocked for example.
+// Join starts a member and waits until it has joined the cluster. ctx limits only the wait: the
+// member runs until [Member.Leave] or [Member.Close].
+//
+// Join returns [ErrInvalid] for an invalid config, and [ErrClosed] if the client is closed. If ctx
+// is done first, the error wraps its cause and the reason why no server accepted the member, if
+// there is one, such as [ErrMemberBlocked].
 func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error) {
 	if c.conn.closed.Load() {
 		return nil, errClientClosed
@@ -119,11 +135,11 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 		config.Now = BootClock
 	}
 	x := &Member{
-		client: c, config: config, joined: make(chan struct{}), done: make(chan struct{}), leave: make(chan *leaving),
-		events: make(chan func(), 1024), turns: turns{free: Activating},
+		client: c, config: config, joined: make(chan struct{}), done: make(chan struct{}), leave: make(chan *leaveOp),
+		events: make(chan func(), 1024), activateSlots: fifoSemaphore{free: MaxConcurrentActivations},
 	}
 	x.ctx, x.cancel = context.WithCancelCause(context.Background())
-	x.loop = newLoop(x)
+	x.loop = newMemberLoop(x)
 	go x.loop.run()
 	select {
 	case <-x.joined:
@@ -131,11 +147,11 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	case <-ctx.Done():
 		x.cancel(ErrClosed)
 		<-x.done
-		if err := x.refused(); err != nil {
+		if err := x.lastSearchError(); err != nil {
 			return nil, fmt.Errorf("join: %w: %w", context.Cause(ctx), err)
 		}
 		return nil, fmt.Errorf("join: %w", context.Cause(ctx))
-	case <-c.conn.probes.ctx.Done(): // the client is closed
+	case <-c.conn.prober.ctx.Done(): // the client is closed
 		x.Close()
 		return nil, errClientClosed
 	case <-x.done:
@@ -143,28 +159,30 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	}
 }
 
-// searched notes what a search for a session failed with. One that was broken off says less than one before.
-func (m *Member) searched(err error) {
+// recordSearchError records why a search for the leader failed. The error of a canceled search does
+// not replace an earlier, more informative one.
+func (m *Member) recordSearchError(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err != nil && (m.refusal == nil || m.ctx.Err() == nil) {
-		m.refusal = err
+	if err != nil && (m.searchErr == nil || m.ctx.Err() == nil) {
+		m.searchErr = err
 	}
 }
 
-func (m *Member) refused() error {
+func (m *Member) lastSearchError() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.refusal
+	return m.searchErr
 }
 
-// State returns how the member is doing. It reads the clock, as Activation.Check does: nothing is held when the lease is over.
+// State returns the member's current status. Like [Activation.Check], it reads the clock: Held is
+// zero once the lease has expired.
 func (m *Member) State() MemberState {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.state
-	if m.life != nil {
-		s.LeaseLeft = m.life.left()
+	if m.incarnation != nil {
+		s.LeaseLeft = m.incarnation.remaining()
 	}
 	if s.LeaseLeft <= 0 {
 		s.Held = 0
@@ -172,11 +190,11 @@ func (m *Member) State() MemberState {
 	return s
 }
 
-// Done is closed when the member has ended.
+// Done returns a channel that is closed when the member has stopped.
 func (m *Member) Done() <-chan struct{} { return m.done }
 
-// Err says why the member has ended by itself: ErrClusterMismatch, or ErrInvalid. It is nil while it lives, and after
-// Leave and Close.
+// Err returns why the member stopped on its own: [ErrClusterMismatch] or [ErrInvalid]. It returns
+// nil while the member is running, and after Leave or Close.
 func (m *Member) Err() error {
 	if err := context.Cause(m.ctx); !errors.Is(err, ErrClosed) {
 		return err
@@ -184,21 +202,26 @@ func (m *Member) Err() error {
 	return nil
 }
 
-// Leave ends the member in order: it takes nothing new, every activation's context ends with ErrLeaving, all at once or so
-// many a second, each is released when its Run has returned, and then the member is gone; nobody waits for a lease. When ctx
-// ends first, what has not stopped is left to the lease, and the error is a *LeaveError that says what that is: functions of Kind may
-// still run then, for which Close waits. When the member leaves already, or has left, Leave waits for that and returns the same; the end of its ctx
-// then ends the waiting alone. Of a member that was closed it returns ErrClosed.
+// Leave shuts the member down gracefully, so that its identities can be placed elsewhere without
+// waiting for the lease. The member stops accepting placements, and cancels each activation's
+// context with [ErrLeaving], at the rate of [MemberConfig.LeaveRate]. It releases each activation
+// when its Run returns, and then leaves the cluster.
 //
-// If the lease expires before everything is released, the *LeaveError wraps ErrLeaseLost.
+// If ctx is done first, Leave returns a [*LeaveError] that lists the remaining identities. They
+// become free when the lease expires. Their callbacks may still be running; [Member.Close] waits
+// for them. If the lease expires before everything is released, the *LeaveError wraps
+// [ErrLeaseLost].
+//
+// A later call waits for the first one and returns the same result. Its ctx limits only that wait.
+// After Close, Leave returns [ErrClosed].
 func (m *Member) Leave(ctx context.Context) error {
-	x := &leaving{ctx: ctx, under: make(chan *leaving, 1), done: make(chan struct{})}
-	var l *leaving
+	x := &leaveOp{ctx: ctx, active: make(chan *leaveOp, 1), done: make(chan struct{})}
+	var l *leaveOp
 	select {
 	case m.leave <- x:
-		l = <-x.under
-	case <-m.ctx.Done(): // it ends, or has ended
-		if l = m.left.Load(); l != nil {
+		l = <-x.active
+	case <-m.ctx.Done(): // the member is stopping or has stopped
+		if l = m.firstLeave.Load(); l != nil {
 			break
 		}
 		select {
@@ -218,23 +241,24 @@ func (m *Member) Leave(ctx context.Context) error {
 	<-l.done
 	select {
 	case <-m.done:
-	case <-ctx.Done(): // the error says what has not stopped
+	case <-ctx.Done(): // l.err lists what has not stopped
 	}
 	return l.err
 }
 
-// Close ends the member at once: every activation's context ends, and the cluster learns of it when the lease does. It
-// waits for the functions of Kind to return.
+// Close stops the member immediately. It cancels all activation contexts, and waits for the [Kind]
+// callbacks to return. The cluster is not notified, and finds out when the lease expires.
 func (m *Member) Close() {
 	m.cancel(ErrClosed)
 	<-m.done
 }
 
-// LeaveError names what Leave had not released when its context ended or the lease expired.
+// LeaveError lists the identities that [Member.Leave] had not released when its context was done or
+// the lease expired.
 type LeaveError struct {
-	// Left are the identities, ascending.
+	// Left holds the identities in ascending order.
 	Left []placement.Identity
-	// Err is the cause of the context's end, or ErrLeaseLost.
+	// Err is the context's cause, or [ErrLeaseLost].
 	Err error
 }
 
@@ -253,21 +277,21 @@ func (e *LeaveError) Error() string {
 // Unwrap returns Err.
 func (e *LeaveError) Unwrap() error { return e.Err }
 
-// leaving is a Leave.
-type leaving struct {
+// leaveOp is the state of one call to Member.Leave.
+type leaveOp struct {
 	ctx     context.Context
-	under   chan *leaving // the loop says which one is under way: this one, or one that was there before
-	done    chan struct{} // closed at its end
-	err     error         // what it ended with
-	since   time.Duration // by the member's clock
-	stopped int           // activations that were stopped, by the member or the cluster
+	active  chan *leaveOp // receives the operation in progress: this one, or an earlier one
+	done    chan struct{} // closed when the operation has finished
+	err     error         // its result
+	start   time.Duration // by the member's clock
+	stopped int           // activations stopped so far, by the member or the cluster
 
-	queue      []*Activation        // those that Leave has yet to stop
+	queue      []*Activation        // activations that Leave has yet to stop
 	more       bool                 // the loop should stop more of them without waiting for an event
-	unreleased []placement.Identity // those that were not released when the lease expired
+	unreleased []placement.Identity // identities that were not released when the lease expired
 }
 
-func (x *leaving) finish(err error) {
+func (x *leaveOp) finish(err error) {
 	select {
 	case <-x.done:
 	default:
@@ -276,7 +300,7 @@ func (x *leaving) finish(err error) {
 	}
 }
 
-// post has f run by the member's loop, unless the member has ended.
+// post runs f on the member's loop, unless the member has stopped.
 func (m *Member) post(f func()) {
 	select {
 	case m.events <- f:
@@ -284,4 +308,4 @@ func (m *Member) post(f func()) {
 	}
 }
 
-var errNoServer = errors.New("no server takes the member")
+var errNoServer = errors.New("no server accepted the member")

@@ -14,64 +14,68 @@ import (
 )
 
 const (
-	// probeAfter is how long a call may be on its way before its server is asked whether it is there, and how long until it is asked
-	// again.
+	// probeAfter is how long a call may be in flight before its server is probed. It is also the
+	// interval between probes.
 	probeAfter = time.Second
-	// probeAnswer is how long the answer to that, which every server knows by heart, may take before calls go to another server. Longer
-	// than any way there and back, but for a few.
-	probeAnswer = time.Second
-	// probeBreak is how long it may take before the connection is taken for dead. Shorter, and a link that is slow for a while would lose
-	// what goes over it, again and again.
-	probeBreak = 4 * time.Second
-	// probedService is what a server is asked for: whether it knows a leader, and the leader knows it.
+	// probeTimeout is how long a probe may take before calls fail over to another server. A server
+	// responds to probes from memory, and nearly all round trips are shorter than this.
+	probeTimeout = time.Second
+	// deadConnTimeout is how long a probe may take before the connection is closed. With a shorter
+	// timeout, a temporarily slow link would repeatedly lose its calls in flight.
+	deadConnTimeout = 4 * time.Second
+	// probedService is the health service that reports whether a server is in contact with a
+	// leader.
 	probedService = "ready"
 )
 
-// probes are the questions whether a server is there.
+// prober sends health checks to servers that have slow calls or are marked unhealthy.
 //
-// A machine that vanished says nothing, and gRPC notices it after ten seconds and more. The calls that wait for it would wait as long.
-type probes struct {
-	ctx    context.Context // ends with the client
+// A machine that has vanished sends no reset, and gRPC needs ten seconds or more to notice. Without
+// probes, its calls would wait that long.
+type prober struct {
+	ctx    context.Context // canceled when the client is closed
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup
 
 	mu      sync.Mutex
-	over    bool
-	asking  map[string]bool             // one is asked, or will be soon
-	waiting map[string]map[*waiter]bool // calls that have waited for probeAfter
+	closed  bool
+	probing map[string]bool                  // servers with a running probe loop
+	waiting map[string]map[*waitingCall]bool // calls in flight for longer than probeAfter, by server
 }
 
-// waiter is a call that waits for a server.
-type waiter struct {
-	call  context.Context
-	leave context.CancelFunc // unless it is nil: ends the waiting, since another server may answer
-	left  atomic.Bool        // it was ended so
+// waitingCall is a slow call that is waiting for a server.
+type waitingCall struct {
+	ctx        context.Context
+	failOver   context.CancelFunc // cancels the call; nil if it cannot fail over
+	failedOver atomic.Bool        // failOver was called
 
-	at   string // the server that it waits for; empty: none. probes.mu guards this and over
-	over bool   // it waits no more
+	address string // the call's server, if any; guarded by the prober's mu, like done
+	done    bool   // the call has finished
 }
 
-func newProbes() *probes {
-	p := &probes{asking: map[string]bool{}, waiting: map[string]map[*waiter]bool{}}
+func newProber() *prober {
+	p := &prober{probing: map[string]bool{}, waiting: map[string]map[*waitingCall]bool{}}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
 }
 
-// begin says whether a server is to be asked: nobody asks it.
-func (p *probes) begin(address string) bool {
+// begin reports whether the caller should start a probe loop for address. It returns false if one
+// is running.
+func (p *prober) begin(address string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.over || p.asking[address] {
+	if p.closed || p.probing[address] {
 		return false
 	}
-	p.asking[address] = true
+	p.probing[address] = true
 	p.tasks.Add(1)
 	return true
 }
 
-// again waits until a server is to be asked once more. It says no, and ends what begin began, when no call waits for it.
-func (p *probes) again(address string) bool {
-	if p.waits(address) {
+// waitForNext waits until the next probe is due. If no call is waiting for the server, it
+// unregisters the probe loop and returns false.
+func (p *prober) waitForNext(address string) bool {
+	if p.hasWaiters(address) {
 		select {
 		case <-time.After(probeAfter):
 		case <-p.ctx.Done():
@@ -79,149 +83,154 @@ func (p *probes) again(address string) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.waiting[address]) > 0 && !p.over {
+	if len(p.waiting[address]) > 0 && !p.closed {
 		return true
 	}
-	delete(p.asking, address)
+	delete(p.probing, address)
 	p.tasks.Done()
 	return false
 }
 
-// waits says whether a call waits for a server.
-func (p *probes) waits(address string) bool {
+// hasWaiters reports whether any call is waiting for the server.
+func (p *prober) hasWaiters(address string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.waiting[address]) > 0 && !p.over
+	return len(p.waiting[address]) > 0 && !p.closed
 }
 
-// enter takes in a call that waits for a server, and for none that it waited for before.
-func (p *probes) enter(address string, w *waiter) {
+// addWaiter registers w as waiting for address, instead of its previous server.
+func (p *prober) addWaiter(address string, w *waitingCall) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if w.over || w.at == address {
+	if w.done || w.address == address {
 		return
 	}
-	p.remove(w)
-	w.at = address
+	p.removeLocked(w)
+	w.address = address
 	if p.waiting[address] == nil {
-		p.waiting[address] = map[*waiter]bool{}
+		p.waiting[address] = map[*waitingCall]bool{}
 	}
 	p.waiting[address][w] = true
 }
 
-// exit is for a call that waits no more.
-func (p *probes) exit(w *waiter) {
+// finishWaiter unregisters a finished call.
+func (p *prober) finishWaiter(w *waitingCall) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.remove(w)
-	w.over = true
+	p.removeLocked(w)
+	w.done = true
 }
 
-// remove has a call wait for nobody. The caller holds mu.
-func (p *probes) remove(w *waiter) {
-	if delete(p.waiting[w.at], w); len(p.waiting[w.at]) == 0 {
-		delete(p.waiting, w.at)
+// removeLocked removes w from its server's waiting calls. The caller holds mu.
+func (p *prober) removeLocked(w *waitingCall) {
+	if delete(p.waiting[w.address], w); len(p.waiting[w.address]) == 0 {
+		delete(p.waiting, w.address)
 	}
 }
 
-// leave has the calls leave that wait for a server and may be answered by another one.
-func (p *probes) leave(address string) {
+// failOver cancels the calls that are waiting for address and can be retried on another server.
+func (p *prober) failOver(address string) {
 	p.mu.Lock()
 	waiting := slices.Collect(maps.Keys(p.waiting[address]))
 	p.mu.Unlock()
 	for _, w := range waiting {
-		if w.leave != nil {
-			w.left.Store(true)
-			w.leave()
+		if w.failOver != nil {
+			w.failedOver.Store(true)
+			w.failOver()
 		}
 	}
 }
 
-// close ends all questions.
-func (p *probes) close() {
+// close cancels all probes, and waits for them.
+func (p *prober) close() {
 	p.mu.Lock()
-	p.over = true
+	p.closed = true
 	p.mu.Unlock()
 	p.cancel()
 	p.tasks.Wait()
 }
 
-// waits has the server of a call asked again and again whether it is there, as long as the call waits for it. gRPC takes a call that it could
-// not send to another server.
-func (c *Conn) waits(w *waiter, r *route) {
+// watchCall probes the server of a slow call for as long as the call waits. It follows the call if
+// gRPC moves it to another server, which gRPC does when it could not send it.
+func (c *Conn) watchCall(w *waitingCall, r *route) {
 	follow := func() {
-		if address := r.server(); address != "" { // or it waits for a connection to any
-			c.probes.enter(address, w)
+		if address := r.Server(); address != "" { // otherwise it is still waiting for a connection
+			c.prober.addWaiter(address, w)
 			c.probe(address)
 		}
 	}
-	r.moved.Store(&follow)
-	context.AfterFunc(w.call, func() { c.probes.exit(w) })
+	r.onPick.Store(&follow)
+	context.AfterFunc(w.ctx, func() { c.prober.finishWaiter(w) })
 	follow()
 }
 
-// probe has a server asked whether it is there, once at least.
+// probe starts a probe loop for a server. The loop sends one probe, and continues while calls are
+// waiting.
 func (c *Conn) probe(address string) {
-	if c.links.newest(address) == nil || !c.probes.begin(address) {
-		return // it was never reached, or is being asked
+	if c.conns.newest(address) == nil || !c.prober.begin(address) {
+		return // never connected, or already being probed
 	}
 	go func() {
-		for again := true; again; again = c.probes.again(address) {
-			c.ask(address)
+		for again := true; again; again = c.prober.waitForNext(address) {
+			c.probeOnce(address)
 		}
 	}()
 }
 
-// ask asks a server whether it is there and ready. When nothing at all is heard of it for a second, or it is not ready, what waits there goes to
-// another one that is. When nothing is heard for longer the connection is broken: gRPC makes another, and the calls that waited are made again.
-func (c *Conn) ask(address string) {
-	conn, said := c.links.newest(address), c.distances.words(address)
-	type answer struct {
+// probeOnce sends one health check to a server. If the server is not ready, or sends no response of
+// any kind within probeTimeout, its calls fail over. If it sends none within deadConnTimeout, its
+// connection is closed. gRPC then reconnects, and the waiting calls are retried.
+func (c *Conn) probeOnce(address string) {
+	conn, responses := c.conns.newest(address), c.stats.responseCount(address)
+	type result struct {
 		ready bool
 		err   error
 	}
-	answered := make(chan answer, 1)
-	go func() { // until probeBreak
-		ready, err := c.ready(&route{only: address}, probeBreak)
-		answered <- answer{ready, err}
+	done := make(chan result, 1)
+	go func() { // runs for at most deadConnTimeout
+		ready, err := c.checkReady(&route{only: address}, deadConnTimeout)
+		done <- result{ready, err}
 	}()
 	for {
 		select {
-		case x := <-answered:
+		case x := <-done:
 			switch code := status.Code(x.err); {
 			case code == codes.DeadlineExceeded:
-				if c.distances.words(address) == said { // or it is slow, and there
+				if c.stats.responseCount(address) == responses { // otherwise it is slow, but alive
 					_ = conn.Close()
 				}
-			case code == codes.Unavailable, code == codes.Canceled: // the connection is broken already, or the client is closed
+			// the connection or the client is already closed
+			case code == codes.Unavailable, code == codes.Canceled:
 			default:
-				if c.distances.heard(address, x.ready); !x.ready {
-					c.pass(address)
+				if c.stats.ObserveResponse(address, x.ready); !x.ready {
+					c.avoidServer(address)
 				}
 			}
 			return
-		case <-time.After(probeAnswer):
-			if c.distances.words(address) == said {
-				c.pass(address)
+		case <-time.After(probeTimeout):
+			if c.stats.responseCount(address) == responses {
+				c.avoidServer(address)
 			}
 		}
 	}
 }
 
-// pass has calls pass a server over, and those that wait there leave, when another one is ready.
-func (c *Conn) pass(address string) {
-	c.distances.isLate(address)
-	if !c.probes.waits(address) {
+// avoidServer marks a server as unhealthy, and makes its waiting calls fail over if another server
+// is ready.
+func (c *Conn) avoidServer(address string) {
+	c.stats.MarkUnhealthy(address)
+	if !c.prober.hasWaiters(address) {
 		return
 	}
-	if ready, err := c.ready(&route{known: c.distances, avoid: address}, probeAnswer); ready && err == nil {
-		c.probes.leave(address)
+	if ready, err := c.checkReady(&route{Stats: c.stats, Avoid: address}, probeTimeout); ready && err == nil {
+		c.prober.failOver(address)
 	}
 }
 
-// ready asks a server whether it is ready. One that does not say is.
-func (c *Conn) ready(r *route, within time.Duration) (bool, error) {
-	ctx, cancel := context.WithTimeout(r.with(c.probes.ctx), within)
+// checkReady sends a health check along r. A server counts as ready unless it responds NOT_SERVING.
+// The error is non-nil only if no response arrived.
+func (c *Conn) checkReady(r *route, timeout time.Duration) (bool, error) {
+	ctx, cancel := context.WithTimeout(r.Context(c.prober.ctx), timeout)
 	defer cancel()
 	resp, err := healthpb.NewHealthClient(c.cc).Check(ctx, &healthpb.HealthCheckRequest{Service: probedService})
 	switch status.Code(err) {

@@ -17,13 +17,13 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// scope is the name under which this package makes spans.
+// scope is the instrumentation scope of this package's spans.
 const scope = "github.com/berth/berth/lookupclient"
 
-// tracing makes the spans of a client; nil makes none.
+// tracing creates a client's spans. A nil *tracing disables tracing.
 type tracing struct {
 	tracer   trace.Tracer
-	attempts stats.Handler // a span of each attempt, which it tells the server of
+	attempts stats.Handler // creates a span per attempt, and propagates it to the server
 }
 
 func newTracing(p trace.TracerProvider) *tracing {
@@ -36,7 +36,7 @@ func newTracing(p trace.TracerProvider) *tracing {
 	)}
 }
 
-// dialOptions has the calls of a connection traced.
+// dialOptions returns the options that trace a connection's calls.
 func (t *tracing) dialOptions() []grpc.DialOption {
 	if t == nil {
 		return nil
@@ -44,7 +44,7 @@ func (t *tracing) dialOptions() []grpc.DialOption {
 	return []grpc.DialOption{grpc.WithStatsHandler(t.attempts)}
 }
 
-// call makes a call within a span, under which each of its attempts has one.
+// call runs do in a span, which is the parent of the spans of its attempts.
 func (t *tracing) call(ctx context.Context, method string, request, response any, do func(context.Context) error) error {
 	ctx, span := t.tracer.Start(ctx, "berth."+method[strings.LastIndexByte(method, '/')+1:], trace.WithAttributes(apiv1.RequestAttributes(request)...))
 	defer span.End()
@@ -61,9 +61,10 @@ func (t *tracing) call(ctx context.Context, method string, request, response any
 	return err
 }
 
-// activating begins the span of an activation, from the order to the cluster's consent; nil without tracing. It is the first of its trace: the
-// order does not say who asked for the placement, which has the same identity and epoch.
-func (t *tracing) activating(id placement.Identity, epoch placement.Epoch) trace.Span {
+// startActivation starts the span that covers an activation from the order to the confirmation. It
+// returns nil without tracing. The span is a root, because the order carries no trace context. The
+// trace of the Place call has the same identity and epoch attributes.
+func (t *tracing) startActivation(id placement.Identity, epoch placement.Epoch) trace.Span {
 	if t == nil {
 		return nil
 	}
@@ -72,15 +73,15 @@ func (t *tracing) activating(id placement.Identity, epoch placement.Epoch) trace
 	return span
 }
 
-// traced is a context within a span that may be nil.
-func traced(ctx context.Context, span trace.Span) context.Context {
+// contextWithSpan returns ctx with span attached, or ctx itself if span is nil.
+func contextWithSpan(ctx context.Context, span trace.Span) context.Context {
 	if span == nil {
 		return ctx
 	}
 	return trace.ContextWithSpan(ctx, span)
 }
 
-// endSpan ends the span of an activation's beginning, with what that failed with.
+// endSpan ends the activation's startup span, and records err if it is not nil.
 func (a *Activation) endSpan(err error) {
 	if a.span == nil {
 		return

@@ -8,11 +8,12 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// warnEvery is how often at most one failure is warned of.
+// warnEvery is the minimum interval between identical warnings.
 const warnEvery = 10 * time.Second
 
-// warnings are what a client could not do: of each kind and reason the first at once, and then one every warnEvery, with how many there
-// were since. Kinds and reasons are closed lists, so there are few.
+// warnings throttles the client's warnings. It logs each pair of message and reason at most once
+// per warnEvery, with the number of suppressed repeats. Both come from fixed lists, so the map
+// stays small.
 type warnings struct {
 	logger *slog.Logger
 
@@ -34,14 +35,14 @@ func newWarnings(logger *slog.Logger) *warnings {
 	return &warnings{logger: logger, last: map[warning]*warned{}}
 }
 
-// failed warns of an attempt that failed, when the cluster, and not what was asked for, is the reason.
+// failed logs a failed attempt if the cause is the cluster, not the request.
 func (w *warnings) failed(method string, e *Error) {
-	if !e.decided() || isUnknown(e) {
-		w.warn("a call failed", e.Reason, "method", method, "message", e.Message)
+	if !e.conclusive() || isUnknown(e) {
+		w.warn("call failed", e.Reason, "method", method, "message", e.Message)
 	}
 }
 
-// warn warns, unless it did so a while ago. An empty reason is none.
+// warn logs a warning, unless it was logged recently. The reason may be empty.
 func (w *warnings) warn(what string, why apiv1.Reason, args ...any) {
 	if _, known := why.Info(); !known && why != "" {
 		why = apiv1.ReasonInternal
@@ -56,7 +57,7 @@ func (w *warnings) warn(what string, why apiv1.Reason, args ...any) {
 	w.logger.Warn(what, append(args, "more", more)...)
 }
 
-// due says whether a warning is given now, and how often it was not since it was the last time.
+// due reports whether to log x now, and how many repeats were suppressed since it was last logged.
 func (w *warnings) due(x warning) (more int, now bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -12,140 +12,150 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Position is a place in the order of everything that happens, to go on from at any server.
+// Position is a point in the event stream. A watch can resume from it on any server.
 type Position struct {
-	// Index is a log index: everything up to it is known.
+	// Index is the log index up to which all events have been delivered.
 	Index uint64
-	// Generation is the recovery generation that the index is of.
+	// Generation is the recovery generation that Index belongs to.
 	Generation uint32
 }
 
-// WatchConfig says what is wanted of what happens. The zero value wants everything, from now on.
+// WatchConfig selects the events of a watch. The zero value selects all future events.
 type WatchConfig struct {
-	// Kind and Prefix want events of identities: of a kind, and with keys that begin so. Default: those of all, and all others.
+	// Kind and Prefix, if set, select only the events of identities with this kind and key prefix.
+	// By default, events that do not concern an identity are included too.
 	Kind, Prefix string
-	// Member wants events of a member, and of what it owns. Default: those of all.
+	// Member, if set, selects only the events of this member and of its placements.
 	Member placement.MemberID
-	// Types are the types of events that are wanted. Default: all.
+	// Types, if set, selects only events of these types.
 	Types []apiv1.Event_Type
-	// Since is where to go on. Default: now, or behind the snapshot.
+	// Since is the position to resume after. By default, the watch starts at the current index, or
+	// after the snapshot.
 	Since *Position
-	// AnyGeneration says that it is not known which generation Since is of. Of a cluster that was restored meanwhile it is then
-	// taken to be an index like any other.
+	// AnyGeneration indicates that the generation of Since is unknown. If the cluster has been
+	// restored in the meantime, Since.Index is then treated as an index of the current generation.
 	AnyGeneration bool
-	// Snapshot wants the state first: at once without Since, and otherwise when what follows Since is not known any more.
-	// Without it Watch fails then, with the reason INDEX_COMPACTED.
+	// Snapshot requests the current state before the events. With Since, a snapshot is sent only if
+	// the events after Since are no longer retained. Without Snapshot, Watch fails in that case
+	// with reason INDEX_COMPACTED.
 	Snapshot bool
 }
 
-// Update is a part of what happens.
+// Update is a batch of events, or part of a snapshot.
 type Update struct {
-	// Reset, when it is set, says that a snapshot begins, and why: all that was known before is void.
+	// Reset, if not zero, indicates that a snapshot starts, and why. Discard all earlier state.
 	Reset apiv1.WatchReset_Why
-	// Records are those of the snapshot. As long as Partial is set, more follow.
+	// Records are snapshot records. Partial indicates that more follow.
 	Records []*apiv1.WatchRecord
 	Partial bool
-	// Events are what happened, in the order of the log, all of their log indexes. There may be none: then the log has moved
-	// on without any that were wanted, or nothing happens at all. Pass over types that you do not know.
+	// Events are in log order, and the events of one log index are never split across updates.
+	// Events is empty if the log advanced without a matching event, or if nothing happened. Ignore
+	// event types that you do not know.
 	Events []*apiv1.Event
-	// Position is where to go on behind this. It is not set while Partial is.
+	// Position is where to resume after this update. It is not set if Partial is true.
 	Position Position
-	// ServedBy is the server that tells it.
+	// ServedBy is the server that sent the update.
 	ServedBy string
 }
 
-// Watch yields what happens, in the order of the log, as soon as a server has applied it. Each event that is wanted comes once,
-// also when the server that tells it is lost: another one goes on behind the last Position. Who reads too slowly is given a
-// snapshot again; so is, with Snapshot, who asks for what is not known any more.
+// Watch yields events in log order, as soon as a server has applied them. Each matching event is
+// delivered once: if the server fails, Watch resumes after the last [Position] on another one. A
+// reader that falls too far behind gets a new snapshot. With [WatchConfig.Snapshot], so does a
+// reader whose position is no longer retained.
 //
-// What is told was so at its index. It is not linearizable: a look-up may know already what an event says later.
+// An event describes the state at its log index. Watch is not linearizable: a lookup can show a
+// change before its event arrives.
 //
-// It goes on until the loop is left, ctx ends, or the client is closed, and then yields the error: that of ctx, ErrClosed,
-// ErrInvalid, ErrClusterMismatch, or an *Error with the reason INDEX_COMPACTED. While no server can be reached it tries again,
-// as long as Config.GiveUpAfter says. It may be looped over once at a time and begins anew each time.
+// Watch runs until the loop exits, or until it yields an error: the context's cause, [ErrClosed],
+// [ErrInvalid], [ErrClusterMismatch], or an [*Error] with reason INDEX_COMPACTED. While no server
+// is reachable, it retries for up to [Config.GiveUpAfter].
+//
+// Each loop over the sequence starts a new watch. Do not run two loops concurrently.
 func (c *Client) Watch(ctx context.Context, config WatchConfig) iter.Seq2[Update, error] {
 	return func(yield func(Update, error) bool) {
-		w := &watch{client: c, config: config, at: config.Since, yield: yield}
+		w := &watcher{client: c, config: config, position: config.Since, yield: yield}
 		w.run(ctx)
 	}
 }
 
-// watch is one loop over what happens.
-type watch struct {
-	client   *Client
-	config   WatchConfig
-	yield    func(Update, error) bool
-	each     func(*apiv1.Event) // unless it is nil, takes each event as soon as it comes, and updates have none
-	byMember bool               // the end of a member is enough to know of the ends of what it owned
-	wait     *backoff.ExponentialBackOff
+// watcher is the state of one loop over Client.Watch.
+type watcher struct {
+	client       *Client
+	config       WatchConfig
+	yield        func(Update, error) bool
+	onEvent      func(*apiv1.Event) // if set, receives each event on arrival, and updates carry none
+	endsByMember bool               // a member's end event replaces those of its placements
+	backoff      *backoff.ExponentialBackOff
 
-	at       *Position // nil before any is known
-	newest   uint64    // log index of the state that the server had when it told that
-	void     bool      // a snapshot has begun and is not whole
-	compact  int       // servers in a row that did not know what follows at
-	restored bool      // the cluster is in another generation
-	away     time.Time // since when no server could be reached
+	position         *Position // nil until the first one is known
+	newest           uint64    // the server's last applied index when it sent position
+	inSnapshot       bool      // a snapshot has started and is incomplete
+	compacted        int       // consecutive INDEX_COMPACTED errors
+	restored         bool      // the cluster has another generation than position
+	unreachableSince time.Time // zero if the last attempt reached a server
 }
 
-// run watches until the loop is left, or there is an error to yield.
-func (w *watch) run(ctx context.Context) {
-	w.wait = backoff.NewExponentialBackOff()
-	w.wait.InitialInterval, w.wait.MaxInterval = 20*time.Millisecond, 500*time.Millisecond
+// run watches until the caller's loop exits, or there is an error to yield.
+func (w *watcher) run(ctx context.Context) {
+	w.backoff = backoff.NewExponentialBackOff()
+	w.backoff.InitialInterval, w.backoff.MaxInterval = 20*time.Millisecond, 500*time.Millisecond
 	for {
-		err := w.stream(ctx)
+		err := w.readStream(ctx)
 		if err == nil {
-			return // the loop was left
+			return // the caller's loop exited
 		}
-		if err = w.pause(ctx, err); err != nil {
+		if err = w.waitToRetry(ctx, err); err != nil {
 			w.yield(Update{}, err)
 			return
 		}
 	}
 }
 
-// request asks for what follows. A snapshot in the place of what is not known any more is asked for when no server knows that.
-func (w *watch) request() *apiv1.WatchRequest {
-	req := &apiv1.WatchRequest{Kind: w.config.Kind, Prefix: w.config.Prefix, Member: string(w.config.Member), Types: w.config.Types, EndsByMember: w.byMember}
-	if w.at == nil || w.void {
-		req.Snapshot = w.config.Snapshot || w.void
+// request returns the request for the next stream. It requests a snapshot instead of compacted
+// events only once no server has those events.
+func (w *watcher) request() *apiv1.WatchRequest {
+	req := &apiv1.WatchRequest{Kind: w.config.Kind, Prefix: w.config.Prefix, Member: string(w.config.Member), Types: w.config.Types, EndsByMember: w.endsByMember}
+	if w.position == nil || w.inSnapshot {
+		req.Snapshot = w.config.Snapshot || w.inSnapshot
 		return req
 	}
-	if req.Since = &w.at.Index; !w.config.AnyGeneration || w.at != w.config.Since {
-		req.Generation = &w.at.Generation
+	if req.Since = &w.position.Index; !w.config.AnyGeneration || w.position != w.config.Since {
+		req.Generation = &w.position.Generation
 	}
-	req.Snapshot = w.config.Snapshot && w.nobodyKnows()
+	req.Snapshot = w.config.Snapshot && w.historyLost()
 	return req
 }
 
-// nobodyKnows says that every server was asked for what follows, or that none can know it.
-func (w *watch) nobodyKnows() bool {
-	return w.restored || w.compact >= 2*w.client.conn.followed.inUse()
+// historyLost reports whether the events after position are unavailable: every server was tried, or
+// the cluster was restored.
+func (w *watcher) historyLost() bool {
+	return w.restored || w.compacted >= 2*w.client.conn.endpoints.InUse()
 }
 
-// stream reads one stream. The error is nil when the loop was left.
-func (w *watch) stream(ctx context.Context) error {
+// readStream opens one stream and yields its updates. It returns nil if the caller's loop exited.
+func (w *watcher) readStream(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s, err := w.client.api.Watch(ctx, w.request())
 	if err != nil {
 		return err
 	}
-	var events []*apiv1.Event // of a log index that is not whole yet
+	var events []*apiv1.Event // buffered until their log index is complete
 	for {
 		m, err := s.Recv()
 		if err != nil {
 			return err
 		}
-		w.away, w.compact, w.restored = time.Time{}, 0, false
-		w.wait.Reset()
+		w.unreachableSince, w.compacted, w.restored = time.Time{}, 0, false
+		w.backoff.Reset()
 		if m.Reset_ != nil {
-			events, w.void = nil, true
+			events, w.inSnapshot = nil, true
 		}
-		if w.each == nil {
+		if w.onEvent == nil {
 			events = append(events, m.Events...)
 		} else {
 			for _, e := range m.Events {
-				w.each(e)
+				w.onEvent(e)
 			}
 		}
 		if m.Mark == nil && m.Reset_ == nil && len(m.Records) == 0 {
@@ -155,7 +165,7 @@ func (w *watch) stream(ctx context.Context) error {
 		if m.Mark != nil {
 			u.Events, u.ServedBy = events, m.Mark.ServedBy
 			u.Position = Position{Index: m.Mark.Index, Generation: m.Mark.Generation}
-			events, w.at, w.newest, w.void = nil, &u.Position, m.Mark.Newest, false
+			events, w.position, w.newest, w.inSnapshot = nil, &u.Position, m.Mark.Newest, false
 		}
 		if !w.yield(u, nil) {
 			return nil
@@ -163,8 +173,8 @@ func (w *watch) stream(ctx context.Context) error {
 	}
 }
 
-// pause waits before the next stream, unless there is to be none: it returns why.
-func (w *watch) pause(ctx context.Context, err error) error {
+// waitToRetry backs off after a stream failed with err. It returns an error if the watch must end.
+func (w *watcher) waitToRetry(ctx context.Context, err error) error {
 	conn := w.client.conn
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -174,30 +184,30 @@ func (w *watch) pause(ctx context.Context, err error) error {
 	}
 	var e *Error
 	switch {
-	case !errors.As(err, &e): // the end of a stream that has no end
+	case !errors.As(err, &e): // io.EOF: the server closed the stream
 	case e.Reason == apiv1.ReasonIndexCompacted:
-		if w.nobodyKnows() || !w.config.Snapshot && e.Metadata["generation"] != "" {
+		if w.historyLost() || !w.config.Snapshot && e.Metadata["generation"] != "" {
 			return err
 		}
-		w.compact, w.restored = w.compact+1, e.Metadata["generation"] != ""
+		w.compacted, w.restored = w.compacted+1, e.Metadata["generation"] != ""
 	case !e.isUnavailable() && !errors.Is(e, ErrOverloaded):
 		return err
 	}
 	if e == nil || e.Reason != apiv1.ReasonUnreachable {
-		w.away = time.Time{}
-	} else if w.away.IsZero() {
-		w.away = time.Now()
+		w.unreachableSince = time.Time{}
+	} else if w.unreachableSince.IsZero() {
+		w.unreachableSince = time.Now()
 	}
 	if e != nil {
 		conn.warnings.failed(apiv1.Placements_Watch_FullMethodName, e)
 	}
-	if conn.gaveUp(w.away) {
+	if conn.unreachableTooLong(w.unreachableSince) {
 		return err
 	}
 	select {
-	case <-time.After(w.wait.NextBackOff()):
+	case <-time.After(w.backoff.NextBackOff()):
 		return nil
-	case <-conn.probes.ctx.Done():
+	case <-conn.prober.ctx.Done():
 		return errClientClosed
 	case <-ctx.Done():
 		return context.Cause(ctx)

@@ -121,7 +121,7 @@ func TestRebalance_WhatBecomesOfAMove_IsTold(t *testing.T) {
 	}
 	for _, want := range []string{
 		"cart/0 to m2: not needed any more: so it is", "cart/2 to m2: refused: NO_ELIGIBLE_MEMBER  so it is", "cart/3 to m2: it could not be given it any more, so m3 was",
-		"cart/4 to m2: still on its way: move of cart/4 goes on, waiting for m1 to stop it",
+		"cart/4 to m2: still on its way: move of cart/4 is still in progress, waiting for m1 to stop it",
 		"moved 5 of 10 in ", "; 1 went elsewhere; 2 not needed any more; 1 still on their way; 1 refused\n",
 	} {
 		if !strings.Contains(said, want) {

@@ -1,0 +1,88 @@
+package lookupclient
+
+import (
+	"context"
+	"sync"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+)
+
+// lookupCache serves lookups from a cache. It deduplicates concurrent misses, and runs a watch that
+// invalidates entries. Nothing is cached before the watch has started, and the cache is bypassed
+// while the watch is out of sync.
+type lookupCache struct {
+	client  *Client
+	entries *cache
+	watcher *cacheWatcher
+	flights flightGroup
+
+	ctx     context.Context // for the watch
+	cancel  context.CancelFunc
+	mu      sync.Mutex
+	started bool
+	closed  bool
+	done    chan struct{} // closed when the watch has ended
+}
+
+func newLookupCache(c *Client, limit int) *lookupCache {
+	r := &lookupCache{client: c, entries: newCache(limit), done: make(chan struct{}), flights: flightGroup{inFlight: map[placement.Identity]*flight{}}}
+	r.watcher = newCacheWatcher(c, r.entries)
+	r.ctx, r.cancel = context.WithCancel(context.Background())
+	return r
+}
+
+// start starts the watch on first use.
+func (r *lookupCache) start() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.started || r.closed {
+		return
+	}
+	r.started = true
+	go func() {
+		defer close(r.done)
+		r.watcher.run(r.ctx)
+	}()
+}
+
+// close stops the watch and waits for it.
+func (r *lookupCache) close() {
+	r.mu.Lock()
+	r.closed = true
+	started := r.started
+	r.mu.Unlock()
+	r.cancel()
+	if started {
+		<-r.done
+	}
+}
+
+// lookup returns the cached placement of id, or fetches it from a server.
+func (r *lookupCache) lookup(ctx context.Context, id placement.Identity) (Placement, error) {
+	if r.watcher.fresh() && !r.client.conn.closed.Load() && ctx.Err() == nil {
+		if p, ok := r.entries.get(id); ok {
+			return p, nil
+		}
+	}
+	r.start()
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, r.client.conn.config.Timeout)
+		defer cancel()
+	}
+	return r.flights.do(ctx, id, func() (Placement, error) {
+		return r.client.lookupRemote(ctx, &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key})
+	})
+}
+
+// put caches the result of a call.
+func (r *lookupCache) put(p Placement) {
+	r.start()
+	r.entries.put(p)
+}
+
+func (r *lookupCache) forget(id placement.Identity, epoch placement.Epoch) {
+	r.entries.remove(id, epoch)
+	r.flights.forget(id)
+}

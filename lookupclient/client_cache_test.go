@@ -1,0 +1,334 @@
+package lookupclient_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/placement"
+)
+
+// caching returns a client with a cache on a host of its own, whose watch has begun.
+func (w *world) caching(host string, change func(*lookupclient.Config)) *lookupclient.Client {
+	w.t.Helper()
+	config := lookupclient.Config{Timeout: 10 * time.Second, Cache: 100}
+	for _, s := range w.c.Servers {
+		config.Servers = append(config.Servers, s.Host+":7420")
+	}
+	h := w.c.Network.Host(host)
+	config.Dial = func(ctx context.Context, a string) (net.Conn, error) { return h.Dial(ctx, a) }
+	if change != nil {
+		change(&config)
+	}
+	c, err := lookupclient.Open(config)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.clients = append(w.clients, c)
+	_, _ = c.Lookup(context.Background(), placement.Identity{Kind: "cart", Key: "nobody"})
+	time.Sleep(time.Second)
+	return c
+}
+
+// lookup looks up what is placed.
+func lookup(t *testing.T, c *lookupclient.Client, id placement.Identity) lookupclient.Placement {
+	t.Helper()
+	p, err := c.Lookup(context.Background(), id)
+	if err != nil {
+		t.Fatalf("lookup of %v: %v", id, err)
+	}
+	return p
+}
+
+func TestCache_Lookup_AnswersUntilItEnds(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, w *world) {
+		w.member("m", nil)
+		c, other := w.caching("client", nil), w.client("other")
+		ctx := context.Background()
+		if _, _, err := other.Place(ctx, cart(1)); err != nil {
+			t.Fatal(err)
+		}
+		requestedAt := lookup(t, c, cart(1))
+		p := lookup(t, c, cart(1))
+		if requestedAt.Cached || requestedAt.Level == lookupclient.Stale || !p.Cached || p.Level != lookupclient.Stale || p.Age >= 0 || p.Epoch != requestedAt.Epoch ||
+			p.Member != "m" || p.Address != "m:9000" || p.Index != requestedAt.Index {
+			t.Errorf("asked for: %+v; remembered: %+v", requestedAt, p)
+		}
+		if q, err := c.LookupAt(ctx, cart(1), lookupclient.Read{}); err != nil || q.Cached {
+			t.Errorf("LookupAt: %+v, %v", q, err)
+		}
+		if err := other.Remove(ctx, cart(1), 0, nil); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(100 * time.Millisecond) // a server tells it
+		if q, err := c.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
+			t.Errorf("what was removed: %+v, %v", q, err)
+		}
+		placed, _, err := c.Place(ctx, cart(1))
+		if err != nil || placed.Cached {
+			t.Fatalf("placed: %+v, %v", placed, err)
+		}
+		if q := lookup(t, c, cart(1)); !q.Cached || q.Epoch != placed.Epoch || q.Epoch <= p.Epoch {
+			t.Errorf("what was placed: %+v", q)
+		}
+		if _, err := c.PlaceAll(ctx, carts(10)); err != nil {
+			t.Fatal(err)
+		}
+		if q := lookup(t, c, cart(9)); !q.Cached {
+			t.Errorf("what PlaceAll placed: %+v", q)
+		}
+		c.Forget(cart(9), lookup(t, c, cart(9)).Epoch-1)
+		if q := lookup(t, c, cart(9)); !q.Cached {
+			t.Errorf("another epoch was met: %+v", q)
+		}
+		c.Forget(cart(9), lookup(t, c, cart(9)).Epoch)
+		if q := lookup(t, c, cart(9)); q.Cached {
+			t.Errorf("forgotten: %+v", q)
+		}
+		_ = c.Close()
+		if _, err := c.Lookup(ctx, cart(9)); !errors.Is(err, lookupclient.ErrClosed) {
+			t.Errorf("after Close: %v", err)
+		}
+	})
+}
+
+// PlaceAll answers when everything is settled. What has ended by then is not remembered.
+func TestCache_EndsDuringPlaceAll_IsNotRemembered(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, w *world) {
+		short, slow := cart(1), cart(2)
+		w.member("m", func(c *lookupclient.MemberConfig) {
+			c.Kinds["cart"] = lookupclient.Kind{
+				Activate: func(_ context.Context, a *lookupclient.Activation) error {
+					if a.Identity == slow {
+						time.Sleep(2 * time.Second)
+					}
+					return nil
+				},
+				Run: func(a *lookupclient.Activation) {
+					if a.Identity == short {
+						time.Sleep(500 * time.Millisecond)
+						return
+					}
+					<-a.Context().Done()
+				},
+			}
+		})
+		c := w.caching("client", nil)
+		results, err := c.PlaceAll(t.Context(), []placement.Identity{short, slow})
+		if err != nil || results[0].Err != nil || results[1].Err != nil || results[0].Placement.Index >= results[1].Placement.Index {
+			t.Fatalf("%+v, %v", results, err)
+		}
+		time.Sleep(100 * time.Millisecond)
+		if p, err := c.Lookup(t.Context(), short); !errors.Is(err, lookupclient.ErrNotPlaced) {
+			t.Errorf("what has ended: %+v, %v", p, err)
+		}
+		if p := lookup(t, c, slow); !p.Cached {
+			t.Errorf("what lasts: %+v", p)
+		}
+	})
+}
+
+// When a member ends, in order or not, what is remembered of it is gone.
+func TestCache_MemberEnds_ItsPlacementsAreGone(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, w *world) {
+		c := w.caching("client", nil)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		for _, end := range []func(*lookupclient.Member){
+			func(m *lookupclient.Member) { _ = m.Leave(ctx) },
+			func(m *lookupclient.Member) { m.Close(); time.Sleep(10 * time.Second) },
+		} {
+			m := w.member("m", nil)
+			if _, err := c.PlaceAll(ctx, carts(50)); err != nil {
+				t.Fatal(err)
+			}
+			for _, id := range carts(50) {
+				if p := lookup(t, c, id); !p.Cached {
+					t.Fatalf("it is not remembered: %+v", p)
+				}
+			}
+			end(m)
+			time.Sleep(100 * time.Millisecond)
+			for _, id := range carts(50) {
+				if p, err := c.Lookup(ctx, id); !errors.Is(err, lookupclient.ErrNotPlaced) {
+					t.Fatalf("of a member that ended: %+v, %v", p, err)
+				}
+			}
+		}
+	})
+}
+
+// A client that hears of nothing any more does not answer from its cache; what has ended meanwhile it never does again.
+func TestCache_CutOff_IsNotAskedAndCatchesUp(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, w *world) {
+		w.member("m", nil)
+		c, other := w.caching("client", nil), w.client("other")
+		ctx := context.Background()
+		if _, err := c.PlaceAll(ctx, carts(2)); err != nil {
+			t.Fatal(err)
+		}
+		removed, kept := lookup(t, c, cart(0)), lookup(t, c, cart(1))
+		w.isolate("client", true)
+		if err := other.Remove(ctx, cart(0), 0, nil); err != nil {
+			t.Fatal(err)
+		}
+		if p := lookup(t, c, cart(0)); p.Epoch != removed.Epoch {
+			t.Errorf("a client that is cut off: %+v", p)
+		}
+		time.Sleep(9 * time.Second)
+		short, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		if p, err := c.Lookup(short, cart(1)); !errors.Is(err, lookupclient.ErrUnavailable) {
+			t.Errorf("a client that is cut off for 9s: %+v, %v", p, err)
+		}
+		w.isolate("client", false)
+		until(t, "the cache is asked again", func() bool {
+			p, err := c.Lookup(ctx, cart(0))
+			if err == nil {
+				t.Fatalf("it answers what was removed: %+v", p)
+			}
+			p, err = c.Lookup(ctx, cart(1))
+			return err == nil && p.Cached && p.Epoch == kept.Epoch
+		})
+	})
+}
+
+// A client that was cut off while much ended does not answer from its cache before it has heard of all that.
+func TestCache_CutOffWhileMuchEnds_IsNotAskedBeforeItHasCaughtUp(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	bubble(t, 3, func(t *testing.T, w *world) {
+		w.member("m", nil)
+		const many = 1000
+		c, other := w.caching("client", func(c *lookupclient.Config) { c.Cache = 100 * many }), w.client("other")
+		ctx := context.Background()
+		if _, err := c.PlaceAll(ctx, carts(many+1)); err != nil {
+			t.Fatal(err)
+		}
+		kept := lookup(t, c, cart(many))
+		w.isolate("client", true)
+		for _, s := range w.c.Servers { // what ended takes several ways there and back
+			w.c.Network.Delay(s.Host, "client", 20*time.Millisecond)
+			w.c.Network.Delay("client", s.Host, 20*time.Millisecond)
+		}
+		var all sync.WaitGroup
+		for n := range many {
+			all.Go(func() {
+				if err := other.Remove(ctx, cart(n), 0, nil); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		all.Wait()
+		time.Sleep(10 * time.Second)
+		w.isolate("client", false)
+		until(t, "the cache is asked again", func() bool {
+			if p, err := c.Lookup(ctx, cart(many-1)); err == nil {
+				t.Fatalf("it answers what was removed: %+v", p)
+			}
+			p, err := c.Lookup(ctx, cart(many))
+			return err == nil && p.Cached && p.Epoch == kept.Epoch
+		})
+	})
+}
+
+// The server that tells what ends is cut off from the client without a word: another one goes on behind what was told.
+func TestCache_ServerFallsSilent_AnotherTells(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	bubble(t, 3, func(t *testing.T, w *world) {
+		w.member("m", nil)
+		c, other := w.caching("client", nil), w.client("other")
+		ctx := context.Background()
+		for _, s := range w.c.Servers {
+			p, _, err := c.Place(ctx, cart(1))
+			if err != nil {
+				t.Fatal(err)
+			}
+			w.c.Network.Isolate("client", true, s.Host)
+			if err := other.Remove(ctx, cart(1), 0, nil); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(9 * time.Second)
+			if q, err := c.Lookup(ctx, cart(1)); err == nil {
+				t.Errorf("without %s: %+v, %v; it was placed as %+v", s.Name, q, err, p)
+			}
+			w.c.Network.Isolate("client", false, s.Host)
+			time.Sleep(20 * time.Second)
+		}
+	})
+}
+
+// The server that tells what ends is cut off from the others, together with the client: what it goes on saying is of a state that has no future.
+func TestCache_CutOffWithAServer_IsNotAsked(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	bubble(t, 3, func(t *testing.T, w *world) {
+		w.member("m", nil)
+		c, other := w.caching("client", nil), w.client("other")
+		if _, _, err := other.Place(t.Context(), cart(1)); err != nil {
+			t.Fatal(err)
+		}
+		lookup(t, c, cart(1))
+		alone := w.c.Others(w.c.Leader(nil))[0]
+		for _, s := range w.c.Servers {
+			if s != alone {
+				w.c.Network.Isolate("client", true, s.Host)
+				w.c.Network.Isolate(alone.Host, true, s.Host)
+			}
+		}
+		if err := other.Remove(t.Context(), cart(1), 0, nil); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(20 * time.Second) // an election timeout, then what the server lets its watchers wait, and watchSilence
+		for range 60 {
+			short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			if p, err := c.Lookup(short, cart(1)); !errors.Is(err, lookupclient.ErrUnavailable) {
+				t.Fatalf("removed: %+v, %v", p, err)
+			}
+			cancel()
+			time.Sleep(time.Second)
+		}
+	})
+}
+
+// Who has moved or removed an identity is not answered from before that, also when the server that tells what ends is cut off.
+func TestCache_OwnMoveAndRemove_AreSeen(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, w *world) {
+		w.member("a", nil)
+		w.member("b", nil)
+		c, ctx := w.caching("client", nil), t.Context()
+		for _, s := range w.c.Servers {
+			placed, _, err := c.Place(ctx, cart(1))
+			if err != nil {
+				t.Fatal(err)
+			}
+			w.c.Network.Isolate("client", true, s.Host)
+			to := placement.MemberID("a")
+			if placed.Member == "a" {
+				to = "b"
+			}
+			if _, err := c.Move(ctx, lookupclient.MoveRequest{Identity: cart(1), To: to}); err != nil {
+				t.Fatal(err)
+			}
+			if p := lookup(t, c, cart(1)); p.Member != to {
+				t.Errorf("without %s: moved to %s: %+v", s.Name, to, p)
+			}
+			if err := c.Remove(ctx, cart(1), 0, nil); err != nil {
+				t.Fatal(err)
+			}
+			if p, err := c.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
+				t.Errorf("without %s: removed: %+v, %v", s.Name, p, err)
+			}
+			w.c.Network.Isolate("client", false, s.Host)
+			time.Sleep(20 * time.Second)
+		}
+	})
+}

@@ -1,0 +1,81 @@
+package lookupclient_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/raftnode"
+)
+
+// The member that an identity is moved to ends before it confirms. The move ends with it, also when the caller has asked again meanwhile, as Client.Move does
+// every second: the caller is told so, and the next Place gives the identity an owner.
+func TestMove_MemberDiesBeforeItConfirms_IsOver(t *testing.T) {
+	for _, requestedAt := range []bool{false, true} { // again before the member ends
+		bubbleWith(t, 3, func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }, func(t *testing.T, w *world) {
+			w.member("a", nil)
+			c := w.client("client")
+			if _, _, err := c.Place(t.Context(), cart(1)); err != nil {
+				t.Fatal(err)
+			}
+			began := make(chan struct{})
+			var once sync.Once
+			b := w.member("b", func(m *lookupclient.MemberConfig) {
+				m.Kinds["cart"] = lookupclient.Kind{Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
+					once.Do(func() { close(began) })
+					<-ctx.Done()
+					return ctx.Err()
+				}}
+			})
+			go func() {
+				<-began
+				if requestedAt {
+					time.Sleep(2500 * time.Millisecond)
+				}
+				b.Close()
+			}()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			p, err := c.Move(ctx, lookupclient.MoveRequest{Identity: cart(1), To: "b", OnWaiting: func(what string) { t.Log(what) }})
+			if !errors.Is(err, lookupclient.ErrFenced) || !strings.Contains(err.Error(), "not placed any more") {
+				t.Errorf("asked again: %t: moved: %+v, %v", requestedAt, p, err)
+			}
+			if p, created, err := c.Place(ctx, cart(1)); err != nil || !created || p.Member != "a" {
+				t.Errorf("asked again: %t: placed afterwards: %+v, created: %t, %v", requestedAt, p, created, err)
+			}
+		})
+	}
+}
+
+// Nobody can activate what is moved: the caller is told why, also when that takes longer than one call.
+func TestMove_ActivateFailsLate_SaysWhy(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, w *world) {
+		w.member("a", func(m *lookupclient.MemberConfig) {
+			var n int
+			m.Kinds["cart"] = lookupclient.Kind{Activate: func(context.Context, *lookupclient.Activation) error {
+				if n++; n > 1 {
+					return errors.New("no room")
+				}
+				return nil
+			}}
+		})
+		c := w.client("client")
+		if _, _, err := c.Place(t.Context(), cart(1)); err != nil {
+			t.Fatal(err)
+		}
+		w.member("b", func(m *lookupclient.MemberConfig) {
+			m.Kinds["cart"] = lookupclient.Kind{Activate: func(context.Context, *lookupclient.Activation) error {
+				time.Sleep(2500 * time.Millisecond)
+				return errors.New("no database")
+			}}
+		})
+		_, err := c.Move(t.Context(), lookupclient.MoveRequest{Identity: cart(1), To: "b"})
+		if !errors.Is(err, lookupclient.ErrNoMember) || !strings.Contains(err.Error(), "no database") {
+			t.Errorf("moved: %v", err)
+		}
+	})
+}

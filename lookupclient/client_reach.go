@@ -1,0 +1,85 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/berth/berth/placement"
+)
+
+// ErrGone indicates that the owner is not at the placement's address, or has another epoch. The
+// function passed to [Client.Reach] returns it, possibly wrapped, if the request is safe to retry.
+var ErrGone = errors.New("the owner is gone")
+
+// reachTimeout is the minimum timeout of Reach if its context has no deadline. It covers the expiry
+// of a member's default lease, and the new placement that follows.
+const reachTimeout = 15 * time.Second
+
+// ReachError is returned by [Client.Reach] when it gives up on reaching an owner.
+type ReachError struct {
+	// Placement is the last placement that was tried.
+	Placement Placement
+	// Attempts is the number of attempts.
+	Attempts int
+	// Err is the error of the last attempt, and wraps [ErrGone]. If Reach gave up because its
+	// context was done, Err also wraps the context's cause.
+	Err error
+}
+
+func (e *ReachError) Error() string {
+	return fmt.Sprintf("reach %v: gave up after %d attempts, the last on %s at %s: %v", e.Placement.Identity, e.Attempts, e.Placement.Member, e.Placement.Address, e.Err)
+}
+
+// Unwrap returns Err.
+func (e *ReachError) Unwrap() error { return e.Err }
+
+// Reach resolves the owner of id and calls f with it, placing id first if it has no owner. f makes
+// the request to the owner, and must send the epoch with it.
+//
+// If f returns an error that wraps [ErrGone], Reach invalidates the cached placement, backs off,
+// and starts over. It makes up to [Config.Attempts] attempts, until ctx is done. If ctx has no
+// deadline, the timeout is 15s or [Config.Timeout], whichever is longer. A dead owner remains the
+// owner until its lease expires, which takes up to 6.25s with the default member TTL.
+//
+// The context passed to f covers all attempts. f may set a shorter timeout for one attempt; only f
+// knows whether a request that timed out is safe to retry.
+//
+// Reach returns a [*ReachError] if it gives up. Other errors from f, Lookup and Place are returned
+// unchanged.
+func (c *Client) Reach(ctx context.Context, id placement.Identity, f func(ctx context.Context, p Placement) error) error {
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, max(reachTimeout, c.conn.config.Timeout))
+		defer cancel()
+	}
+	policy := newBackoffPolicy()
+	for attempts := 1; ; attempts++ {
+		p, err := c.Lookup(ctx, id)
+		if errors.Is(err, ErrNotPlaced) {
+			p, err = c.ensurePlaced(ctx, id)
+		}
+		if err != nil {
+			return err
+		}
+		if err = f(ctx, p); !errors.Is(err, ErrGone) {
+			return err
+		}
+		c.Forget(id, p.Epoch)
+		c.conn.warnings.warn("could not reach the owner", "", "identity", id.String(), "member", string(p.Member), "address", p.Address, "error", err)
+		if h := c.conn.config.Hooks.Gone; h != nil {
+			h(p)
+		}
+		if limit := c.conn.config.Attempts; limit > 0 && attempts == limit {
+			return &ReachError{p, attempts, err}
+		}
+		select {
+		case <-time.After(policy.normal.NextBackOff()):
+		case <-c.conn.prober.ctx.Done():
+			return errClientClosed
+		case <-ctx.Done():
+			return &ReachError{p, attempts, fmt.Errorf("%w; %w", err, context.Cause(ctx))}
+		}
+	}
+}

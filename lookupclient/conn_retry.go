@@ -1,0 +1,259 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"time"
+
+	"github.com/cenkalti/backoff/v5"
+	"github.com/oklog/ulid/v2"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+// Initial and maximum backoff between attempts. An overloaded cluster gets a longer backoff,
+// because retries would otherwise keep it overloaded.
+const (
+	backoffFirst, backoffMax       = 20 * time.Millisecond, 500 * time.Millisecond
+	overloadedFirst, overloadedMax = 100 * time.Millisecond, 2 * time.Second
+	// retryHintMax caps a server's retry hint. The hint of an overloaded server is capped at
+	// overloadedMax.
+	retryHintMax = 200 * time.Millisecond
+)
+
+// backoffPolicy computes the delays between the attempts of one call. Delays grow by a factor of
+// 1.5 and have 50% jitter, so that calls that failed together do not retry together.
+type backoffPolicy struct{ normal, overloaded *backoff.ExponentialBackOff }
+
+func newBackoffPolicy() backoffPolicy {
+	p := backoffPolicy{backoff.NewExponentialBackOff(), backoff.NewExponentialBackOff()}
+	p.normal.InitialInterval, p.normal.MaxInterval = backoffFirst, backoffMax
+	p.overloaded.InitialInterval, p.overloaded.MaxInterval = overloadedFirst, overloadedMax
+	return p
+}
+
+// next returns the delay after error e. It is at least the server's retry hint, with 25% jitter.
+func (p backoffPolicy) next(e *Error) time.Duration {
+	b, hintMax := p.normal, retryHintMax
+	if errors.Is(e, ErrOverloaded) && apiv1.LateIndex(e.Metadata) == 0 {
+		b, hintMax = p.overloaded, overloadedMax
+	}
+	requestedAt := min(e.RetryAfter, hintMax)
+	if requestedAt > 0 {
+		requestedAt = requestedAt*3/4 + rand.N(requestedAt/2+1)
+	}
+	return max(b.NextBackOff(), requestedAt)
+}
+
+// readResponse is a response that carries a log index.
+type readResponse interface{ GetRead() *apiv1.Read }
+
+// writesWithoutRequestID are the calls that change state but carry no request ID.
+var writesWithoutRequestID = map[string]bool{
+	apiv1.Members_ExpireMember_FullMethodName:       true,
+	apiv1.Cluster_RemoveServer_FullMethodName:       true,
+	apiv1.Cluster_TransferLeadership_FullMethodName: true,
+}
+
+// Invoke makes a unary call, with retries. If a write has no request ID, Invoke sends a copy with a
+// new one, so args can be reused. Do not modify responses: those of batched lookups share memory.
+func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	if c.tracing == nil {
+		return c.call(ctx, method, args, reply, opts...)
+	}
+	return c.tracing.call(ctx, method, args, reply, func(ctx context.Context) error { return c.call(ctx, method, args, reply, opts...) })
+}
+
+// call makes a call, batching it if it is an eligible lookup.
+func (c *Conn) call(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	req, isLookup := args.(*apiv1.LookupRequest)
+	if response, ok := reply.(*apiv1.LookupResponse); ok && isLookup && c.batcher.eligible(ctx, req, opts) {
+		return c.batcher.lookup(ctx, req, response, func(ctx context.Context) error { return c.invoke(ctx, method, args, reply, opts...) })
+	}
+	return c.invoke(ctx, method, args, reply, opts...)
+}
+
+func (c *Conn) invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.config.Timeout)
+		defer cancel()
+	}
+	req, hasID := args.(apiv1.Retried)
+	if hasID {
+		req = c.withRequestID(ctx, req)
+		args = req
+	}
+	x := &retrier{
+		conn: c, method: method, req: req, idempotent: hasID || apiv1.Repeatable(args), isWrite: hasID || writesWithoutRequestID[method], backoff: newBackoffPolicy(),
+	}
+	begin := time.Now()
+	err := x.run(ctx, func() (metadata.MD, error) {
+		return c.attempt(ctx, x.attempts == c.config.Attempts, method, args, reply, opts)
+	})
+	if err == nil {
+		c.observeIndex(reply)
+	}
+	if h := c.config.Hooks.Call; h != nil {
+		call := Call{Method: method, Attempts: x.attempts, Err: err, Took: time.Since(begin)}
+		c.runCallback(ctx, func() { h(call) })
+	}
+	return err
+}
+
+// withRequestID returns a copy of a write. If the write has no request ID, the copy gets one, along
+// with the log index that is known before the first attempt. Retries modify only the copy, because
+// the caller may reuse its request for another write.
+func (c *Conn) withRequestID(ctx context.Context, req apiv1.Retried) apiv1.Retried {
+	req = proto.CloneOf(req)
+	if r := apiv1.RetryOf(req); r.RequestId == "" {
+		r.RequestId, r.KnownIndex = ulid.Make().String(), c.freshIndex(ctx)
+	}
+	return req
+}
+
+// retrier retries one call for as long as that is safe, useful and within the configured limits.
+type retrier struct {
+	conn       *Conn
+	method     string
+	req        apiv1.Retried // nil if the call has no request ID
+	idempotent bool          // it may be retried after an unknown outcome
+	isWrite    bool
+	backoff    backoffPolicy
+
+	attempts         int
+	last             *Error    // the error to return if there is no further attempt
+	unreachableSince time.Time // zero if the last attempt reached a server
+}
+
+// run calls attempt until it succeeds or should not be retried.
+func (x *retrier) run(ctx context.Context, attempt func() (metadata.MD, error)) error {
+	c := x.conn
+	for {
+		if c.closed.Load() {
+			return x.closedError()
+		}
+		x.attempts++
+		header, err := attempt()
+		if _, mismatch := c.checkClusterID(header); mismatch != nil && err == nil {
+			err = mismatch
+		}
+		if len(header) > 0 {
+			c.endpoints.MaybeRefresh()
+		}
+		if err == nil {
+			return nil
+		}
+		if c.closed.Load() && (!x.isWrite || !maybeSent(err)) {
+			return x.closedError()
+		}
+		e := c.classify(ctx, err, x.isWrite)
+		x.recordFailure(ctx, e)
+		if !x.shouldRetry(ctx, e) {
+			if e.retryable(true, x.isWrite) { // otherwise the error is final, whatever the state of ctx
+				x.last.withContextErr(ctx)
+			}
+			return x.last
+		}
+		if h := c.config.Hooks.Retry; h != nil {
+			c.runCallback(ctx, func() { h(e.Reason) })
+		}
+		if x.req != nil {
+			x.updateRequest(e)
+		}
+		select {
+		case <-time.After(x.backoff.next(e)):
+		case <-c.prober.ctx.Done(): // the client is closed
+		case <-ctx.Done():
+			return x.last.withContextErr(ctx)
+		}
+	}
+}
+
+// updateRequest prepares the request for a retry after error e. It sets Again once an attempt may
+// have been applied. Until then, the request's known index may advance.
+func (x *retrier) updateRequest(e *Error) {
+	r := x.req.GetRetry()
+	if r.Again = r.Again || isUnknown(e); r.Again {
+		return
+	}
+	r.KnownIndex = max(r.KnownIndex, apiv1.LateIndex(e.Metadata))
+}
+
+// closedError returns the error for a client that was closed between attempts, or during an attempt
+// that cannot have changed anything.
+func (x *retrier) closedError() error {
+	if x.last != nil && isUnknown(x.last) {
+		return x.last
+	}
+	return errClientClosed
+}
+
+// recordFailure records the error of an attempt. An earlier unknown outcome is kept unless this
+// attempt is conclusive. An earlier error is also kept if this attempt was merely interrupted by
+// ctx, which is less informative.
+func (x *retrier) recordFailure(ctx context.Context, e *Error) {
+	x.conn.runCallback(ctx, func() { x.conn.warnings.failed(x.method, e) })
+	if x.last == nil || !isUnknown(x.last) && !e.interrupted(ctx) || e.conclusive() {
+		x.last = e
+	}
+	x.last.Attempts, x.last.LastReason = x.attempts, e.Reason
+	if e.Reason != apiv1.ReasonUnreachable {
+		x.unreachableSince = time.Time{}
+	} else if x.unreachableSince.IsZero() {
+		x.unreachableSince = time.Now()
+	}
+}
+
+// shouldRetry reports whether to make another attempt after error e.
+func (x *retrier) shouldRetry(ctx context.Context, e *Error) bool {
+	c := x.conn
+	if !e.retryable(x.idempotent, x.isWrite) || ctx.Err() != nil || c.unreachableTooLong(x.unreachableSince) || c.closed.Load() {
+		return false
+	}
+	return c.config.Attempts == 0 || x.attempts < c.config.Attempts
+}
+
+// unreachableTooLong reports whether no server has been reachable for Config.GiveUpAfter.
+func (c *Conn) unreachableTooLong(since time.Time) bool {
+	return !since.IsZero() && c.config.GiveUpAfter > 0 && time.Since(since) >= c.config.GiveUpAfter
+}
+
+func isUnknown(e *Error) bool { return e.Reason == apiv1.ReasonOutcomeUnknown }
+
+func (e *Error) isUnavailable() bool { return errors.Is(e, ErrUnavailable) }
+
+// interrupted reports whether e only indicates that ctx was done while a server had the call, and
+// that nothing was changed.
+func (e *Error) interrupted(ctx context.Context) bool {
+	return ctx.Err() != nil && e.Reason == apiv1.ReasonUnreachable && status.FromContextError(ctx.Err()).Code() == status.Code(e.err) && maybeSent(e.err)
+}
+
+// conclusive reports whether e also settles the outcome of earlier attempts. That is so if the
+// request reached the state machine, which recognizes it by its request ID. A request that failed
+// on an outdated, corrupt or faulty server did not get that far.
+func (e *Error) conclusive() bool {
+	switch e.Reason {
+	case apiv1.ReasonInternal, apiv1.ReasonCorrupt, apiv1.ReasonUnsupportedVersion, apiv1.ReasonUnauthenticated, apiv1.ReasonPermissionDenied:
+		return false
+	}
+	return !e.isUnavailable() && !errors.Is(e, ErrOverloaded) && !errors.Is(e, ErrClusterMismatch)
+}
+
+// retryable reports whether a call that failed with e may be retried.
+func (e *Error) retryable(idempotent, isWrite bool) bool {
+	switch {
+	case e.isUnavailable(), errors.Is(e, ErrOverloaded):
+		return true
+	case isUnknown(e):
+		return idempotent && e.Metadata["forgotten"] == ""
+	case errors.Is(e, ErrUnsettled):
+		return !isWrite
+	}
+	return false
+}

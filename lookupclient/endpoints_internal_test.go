@@ -1,0 +1,81 @@
+package lookupclient
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+// What is learned is bounded, without what was given and what leads nowhere, and as of the newest index.
+func TestFollowed_Take_NewestAndFew(t *testing.T) {
+	told := 0
+	f := newEndpointSet(Config{Servers: []string{"s1:7420"}})
+	f.onChange = func() { told++ }
+	f.Update(nil)
+	f.Update(&apiv1.Servers{Index: 9})
+	f.Update(&apiv1.Servers{Index: 7, Addresses: []string{"s1:7420", "s2:7420", "s2:7420", ":7420", "0.0.0.0:7420", "[::]:7420", "s3", "s3:", ""}})
+	if got := f.Discovered(); !slices.Equal(got, []string{"s2:7420"}) || told != 1 {
+		t.Errorf("learned %v, told %d times", got, told)
+	}
+	f.Update(&apiv1.Servers{Index: 6, Addresses: []string{"old:7420"}})
+	f.Update(&apiv1.Servers{Index: 8, Addresses: []string{"s1:7420", "s2:7420"}})
+	if got := f.Discovered(); !slices.Equal(got, []string{"s2:7420"}) || told != 1 {
+		t.Errorf("learned %v, told %d times", got, told)
+	}
+	many := []string{"s1:7420"}
+	for i := range 100 {
+		many = append(many, fmt.Sprintf("t%d:7420", i))
+	}
+	f.Update(&apiv1.Servers{Index: 9, Addresses: many})
+	if got := f.All(); len(got) != 1+discoveredMax || told != 2 {
+		t.Errorf("knows %v, told %d times", got, told)
+	}
+	if f.SkipForeign("s1:7420") || !f.SkipForeign("t3:7420") || f.SkipForeign("s2:7420") || len(f.Discovered()) != discoveredMax-1 {
+		t.Errorf("knows %v", f.Discovered())
+	}
+	f.Update(&apiv1.Servers{Index: 10, Addresses: []string{"t3:7420"}})
+	if got := f.Discovered(); len(got) != 0 {
+		t.Errorf("%v is of another cluster still", got)
+	}
+	f.Update(&apiv1.Servers{Index: 11, Addresses: []string{"t4:7420"}})
+	f.Update(&apiv1.Servers{Index: 12, Addresses: []string{"t3:7420"}})
+	if got := f.Discovered(); !slices.Equal(got, []string{"t3:7420"}) {
+		t.Errorf("learned %v, one that came back", got)
+	}
+
+	only := newEndpointSet(Config{Servers: []string{"s1:7420"}, ServersOnly: true})
+	only.Update(&apiv1.Servers{Index: 7, Addresses: []string{"s2:7420"}})
+	if got := only.All(); len(got) != 1 {
+		t.Errorf("learned %v, which is not wanted", got)
+	}
+}
+
+// Another cluster at an address that was given is passed over as long as the cluster has said that its own server there was replaced.
+func TestFollowed_Leave_GivenServerWasReplaced_IsPassedOver(t *testing.T) {
+	told := 0
+	f := newEndpointSet(Config{Servers: []string{"s1:7420", "outside:7420"}})
+	f.onChange = func() { told++ }
+	for i, step := range []struct {
+		servers []string
+		passed  bool
+		told    int // by the list, and when the address is left
+	}{
+		{[]string{"s2:7420"}, false, 1},            // the cluster has never said that it has the first
+		{[]string{"s1:7420", "s2:7420"}, false, 0}, // now it has
+		{[]string{"s2:7420"}, true, 2},
+		{[]string{"s2:7420", "s3:7420"}, true, 1}, // it is left still
+		{[]string{"s1:7420", "s2:7420", "s3:7420"}, false, 1},
+	} {
+		before := told
+		f.Update(&apiv1.Servers{Index: uint64(i), Addresses: step.servers})
+		passed, own := f.SkipForeign("s1:7420"), 2
+		if passed {
+			own = 1
+		}
+		if passed != step.passed || told-before != step.told || len(f.usableConfigured()) != own || f.SkipForeign("outside:7420") {
+			t.Errorf("step %d: passed over: %t, told %d times, of the given there are %v", i, passed, told-before, f.usableConfigured())
+		}
+	}
+}

@@ -1,0 +1,89 @@
+package lookupclient_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+// Whatever a call was doing when its context ended, its error says that it did, beside what became of the call. An answer stays one.
+func TestClient_ContextEnds_ErrorSaysSo(t *testing.T) {
+	lookup := func(ctx context.Context, c *lookupclient.Client) error {
+		_, err := c.Lookup(ctx, cart(1))
+		return err
+	}
+	place := func(ctx context.Context, c *lookupclient.Client) error {
+		_, _, err := c.Place(ctx, cart(1))
+		return err
+	}
+	shared := func(ctx context.Context, c *lookupclient.Client) error {
+		go func() { _, _ = c.Lookup(context.Background(), cart(1)) }()
+		time.Sleep(time.Millisecond)
+		return lookup(ctx, c) // waits for that one
+	}
+	stream := func(ctx context.Context, c *lookupclient.Client) error {
+		s, err := apiv1.NewPlacementsClient(c.Conn()).Watch(ctx, &apiv1.WatchRequest{})
+		if err == nil {
+			_, err = s.Recv()
+		}
+		return err
+	}
+	acquire := func(ctx context.Context, c *lookupclient.Client) error {
+		_, err := apiv1.NewLocksClient(c.Conn()).AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "a"})
+		return err
+	}
+	long := searchResult("s1", 10*time.Second)
+	for _, tt := range []struct {
+		name   string
+		answer answer
+		cache  int
+		do     func(context.Context, *lookupclient.Client) error
+		want   error
+		ended  bool
+	}{
+		{"a server has not answered a look-up", long, 0, lookup, lookupclient.ErrUnavailable, true},
+		{"nor another one that this one waits for", long, 10, shared, lookupclient.ErrUnavailable, true},
+		{"nor a change", long, 0, place, lookupclient.ErrUnknown, true},
+		{"a stream says nothing", long, 0, stream, lookupclient.ErrUnavailable, true},
+		{"between two attempts", reportRefused(apiv1.ReasonNoLeader, 0), 0, lookup, lookupclient.ErrUnavailable, true},
+		{"it is not settled", reportRefused(apiv1.ReasonUnsettled, 0), 0, lookup, lookupclient.ErrUnsettled, true},
+		{"it is not placed", reportRefused(apiv1.ReasonNotPlaced, 0), 0, lookup, lookupclient.ErrNotPlaced, false},
+		{"the server does not know the call", long, 0, acquire, nil, false},
+	} {
+		for _, cancelled := range []bool{true, false} {
+			change := func(c *lookupclient.Config) { c.Cache, c.HedgeAfter = tt.cache, -1 }
+			told(t, change, []answer{tt.answer}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+				servers[0].takes = 2 * time.Second
+				defer time.Sleep(servers[0].takes) // it goes on
+				ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+				want := context.DeadlineExceeded
+				if cancelled {
+					ctx, cancel = context.WithCancel(context.Background())
+					time.AfterFunc(time.Second, cancel)
+					want = context.Canceled
+				}
+				defer cancel()
+				err := tt.do(ctx, c)
+				if tt.want != nil && !errors.Is(err, tt.want) || errors.Is(err, want) != tt.ended {
+					t.Errorf("%s: %v, which is %v: %t, want %v, and %t", tt.name, err, want, errors.Is(err, want), tt.want, tt.ended)
+				}
+			})
+		}
+	}
+}
+
+// The time that a method gives one of its calls is not its caller's.
+func TestClient_TimeOfOneCallIsOver_CallersIsNot(t *testing.T) {
+	told(t, nil, []answer{searchResult("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+		servers[0].stop()
+		err := c.Remove(context.Background(), cart(1), 0, nil)
+		if _, moved := c.Move(context.Background(), lookupclient.MoveRequest{Identity: cart(1), To: "b"}); !errors.Is(err, lookupclient.ErrUnavailable) ||
+			errors.Is(err, context.DeadlineExceeded) || errors.Is(moved, context.DeadlineExceeded) {
+			t.Errorf("%v and %v, want %v, and not that the caller's time is over", err, moved, lookupclient.ErrUnavailable)
+		}
+	})
+}

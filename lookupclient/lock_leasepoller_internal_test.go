@@ -1,0 +1,47 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestLeasePoller(t *testing.T) {
+	for name, bootClock := range map[string]bool{"BootClock": true, "custom clock": false} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var reads, jump atomic.Int64
+				start := BootClock()
+				now := func() time.Duration {
+					reads.Add(1)
+					return start + time.Duration(jump.Load())
+				}
+				var p leasePoller
+				var fences sync.WaitGroup
+				short, long := newIncarnation(t.Context(), 1, now, start, time.Hour), newIncarnation(t.Context(), 2, now, start, 3*time.Hour)
+				fences.Go(func() { p.fence(short, bootClock) })
+				fences.Go(func() { p.fence(long, bootClock) })
+				time.Sleep(10 * time.Second)
+				if bootClock && reads.Load() > 2 {
+					t.Errorf("two idle leases read the clock %d times", reads.Load())
+				}
+
+				jump.Store(int64(2 * time.Hour)) // as after a suspend, which no timer notices
+				if bootClock {
+					p.poll(now())
+				} else {
+					time.Sleep(fenceTick + 1)
+				}
+				if !errors.Is(context.Cause(short.ctx), ErrLeaseLost) || long.ctx.Err() != nil {
+					t.Errorf("after the jump: expired lease %v, valid lease %v", context.Cause(short.ctx), context.Cause(long.ctx))
+				}
+				long.cancel(ErrClosed)
+				fences.Wait() // synctest fails if the poller's goroutine stays
+			})
+		})
+	}
+}

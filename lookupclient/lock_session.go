@@ -1,0 +1,169 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+)
+
+// SessionTTLDefault is the default value of [SessionConfig.TTL].
+const SessionTTLDefault = 15 * time.Second
+
+// SessionConfig configures a [Session].
+type SessionConfig struct {
+	// Holder is a human-readable name that is shown for the session's locks. It is required.
+	Holder string
+	// Owner optionally describes the user or process that opened the session.
+	Owner string
+	// TTL is how long the session lasts without a renewal. If the process dies, its locks stay held
+	// for the TTL plus a 25% clock-drift margin. It must be between 1s and 5m. Default:
+	// [SessionTTLDefault].
+	TTL time.Duration
+	// Now replaces [BootClock] in tests. It returns the time since an arbitrary fixed point.
+	Now func() time.Duration
+}
+
+// Session is a lease that locks depend on. It is renewed in the background while the cluster is
+// reachable. If the lease expires by the local clock, the session ends permanently and loses all
+// its locks, before any of them can be granted to another session. It is safe for concurrent use.
+type Session struct {
+	client *Client
+	id     placement.SessionID
+	ttl    time.Duration
+	now    func() time.Duration
+	lease  *incarnation
+	tasks  sync.WaitGroup
+	closed atomic.Bool // the cluster has acknowledged Close
+
+	mu     sync.Mutex
+	claims map[string]*Lock // locks that are held or being acquired; the latter have no token
+	lost   map[placement.Epoch]bool
+}
+
+// OpenSession opens a session. It returns [ErrInvalid], [ErrLimit], [ErrUnavailable],
+// [ErrOverloaded] or [ErrUnknown], or [ErrLeaseLost] if the response took longer than the TTL.
+func (c *Client) OpenSession(ctx context.Context, config SessionConfig) (*Session, error) {
+	if config.TTL == 0 {
+		config.TTL = SessionTTLDefault
+	}
+	bootClock := config.Now == nil
+	if bootClock {
+		config.Now = BootClock
+	}
+	requestedAt := config.Now() // read the clock before sending
+	resp, err := apiv1.NewSessionsClient(c.conn).OpenSession(ctx, &apiv1.OpenSessionRequest{Ttl: durationpb.New(config.TTL), Holder: config.Holder, Owner: config.Owner})
+	if err != nil {
+		return nil, err
+	}
+	s := &Session{
+		client: c, id: placement.SessionID(resp.Session.GetId()), ttl: resp.Session.GetTtl().AsDuration(), now: config.Now,
+		claims: map[string]*Lock{},
+	}
+	s.lease = newIncarnation(context.Background(), placement.Incarnation(s.id), s.now, requestedAt, s.ttl)
+	if s.lease.remaining() <= 0 {
+		s.lease.cancel(ErrLeaseLost)
+		return nil, fmt.Errorf("open session: the response took longer than the TTL of %v: %w", s.ttl, ErrLeaseLost)
+	}
+	s.tasks.Go(func() { c.leases.fence(s.lease, bootClock) })
+	s.tasks.Go(func() { s.keepAlive(requestedAt) })
+	return s, nil
+}
+
+// ID returns the session's ID.
+func (s *Session) ID() placement.SessionID { return s.id }
+
+// TTL returns how long the session lasts after each keepalive.
+func (s *Session) TTL() time.Duration { return s.ttl }
+
+// Context returns a context that is canceled when the session ends. [context.Cause] returns
+// [ErrLeaseLost], [ErrClosed] or the cluster's error. The context's Err method reads the clock.
+func (s *Session) Context() context.Context { return &leaseContext{s.lease.ctx, s.lease} }
+
+// LeaseLeft returns how long the session will last if it is not renewed.
+func (s *Session) LeaseLeft() time.Duration { return s.lease.remaining() }
+
+// check returns nil if the session is valid right now.
+func (s *Session) check() error {
+	if err := context.Cause(s.lease.ctx); err != nil {
+		return err
+	}
+	if s.lease.remaining() <= 0 {
+		return ErrLeaseLost
+	}
+	return nil
+}
+
+// keepAlive renews the lease until the session ends. It has at most one request in flight.
+func (s *Session) keepAlive(requestedAt time.Duration) {
+	api := apiv1.NewSessionsClient(s.client.conn)
+	wait := s.ttl / 4
+	for {
+		select {
+		case <-time.After(max(0, requestedAt+wait-s.now())):
+		case <-s.lease.ctx.Done():
+			return
+		}
+		requestedAt = s.now() // read the clock before sending
+		ctx, cancel := context.WithTimeout(s.lease.ctx, s.ttl/2)
+		resp, err := api.KeepSession(ctx, &apiv1.KeepSessionRequest{Session: uint64(s.id)})
+		cancel()
+		if wait = s.ttl / 4; err == nil {
+			s.handleKeepalive(requestedAt, resp)
+			s.retryReleases()
+			continue
+		}
+		if errors.Is(err, ErrLockLost) || errors.Is(err, ErrClusterMismatch) || errors.Is(err, ErrInvalid) {
+			s.lease.cancel(err)
+			return
+		}
+		requestedAt, wait = s.now(), s.ttl/20
+	}
+}
+
+// handleKeepalive applies a keepalive response: first the lost locks, then the renewal.
+//
+// Invariant: a response renews only a lease that is still valid. A response does not list a broken
+// lock that has already become free again, but by then the lease from before the break has expired.
+func (s *Session) handleKeepalive(requestedAt time.Duration, resp *apiv1.KeepSessionResponse) {
+	s.mu.Lock()
+	s.lost = map[placement.Epoch]bool{}
+	for _, l := range resp.Lost {
+		s.lost[placement.Epoch(l.Token)] = true
+		if held := s.claims[l.Name]; held != nil && held.Token == placement.Epoch(l.Token) {
+			held.cancel(ErrLockLost)
+		}
+	}
+	s.mu.Unlock()
+	if s.lease.remaining() <= 0 {
+		s.lease.cancel(ErrLeaseLost)
+		return
+	}
+	s.lease.extend(requestedAt, resp.Ttl.AsDuration())
+}
+
+// Close ends the session, and cancels the contexts of its locks with [ErrClosed]. The locks become
+// free immediately, so call it only after the protected work has stopped.
+//
+// If Close cannot notify the cluster, it returns the error, and the locks become free when the
+// lease expires. Close may be called again to retry.
+func (s *Session) Close(ctx context.Context) error {
+	s.lease.cancel(ErrClosed)
+	s.tasks.Wait()
+	if s.closed.Load() {
+		return nil
+	}
+	_, err := apiv1.NewSessionsClient(s.client.conn).CloseSession(ctx, &apiv1.CloseSessionRequest{Session: uint64(s.id)})
+	if err != nil && !errors.Is(err, ErrLockLost) { // ErrLockLost means that it has already ended
+		return err
+	}
+	s.closed.Store(true)
+	return nil
+}

@@ -1,0 +1,332 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+// This file has the memberLoop methods that start and stop activations.
+
+// activate starts an activation that the cluster ordered or a local caller requested. It ignores
+// duplicates: the leader resends all open orders on each new stream.
+func (l *memberLoop) activate(h *apiv1.Held) {
+	p := keyOfHeld(h)
+	id, epoch := p.Identity, p.epoch
+	if r := l.reports.open[p]; r != nil && r.kind != reportReady {
+		// Invariant: an epoch that the member has given up is never started again. The cluster
+		// could otherwise accept its confirmation, and apply the release afterwards.
+		return
+	}
+	if old := l.activations[id]; old != nil {
+		if old.Epoch < epoch {
+			// The cluster has abandoned the old epoch and chosen this member again. The old
+			// activation must stop first.
+			l.deferOrder(h)
+			old.owner.Store(false)
+			l.stopActivation(old, ErrNotOwner)
+		}
+		return
+	}
+	if l.orphans[id] != nil {
+		l.deferOrder(h)
+		return
+	}
+	if l.leaving != nil {
+		l.reject(p, ErrLeaving)
+		return
+	}
+	kind, ok := l.m.config.Kinds[h.Kind]
+	if !ok {
+		l.reject(p, fmt.Errorf("kind %s is not registered on this member", h.Kind))
+		return
+	}
+	a := &Activation{Identity: id, Epoch: epoch, incarnation: l.incarnation, confirmed: make(chan struct{}), state: stateStarting}
+	ctx, cancel := context.WithCancelCause(l.incarnation.ctx)
+	a.ctx, a.cancel = &leaseContext{ctx, l.incarnation}, cancel
+	a.span = l.m.client.conn.tracing.startActivation(id, epoch)
+	l.activations[id] = a
+	if kind.Activate == nil {
+		l.onActivateReturned(a, nil)
+		return
+	}
+	spanCtx := contextWithSpan(a.ctx, a.span)
+	ticket := l.m.activateSlots.enqueue()
+	err := errNoReturn
+	l.m.goCallback(func() {
+		select {
+		case <-ticket.granted:
+			err = kind.Activate(spanCtx, a)
+		case <-a.ctx.Done():
+			err = context.Cause(a.ctx)
+		}
+	}, func() {
+		l.m.activateSlots.release(ticket)
+		l.m.post(func() { l.onActivateReturned(a, err) })
+	})
+}
+
+// errNoReturn is the failure of an activation whose Kind.Activate called runtime.Goexit.
+var errNoReturn = errors.New("Kind.Activate did not return: it ended its goroutine")
+
+// goCallback runs the Kind callback f on a new goroutine. It then calls after, even if f exited the
+// goroutine with runtime.Goexit, as t.FailNow does. If f panics, the process crashes without
+// calling after, so nothing is reported to the cluster.
+func (m *Member) goCallback(f, after func()) {
+	m.tasks.Go(func() {
+		defer func() {
+			if x := recover(); x != nil {
+				panic(x)
+			}
+			after()
+		}()
+		f()
+	})
+}
+
+// deferOrder postpones an order until the identity's previous activation has stopped. Only the
+// order with the highest epoch is kept.
+func (l *memberLoop) deferOrder(h *apiv1.Held) {
+	if old := l.deferred[keyOfHeld(h).Identity]; old == nil || old.Epoch < h.Epoch {
+		l.deferred[keyOfHeld(h).Identity] = h
+	}
+}
+
+// verifyOwnership runs at the start of each stream. It asks the leader to check the member's
+// activations against the cluster's state. The leader responds with Stop for each one that it does
+// not know.
+//
+// Starting activations are checked immediately, because a stop order may have been lost with the
+// previous stream, or never sent. Active ones can be missing only if servers restarted from older
+// copies of their disks. They are checked in chunks, because there may be many, and all members
+// reconnect together after a leader change.
+func (l *memberLoop) verifyOwnership() {
+	var starting, active []*Activation
+	for _, a := range l.activations {
+		switch a.state {
+		case stateStarting:
+			starting = append(starting, a)
+		case stateActive:
+			active = append(active, a)
+		}
+	}
+	l.sendOwnershipQuery(starting)
+	l.stream.unverified = slices.Collect(slices.Chunk(active, verifyChunkMin+len(active)/verifyChunks))
+	l.stream.due("acting", l.m.config.Now()) // delay the first chunk too
+}
+
+const (
+	// verifyChunks is the number of chunks in which active activations are verified. One is sent
+	// per resendInterval, so the whole check takes a minute.
+	verifyChunks = 30
+	// verifyChunkMin is the minimum size of a chunk.
+	verifyChunkMin = 20
+)
+
+// sendOwnershipQuery asks the leader to check the activations in list that are still current.
+func (l *memberLoop) sendOwnershipQuery(list []*Activation) {
+	for part := range slices.Chunk(list, reportMax) {
+		var held []*apiv1.Held
+		for _, a := range part {
+			if l.isCurrent(a) {
+				held = append(held, &apiv1.Held{Kind: a.Identity.Kind, Key: a.Identity.Key, Epoch: uint64(a.Epoch)})
+			}
+		}
+		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Starting{Starting: &apiv1.Starting{Held: held}}})
+	}
+}
+
+// callbackRunning reports whether a Kind callback is running for a.
+func (l *memberLoop) callbackRunning(a *Activation) bool {
+	kind := l.m.config.Kinds[a.Identity.Kind]
+	switch a.state {
+	case stateStarting:
+		return kind.Activate != nil
+	case stateActive, stateStopping:
+		return kind.Run != nil
+	}
+	return false
+}
+
+// drop discards a stopped activation, and starts the order that was deferred for it, if any.
+func (l *memberLoop) drop(a *Activation) {
+	id := a.Identity
+	l.m.ready.CompareAndDelete(id, a)
+	a.endSpan(context.Cause(a.ctx))
+	if l.orphans[id] == a {
+		delete(l.orphans, id)
+	}
+	if l.activations[id] == a {
+		delete(l.activations, id)
+	}
+	if h := l.deferred[id]; h != nil && l.activations[id] == nil && l.orphans[id] == nil {
+		delete(l.deferred, id)
+		l.activate(h)
+	}
+}
+
+// isCurrent reports whether a belongs to the current incarnation and has not been dropped.
+func (l *memberLoop) isCurrent(a *Activation) bool { return l.activations[a.Identity] == a }
+
+// onActivateReturned handles the result of Kind.Activate.
+func (l *memberLoop) onActivateReturned(a *Activation, err error) {
+	if !l.isCurrent(a) {
+		a.cancel(ErrNotOwner)
+		l.drop(a)
+		return
+	}
+	if err == nil {
+		err = a.endCause()
+	}
+	if err == nil {
+		a.state = stateConfirming
+		l.m.ready.Store(a.Identity, a)
+		l.report(keyOf(a), reportReady, "")
+		return
+	}
+	cause := context.Cause(a.ctx)
+	a.cancel(ErrNotOwner)
+	a.endSpan(err)
+	switch {
+	case l.deferred[a.Identity] != nil: // the cluster has already abandoned this epoch
+	case errors.Is(cause, ErrStopRequested):
+		l.report(keyOf(a), reportReleased, "")
+	case errors.Is(cause, ErrLeaving): // Activate was interrupted, so its error is not a failure
+		l.reject(keyOf(a), ErrLeaving)
+	default:
+		l.notifyWaiters(a.Identity, activationResult{err: err})
+		l.report(keyOf(a), reportFailed, err.Error())
+	}
+	l.drop(a)
+}
+
+// handleOutcome handles the cluster's response to a report.
+func (l *memberLoop) handleOutcome(o *apiv1.HeldOutcome) {
+	p := keyOfHeld(o.Held)
+	r := l.reports.open[p]
+	if r == nil || o.Held.GetNonce() < r.firstNonce {
+		return // a duplicate response to an earlier report
+	}
+	l.reports.close(p)
+	a := l.activations[p.Identity]
+	switch {
+	case r.kind != reportReady:
+		// The epoch has ended, whatever the response. Waiters retry with a new placement.
+		if a == nil && l.deferred[p.Identity] == nil {
+			l.notifyWaiters(p.Identity, activationResult{err: errPlacementEnded})
+		}
+	case o.Ok:
+		l.onConfirmed(a)
+	default:
+		a.cancel(ErrNotOwner)
+		if l.deferred[p.Identity] == nil {
+			l.notifyWaiters(p.Identity, activationResult{err: rejectionError(o.Reason)})
+		}
+		l.drop(a)
+	}
+}
+
+// rejectionError returns the error for the waiters of an activation whose confirmation was
+// rejected.
+func rejectionError(reason string) error {
+	switch apiv1.Reason(reason) {
+	case apiv1.ReasonNotPlaced, apiv1.ReasonUnsettled:
+		return errPlacementEnded // it was removed in the meantime, and has no owner
+	}
+	return ErrOwnedElsewhere
+}
+
+// onConfirmed makes a confirmed activation active, and starts its Kind.Run.
+func (l *memberLoop) onConfirmed(a *Activation) {
+	a.endSpan(nil)
+	a.state = stateActive
+	a.owner.Store(true)
+	close(a.confirmed)
+	l.held++
+	run := l.m.config.Kinds[a.Identity.Kind].Run
+	if a.stopRequested || l.leaving != nil {
+		cause := ErrStopRequested
+		if l.leaving != nil {
+			cause = ErrLeaving
+		}
+		a.cancel(cause)
+	}
+	if a.ctx.Err() == nil { // otherwise it stops immediately, and waiters are notified after the release
+		l.notifyWaiters(a.Identity, activationResult{activation: a})
+	}
+	if run == nil {
+		if a.ctx.Err() != nil {
+			l.onStopped(a)
+		}
+		return
+	}
+	l.m.goCallback(func() { run(a) }, func() { l.m.post(func() { l.onStopped(a) }) })
+}
+
+// handleStop handles the cluster's order to stop an activation.
+func (l *memberLoop) handleStop(h *apiv1.Held) {
+	p := keyOfHeld(h)
+	a := l.activations[p.Identity]
+	if a == nil || a.Epoch != p.epoch {
+		// The activation has already stopped, or will never start. The cluster still waits for a
+		// release.
+		if w := l.deferred[p.Identity]; w != nil && w.Epoch == h.Epoch {
+			delete(l.deferred, p.Identity)
+		}
+		if l.reports.open[p] == nil {
+			l.report(p, reportReleased, "")
+		}
+		return
+	}
+	cause := ErrStopRequested
+	if l.leaving != nil {
+		cause = ErrLeaving
+		if !a.stopRequested {
+			l.leaving.stopped++
+		}
+	}
+	l.stopActivation(a, cause)
+}
+
+// stopActivation cancels an activation's context. The activation is released after its Run returns.
+func (l *memberLoop) stopActivation(a *Activation, cause error) {
+	a.stopRequested = true
+	a.cancel(cause)
+	switch a.state {
+	case stateActive:
+		a.state = stateStopping
+		if l.m.config.Kinds[a.Identity.Kind].Run == nil {
+			l.onStopped(a)
+		}
+	}
+	// A starting activation ends when Activate returns. A confirming one ends when the outcome
+	// arrives; if that accepts it, it becomes active and stops immediately.
+}
+
+// onStopped releases an activation. It runs only after the activation has completely stopped.
+func (l *memberLoop) onStopped(a *Activation) {
+	a.owner.Store(false)
+	a.cancel(ErrStopRequested)
+	if !l.isCurrent(a) {
+		l.drop(a)
+		return
+	}
+	l.held--
+	switch failure := a.failure.Load(); {
+	case l.deferred[a.Identity] != nil: // the cluster has already abandoned this epoch
+	case failure != nil:
+		l.report(keyOf(a), reportCrashed, *failure)
+	default:
+		l.report(keyOf(a), reportReleased, "")
+	}
+	l.drop(a)
+}
+
+// reject reports that an activation was not attempted, or was interrupted.
+func (l *memberLoop) reject(p activationKey, why error) {
+	l.notifyWaiters(p.Identity, activationResult{err: why})
+	l.report(p, reportRefused, why.Error())
+}

@@ -1,0 +1,387 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/berth/berth/internal/underrace"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+)
+
+// hosting is a member's loop and the cluster that it talks to, without a network between them: whatever is on its way arrives, is
+// carried out and is answered when the test says so, in any order that servers and connections allow. There is one identity.
+type hosting struct {
+	t   *testing.T
+	rng *rand.Rand
+	l   *memberLoop
+	log []string
+
+	// The cluster. This member is incarnation 1; incarnation 2 does at once what it is asked to.
+	entry    placement.Entry
+	former   placement.Entry // before the last change
+	index    uint64
+	onPlace  bool
+	orders   []hostingOrder // arrive in their order
+	requests []hostingRequest
+	answers  []*apiv1.HeldOutcome
+
+	// The member's program.
+	activating chan chan error // what Kind.Activate returns
+	running    map[placement.Epoch]chan error
+	found      []Placement // by Member.Activate, which has not told the loop yet
+	waits      []chan activationResult
+}
+
+type hostingOrder struct {
+	stop  bool
+	epoch placement.Epoch
+}
+
+type hostingRequest struct {
+	kind    reportKind
+	held    *apiv1.Held
+	session *memberStream // is answered there
+}
+
+var hosted = placement.Identity{Kind: "cart", Key: "1"}
+
+func newHosting(t *testing.T, seed uint64) *hosting {
+	h := &hosting{t: t, rng: rand.New(rand.NewPCG(seed, 1)), running: map[placement.Epoch]chan error{}}
+	h.onPlace = h.rng.IntN(2) == 0
+	kind := Kind{Run: func(a *Activation) {
+		end := make(chan error)
+		h.running[a.Epoch] = end
+		if err := <-end; err != nil {
+			a.Fail(err)
+		}
+	}}
+	if h.rng.IntN(2) == 0 {
+		h.activating = make(chan chan error, 10)
+		kind.Activate = func(context.Context, *Activation) error {
+			c := make(chan error)
+			h.activating <- c
+			return <-c
+		}
+	}
+	epoch := time.Now()
+	m := &Member{
+		client: &Client{conn: &Conn{}}, events: make(chan func(), 100), activateSlots: fifoSemaphore{free: Activating},
+		config: MemberConfig{Name: "m", Kinds: map[string]Kind{"cart": kind}, Now: func() time.Duration { return time.Since(epoch) + time.Hour }},
+	}
+	m.ctx, m.cancel = context.WithCancelCause(t.Context())
+	h.l = newMemberLoop(m)
+	h.l.incarnation = newIncarnation(m.ctx, 1, m.config.Now, m.config.Now(), 1000*time.Hour)
+	h.connect()
+	return h
+}
+
+func (h *hosting) logf(format string, args ...any) {
+	h.log = append(h.log, fmt.Sprintf(format, args...))
+}
+
+// connect gives the member a new session: what was on its way there and back is lost, but for what servers have taken in.
+func (h *hosting) connect() {
+	h.turn()
+	h.orders, h.answers = nil, nil
+	h.l.stream = &memberStream{signal: make(chan struct{}, 1)}
+	h.l.requeueReports()
+	open := []placement.Entry{h.entry}
+	if h.rng.IntN(4) == 0 {
+		open = []placement.Entry{h.former, h.entry} // the leader sees the last change only now
+	}
+	for _, e := range open {
+		if e.Owner == 1 && (e.Phase == placement.Pending || e.Draining) {
+			h.orders = append(h.orders, hostingOrder{e.Draining, e.Epoch})
+		}
+	}
+	h.turn()
+}
+
+// turn is the end of a turn of the loop: everything that was posted is done, and what it says is on its way.
+func (h *hosting) turn() {
+	for {
+		synctest.Wait()
+		select {
+		case f := <-h.l.m.events:
+			f()
+			continue
+		default:
+		}
+		break
+	}
+	if h.l.stream == nil {
+		return
+	}
+	h.l.flush()
+	for _, m := range h.l.stream.outbox {
+		add := func(kind reportKind, list ...*apiv1.Held) {
+			for _, x := range list {
+				h.requests = append(h.requests, hostingRequest{kind, x, h.l.stream})
+			}
+		}
+		add(reportReady, m.GetConfirm().GetHeld()...)
+		add(reportReleased, m.GetReleased().GetHeld()...)
+		for _, f := range m.GetReleased().GetCrashed() {
+			add(reportCrashed, f.Held)
+		}
+		for _, f := range m.GetFailed().GetFailures() {
+			add(reportFailed, f.Held)
+		}
+	}
+	h.l.stream.outbox = nil
+}
+
+// change makes the next entry of the log, and orders what it asks for.
+func (h *hosting) change(what string, step func(placement.Entry) (placement.Entry, placement.Verdict)) placement.Verdict {
+	h.index++
+	next, verdict := step(h.entry)
+	h.logf("%s: %v, %v %d of %d", what, verdict, next.Phase, next.Epoch, next.Owner)
+	if verdict != placement.Done {
+		return verdict
+	}
+	before := h.entry
+	h.former, h.entry = before, next
+	if before.Phase == placement.Pending && before.Owner == 1 && next.Epoch != before.Epoch {
+		h.orders = append(h.orders, hostingOrder{true, before.Epoch})
+	}
+	if next.Owner == 1 && (next.Phase == placement.Pending || next.Draining) {
+		h.orders = append(h.orders, hostingOrder{next.Draining, next.Epoch})
+	}
+	switch {
+	case next.Owner == 2 && next.Draining:
+		h.entry, _ = next.Release(2, next.Epoch, h.index)
+	case next.Owner == 2:
+		h.entry.Phase = placement.Settled
+	}
+	return verdict
+}
+
+func (h *hosting) choose() placement.Choice {
+	if h.rng.IntN(4) == 0 {
+		return placement.Choice{Owner: 2}
+	}
+	return placement.Choice{Owner: 1}
+}
+
+func (h *hosting) place() {
+	h.change("place", func(e placement.Entry) (placement.Entry, placement.Verdict) {
+		return e.Place(placement.Epoch(h.index), h.onPlace, h.choose)
+	})
+}
+
+// carryOut does what the member reported, as the API does, and perhaps answers.
+func (h *hosting) carryOut(r hostingRequest, answer bool) {
+	epoch := placement.Epoch(r.held.Epoch)
+	verdict := h.change(fmt.Sprintf("report %d of %d, nonce %d", r.kind, epoch, r.held.Nonce), func(e placement.Entry) (placement.Entry, placement.Verdict) {
+		switch {
+		case r.kind == reportReady:
+			return e.Confirm(1, epoch)
+		case r.kind == reportFailed && e.Phase == placement.Pending && e.Owner == 1 && e.Epoch == epoch:
+			return e.Fail(epoch, placement.Epoch(h.index), 3, false, func(uint8) placement.Choice { return h.choose() })
+		}
+		return e.Release(1, epoch, h.index)
+	})
+	if answer && r.session == h.l.stream {
+		o := &apiv1.HeldOutcome{Held: r.held, Ok: verdict.OK()}
+		if verdict == placement.NotPlaced {
+			o.Reason = string(apiv1.ReasonNotPlaced)
+		}
+		h.answers = append(h.answers, o)
+	}
+}
+
+// take removes an item, the first one when it has to be.
+func take[T any](h *hosting, list *[]T, first bool) (x T) {
+	i := 0
+	if !first {
+		i = h.rng.IntN(len(*list))
+	}
+	x = (*list)[i]
+	*list = slices.Delete(*list, i, i+1)
+	return x
+}
+
+// arrive has something arrive that is on its way. It says whether there was anything.
+func (h *hosting) arrive(inOrder bool) bool {
+	var can []func()
+	if len(h.orders) > 0 {
+		can = append(can, func() {
+			o := take(h, &h.orders, true)
+			h.logf("the member is ordered %+v", o)
+			x := &apiv1.Held{Kind: hosted.Kind, Key: hosted.Key, Epoch: uint64(o.epoch)}
+			if o.stop {
+				h.l.handleStop(x)
+			} else {
+				h.l.activate(x)
+			}
+		})
+	}
+	if len(h.requests) > 0 {
+		can = append(can, func() { h.carryOut(take(h, &h.requests, inOrder), inOrder || h.rng.IntN(4) > 0) })
+	}
+	if len(h.answers) > 0 {
+		can = append(can, func() {
+			o := take(h, &h.answers, inOrder)
+			h.logf("the member is answered %t for %d, nonce %d", o.Ok, o.Held.Epoch, o.Held.Nonce)
+			h.l.handleOutcome(o)
+		})
+	}
+	if len(h.found) > 0 {
+		can = append(can, func() {
+			p, w := take(h, &h.found, inOrder), make(chan activationResult, 1)
+			h.logf("somebody wants %d", p.Epoch)
+			h.waits = append(h.waits, w)
+			h.l.activateOnDemand(p, w)
+		})
+	}
+	if len(h.activating) > 0 {
+		can = append(can, func() {
+			var err error
+			if !inOrder && h.rng.IntN(4) == 0 {
+				err = errors.New("no disk")
+			}
+			h.logf("Activate returns %v", err)
+			(<-h.activating) <- err
+		})
+	}
+	if len(can) == 0 {
+		return false
+	}
+	can[h.rng.IntN(len(can))]()
+	return true
+}
+
+// step does one thing of what may happen next.
+func (h *hosting) step() {
+	switch x := h.rng.IntN(20); {
+	case x < 10:
+		h.arrive(false)
+	case x < 12:
+		h.place()
+	case x < 13:
+		h.change("remove", func(e placement.Entry) (placement.Entry, placement.Verdict) { return e.Evict(0) })
+	case x < 14:
+		if h.entry.Phase == placement.Tombstone { // everybody has seen the removal
+			h.entry = placement.Entry{}
+		}
+	case x < 15:
+		if e := h.entry; e.Phase == placement.Settled && e.Owner == 1 && len(h.found) < 3 {
+			h.found = append(h.found, Placement{Identity: hosted, Phase: e.Phase, Epoch: e.Epoch, Member: "m"})
+		}
+	case x < 16:
+		h.logf("a while passes")
+		time.Sleep(resendInterval)
+		if h.l.reports.overdue(h.l.m.config.Now()) {
+			h.l.requeueReports()
+		}
+	case x < 17:
+		h.logf("a new session")
+		h.connect()
+	case x < 18:
+		h.endRuns(false)
+	case x < 19 && h.entry.Phase == placement.Pending:
+		h.change("it takes too long", func(e placement.Entry) (placement.Entry, placement.Verdict) {
+			return e.Fail(e.Epoch, placement.Epoch(h.index), 3, false, func(uint8) placement.Choice { return h.choose() })
+		})
+	}
+	h.turn()
+}
+
+// close has everything return that runs.
+func (h *hosting) close() {
+	h.l.m.cancel(ErrClosed)
+	synctest.Wait()
+	for len(h.activating) > 0 {
+		(<-h.activating) <- nil
+	}
+	for _, end := range h.running {
+		end <- nil
+	}
+	h.l.m.tasks.Wait()
+}
+
+// endRuns has Kind.Run return: by itself, or only where it has been asked to.
+func (h *hosting) endRuns(requestedAt bool) {
+	for epoch, end := range h.running {
+		a := h.l.activations[hosted]
+		if requestedAt && (a == nil || a.Epoch != epoch || a.ctx.Err() == nil) {
+			continue
+		}
+		h.logf("Run of %d returns", epoch)
+		delete(h.running, epoch)
+		end <- nil
+	}
+}
+
+// check looks whether what runs is owned.
+func (h *hosting) check() {
+	for epoch := range h.running {
+		if e := h.entry; e.Phase != placement.Settled || e.Owner != 1 || e.Epoch != epoch {
+			h.t.Fatalf("the member acts under epoch %d, and the cluster has %+v:\n%s", epoch, e, strings.Join(h.log, "\n"))
+		}
+	}
+}
+
+// settle lets everything arrive, and then everybody has to know what is so.
+func (h *hosting) settle() {
+	h.logf("all is well from now on")
+	h.connect()
+	for n := 0; ; n++ {
+		if n == 10_000 {
+			h.t.Fatalf("it does not come to an end:\n%s", strings.Join(h.log, "\n"))
+		}
+		h.turn()
+		h.endRuns(true)
+		h.turn()
+		h.check()
+		if h.arrive(true) {
+			continue
+		}
+		if h.entry.Phase == placement.Tombstone {
+			h.entry = placement.Entry{}
+		}
+		if len(h.l.reports.open) == 0 && len(h.requests)+len(h.orders)+len(h.answers) == 0 {
+			break
+		}
+		time.Sleep(resendInterval)
+		h.l.requeueReports()
+	}
+	a, e := h.l.activations[hosted], h.entry
+	acts := a != nil && a.state == stateActive && a.ctx.Err() == nil
+	switch {
+	case e.Phase == placement.Pending, e.Draining:
+		h.t.Fatalf("the cluster waits for ever: %+v\n%s", e, strings.Join(h.log, "\n"))
+	case e.Owner == 1 && !acts && !h.onPlace, acts && (e.Owner != 1 || e.Epoch != a.Epoch), a != nil && !acts:
+		h.t.Fatalf("the cluster has %+v, the member %+v:\n%s", e, a, strings.Join(h.log, "\n"))
+	}
+	for _, w := range h.waits {
+		if len(w) == 0 {
+			h.t.Fatalf("somebody who wants an activation is never told:\n%s", strings.Join(h.log, "\n"))
+		}
+	}
+}
+
+// In whatever order orders, confirmations, releases, failures, their answers and those who want an activation meet, over
+// connections that break: what runs is owned under that very epoch, and in the end the member and the cluster agree.
+func TestHosting_MessagesCross_ActsOnlyOnWhatItOwns(t *testing.T) {
+	for seed := range uint64(underrace.Rounds(20_000, 1000)) {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHosting(t, seed)
+			defer h.close()
+			h.logf("seed %d", seed)
+			for range 60 {
+				h.step()
+				h.check()
+			}
+			h.settle()
+		})
+	}
+}

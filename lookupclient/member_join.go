@@ -1,0 +1,146 @@
+package lookupclient
+
+import (
+	"errors"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/lease"
+)
+
+// This file has the memberLoop methods that connect to the leader, and join or resume an
+// incarnation.
+
+// connect starts a search for the leader in the background, unless one is in progress or the
+// backoff has not elapsed.
+func (l *memberLoop) connect() {
+	wait := l.connectAt - l.m.config.Now()
+	// a longer wait means that the clock jumped back
+	if l.connecting || l.m.ctx.Err() != nil || wait > 0 && wait <= reconnectDelayMax {
+		return
+	}
+	if l.leaving != nil && l.incarnation == nil {
+		return // a leaving member does not rejoin
+	}
+	l.connecting = true
+	l.m.stopSearch.Store(false)
+	first, inc, prevAddress := l.firstMessage(), l.incarnation, l.prevAddress
+	l.m.tasks.Go(func() {
+		s, err := l.m.dial(first, prevAddress)
+		l.m.recordSearchError(err)
+		select {
+		case l.searchDone <- searchResult{s, err, inc}:
+		case <-l.m.ctx.Done(): // the loop no longer receives
+			if s != nil {
+				s.close()
+			}
+		}
+	})
+}
+
+// searchResult is the result of a search for the leader. incarnation is the one that the search
+// tried to resume, or nil for a Join.
+type searchResult struct {
+	stream      *memberStream
+	err         error
+	incarnation *incarnation
+}
+
+// firstMessage returns a Resume if the member has an incarnation, and otherwise a Join.
+func (l *memberLoop) firstMessage() *apiv1.FromMember {
+	if l.incarnation != nil {
+		return &apiv1.FromMember{Message: &apiv1.FromMember_Resume{Resume: &apiv1.Resume{
+			Incarnation: uint64(l.incarnation.id), Nonce: uint64(time.Now().UnixNano()), Cluster: l.m.client.conn.Cluster(),
+		}}}
+	}
+	c, d := &l.m.config, l.m.config.description()
+	again := l.join != nil
+	if !again {
+		l.join = &apiv1.Retry{RequestId: ulid.Make().String(), KnownIndex: l.m.client.conn.knownIndex()}
+	}
+	return &apiv1.FromMember{Message: &apiv1.FromMember_Join{Join: &apiv1.Join{
+		Member: &apiv1.Member{Name: string(d.ID), Address: d.Address, Kinds: d.Kinds, Labels: c.Labels, Weight: c.Weight, Capacity: c.Capacity},
+		Retry:  &apiv1.Retry{RequestId: l.join.RequestId, KnownIndex: l.join.KnownIndex, Again: again},
+	}}}
+}
+
+// handleSearchResult handles a new stream and the response to its first message, or the failure to
+// open one. inc is the incarnation that the message tried to resume, or nil for a Join.
+func (l *memberLoop) handleSearchResult(s *memberStream, err error, inc *incarnation) {
+	if err != nil {
+		var e *Error
+		if errors.As(err, &e) && (errors.Is(e, ErrInvalid) || errors.Is(e, ErrClusterMismatch)) {
+			// No server will ever accept this member. If the cluster was replaced, the member's
+			// activations mean nothing to the new one.
+			l.m.client.conn.config.Logger.Warn("member is stopping permanently", "member", l.m.config.Name, "held", l.held, "error", err)
+			l.m.cancel(err)
+			return
+		}
+		// one server's response is enough: others may be down
+		if errors.Is(err, ErrUnknown) || e != nil && e.conclusive() {
+			// Use a new request ID next time. Either the state machine rejected this one and would
+			// return the same result forever, or the outcome of an earlier attempt can no longer be
+			// determined. If that attempt was applied, the next incarnation supersedes its
+			// incarnation, which then expires.
+			l.join = nil
+		}
+		why := apiv1.ReasonNoLeader // no server accepted the member, and none returned an error
+		if e != nil {
+			why = e.Reason
+		}
+		l.m.client.conn.warnings.warn("member cannot connect to the leader", why, "member", l.m.config.Name, "error", err)
+		l.retryConnect()
+		return
+	}
+	switch x := s.firstResponse.Message.(type) {
+	case *apiv1.ToMember_Gone:
+		l.m.tasks.Go(s.close)
+		l.join = nil // do not retry a Join that was applied long ago
+		l.handleGone()
+		l.retryConnect()
+	case *apiv1.ToMember_Welcome:
+		// Invariant: an incarnation that has ended locally is never resumed. Its activations have
+		// stopped, and their identities would stay placed on a live incarnation that does not serve
+		// them.
+		if inc != l.incarnation || !l.handleWelcome(s, x.Welcome) {
+			l.m.tasks.Go(s.close)
+			l.retryConnect()
+		}
+	}
+}
+
+// retryConnect schedules the next search after a backoff.
+func (l *memberLoop) retryConnect() { l.connectAt = l.m.config.Now() + l.backoff.NextBackOff() }
+
+// handleWelcome starts or resumes an incarnation on stream s. It returns false if the Welcome is
+// for another incarnation than the current one.
+func (l *memberLoop) handleWelcome(s *memberStream, w *apiv1.Welcome) bool {
+	id, ttl := placement.Incarnation(w.Incarnation), w.Ttl.AsDuration()
+	switch {
+	case l.incarnation == nil:
+		l.incarnation = newIncarnation(l.m.ctx, id, l.m.config.Now, s.requestedAt, ttl)
+		l.fenced = l.incarnation.ctx.Done()
+		inc := l.incarnation
+		l.m.tasks.Go(inc.fence)
+		l.join, l.drained = nil, false
+	case l.incarnation.id == id:
+		l.renewLease(s.requestedAt, ttl)
+		ttl = l.ttl
+	default:
+		return false // the resumed incarnation has ended in the meantime
+	}
+	l.stream, l.ttl = s, ttl
+	l.keepalives.Began(lease.Instant(s.requestedAt))
+	l.backoff.Reset()
+	select {
+	case <-l.m.joined:
+	default:
+		close(l.m.joined)
+	}
+	l.requeueReports()
+	l.verifyOwnership()
+	return true
+}

@@ -1,0 +1,103 @@
+package lookupclient
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+)
+
+// This file has the memberLoop methods that implement Member.Leave.
+
+// beginLeave starts a Leave, unless one is already in progress. leaveStep does the work.
+func (l *memberLoop) beginLeave(x *leaveOp) {
+	if l.leaving != nil {
+		x.active <- l.leaving
+		return
+	}
+	x.active <- x
+	l.leaving, x.start = x, l.m.config.Now()
+	x.queue = slices.Collect(maps.Values(l.activations)) // no activation starts from now on
+	l.m.firstLeave.Store(x)
+}
+
+// stopsPerStep is how many activations Leave stops before the loop handles other events again, so
+// that a member with millions of activations keeps renewing its lease.
+const stopsPerStep = 1000
+
+// stopSome stops as many activations as LeaveRate allows by now. The cluster knows the rate too,
+// and sends its own stop orders within it. Each activation counts once, whichever side stops it
+// first.
+func (l *memberLoop) stopSome() {
+	x, budget := l.leaving, len(l.activations)
+	if rate := l.m.config.LeaveRate; rate != 0 {
+		seconds, rest := (l.m.config.Now()-x.start)/time.Second, (l.m.config.Now()-x.start)%time.Second
+		budget = int(int64(seconds)*int64(rate)+int64(rest)*int64(rate)/int64(time.Second)) - x.stopped
+	}
+	for n := min(budget, stopsPerStep); n > 0 && len(x.queue) > 0; {
+		a := x.queue[0]
+		x.queue[0], x.queue = nil, x.queue[1:]
+		if l.isCurrent(a) && !a.stopRequested {
+			l.stopActivation(a, ErrLeaving)
+			x.stopped++
+			n--
+		}
+	}
+	x.more = budget > stopsPerStep && len(x.queue) > 0
+}
+
+// unreleased returns the identities that the cluster may still attribute to this incarnation.
+func (l *memberLoop) unreleased() []placement.Identity {
+	ids := slices.Collect(maps.Keys(l.activations))
+	for p := range l.reports.open {
+		ids = append(ids, p.Identity)
+	}
+	return ids
+}
+
+// remaining returns, in sorted order, the identities that are unreleased or still have a callback
+// running, including callbacks of an earlier incarnation.
+func (l *memberLoop) remaining() []placement.Identity {
+	ids := slices.AppendSeq(l.unreleased(), maps.Keys(l.orphans))
+	slices.SortFunc(ids, placement.Identity.Compare)
+	return slices.Compact(ids)
+}
+
+// leaveStep advances a Leave, and reports whether the member has stopped.
+func (l *memberLoop) leaveStep() bool {
+	l.stopSome()
+	canceled := l.leaving.ctx.Err() != nil
+	switch {
+	case canceled && (l.incarnation != nil || len(l.orphans) > 0):
+		l.finishLeave(&LeaveError{l.remaining(), context.Cause(l.leaving.ctx)})
+	case l.incarnation == nil && l.connecting && !canceled:
+		l.m.stopSearch.Store(true) // a Join may be in flight: wait for it, since its incarnation must leave too
+	case l.incarnation == nil && len(l.orphans) == 0:
+		l.finishLeave(l.leaving.leaseError()) // there is no incarnation left to leave
+	case l.stream == nil:
+		return false
+	case !l.drained:
+		l.stream.sendPeriodically("drain", l.m.config.Now(), &apiv1.FromMember{Message: &apiv1.FromMember_Drain{Drain: &apiv1.Drain{Rate: l.m.config.LeaveRate}}})
+	case len(l.activations) == 0 && len(l.orphans) == 0 && len(l.reports.open) == 0:
+		l.stream.sendPeriodically("leave", l.m.config.Now(), &apiv1.FromMember{Message: &apiv1.FromMember_Leave{Leave: &apiv1.Leave{}}})
+	}
+	return l.m.ctx.Err() != nil
+}
+
+// leaseError returns the result of a Leave whose incarnation has ended: an error if the lease
+// expired before everything was released, and otherwise nil.
+func (x *leaveOp) leaseError() error {
+	if len(x.unreleased) == 0 {
+		return nil
+	}
+	slices.SortFunc(x.unreleased, placement.Identity.Compare)
+	return &LeaveError{slices.Compact(x.unreleased), ErrLeaseLost}
+}
+
+func (l *memberLoop) finishLeave(err error) {
+	l.leaving.finish(err)
+	l.m.cancel(ErrClosed)
+}

@@ -1,0 +1,292 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/cenkalti/backoff/v5"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/lease"
+)
+
+// memberLoop is the event loop that owns a member's state. It runs on one goroutine, and receives
+// events from the stream, the Kind callbacks and the clock.
+type memberLoop struct {
+	m           *Member
+	incarnation *incarnation  // nil while the member is not joined
+	stream      *memberStream // nil while disconnected from the leader
+	prevAddress string        // server address of the previous stream, if any
+	connecting  bool
+	searchDone  chan searchResult // unbuffered, so the sender can close a stream that is not received
+	activations map[placement.Identity]*Activation
+	// of ended incarnations, with a callback still running
+	orphans  map[placement.Identity]*Activation
+	deferred map[placement.Identity]*apiv1.Held               // orders that wait for a callback to return
+	waiters  map[placement.Identity][]chan<- activationResult // callers of Member.Activate
+	// of a Join in doubt; nil before the first attempt
+	join       *apiv1.Retry
+	backoff    *backoff.ExponentialBackOff
+	connectAt  time.Duration // earliest time of the next search
+	keepalives lease.Asking
+	ttl        time.Duration
+	reports    reportQueue
+	leaving    *leaveOp
+	drained    bool // the cluster has acknowledged Drain
+	held       int
+	lost       int
+	fenced     <-chan struct{} // closed when the incarnation ends
+}
+
+func newMemberLoop(m *Member) *memberLoop {
+	b := backoff.NewExponentialBackOff()
+	b.InitialInterval, b.MaxInterval = 20*time.Millisecond, reconnectDelayMax/2
+	return &memberLoop{
+		m: m, backoff: b, keepalives: lease.NewAsking(uint64(time.Now().UnixNano())), activations: map[placement.Identity]*Activation{}, orphans: map[placement.Identity]*Activation{},
+		deferred: map[placement.Identity]*apiv1.Held{}, waiters: map[placement.Identity][]chan<- activationResult{},
+		reports: newReportQueue(0), searchDone: make(chan searchResult),
+	}
+}
+
+const (
+	// loopTick is the interval of the loop's periodic work.
+	loopTick = 50 * time.Millisecond
+	// reconnectDelayMax is the maximum delay between searches for the leader, including up to 50%
+	// jitter.
+	reconnectDelayMax = time.Second
+	// resendInterval is how long the member waits for a response before it resends a message.
+	resendInterval = 2 * time.Second
+)
+
+// alwaysReady is a closed channel.
+var alwaysReady = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
+
+// run processes events until the member stops.
+func (l *memberLoop) run() {
+	defer close(l.m.done)
+	defer l.m.tasks.Wait()
+	ticker := time.NewTicker(loopTick)
+	defer ticker.Stop()
+	l.connect()
+	for {
+		l.publish()
+		var inbox <-chan *apiv1.ToMember
+		var down <-chan error
+		if l.stream != nil {
+			inbox, down = l.stream.inbox, l.stream.down
+		}
+		var more <-chan struct{}
+		if l.leaving != nil && l.leaving.more {
+			more = alwaysReady
+		}
+		select {
+		case <-more: // leaveStep continues below
+		case f := <-l.m.events:
+			f()
+			l.drainEvents()
+		case msg := <-inbox:
+			l.handleMessage(msg)
+		case err := <-down:
+			l.onStreamDown(err)
+		case <-l.fenced:
+			l.onLeaseExpired()
+		case <-ticker.C:
+			l.tick()
+		case x := <-l.searchDone:
+			l.connecting = false
+			l.handleSearchResult(x.stream, x.err, x.incarnation)
+		case x := <-l.m.leave:
+			l.beginLeave(x)
+		case <-l.m.ctx.Done():
+			l.close()
+			return
+		}
+		if l.leaving != nil && l.leaveStep() {
+			l.close()
+			return
+		}
+		l.flush()
+	}
+}
+
+// drainEvents runs the events that are already queued.
+func (l *memberLoop) drainEvents() {
+	for range cap(l.m.events) {
+		select {
+		case f := <-l.m.events:
+			f()
+		default:
+			return
+		}
+	}
+}
+
+// publish copies the loop's state for Member.State, and calls OnChange.
+func (l *memberLoop) publish() {
+	l.m.mu.Lock()
+	before := l.m.state.Held
+	l.m.state, l.m.incarnation = MemberState{Held: l.held, Lost: l.lost}, l.incarnation
+	s := &l.m.state
+	if l.incarnation != nil {
+		s.Incarnation = l.incarnation.id
+	}
+	if l.stream != nil {
+		s.Server = l.stream.server
+	}
+	l.m.mu.Unlock()
+	if l.held != before && l.m.config.OnChange != nil {
+		l.m.config.OnChange(l.held)
+	}
+}
+
+// renewLease applies a keepalive response. A ttl of zero grants no more time, because the member is
+// blocked. The cluster then orders it to stop its activations, and the incarnation ends when they
+// are released or the lease expires.
+func (l *memberLoop) renewLease(requestedAt, ttl time.Duration) {
+	if ttl <= 0 {
+		return
+	}
+	l.incarnation.extend(requestedAt, ttl)
+	l.ttl = ttl
+}
+
+// onStreamDown handles the loss of the stream to the leader.
+func (l *memberLoop) onStreamDown(err error) {
+	l.m.client.conn.config.Logger.Debug("member's stream to the leader ended", "member", l.m.config.Name, "error", err)
+	l.closeStream()
+	l.connect()
+}
+
+// closeStream closes the current stream. It does so in the background, because closing waits for
+// the stream's goroutines.
+func (l *memberLoop) closeStream() {
+	if l.stream != nil {
+		l.m.tasks.Go(l.stream.close)
+		l.prevAddress, l.stream = l.stream.address, nil
+	}
+}
+
+// onLeaseExpired ends the incarnation after its lease has expired locally, and rejoins.
+func (l *memberLoop) onLeaseExpired() {
+	l.fenced = nil
+	if l.incarnation == nil || l.m.ctx.Err() != nil {
+		return
+	}
+	l.lost++
+	l.m.client.conn.config.Logger.Warn("member lost its lease and is stopping all activations", "member", l.m.config.Name, "incarnation", l.incarnation.id, "held", l.held)
+	l.endIncarnation(ErrLeaseLost)
+	l.closeStream()
+	l.connect()
+}
+
+// handleGone ends the incarnation after the cluster has reported it as gone.
+func (l *memberLoop) handleGone() {
+	if l.incarnation == nil {
+		return
+	}
+	if l.leaving == nil { // a leaving member expects this
+		l.lost++
+	}
+	l.endIncarnation(ErrLeaseLost)
+}
+
+// endIncarnation ends the incarnation and discards its state. Activations with a running callback
+// become orphans: this process does not activate their identities again until the callback returns.
+func (l *memberLoop) endIncarnation(cause error) {
+	l.incarnation.cancel(cause)
+	if x := l.leaving; x != nil {
+		x.queue, x.unreleased = nil, append(x.unreleased, l.unreleased()...)
+	}
+	l.incarnation, l.fenced, l.drained = nil, nil, false
+	for id, a := range l.activations {
+		a.endSpan(cause)
+		if l.callbackRunning(a) {
+			l.orphans[id] = a
+		}
+	}
+	clear(l.activations)
+	l.m.ready.Clear()
+	clear(l.deferred)
+	for id := range l.waiters {
+		l.notifyWaiters(id, activationResult{err: cause})
+	}
+	l.reports = newReportQueue(l.reports.nonce)
+	l.held = 0
+}
+
+// handleMessage handles a message from the leader.
+func (l *memberLoop) handleMessage(msg *apiv1.ToMember) {
+	switch x := msg.Message.(type) {
+	case *apiv1.ToMember_Alive:
+		l.m.client.conn.endpoints.Update(x.Alive.Servers)
+		if requestedAt, ok := l.keepalives.Answered(x.Alive.Nonce); ok {
+			l.renewLease(time.Duration(requestedAt), x.Alive.Ttl.AsDuration())
+		}
+	case *apiv1.ToMember_Activate:
+		for _, h := range x.Activate.Held {
+			l.activate(h)
+		}
+	case *apiv1.ToMember_Stop:
+		for _, h := range x.Stop.Held {
+			l.handleStop(h)
+		}
+	case *apiv1.ToMember_Outcome:
+		for _, o := range x.Outcome.Outcomes {
+			l.handleOutcome(o)
+		}
+	case *apiv1.ToMember_Gone:
+		l.handleGone()
+		l.closeStream()
+		l.connect()
+	case *apiv1.ToMember_Redirect:
+		l.closeStream()
+		l.connect()
+	case *apiv1.ToMember_Left:
+		if x.Left.Draining {
+			l.drained = true
+		} else if l.leaving != nil {
+			l.finishLeave(l.leaving.leaseError())
+		}
+	}
+}
+
+// tick reconnects if necessary, sends keepalives, and resends unacknowledged reports.
+func (l *memberLoop) tick() {
+	if l.stream == nil {
+		l.connect()
+		return
+	}
+	now, requestedAt := l.m.config.Now(), time.Duration(l.keepalives.Asked())
+	switch {
+	case !l.keepalives.Outstanding() && now >= requestedAt+l.ttl/4:
+		nonce, _ := l.keepalives.Ask(lease.Instant(now)) // record the time before sending
+		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Keepalive{Keepalive: &apiv1.Keepalive{Nonce: nonce}}})
+	case l.keepalives.Outstanding() && now >= requestedAt+l.ttl/2:
+		// This server is probably unable to confirm its leadership. Another one may be the leader
+		// now.
+		l.onStreamDown(errors.New("keepalive timed out"))
+		return
+	}
+	if l.reports.overdue(now) {
+		l.requeueReports()
+	}
+	if s := l.stream; len(s.unverified) > 0 && s.due("acting", now) {
+		l.sendOwnershipQuery(s.unverified[0])
+		s.unverified = s.unverified[1:]
+	}
+}
+
+// close ends the incarnation and the stream immediately.
+func (l *memberLoop) close() {
+	if l.leaving != nil {
+		l.leaving.finish(context.Cause(l.m.ctx))
+	}
+	if l.incarnation != nil {
+		l.incarnation.cancel(context.Cause(l.m.ctx))
+	}
+	l.closeStream()
+	l.incarnation, l.held = nil, 0
+	l.publish()
+}

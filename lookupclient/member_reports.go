@@ -1,0 +1,143 @@
+package lookupclient
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+)
+
+// activationKey identifies one placement of an identity.
+type activationKey struct {
+	placement.Identity
+	epoch placement.Epoch
+}
+
+func keyOfHeld(h *apiv1.Held) activationKey {
+	return activationKey{placement.Identity{Kind: h.GetKind(), Key: h.GetKey()}, placement.Epoch(h.GetEpoch())}
+}
+
+func keyOf(a *Activation) activationKey { return activationKey{a.Identity, a.Epoch} }
+
+// reportQueue holds the member's reports until the leader has acknowledged them. At most
+// reportWindow are in flight, so the member's stream never holds a backlog that would delay a
+// keepalive.
+type reportQueue struct {
+	open     map[activationKey]*report
+	unsent   []*report                 // oldest first; may include reports that are no longer open
+	inFlight map[activationKey]*report // sent on the current stream
+	nonce    uint64                    // of the newest report that was sent; it only grows
+}
+
+func newReportQueue(nonce uint64) reportQueue {
+	return reportQueue{open: map[activationKey]*report{}, inFlight: map[activationKey]*report{}, nonce: nonce}
+}
+
+// report is a state change of one activation. It is resent until the cluster responds.
+type report struct {
+	activationKey
+	kind       reportKind
+	reason     string        // why the activation failed, crashed or was rejected
+	firstNonce uint64        // smaller nonces belong to earlier reports
+	sentAt     time.Duration // when it was last sent
+}
+
+// reportKind is the type of a report. After any report but reportReady, the epoch is never used
+// again.
+type reportKind uint8
+
+const (
+	reportReady    reportKind = iota // prepared; becomes active if the cluster accepts
+	reportReleased                   // stopped, or will never start
+	reportCrashed                    // stopped after Activation.Fail
+	reportFailed                     // Kind.Activate failed
+	reportRefused                    // not attempted
+)
+
+// report queues a report, replacing any open report for the same key. The reason comes from the
+// application, so it is sanitized: text that cannot be encoded would break every stream that tried
+// to carry it.
+func (l *memberLoop) report(p activationKey, kind reportKind, reason string) {
+	r := &report{activationKey: p, kind: kind, reason: placement.FitText(reason, placement.ReasonBytesMax), firstNonce: l.reports.nonce + 1}
+	l.reports.close(p)
+	l.reports.open[p] = r
+	l.reports.unsent = append(l.reports.unsent, r)
+}
+
+// close discards the report about p.
+func (r *reportQueue) close(p activationKey) {
+	delete(r.open, p)
+	delete(r.inFlight, p)
+}
+
+// requeueReports queues the reports in flight again, ahead of those that were never sent.
+func (l *memberLoop) requeueReports() {
+	r := &l.reports
+	if len(r.inFlight) > 0 {
+		r.unsent = append(slices.Collect(maps.Values(r.inFlight)), r.unsent...)
+		clear(r.inFlight)
+	}
+}
+
+// overdue reports whether a report has been in flight for too long.
+func (r *reportQueue) overdue(now time.Duration) bool {
+	for _, x := range r.inFlight {
+		if now >= x.sentAt+resendInterval {
+			return true
+		}
+	}
+	return false
+}
+
+const (
+	// reportMax is the maximum number of activations in one message.
+	reportMax = 1000
+	// reportWindow is how many reports may be in flight: enough to keep the leader's log busy.
+	reportWindow = 4 * reportMax
+)
+
+// flush sends the reports that fit into the window, if there is a stream. The loop calls it once
+// per iteration, so reports that arise together share a message and a log entry.
+func (l *memberLoop) flush() {
+	r := &l.reports
+	if l.stream == nil || len(r.unsent) == 0 {
+		return
+	}
+	var confirms, releases []*apiv1.Held
+	var crashes, failures []*apiv1.Failure
+	now := l.m.config.Now()
+	for len(r.unsent) > 0 && len(r.inFlight) < reportWindow {
+		x := r.unsent[0]
+		r.unsent[0], r.unsent = nil, r.unsent[1:]
+		if r.open[x.activationKey] != x {
+			continue
+		}
+		r.nonce++
+		x.sentAt, r.inFlight[x.activationKey] = now, x
+		h := &apiv1.Held{Kind: x.Kind, Key: x.Key, Epoch: uint64(x.epoch), Nonce: r.nonce}
+		switch x.kind {
+		case reportReady:
+			confirms = append(confirms, h)
+		case reportReleased:
+			releases = append(releases, h)
+		case reportCrashed:
+			crashes = append(crashes, &apiv1.Failure{Held: h, Reason: x.reason})
+		case reportFailed, reportRefused:
+			failures = append(failures, &apiv1.Failure{Held: h, Reason: x.reason, Refused: x.kind == reportRefused})
+		}
+	}
+	for part := range slices.Chunk(confirms, reportMax) {
+		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Confirm{Confirm: &apiv1.Confirm{Held: part}}})
+	}
+	for part := range slices.Chunk(releases, reportMax) {
+		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Released{Released: &apiv1.Released{Held: part}}})
+	}
+	for part := range slices.Chunk(crashes, reportMax) {
+		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Released{Released: &apiv1.Released{Crashed: part}}})
+	}
+	for part := range slices.Chunk(failures, reportMax) {
+		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Failed{Failed: &apiv1.Failed{Failures: part}}})
+	}
+}

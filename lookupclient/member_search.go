@@ -1,0 +1,193 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+const (
+	// streamOpenTimeout limits the attempt to open a stream to one server.
+	streamOpenTimeout = 3 * time.Second
+	// dialStagger is how long the search waits for one server before it also tries the next.
+	// Waiting for two unresponsive servers in sequence would outlast a lease.
+	dialStagger = 300 * time.Millisecond
+)
+
+// leaderSearch is the state of one search for the leader.
+type leaderSearch struct {
+	results       chan dialResult
+	pending       map[string]bool  // attempts in flight, by address; true if it follows a redirect
+	errs          map[string]error // by address
+	foreignErr    error            // set if a server of another cluster responded
+	sawOwnCluster bool             // a server of the member's own cluster responded
+	reached       bool             // a server responded that is not known to be in another cluster
+}
+
+// dial searches for the leader, and returns the first stream that a server accepts.
+//
+// It tries the servers in order, moving on when one has responded or after dialStagger, and follows
+// redirects. While any attempt is still in flight, it retries the other servers at doubling
+// intervals, because an election may have finished. Discovered servers are tried only if no
+// configured server has responded. The server at prevAddress comes last in its group, because it
+// may have become unresponsive.
+//
+// The error is ErrClusterMismatch only if another cluster responded and the member's own did not.
+// One wrong address must not stop a member whose cluster is available.
+func (m *Member) dial(first *apiv1.FromMember, prevAddress string) (*memberStream, error) {
+	ctx, cancel := context.WithCancel(m.ctx)
+	x := leaderSearch{results: make(chan dialResult), pending: map[string]bool{}, errs: map[string]error{}}
+	defer func() {
+		cancel()
+		m.tasks.Go(x.closeRest)
+	}()
+	try := func(address string, redirected bool) bool {
+		if _, requestedAt := x.pending[address]; requestedAt || address == "" || m.ctx.Err() != nil || m.stopSearch.Load() {
+			return false
+		}
+		x.pending[address] = redirected
+		m.tasks.Go(func() { x.results <- m.dialOne(ctx, address, first) })
+		return true
+	}
+	f := m.client.conn.endpoints
+	list, others := moveToEnd(f.configured, prevAddress), moveToEnd(f.Discovered(), prevAddress)
+	next, wait, started := list, dialStagger, false
+	for {
+		if len(next) == 0 && !x.reached {
+			list, next, others = slices.Concat(list, others), others, nil
+		}
+		for ; !started && len(next) > 0; next = next[1:] {
+			started = try(next[0], false)
+		}
+		if len(x.pending) == 0 {
+			return nil, x.err()
+		}
+		started = false
+		select {
+		case d := <-x.results:
+			redirected := x.pending[d.address]
+			delete(x.pending, d.address)
+			if d.stream != nil {
+				return d.stream, nil
+			}
+			if errors.Is(d.err, ErrInvalid) || errors.Is(d.err, ErrMemberBlocked) || errors.Is(d.err, ErrLimit) {
+				return nil, d.err // every server would respond the same way
+			}
+			x.record(d, m.client.conn.endpoints)
+			started = !redirected && try(d.leader, true)
+		case <-time.After(wait):
+			if len(next) == 0 && wait < streamOpenTimeout {
+				next, wait = list, 2*wait
+			}
+		}
+	}
+}
+
+// record records the result of an attempt that yielded no stream.
+func (x *leaderSearch) record(d dialResult, f *endpointSet) {
+	delete(x.errs, d.address)
+	switch {
+	case errors.Is(d.err, ErrClusterMismatch) && f.SkipForeign(d.address):
+		x.errs[d.address] = fmt.Errorf("%s: %w", d.address, errOtherCluster) // not fatal, unlike ErrClusterMismatch
+	case errors.Is(d.err, ErrClusterMismatch):
+		x.foreignErr = fmt.Errorf("%s: %w", d.address, d.err)
+	case d.err != nil:
+		x.errs[d.address] = fmt.Errorf("%s: %w", d.address, d.err)
+	}
+	x.sawOwnCluster = x.sawOwnCluster || d.ownCluster
+	x.reached = x.reached || d.err == nil || !isUnreachable(d.err) && !errors.Is(d.err, ErrClusterMismatch)
+}
+
+// err returns the error of a failed search.
+func (x *leaderSearch) err() error {
+	if x.foreignErr != nil && !x.sawOwnCluster {
+		return x.foreignErr
+	}
+	var errs []error
+	for _, address := range slices.Sorted(maps.Keys(x.errs)) {
+		errs = append(errs, x.errs[address])
+	}
+	return errors.Join(append(errs, errNoServer)...)
+}
+
+// closeRest waits for the attempts that are still in flight, and closes their streams.
+func (x *leaderSearch) closeRest() {
+	for range x.pending {
+		if d := <-x.results; d.stream != nil {
+			d.stream.close()
+		}
+	}
+}
+
+// isUnreachable reports whether err indicates that a server did not respond.
+func isUnreachable(err error) bool {
+	var e *Error
+	return errors.As(err, &e) && e.Reason == apiv1.ReasonUnreachable
+}
+
+// moveToEnd returns servers with last, if present, moved to the end. It does not modify servers.
+func moveToEnd(servers []string, last string) []string {
+	i := slices.Index(servers, last)
+	if i < 0 {
+		return servers
+	}
+	return append(slices.Delete(slices.Clone(servers), i, i+1), last)
+}
+
+// dialResult is the result of an attempt on one server: a stream, a redirect to the leader, or an
+// error. ownCluster indicates that the server belongs to the member's cluster.
+type dialResult struct {
+	address    string
+	stream     *memberStream
+	leader     string
+	ownCluster bool
+	err        error
+}
+
+// dialOne opens a stream to one server, and exchanges the first message. The search context limits
+// only this exchange, not the returned stream.
+func (m *Member) dialOne(search context.Context, address string, first *apiv1.FromMember) dialResult {
+	d := dialResult{address: address}
+	conn, conns, err := m.client.conn.connectTo(address)
+	if err != nil {
+		d.err = err
+		return d
+	}
+	ctx, cancel := context.WithCancel(m.ctx)
+	search, cancelSearch := context.WithTimeout(search, streamOpenTimeout)
+	defer cancelSearch()
+	defer context.AfterFunc(search, cancel)()
+	s := &memberStream{conn: conn, conns: conns, cancel: cancel, inbox: make(chan *apiv1.ToMember), down: make(chan error, 1), signal: make(chan struct{}, 1), lastSent: map[string]time.Duration{}}
+	if s.rpc, err = apiv1.NewMembersClient(conn).Session(m.client.conn.withClusterID(ctx)); err == nil {
+		s.requestedAt = m.config.Now()
+		if err = s.rpc.Send(first); err == nil || err.Error() == "EOF" {
+			s.firstResponse, err = s.rpc.Recv()
+		}
+		if err == nil {
+			d.ownCluster, err = m.client.conn.checkStreamClusterID(s.rpc)
+		}
+	}
+	if err != nil {
+		s.close()
+		d.err = toError(err, false)
+		return d
+	}
+	if r := s.firstResponse.GetRedirect(); r != nil {
+		s.close()
+		d.leader = r.Address
+		return d
+	}
+	s.server, s.address = address, address
+	if w := s.firstResponse.GetWelcome(); w != nil {
+		s.server = w.Server
+	}
+	s.tasks.Go(func() { s.receive(ctx) })
+	s.tasks.Go(func() { s.transmit(ctx) })
+	d.stream = s
+	return d
+}

@@ -1,0 +1,173 @@
+package lookupclient
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// A server is near if its latency is at most twice the lowest latency plus nearSlack.
+	nearSlack = 500 * time.Microsecond
+	// probationLookups is how many lookups a server must serve after being unhealthy before it
+	// counts as near again.
+	probationLookups = 3
+	// reprobeInterval is the minimum time between probes of an unhealthy server.
+	reprobeInterval = time.Second
+)
+
+// serverStats tracks the latency and health of each server, and which server is the leader. It is
+// safe for concurrent use.
+type serverStats struct {
+	mu      sync.Mutex
+	servers map[string]*serverStat // by address; bounded by the number of known servers
+	leader  string                 // the leader's address; empty if unknown
+}
+
+// serverStat is the state of one server.
+type serverStat struct {
+	latency   time.Duration // smoothed; zero until measured
+	unhealthy bool          // it stalled a lookup or reported not ready, and has not recovered
+	probedAt  time.Time     // time of the last probe while unhealthy
+	probation int           // lookups that it must still serve before it can be near
+	responses uint64        // number of responses of any kind
+}
+
+func newServerStats() *serverStats { return &serverStats{servers: map[string]*serverStat{}} }
+
+// Retain discards the state of all servers that are not in keep.
+func (d *serverStats) Retain(keep []string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	maps.DeleteFunc(d.servers, func(address string, _ *serverStat) bool { return !slices.Contains(keep, address) })
+}
+
+// get returns the state of a server, creating it if necessary. The caller holds mu.
+func (d *serverStats) get(address string) *serverStat {
+	x := d.servers[address]
+	if x == nil {
+		x = &serverStat{}
+		d.servers[address] = x
+	}
+	return x
+}
+
+// healthy narrows fits to the healthy servers, if there are any. The caller holds mu.
+func (d *serverStats) healthy(servers []readyServer, fits func(*readyServer) bool) func(*readyServer) bool {
+	return narrow(servers, fits, func(s *readyServer) bool { return !d.get(s.address).unhealthy })
+}
+
+// near narrows fits to the near servers. It prefers healthy servers that are not on probation.
+// Among those, a server is near if its latency is close to the lowest or has not been measured. The
+// caller holds mu.
+func (d *serverStats) near(servers []readyServer, fits func(*readyServer) bool) func(*readyServer) bool {
+	proven := narrow(servers, d.healthy(servers, fits), func(s *readyServer) bool { return d.get(s.address).probation == 0 })
+	best := time.Duration(0)
+	for i := range servers {
+		if x := d.get(servers[i].address).latency; x > 0 && (best == 0 || x < best) && proven(&servers[i]) {
+			best = x
+		}
+	}
+	return func(s *readyServer) bool {
+		return proven(s) && (best == 0 || d.get(s.address).latency <= 2*best+nearSlack)
+	}
+}
+
+// leaderOrHealthy narrows fits to the leader if it is known and healthy, and otherwise to the
+// healthy servers. The caller holds mu.
+func (d *serverStats) leaderOrHealthy(servers []readyServer, fits func(*readyServer) bool) func(*readyServer) bool {
+	return narrow(servers, d.healthy(servers, fits), func(s *readyServer) bool { return s.address == d.leader })
+}
+
+// SetLeader records whether the server at address is the leader.
+func (d *serverStats) SetLeader(address string, leads bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if leads {
+		d.leader = address
+	} else if d.leader == address {
+		d.leader = ""
+	}
+}
+
+// narrow returns a filter that accepts the servers that both allowed and narrower accept. If there
+// is no such server, it returns allowed.
+func narrow(servers []readyServer, allowed, narrower func(*readyServer) bool) func(*readyServer) bool {
+	for i := range servers {
+		if allowed(&servers[i]) && narrower(&servers[i]) {
+			return func(s *readyServer) bool { return allowed(s) && narrower(s) }
+		}
+	}
+	return allowed
+}
+
+// ObserveLookup records that a server has served a lookup. took is the round-trip time, or zero if
+// that is not a valid latency sample. The estimate rises by an eighth of the difference and falls
+// by half of it, so one slow response has little effect.
+func (d *serverStats) ObserveLookup(address string, took time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	x := d.get(address)
+	x.responses, x.unhealthy, x.probation = x.responses+1, false, max(0, x.probation-1)
+	switch {
+	case took <= 0:
+	case x.latency == 0:
+		x.latency = took
+	case took < x.latency:
+		x.latency -= (x.latency - took) / 2
+	default:
+		x.latency += (took - x.latency) / 8
+	}
+}
+
+// ObserveResponse records any other response from a server. If ready is true, the server becomes
+// healthy.
+func (d *serverStats) ObserveResponse(address string, ready bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	x := d.get(address)
+	x.responses, x.unhealthy = x.responses+1, x.unhealthy && !ready
+}
+
+// responseCount returns the number of responses received from a server.
+func (d *serverStats) responseCount(address string) uint64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.get(address).responses
+}
+
+// MarkUnhealthy records that a server has stalled a lookup or is not ready. The picker avoids the
+// server until it reports ready or serves a lookup, and it is on probation after that.
+func (d *serverStats) MarkUnhealthy(address string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	x := d.get(address)
+	x.unhealthy, x.probation, x.probedAt = true, probationLookups, time.Now()
+}
+
+// dueForProbe returns the unhealthy servers that were not probed recently, and marks them as
+// probed.
+func (d *serverStats) dueForProbe() (list []string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for address, x := range d.servers {
+		if x.unhealthy && time.Since(x.probedAt) >= reprobeInterval {
+			x.probedAt = time.Now()
+			list = append(list, address)
+		}
+	}
+	return list
+}
+
+// MinLatency returns the latency of the nearest server, or zero if none has been measured.
+func (d *serverStats) MinLatency() (best time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, x := range d.servers {
+		if x.latency > 0 && (best == 0 || x.latency < best) {
+			best = x.latency
+		}
+	}
+	return best
+}
