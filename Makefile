@@ -28,7 +28,7 @@ install = if ! { $(1); } >/dev/null 2>&1; then \
 	fi
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-system compat testdrivers databases emulator test32 race race-full seeds lint gen gencheck fuzz model sim bench bench10m churn overlap peers determinism jepsen soak faults mutants verify verify-full clean
+.PHONY: help build demo test test-system compat testdrivers databases emulator test32 race race-full seeds lint gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen soak faults mutants verify verify-full clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -108,7 +108,7 @@ race race-full:
 	@$(GO) test -list '^TestView_ReadWhileItIsEdited$$' ./snapshot | grep -q ^TestView || { echo "the test of readers and the writer is gone"; exit 1; }
 	$(GO) test -count=1 -race -run '^TestView_ReadWhileItIsEdited$$' ./snapshot
 
-# Every module, and every build tag that hides tests. peers imports berth through its go.work, which go mod tidy ignores.
+# Every module, and every build tag that hides tests. cmd/peers imports berth through its go.work, which go mod tidy ignores.
 MODULES = $(dir $(shell git ls-files '*go.mod'))
 TAGS    := system,determinism
 # Programs that tests build. The pattern ./... skips them.
@@ -176,10 +176,14 @@ churn: ## what 100 million updates of a million identities do to the memory of t
 overlap: ## stop and kill members' processes 1,000 times, and look for two that act on one identity: some 10 minutes
 	$(GO) test -count=1 ./lookupclient -run TestOverlap_Stopped -v -timeout 60m -overlap.rounds 1000
 
-peers: build ## do berth's job with etcd, ZooKeeper and Redis too, and compare: some four minutes, and root on Debian the first time
+peers: build ## benchmark berth, etcd, ZooKeeper and Redis: about five minutes; root on Debian the first time
 	@$(call install,command -v redis-server && command -v java && ls /usr/share/java/zookeeper.jar,redis-server libzookeeper-java default-jre-headless)
-	$(GO) -C peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
-	$(GO) -C peers run . -built $(CURDIR)/bin
+	$(GO) -C cmd/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
+	$(GO) -C cmd/peers run . -built $(CURDIR)/bin
+
+growth: build ## measure berth with up to 10 million identities and 1,000 members, and under overload: about five minutes, 8 GiB
+	$(GO) -C cmd/peers run . -built $(CURDIR)/bin -growth 10000000
+	$(GO) -C cmd/peers run . -built $(CURDIR)/bin -overload
 
 # Runs two commands, the second also when the first one failed, unless that was broken off. (With $(MAKE) in its line `make -n` would run them.)
 AGAIN := $(MAKE)

@@ -12,19 +12,20 @@ import (
 	"go.uber.org/zap"
 )
 
-// etcd is used as its documentation has it: a transaction that creates a key unless it is there, a range, and the package for locks.
+// etcd is used as its documentation recommends: a transaction that creates a key unless it exists, a
+// linearizable range, and the mutex of package concurrency.
 type etcd struct {
-	*servers
+	*processes
 	client  *clientv3.Client
 	session *concurrency.Session
 }
 
 func startEtcd(ctx context.Context, dir string, _ int) (system, error) {
-	s, err := newServers(dir, 3)
+	s, err := newProcesses(dir)
 	if err != nil {
 		return nil, err
 	}
-	e := &etcd{servers: s}
+	e := &etcd{processes: s}
 	var cluster, endpoints []string
 	for i := range 3 {
 		cluster, endpoints = append(cluster, fmt.Sprintf("s%d=http://%s", i+1, s.address(i, 1))), append(endpoints, "http://"+s.address(i, 0))
@@ -39,7 +40,7 @@ func startEtcd(ctx context.Context, dir string, _ int) (system, error) {
 		e.client, err = clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 5 * time.Second, Logger: zap.NewNop()})
 	}
 	if err == nil {
-		err = ready(ctx, func(ctx context.Context) error { return e.Place(ctx, "0") })
+		err = awaitReady(ctx, func(ctx context.Context) error { return e.Place(ctx, "0") })
 	}
 	if err == nil {
 		e.session, err = concurrency.NewSession(e.client)
@@ -53,8 +54,43 @@ func startEtcd(ctx context.Context, dir string, _ int) (system, error) {
 
 func (e *etcd) Place(ctx context.Context, key string) error {
 	key = "/cart/" + key
-	_, err := e.client.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).Then(clientv3.OpPut(key, "m1")).Else(clientv3.OpGet(key)).Commit()
+	absent := clientv3.Compare(clientv3.CreateRevision(key), "=", 0)
+	_, err := e.client.Txn(ctx).If(absent).Then(clientv3.OpPut(key, "m1")).Else(clientv3.OpGet(key)).Commit()
 	return err
+}
+
+// PlaceOneCommit is Place, because etcd never waits for an owner.
+func (e *etcd) PlaceOneCommit(ctx context.Context, key string) error { return e.Place(ctx, key) }
+
+// BatchSize returns etcd's default limit of operations in a transaction.
+func (e *etcd) BatchSize() int { return 128 }
+
+// PlaceAll creates all keys in one transaction, if none of them exists. Unlike berth it has no
+// separate outcome for each key, which is cheaper.
+func (e *etcd) PlaceAll(ctx context.Context, keys []string) error {
+	absent, puts := make([]clientv3.Cmp, len(keys)), make([]clientv3.Op, len(keys))
+	for i, key := range keys {
+		key = "/cart/" + key
+		absent[i], puts[i] = clientv3.Compare(clientv3.CreateRevision(key), "=", 0), clientv3.OpPut(key, "m1")
+	}
+	resp, err := e.client.Txn(ctx).If(absent...).Then(puts...).Commit()
+	if err == nil && !resp.Succeeded {
+		err = errors.New("a key of the batch exists")
+	}
+	return err
+}
+
+func (e *etcd) Leader(ctx context.Context) (string, error) {
+	for i := range 3 {
+		s, err := e.client.Status(ctx, "http://"+e.address(i, 0))
+		if err != nil {
+			return "", err
+		}
+		if s.Leader == s.Header.MemberId {
+			return fmt.Sprint("s", i+1), nil
+		}
+	}
+	return "", errors.New("no server is the leader")
 }
 
 func (e *etcd) Lookup(ctx context.Context, key string) error {
@@ -73,10 +109,9 @@ func (e *etcd) Lock(ctx context.Context, caller int) error {
 	return l.Unlock(ctx)
 }
 
-// Close ends the client and the servers.
 func (e *etcd) Close() {
 	if e.client != nil {
 		_ = e.client.Close()
 	}
-	e.servers.Close()
+	e.processes.Close()
 }

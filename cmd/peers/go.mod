@@ -1,6 +1,6 @@
-// How fast berth is beside the systems that people use for this job otherwise. It is a module of its own so that whoever imports
-// berth does not carry them. go.work makes it one build with the berth around it.
-module github.com/berth/berth/peers
+// The benchmarks that compare berth with other systems. They are a separate module so that programs
+// which import berth do not depend on those systems. go.work builds them with the enclosing berth.
+module github.com/berth/berth/cmd/peers
 
 go 1.26.0
 

@@ -12,24 +12,24 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// zooKeeper is asked to sync before it is read: what its servers have may be old. Locks are those of its recipes.
+// zooKeeper syncs before each read, because a server's state may be stale. It locks with the standard
+// recipe.
 type zooKeeper struct {
-	*servers
+	*processes
 	client *zk.Conn
 }
 
-// silent drops what the client says of its connections.
-type silent struct{}
+// discardLogger discards the client's connection log.
+type discardLogger struct{}
 
-// Printf drops it.
-func (silent) Printf(string, ...any) {}
+func (discardLogger) Printf(string, ...any) {}
 
 func startZooKeeper(ctx context.Context, dir string, callers int) (system, error) {
-	s, err := newServers(dir, 3)
+	s, err := newProcesses(dir)
 	if err != nil {
 		return nil, err
 	}
-	z := &zooKeeper{servers: s}
+	z := &zooKeeper{processes: s}
 	config := []string{"tickTime=2000", "initLimit=10", "syncLimit=5", "admin.enableServer=false", "maxClientCnxns=0"}
 	var addresses []string
 	for i := range 3 {
@@ -45,10 +45,10 @@ func startZooKeeper(ctx context.Context, dir string, callers int) (system, error
 			s.start(name, "java", "-cp", "/usr/share/java/zookeeper.jar", "org.apache.zookeeper.server.quorum.QuorumPeerMain", file))
 	}
 	if err == nil {
-		z.client, _, err = zk.Connect(addresses, 10*time.Second, zk.WithLogger(silent{}))
+		z.client, _, err = zk.Connect(addresses, 10*time.Second, zk.WithLogger(discardLogger{}))
 	}
 	if err == nil {
-		err = ready(ctx, func(ctx context.Context) error {
+		err = awaitReady(ctx, func(ctx context.Context) error {
 			for _, path := range []string{"/cart", "/lock"} {
 				if err := z.create(path); err != nil {
 					return err
@@ -89,10 +89,9 @@ func (z *zooKeeper) Lock(_ context.Context, caller int) error {
 	return l.Unlock()
 }
 
-// Close ends the client and the servers.
 func (z *zooKeeper) Close() {
 	if z.client != nil {
 		z.client.Close()
 	}
-	z.servers.Close()
+	z.processes.Close()
 }

@@ -10,19 +10,19 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// replicated is a Redis with two replicas. It has no quorum: what was acknowledged may be lost with the primary, and a look-up may be answered by
-// one that is none any more.
-type replicated struct {
-	*servers
+// redisGroup is a Redis primary with two replicas. It has no quorum: an acknowledged write can be
+// lost with the primary, and a deposed primary can serve a lookup.
+type redisGroup struct {
+	*processes
 	client *redis.Client
 }
 
 func startRedis(ctx context.Context, dir string, callers int) (system, error) {
-	s, err := newServers(dir, 3)
+	s, err := newProcesses(dir)
 	if err != nil {
 		return nil, err
 	}
-	r := &replicated{servers: s}
+	r := &redisGroup{processes: s}
 	for i := range 3 {
 		name := fmt.Sprint("s", i+1)
 		args := []string{"--port", strconv.Itoa(s.port(i, 0)), "--bind", "127.0.0.1", "--save", "", "--appendonly", "yes", "--appendfsync", "always", "--appenddirname", name}
@@ -33,7 +33,7 @@ func startRedis(ctx context.Context, dir string, callers int) (system, error) {
 	}
 	r.client = redis.NewClient(&redis.Options{Addr: s.address(0, 0), PoolSize: callers})
 	if err == nil {
-		err = ready(ctx, func(ctx context.Context) error { return r.Place(ctx, "0") })
+		err = awaitReady(ctx, func(ctx context.Context) error { return r.Place(ctx, "0") })
 	}
 	if err != nil {
 		r.Close()
@@ -42,33 +42,33 @@ func startRedis(ctx context.Context, dir string, callers int) (system, error) {
 	return r, nil
 }
 
-// set sets a key unless it is there, and waits for a replica.
-func (r *replicated) set(ctx context.Context, key, value string, lasts time.Duration) error {
+// set sets a key unless it exists, and waits for one replica.
+func (r *redisGroup) set(ctx context.Context, key, value string, ttl time.Duration) error {
 	var replicas *redis.Cmd
 	if _, err := r.client.Pipelined(ctx, func(p redis.Pipeliner) error {
-		p.SetNX(ctx, key, value, lasts)
+		p.SetNX(ctx, key, value, ttl)
 		replicas = p.Do(ctx, "wait", 1, 1000)
 		return nil
 	}); err != nil {
 		return err
 	}
 	if n, err := replicas.Int(); err != nil || n < 1 {
-		return errors.Join(errors.New("no replica has it"), err)
+		return errors.Join(errors.New("no replica acknowledged the write"), err)
 	}
 	return nil
 }
 
-func (r *replicated) Place(ctx context.Context, key string) error {
+func (r *redisGroup) Place(ctx context.Context, key string) error {
 	return r.set(ctx, "cart:"+key, "m1", 0)
 }
 
-func (r *replicated) Lookup(ctx context.Context, key string) error {
+func (r *redisGroup) Lookup(ctx context.Context, key string) error {
 	return r.client.Get(ctx, "cart:"+key).Err()
 }
 
 var unlock = redis.NewScript(`if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) end return 0`)
 
-func (r *replicated) Lock(ctx context.Context, caller int) error {
+func (r *redisGroup) Lock(ctx context.Context, caller int) error {
 	name := fmt.Sprint("lock:", caller)
 	if err := r.set(ctx, name, "peers", 30*time.Second); err != nil {
 		return err
@@ -76,8 +76,7 @@ func (r *replicated) Lock(ctx context.Context, caller int) error {
 	return unlock.Run(ctx, r.client, []string{name}, "peers").Err()
 }
 
-// Close ends the client and the servers.
-func (r *replicated) Close() {
+func (r *redisGroup) Close() {
 	_ = r.client.Close()
-	r.servers.Close()
+	r.processes.Close()
 }

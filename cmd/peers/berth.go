@@ -1,0 +1,152 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"strconv"
+	"strings"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+)
+
+const (
+	// confirmedKind has the default settings: Place returns after the owner has confirmed.
+	confirmedKind = "cart"
+	// onPlaceKind is settled by the first commit.
+	onPlaceKind = "item"
+)
+
+// berth is a cluster whose members are `berth host` processes.
+type berth struct {
+	*processes
+	servers []string // gRPC addresses
+	client  *lookupclient.Client
+	session *lookupclient.Session
+}
+
+func startBerth(ctx context.Context, dir string, members int) (*berth, error) {
+	p, err := newProcesses(dir)
+	if err != nil {
+		return nil, err
+	}
+	b := &berth{processes: p}
+	if err := b.startAll(ctx, members); err != nil {
+		b.Close()
+		return nil, err
+	}
+	return b, nil
+}
+
+func (b *berth) startAll(ctx context.Context, members int) (err error) {
+	var join []string
+	for i := range 3 {
+		join, b.servers = append(join, b.address(i, 1)), append(b.servers, b.address(i, 0))
+	}
+	servers := strings.Join(b.servers, ",")
+	for i := range 3 {
+		name := fmt.Sprint("s", i+1)
+		err = errors.Join(err, b.start(name, binary("berth"), "serve", "--name", name, "--data-dir", name,
+			"--expect", "3", "--join", strings.Join(join, ","),
+			"--grpc-addr", b.address(i, 0), "--raft-addr", b.address(i, 1), "--http-addr", b.address(i, 2)))
+	}
+	for i := range members {
+		name := fmt.Sprint("m", i+1)
+		err = errors.Join(err, b.start(name, binary("berth"), "host", "--name", name,
+			"--kinds", confirmedKind+","+onPlaceKind, "--server", servers))
+	}
+	if err != nil {
+		return err
+	}
+	if b.client, err = b.open(); err != nil {
+		return err
+	}
+	if err := awaitReady(ctx, func(ctx context.Context) error {
+		list, err := b.members(ctx)
+		if err == nil && len(list) < members {
+			err = fmt.Errorf("%d of %d members have joined", len(list), members)
+		}
+		return err
+	}); err != nil {
+		return err
+	}
+	set := exec.CommandContext(ctx, binary("berth"), "kind", "set", onPlaceKind, "--settle", "on-place", "--server", servers)
+	if out, err := set.CombinedOutput(); err != nil {
+		return fmt.Errorf("berth kind set: %w: %s", err, out)
+	}
+	b.session, err = b.client.OpenSession(ctx, lookupclient.SessionConfig{Holder: "peers"})
+	return err
+}
+
+// open returns a new client with the default configuration.
+func (b *berth) open() (*lookupclient.Client, error) {
+	return lookupclient.Open(lookupclient.Config{Servers: b.servers})
+}
+
+func (b *berth) members(ctx context.Context) ([]*apiv1.Member, error) {
+	resp, err := apiv1.NewMembersClient(b.client.Conn()).ListMembers(ctx, &apiv1.ListMembersRequest{})
+	return resp.GetMembers(), err
+}
+
+func (b *berth) Place(ctx context.Context, key string) error {
+	_, _, err := b.client.Place(ctx, placement.Identity{Kind: confirmedKind, Key: key})
+	return err
+}
+
+func (b *berth) PlaceOneCommit(ctx context.Context, key string) error {
+	_, _, err := b.client.Place(ctx, placement.Identity{Kind: onPlaceKind, Key: key})
+	return err
+}
+
+func (b *berth) BatchSize() int { return lookupclient.BatchMax }
+
+func (b *berth) PlaceAll(ctx context.Context, keys []string) error {
+	return placeAll(ctx, b.client, confirmedKind, keys)
+}
+
+// placeAll places keys of one kind and returns the first error.
+func placeAll(ctx context.Context, c *lookupclient.Client, kind string, keys []string) error {
+	ids := make([]placement.Identity, len(keys))
+	for i, key := range keys {
+		ids[i] = placement.Identity{Kind: kind, Key: key}
+	}
+	results, err := c.PlaceAll(ctx, ids)
+	for i := 0; i < len(results) && err == nil; i++ {
+		err = results[i].Err
+	}
+	return err
+}
+
+func (b *berth) Lookup(ctx context.Context, key string) error {
+	_, err := b.client.Lookup(ctx, placement.Identity{Kind: confirmedKind, Key: key})
+	return err
+}
+
+func (b *berth) Lock(ctx context.Context, caller int) error {
+	l, err := b.session.Acquire(ctx, "lock-"+strconv.Itoa(caller), lookupclient.LockOptions{})
+	if err != nil {
+		return err
+	}
+	return l.Release(ctx)
+}
+
+func (b *berth) Leader(ctx context.Context) (string, error) {
+	read, err := b.leaderRead(ctx)
+	return read.GetServedBy(), err
+}
+
+// leaderRead returns the leader's name and term, from a call that only the leader serves.
+func (b *berth) leaderRead(ctx context.Context) (*apiv1.Read, error) {
+	resp, err := apiv1.NewLocksClient(b.client.Conn()).ListLocks(ctx, &apiv1.ListLocksRequest{PageSize: 1})
+	return resp.GetRead(), err
+}
+
+func (b *berth) Close() {
+	if b.client != nil {
+		_ = b.client.Close()
+	}
+	b.processes.Close()
+}

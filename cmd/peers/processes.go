@@ -1,0 +1,138 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/berth/berth/internal/freeport"
+)
+
+// processes are the child processes of one system. They die with this process.
+type processes struct {
+	dir     string
+	running map[string]*exec.Cmd // by name
+	ports   *freeport.Ports
+}
+
+// newProcesses reserves three ports for each of three servers.
+func newProcesses(dir string) (*processes, error) {
+	ports, err := freeport.Take(3 * 3)
+	return &processes{dir: dir, running: map[string]*exec.Cmd{}, ports: ports}, err
+}
+
+// Processes returns p, for the systems that embed it.
+func (p *processes) Processes() *processes { return p }
+
+// address returns one of a server's three addresses. Both arguments count from 0.
+func (p *processes) address(server, port int) string {
+	return fmt.Sprintf("127.0.0.1:%d", p.port(server, port))
+}
+
+func (p *processes) port(server, port int) int { return p.ports.First + 3*server + port }
+
+// start starts a process and writes its output to name.log.
+func (p *processes) start(name, program string, args ...string) error {
+	log, err := os.Create(filepath.Join(p.dir, name+".log"))
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	c := exec.Command(program, args...)
+	c.Dir, c.Stdout, c.Stderr = p.dir, log, log
+	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := c.Start(); err != nil {
+		return fmt.Errorf("%w; make peers installs what is missing", err)
+	}
+	p.running[name] = c
+	return nil
+}
+
+// kill sends SIGKILL to a process and waits for it.
+func (p *processes) kill(name string) error {
+	c := p.running[name]
+	if c == nil {
+		return fmt.Errorf("no process is named %q", name)
+	}
+	delete(p.running, name)
+	err := c.Process.Kill()
+	_ = c.Wait() // it reports the signal
+	return err
+}
+
+// Close kills all processes.
+func (p *processes) Close() {
+	for name := range p.running {
+		_ = p.kill(name)
+	}
+	p.ports.Close()
+}
+
+// cpu returns the CPU time that this process and its running children have used.
+func (p *processes) cpu() time.Duration {
+	const userTime, systemTime, tick = 14, 15, 10 * time.Millisecond
+	ticks := stat(os.Getpid(), userTime, systemTime)
+	for _, c := range p.running {
+		ticks += stat(c.Process.Pid, userTime, systemTime)
+	}
+	return time.Duration(ticks) * tick
+}
+
+// resident returns the resident memory of a process in bytes.
+func (p *processes) resident(name string) int64 {
+	const residentPages = 24
+	return stat(p.running[name].Process.Pid, residentPages) * int64(os.Getpagesize())
+}
+
+// stat returns the sum of some fields of /proc/pid/stat, numbered as in proc(5). It returns zero
+// if the process has exited.
+func stat(pid int, numbers ...int) (sum int64) {
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	if err != nil {
+		return 0
+	}
+	fields := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:]) // the second field may contain spaces
+	for _, number := range numbers {
+		n, _ := strconv.ParseInt(string(fields[number-3]), 10, 64)
+		sum += n
+	}
+	return sum
+}
+
+// binary returns the path of a program that make peers has built.
+func binary(name string) string { return filepath.Join(*built, name) }
+
+// inTempDir calls f with an empty directory, and removes it afterwards.
+func inTempDir(f func(dir string) error) error {
+	dir, err := os.MkdirTemp("", "peers-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	return f(dir)
+}
+
+// awaitReady retries check for up to a minute, until it succeeds.
+func awaitReady(ctx context.Context, check func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	for {
+		attempt, end := context.WithTimeout(ctx, 2*time.Second)
+		err := check(attempt)
+		end()
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-ctx.Done():
+			return fmt.Errorf("not ready after a minute: %w", err)
+		}
+	}
+}
