@@ -216,7 +216,7 @@ func TestExpire_WaitsForTheLease(t *testing.T) {
 			if resp.Done {
 				break
 			}
-			if !strings.Contains(resp.WaitsFor, "the lease of a to be over") {
+			if !strings.Contains(resp.WaitsFor, "the lease of a to expire") {
 				t.Fatalf("it waits for %q", resp.WaitsFor)
 			}
 			req.Incarnations = resp.Incarnations
@@ -234,7 +234,7 @@ func TestExpire_WaitsForTheLease(t *testing.T) {
 			t.Errorf("expire of nobody: %v", err)
 		}
 		other := &apiv1.ExpireMemberRequest{Name: "b", Incarnations: []uint64{uint64(a.State().Incarnation)}}
-		if _, err := api.ExpireMember(ctx, other); !errors.Is(err, lookupclient.ErrInvalid) || !strings.Contains(err.Error(), "is one of a") {
+		if _, err := api.ExpireMember(ctx, other); !errors.Is(err, lookupclient.ErrInvalid) || !strings.Contains(err.Error(), "belongs to a") {
 			t.Errorf("expire of an incarnation of somebody else: %v", err)
 		}
 		if _, err := api.ExpireMember(ctx, &apiv1.ExpireMemberRequest{Name: "a", Wait: durationpb.New(time.Hour)}); !errors.Is(err, lookupclient.ErrInvalid) {

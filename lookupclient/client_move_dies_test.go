@@ -41,7 +41,7 @@ func TestMove_MemberDiesBeforeItConfirms_IsOver(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			p, err := c.Move(ctx, lookupclient.MoveRequest{Identity: cart(1), To: "b", OnWaiting: func(what string) { t.Log(what) }})
-			if !errors.Is(err, lookupclient.ErrFenced) || !strings.Contains(err.Error(), "not placed any more") {
+			if !errors.Is(err, lookupclient.ErrFenced) || !strings.Contains(err.Error(), "no longer placed") {
 				t.Errorf("asked again: %t: moved: %+v, %v", requestedAt, p, err)
 			}
 			if p, created, err := c.Place(ctx, cart(1)); err != nil || !created || p.Member != "a" {

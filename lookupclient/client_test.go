@@ -534,7 +534,7 @@ func TestClient_Remove_PlacedAnewBetweenTwoCalls_Stays(t *testing.T) {
 		w.c.Leader(nil) // which waits for the leases that the former one may have granted
 		var next lookupclient.Placement
 		err := c.Remove(ctx, cart(1), 0, func(what string) {
-			if next.Epoch == 0 && strings.Contains(what, "former leaders") {
+			if next.Epoch == 0 && strings.Contains(what, "previous leaders") {
 				var err error
 				if next, _, err = other.Place(ctx, cart(1)); err != nil {
 					t.Errorf("placed anew: %v", err)

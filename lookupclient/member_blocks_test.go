@@ -75,7 +75,7 @@ func TestBlock_Member_ReleasesAndEnds(t *testing.T) {
 		if s := a.State(); s.Incarnation != 0 || s.Held != 0 || members(t, c)["a"] != nil {
 			t.Errorf("blocked: %+v, %v", s, members(t, c)["a"])
 		}
-		if n := strings.Count(log.String(), "member cannot connect to the leader"); n < 2 || n > 5 || !strings.Contains(log.String(), "MEMBER_BLOCKED: the member a is blocked by test: bad disk") {
+		if n := strings.Count(log.String(), "member cannot connect to the leader"); n < 2 || n > 5 || !strings.Contains(log.String(), "MEMBER_BLOCKED: member a is blocked by test: bad disk") {
 			t.Errorf("%d warnings:\n%s", n, log.String())
 		}
 		if x := unblock(t, c, "a"); !x.Changed {

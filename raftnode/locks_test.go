@@ -581,7 +581,7 @@ func TestLocks_ReleasedAndNotClosed_OutcomeIsUnknown(t *testing.T) {
 			if err != nil && got != nil && r != apiv1.ReasonOutcomeUnknown {
 				t.Errorf("within %v: %v, and the lock was released", d, err)
 			}
-			between = err != nil && strings.Contains(err.Error(), "a part of it")
+			between = err != nil && strings.Contains(err.Error(), "partly applied")
 			if _, err := sessions.CloseSession(t.Context(), &apiv1.CloseSessionRequest{Session: id}); err != nil && got == nil {
 				t.Error(err)
 			}
@@ -632,8 +632,8 @@ func TestLocks_BadInput_NamesTheRule(t *testing.T) {
 			{"delay", acquire(&apiv1.AcquireLockRequest{Name: "n", Session: 1, Delay: far}), apiv1.ReasonInvalidArgument, "0 to 5m0s"},
 			{"stay without a session", acquire(&apiv1.AcquireLockRequest{Name: "n", Holder: "h", Stay: true}), apiv1.ReasonInvalidArgument, "stay"},
 			{"no holder of a session for the lock", acquire(&apiv1.AcquireLockRequest{Name: "n"}), apiv1.ReasonInvalidArgument, "holder"},
-			{"no such session", acquire(&apiv1.AcquireLockRequest{Name: "n", Session: math.MaxUint64}), apiv1.ReasonLockLost, "the session is over"},
-			{"keep of no session", func() error { _, err := sessions.KeepSession(ctx, &apiv1.KeepSessionRequest{}); return err }, apiv1.ReasonLockLost, "session 0 is over"},
+			{"no such session", acquire(&apiv1.AcquireLockRequest{Name: "n", Session: math.MaxUint64}), apiv1.ReasonLockLost, "the session has ended"},
+			{"keep of no session", func() error { _, err := sessions.KeepSession(ctx, &apiv1.KeepSessionRequest{}); return err }, apiv1.ReasonLockLost, "session 0 has ended"},
 			{"close of session zero", func() error { _, err := sessions.CloseSession(ctx, &apiv1.CloseSessionRequest{}); return err }, apiv1.ReasonInvalidArgument, "the session is zero"},
 			{"release of no session", func() error { _, err := locks.ReleaseLock(ctx, &apiv1.ReleaseLockRequest{Name: "n"}); return err }, apiv1.ReasonInvalidArgument, "the session is zero"},
 			{"release of nothing", func() error {
@@ -648,7 +648,7 @@ func TestLocks_BadInput_NamesTheRule(t *testing.T) {
 			{"renewal of nothing", func() error {
 				_, err := locks.RenewLock(ctx, &apiv1.RenewLockRequest{Name: "n", Session: 9})
 				return err
-			}, apiv1.ReasonLockLost, "session 9 is over"},
+			}, apiv1.ReasonLockLost, "session 9 has ended"},
 			{"no name to get", func() error { _, err := locks.GetLock(ctx, &apiv1.GetLockRequest{}); return err }, apiv1.ReasonInvalidArgument, "the name is empty"},
 			{"page token", func() error { _, err := locks.ListLocks(ctx, &apiv1.ListLocksRequest{PageToken: "\n"}); return err }, apiv1.ReasonInvalidArgument, "page token"},
 			{"page token of sessions", func() error {

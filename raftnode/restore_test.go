@@ -194,11 +194,11 @@ func TestRestore_EndedWhileItWaits_WaitsAgain(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
 		_, err := apiv1.NewClusterClient(c.Dial("client", s)).Status(ctx, &apiv1.StatusRequest{})
-		if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonNoLeader || !strings.Contains(err.Error(), "former cluster") {
+		if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonNoLeader || !strings.Contains(err.Error(), "previous cluster") {
 			t.Errorf("while it waits: %v", err)
 		}
 		w := memoryWeb(t, c, s)
-		if a := w.get("/readyz"); a.status != 503 || !strings.Contains(string(a.body), "former cluster") || strings.Contains(string(a.body), "form a cluster") {
+		if a := w.get("/readyz"); a.status != 503 || !strings.Contains(string(a.body), "previous cluster") || strings.Contains(string(a.body), "form a cluster") {
 			t.Errorf("readyz while it waits: %d, %s", a.status, a.body)
 		}
 		c.Leader(nil)

@@ -15,20 +15,21 @@ import (
 )
 
 const (
-	// lockWaitMax is how long one call may wait for a lock.
+	// lockWaitMax is the longest that one call may wait for a lock.
 	lockWaitMax = 60 * time.Second
-	// lockPatience is how long a claim waits when the call that waits for it is gone, unless its place is to be kept.
-	lockPatience = 30 * time.Second
-	// takeUpWithin is how long a claim is left alone when the call that waits for it is gone before its time is over: its caller may have lost
-	// the connection, or a server in between, and make the same call again.
-	takeUpWithin = time.Second
-	// withdrawBudget bounds how long what a call has made is taken back when it is over.
+	// claimIdleTimeout is how long a claim stays queued while no call waits for it, unless the
+	// request set Stay.
+	claimIdleTimeout = 30 * time.Second
+	// retryGracePeriod is how long a claim is retained after its call was canceled. The client may
+	// have lost its connection, or the forwarding server may have failed, so a retry may arrive.
+	retryGracePeriod = time.Second
+	// withdrawBudget bounds the cleanup of a call that did not get the lock.
 	withdrawBudget = 2 * time.Second
 )
 
-// AcquireLock gives a lock to a session.
+// AcquireLock acquires a lock for a session. If the request names no session, it opens one.
 func (s *Server) AcquireLock(ctx context.Context, req *apiv1.AcquireLockRequest) (*apiv1.AcquireLockResponse, error) {
-	a, err := acquiringOf(req)
+	a, err := newAcquireOp(req)
 	if err != nil {
 		return nil, err
 	}
@@ -39,64 +40,65 @@ func (s *Server) AcquireLock(ctx context.Context, req *apiv1.AcquireLockRequest)
 		}
 		open.Request = itemRequest(open.Request, 0)
 	}
-	if a.tenured, err = s.tenure(); err != nil {
+	if a.leaderHandle, err = s.requireLeader(); err != nil {
 		return nil, err
 	}
-	if free, err := a.awaitFormer(ctx); err != nil {
+	if free, err := a.awaitPreviousHolders(ctx); err != nil {
 		return nil, err
 	} else if !free {
-		return s.acquired(ctx, a, false), nil
+		return s.acquireResponse(ctx, a, false), nil
 	}
 	if req.Session == 0 {
-		session, remembered, err := a.open(ctx, open)
+		session, remembered, err := a.openSession(ctx, open)
 		if err != nil {
 			return nil, err
 		}
-		a.body.Session, a.opened, a.ttl, a.again, a.changed = session.ID, true, session.TTL, remembered, true
+		a.body.Session, a.ownsSession, a.ttl, a.sessionReused, a.changed = session.ID, true, session.TTL, remembered, true
 		a.driver.JoinSession(session.ID)
 	}
 	held, err := a.run(ctx)
 	if err != nil && a.changed {
-		err = laterError(err)
+		err = partialFailureError(err)
 	}
 	if err != nil {
-		if a.opened {
+		if a.ownsSession {
 			r, _, _ := apiv1.ReasonOf(err)
-			ctx, cancel := a.afterwards()
+			ctx, cancel := a.cleanupContext()
 			defer cancel()
-			a.driver.LeaveSession(ctx, a.body.Session, a.late || r == apiv1.ReasonNoLeader || r == apiv1.ReasonOutcomeUnknown)
+			a.driver.LeaveSession(ctx, a.body.Session, a.lateRetry || r == apiv1.ReasonNoLeader || r == apiv1.ReasonOutcomeUnknown)
 		}
 		return nil, err
 	}
-	return s.acquired(ctx, a, held), nil
+	return s.acquireResponse(ctx, a, held), nil
 }
 
-func (s *Server) acquired(ctx context.Context, a *acquiring, held bool) *apiv1.AcquireLockResponse {
+func (s *Server) acquireResponse(ctx context.Context, a *acquireOp, held bool) *apiv1.AcquireLockResponse {
 	v := a.group.View()
 	session, _ := v.Session(a.body.Session)
 	return &apiv1.AcquireLockResponse{
-		Name: a.body.Name, Token: uint64(a.token), Session: uint64(a.body.Session), Held: held, Ttl: durationpb.New(session.TTL), Read: s.proof(ctx, v),
+		Name: a.body.Name, Token: uint64(a.token), Session: uint64(a.body.Session), Held: held, Ttl: durationpb.New(session.TTL), Read: s.readInfo(ctx, v),
 	}
 }
 
-// acquiring is one call that asks for a lock.
-type acquiring struct {
-	tenured
-	command fsm.Command
-	body    *fsm.AcquireLock
-	wait    time.Duration
-	stay    bool
-	token   placement.Epoch
-	opened  bool          // the session is one for this lock
-	ttl     time.Duration // of that session
-	again   bool          // it was opened by the same call before
-	changed bool          // a session was opened, or a claim was made
-	// late says that the call comes again when what it had asked for is over: the session may be in use, which only the leader of then knew, and ends with its
-	// lease if it is not.
-	late bool
+// acquireOp is the state of one AcquireLock call.
+type acquireOp struct {
+	leaderHandle
+	command       fsm.Command
+	body          *fsm.AcquireLock
+	wait          time.Duration
+	keepQueued    bool
+	token         placement.Epoch
+	ownsSession   bool          // the session was opened for this lock
+	ttl           time.Duration // of that session
+	sessionReused bool          // an earlier attempt of this request opened the session
+	changed       bool          // the call opened a session or created a claim
+	// lateRetry is set if the call is a retry whose claim has already ended. The client may still
+	// use the session, and only the leader of the earlier attempt knew that. So the session is not
+	// closed: if it is unused, its lease expires.
+	lateRetry bool
 }
 
-func acquiringOf(req *apiv1.AcquireLockRequest) (*acquiring, error) {
+func newAcquireOp(req *apiv1.AcquireLockRequest) (*acquireOp, error) {
 	c, err := requestOf(req.Retry)
 	if err != nil {
 		return nil, err
@@ -104,19 +106,19 @@ func acquiringOf(req *apiv1.AcquireLockRequest) (*acquiring, error) {
 	if req.Session == 0 {
 		c.Request = itemRequest(c.Request, 1)
 	}
-	a := &acquiring{command: c, wait: req.Wait.AsDuration(), stay: req.Stay}
+	a := &acquireOp{command: c, wait: req.Wait.AsDuration(), keepQueued: req.Stay}
 	if a.wait < 0 || a.wait > lockWaitMax {
-		return nil, invalid("wait %v: 0 to %v is allowed", a.wait, lockWaitMax)
+		return nil, invalid("invalid wait %v: must be 0 to %v", a.wait, lockWaitMax)
 	}
-	if a.stay && req.Session == 0 {
-		return nil, invalid("stay: a place in the queue needs a session of its own")
+	if a.keepQueued && req.Session == 0 {
+		return nil, invalid("invalid stay: keeping a place in the queue requires an explicit session")
 	}
 	a.body = &fsm.AcquireLock{
-		Name: req.Name, Session: placement.SessionID(req.Session), Permits: req.Permits, Wait: a.wait > 0 || a.stay,
-		Delay: req.Delay.AsDuration(), Patience: lockPatience, Mode: placement.LockMode(min(max(req.Mode, 0), 255)),
+		Name: req.Name, Session: placement.SessionID(req.Session), Permits: req.Permits, Wait: a.wait > 0 || a.keepQueued,
+		Delay: req.Delay.AsDuration(), Patience: claimIdleTimeout, Mode: placement.LockMode(min(max(req.Mode, 0), 255)),
 	}
-	if a.stay {
-		a.body.Patience = 0 // as long as its session lasts: who waits may be cut off for so long
+	if a.keepQueued {
+		a.body.Patience = 0 // queued until the session ends: a partition may last that long
 	}
 	if req.Mode == apiv1.LockMode_UNSPECIFIED {
 		a.body.Mode = placement.LockExclusive
@@ -130,9 +132,10 @@ func acquiringOf(req *apiv1.AcquireLockRequest) (*acquiring, error) {
 	return a, nil
 }
 
-// awaitFormer waits until the locks of the cluster that this one was restored from are over, which takes away from the call's time. When that is over before, the
-// error is that of a lock that is held; there is none for who goes on waiting.
-func (a *acquiring) awaitFormer(ctx context.Context) (free bool, err error) {
+// awaitPreviousHolders waits until the locks of the cluster that this one was restored from have
+// expired, and deducts that time from a.wait. If the wait times out, it returns LOCK_HELD, or false
+// and no error if the request set Stay.
+func (a *acquireOp) awaitPreviousHolders(ctx context.Context) (free bool, err error) {
 	name, c, held := fsm.FormerHolders(a.group.View())
 	if !held {
 		return true, nil
@@ -154,20 +157,20 @@ func (a *acquiring) awaitFormer(ctx context.Context) (free bool, err error) {
 		case <-a.driver.Tenure().Context().Done():
 			return false, outcomeError(group.ErrNotLeader)
 		}
-		if a.stay {
+		if a.keepQueued {
 			return false, nil
 		}
-		return false, notFree(a.tenured, a.body.Name)
+		return false, unclaimedLockError(a.leaderHandle, a.body.Name)
 	}
 }
 
-// run asks for the lock and waits for it. Without an error it says whether the lock is held.
-func (a *acquiring) run(ctx context.Context) (held bool, err error) {
+// run proposes the claim, waits for it, and reports whether the lock is held.
+func (a *acquireOp) run(ctx context.Context) (held bool, err error) {
 	r, err := a.propose(ctx, a.command)
 	if err != nil {
 		return false, err
 	}
-	if err := lockError(a.tenured, a.body.Name, &r); err != nil {
+	if err := lockError(a.leaderHandle, a.body.Name, &r); err != nil {
 		return false, err
 	}
 	a.token, a.changed = r.Token, a.changed || r.Verdict == placement.Done && !r.Remembered
@@ -175,60 +178,62 @@ func (a *acquiring) run(ctx context.Context) (held bool, err error) {
 	defer timer.Stop()
 	w := a.driver.WatchClaim(a.body.Name, a.token)
 	defer a.driver.UnwatchClaim(w)
-	if a.again { // not before there is a watch, which a call that lingers looks for
-		if _, _, err := a.keep(ctx, a.body.Session); err != nil {
+	if a.sessionReused { // only after WatchClaim: an attempt in awaitRetry detects a retry by its watch
+		if _, _, err := a.keepSession(ctx, a.body.Session); err != nil {
 			return false, err
 		}
 	}
 	var keep <-chan time.Time
-	if a.opened { // nobody else knows the session yet
+	if a.ownsSession { // the client does not know the session yet, so it cannot renew it
 		t := time.NewTicker(a.ttl / 4)
 		defer t.Stop()
 		keep = t.C
 	}
 	for first := true; ; first = false {
-		held, err := a.look()
+		held, err := a.checkClaim()
 		if held || err != nil {
-			a.late = err != nil && first && a.again
+			a.lateRetry = err != nil && first && a.sessionReused
 			return held, err
 		}
 		select {
 		case <-w.C:
 			continue
 		case <-keep:
-			_, _, _ = a.keep(ctx, a.body.Session) // look finds out what was lost, and the next one may succeed
+			// checkClaim detects a lost session, and the next renewal may succeed
+			_, _, _ = a.keepSession(ctx, a.body.Session)
 			continue
 		case <-timer.C:
 		case <-ctx.Done():
-			if !a.stay && errors.Is(ctx.Err(), context.Canceled) {
-				return a.linger(ctx, w)
+			if !a.keepQueued && errors.Is(ctx.Err(), context.Canceled) {
+				return a.awaitRetry(ctx, w)
 			}
 		case <-a.driver.Tenure().Context().Done():
 			return false, outcomeError(group.ErrNotLeader)
 		}
-		if a.stay {
+		if a.keepQueued {
 			return false, nil
 		}
 		if a.driver.UnwatchClaim(w) {
-			return false, a.leave()
+			return false, a.yieldClaim()
 		}
 		return a.withdraw()
 	}
 }
 
-// leave leaves the claim to another call. Its error is that of a lock that is held.
-func (a *acquiring) leave() error {
+// yieldClaim returns LOCK_HELD for a call that leaves its claim to another attempt.
+func (a *acquireOp) yieldClaim() error {
 	l, _ := a.group.View().Lock(a.body.Name)
-	return lockHeld(a.tenured, l, a.token)
+	return lockHeld(a.leaderHandle, l, a.token)
 }
 
-// linger waits for as long as the same call may take to be made again, and ends what the call has made when it is not. It fails when this
-// server does not lead any more: then the next one has the claim in its hands.
-func (a *acquiring) linger(ctx context.Context, w *leader.ClaimWatch) (held bool, err error) {
+// awaitRetry gives a retry of the canceled call time to take over the claim, and withdraws the
+// claim if none does. If this server loses leadership, it returns an error and leaves the claim to
+// the next leader.
+func (a *acquireOp) awaitRetry(ctx context.Context, w *leader.ClaimWatch) (held bool, err error) {
 	a.driver.LingerOnClaim(w)
-	d := takeUpWithin
+	d := retryGracePeriod
 	if at, ok := ctx.Deadline(); ok {
-		d = min(d, time.Until(at)) // it holds for the same call, too
+		d = min(d, time.Until(at)) // a retry has the same deadline
 	}
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -238,36 +243,38 @@ func (a *acquiring) linger(ctx context.Context, w *leader.ClaimWatch) (held bool
 		return false, outcomeError(group.ErrNotLeader)
 	}
 	if a.driver.UnwatchClaim(w) {
-		return false, a.leave()
+		return false, a.yieldClaim()
 	}
-	if a.opened {
-		return false, lost(a.body.Name, a.token, "who asked for it has gone away") // its session is closed: the lock may have been granted
+	if a.ownsSession {
+		return false, lockLost(a.body.Name, a.token, "the call was canceled") // AcquireLock closes the session, which releases the lock if it was granted
 	}
 	return a.withdraw()
 }
 
-// afterwards is the context for what a call takes back when it is over. It ends with the tenure: in the next one the same call may have taken up
-// what it is about.
-func (a *acquiring) afterwards() (context.Context, context.CancelFunc) {
+// cleanupContext returns the context for undoing the call's changes. It is canceled when the tenure
+// ends, because in the next tenure a retry may have taken over the claim or the session.
+func (a *acquireOp) cleanupContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(a.driver.Tenure().Context(), withdrawBudget)
 }
 
-// look says whether the claim holds the lock. The error is LOCK_LOST when it will not any more.
-func (a *acquiring) look() (held bool, err error) {
+// checkClaim reports whether the claim holds the lock. It returns LOCK_LOST if the claim can no
+// longer get it.
+func (a *acquireOp) checkClaim() (held bool, err error) {
 	l, _ := a.group.View().Lock(a.body.Name)
 	c, held, ok := l.Claim(a.token)
 	switch {
 	case !ok:
-		return false, lost(a.body.Name, a.token, "it was given up, broken, or its session is over")
+		return false, lockLost(a.body.Name, a.token, "it was released or broken, or its session has ended")
 	case c.Lost != placement.LockKept:
-		return false, lost(a.body.Name, a.token, "it was "+c.Lost.String())
+		return false, lockLost(a.body.Name, a.token, "it was "+c.Lost.String())
 	}
 	return held, nil
 }
 
-// withdraw gives up the place in the queue. A lock that was granted meanwhile is held.
-func (a *acquiring) withdraw() (held bool, err error) {
-	ctx, cancel := a.afterwards()
+// withdraw removes the claim from the queue. If the lock was granted in the meantime, the claim
+// keeps it.
+func (a *acquireOp) withdraw() (held bool, err error) {
+	ctx, cancel := a.cleanupContext()
 	defer cancel()
 	before, _ := a.group.View().Lock(a.body.Name)
 	r, err := a.propose(ctx, fsm.Command{Body: &fsm.ReleaseLock{Name: a.body.Name, Session: a.body.Session, Token: a.token, WaitingAlone: true}})
@@ -275,9 +282,9 @@ func (a *acquiring) withdraw() (held bool, err error) {
 	case err != nil:
 		return false, err
 	case r.Verdict == placement.LockGranted:
-		return a.look()
+		return a.checkClaim()
 	case r.Verdict == placement.Done:
-		return false, lockHeld(a.tenured, before, a.token)
+		return false, lockHeld(a.leaderHandle, before, a.token)
 	}
-	return false, lost(a.body.Name, a.token, "it was given up, broken, or its session is over")
+	return false, lockLost(a.body.Name, a.token, "it was released or broken, or its session has ended")
 }

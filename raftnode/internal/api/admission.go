@@ -17,14 +17,15 @@ import (
 
 // Admission control of placements. The leader sheds new work here, before it proposes anything.
 const (
-	// These bound how many placements the leader works on concurrently. The least is two full
-	// batches. The most keeps a fast log and its members busy; more would only lengthen their queues.
+	// These bound how many placements the leader works on concurrently. The minimum is two full
+	// batches. The maximum keeps a fast log and its members busy; more would only lengthen their
+	// queues.
 	placementsInProgressMin = 2 * BatchMax
 	placementsInProgressMax = 8192
 	// placementsWaitingMax is how many placements may wait for admission.
 	placementsWaitingMax = 1 << 19
-	// admissionWait is how long a call may wait for admission. Waiting costs the cluster less than a
-	// retry, which has to be sent and decoded again.
+	// admissionWait is how long a call may wait for admission. Waiting costs the cluster less than
+	// a retry, which has to be sent and decoded again.
 	admissionWait = time.Second
 	// admissionHold is how long a committed placement still counts as in progress. After that it
 	// only waits for its member, and a slow or dead member must not keep other placements out.
@@ -39,7 +40,7 @@ const (
 )
 
 // clientHeader names the client of a forwarded call, so that the clients of one follower get
-// separate shares. It counts only on the port between servers.
+// separate shares. It is trusted only on the peer port.
 const clientHeader = "berth-client"
 
 // clientOf returns the name under which a call gets its fair share: its connection's address.
@@ -84,7 +85,7 @@ type admission struct {
 	control *admissionControl
 	client  string
 	size    int
-	release func() // of the gate; nil if the call has not passed it
+	release func() // releases the gate; nil if the call has not passed it
 	hold    *time.Timer
 }
 
@@ -104,7 +105,7 @@ func (a *admission) done() {
 
 // admit waits until the leader can take on the placement of ids, or returns OVERLOADED. The caller
 // must call done on the result.
-func (c *admissionControl) admit(ctx context.Context, t tenured, near placement.Near, ids ...placement.Identity) (*admission, error) {
+func (c *admissionControl) admit(ctx context.Context, t leaderHandle, near placement.Near, ids ...placement.Identity) (*admission, error) {
 	a := &admission{control: c, client: clientOf(ctx), size: max(1, len(ids))}
 	limit := leader.Full
 	if c.count(a.client, a.size) > lightClientMax {
@@ -125,12 +126,12 @@ func (c *admissionControl) admit(ctx context.Context, t tenured, near placement.
 	if err := ctx.Err(); err != nil {
 		return nil, outcomeError(err)
 	}
-	return nil, overloaded(nil, "the leader has more placements to make than it can take on")
+	return nil, overloaded(nil, "the leader has too many placements in progress")
 }
 
 // checkOwners returns OVERLOADED if the likely owner of a new identity among ids has reached the
 // given saturation.
-func checkOwners(t tenured, limit leader.Saturation, near placement.Near, ids []placement.Identity) error {
+func checkOwners(t leaderHandle, limit leader.Saturation, near placement.Near, ids []placement.Identity) error {
 	v, sampled := t.group.View(), 0
 	for _, id := range ids {
 		saturated := t.driver.Saturated(id.Kind)

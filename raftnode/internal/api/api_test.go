@@ -60,11 +60,11 @@ func TestOutcomeError_UnknownIsUnknown_AndNothingElseIs(t *testing.T) {
 // An earlier attempt may have placed what this one did not even propose.
 func TestPlacing_RefusedWhenMadeAgain_OutcomeIsUnknown(t *testing.T) {
 	for _, err := range []error{context.DeadlineExceeded, group.ErrQueueFull, group.ErrNotLeader} {
-		first, again := placing{}, placing{command: fsm.Command{Again: true}}
-		if r := reasonOf(first.take(fsm.Result{}, err)); r == apiv1.ReasonOutcomeUnknown {
+		first, again := placeOp{}, placeOp{command: fsm.Command{Again: true}}
+		if r := reasonOf(first.handleResult(fsm.Result{}, err)); r == apiv1.ReasonOutcomeUnknown {
 			t.Errorf("%v at first: %s", err, r)
 		}
-		if r := reasonOf(again.take(fsm.Result{}, err)); r != apiv1.ReasonOutcomeUnknown {
+		if r := reasonOf(again.handleResult(fsm.Result{}, err)); r != apiv1.ReasonOutcomeUnknown {
 			t.Errorf("%v when it is made again: %s, want %s", err, r, apiv1.ReasonOutcomeUnknown)
 		}
 	}
@@ -110,7 +110,7 @@ func TestBudget_LeavesTimeForTheAnswer(t *testing.T) {
 			if tt.given != 0 {
 				ctx, cancel = context.WithTimeout(ctx, tt.given)
 			}
-			inner, end := budget(ctx, budgetMargin)
+			inner, end := withBudget(ctx, budgetMargin)
 			at, ok := inner.Deadline()
 			if got := max(0, time.Until(at)); !ok || got != tt.want {
 				t.Errorf("of %v a call has %v, want %v", tt.given, got, tt.want)
@@ -195,7 +195,7 @@ func TestServer_NoCluster_SaysSoInTime(t *testing.T) {
 		if _, err := s.Unary(ctx, &apiv1.PlaceRequest{Kind: "file", Key: "a"}, info, handle); status.Code(err) != codes.Canceled {
 			t.Errorf("the caller went away: %v", err)
 		}
-		if _, err := s.view(t.Context()); reasonOf(err) != apiv1.ReasonNoLeader {
+		if _, err := s.boundedReadView(t.Context()); reasonOf(err) != apiv1.ReasonNoLeader {
 			t.Errorf("view: %v", err)
 		}
 		if r := s.role(); r != apiv1.Role_FORMING {
@@ -204,8 +204,8 @@ func TestServer_NoCluster_SaysSoInTime(t *testing.T) {
 	})
 }
 
-// A change is named before its first attempt, and asked for again under its name. An outcome that became unknown stays so,
-// unless the state says what became of the request.
+// A change is named before its first attempt, and asked for again under its name. An outcome that
+// became unknown stays so, unless the state says what became of the request.
 func TestLeaderCall_Attempts(t *testing.T) {
 	unknown := fail(apiv1.ReasonOutcomeUnknown, nil, "x")
 	noLeader := outcomeError(group.ErrNotLeader)
@@ -234,8 +234,8 @@ func TestLeaderCall_Attempts(t *testing.T) {
 		{"a server's removal", &apiv1.RemoveServerRequest{}, []error{unknown}, apiv1.ReasonOutcomeUnknown, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c := &leaderCall{server: New(&follower{}, nil), req: tt.req, changes: true}
-			c.name()
+			c := &leaderCall{server: New(&follower{}, nil), req: tt.req, isWrite: true}
+			c.assignRequestID()
 			x, named := tt.req.(apiv1.Retried)
 			id := ""
 			if named {
@@ -244,7 +244,7 @@ func TestLeaderCall_Attempts(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 			defer cancel()
 			tries, wasUnknown := 0, false
-			_, err := c.persist(ctx, func(context.Context) (any, error) {
+			_, err := c.retry(ctx, func(context.Context) (any, error) {
 				err := tt.attempts[min(tries, len(tt.attempts)-1)]
 				tries++
 				if named && (len(id) != 26 || x.GetRetry().RequestId != id || x.GetRetry().Again != wasUnknown) {
@@ -260,11 +260,12 @@ func TestLeaderCall_Attempts(t *testing.T) {
 	}
 }
 
-// What came from the way to the leader, and not from it, is unknown for a change that was sent, and nothing for another, or a question.
+// What came from the way to the leader, and not from it, is unknown for a change that was sent, and
+// nothing for another, or a question.
 func TestLeaderCall_LeaderDoesNotAnswer(t *testing.T) {
 	for _, code := range []codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.Canceled} {
 		way := status.Error(code, "x")
-		change, question := &leaderCall{changes: true}, &leaderCall{}
+		change, question := &leaderCall{isWrite: true}, &leaderCall{}
 		if r := reasonOf(change.forwardError("s2", true, way)); r != apiv1.ReasonOutcomeUnknown {
 			t.Errorf("%v of a change: %s", code, r)
 		}
@@ -276,12 +277,12 @@ func TestLeaderCall_LeaderDoesNotAnswer(t *testing.T) {
 		}
 	}
 	for _, code := range []codes.Code{codes.Internal, codes.Unknown, codes.ResourceExhausted, codes.DataLoss} {
-		if r := reasonOf((&leaderCall{changes: true}).forwardError("s2", true, status.Error(code, "x"))); r != apiv1.ReasonOutcomeUnknown {
+		if r := reasonOf((&leaderCall{isWrite: true}).forwardError("s2", true, status.Error(code, "x"))); r != apiv1.ReasonOutcomeUnknown {
 			t.Errorf("%v of a change: %s", code, r)
 		}
 	}
 	typed := notPlaced(placement.Identity{Kind: "file", Key: "a"})
-	if err := (&leaderCall{changes: true}).forwardError("s2", true, typed); err != typed {
+	if err := (&leaderCall{isWrite: true}).forwardError("s2", true, typed); err != typed {
 		t.Errorf("an error of the leader became %v", err)
 	}
 }
@@ -309,7 +310,7 @@ func TestSettled_EveryPhase(t *testing.T) {
 	for phase, want := range map[placement.Phase]apiv1.Reason{
 		placement.Absent: apiv1.ReasonNotPlaced, placement.Pending: apiv1.ReasonUnsettled, placement.Settled: "", placement.Tombstone: apiv1.ReasonUnsettled,
 	} {
-		err := s.settled(snapshot.Empty(), id, placement.Entry{Phase: phase, Epoch: 7}, owner)
+		err := s.requireSettled(snapshot.Empty(), id, placement.Entry{Phase: phase, Epoch: 7}, owner)
 		_, data, _ := apiv1.ReasonOf(err)
 		if reasonOf(err) != want || (err == nil) != (phase == placement.Settled) {
 			t.Errorf("%v: %v, want %q", phase, err, want)

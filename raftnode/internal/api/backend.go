@@ -13,42 +13,45 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Backend is the server whose API it is. Its methods are safe for concurrent use.
+// Backend is what the API needs from its server. Its methods are safe for concurrent use.
 type Backend interface {
-	// Self is what is fixed about the server.
+	// Self returns the server's static properties.
 	Self() Self
-	// Cluster is the id of the cluster; empty while there is none.
+	// Cluster returns the cluster ID, or "" if the server has no cluster yet.
 	Cluster() string
-	// Group is the server's part in the Raft group; nil while there is none.
+	// Group returns the server's Raft group, or nil if it has not started.
 	Group() *group.Group
-	// Driver does the work of the server's tenure; nil while it has none.
+	// Driver returns the driver of the current tenure, or nil if the server is not the leader.
 	Driver() *leader.Driver
-	// ReadView returns a view that has everything that was acknowledged before the call.
+	// ReadView returns a view that includes every write acknowledged before the call.
 	ReadView(ctx context.Context) (*snapshot.View, error)
-	// Leased returns the newest published state, and the read lease under which what is settled in it may be answered now,
-	// nil for none; now is when the clock was read for that. It waits for nothing.
+	// Leased returns the newest published view, the read lease under which its settled placements
+	// may be served, and the time at which that lease was checked. The lease is nil if there is no
+	// valid one. Leased does not block.
 	Leased() (v *snapshot.View, l *group.ReadLease, now lease.Instant)
-	// Looked counts a look-up by its path.
+	// Looked counts a lookup that took the given path.
 	Looked(Path)
-	// Peer is a connection to another server.
+	// Peer returns a connection to another server.
 	Peer(name string) (grpc.ClientConnInterface, error)
-	// Quorum says whether a majority of the voters can be reached.
+	// Quorum reports whether a majority of the voters is reachable.
 	Quorum(ctx context.Context) bool
-	// RemoveServer takes a server out of the group, as its leader. It fails with ErrNeeded when the others could not go on.
+	// RemoveServer removes a server from the group. This server must be the leader. It returns
+	// [ErrNeeded] if the remaining servers would have no quorum.
 	RemoveServer(ctx context.Context, name string) error
-	// Transfer hands the leadership to a voter, or to the one that is furthest.
+	// Transfer transfers leadership to the named voter, or to the most up-to-date one if to is
+	// empty. It returns the new leader.
 	Transfer(ctx context.Context, to string) (string, error)
 }
 
-// ErrNeeded: without the server, no majority of the voting servers would answer.
-var ErrNeeded = errors.New("no majority of the other voting servers answers")
+// ErrNeeded means that removing a server would leave no reachable majority of voters.
+var ErrNeeded = errors.New("a majority of the remaining voters is not reachable")
 
-// Self is what is fixed about a server.
+// Self holds a server's static properties.
 type Self struct {
 	Name, Incarnation                     string
 	RaftAddress, GRPCAddress, HTTPAddress string
 	Version                               string
 	Started                               time.Time
-	// PlacementsMax is how many placements there may be while the server leads; zero is no limit.
+	// PlacementsMax limits the number of placements while this server leads. Zero means no limit.
 	PlacementsMax int
 }

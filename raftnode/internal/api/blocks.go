@@ -13,10 +13,10 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// blockLastsMax is the longest time that a block can be given: a hundred years.
-const blockLastsMax = 100 * 365 * 24 * time.Hour
+// blockDurationMax is the longest duration of a block: a hundred years.
+const blockDurationMax = 100 * 365 * 24 * time.Hour
 
-// timeOf is a moment of the replicated clock.
+// timeOf converts a reading of the replicated clock, in Unix milliseconds.
 func timeOf(ms uint64) time.Time { return time.UnixMilli(int64(min(ms, 1<<53))).UTC() }
 
 func blockMessage(b *snapshot.Block) *apiv1.BlockEntry {
@@ -29,19 +29,19 @@ func blockMessage(b *snapshot.Block) *apiv1.BlockEntry {
 	return out
 }
 
-// ListBlocks returns a page of the block list. The token of a page is the last subject of the one before, so a list goes
-// on anywhere and keeps nothing.
+// ListBlocks returns a page of the block list. The page token is the last subject of the previous
+// page, so any server can continue the list without keeping state.
 func (s *Server) ListBlocks(ctx context.Context, req *apiv1.ListBlocksRequest) (*apiv1.ListBlocksResponse, error) {
 	size := pageSize(req.PageSize, pageMax)
 	after, err := base64.RawURLEncoding.DecodeString(req.PageToken)
 	if err != nil {
-		return nil, invalid("page token: it is none of a list's")
+		return nil, invalid("invalid page token: must be the next_page_token of ListBlocks")
 	}
 	v, err := s.readView(ctx)
 	if err != nil {
 		return nil, s.readError(ctx, err)
 	}
-	resp := &apiv1.ListBlocksResponse{Read: s.proof(ctx, v)}
+	resp := &apiv1.ListBlocksResponse{Read: s.readInfo(ctx, v)}
 	last := ""
 	for b := range v.BlocksAfter(string(after)) {
 		if len(resp.Blocks) == size {
@@ -53,13 +53,13 @@ func (s *Server) ListBlocks(ctx context.Context, req *apiv1.ListBlocksRequest) (
 	return resp, nil
 }
 
-// Block adds to the block list.
+// Block adds a member or an identity to the block list.
 func (s *Server) Block(ctx context.Context, req *apiv1.BlockRequest) (*apiv1.BlockResponse, error) {
 	body := &fsm.Block{Subject: subjectOf(req), Reason: req.Reason, By: req.By}
 	if req.Lasts != nil {
 		lasts := req.Lasts.AsDuration()
-		if lasts < time.Millisecond || lasts > blockLastsMax {
-			return nil, invalid("lasts %v: 1ms to %v is allowed", lasts, blockLastsMax)
+		if lasts < time.Millisecond || lasts > blockDurationMax {
+			return nil, invalid("invalid lasts %v: must be 1ms to %v", lasts, blockDurationMax)
 		}
 		body.Lasts = uint64(lasts.Milliseconds())
 	}
@@ -73,7 +73,7 @@ func (s *Server) Block(ctx context.Context, req *apiv1.BlockRequest) (*apiv1.Blo
 		return nil, err
 	}
 	v := t.group.View()
-	resp := &apiv1.BlockResponse{Changed: r.Verdict == placement.Done, Read: s.proof(ctx, v)}
+	resp := &apiv1.BlockResponse{Changed: r.Verdict == placement.Done, Read: s.readInfo(ctx, v)}
 	if b, ok := v.Block(body.Subject); ok {
 		resp.Block = blockMessage(&b)
 	}
@@ -83,7 +83,7 @@ func (s *Server) Block(ctx context.Context, req *apiv1.BlockRequest) (*apiv1.Blo
 	return resp, nil
 }
 
-// Unblock takes from the block list. That there is nothing to take is no error.
+// Unblock removes an entry from the block list. It is not an error if there is none.
 func (s *Server) Unblock(ctx context.Context, req *apiv1.UnblockRequest) (*apiv1.UnblockResponse, error) {
 	command, err := requestOf(req.Retry)
 	if err != nil {
@@ -94,10 +94,10 @@ func (s *Server) Unblock(ctx context.Context, req *apiv1.UnblockRequest) (*apiv1
 	if err != nil {
 		return nil, err
 	}
-	return &apiv1.UnblockResponse{Changed: r.Verdict == placement.Done, Read: s.proof(ctx, t.group.View())}, nil
+	return &apiv1.UnblockResponse{Changed: r.Verdict == placement.Done, Read: s.readInfo(ctx, t.group.View())}, nil
 }
 
-// subjectOf reads what a request is about.
+// subjectOf returns the member or identity that a request names.
 func subjectOf(req interface {
 	GetMember() string
 	GetKind() string
@@ -106,9 +106,9 @@ func subjectOf(req interface {
 	return snapshot.Subject{Member: placement.MemberID(req.GetMember()), Identity: placement.Identity{Kind: req.GetKind(), Key: req.GetKey()}}
 }
 
-// changeBlocks proposes a change of the block list.
-func (s *Server) changeBlocks(ctx context.Context, command fsm.Command) (tenured, fsm.Result, error) {
-	t, err := s.tenure()
+// changeBlocks proposes a change to the block list.
+func (s *Server) changeBlocks(ctx context.Context, command fsm.Command) (leaderHandle, fsm.Result, error) {
+	t, err := s.requireLeader()
 	if err != nil {
 		return t, fsm.Result{}, err
 	}

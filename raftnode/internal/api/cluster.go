@@ -21,14 +21,15 @@ import (
 )
 
 const (
-	// progressTimeout is how long a server may take to say how far it is before it counts as unreachable.
+	// progressTimeout is how long a server may take to report its progress before it counts as
+	// unreachable.
 	progressTimeout = time.Second
 	quorumTimeout   = 500 * time.Millisecond
 )
 
-// Status says how the cluster is.
+// Status returns the leader's view of the cluster.
 func (s *Server) Status(ctx context.Context, _ *apiv1.StatusRequest) (*apiv1.StatusResponse, error) {
-	t, err := s.tenure()
+	t, err := s.requireLeader()
 	if err != nil {
 		return nil, err
 	}
@@ -39,7 +40,7 @@ func (s *Server) Status(ctx context.Context, _ *apiv1.StatusRequest) (*apiv1.Sta
 	settled, pending := v.Count()
 	resp := &apiv1.StatusResponse{
 		Cluster: s.backend.Cluster(), Leader: s.backend.Self().Name, Term: t.driver.Tenure().Term,
-		Settled: uint64(settled), Pending: uint64(pending), Servers: s.servers(ctx, t.group, v), Read: s.proof(ctx, v),
+		Settled: uint64(settled), Pending: uint64(pending), Servers: s.serverInfos(ctx, t.group, v), Read: s.readInfo(ctx, v),
 		Sessions: uint64(v.SessionCount()), Locks: uint64(v.LockCount()), Hold: holdMessage(t.group, v),
 	}
 	for m := range v.Members() {
@@ -50,12 +51,12 @@ func (s *Server) Status(ctx context.Context, _ *apiv1.StatusRequest) (*apiv1.Sta
 			resp.MembersDraining++
 		}
 	}
-	resp.Healthy, resp.Problems = judge(resp.Servers, t.group.Servers())
+	resp.Healthy, resp.Problems = assessHealth(resp.Servers, t.group.Servers())
 	return resp, nil
 }
 
-// servers asks every server how far it is, all at once.
-func (s *Server) servers(ctx context.Context, g *group.Group, v *snapshot.View) []*apiv1.ServerInfo {
+// serverInfos queries the progress of all servers concurrently.
+func (s *Server) serverInfos(ctx context.Context, g *group.Group, v *snapshot.View) []*apiv1.ServerInfo {
 	var list []*apiv1.ServerInfo
 	var tasks sync.WaitGroup
 	for _, x := range g.Servers() {
@@ -72,14 +73,14 @@ func (s *Server) servers(ctx context.Context, g *group.Group, v *snapshot.View) 
 			info.ReadLease = leaseMessage(g.LeaseLeft())
 			continue
 		}
-		tasks.Go(func() { s.askProgress(ctx, info, v.Index) })
+		tasks.Go(func() { s.fetchProgress(ctx, info, v.Index) })
 	}
 	tasks.Wait()
 	slices.SortFunc(list, func(a, b *apiv1.ServerInfo) int { return strings.Compare(a.Name, b.Name) })
 	return list
 }
 
-func (s *Server) askProgress(ctx context.Context, info *apiv1.ServerInfo, index uint64) {
+func (s *Server) fetchProgress(ctx context.Context, info *apiv1.ServerInfo, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, progressTimeout)
 	defer cancel()
 	conn, err := s.backend.Peer(info.Name)
@@ -95,8 +96,8 @@ func (s *Server) askProgress(ctx context.Context, info *apiv1.ServerInfo, index 
 	info.ReadLease = leaseMessage(time.Duration(p.ReadLease))
 }
 
-// judge says whether a majority answers, and what is wrong.
-func judge(list []*apiv1.ServerInfo, servers []group.Server) (healthy bool, problems []string) {
+// assessHealth reports whether a majority of the voters is reachable, and lists any problems.
+func assessHealth(list []*apiv1.ServerInfo, servers []group.Server) (healthy bool, problems []string) {
 	voters, up := 0, 0
 	for _, x := range servers {
 		if x.Voter {
@@ -106,14 +107,14 @@ func judge(list []*apiv1.ServerInfo, servers []group.Server) (healthy bool, prob
 	digests := map[uint64]*apiv1.ServerInfo{}
 	for _, x := range list {
 		if !x.Reachable {
-			problems = append(problems, fmt.Sprintf("%s does not answer the leader", x.Name))
+			problems = append(problems, fmt.Sprintf("%s is not reachable from the leader", x.Name))
 			continue
 		}
 		if x.Role != apiv1.Role_NONVOTER {
 			up++
 		}
 		if x.RaftAddress == "" {
-			problems = append(problems, fmt.Sprintf("%s has not said yet where it is", x.Name))
+			problems = append(problems, fmt.Sprintf("%s has not registered its addresses yet", x.Name))
 		}
 		if other := digests[x.Index]; other != nil && other.Digest != x.Digest {
 			problems = append(problems, fmt.Sprintf("%s and %s have different states at index %d: %s and %s", other.Name, x.Name, x.Index, other.Digest, x.Digest))
@@ -123,7 +124,7 @@ func judge(list []*apiv1.ServerInfo, servers []group.Server) (healthy bool, prob
 	return up > voters/2, problems
 }
 
-// ServerStatus says how this server is.
+// ServerStatus returns the status of this server.
 func (s *Server) ServerStatus(context.Context, *apiv1.ServerStatusRequest) (*apiv1.ServerStatusResponse, error) {
 	self := s.backend.Self()
 	resp := &apiv1.ServerStatusResponse{
@@ -133,7 +134,7 @@ func (s *Server) ServerStatus(context.Context, *apiv1.ServerStatusRequest) (*api
 	if g := s.backend.Group(); g != nil {
 		v := g.View()
 		resp.Leader, resp.Term = g.Leader()
-		leading(resp, g.Tenure())
+		setLeaderStatus(resp, g.Tenure())
 		resp.Index, resp.Barrier, resp.Digest = v.Index, v.Barrier, v.Digest().String()
 		if age, ok := g.Age(v); ok {
 			resp.Age = durationpb.New(age)
@@ -146,18 +147,19 @@ func (s *Server) ServerStatus(context.Context, *apiv1.ServerStatusRequest) (*api
 	return resp, nil
 }
 
-// leading makes a status that of the leader of a tenure, or of no leader when there is none: Raft may know already of a later term
-// when the tenure is not known to be over yet, and nobody else may be taken for the leader of that.
-func leading(resp *apiv1.ServerStatusResponse, t *group.Tenure) {
+// setLeaderStatus makes resp consistent with the tenure t, which is nil on a follower. Raft may
+// already know a later term while the tenure has not ended yet. The response must not present this
+// server as the leader of that term.
+func setLeaderStatus(resp *apiv1.ServerStatusResponse, t *group.Tenure) {
 	switch {
 	case t != nil:
 		resp.Role, resp.Leader, resp.Term = apiv1.Role_LEADER, resp.Name, t.Term
-	case resp.Role == apiv1.Role_LEADER: // it ended just now
+	case resp.Role == apiv1.Role_LEADER: // the tenure has just ended
 		resp.Role = apiv1.Role_FOLLOWER
 	}
 }
 
-// leaseMessage is nil for a lease that is over.
+// leaseMessage converts the remaining time of a lease. It returns nil if the lease has expired.
 func leaseMessage(left time.Duration) *durationpb.Duration {
 	if left <= 0 {
 		return nil
@@ -165,9 +167,9 @@ func leaseMessage(left time.Duration) *durationpb.Duration {
 	return durationpb.New(left)
 }
 
-// RemoveServer takes a server out of the cluster.
+// RemoveServer removes a server from the cluster.
 func (s *Server) RemoveServer(ctx context.Context, req *apiv1.RemoveServerRequest) (*apiv1.RemoveServerResponse, error) {
-	t, v, err := s.leaderView(ctx) // a former leader may not know the server
+	t, v, err := s.leaderView(ctx) // a deposed leader may not know the server
 	if err != nil {
 		return nil, err
 	}
@@ -177,25 +179,26 @@ func (s *Server) RemoveServer(ctx context.Context, req *apiv1.RemoveServerReques
 	}
 	if req.Name == s.backend.Self().Name {
 		_, err := s.backend.Transfer(ctx, "")
-		var unknown *group.UnknownError // who leads: the removal has not begun
+		var unknown *group.UnknownError // only the transfer is in doubt: the removal has not started
 		if err != nil && !errors.As(err, &unknown) {
 			return nil, transferError(req.Name, err)
 		}
-		return nil, outcomeError(group.ErrNotLeader) // the next leader removes it
+		return nil, outcomeError(group.ErrNotLeader) // the next leader performs the removal
 	}
 	err = s.backend.RemoveServer(ctx, req.Name)
 	if errors.Is(err, ErrNeeded) {
-		return nil, invalid("%s cannot go now: %v; start those that are down, or remove them first", req.Name, err)
+		return nil, invalid("cannot remove %s now: %v; start the servers that are down, or remove them first", req.Name, err)
 	}
 	if err != nil {
 		return nil, outcomeError(err)
 	}
-	return &apiv1.RemoveServerResponse{Read: s.proof(ctx, t.group.View())}, nil
+	return &apiv1.RemoveServerResponse{Read: s.readInfo(ctx, t.group.View())}, nil
 }
 
-// TransferLeadership hands the leadership over. To the server that leads nothing is handed: the call may have been made before.
+// TransferLeadership transfers leadership to another server. A transfer to the current leader
+// succeeds without effect, because the call may be a retry.
 func (s *Server) TransferLeadership(ctx context.Context, req *apiv1.TransferLeadershipRequest) (*apiv1.TransferLeadershipResponse, error) {
-	if _, err := s.tenure(); err != nil {
+	if _, err := s.requireLeader(); err != nil {
 		return nil, err
 	}
 	if self := s.backend.Self().Name; req.To == self {
@@ -211,7 +214,7 @@ func (s *Server) TransferLeadership(ctx context.Context, req *apiv1.TransferLead
 	return &apiv1.TransferLeadershipResponse{Leader: to}, nil
 }
 
-// transferError is the error of a call for which a leader did not hand over.
+// transferError returns the API error for a failed leadership transfer.
 func transferError(leader string, err error) error {
 	var unknown *group.UnknownError
 	switch {
@@ -219,7 +222,7 @@ func transferError(leader string, err error) error {
 		errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return outcomeError(err)
 	}
-	return invalid("%s leads and cannot hand over: %v", leader, err)
+	return invalid("cannot transfer leadership from %s: %v", leader, err)
 }
 
 func ignoreEOF(err error) error {

@@ -7,7 +7,8 @@ import (
 	"github.com/berth/berth/raftnode/internal/group"
 )
 
-// A leader that is deposed and does not know it yet is the leader of its own term, not of the one that Raft has heard of.
+// A leader that is deposed and does not know it yet is the leader of its own term, not of the one
+// that Raft has heard of.
 func TestLeading_RaftKnowsALaterTerm_TermIsTheTenures(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
@@ -26,7 +27,7 @@ func TestLeading_RaftKnowsALaterTerm_TermIsTheTenures(t *testing.T) {
 		{"it has no vote", apiv1.Role_NONVOTER, "s5", nil, apiv1.Role_NONVOTER, 7, "s5"},
 	} {
 		resp := &apiv1.ServerStatusResponse{Name: "s2", Role: tt.role, Leader: tt.leader, Term: 7}
-		if leading(resp, tt.tenure); resp.Role != tt.want || resp.Term != tt.term || resp.Leader != tt.knows {
+		if setLeaderStatus(resp, tt.tenure); resp.Role != tt.want || resp.Term != tt.term || resp.Leader != tt.knows {
 			t.Errorf("%s: %v of term %d under %q, want %v of %d under %q", tt.name, resp.Role, resp.Term, resp.Leader, tt.want, tt.term, tt.knows)
 		}
 	}

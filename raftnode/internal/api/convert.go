@@ -18,7 +18,7 @@ func placementMessage(id placement.Identity, e placement.Entry, owner *placement
 	return p
 }
 
-// memberStates gives the API's number of each state.
+// memberStates maps each member state to its API value.
 var memberStates = map[placement.MemberState]apiv1.Member_State{
 	placement.MemberLive: apiv1.Member_LIVE, placement.MemberDraining: apiv1.Member_DRAINING, placement.MemberLeft: apiv1.Member_LEFT,
 	placement.MemberExpired: apiv1.Member_EXPIRED, placement.MemberBlocked: apiv1.Member_BLOCKED, placement.MemberSuperseded: apiv1.Member_SUPERSEDED,
@@ -42,7 +42,7 @@ func memberMessage(m *placement.Member, load snapshot.Load) *apiv1.Member {
 	return out
 }
 
-// memberOf is the description in a Join.
+// memberOf converts the member description of a Join message.
 func memberOf(m *apiv1.Member) placement.Member {
 	out := placement.Member{
 		ID: placement.MemberID(m.GetName()), Address: m.GetAddress(), Kinds: append([]string(nil), m.GetKinds()...),
@@ -54,7 +54,7 @@ func memberOf(m *apiv1.Member) placement.Member {
 	return out
 }
 
-// held is an activation as orders name it.
-func held(id placement.Identity, e placement.Epoch) *apiv1.Held {
+// heldMessage returns the message that identifies an activation.
+func heldMessage(id placement.Identity, e placement.Epoch) *apiv1.Held {
 	return &apiv1.Held{Kind: id.Kind, Key: id.Key, Epoch: uint64(e)}
 }

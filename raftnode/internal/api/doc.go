@@ -1,17 +1,23 @@
-// Package api serves the API of lookupclient/apiv1 on one server: it checks requests, turns them into commands and reads, and waits
-// until they are done. An answer says by what right it is current; an error has a reason from a closed list.
+// Package api implements the gRPC services of lookupclient/apiv1 on one server. It validates
+// requests, turns them into commands and reads, and waits for their results. A response states
+// which server served it and at which consistency level. An error carries a reason from a fixed
+// list.
 //
-// A call that only the leader can answer is forwarded to it, once: the leader does not forward it again. While there is
-// no leader, or the connection to it breaks, the call is repeated until its deadline. A change gets a request id from the first
-// server, so that it is carried out once, also when it is repeated after an unknown outcome. RemoveServer, TransferLeadership and
-// ExpireMember have no such id, and are not repeated then, except for an ExpireMember that names incarnations.
+// A follower forwards a leader-only call to the leader, which never forwards it again. If there is
+// no leader, or the connection to it fails, the follower retries until the call's deadline. The
+// first server gives a write a request ID if it has none, so the write is applied at most once even
+// if it is retried after an unknown outcome. RemoveServer, TransferLeadership and ExpireMember have
+// no request ID and are not retried after an unknown outcome, except for an ExpireMember that lists
+// incarnations.
 //
-// New makes the Server from a Backend, which is the Node; Register adds its services to a gRPC server. Unary is the
-// interceptor of the public port, which forwards calls, and UnaryPeer that of the port between servers, which does not.
+// [New] creates a [Server] for a [Backend], and [Server.Register] adds its services to a gRPC
+// server. [Server.Unary] is the interceptor of the public port and forwards calls.
+// [Server.UnaryPeer] is the interceptor of the peer port and does not.
 //
 // # Goroutines
 //
-// A session (Members.Session) has one for the member's messages, one for its orders, one that watches its end, one for the
-// answers that wait for removals, and one for each report that waits for the log; they end with the stream. A call that reads the
-// whole state has one that encodes it, until all is read or the call ends.
+// A member stream ([Server.Session]) has one goroutine that receives messages, one that sends
+// orders, one that watches for the end of the tenure, one that sends deferred outcomes, and one for
+// each proposal in flight. All exit with the stream. A snapshot export has one goroutine that
+// encodes the view, until the reader has finished or the call ends.
 package api

@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// trailerBytesMax bounds the message and the details of an error as gRPC encodes them. Clients in
-	// other languages accept 8 KiB of metadata; the rest is for the other fields, and for proxies.
+	// trailerBytesMax bounds the message and the details of an error as gRPC encodes them. Clients
+	// in other languages accept 8 KiB of metadata; the rest is for the other fields, and for
+	// proxies.
 	trailerBytesMax = 7 << 10
 	// itemErrorBytesMax bounds the error of one item, so that a batch of errors fits a response.
 	itemErrorBytesMax = responseBytesMax / BatchMax

@@ -84,7 +84,7 @@ func TestWatch_LargestLock(t *testing.T) {
 	got, token := map[string]int{}, uint64(0)
 	for len(scan.classes) > 0 {
 		m := &apiv1.WatchResponse{Records: scan.page(v)}
-		if size := proto.Size(m); size > 2*watchBytes {
+		if size := proto.Size(m); size > 2*messageBytesTarget {
 			t.Fatalf("a message of %d bytes", size)
 		}
 		for _, record := range m.Records {

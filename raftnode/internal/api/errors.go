@@ -18,7 +18,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// How long to wait before asking again.
+// Retry hints.
 const (
 	retrySoon     = 50 * time.Millisecond
 	retryElection = 200 * time.Millisecond
@@ -36,58 +36,60 @@ func fail(r apiv1.Reason, metadata map[string]string, format string, args ...any
 	return apiv1.Status(r, fmt.Sprintf(format, args...), metadata, retry).Err()
 }
 
-// outcomeError turns what a proposal ended with into the error of a call. The three outcomes stay apart: an unknown one
-// is OUTCOME_UNKNOWN, and nothing else is.
+// outcomeError converts the error of a proposal to an API error. It returns OUTCOME_UNKNOWN if and
+// only if the proposal may have been applied.
 func outcomeError(err error) error {
 	var unknown *group.UnknownError
 	switch {
 	case errors.As(err, &unknown):
-		return fail(apiv1.ReasonOutcomeUnknown, nil, "the change was proposed in term %d and its outcome is not known: %v", unknown.Term, unknown.Err)
+		return fail(apiv1.ReasonOutcomeUnknown, nil, "outcome unknown: the change was proposed in term %d: %v", unknown.Term, unknown.Err)
 	case errors.Is(err, group.ErrNotLeader):
-		return fail(apiv1.ReasonNoLeader, nil, "this server does not lead any more; nothing was changed")
+		return fail(apiv1.ReasonNoLeader, nil, "this server is no longer the leader; nothing was changed")
 	case errors.Is(err, group.ErrQueueFull):
 		return fail(apiv1.ReasonOverloaded, nil, "%v; nothing was changed", err)
 	case errors.Is(err, group.ErrClosed):
 		return fail(apiv1.ReasonNoLeader, nil, "the server is stopping; nothing was changed")
 	case errors.Is(err, context.DeadlineExceeded):
-		return fail(apiv1.ReasonOverloaded, nil, "the deadline came before the change was proposed; nothing was changed")
+		return fail(apiv1.ReasonOverloaded, nil, "deadline exceeded before the change was proposed; nothing was changed")
 	case errors.Is(err, context.Canceled):
-		return status.Error(codes.Canceled, "the caller went away before the change was proposed; nothing was changed")
+		return status.Error(codes.Canceled, "call canceled before the change was proposed; nothing was changed")
 	}
 	return asStatus(err)
 }
 
-// laterError is the error of a call of which a part was carried out, or may have been, when the rest failed. That the rest changed nothing does not
-// undo that part, so the outcome is unknown.
-func laterError(err error) error {
+// partialFailureError converts the error of a later step of a call whose earlier steps were, or may
+// have been, applied. An error that promises "nothing was changed" would be wrong, so it becomes
+// OUTCOME_UNKNOWN.
+func partialFailureError(err error) error {
 	switch r, _, _ := apiv1.ReasonOf(err); r {
 	case apiv1.ReasonNoLeader, apiv1.ReasonOverloaded, "":
-		return fail(apiv1.ReasonOutcomeUnknown, nil, "a part of it may have been carried out, and what became of that is not known: %s", status.Convert(err).Message())
+		return fail(apiv1.ReasonOutcomeUnknown, nil, "outcome unknown: the request may have been partly applied before a later step failed: %s", status.Convert(err).Message())
 	}
 	return err
 }
 
-// verdictError turns a refusal of the state machine into the error of a call; nil when it is no refusal.
+// verdictError converts a rejection by the state machine to an API error. It returns nil if the
+// command succeeded.
 func verdictError(id placement.Identity, r *fsm.Result) error {
 	switch r.Verdict {
 	case placement.Done, placement.Already:
 		return nil
 	case placement.Unsettled:
-		return unsettled(id, r.Entry, "", time.Time{}, "a removal of it is not yet visible everywhere")
+		return unsettled(id, r.Entry, "", time.Time{}, "its removal is not yet visible on all servers")
 	case placement.NotPlaced:
 		return notPlaced(id)
 	case placement.EpochMismatch, placement.NotOwner:
 		return epochMismatch(id, r)
 	case placement.MemberGone:
-		return fail(apiv1.ReasonMemberExpired, nil, "the incarnation is over")
+		return fail(apiv1.ReasonMemberExpired, nil, "the incarnation has ended")
 	case placement.Forgotten:
-		return fail(apiv1.ReasonOutcomeUnknown, map[string]string{"forgotten": "true"}, "the answer to the first attempt is no longer remembered, so it cannot be told whether it was carried out; it was not carried out now")
+		return fail(apiv1.ReasonOutcomeUnknown, map[string]string{"forgotten": "true"}, "outcome of the first attempt is unknown: its result is no longer retained; this retry was not applied")
 	case placement.Late:
-		return fail(apiv1.ReasonOverloaded, map[string]string{apiv1.LateKey: strconv.FormatUint(r.Index, 10)}, "the call was under way while so much else was done that it may have been answered elsewhere, and the answer forgotten; nothing was changed")
+		return fail(apiv1.ReasonOverloaded, map[string]string{apiv1.LateKey: strconv.FormatUint(r.Index, 10)}, "the call was delayed for too long to be deduplicated: the result of another attempt may no longer be retained; nothing was changed")
 	case placement.RequestReused:
-		return fail(apiv1.ReasonInvalidArgument, nil, "the request id was used before, for another request")
+		return fail(apiv1.ReasonInvalidArgument, nil, "the request ID was already used for a different request")
 	case placement.LimitReached:
-		return fail(apiv1.ReasonLimitReached, nil, "a table of the cluster is full: it takes %d members, %d kinds, %d blocks and %d identities on their way to a member",
+		return fail(apiv1.ReasonLimitReached, nil, "a cluster table is full: the limits are %d members, %d kinds, %d blocks and %d moves in progress",
 			fsm.MembersMax, snapshot.KindsMax, snapshot.BlocksMax, snapshot.MovesMax)
 	case placement.UnknownStrategy:
 		return unknownStrategy("named in the request")
@@ -96,19 +98,19 @@ func verdictError(id placement.Identity, r *fsm.Result) error {
 	case placement.Barred:
 		return fail(apiv1.ReasonMemberBlocked, nil, "the member is blocked")
 	case placement.LevelNotReached:
-		return fail(apiv1.ReasonUnsupportedVersion, nil, "not every server understands that yet: finish the upgrade of the servers")
+		return fail(apiv1.ReasonUnsupportedVersion, nil, "not all servers support this operation yet: finish upgrading the servers")
 	case placement.WrongTerm:
 		return outcomeError(group.ErrNotLeader)
 	}
-	return fail(apiv1.ReasonInternal, nil, "the state machine answered: %v", r.Verdict)
+	return fail(apiv1.ReasonInternal, nil, "unexpected verdict from the state machine: %v", r.Verdict)
 }
 
 func unknownStrategy(name string) error {
-	return invalid("not every server has the strategy %.80s; there are %s", name, strings.Join(placement.StrategyNames(), ", "))
+	return invalid("unknown strategy %.80s: must be supported by all servers and one of %s", name, strings.Join(placement.StrategyNames(), ", "))
 }
 
 func memberUnknown(name string) error {
-	return fail(apiv1.ReasonMemberUnknown, map[string]string{"member": name}, "there is no member %.80q", name)
+	return fail(apiv1.ReasonMemberUnknown, map[string]string{"member": name}, "unknown member %.80q", name)
 }
 
 func notPlaced(id placement.Identity) error {
@@ -121,11 +123,11 @@ func epochMismatch(id placement.Identity, r *fsm.Result) error {
 	if r.Owner != nil {
 		data["member"] = string(r.Owner.ID)
 	}
-	return fail(apiv1.ReasonEpochMismatch, data, "%v is placed under epoch %d now", id, r.Entry.Epoch)
+	return fail(apiv1.ReasonEpochMismatch, data, "%v is now placed under epoch %d", id, r.Entry.Epoch)
 }
 
-// unsettled is the error for an identity that has no settled owner. Of one that was chosen it says who it is, and since when
-// it is, as far as that is known; when to ask again is in each of these errors.
+// unsettled returns the error for an identity that has no settled owner. The metadata names the
+// chosen member and the time of that choice, if they are known. The error always has a retry hint.
 func unsettled(id placement.Identity, e placement.Entry, member placement.MemberID, since time.Time, why string) error {
 	data := identityData(id)
 	if member != "" {
@@ -137,14 +139,14 @@ func unsettled(id placement.Identity, e placement.Entry, member placement.Member
 	if e.Epoch != 0 {
 		data["epoch"] = strconv.FormatUint(uint64(e.Epoch), 10)
 	}
-	return fail(apiv1.ReasonUnsettled, data, "%v has no settled owner at the moment: %s", id, why)
+	return fail(apiv1.ReasonUnsettled, data, "%v has no settled owner: %s", id, why)
 }
 
 func identityData(id placement.Identity) map[string]string {
 	return map[string]string{"kind": id.Kind, "key": id.Key}
 }
 
-// asStatus gives any error the form of a call's.
+// asStatus converts any error to a gRPC status error.
 func asStatus(err error) error {
 	if err == nil {
 		return nil
@@ -164,12 +166,12 @@ func asStatus(err error) error {
 	return fail(apiv1.ReasonInternal, nil, "%v", err)
 }
 
-// invalid is the error for a request that breaks a rule.
+// invalid returns an INVALID_ARGUMENT error.
 func invalid(format string, args ...any) error {
 	return fail(apiv1.ReasonInvalidArgument, nil, format, args...)
 }
 
-// identityOf checks the names in a request.
+// identityOf validates the kind and key of a request.
 func identityOf(kind, key string) (placement.Identity, error) {
 	id := placement.Identity{Kind: kind, Key: key}
 	if err := id.Validate(); err != nil {

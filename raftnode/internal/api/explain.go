@@ -10,10 +10,10 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// candidatesMax is how many members an explanation names.
+// candidatesMax is how many members an explanation lists.
 const candidatesMax = 64
 
-// explain says why an identity is placed as it is, and since when.
+// explain returns why and when an identity got its current placement.
 func (s *Server) explain(v *snapshot.View, id placement.Identity) *apiv1.Explanation {
 	e, owner := v.Lookup(id)
 	q, settings := queryOf(v, id, e.Epoch)
@@ -23,7 +23,7 @@ func (s *Server) explain(v *snapshot.View, id placement.Identity) *apiv1.Explana
 	}
 	if owner != nil {
 		x.OwnerState = owner.State.String()
-		s.sinceWhen(v, id, &e, x)
+		s.explainTimes(v, id, &e, x)
 	}
 	if b, ok := v.Block(snapshot.Subject{Identity: id}); ok {
 		x.Blocked = cmp.Or(b.Reason, "-")
@@ -34,8 +34,8 @@ func (s *Server) explain(v *snapshot.View, id placement.Identity) *apiv1.Explana
 	if c, ok := v.Crash(id); ok {
 		x.Crashes, x.LastCrash = c.Count, timeMessage(c.Last)
 	}
-	// The kind's strategy looks at all members, as for a placement under the epoch.
-	candidates := placement.Explain(placement.StrategyNamed(settings.Strategy), q, settings, membersOf(v))
+	// Rank all members as the kind's strategy would for a placement under this epoch.
+	candidates := placement.Explain(placement.StrategyNamed(settings.Strategy), q, settings, sortedMembers(v))
 	x.Members = uint32(len(candidates))
 	for _, c := range candidates[:min(len(candidates), candidatesMax)] {
 		x.Candidates = append(x.Candidates, &apiv1.Explanation_Candidate{
@@ -46,8 +46,8 @@ func (s *Server) explain(v *snapshot.View, id placement.Identity) *apiv1.Explana
 	return x
 }
 
-// sinceWhen tells when the owner was chosen, and when it confirmed.
-func (s *Server) sinceWhen(v *snapshot.View, id placement.Identity, e *placement.Entry, x *apiv1.Explanation) {
+// explainTimes adds to x when the owner was chosen and when it confirmed.
+func (s *Server) explainTimes(v *snapshot.View, id placement.Identity, e *placement.Entry, x *apiv1.Explanation) {
 	index, ok := v.Cluster.IndexOf(e.Epoch)
 	if !ok {
 		return
@@ -69,8 +69,8 @@ func (s *Server) sinceWhen(v *snapshot.View, id placement.Identity, e *placement
 	}
 }
 
-// membersOf are all members, ascending by name and incarnation.
-func membersOf(v *snapshot.View) (members []*placement.Member) {
+// sortedMembers returns all members, sorted by name and incarnation.
+func sortedMembers(v *snapshot.View) (members []*placement.Member) {
 	for m := range v.Members() {
 		members = append(members, m)
 	}

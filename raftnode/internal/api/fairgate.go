@@ -16,17 +16,17 @@ import (
 // grows while work takes less than that period, and shrinks if it takes longer. A call is admitted
 // whole if there is any room, so the limit can be exceeded by one call.
 type fairGate struct {
-	least, most int // bounds of limit
-	waitingMax  int // of the work that waits
+	minLimit, maxLimit int // bounds of limit
+	waitingMax         int // bound of waiting
 
 	mu          sync.Mutex
-	limit       int // of running
+	limit       int // bound of running
 	finished    int // work released since periodStart
 	periodStart time.Time
 	running     int
 	waiting     int
-	clients     map[string]*gateClient // those with work that is in progress or waits
-	queue       gateQueue              // those with work that waits
+	clients     map[string]*gateClient // clients with work in progress or waiting
+	queue       gateQueue              // clients with waiting work
 	serial      uint64                 // of the newest waiter
 }
 
@@ -46,16 +46,16 @@ type gateWaiter struct {
 	admitted chan struct{}
 }
 
-func newFairGate(least, most, waitingMax int) *fairGate {
+func newFairGate(minLimit, maxLimit, waitingMax int) *fairGate {
 	return &fairGate{
-		least: least, most: most, waitingMax: waitingMax,
-		limit: least, periodStart: time.Now(), clients: map[string]*gateClient{},
+		minLimit: minLimit, maxLimit: maxLimit, waitingMax: waitingMax,
+		limit: minLimit, periodStart: time.Now(), clients: map[string]*gateClient{},
 	}
 }
 
 // enter admits work of the given size and returns a function that releases it, which may be called
-// more than once. It returns nil if the work was not admitted within timeout or before ctx ended, or
-// if too much is waiting. A client with nothing waiting may always wait.
+// more than once. It returns nil if the work was not admitted within timeout or before ctx ended,
+// or if too much is waiting. A client with nothing waiting may always wait.
 func (g *fairGate) enter(ctx context.Context, client string, size int, timeout time.Duration) (release func()) {
 	g.mu.Lock()
 	c := g.clients[client]
@@ -126,7 +126,7 @@ func (g *fairGate) adaptLocked(size int) {
 	g.finished += size
 	if elapsed := time.Since(g.periodStart); elapsed >= gatePeriod {
 		perPeriod := int(time.Duration(g.finished) * gatePeriod / elapsed)
-		g.limit = min(max(perPeriod, g.least), g.most)
+		g.limit = min(max(perPeriod, g.minLimit), g.maxLimit)
 		g.finished, g.periodStart = 0, time.Now()
 	}
 }

@@ -42,7 +42,8 @@ func TestFairGate_Shares(t *testing.T) {
 	})
 }
 
-// The limit rises to its upper bound while work is quick, and falls to its lower bound if it is slow.
+// The limit rises to its upper bound while work is quick, and falls to its lower bound if it is
+// slow.
 func TestFairGate_Adapts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newFairGate(10, 100, 1000)

@@ -21,10 +21,10 @@ import (
 	"github.com/berth/berth/raftnode/internal/group"
 )
 
-// forwardedHeader carries the name of the server that passed a call on.
+// forwardedHeader carries the name of the server that forwarded a call.
 const forwardedHeader = "berth-forwarded-by"
 
-// leaderOnly are the calls that only the leader answers, and whether they change something.
+// leaderOnly lists the methods that only the leader serves. The value is true for writes.
 var leaderOnly = map[string]bool{
 	apiv1.Placements_Place_FullMethodName:           true,
 	apiv1.Placements_BatchPlace_FullMethodName:      true,
@@ -56,93 +56,96 @@ func IsWrite(method string) bool { return leaderOnly[method] }
 
 type forwardedKey struct{}
 
-// forwardedBy is the server that passed a call on. Clients cannot claim to be one: the header counts on the port between
-// servers alone.
+// forwardedBy returns the server that forwarded the call, or "". Clients cannot spoof it, because
+// the header is read only on the peer port.
 func forwardedBy(ctx context.Context) string {
 	name, _ := ctx.Value(forwardedKey{}).(string)
 	return name
 }
 
-// Unary is the interceptor of the public port: it refuses callers of another cluster, bounds each call, and finds the
-// leader for those that need it.
+// Unary is the unary interceptor of the public port. It rejects callers that expect another
+// cluster, sets a timeout, and routes leader-only calls to the leader.
 func (s *Server) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	if err := s.introduce(ctx, func(md metadata.MD) error { return grpc.SetHeader(ctx, md) }); err != nil {
+	if err := s.exchangeClusterID(ctx, func(md metadata.MD) error { return grpc.SetHeader(ctx, md) }); err != nil {
 		return nil, err
 	}
 	if err := rejectionOf(ctx); err != nil {
 		return nil, err
 	}
-	ctx, cancel := budgetOf(ctx, req, budgetMargin)
+	ctx, cancel := withRequestBudget(ctx, req, budgetMargin)
 	defer cancel()
-	changes, ok := leaderOnly[info.FullMethod]
+	isWrite, ok := leaderOnly[info.FullMethod]
 	if !ok {
 		resp, err := handler(ctx, req)
 		return resp, asStatus(err)
 	}
-	c := &leaderCall{server: s, method: info.FullMethod, req: req, handler: handler, changes: changes}
+	c := &leaderCall{server: s, method: info.FullMethod, req: req, handler: handler, isWrite: isWrite}
 	return c.run(ctx)
 }
 
-// UnaryPeer is the interceptor of the port between servers: what was forwarded is not forwarded again.
+// UnaryPeer is the unary interceptor of the peer port. It never forwards a call.
 func (s *Server) UnaryPeer(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	if md, ok := metadata.FromIncomingContext(ctx); ok {
 		if v := md.Get(forwardedHeader); len(v) > 0 {
 			ctx = context.WithValue(ctx, forwardedKey{}, v[0])
 		}
 	}
-	ctx, cancel := budget(ctx, answerMargin)
+	ctx, cancel := withBudget(ctx, responseMargin)
 	defer cancel()
 	resp, err := handler(ctx, req)
 	return resp, asStatus(err)
 }
 
-// budget bounds a call by its caller's deadline, less the margin, and by our own.
-func budget(ctx context.Context, margin time.Duration) (context.Context, context.CancelFunc) {
-	return budgetOf(ctx, nil, margin)
+// withBudget returns a context that expires margin before the caller's deadline, and within the
+// server's own limit.
+func withBudget(ctx context.Context, margin time.Duration) (context.Context, context.CancelFunc) {
+	return withRequestBudget(ctx, nil, margin)
 }
 
-// budgetOf is budget for a request. When there is no deadline, the time that the request asks to wait comes on top.
-func budgetOf(ctx context.Context, req any, margin time.Duration) (context.Context, context.CancelFunc) {
+// withRequestBudget is like withBudget. If the caller set no deadline, it extends the default
+// budget by the request's wait time.
+func withRequestBudget(ctx context.Context, req any, margin time.Duration) (context.Context, context.CancelFunc) {
 	d := budgetDefault
 	if w, ok := req.(interface{ GetWait() *durationpb.Duration }); ok {
 		d = min(budgetMax, d+min(max(0, w.GetWait().AsDuration()), budgetMax))
 	}
 	if at, ok := ctx.Deadline(); ok {
-		ctx = context.WithValue(ctx, answerKey{}, at)
+		ctx = context.WithValue(ctx, callerDeadlineKey{}, at)
 		d = min(budgetMax, time.Until(at))
 		d -= min(margin, d/4)
 	}
 	return context.WithTimeout(ctx, d)
 }
 
-type answerKey struct{}
+type callerDeadlineKey struct{}
 
-// afterwards is the context for what a call still finds out when its budget is over: it ends when the answer has to leave.
-func afterwards(ctx context.Context, most time.Duration) (context.Context, context.CancelFunc) {
-	if at, ok := ctx.Value(answerKey{}).(time.Time); ok {
+// diagnosticContext returns a context for diagnosing a call whose budget is exhausted. It expires
+// after timeout, or earlier if the response must be sent to meet the caller's deadline.
+func diagnosticContext(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	if at, ok := ctx.Value(callerDeadlineKey{}).(time.Time); ok {
 		left := time.Until(at)
-		most = min(most, left-min(answerMargin, left/4))
+		timeout = min(timeout, left-min(responseMargin, left/4))
 	}
-	return context.WithTimeout(context.WithoutCancel(ctx), most)
+	return context.WithTimeout(context.WithoutCancel(ctx), timeout)
 }
 
-// leaderCall is one call on its way to the leader.
+// leaderCall routes one call to the leader and retries it.
 type leaderCall struct {
-	server  *Server
-	method  string
-	req     any
-	handler grpc.UnaryHandler
-	changes bool
-	named   bool // the request has its id from here
+	server        *Server
+	method        string
+	req           any
+	handler       grpc.UnaryHandler
+	isWrite       bool
+	ownsRequestID bool // this server generated the request ID
 }
 
-// run tries until the call has an answer that trying again would not better.
+// run retries the call until it succeeds, fails permanently, or ctx ends.
 func (c *leaderCall) run(ctx context.Context) (any, error) {
-	c.name()
-	return c.persist(ctx, c.try)
+	c.assignRequestID()
+	return c.retry(ctx, c.attempt)
 }
 
-func (c *leaderCall) persist(ctx context.Context, try func(context.Context) (any, error)) (any, error) {
+func (c *leaderCall) retry(ctx context.Context, try func(context.Context) (any, error)) (any, error) {
 	wait := backoff.NewExponentialBackOff()
 	wait.InitialInterval, wait.MaxInterval = 10*time.Millisecond, 100*time.Millisecond
 	var last error
@@ -153,25 +156,26 @@ func (c *leaderCall) persist(ctx context.Context, try func(context.Context) (any
 		}
 		r, data, _ := apiv1.ReasonOf(err)
 		late := apiv1.LateIndex(data)
-		again := r == apiv1.ReasonNoLeader || r == apiv1.ReasonOutcomeUnknown && c.safe() && data["forgotten"] == "" || late != 0 && c.named
-		if last == nil || again && r != apiv1.ReasonNoLeader {
+		retryable := r == apiv1.ReasonNoLeader || r == apiv1.ReasonOutcomeUnknown && c.retrySafe() && data["forgotten"] == "" || late != 0 && c.ownsRequestID
+		if last == nil || retryable && r != apiv1.ReasonNoLeader {
 			last = err
 		}
-		if !again {
-			return nil, c.final(last, err)
+		if !retryable {
+			return nil, c.finalError(last, err)
 		}
-		c.note(r, late)
+		c.updateRetry(r, late)
 		select {
 		case <-time.After(wait.NextBackOff()):
 		case <-ctx.Done():
-			return nil, c.giveUp(ctx, last)
+			return nil, c.deadlineError(ctx, last)
 		}
 	}
 }
 
-// final is the error when the last attempt is not to be followed by another. That it did nothing says nothing of those
-// before it, unless it was decided by the state, which knows the request by its name.
-func (c *leaderCall) final(last, err error) error {
+// finalError returns the error of a call whose last attempt failed permanently with err. If an
+// earlier attempt had an unknown outcome, "nothing was changed" may be false. So err replaces that
+// outcome only if it came from the state machine, which deduplicates by request ID.
+func (c *leaderCall) finalError(last, err error) error {
 	if r, _, _ := apiv1.ReasonOf(last); r != apiv1.ReasonOutcomeUnknown {
 		return err
 	}
@@ -182,8 +186,8 @@ func (c *leaderCall) final(last, err error) error {
 	return err
 }
 
-// giveUp is the error when the deadline comes first. An outcome that became unknown stays so.
-func (c *leaderCall) giveUp(ctx context.Context, last error) error {
+// deadlineError returns the error of a call that ran out of time. An unknown outcome stays unknown.
+func (c *leaderCall) deadlineError(ctx context.Context, last error) error {
 	if r, _, _ := apiv1.ReasonOf(last); r != apiv1.ReasonNoLeader {
 		return last
 	}
@@ -193,8 +197,8 @@ func (c *leaderCall) giveUp(ctx context.Context, last error) error {
 	return c.server.noLeader(ctx, errors.New(status.Convert(last).Message()))
 }
 
-// try makes one attempt, here or at the leader.
-func (c *leaderCall) try(ctx context.Context) (any, error) {
+// attempt runs the call once, locally if this server leads and otherwise on the leader.
+func (c *leaderCall) attempt(ctx context.Context) (any, error) {
 	g, err := c.server.group()
 	if err != nil {
 		return nil, err
@@ -209,47 +213,51 @@ func (c *leaderCall) try(ctx context.Context) (any, error) {
 	}
 	conn, err := c.server.backend.Peer(name)
 	if err != nil {
-		return nil, fail(apiv1.ReasonNoLeader, nil, "the leader %s cannot be reached: %v", name, err)
+		return nil, fail(apiv1.ReasonNoLeader, nil, "cannot reach leader %s: %v", name, err)
 	}
-	if c.safe() { // another call is not made again anyway, and a leader that hands over answers when the next one leads
+	// Cancel the attempt if the leader changes. Other calls must not be canceled: they are not
+	// retried, and a leadership transfer responds only after the change.
+	if c.retrySafe() {
 		var cancel context.CancelFunc
 		ctx, cancel = g.WhileLeads(ctx, name)
 		defer cancel()
 	}
-	resp, sent, err := c.server.passOn(ctx, name, conn, c.method, c.req)
+	resp, sent, err := c.server.forward(ctx, name, conn, c.method, c.req)
 	if err != nil {
 		return nil, c.forwardError(name, sent, err)
 	}
 	return resp, nil
 }
 
-// passOn makes a call at another server, as this one. Unless sent, that one cannot have seen it.
-func (s *Server) passOn(ctx context.Context, to string, conn grpc.ClientConnInterface, method string, req any) (resp proto.Message, sent bool, err error) {
+// forward invokes a method on another server. If sent is false, that server cannot have received
+// the request.
+func (s *Server) forward(ctx context.Context, to string, conn grpc.ClientConnInterface, method string, req any) (resp proto.Message, sent bool, err error) {
 	if resp, err = newResponse(method); err != nil {
 		return nil, false, err
 	}
-	ctx, span := s.span(ctx, "forward")
-	var other peer.Peer // known when a connection takes the call
+	ctx, span := s.startSpan(ctx, "forward")
+	var other peer.Peer // set once the call is assigned to a connection
 	err = conn.Invoke(metadata.AppendToOutgoingContext(ctx, forwardedHeader, s.backend.Self().Name, clientHeader, clientOf(ctx)), method, req, resp, grpc.Peer(&other))
-	end(span, err, spanTo.String(to))
+	endSpan(span, err, spanTo.String(to))
 	return resp, other.Addr != nil, err
 }
 
-// forwardError gives an error that did not come from the leader, but from the way there, its meaning.
+// forwardError converts a transport error of a forwarded call to an API error. It returns the
+// leader's own errors unchanged.
 func (c *leaderCall) forwardError(leader string, sent bool, err error) error {
 	if r, _, _ := apiv1.ReasonOf(err); r != "" {
 		return err
 	}
-	if c.changes && sent && apiv1.HidesOutcome(err) {
-		return fail(apiv1.ReasonOutcomeUnknown, nil, "the leader %s did not answer: %s", leader, status.Convert(err).Message())
+	if c.isWrite && sent && apiv1.HidesOutcome(err) {
+		return fail(apiv1.ReasonOutcomeUnknown, nil, "leader %s did not respond: %s", leader, status.Convert(err).Message())
 	}
 	if status.Code(err) == codes.Unavailable || status.Code(err) == codes.DeadlineExceeded || status.Code(err) == codes.Canceled {
-		return fail(apiv1.ReasonNoLeader, nil, "the leader %s did not answer: %s", leader, status.Convert(err).Message())
+		return fail(apiv1.ReasonNoLeader, nil, "leader %s did not respond: %s", leader, status.Convert(err).Message())
 	}
 	return err
 }
 
-// newResponse makes the response message of a method.
+// newResponse returns an empty response message for a method.
 func newResponse(method string) (proto.Message, error) {
 	name := protoreflect.FullName("")
 	for i, c := range method[1:] {
@@ -268,38 +276,40 @@ func newResponse(method string) (proto.Message, error) {
 	return t.New().Interface(), nil
 }
 
-// name gives a change that may be retried a request id, and the index that is known before its first attempt. An index that the caller names stays as it is,
-// however old: the call may have been on its way for long, and answered elsewhere.
-func (c *leaderCall) name() {
+// assignRequestID gives a retryable write a request ID and the log index known before its first
+// attempt, unless it has them. An index set by the caller is never replaced, however old it is: the
+// call may have been delayed while another attempt completed elsewhere.
+func (c *leaderCall) assignRequestID() {
 	r, ok := c.req.(apiv1.Retried)
 	if !ok {
 		return
 	}
 	retry := apiv1.RetryOf(r)
 	if retry.RequestId == "" {
-		retry.RequestId, c.named = ulid.Make().String(), true
+		retry.RequestId, c.ownsRequestID = ulid.Make().String(), true
 	}
 	if g := c.server.backend.Group(); g != nil && !retry.Again && retry.KnownIndex == 0 {
 		retry.KnownIndex = g.View().Index
 	}
 }
 
-// safe says whether the call can be made again after an unknown outcome.
-func (c *leaderCall) safe() bool {
+// retrySafe reports whether the call may be retried after an unknown outcome.
+func (c *leaderCall) retrySafe() bool {
 	_, ok := c.req.(apiv1.Retried)
-	return ok || !c.changes || apiv1.Repeatable(c.req)
+	return ok || !c.isWrite || apiv1.Repeatable(c.req)
 }
 
-// note notes in a request what is known of it behind an attempt that failed. What was named here is asked for by nobody else: as long as no attempt has changed
-// anything, the index may be as new as the state is.
-func (c *leaderCall) note(reason apiv1.Reason, late uint64) {
+// updateRetry updates the request's retry fields after a failed attempt. If this server generated
+// the request ID, no other attempts exist. The known index may then advance to the newest one,
+// provided that no attempt can have changed anything.
+func (c *leaderCall) updateRetry(reason apiv1.Reason, late uint64) {
 	r, ok := c.req.(apiv1.Retried)
 	if !ok {
 		return
 	}
 	retry := r.GetRetry()
 	retry.Again = retry.Again || reason == apiv1.ReasonOutcomeUnknown
-	if g := c.server.backend.Group(); g != nil && c.named && !retry.Again {
+	if g := c.server.backend.Group(); g != nil && c.ownsRequestID && !retry.Again {
 		retry.KnownIndex = max(retry.KnownIndex, late, g.View().Index)
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// History returns what this server remembers of an identity, up to a view that has everything that was acknowledged before
-// the call.
+// History returns the events of an identity that this server retains, including every write
+// acknowledged before the call.
 func (s *Server) History(ctx context.Context, req *apiv1.HistoryRequest) (*apiv1.HistoryResponse, error) {
 	id, err := identityOf(req.Kind, req.Key)
 	if err != nil {
@@ -29,7 +29,7 @@ func (s *Server) History(ctx context.Context, req *apiv1.HistoryRequest) (*apiv1
 		return nil, err
 	}
 	h := g.Events().History(id, pageSize(req.Limit, pageDefault), v.Index)
-	resp := &apiv1.HistoryResponse{AfterIndex: h.After, More: h.More, Read: s.proof(ctx, v)}
+	resp := &apiv1.HistoryResponse{AfterIndex: h.After, More: h.More, Read: s.readInfo(ctx, v)}
 	for i := range h.Events {
 		resp.Events = append(resp.Events, eventMessage(&h.Events[i]))
 	}
@@ -57,7 +57,8 @@ func eventMessage(e *events.Event) *apiv1.PlacementEvent {
 	return out
 }
 
-// timeMessage is the replicated clock in a message; nil when it is not known.
+// timeMessage converts a reading of the replicated clock. It returns nil for zero, which means
+// unknown.
 func timeMessage(ms uint64) *timestamppb.Timestamp {
 	if ms == 0 {
 		return nil

@@ -9,25 +9,25 @@ import (
 
 // itemLimit bounds a repeated field of a request.
 type itemLimit struct {
-	most        int
+	maxItems    int
 	noun, scope string // for the error message
 	// distinct is set if the field is a set or a map, in which a repeated value or key counts once.
 	distinct bool
 }
 
-var heldLimit = itemLimit{most: heldMax, noun: "activations in one message"}
+var heldLimit = itemLimit{maxItems: heldMax, noun: "activations in one message"}
 
 // itemLimits has the repeated fields of all requests and stream messages. The one exception is
 // WatchRequest.types, which may repeat a type any number of times and takes four bytes for each.
 var itemLimits = map[protoreflect.FullName]itemLimit{
-	"berth.v1.BatchLookupRequest.identities":    {most: BatchMax, noun: "identities", scope: " in one batch"},
-	"berth.v1.BatchPlaceRequest.identities":     {most: BatchMax, noun: "identities", scope: " in one batch"},
-	"berth.v1.ExpireMemberRequest.incarnations": {most: heldMax, noun: "incarnations"},
-	"berth.v1.SetKindRequest.require":           {most: placement.RequireMax, noun: "labels", distinct: true},
-	"berth.v1.Member.kinds":                     {most: placement.MemberKindsMax, noun: "kinds", distinct: true},
-	"berth.v1.Member.labels":                    {most: placement.MemberLabelsMax, noun: "labels", distinct: true},
+	"berth.v1.BatchLookupRequest.identities":    {maxItems: BatchMax, noun: "identities", scope: " in one batch"},
+	"berth.v1.BatchPlaceRequest.identities":     {maxItems: BatchMax, noun: "identities", scope: " in one batch"},
+	"berth.v1.ExpireMemberRequest.incarnations": {maxItems: heldMax, noun: "incarnations"},
+	"berth.v1.SetKindRequest.require":           {maxItems: placement.RequireMax, noun: "labels", distinct: true},
+	"berth.v1.Member.kinds":                     {maxItems: placement.MemberKindsMax, noun: "kinds", distinct: true},
+	"berth.v1.Member.labels":                    {maxItems: placement.MemberLabelsMax, noun: "labels", distinct: true},
 	"berth.v1.Confirm.held":                     heldLimit,
-	"berth.v1.Failed.failures":                  {most: heldMax, noun: "failures in one message"},
+	"berth.v1.Failed.failures":                  {maxItems: heldMax, noun: "failures in one message"},
 	"berth.v1.Released.held":                    heldLimit,
 	"berth.v1.Released.crashed":                 heldLimit,
 	"berth.v1.Starting.held":                    heldLimit,
@@ -39,10 +39,10 @@ func CheckItems(field protoreflect.FieldDescriptor, n int) error {
 }
 
 func (l itemLimit) check(n int) error {
-	if l.most == 0 || n <= l.most {
+	if l.maxItems == 0 || n <= l.maxItems {
 		return nil
 	}
-	return invalid("at least %d %s, at most %d are allowed%s", n, l.noun, l.most, l.scope)
+	return invalid("at least %d %s, at most %d are allowed%s", n, l.noun, l.maxItems, l.scope)
 }
 
 // Estimates of the memory that a decoded item takes, in addition to its encoded bytes.

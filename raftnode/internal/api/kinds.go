@@ -17,18 +17,18 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// ListKinds returns a page of the kinds, ascending by name. The token of a page is the last name of the one before, so a
-// list goes on anywhere and keeps nothing.
+// ListKinds returns a page of the kinds, sorted by name. The page token is the last name of the
+// previous page, so any server can continue the list without keeping state.
 func (s *Server) ListKinds(ctx context.Context, req *apiv1.ListKindsRequest) (*apiv1.ListKindsResponse, error) {
 	size := pageSize(req.PageSize, pageMax)
 	if req.PageToken != "" && placement.ValidateKind(req.PageToken) != nil {
-		return nil, invalid("page token: it is none of a list's")
+		return nil, invalid("invalid page token: must be the next_page_token of ListKinds")
 	}
 	v, err := s.readView(ctx)
 	if err != nil {
 		return nil, s.readError(ctx, err)
 	}
-	resp := &apiv1.ListKindsResponse{Read: s.proof(ctx, v)}
+	resp := &apiv1.ListKindsResponse{Read: s.readInfo(ctx, v)}
 	members := liveMembers(v)
 	for name := range v.Kinds() {
 		if name <= req.PageToken {
@@ -43,7 +43,7 @@ func (s *Server) ListKinds(ctx context.Context, req *apiv1.ListKindsRequest) (*a
 	return resp, nil
 }
 
-// liveMembers counts the members that each kind may be given to.
+// liveMembers returns the number of live members that host each kind.
 func liveMembers(v *snapshot.View) map[string]uint32 {
 	count := map[string]uint32{}
 	for _, m := range v.Roster.All() {
@@ -74,10 +74,10 @@ func kindMessage(v *snapshot.View, name string, members uint32) *apiv1.Kind {
 	return out
 }
 
-// kindOf reads the settings in a request.
+// kindOf converts a request to a SetKind command.
 func kindOf(req *apiv1.SetKindRequest) (*fsm.SetKind, error) {
 	if req.Attempts > placement.AttemptsMax {
-		return nil, invalid("attempts %d: 1 to %d is allowed", req.Attempts, placement.AttemptsMax)
+		return nil, invalid("invalid attempts %d: must be 1 to %d", req.Attempts, placement.AttemptsMax)
 	}
 	c := &fsm.SetKind{Kind: req.Name}
 	strategy, _ := typed.Enum(req.Strategy, placement.StrategyNames()...)
@@ -85,7 +85,7 @@ func kindOf(req *apiv1.SetKindRequest) (*fsm.SetKind, error) {
 	c.Settings.Strategy = cmp.Or(strategy, req.Strategy) // the state machine rejects an unknown one
 	c.Settings.Attempts, c.Settings.Settle = uint8(req.Attempts), placement.SettleModeNamed(settle)
 	if req.Settle != "" && c.Settings.Settle == 0 {
-		return nil, invalid("settle %.80q: there are %v and %v", req.Settle, placement.SettleOnConfirm, placement.SettleOnPlace)
+		return nil, invalid("invalid settle %.80q: must be %v or %v", req.Settle, placement.SettleOnConfirm, placement.SettleOnPlace)
 	}
 	if len(req.Require) > placement.RequireMax {
 		return nil, invalid("require: %d labels, at most %d are allowed", len(req.Require), placement.RequireMax)
@@ -100,7 +100,7 @@ func kindOf(req *apiv1.SetKindRequest) (*fsm.SetKind, error) {
 	if req.ConfirmWithin != nil {
 		within := req.ConfirmWithin.AsDuration()
 		if within%time.Millisecond != 0 || within < 0 || within > placement.ConfirmMsMax*time.Millisecond {
-			return nil, invalid("confirm within %v: 0, or %dms to %v in whole milliseconds", within, placement.ConfirmMsMin, placement.ConfirmMsMax*time.Millisecond)
+			return nil, invalid("invalid confirm within %v: must be 0, or %dms to %v in whole milliseconds", within, placement.ConfirmMsMin, placement.ConfirmMsMax*time.Millisecond)
 		}
 		c.Settings.ConfirmMs, c.Unset.ConfirmMs = uint32(within/time.Millisecond), within == 0
 	}
@@ -117,7 +117,7 @@ func (s *Server) SetKind(ctx context.Context, req *apiv1.SetKindRequest) (*apiv1
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.tenure()
+	t, err := s.requireLeader()
 	if err != nil {
 		return nil, err
 	}
@@ -134,6 +134,6 @@ func (s *Server) SetKind(ctx context.Context, req *apiv1.SetKindRequest) (*apiv1
 	}
 	v := t.group.View()
 	return &apiv1.SetKindResponse{
-		Kind: kindMessage(v, req.Name, liveMembers(v)[req.Name]), Changed: r.Verdict == placement.Done, Read: s.proof(ctx, v),
+		Kind: kindMessage(v, req.Name, liveMembers(v)[req.Name]), Changed: r.Verdict == placement.Done, Read: s.readInfo(ctx, v),
 	}, nil
 }

@@ -12,40 +12,41 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// listScanMax is how many records one call looks at: some 4 ms. Not more, since a filter that wants nothing would hold
-// a processor for as long as the index is large; not less, since each call has its own price.
+// listScanMax is how many records one call scans, which takes about 4 ms. Without a limit, a filter
+// that matches nothing would occupy a CPU for a scan of the whole index. A lower limit would add
+// per-call overhead.
 const listScanMax = 100_000
 
-// List returns a page of the placements as of the view of the list's first page.
+// List returns a page of placements. All pages of a list come from the view of its first page.
 func (s *Server) List(ctx context.Context, req *apiv1.ListRequest) (*apiv1.ListResponse, error) {
-	size, filter, err := listOf(req)
+	size, filter, err := parseListRequest(req)
 	if err != nil {
 		return nil, err
 	}
-	if holder := tokenHolder(req.PageToken); holder != "" && holder != s.backend.Self().Name {
-		return s.listElsewhere(ctx, holder, req)
+	if holder := tokenServer(req.PageToken); holder != "" && holder != s.backend.Self().Name {
+		return s.forwardList(ctx, holder, req)
 	}
 	c, err := s.openList(ctx, req, filterHash(&filter))
 	if err != nil {
 		return nil, err
 	}
-	resp := &apiv1.ListResponse{Read: s.proof(ctx, c.view)}
+	resp := &apiv1.ListResponse{Read: s.readInfo(ctx, c.view)}
 	if g := s.backend.Group(); g != nil && req.Unsettled {
 		resp.Hold = holdMessage(g, g.View())
 	}
-	next, whole := c.view.Scan(filter, c.at, listScanMax, func(p snapshot.Placement) bool {
+	next, complete := c.view.Scan(filter, c.at, listScanMax, func(p snapshot.Placement) bool {
 		if len(resp.Placements) == size {
 			return false
 		}
 		m := placementMessage(p.Identity, p.Entry, p.Owner)
 		if req.Unsettled {
-			m.Since = since(c.view, p.Entry)
+			m.Since = placementTime(c.view, p.Entry)
 		}
 		resp.Placements = append(resp.Placements, m)
 		return true
 	})
-	if whole {
-		s.pins.finished(c.pin)
+	if complete {
+		s.pins.markFinished(c.pin)
 		return resp, nil
 	}
 	if req.CountMore {
@@ -62,8 +63,9 @@ func (s *Server) List(ctx context.Context, req *apiv1.ListRequest) (*apiv1.ListR
 	return resp, nil
 }
 
-// since is when an owner was chosen, or a placement removed; nil when that is not known.
-func since(v *snapshot.View, e placement.Entry) *timestamppb.Timestamp {
+// placementTime returns when the owner was chosen or the placement was removed, or nil if that is
+// unknown.
+func placementTime(v *snapshot.View, e placement.Entry) *timestamppb.Timestamp {
 	index := e.Removed
 	if e.Phase != placement.Tombstone {
 		var ok bool
@@ -75,14 +77,14 @@ func since(v *snapshot.View, e placement.Entry) *timestamppb.Timestamp {
 	return timeMessage(to)
 }
 
-// listOf reads what a request wants.
-func listOf(req *apiv1.ListRequest) (size int, f snapshot.Filter, err error) {
+// parseListRequest validates a request and returns its page size and filter.
+func parseListRequest(req *apiv1.ListRequest) (size int, f snapshot.Filter, err error) {
 	size = pageSize(req.PageSize, pageDefault)
 	if req.Phase < apiv1.Placement_UNSPECIFIED || req.Phase > apiv1.Placement_TOMBSTONE || req.Phase == apiv1.Placement_ABSENT {
-		return 0, f, invalid("phase %d: there are PENDING, SETTLED and TOMBSTONE", req.Phase)
+		return 0, f, invalid("invalid phase %d: must be PENDING, SETTLED or TOMBSTONE", req.Phase)
 	}
 	if len(req.Prefix) > placement.KeyBytesMax {
-		return 0, f, invalid("the prefix has %d bytes, and a key at most %d", len(req.Prefix), placement.KeyBytesMax)
+		return 0, f, invalid("invalid prefix: it has %d bytes, but a key has at most %d", len(req.Prefix), placement.KeyBytesMax)
 	}
 	f = snapshot.Filter{Kind: req.Kind, Prefix: req.Prefix, Member: placement.MemberID(req.Member), Unsettled: req.Unsettled}
 	if req.Phase != apiv1.Placement_UNSPECIFIED {
@@ -91,11 +93,11 @@ func listOf(req *apiv1.ListRequest) (size int, f snapshot.Filter, err error) {
 	return size, f, nil
 }
 
-// filterHash tells the filters of lists apart.
+// filterHash returns a hash that ties a page token to its filter.
 func filterHash(f *snapshot.Filter) uint32 {
 	h := xxh3.New()
 	for _, text := range []string{f.Kind, f.Prefix, string(f.Member)} {
-		_, _ = h.WriteString(text + "\x00") // a hash takes everything; no name has such a byte
+		_, _ = h.WriteString(text + "\x00") // never fails; no name contains the separator
 	}
 	flags := []byte{byte(f.Phase), 0}
 	if f.Unsettled {
@@ -105,7 +107,7 @@ func filterHash(f *snapshot.Filter) uint32 {
 	return uint32(h.Sum64())
 }
 
-// cursor is where a list goes on.
+// cursor is the position of a list in its view.
 type cursor struct {
 	pin    uint64
 	view   *snapshot.View
@@ -126,15 +128,15 @@ func (s *Server) openList(ctx context.Context, req *apiv1.ListRequest, filter ui
 		return cursor{}, err
 	}
 	if c.filter != filter {
-		return cursor{}, invalid("page token: it is that of a list with other filters")
+		return cursor{}, invalid("invalid page token: it belongs to a list with different filters")
 	}
 	return c, nil
 }
 
-// listElsewhere has the server answer that keeps the view of the list.
-func (s *Server) listElsewhere(ctx context.Context, holder string, req *apiv1.ListRequest) (*apiv1.ListResponse, error) {
+// forwardList forwards a page request to the server that pins the list's view.
+func (s *Server) forwardList(ctx context.Context, holder string, req *apiv1.ListRequest) (*apiv1.ListResponse, error) {
 	gone := func(why string) error {
-		return fail(apiv1.ReasonIndexCompacted, map[string]string{"server": holder}, "the list is kept by %s, which %s; begin again", holder, why)
+		return fail(apiv1.ReasonIndexCompacted, map[string]string{"server": holder}, "cannot continue the list: it is pinned on %s, which %s; restart from the first page", holder, why)
 	}
 	if forwardedBy(ctx) != "" {
 		return nil, gone("is not this server")
@@ -143,10 +145,10 @@ func (s *Server) listElsewhere(ctx context.Context, holder string, req *apiv1.Li
 	if err != nil {
 		return nil, gone("cannot be reached: " + err.Error())
 	}
-	resp, _, err := s.passOn(ctx, holder, conn, apiv1.Placements_List_FullMethodName, req)
+	resp, _, err := s.forward(ctx, holder, conn, apiv1.Placements_List_FullMethodName, req)
 	if err != nil {
 		if r, _, _ := apiv1.ReasonOf(err); r == "" && ctx.Err() == nil {
-			return nil, gone("does not answer: " + status.Convert(err).Message())
+			return nil, gone("does not respond: " + status.Convert(err).Message())
 		}
 		return nil, err
 	}

@@ -22,8 +22,8 @@ type holder struct {
 
 func (h *holder) ReadView(context.Context) (*snapshot.View, error) { return h.view, nil }
 
-// listed is a state with so many placements: every tenth is pending, every hundredth of the kind room, and one member has
-// all.
+// listed is a state with so many placements: every tenth is pending, every hundredth of the kind
+// room, and one member has all.
 func listed(t *testing.T, n int) *snapshot.Editor {
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(7, 1)
@@ -76,7 +76,8 @@ func all(t *testing.T, s *Server, req *apiv1.ListRequest) (keys []string, pages 
 	}
 }
 
-// What a call looks at is bounded, whatever is wanted: a list that finds little goes on page by page.
+// What a call looks at is bounded, whatever is wanted: a list that finds little goes on page by
+// page.
 func TestList_FewAreWanted_EachCallIsBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -126,7 +127,8 @@ func TestList_CountMore_SaysHowMany(t *testing.T) {
 	}
 }
 
-// All pages are as of the first one's index, whatever is placed meanwhile; and when that state is gone, the error says so.
+// All pages are as of the first one's index, whatever is placed meanwhile; and when that state is
+// gone, the error says so.
 func TestList_StateMovesOn_PagesStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := listed(t, 300)
@@ -143,7 +145,7 @@ func TestList_StateMovesOn_PagesStay(t *testing.T) {
 		}
 		e.SetPosition(9, 1)
 		h.view = e.Publish()
-		time.Sleep(pinTime - time.Second)
+		time.Sleep(pinTTL - time.Second)
 		keys, _ := all(t, s, &apiv1.ListRequest{PageSize: 10, PageToken: first})
 		if len(keys) != 290 {
 			t.Errorf("%d placements on the later pages, want 290", len(keys))
@@ -161,7 +163,7 @@ func TestList_StateMovesOn_PagesStay(t *testing.T) {
 				t.Errorf("the token with another %s: %v", name, err)
 			}
 		}
-		time.Sleep(pinTime + time.Second)
+		time.Sleep(pinTTL + time.Second)
 		_, err = s.List(t.Context(), &apiv1.ListRequest{PageToken: resp.NextPageToken})
 		_, data, _ := apiv1.ReasonOf(err)
 		if reasonOf(err) != apiv1.ReasonIndexCompacted || data["index"] != "9" || data["server"] != "s1" {
@@ -175,7 +177,7 @@ func TestList_BadRequests_NameTheRule(t *testing.T) {
 	for rule, req := range map[string]*apiv1.ListRequest{
 		"phase":      {Phase: apiv1.Placement_ABSENT},
 		"phase 9":    {Phase: 9},
-		"prefix has": {Prefix: strings.Repeat("x", placement.KeyBytesMax+1)},
+		"invalid prefix": {Prefix: strings.Repeat("x", placement.KeyBytesMax+1)},
 		"page token": {PageToken: "AAAA"},
 	} {
 		if _, err := s.List(t.Context(), req); reasonOf(err) != apiv1.ReasonInvalidArgument || !strings.Contains(err.Error(), rule) {

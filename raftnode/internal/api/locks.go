@@ -16,84 +16,90 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// claimsShown and claimsListed are how many claims an answer about one lock shows, and each lock of a list.
-const claimsShown, claimsListed = 100, 10
+// claimsPerLock is how many claims a response about one lock includes, and claimsPerListedLock how
+// many each lock in a list includes.
+const claimsPerLock, claimsPerListedLock = 100, 10
 
-// lockError turns a refusal of a command about sessions and locks into the error of a call; nil when it is no refusal.
-func lockError(t tenured, name string, r *fsm.Result) error {
+// lockError converts the rejection of a session or lock command to an API error. It returns nil if
+// the command succeeded.
+func lockError(t leaderHandle, name string, r *fsm.Result) error {
 	switch r.Verdict {
 	case placement.LockHeld:
 		l, _ := t.group.View().Lock(name)
 		return lockHeld(t, l, 0)
 	case placement.LockMismatch:
-		return usedOtherwise(t, name, r)
+		return lockMismatch(t, name, r)
 	case placement.LockNotFound:
-		return fail(apiv1.ReasonLockNotFound, map[string]string{"lock": name}, "nobody holds the lock %.80q or waits for it", name)
+		return fail(apiv1.ReasonLockNotFound, map[string]string{"lock": name}, "lock %.80q has no holder and no waiter", name)
 	case placement.NotHolder:
-		return lost(name, r.Token, "there is no such claim to it")
+		return lockLost(name, r.Token, "there is no such claim")
 	case placement.LockLost:
-		return lost(name, r.Token, "it was broken; give it up before asking for it again")
+		return lockLost(name, r.Token, "it was broken; release it before acquiring it again")
 	case placement.SessionGone:
-		return fail(apiv1.ReasonLockLost, map[string]string{"lock": name}, "the session is over: it did not keep its lease, was closed, or never was")
+		return fail(apiv1.ReasonLockLost, map[string]string{"lock": name}, "the session has ended: its lease expired, it was closed, or it never existed")
 	case placement.LimitReached:
-		return fail(apiv1.ReasonLimitReached, nil, "a table of locks is full: there are at most %d sessions, %d claims to all locks, %d to one, and %d of one session",
+		return fail(apiv1.ReasonLimitReached, nil, "a lock table is full: the limits are %d sessions, %d claims in total, %d per lock and %d per session",
 			snapshot.SessionsMax, snapshot.ClaimsMax, snapshot.LockClaimsMax, snapshot.SessionClaimsMax)
 	}
 	return verdictError(placement.Identity{}, r)
 }
 
-// usedOtherwise says in which way a lock is in use, of a state that may be newer than the refusal: whoever only waits would wait in vain.
-func usedOtherwise(t tenured, name string, r *fsm.Result) error {
+// lockMismatch returns the error for a lock that is in use with a different mode or size. The
+// message explains the conflict, because waiting would not resolve it. It describes the current
+// view, which may be newer than the rejection.
+func lockMismatch(t leaderHandle, name string, r *fsm.Result) error {
 	data := map[string]string{"lock": name}
 	l, ok := t.group.View().Lock(name)
-	how := "it was so when it was asked for, and is free by now"
+	how := "it has since become free"
 	switch {
 	case r.Token != 0:
-		how = "the session has a claim to it already, of another mode or size"
+		how = "the session already has a claim with a different mode or size"
 	case ok && l.Use.Permits > 0:
 		how = fmt.Sprintf("it is a semaphore of size %d", l.Use.Permits)
 		data["permits"] = strconv.FormatUint(uint64(l.Use.Permits), 10)
 	case ok:
-		how = "it is no semaphore"
+		how = "it is not a semaphore"
 		data["permits"] = "0"
 	}
-	return fail(apiv1.ReasonLockHeld, data, "the lock %.80q is in use in another way: %s", name, how)
+	return fail(apiv1.ReasonLockHeld, data, "lock %.80q is in use with a different mode or size: %s", name, how)
 }
 
-// notReleased is the error for a session that has no such claim to a lock. When only the token is wrong it has the right one: the lock is not lost.
-func notReleased(t tenured, req *apiv1.ReleaseLockRequest) error {
+// claimMismatch returns the error for releasing a claim that the session does not have. If only the
+// token is wrong, the lock is not lost, and the error includes the correct token.
+func claimMismatch(t leaderHandle, req *apiv1.ReleaseLockRequest) error {
 	c, held, ok := t.group.View().ClaimOf(placement.SessionID(req.Session), req.Name)
 	if !ok {
-		return lost(req.Name, placement.Epoch(req.Token), fmt.Sprintf("session %d has no claim to it", req.Session))
+		return lockLost(req.Name, placement.Epoch(req.Token), fmt.Sprintf("session %d has no claim to it", req.Session))
 	}
 	does := "holds"
 	if !held {
 		does = "waits for"
 	}
 	return fail(apiv1.ReasonLockLost, map[string]string{"lock": req.Name, "ownToken": strconv.FormatUint(uint64(c.Token), 10)},
-		"session %d %s the lock %.80q under token %d, and not %d; nothing was changed", req.Session, does, req.Name, c.Token, req.Token)
+		"session %d %s lock %.80q with token %d, not %d; nothing was changed", req.Session, does, req.Name, c.Token, req.Token)
 }
 
-func lost(name string, token placement.Epoch, why string) error {
+func lockLost(name string, token placement.Epoch, why string) error {
 	data := map[string]string{"lock": name}
 	if token != 0 {
 		data["token"] = strconv.FormatUint(uint64(token), 10)
 	}
-	return fail(apiv1.ReasonLockLost, data, "the lock %.80q is not held by who asks: %s", name, why)
+	return fail(apiv1.ReasonLockLost, data, "the caller does not hold lock %.80q: %s", name, why)
 }
 
-// lockHeld names the oldest claim that holds a lock, of a state that may be newer than the refusal: there is none when it was given up since. The caller's
-// own claim may wait among others.
-func lockHeld(t tenured, l snapshot.Lock, own placement.Epoch) error {
+// lockHeld returns a LOCK_HELD error that names the oldest holder. l may be newer than the
+// rejection, so it may have no holder. The caller's own claim, if any, is not counted among the
+// waiters.
+func lockHeld(t leaderHandle, l snapshot.Lock, own placement.Epoch) error {
 	data := map[string]string{"lock": l.Name}
-	text := "was taken by somebody who has given it up since"
+	text := "was held, but has since been released"
 	for c := range l.Claims() {
 		m := t.claimMessage(t.group.View(), l.Name, c, true)
 		data["token"], data["session"], data["holder"] = strconv.FormatUint(m.Token, 10), strconv.FormatUint(m.Session, 10), m.Holder
 		data["left"] = m.Left.AsDuration().Round(time.Millisecond).String()
-		text = fmt.Sprintf("is taken by %q (session %d), whose lease ends in %v unless it is kept", m.Holder, m.Session, m.Left.AsDuration().Round(100*time.Millisecond))
+		text = fmt.Sprintf("is held by %q (session %d), whose lease expires in %v unless it is renewed", m.Holder, m.Session, m.Left.AsDuration().Round(100*time.Millisecond))
 		if c.Lost != placement.LockKept {
-			text = fmt.Sprintf("is taken for %v more, since its holder was lost (%v)", m.Left.AsDuration().Round(100*time.Millisecond), c.Lost)
+			text = fmt.Sprintf("is in its lock-delay for another %v, because its holder was lost (%v)", m.Left.AsDuration().Round(100*time.Millisecond), c.Lost)
 		}
 		break
 	}
@@ -105,13 +111,14 @@ func lockHeld(t tenured, l snapshot.Lock, own placement.Epoch) error {
 		others--
 	}
 	if others > 0 {
-		text += fmt.Sprintf("; %d wait for it", others)
+		text += fmt.Sprintf("; %d waiting", others)
 	}
 	return fail(apiv1.ReasonLockHeld, data, "the lock %.80q %s", l.Name, text)
 }
 
-// notFree is the error for a lock to which nobody has a claim: it is held all the same while the holders of a former cluster may rely on theirs.
-func notFree(t tenured, name string) error {
+// unclaimedLockError returns the error for a lock without claims. That is LOCK_NOT_FOUND, or
+// LOCK_HELD after a restore while holders in the previous cluster may still rely on their locks.
+func unclaimedLockError(t leaderHandle, name string) error {
 	v := t.group.View()
 	former, c, held := fsm.FormerHolders(v)
 	if !held {
@@ -121,45 +128,45 @@ func notFree(t tenured, name string) error {
 	if c.Lost == placement.LockKept {
 		left += lease.Stretch(c.Delay)
 	}
-	text := fmt.Sprintf("the lock %.80q is not granted for %v more: the cluster was restored, and whoever held a lock in the former one may rely on it for so long. "+
-		"When all of those have ended, end it with: berth lock release %s --session %d", name, left.Round(100*time.Millisecond), safetext.Shell(former), c.Session)
+	text := fmt.Sprintf("lock %.80q cannot be granted for another %v: the cluster was restored, and holders in the previous cluster may rely on their locks until then. "+
+		"If all of them have exited, end the wait with: berth lock release %s --session %d", name, left.Round(100*time.Millisecond), safetext.Shell(former), c.Session)
 	return apiv1.Status(apiv1.ReasonLockHeld, text, map[string]string{"lock": name}, left).Err()
 }
 
-// RenewLock keeps the session of a lock.
+// RenewLock renews the session that holds a lock.
 func (s *Server) RenewLock(ctx context.Context, req *apiv1.RenewLockRequest) (*apiv1.RenewLockResponse, error) {
-	if err := lockName(req.Name); err != nil {
+	if err := validateLockName(req.Name); err != nil {
 		return nil, err
 	}
-	t, err := s.tenure()
+	t, err := s.requireLeader()
 	if err != nil {
 		return nil, err
 	}
 	id := placement.SessionID(req.Session)
-	ttl, lostLocks, err := t.keep(ctx, id)
+	ttl, lostLocks, err := t.keepSession(ctx, id)
 	if err != nil {
 		return nil, err
 	}
 	c, held, ok := t.group.View().ClaimOf(id, req.Name)
 	switch {
 	case !ok, req.Token != 0 && uint64(c.Token) != req.Token:
-		return nil, lost(req.Name, placement.Epoch(req.Token), "the session has no such claim to it")
+		return nil, lockLost(req.Name, placement.Epoch(req.Token), "the session has no such claim")
 	case c.Lost != placement.LockKept:
-		return nil, lost(req.Name, c.Token, "it was "+c.Lost.String())
+		return nil, lockLost(req.Name, c.Token, "it was "+c.Lost.String())
 	case !held:
-		return nil, lost(req.Name, c.Token, "the session still waits for it")
+		return nil, lockLost(req.Name, c.Token, "the session is still waiting for it")
 	}
 	return &apiv1.RenewLockResponse{Token: uint64(c.Token), Ttl: durationpb.New(ttl), Lost: lostMessage(id, lostLocks)}, nil
 }
 
-func lockName(name string) error {
+func validateLockName(name string) error {
 	if err := placement.ValidateLockName(name); err != nil {
 		return invalid("%v", err)
 	}
 	return nil
 }
 
-// ReleaseLock gives a claim up.
+// ReleaseLock releases a claim, whether it holds the lock or waits for it.
 func (s *Server) ReleaseLock(ctx context.Context, req *apiv1.ReleaseLockRequest) (*apiv1.ReleaseLockResponse, error) {
 	c, err := requestOf(req.Retry)
 	if err != nil {
@@ -169,7 +176,7 @@ func (s *Server) ReleaseLock(ctx context.Context, req *apiv1.ReleaseLockRequest)
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.tenure()
+	t, err := s.requireLeader()
 	if err != nil {
 		return nil, err
 	}
@@ -181,29 +188,29 @@ func (s *Server) ReleaseLock(ctx context.Context, req *apiv1.ReleaseLockRequest)
 		return nil, err
 	}
 	if r.Verdict == placement.LockGranted {
-		return nil, fail(apiv1.ReasonLockHeld, map[string]string{"lock": req.Name}, "the lock %.80q was granted meanwhile, and stays so", req.Name)
+		return nil, fail(apiv1.ReasonLockHeld, map[string]string{"lock": req.Name}, "lock %.80q was granted in the meantime and remains held", req.Name)
 	}
 	if r.Verdict == placement.NotHolder {
-		return nil, notReleased(t, req)
+		return nil, claimMismatch(t, req)
 	}
 	if err := lockError(t, req.Name, &r); err != nil {
-		return nil, err // the session stays, too: it may hold what was meant
+		return nil, err // leave the session open: it may hold the lock that the caller meant
 	}
 	if req.Close {
 		if _, err := t.propose(ctx, fsm.Command{Body: &fsm.CloseSession{Session: placement.SessionID(req.Session)}}); err != nil {
-			return nil, laterError(err)
+			return nil, partialFailureError(err)
 		}
 	}
-	return &apiv1.ReleaseLockResponse{Read: s.proof(ctx, t.group.View())}, nil
+	return &apiv1.ReleaseLockResponse{Read: s.readInfo(ctx, t.group.View())}, nil
 }
 
-// BreakLock takes a lock away from who holds it.
+// BreakLock forcibly takes a lock from its holders.
 func (s *Server) BreakLock(ctx context.Context, req *apiv1.BreakLockRequest) (*apiv1.BreakLockResponse, error) {
 	c, err := requestOf(req.Retry)
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.tenure()
+	t, err := s.requireLeader()
 	if err != nil {
 		return nil, err
 	}
@@ -216,12 +223,12 @@ func (s *Server) BreakLock(ctx context.Context, req *apiv1.BreakLockRequest) (*a
 		return nil, err
 	}
 	v := t.group.View()
-	resp := &apiv1.BreakLockResponse{Changed: r.Verdict == placement.Done, Read: s.proof(ctx, v)}
+	resp := &apiv1.BreakLockResponse{Changed: r.Verdict == placement.Done, Read: s.readInfo(ctx, v)}
 	l, ok := v.Lock(req.Name)
 	if !ok {
 		return resp, nil
 	}
-	resp.Lock = t.lockMessage(v, l, claimsShown)
+	resp.Lock = t.lockMessage(v, l, claimsPerLock)
 	for c, held := range l.Claims() {
 		if !held {
 			break
@@ -238,7 +245,7 @@ func (s *Server) BreakLock(ctx context.Context, req *apiv1.BreakLockRequest) (*a
 
 // GetLock returns one lock.
 func (s *Server) GetLock(ctx context.Context, req *apiv1.GetLockRequest) (*apiv1.GetLockResponse, error) {
-	if err := lockName(req.Name); err != nil {
+	if err := validateLockName(req.Name); err != nil {
 		return nil, err
 	}
 	t, v, err := s.leaderView(ctx)
@@ -247,34 +254,34 @@ func (s *Server) GetLock(ctx context.Context, req *apiv1.GetLockRequest) (*apiv1
 	}
 	l, ok := v.Lock(req.Name)
 	if !ok {
-		return nil, notFree(t, req.Name)
+		return nil, unclaimedLockError(t, req.Name)
 	}
-	return &apiv1.GetLockResponse{Lock: t.lockMessage(v, l, claimsShown), Read: s.proof(ctx, v)}, nil
+	return &apiv1.GetLockResponse{Lock: t.lockMessage(v, l, claimsPerLock), Read: s.readInfo(ctx, v)}, nil
 }
 
-// ListLocks returns a page of the locks. The token of a page is the last name of the one before.
+// ListLocks returns a page of the locks. The page token is the last name of the previous page.
 func (s *Server) ListLocks(ctx context.Context, req *apiv1.ListLocksRequest) (*apiv1.ListLocksResponse, error) {
 	size := pageSize(req.PageSize, pageDefault)
 	if req.PageToken != "" && placement.ValidateLockName(req.PageToken) != nil {
-		return nil, invalid("page token: it is none of a list's")
+		return nil, invalid("invalid page token: must be the next_page_token of ListLocks")
 	}
 	t, v, err := s.leaderView(ctx)
 	if err != nil {
 		return nil, err
 	}
-	resp := &apiv1.ListLocksResponse{Read: s.proof(ctx, v)}
+	resp := &apiv1.ListLocksResponse{Read: s.readInfo(ctx, v)}
 	for l := range v.Locks(req.PageToken) {
 		if len(resp.Locks) == size {
 			resp.NextPageToken = resp.Locks[size-1].Name
 			break
 		}
-		resp.Locks = append(resp.Locks, t.lockMessage(v, l, claimsListed))
+		resp.Locks = append(resp.Locks, t.lockMessage(v, l, claimsPerListedLock))
 	}
 	return resp, nil
 }
 
-// lockMessage is a lock with at most so many claims.
-func (t tenured) lockMessage(v *snapshot.View, l snapshot.Lock, claims int) *apiv1.Lock {
+// lockMessage converts a lock, including at most the given number of claims.
+func (t leaderHandle) lockMessage(v *snapshot.View, l snapshot.Lock, claims int) *apiv1.Lock {
 	out := &apiv1.Lock{Name: l.Name, Permits: l.Use.Permits, Held: uint32(l.Use.Held), Waiting: uint32(l.Use.Waiting)}
 	for c, held := range l.Claims() {
 		if len(out.Claims) == claims {
@@ -285,7 +292,7 @@ func (t tenured) lockMessage(v *snapshot.View, l snapshot.Lock, claims int) *api
 	return out
 }
 
-func (t tenured) claimMessage(v *snapshot.View, name string, c placement.Claim, held bool) *apiv1.LockClaim {
+func (t leaderHandle) claimMessage(v *snapshot.View, name string, c placement.Claim, held bool) *apiv1.LockClaim {
 	s, open := v.Session(c.Session)
 	out := &apiv1.LockClaim{
 		Token: uint64(c.Token), Session: uint64(c.Session), Holder: s.Holder, Mode: apiv1.LockMode_Name(c.Mode), Held: held,

@@ -14,8 +14,8 @@ import (
 	"github.com/berth/berth/raftnode/internal/leader"
 )
 
-// handle runs f concurrently with the stream. It waits if requestsInFlight are running.
-func (m *memberStream) handle(f func()) error {
+// spawn runs f in a new goroutine. It blocks while requestsInFlight such goroutines are running.
+func (m *memberStream) spawn(f func()) error {
 	select {
 	case m.slots <- struct{}{}:
 	case <-m.ctx.Done():
@@ -28,24 +28,29 @@ func (m *memberStream) handle(f func()) error {
 	return nil
 }
 
-func (m *memberStream) keepalive(nonce uint64) {
+func (m *memberStream) handleKeepalive(nonce uint64) {
 	ttl, err := m.driver.Keepalive(m.ctx, m.session.Incarnation)
 	switch {
 	case errors.Is(err, leader.ErrGone):
 		m.endSession(leader.ErrGone)
 	case err == nil:
-		_ = m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Alive{Alive: &apiv1.Alive{Nonce: nonce, Ttl: durationpb.New(ttl), Servers: m.told.news(m.group)}}}, false)
+		_ = m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Alive{Alive: &apiv1.Alive{Nonce: nonce, Ttl: durationpb.New(ttl), Servers: m.sentServers.update(m.group)}}}, false)
 	}
 }
 
-// starting has the member stop what it is making ready and was passed over with. The driver orders that as it happens, and it may have
-// happened while the member had no session, or another server led. And it has the member stop what acts and is not in the state, which has lost it
-// then: whatever a member was told that it owns is in the view of each later tenure from its beginning.
-func (m *memberStream) starting(list []*apiv1.Held) error {
+// handleStarting checks the activations that a member reports against the state, and orders it to
+// stop those that it does not own. There are two cases:
+//   - The leader chose another candidate while the member was activating. The driver sends a stop
+//     order at that moment, but the member may have been disconnected, or another server may have
+//     led.
+//   - The activation runs but is missing from the state, so the state has lost it. This server
+//     cannot merely lag: every placement that a member was told about is in the first view of each
+//     later tenure.
+func (m *memberStream) handleStarting(list []*apiv1.Held) error {
 	if len(list) > heldMax {
 		return invalid("%d activations in one message, at most %d are allowed", len(list), heldMax)
 	}
-	var over []leader.Order
+	var stops []leader.Order
 	v := m.group.View()
 	for _, h := range list {
 		id, err := identityOf(h.GetKind(), h.GetKey())
@@ -54,17 +59,18 @@ func (m *memberStream) starting(list []*apiv1.Held) error {
 		}
 		epoch := placement.Epoch(h.GetEpoch())
 		if e, _ := v.Lookup(id); e.Owner != m.session.Incarnation || e.Epoch != epoch {
-			over = append(over, leader.Order{Identity: id, Epoch: epoch, Stop: true})
+			stops = append(stops, leader.Order{Identity: id, Epoch: epoch, Stop: true})
 		}
 	}
-	if len(over) == 0 {
+	if len(stops) == 0 {
 		return nil
 	}
-	return m.handle(func() { _ = m.sendOrders(over) }) // when that fails the session is over, and the member asks in the next one
+	// on failure the stream has ended, and the member reports again on the next one
+	return m.spawn(func() { _ = m.sendOrders(stops) })
 }
 
-// released takes in what has stopped: by request or by itself, and by a fault.
-func (m *memberStream) released(r *apiv1.Released) error {
+// handleReleased handles activations that have stopped: on request, by finishing, or by crashing.
+func (m *memberStream) handleReleased(r *apiv1.Released) error {
 	if n := len(r.Held) + len(r.Crashed); n > heldMax {
 		return invalid("%d activations in one message, at most %d are allowed", n, heldMax)
 	}
@@ -72,7 +78,7 @@ func (m *memberStream) released(r *apiv1.Released) error {
 	for _, f := range r.Crashed {
 		list = append(list, f.GetHeld())
 	}
-	return m.heldReport(list, func(i int, id placement.Identity, e placement.Epoch) fsm.Body {
+	return m.enqueueReport(list, func(i int, id placement.Identity, e placement.Epoch) fsm.Body {
 		c := &fsm.Release{Identity: id, Incarnation: m.session.Incarnation, Epoch: e}
 		if i >= len(r.Held) {
 			c.Failure = placement.Failure{Code: placement.FailureCrash, Text: placement.FitText(r.Crashed[i-len(r.Held)].GetReason(), placement.ReasonBytesMax)}
@@ -81,8 +87,9 @@ func (m *memberStream) released(r *apiv1.Released) error {
 	})
 }
 
-// heldReport proposes one command for each activation and answers with the outcomes. body is given its place in the list.
-func (m *memberStream) heldReport(list []*apiv1.Held, body func(int, placement.Identity, placement.Epoch) fsm.Body) error {
+// enqueueReport queues one command for each activation in list. The member gets their outcomes once
+// they are applied. body builds the command from the activation and its position in list.
+func (m *memberStream) enqueueReport(list []*apiv1.Held, body func(int, placement.Identity, placement.Epoch) fsm.Body) error {
 	if len(list) > heldMax {
 		return invalid("%d activations in one message, at most %d are allowed", len(list), heldMax)
 	}
@@ -108,31 +115,31 @@ func (m *memberStream) heldReport(list []*apiv1.Held, body func(int, placement.I
 	return nil
 }
 
-// proposeReports proposes reports together and answers each separately.
+// proposeReports proposes reports in one batch and responds to each separately.
 func (m *memberStream) proposeReports(reports []memberReport) {
 	var commands [][]byte
 	for _, r := range reports {
 		commands = append(commands, r.commands...)
 	}
-	ctx, cancel := context.WithTimeout(m.ctx, confirmBudget)
+	ctx, cancel := context.WithTimeout(m.ctx, proposalTimeout)
 	defer cancel()
 	outcomes, err := m.group.ProposeAll(ctx, commands)
 	if err != nil {
-		m.unknown(err)
+		m.handleProposalError(err)
 		return
 	}
 	for _, r := range reports {
-		m.answerReport(r.held, outcomes[:len(r.held)])
+		m.respondToReport(r.held, outcomes[:len(r.held)])
 		outcomes = outcomes[len(r.held):]
 	}
 }
 
-func (m *memberStream) answerReport(list []*apiv1.Held, outcomes []group.Outcome) {
-	answer := &apiv1.Outcome{}
+func (m *memberStream) respondToReport(list []*apiv1.Held, outcomes []group.Outcome) {
+	response := &apiv1.Outcome{}
 	removed := uint64(0)
 	for i, o := range outcomes {
 		if o.Err != nil {
-			m.unknown(o.Err)
+			m.handleProposalError(o.Err)
 			return
 		}
 		removed = max(removed, o.Result.Entry.Removed)
@@ -142,55 +149,60 @@ func (m *memberStream) answerReport(list []*apiv1.Held, outcomes []group.Outcome
 			r, _, _ := apiv1.ReasonOf(verdictError(id, &o.Result))
 			out.Reason = string(r)
 		}
-		answer.Outcomes = append(answer.Outcomes, out)
+		response.Outcomes = append(response.Outcomes, out)
 	}
 	if group.Complete(m.group.View(), removed) {
-		m.answer(answer)
+		m.sendOutcome(response)
 		return
 	}
 	select {
-	case m.removals <- removalAnswer{answer, removed}:
+	case m.deferred <- deferredOutcome{response, removed}:
 	default: // the member reports again
 	}
 }
 
-func (m *memberStream) answer(o *apiv1.Outcome) {
+func (m *memberStream) sendOutcome(o *apiv1.Outcome) {
 	_ = m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Outcome{Outcome: o}}, false)
 }
 
-// removalAnswer is an answer that shows the removal at a log index, so everybody has to see that one first (S7).
-type removalAnswer struct {
+// deferredOutcome is a response that reveals the removal at a log index. It must not be sent until
+// that removal is visible on all servers (S7).
+type deferredOutcome struct {
 	outcome *apiv1.Outcome
 	removed uint64
 }
 
-// answerRemovals sends the answers that wait for removals. It does so beside the reports: what else the member says is not held up.
-func (m *memberStream) answerRemovals() {
+// sendDeferredOutcomes sends each deferred outcome once its removal is complete. It runs in its own
+// goroutine so that it does not delay the member's other reports.
+func (m *memberStream) sendDeferredOutcomes() {
 	for {
 		select {
-		case a := <-m.removals:
+		case a := <-m.deferred:
 			if m.group.AwaitComplete(m.ctx, a.removed) != nil {
-				return // the session is over, or the server stops
+				return // the stream has ended, or the server is stopping
 			}
-			m.answer(a.outcome)
+			m.sendOutcome(a.outcome)
 		case <-m.ctx.Done():
 			return
 		}
 	}
 }
 
-// unknown ends the session: the member resumes and reports again, which is safe.
-func (m *memberStream) unknown(err error) {
+// handleProposalError ends the stream after a failed proposal. The member then resumes and resends
+// its reports, which are idempotent.
+func (m *memberStream) handleProposalError(err error) {
 	if errors.Is(err, group.ErrQueueFull) {
-		return // it reports again when nothing comes
+		return // the member resends a report that gets no response
 	}
 	m.endSession(group.ErrNotLeader)
 }
 
-// failures notes why activations failed and gives them to their next candidates. What is settled already, since its kind is
-// settled by placing, is released: nobody else may end that, and the member says itself that nothing of it runs. So is what the
-// member was not given, which the state machine refuses.
-func (m *memberStream) failures(list []*apiv1.Failure) error {
+// handleFailures records why activations failed, and proposes to pass them to their next
+// candidates. If a placement is already settled, because its kind settles on placing, it proposes a
+// release instead: only the owner may end a settled placement, and the owner has just reported that
+// nothing runs. It also proposes a release for a placement that the member does not own, which the
+// state machine rejects.
+func (m *memberStream) handleFailures(list []*apiv1.Failure) error {
 	if len(list) > heldMax {
 		return invalid("%d failures in one message, at most %d are allowed", len(list), heldMax)
 	}
@@ -199,7 +211,7 @@ func (m *memberStream) failures(list []*apiv1.Failure) error {
 		of[i] = f.GetHeld()
 	}
 	v := m.group.View()
-	return m.heldReport(of, func(i int, id placement.Identity, epoch placement.Epoch) fsm.Body {
+	return m.enqueueReport(of, func(i int, id placement.Identity, epoch placement.Epoch) fsm.Body {
 		why := failureOf(list[i])
 		e, _ := v.Lookup(id)
 		own := e.Owner == m.session.Incarnation && e.Epoch == epoch
@@ -221,21 +233,21 @@ func failureOf(f *apiv1.Failure) placement.Failure {
 	return why
 }
 
-// end proposes that the member drains, or that it has left.
-func (m *memberStream) end(body fsm.Body, draining bool) {
-	ctx, cancel := context.WithTimeout(m.ctx, confirmBudget)
+// drainOrLeave proposes the member's Drain or Leave command and acknowledges it.
+func (m *memberStream) drainOrLeave(body fsm.Body, draining bool) {
+	ctx, cancel := context.WithTimeout(m.ctx, proposalTimeout)
 	defer cancel()
 	c, err := fsm.Encode(fsm.Command{Body: body})
 	if err != nil {
 		return
 	}
 	if _, err := m.group.Propose(ctx, c); err != nil {
-		m.unknown(err)
+		m.handleProposalError(err)
 		return
 	}
 	if !draining {
 		if m.group.AwaitComplete(ctx, m.group.View().Index) != nil {
-			return // the member leaves again
+			return // the member retries the leave
 		}
 	}
 	_ = m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Left{Left: &apiv1.Left{Draining: draining}}}, !draining)

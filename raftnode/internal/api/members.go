@@ -16,8 +16,9 @@ import (
 	"github.com/berth/berth/raftnode/internal/group"
 )
 
-// ListMembers returns the members, ascending by name, then by incarnation, with what their leader knows of their leases.
-// A request without a page size and a token gets all members, because its caller may not know of pages.
+// ListMembers returns the members, sorted by name and incarnation, with their remaining lease times
+// as the leader knows them. A request without a page size and a token gets all members, because its
+// client may predate paging.
 func (s *Server) ListMembers(ctx context.Context, req *apiv1.ListMembersRequest) (*apiv1.ListMembersResponse, error) {
 	after, err := memberOfToken(req.PageToken)
 	if err != nil {
@@ -34,12 +35,12 @@ func (s *Server) ListMembers(ctx context.Context, req *apiv1.ListMembersRequest)
 		}
 	}
 	slices.SortFunc(members, compareMembers)
-	resp := &apiv1.ListMembersResponse{Read: s.proof(ctx, v), CompleteIndex: group.CompleteIndex(v)}
+	resp := &apiv1.ListMembersResponse{Read: s.readInfo(ctx, v), CompleteIndex: group.CompleteIndex(v)}
 	paged, size, bytes := req.PageSize != 0 || req.PageToken != "", pageSize(req.PageSize, pageMax), 0
 	for i, m := range members {
 		out := memberMessage(m, v.MemberLoad(m.Incarnation))
 		if !group.Complete(v, m.Ended) {
-			out.State = apiv1.Member_ENDING // a server with a read lease may still answer that it owns something
+			out.State = apiv1.Member_ENDING // a server with a read lease may still report it as an owner
 		}
 		if m.State.Alive() {
 			out.LeaseLeft = durationpb.New(t.driver.LeaseLeft(m.Incarnation))

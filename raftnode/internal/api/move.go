@@ -11,8 +11,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Move has another member own an identity, and waits a moment for it: first for the owner to let go, as Remove does, then
-// for the member, as Place does.
+// Move moves an identity to another member and waits briefly for the result: first for the old
+// owner to release it, like Remove, then for the new owner to confirm, like Place.
 func (s *Server) Move(ctx context.Context, req *apiv1.MoveRequest) (*apiv1.MoveResponse, error) {
 	id, err := identityOf(req.Kind, req.Key)
 	if err != nil {
@@ -26,7 +26,7 @@ func (s *Server) Move(ctx context.Context, req *apiv1.MoveRequest) (*apiv1.MoveR
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.tenure()
+	t, err := s.requireLeader()
 	if err != nil {
 		return nil, err
 	}
@@ -35,30 +35,31 @@ func (s *Server) Move(ctx context.Context, req *apiv1.MoveRequest) (*apiv1.MoveR
 	if err != nil {
 		return nil, err
 	}
-	m := moving{placing: placing{tenured: t, server: s, id: id, changed: r.Verdict == placement.Done}, to: placement.MemberID(req.To), from: r.Entry.Epoch}
-	if err := m.begun(&r); err != nil {
+	m := moveOp{placeOp: placeOp{leaderHandle: t, server: s, id: id, changed: r.Verdict == placement.Done}, to: placement.MemberID(req.To), from: r.Entry.Epoch}
+	if err := m.checkResult(&r); err != nil {
 		return nil, err
 	}
 	return m.await(ctx, s, wait)
 }
 
-// moving is one identity on its way to a member.
-type moving struct {
-	placing
+// moveOp is the state of one Move call.
+type moveOp struct {
+	placeOp
 	to   placement.MemberID
-	from placement.Epoch // of the placement that ends; zero when it has ended already
+	from placement.Epoch // epoch of the old placement; zero if it has already ended
 }
 
-// begun looks at the verdict of the Move.
-func (m *moving) begun(r *fsm.Result) error {
+// checkResult returns an error unless the result of the Move command means that a move is in
+// progress or done.
+func (m *moveOp) checkResult(r *fsm.Result) error {
 	v := m.group.View()
 	switch r.Verdict {
 	case placement.Unsettled, placement.NotPlaced:
-		if m.going(v) {
-			return nil // since a call before this one
+		if m.inProgress(v) {
+			return nil // an earlier call started the move
 		}
 	case placement.Forgotten:
-		if _, moves := v.Move(m.id); moves { // as a call before this one wanted, or somebody who has moved it on
+		if _, moves := v.Move(m.id); moves { // started by an earlier attempt, or redirected by another caller
 			e, _ := v.Lookup(m.id)
 			m.from = e.Epoch
 			return nil
@@ -68,38 +69,39 @@ func (m *moving) begun(r *fsm.Result) error {
 	case placement.Blocked:
 		return identityBlocked(v, m.id)
 	case placement.NotEligible:
-		to, because := v.Roster.Find(m.to), "may be given it now, and could not when it was asked"
+		to, because := v.Roster.Find(m.to), "was excluded when the move was requested"
 		if to != nil {
-			because = unfit(v, to, m.id.Kind)
+			because = exclusionReason(v, to, m.id.Kind)
 		}
 		data := identityData(m.id)
 		data["member."+string(m.to)] = because
-		return fail(apiv1.ReasonNoEligibleMember, data, "%v cannot go to %s: that member %s", m.id, m.to, because)
+		return fail(apiv1.ReasonNoEligibleMember, data, "cannot move %v to %s: the member is not eligible: %s", m.id, m.to, because)
 	}
 	return verdictError(m.id, r)
 }
 
-// going says whether the identity is on its way to the member: it is until somebody places it.
-func (m *moving) going(v *snapshot.View) bool {
+// inProgress reports whether v has a move of the identity to the target. A move lasts until the
+// identity is placed again.
+func (m *moveOp) inProgress(v *snapshot.View) bool {
 	move, ok := v.Move(m.id)
 	return ok && move.To == m.to
 }
 
-// await waits until somebody else owns the identity, and places it when nobody does.
-func (m *moving) await(ctx context.Context, s *Server, wait time.Duration) (*apiv1.MoveResponse, error) {
+// await waits until the identity has a new settled owner, and places it once it is absent.
+func (m *moveOp) await(ctx context.Context, s *Server, wait time.Duration) (*apiv1.MoveResponse, error) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	for {
 		w := m.driver.Watch(m.id)
 		v := m.group.View()
 		e, owner := v.Lookup(m.id)
-		there := owner != nil && (e.Epoch != m.from || owner.ID == m.to && !e.Draining)
-		if e.Phase == placement.Settled && there {
+		arrived := owner != nil && (e.Epoch != m.from || owner.ID == m.to && !e.Draining)
+		if e.Phase == placement.Settled && arrived {
 			m.driver.Unwatch(w)
-			return &apiv1.MoveResponse{Done: true, Placement: placementMessage(m.id, e, owner), Read: s.proof(ctx, v)}, nil
+			return &apiv1.MoveResponse{Done: true, Placement: placementMessage(m.id, e, owner), Read: s.readInfo(ctx, v)}, nil
 		}
-		if m.changed && m.epoch == 0 && there && e.Phase == placement.Pending {
-			m.epoch = e.Epoch // a former call of this request has placed it
+		if m.changed && m.epoch == 0 && arrived && e.Phase == placement.Pending {
+			m.epoch = e.Epoch // an earlier attempt of this request placed it
 		}
 		if e.Phase == placement.Absent {
 			m.driver.Unwatch(w)
@@ -108,46 +110,48 @@ func (m *moving) await(ctx context.Context, s *Server, wait time.Duration) (*api
 			}
 			continue
 		}
-		over := false
+		timedOut := false
 		select {
 		case <-w.C:
 		case <-timer.C:
-			over = true
+			timedOut = true
 		case <-ctx.Done():
-			over = true
+			timedOut = true
 		case <-m.driver.Tenure().Context().Done():
-			over = true
+			timedOut = true
 		}
 		m.driver.Unwatch(w)
-		if over {
-			return &apiv1.MoveResponse{WaitsFor: m.waitsFor(e, owner, there), Placement: placementMessage(m.id, e, owner), Read: s.proof(ctx, v)}, nil
+		if timedOut {
+			return &apiv1.MoveResponse{WaitsFor: m.waitsFor(e, owner, arrived), Placement: placementMessage(m.id, e, owner), Read: s.readInfo(ctx, v)}, nil
 		}
 	}
 }
 
-// place gives the identity an owner, the one that it is on its way to if that is possible still. It stays absent when the move is over: all candidates
-// failed, somebody has removed it, or the member has ended.
-func (m *moving) place(ctx context.Context, v *snapshot.View) error {
+// place places the identity, on the target if that is still eligible. It returns an error and
+// leaves the identity absent if the move has ended: all candidates failed, another caller removed
+// the identity, or the target has ended.
+func (m *moveOp) place(ctx context.Context, v *snapshot.View) error {
 	if failures := m.driver.Failures(m.id); m.epoch != 0 && len(failures) > 0 {
 		return noEligible(v, m.id, failures)
 	}
-	if m.going(v) {
-		m.command.Body = m.next()
+	if m.inProgress(v) {
+		m.command.Body = m.placeCommand()
 		err := m.propose(ctx)
 		if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonNotPlaced {
 			return err
 		}
 	}
-	return fail(apiv1.ReasonEpochMismatch, identityData(m.id), "%v was on its way to %s; that is over, and it is not placed any more", m.id, m.to)
+	return fail(apiv1.ReasonEpochMismatch, identityData(m.id), "the move of %v to %s has ended, and the identity is no longer placed", m.id, m.to)
 }
 
-// next is the only Place that a move makes. The state machine looks whether the move still goes on: whatever was seen here may be old when the command
-// is carried out, and somebody may have removed the identity by then.
-func (m *moving) next() *fsm.Place { return &fsm.Place{Identity: m.id, Moving: m.to} }
+// placeCommand returns the only kind of Place command that a move proposes. The state machine
+// checks that the move is still in progress, because another caller may remove the identity before
+// the command is applied.
+func (m *moveOp) placeCommand() *fsm.Place { return &fsm.Place{Identity: m.id, Moving: m.to} }
 
-func (m *moving) waitsFor(e placement.Entry, owner *placement.Member, there bool) string {
-	if there {
+func (m *moveOp) waitsFor(e placement.Entry, owner *placement.Member, arrived bool) string {
+	if arrived {
 		return fmt.Sprintf("%s to confirm", owner.ID)
 	}
-	return m.tenured.waitsFor(e, owner)
+	return m.leaderHandle.removalWaitsFor(e, owner)
 }

@@ -3,7 +3,7 @@ package api
 import "cmp"
 
 const (
-	// pageDefault and pageMax are the usual and the largest number of items in a page.
+	// pageDefault and pageMax are the default and the maximum number of items in a page.
 	pageDefault = 50
 	pageMax     = 1000
 	// responseBytesMax bounds the items of a batch or a page. gRPC clients accept 4 MiB by default,

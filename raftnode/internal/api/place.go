@@ -19,22 +19,22 @@ import (
 )
 
 // tenured is the group and the driver of a server that leads.
-type tenured struct {
+type leaderHandle struct {
 	group  *group.Group
 	driver *leader.Driver
 }
 
 // tenure returns what a leader works with, or the error of a server that does not lead.
-func (s *Server) tenure() (tenured, error) {
+func (s *Server) requireLeader() (leaderHandle, error) {
 	g, err := s.group()
 	if err != nil {
-		return tenured{}, err
+		return leaderHandle{}, err
 	}
 	d := s.backend.Driver()
 	if d == nil {
-		return tenured{}, outcomeError(group.ErrNotLeader)
+		return leaderHandle{}, outcomeError(group.ErrNotLeader)
 	}
-	return tenured{g, d}, nil
+	return leaderHandle{g, d}, nil
 }
 
 // requestOf reads what makes retries of a change safe.
@@ -44,11 +44,11 @@ func requestOf(r *apiv1.Retry) (c fsm.Command, err error) {
 	}
 	id, err := ulid.ParseStrict(r.RequestId)
 	if err != nil || id == (ulid.ULID{}) { // zero stands for none
-		return c, invalid("request id %.40q: it is no ULID", r.RequestId)
+		return c, invalid("invalid request ID %.40q: must be a nonzero ULID", r.RequestId)
 	}
 	c.Request = snapshot.RequestID(id)
 	if r.KnownIndex == math.MaxUint64 {
-		return c, invalid("known index %d: no log reaches it", r.KnownIndex)
+		return c, invalid("invalid known index %d: out of range", r.KnownIndex)
 	}
 	if c.Again = r.Again; r.Again || r.KnownIndex != 0 {
 		c.Since = r.KnownIndex + 1
@@ -79,7 +79,7 @@ func (s *Server) Place(ctx context.Context, req *apiv1.PlaceRequest) (*apiv1.Pla
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.tenure()
+	t, err := s.requireLeader()
 	if err != nil {
 		return nil, err
 	}
@@ -88,23 +88,23 @@ func (s *Server) Place(ctx context.Context, req *apiv1.PlaceRequest) (*apiv1.Pla
 		return nil, err
 	}
 	defer admitted.done()
-	if err := s.room(t.group.View()).refuse(id, command.Again); err != nil {
+	if err := s.quota(t.group.View()).check(id, command.Again); err != nil {
 		return nil, err
 	}
 	command.Body = &fsm.Place{Identity: id, Near: near}
-	p := placing{tenured: t, server: s, id: id, command: command}
+	p := placeOp{leaderHandle: t, server: s, id: id, command: command}
 	if err := p.propose(ctx); err != nil {
 		return nil, err
 	}
 	admitted.committed()
-	within, span := s.span(ctx, "settle")
+	within, span := s.startSpan(ctx, "settle")
 	v, err := p.settle(within)
-	end(span, err)
+	endSpan(span, err)
 	if err != nil {
 		return nil, err
 	}
 	e, owner := v.Lookup(id)
-	return &apiv1.PlaceResponse{Placement: placementMessage(id, e, owner), Created: p.made(e), Read: s.proof(ctx, v)}, nil
+	return &apiv1.PlaceResponse{Placement: placementMessage(id, e, owner), Created: p.made(e), Read: s.readInfo(ctx, v)}, nil
 }
 
 // BatchPlace places identities and waits for all of them.
@@ -120,7 +120,7 @@ func (s *Server) BatchPlace(ctx context.Context, req *apiv1.BatchPlaceRequest) (
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.tenure()
+	t, err := s.requireLeader()
 	if err != nil {
 		return nil, err
 	}
@@ -133,15 +133,15 @@ func (s *Server) BatchPlace(ctx context.Context, req *apiv1.BatchPlaceRequest) (
 		return nil, err
 	}
 	defer admitted.done()
-	room := s.room(t.group.View())
+	room := s.quota(t.group.View())
 	results := make([]*apiv1.PlaceResult, len(req.Identities))
-	var all []*placing
+	var all []*placeOp
 	var commands [][]byte
 	var at []int
 	for i, x := range req.Identities {
 		id, err := identityOf(x.GetKind(), x.GetKey())
 		if err == nil {
-			err = room.refuse(id, base.Again)
+			err = room.check(id, base.Again)
 		}
 		if err != nil {
 			results[i] = &apiv1.PlaceResult{Error: itemError(err)}
@@ -155,7 +155,7 @@ func (s *Server) BatchPlace(ctx context.Context, req *apiv1.BatchPlaceRequest) (
 			results[i] = &apiv1.PlaceResult{Error: itemError(invalid("%v", err))}
 			continue
 		}
-		all, commands, at = append(all, &placing{tenured: t, server: s, id: id, command: command}), append(commands, encoded), append(at, i)
+		all, commands, at = append(all, &placeOp{leaderHandle: t, server: s, id: id, command: command}), append(commands, encoded), append(at, i)
 	}
 	outcomes, err := t.group.ProposeAll(ctx, commands)
 	if err != nil {
@@ -163,53 +163,56 @@ func (s *Server) BatchPlace(ctx context.Context, req *apiv1.BatchPlaceRequest) (
 	}
 	admitted.committed()
 	v := t.group.View()
-	within, span := s.span(ctx, "settle")
-	defer end(span, nil)
+	within, span := s.startSpan(ctx, "settle")
+	defer endSpan(span, nil)
 	for n, p := range all {
 		var err error
-		if err = p.take(outcomes[n].Result, outcomes[n].Err); err == nil {
+		if err = p.handleResult(outcomes[n].Result, outcomes[n].Err); err == nil {
 			v, err = p.settle(within)
 		}
-		if mayGoOn(err) && ctx.Err() == nil {
-			return nil, fail(apiv1.ReasonOutcomeUnknown, nil, "what became of %v and perhaps of others is not known: %s", p.id, status.Convert(err).Message())
+		if retryableAtNextLeader(err) && ctx.Err() == nil {
+			return nil, fail(apiv1.ReasonOutcomeUnknown, nil, "outcome unknown for %v and possibly other identities: %s", p.id, status.Convert(err).Message())
 		}
 		results[at[n]] = p.result(v, err)
 	}
-	return &apiv1.BatchPlaceResponse{Results: results, Read: s.proof(ctx, v)}, nil
+	return &apiv1.BatchPlaceResponse{Results: results, Read: s.readInfo(ctx, v)}, nil
 }
 
 // room says whether there may be more placements.
-type room struct {
-	view *snapshot.View
-	most int // that there may be, and there are as many; zero when there are fewer
+type placementQuota struct {
+	view  *snapshot.View
+	limit int // that there may be, and there are as many; zero when there are fewer
 }
 
-// room looks how many placements there are. Calls that come at one moment may pass the limit by what they place.
-func (s *Server) room(v *snapshot.View) room {
+// room looks how many placements there are. Calls that come at one moment may pass the limit by
+// what they place.
+func (s *Server) quota(v *snapshot.View) placementQuota {
 	most := s.backend.Self().PlacementsMax
 	if most == 0 || v.RecordCount() < most { // the members' loads need not be added up
-		return room{}
+		return placementQuota{}
 	}
 	if settled, pending := v.Count(); settled+pending < most {
-		return room{}
+		return placementQuota{}
 	}
-	return room{v, most}
+	return placementQuota{v, most}
 }
 
-// refuse is the error for an identity that would be one more. What an earlier attempt of the request may have placed is looked for.
-func (r room) refuse(id placement.Identity, again bool) error {
-	if r.most == 0 || again {
+// refuse is the error for an identity that would be one more. What an earlier attempt of the
+// request may have placed is looked for.
+func (r placementQuota) check(id placement.Identity, again bool) error {
+	if r.limit == 0 || again {
 		return nil
 	}
 	if e, _ := r.view.Lookup(id); e.Phase != placement.Absent {
 		return nil
 	}
-	return fail(apiv1.ReasonLimitReached, identityData(id), "%v would be one placement more than the %d that there may be; nothing was changed", id, r.most)
+	return fail(apiv1.ReasonLimitReached, identityData(id), "cannot place %v: the limit of %d placements is reached; nothing was changed", id, r.limit)
 }
 
-// mayGoOn says whether the next leader may have a better answer for an identity. Then the batch is made again as a whole, like a call for one
-// identity: each item has a request of its own, so nothing is done twice.
-func mayGoOn(err error) bool {
+// mayGoOn says whether the next leader may have a better answer for an identity. Then the batch is
+// made again as a whole, like a call for one identity: each item has a request of its own, so
+// nothing is done twice.
+func retryableAtNextLeader(err error) bool {
 	r, data, _ := apiv1.ReasonOf(err)
 	return r == apiv1.ReasonNoLeader || r == apiv1.ReasonOutcomeUnknown && data["forgotten"] == ""
 }
@@ -219,14 +222,15 @@ func itemRequest(r snapshot.RequestID, item int) snapshot.RequestID {
 	if r == (snapshot.RequestID{}) {
 		return r
 	}
-	// The first random bits of a ULID are the item's. Not the last ones: those count up from one request to the next of a millisecond.
+	// The first random bits of a ULID are the item's. Not the last ones: those count up from one
+	// request to the next of a millisecond.
 	r[6], r[7] = r[6]^byte((item+1)>>8), r[7]^byte(item+1)
 	return r
 }
 
 // placing is one identity on its way to a settled owner.
-type placing struct {
-	tenured
+type placeOp struct {
+	leaderHandle
 	server  *Server
 	id      placement.Identity
 	command fsm.Command
@@ -239,17 +243,17 @@ type placing struct {
 }
 
 // propose proposes the Place and takes its result.
-func (p *placing) propose(ctx context.Context) error {
+func (p *placeOp) propose(ctx context.Context) error {
 	encoded, err := fsm.Encode(p.command)
 	if err != nil {
 		return invalid("%v", err)
 	}
 	r, err := p.group.Propose(ctx, encoded)
-	return p.take(r, err)
+	return p.handleResult(r, err)
 }
 
 // take looks at the result of the Place. An Unsettled one is no error: settle goes on with it.
-func (p *placing) take(r fsm.Result, err error) error {
+func (p *placeOp) handleResult(r fsm.Result, err error) error {
 	p.again, p.old = false, r.Remembered && r.Verdict != placement.Unsettled
 	p.kept = r.Remembered || p.command.Again || r.Verdict == placement.Done
 	if err != nil {
@@ -276,7 +280,7 @@ func (p *placing) take(r fsm.Result, err error) error {
 }
 
 // settle waits until the identity is settled and returns a view in which it is.
-func (p *placing) settle(ctx context.Context) (*snapshot.View, error) {
+func (p *placeOp) settle(ctx context.Context) (*snapshot.View, error) {
 	for {
 		w := p.driver.Watch(p.id)
 		v := p.group.View()
@@ -314,15 +318,16 @@ func (p *placing) settle(ctx context.Context) (*snapshot.View, error) {
 	}
 }
 
-// failed is the error of a proposal, or of a wait. Nothing was changed only as long as nothing was before, by this call or by an earlier attempt of its request.
-func (p *placing) failed(err error) error {
+// failed is the error of a proposal, or of a wait. Nothing was changed only as long as nothing was
+// before, by this call or by an earlier attempt of its request.
+func (p *placeOp) failed(err error) error {
 	if p.changed || p.command.Again {
-		return laterError(outcomeError(err))
+		return partialFailureError(outcomeError(err))
 	}
 	return outcomeError(err)
 }
 
-func (p *placing) await(ctx context.Context, w *leader.Watch) error {
+func (p *placeOp) await(ctx context.Context, w *leader.Watch) error {
 	select {
 	case <-w.C:
 		return nil
@@ -333,10 +338,10 @@ func (p *placing) await(ctx context.Context, w *leader.Watch) error {
 	}
 }
 
-// restart goes on when the identity is absent: the removal that was in the way is complete, or what was chosen came to
-// nothing.
-func (p *placing) restart(ctx context.Context, v *snapshot.View) error {
-	if p.over(v, p.group.Events().Lived) {
+// restart goes on when the identity is absent: the removal that was in the way is complete, or what
+// was chosen came to nothing.
+func (p *placeOp) restart(ctx context.Context, v *snapshot.View) error {
+	if p.settledThenEnded(v, p.group.Events().Lived) {
 		return fail(apiv1.ReasonEpochMismatch, identityData(p.id), "the request placed %v under epoch %d, and that placement has ended since", p.id, p.epoch)
 	}
 	if !p.again {
@@ -348,52 +353,58 @@ func (p *placing) restart(ctx context.Context, v *snapshot.View) error {
 	return p.propose(ctx)
 }
 
-// unsure says that a former attempt of the call may have gone on behind the answer that is remembered, as this one would, and have made what is there.
-func (p *placing) unsure() bool { return p.again && p.kept }
+// unsure says that a former attempt of the call may have gone on behind the answer that is
+// remembered, as this one would, and have made what is there.
+func (p *placeOp) unsure() bool { return p.again && p.kept }
 
-// overtaken says, when somebody else's placement is there, that what the request had placed came to nothing. A former attempt may be about to place the identity
-// again then: this one goes on as that would, so that it finds an answer.
-func (p *placing) overtaken(v *snapshot.View, lived func(placement.Identity, placement.Epoch, uint64) bool) bool {
+// overtaken says, when somebody else's placement is there, that what the request had placed came to
+// nothing. A former attempt may be about to place the identity again then: this one goes on as that
+// would, so that it finds an answer.
+func (p *placeOp) overtaken(v *snapshot.View, lived func(placement.Identity, placement.Epoch, uint64) bool) bool {
 	return p.command.Again && p.created && !lived(p.id, p.epoch, v.Index)
 }
 
-// renew makes the command one that places the identity again, after its owner died before it confirmed, or somebody removed it. It has a request all the same:
-// without one, an attempt that comes late would place the identity once more, after somebody has removed it. When the answer to a request is remembered nothing
-// can be made under it any more, and the next one takes its place: all attempts of the call come to the same, one after the other, and each
-// finds what another has done there.
-func (p *placing) renew() {
+// renew makes the command one that places the identity again, after its owner died before it
+// confirmed, or somebody removed it. It has a request all the same: without one, an attempt that
+// comes late would place the identity once more, after somebody has removed it. When the answer to
+// a request is remembered nothing can be made under it any more, and the next one takes its place:
+// all attempts of the call come to the same, one after the other, and each finds what another has
+// done there.
+func (p *placeOp) renew() {
 	if p.kept {
 		p.command.Request = p.command.Request.Next()
 	}
 }
 
-// over says that what the request placed was settled, and has ended since: it is not to come back. Others may have seen it, and ended it, before this
-// goroutine looked. lived says whether a placement was settled, at most at a log index.
-func (p *placing) over(v *snapshot.View, lived func(placement.Identity, placement.Epoch, uint64) bool) bool {
+// over says that what the request placed was settled, and has ended since: it is not to come back.
+// Others may have seen it, and ended it, before this goroutine looked. lived says whether a
+// placement was settled, at most at a log index.
+func (p *placeOp) settledThenEnded(v *snapshot.View, lived func(placement.Identity, placement.Epoch, uint64) bool) bool {
 	return p.old || p.created && lived(p.id, p.epoch, v.Index)
 }
 
 // late is the error when the deadline comes first.
-func (p *placing) late(v *snapshot.View, e placement.Entry, owner *placement.Member) error {
+func (p *placeOp) late(v *snapshot.View, e placement.Entry, owner *placement.Member) error {
 	if e.Phase == placement.Pending && !p.driver.Attached(e.Owner) {
-		return p.server.pending(v, p.id, e, owner, "; it has no session with the leader")
+		return p.server.pendingError(v, p.id, e, owner, "; it is not connected to the leader")
 	}
-	return p.server.settled(v, p.id, e, owner)
+	return p.server.requireSettled(v, p.id, e, owner)
 }
 
-// follow says whether an entry is of the placement that the request made or found, or of what became of it when candidates failed,
-// as became says: then that is what it goes on with.
-func (p *placing) follow(e placement.Entry, became func(from, to placement.Epoch) bool) bool {
+// follow says whether an entry is of the placement that the request made or found, or of what
+// became of it when candidates failed, as became says: then that is what it goes on with.
+func (p *placeOp) follow(e placement.Entry, became func(from, to placement.Epoch) bool) bool {
 	if e.Epoch != p.epoch && e.Epoch != 0 && p.epoch != 0 && became(p.epoch, e.Epoch) {
 		p.epoch = e.Epoch
 	}
 	return e.Epoch == p.epoch
 }
 
-// made says that a placement that was followed is the one that the request made, and not one that somebody else made when it had ended.
-func (p *placing) made(e placement.Entry) bool { return p.created && e.Epoch == p.epoch }
+// made says that a placement that was followed is the one that the request made, and not one that
+// somebody else made when it had ended.
+func (p *placeOp) made(e placement.Entry) bool { return p.created && e.Epoch == p.epoch }
 
-func (p *placing) result(v *snapshot.View, err error) *apiv1.PlaceResult {
+func (p *placeOp) result(v *snapshot.View, err error) *apiv1.PlaceResult {
 	if err != nil {
 		return &apiv1.PlaceResult{Error: itemError(err)}
 	}
@@ -406,9 +417,9 @@ func identityBlocked(v *snapshot.View, id placement.Identity) error {
 	data := identityData(id)
 	b, ok := v.Block(snapshot.Subject{Identity: id})
 	if !ok { // it was taken off the list meanwhile
-		return fail(apiv1.ReasonIdentityBlocked, data, "%v was blocked when it was to be placed", id)
+		return fail(apiv1.ReasonIdentityBlocked, data, "%v was blocked at the time of the request", id)
 	}
-	return fail(apiv1.ReasonIdentityBlocked, data, "%v is blocked%s", id, whoBlocks(&b, data))
+	return fail(apiv1.ReasonIdentityBlocked, data, "%v is blocked%s", id, describeBlock(&b, data))
 }
 
 // noEligible says of each member why it is not the one.
@@ -430,7 +441,7 @@ func noEligible(v *snapshot.View, id placement.Identity, failures []leader.Failu
 		if failed[m.ID] || len(why) >= named && (hosts > 0 || !m.Hosts(id.Kind)) { // there may be thousands, and the error would be the same
 			continue
 		}
-		because := unfit(v, m, id.Kind)
+		because := exclusionReason(v, m, id.Kind)
 		if because == "" {
 			continue
 		}
@@ -448,5 +459,5 @@ func noEligible(v *snapshot.View, id placement.Identity, failures []leader.Failu
 	case hosts == 0 && len(failed) == 0:
 		why = []string{fmt.Sprintf("none of the %d members hosts the kind %s", total, id.Kind)}
 	}
-	return fail(apiv1.ReasonNoEligibleMember, data, "no member may take %v: %s", id, strings.Join(why, "; "))
+	return fail(apiv1.ReasonNoEligibleMember, data, "no member is eligible for %v: %s", id, strings.Join(why, "; "))
 }

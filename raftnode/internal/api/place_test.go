@@ -36,9 +36,9 @@ func TestPlacing_Made_IsSaidToOneOfThose(t *testing.T) {
 		{"a removal was in the way at first", []fsm.Result{{Verdict: placement.Unsettled}, again}, placement.Entry{Epoch: 9}, true},
 		{"a removal was in the way, and another request was first", []fsm.Result{done, {Verdict: placement.Unsettled}}, placement.Entry{Epoch: 9}, false},
 	} {
-		p := &placing{}
+		p := &placeOp{}
 		for _, r := range tt.results {
-			if err := p.take(r, nil); err != nil {
+			if err := p.handleResult(r, nil); err != nil {
 				t.Fatalf("%s: %v", tt.name, err)
 			}
 		}
@@ -49,10 +49,11 @@ func TestPlacing_Made_IsSaidToOneOfThose(t *testing.T) {
 	}
 }
 
-// What a request has placed does not come back when somebody has ended it, also when the request has not seen that it was settled.
+// What a request has placed does not come back when somebody has ended it, also when the request
+// has not seen that it was settled.
 func TestPlacing_Over_IsWhatWasSettledAndEnded(t *testing.T) {
 	done := fsm.Result{Verdict: placement.Done, Entry: placement.Entry{Epoch: 7}}
-	there := fsm.Result{Verdict: placement.Already, Entry: placement.Entry{Epoch: 7}}
+	arrived := fsm.Result{Verdict: placement.Already, Entry: placement.Entry{Epoch: 7}}
 	for _, tt := range []struct {
 		name        string
 		result      fsm.Result
@@ -60,25 +61,26 @@ func TestPlacing_Over_IsWhatWasSettledAndEnded(t *testing.T) {
 	}{
 		{"it was settled", done, true, true},
 		{"its owner ended before it confirmed", done, false, false},
-		{"another request had placed it", there, true, false},
+		{"another request had placed it", arrived, true, false},
 		{"a removal was in the way", fsm.Result{Verdict: placement.Unsettled}, true, false},
 		{"a former attempt had placed it", fsm.Result{Verdict: placement.Done, Remembered: true}, false, true},
 	} {
-		p := &placing{}
-		if err := p.take(tt.result, nil); err != nil {
+		p := &placeOp{}
+		if err := p.handleResult(tt.result, nil); err != nil {
 			t.Fatal(err)
 		}
 		lived := func(_ placement.Identity, epoch placement.Epoch, upTo uint64) bool {
 			return tt.lived && epoch == 7 && upTo == 20
 		}
-		if got := p.over(&snapshot.View{Index: 20}, lived); got != tt.want {
+		if got := p.settledThenEnded(&snapshot.View{Index: 20}, lived); got != tt.want {
 			t.Errorf("%s: it is over: %t, want %t", tt.name, got, tt.want)
 		}
 	}
 }
 
-// A request that has placed nothing yet is the one that places the identity when it is absent: the call may be made again, and would place it once more
-// else, after somebody has removed what the first attempt made.
+// A request that has placed nothing yet is the one that places the identity when it is absent: the
+// call may be made again, and would place it once more else, after somebody has removed what the
+// first attempt made.
 func TestPlacing_Renew_RequestIsCarriedOutOnce(t *testing.T) {
 	done := fsm.Result{Verdict: placement.Done, Entry: placement.Entry{Epoch: 7}}
 	other := fsm.Result{Verdict: placement.Already, Entry: placement.Entry{Epoch: 9}}
@@ -99,9 +101,9 @@ func TestPlacing_Renew_RequestIsCarriedOutOnce(t *testing.T) {
 		{"a removal was in the way of a later attempt, which is remembered", 5, []fsm.Result{removed}, first.Next()},
 		{"it was in the way of that, and this is the first attempt", 0, []fsm.Result{of(removed)}, first.Next()},
 	} {
-		p := &placing{command: fsm.Command{Request: first, Since: tt.again, Again: tt.again != 0}}
+		p := &placeOp{command: fsm.Command{Request: first, Since: tt.again, Again: tt.again != 0}}
 		for _, r := range tt.results {
-			if err := p.take(r, nil); err != nil {
+			if err := p.handleResult(r, nil); err != nil {
 				t.Fatalf("%s: %v", tt.name, err)
 			}
 		}
@@ -134,8 +136,8 @@ func crowd(t *testing.T, n int) *snapshot.View {
 	return m.Publish()
 }
 
-// Thousands of callers may ask again and again for what nobody hosts, while its hosts are being started. What each is told costs the leader little,
-// however many members there are.
+// Thousands of callers may ask again and again for what nobody hosts, while its hosts are being
+// started. What each is told costs the leader little, however many members there are.
 func TestNoEligible_ManyMembers_IsSaidQuickly(t *testing.T) {
 	took := func(members int) time.Duration {
 		v, least := crowd(t, members), time.Hour
@@ -151,15 +153,16 @@ func TestNoEligible_ManyMembers_IsSaidQuickly(t *testing.T) {
 	}
 }
 
-// Who waits for members to end looks at the state whenever it changes, before the next entry is carried out. A rack has many members.
+// Who waits for members to end looks at the state whenever it changes, before the next entry is
+// carried out. A rack has many members.
 func TestExpire_ManyMembers_WaitingCostsLittle(t *testing.T) {
 	took := func(members int) time.Duration {
 		v, least := crowd(t, members), time.Hour
-		of := []uint64{uint64(alive(v, "m7", nil)[0])}
+		of := []uint64{uint64(liveIncarnations(v, "m7", nil)[0])}
 		for range 50 { // something else may want the processor
 			begin := time.Now()
 			for range 100 {
-				if len(alive(v, "m7", of)) != 1 || ended(v, "m7", of) != 0 || len(alive(v, "m8", of)) != 0 {
+				if len(liveIncarnations(v, "m7", of)) != 1 || lastEndIndex(v, "m7", of) != 0 || len(liveIncarnations(v, "m8", of)) != 0 {
 					t.Fatal("it is not alive")
 				}
 			}
@@ -172,10 +175,11 @@ func TestExpire_ManyMembers_WaitingCostsLittle(t *testing.T) {
 	}
 }
 
-// "Nothing was changed" is not said of what was carried out, when the leader lost its tenure while it waited for the owner.
+// "Nothing was changed" is not said of what was carried out, when the leader lost its tenure while
+// it waited for the owner.
 func TestPlacing_TenureEndsWhileItWaits_OutcomeIsUnknown(t *testing.T) {
 	done := fsm.Result{Verdict: placement.Done, Entry: placement.Entry{Epoch: 7}}
-	there := fsm.Result{Verdict: placement.Already, Entry: placement.Entry{Epoch: 9}}
+	arrived := fsm.Result{Verdict: placement.Already, Entry: placement.Entry{Epoch: 9}}
 	removed := fsm.Result{Verdict: placement.Unsettled}
 	for _, tt := range []struct {
 		name    string
@@ -188,17 +192,17 @@ func TestPlacing_TenureEndsWhileItWaits_OutcomeIsUnknown(t *testing.T) {
 		{"it was placed by the request, and the queue is full", []fsm.Result{done}, group.ErrQueueFull, apiv1.ReasonOutcomeUnknown},
 		{"it was placed by the request, and the caller went away", []fsm.Result{done}, context.Canceled, apiv1.ReasonOutcomeUnknown},
 		{"it was placed by a former attempt", []fsm.Result{{Verdict: placement.Done, Remembered: true}}, group.ErrNotLeader, apiv1.ReasonOutcomeUnknown},
-		{"somebody else had placed it", []fsm.Result{there}, group.ErrNotLeader, apiv1.ReasonNoLeader},
+		{"somebody else had placed it", []fsm.Result{arrived}, group.ErrNotLeader, apiv1.ReasonNoLeader},
 		{"a removal was in the way", []fsm.Result{removed}, group.ErrNotLeader, apiv1.ReasonNoLeader},
 		{"nothing was proposed", nil, group.ErrQueueFull, apiv1.ReasonOverloaded},
 	} {
-		p := &placing{}
+		p := &placeOp{}
 		for _, r := range tt.results {
-			if err := p.take(r, nil); err != nil {
+			if err := p.handleResult(r, nil); err != nil {
 				t.Fatalf("%s: %v", tt.name, err)
 			}
 		}
-		for what, err := range map[string]error{"proposal": p.take(fsm.Result{}, tt.err), "wait": p.failed(tt.err)} {
+		for what, err := range map[string]error{"proposal": p.handleResult(fsm.Result{}, tt.err), "wait": p.failed(tt.err)} {
 			if got, _, _ := apiv1.ReasonOf(err); got != tt.want {
 				t.Errorf("%s, and the %s fails: %s, want %s (%v)", tt.name, what, got, tt.want, err)
 			}

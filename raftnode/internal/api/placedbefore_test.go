@@ -46,20 +46,21 @@ func (m *stepped) do(c fsm.Command) fsm.Result {
 }
 
 // take carries out the command of an attempt, and gives it the result.
-func (m *stepped) take(p *placing) {
+func (m *stepped) take(p *placeOp) {
 	m.t.Helper()
-	if err := p.take(m.do(p.command), nil); err != nil {
+	if err := p.handleResult(m.do(p.command), nil); err != nil {
 		m.t.Fatal(err)
 	}
 }
 
-// What a call has placed comes to nothing, and its first attempt stands still before it places the identity again. Meanwhile the second attempt is answered, with a
-// placement of its own or with somebody else's, and that is removed. It stays so.
+// What a call has placed comes to nothing, and its first attempt stands still before it places the
+// identity again. Meanwhile the second attempt is answered, with a placement of its own or with
+// somebody else's, and that is removed. It stays so.
 func TestPlacing_AttemptStandsStillBeforeItPlacesAgain_RemovedStaysRemoved(t *testing.T) {
 	for name, others := range map[string]bool{"its own": false, "somebody else's": true} {
 		m := newStepped(t)
 		call := fsm.Command{Request: snapshot.RequestID{1}, Since: 2, Body: &fsm.Place{Identity: m.id}}
-		first, second := &placing{id: m.id, command: call}, &placing{id: m.id, command: call}
+		first, second := &placeOp{id: m.id, command: call}, &placeOp{id: m.id, command: call}
 		second.command.Again = true
 		m.take(first)
 		m.take(second)
@@ -86,7 +87,8 @@ func TestPlacing_AttemptStandsStillBeforeItPlacesAgain_RemovedStaysRemoved(t *te
 	}
 }
 
-// A removal is in the way of the second attempt of a call. It waits for that, makes the placement, and its answer is lost. The third one is answered.
+// A removal is in the way of the second attempt of a call. It waits for that, makes the placement,
+// and its answer is lost. The third one is answered.
 func TestPlacing_RemovalWasInTheWayOfALaterAttempt_NextOneSaysCreated(t *testing.T) {
 	m := newStepped(t)
 	id, inc, do, take := m.id, m.member, m.do, m.take
@@ -94,7 +96,7 @@ func TestPlacing_RemovalWasInTheWayOfALaterAttempt_NextOneSaysCreated(t *testing
 	do(fsm.Command{Body: &fsm.Confirm{Identity: id, Incarnation: inc, Epoch: old}})
 	do(fsm.Command{Body: &fsm.Release{Identity: id, Incarnation: inc, Epoch: old}})
 	again := fsm.Command{Request: snapshot.RequestID{1}, Since: 2, Again: true, Body: &fsm.Place{Identity: id}}
-	second, third := &placing{id: id, command: again}, &placing{id: id, command: again}
+	second, third := &placeOp{id: id, command: again}, &placeOp{id: id, command: again}
 	take(second)
 	m.barrier = m.index
 	second.renew() // as restart does when the removal is complete
@@ -113,8 +115,9 @@ func TestPlacing_RemovalWasInTheWayOfALaterAttempt_NextOneSaysCreated(t *testing
 	}
 }
 
-// A Move finds the identity absent, and stands still before its Place is proposed. Meanwhile somebody else places the identity, and that is removed. It stays so,
-// whatever the Move had seen before.
+// A Move finds the identity absent, and stands still before its Place is proposed. Meanwhile
+// somebody else places the identity, and that is removed. It stays so, whatever the Move had seen
+// before.
 func TestMoving_StandsStill_RemovedStaysRemoved(t *testing.T) {
 	complete := func(m *stepped) {
 		m.barrier = m.index
@@ -127,19 +130,19 @@ func TestMoving_StandsStill_RemovedStaysRemoved(t *testing.T) {
 		m.do(fsm.Command{Body: &fsm.Release{Identity: m.id, Incarnation: e.Owner, Epoch: e.Epoch}})
 		complete(m)
 	}
-	placed := func(m *stepped, x *moving) {
-		x.command.Body = x.next()
-		m.take(&x.placing)
+	placed := func(m *stepped, x *moveOp) {
+		x.command.Body = x.placeCommand()
+		m.take(&x.placeOp)
 	}
-	found := func(m *stepped, x *moving) {
+	found := func(m *stepped, x *moveOp) {
 		m.do(fsm.Command{Body: &fsm.Place{Identity: m.id}})
 		placed(m, x)
 	}
-	dies := func(m *stepped, x *moving) {
+	dies := func(m *stepped, x *moveOp) {
 		m.do(fsm.Command{Body: &fsm.Expire{Incarnation: m.Publish().Roster.Find(x.to).Incarnation}})
 		complete(m)
 	}
-	for name, before := range map[string][]func(*stepped, *moving){
+	for name, before := range map[string][]func(*stepped, *moveOp){
 		"the owner has let go":                   nil,
 		"what it has placed was never confirmed": {placed, dies},
 		"what it has found was never confirmed":  {found, dies},
@@ -151,14 +154,14 @@ func TestMoving_StandsStill_RemovedStaysRemoved(t *testing.T) {
 		m.do(fsm.Command{Body: &fsm.Move{Identity: m.id, To: "n"}})
 		m.do(fsm.Command{Body: &fsm.Release{Identity: m.id, Incarnation: e.Owner, Epoch: e.Epoch}})
 		complete(m)
-		x := &moving{placing: placing{id: m.id}, to: "n"}
+		x := &moveOp{placeOp: placeOp{id: m.id}, to: "n"}
 		for _, f := range before {
 			f(m, x)
 		}
 		if e, _ := m.Publish().Lookup(m.id); e.Phase != placement.Absent {
 			t.Fatalf("%s: it is %v when the Move looks", name, e.Phase)
 		}
-		late := x.next()
+		late := x.placeCommand()
 		owned(m)
 		m.do(fsm.Command{Body: late})
 		if e, _ := m.Publish().Lookup(m.id); e.Phase != placement.Absent {

@@ -14,8 +14,9 @@ import (
 const (
 	// RequestBytesMax is the size of the largest request.
 	RequestBytesMax = apiv1.RequestBytesMax
-	// ReceiveBytesMax is what gRPC lets in, so that a request that is too large is refused with a reason. What is larger
-	// than this, too, gRPC cuts off itself, with the code RESOURCE_EXHAUSTED.
+	// ReceiveBytesMax is the limit given to gRPC. It is higher than RequestBytesMax, so that most
+	// oversized requests are rejected with a reason. gRPC rejects still larger ones itself, with
+	// RESOURCE_EXHAUSTED.
 	ReceiveBytesMax = 2 * RequestBytesMax
 )
 
@@ -81,7 +82,7 @@ type registrar struct {
 	memory *requestMemory
 }
 
-// RegisterService registers a service.
+// RegisterService implements [grpc.ServiceRegistrar].
 func (r registrar) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	d := *desc
 	d.Methods, d.Streams = append([]grpc.MethodDesc(nil), desc.Methods...), append([]grpc.StreamDesc(nil), desc.Streams...)
@@ -149,7 +150,7 @@ type stream struct {
 	memory *callReservation
 }
 
-// RecvMsg receives a message.
+// RecvMsg implements [grpc.ServerStream].
 func (s *stream) RecvMsg(m any) error {
 	in := &inbound{message: m.(proto.Message), memory: s.memory}
 	if err := s.ServerStream.RecvMsg(in); err != nil {

@@ -88,14 +88,14 @@ func TestCodec_ItemLimits(t *testing.T) {
 					return
 				}
 				checked[name] = true
-				full, huge := encodeItems(path, limit.most, limit.most), encodeItems(path, 100_000, 100_000)
+				full, huge := encodeItems(path, limit.maxItems, limit.maxItems), encodeItems(path, 100_000, 100_000)
 				for what, tt := range map[string]struct {
 					request  []byte
 					accepted bool
 				}{
 					"full":       {full, true},
-					"one more":   {encodeItems(path, limit.most+1, limit.most+1), false},
-					"duplicates": {encodeItems(path, 2*limit.most, limit.most), limit.distinct},
+					"one more":   {encodeItems(path, limit.maxItems+1, limit.maxItems+1), false},
+					"duplicates": {encodeItems(path, 2*limit.maxItems, limit.maxItems), limit.distinct},
 					"merged":     {bytes.Repeat(full, 2), limit.distinct},
 					"huge":       {huge, false},
 				} {

@@ -19,8 +19,8 @@ const (
 	removeWaitMax     = 10 * time.Second
 )
 
-// Remove asks the owner to stop and to release the identity, and waits a moment for it. Nobody but the owner ends a
-// settled placement (rule F5): when it does not answer, its lease has to end first.
+// Remove orders the owner to stop and release an identity, and waits briefly for that. Only the
+// owner may end a settled placement (F5), so if it does not respond, its lease must expire first.
 func (s *Server) Remove(ctx context.Context, req *apiv1.RemoveRequest) (*apiv1.RemoveResponse, error) {
 	id, err := identityOf(req.Kind, req.Key)
 	if err != nil {
@@ -34,7 +34,7 @@ func (s *Server) Remove(ctx context.Context, req *apiv1.RemoveRequest) (*apiv1.R
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.tenure()
+	t, err := s.requireLeader()
 	if err != nil {
 		return nil, err
 	}
@@ -51,21 +51,21 @@ func (s *Server) Remove(ctx context.Context, req *apiv1.RemoveRequest) (*apiv1.R
 	return s.awaitRemoval(ctx, t, id, r.Entry.Epoch, wait)
 }
 
-// waitOf reads how long a call waits.
+// waitOf validates the wait time of a request and applies the default.
 func waitOf(d *durationpb.Duration) (time.Duration, error) {
 	if d == nil {
 		return removeWaitDefault, nil
 	}
 	wait := d.AsDuration()
 	if wait < 0 || wait > removeWaitMax {
-		return 0, invalid("wait %v: 0 to %v is allowed", wait, removeWaitMax)
+		return 0, invalid("invalid wait %v: must be 0 to %v", wait, removeWaitMax)
 	}
 	return wait, nil
 }
 
-// awaitRemoval waits until nobody can see the placement of an epoch any more; an epoch of zero stands for a removal that
-// is on its way.
-func (s *Server) awaitRemoval(ctx context.Context, t tenured, id placement.Identity, epoch placement.Epoch, wait time.Duration) (*apiv1.RemoveResponse, error) {
+// awaitRemoval waits until the placement with the given epoch is no longer visible on any server.
+// An epoch of zero means that the removal was already in progress.
+func (s *Server) awaitRemoval(ctx context.Context, t leaderHandle, id placement.Identity, epoch placement.Epoch, wait time.Duration) (*apiv1.RemoveResponse, error) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	for {
@@ -74,48 +74,48 @@ func (s *Server) awaitRemoval(ctx context.Context, t tenured, id placement.Ident
 		e, owner := v.Lookup(id)
 		if e.Phase == placement.Absent || e.Phase != placement.Tombstone && e.Epoch != epoch {
 			t.driver.Unwatch(w)
-			return &apiv1.RemoveResponse{Done: true, Read: s.proof(ctx, v)}, nil
+			return &apiv1.RemoveResponse{Done: true, Read: s.readInfo(ctx, v)}, nil
 		}
 		select {
 		case <-w.C:
 		case <-timer.C:
 			t.driver.Unwatch(w)
-			return s.stillThere(ctx, t, v, id, e, owner), nil
+			return s.pendingRemovalResponse(ctx, t, v, id, e, owner), nil
 		case <-ctx.Done():
 			t.driver.Unwatch(w)
-			return s.stillThere(ctx, t, v, id, e, owner), nil
+			return s.pendingRemovalResponse(ctx, t, v, id, e, owner), nil
 		case <-t.driver.Tenure().Context().Done():
 			t.driver.Unwatch(w)
-			return s.stillThere(ctx, t, v, id, e, owner), nil
+			return s.pendingRemovalResponse(ctx, t, v, id, e, owner), nil
 		}
 		t.driver.Unwatch(w)
 	}
 }
 
-// stillThere says what is waited for.
-func (s *Server) stillThere(ctx context.Context, t tenured, v *snapshot.View, id placement.Identity, e placement.Entry, owner *placement.Member) *apiv1.RemoveResponse {
-	return &apiv1.RemoveResponse{Placement: placementMessage(id, e, owner), WaitsFor: t.waitsFor(e, owner), Read: s.proof(ctx, v)}
+// pendingRemovalResponse returns the response for a removal that is not complete yet.
+func (s *Server) pendingRemovalResponse(ctx context.Context, t leaderHandle, v *snapshot.View, id placement.Identity, e placement.Entry, owner *placement.Member) *apiv1.RemoveResponse {
+	return &apiv1.RemoveResponse{Placement: placementMessage(id, e, owner), WaitsFor: t.removalWaitsFor(e, owner), Read: s.readInfo(ctx, v)}
 }
 
-// seenBy says who has to see a removal.
-func seenBy(h group.Hold, removed uint64) string {
+// describeBarrierWait describes what keeps the removal at the given index from completing.
+func describeBarrierWait(h group.Hold, removed uint64) string {
 	left := func(d time.Duration) time.Duration { return d.Round(10 * time.Millisecond) }
 	switch {
 	case h.Former > 0:
-		return fmt.Sprintf("the read leases that former leaders granted to be over, in %v", left(h.Former))
+		return fmt.Sprintf("the read leases granted by previous leaders to expire, in %v", left(h.Former))
 	case h.Server != "" && h.Index < removed:
-		return fmt.Sprintf("%s to see the removal at index %d, or its read lease to be over, in %v", h.Server, removed, left(h.Left))
+		return fmt.Sprintf("%s to see the removal at index %d, or its read lease to expire, in %v", h.Server, removed, left(h.Left))
 	}
-	return fmt.Sprintf("everybody to have seen the removal at index %d", removed)
+	return fmt.Sprintf("all servers to see the removal at index %d", removed)
 }
 
-// waitsFor says what the removal of a placement waits for.
-func (t *tenured) waitsFor(e placement.Entry, owner *placement.Member) string {
+// removalWaitsFor describes what the removal of a placement is waiting for.
+func (t *leaderHandle) removalWaitsFor(e placement.Entry, owner *placement.Member) string {
 	switch {
 	case owner == nil:
-		return seenBy(t.driver.Tenure().Hold(t.group.View()), e.Removed)
+		return describeBarrierWait(t.driver.Tenure().Hold(t.group.View()), e.Removed)
 	case t.driver.Attached(e.Owner):
 		return fmt.Sprintf("%s to stop it and to release it", owner.ID)
 	}
-	return fmt.Sprintf("%s, which does not answer: its lease ends in %v at the latest", owner.ID, t.driver.LeaseLeft(e.Owner).Round(100*time.Millisecond))
+	return fmt.Sprintf("%s, which does not respond: its lease expires in at most %v", owner.ID, t.driver.LeaseLeft(e.Owner).Round(100*time.Millisecond))
 }

@@ -10,7 +10,7 @@ import (
 // what lookupclient has in flight. Further reports are dropped, and the member sends them again.
 const reportsWaitingMax = 16 * heldMax
 
-// memberReport is one message of a member about its activations, with a command for each.
+// memberReport is one message from a member about its activations, with a command for each.
 type memberReport struct {
 	held     []*apiv1.Held
 	commands [][]byte
@@ -41,7 +41,8 @@ func (q *reportQueue) add(r memberReport) (startWorker bool) {
 	return true
 }
 
-// take removes the oldest reports that fit into one proposal. If there is none, the worker must stop.
+// take removes the oldest reports that fit into one proposal. If there is none, the worker must
+// stop.
 func (q *reportQueue) take() (reports []memberReport) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

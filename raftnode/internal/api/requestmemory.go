@@ -13,7 +13,8 @@ import (
 
 const (
 	// requestMemoryMax is the byte budget for a server's requests in flight. Half of it, which one
-	// client can get, holds a thousand full batches of short keys: more than may wait for admission.
+	// client can get, holds a thousand full batches of short keys: more than may wait for
+	// admission.
 	requestMemoryMax = 256 << 20
 	// smallRequestMax is the cost up to which a request bypasses the budget. Every keepalive, lock
 	// operation and call for a single identity costs less.

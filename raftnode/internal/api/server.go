@@ -13,22 +13,23 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Limits of requests.
+// Request limits.
 const (
-	// BatchMax is the number of identities in one batch.
+	// BatchMax is the maximum number of identities in one batch.
 	BatchMax = 1000
-	// budgetDefault is how long a call may take when its caller gives no deadline, besides the time that it asks to wait, and budgetMax
-	// at most.
+	// budgetDefault is the timeout of a call without a deadline, not counting the request's wait
+	// time. budgetMax caps the timeout of every call.
 	budgetDefault = 10 * time.Second
 	budgetMax     = 60 * time.Second
-	// answerMargin is what is left of the caller's deadline for the answer, which says why, to arrive.
-	answerMargin = 50 * time.Millisecond
-	// budgetMargin is what is left when a server gives up that waited for a leader: it then finds out whether a majority is
-	// missing, and answers.
-	budgetMargin = quorumTimeout + 2*answerMargin
+	// responseMargin is reserved from the caller's deadline, so that an error with a reason arrives
+	// before the caller times out.
+	responseMargin = 50 * time.Millisecond
+	// budgetMargin is reserved by a server that may wait for a leader. It leaves time to check for
+	// a quorum and to respond.
+	budgetMargin = quorumTimeout + 2*responseMargin
 )
 
-// Server serves the API of one server.
+// Server implements the API services of one server.
 type Server struct {
 	apiv1.UnimplementedPlacementsServer
 	apiv1.UnimplementedMembersServer
@@ -40,35 +41,35 @@ type Server struct {
 	apiv1.UnimplementedSnapshotsServer
 
 	backend   Backend
-	tracer    trace.Tracer // nil: nothing is traced
-	pins      pins
+	tracer    trace.Tracer // nil if tracing is off
+	pins      listPins
 	watching  *watching
-	exports   exports
+	exports   exportSlots
 	memory    requestMemory
 	admission *admissionControl
 
-	// stopping is closed when the server stops: sessions end, and so do the streams of events.
+	// stopping is closed when the server stops. That ends member streams and watches.
 	stopping chan struct{}
 	stopOnce sync.Once
 }
 
-// New returns the API of a server. The tracer makes the spans of what calls wait for; nil: none.
+// New returns the API server for b. t creates spans for the waits within a call, and may be nil.
 func New(b Backend, t trace.Tracer) *Server {
 	return &Server{
-		backend: b, tracer: t, watching: newWatching(), exports: make(exports, exportsMax),
+		backend: b, tracer: t, watching: newWatching(), exports: make(exportSlots, exportsMax),
 		admission: newAdmissionControl(), stopping: make(chan struct{}),
 	}
 }
 
-// Stop ends the sessions of members and the streams of those who watch, who go to another server, and lets go of the views of
-// lists.
+// Stop ends member streams and watches, whose clients then reconnect to another server, and drops
+// the pinned views of lists.
 func (s *Server) Stop() {
 	s.stopOnce.Do(func() { close(s.stopping) })
 	s.pins.close()
 }
 
-// Register adds the services to a gRPC server, which has the Codec and lets messages of
-// ReceiveBytesMax in.
+// Register adds the services to a gRPC server. That server must use [Codec] and accept messages of
+// [ReceiveBytesMax].
 func (s *Server) Register(to grpc.ServiceRegistrar) {
 	g := registrar{to, &s.memory}
 	apiv1.RegisterPlacementsServer(g, s)
@@ -81,7 +82,7 @@ func (s *Server) Register(to grpc.ServiceRegistrar) {
 	apiv1.RegisterSnapshotsServer(g, s)
 }
 
-// role is the server's part in the group.
+// role returns the server's role in the Raft group.
 func (s *Server) role() apiv1.Role_Name {
 	g := s.backend.Group()
 	if g == nil {
@@ -95,24 +96,24 @@ func (s *Server) role() apiv1.Role_Name {
 			return apiv1.Role_FOLLOWER
 		}
 	}
-	return apiv1.Role_NONVOTER // also one that has not heard yet who takes part
+	return apiv1.Role_NONVOTER // also if the server has not received the configuration yet
 }
 
-// proof is what an answer says of itself.
-func (s *Server) proof(ctx context.Context, v *snapshot.View) *apiv1.Read {
+// readInfo returns the Read field of a response that was served from v at level LEADER.
+func (s *Server) readInfo(ctx context.Context, v *snapshot.View) *apiv1.Read {
 	return &apiv1.Read{
 		ServedBy: s.backend.Self().Name, Role: s.role(), Level: apiv1.Level_LEADER, Term: v.Term, Index: v.Index, ForwardedBy: forwardedBy(ctx),
 	}
 }
 
-// group returns the group, or the error for a server that has none.
+// group returns the Raft group, or NO_LEADER if it has not started.
 func (s *Server) group() (*group.Group, error) {
 	g := s.backend.Group()
 	if g == nil && s.backend.Cluster() != "" {
-		return nil, fail(apiv1.ReasonNoLeader, nil, "the server does not take part in its cluster yet: it opens its state or, when it was restored, waits for the former cluster's leases to be over")
+		return nil, fail(apiv1.ReasonNoLeader, nil, "the server has not started Raft yet: it is loading its state, or was restored and is waiting for the previous cluster's leases to expire")
 	}
 	if g == nil {
-		return nil, fail(apiv1.ReasonNoLeader, nil, "the server does not belong to a cluster yet: it looks for the others")
+		return nil, fail(apiv1.ReasonNoLeader, nil, "the server does not belong to a cluster yet: it is looking for its peers")
 	}
 	return g, nil
 }

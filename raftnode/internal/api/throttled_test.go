@@ -15,8 +15,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// A retry that is held back is told to who wants it of that identity, or of the member on which it crashed last, and to nobody
-// else; its block is of no member.
+// A retry that is held back is told to who wants it of that identity, or of the member on which it
+// crashed last, and to nobody else; its block is of no member.
 func TestWatcher_RetryThrottled_IsToldToWhoWantsIt(t *testing.T) {
 	id := placement.Identity{Kind: "cart", Key: "eu/1"}
 	block := &fsm.BlockChange{Crashes: 4, Block: snapshot.Block{
@@ -49,7 +49,7 @@ func TestWatcher_RetryThrottled_IsToldToWhoWantsIt(t *testing.T) {
 		}
 		w := &watcher{server: New(nil, nil), filter: filter, ring: &events.Ring{}}
 		for i, e := range []*events.Event{e, &throttled} {
-			if err := w.tell(events.Reading(i), e); err != nil {
+			if err := w.emit(events.Reading(i), e); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -72,7 +72,8 @@ func TestWatcher_RetryThrottled_IsToldToWhoWantsIt(t *testing.T) {
 	}
 }
 
-// In a snapshot the entries of the block list that crash loops made stand for what is held back, and no other entry does.
+// In a snapshot the entries of the block list that crash loops made stand for what is held back,
+// and no other entry does.
 func TestStateScan_BlocksOfCrashLoops_StandForWhatIsHeldBack(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
 	put := func(by string, s snapshot.Subject) {

@@ -13,13 +13,13 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// The attributes of spans that only servers make.
+// Span attributes that only servers set.
 const (
-	spanTo   = attribute.Key("berth.to")         // the server that a call is passed on to
-	spanMiss = attribute.Key("berth.lease_miss") // why a look-up was not answered under a read lease
+	spanTo   = attribute.Key("berth.to")         // the server that a call is forwarded to
+	spanMiss = attribute.Key("berth.lease_miss") // why a lookup was not served under a read lease
 )
 
-// Describe is the interceptor that says on the span of a call what was asked and what was answered.
+// Describe is an interceptor that adds request and response attributes to the span of a call.
 func Describe(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	span := trace.SpanFromContext(ctx)
 	if !span.IsRecording() {
@@ -42,16 +42,17 @@ func reasonAttribute(err error) attribute.KeyValue {
 	return apiv1.SpanReason.String(status.Code(err).String())
 }
 
-// span begins a span below that of the context; nil when nobody traces, or records that one. end takes what it returned.
-func (s *Server) span(ctx context.Context, name string) (context.Context, trace.Span) {
+// startSpan starts a child of the context's span. It returns a nil span if tracing is off or the
+// parent is not recording. The caller must pass the result to endSpan.
+func (s *Server) startSpan(ctx context.Context, name string) (context.Context, trace.Span) {
 	if s.tracer == nil || !trace.SpanFromContext(ctx).IsRecording() {
 		return ctx, nil
 	}
 	return s.tracer.Start(ctx, name)
 }
 
-// end ends a span that may be nil, with an error that may be nil.
-func end(span trace.Span, err error, attributes ...attribute.KeyValue) {
+// endSpan ends a span and records err. Both may be nil.
+func endSpan(span trace.Span, err error, attributes ...attribute.KeyValue) {
 	if span == nil {
 		return
 	}
@@ -62,20 +63,21 @@ func end(span trace.Span, err error, attributes ...attribute.KeyValue) {
 	span.End()
 }
 
-// readView returns a view that has everything that was acknowledged before the call.
+// readView returns a view that includes every write acknowledged before the call.
 func (s *Server) readView(ctx context.Context) (*snapshot.View, error) {
-	ctx, span := s.span(ctx, "read index")
+	ctx, span := s.startSpan(ctx, "read index")
 	v, err := s.backend.ReadView(ctx)
 	if err != nil {
-		end(span, err)
+		endSpan(span, err)
 		return nil, err
 	}
-	end(span, nil, apiv1.SpanIndex.Int64(int64(v.Index)))
+	endSpan(span, nil, apiv1.SpanIndex.Int64(int64(v.Index)))
 	return v, nil
 }
 
-// missed counts a look-up that is not answered under a read lease, and says why on its span.
-func (s *Server) missed(ctx context.Context, p Path, why string) {
+// recordLeaseMiss counts a lookup that cannot be served under a read lease, and adds the cause to
+// its span.
+func (s *Server) recordLeaseMiss(ctx context.Context, p Path, why string) {
 	s.backend.Looked(p)
 	if s.tracer != nil {
 		trace.SpanFromContext(ctx).SetAttributes(spanMiss.String(why))

@@ -15,44 +15,47 @@ import (
 )
 
 const (
-	// watchersMax is how many watch one server at most. Not more: one that does not read takes up to 200 KiB, what gRPC has
-	// under way and a message that waits. Not fewer: every process of a large site may want to watch.
+	// watchersMax limits the watchers of one server. A stalled watcher holds up to 200 KiB: gRPC's
+	// send buffer and one pending message. A lower limit would not let every process of a large
+	// site watch.
 	watchersMax = 2048
-	// markEvery is how long a mark is put off while the log moves, and markIdle while it does not.
-	markEvery = time.Second
-	markIdle  = 5 * time.Second
-	// aloneMax is how long a server that knows no leader lets its watchers wait: an election takes a second.
-	aloneMax = 5 * time.Second
+	// markInterval is the longest time between marks while the log advances, and idleMarkInterval
+	// while it does not.
+	markInterval     = time.Second
+	idleMarkInterval = 5 * time.Second
+	// leaderlessTimeout is how long a server without a known leader keeps its watchers. An election
+	// takes about a second.
+	leaderlessTimeout = 5 * time.Second
 )
 
-// watching is what all watchers of a server share.
+// watching is the state that all watchers of a server share.
 type watching struct {
 	count   atomic.Int64
 	sent    atomic.Uint64
 	resets  atomic.Uint64
 	views   watchViews
-	wires   wires
-	endings endings
+	encoded encodedEventCache
+	ended   endedMemberCache
 }
 
 func newWatching() *watching { return &watching{} }
 
-// Watching is what a server counts of its watchers.
+// Watching holds a server's watch statistics.
 type Watching struct {
-	// Watchers watch now.
+	// Watchers is the number of open watches.
 	Watchers int64
-	// Sent is the number of events that were sent to all of them, and Resets how often one was given a snapshot since it had
-	// lost events.
+	// Sent counts the events sent to all watchers. Resets counts the snapshots sent to watchers
+	// that had lost events.
 	Sent, Resets uint64
 }
 
-// Watching counts the watchers.
+// Watching returns the server's watch statistics.
 func (s *Server) Watching() Watching {
 	w := s.watching
 	return Watching{w.count.Load(), w.sent.Load(), w.resets.Load()}
 }
 
-// Watch streams what happens.
+// Watch streams the events that match a request, in log order.
 func (s *Server) Watch(req *apiv1.WatchRequest, stream grpc.ServerStreamingServer[apiv1.WatchResponse]) error {
 	filter, err := watchFilterOf(req)
 	if err != nil {
@@ -60,7 +63,7 @@ func (s *Server) Watch(req *apiv1.WatchRequest, stream grpc.ServerStreamingServe
 	}
 	if s.watching.count.Add(1) > watchersMax {
 		s.watching.count.Add(-1)
-		return fail(apiv1.ReasonOverloaded, nil, "%d watch this server, and more cannot", watchersMax)
+		return fail(apiv1.ReasonOverloaded, nil, "cannot start a watch: this server already has the maximum of %d watchers", watchersMax)
 	}
 	defer s.watching.count.Add(-1)
 	g, err := s.group()
@@ -68,61 +71,63 @@ func (s *Server) Watch(req *apiv1.WatchRequest, stream grpc.ServerStreamingServe
 		return err
 	}
 	w := &watcher{server: s, stream: stream, filter: filter, group: g, ring: g.Events()}
-	if err := w.begin(stream.Context(), req); err != nil {
+	if err := w.start(stream.Context(), req); err != nil {
 		return asStatus(err)
 	}
 	return asStatus(w.run(stream.Context()))
 }
 
-// begin finds where the stream begins, and sends what comes before the first event.
-func (w *watcher) begin(ctx context.Context, req *apiv1.WatchRequest) error {
+// start determines the stream's start position, and sends the initial mark or snapshot.
+func (w *watcher) start(ctx context.Context, req *apiv1.WatchRequest) error {
 	if req.Since == nil {
-		v, err := w.server.view(ctx)
+		v, err := w.server.boundedReadView(ctx)
 		if err != nil {
 			return err
 		}
 		if req.Snapshot {
 			return w.reset(ctx, apiv1.WatchReset_BEGIN)
 		}
-		return w.from(ctx, v.Index, true)
+		return w.resumeAfter(ctx, v.Index, true)
 	}
 	if leader, _ := w.group.Leader(); leader == "" {
-		return alone() // a mark would say that nothing has happened
+		return leaderlessError() // a mark would wrongly imply that nothing has happened
 	}
 	if w.group.View().Index < *req.Since {
-		// Only a state that has everything says which indexes there are, and of which generation.
-		if _, err := w.server.view(ctx); err != nil {
+		// Only an up-to-date view shows which indexes exist, and in which generation.
+		if _, err := w.server.boundedReadView(ctx); err != nil {
 			return err
 		}
 	}
-	// The generation comes first: an index of another one is not waited for.
+	// Check the generation first, to avoid waiting for an index of another generation.
 	if own := w.generation(); req.Generation != nil && *req.Generation != own {
 		if req.Snapshot {
 			return w.reset(ctx, apiv1.WatchReset_RESTORED)
 		}
 		data := map[string]string{"generation": fmt.Sprint(own)}
-		return fail(apiv1.ReasonIndexCompacted, data, "index %d is of recovery generation %d, and the cluster is in %d: it was restored", *req.Since, *req.Generation, own)
+		return fail(apiv1.ReasonIndexCompacted, data, "index %d belongs to recovery generation %d, but the cluster was restored and is in generation %d", *req.Since, *req.Generation, own)
 	}
-	if err := w.reach(ctx, *req.Since); err != nil {
+	if err := w.awaitIndex(ctx, *req.Since); err != nil {
 		return err
 	}
-	return w.from(ctx, *req.Since, req.Snapshot)
+	return w.resumeAfter(ctx, *req.Since, req.Snapshot)
 }
 
-// reach waits a moment until this server has an index: another one may be a little further than the one that leads. An index
-// that no server has breaks a rule.
-func (w *watcher) reach(ctx context.Context, index uint64) error {
-	soon, end := context.WithTimeout(ctx, markEvery)
+// awaitIndex waits briefly for this server to reach index, because the client may have seen it on a
+// server that is slightly ahead of the leader. It returns INVALID_ARGUMENT if the index does not
+// arrive.
+func (w *watcher) awaitIndex(ctx context.Context, index uint64) error {
+	soon, end := context.WithTimeout(ctx, markInterval)
 	defer end()
 	_, err := w.group.AwaitIndex(soon, index)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return invalid("index %d is not there yet: the newest is %d", index, w.group.View().Index)
+		return invalid("index %d does not exist yet: the newest is %d", index, w.group.View().Index)
 	}
 	return err
 }
 
-// from goes on behind an index, with a snapshot if it must.
-func (w *watcher) from(ctx context.Context, index uint64, snapshot bool) error {
+// resumeAfter starts the stream after index. If those events are no longer retained, it sends a
+// snapshot if the request allows one, and otherwise returns INDEX_COMPACTED.
+func (w *watcher) resumeAfter(ctx context.Context, index uint64, snapshot bool) error {
 	at, ok := w.ring.After(index)
 	if ok {
 		w.at, w.index = at, index
@@ -133,20 +138,20 @@ func (w *watcher) from(ctx context.Context, index uint64, snapshot bool) error {
 	}
 	after, last := w.ring.Span()
 	data := map[string]string{"oldest": fmt.Sprint(after), "index": fmt.Sprint(last), "server": w.server.backend.Self().Name}
-	return fail(apiv1.ReasonIndexCompacted, data, "what follows index %d is no longer known to this server: it remembers what follows index %d", index, after)
+	return fail(apiv1.ReasonIndexCompacted, data, "the events after index %d are no longer retained: this server has only those after index %d", index, after)
 }
 
 func (w *watcher) generation() uint32 { return uint32(w.group.View().Cluster.Generation) }
 
-// alone is the error for a server that has lost the others.
-func alone() error {
-	return fail(apiv1.ReasonNoLeader, nil, "this server knows no leader: it may not hear what happens")
+// leaderlessError returns the error for a server that has lost contact with the leader.
+func leaderlessError() error {
+	return fail(apiv1.ReasonNoLeader, nil, "this server has no known leader and may be missing events")
 }
 
-// stopped is the error for a server that stops.
-func stopped() error { return outcomeError(group.ErrClosed) }
+// stoppingError returns the error for a server that is stopping.
+func stoppingError() error { return outcomeError(group.ErrClosed) }
 
-// markMessage is a mark of a server that has a view by now.
+// markMessage returns a mark at index from a server whose newest view is v.
 func markMessage(v *snapshot.View, index uint64, server string) *apiv1.WatchMark {
 	return &apiv1.WatchMark{Index: index, Generation: uint32(v.Cluster.Generation), Time: timeMessage(v.Time), ServedBy: server, Newest: v.Index}
 }

@@ -34,17 +34,17 @@ func TestWatch_TooMany_AreRefused(t *testing.T) {
 
 // Events are sent as the message says that has them, and each is encoded once for all.
 func TestWires_AreTheMessage(t *testing.T) {
-	w, ring := &wires{}, &events.Ring{}
+	w, ring := &encodedEventCache{}, &events.Ring{}
 	e := &events.Event{
 		Index: 7, Time: 1e12, Type: events.Placed, Now: placement.Settled, Identity: placement.Identity{Kind: "cart", Key: "1"}, Member: "m", Incarnation: 3, Epoch: 9,
 		Reason: placement.ReasonRendezvous,
 	}
 	first, second := watchTypesOf(e)
-	x := w.of(ring, 5, e, [2]apiv1.Event_Type{first, second})
-	if w.of(ring, 5, e, [2]apiv1.Event_Type{first, second}) != x {
+	x := w.get(ring, 5, e, [2]apiv1.Event_Type{first, second})
+	if w.get(ring, 5, e, [2]apiv1.Event_Type{first, second}) != x {
 		t.Error("it is encoded twice")
 	}
-	if w.of(&events.Ring{}, 5, e, [2]apiv1.Event_Type{first, second}) == x || w.of(ring, 5+wiresMax, e, [2]apiv1.Event_Type{first, second}) == x {
+	if w.get(&events.Ring{}, 5, e, [2]apiv1.Event_Type{first, second}) == x || w.get(ring, 5+encodedEventsMax, e, [2]apiv1.Event_Type{first, second}) == x {
 		t.Error("another event is taken for it")
 	}
 	mark := &apiv1.WatchMark{Index: 8, Generation: 1, ServedBy: "s1"}
@@ -111,7 +111,8 @@ func TestWatchFilter_Wants(t *testing.T) {
 	}
 }
 
-// What ended with its owner in the log entry that gave it another is told before that, to who wants it.
+// What ended with its owner in the log entry that gave it another is told before that, to who wants
+// it.
 func TestWatcher_PlacedAgainAsItsOwnerEnds_EndIsToldFirst(t *testing.T) {
 	id := placement.Identity{Kind: "cart", Key: "1"}
 	e := &events.Event{
@@ -133,7 +134,7 @@ func TestWatcher_PlacedAgainAsItsOwnerEnds_EndIsToldFirst(t *testing.T) {
 			t.Fatal(err)
 		}
 		w := &watcher{server: New(nil, nil), filter: filter, ring: &events.Ring{}}
-		if err := w.tell(1, e); err != nil {
+		if err := w.emit(1, e); err != nil {
 			t.Fatal(err)
 		}
 		b, err := Codec().Marshal(encoded(appendPartial(w.out)))

@@ -20,7 +20,8 @@ type endedMembers struct {
 	ends []events.Event
 }
 
-// endTogether has so many members end at once, each of which owned so many identities, beside another one that lives and owns others.
+// endTogether has so many members end at once, each of which owned so many identities, beside
+// another one that lives and owns others.
 func endTogether(t *testing.T, members, each, others int) endedMembers {
 	t.Helper()
 	m, index := fsm.New(snapshot.Empty()), uint64(0)
@@ -90,7 +91,8 @@ func (x *endedMembers) watch(t *testing.T, s *Server, told func()) map[placement
 	return all
 }
 
-// Many watch, and the members of a rack end together. What they owned is looked for once, and not for each and by each.
+// Many watch, and the members of a rack end together. What they owned is looked for once, and not
+// for each and by each.
 func TestWatcher_MembersEnd_ManyWatch_StateIsLookedThroughOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -117,16 +119,17 @@ func TestWatcher_MembersEnd_ManyWatch_StateIsLookedThroughOnce(t *testing.T) {
 	}
 }
 
-// Who is told slowly is told of all the same, each once, also when others have taken the room, or there was too much to keep.
+// Who is told slowly is told of all the same, each once, also when others have taken the room, or
+// there was too much to keep.
 func TestWatcher_MembersEnd_EachPlacementIsToldOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	for _, n := range [][2]int{{1, 3*watchSend + 1}, {3, 2 * watchSend}, {2, endingsMax/2 + 1}} {
+	for _, n := range [][2]int{{1, 3*messageItemsMax + 1}, {3, 2 * messageItemsMax}, {2, endedPlacementsMax/2 + 1}} {
 		x, s, count := endTogether(t, n[0], n[1], 100), &Server{watching: newWatching()}, 0
 		told := x.watch(t, s, func() {
-			if count++; count%watchSend == 0 {
-				s.watching.endings.list = nil
+			if count++; count%messageItemsMax == 0 {
+				s.watching.ended.list = nil
 			}
 		})
 		if len(told) != n[0]*n[1] || count != len(told) {
@@ -140,41 +143,42 @@ func TestWatcher_MembersEnd_EachPlacementIsToldOnce(t *testing.T) {
 	}
 }
 
-// Whoever knows by the end of a member what has ended is told of a rack that fails, however much its members owned: it is not looked for.
+// Whoever knows by the end of a member what has ended is told of a rack that fails, however much
+// its members owned: it is not looked for.
 func TestWatcher_RackFails_EndsByMember_AreAllTold(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	const members = events.ViewsMax + 1
-	x, s := endTogether(t, members, endingsMax/members+1, 0), &Server{watching: newWatching()}
+	x, s := endTogether(t, members, endedPlacementsMax/members+1, 0), &Server{watching: newWatching()}
 	filter, err := watchFilterOf(&apiv1.WatchRequest{EndsByMember: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	w := &watcher{server: s, ring: x.ring, filter: filter}
 	for i := range x.ends {
-		if err := w.tell(x.at+events.Reading(i), &x.ends[i]); err != nil {
+		if err := w.emit(x.at+events.Reading(i), &x.ends[i]); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if w.lost || w.count != members || len(s.watching.endings.list) != 0 {
-		t.Errorf("of %d members that ended %d events are told; lost: %t; what %d log entries ended was looked for", members, w.count, w.lost, len(s.watching.endings.list))
+	if w.lost || w.count != members || len(s.watching.ended.list) != 0 {
+		t.Errorf("of %d members that ended %d events are told; lost: %t; what %d log entries ended was looked for", members, w.count, w.lost, len(s.watching.ended.list))
 	}
 }
 
 // What was found is kept for others while somebody is told of it, and not until other members end.
 func TestEndings_NobodyAsksForAWhile_NothingIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var all endings
+		var all endedMemberCache
 		x := endTogether(t, 1, 1, 0)
-		found := all.of(x.ring, x.at, x.ends[0].Index)
+		found := all.get(x.ring, x.at, x.ends[0].Index)
 		for range 3 {
-			time.Sleep(endingKept - time.Second)
-			if all.of(x.ring, x.at, x.ends[0].Index) != found {
+			time.Sleep(endedCacheTTL - time.Second)
+			if all.get(x.ring, x.at, x.ends[0].Index) != found {
 				t.Fatal("it is looked for again while somebody is told of it")
 			}
 		}
-		time.Sleep(endingKept)
+		time.Sleep(endedCacheTTL)
 		synctest.Wait()
 		if len(all.list) != 0 {
 			t.Errorf("%d entries are kept", len(all.list))
@@ -182,27 +186,27 @@ func TestEndings_NobodyAsksForAWhile_NothingIsKept(t *testing.T) {
 	})
 }
 
-// What is kept is bounded, and what one who watches is told of makes no room for what another one is told of: the state would be looked through for each
-// message.
+// What is kept is bounded, and what one who watches is told of makes no room for what another one
+// is told of: the state would be looked through for each message.
 func TestEndings_MembersEndOneAfterTheOther_EachIsLookedForOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	var all endings
+	var all endedMemberCache
 	var ends []endedMembers
-	var found []*ending
+	var found []*endedEntry
 	for range events.ViewsMax {
 		x := endTogether(t, 1, 1, 0)
-		ends, found = append(ends, x), append(found, all.of(x.ring, x.at, x.ends[0].Index))
-		found[len(found)-1].sum = endingsMax // as if it had owned so many
+		ends, found = append(ends, x), append(found, all.get(x.ring, x.at, x.ends[0].Index))
+		found[len(found)-1].placements = endedPlacementsMax // as if it had owned so many
 	}
 	for i, x := range ends {
-		if all.of(x.ring, x.at, x.ends[0].Index) != found[i] {
+		if all.get(x.ring, x.at, x.ends[0].Index) != found[i] {
 			t.Errorf("what member %d had is looked for again", i)
 		}
 	}
 	x := endTogether(t, 1, 1, 0)
-	if all.of(x.ring, x.at, x.ends[0].Index); len(all.list) != events.ViewsMax {
+	if all.get(x.ring, x.at, x.ends[0].Index); len(all.list) != events.ViewsMax {
 		t.Errorf("%d entries are kept", len(all.list))
 	}
 }
@@ -226,7 +230,7 @@ func TestWatcher_EndsByMember_FilterLeavesMembersOut_PlacementsAreTold(t *testin
 		}
 		w := &watcher{server: &Server{watching: newWatching()}, ring: e.ring, filter: filter}
 		for i := range e.ends {
-			if err := w.tell(e.at+events.Reading(i), &e.ends[i]); err != nil {
+			if err := w.emit(e.at+events.Reading(i), &e.ends[i]); err != nil {
 				t.Fatal(err)
 			}
 		}

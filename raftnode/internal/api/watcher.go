@@ -13,43 +13,44 @@ import (
 )
 
 const (
-	// watchRead is how many events are read at once, and watchSend how many are sent in one message, or how many records.
-	watchRead = 64
-	watchSend = 256
-	// watchBytes is when a message goes that has fewer.
-	watchBytes = 64 << 10
+	// readBatchMax is how many events are read from the ring at a time. messageItemsMax is how many
+	// events or records one message holds.
+	readBatchMax    = 64
+	messageItemsMax = 256
+	// messageBytesTarget is the size at which a message is sent even if it has fewer items.
+	messageBytesTarget = 64 << 10
 )
 
-// watched is what a watcher asks of its server's group.Group.
-type watched interface {
+// stateSource is what a watcher needs from its server's Raft group.
+type stateSource interface {
 	View() *snapshot.View
 	AwaitIndex(ctx context.Context, index uint64) (*snapshot.View, error)
 	Leader() (server string, term uint64)
 }
 
-// watcher is one stream of events. It belongs to the goroutine of its call, which sends and waits for the reader; meanwhile it
-// holds nothing but a place in the ring, and the message that is being sent.
+// watcher is one event stream. Only the goroutine of its call uses it. While that goroutine waits
+// for a slow client, it retains only a ring position and the message being sent.
 type watcher struct {
 	server *Server
 	stream grpc.ServerStreamingServer[apiv1.WatchResponse]
 	filter *watchFilter
-	group  watched
+	group  stateSource
 	ring   *events.Ring
 
-	at     events.Reading
-	index  uint64    // everything up to here was sent, but for what is in out
-	marked uint64    // what the last mark said
-	told   time.Time // of the last mark
-	out    []byte    // events that are not sent yet
-	count  int       // of them
-	lost   bool      // what comes next cannot be told any more
+	at       events.Reading
+	index    uint64    // all events up to this index were sent or are in out
+	marked   uint64    // index of the last mark
+	markedAt time.Time // time of the last mark; zero after a partial message
+	out      []byte    // encoded events that were not sent yet
+	count    int       // number of events in out
+	lost     bool      // the next events are no longer available
 }
 
-// run sends what happens, until ctx ends, the server stops, or nobody knows what happens.
+// run sends events until ctx ends, the server stops, or no leader is known for leaderlessTimeout.
 func (w *watcher) run(ctx context.Context) error {
-	buf := make([]events.Event, watchRead)
-	var without time.Time // since when no leader was known whenever this looked; zero when one was
-	timer := time.NewTimer(markEvery)
+	buf := make([]events.Event, readBatchMax)
+	var leaderlessSince time.Time // zero if a leader was known at the last check
+	timer := time.NewTimer(markInterval)
 	defer timer.Stop()
 	for {
 		changed := w.ring.Changed()
@@ -58,7 +59,7 @@ func (w *watcher) run(ctx context.Context) error {
 			return err
 		}
 		if n == 0 {
-			timer.Reset(w.patience())
+			timer.Reset(w.pollTimeout())
 			select {
 			case <-changed:
 			case <-timer.C:
@@ -67,38 +68,39 @@ func (w *watcher) run(ctx context.Context) error {
 			}
 		}
 		if leader, _ := w.group.Leader(); leader != "" {
-			without = time.Time{}
-		} else if without.IsZero() {
-			without = time.Now()
-		} else if time.Since(without) >= aloneMax {
-			return alone()
+			leaderlessSince = time.Time{}
+		} else if leaderlessSince.IsZero() {
+			leaderlessSince = time.Now()
+		} else if time.Since(leaderlessSince) >= leaderlessTimeout {
+			return leaderlessError()
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-w.server.stopping:
-			return stopped()
+			return stoppingError()
 		default:
 		}
 	}
 }
 
-// patience is how long to wait for events: until the next mark may be due.
-func (w *watcher) patience() time.Duration {
+// pollTimeout returns how long to wait for events before the next mark may be due.
+func (w *watcher) pollTimeout() time.Duration {
 	if w.index > w.marked {
-		return markEvery - time.Since(w.told)
+		return markInterval - time.Since(w.markedAt)
 	}
-	return markEvery
+	return markInterval
 }
 
-// step reads some events and sends what is wanted of them, and perhaps a mark.
+// step reads a batch of events, sends those that match, and sends a mark if one is due. It returns
+// the number of events read.
 func (w *watcher) step(ctx context.Context, buf []events.Event) (n int, err error) {
 	n, through, ok := w.ring.Read(w.at, buf)
 	if !ok {
 		return 0, w.reset(ctx, apiv1.WatchReset_BEHIND)
 	}
 	for i := range n {
-		if err := w.tell(w.at+events.Reading(i), &buf[i]); err != nil {
+		if err := w.emit(w.at+events.Reading(i), &buf[i]); err != nil {
 			return 0, err
 		}
 		if w.lost {
@@ -107,19 +109,19 @@ func (w *watcher) step(ctx context.Context, buf []events.Event) (n int, err erro
 	}
 	w.at += events.Reading(n)
 	if n > 0 && through < buf[n-1].Index {
-		return n, w.flush() // the rest of that index follows
+		return n, w.flush() // more events of this index follow
 	}
 	w.index = through
-	if age := time.Since(w.told); w.count > 0 || w.partial() || w.index > w.marked && age >= markEvery || age >= markIdle {
+	if age := time.Since(w.markedAt); w.count > 0 || w.partial() || w.index > w.marked && age >= markInterval || age >= idleMarkInterval {
 		return n, w.mark()
 	}
 	return n, nil
 }
 
-// tell makes of one event what a watcher gets of it.
-func (w *watcher) tell(at events.Reading, e *events.Event) error {
+// emit adds the matching API events for one ring event to the outgoing message.
+func (w *watcher) emit(at events.Reading, e *events.Event) error {
 	if e.Type == events.RemovalsCompleted {
-		return w.tellCompleted(e)
+		return w.emitCompleted(e)
 	}
 	if e.Cut != nil && w.filter.wants(apiv1.Event_REMOVED, e.Cut.Identity, e.Cut.Member) {
 		if err := w.add(appendEvent(nil, watchMessage(e.Cut, apiv1.Event_REMOVED))); err != nil {
@@ -132,7 +134,7 @@ func (w *watcher) tell(at events.Reading, e *events.Event) error {
 		if t == apiv1.Event_UNSPECIFIED || !w.filter.wants(t, id, member) {
 			continue
 		}
-		x := w.server.watching.wires.of(w.ring, at, e, [2]apiv1.Event_Type{first, second})
+		x := w.server.watching.encoded.get(w.ring, at, e, [2]apiv1.Event_Type{first, second})
 		if err := w.add(x.parts[i]); err != nil {
 			return err
 		}
@@ -149,20 +151,20 @@ func (w *watcher) tell(at events.Reading, e *events.Event) error {
 	return nil
 }
 
-// eachEnded calls f with the end of each placement that a member owned when it ended. They are found part by part, so that a reader who is slow
-// keeps none of the rest.
+// eachEnded calls f with a Removed event for each placement that a member owned when it ended. It
+// fetches them page by page, so that a slow client retains only one page.
 func (w *watcher) eachEnded(at events.Reading, end *events.Event, f func(*events.Event) error) error {
 	if end.Detail.Owned == 0 || w.filter.member != "" && end.Member != w.filter.member || !w.filter.wantsAny(apiv1.Event_UNSETTLED, apiv1.Event_REMOVED) {
 		return nil
 	}
 	if t, _ := watchTypesOf(end); w.filter.endsByMember && w.filter.wants(t, end.Identity, end.Member) {
-		return nil // that is told
+		return nil // the member's own event stands for its placements
 	}
 	var found []*events.Event
-	for next, whole, ok := snapshot.Cursor(0), false, false; !whole; {
+	for next, complete, ok := snapshot.Cursor(0), false, false; !complete; {
 		found = found[:0]
-		next, whole, ok = w.server.watching.endings.scan(w.ring, at, end, next, func(id placement.Identity, e placement.Entry) bool {
-			if len(found) == watchSend {
+		next, complete, ok = w.server.watching.ended.scan(w.ring, at, end, next, func(id placement.Identity, e placement.Entry) bool {
+			if len(found) == messageItemsMax {
 				return false
 			}
 			found = append(found, endOfPlacement(end, id, e))
@@ -181,8 +183,9 @@ func (w *watcher) eachEnded(at events.Reading, end *events.Event, f func(*events
 	return nil
 }
 
-// tellCompleted tells of what was unsettled that it is removed for everybody.
-func (w *watcher) tellCompleted(completed *events.Event) error {
+// emitCompleted emits a REMOVED event for each previously settled placement whose removal has now
+// completed on all servers.
+func (w *watcher) emitCompleted(completed *events.Event) error {
 	if !w.filter.types[apiv1.Event_REMOVED] {
 		return nil
 	}
@@ -191,13 +194,13 @@ func (w *watcher) tellCompleted(completed *events.Event) error {
 		w.lost = true
 		return nil
 	}
-	tell := func(e *events.Event) error {
+	emit := func(e *events.Event) error {
 		if e.Was != placement.Settled || !w.filter.wants(apiv1.Event_REMOVED, e.Identity, e.Member) {
 			return nil
 		}
 		return w.add(appendEvent(nil, completedMessage(e, completed)))
 	}
-	var buf [watchRead / 4]events.Event
+	var buf [readBatchMax / 4]events.Event
 	for {
 		n, _, ok := w.ring.Read(at, buf[:])
 		if !ok {
@@ -212,9 +215,9 @@ func (w *watcher) tellCompleted(completed *events.Event) error {
 			var err error
 			switch e.Type {
 			case events.Removed:
-				err = tell(e)
+				err = emit(e)
 			case events.MemberEnded:
-				err = w.eachEnded(at+events.Reading(i), e, tell)
+				err = w.eachEnded(at+events.Reading(i), e, emit)
 			}
 			if err != nil || w.lost {
 				return err
@@ -226,30 +229,31 @@ func (w *watcher) tellCompleted(completed *events.Event) error {
 	}
 }
 
-// add puts an event into the message that goes next, and sends that one when it is large enough.
+// add appends an event to the outgoing message, and sends the message if it is full.
 func (w *watcher) add(event []byte) error {
 	w.out, w.count = append(w.out, event...), w.count+1
-	if w.count < watchSend && len(w.out) < watchBytes {
+	if w.count < messageItemsMax && len(w.out) < messageBytesTarget {
 		return nil
 	}
 	return w.flush()
 }
 
-// flush sends events whose index goes on.
+// flush sends the pending events as a partial message: more events of their index may follow.
 func (w *watcher) flush() error {
 	if w.count == 0 {
 		return nil
 	}
-	w.told = time.Time{} // until a mark is sent, more is to come
+	w.markedAt = time.Time{} // a mark must follow
 	return w.send(appendPartial(w.out))
 }
 
-// partial says that events were sent whose index goes on.
-func (w *watcher) partial() bool { return w.told.IsZero() }
+// partial reports whether a partial message was sent since the last mark.
+func (w *watcher) partial() bool { return w.markedAt.IsZero() }
 
-// mark sends what is left of events, and says that everything up to their index was sent.
+// mark sends the pending events with a mark, which tells the client that it has all events up to
+// w.index.
 func (w *watcher) mark() error {
-	w.told, w.marked = time.Now(), w.index
+	w.markedAt, w.marked = time.Now(), w.index
 	return w.send(appendMessage(w.out, fieldMark, markMessage(w.group.View(), w.index, w.server.backend.Self().Name)))
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// watchTypes gives the API's type of those that are always the same.
+// watchTypes maps the event types that always have the same API type.
 var watchTypes = map[events.Type]apiv1.Event_Type{
 	events.Settled: apiv1.Event_SETTLED, events.Failed: apiv1.Event_FAILED, events.Stopping: apiv1.Event_STOPPING,
 	events.MemberJoined: apiv1.Event_MEMBER_JOINED, events.SessionOpened: apiv1.Event_SESSION_OPENED, events.SessionEnded: apiv1.Event_SESSION_ENDED,
@@ -18,14 +18,14 @@ var watchTypes = map[events.Type]apiv1.Event_Type{
 	events.BlockRemoved: apiv1.Event_BLOCK_REMOVED, events.RetryThrottled: apiv1.Event_RETRY_THROTTLED, events.LeaderChanged: apiv1.Event_LEADER_CHANGED,
 }
 
-// memberTypes gives the type of an event by the state that a member has then.
+// memberTypes maps a member's new state to the API type of its event.
 var memberTypes = map[placement.MemberState]apiv1.Event_Type{
 	placement.MemberLive: apiv1.Event_MEMBER_LIVE, placement.MemberDraining: apiv1.Event_MEMBER_DRAINING, placement.MemberBlocked: apiv1.Event_MEMBER_BLOCKED,
 	placement.MemberSuperseded: apiv1.Event_MEMBER_SUPERSEDED, placement.MemberLeft: apiv1.Event_MEMBER_LEFT, placement.MemberExpired: apiv1.Event_MEMBER_EXPIRED,
 	placement.MemberBarred: apiv1.Event_MEMBER_BLOCKED,
 }
 
-// watchTypesOf are the types of the events that a watcher gets of one: none, one, or two.
+// watchTypesOf returns the types of the API events, at most two, that a ring event produces.
 func watchTypesOf(e *events.Event) (first, second apiv1.Event_Type) {
 	switch e.Type {
 	case events.Placed:
@@ -47,7 +47,7 @@ func watchTypesOf(e *events.Event) (first, second apiv1.Event_Type) {
 	return watchTypes[e.Type], 0
 }
 
-// subject is the identity and the member that an event is about; empty for none.
+// subject returns the identity and the member that an event is about. Either may be empty.
 func subject(e *events.Event) (placement.Identity, placement.MemberID) {
 	if e.Type == events.BlockAdded || e.Type == events.BlockRemoved {
 		return e.Detail.Block.Identity, e.Detail.Block.Member
@@ -55,7 +55,7 @@ func subject(e *events.Event) (placement.Identity, placement.MemberID) {
 	return e.Identity, e.Member
 }
 
-// watchMessage is the event of a type that a watcher gets of one.
+// watchMessage converts a ring event to an API event of type t.
 func watchMessage(e *events.Event, t apiv1.Event_Type) *apiv1.Event {
 	out := &apiv1.Event{
 		Index: e.Index, Time: timeMessage(e.Time), Type: t, Kind: e.Identity.Kind, Key: e.Identity.Key,
@@ -94,14 +94,15 @@ func watchMessage(e *events.Event, t apiv1.Event_Type) *apiv1.Event {
 	return out
 }
 
-// endOfPlacement is the event of what a member owned when it ended.
+// endOfPlacement returns the Removed event for a placement whose owner ended.
 func endOfPlacement(end *events.Event, id placement.Identity, owned placement.Entry) *events.Event {
 	e := *end
 	e.Type, e.Identity, e.Epoch, e.Was, e.Detail = events.Removed, id, owned.Epoch, owned.Phase, nil
 	return &e
 }
 
-// completedMessage says that what was unsettled is removed for everybody.
+// completedMessage returns the REMOVED event that follows an UNSETTLED event once the removal is
+// visible on all servers.
 func completedMessage(unsettled, completed *events.Event) *apiv1.Event {
 	out := watchMessage(unsettled, apiv1.Event_REMOVED)
 	out.Index, out.Time, out.UnsettledIndex = completed.Index, timeMessage(completed.Time), unsettled.Index

@@ -7,25 +7,25 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// eventTypeMax is the largest number of an event's type.
+// eventTypeMax is the highest event type.
 const eventTypeMax = apiv1.Event_LEADER_CHANGED
 
-// watchFilter says which events are wanted.
+// watchFilter selects the events that a watcher receives.
 type watchFilter struct {
 	kind, prefix string
 	member       placement.MemberID
 	types        [eventTypeMax + 1]bool
-	endsByMember bool // the end of a member stands for those of what it owned
+	endsByMember bool // omit the removal events that a member's end implies
 }
 
-// watchFilterOf reads what a request wants.
+// watchFilterOf validates a request and returns its filter.
 func watchFilterOf(req *apiv1.WatchRequest) (*watchFilter, error) {
-	// Who asks for what nothing can be called would wait for ever.
+	// Reject invalid names: a filter that can never match would make the client wait forever.
 	if err := placement.ValidateKind(req.Kind); err != nil && req.Kind != "" {
 		return nil, invalid("%v", err)
 	}
 	if err := placement.ValidateText(req.Prefix, placement.KeyBytesMax); err != nil {
-		return nil, invalid("no key begins with the prefix: %v", err)
+		return nil, invalid("invalid prefix: %v", err)
 	}
 	if err := placement.MemberID(req.Member).Validate(); err != nil && req.Member != "" {
 		return nil, invalid("%v", err)
@@ -33,7 +33,7 @@ func watchFilterOf(req *apiv1.WatchRequest) (*watchFilter, error) {
 	f := &watchFilter{kind: req.Kind, prefix: req.Prefix, member: placement.MemberID(req.Member), endsByMember: req.EndsByMember}
 	for _, t := range req.Types {
 		if _, known := apiv1.Event_Type_name[int32(t)]; !known || t == apiv1.Event_UNSPECIFIED {
-			return nil, invalid("there is no event of type %d", t)
+			return nil, invalid("unknown event type %d", t)
 		}
 		f.types[t] = true
 	}
@@ -45,13 +45,14 @@ func watchFilterOf(req *apiv1.WatchRequest) (*watchFilter, error) {
 	return f, nil
 }
 
-// wants says whether an event of a type is wanted that is about an identity, a kind, or a member; empty for none.
+// wants reports whether an event of type t about id and member matches. id may hold only a kind,
+// and either may be empty.
 func (f *watchFilter) wants(t apiv1.Event_Type, id placement.Identity, member placement.MemberID) bool {
 	return f.types[t] && (f.kind == "" || id.Kind == f.kind) && (f.prefix == "" || strings.HasPrefix(id.Key, f.prefix)) &&
 		(f.member == "" || member == f.member)
 }
 
-// wantsAny says whether one of the types is wanted.
+// wantsAny reports whether the filter includes any of the types.
 func (f *watchFilter) wantsAny(types ...apiv1.Event_Type) bool {
 	for _, t := range types {
 		if f.types[t] {

@@ -12,10 +12,11 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// reset sends a snapshot of what is wanted, and goes on behind it. When the reader is so slow that the view is let go of, or
-// events behind it are lost, it begins again.
+// reset sends a snapshot of the matching records and positions the stream after it. It starts over
+// if the client is so slow that the view is dropped or the following events are lost.
 func (w *watcher) reset(ctx context.Context, why apiv1.WatchReset_Why) error {
-	// A watcher that starts over evicts no view. Otherwise slow readers could evict each other forever.
+	// A watcher that starts over evicts no view. Otherwise slow readers could evict each other
+	// forever.
 	for evict := true; ; evict = false {
 		w.out, w.count, w.lost = nil, 0, false
 		if why != apiv1.WatchReset_BEGIN {
@@ -25,21 +26,22 @@ func (w *watcher) reset(ctx context.Context, why apiv1.WatchReset_Why) error {
 		if err != nil {
 			return err
 		}
-		whole, err := w.sendState(p, why)
+		complete, err := w.sendState(p, why)
 		p.release()
 		if err != nil {
 			return err
 		}
 		var ok bool
-		if w.at, ok = w.ring.After(w.index); whole && ok {
+		if w.at, ok = w.ring.After(w.index); complete && ok {
 			return w.mark()
 		}
 		why = apiv1.WatchReset_BEHIND
 	}
 }
 
-// sendState sends the records of a pinned view, page by page. whole is false when the view was let go of.
-func (w *watcher) sendState(p *watchPin, why apiv1.WatchReset_Why) (whole bool, err error) {
+// sendState sends the records of a pinned view, page by page. complete is false if the view was
+// dropped.
+func (w *watcher) sendState(p *watchPin, why apiv1.WatchReset_Why) (complete bool, err error) {
 	s := &stateScan{filter: w.filter, classes: w.filter.classes()}
 	for begins := true; begins || len(s.classes) > 0; begins = false {
 		m := &apiv1.WatchResponse{Partial: true}
@@ -51,7 +53,7 @@ func (w *watcher) sendState(p *watchPin, why apiv1.WatchReset_Why) (whole bool, 
 			m.Reset_ = &apiv1.WatchReset{Why: why, Index: v.Index}
 		}
 		m.Records = s.page(v)
-		v = nil // not kept while the reader is waited for
+		v = nil // do not retain the view while waiting for the client
 		if err := w.stream.Send(m); err != nil {
 			return false, err
 		}
@@ -60,21 +62,22 @@ func (w *watcher) sendState(p *watchPin, why apiv1.WatchReset_Why) (whole bool, 
 	return p.view.Load() != nil, nil
 }
 
-// stateScan is where a snapshot for a watcher goes on, and the records of the page at hand.
+// stateScan is the position of a watcher's snapshot, and the page being built.
 type stateScan struct {
-	filter  *watchFilter
-	classes []func(*stateScan, *snapshot.View) (whole bool) // from the one at hand on
+	filter *watchFilter
+	// one scan per record class; the first is the current one
+	classes []func(*stateScan, *snapshot.View) (complete bool)
 	list    []*apiv1.WatchRecord
 	bytes   int
 
-	// Where the class at hand goes on.
+	// The position within the current class.
 	cursor  snapshot.Cursor
 	name    string
 	session placement.SessionID
 	live    map[string]uint32
 }
 
-// page is the next records; a class that is through makes room for the next one.
+// page returns the next records, and advances to the next class once the current one is complete.
 func (s *stateScan) page(v *snapshot.View) []*apiv1.WatchRecord {
 	s.list, s.bytes = nil, 0
 	if len(s.classes) > 0 && s.classes[0](s, v) {
@@ -85,14 +88,16 @@ func (s *stateScan) page(v *snapshot.View) []*apiv1.WatchRecord {
 	return list
 }
 
-// full says that the page takes no more.
-func (s *stateScan) full() bool { return len(s.list) >= watchSend || s.bytes >= watchBytes }
+// full reports whether the page is full.
+func (s *stateScan) full() bool {
+	return len(s.list) >= messageItemsMax || s.bytes >= messageBytesTarget
+}
 
 func (s *stateScan) add(r *apiv1.WatchRecord) {
 	s.list, s.bytes = append(s.list, r), s.bytes+proto.Size(r)
 }
 
-// classes are those of the records of which some event is wanted.
+// classes returns the scans for the record classes whose events the filter includes.
 func (f *watchFilter) classes() (list []func(*stateScan, *snapshot.View) bool) {
 	identities, anybody := f.kind != "" || f.prefix != "", f.member == ""
 	if !identities && f.wantsAny(apiv1.Event_MEMBER_JOINED, apiv1.Event_MEMBER_DRAINING, apiv1.Event_MEMBER_BLOCKED, apiv1.Event_MEMBER_SUPERSEDED,
@@ -117,19 +122,19 @@ func (f *watchFilter) classes() (list []func(*stateScan, *snapshot.View) bool) {
 	return list
 }
 
-func (s *stateScan) placements(v *snapshot.View) (whole bool) {
-	s.cursor, whole = v.Scan(snapshot.Filter{Kind: s.filter.kind, Prefix: s.filter.prefix, Member: s.filter.member}, s.cursor, listScanMax, func(p snapshot.Placement) bool {
+func (s *stateScan) placements(v *snapshot.View) (complete bool) {
+	s.cursor, complete = v.Scan(snapshot.Filter{Kind: s.filter.kind, Prefix: s.filter.prefix, Member: s.filter.member}, s.cursor, listScanMax, func(p snapshot.Placement) bool {
 		if s.full() {
 			return false
 		}
 		s.add(&apiv1.WatchRecord{Placement: placementMessage(p.Identity, p.Entry, p.Owner)})
 		return true
 	})
-	return whole
+	return complete
 }
 
-// members are in no order, so a place among them is their number.
-func (s *stateScan) members(v *snapshot.View) (whole bool) {
+// members uses a count as its cursor, because members are not sorted.
+func (s *stateScan) members(v *snapshot.View) (complete bool) {
 	n := snapshot.Cursor(0)
 	for m, load := range v.Members() {
 		if n++; n <= s.cursor || s.filter.member != "" && m.ID != s.filter.member {
@@ -144,7 +149,7 @@ func (s *stateScan) members(v *snapshot.View) (whole bool) {
 	return true
 }
 
-func (s *stateScan) kinds(v *snapshot.View) (whole bool) {
+func (s *stateScan) kinds(v *snapshot.View) (complete bool) {
 	if s.live == nil {
 		s.live = liveMembers(v)
 	}
@@ -161,8 +166,9 @@ func (s *stateScan) kinds(v *snapshot.View) (whole bool) {
 	return true
 }
 
-// blocks has those of crash loops also for who wants to know of retries that are held back: they stand for those that are.
-func (s *stateScan) blocks(v *snapshot.View) (whole bool) {
+// blocks also includes crash-loop blocks if the filter includes RETRY_THROTTLED, because they
+// represent the retries that are currently throttled.
+func (s *stateScan) blocks(v *snapshot.View) (complete bool) {
 	for b := range v.BlocksAfter(s.name) {
 		if s.full() {
 			return false
@@ -176,7 +182,7 @@ func (s *stateScan) blocks(v *snapshot.View) (whole bool) {
 	return true
 }
 
-func (s *stateScan) sessions(v *snapshot.View) (whole bool) {
+func (s *stateScan) sessions(v *snapshot.View) (complete bool) {
 	for x := range v.Sessions(s.session) {
 		if s.full() {
 			return false
@@ -189,9 +195,9 @@ func (s *stateScan) sessions(v *snapshot.View) (whole bool) {
 	return true
 }
 
-// locks can end a page within a lock, whose claims alone may exceed a message. s.cursor counts the
-// claims of that lock that earlier pages have.
-func (s *stateScan) locks(v *snapshot.View) (whole bool) {
+// locks can end a page within a lock, because the claims of one lock may exceed a message. s.cursor
+// counts the claims of that lock that earlier pages included.
+func (s *stateScan) locks(v *snapshot.View) (complete bool) {
 	for l := range v.Locks(s.name) {
 		var claims []*apiv1.LockClaim
 		flush := func() {
@@ -210,7 +216,7 @@ func (s *stateScan) locks(v *snapshot.View) (whole bool) {
 			claims = append(claims, &apiv1.LockClaim{
 				Token: uint64(c.Token), Session: uint64(c.Session), Holder: holder.Holder, Mode: apiv1.LockMode_Name(c.Mode), Held: held, Lost: apiv1.LockClaim_Loss(c.Lost),
 			})
-			if len(claims) == claimsShown {
+			if len(claims) == claimsPerLock {
 				flush()
 			}
 		}

@@ -9,9 +9,10 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// restoring is a group whose events begin at a view already, which it publishes when somebody waits for it.
+// restoring is a group whose events begin at a view already, which it publishes when somebody waits
+// for it.
 type restoring struct {
-	watched
+	stateSource
 	view, next *snapshot.View
 }
 
@@ -24,8 +25,9 @@ func (r *restoring) AwaitIndex(_ context.Context, index uint64) (*snapshot.View,
 	return r.view, nil
 }
 
-// A server that installs a snapshot forgets its events a moment before it publishes the new view. A watcher that was given the
-// former view could not go on behind it, and would be given it again and again.
+// A server that installs a snapshot forgets its events a moment before it publishes the new view. A
+// watcher that was given the former view could not go on behind it, and would be given it again and
+// again.
 func TestWatch_ServerInstallsASnapshot_FormerViewIsNotSent(t *testing.T) {
 	m := fsm.New(snapshot.Empty())
 	if _, err := m.Apply(7, 1, fsm.EncodeStart(fsm.Start{Server: "s1", ClusterID: "C", Seed: 1})); err != nil {

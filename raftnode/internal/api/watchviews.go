@@ -12,12 +12,12 @@ import (
 )
 
 const (
-	// watchViewsMax bounds the views that are pinned for snapshots. Each retains whatever has changed
-	// since, at worst a copy of the state.
+	// watchViewsMax bounds the views that are pinned for snapshots. Each retains whatever has
+	// changed since, at worst a copy of the state.
 	watchViewsMax = 16
-	// watchStall is how long all readers of a view must have read nothing before it can be evicted.
-	// It is also the longest that any number of such readers can delay another watcher.
-	watchStall = time.Second
+	// stallTimeout is how long all readers of a view must have read nothing before it can be
+	// evicted. It is also the longest that any number of such readers can delay another watcher.
+	stallTimeout = time.Second
 )
 
 // watchViews pins the views of the snapshots that are being sent. Watchers share a view if it is
@@ -28,7 +28,7 @@ type watchViews struct {
 	changed chan struct{} // closed when list changes; nil if no watcher waits
 }
 
-// watchPin keeps a view until its last reader has finished, or none has read a page for pinTime.
+// watchPin keeps a view until its last reader has finished, or none has read a page for pinTTL.
 type watchPin struct {
 	views *watchViews
 	ring  *events.Ring
@@ -62,7 +62,7 @@ func (w *watcher) pin(ctx context.Context, evict bool) (*watchPin, error) {
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		case <-w.server.stopping:
-			return nil, stopped()
+			return nil, stoppingError()
 		}
 	}
 }
@@ -81,8 +81,8 @@ func (s *watchViews) tryPin(ring *events.Ring, current *snapshot.View, oldest ui
 	}
 	if len(s.list) >= watchViewsMax {
 		idlest := slices.MinFunc(s.list, func(a, b *watchPin) int { return a.active.Compare(b.active) })
-		if wait = pinTime; evict {
-			wait = watchStall - time.Since(idlest.active)
+		if wait = pinTTL; evict {
+			wait = stallTimeout - time.Since(idlest.active)
 		}
 		if wait > 0 {
 			if s.changed == nil {
@@ -94,7 +94,7 @@ func (s *watchViews) tryPin(ring *events.Ring, current *snapshot.View, oldest ui
 	}
 	p := &watchPin{views: s, ring: ring, readers: 1, active: time.Now()}
 	p.view.Store(current)
-	p.expiry = time.AfterFunc(pinTime, p.expire)
+	p.expiry = time.AfterFunc(pinTTL, p.expire)
 	s.list = append(s.list, p)
 	s.notifyLocked()
 	return p, nil, 0
@@ -117,7 +117,7 @@ func (p *watchPin) touch() {
 func (p *watchPin) touchLocked() {
 	if p.view.Load() != nil {
 		p.active = time.Now()
-		p.expiry.Reset(pinTime)
+		p.expiry.Reset(pinTTL)
 	}
 }
 

@@ -38,7 +38,7 @@ func TestWatchViews_StalledReaders(t *testing.T) {
 			}()
 		}
 		for range 500 {
-			if p := <-done; p.view.Load() != g.view || time.Since(start) > watchStall {
+			if p := <-done; p.view.Load() != g.view || time.Since(start) > stallTimeout {
 				t.Fatalf("no current view after %v", time.Since(start))
 			}
 		}
@@ -51,7 +51,7 @@ func TestWatchViews_StalledReaders(t *testing.T) {
 		if n := pinned(); n != watchViewsMax {
 			t.Errorf("%d views are pinned", n)
 		}
-		time.Sleep(pinTime)
+		time.Sleep(pinTTL)
 		synctest.Wait()
 		if n := pinned(); n != 0 {
 			t.Errorf("%d views did not expire", n)
@@ -70,7 +70,7 @@ func TestWatchViews_NoEviction(t *testing.T) {
 				done <- p
 			}()
 			for range 10 {
-				time.Sleep(watchStall / 3)
+				time.Sleep(stallTimeout / 3)
 				for _, p := range pins {
 					if p.view.Load() == nil {
 						t.Fatalf("reading %v: a view was evicted", reading)

@@ -11,10 +11,10 @@ import (
 	"github.com/berth/berth/raftnode/internal/events"
 )
 
-// encoded is a message that is encoded already.
+// encoded is a message in wire format.
 type encoded []byte
 
-// Marshal encodes.
+// Marshal implements [encoding.CodecV2].
 func (c *codec) Marshal(message any) (mem.BufferSlice, error) {
 	if b, ok := message.(encoded); ok {
 		return mem.BufferSlice{mem.SliceBuffer(b)}, nil
@@ -22,28 +22,31 @@ func (c *codec) Marshal(message any) (mem.BufferSlice, error) {
 	return c.CodecV2.Marshal(message)
 }
 
-// wiresMax is how many events are kept encoded: those that watchers read when they are as far as the state is.
-const wiresMax = 4096
+// encodedEventsMax is the size of the cache. It covers watchers that keep up with the log.
+const encodedEventsMax = 4096
 
-// wires keeps events as they are sent, so that each is encoded once however many watch.
-type wires struct {
-	wire [wiresMax]atomic.Pointer[wire]
+// encodedEventCache caches recent events in wire format, so that each is encoded once for all
+// watchers.
+type encodedEventCache struct {
+	slots [encodedEventsMax]atomic.Pointer[encodedEvent]
 }
 
-// wire is what is sent of one event of a ring: a part for each of its types. A message is such parts behind each other.
-type wire struct {
+// encodedEvent is the wire format of one ring event, with one part for each of its API types. A
+// message is a concatenation of such parts.
+type encodedEvent struct {
 	ring  *events.Ring
 	at    events.Reading
 	parts [2][]byte
 }
 
-// of returns what is sent of the event at a place, of the types that watchTypesOf gives.
-func (w *wires) of(ring *events.Ring, at events.Reading, e *events.Event, types [2]apiv1.Event_Type) *wire {
-	slot := &w.wire[at%wiresMax]
+// get returns the encoding of event e at position at of ring. types must be the result of
+// watchTypesOf.
+func (w *encodedEventCache) get(ring *events.Ring, at events.Reading, e *events.Event, types [2]apiv1.Event_Type) *encodedEvent {
+	slot := &w.slots[at%encodedEventsMax]
 	if x := slot.Load(); x != nil && x.at == at && x.ring == ring {
 		return x
 	}
-	x := &wire{ring: ring, at: at}
+	x := &encodedEvent{ring: ring, at: at}
 	for i, t := range types {
 		if t != apiv1.Event_UNSPECIFIED {
 			x.parts[i] = appendEvent(nil, watchMessage(e, t))
@@ -53,14 +56,14 @@ func (w *wires) of(ring *events.Ring, at events.Reading, e *events.Event, types 
 	return x
 }
 
-// The numbers of fields in WatchResponse.
+// Field numbers of WatchResponse.
 const (
 	fieldEvents  = 3
 	fieldPartial = 4
 	fieldMark    = 5
 )
 
-// appendEvent appends an event to the bytes of a WatchResponse.
+// appendEvent appends an event to an encoded WatchResponse.
 func appendEvent(b []byte, e *apiv1.Event) []byte { return appendMessage(b, fieldEvents, e) }
 
 func appendMessage(b []byte, field protowire.Number, m proto.Message) []byte {
@@ -68,7 +71,7 @@ func appendMessage(b []byte, field protowire.Number, m proto.Message) []byte {
 	b = protowire.AppendVarint(b, uint64(proto.Size(m)))
 	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, m)
 	if err != nil {
-		panic("api: a message that the server made cannot be encoded: " + err.Error()) // its texts are valid: the state has no others
+		panic("watch: cannot encode a response: " + err.Error()) // unreachable: the state holds only valid UTF-8
 	}
 	return b
 }

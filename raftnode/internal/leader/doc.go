@@ -1,17 +1,22 @@
-// Package leader does what only the leader does: it renews the members' leases, asks owners to activate and to stop, gives up on
-// those that do not answer, and moves the barrier, so that removals become visible to everybody.
+// Package leader does the leader's background work. It renews the leases of members and lock
+// sessions, orders owners to activate and stop identities, expires those that do not respond, and
+// advances the barrier so that removals complete.
 //
-// A Driver lives as long as its tenure, which is one term of this server as the leader. The state machine tells it what changed, or gives
-// it the whole view when changes were lost. The Driver acts, and proposes commands for what comes of that, each tied to an epoch. It keeps
-// nothing that matters: the driver of the next leader finds all of it in the state.
+// A [Driver] lives for one tenure, which is one uninterrupted period of leadership. It follows the
+// state machine's changes, and resynchronizes from a whole view if it has missed some. It reacts by
+// proposing commands, each conditional on an epoch. It holds no durable state: the next leader's
+// driver rebuilds everything from the replicated state.
 //
-// Attach returns a member's session: a queue of Orders to activate and to stop, which are sent again whenever the member
-// comes back. Keepalive renews a member's lease, once it is proved that this server still leads. Watch tells a waiting call that an
-// identity may have changed.
+// [Driver.Attach] returns a member's [Session], a queue of orders that are resent whenever the
+// member reconnects. [Driver.Keepalive] renews a member's lease after confirming leadership.
+// [Driver.Watch] notifies a waiting call that an identity may have changed.
 //
 // # Goroutines
 //
-// Run has one for the changes, one for the clock, and one for each proposal that is on its way. All end with the tenure.
+// [Driver.Run] uses one goroutine for changes, one for timers, and one for each proposal in flight.
+// All exit when the tenure ends.
 //
-// The Driver's lock may be held while a Session's is taken, and while nothing else is.
+// # Lock order
+//
+// The driver's mutex may be held while acquiring a session's mutex, but no other.
 package leader

@@ -14,78 +14,84 @@ import (
 )
 
 const (
-	// drainWindow is how many placements a draining member is asked to stop concurrently at first.
-	// Not larger: an identity has no other owner until the member has released it. Not smaller: a
-	// step is made every clockTick.
+	// drainWindow is how many placements a draining member is initially ordered to stop
+	// concurrently. A larger window would leave identities unavailable for longer, since each has
+	// no other owner until it is released. A smaller one would slow the drain, which takes one step
+	// per clockTick.
 	drainWindow = 256
 	// drainWindowMax is how far that window can grow.
 	drainWindowMax = placement.BatchCommandsMax
-	// drainScan is how many placements one step looks at for those of members that drain: a few milliseconds.
+	// drainScan is how many placements one step scans for draining owners. That takes a few
+	// milliseconds.
 	drainScan = 1 << 15
 )
 
-// drain is how far the driver is with evicting what members own that drain or are blocked. Nothing of it matters to the
-// next tenure: what is asked back is so in the state.
-type drain struct {
-	changed atomic.Bool // the members may be others
-	running atomic.Bool // evictions are on their way
+// drainState tracks the eviction of placements from draining and blocked members. The next tenure
+// does not need it, because every eviction is recorded in the replicated state.
+type drainState struct {
+	changed atomic.Bool // the members may have changed
+	running atomic.Bool // evictions are in flight
 
-	// Owned by the goroutine of the clock.
+	// Only the timer goroutine uses these.
 	leaving map[placement.Incarnation]bool
 	windows map[placement.Incarnation]*stopWindow
-	paces   map[placement.Incarnation]*pace // of those that drain at a rate
-	at      snapshot.Cursor                 // where the next step goes on; of an older view, so it says about where
+	pacers  map[placement.Incarnation]*drainPacer // for members with a drain rate
+	// where the next scan starts; approximate, because it comes from an older view
+	cursor snapshot.Cursor
 }
 
-// pace is how far a member is that drains at a rate. A new tenure begins with none, and so asks for less at first.
-type pace struct {
+// drainPacer is a token bucket that limits a member's evictions to its drain rate. It is empty at
+// the start of a tenure.
+type drainPacer struct {
 	rate uint32
-	from lease.Instant // what may be asked for since then has not been
+	from lease.Instant // tokens have accumulated since this time
 }
 
-// due is how many placements may be asked for now: those of a second at most, so that a member that was slow is not asked
-// for all of them at once.
-func (p *pace) due(now lease.Instant) int {
+// allowance returns how many placements may be evicted now. It is capped at one second's worth, so
+// that a member that was slow does not get a burst.
+func (p *drainPacer) allowance(now lease.Instant) int {
 	p.from = min(max(p.from, now.Add(-time.Second)), now)
 	return int(uint64(now.Sub(p.from)) * uint64(p.rate) / uint64(time.Second))
 }
 
-// asked notes that so many have been asked for.
-func (p *pace) asked(n int) {
+// consume records n evictions.
+func (p *drainPacer) consume(n int) {
 	p.from = p.from.Add(time.Duration((uint64(n)*uint64(time.Second) + uint64(p.rate) - 1) / uint64(p.rate)))
 }
 
-// paced finds the pace of each member that drains at a rate, and those that are there already go on.
-func paced(v *snapshot.View, leaving map[placement.Incarnation]bool, old map[placement.Incarnation]*pace, now lease.Instant) map[placement.Incarnation]*pace {
-	paces := map[placement.Incarnation]*pace{}
+// updatePacers returns a pacer for each member with a drain rate. It reuses those in old whose rate
+// is unchanged.
+func updatePacers(v *snapshot.View, leaving map[placement.Incarnation]bool, old map[placement.Incarnation]*drainPacer, now lease.Instant) map[placement.Incarnation]*drainPacer {
+	paces := map[placement.Incarnation]*drainPacer{}
 	for inc := range leaving {
 		m := v.Incarnation(inc)
 		if m == nil || m.State != placement.MemberDraining || m.DrainRate == 0 {
-			continue // who is blocked is to be rid of everything
+			continue // blocked members drain without a rate limit
 		}
 		if p := old[inc]; p != nil && p.rate == m.DrainRate {
 			paces[inc] = p
 		} else {
-			paces[inc] = &pace{m.DrainRate, now}
+			paces[inc] = &drainPacer{m.DrainRate, now}
 		}
 	}
 	return paces
 }
 
-// drainStep asks for a few more of the placements of members that are to be rid of them, and ends those that were blocked and
-// have let go of everything.
+// drainStep evicts more placements from leaving members, and ends blocked members that have
+// released everything.
 func (d *Driver) drainStep(ctx context.Context) {
-	changed := d.drain.changed.Swap(false) // before the view is loaded: what is noted later may not be in it
+	// before loading the view, which may miss a change that is flagged later
+	changed := d.drain.changed.Swap(false)
 	v := d.group.View()
 	if changed {
-		d.drain.leaving = leaving(v)
+		d.drain.leaving = leavingMembers(v)
 		maps.DeleteFunc(d.drain.windows, func(inc placement.Incarnation, _ *stopWindow) bool { return !d.drain.leaving[inc] })
-		d.drain.paces = paced(v, d.drain.leaving, d.drain.paces, d.config.Now())
+		d.drain.pacers = updatePacers(v, d.drain.leaving, d.drain.pacers, d.config.Now())
 	}
 	if len(d.drain.leaving) == 0 {
 		return
 	}
-	if free := d.released(); len(free) > 0 {
+	if free := d.takeEmptyBlocked(); len(free) > 0 {
 		d.tasks.Go(func() {
 			d.proposeEnds(ctx, free, func(inc placement.Incarnation) fsm.Body { return &fsm.Leave{Incarnation: inc} })
 		})
@@ -93,22 +99,22 @@ func (d *Driver) drainStep(ctx context.Context) {
 	if d.drain.running.Load() {
 		return
 	}
-	evict := d.evictions(v)
+	evict := d.nextEvictions(v)
 	if len(evict) == 0 {
 		return
 	}
 	d.drain.running.Store(true)
 	d.tasks.Go(func() {
 		defer d.drain.running.Store(false)
-		// What is refused, or whose outcome is not known, is found again by a later step.
+		// A later step retries any eviction that is rejected or has an unknown outcome.
 		_, _ = proposeEach(ctx, d.group, evict, func(p snapshot.Placement) fsm.Body {
 			return &fsm.Evict{Identity: p.Identity, Epoch: p.Entry.Epoch, Drain: true}
 		})
 	})
 }
 
-// leaving are the incarnations that are to be rid of what they own.
-func leaving(v *snapshot.View) map[placement.Incarnation]bool {
+// leavingMembers returns the incarnations whose placements must be evicted.
+func leavingMembers(v *snapshot.View) map[placement.Incarnation]bool {
 	out := map[placement.Incarnation]bool{}
 	for m := range v.Members() {
 		if m.State.Leaving() {
@@ -118,12 +124,13 @@ func leaving(v *snapshot.View) map[placement.Incarnation]bool {
 	return out
 }
 
-// released marks the incarnations that were blocked and own nothing, and returns those whose end is not on its way. They are
-// given nothing any more, so nobody can become a second owner by it, and nobody has to wait for their leases.
-func (d *Driver) released() (free []placement.Incarnation) {
+// takeEmptyBlocked returns the blocked incarnations that own nothing and whose end is not in
+// flight, and marks them as proposed. They get no new placements, so ending them before their
+// leases expire cannot create a second owner.
+func (d *Driver) takeEmptyBlocked() (free []placement.Incarnation) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	v := d.group.View() // under the lock: an end that is noted is in it
+	v := d.group.View() // under the lock, so the view includes every end that the driver has handled
 	for inc := range d.drain.leaving {
 		m, load := v.Incarnation(inc), v.MemberLoad(inc)
 		if m != nil && m.State.Barred() && load.Settled+load.Pending == 0 && !d.mu.proposed[inc] {
@@ -137,8 +144,8 @@ func (d *Driver) released() (free []placement.Incarnation) {
 
 // stopWindow is how many placements a member may be stopping concurrently.
 type stopWindow struct {
-	size  int
-	asked int // in the previous step
+	size      int
+	requested int // in the previous step
 }
 
 // adapt sets the window for a step at which the member has yet to release stopping placements.
@@ -148,15 +155,15 @@ func (w *stopWindow) adapt(stopping int) {
 	switch {
 	case stopping > 0:
 		w.size /= 2
-	case 2*w.asked >= w.size:
+	case 2*w.requested >= w.size:
 		w.size *= 2
 	}
 	*w = stopWindow{size: min(max(w.size, drainWindow), drainWindowMax)}
 }
 
-// evictions are settled placements that may be asked back now, from where the step before ended on.
-func (d *Driver) evictions(v *snapshot.View) (list []snapshot.Placement) {
-	room := map[placement.Incarnation]int{}
+// nextEvictions returns the settled placements to evict now. It continues the previous step's scan.
+func (d *Driver) nextEvictions(v *snapshot.View) (list []snapshot.Placement) {
+	quota := map[placement.Incarnation]int{}
 	d.mu.Lock()
 	for inc := range d.drain.leaving {
 		if v.MemberLoad(inc).Settled > 0 {
@@ -165,44 +172,45 @@ func (d *Driver) evictions(v *snapshot.View) (list []snapshot.Placement) {
 				d.drain.windows[inc] = &stopWindow{}
 			}
 			d.drain.windows[inc].adapt(stopping)
-			room[inc] = max(0, d.drain.windows[inc].size-stopping)
+			quota[inc] = max(0, d.drain.windows[inc].size-stopping)
 		}
 	}
 	d.mu.Unlock()
 	now := d.config.Now()
-	for inc, p := range d.drain.paces {
-		room[inc] = min(room[inc], p.due(now))
+	for inc, p := range d.drain.pacers {
+		quota[inc] = min(quota[inc], p.allowance(now))
 	}
-	for inc, n := range room {
+	for inc, n := range quota {
 		if n == 0 {
-			delete(room, inc)
+			delete(quota, inc)
 		}
 	}
-	if len(room) == 0 {
+	if len(quota) == 0 {
 		return nil
 	}
-	next, whole := v.Scan(snapshot.Filter{Phase: placement.Settled}, d.drain.at, drainScan, func(p snapshot.Placement) bool {
+	next, complete := v.Scan(snapshot.Filter{Phase: placement.Settled}, d.drain.cursor, drainScan, func(p snapshot.Placement) bool {
 		if len(list) == placement.BatchCommandsMax {
 			return false
 		}
-		if e := &p.Entry; !e.Draining && room[e.Owner] > 0 {
-			room[e.Owner]--
+		if e := &p.Entry; !e.Draining && quota[e.Owner] > 0 {
+			quota[e.Owner]--
 			list = append(list, p)
-			d.drain.windows[e.Owner].asked++
-			if pace := d.drain.paces[e.Owner]; pace != nil {
-				pace.asked(1)
+			d.drain.windows[e.Owner].requested++
+			if pace := d.drain.pacers[e.Owner]; pace != nil {
+				pace.consume(1)
 			}
 		}
 		return true
 	})
-	if d.drain.at = next; whole {
-		d.drain.at = 0 // the next step begins anew
+	if d.drain.cursor = next; complete {
+		d.drain.cursor = 0 // the next step starts over
 	}
 	return list
 }
 
-// End has an incarnation expire as soon as its lease must be over: it is not kept any more, and told so. That lasts as long
-// as the tenure. It fails with ErrGone when the incarnation is not alive.
+// End stops renewing an incarnation's lease and notifies the member, so the incarnation expires
+// with its current lease. The effect lasts only for this tenure. End returns [ErrGone] if the
+// incarnation is not alive.
 func (d *Driver) End(inc placement.Incarnation) error {
 	if m := d.group.View().Incarnation(inc); m == nil || !m.State.Alive() {
 		return ErrGone

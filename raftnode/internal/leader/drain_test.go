@@ -45,7 +45,8 @@ func (s *state) step(d *Driver) {
 	s.feed(d)
 }
 
-// asked counts the placements that an incarnation owns and was asked to release, and all that it owns.
+// asked counts the placements that an incarnation owns and was asked to release, and all that it
+// owns.
 func (s *state) owns(inc placement.Incarnation) (asked, all int) {
 	for p := range s.view.Placements() {
 		if p.Entry.Owner == inc {
@@ -117,7 +118,8 @@ func TestDrain_AsksForAFewAtATime(t *testing.T) {
 	}
 }
 
-// What a member that drains is asked for may be on its way to another one by then: it still goes there.
+// What a member that drains is asked for may be on its way to another one by then: it still goes
+// there.
 func TestDrain_MovedMeanwhile_GoesWhereItWasTold(t *testing.T) {
 	var a placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -168,7 +170,7 @@ func TestDrain_NextTenure_GoesOn(t *testing.T) {
 	})
 	s.step(d)
 	next := New(&group.Tenure{Term: 1}, s, d.config)
-	next.look(s.view)
+	next.resync(s.view)
 	session, err := next.Attach(a)
 	if err != nil {
 		t.Fatal(err)
@@ -210,8 +212,8 @@ func TestDrain_ProposalFails_IsMadeAgainUntilUndrained(t *testing.T) {
 	}
 }
 
-// A blocked member gets no more time, whatever it owns, in its former lives too, and not when its block is over either. It ends as
-// soon as it has let go of everything, or with its lease.
+// A blocked member gets no more time, whatever it owns, in its former lives too, and not when its
+// block is over either. It ends as soon as it has let go of everything, or with its lease.
 func TestKeepalive_BlockedMember_GetsNoMoreTimeAndEnds(t *testing.T) {
 	var former, current, empty, other placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -271,16 +273,17 @@ func TestKeepalive_BlockedMember_GetsNoMoreTimeAndEnds(t *testing.T) {
 	}
 	// The one that does not let go expires by the rules, never earlier.
 	s.now = s.now.Add(full - time.Second - 1)
-	if due := d.expired(s.now); len(due) != 0 {
+	if due := d.takeExpired(s.now); len(due) != 0 {
 		t.Fatalf("%v are due before their time", due)
 	}
 	s.now = s.now.Add(1)
-	if due := d.expired(s.now); !slices.Equal(due, []placement.Incarnation{former}) {
+	if due := d.takeExpired(s.now); !slices.Equal(due, []placement.Incarnation{former}) {
 		t.Errorf("due: %v, want %d", due, former)
 	}
 }
 
-// The end of a blocked member is proposed again when its proposal failed, and not while one is on its way.
+// The end of a blocked member is proposed again when its proposal failed, and not while one is on
+// its way.
 func TestBlocked_EndProposalFails_IsMadeAgain(t *testing.T) {
 	var a placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -306,7 +309,8 @@ func TestBlocked_EndProposalFails_IsMadeAgain(t *testing.T) {
 	}
 }
 
-// What a blocked member has not confirmed is taken from it at once, and another one may be given it: it may not confirm any more.
+// What a blocked member has not confirmed is taken from it at once, and another one may be given
+// it: it may not confirm any more.
 func TestBlocked_Claims_AreTakenAway(t *testing.T) {
 	var a, b placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -314,7 +318,7 @@ func TestBlocked_Claims_AreTakenAway(t *testing.T) {
 		s.do(&fsm.Place{Identity: id(1)})
 		b = s.join("b")
 	})
-	if late := d.overdue(s.now); len(late) != 0 {
+	if late := d.takeOverdue(s.now); len(late) != 0 {
 		t.Fatalf("%d are overdue before anything happened", len(late))
 	}
 	s.do(blockMember("a"))
@@ -323,7 +327,7 @@ func TestBlocked_Claims_AreTakenAway(t *testing.T) {
 	if r := s.do(&fsm.Confirm{Identity: id(1), Incarnation: a, Epoch: e.Epoch}); r.Verdict != placement.Barred {
 		t.Errorf("confirmed by a blocked member: %v", r.Verdict)
 	}
-	d.fail(t.Context(), d.overdue(s.now))
+	d.proposeFailures(t.Context(), d.takeOverdue(s.now))
 	s.feed(d)
 	if e := s.do(&fsm.Place{Identity: id(1)}).Entry; e.Owner != b || e.Phase != placement.Pending {
 		t.Errorf("it is %+v, want pending on %d", e, b)
@@ -333,7 +337,8 @@ func TestBlocked_Claims_AreTakenAway(t *testing.T) {
 	}
 }
 
-// An operator's expiry ends a member by the rules of its lease: it is not kept any more, and ends when its time is over.
+// An operator's expiry ends a member by the rules of its lease: it is not kept any more, and ends
+// when its time is over.
 func TestEnd_WaitsForTheLease(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) { inc = s.join("a") })
@@ -360,11 +365,11 @@ func TestEnd_WaitsForTheLease(t *testing.T) {
 		}
 	}
 	s.now = s.now.Add(full - 1)
-	if due := d.expired(s.now); len(due) != 0 {
+	if due := d.takeExpired(s.now); len(due) != 0 {
 		t.Fatalf("%v is due before its lease must be over", due)
 	}
 	s.now = s.now.Add(1)
-	due := d.expired(s.now)
+	due := d.takeExpired(s.now)
 	d.expire(t.Context(), due)
 	s.feed(d)
 	if m := s.view.Incarnation(inc); m != nil && m.State.Alive() || len(d.mu.ended) != 0 {
@@ -385,15 +390,15 @@ func TestOverdue_KindSaysHowLong(t *testing.T) {
 	s.do(&fsm.Place{Identity: id(1)})
 	s.feed(d)
 	s.now = s.now.Add(500*time.Millisecond - 1)
-	if late := d.overdue(s.now); len(late) != 0 {
+	if late := d.takeOverdue(s.now); len(late) != 0 {
 		t.Fatalf("%v is late before its time", late)
 	}
 	s.now = s.now.Add(1)
-	late := d.overdue(s.now)
+	late := d.takeOverdue(s.now)
 	if len(late) != 1 {
 		t.Fatalf("late: %v", late)
 	}
-	d.fail(t.Context(), late)
+	d.proposeFailures(t.Context(), late)
 	if f := s.changes[len(s.changes)-1].Failed; f == nil || f.Code != placement.FailureTimeout {
 		t.Errorf("the change says %v", f)
 	}
@@ -409,7 +414,7 @@ func TestRaiseLevel_EveryServerAnnouncedIt(t *testing.T) {
 	d.config.Level = later
 	s.servers = []group.Server{{Name: "s1", Voter: true}, {Name: "s2", Voter: true}, {Name: "s3"}}
 	look := func() uint32 {
-		s.now = s.now.Add(recordLook)
+		s.now = s.now.Add(recordCheckInterval)
 		d.updateRecord(t.Context(), s.now)
 		d.tasks.Wait()
 		return s.view.Cluster.FeatureLevel
@@ -442,8 +447,8 @@ func TestRaiseLevel_EveryServerAnnouncedIt(t *testing.T) {
 	}
 }
 
-// A member that drains at a rate is asked for so many a second and no more, also after it was slow, and by the next tenure;
-// one that is blocked is asked for all that it can let go.
+// A member that drains at a rate is asked for so many a second and no more, also after it was slow,
+// and by the next tenure; one that is blocked is asked for all that it can let go.
 func TestDrain_AtARate_AsksForSoManyASecond(t *testing.T) {
 	const rate, n = 20, 500
 	var a placement.Incarnation
@@ -476,7 +481,7 @@ func TestDrain_AtARate_AsksForSoManyASecond(t *testing.T) {
 		t.Errorf("after the clock went back it is asked for %d, want %d", got, rate)
 	}
 	next := New(&group.Tenure{Term: 1}, s, d.config)
-	next.look(s.view)
+	next.resync(s.view)
 	if got := run(next, time.Second); got > rate || got == 0 {
 		t.Errorf("the next tenure asks for %d, want %d", got, rate)
 	}

@@ -15,22 +15,23 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Config is what a Driver is given beside its tenure.
+// Config configures a [Driver].
 type Config struct {
-	// MemberTTL is the lease that a keepalive is answered with, and ReadLease the longest that servers are granted; zero for none. The tenure's
-	// Start has announced both.
+	// MemberTTL is the lease granted by a keepalive. ReadLease is the longest read lease granted to
+	// a server, or zero for none. The tenure's Start command must have announced both.
 	MemberTTL, ReadLease time.Duration
-	// Patience is how long a keepalive waits for a batch that goes anyway before it makes one.
+	// Patience is how long a keepalive waits to share another batch before it causes its own.
 	Patience time.Duration
-	// ActivationTimeout is how long an owner may take to confirm, for kinds that do not say.
+	// ActivationTimeout is how long an owner may take to confirm, unless the kind overrides it.
 	ActivationTimeout time.Duration
-	// Level is the newest feature level that this server understands; zero when it is not to be raised.
+	// Level is the highest feature level that this server supports. If it is zero, the driver never
+	// raises the cluster's level.
 	Level uint32
-	// Now reads the clock of leases.
+	// Now reads the lease clock.
 	Now func() lease.Instant
 }
 
-// Proposer is what a Driver needs of the group.
+// Proposer is what a [Driver] needs from the Raft group.
 type Proposer interface {
 	View() *snapshot.View
 	ProposeAll(ctx context.Context, commands [][]byte) ([]group.Outcome, error)
@@ -38,20 +39,20 @@ type Proposer interface {
 	Servers() []group.Server
 }
 
-// Driver does the work of one tenure.
+// Driver does the leader's background work for one tenure.
 type Driver struct {
-	config Config
-	tenure *group.Tenure
-	group  Proposer
-	begun  lease.Instant // from then on what former leaders granted is waited for
-	tasks  sync.WaitGroup
+	config    Config
+	tenure    *group.Tenure
+	group     Proposer
+	startedAt lease.Instant // the wait for leases of previous leaders counts from here
+	tasks     sync.WaitGroup
 
-	acked     chan struct{} // a holder of a read lease has said something
-	pushing   atomic.Bool   // a batch for the barrier's sake is on its way
-	told      atomic.Uint64 // the newest removal that a batch was made for
-	drain     drain
-	record    record
-	saturated atomic.Pointer[map[string]map[placement.Incarnation]Saturation] // by kind
+	acked         chan struct{} // signals an acknowledgment from a read-lease holder
+	pushing       atomic.Bool   // a batch to advance the barrier is in flight
+	pushedRemoval atomic.Uint64 // index of the newest removal that has caused such a batch
+	drain         drainState
+	record        recordUpdater
+	saturated     atomic.Pointer[map[string]map[placement.Incarnation]Saturation] // by kind
 
 	mu struct {
 		sync.Mutex
@@ -59,24 +60,25 @@ type Driver struct {
 		sessions map[placement.Incarnation]*Session
 		orders   orderBook
 		watches  map[placement.Identity]map[*Watch]struct{}
-		removing map[placement.Identity]struct{} // those of them that were being removed when somebody began to watch
-		failures map[placement.Identity][]Failure
-		proposed map[placement.Incarnation]bool // their ends are on their way, or that they stand for their names again
-		locks    lockWork
-		again    []placement.SessionID          // sessions whose expiry has to be proposed again
-		ended    map[placement.Incarnation]bool // an operator wants them to end: they are not kept any more
-		heirless []placement.Incarnation        // they are kept, and who superseded them has ended
+		// watched identities that were tombstones when a watch started
+		removing      map[placement.Identity]struct{}
+		failures      map[placement.Identity][]Failure
+		proposed      map[placement.Incarnation]bool // incarnations whose end or reinstatement is in flight
+		locks         lockState
+		expiryRetries []placement.SessionID          // lock sessions whose expiry must be proposed again
+		ended         map[placement.Incarnation]bool // expired by an operator: no longer renewed
+		toReinstate   []placement.Incarnation        // superseded but alive, and their successor has ended
 	}
 }
 
-// Failure is one candidate's failure to activate.
+// Failure is one candidate's failure to activate an identity.
 type Failure struct {
 	Member placement.MemberID
 	placement.Failure
 	at lease.Instant
 }
 
-// New returns the driver of a tenure; Run starts it.
+// New returns the driver for a tenure. Call [Driver.Run] to start it.
 func New(t *group.Tenure, g Proposer, c Config) *Driver {
 	d := &Driver{config: c, tenure: t, group: g, acked: make(chan struct{}, 1)}
 	d.mu.sessions = map[placement.Incarnation]*Session{}
@@ -85,10 +87,10 @@ func New(t *group.Tenure, g Proposer, c Config) *Driver {
 	d.mu.watches, d.mu.removing = map[placement.Identity]map[*Watch]struct{}{}, map[placement.Identity]struct{}{}
 	d.mu.failures = map[placement.Identity][]Failure{}
 	d.mu.proposed = map[placement.Incarnation]bool{}
-	d.mu.locks = newLockWork()
+	d.mu.locks = newLockState()
 	d.mu.ended = map[placement.Incarnation]bool{}
 	v, now := g.View(), c.Now()
-	d.begun = now
+	d.startedAt = now
 	var alive []placement.Incarnation
 	for m := range v.Members() {
 		if m.State.Alive() {
@@ -96,14 +98,14 @@ func New(t *group.Tenure, g Proposer, c Config) *Driver {
 		}
 	}
 	d.mu.members = lease.NewMembers(now, time.Duration(v.Cluster.MaxMemberTTL), c.MemberTTL, alive)
-	d.lookLocksLocked(v, now) // nobody else knows of the driver yet
+	d.resyncLocksLocked(v, now) // no lock needed: d is not shared yet
 	return d
 }
 
-// Tenure is the tenure whose work it does.
+// Tenure returns the driver's tenure.
 func (d *Driver) Tenure() *group.Tenure { return d.tenure }
 
-// Run works until the tenure ends.
+// Run processes the changes from feed until the tenure ends.
 func (d *Driver) Run(feed *group.Feed) {
 	ctx := d.tenure.Context()
 	var clock sync.Once
@@ -113,21 +115,22 @@ func (d *Driver) Run(feed *group.Feed) {
 		if err != nil {
 			break
 		}
-		if gap { // as in the beginning
-			d.look(view)
-			clock.Do(func() { d.tasks.Go(func() { d.watchClock(ctx) }) })
+		if gap { // always true on the first iteration
+			d.resync(view)
+			clock.Do(func() { d.tasks.Go(func() { d.runTimers(ctx) }) })
 		}
-		for _, entry := range changes { // others may come between: there may be many
-			d.note(entry)
+		for _, entry := range changes { // release the lock between entries, because there may be many
+			d.applyChanges(entry)
 		}
 	}
 	d.endSessions()
 	d.tasks.Wait()
 }
 
-// look finds all there is to do in a view. Looking through a large one takes a while: who has joined, or opened a session, since it was made
-// may have been kept already, so that only the newest view says who has ended.
-func (d *Driver) look(v *snapshot.View) {
+// resync rebuilds the driver's work from v. Scanning a large view is slow, and a member or session
+// that is newer than v may have renewed its lease meanwhile. So only the newest view decides which
+// ones have ended.
+func (d *Driver) resync(v *snapshot.View) {
 	d.drain.changed.Store(true)
 	alive := map[placement.Incarnation]bool{}
 	for m := range v.Members() {
@@ -139,7 +142,7 @@ func (d *Driver) look(v *snapshot.View) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	newest := d.group.View()
-	now := d.config.Now() // from now on owners know what they have to do
+	now := d.config.Now() // confirmation timeouts start here, when the orders are sent
 	for inc := range alive {
 		d.mu.members.Joined(inc, now)
 	}
@@ -155,7 +158,7 @@ func (d *Driver) look(v *snapshot.View) {
 		}
 		d.mu.orders.remove(id, now)
 		if !o.Stop && e.Epoch != o.Epoch {
-			d.passedOverLocked(id, o.owner, o.Epoch)
+			d.cancelActivationLocked(id, o.owner, o.Epoch)
 		}
 	}
 	for _, p := range open {
@@ -163,12 +166,12 @@ func (d *Driver) look(v *snapshot.View) {
 			d.orderLocked(p.Identity, p.Entry, now)
 		}
 	}
-	d.lookLocksLocked(v, now)
+	d.resyncLocksLocked(v, now)
 	d.wakeAllLocked()
 }
 
-// note takes changes in.
-func (d *Driver) note(changes []fsm.Change) {
+// applyChanges updates the driver with the changes of one log entry.
+func (d *Driver) applyChanges(changes []fsm.Change) {
 	now := d.config.Now()
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -184,11 +187,11 @@ func (d *Driver) note(changes []fsm.Change) {
 			d.memberEndedLocked(c.Member.Incarnation)
 		case fsm.PlacementChanged:
 			d.mu.orders.remove(c.Identity, now)
-			said := c.Cause == fsm.CauseRelease || c.Failed != nil && c.Failed.Code != placement.FailureTimeout && *c.Failed != triedNot // by the candidate
-			if c.Before.Phase == placement.Pending && c.Before.Epoch != c.Entry.Epoch && !said {
-				d.passedOverLocked(c.Identity, c.Before.Owner, c.Before.Epoch)
+			reportedByOwner := c.Cause == fsm.CauseRelease || c.Failed != nil && c.Failed.Code != placement.FailureTimeout && *c.Failed != failureNotAttempted // then it needs no stop order
+			if c.Before.Phase == placement.Pending && c.Before.Epoch != c.Entry.Epoch && !reportedByOwner {
+				d.cancelActivationLocked(c.Identity, c.Before.Owner, c.Before.Epoch)
 			}
-			if c.Cause != fsm.CauseFail { // it is not about another candidate
+			if c.Cause != fsm.CauseFail { // only a failure continues the same placement with another candidate
 				delete(d.mu.failures, c.Identity)
 			}
 			if needsOrder(c.Entry) {
@@ -198,7 +201,7 @@ func (d *Driver) note(changes []fsm.Change) {
 		case fsm.RemovalsCompleted:
 			d.wakeRemovingLocked()
 		case fsm.SessionOpened, fsm.SessionEnded, fsm.LockQueued, fsm.LockGranted, fsm.LockReleased, fsm.LockLost:
-			d.noteLockLocked(c, now)
+			d.applyLockChangeLocked(c, now)
 		}
 	}
 }
@@ -206,7 +209,7 @@ func (d *Driver) note(changes []fsm.Change) {
 // needsOrder reports whether the owner of a placement has to activate or stop it.
 func needsOrder(e placement.Entry) bool { return e.Phase == placement.Pending || e.Draining }
 
-// orderLocked notes what an owner has to do, and tells it when it is there.
+// orderLocked records an order for the owner of e, and sends it if the owner is attached.
 func (d *Driver) orderLocked(id placement.Identity, e placement.Entry, now lease.Instant) {
 	order := Order{id, e.Epoch, e.Draining}
 	d.mu.orders.add(e.Owner, order, now)
@@ -215,8 +218,9 @@ func (d *Driver) orderLocked(id placement.Identity, e placement.Entry, now lease
 	}
 }
 
-// passedOverLocked tells a candidate that its activation is not wanted any more, or it would go on with it for nothing.
-func (d *Driver) passedOverLocked(id placement.Identity, owner placement.Incarnation, epoch placement.Epoch) {
+// cancelActivationLocked orders a candidate that was skipped to stop, so that it does not finish a
+// useless activation.
+func (d *Driver) cancelActivationLocked(id placement.Identity, owner placement.Incarnation, epoch placement.Epoch) {
 	if s := d.mu.sessions[owner]; s != nil {
 		s.add(Order{id, epoch, true})
 	}
@@ -234,11 +238,11 @@ func (d *Driver) memberEndedLocked(inc placement.Incarnation) {
 		delete(d.mu.failures, o.Identity)
 	}
 	d.mu.orders.removeOwner(inc)
-	d.wakeAllLocked() // whoever waits for something that it owned
+	d.wakeAllLocked() // a call may be waiting for one of its placements
 }
 
-// Attach opens the session of an incarnation; one that it had before ends. Everything that the member has to do is
-// ordered anew. It fails with ErrGone when the incarnation is not alive.
+// Attach opens a session for an incarnation, ends its previous one, and queues all its pending
+// orders again. It returns [ErrGone] if the incarnation is not alive.
 func (d *Driver) Attach(inc placement.Incarnation) (*Session, error) {
 	if m := d.group.View().Incarnation(inc); m == nil || !m.State.Alive() {
 		return nil, ErrGone
@@ -257,7 +261,7 @@ func (d *Driver) Attach(inc placement.Incarnation) (*Session, error) {
 	return s, nil
 }
 
-// Detach ends a session, unless it was replaced.
+// Detach unregisters a session, unless it was already replaced.
 func (d *Driver) Detach(s *Session) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -274,30 +278,31 @@ func (d *Driver) endSessions() {
 	}
 }
 
-// Keepalive answers a member's request for more time: the TTL, to be counted from when the member asked. Zero is no more
-// time than it has: that is what a member gets from the entry on that blocked it, until it ends. It fails with ErrGone when the incarnation
-// cannot be kept, and with the errors of a pulse.
+// Keepalive renews a member's lease and returns the TTL, which the member counts from when it sent
+// the request. A zero TTL means no extension: a blocked member gets that until it ends. Keepalive
+// returns [ErrGone] if the lease cannot be renewed, or the error of the leadership check.
 func (d *Driver) Keepalive(ctx context.Context, inc placement.Incarnation) (time.Duration, error) {
-	return d.keep(ctx, inc, d.config.Patience)
+	return d.renewLease(ctx, inc, d.config.Patience)
 }
 
-// Resume is Keepalive for a member that comes back: what it has to do waits for that, so the answer waits for nothing.
+// Resume is like Keepalive for a reconnecting member. It does not wait for a batch, because the
+// member's orders are held up until it returns.
 func (d *Driver) Resume(ctx context.Context, inc placement.Incarnation) (time.Duration, error) {
-	return d.keep(ctx, inc, 0)
+	return d.renewLease(ctx, inc, 0)
 }
 
-func (d *Driver) keep(ctx context.Context, inc placement.Incarnation, patience time.Duration) (time.Duration, error) {
-	p, err := d.group.Pulse(ctx, patience)
+func (d *Driver) renewLease(ctx context.Context, inc placement.Incarnation, maxDelay time.Duration) (time.Duration, error) {
+	p, err := d.group.Pulse(ctx, maxDelay)
 	if err != nil {
 		return 0, err
 	}
 	if p.Tenure != d.tenure {
-		return 0, group.ErrNotLeader // the tables of this driver are another tenure's
+		return 0, group.ErrNotLeader // this driver's lease table belongs to another tenure
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	// Invariant: the view is loaded under the lock. An expiry that was decided, carried out and noted would be forgotten
-	// by the table, and must be in the view then.
+	// Invariant: the view is loaded under the lock. The lease table drops an incarnation once its
+	// expiry is applied and handled, so the view must include that expiry.
 	v := d.group.View()
 	m := v.Incarnation(inc)
 	if d.mu.ended[inc] {
@@ -311,33 +316,35 @@ func (d *Driver) keep(ctx context.Context, inc placement.Incarnation, patience t
 	}
 	if m.State == placement.MemberSuperseded && v.Roster.Find(m.ID) == nil && !d.mu.proposed[inc] {
 		d.mu.proposed[inc] = true
-		d.mu.heirless = append(d.mu.heirless, inc)
+		d.mu.toReinstate = append(d.mu.toReinstate, inc)
 	}
 	return d.config.MemberTTL, nil
 }
 
-// MemberTTL is the lease that members are granted.
+// MemberTTL returns the duration of a member's lease.
 func (d *Driver) MemberTTL() time.Duration { return d.config.MemberTTL }
 
-// LeaseLeft is how long an incarnation's lease may last at the longest, as far as this tenure knows.
+// LeaseLeft returns an upper bound on the remaining lease of an incarnation, as far as this tenure
+// knows.
 func (d *Driver) LeaseLeft(inc placement.Incarnation) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.mu.members.Left(inc, d.config.Now())
 }
 
-// Attached says whether an incarnation has a session.
+// Attached reports whether an incarnation has a session.
 func (d *Driver) Attached(inc placement.Incarnation) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.mu.sessions[inc] != nil
 }
 
-// failuresKept is how long the reasons of failures are kept for whoever asked for the placement. They are over when another placement
-// begins, and when anything but a failure ends it: then another candidate may take the identity, and nobody is to be told that none may.
-const failuresKept = 30 * time.Second
+// failureRetention is how long activation failures are retained for the caller of Place. They are
+// dropped earlier if a new placement starts, or if anything but a failure ends the current one. A
+// candidate may then be eligible again, and callers must not be told that none is.
+const failureRetention = 30 * time.Second
 
-// Failed notes why an incarnation could not activate something.
+// Failed records why an incarnation could not activate an identity.
 func (d *Driver) Failed(id placement.Identity, inc placement.Incarnation, why placement.Failure) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -353,14 +360,16 @@ func (d *Driver) failureLocked(id placement.Identity, inc placement.Incarnation,
 	d.mu.failures[id] = list[max(0, len(list)-placement.AttemptsMax):]
 }
 
-// Failures returns why candidates for an identity failed lately, in one placement: the one that goes on, or the newest, which came to nothing.
+// Failures returns the recent activation failures of an identity. They all belong to one placement:
+// the one in progress, or the latest one if all its candidates failed.
 func (d *Driver) Failures(id placement.Identity) []Failure {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.mu.failures[id])
 }
 
-// Acknowledged is called when a holder of a read lease has said what it has published: the barrier may move.
+// Acknowledged signals that a read-lease holder has reported its published index, so the barrier
+// may advance.
 func (d *Driver) Acknowledged() {
 	select {
 	case d.acked <- struct{}{}:
@@ -368,21 +377,22 @@ func (d *Driver) Acknowledged() {
 	}
 }
 
-// pushBarrier makes a batch when the barrier may pass a removal that it has not passed yet. While holders of read leases keep
-// it back it makes one for each removal that is new: an entry says what is committed before it, so they publish the removal and
-// acknowledge it at once, and not after the next heartbeat.
+// pushBarrier commits a batch if the barrier can pass an incomplete removal. While read-lease
+// holders hold the barrier back, it also commits one batch for each new removal. That batch carries
+// the commit index, so followers publish and acknowledge the removal immediately instead of after
+// the next heartbeat.
 func (d *Driver) pushBarrier(ctx context.Context) {
 	v := d.group.View()
 	oldest, newest := v.OldestRemoval(), d.tenure.NewestRemoval()
-	if oldest == 0 || d.tenure.Barrier(v) < oldest && newest <= d.told.Load() || !d.pushing.CompareAndSwap(false, true) {
+	if oldest == 0 || d.tenure.Barrier(v) < oldest && newest <= d.pushedRemoval.Load() || !d.pushing.CompareAndSwap(false, true) {
 		return
 	}
-	d.told.Store(newest)
+	d.pushedRemoval.Store(newest)
 	d.tasks.Go(func() {
 		_, err := d.group.Pulse(ctx, 0)
 		d.pushing.Store(false)
 		if err == nil {
-			d.pushBarrier(ctx) // for what was removed meanwhile
+			d.pushBarrier(ctx) // for removals made in the meantime
 		}
 	})
 }

@@ -115,13 +115,13 @@ func begun(t *testing.T, before func(*state)) (*state, *Driver) {
 	s.changes = nil
 	s.tenure = &group.Tenure{Term: 1}
 	d := New(s.tenure, s, Config{MemberTTL: ttl, ActivationTimeout: activate, Now: func() lease.Instant { return s.now }})
-	d.look(s.view)
+	d.resync(s.view)
 	return s, d
 }
 
 // feed gives the driver what changed.
 func (s *state) feed(d *Driver) {
-	d.note(s.changes)
+	d.applyChanges(s.changes)
 	s.changes = nil
 }
 
@@ -160,7 +160,7 @@ func TestDriver_NewSession_IsOrderedEverythingAnew(t *testing.T) {
 		t.Errorf("orders %v, want %v", got, both)
 	}
 	// A view after changes that were lost has the same orders, and they are not sent twice.
-	d.look(s.view)
+	d.resync(s.view)
 	if got := orders(t, first); len(got) != 0 {
 		t.Errorf("orders again: %v", got)
 	}
@@ -219,7 +219,7 @@ func TestDriver_ChangesLost_MemberEndIsFound(t *testing.T) {
 	}
 	w := d.Watch(id(9))
 	s.do(&fsm.Leave{Incarnation: inc})
-	d.look(s.view)
+	d.resync(s.view)
 	if _, err := session.Next(t.Context()); !errors.Is(err, ErrGone) {
 		t.Errorf("next: %v, want ErrGone", err)
 	}
@@ -255,7 +255,7 @@ func TestDriver_LeaseEnds_ExpiryIsProposedUntilItIsDone(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) { inc = s.join("a") })
 	s.now = s.now.Add(full - 1)
-	if due := d.expired(s.now); len(due) != 0 {
+	if due := d.takeExpired(s.now); len(due) != 0 {
 		t.Fatalf("%v is due before its time", due)
 	}
 	s.now = s.now.Add(1)
@@ -265,11 +265,11 @@ func TestDriver_LeaseEnds_ExpiryIsProposedUntilItIsDone(t *testing.T) {
 		func() { s.lose = nil },
 	} {
 		what()
-		due := d.expired(s.now)
+		due := d.takeExpired(s.now)
 		if !slices.Equal(due, []placement.Incarnation{inc}) {
 			t.Fatalf("due: %v, want %d", due, inc)
 		}
-		if again := d.expired(s.now); len(again) != 0 {
+		if again := d.takeExpired(s.now); len(again) != 0 {
 			t.Errorf("%v is proposed twice at once", again)
 		}
 		if _, err := d.Keepalive(t.Context(), inc); !errors.Is(err, ErrGone) {
@@ -278,7 +278,7 @@ func TestDriver_LeaseEnds_ExpiryIsProposedUntilItIsDone(t *testing.T) {
 		d.expire(t.Context(), due)
 	}
 	s.feed(d)
-	if m := s.view.Incarnation(inc); m != nil && m.State.Alive() || len(d.expired(s.now)) != 0 {
+	if m := s.view.Incarnation(inc); m != nil && m.State.Alive() || len(d.takeExpired(s.now)) != 0 {
 		t.Errorf("in the end it is %+v", m)
 	}
 }
@@ -295,14 +295,14 @@ func (s *state) between(d *Driver, do func()) {
 	}
 }
 
-// Between the look at the state and the answer nothing comes: an expiry that was decided and carried out then would be
-// forgotten by the table, and its member kept though it is over.
+// Between the look at the state and the answer nothing comes: an expiry that was decided and
+// carried out then would be forgotten by the table, and its member kept though it is over.
 func TestDriver_MemberExpiredWhileAnswered_IsRefused(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) { inc = s.join("a") })
 	s.now = s.now.Add(full)
 	s.between(d, func() {
-		d.expire(t.Context(), d.expired(s.now))
+		d.expire(t.Context(), d.takeExpired(s.now))
 		s.feed(d)
 	})
 	_, err := d.Keepalive(t.Context(), inc)
@@ -311,7 +311,8 @@ func TestDriver_MemberExpiredWhileAnswered_IsRefused(t *testing.T) {
 	}
 }
 
-// A member whose name another process had for a while is given placements again when that has ended, if it still lives.
+// A member whose name another process had for a while is given placements again when that has
+// ended, if it still lives.
 func TestDriver_OutlivesItsSuccessor_StandsAgain(t *testing.T) {
 	var old, next placement.Incarnation
 	s, d := begun(t, func(s *state) { old, next = s.join("a"), s.join("a") })
@@ -320,7 +321,7 @@ func TestDriver_OutlivesItsSuccessor_StandsAgain(t *testing.T) {
 		if _, err := d.Keepalive(t.Context(), old); err != nil {
 			t.Fatal(err)
 		}
-		d.standAgain(t.Context(), d.standing())
+		d.reinstate(t.Context(), d.takeReinstatements())
 		s.feed(d)
 		return s.view.Incarnation(old).State
 	}
@@ -329,7 +330,7 @@ func TestDriver_OutlivesItsSuccessor_StandsAgain(t *testing.T) {
 	}
 	s.do(&fsm.Leave{Incarnation: next})
 	s.feed(d)
-	if got := d.standing(); got != nil {
+	if got := d.takeReinstatements(); got != nil {
 		t.Errorf("%v stands again, and has not said that it lives", got)
 	}
 	if got := keep(); got != placement.MemberLive {
@@ -340,7 +341,8 @@ func TestDriver_OutlivesItsSuccessor_StandsAgain(t *testing.T) {
 	}
 }
 
-// One that leaves is given nothing, also when it has asked for more time twice before it stands for its name again.
+// One that leaves is given nothing, also when it has asked for more time twice before it stands for
+// its name again.
 func TestDriver_OutlivesItsSuccessorWhileItDrains_DrainsOn(t *testing.T) {
 	var old placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -356,10 +358,10 @@ func TestDriver_OutlivesItsSuccessorWhileItDrains_DrainsOn(t *testing.T) {
 	}
 	keep()
 	keep()
-	back := d.standing()
+	incarnations := d.takeReinstatements()
 	keep()
-	d.standAgain(t.Context(), back)
-	d.standAgain(t.Context(), d.standing())
+	d.reinstate(t.Context(), incarnations)
+	d.reinstate(t.Context(), d.takeReinstatements())
 	s.feed(d)
 	if m := s.view.Incarnation(old); m.State != placement.MemberDraining || m.DrainRate != 5 {
 		t.Errorf("it is %v, by %d a second", m.State, m.DrainRate)
@@ -374,22 +376,22 @@ func TestDriver_OwnerDoesNotConfirm_NextCandidate(t *testing.T) {
 	r := s.do(&fsm.Place{Identity: id(1)})
 	s.feed(d)
 	s.now = s.now.Add(activate - 1)
-	if late := d.overdue(s.now); len(late) != 0 {
+	if late := d.takeOverdue(s.now); len(late) != 0 {
 		t.Fatalf("%v is late before its time", late)
 	}
 	s.now = s.now.Add(1)
-	late := d.overdue(s.now)
+	late := d.takeOverdue(s.now)
 	if len(late) != 1 || late[0].id != id(1) {
 		t.Fatalf("late: %v", late)
 	}
-	if again := d.overdue(s.now); len(again) != 0 {
+	if again := d.takeOverdue(s.now); len(again) != 0 {
 		t.Errorf("%v is given up twice at once", again)
 	}
 	s.refuse = group.ErrQueueFull
-	d.fail(t.Context(), late)
+	d.proposeFailures(t.Context(), late)
 	s.refuse = nil
-	late = d.overdue(s.now)
-	d.fail(t.Context(), late)
+	late = d.takeOverdue(s.now)
+	d.proposeFailures(t.Context(), late)
 	s.feed(d)
 	e, owner := s.view.Lookup(id(1))
 	if e.Phase != placement.Pending || owner.Incarnation == r.Entry.Owner || e.Epoch <= r.Entry.Epoch {
@@ -400,7 +402,7 @@ func TestDriver_OwnerDoesNotConfirm_NextCandidate(t *testing.T) {
 	}
 	// The next one has the full time.
 	s.now = s.now.Add(activate - 1)
-	if late := d.overdue(s.now); len(late) != 0 {
+	if late := d.takeOverdue(s.now); len(late) != 0 {
 		t.Errorf("%v is late before its time", late)
 	}
 	s.do(&fsm.Confirm{Identity: id(1), Incarnation: e.Owner, Epoch: e.Epoch})
@@ -424,14 +426,15 @@ func TestDriver_Failures_AreFewAndForgotten(t *testing.T) {
 	if f := d.Failures(id(2)); len(f) != 1 || f[0].Member != "" {
 		t.Errorf("failures of nobody: %v", f)
 	}
-	s.now = s.now.Add(failuresKept)
-	d.overdue(s.now)
+	s.now = s.now.Add(failureRetention)
+	d.takeOverdue(s.now)
 	if f := d.Failures(id(1)); len(f) != 0 || len(d.mu.failures) != 0 {
 		t.Errorf("after half a minute: %v", f)
 	}
 }
 
-// The failures of candidates are of one placement: they are over when it begins, and when anything but a failure ends it.
+// The failures of candidates are of one placement: they are over when it begins, and when anything
+// but a failure ends it.
 func TestDriver_Failures_AreOfOnePlacement(t *testing.T) {
 	pending := placement.Entry{Phase: placement.Pending, Epoch: 7}
 	next := placement.Entry{Phase: placement.Pending, Epoch: 8, Attempt: 1}
@@ -464,9 +467,9 @@ func TestDriver_Failures_AreOfOnePlacement(t *testing.T) {
 			}
 		}
 		pending.Owner = inc
-		d.note([]fsm.Change{is(fsm.CausePlace, pending)})
+		d.applyChanges([]fsm.Change{is(fsm.CausePlace, pending)})
 		d.Failed(id(1), inc, placement.Failure{Text: "no memory"})
-		d.note(x.changes)
+		d.applyChanges(x.changes)
 		if f := d.Failures(id(1)); len(f) != x.left {
 			t.Errorf("%s: %d failures, want %d", name, len(f), x.left)
 		}
@@ -500,7 +503,8 @@ func TestDriver_Watch_IsToldOnce(t *testing.T) {
 	}
 }
 
-// Removals that are complete concern who waits for one: not the thousands who may wait for members to confirm, and would look at the state each time.
+// Removals that are complete concern who waits for one: not the thousands who may wait for members
+// to confirm, and would look at the state each time.
 func TestDriver_Watch_RemovalsComplete_WhoWaitsForOneIsTold(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -603,8 +607,8 @@ func TestSession_TooManyOrders_IsOver(t *testing.T) {
 	}
 }
 
-// A member makes so many activations ready at once: those behind the first ones were not tried, which is no crash of theirs. It is told that
-// they are over all the same.
+// A member makes so many activations ready at once: those behind the first ones were not tried,
+// which is no crash of theirs. It is told that they are over all the same.
 func TestOverdue_BehindTooManyOthers_WasNotTried(t *testing.T) {
 	const n = placement.ActivatingMax + 10
 	var inc placement.Incarnation
@@ -620,7 +624,7 @@ func TestOverdue_BehindTooManyOthers_WasNotTried(t *testing.T) {
 	s.feed(d)
 	orders(t, session)
 	s.now = s.now.Add(activate)
-	d.fail(t.Context(), d.overdue(s.now))
+	d.proposeFailures(t.Context(), d.takeOverdue(s.now))
 	s.feed(d)
 	for i := range n {
 		crash, _ := s.view.Crash(id(i))
@@ -637,8 +641,8 @@ func TestOverdue_BehindTooManyOthers_WasNotTried(t *testing.T) {
 	}
 }
 
-// The servers once ran with --member-ttl 1h, and have a few seconds now. When every lease of then is over, a member that falls silent is
-// expired after what it was granted.
+// The servers once ran with --member-ttl 1h, and have a few seconds now. When every lease of then
+// is over, a member that falls silent is expired after what it was granted.
 func TestDriver_TTLWasLongerOnce_MemberExpiresByItsOwn(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -653,12 +657,13 @@ func TestDriver_TTLWasLongerOnce_MemberExpiresByItsOwn(t *testing.T) {
 		}
 	}
 	s.now = s.now.Add(2 * full)
-	if due := d.expired(s.now); !slices.Contains(due, inc) {
+	if due := d.takeExpired(s.now); !slices.Contains(due, inc) {
 		t.Errorf("it was granted %v and is silent for %v; what it owned is nobody's for %v more", ttl, 2*full, d.LeaseLeft(inc))
 	}
 }
 
-// What a tenure has waited for, the next ones need not: it says so when all is over that may have been granted before it, and not earlier.
+// What a tenure has waited for, the next ones need not: it says so when all is over that may have
+// been granted before it, and not earlier.
 func TestDriver_LeasesWereLongerOnce_AreWaitedForOnce(t *testing.T) {
 	for _, former := range []fsm.Start{
 		{ClusterID: "c", MemberTTL: uint64(time.Hour), ReadLease: uint64(time.Minute)},
@@ -667,22 +672,22 @@ func TestDriver_LeasesWereLongerOnce_AreWaitedForOnce(t *testing.T) {
 		s, d := begun(t, func(s *state) { s.apply(fsm.EncodeStart(former)) })
 		d.config.ReadLease = time.Second
 		look := func(after time.Duration) {
-			s.now = d.begun.Add(after)
+			s.now = d.startedAt.Add(after)
 			d.updateRecord(t.Context(), s.now)
 			d.tasks.Wait()
 		}
 		over := lease.Stretch(time.Hour)
-		if look(over - recordLook); s.asked != 0 {
+		if look(over - recordCheckInterval); s.asked != 0 {
 			t.Errorf("%+v: they are lowered while some may last", former)
 		}
 		s.refuse = group.ErrQueueFull
 		look(over)
 		s.refuse = nil
-		look(over + recordLook)
+		look(over + recordCheckInterval)
 		if c := s.view.Cluster; c.MaxMemberTTL != uint64(ttl) || c.MaxReadLease != uint64(time.Second) {
 			t.Errorf("%+v: the next tenure waits for %v and %v", former, time.Duration(c.MaxMemberTTL), time.Duration(c.MaxReadLease))
 		}
-		if look(over + 2*recordLook); s.asked != 2 {
+		if look(over + 2*recordCheckInterval); s.asked != 2 {
 			t.Errorf("%+v: it was proposed %d times", former, s.asked)
 		}
 	}

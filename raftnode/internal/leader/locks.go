@@ -12,31 +12,31 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// ErrSessionOver: the session is over, or about to be expired.
-var ErrSessionOver = errors.New("the session is over")
+// ErrSessionOver means that a lock session has ended or is about to expire.
+var ErrSessionOver = errors.New("the session has ended")
 
-// lockWork is what a driver has to do about sessions and locks.
-type lockWork struct {
-	leases   *lease.Sessions
-	delays   lease.Timers[claimKey] // lost claims that keep their places
-	patience lease.Timers[claimKey] // claims that wait, and not for as long as their session lasts
-	watches  map[claimKey]map[*ClaimWatch]struct{}
-	joined   map[placement.SessionID]int // see JoinSession
+// lockState holds the driver's timers and watches for lock sessions and claims.
+type lockState struct {
+	leases     *lease.Sessions
+	delays     lease.Timers[claimKey] // lock-delays of lost claims
+	idleTimers lease.Timers[claimKey] // timeouts of queued claims that have a Patience
+	watches    map[claimKey]map[*ClaimWatch]struct{}
+	joined     map[placement.SessionID]int // see JoinSession
 }
 
-// claimKey names one claim to one lock.
+// claimKey identifies one claim to one lock.
 type claimKey struct {
 	name  string
 	token placement.Epoch
 }
 
-func newLockWork() lockWork {
-	return lockWork{leases: lease.NewSessions(), watches: map[claimKey]map[*ClaimWatch]struct{}{}, joined: map[placement.SessionID]int{}}
+func newLockState() lockState {
+	return lockState{leases: lease.NewSessions(), watches: map[claimKey]map[*ClaimWatch]struct{}{}, joined: map[placement.SessionID]int{}}
 }
 
-// lookLocksLocked finds all there is to do in a view. What was known keeps its times; a lock-delay or a patience that is seen
-// for the first time is counted from now, as in a new tenure.
-func (d *Driver) lookLocksLocked(v *snapshot.View, now lease.Instant) {
+// resyncLocksLocked rebuilds the lock timers from v. Known timers keep their deadlines. A
+// lock-delay or idle timeout that is seen for the first time starts now, as in a new tenure.
+func (d *Driver) resyncLocksLocked(v *snapshot.View, now lease.Instant) {
 	w := &d.mu.locks
 	for s := range v.Sessions(0) {
 		w.leases.Opened(s.ID, s.TTL, now)
@@ -47,7 +47,7 @@ func (d *Driver) lookLocksLocked(v *snapshot.View, now lease.Instant) {
 			w.endedLocked(id)
 		}
 	}
-	var delays, patience lease.Timers[claimKey]
+	var delays, idleTimers lease.Timers[claimKey]
 	keep := func(k claimKey, from *lease.Timers[claimKey], to *lease.Timers[claimKey], d time.Duration) {
 		at, ok := from.At(k)
 		if !ok {
@@ -61,18 +61,18 @@ func (d *Driver) lookLocksLocked(v *snapshot.View, now lease.Instant) {
 			if c.Lost != placement.LockKept {
 				keep(k, &w.delays, &delays, lease.Stretch(c.Delay))
 			} else if !held && c.Patience > 0 {
-				keep(k, &w.patience, &patience, c.Patience)
+				keep(k, &w.idleTimers, &idleTimers, c.Patience)
 			}
 		}
 	}
-	w.delays, w.patience = delays, patience
+	w.delays, w.idleTimers = delays, idleTimers
 	for k := range w.watches {
 		d.wakeClaimLocked(k)
 	}
 }
 
-// noteLockLocked takes a change of a session or a lock in.
-func (d *Driver) noteLockLocked(c *fsm.Change, now lease.Instant) {
+// applyLockChangeLocked handles a change to a lock session or a claim.
+func (d *Driver) applyLockChangeLocked(c *fsm.Change, now lease.Instant) {
 	w := &d.mu.locks
 	switch c.Type {
 	case fsm.SessionOpened:
@@ -85,24 +85,25 @@ func (d *Driver) noteLockLocked(c *fsm.Change, now lease.Instant) {
 		return
 	}
 	k, claim := claimKey{c.Lock.Name, c.Lock.Claim.Token}, &c.Lock.Claim
-	w.patience.Drop(k)
+	w.idleTimers.Drop(k)
 	w.delays.Drop(k)
 	switch {
 	case c.Type == fsm.LockQueued && claim.Patience > 0:
-		w.patience.Set(k, now.Add(claim.Patience))
+		w.idleTimers.Set(k, now.Add(claim.Patience))
 	case c.Type == fsm.LockLost && claim.Lost != placement.LockKept && claim.Delay > 0:
 		w.delays.Set(k, now.Add(lease.Stretch(claim.Delay)))
 	}
 	d.wakeClaimLocked(k)
 }
 
-func (w *lockWork) endedLocked(id placement.SessionID) {
+func (w *lockState) endedLocked(id placement.SessionID) {
 	w.leases.Ended(id)
 	delete(w.joined, id)
 }
 
-// JoinSession notes a call that asks for a lock in a session that it has opened for that; the same call may have done so before, and
-// may be on its way still. It has to be called before the session is kept for the call's sake, and LeaveSession when the call was not given the lock.
+// JoinSession registers an AcquireLock call that opened its own session. Other attempts of the same
+// request share that session and may still be in flight. The call must join before it renews the
+// session, and must call [Driver.LeaveSession] if it does not get the lock.
 func (d *Driver) JoinSession(id placement.SessionID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -111,19 +112,20 @@ func (d *Driver) JoinSession(id placement.SessionID) {
 	}
 }
 
-// LeaveSession notes that a call which joined a session was not given the lock. When no other one is left the session is closed, unless the call is
-// likely to be made again: whoever was given the lock never leaves. It is not kept from the decision on, since the same call may come again before it
-// is closed. ctx has to end with the tenure.
-func (d *Driver) LeaveSession(ctx context.Context, id placement.SessionID, again bool) {
-	if !d.abandon(id, again) {
+// LeaveSession unregisters a call that did not get the lock. If it was the last one, LeaveSession
+// closes the session, unless mayRetry is set. A call that got the lock never leaves, so its session
+// stays open. Renewals are rejected from the moment of the decision, because a retry may arrive
+// before the close is applied. ctx must be canceled when the tenure ends.
+func (d *Driver) LeaveSession(ctx context.Context, id placement.SessionID, mayRetry bool) {
+	if !d.abandon(id, mayRetry) {
 		return
 	}
 	out, err := proposeEach(ctx, d.group, []placement.SessionID{id}, func(id placement.SessionID) fsm.Body { return &fsm.CloseSession{Session: id} })
-	d.retry(1, out, err, func(int, lease.Instant) { d.mu.again = append(d.mu.again, id) })
+	d.requeueFailed(1, out, err, func(int, lease.Instant) { d.mu.expiryRetries = append(d.mu.expiryRetries, id) })
 }
 
-// abandon takes one call off a session, and says whether it is to be closed.
-func (d *Driver) abandon(id placement.SessionID, again bool) bool {
+// abandon unregisters one call from a session, and reports whether the session must be closed.
+func (d *Driver) abandon(id placement.SessionID, mayRetry bool) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	w := &d.mu.locks
@@ -132,32 +134,34 @@ func (d *Driver) abandon(id placement.SessionID, again bool) bool {
 	}
 	delete(w.joined, id)
 	s, open := d.group.View().Session(id)
-	if !open || again {
+	if !open || mayRetry {
 		return false
 	}
-	w.leases.Opened(s.ID, s.TTL, d.config.Now()) // its change may not have been read yet
+	w.leases.Opened(s.ID, s.TTL, d.config.Now()) // the driver may not have handled its change yet
 	w.leases.Refuse(id)
 	return true
 }
 
-// KeepSession answers a session's request for more time: the TTL, to be counted from when it asked, and those of its claims
-// that were broken. Who takes the time has to take the losses too: a broken lock is free to others once every lease that was
-// given without saying so is over. It fails with ErrSessionOver, and with the errors of a pulse.
+// KeepSession renews a lock session. It returns the TTL, which the client counts from when it sent
+// the request, and the locks of the session that were broken. The client must get both together: a
+// broken lock becomes free once every lease that was granted without that notice has expired.
+// KeepSession returns [ErrSessionOver], or the error of the leadership check.
 func (d *Driver) KeepSession(ctx context.Context, id placement.SessionID) (ttl time.Duration, lost []snapshot.Lock, err error) {
 	p, err := d.group.Pulse(ctx, d.config.Patience)
 	if err != nil {
 		return 0, nil, err
 	}
 	if p.Tenure != d.tenure {
-		return 0, nil, group.ErrNotLeader // the tables of this driver are another tenure's
+		return 0, nil, group.ErrNotLeader // this driver's lease table belongs to another tenure
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	// Invariant: the view is loaded under the lock, so an expiry that was decided and noted is in it.
+	// Invariant: the view is loaded under the lock, so it includes every expiry that the driver has
+	// handled.
 	v := d.group.View()
 	s, open := v.Session(id)
 	if open {
-		d.mu.locks.leases.Opened(s.ID, s.TTL, p.T0) // its change may not have been read yet
+		d.mu.locks.leases.Opened(s.ID, s.TTL, p.T0) // the driver may not have handled its change yet
 	}
 	if !d.mu.locks.leases.Answer(id, open, p.T0) {
 		return 0, nil, ErrSessionOver
@@ -165,7 +169,7 @@ func (d *Driver) KeepSession(ctx context.Context, id placement.SessionID) (ttl t
 	return s.TTL, lostLocks(v, id), nil
 }
 
-// lostLocks are the locks that a session lost while it lives.
+// lostLocks returns the locks that a session has lost while it is still open.
 func lostLocks(v *snapshot.View, id placement.SessionID) (lost []snapshot.Lock) {
 	for name := range v.SessionLocks(id) {
 		if c, _, _ := v.ClaimOf(id, name); c.Lost != placement.LockKept {
@@ -176,40 +180,42 @@ func lostLocks(v *snapshot.View, id placement.SessionID) (lost []snapshot.Lock) 
 	return lost
 }
 
-// SessionLeft is how long a session's lease may last at the longest, as far as this tenure knows. The session must be open.
+// SessionLeft returns an upper bound on the remaining lease of an open session, as far as this
+// tenure knows.
 func (d *Driver) SessionLeft(s placement.Session) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.mu.locks.leases.Known(s.ID) {
-		return lease.Stretch(s.TTL) // it was opened just now
+		return lease.Stretch(s.TTL) // the session was just opened
 	}
 	return d.mu.locks.leases.Left(s.ID, d.config.Now())
 }
 
-// DelayLeft is how long a lost claim keeps its place at the longest, as far as this tenure knows.
+// DelayLeft returns an upper bound on the remaining lock-delay of a lost claim, as far as this
+// tenure knows.
 func (d *Driver) DelayLeft(name string, c placement.Claim) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	at, ok := d.mu.locks.delays.At(claimKey{name, c.Token})
 	if !ok {
-		return lease.Stretch(c.Delay) // it was lost just now
+		return lease.Stretch(c.Delay) // the claim was just lost
 	}
 	return max(0, at.Sub(d.config.Now()))
 }
 
-// ClaimWatch tells when a claim may have changed. While there is one, somebody asks for the claim, and its patience does not
-// end.
+// ClaimWatch signals that a claim may have changed. A watched claim has a waiting call, so it does
+// not time out.
 type ClaimWatch struct {
-	// C has an element when the claim has changed since it was received from, or changes were lost.
-	C       chan struct{}
-	key     claimKey
-	lingers bool // nobody asks
-	joined  bool // another watch of the claim was made since it lingers
-	decided bool // another watch has ended, and was not told to leave the claim to others
+	// C is ready if the claim has changed since the last receive, or if the driver missed changes.
+	C         chan struct{}
+	key       claimKey
+	lingering bool // the call was canceled and waits for a retry
+	joined    bool // another watch of the claim started while this one lingered
+	decided   bool // another watch ended without having to yield the claim
 }
 
-// WatchClaim watches a claim. Look at the state after making it and after each element of C, and call UnwatchClaim when it is not
-// needed any more.
+// WatchClaim watches a claim. The caller must check the state after this call and after each
+// receive from C, and must call [Driver.UnwatchClaim] when done.
 func (d *Driver) WatchClaim(name string, token placement.Epoch) *ClaimWatch {
 	w := &ClaimWatch{C: make(chan struct{}, 1), key: claimKey{name, token}}
 	d.mu.Lock()
@@ -226,40 +232,46 @@ func (d *Driver) WatchClaim(name string, token placement.Epoch) *ClaimWatch {
 	return w
 }
 
-// LingerOnClaim says that whoever asked for a watch's claim has gone, and may come again.
+// LingerOnClaim records that the call of w was canceled and may be retried.
 func (d *Driver) LingerOnClaim(w *ClaimWatch) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	w.lingers, w.joined = true, false
+	w.lingering, w.joined = true, false
 }
 
-// UnwatchClaim ends a watch. The claim's patience is counted from the end of the last one. It says whether the claim is to be left to others: one of
-// them asks for it now, or has done so since the watch lingers, or has ended without being told so: its caller may hold the lock by now, and must not lose it
-// to a call that was made before and has gone. Ending a watch again does nothing.
-func (d *Driver) UnwatchClaim(w *ClaimWatch) (left bool) {
+// UnwatchClaim ends a watch. Ending the last watch of a claim restarts its idle timeout. Ending a
+// watch again changes nothing.
+//
+// It reports whether the caller must yield the claim to another attempt instead of withdrawing it.
+// That other attempt's client may hold the lock by now, and must not lose it to an abandoned
+// earlier attempt. The caller must yield if another watch of the claim:
+//   - is active and not lingering,
+//   - started while this one lingered, or
+//   - ended without having to yield.
+func (d *Driver) UnwatchClaim(w *ClaimWatch) (yield bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	all := d.mu.locks.watches[w.key]
-	_, there := all[w]
+	_, registered := all[w]
 	delete(all, w)
-	left = w.decided || w.lingers && w.joined
+	yield = w.decided || w.lingering && w.joined
 	for other := range all {
-		left = left || !other.lingers
+		yield = yield || !other.lingering
 	}
 	for other := range all {
-		other.decided = other.decided || there && !left
+		other.decided = other.decided || registered && !yield
 	}
-	if !there || len(all) > 0 {
-		return left
+	if !registered || len(all) > 0 {
+		return yield
 	}
 	delete(d.mu.locks.watches, w.key)
-	if _, waits := d.mu.locks.patience.At(w.key); waits {
+	if _, waits := d.mu.locks.idleTimers.At(w.key); waits {
 		l, _ := d.group.View().Lock(w.key.name)
 		if c, held, ok := l.Claim(w.key.token); ok && !held {
-			d.mu.locks.patience.Set(w.key, d.config.Now().Add(c.Patience))
+			d.mu.locks.idleTimers.Set(w.key, d.config.Now().Add(c.Patience))
 		}
 	}
-	return left
+	return yield
 }
 
 func (d *Driver) wakeClaimLocked(k claimKey) {
@@ -271,29 +283,29 @@ func (d *Driver) wakeClaimLocked(k claimKey) {
 	}
 }
 
-// lockBatch is how many commands of one kind the driver proposes with one tick at most, so that many that are due together
-// leave room in the queue.
+// lockBatch is how many commands of one type the driver proposes per tick, so that a burst of
+// expiries leaves room in the proposal queue.
 const lockBatch = placement.BatchCommandsMax
 
-// dueLocks is what is to be proposed about sessions and locks.
+// dueLocks holds the expired lock sessions, lock-delays and queued claims of one tick.
 type dueLocks struct {
 	sessions  []placement.SessionID
 	delays    []claimKey
 	withdrawn []claimKey
 }
 
-// dueLocks takes out what is due. Claims that somebody asks for stay.
-func (d *Driver) dueLocks(now lease.Instant) (due dueLocks) {
+// takeDueLocks removes and returns the timers that have expired. It skips claims that are watched.
+func (d *Driver) takeDueLocks(now lease.Instant) (due dueLocks) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	w := &d.mu.locks
-	n := min(len(d.mu.again), lockBatch)
-	due.sessions = append(w.leases.Expire(now, lockBatch-n), d.mu.again[:n]...)
-	d.mu.again = d.mu.again[n:]
+	n := min(len(d.mu.expiryRetries), lockBatch)
+	due.sessions = append(w.leases.Expire(now, lockBatch-n), d.mu.expiryRetries[:n]...)
+	d.mu.expiryRetries = d.mu.expiryRetries[n:]
 	due.delays = w.delays.Due(now, lockBatch)
-	for _, k := range w.patience.Due(now, lockBatch) {
+	for _, k := range w.idleTimers.Due(now, lockBatch) {
 		if len(w.watches[k]) > 0 {
-			w.patience.Set(k, now.Add(placement.LockPatienceMax)) // the end of the watch sets it anew
+			w.idleTimers.Set(k, now.Add(placement.LockPatienceMax)) // UnwatchClaim restarts the timer
 			continue
 		}
 		due.withdrawn = append(due.withdrawn, k)
@@ -301,16 +313,16 @@ func (d *Driver) dueLocks(now lease.Instant) (due dueLocks) {
 	return due
 }
 
-// proposeLocks proposes what is due. What fails is due again.
+// proposeLocks proposes the commands for due. A later tick retries those that fail.
 func (d *Driver) proposeLocks(ctx context.Context, due dueLocks) {
 	v := d.group.View()
 	if len(due.sessions) > 0 {
 		out, err := proposeEach(ctx, d.group, due.sessions, func(id placement.SessionID) fsm.Body { return &fsm.ExpireSession{Session: id} })
-		d.retry(len(due.sessions), out, err, func(i int, _ lease.Instant) { d.mu.again = append(d.mu.again, due.sessions[i]) })
+		d.requeueFailed(len(due.sessions), out, err, func(i int, _ lease.Instant) { d.mu.expiryRetries = append(d.mu.expiryRetries, due.sessions[i]) })
 	}
 	if len(due.delays) > 0 {
 		out, err := proposeEach(ctx, d.group, due.delays, func(k claimKey) fsm.Body { return &fsm.EndLockDelay{Name: k.name, Token: k.token} })
-		d.retry(len(due.delays), out, err, func(i int, now lease.Instant) { d.mu.locks.delays.Set(due.delays[i], now) })
+		d.requeueFailed(len(due.delays), out, err, func(i int, now lease.Instant) { d.mu.locks.delays.Set(due.delays[i], now) })
 	}
 	if len(due.withdrawn) > 0 {
 		out, err := proposeEach(ctx, d.group, due.withdrawn, func(k claimKey) fsm.Body {
@@ -318,17 +330,17 @@ func (d *Driver) proposeLocks(ctx context.Context, due dueLocks) {
 			c, _, _ := l.Claim(k.token)
 			return &fsm.ReleaseLock{Name: k.name, Session: max(1, c.Session), Token: k.token, WaitingAlone: true}
 		})
-		d.retry(len(due.withdrawn), out, err, func(i int, now lease.Instant) { d.mu.locks.patience.Set(due.withdrawn[i], now) })
+		d.requeueFailed(len(due.withdrawn), out, err, func(i int, now lease.Instant) { d.mu.locks.idleTimers.Set(due.withdrawn[i], now) })
 	}
 }
 
-// retry has those done again, of n that were proposed, that failed.
-func (d *Driver) retry(n int, outcomes []group.Outcome, err error, again func(i int, now lease.Instant)) {
+// requeueFailed calls requeue, under the lock, for each of n proposals that failed.
+func (d *Driver) requeueFailed(n int, outcomes []group.Outcome, err error, requeue func(i int, now lease.Instant)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for i := range n {
 		if err != nil || outcomes[i].Err != nil {
-			again(i, d.config.Now())
+			requeue(i, d.config.Now())
 		}
 	}
 }

@@ -41,7 +41,7 @@ func (s *state) holder(name string) placement.SessionID {
 
 // tick does what the driver does every tenth of a second, and returns what was due.
 func (s *state) tick(d *Driver) dueLocks {
-	due := d.dueLocks(s.now)
+	due := d.takeDueLocks(s.now)
 	d.proposeLocks(s.t.Context(), due)
 	s.feed(d)
 	return due
@@ -75,8 +75,8 @@ func TestDriver_KeepSession_OfThisTenureAlone(t *testing.T) {
 	}
 }
 
-// Each session ends when its own TTL is over, stretched, and not before; its expiry is proposed until it is done; and from the
-// decision on it is not kept any more.
+// Each session ends when its own TTL is over, stretched, and not before; its expiry is proposed
+// until it is done; and from the decision on it is not kept any more.
 func TestDriver_SessionLeaseEnds_ExpiryIsProposedUntilItIsDone(t *testing.T) {
 	var short, long placement.SessionID
 	s, d := begun(t, func(s *state) {
@@ -138,8 +138,8 @@ func TestDriver_SessionExpiredWhileAnswered_IsRefused(t *testing.T) {
 	}
 }
 
-// The holder of a broken lock is told so with its next keepalive, and the lock is free when its TTL is over, stretched, and
-// not before; with a new tenure the time is counted anew.
+// The holder of a broken lock is told so with its next keepalive, and the lock is free when its TTL
+// is over, stretched, and not before; with a new tenure the time is counted anew.
 func TestDriver_LockIsBroken_KeepsItsPlaceUntilTheLeaseIsOver(t *testing.T) {
 	var holder, next placement.SessionID
 	var token placement.Epoch
@@ -251,7 +251,7 @@ func TestDriver_NobodyAsks_ClaimIsWithdrawn(t *testing.T) {
 	}
 	// It is granted while its withdrawal is on its way: it stays.
 	s.now = s.now.Add(1)
-	due := d.dueLocks(s.now)
+	due := d.takeDueLocks(s.now)
 	s.do(&fsm.ReleaseLock{Name: "nightly", Session: ids[0]})
 	d.proposeLocks(t.Context(), due)
 	s.feed(d)
@@ -283,7 +283,7 @@ func TestDriver_WatchClaim_IsTold(t *testing.T) {
 	if !told(one) || told(other) || told(gone) {
 		t.Errorf("told: %t, of another %t, and after the end %t", told(one), told(other), told(gone))
 	}
-	d.look(s.view)
+	d.resync(s.view)
 	if !told(one) || !told(other) || told(other) {
 		t.Errorf("changes that were lost concern all, once")
 	}
@@ -324,8 +324,9 @@ func TestDriver_LingerOnClaim_LeavesItToWhoAsks(t *testing.T) {
 	is("the second, alone", second, false)
 }
 
-// A session that was opened for a lock is closed by the last call that leaves it, and by none when one was given the lock. From then on it is given no
-// more time, whether it is closed by now or not.
+// A session that was opened for a lock is closed by the last call that leaves it, and by none when
+// one was given the lock. From then on it is given no more time, whether it is closed by now or
+// not.
 func TestDriver_LeaveSession_TakesNothingFromTheSameCall(t *testing.T) {
 	var ids []placement.SessionID
 	s, d := begun(t, func(s *state) {
@@ -386,20 +387,20 @@ func TestDriver_ChangesLost_LocksAreFound(t *testing.T) {
 	s.lock("one", late, 0, time.Second)
 	s.do(&fsm.BreakLock{Name: "one"})
 	s.changes = nil
-	d.look(s.view)
+	d.resync(s.view)
 	if got, want := d.mu.locks.leases.All(), []placement.SessionID{stays, late}; !slices.Equal(got, want) {
 		t.Errorf("sessions %v, want %v", got, want)
 	}
-	if d.mu.locks.delays.Len() != 1 || d.mu.locks.patience.Len() != 1 {
-		t.Errorf("%d delays and %d that wait", d.mu.locks.delays.Len(), d.mu.locks.patience.Len())
+	if d.mu.locks.delays.Len() != 1 || d.mu.locks.idleTimers.Len() != 1 {
+		t.Errorf("%d delays and %d that wait", d.mu.locks.delays.Len(), d.mu.locks.idleTimers.Len())
 	}
-	d.look(s.view) // what is known keeps its time
+	d.resync(s.view) // what is known keeps its time
 	s.now = s.now.Add(6 * time.Second)
-	if due := d.dueLocks(s.now); !slices.Equal(due.sessions, []placement.SessionID{stays}) || len(due.withdrawn) != 1 || len(due.delays) != 0 {
+	if due := d.takeDueLocks(s.now); !slices.Equal(due.sessions, []placement.SessionID{stays}) || len(due.withdrawn) != 1 || len(due.delays) != 0 {
 		t.Errorf("due: %+v", due)
 	}
 	s.now = s.now.Add(4 * time.Second)
-	if due := d.dueLocks(s.now); len(due.delays) != 1 {
+	if due := d.takeDueLocks(s.now); len(due.delays) != 1 {
 		t.Errorf("due: %+v", due)
 	}
 }

@@ -25,11 +25,11 @@ func TestOverdue_TimeoutStartsWithActivation(t *testing.T) {
 	s.now = s.now.Add(activate - 1)
 	s.confirm(d, 0, first) // only now does the member start the last one
 	s.now = s.now.Add(activate - 1)
-	if late := d.overdue(s.now); len(late) != 0 {
+	if late := d.takeOverdue(s.now); len(late) != 0 {
 		t.Fatalf("%v timed out before it had its full time", late[0].id)
 	}
 	s.now = s.now.Add(1)
-	if late := d.overdue(s.now); len(late) != 1 || late[0].id != id(first) || late[0].why != confirmedNot {
+	if late := d.takeOverdue(s.now); len(late) != 1 || late[0].id != id(first) || late[0].why != failureTimeout {
 		t.Errorf("timed out: %v, want %v", late, id(first))
 	}
 }

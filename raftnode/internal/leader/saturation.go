@@ -46,7 +46,7 @@ func (d *Driver) updateSaturated(now lease.Instant) {
 				continue
 			}
 			kind = o.Identity.Kind
-			if level := Saturation(min(4*wait/d.confirmTime(v, kind), 2)); level != 0 {
+			if level := Saturation(min(4*wait/d.confirmTimeout(v, kind), 2)); level != 0 {
 				if byKind[kind] == nil {
 					byKind[kind] = map[placement.Incarnation]Saturation{}
 				}

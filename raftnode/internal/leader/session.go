@@ -9,50 +9,51 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// ordersMax is how many orders may wait for a member beside those that its session begins with. One that does not take them for so long is
-// sent them again when it comes back.
+// ordersMax is how many orders may be queued for a member, in addition to those that its session
+// starts with. If the queue overflows, the session ends, and the member gets its orders again when
+// it reconnects.
 const ordersMax = 1 << 16
 
-// Order asks the owner of a placement to activate it, or with Stop to stop and release it. A candidate that was passed over is
-// asked to stop, too.
+// Order tells the owner of a placement to activate it or, if Stop is set, to stop and release it. A
+// candidate that was skipped also gets a stop order.
 type Order struct {
 	Identity placement.Identity
 	Epoch    placement.Epoch
 	Stop     bool
 }
 
-// Session is one member's line to the leader: the orders that wait for it.
+// Session is the queue of orders for one connected member.
 type Session struct {
-	// Incarnation is the member's.
+	// Incarnation identifies the member.
 	Incarnation placement.Incarnation
 
 	mu     sync.Mutex
 	orders []Order
-	most   int // that may wait
-	over   error
+	limit  int // maximum length of orders
+	err    error
 	signal chan struct{}
 }
 
 func newSession(inc placement.Incarnation, orders ...Order) *Session {
-	return &Session{Incarnation: inc, orders: orders, most: len(orders) + ordersMax, signal: make(chan struct{}, 1)}
+	return &Session{Incarnation: inc, orders: orders, limit: len(orders) + ordersMax, signal: make(chan struct{}, 1)}
 }
 
-// The reasons why a session ends by itself.
+// Errors that end a [Session].
 var (
-	// ErrGone: the incarnation is over.
-	ErrGone = errors.New("the incarnation is over")
-	// ErrReplaced: the member has another session.
+	// ErrGone means that the incarnation has ended.
+	ErrGone = errors.New("the incarnation has ended")
+	// ErrReplaced means that the member has opened another session.
 	ErrReplaced = errors.New("the member has another session")
-	// ErrTooSlow: the member does not take its orders.
-	ErrTooSlow = fmt.Errorf("more than %d orders wait for the member", ordersMax)
+	// ErrTooSlow means that the member's order queue overflowed.
+	ErrTooSlow = fmt.Errorf("more than %d orders are queued for the member", ordersMax)
 )
 
 func (s *Session) add(orders ...Order) {
 	s.mu.Lock()
 	switch {
-	case s.over != nil: // nobody takes them
-	case len(s.orders)+len(orders) > s.most:
-		s.over, s.orders = ErrTooSlow, nil
+	case s.err != nil: // the session has ended
+	case len(s.orders)+len(orders) > s.limit:
+		s.err, s.orders = ErrTooSlow, nil
 	default:
 		s.orders = append(s.orders, orders...)
 	}
@@ -62,8 +63,8 @@ func (s *Session) add(orders ...Order) {
 
 func (s *Session) end(err error) {
 	s.mu.Lock()
-	if s.over == nil {
-		s.over = err
+	if s.err == nil {
+		s.err = err
 	}
 	s.mu.Unlock()
 	s.notify()
@@ -76,15 +77,16 @@ func (s *Session) notify() {
 	}
 }
 
-// Next waits for orders and returns them all. The error is the context's, or says why the session is over.
+// Next waits for orders and returns all that are queued. It returns the context's error, or the
+// error that ended the session.
 func (s *Session) Next(ctx context.Context) ([]Order, error) {
 	for {
 		s.mu.Lock()
-		orders, over := s.orders, s.over
+		orders, err := s.orders, s.err
 		s.orders = nil
 		s.mu.Unlock()
-		if over != nil {
-			return nil, over
+		if err != nil {
+			return nil, err
 		}
 		if len(orders) > 0 {
 			return orders, nil

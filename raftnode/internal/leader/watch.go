@@ -4,16 +4,18 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Watch tells when an identity may have changed.
+// Watch signals that an identity may have changed.
 type Watch struct {
-	// C is closed at the first change after the watch was made, when removals are complete and one of the identity was under way, or when
-	// something happened that may concern any identity: a member ended, changes were lost.
+	// C is closed at the first of these events:
+	//   - The identity changes.
+	//   - Removals complete while the identity is being removed.
+	//   - A member ends, or the driver misses changes. Either may affect any identity.
 	C  chan struct{}
 	id placement.Identity
 }
 
-// Watch watches an identity for one change. Look at the state after making it, and call Unwatch when it is not needed any
-// more.
+// Watch watches an identity for one change. The caller must check the state after this call, and
+// must call [Driver.Unwatch] when done.
 func (d *Driver) Watch(id placement.Identity) *Watch {
 	w := &Watch{C: make(chan struct{}), id: id}
 	d.mu.Lock()
@@ -24,7 +26,8 @@ func (d *Driver) Watch(id placement.Identity) *Watch {
 		d.mu.watches[id] = all
 	}
 	all[w] = struct{}{}
-	// Under the lock: a removal that begins later is a change of the identity, or the end of a member, that is still to be noted.
+	// Check under the lock. A removal that starts later is a change of the identity or a member's
+	// end that the driver has yet to handle, so it wakes the watch.
 	if e, _ := d.group.View().Lookup(id); e.Phase == placement.Tombstone {
 		d.mu.removing[id] = struct{}{}
 	}
@@ -51,7 +54,8 @@ func (d *Driver) wakeLocked(id placement.Identity) {
 	delete(d.mu.removing, id)
 }
 
-// wakeRemovingLocked tells those who wait for a removal, and not the thousands who may wait for members to confirm.
+// wakeRemovingLocked wakes the calls that wait for a removal, but not the possibly thousands that
+// wait for a confirmation.
 func (d *Driver) wakeRemovingLocked() {
 	for id := range d.mu.removing {
 		d.wakeLocked(id)

@@ -11,10 +11,10 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// toldMax is how many servers clients are told of.
-const toldMax = 16
+// advertisedServersMax is how many server addresses are sent to clients.
+const advertisedServersMax = 16
 
-// Discover says where the servers are, as far as this one knows.
+// Discover returns the addresses of the servers, as far as this server knows them.
 func (s *Server) Discover(context.Context, *apiv1.DiscoverRequest) (*apiv1.DiscoverResponse, error) {
 	resp := &apiv1.DiscoverResponse{}
 	if g := s.backend.Group(); g != nil {
@@ -23,37 +23,39 @@ func (s *Server) Discover(context.Context, *apiv1.DiscoverRequest) (*apiv1.Disco
 	return resp, nil
 }
 
-// serversMessage says where clients reach the servers of the group, in the order of their names, those that vote first. One that has
-// not said where it is, is left out.
+// serversMessage returns the gRPC addresses of servers: voters first, then by name. It omits
+// servers that have not registered an address.
 func serversMessage(servers []group.Server, v *snapshot.View) *apiv1.Servers {
 	slices.SortFunc(servers, func(a, b group.Server) int {
-		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(voterRank(a), voterRank(b)), cmp.Compare(a.Name, b.Name))
 	})
 	m := &apiv1.Servers{Index: v.Index}
 	for _, s := range servers {
-		if r, ok := v.Server(s.Name); ok && r.GRPCAddress != "" && len(m.Addresses) < toldMax {
+		if r, ok := v.Server(s.Name); ok && r.GRPCAddress != "" && len(m.Addresses) < advertisedServersMax {
 			m.Addresses = append(m.Addresses, r.GRPCAddress)
 		}
 	}
 	return m
 }
 
-// rank puts those that vote first.
-func rank(s group.Server) int {
+// voterRank sorts voters first.
+func voterRank(s group.Server) int {
 	if s.Voter {
 		return 0
 	}
 	return 1
 }
 
-// told is what a session was told of the servers. The zero value was told nothing.
-type told struct {
+// sentServerList holds the server addresses last sent on a member stream. The zero value means that
+// none were sent.
+type sentServerList struct {
 	mu   sync.Mutex
 	last []string
 }
 
-// news says where the servers are, when those are others than were told last; nil otherwise.
-func (t *told) news(g *group.Group) *apiv1.Servers {
+// update returns the server addresses if they have changed since the previous call, and otherwise
+// nil.
+func (t *sentServerList) update(g *group.Group) *apiv1.Servers {
 	v := g.View()
 	m := serversMessage(g.Servers(), v)
 	t.mu.Lock()

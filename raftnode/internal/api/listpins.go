@@ -16,23 +16,24 @@ import (
 )
 
 const (
-	// pinTime is how long a list keeps its view after a page. pinLast replaces it after the last
-	// page, which a client requests again only if the response was lost.
-	pinTime = time.Minute
-	pinLast = 10 * time.Second
+	// pinTTL is how long a list keeps its view after a page. finishedPinTTL replaces it after the
+	// last page, which a client requests again only if the response was lost.
+	pinTTL         = time.Minute
+	finishedPinTTL = 10 * time.Second
 	// pinsMax bounds the number of lists. Lists of one view share its memory.
 	pinsMax = 4096
 	// A pinned view retains whatever has changed since, at worst a copy of the state. A server pins
 	// pinnedViewsMin views of any size, and more only if all have at most pinnedEntriesMax entries.
 	pinnedViewsMin   = 16
 	pinnedEntriesMax = 1 << 20
-	// viewEntriesMin is charged for the parts of a view that viewEntries does not count. It limits a
-	// server to 256 views.
+	// viewEntriesMin is charged for the parts of a view that viewEntries does not count. It limits
+	// a server to 256 views.
 	viewEntriesMin = 4096
 )
 
-// pins keeps the views of lists that are being read, so that all their pages show one moment.
-type pins struct {
+// listPins retains the views of lists that are being read, so that all pages of a list show the
+// same state.
+type listPins struct {
 	mu      sync.Mutex
 	next    uint64
 	list    []*pin
@@ -61,28 +62,29 @@ const (
 	pinReading
 )
 
-// comparePins sorts the pin first that is the better one to evict.
+// comparePins orders pins so that the best one to evict comes first.
 func comparePins(a, b *pin) int {
 	return cmp.Or(cmp.Compare(a.state, b.state), a.expires.Compare(b.expires))
 }
 
-// A page token is the pin's number, the index of its view and where the list goes on, eight bytes each, four bytes that tell
-// the list's filters from others, and the name of the server that keeps the pin: any server passes the request for the next
-// page on to it.
-const tokenHead = 28
+// tokenHeaderBytes is the size of a page token's fixed part: the pin's number, the index of its
+// view and the cursor, eight bytes each, and four bytes of filter hash. The name of the server that
+// holds the pin follows, so that any server can forward a page request to it.
+const tokenHeaderBytes = 28
 
-// tokenHolder is the server that a page token names; empty when it names none.
-func tokenHolder(token string) string {
+// tokenServer returns the server named in a page token, or "" if there is none.
+func tokenServer(token string) string {
 	b, err := base64.RawURLEncoding.DecodeString(token)
-	if err != nil || len(b) <= tokenHead || placement.MemberID(b[tokenHead:]).Validate() != nil { // the rules of servers' names are those of members'
+	// server names follow the rules of member names
+	if err != nil || len(b) <= tokenHeaderBytes || placement.MemberID(b[tokenHeaderBytes:]).Validate() != nil {
 		return ""
 	}
-	return string(b[tokenHead:])
+	return string(b[tokenHeaderBytes:])
 }
 
 // keep pins the view of a list, or extends its pin, and returns the token of the next page. It
 // returns OVERLOADED if lists that are being read leave no room.
-func (p *pins) keep(server string, c cursor) (string, error) {
+func (p *listPins) keep(server string, c cursor) (string, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	x := p.findLocked(c.pin)
@@ -92,17 +94,17 @@ func (p *pins) keep(server string, c cursor) (string, error) {
 				"retry later, or on another server", len(p.list), server), nil, time.Second).Err()
 		}
 		if p.next == 0 {
-			p.next = rand.Uint64() >> 1 // a token of the process before this one names none of ours
+			p.next = rand.Uint64() >> 1 // so that tokens from before a restart match no pin
 		}
 		p.next++
 		x = &pin{number: p.next, view: c.view, state: pinFirstPage}
 		p.list = append(p.list, x)
 	}
-	x.expires = time.Now().Add(pinTime)
+	x.expires = time.Now().Add(pinTTL)
 	if p.timer == nil {
-		p.timer = time.AfterFunc(pinTime, p.letGo)
+		p.timer = time.AfterFunc(pinTTL, p.expire)
 	}
-	b := make([]byte, tokenHead, tokenHead+len(server))
+	b := make([]byte, tokenHeaderBytes, tokenHeaderBytes+len(server))
 	binary.BigEndian.PutUint64(b[0:], x.number)
 	binary.BigEndian.PutUint64(b[8:], c.view.Index)
 	binary.BigEndian.PutUint64(b[16:], uint64(c.at))
@@ -110,21 +112,21 @@ func (p *pins) keep(server string, c cursor) (string, error) {
 	return base64.RawURLEncoding.EncodeToString(append(b, server...)), nil
 }
 
-func (p *pins) findLocked(number uint64) *pin {
+func (p *listPins) findLocked(number uint64) *pin {
 	if i := slices.IndexFunc(p.list, func(x *pin) bool { return x.number == number }); i >= 0 {
 		return p.list[i]
 	}
 	return nil
 }
 
-func (p *pins) expireLocked() {
+func (p *listPins) expireLocked() {
 	now := time.Now()
 	p.list = slices.DeleteFunc(p.list, func(x *pin) bool { return !now.Before(x.expires) })
 }
 
 // makeRoomLocked evicts lists until there is room for another one with view v, and reports whether
 // it succeeded.
-func (p *pins) makeRoomLocked(v *snapshot.View) bool {
+func (p *listPins) makeRoomLocked(v *snapshot.View) bool {
 	p.expireLocked()
 	// A view is as valuable as the most valuable of its lists.
 	var views []*pin
@@ -164,7 +166,7 @@ func viewEntries(v *snapshot.View) int {
 	return viewEntriesMin + v.RecordCount() + v.Roster.Len() + v.SessionCount() + v.ClaimCount() + v.BlockCount() + v.CrashCount()
 }
 
-func (p *pins) evictLocked(evict func(*pin) bool) {
+func (p *listPins) evictLocked(evict func(*pin) bool) {
 	for _, x := range p.list {
 		if evict(x) {
 			p.evicted = append(p.evicted[max(0, len(p.evicted)-pinsMax+1):], x.number)
@@ -173,18 +175,18 @@ func (p *pins) evictLocked(evict func(*pin) bool) {
 	p.list = slices.DeleteFunc(p.list, evict)
 }
 
-// letGo lets go of what nobody came back for, also when no other list begins.
-func (p *pins) letGo() {
+// expire drops expired pins. It runs on a timer, so views are freed even if no other list starts.
+func (p *listPins) expire() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.expireLocked()
 	if p.timer = nil; len(p.list) > 0 {
-		p.timer = time.AfterFunc(pinTime, p.letGo)
+		p.timer = time.AfterFunc(pinTTL, p.expire)
 	}
 }
 
-// close lets go of everything.
-func (p *pins) close() {
+// close drops all pins.
+func (p *listPins) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.list = nil
@@ -193,18 +195,18 @@ func (p *pins) close() {
 	}
 }
 
-// finished says that the last page of a list was given.
-func (p *pins) finished(number uint64) {
+// markFinished records that the last page of a list was served.
+func (p *listPins) markFinished(number uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if x := p.findLocked(number); x != nil {
-		x.state, x.expires = pinFinished, time.Now().Add(pinLast)
+		x.state, x.expires = pinFinished, time.Now().Add(finishedPinTTL)
 	}
 }
 
-func (p *pins) find(token string) (cursor, error) {
+func (p *listPins) find(token string) (cursor, error) {
 	b, err := base64.RawURLEncoding.DecodeString(token)
-	if err != nil || len(b) < tokenHead || len(b) > tokenHead && tokenHolder(token) == "" {
+	if err != nil || len(b) < tokenHeaderBytes || len(b) > tokenHeaderBytes && tokenServer(token) == "" {
 		return cursor{}, invalid("page token: it is none of a list's")
 	}
 	number, index := binary.BigEndian.Uint64(b[0:]), binary.BigEndian.Uint64(b[8:])
@@ -212,14 +214,14 @@ func (p *pins) find(token string) (cursor, error) {
 	defer p.mu.Unlock()
 	x := p.findLocked(number)
 	if x == nil || x.view.Index != index || time.Now().After(x.expires) {
-		data := map[string]string{"index": fmt.Sprint(index), "server": tokenHolder(token)}
+		data := map[string]string{"index": fmt.Sprint(index), "server": tokenServer(token)}
 		if !slices.Contains(p.evicted, number) {
-			return cursor{}, fail(apiv1.ReasonIndexCompacted, data, "the list as of index %d is no longer kept on this server; begin again", index)
+			return cursor{}, fail(apiv1.ReasonIndexCompacted, data, "the list as of index %d has expired on this server; restart from the first page", index)
 		}
 		data["evicted"] = "true"
 		return cursor{}, apiv1.Status(apiv1.ReasonIndexCompacted, fmt.Sprintf("the list as of index %d was evicted, because other callers "+
 			"started too many lists; retry from the first page", index), data, retrySoon).Err()
 	}
-	x.state, x.expires = pinReading, time.Now().Add(pinTime)
+	x.state, x.expires = pinReading, time.Now().Add(pinTTL)
 	return cursor{pin: number, view: x.view, at: snapshot.Cursor(binary.BigEndian.Uint64(b[16:])), filter: binary.BigEndian.Uint32(b[24:])}, nil
 }

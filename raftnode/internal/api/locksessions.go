@@ -15,30 +15,30 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// sessionTTLDefault is the TTL of sessions that name none.
+// sessionTTLDefault is the TTL of a lock session whose request sets none.
 const sessionTTLDefault = 15 * time.Second
 
-// OpenSession opens a session.
+// OpenSession opens a lock session.
 func (s *Server) OpenSession(ctx context.Context, req *apiv1.OpenSessionRequest) (*apiv1.OpenSessionResponse, error) {
 	c, err := openCommand(req.Ttl, req.Holder, req.Owner, req.Retry)
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.tenure()
+	t, err := s.requireLeader()
 	if err != nil {
 		return nil, err
 	}
-	session, remembered, err := t.open(ctx, c)
+	session, remembered, err := t.openSession(ctx, c)
 	if err == nil && remembered {
-		_, _, err = t.keep(ctx, session.ID)
+		_, _, err = t.keepSession(ctx, session.ID)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return &apiv1.OpenSessionResponse{Session: t.sessionMessage(t.group.View(), session), Read: s.proof(ctx, t.group.View())}, nil
+	return &apiv1.OpenSessionResponse{Session: t.sessionMessage(t.group.View(), session), Read: s.readInfo(ctx, t.group.View())}, nil
 }
 
-// openCommand is the command that opens a session.
+// openCommand validates a new session and returns the command that opens it.
 func openCommand(ttl *durationpb.Duration, holder, owner string, retry *apiv1.Retry) (c fsm.Command, err error) {
 	if c, err = requestOf(retry); err != nil {
 		return c, err
@@ -54,9 +54,10 @@ func openCommand(ttl *durationpb.Duration, holder, owner string, retry *apiv1.Re
 	return c, nil
 }
 
-// open opens a session. The command is proposed after the request arrived and commits in this term, so its answer is as good
-// as that of a keepalive; a remembered one is not, and the session is to be kept before an answer leaves.
-func (t tenured) open(ctx context.Context, c fsm.Command) (session placement.Session, remembered bool, err error) {
+// openSession proposes c. The command is proposed after the request arrived and commits in this
+// term, so it confirms leadership just as a keepalive does. That is not true of a deduplicated
+// result: if remembered is set, the caller must renew the session before it responds.
+func (t leaderHandle) openSession(ctx context.Context, c fsm.Command) (session placement.Session, remembered bool, err error) {
 	r, err := t.propose(ctx, c)
 	if err == nil {
 		err = lockError(t, "", &r)
@@ -70,7 +71,7 @@ func (t tenured) open(ctx context.Context, c fsm.Command) (session placement.Ses
 }
 
 // propose encodes and proposes one command.
-func (t tenured) propose(ctx context.Context, c fsm.Command) (fsm.Result, error) {
+func (t leaderHandle) propose(ctx context.Context, c fsm.Command) (fsm.Result, error) {
 	encoded, err := fsm.Encode(c)
 	if err != nil {
 		return fsm.Result{}, invalid("%v", err)
@@ -82,28 +83,28 @@ func (t tenured) propose(ctx context.Context, c fsm.Command) (fsm.Result, error)
 	return r, nil
 }
 
-func (t tenured) sessionMessage(v *snapshot.View, s placement.Session) *apiv1.Session {
+func (t leaderHandle) sessionMessage(v *snapshot.View, s placement.Session) *apiv1.Session {
 	return &apiv1.Session{
 		Id: uint64(s.ID), Ttl: durationpb.New(s.TTL), Holder: s.Holder, Owner: s.Owner, Claims: uint32(v.SessionClaimCount(s.ID)),
 		LeaseLeft: durationpb.New(t.driver.SessionLeft(s)),
 	}
 }
 
-// KeepSession keeps a session for another TTL.
+// KeepSession renews a session's lease for another TTL.
 func (s *Server) KeepSession(ctx context.Context, req *apiv1.KeepSessionRequest) (*apiv1.KeepSessionResponse, error) {
-	t, err := s.tenure()
+	t, err := s.requireLeader()
 	if err != nil {
 		return nil, err
 	}
 	id := placement.SessionID(req.Session)
-	ttl, lost, err := t.keep(ctx, id)
+	ttl, lost, err := t.keepSession(ctx, id)
 	if err != nil {
 		return nil, err
 	}
 	return &apiv1.KeepSessionResponse{Ttl: durationpb.New(ttl), Lost: lostMessage(id, lost)}, nil
 }
 
-// lostMessage names the locks that a session has lost.
+// lostMessage lists the claims that a session has lost.
 func lostMessage(id placement.SessionID, lost []snapshot.Lock) (all []*apiv1.LostLock) {
 	for _, l := range lost {
 		for c := range l.Claims() {
@@ -115,10 +116,10 @@ func lostMessage(id placement.SessionID, lost []snapshot.Lock) (all []*apiv1.Los
 	return all
 }
 
-func (t tenured) keep(ctx context.Context, id placement.SessionID) (time.Duration, []snapshot.Lock, error) {
+func (t leaderHandle) keepSession(ctx context.Context, id placement.SessionID) (time.Duration, []snapshot.Lock, error) {
 	ttl, lost, err := t.driver.KeepSession(ctx, id)
 	if errors.Is(err, leader.ErrSessionOver) {
-		return 0, nil, sessionOver(id)
+		return 0, nil, sessionEnded(id)
 	}
 	if err != nil {
 		return 0, nil, outcomeError(err)
@@ -126,18 +127,18 @@ func (t tenured) keep(ctx context.Context, id placement.SessionID) (time.Duratio
 	return ttl, lost, nil
 }
 
-func sessionOver(id placement.SessionID) error {
+func sessionEnded(id placement.SessionID) error {
 	return fail(apiv1.ReasonLockLost, map[string]string{"session": strconv.FormatUint(uint64(id), 10)},
-		"session %d is over: it did not keep its lease, was closed, or never was; it holds no lock", id)
+		"session %d has ended and holds no lock: its lease expired, it was closed, or it never existed", id)
 }
 
-// CloseSession ends a session.
+// CloseSession closes a lock session.
 func (s *Server) CloseSession(ctx context.Context, req *apiv1.CloseSessionRequest) (*apiv1.CloseSessionResponse, error) {
 	c, err := requestOf(req.Retry)
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.tenure()
+	t, err := s.requireLeader()
 	if err != nil {
 		return nil, err
 	}
@@ -147,29 +148,30 @@ func (s *Server) CloseSession(ctx context.Context, req *apiv1.CloseSessionReques
 		return nil, err
 	}
 	if r.Verdict == placement.SessionGone {
-		return nil, sessionOver(placement.SessionID(req.Session))
+		return nil, sessionEnded(placement.SessionID(req.Session))
 	}
 	if err := lockError(t, "", &r); err != nil {
 		return nil, err
 	}
-	return &apiv1.CloseSessionResponse{Read: s.proof(ctx, t.group.View())}, nil
+	return &apiv1.CloseSessionResponse{Read: s.readInfo(ctx, t.group.View())}, nil
 }
 
-// ListSessions returns a page of the open sessions. The token of a page is the last number of the one before.
+// ListSessions returns a page of the open sessions. The page token is the last session ID of the
+// previous page.
 func (s *Server) ListSessions(ctx context.Context, req *apiv1.ListSessionsRequest) (*apiv1.ListSessionsResponse, error) {
 	size := pageSize(req.PageSize, pageDefault)
 	var above uint64
 	if req.PageToken != "" {
 		var err error
 		if above, err = strconv.ParseUint(req.PageToken, 10, 64); err != nil {
-			return nil, invalid("page token: it is none of a list's")
+			return nil, invalid("invalid page token: must be the next_page_token of ListSessions")
 		}
 	}
 	t, v, err := s.leaderView(ctx)
 	if err != nil {
 		return nil, err
 	}
-	resp := &apiv1.ListSessionsResponse{Read: s.proof(ctx, v)}
+	resp := &apiv1.ListSessionsResponse{Read: s.readInfo(ctx, v)}
 	for x := range v.Sessions(placement.SessionID(above)) {
 		if len(resp.Sessions) == size {
 			resp.NextPageToken = strconv.FormatUint(resp.Sessions[size-1].Id, 10)
@@ -180,9 +182,10 @@ func (s *Server) ListSessions(ctx context.Context, req *apiv1.ListSessionsReques
 	return resp, nil
 }
 
-// leaderView is a view that has everything that was acknowledged before the call, at the leader, who knows of leases.
-func (s *Server) leaderView(ctx context.Context) (tenured, *snapshot.View, error) {
-	t, err := s.tenure()
+// leaderView returns the leader's handle and a view that includes every write acknowledged before
+// the call. It is for reads that need lease times, which only the leader knows.
+func (s *Server) leaderView(ctx context.Context) (leaderHandle, *snapshot.View, error) {
+	t, err := s.requireLeader()
 	if err != nil {
 		return t, nil, err
 	}

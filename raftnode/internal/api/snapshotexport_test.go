@@ -14,12 +14,12 @@ import (
 
 func TestExports_ReadToTheEnd_IsTheState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := make(exports, 1)
+		x := make(exportSlots, 1)
 		x <- struct{}{}
 		e := snapshot.NewEditor(snapshot.Empty())
 		e.SetPosition(7, 1)
 		r := x.encode(e.Publish())
-		time.Sleep(exportPatience / 2)
+		time.Sleep(exportIdleTimeout / 2)
 		if v, err := snapshot.Decode(r); err != nil || v.Index != 7 {
 			t.Errorf("read %v, %v", v, err)
 		}
@@ -33,7 +33,7 @@ func TestExports_ReadToTheEnd_IsTheState(t *testing.T) {
 // Neither who reads nothing any more nor who went away keeps a state.
 func TestExports_NotRead_IsGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := make(exports, 2)
+		x := make(exportSlots, 2)
 		x <- struct{}{}
 		x <- struct{}{}
 		idle, gone := x.encode(snapshot.Empty()), x.encode(snapshot.Empty())
@@ -41,7 +41,7 @@ func TestExports_NotRead_IsGivenUp(t *testing.T) {
 		if synctest.Wait(); len(x) != 1 {
 			t.Errorf("one went away, and %d places are taken", len(x))
 		}
-		time.Sleep(exportPatience + time.Second)
+		time.Sleep(exportIdleTimeout + time.Second)
 		if len(x) != 0 {
 			t.Error("the place of one who does not read is taken still")
 		}
@@ -56,7 +56,7 @@ func TestServer_Export_TooMany_IsRefused(t *testing.T) {
 	for range exportsMax {
 		s.exports <- struct{}{}
 	}
-	if _, err := s.Export(context.Background()); reasonOf(err) != apiv1.ReasonOverloaded || errors.Is(err, errIdle) {
+	if _, err := s.Export(context.Background()); reasonOf(err) != apiv1.ReasonOverloaded || errors.Is(err, errExportIdle) {
 		t.Errorf("one too many is told %v", err)
 	}
 }

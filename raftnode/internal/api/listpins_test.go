@@ -9,7 +9,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-func mustKeep(t *testing.T, p *pins, c cursor) string {
+func mustKeep(t *testing.T, p *listPins, c cursor) string {
 	t.Helper()
 	token, err := p.keep("s1", c)
 	if err != nil {
@@ -43,14 +43,14 @@ func TestPins_OtherLists(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				p := &pins{}
+				p := &listPins{}
 				defer p.close()
 				start := func(v *snapshot.View, state pinState) (string, error) {
 					time.Sleep(time.Millisecond)
 					token, err := p.keep("s1", cursor{view: v})
 					if err == nil && state != pinFirstPage {
 						if c, _ := p.find(token); state == pinFinished {
-							p.finished(c.pin)
+							p.markFinished(c.pin)
 						}
 					}
 					return token, err
@@ -69,7 +69,7 @@ func TestPins_OtherLists(t *testing.T) {
 				if reason, _, retry := apiv1.ReasonOf(err); reason != tt.wantOthers || err != nil && retry == 0 {
 					t.Errorf("the last other list: %v, retry after %v, want %q", err, retry, tt.wantOthers)
 				}
-				time.Sleep(pinTime - 5*time.Second)
+				time.Sleep(pinTTL - 5*time.Second)
 				c, err := p.find(own)
 				reason, data, retry := apiv1.ReasonOf(err)
 				if reason != tt.want || err == nil && c.view != tt.view || err != nil && (retry == 0 || data["evicted"] != "true") {
@@ -82,9 +82,9 @@ func TestPins_OtherLists(t *testing.T) {
 
 func TestPins_Expiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, v := &pins{}, snapshot.Empty()
+		p, v := &listPins{}, snapshot.Empty()
 		first, other := mustKeep(t, p, cursor{view: v, at: 7}), mustKeep(t, p, cursor{view: v})
-		time.Sleep(pinTime - time.Second)
+		time.Sleep(pinTTL - time.Second)
 		c, err := p.find(first)
 		if err != nil || c.view != v || c.at != 7 {
 			t.Fatalf("find: %+v, %v", c, err)
@@ -94,12 +94,12 @@ func TestPins_Expiry(t *testing.T) {
 		if _, err := p.find(other); err != nil || len(p.list) != 2 || last == first {
 			t.Errorf("%d pins after the second page, %v", len(p.list), err)
 		}
-		p.finished(c.pin)
+		p.markFinished(c.pin)
 		if _, err := p.find(last); err != nil {
 			t.Errorf("the last page again: %v", err)
 		}
-		p.finished(c.pin)
-		time.Sleep(pinLast + time.Second)
+		p.markFinished(c.pin)
+		time.Sleep(finishedPinTTL + time.Second)
 		_, err = p.find(last)
 		if reason, data, _ := apiv1.ReasonOf(err); reason != apiv1.ReasonIndexCompacted || data["evicted"] != "" {
 			t.Errorf("after the last page: %v with %v", err, data)
@@ -107,7 +107,7 @@ func TestPins_Expiry(t *testing.T) {
 		if _, err := p.find(other); err != nil {
 			t.Errorf("another list of the same view: %v", err)
 		}
-		time.Sleep(2 * pinTime)
+		time.Sleep(2 * pinTTL)
 		if p.mu.Lock(); len(p.list) != 0 || p.timer != nil {
 			t.Errorf("%d pins after two minutes without a request", len(p.list))
 		}

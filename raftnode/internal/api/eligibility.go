@@ -7,7 +7,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// queryOf is the query by which an identity is placed under an epoch, and the settings of its kind.
+// queryOf returns the strategy query for placing id under epoch, and the settings of its kind.
 func queryOf(v *snapshot.View, id placement.Identity, epoch placement.Epoch) (*placement.Query, *placement.KindSettings) {
 	settings := v.KindSettings(id.Kind)
 	return &placement.Query{
@@ -20,13 +20,13 @@ func queryOf(v *snapshot.View, id placement.Identity, epoch placement.Epoch) (*p
 	}, &settings
 }
 
-// unfit says why a member may not be given an identity of a kind; empty when it may.
-func unfit(v *snapshot.View, m *placement.Member, kind string) string {
+// exclusionReason returns why m is not eligible for a kind, or "" if it is eligible.
+func exclusionReason(v *snapshot.View, m *placement.Member, kind string) string {
 	q, settings := queryOf(v, placement.Identity{Kind: kind}, 0)
 	return excludedText(q, settings, m, q.Excluded(settings, m))
 }
 
-// excludedText is an exclusion in words.
+// excludedText describes an exclusion. The text follows the member's name in a message.
 func excludedText(q *placement.Query, settings *placement.KindSettings, m *placement.Member, x placement.Exclusion) string {
 	switch x {
 	case placement.ExcludedByState:

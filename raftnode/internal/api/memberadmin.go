@@ -15,8 +15,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// nameOf checks a member's name in a request.
-func nameOf(name string) (placement.MemberID, error) {
+// memberIDOf validates the member name of a request.
+func memberIDOf(name string) (placement.MemberID, error) {
 	id := placement.MemberID(name)
 	if err := id.Validate(); err != nil {
 		return id, invalid("%v", err)
@@ -24,10 +24,10 @@ func nameOf(name string) (placement.MemberID, error) {
 	return id, nil
 }
 
-// DrainMember keeps new placements away from the incarnation that stands for a name, or lets them come again. The driver
-// asks for those that it owns.
+// DrainMember starts or stops draining the current incarnation of a member. A draining member gets
+// no new placements, and the leader's driver evicts the ones that it owns.
 func (s *Server) DrainMember(ctx context.Context, req *apiv1.DrainMemberRequest) (*apiv1.DrainMemberResponse, error) {
-	name, err := nameOf(req.Name)
+	name, err := memberIDOf(req.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -35,7 +35,7 @@ func (s *Server) DrainMember(ctx context.Context, req *apiv1.DrainMemberRequest)
 	if err != nil {
 		return nil, err
 	}
-	t, v, err := s.leaderView(ctx) // a former leader may not know the member
+	t, v, err := s.leaderView(ctx) // a deposed leader may not know the member
 	if err != nil {
 		return nil, err
 	}
@@ -51,14 +51,15 @@ func (s *Server) DrainMember(ctx context.Context, req *apiv1.DrainMemberRequest)
 	if r.Verdict == placement.Barred {
 		return nil, memberBlocked(t.group.View(), name)
 	}
-	if r.Verdict == placement.RequestReused && command.Again { // an earlier attempt was carried out, on another incarnation
-		return nil, fail(apiv1.ReasonMemberExpired, map[string]string{"member": req.Name}, "%s has joined again since this was asked for first, and its new incarnation was left alone", name)
+	// an earlier attempt was applied to another incarnation
+	if r.Verdict == placement.RequestReused && command.Again {
+		return nil, fail(apiv1.ReasonMemberExpired, map[string]string{"member": req.Name}, "%s has joined again since the first attempt of this request; its new incarnation was not changed", name)
 	}
 	if err := verdictError(placement.Identity{}, &r); err != nil {
 		return nil, err
 	}
 	v = t.group.View()
-	resp := &apiv1.DrainMemberResponse{Changed: r.Verdict == placement.Done, Read: s.proof(ctx, v)}
+	resp := &apiv1.DrainMemberResponse{Changed: r.Verdict == placement.Done, Read: s.readInfo(ctx, v)}
 	if m := v.Incarnation(m.Incarnation); m != nil {
 		resp.Member = memberMessage(m, v.MemberLoad(m.Incarnation))
 		resp.Member.LeaseLeft = durationpb.New(t.driver.LeaseLeft(m.Incarnation))
@@ -66,10 +67,11 @@ func (s *Server) DrainMember(ctx context.Context, req *apiv1.DrainMemberRequest)
 	return resp, nil
 }
 
-// ExpireMember ends incarnations by the rules of their leases: they are not kept any more, and the driver proposes their
-// end when nobody can hold such a lease (M3, M4). No call ends one at once.
+// ExpireMember expires incarnations of a member. The leader stops renewing their leases, and
+// proposes their expiry once those leases have certainly expired (M3, M4). No call ends an
+// incarnation immediately.
 func (s *Server) ExpireMember(ctx context.Context, req *apiv1.ExpireMemberRequest) (*apiv1.ExpireMemberResponse, error) {
-	name, err := nameOf(req.Name)
+	name, err := memberIDOf(req.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -80,21 +82,21 @@ func (s *Server) ExpireMember(ctx context.Context, req *apiv1.ExpireMemberReques
 	if len(req.Incarnations) > heldMax {
 		return nil, invalid("%d incarnations, at most %d are allowed", len(req.Incarnations), heldMax)
 	}
-	t, err := s.tenure()
+	t, err := s.requireLeader()
 	if err != nil {
 		return nil, err
 	}
-	// A proof that this server leads comes first: what it says of the members must not be a former leader's.
+	// Confirm leadership first, so that the response does not describe a deposed leader's members.
 	v, err := s.readView(ctx)
 	if err != nil {
 		return nil, s.readError(ctx, err)
 	}
 	for _, inc := range req.Incarnations {
 		if m := v.Incarnation(placement.Incarnation(inc)); m != nil && m.ID != name {
-			return nil, invalid("incarnation %d is one of %s, and not of %s", inc, m.ID, name)
+			return nil, invalid("incarnation %d belongs to %s, not to %s", inc, m.ID, name)
 		}
 	}
-	list := alive(v, name, req.Incarnations)
+	list := liveIncarnations(v, name, req.Incarnations)
 	if len(list) == 0 && len(req.Incarnations) == 0 {
 		return nil, memberUnknown(req.Name)
 	}
@@ -105,32 +107,32 @@ func (s *Server) ExpireMember(ctx context.Context, req *apiv1.ExpireMemberReques
 		}
 	}
 	for _, inc := range list {
-		_ = t.driver.End(inc) // one that has ended meanwhile is what is wanted
+		_ = t.driver.End(inc) // fails only if the incarnation has already ended
 	}
 	waiting, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	v, err = t.group.Await(waiting, func(v *snapshot.View) bool {
-		return len(alive(v, name, resp.Incarnations)) == 0 && group.Complete(v, ended(v, name, resp.Incarnations))
+		return len(liveIncarnations(v, name, resp.Incarnations)) == 0 && group.Complete(v, lastEndIndex(v, name, resp.Incarnations))
 	})
 	if resp.Done = err == nil; !resp.Done {
 		v = t.group.View()
-		if index := ended(v, name, resp.Incarnations); !group.Complete(v, index) && len(alive(v, name, resp.Incarnations)) == 0 {
-			resp.WaitsFor, resp.Read = seenBy(t.driver.Tenure().Hold(v), index), s.proof(ctx, v)
+		if index := lastEndIndex(v, name, resp.Incarnations); !group.Complete(v, index) && len(liveIncarnations(v, name, resp.Incarnations)) == 0 {
+			resp.WaitsFor, resp.Read = describeBarrierWait(t.driver.Tenure().Hold(v), index), s.readInfo(ctx, v)
 			return resp, nil
 		}
 		left := time.Duration(0)
-		for _, inc := range alive(v, name, resp.Incarnations) {
+		for _, inc := range liveIncarnations(v, name, resp.Incarnations) {
 			left = max(left, t.driver.LeaseLeft(inc))
 		}
-		resp.WaitsFor = fmt.Sprintf("the lease of %s to be over, in %v at the latest", name, left.Round(100*time.Millisecond))
+		resp.WaitsFor = fmt.Sprintf("the lease of %s to expire, in at most %v", name, left.Round(100*time.Millisecond))
 	}
-	resp.Read = s.proof(ctx, v)
+	resp.Read = s.readInfo(ctx, v)
 	return resp, nil
 }
 
-// ended is the newest log index at which one of the incarnations of a name ended; zero when none did. It shows to nobody before the
-// barrier is there (S7).
-func ended(v *snapshot.View, name placement.MemberID, of []uint64) (index uint64) {
+// lastEndIndex returns the highest log index at which one of the given incarnations of name ended,
+// or zero if none did. No response may reveal that end until the barrier has reached it (S7).
+func lastEndIndex(v *snapshot.View, name placement.MemberID, of []uint64) (index uint64) {
 	for _, inc := range of {
 		if m := v.Incarnation(placement.Incarnation(inc)); m != nil && m.ID == name {
 			index = max(index, m.Ended)
@@ -139,9 +141,9 @@ func ended(v *snapshot.View, name placement.MemberID, of []uint64) (index uint64
 	return index
 }
 
-// alive are the incarnations of a name that are alive, of those that are given; of all when none are.
-func alive(v *snapshot.View, name placement.MemberID, of []uint64) (list []placement.Incarnation) {
-	for _, inc := range of { // whoever waits asks at every change of the state, so it does not look through all members
+// liveIncarnations returns the live incarnations of name among of, or all of them if of is empty.
+func liveIncarnations(v *snapshot.View, name placement.MemberID, of []uint64) (list []placement.Incarnation) {
+	for _, inc := range of { // avoid scanning all members: waiters call this on every state change
 		if m := v.Incarnation(placement.Incarnation(inc)); m != nil && m.ID == name && m.State.Alive() {
 			list = append(list, m.Incarnation)
 		}

@@ -24,16 +24,17 @@ const (
 	// requestsInFlight is how many keepalives, drains and leaves of one member may be in flight. A
 	// correct member has at most a few; beyond the limit its stream is not read.
 	requestsInFlight = 8
-	// answersWaiting is how many answers to one member may wait for removals to be complete. Those beyond it are left out, and the member
-	// reports again.
-	answersWaiting = 256
-	// firstMessage is how long a member may take to say who it is.
-	firstMessage = 10 * time.Second
-	// confirmBudget bounds how long a member's report may wait for the log.
-	confirmBudget = 10 * time.Second
+	// deferredOutcomesMax is how many responses to one member may wait for removals to complete.
+	// Further ones are dropped, and the member reports again.
+	deferredOutcomesMax = 256
+	// handshakeTimeout is how long a member may take to send its Join or Resume.
+	handshakeTimeout = 10 * time.Second
+	// proposalTimeout bounds the wait for a member's command to be applied.
+	proposalTimeout = 10 * time.Second
 )
 
-// Session serves one member: its lease, its orders, its reports.
+// Session serves the stream of one member. It renews the member's lease, sends it orders, and
+// proposes its reports.
 func (s *Server) Session(stream grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]) error {
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
@@ -41,19 +42,19 @@ func (s *Server) Session(stream grpc.BidiStreamingServer[apiv1.FromMember, apiv1
 	if err != nil {
 		return err
 	}
-	t, err := s.tenure()
+	t, err := s.requireLeader()
 	if err != nil {
 		return s.redirect(stream)
 	}
-	m := &memberStream{server: s, tenured: t, stream: stream, ctx: ctx, cancel: cancel, slots: make(chan struct{}, requestsInFlight), removals: make(chan removalAnswer, answersWaiting)}
+	m := &memberStream{server: s, leaderHandle: t, stream: stream, ctx: ctx, cancel: cancel, slots: make(chan struct{}, requestsInFlight), deferred: make(chan deferredOutcome, deferredOutcomesMax)}
 	defer m.tasks.Wait()
 	defer cancel()
 	defer func() {
-		if m.session != nil { // also when the member was gone before it was welcomed
+		if m.session != nil { // also if the member disconnected before the Welcome
 			t.driver.Detach(m.session)
 		}
 	}()
-	if err := m.begin(first); err != nil {
+	if err := m.handshake(first); err != nil {
 		if errors.Is(err, group.ErrNotLeader) {
 			return s.redirect(stream)
 		}
@@ -61,7 +62,7 @@ func (s *Server) Session(stream grpc.BidiStreamingServer[apiv1.FromMember, apiv1
 	}
 	m.tasks.Go(m.forwardOrders)
 	m.tasks.Go(m.watchEnd)
-	m.tasks.Go(m.answerRemovals)
+	m.tasks.Go(m.sendDeferredOutcomes)
 	return m.receive()
 }
 
@@ -72,20 +73,20 @@ func receiveFirst(ctx context.Context, stream grpc.BidiStreamingServer[apiv1.Fro
 	}
 	ch := make(chan received, 1)
 	go func() {
-		msg, err := stream.Recv() // ends with the stream
+		msg, err := stream.Recv() // returns when the stream ends
 		ch <- received{msg, err}
 	}()
 	select {
 	case r := <-ch:
 		return r.msg, r.err
-	case <-time.After(firstMessage):
-		return nil, invalid("a session begins with join or resume: nothing came for %v", firstMessage)
+	case <-time.After(handshakeTimeout):
+		return nil, invalid("a session must start with join or resume: no message received for %v", handshakeTimeout)
 	case <-ctx.Done():
 		return nil, asStatus(ctx.Err())
 	}
 }
 
-// redirect names the leader, as far as it is known, and ends the session.
+// redirect sends the member the leader's address, if it is known. The caller then ends the stream.
 func (s *Server) redirect(stream grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]) error {
 	r := &apiv1.Redirect{}
 	if g := s.backend.Group(); g != nil {
@@ -97,40 +98,40 @@ func (s *Server) redirect(stream grpc.BidiStreamingServer[apiv1.FromMember, apiv
 	return stream.Send(&apiv1.ToMember{Message: &apiv1.ToMember_Redirect{Redirect: r}})
 }
 
-// memberStream is one session.
+// memberStream is the leader's end of one member's stream.
 type memberStream struct {
 	server *Server
-	tenured
+	leaderHandle
 	stream   grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]
 	ctx      context.Context
 	cancel   context.CancelFunc
 	tasks    sync.WaitGroup
 	session  *leader.Session
-	slots    chan struct{} // of requestsInFlight
+	slots    chan struct{} // semaphore of size requestsInFlight
 	reports  reportQueue
-	removals chan removalAnswer
+	deferred chan deferredOutcome
 
-	mu   sync.Mutex // of stream.Send, and over
-	over bool       // the last message was sent
+	mu     sync.Mutex // guards stream.Send and closed
+	closed bool       // the final message was sent
 
-	told told
+	sentServers sentServerList
 }
 
-// send sends one message; after the last one nothing is sent any more.
+// send sends one message. If last is set, all later sends fail.
 func (m *memberStream) send(msg *apiv1.ToMember, last bool) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.over {
-		return errSessionOver
+	if m.closed {
+		return errStreamClosed
 	}
-	m.over = last
+	m.closed = last
 	return m.stream.Send(msg)
 }
 
-var errSessionOver = errors.New("the session is over")
+var errStreamClosed = errors.New("the member stream is closed")
 
-// begin lets the member join, or resume, and opens its session with the driver.
-func (m *memberStream) begin(first *apiv1.FromMember) error {
+// handshake handles the member's Join or Resume, attaches it to the driver, and sends the Welcome.
+func (m *memberStream) handshake(first *apiv1.FromMember) error {
 	inc, ttl, nonce := placement.Incarnation(0), time.Duration(0), uint64(0)
 	var err error
 	switch x := first.Message.(type) {
@@ -138,13 +139,13 @@ func (m *memberStream) begin(first *apiv1.FromMember) error {
 		inc, ttl, err = m.join(x.Join)
 	case *apiv1.FromMember_Resume:
 		if x.Resume.Cluster != m.server.backend.Cluster() {
-			// Its incarnation may be known here, from before a restore; what it holds is not.
-			return m.server.mismatch(x.Resume.Cluster)
+			// After a restore, this cluster may know the incarnation, but not what it holds.
+			return m.server.clusterMismatch(x.Resume.Cluster)
 		}
 		inc, nonce = placement.Incarnation(x.Resume.Incarnation), x.Resume.Nonce
 		ttl, err = m.driver.Resume(m.ctx, inc)
 	default:
-		return invalid("a session begins with join or resume")
+		return invalid("a session must start with join or resume")
 	}
 	if err == nil {
 		m.session, err = m.driver.Attach(inc)
@@ -153,7 +154,7 @@ func (m *memberStream) begin(first *apiv1.FromMember) error {
 		if err := m.awaitEnd(inc); err != nil {
 			return asStatus(err)
 		}
-		return m.gone(incarnationOver)
+		return m.sendGone(incarnationEnded)
 	}
 	if err != nil {
 		return err
@@ -163,10 +164,11 @@ func (m *memberStream) begin(first *apiv1.FromMember) error {
 	}}}, false)
 }
 
-// incarnationOver is what a member is told whose incarnation has ended.
-const incarnationOver = "the incarnation is over: it did not keep its lease, left, or was blocked and has released everything"
+// incarnationEnded is the reason sent to a member whose incarnation has ended.
+const incarnationEnded = "the incarnation has ended: its lease expired, it left, or it was blocked and has released everything"
 
-// awaitEnd waits until nobody answers any more that an incarnation owns something, when it has ended: the member is told that it is over (S7).
+// awaitEnd waits until no server reports an ended incarnation as an owner. Only then may the member
+// be notified of its end (S7). It returns immediately if the incarnation is alive or unknown.
 func (m *memberStream) awaitEnd(inc placement.Incarnation) error {
 	if x := m.group.View().Incarnation(inc); x != nil && !x.State.Alive() {
 		return m.group.AwaitComplete(m.ctx, x.Ended)
@@ -174,23 +176,25 @@ func (m *memberStream) awaitEnd(inc placement.Incarnation) error {
 	return nil
 }
 
-// gone tells the member that it is over, and ends the session.
-func (m *memberStream) gone(reason string) error {
+// sendGone notifies the member that its incarnation has ended, and returns the stream's final
+// error.
+func (m *memberStream) sendGone(reason string) error {
 	if err := m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Gone{Gone: &apiv1.Gone{Reason: reason}}}, true); err != nil {
 		return err
 	}
 	return fail(apiv1.ReasonMemberExpired, nil, "%s", reason)
 }
 
-// join proposes the member's Join; one that is blocked is refused without an entry of the log. The command is proposed after the request arrived and commits in this term, so its
-// answer is as good as that of a keepalive.
+// join proposes the member's Join and returns its incarnation and lease TTL. It rejects a blocked
+// member without a log entry. The command is proposed after the request arrived and commits in this
+// term, so it confirms leadership just as a keepalive does.
 func (m *memberStream) join(j *apiv1.Join) (placement.Incarnation, time.Duration, error) {
 	c, err := requestOf(j.Retry)
 	if err != nil {
 		return 0, 0, err
 	}
 	if !c.Again {
-		c.Since = 0 // it comes straight from the member, and not late by another server
+		c.Since = 0 // a Join is never forwarded, so its first attempt cannot arrive late
 	}
 	c.Body = &fsm.Join{Member: memberOf(j.Member)}
 	encoded, err := fsm.Encode(c)
@@ -198,10 +202,10 @@ func (m *memberStream) join(j *apiv1.Join) (placement.Incarnation, time.Duration
 		return 0, 0, invalid("%v", err)
 	}
 	id := placement.MemberID(j.Member.GetName())
-	if v := m.group.View(); barred(m.driver.Tenure(), v, id) {
+	if v := m.group.View(); isBarred(m.driver.Tenure(), v, id) {
 		return 0, 0, memberBlocked(v, id)
 	}
-	ctx, cancel := context.WithTimeout(m.ctx, confirmBudget)
+	ctx, cancel := context.WithTimeout(m.ctx, proposalTimeout)
 	defer cancel()
 	r, err := m.group.Propose(ctx, encoded)
 	if err != nil {
@@ -216,14 +220,14 @@ func (m *memberStream) join(j *apiv1.Join) (placement.Incarnation, time.Duration
 	if err := verdictError(placement.Identity{}, &r); err != nil {
 		return 0, 0, err
 	}
-	if r.Remembered { // its lease may have been counting for a while
+	if r.Remembered { // a retry: the lease may have started a while ago
 		ttl, err := m.driver.Resume(m.ctx, r.Incarnation)
 		return r.Incarnation, ttl, err
 	}
 	return r.Incarnation, m.driver.MemberTTL(), nil
 }
 
-// forwardOrders sends the member what it has to do.
+// forwardOrders sends the driver's orders to the member until the stream ends.
 func (m *memberStream) forwardOrders() {
 	for {
 		orders, err := m.session.Next(m.ctx)
@@ -248,7 +252,7 @@ func (m *memberStream) forwardOrders() {
 func (m *memberStream) sendOrders(orders []leader.Order) error {
 	list := make([]*apiv1.Held, len(orders))
 	for i, o := range orders {
-		list[i] = held(o.Identity, o.Epoch)
+		list[i] = heldMessage(o.Identity, o.Epoch)
 	}
 	if orders[0].Stop {
 		return m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Stop{Stop: &apiv1.Stop{Held: list}}}, false)
@@ -256,12 +260,12 @@ func (m *memberStream) sendOrders(orders []leader.Order) error {
 	return m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Activate{Activate: &apiv1.Activate{Held: list}}}, false)
 }
 
-// endSession tells the member why its session ends.
+// endSession notifies the member of the reason for ending the stream, and cancels it.
 func (m *memberStream) endSession(err error) {
 	switch {
 	case errors.Is(err, leader.ErrGone):
 		if m.awaitEnd(m.session.Incarnation) == nil {
-			_ = m.gone(incarnationOver)
+			_ = m.sendGone(incarnationEnded)
 		}
 	case errors.Is(err, group.ErrNotLeader):
 		_ = m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Redirect{Redirect: &apiv1.Redirect{}}}, true)
@@ -269,7 +273,7 @@ func (m *memberStream) endSession(err error) {
 	m.cancel()
 }
 
-// watchEnd ends the session with its tenure, and with the server.
+// watchEnd ends the stream when the tenure ends or the server stops.
 func (m *memberStream) watchEnd() {
 	select {
 	case <-m.driver.Tenure().Context().Done():
@@ -280,11 +284,11 @@ func (m *memberStream) watchEnd() {
 	m.endSession(group.ErrNotLeader)
 }
 
-// receive takes the member's messages until the session ends.
+// receive handles the member's messages until the stream ends.
 func (m *memberStream) receive() error {
 	messages := make(chan *apiv1.FromMember)
 	failed := make(chan error, 1)
-	go func() { // ends with the stream, which ends when this call returns
+	go func() { // exits with the stream, which ends when the handler returns
 		for {
 			msg, err := m.stream.Recv()
 			if err != nil {
@@ -301,7 +305,7 @@ func (m *memberStream) receive() error {
 	for {
 		select {
 		case msg := <-messages:
-			if err := m.take(msg); err != nil {
+			if err := m.handleMessage(msg); err != nil {
 				return err
 			}
 		case err := <-failed:
@@ -312,25 +316,25 @@ func (m *memberStream) receive() error {
 	}
 }
 
-// take handles one message.
-func (m *memberStream) take(msg *apiv1.FromMember) error {
+// handleMessage dispatches one message from the member.
+func (m *memberStream) handleMessage(msg *apiv1.FromMember) error {
 	switch x := msg.Message.(type) {
 	case *apiv1.FromMember_Keepalive:
-		return m.handle(func() { m.keepalive(x.Keepalive.Nonce) })
+		return m.spawn(func() { m.handleKeepalive(x.Keepalive.Nonce) })
 	case *apiv1.FromMember_Confirm:
-		return m.heldReport(x.Confirm.Held, func(_ int, id placement.Identity, e placement.Epoch) fsm.Body {
+		return m.enqueueReport(x.Confirm.Held, func(_ int, id placement.Identity, e placement.Epoch) fsm.Body {
 			return &fsm.Confirm{Identity: id, Incarnation: m.session.Incarnation, Epoch: e}
 		})
 	case *apiv1.FromMember_Released:
-		return m.released(x.Released)
+		return m.handleReleased(x.Released)
 	case *apiv1.FromMember_Failed:
-		return m.failures(x.Failed.Failures)
+		return m.handleFailures(x.Failed.Failures)
 	case *apiv1.FromMember_Starting:
-		return m.starting(x.Starting.Held)
+		return m.handleStarting(x.Starting.Held)
 	case *apiv1.FromMember_Drain:
-		return m.handle(func() { m.end(&fsm.Drain{Incarnation: m.session.Incarnation, Rate: x.Drain.GetRate()}, true) })
+		return m.spawn(func() { m.drainOrLeave(&fsm.Drain{Incarnation: m.session.Incarnation, Rate: x.Drain.GetRate()}, true) })
 	case *apiv1.FromMember_Leave:
-		return m.handle(func() { m.end(&fsm.Leave{Incarnation: m.session.Incarnation}, false) })
+		return m.spawn(func() { m.drainOrLeave(&fsm.Leave{Incarnation: m.session.Incarnation}, false) })
 	}
-	return nil // a newer member says something that this version does not know
+	return nil // ignore unknown messages from newer members
 }

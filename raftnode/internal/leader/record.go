@@ -10,22 +10,23 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// recordLook is how often a driver looks whether the cluster's record is out of date.
-const recordLook = time.Second
+// recordCheckInterval is how often the driver checks whether the cluster record is out of date.
+const recordCheckInterval = time.Second
 
-// record is how far the driver is with the cluster's record.
-type record struct {
-	next    lease.Instant // not before; owned by the goroutine of the clock
-	running atomic.Bool   // commands are on their way
+// recordUpdater is the state of the periodic update of the cluster record.
+type recordUpdater struct {
+	next    lease.Instant // time of the next check; only the timer goroutine uses it
+	running atomic.Bool   // commands are in flight
 }
 
-// updateRecord raises the cluster's feature level when every server understands a higher one, and lowers what the next tenures wait for when all leases
-// are over that may have been longer than this one's.
+// updateRecord raises the cluster's feature level once all servers support a higher one. It also
+// lowers the maximum lease durations, which later leaders wait out, once all longer leases of
+// previous leaders have expired.
 func (d *Driver) updateRecord(ctx context.Context, now lease.Instant) {
 	if now < d.record.next || d.record.running.Load() {
 		return
 	}
-	d.record.next = now.Add(recordLook)
+	d.record.next = now.Add(recordCheckInterval)
 	v := d.group.View()
 	var due []fsm.Body
 	if level := d.commonLevel(v); level > v.Cluster.FeatureLevel {
@@ -33,7 +34,7 @@ func (d *Driver) updateRecord(ctx context.Context, now lease.Instant) {
 	}
 	own := fsm.LowerLeases{ReadLease: uint64(d.config.ReadLease), MemberTTL: uint64(d.config.MemberTTL)}
 	longest := max(v.Cluster.MaxReadLease, v.Cluster.MaxMemberTTL)
-	if (v.Cluster.MaxReadLease > own.ReadLease || v.Cluster.MaxMemberTTL > own.MemberTTL) && now >= d.begun.Add(lease.Stretch(time.Duration(longest))) {
+	if (v.Cluster.MaxReadLease > own.ReadLease || v.Cluster.MaxMemberTTL > own.MemberTTL) && now >= d.startedAt.Add(lease.Stretch(time.Duration(longest))) {
 		due = append(due, &own)
 	}
 	if len(due) == 0 {
@@ -42,13 +43,14 @@ func (d *Driver) updateRecord(ctx context.Context, now lease.Instant) {
 	d.record.running.Store(true)
 	d.tasks.Go(func() {
 		defer d.record.running.Store(false)
-		// What is refused is asked for again, while it is so still.
+		// The next check retries a rejected command if it is still needed.
 		_, _ = proposeEach(ctx, d.group, due, func(b fsm.Body) fsm.Body { return b })
 	})
 }
 
-// commonLevel is the level that this server understands and every other one has announced: those of Raft's configuration,
-// voting or not, since all of them apply the log, and those that are registered. It is zero when one has announced nothing.
+// commonLevel returns the highest feature level that all servers support, or zero if one has
+// announced none. It considers the registered servers and all servers in the Raft configuration,
+// including nonvoters, because they also apply the log.
 func (d *Driver) commonLevel(v *snapshot.View) uint32 {
 	level := d.config.Level
 	for _, s := range d.group.Servers() {

@@ -8,7 +8,8 @@ import (
 	"github.com/berth/berth/fsm"
 )
 
-// A look at a large state takes a while, and goes on with what was there as it began. Members join and ask for more time meanwhile.
+// A look at a large state takes a while, and goes on with what was there as it began. Members join
+// and ask for more time meanwhile.
 func TestDriver_MemberJoinsWhileTheStateIsLookedAt_IsKept(t *testing.T) {
 	s, d := begun(t, nil)
 	before := s.view
@@ -20,8 +21,8 @@ func TestDriver_MemberJoinsWhileTheStateIsLookedAt_IsKept(t *testing.T) {
 	if _, err := d.Keepalive(t.Context(), inc); err != nil {
 		t.Fatal(err)
 	}
-	d.look(before)
-	if over := session.over; over != nil {
+	d.resync(before)
+	if over := session.err; over != nil {
 		t.Errorf("the member's session is over: %v", over)
 	}
 	s.feed(d)
@@ -42,13 +43,13 @@ func TestDriver_ExpiryIsOnItsWayWhileTheStateIsLookedAt_NobodyIsKept(t *testing.
 		t.Fatal(err)
 	}
 	s.now = s.now.Add(full)
-	if due := d.expired(s.now); len(due) != 1 {
+	if due := d.takeExpired(s.now); len(due) != 1 {
 		t.Fatalf("members that are due: %v", due)
 	}
-	if due := d.dueLocks(s.now); len(due.sessions) != 1 {
+	if due := d.takeDueLocks(s.now); len(due.sessions) != 1 {
 		t.Fatalf("sessions that are due: %v", due)
 	}
-	d.look(before)
+	d.resync(before)
 	if _, err := d.Keepalive(t.Context(), inc); !errors.Is(err, ErrGone) {
 		t.Errorf("the member is kept: %v", err)
 	}
@@ -57,7 +58,8 @@ func TestDriver_ExpiryIsOnItsWayWhileTheStateIsLookedAt_NobodyIsKept(t *testing.
 	}
 }
 
-// What is found when changes were lost is ordered at the end of the look, which may take longer than a member has to confirm.
+// What is found when changes were lost is ordered at the end of the look, which may take longer
+// than a member has to confirm.
 func TestDriver_LookTakesLongerThanAnActivation_OwnerHasItsTime(t *testing.T) {
 	s, d := begun(t, nil)
 	session, err := d.Attach(s.join("a"))
@@ -66,15 +68,15 @@ func TestDriver_LookTakesLongerThanAnActivation_OwnerHasItsTime(t *testing.T) {
 	}
 	s.do(&fsm.Place{Identity: id(1)})
 	s.looked = func() { s.looked, s.now = nil, s.now.Add(activate) }
-	d.look(s.view)
+	d.resync(s.view)
 	if list := orders(t, session); len(list) != 1 {
 		t.Fatalf("orders: %v", list)
 	}
-	if late := d.overdue(s.now); len(late) != 0 {
+	if late := d.takeOverdue(s.now); len(late) != 0 {
 		t.Errorf("what was ordered just now is late: %v", late[0].why)
 	}
 	s.now = s.now.Add(activate)
-	if late := d.overdue(s.now); len(late) != 1 {
+	if late := d.takeOverdue(s.now); len(late) != 1 {
 		t.Errorf("%d are late when the time is over, want 1", len(late))
 	}
 }

@@ -31,7 +31,8 @@ func (s *state) doAll(n int, body func(i int) fsm.Body) {
 	}
 }
 
-// What a member has to do when it comes back may be more than what may wait for it while it is there.
+// What a member has to do when it comes back may be more than what may wait for it while it is
+// there.
 func TestDriver_Attach_MoreToDoThanMayWait_IsOrdered(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -59,7 +60,7 @@ func TestDriver_ManyLeasesEndAtOnce_QueueHasRoom(t *testing.T) {
 	})
 	s.now = s.now.Add(full)
 	for range 2 {
-		due := d.expired(s.now)
+		due := d.takeExpired(s.now)
 		if len(due) == 0 || len(due) > placement.BatchCommandsMax {
 			t.Fatalf("%d are proposed to expire at once", len(due))
 		}
@@ -73,8 +74,9 @@ func TestDriver_ManyLeasesEndAtOnce_QueueHasRoom(t *testing.T) {
 	}
 }
 
-// The members of a rack end while many others are to confirm something. Nobody's lease is renewed before all of that is taken in, so it must not
-// take each of the ends as long as there are placements to confirm.
+// The members of a rack end while many others are to confirm something. Nobody's lease is renewed
+// before all of that is taken in, so it must not take each of the ends as long as there are
+// placements to confirm.
 func TestDriver_ManyMembersEnd_TakesNoLongerForWhatOthersHaveToDo(t *testing.T) {
 	changes := make([]fsm.Change, 2000)
 	for i := range changes {
@@ -88,7 +90,7 @@ func TestDriver_ManyMembersEnd_TakesNoLongerForWhatOthersHaveToDo(t *testing.T) 
 		least := time.Hour
 		for range 5 { // something else may want the processor
 			begin := time.Now()
-			d.note(changes)
+			d.applyChanges(changes)
 			least = min(least, time.Since(begin))
 		}
 		return least
@@ -98,7 +100,8 @@ func TestDriver_ManyMembersEnd_TakesNoLongerForWhatOthersHaveToDo(t *testing.T) 
 	}
 }
 
-// After a change of the leader all members come back at one moment, and each is told what it has to do.
+// After a change of the leader all members come back at one moment, and each is told what it has to
+// do.
 func TestDriver_Attach_TakesNoLongerForWhatOthersHaveToDo(t *testing.T) {
 	took := func(pending int) time.Duration {
 		var inc placement.Incarnation

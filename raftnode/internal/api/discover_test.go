@@ -9,7 +9,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Those that vote come first, nobody is told of one that has not said where it is or takes no part, and there are few.
+// Those that vote come first, nobody is told of one that has not said where it is or takes no part,
+// and there are few.
 func TestServersMessage_VotersFirst_AtMostSoMany(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
 	var servers []group.Server
@@ -29,7 +30,7 @@ func TestServersMessage_VotersFirst_AtMostSoMany(t *testing.T) {
 	slices.Reverse(servers)
 	m := serversMessage(append(servers, group.Server{Name: "unknown", Voter: true}), e.Publish())
 	want := []string{"s13:7420", "s23:7420", "s29:7420", "s00:7420", "s01:7420", "s02:7420", "s04:7420"}
-	if len(m.Addresses) != toldMax || !slices.Equal(m.Addresses[:len(want)], want) {
+	if len(m.Addresses) != advertisedServersMax || !slices.Equal(m.Addresses[:len(want)], want) {
 		t.Errorf("told of %d servers: %v, want first %v", len(m.Addresses), m.Addresses, want)
 	}
 }

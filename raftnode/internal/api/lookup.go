@@ -12,13 +12,13 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Lookup answers by the level that it is asked for.
+// Lookup returns the placement of an identity at the requested consistency level.
 func (s *Server) Lookup(ctx context.Context, req *apiv1.LookupRequest) (*apiv1.LookupResponse, error) {
 	id, err := identityOf(req.Kind, req.Key)
 	if err != nil {
 		return nil, err
 	}
-	q, err := questionOf(req)
+	q, err := readOptionsOf(req)
 	if err != nil {
 		return nil, err
 	}
@@ -32,39 +32,41 @@ func (s *Server) Lookup(ctx context.Context, req *apiv1.LookupRequest) (*apiv1.L
 		return nil, err
 	}
 	if req.Explain {
-		return &apiv1.LookupResponse{Placement: placementMessage(id, e, owner), Read: s.prove(ctx, a), Explanation: s.explain(a.view, id)}, nil
+		return &apiv1.LookupResponse{Placement: placementMessage(id, e, owner), Read: s.lookupReadInfo(ctx, a), Explanation: s.explain(a.view, id)}, nil
 	}
-	if err := s.settled(a.view, id, e, owner); err != nil {
+	if err := s.requireSettled(a.view, id, e, owner); err != nil {
 		return nil, err
 	}
-	return &apiv1.LookupResponse{Placement: placementMessage(id, e, owner), Read: s.prove(ctx, a)}, nil
+	return &apiv1.LookupResponse{Placement: placementMessage(id, e, owner), Read: s.lookupReadInfo(ctx, a)}, nil
 }
 
-// settled returns the error for an entry that is not.
-func (s *Server) settled(v *snapshot.View, id placement.Identity, e placement.Entry, owner *placement.Member) error {
+// requireSettled returns nil if e is settled, and otherwise the error for its phase.
+func (s *Server) requireSettled(v *snapshot.View, id placement.Identity, e placement.Entry, owner *placement.Member) error {
 	switch e.Phase {
 	case placement.Settled:
 		return nil
 	case placement.Pending:
-		return s.pending(v, id, e, owner, "")
+		return s.pendingError(v, id, e, owner, "")
 	case placement.Tombstone:
-		return unsettled(id, e, "", time.Time{}, "a removal of it is not yet visible everywhere")
+		return unsettled(id, e, "", time.Time{}, "its removal is not yet visible on all servers")
 	}
 	return notPlaced(id)
 }
 
-// pending is the error for an identity whose owner has not confirmed: who it is, since when, when to ask again.
-func (s *Server) pending(v *snapshot.View, id placement.Identity, e placement.Entry, owner *placement.Member, more string) error {
-	at, ago := s.chosen(v, id, e), ""
+// pendingError returns the error for an identity whose owner has not confirmed. It names the owner
+// and when it was chosen. more is appended to the message.
+func (s *Server) pendingError(v *snapshot.View, id placement.Identity, e placement.Entry, owner *placement.Member, more string) error {
+	at, ago := s.chosenAt(v, id, e), ""
 	if !at.IsZero() {
 		ago = fmt.Sprintf(" %v ago", max(0, time.Since(at)).Round(time.Millisecond))
 	}
 	return unsettled(id, e, owner.ID, at, fmt.Sprintf("%s was chosen%s and has not confirmed yet%s", owner.ID, ago, more))
 }
 
-// chosen is when the owner of an entry was chosen, by the clock of the leader that did it: to the millisecond when this server
-// remembers the event, otherwise a second later at most, or more when it is long ago. Zero when nothing is known.
-func (s *Server) chosen(v *snapshot.View, id placement.Identity, e placement.Entry) time.Time {
+// chosenAt returns when the owner of e was chosen, by the clock of the leader at that time, or the
+// zero time if that is unknown. The result is exact to the millisecond if this server retains the
+// event. Otherwise it is up to a second late, or more for an old placement.
+func (s *Server) chosenAt(v *snapshot.View, id placement.Identity, e placement.Entry) time.Time {
 	if g := s.backend.Group(); g != nil {
 		for _, event := range g.Events().History(id, 2, v.Index).Events {
 			if event.Type == events.Placed && event.Epoch == e.Epoch {
@@ -72,13 +74,13 @@ func (s *Server) chosen(v *snapshot.View, id placement.Identity, e placement.Ent
 			}
 		}
 	}
-	if at := since(v, e); at != nil {
+	if at := placementTime(v, e); at != nil {
 		return at.AsTime()
 	}
 	return time.Time{}
 }
 
-// readError turns what a read ended with into the error of a call.
+// readError converts the error of a read to an API error.
 func (s *Server) readError(ctx context.Context, err error) error {
 	if r, _, _ := apiv1.ReasonOf(err); r != "" {
 		return err
@@ -89,12 +91,13 @@ func (s *Server) readError(ctx context.Context, err error) error {
 	return s.noLeader(ctx, err)
 }
 
-// NotTakenIn is why a server knows no other one of its cluster, and no leader.
-const NotTakenIn = "the cluster has not taken this server in yet: its first server does not lead, or, when it was restored, waits for the former cluster's leases to be over"
+// NotTakenIn explains why a server that is waiting to be added knows no peer and no leader.
+const NotTakenIn = "this server has not been added to the cluster yet: the cluster's first server is not the leader, or was restored and is waiting for the previous cluster's leases to expire"
 
-// noLeader tells an election from a majority that is missing, for a call whose time is up.
+// noLeader returns the error for a call that timed out without a leader: NO_QUORUM if a majority is
+// unreachable, and otherwise NO_LEADER.
 func (s *Server) noLeader(ctx context.Context, cause error) error {
-	ctx, cancel := afterwards(ctx, quorumTimeout)
+	ctx, cancel := diagnosticContext(ctx, quorumTimeout)
 	defer cancel()
 	g := s.backend.Group()
 	if g != nil && len(g.Servers()) == 0 {
@@ -103,15 +106,15 @@ func (s *Server) noLeader(ctx context.Context, cause error) error {
 	if g != nil && !s.backend.Quorum(ctx) {
 		return fail(apiv1.ReasonNoQuorum, nil, "a majority of the voting servers cannot be reached from %s: %v", s.backend.Self().Name, cause)
 	}
-	return fail(apiv1.ReasonNoLeader, nil, "%s knows no leader at the moment: %v", s.backend.Self().Name, cause)
+	return fail(apiv1.ReasonNoLeader, nil, "%s has no known leader: %v", s.backend.Self().Name, cause)
 }
 
-// BatchLookup looks identities up as of one view.
+// BatchLookup looks up several identities in one view.
 func (s *Server) BatchLookup(ctx context.Context, req *apiv1.BatchLookupRequest) (*apiv1.BatchLookupResponse, error) {
 	if len(req.Identities) > BatchMax {
 		return nil, invalid("%d identities, at most %d are allowed in one batch", len(req.Identities), BatchMax)
 	}
-	q, err := questionOf(req)
+	q, err := readOptionsOf(req)
 	if err != nil {
 		return nil, err
 	}
@@ -132,7 +135,7 @@ func (s *Server) BatchLookup(ctx context.Context, req *apiv1.BatchLookupRequest)
 	if err != nil {
 		return nil, err
 	}
-	resp.Read = s.prove(ctx, a)
+	resp.Read = s.lookupReadInfo(ctx, a)
 	for i := range found {
 		if resp.Results[i] == nil {
 			resp.Results[i] = s.lookupItem(a, &found[i])
@@ -141,11 +144,11 @@ func (s *Server) BatchLookup(ctx context.Context, req *apiv1.BatchLookupRequest)
 	return resp, nil
 }
 
-func (s *Server) lookupItem(a answer, p *snapshot.Placement) *apiv1.LookupResult {
+func (s *Server) lookupItem(a readResult, p *snapshot.Placement) *apiv1.LookupResult {
 	if p.Entry.Phase != placement.Settled && a.level == apiv1.Level_LEASED {
-		return &apiv1.LookupResult{Error: itemError(fail(apiv1.ReasonUnsettled, identityData(p.Identity), "%v is not settled on %s, and the leader was not asked", p.Identity, s.backend.Self().Name))}
+		return &apiv1.LookupResult{Error: itemError(fail(apiv1.ReasonUnsettled, identityData(p.Identity), "%v is not settled on %s, and the leader was not queried", p.Identity, s.backend.Self().Name))}
 	}
-	if err := s.settled(a.view, p.Identity, p.Entry, p.Owner); err != nil {
+	if err := s.requireSettled(a.view, p.Identity, p.Entry, p.Owner); err != nil {
 		return &apiv1.LookupResult{Error: itemError(err)}
 	}
 	return &apiv1.LookupResult{Placement: placementMessage(p.Identity, p.Entry, p.Owner)}

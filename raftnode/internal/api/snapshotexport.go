@@ -1,0 +1,96 @@
+package api
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/snapshot"
+)
+
+const (
+	// exportsMax limits concurrent snapshot exports on one server, and exportIdleTimeout is how
+	// long a reader may stall. Both bound memory: an exported view retains everything that has
+	// changed since.
+	exportsMax        = 16
+	exportIdleTimeout = time.Minute
+	// exportChunkBytes is how much of a snapshot is encoded ahead of the reader.
+	exportChunkBytes = 256 << 10
+)
+
+// errExportIdle is returned to a reader that stalled for exportIdleTimeout.
+var errExportIdle = fail(apiv1.ReasonOverloaded, nil, "snapshot export aborted: the client read nothing for %v; request it again", exportIdleTimeout)
+
+// exportSlots is a semaphore with one slot for each export in progress.
+type exportSlots chan struct{}
+
+// Export returns the state in the snapshot file format, including every write acknowledged before
+// the call. The caller must close the reader. Errors are API errors: Export returns OVERLOADED if
+// too many exports are in progress, and so does a read after the reader has stalled for a minute.
+func (s *Server) Export(ctx context.Context) (io.ReadCloser, error) {
+	select {
+	case s.exports <- struct{}{}:
+	default:
+		return nil, fail(apiv1.ReasonOverloaded, nil, "cannot export a snapshot: this server already has the maximum of %d exports in progress", exportsMax)
+	}
+	v, err := s.boundedReadView(ctx)
+	if err != nil {
+		<-s.exports
+		return nil, err
+	}
+	return s.exports.encode(v), nil
+}
+
+// encode streams v to the returned reader, and releases the slot when the reader has finished or
+// timed out. A caller that then stays blocked on the network retains only one chunk, not the view.
+func (x exportSlots) encode(v *snapshot.View) io.ReadCloser {
+	r, w := io.Pipe()
+	go func() {
+		defer func() { <-x }()
+		pieces := bufio.NewWriterSize(idleTimeoutWriter{w}, exportChunkBytes)
+		err := v.Encode(pieces)
+		if err == nil {
+			err = pieces.Flush()
+		}
+		_ = w.CloseWithError(err) // a nil error becomes io.EOF
+	}()
+	return r
+}
+
+// idleTimeoutWriter is a pipe that fails if a write is not consumed within exportIdleTimeout.
+type idleTimeoutWriter struct{ *io.PipeWriter }
+
+// Write implements io.Writer.
+func (w idleTimeoutWriter) Write(b []byte) (int, error) {
+	defer time.AfterFunc(exportIdleTimeout, func() { _ = w.CloseWithError(errExportIdle) }).Stop()
+	return w.PipeWriter.Write(b)
+}
+
+// Save streams a snapshot of this server's state.
+func (s *Server) Save(_ *apiv1.SaveRequest, stream grpc.ServerStreamingServer[apiv1.SaveResponse]) error {
+	r, err := s.Export(stream.Context())
+	if err != nil {
+		return err
+	}
+	defer func() { _ = r.Close() }()
+	for {
+		part := make([]byte, exportChunkBytes) // not reused: gRPC may read a message after Send returns
+		n, err := io.ReadFull(r, part)
+		if n > 0 {
+			if err := stream.Send(&apiv1.SaveResponse{Data: part[:n]}); err != nil {
+				return err
+			}
+		}
+		switch {
+		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+			return nil
+		case err != nil:
+			return asStatus(err)
+		}
+	}
+}

@@ -1,0 +1,189 @@
+package leader
+
+import (
+	"context"
+	"time"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/lease"
+	"github.com/berth/berth/snapshot"
+)
+
+const clockTick = 100 * time.Millisecond
+
+// runTimers does the driver's periodic work until ctx ends. It expires members and lock sessions,
+// ends lock-delays, fails activations that timed out or whose owner is blocked, and withdraws
+// claims that no call waits for.
+func (d *Driver) runTimers(ctx context.Context) {
+	tick := time.NewTicker(clockTick)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-d.acked:
+			d.pushBarrier(ctx)
+			continue
+		case <-ctx.Done():
+			return
+		}
+		now := d.config.Now()
+		d.pushBarrier(ctx) // a read lease that held it back may have expired
+		d.drainStep(ctx)
+		d.updateRecord(ctx, now)
+		if due := d.takeExpired(now); len(due) > 0 {
+			d.tasks.Go(func() { d.expire(ctx, due) })
+		}
+		if incarnations := d.takeReinstatements(); len(incarnations) > 0 {
+			d.tasks.Go(func() { d.reinstate(ctx, incarnations) })
+		}
+		if late := d.takeOverdue(now); len(late) > 0 {
+			d.tasks.Go(func() { d.proposeFailures(ctx, late) })
+		}
+		d.updateSaturated(now)
+		if due := d.takeDueLocks(now); len(due.sessions)+len(due.delays)+len(due.withdrawn) > 0 {
+			d.tasks.Go(func() { d.proposeLocks(ctx, due) })
+		}
+	}
+}
+
+// takeExpired returns the incarnations whose leases have expired and whose expiry is not in flight,
+// and marks them as proposed. It returns at most one batch, to leave room in the proposal queue.
+func (d *Driver) takeExpired(now lease.Instant) (due []placement.Incarnation) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.mu.members.Expire(now)
+	for _, inc := range d.mu.members.Expiring() {
+		if !d.mu.proposed[inc] && len(due) < placement.BatchCommandsMax {
+			d.mu.proposed[inc] = true
+			due = append(due, inc)
+		}
+	}
+	return due
+}
+
+// proposeEach proposes one command for each item. It returns either an error that rejects all of
+// them, or an outcome for each.
+func proposeEach[T any](ctx context.Context, p Proposer, items []T, body func(T) fsm.Body) ([]group.Outcome, error) {
+	commands := make([][]byte, len(items))
+	for i, item := range items {
+		var err error
+		if commands[i], err = fsm.Encode(fsm.Command{Body: body(item)}); err != nil {
+			return nil, err
+		}
+	}
+	return p.ProposeAll(ctx, commands)
+}
+
+// expire proposes the expiry of incarnations.
+func (d *Driver) expire(ctx context.Context, due []placement.Incarnation) {
+	d.proposeEnds(ctx, due, func(inc placement.Incarnation) fsm.Body { return &fsm.Expire{Incarnation: inc} })
+}
+
+// proposeEnds proposes commands that end incarnations. A later tick retries those that fail.
+func (d *Driver) proposeEnds(ctx context.Context, due []placement.Incarnation, how func(placement.Incarnation) fsm.Body) {
+	outcomes, err := proposeEach(ctx, d.group, due, how)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for i, inc := range due {
+		if err != nil || outcomes[i].Err != nil {
+			delete(d.mu.proposed, inc)
+		}
+	}
+}
+
+// takeReinstatements returns at most one batch of superseded incarnations that may become current
+// again, because they have outlived the incarnation that superseded them. That happens if a second
+// process with the same name starts and then dies.
+func (d *Driver) takeReinstatements() []placement.Incarnation {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	n := min(len(d.mu.toReinstate), placement.BatchCommandsMax)
+	incarnations := d.mu.toReinstate[:n]
+	d.mu.toReinstate = d.mu.toReinstate[n:]
+	return incarnations
+}
+
+// reinstate proposes to make incarnations current again. Each has at most one such proposal in
+// flight, because a second one would undo a Drain applied between them. If a proposal fails, the
+// member's next keepalive queues it again.
+func (d *Driver) reinstate(ctx context.Context, incarnations []placement.Incarnation) {
+	_, _ = proposeEach(ctx, d.group, incarnations, func(inc placement.Incarnation) fsm.Body { return &fsm.Drain{Incarnation: inc, Off: true} })
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, inc := range incarnations {
+		delete(d.mu.proposed, inc)
+	}
+}
+
+// overdueActivation is a placement whose owner did not confirm in time, or is blocked.
+type overdueActivation struct {
+	id  placement.Identity
+	o   *pendingOrder
+	why placement.Failure
+}
+
+// takeOverdue marks and returns the activations that have timed out, at most one batch of them. An
+// activation may wait for its kind's confirmation timeout in the member's queue, and has that time
+// again once the member starts it. A timeout in the queue does not count as a crash.
+func (d *Driver) takeOverdue(now lease.Instant) (out []overdueActivation) {
+	v := d.group.View()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for inc, m := range d.mu.orders.byOwner {
+		owner := v.Incarnation(inc)
+		for o := range ordersIn(&m.started, &m.waiting) {
+			why := failureTimeout
+			switch {
+			case o.failed || len(out) == placement.BatchCommandsMax:
+				continue
+			case owner != nil && owner.State.Barred():
+				why = failureOwnerBlocked // it may no longer confirm
+			case now < o.since.Add(d.confirmTimeout(v, o.Identity.Kind)):
+				continue
+			case o.list == &m.waiting:
+				why = failureNotAttempted
+			}
+			o.failed = true
+			out = append(out, overdueActivation{o.Identity, o, why})
+		}
+	}
+	for _, l := range out {
+		d.failureLocked(l.id, l.o.owner, l.why)
+	}
+	for id, f := range d.mu.failures {
+		if now >= f[len(f)-1].at.Add(failureRetention) {
+			delete(d.mu.failures, id)
+		}
+	}
+	return out
+}
+
+// confirmTimeout returns how long an owner may take to confirm an identity of the given kind.
+func (d *Driver) confirmTimeout(v *snapshot.View, kind string) time.Duration {
+	if ms := v.KindSettings(kind).ConfirmMs; ms != 0 {
+		return time.Duration(ms) * time.Millisecond
+	}
+	return d.config.ActivationTimeout
+}
+
+// The failures that the leader reports on a member's behalf. Their texts pass through the log and
+// are compared afterwards, so they must not change.
+var (
+	failureTimeout      = placement.Failure{Code: placement.FailureTimeout}
+	failureNotAttempted = placement.Failure{Code: placement.FailureRefused, Text: "it had too many others to activate"}
+	failureOwnerBlocked = placement.Failure{Code: placement.FailureRefused, Text: "the member is blocked"}
+)
+
+// proposeFailures proposes a Fail command for each overdue activation.
+func (d *Driver) proposeFailures(ctx context.Context, list []overdueActivation) {
+	outcomes, err := proposeEach(ctx, d.group, list, func(l overdueActivation) fsm.Body { return &fsm.Fail{Identity: l.id, Epoch: l.o.Epoch, Failure: l.why} })
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for i, l := range list {
+		if err != nil || outcomes[i].Err != nil {
+			l.o.failed = false // retry on the next tick
+		}
+	}
+}
