@@ -13,8 +13,9 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// A leader whose clock jumps ahead was suspended, as far as it can know, and members' leases have ended: this is the clock
-// that berth counts leases by. One whose clock is a tenth faster, which is within the bound, takes nothing from anybody.
+// The skew reaches berth's lease clock. A leader whose clock jumps ahead cannot distinguish that
+// from a suspend, so it expires the members' leases. A leader whose clock is 10% fast, which is
+// within the drift bound, expires none.
 func TestBerth_LeaderJumpsAhead_MembersJoinAgain(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -57,7 +58,7 @@ func TestBerth_LeaderJumpsAhead_MembersJoinAgain(t *testing.T) {
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-ctx.Done():
-			t.Fatal("the member goes on")
+			t.Fatal("the member is still running")
 		}
 	}
 	again, _, err := client.Place(ctx, id)

@@ -15,24 +15,24 @@ import (
 	"github.com/berth/berth/jepsen-lite/overlay"
 )
 
-// ErrUnsupported: there are no patches for this system.
-var ErrUnsupported = errors.New("clocks can be skewed on linux/amd64 alone")
+// ErrUnsupported is returned by [Build] on platforms for which there are no runtime patches.
+var ErrUnsupported = errors.New("clock skew is supported only on linux/amd64")
 
-// Config says what is built.
+// Config describes the program to build.
 type Config struct {
-	// Root is the directory of the module.
+	// Root is the module's root directory.
 	Root string
-	// Package is the program's package, a path below Root.
+	// Package is the path of the main package, relative to Root.
 	Package string
-	// Output is the path of the program.
+	// Output is the path of the resulting binary.
 	Output string
-	// Files are other changes of the build; those of the clock are added to them. May be nil.
+	// Files holds other overlay changes, and may be nil. Build adds the clock patches to it.
 	Files *overlay.Files
-	// Flags are more flags of go build.
+	// Flags are extra flags for go build.
 	Flags []string
 }
 
-// What the build has beside Go's own files and the program's.
+// Source files that the build adds to runtime, runtime/debug and the main package.
 var (
 	//go:embed runtime.go.txt
 	runtimeFile string
@@ -42,13 +42,13 @@ var (
 	controlFile string
 )
 
-// patch is a change of one of Go's files.
+// patch replaces pattern with text in a file of package runtime.
 type patch struct{ file, pattern, text string }
 
-// patches are the changes of package runtime of Go 1.26.
+// patches apply to package runtime of Go 1.26.
 var patches = []patch{
 	{"time_nofake.go", "func nanotime() int64 {\n\treturn nanotime1()\n}", "func nanotime() int64 {\n\treturn skewedNano(nanotime1())\n}"},
-	// time.Now reads both clocks in assembly; what it was becomes realNow.
+	// time.Now reads both clocks in assembly. Rename that function to realNow and wrap it.
 	{"time_linux_amd64.s", "TEXT time·now<ABIInternal>(SB)", "TEXT runtime·realNow<ABIInternal>(SB)"},
 	{"timeasm.go", "//go:linkname time_now time.now\nfunc time_now() (sec int64, nsec int32, mono int64)\n", `func realNow() (sec int64, nsec int32, mono int64)
 
@@ -60,19 +60,21 @@ func time_now() (sec int64, nsec int32, mono int64) {
 	return sec, nsec, skewedNano(mono)
 }
 `},
-	// Where the program waits for its next timer, the kernel counts the time.
+	// The kernel times the wait for the next timer, so convert the delay to real time.
 	{"netpoll_epoll.go", "func netpoll(delay int64) (gList, int32) {\n", "func netpoll(delay int64) (gList, int32) {\n\tdelay = trueWait(delay)\n"},
 }
 
 const berthModule = "github.com/berth/berth"
 
-// bootClocks are the files of berth that read CLOCK_BOOTTIME.
+// bootClocks lists the files in which berth reads CLOCK_BOOTTIME, its lease clock.
 var bootClocks = []string{"raftnode/clock_linux.go", "lookupclient/clock_linux.go"}
 
-// Build builds the program with a clock that can be skewed. It fails with ErrUnsupported where that cannot be done, and
-// with a *overlay.PatternError when the files are not those that it knows. If Root is berth's
-// module and a lease clock file is missing, the error wraps fs.ErrNotExist. The first build takes a
-// minute or two; ctx cancels it.
+// Build builds the program with a clock that can be skewed. The first build takes a minute or two;
+// ctx cancels it. Build returns:
+//   - [ErrUnsupported] on an unsupported platform.
+//   - an [*overlay.PatternError] if a file no longer contains the text to patch.
+//   - an error that wraps fs.ErrNotExist if Root is berth's module and a lease clock file is
+//     missing.
 func Build(ctx context.Context, c Config) error {
 	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
 		return ErrUnsupported
@@ -80,14 +82,14 @@ func Build(ctx context.Context, c Config) error {
 	if c.Files == nil {
 		c.Files = &overlay.Files{}
 	}
-	if err := c.add(); err != nil {
+	if err := c.addOverlays(); err != nil {
 		return err
 	}
 	return c.Files.Build(ctx, c.Root, c.Output, nil, "build", append(slices.Clone(c.Flags), "./"+c.Package)...)
 }
 
-// add adds the files and patches of the clock.
-func (c *Config) add() error {
+// addOverlays adds the clock's files and patches to c.Files.
+func (c *Config) addOverlays() error {
 	dir, err := overlay.Runtime()
 	if err != nil {
 		return err

@@ -39,7 +39,7 @@ func TestPatch_MovedClockFile(t *testing.T) {
 				must(t, os.WriteFile(filepath.Join(root, name), b, 0o600))
 			}
 			c := Config{Root: root, Package: "cmd/berth", Files: &overlay.Files{}}
-			err := c.add()
+			err := c.addOverlays()
 			if tt.missing != "" {
 				if !errors.Is(err, fs.ErrNotExist) || !strings.Contains(err.Error(), tt.missing) {
 					t.Fatalf("got %v, want an error that names %s", err, tt.missing)

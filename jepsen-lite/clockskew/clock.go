@@ -8,53 +8,58 @@ import (
 	"time"
 )
 
-// Bounds of a Clock.
+// Limits for the fields of a [Clock].
 const (
-	RateMin = -900_000  // a tenth of the rate
-	RateMax = 9_000_000 // ten times
+	RateMin = -900_000  // a tenth of the real rate
+	RateMax = 9_000_000 // ten times the real rate
 	JumpMax = 100 * 365 * 24 * time.Hour
 )
 
-// Clock is how a process's clock goes from now on. The zero value has no change in it but that the rate is right again.
+// Clock describes a change to a process's clock. The zero value restores the real rate and keeps
+// the offsets accumulated so far.
 type Clock struct {
-	// RatePPM is by how many millionths the clock is fast, or with a minus slow: RateMin to RateMax.
+	// RatePPM is the drift in parts per million, from [RateMin] to [RateMax]. A positive value
+	// makes the clock fast.
 	RatePPM int64
-	// Step is how far the monotonic clock jumps ahead, zero to JumpMax. It cannot go back: no such clock does.
+	// Step advances the monotonic clock by up to [JumpMax]. It cannot be negative, because a
+	// monotonic clock never goes back.
 	Step time.Duration
-	// Wall is how far the wall clock jumps, either way, up to JumpMax; beside that it keeps pace with the true one.
+	// Wall shifts the wall clock in either direction by up to [JumpMax]. The wall clock always runs
+	// at the real rate.
 	Wall time.Duration
 }
 
-// Validate says what is out of bounds.
+// Validate returns an error if a field is out of range.
 func (c Clock) Validate() error {
 	switch {
 	case c.RatePPM < RateMin || c.RatePPM > RateMax:
-		return fmt.Errorf("clock: RatePPM %d: %d to %d is allowed", c.RatePPM, RateMin, RateMax)
+		return fmt.Errorf("invalid clock: RatePPM %d: must be between %d and %d", c.RatePPM, RateMin, RateMax)
 	case c.Step < 0 || c.Step > JumpMax:
-		return fmt.Errorf("clock: Step %v: 0 to %v is allowed", c.Step, JumpMax)
+		return fmt.Errorf("invalid clock: Step %v: must be between 0 and %v", c.Step, JumpMax)
 	case c.Wall < -JumpMax || c.Wall > JumpMax:
-		return fmt.Errorf("clock: Wall %v: %v either way is allowed", c.Wall, JumpMax)
+		return fmt.Errorf("invalid clock: Wall %v: must be at most %v in either direction", c.Wall, JumpMax)
 	}
 	return nil
 }
 
-// The environment of a process that was built here.
+// Environment variables read by a program that Build produced.
 const (
 	socketVariable = "CLOCKSKEW_SOCKET"
 	clockVariable  = "CLOCKSKEW"
 )
 
-// Env is the environment that a process needs beside its own: socket is a path, of up to 100 bytes, at which it can be
-// told, and the clock is what it begins with.
+// Env returns the environment variables that make a process start with clock c and listen for [Set]
+// on a Unix socket. The socket's path must be at most 100 bytes long.
 func Env(socket string, c Clock) []string {
-	b, _ := json.Marshal(c) // numbers alone: there is no error
+	b, _ := json.Marshal(c) // cannot fail: all fields are numbers
 	return []string{socketVariable + "=" + socket, clockVariable + "=" + string(b)}
 }
 
-// setTimeout bounds a Set: a process that is stopped does not answer.
+// setTimeout limits a call to Set, because a paused process does not respond.
 const setTimeout = 5 * time.Second
 
-// Set changes the clock of the process that listens at the socket. When it returns nil, the clock goes so.
+// Set changes the clock of the process that listens on socket. If Set returns nil, the change has
+// taken effect.
 func Set(socket string, c Clock) error {
 	if err := c.Validate(); err != nil {
 		return err
@@ -67,12 +72,12 @@ func Set(socket string, c Clock) error {
 	if err := conn.SetDeadline(time.Now().Add(setTimeout)); err != nil {
 		return fmt.Errorf("set clock: %w", err)
 	}
-	var answer string
-	if err := errors.Join(json.NewEncoder(conn).Encode(c), json.NewDecoder(conn).Decode(&answer)); err != nil {
+	var response string
+	if err := errors.Join(json.NewEncoder(conn).Encode(c), json.NewDecoder(conn).Decode(&response)); err != nil {
 		return fmt.Errorf("set clock: %w", err)
 	}
-	if answer != "" {
-		return fmt.Errorf("set clock: %s", answer)
+	if response != "" {
+		return fmt.Errorf("set clock: %s", response)
 	}
 	return nil
 }

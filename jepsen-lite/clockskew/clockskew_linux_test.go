@@ -21,7 +21,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// measure is a process of testdata/measure.
+// measure is a running process of testdata/measure.
 type measure struct {
 	t      *testing.T
 	socket string
@@ -50,13 +50,15 @@ func start(t *testing.T, c Clock) *measure {
 	return m
 }
 
-// do has the process do something, and returns how long it took by its clock and truly, and its wall clock's error.
+// do runs an operation in the process. It returns the duration by the process's clock, the real
+// duration, and the offset of the process's wall clock.
 func (m *measure) do(what string) (own, truly, wall time.Duration) {
 	m.t.Helper()
 	return m.end(m.begin(what))
 }
 
-// begin returns when the process has begun to do something: it was told so at the returned moment. It has taken the time of its own clock.
+// begin starts an operation and returns the time of the request. It returns after the process has
+// read its own start time.
 func (m *measure) begin(what string) time.Time {
 	m.t.Helper()
 	begin := time.Now()
@@ -67,7 +69,7 @@ func (m *measure) begin(what string) time.Time {
 	return begin
 }
 
-// end waits for what was begun.
+// end waits for the operation that begin started.
 func (m *measure) end(begin time.Time) (own, truly, wall time.Duration) {
 	m.t.Helper()
 	line, err := m.out.ReadString('\n')
@@ -84,16 +86,16 @@ func (m *measure) set(c Clock) {
 	must(m.t, Set(m.socket, c))
 }
 
-// Whatever waits, waits by the skewed clock.
+// Every kind of wait uses the skewed clock.
 func TestClock_Rate_OfEverything(t *testing.T) {
 	m := start(t, Clock{RatePPM: 1_000_000})
 	for i, rate := range []int64{1_000_000, 0, -500_000, 250_000} {
-		if i > 0 { // the first is what it began with
+		if i > 0 { // the process started with the first rate
 			m.set(Clock{RatePPM: rate})
 		}
 		want := 200 * time.Millisecond * 1_000_000 / time.Duration(1_000_000+rate)
 		for _, what := range []string{"sleep", "ticks", "context", "deadline"} {
-			// A loaded machine makes it longer, never shorter: one try of ten must be right.
+			// Load can only lengthen a wait, so one accurate attempt in ten is enough.
 			var own, truly time.Duration
 			for range 10 {
 				if own, truly, _ = m.do(what); truly < want+want/4 {
@@ -112,7 +114,8 @@ func TestClock_Steps(t *testing.T) {
 	if life, _, _ := m.do("life"); life < 24*time.Hour || life > 24*time.Hour+time.Minute {
 		t.Errorf("a process whose clock began a day ahead has lived for %v by it", life)
 	}
-	// On a loaded machine the sleep may be over before the clock jumps: in one try of ten it must not be.
+	// Under load the sleep may finish before the clock jumps. One attempt in ten must be
+	// interrupted.
 	var slept time.Duration
 	for range 10 {
 		begun := m.begin("sleep")
@@ -140,7 +143,7 @@ func TestClock_Steps(t *testing.T) {
 
 func TestSet_OutOfBounds_IsRefused(t *testing.T) {
 	for _, c := range []Clock{{RatePPM: RateMin - 1}, {RatePPM: RateMax + 1}, {Step: -1}, {Step: JumpMax + 1}, {Wall: JumpMax + 1}, {Wall: -JumpMax - 1}} {
-		if err := Set("/nowhere", c); err == nil || !strings.Contains(err.Error(), "is allowed") {
+		if err := Set("/nowhere", c); err == nil || !strings.Contains(err.Error(), "must be") {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
@@ -149,7 +152,7 @@ func TestSet_OutOfBounds_IsRefused(t *testing.T) {
 	}
 }
 
-// A version of Go with other files is noticed.
+// A Go version whose runtime source differs is detected.
 func TestBuild_OtherFiles_IsRefused(t *testing.T) {
 	dir, err := overlay.Runtime()
 	must(t, err)

@@ -1,15 +1,18 @@
-// Package clockskew builds Go programs whose clocks run fast or slow, and jump, by themselves: each process by its own. The
-// program is not changed for it, and does not notice: the clock under all of Go is replaced, by go build -overlay, so that
-// time.Now, timers, tickers, contexts, deadlines of connections, and what libraries do with them, run at one rate; and so does
-// CLOCK_BOOTTIME where berth reads it, which is what its leases are counted by. A timer of a fast clock fires that much earlier.
+// Package clockskew builds Go programs whose clocks can run fast, run slow or jump, independently
+// in each process. The program's source is unchanged: go build -overlay replaces the clock inside
+// the Go runtime. time.Now, timers, tickers, contexts and connection deadlines therefore all run at
+// the same skewed rate, in dependencies too. So does berth's lease clock, CLOCK_BOOTTIME. With a
+// fast clock, timers fire correspondingly earlier in real time.
 //
-//	err := clockskew.Build(ctx, clockskew.Config{Root: ".", Package: "cmd/berth", Output: "berth-skewed"})
-//	c := exec.Command("berth-skewed", "serve", …)
-//	c.Env = append(os.Environ(), clockskew.Env("/run/s1.clock", clockskew.Clock{RatePPM: 100_000})...) // a tenth faster
+//	err := clockskew.Build(ctx, clockskew.Config{Root: ".", Package: "cmd/berth", Output: "skewed"})
+//	c := exec.Command("skewed", "serve", …)
+//	fast := clockskew.Clock{RatePPM: 100_000} // 10% fast
+//	c.Env = append(os.Environ(), clockskew.Env("/run/s1.clock", fast)...)
 //	…
-//	err = clockskew.Set("/run/s1.clock", clockskew.Clock{Step: time.Hour}) // from now on right again, an hour ahead
+//	// Restore the real rate, and jump one hour ahead.
+//	err = clockskew.Set("/run/s1.clock", clockskew.Clock{Step: time.Hour})
 //
-// The patches of Go's own files name the text that they replace; Build fails with a *overlay.PatternError for a version of
-// Go that has other. It works on Linux on amd64, and fails with ErrUnsupported elsewhere. The first build takes minutes, for
-// all of Go's library is built again; then it is in the build cache.
+// The runtime patches match source text exactly, so [Build] returns an [*overlay.PatternError] for
+// a Go version in which that text differs. Only linux/amd64 is supported. The first build
+// recompiles the standard library and takes minutes; later builds use the build cache.
 package clockskew

@@ -1,4 +1,5 @@
-// Command measure says how long things take by its own clock; what reads it has the true one.
+// Command measure prints how long an operation takes by its own clock. The test compares that with
+// real time.
 package main
 
 import (
@@ -10,8 +11,8 @@ import (
 	"time"
 )
 
-// things take a fifth of a second each.
-var things = map[string]func(){
+// operations take 200ms each.
+var operations = map[string]func(){
 	"sleep": func() { time.Sleep(200 * time.Millisecond) },
 	"ticks": func() {
 		t := time.NewTicker(20 * time.Millisecond)
@@ -41,7 +42,7 @@ var things = map[string]func(){
 	},
 }
 
-// loaded is before the clock is as the environment says.
+// loaded is read before the skew from the environment takes effect.
 var loaded = time.Now()
 
 func main() {
@@ -51,7 +52,7 @@ func main() {
 			begin = loaded
 		}
 		fmt.Println("begun")
-		if f := things[r.Text()]; f != nil {
+		if f := operations[r.Text()]; f != nil {
 			f()
 		}
 		fmt.Println(time.Since(begin).Nanoseconds(), time.Now().UnixNano())
