@@ -1,13 +1,14 @@
-// Package overlay makes builds that differ from what is in the tree, for go build -overlay: of this module, for faults that
-// are built in on purpose, or of Go itself, for clocks and for the order in which goroutines run. Nothing in the tree or in
-// Go's own directory is touched.
+// Package overlay builds programs from patched source with go build -overlay. It can patch this
+// module, to inject deliberate bugs, or the Go runtime, to control clocks and goroutine scheduling.
+// It modifies neither the source tree nor GOROOT.
 //
 //	var f overlay.Files
-//	err := f.Patch("raftnode/internal/storage/log.go", "BoltOptions: options", "BoltOptions: options, NoSync: true")
-//	err = f.Build(ctx, ".", "berth-nosync", nil, "build", "./cmd/berth")
+//	err := f.Patch("raftnode/lease/readlease.go", " && now < l.Expiry", "")
+//	err = f.Build(ctx, ".", "berth-mutant", nil, "build", "./cmd/berth")
 //
-// A patch names the text that it replaces, which must be there exactly once: when the file has changed, the build fails
-// loudly, with a *PatternError, instead of testing nothing. Files of other modules cannot be replaced; Go refuses that.
+// The text that a patch replaces must occur exactly once. If the file has changed, Patch returns a
+// [*PatternError], so a stale patch cannot silently test nothing. The go command does not allow
+// overlays of files in other modules.
 package overlay
 
 import (
@@ -28,45 +29,47 @@ import (
 	"github.com/berth/berth/jepsen-lite/procs"
 )
 
-// Files are what a build has in the place of files that are there, or beside them. The zero value is none.
+// Files is a set of replaced and added source files. The zero value is an empty set.
 type Files struct {
 	contents map[string]string // by absolute path
 }
 
-// PatternError is a text that was to be replaced, and is not in the file exactly once.
+// PatternError reports that the text to replace does not occur exactly once in a file.
 type PatternError struct {
 	File, Pattern string
-	// Found is how often it is there.
+	// Found is the number of occurrences.
 	Found int
 }
 
-// Error has all three.
+// Error names the file, the pattern and the number of occurrences.
 func (e *PatternError) Error() string {
-	return fmt.Sprintf("overlay: %s has %q %d times, want once: it has changed, and the patch must be changed with it", e.File, e.Pattern, e.Found)
+	return fmt.Sprintf("overlay: %s contains %q %d times, want once: update the patch to match the file", e.File, e.Pattern, e.Found)
 }
 
-// Patch replaces a text that is in a file exactly once. A file may be patched more than once.
+// Patch replaces pattern, which must occur exactly once in the file, with text. A file may be
+// patched more than once.
 func (f *Files) Patch(path, pattern, text string) error {
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return err
 	}
-	have, ok := f.contents[path]
+	current, ok := f.contents[path]
 	if !ok {
 		b, err := os.ReadFile(path)
 		if err != nil {
 			return fmt.Errorf("overlay: %w", err)
 		}
-		have = string(b)
+		current = string(b)
 	}
-	if n := strings.Count(have, pattern); n != 1 {
+	if n := strings.Count(current, pattern); n != 1 {
 		return &PatternError{File: path, Pattern: pattern, Found: n}
 	}
-	f.set(path, strings.Replace(have, pattern, text, 1))
+	f.set(path, strings.Replace(current, pattern, text, 1))
 	return nil
 }
 
-// Contents is what a file has in the build, empty for one that is as it is. path is as it was given to Patch or Add.
+// Contents returns the contents of a file that was passed to Patch or Add, or "" for any other
+// file.
 func (f *Files) Contents(path string) string {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -75,7 +78,7 @@ func (f *Files) Contents(path string) string {
 	return f.contents[path]
 }
 
-// Add adds a file, which must not be there.
+// Add adds a new file. It returns an error if the file exists.
 func (f *Files) Add(path, contents string) error {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -95,8 +98,8 @@ func (f *Files) set(path, contents string) {
 	f.contents[path] = contents
 }
 
-// Write writes the files into a directory, which is made when it is not there, and returns the path of what is given to
-// go build -overlay.
+// Write writes the files to dir, creating it if necessary, and returns the path to pass to go build
+// -overlay.
 func (f *Files) Write(dir string) (string, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -124,12 +127,12 @@ func (f *Files) Write(dir string) (string, error) {
 	return to, nil
 }
 
-// patience is how long the go command may take to end when it is told to.
-const patience = 10 * time.Second
+// cancelTimeout is how long the go command may take to exit after SIGINT.
+const cancelTimeout = 10 * time.Second
 
-// Build has the go command build output with the files, in the directory root: command is build or test, args are its other flags and the
-// package, and env is added to this process's environment. When ctx ends, so do the command and the compilers that it runs. Beside output
-// nothing is left.
+// Build runs the go command in root to build output with the overlay. command is "build" or "test",
+// args holds its other flags and the package, and env is added to the environment. Canceling ctx
+// stops the command and its compilers. Build leaves no temporary files.
 func (f *Files) Build(ctx context.Context, root, output string, env []string, command string, args ...string) error {
 	output, err := filepath.Abs(output)
 	if err != nil {
@@ -145,16 +148,16 @@ func (f *Files) Build(ctx context.Context, root, output string, env []string, co
 		return err
 	}
 	c := exec.CommandContext(ctx, "go", slices.Concat([]string{command, "-overlay", path, "-o", output}, args)...)
-	c.Dir, c.Env = root, slices.Concat(os.Environ(), env, []string{"GOTMPDIR=" + dir}) // what go has meanwhile goes with the folder
-	c.Cancel = func() error { return syscall.Kill(-c.Process.Pid, syscall.SIGINT) }    // its group has the compilers
-	c.WaitDelay = patience
+	c.Dir, c.Env = root, slices.Concat(os.Environ(), env, []string{"GOTMPDIR=" + dir}) // removed with dir
+	c.Cancel = func() error { return syscall.Kill(-c.Process.Pid, syscall.SIGINT) }    // includes the compilers
+	c.WaitDelay = cancelTimeout
 	if out, err := procs.CombinedOutput(c); err != nil {
 		return fmt.Errorf("go %s: %w\n%s", command, err, out)
 	}
 	return nil
 }
 
-// Runtime is the directory of Go's own package runtime, of the go command that is found first.
+// Runtime returns the source directory of package runtime for the go command in PATH.
 func Runtime() (string, error) {
 	out, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {

@@ -21,7 +21,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// A build that is broken off ends at once, with the compilers that it began, and leaves nothing.
+// A canceled build stops promptly, together with its compilers, and leaves no files.
 func TestFiles_Build_BrokenOff_LeavesNothing(t *testing.T) {
 	dir, out := t.TempDir(), t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "main.go"), []byte("package main\n\nfunc main() {}\n"), 0o600))
@@ -45,15 +45,15 @@ func TestFiles_Build_BrokenOff_LeavesNothing(t *testing.T) {
 	}
 	begin := time.Now()
 	cancel()
-	if err := <-ended; err == nil || time.Since(begin) > patience/2 {
+	if err := <-ended; err == nil || time.Since(begin) > cancelTimeout/2 {
 		t.Errorf("it ended after %v: %v", time.Since(begin), err)
 	}
 	if left, err := os.ReadDir(out); err != nil || len(left) > 0 {
 		t.Errorf("it left %v (%v)", left, err)
 	}
 	for runs := true; runs; time.Sleep(time.Millisecond) {
-		line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // empty for one that has ended
-		if runs = len(line) > 0; runs && time.Since(begin) > patience/2 {
+		line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // empty after the process has exited
+		if runs = len(line) > 0; runs && time.Since(begin) > cancelTimeout/2 {
 			t.Fatalf("the compiler runs: %s", line)
 		}
 	}
