@@ -1,11 +1,13 @@
-// Package procs runs the processes of a fault test: real servers, members, lock holders and clients, each from the berth
-// binary, each with a log in the folder of the run, and ends, kills, stops and starts them again.
+// Package procs manages the processes of a fault test: servers, members, lock holders and clients.
+// Each runs the berth binary and writes a log to the run directory. A [Process] can be started,
+// stopped, killed, paused and restarted.
 //
-// Nothing is left behind: on Linux a process gets SIGKILL, also one that is stopped, when the one that started it dies,
-// however that one does.
+// On Linux no process outlives its parent. However the parent dies, the kernel sends SIGKILL to its
+// children, even to paused ones.
 //
-// A Site is where processes run: Machine is this machine's loopback interface; a switchnet.Host is another.
+// A [Site] is where processes run: either a [Machine], which uses the loopback interface, or a
+// switchnet.Host.
 //
-// Goroutines: one for each process that runs, until it has ended; one for a Machine, locked to the thread that its
-// processes are bound to, until Close.
+// Each running process has one goroutine, until it exits. A Machine has one goroutine until Close,
+// locked to the thread that is the parent of its processes.
 package procs

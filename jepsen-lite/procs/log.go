@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// readTail reads the last bytes of a file.
+// readTail reads up to the given number of bytes from the end of a file.
 func readTail(path string, bytes int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -27,11 +27,11 @@ func readTail(path string, bytes int64) ([]byte, error) {
 	return io.ReadAll(f)
 }
 
-// crashes are how lines begin that a Go program writes when it breaks.
-var crashes = []string{"panic: ", "fatal error: ", "WARNING: DATA RACE", "unexpected fault address", "SIGSEGV", "SIGBUS"}
+// crashPrefixes start the lines that a Go program prints when it crashes.
+var crashPrefixes = []string{"panic: ", "fatal error: ", "WARNING: DATA RACE", "unexpected fault address", "SIGSEGV", "SIGBUS"}
 
-// Crashes returns the lines of the log that say that the program is broken: panics, data races, faults of memory. There is
-// none in the log of one that was killed.
+// Crashes returns the log lines that report a panic, a data race or a memory fault. Killing a
+// process produces no such line.
 func (p *Process) Crashes() ([]string, error) {
 	f, err := os.Open(p.Log)
 	if errors.Is(err, os.ErrNotExist) {
@@ -44,7 +44,7 @@ func (p *Process) Crashes() ([]string, error) {
 	var found []string
 	for r := bufio.NewReader(f); ; {
 		line, err := r.ReadString('\n')
-		for _, c := range crashes {
+		for _, c := range crashPrefixes {
 			if strings.HasPrefix(line, c) {
 				found = append(found, strings.TrimSpace(line))
 			}

@@ -2,12 +2,12 @@ package procs
 
 import "os/exec"
 
-// CombinedOutput runs a command, as its method does, and returns all that it says. On Linux the command ends with this process, however that
-// does. Its SysProcAttr is set here.
+// CombinedOutput is like [exec.Cmd.CombinedOutput], but on Linux the command is killed if the
+// calling process dies. It overwrites c.SysProcAttr.
 func CombinedOutput(c *exec.Cmd) (out []byte, err error) {
 	c.SysProcAttr = attributes()
 	done := make(chan struct{})
-	OnThread(func() { // the kernel has a child end with the thread that began it
+	OnThread(func() { // the kernel kills the child when its parent thread exits
 		defer close(done)
 		out, err = c.CombinedOutput()
 	})

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// outputParent has the test's process be one that runs a command, and says nothing more.
+// outputParent is an environment variable that makes the test binary only run a command.
 const outputParent = "PROCS_TEST_OUTPUT_PARENT"
 
 func TestMain(m *testing.M) {
@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// A command ends with whoever runs it, also when that one is killed.
+// A command dies with its parent, even if the parent is killed.
 func TestCombinedOutput_ItsProcessIsKilled_TheCommandEnds(t *testing.T) {
 	pipe := t.TempDir() + "/pipe"
 	if out, err := exec.Command("mkfifo", pipe).CombinedOutput(); err != nil {

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A process on another processor goes on for a moment when it has been sent the signal, and for longer where there is more to do than
-// there are processors.
+// A process on another processor keeps running briefly after SIGSTOP, and for longer if all
+// processors are busy.
 func TestProcess_Pause_ReturnsWhenItHasStopped(t *testing.T) {
 	var done atomic.Bool
 	var busy sync.WaitGroup

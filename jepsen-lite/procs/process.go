@@ -11,48 +11,49 @@ import (
 	"time"
 )
 
-// Config says what a process is to be.
+// Config describes a process.
 type Config struct {
 	Name string
-	// Args is the command line, the binary first.
+	// Args is the command line, starting with the binary.
 	Args []string
-	// Env is added to this process's environment, from which BERTH_ variables are taken out.
+	// Env is added to the variables that [Environment] returns.
 	Env []string
-	// Log is the file that its output goes to; what is there stays.
+	// Log is the file to which the process's output is appended.
 	Log string
-	// Site is where it runs.
+	// Site is where the process runs.
 	Site Site
 }
 
-// Process is one process, over all its lives. It is safe for concurrent use.
+// Process is a process that can be restarted. It is safe for concurrent use.
 type Process struct {
 	Config
 
 	mu struct {
 		sync.Mutex
-		life    *life
+		current *execution
 		stopped bool
 		signals int
 	}
 }
 
-// life is one life of a process.
-type life struct {
+// execution is one run of a Process, from start to exit.
+type execution struct {
 	cmd  *exec.Cmd
 	done chan struct{}
 }
 
-// ErrRuns: the process runs already.
-var ErrRuns = errors.New("it runs already")
+// ErrRuns indicates that the process is already running.
+var ErrRuns = errors.New("process is already running")
 
-// ErrEnded: the process does not run.
-var ErrEnded = errors.New("it does not run")
+// ErrEnded indicates that the process is not running.
+var ErrEnded = errors.New("process is not running")
 
-// Start starts the process; again, when it has ended. It fails with ErrRuns, and with what the system says.
+// Start starts the process, or restarts it after it has exited. It returns [ErrRuns] if the process
+// is running.
 func (p *Process) Start() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.runsLocked() {
+	if p.runningLocked() {
 		return fmt.Errorf("%s: %w", p.Name, ErrRuns)
 	}
 	out, err := os.OpenFile(p.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -67,16 +68,17 @@ func (p *Process) Start() error {
 	if err := p.Site.Do(cmd.Start); err != nil {
 		return fmt.Errorf("start %s: %w", p.Name, err)
 	}
-	l := &life{cmd, make(chan struct{})}
-	p.mu.life, p.mu.stopped = l, false
+	l := &execution{cmd, make(chan struct{})}
+	p.mu.current, p.mu.stopped = l, false
 	go func() {
-		_ = cmd.Wait() // how it ended is in cmd.ProcessState
+		_ = cmd.Wait() // the exit status is in cmd.ProcessState
 		close(l.done)
 	}()
 	return nil
 }
 
-// Environment is that of this process, without what would change the command lines of others: their flags can be given as variables, too.
+// Environment returns the current environment without the BERTH_ variables, which would set flags
+// in child processes.
 func Environment() []string {
 	var env []string
 	for _, e := range os.Environ() {
@@ -87,82 +89,83 @@ func Environment() []string {
 	return env
 }
 
-func (p *Process) runsLocked() bool {
-	if p.mu.life == nil {
+func (p *Process) runningLocked() bool {
+	if p.mu.current == nil {
 		return false
 	}
 	select {
-	case <-p.mu.life.done:
+	case <-p.mu.current.done:
 		return false
 	default:
 		return true
 	}
 }
 
-// Runs says whether the process does; one that is stopped does.
+// Runs reports whether the process is running. A paused process counts as running.
 func (p *Process) Runs() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.runsLocked()
+	return p.runningLocked()
 }
 
-// Stopped says whether the process was stopped by Pause and has not been resumed.
+// Stopped reports whether the process is paused.
 func (p *Process) Stopped() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.runsLocked() && p.mu.stopped
+	return p.runningLocked() && p.mu.stopped
 }
 
-// Signals is how many signals were sent to the process, in all its lives: who asked it for something and was not answered sees
-// whether it was stopped or killed meanwhile.
+// Signals returns the number of signals sent to the process, across restarts. If a request to the
+// process fails, comparing two counts shows whether it was paused or killed in between.
 func (p *Process) Signals() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.mu.signals
 }
 
-// PID is the number of the process, or of its last life; zero before the first.
+// PID returns the process ID of the latest run, or zero before the first Start.
 func (p *Process) PID() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.life == nil {
+	if p.mu.current == nil {
 		return 0
 	}
-	return p.mu.life.cmd.Process.Pid
+	return p.mu.current.cmd.Process.Pid
 }
 
-// Done is closed when the life of the process that runs has ended; nil before the first.
+// Done returns a channel that is closed when the latest run exits, or nil before the first Start.
 func (p *Process) Done() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.life == nil {
+	if p.mu.current == nil {
 		return nil
 	}
-	return p.mu.life.done
+	return p.mu.current.done
 }
 
-// How says how the last life ended: "exit status 0", "signal: killed"; empty when it has not.
+// How describes how the latest run exited, such as "exit status 0" or "signal: killed". It returns
+// "" if the process has not exited.
 func (p *Process) How() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.life == nil || p.runsLocked() {
+	if p.mu.current == nil || p.runningLocked() {
 		return ""
 	}
-	return p.mu.life.cmd.ProcessState.String()
+	return p.mu.current.cmd.ProcessState.String()
 }
 
-// signal sends a signal to the process, which has to run, and returns the life that got it.
-func (p *Process) signal(s syscall.Signal) (*life, error) {
+// signal sends s to the running process and returns the execution that received it.
+func (p *Process) signal(s syscall.Signal) (*execution, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.runsLocked() {
+	if !p.runningLocked() {
 		return nil, fmt.Errorf("%s: %w", p.Name, ErrEnded)
 	}
-	if err := p.mu.life.cmd.Process.Signal(s); err != nil {
+	if err := p.mu.current.cmd.Process.Signal(s); err != nil {
 		if errors.Is(err, os.ErrProcessDone) {
 			return nil, fmt.Errorf("%s: %w", p.Name, ErrEnded)
 		}
-		return nil, fmt.Errorf("%v to %s: %w", s, p.Name, err)
+		return nil, fmt.Errorf("send %v to %s: %w", s, p.Name, err)
 	}
 	p.mu.signals++
 	switch s {
@@ -171,10 +174,11 @@ func (p *Process) signal(s syscall.Signal) (*life, error) {
 	case syscall.SIGCONT:
 		p.mu.stopped = false
 	}
-	return p.mu.life, nil
+	return p.mu.current, nil
 }
 
-// Kill ends the process with SIGKILL, and waits. It fails with ErrEnded when it does not run.
+// Kill sends SIGKILL and waits for the process to exit. It returns [ErrEnded] if the process is not
+// running.
 func (p *Process) Kill() error {
 	l, err := p.signal(syscall.SIGKILL)
 	if err == nil {
@@ -183,11 +187,13 @@ func (p *Process) Kill() error {
 	return err
 }
 
-// stopPatience is how long a process may go on that was sent SIGSTOP. Where others want all processors it takes tens of milliseconds.
-const stopPatience = 10 * time.Second
+// pauseTimeout is how long a process may keep running after SIGSTOP. Stopping takes tens of
+// milliseconds on a busy machine.
+const pauseTimeout = 10 * time.Second
 
-// Pause stops the process with SIGSTOP. On Linux it waits until all threads of the process have stopped, since what they do after the signal was
-// sent would be taken for the deed of one that stands still. It fails with ErrEnded, also when the process ends meanwhile.
+// Pause sends SIGSTOP. On Linux it waits until all threads have stopped; otherwise the history
+// could show a paused process acting. It returns [ErrEnded] if the process is not running or exits
+// in the meantime.
 func (p *Process) Pause() error {
 	l, err := p.signal(syscall.SIGSTOP)
 	if err != nil {
@@ -197,24 +203,24 @@ func (p *Process) Pause() error {
 		switch {
 		case !p.Runs():
 			return fmt.Errorf("%s: %w", p.Name, ErrEnded)
-		case !p.Stopped(): // somebody else has it go on
+		case !p.Stopped(): // another caller resumed it
 			return nil
-		case time.Since(begin) > stopPatience:
-			return fmt.Errorf("%s goes on %v after SIGSTOP", p.Name, stopPatience)
+		case time.Since(begin) > pauseTimeout:
+			return fmt.Errorf("%s is still running %v after SIGSTOP", p.Name, pauseTimeout)
 		}
 	}
 	return nil
 }
 
-// Resume has a process that was stopped go on. It fails with ErrEnded.
+// Resume resumes a paused process. It returns [ErrEnded] if the process is not running.
 func (p *Process) Resume() error {
 	_, err := p.signal(syscall.SIGCONT)
 	return err
 }
 
-// Stop has the process end in order; when its patience is over it is killed, and the error says so. One that does not run
-// is no error.
-func (p *Process) Stop(patience time.Duration) error {
+// Stop shuts the process down gracefully with SIGTERM. If the process has not exited after timeout,
+// Stop kills it and returns an error. It returns nil if the process is not running.
+func (p *Process) Stop(timeout time.Duration) error {
 	if _, err := p.signal(syscall.SIGCONT); errors.Is(err, ErrEnded) {
 		return nil
 	}
@@ -225,7 +231,7 @@ func (p *Process) Stop(patience time.Duration) error {
 	if err != nil {
 		return err
 	}
-	t := time.NewTimer(patience)
+	t := time.NewTimer(timeout)
 	defer t.Stop()
 	select {
 	case <-l.done:
@@ -235,10 +241,11 @@ func (p *Process) Stop(patience time.Duration) error {
 	if err := p.Kill(); err != nil && !errors.Is(err, ErrEnded) {
 		return err
 	}
-	return fmt.Errorf("%s did not end within %v and was killed", p.Name, patience)
+	return fmt.Errorf("%s did not exit within %v and was killed", p.Name, timeout)
 }
 
-// Ask has a Go process write the stacks of its goroutines into its log, and end: for one that is stuck.
+// Ask sends SIGQUIT, which makes a Go process dump its goroutine stacks to its log and exit. Use it
+// to diagnose a stuck process.
 func (p *Process) Ask() error {
 	if _, err := p.signal(syscall.SIGCONT); err != nil {
 		return err
@@ -247,7 +254,7 @@ func (p *Process) Ask() error {
 	return err
 }
 
-// Tail is the end of the log.
+// Tail returns up to the given number of bytes from the end of the log.
 func (p *Process) Tail(bytes int64) string {
 	b, err := readTail(p.Log, bytes)
 	if err != nil {

@@ -6,12 +6,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// attributes are those of a process that does not outlive this one, and that Ctrl-C at the terminal is not for.
+// attributes makes a child die with its parent, and puts it in its own process group so that it
+// does not receive Ctrl-C from the terminal.
 func attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
-// hasStopped says whether a process that this one has started has stopped by a signal, with all of its threads.
+// hasStopped reports whether a signal has stopped all threads of a child process.
 func hasStopped(pid int) bool {
 	var info unix.Siginfo
 	err := unix.Waitid(unix.P_PID, pid, &info, unix.WSTOPPED|unix.WNOHANG|unix.WNOWAIT, nil)

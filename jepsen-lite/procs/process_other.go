@@ -4,8 +4,9 @@ package procs
 
 import "syscall"
 
-// attributes are those of a process that Ctrl-C at the terminal is not for.
+// attributes puts a child in its own process group so that it does not receive Ctrl-C from the
+// terminal.
 func attributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// hasStopped does not know, and takes each to have.
+// hasStopped cannot check on this platform, and assumes that the process has stopped.
 func hasStopped(int) bool { return true }

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// process is one that runs a shell's words, on this machine.
+// process returns a Process that runs a shell script on the local machine.
 func process(t *testing.T, script string) *Process {
 	t.Helper()
 	m := OpenMachine()
@@ -26,7 +26,7 @@ func start(t *testing.T, p *Process) {
 	}
 }
 
-// state is what the system says of a process: S or R runs, T is stopped.
+// state returns the kernel's state of a process: S or R if it is running, T if it is stopped.
 func state(t *testing.T, pid int) string {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -37,7 +37,7 @@ func state(t *testing.T, pid int) string {
 	return rest[:1]
 }
 
-// await waits until a process is in a state.
+// await waits until a process is in the given state.
 func await(t *testing.T, pid int, want string) {
 	t.Helper()
 	for deadline := time.Now().Add(5 * time.Second); state(t, pid) != want; {

@@ -5,17 +5,17 @@ import (
 	"net"
 )
 
-// Site is where processes run and clients dial from.
+// Site is a host on which processes run and from which clients dial.
 type Site interface {
-	// Address is the IP address that processes there listen on.
+	// Address returns the IP address on which the site's processes listen.
 	Address() string
-	// Do runs f on the thread that the processes of the site are bound to: those that f starts.
+	// Do runs f on the site's thread. Processes that f starts are children of that thread.
 	Do(f func() error) error
 	// Dial connects from the site.
 	Dial(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Machine is the Site that is this machine itself, on its loopback interface.
+// Machine is the [Site] for the local machine's loopback interface.
 type Machine struct {
 	calls chan func()
 	quit  context.CancelFunc
@@ -23,12 +23,12 @@ type Machine struct {
 	dial  net.Dialer
 }
 
-// OpenMachine returns a Machine. Close it: the processes that run there end.
+// OpenMachine returns a new Machine. The caller must close it.
 func OpenMachine() *Machine {
 	ctx, quit := context.WithCancel(context.Background())
 	m := &Machine{calls: make(chan func()), quit: quit, done: make(chan struct{})}
-	// The system sends the signal of a parent's death when the thread ends that made the process, so there is one that does not
-	// end before.
+	// The kernel sends the parent-death signal when the thread that started a process exits, so
+	// keep one thread alive until Close.
 	OnThread(func() {
 		defer close(m.done)
 		for {
@@ -43,10 +43,10 @@ func OpenMachine() *Machine {
 	return m
 }
 
-// Address is that of the loopback interface.
+// Address returns the loopback address.
 func (m *Machine) Address() string { return "127.0.0.1" }
 
-// Do runs f on the Machine's thread. Do not wait in f. It fails with net.ErrClosed after Close.
+// Do runs f on the Machine's thread. f must not block. After Close, Do returns [net.ErrClosed].
 func (m *Machine) Do(f func() error) error {
 	result := make(chan error, 1)
 	select {
@@ -57,12 +57,12 @@ func (m *Machine) Do(f func() error) error {
 	}
 }
 
-// Dial connects.
+// Dial connects to address.
 func (m *Machine) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	return m.dial.DialContext(ctx, network, address)
 }
 
-// Close ends the processes that still run there.
+// Close kills the processes that are still running on the Machine.
 func (m *Machine) Close() {
 	m.quit()
 	<-m.done

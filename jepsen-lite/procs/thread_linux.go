@@ -6,18 +6,18 @@ import (
 	"syscall"
 )
 
-// OnThread runs f on a goroutine and on a thread of its own, which ends with f. The first thread of the process is not taken for
-// it: that one ends with the process alone.
+// OnThread runs f in a new goroutine on a dedicated thread, which exits when f returns. It never
+// uses the main thread, because that thread exits only with the process.
 func OnThread(f func()) {
 	go func() {
 		runtime.LockOSThread()
 		if syscall.Gettid() != os.Getpid() {
-			f() // never unlocked, so the thread ends
+			f() // the thread stays locked, so it exits with the goroutine
 			return
 		}
 		defer runtime.UnlockOSThread()
 		done := make(chan struct{})
-		go func() { // on another thread, since this one is taken
+		go func() { // runs on another thread, because this one is locked
 			defer close(done)
 			runtime.LockOSThread()
 			f()

@@ -4,7 +4,7 @@ package procs
 
 import "runtime"
 
-// OnThread runs f on a goroutine and on a thread of its own.
+// OnThread runs f in a new goroutine on a dedicated thread.
 func OnThread(f func()) {
 	go func() {
 		runtime.LockOSThread()
