@@ -24,7 +24,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// build builds berth with other files than those of the tree.
+// build builds berth with the given overlay.
 func build(t *testing.T, files *overlay.Files) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -37,8 +37,8 @@ func build(t *testing.T, files *overlay.Files) string {
 	return binary
 }
 
-// site is a cluster of one server on a disk that loses power, a member that hosts carts, and a client that has them placed
-// and remembers what was acknowledged.
+// site is a single-server cluster on a lossy disk, with a member that hosts carts and a client that
+// places them and records the acknowledged placements.
 type site struct {
 	t       *testing.T
 	disk    *Disk
@@ -61,7 +61,7 @@ func newSite(t *testing.T, binary string) *site {
 	return s
 }
 
-// open starts the server, and the member and the client when they are not there.
+// open starts the server, and also the member and the client if they do not exist yet.
 func (s *site) open() {
 	s.t.Helper()
 	s.log.Reset()
@@ -86,15 +86,16 @@ func (s *site) open() {
 	s.t.Cleanup(m.Close)
 }
 
-// kill ends the server as kill -9 does.
+// kill sends SIGKILL to the server.
 func (s *site) kill() {
 	s.t.Helper()
 	_ = s.server.Process.Kill()
 	<-s.ended
 }
 
-// standstill says what a server does that seems to do nothing, in the kernel's words and in its own, and ends it. The disk's process says the same on
-// the test's standard error, and ends: a server cannot that waits for its answer.
+// standstill returns the kernel and goroutine stacks of a stuck server, and stops it. It also makes
+// the disk's process dump its stacks to standard error and exit, because a server that is waiting
+// for the disk cannot exit.
 func (s *site) standstill() string {
 	s.t.Helper()
 	var kernel strings.Builder
@@ -113,14 +114,14 @@ func (s *site) standstill() string {
 	select {
 	case err := <-s.ended:
 		s.ended <- err
-	case <-time.After(5 * time.Second): // time to say it
+	case <-time.After(5 * time.Second): // time to dump the stacks
 	}
 	_ = syscall.Kill(s.disk.PID(), syscall.SIGQUIT)
 	s.ended <- <-s.ended
 	return fmt.Sprintf("the server's threads are\n%sand it says\n%s", kernel.String(), s.log.String())
 }
 
-// placing has carts placed, each by a name of its own, until the context ends.
+// placing places carts with unique keys until ctx is done.
 func (s *site) placing(ctx context.Context, round int) {
 	var callers sync.WaitGroup
 	for n := range 4 {
@@ -140,12 +141,13 @@ func (s *site) placing(ctx context.Context, round int) {
 	callers.Wait()
 }
 
-// faults says what became of what was acknowledged, once the server is up, or why it is not.
+// faults waits for the server and reports the acknowledged placements that are lost or changed, or
+// the reason why the server did not start.
 func (s *site) faults() []string {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	ended := s.ended // the next server's is another
+	ended := s.ended // the next server gets a new channel
 	go func() {
 		select {
 		case err := <-ended:
@@ -175,7 +177,8 @@ func (s *site) faults() []string {
 	return out
 }
 
-// powerLosses has the server killed while carts are placed, and power lost, as often as there are rounds, and returns the first faults.
+// powerLosses repeatedly kills the server during placements and applies a power loss. It returns
+// the failures of the first round that has any.
 func (s *site) powerLosses(loss func(seed uint64) PowerLoss) []string {
 	s.t.Helper()
 	random := rand.New(rand.NewPCG(1, 2))
@@ -188,7 +191,7 @@ func (s *site) powerLosses(loss func(seed uint64) PowerLoss) []string {
 			defer close(placing)
 			s.placing(ctx, round)
 		}()
-		// When the kill comes is what is tried, but not before anything was acknowledged.
+		// Kill at a random time, but only after some placements were acknowledged.
 		for begin := time.Now(); s.acknowledged() < before+20; time.Sleep(time.Millisecond) {
 			if time.Since(begin) > time.Minute {
 				s.t.Fatalf("round %d: nothing is placed; %s", round, s.standstill())
@@ -222,10 +225,10 @@ func (s *site) acknowledged() int {
 	return len(s.placed)
 }
 
-// rounds is how often a test has a server killed.
+// rounds is how many times a test kills the server.
 const rounds = 4
 
-// losses are the kinds of power losses.
+// losses are the kinds of power loss to test.
 var losses = map[string]struct {
 	faults Faults
 	loss   func(seed uint64) PowerLoss
@@ -235,7 +238,7 @@ var losses = map[string]struct {
 	"directories that were not synced as well": {Faults{StrictDirectories: true}, func(uint64) PowerLoss { return PowerLoss{} }},
 }
 
-// What was acknowledged is there after a server was killed and its machine lost power.
+// Acknowledged placements survive a kill followed by a power loss.
 func TestBerth_KilledAndPowerLost_KeepsWhatItAcknowledged(t *testing.T) {
 	binary := build(t, &overlay.Files{})
 	for name, tt := range losses {
@@ -249,7 +252,8 @@ func TestBerth_KilledAndPowerLost_KeepsWhatItAcknowledged(t *testing.T) {
 	}
 }
 
-// The test above can fail: a server that does not sync its log and its vote loses what it acknowledged.
+// The test above can fail: a server that does not sync its log and vote loses acknowledged
+// placements.
 func TestBerth_WithoutSync_IsFound(t *testing.T) {
 	const dir = "../../raftnode/internal/storage/"
 	var files overlay.Files

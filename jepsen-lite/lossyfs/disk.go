@@ -11,27 +11,29 @@ import (
 	"time"
 )
 
-// ErrUnavailable: this machine, or this user, cannot have such a file system; the text says why.
-var ErrUnavailable = errors.New("no lossy file system")
+// ErrUnavailable indicates that the machine or the user cannot mount a lossy file system. The error
+// that wraps it gives the reason.
+var ErrUnavailable = errors.New("lossy file system unavailable")
 
-// Disk is a file system that was started. It is safe for concurrent use.
+// Disk is a handle to a running file system. It is safe for concurrent use.
 type Disk struct {
 	dir     string
 	command *exec.Cmd
-	space   string // the mount namespace of its process, in the kernel's words
+	mountNS string // the server's mount namespace, as shown in /proc
 
-	mu sync.Mutex // over one request and its reply
+	mu sync.Mutex // held from a request until its reply
 	in io.WriteCloser
 	w  *json.Encoder
 	r  *json.Decoder
 }
 
-// Start starts the process of a file system, by a command line whose program calls Serve with its standard input and
-// output. The file system is empty. It fails with ErrUnavailable where there cannot be one.
+// Start starts the server of an empty file system. command must run a program that calls [Serve]
+// with its standard input and output. Start returns [ErrUnavailable] if the file system cannot be
+// mounted.
 func Start(command []string) (*Disk, error) {
 	c := exec.Command(command[0], command[1:]...)
 	c.Stderr = os.Stderr
-	seclude(c)
+	unshareMounts(c)
 	in, err := c.StdinPipe()
 	if err != nil {
 		return nil, err
@@ -46,35 +48,36 @@ func Start(command []string) (*Disk, error) {
 		return nil, fmt.Errorf("start the lossy file system: %w", err)
 	}
 	d := &Disk{command: c, in: in, w: json.NewEncoder(in), r: json.NewDecoder(out)}
-	first, err := d.reply()
+	first, err := d.readReply()
 	if err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	d.dir = first.Dir
-	if d.space, err = os.Readlink(d.spacePath()); err != nil {
+	if d.mountNS, err = os.Readlink(d.mountNSPath()); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
 }
 
-func (d *Disk) spacePath() string { return fmt.Sprintf("/proc/%d/ns/mnt", d.PID()) }
+func (d *Disk) mountNSPath() string { return fmt.Sprintf("/proc/%d/ns/mnt", d.PID()) }
 
-// Mounted says whether the file system is there: it is as long as its process lives, in whose namespace it was mounted.
+// Mounted reports whether the file system still exists. It exists as long as its server process,
+// which owns the mount namespace.
 func (d *Disk) Mounted() bool {
-	space, err := os.Readlink(d.spacePath())
-	return err == nil && space == d.space
+	space, err := os.Readlink(d.mountNSPath())
+	return err == nil && space == d.mountNS
 }
 
-// Dir is the file system's root. It is valid until Close.
+// Dir returns the root of the file system. The path is valid until Close.
 func (d *Disk) Dir() string { return d.dir }
 
-// PID is the number of the process that serves it.
+// PID returns the process ID of the server.
 func (d *Disk) PID() int { return d.command.Process.Pid }
 
-func (d *Disk) reply() (reply, error) {
+func (d *Disk) readReply() (reply, error) {
 	var a reply
 	if err := d.r.Decode(&a); err != nil {
-		return a, fmt.Errorf("the lossy file system has ended: %w", err)
+		return a, fmt.Errorf("the lossy file system has exited: %w", err)
 	}
 	switch {
 	case a.Unavailable:
@@ -85,49 +88,49 @@ func (d *Disk) reply() (reply, error) {
 	return a, nil
 }
 
-// unavailableError is ErrUnavailable with the text that came from the other process.
+// unavailableError is an ErrUnavailable whose message came from the server process.
 type unavailableError string
 
 func (e unavailableError) Error() string        { return string(e) }
 func (e unavailableError) Is(target error) bool { return target == ErrUnavailable }
 
-func (d *Disk) ask(q request) (Stats, error) {
+func (d *Disk) call(q request) (Stats, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err := d.w.Encode(q); err != nil {
-		return Stats{}, fmt.Errorf("the lossy file system has ended: %w", err)
+		return Stats{}, fmt.Errorf("the lossy file system has exited: %w", err)
 	}
-	a, err := d.reply()
+	a, err := d.readReply()
 	return a.Stats, err
 }
 
-// SetFaults says what goes wrong from now on, and that all else does not.
+// SetFaults replaces the injected faults with f.
 func (d *Disk) SetFaults(f Faults) error {
-	_, err := d.ask(request{Faults: &f})
+	_, err := d.call(request{Faults: &f})
 	return err
 }
 
-// CutPower turns the power off: what is being synced, and whatever is written later, is not kept. The processes that use the file system have to be
-// killed at once, and PowerLoss has to follow.
+// CutPower turns the power off: syncs in progress and later writes do not become durable. The
+// caller must immediately kill the processes that use the file system, and then call PowerLoss.
 func (d *Disk) CutPower() error {
-	_, err := d.ask(request{Cut: true})
+	_, err := d.call(request{Cut: true})
 	return err
 }
 
-// PowerLoss takes away what was not synced. The processes that used the file system must have ended: it fails, and takes
-// nothing away, when after a while a file is still open.
+// PowerLoss discards unsynced data. The processes that used the file system must have exited. If a
+// file is still open after five seconds, PowerLoss returns an error and discards nothing.
 func (d *Disk) PowerLoss(l PowerLoss) error {
-	_, err := d.ask(request{PowerLoss: &l})
+	_, err := d.call(request{PowerLoss: &l})
 	return err
 }
 
-// Stats counts what happened so far.
-func (d *Disk) Stats() (Stats, error) { return d.ask(request{}) }
+// Stats returns the current counters.
+func (d *Disk) Stats() (Stats, error) { return d.call(request{}) }
 
-// Close ends the process, and with it the file system; whoever uses it has errors from then on.
+// Close stops the server, which destroys the file system. Processes that still use it get errors.
 func (d *Disk) Close() error {
 	_ = d.in.Close()
-	timer := time.AfterFunc(closing, func() { _ = d.command.Process.Kill() })
+	timer := time.AfterFunc(closeTimeout, func() { _ = d.command.Process.Kill() })
 	defer timer.Stop()
 	var ended *exec.ExitError
 	if err := d.command.Wait(); err != nil && !errors.As(err, &ended) {

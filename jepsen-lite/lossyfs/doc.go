@@ -1,27 +1,33 @@
-// Package lossyfs is a file system in memory that loses power on demand: what was not synced is forgotten, as a disk
-// forgets it, and not merely what a killed process had not written yet. It also fails and delays reads, writes and syncs.
+// Package lossyfs is an in-memory file system that simulates power loss. Killing a process loses
+// only what the process had not yet written; a power loss also loses what it had written but not
+// synced. The file system can also fail reads, writes and syncs, and delay syncs.
 //
-//	d, err := lossyfs.Start([]string{"lossyfs"})  // the program of jepsen-lite/cmd/lossyfs
-//	… // run a server with its data in d.Dir(), and kill it
-//	err = d.PowerLoss(lossyfs.PowerLoss{})  // CutPower before it was killed takes what it was just syncing, too
-//	… // start it again
+//	d, err := lossyfs.Start([]string{"lossyfs"}) // built from jepsen-lite/cmd/lossyfs
+//	… // run a server with its data in d.Dir()
+//	err = d.CutPower() // optional: also lose the syncs in progress
+//	… // kill the server
+//	err = d.PowerLoss(lossyfs.PowerLoss{})
+//	… // restart the server
 //	err = d.Close()
 //
-// The file system is served by a process of its own, over FUSE, in a mount namespace of its own, and is reached through
-// that process's root in /proc. So nothing of it is left when the process has ended, however it ended, and it ends when
-// the one that started it does. It must be another process than those that use it: one that waits for a page of a mapped
-// file cannot serve that page. It needs Linux, root, and /dev/fuse; without them Start fails with ErrUnavailable.
+// A separate process serves the file system over FUSE in a private mount namespace, and other
+// processes reach it through that process's root in /proc. The server exits with its parent, and
+// however it exits, no mount is left behind. The server cannot also be a user of the file system,
+// because a process that waits for a page of a mapped file cannot serve that page. The package
+// needs Linux, root and /dev/fuse; without them [Start] returns [ErrUnavailable].
 //
-// What a power loss leaves, by the two rules for directories:
+// A power loss keeps the file contents that were synced. Two modes decide which directory entries
+// it keeps:
+//   - Ordered, the default, keeps the changes made before the last sync of any file or directory,
+//     like the ext4 journal.
+//   - Strict keeps only the changes to directories that were themselves synced, which is all that
+//     POSIX guarantees.
 //
-//	         file contents      entries of directories
-//	ordered  what was synced    those made before any file or directory was synced last (as ext4 with its journal does it)
-//	strict   what was synced    those of directories that were synced themselves (what POSIX promises, and no more)
-//
-// With PowerLoss.KeepPercent a random part of the rest is there too: single sectors, in no order, and the first so many
-// changes of directories. A sync that fails forgets what it was to save, as Linux does: the next sync says that all is well.
+// [PowerLoss.KeepPercent] also keeps a random part of the unsynced data: arbitrary sectors, and a
+// prefix of the directory changes. As on Linux, a failed sync marks its data clean without saving
+// it, and the next sync succeeds.
 //
 // # Goroutines
 //
-// A Disk has none. Serve has those of the FUSE server, which end when its process does.
+// A [Disk] has none. [Serve] starts those of the FUSE server, which run until the process exits.
 package lossyfs

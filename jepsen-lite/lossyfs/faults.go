@@ -6,29 +6,32 @@ import (
 	"time"
 )
 
-// CapacityDefault is how many bytes the files may have together, unless Faults say otherwise: they are in memory.
+// CapacityDefault is the default limit on the total size of the files, which are held in memory.
 const CapacityDefault = 1 << 30
 
-// filesMax is how many files and directories there may be; one more finds no space.
+// filesMax limits the number of files and directories. Creating more fails with ENOSPC.
 const filesMax = 1 << 16
 
-// Faults are what the file system does wrong from now on. The zero value is nothing.
+// Faults describes the failures to inject. The zero value injects none.
 type Faults struct {
-	// Read, Write and Sync are the errors of all reads, writes and syncs; zero is none. A process may have what it reads
-	// in its cache; then it is not read again.
+	// Read, Write and Sync, if not zero, are returned by every read, write and sync. A read that is
+	// served from the page cache does not reach the file system, and so does not fail.
 	Read, Write, Sync syscall.Errno
 	// SyncDelay is how long each sync takes.
 	SyncDelay time.Duration
-	// Files is a pattern of path.Match for the names of the files that the above is about. Default: all.
+	// Files limits the faults above to files whose name matches this [path.Match] pattern. Empty
+	// matches all files.
 	Files string
-	// Capacity is how many bytes the files may have together; more has ENOSPC. Default CapacityDefault.
+	// Capacity limits the total size of the files in bytes; exceeding it fails with ENOSPC. Zero
+	// means [CapacityDefault].
 	Capacity int64
-	// StrictDirectories has entries of directories survive a power loss by the strict rule.
+	// StrictDirectories selects strict mode, in which a directory entry survives a power loss only
+	// if its directory was synced.
 	StrictDirectories bool
 }
 
-// about says whether a file of that name has the faults.
-func (f *Faults) about(name string) bool {
+// appliesTo reports whether the faults apply to the named file.
+func (f *Faults) appliesTo(name string) bool {
 	if f.Files == "" {
 		return true
 	}
@@ -36,21 +39,23 @@ func (f *Faults) about(name string) bool {
 	return ok && err == nil
 }
 
-// PowerLoss says what a power loss leaves of what was not synced. The zero value is nothing.
+// PowerLoss describes how much unsynced data survives a power loss. The zero value keeps none.
 type PowerLoss struct {
-	// KeepPercent of the sectors that were not synced are there afterwards, and the first of the changes of directories.
+	// KeepPercent is the percentage of unsynced sectors that survive. If it is positive, a random
+	// prefix of the unsynced directory changes survives too.
 	KeepPercent int
-	// Seed decides which.
+	// Seed determines what survives.
 	Seed uint64
 }
 
-// Stats count what happened since the start.
+// Stats holds the counters of a file system since it started.
 type Stats struct {
 	Reads, Writes, Syncs int64
-	// Errors are the reads, writes and syncs that failed by Faults, or found no space.
+	// Errors counts the operations that failed because of [Faults] or for lack of space.
 	Errors int64
-	// PowerLosses, and what they took: sectors of 512 bytes, and changes of directories.
+	// PowerLosses counts power losses. LostSectors and LostChanges count the 512-byte sectors and
+	// the directory changes that they discarded.
 	PowerLosses, LostSectors, LostChanges int64
-	// Bytes are what the files have together.
+	// Bytes is the total size of the files.
 	Bytes int64
 }

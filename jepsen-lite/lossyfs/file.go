@@ -5,30 +5,31 @@ import (
 	"time"
 )
 
-// sector is what a disk writes whole or not at all.
-const sector = 512
+// sectorSize is the unit that a disk writes atomically.
+const sectorSize = 512
 
-// file is a file or a directory: what processes see of it, and what a power loss leaves.
+// file is a file or directory. It has a live state, which processes see, and a durable state, which
+// survives a power loss.
 type file struct {
-	number  uint64
-	name    string // the last that it was given
+	inode   uint64
+	name    string // the most recent name
 	mode    uint32
-	changed time.Time
+	modTime time.Time
 
-	// A file has contents.
+	// The contents of a regular file.
 	live, durable []byte
-	unsynced      map[int64]struct{} // sectors of live that differ from durable, or may
+	unsynced      map[int64]struct{} // sectors in which live may differ from durable
 
-	// A directory has entries.
-	entries, kept map[string]*file
+	// The entries of a directory.
+	entries, durableEntries map[string]*file
 }
 
-func (f *file) directory() bool { return f.entries != nil }
+func (f *file) isDir() bool { return f.entries != nil }
 
-// resize makes the file longer, with zeros, or shorter.
+// resize truncates the file or extends it with zeros.
 func (f *file) resize(size int64) {
-	for s := size / sector; s*sector < int64(len(f.live)); s++ {
-		f.unsynced[s] = struct{}{} // what the disk has there is over, also when the file is longer again
+	for s := size / sectorSize; s*sectorSize < int64(len(f.live)); s++ {
+		f.unsynced[s] = struct{}{} // the durable sector is stale, even if the file grows again
 	}
 	f.live = resized(f.live, size)
 }
@@ -48,10 +49,10 @@ func resized(b []byte, size int64) []byte {
 	return longer
 }
 
-// write puts bytes into the file, which must be long enough.
+// write copies b into the file, which must be long enough.
 func (f *file) write(b []byte, at int64) {
 	copy(f.live[at:], b)
-	for s := at / sector; s*sector < at+int64(len(b)); s++ {
+	for s := at / sectorSize; s*sectorSize < at+int64(len(b)); s++ {
 		f.unsynced[s] = struct{}{}
 	}
 }
@@ -60,29 +61,29 @@ func (f *file) write(b []byte, at int64) {
 func (f *file) sync() {
 	f.durable = resized(f.durable, int64(len(f.live)))
 	for s := range f.unsynced {
-		f.save(s)
+		f.syncSector(s)
 	}
 	clear(f.unsynced)
 }
 
-// save makes one sector durable, as far as the file reaches.
-func (f *file) save(s int64) {
-	from, to := s*sector, min((s+1)*sector, int64(len(f.live)))
+// syncSector makes sector s durable, up to the end of the file.
+func (f *file) syncSector(s int64) {
+	from, to := s*sectorSize, min((s+1)*sectorSize, int64(len(f.live)))
 	if from < to {
 		copy(f.durable[from:to], f.live[from:to])
 	}
 }
 
-// loseSync is a sync that failed: the contents count as synced and are not.
-func (f *file) loseSync() { clear(f.unsynced) }
+// failSync simulates a failed sync: it marks the sectors clean without making them durable.
+func (f *file) failSync() { clear(f.unsynced) }
 
-// losePower forgets what is not durable, but for some sectors that had reached the disk by then, and returns how many it
-// forgot.
+// losePower reverts the file to its durable state, except for about keepPercent of the unsynced
+// sectors. It returns the number of sectors lost.
 func (f *file) losePower(keepPercent int, random *rand.Rand) (lost int64) {
 	if keepPercent > 0 && len(f.durable) > len(f.live) && random.IntN(100) < keepPercent {
 		f.durable = f.durable[:len(f.live)]
 	}
-	for s := range int64(len(f.live)+sector-1) / sector {
+	for s := range int64(len(f.live)+sectorSize-1) / sectorSize {
 		if _, ok := f.unsynced[s]; !ok {
 			continue
 		}
@@ -90,10 +91,10 @@ func (f *file) losePower(keepPercent int, random *rand.Rand) (lost int64) {
 			lost++
 			continue
 		}
-		if end := min((s+1)*sector, int64(len(f.live))); int64(len(f.durable)) < end {
+		if end := min((s+1)*sectorSize, int64(len(f.live))); int64(len(f.durable)) < end {
 			f.durable = resized(f.durable, end)
 		}
-		f.save(s)
+		f.syncSector(s)
 	}
 	clear(f.unsynced)
 	f.live = append([]byte(nil), f.durable...)

@@ -13,20 +13,22 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// seclude has a process start in a mount namespace of its own: what it mounts is gone when it has ended.
-func seclude(c *exec.Cmd) {
+// unshareMounts makes c start in a private mount namespace, so that its mounts disappear when it
+// exits.
+func unshareMounts(c *exec.Cmd) {
 	c.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS, Setpgid: true}
 }
 
-// mount shows the volume to other processes, and returns where. It must be called in a process that was secluded.
+// mount mounts v and returns the path at which other processes can reach it. The calling process
+// must have been started with unshareMounts.
 func mount(v *volume) (dir string, err error) {
 	if _, err := os.Stat("/dev/fuse"); err != nil {
 		return "", fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	var zero time.Duration
-	point := os.TempDir() // in this process's namespace alone
+	point := os.TempDir() // hidden only in this process's namespace
 	_, err = fs.Mount(point, &node{v: v, f: v.root}, &fs.Options{
-		// Nothing but pages of open files may be cached: a power loss changes all.
+		// A power loss can change anything, so the kernel may cache only the pages of open files.
 		EntryTimeout: &zero, AttrTimeout: &zero, NegativeTimeout: &zero, NullPermissions: true,
 		MountOptions: fuse.MountOptions{DirectMountStrict: true, FsName: "lossyfs", Name: "lossyfs", MaxWrite: 1 << 20, AllowOther: true},
 	})
@@ -36,15 +38,15 @@ func mount(v *volume) (dir string, err error) {
 	return filepath.Join(fmt.Sprintf("/proc/%d/root", os.Getpid()), point), nil
 }
 
-// node is what the kernel knows a file by.
+// node is the FUSE inode of a file.
 type node struct {
 	fs.Inode
 	v *volume
 	f *file
 }
 
-// opened is an open file.
-type opened struct{ v *volume }
+// fileHandle is the FUSE handle of an open file.
+type fileHandle struct{ v *volume }
 
 var (
 	_ fs.NodeLookuper  = (*node)(nil)
@@ -61,7 +63,7 @@ var (
 	_ fs.NodeRenamer   = (*node)(nil)
 	_ fs.NodeReaddirer = (*node)(nil)
 	_ fs.NodeStatfser  = (*node)(nil)
-	_ fs.FileReleaser  = (*opened)(nil)
+	_ fs.FileReleaser  = (*fileHandle)(nil)
 )
 
 func (n *node) attributes(f *file, a *fuse.Attr) {
@@ -69,12 +71,12 @@ func (n *node) attributes(f *file, a *fuse.Attr) {
 	defer n.v.mu.Unlock()
 	a.Mode, a.Size, a.Blksize = f.mode, uint64(len(f.live)), 4096
 	a.Blocks = (a.Size + 511) / 512
-	a.SetTimes(&f.changed, &f.changed, &f.changed)
+	a.SetTimes(&f.modTime, &f.modTime, &f.modTime)
 }
 
 func (n *node) child(ctx context.Context, f *file, out *fuse.EntryOut) *fs.Inode {
 	n.attributes(f, &out.Attr)
-	return n.NewInode(ctx, &node{v: n.v, f: f}, fs.StableAttr{Mode: f.mode & syscall.S_IFMT, Ino: f.number + 1})
+	return n.NewInode(ctx, &node{v: n.v, f: f}, fs.StableAttr{Mode: f.mode & syscall.S_IFMT, Ino: f.inode + 1})
 }
 
 func (n *node) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
@@ -90,8 +92,8 @@ func (n *node) Create(ctx context.Context, name string, _, mode uint32, out *fus
 	if e != 0 {
 		return nil, nil, 0, e
 	}
-	n.v.opened(1)
-	return n.child(ctx, f, out), &opened{n.v}, 0, 0
+	n.v.addOpenFiles(1)
+	return n.child(ctx, f, out), &fileHandle{n.v}, 0, 0
 }
 
 func (n *node) Mkdir(ctx context.Context, name string, mode uint32, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
@@ -116,20 +118,20 @@ func (n *node) Rename(_ context.Context, name string, dir fs.InodeEmbedder, to s
 func (n *node) Readdir(context.Context) (fs.DirStream, syscall.Errno) {
 	var out []fuse.DirEntry
 	for _, e := range n.v.list(n.f) {
-		out = append(out, fuse.DirEntry{Name: e.name, Mode: e.file.mode, Ino: e.file.number + 1})
+		out = append(out, fuse.DirEntry{Name: e.name, Mode: e.file.mode, Ino: e.file.inode + 1})
 	}
 	return fs.NewListDirStream(out), 0
 }
 
-// Open does not ask the kernel to keep pages that it has of the file: they may be from before a power loss. While the
-// file is open they are kept, for mapped files need that.
+// Open does not set FOPEN_KEEP_CACHE, because cached pages may predate a power loss. The kernel
+// still caches pages while the file is open, which mmap requires.
 func (n *node) Open(context.Context, uint32) (fs.FileHandle, uint32, syscall.Errno) {
-	n.v.opened(1)
-	return &opened{n.v}, 0, 0
+	n.v.addOpenFiles(1)
+	return &fileHandle{n.v}, 0, 0
 }
 
-func (o *opened) Release(context.Context) syscall.Errno {
-	o.v.opened(-1)
+func (o *fileHandle) Release(context.Context) syscall.Errno {
+	o.v.addOpenFiles(-1)
 	return 0
 }
 

@@ -8,8 +8,8 @@ import (
 	"runtime"
 )
 
-func seclude(*exec.Cmd) {}
+func unshareMounts(*exec.Cmd) {}
 
 func mount(*volume) (string, error) {
-	return "", fmt.Errorf("%w: it needs Linux, and this is %s", ErrUnavailable, runtime.GOOS)
+	return "", fmt.Errorf("%w: requires Linux, not %s", ErrUnavailable, runtime.GOOS)
 }

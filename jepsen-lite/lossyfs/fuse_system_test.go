@@ -16,7 +16,8 @@ import (
 	"time"
 )
 
-// role has this test's program be another process: the server of a file system, or one that starts one.
+// role is an environment variable that makes the test binary act as a file system server, or as a
+// process that starts one.
 const role = "LOSSYFS_TEST_ROLE"
 
 func TestMain(m *testing.M) {
@@ -63,7 +64,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// save writes a file and syncs it, if it is to.
+// save writes a file and optionally syncs it.
 func save(t *testing.T, path, contents string, sync bool) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o600)
@@ -144,7 +145,7 @@ func TestDisk_Faults_ProcessesSeeThem(t *testing.T) {
 	must(t, f.Close())
 }
 
-// A power loss is not carried out while a process goes on that uses the files.
+// A power loss is rejected while a running process has a file open.
 func TestDisk_PowerLoss_FileIsOpen_IsRefused(t *testing.T) {
 	d := start(t)
 	f, err := os.Create(filepath.Join(d.Dir(), "f"))
@@ -156,12 +157,12 @@ func TestDisk_PowerLoss_FileIsOpen_IsRefused(t *testing.T) {
 	must(t, d.PowerLoss(PowerLoss{}))
 }
 
-// gone waits until there is no process of that number, and checks that nobody here sees its file system.
+// gone waits for a process to exit, and checks that its file system is not mounted here.
 func gone(t *testing.T, pid int) {
 	t.Helper()
 	for begin := time.Now(); ; time.Sleep(10 * time.Millisecond) {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		if err != nil || bytes.Contains(stat, []byte(") Z ")) { // nobody has waited for it yet
+		if err != nil || bytes.Contains(stat, []byte(") Z ")) { // a zombie
 			break
 		}
 		if time.Since(begin) > 20*time.Second {
@@ -214,9 +215,9 @@ func TestDisk_StarterIsKilled_NothingIsLeft(t *testing.T) {
 	gone(t, pid)
 }
 
-// Who may not mount, or has nothing to mount with, is told so.
+// Start explains a missing privilege or a missing /dev/fuse.
 func TestStart_NotAllowed_SaysWhy(t *testing.T) {
-	// Without the right to administer the system, as nobody has it but root.
+	// Drop CAP_SYS_ADMIN, which ordinary users lack.
 	_, err := Start(append([]string{"setpriv", "--bounding-set", "-sys_admin", "--inh-caps", "-sys_admin"}, server()...))
 	if !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "permitted") {
 		t.Errorf("without rights: %v", err)

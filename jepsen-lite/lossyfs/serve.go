@@ -8,27 +8,27 @@ import (
 	"time"
 )
 
-// request is a line that the server of a file system reads; it does what is set.
+// request is one JSON line sent to the server, which executes each field that is set.
 type request struct {
 	Faults    *Faults    `json:",omitempty"`
 	Cut       bool       `json:",omitempty"`
 	PowerLoss *PowerLoss `json:",omitempty"`
 }
 
-// reply is the line that answers it, and the first that it writes.
+// reply is the server's response to a request. The server also sends one at startup.
 type reply struct {
-	Dir         string `json:",omitempty"` // in the first
+	Dir         string `json:",omitempty"` // set only at startup
 	Stats       Stats
 	Error       string `json:",omitempty"`
 	Unavailable bool   `json:",omitempty"` // the error is ErrUnavailable
 }
 
-// closing is how long the kernel may take to close the files of processes that have ended.
-const closing = 5 * time.Second
+// closeTimeout is how long the kernel may take to close the files of processes that have exited.
+const closeTimeout = 5 * time.Second
 
-// Serve is the process of a file system: it mounts one, and does what it reads until in is at its end. The process must
-// have been started by Start, and must end when Serve has returned. It says on out where the file system is, or why there
-// is none; errors are of in and out alone.
+// Serve mounts a file system and executes requests from in until EOF. The process must have been
+// started by [Start], and must exit when Serve returns. Serve reports the mount point, or the mount
+// error, on out. It returns only errors from reading in or writing out.
 func Serve(in io.Reader, out io.Writer) error {
 	v := newVolume()
 	dir, err := mount(v)
@@ -48,18 +48,18 @@ func Serve(in io.Reader, out io.Writer) error {
 			return fmt.Errorf("read a request: %w", err)
 		}
 		a := reply{}
-		if err := v.do(q); err != nil {
+		if err := v.handle(q); err != nil {
 			a.Error = err.Error()
 		}
-		a.Stats = v.counted()
+		a.Stats = v.currentStats()
 		if err := w.Encode(a); err != nil {
 			return err
 		}
 	}
 }
 
-// do carries out a request.
-func (v *volume) do(q request) error {
+// handle executes a request.
+func (v *volume) handle(q request) error {
 	if q.Faults != nil {
 		v.setFaults(*q.Faults)
 	}
@@ -69,13 +69,13 @@ func (v *volume) do(q request) error {
 	if q.PowerLoss == nil {
 		return nil
 	}
-	for deadline := time.Now().Add(closing); ; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(closeTimeout); ; time.Sleep(time.Millisecond) {
 		open := v.losePower(*q.PowerLoss)
 		if open == 0 {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("%d files are open: end the processes first that use them", open)
+			return fmt.Errorf("%d files are open: stop the processes that use them first", open)
 		}
 	}
 }

@@ -9,22 +9,22 @@ import (
 	"time"
 )
 
-// volume is the file system, without the way in which processes reach it. Its methods may be called at once; a file must
-// be touched by them alone. Errors are those that a process sees.
+// volume is the state of the file system, independent of FUSE. Its methods are safe for concurrent
+// use, and only they may access a file. They return the errno that the calling process sees.
 type volume struct {
-	mu      sync.Mutex
-	root    *file
-	files   uint64 // given numbers so far
-	count   int    // in directories
-	faults  Faults
-	stats   Stats
-	open    int
-	journal [][]change // of directories, not durable
-	cut     time.Time  // when the power went off; zero while it is on
+	mu        sync.Mutex
+	root      *file
+	lastInode uint64 // highest inode number assigned
+	count     int    // files and directories that are linked
+	faults    Faults
+	stats     Stats
+	open      int
+	journal   [][]dirChange // directory changes that are not yet durable
+	cutAt     time.Time     // when the power was cut; zero while it is on
 }
 
-// change gives a directory an entry, or with a nil file takes it away.
-type change struct {
+// dirChange adds a directory entry, or removes it if file is nil.
+type dirChange struct {
 	dir  *file
 	name string
 	file *file
@@ -37,27 +37,27 @@ func newVolume() *volume {
 }
 
 func (v *volume) newFile(mode uint32) *file {
-	v.files++
-	f := &file{number: v.files, mode: mode, changed: time.Now(), unsynced: map[int64]struct{}{}}
+	v.lastInode++
+	f := &file{inode: v.lastInode, mode: mode, modTime: time.Now(), unsynced: map[int64]struct{}{}}
 	if mode&syscall.S_IFMT == syscall.S_IFDIR {
-		f.entries, f.kept = map[string]*file{}, map[string]*file{}
+		f.entries, f.durableEntries = map[string]*file{}, map[string]*file{}
 	}
 	return f
 }
 
-// changeLocked changes directories, by changes that a power loss does not part.
-func (v *volume) changeLocked(changes ...change) {
+// changeLocked applies directory changes. A power loss keeps or discards them together.
+func (v *volume) changeLocked(changes ...dirChange) {
 	for _, c := range changes {
 		c.apply(c.dir.entries)
 		if c.file != nil {
 			c.file.name = c.name
 		}
-		c.dir.changed = time.Now()
+		c.dir.modTime = time.Now()
 	}
 	v.journal = append(v.journal, changes)
 }
 
-func (c change) apply(entries map[string]*file) {
+func (c dirChange) apply(entries map[string]*file) {
 	if c.file == nil {
 		delete(entries, c.name)
 		return
@@ -65,24 +65,24 @@ func (c change) apply(entries map[string]*file) {
 	entries[c.name] = c.file
 }
 
-// commitLocked makes the first n changes of directories durable.
+// commitLocked makes the first n journal records durable.
 func (v *volume) commitLocked(n int) {
 	for _, changes := range v.journal[:n] {
 		for _, c := range changes {
-			c.apply(c.dir.kept)
+			c.apply(c.dir.durableEntries)
 		}
 	}
 	v.journal = slices.Delete(v.journal, 0, n)
 }
 
-// commitDirLocked makes the changes of one directory durable, and no others.
+// commitDirLocked makes only the changes to dir durable.
 func (v *volume) commitDirLocked(dir *file) {
-	var rest [][]change
+	var rest [][]dirChange
 	for _, changes := range v.journal {
-		var others []change
+		var others []dirChange
 		for _, c := range changes {
 			if c.dir == dir {
-				c.apply(dir.kept)
+				c.apply(dir.durableEntries)
 				continue
 			}
 			others = append(others, c)
@@ -116,7 +116,7 @@ func (v *volume) create(dir *file, name string, mode uint32) (*file, syscall.Err
 	}
 	v.count++
 	f := v.newFile(mode)
-	v.changeLocked(change{dir, name, f})
+	v.changeLocked(dirChange{dir, name, f})
 	return f, 0
 }
 
@@ -130,13 +130,13 @@ func (v *volume) remove(dir *file, name string) syscall.Errno {
 	case len(f.entries) > 0:
 		return syscall.ENOTEMPTY
 	}
-	v.goneLocked(f)
-	v.changeLocked(change{dir, name, nil})
+	v.unlinkedLocked(f)
+	v.changeLocked(dirChange{dir, name, nil})
 	return 0
 }
 
-// goneLocked counts a file that is in no directory any more.
-func (v *volume) goneLocked(f *file) {
+// unlinkedLocked updates the counters for a file that is no longer in any directory.
+func (v *volume) unlinkedLocked(f *file) {
 	v.count--
 	v.stats.Bytes -= int64(len(f.live))
 }
@@ -154,29 +154,29 @@ func (v *volume) rename(dir *file, name string, toDir *file, to string) syscall.
 		return syscall.ENOTEMPTY
 	}
 	if old != nil {
-		v.goneLocked(old)
+		v.unlinkedLocked(old)
 	}
-	v.changeLocked(change{dir, name, nil}, change{toDir, to, f})
+	v.changeLocked(dirChange{dir, name, nil}, dirChange{toDir, to, f})
 	return 0
 }
 
-// entry is an entry of a directory.
-type entry struct {
+// dirEntry is a directory entry.
+type dirEntry struct {
 	name string
 	file *file
 }
 
-// list returns the entries of a directory, by name.
-func (v *volume) list(dir *file) (out []entry) {
+// list returns the entries of dir, sorted by name.
+func (v *volume) list(dir *file) (out []dirEntry) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(dir.entries)) {
-		out = append(out, entry{name, dir.entries[name]})
+		out = append(out, dirEntry{name, dir.entries[name]})
 	}
 	return out
 }
 
-// resizeLocked gives the file a size, if there is room.
+// resizeLocked sets the size of f, or returns ENOSPC if that would exceed the capacity.
 func (v *volume) resizeLocked(f *file, size int64) syscall.Errno {
 	capacity := v.faults.Capacity
 	if capacity == 0 {
@@ -189,7 +189,7 @@ func (v *volume) resizeLocked(f *file, size int64) syscall.Errno {
 	}
 	v.stats.Bytes += more
 	f.resize(size)
-	f.changed = time.Now()
+	f.modTime = time.Now()
 	return 0
 }
 
@@ -199,9 +199,9 @@ func (v *volume) resize(f *file, size int64) syscall.Errno {
 	return v.resizeLocked(f, size)
 }
 
-// failLocked is the error that a read, write or sync of the file meets.
-func (v *volume) failLocked(f *file, e syscall.Errno) syscall.Errno {
-	if e == 0 || !v.faults.about(f.name) {
+// injectErrorLocked returns e, and counts it, if the faults apply to f. Otherwise it returns 0.
+func (v *volume) injectErrorLocked(f *file, e syscall.Errno) syscall.Errno {
+	if e == 0 || !v.faults.appliesTo(f.name) {
 		return 0
 	}
 	v.stats.Errors++
@@ -212,7 +212,7 @@ func (v *volume) read(f *file, b []byte, at int64) (int, syscall.Errno) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.stats.Reads++
-	if e := v.failLocked(f, v.faults.Read); e != 0 {
+	if e := v.injectErrorLocked(f, v.faults.Read); e != 0 {
 		return 0, e
 	}
 	if at >= int64(len(f.live)) {
@@ -225,7 +225,7 @@ func (v *volume) write(f *file, b []byte, at int64) syscall.Errno {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.stats.Writes++
-	if e := v.failLocked(f, v.faults.Write); e != 0 {
+	if e := v.injectErrorLocked(f, v.faults.Write); e != 0 {
 		return e
 	}
 	if end := at + int64(len(b)); end > int64(len(f.live)) {
@@ -234,7 +234,7 @@ func (v *volume) write(f *file, b []byte, at int64) syscall.Errno {
 		}
 	}
 	f.write(b, at)
-	f.changed = time.Now()
+	f.modTime = time.Now()
 	return 0
 }
 
@@ -243,44 +243,45 @@ func (v *volume) sync(f *file) syscall.Errno {
 	v.mu.Lock()
 	v.stats.Syncs++
 	delay := v.faults.SyncDelay
-	if !v.faults.about(f.name) {
+	if !v.faults.appliesTo(f.name) {
 		delay = 0
 	}
 	v.mu.Unlock()
 	time.Sleep(delay)
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if cut := v.cut; !cut.IsZero() {
+	if cut := v.cutAt; !cut.IsZero() {
 		v.mu.Unlock()
-		time.Sleep(time.Until(cut.Add(ending)))
+		time.Sleep(time.Until(cut.Add(killGracePeriod)))
 		v.mu.Lock()
-		return syscall.EIO // to one that is killed, and hears nothing any more
+		return syscall.EIO // the caller has been killed by now and never sees this
 	}
-	if e := v.failLocked(f, v.faults.Sync); e != 0 {
-		f.loseSync()
+	if e := v.injectErrorLocked(f, v.faults.Sync); e != 0 {
+		f.failSync()
 		return e
 	}
-	if !f.directory() {
+	if !f.isDir() {
 		f.sync()
 	}
 	switch {
 	case !v.faults.StrictDirectories:
 		v.commitLocked(len(v.journal))
-	case f.directory():
+	case f.isDir():
 		v.commitDirLocked(f)
 	}
 	return 0
 }
 
-// ending is how long a sync takes that waits when the power goes off: until then its process should have been killed, which ends only
-// when its sync has.
-const ending = 100 * time.Millisecond
+// killGracePeriod is how long a sync blocks after the power is cut, so that its caller is killed
+// before it sees the result. The sync cannot block forever, because a killed process exits only
+// after its sync returns.
+const killGracePeriod = 100 * time.Millisecond
 
-// cutPower has nothing become durable any more, until losePower.
+// cutPower prevents anything from becoming durable until losePower is called.
 func (v *volume) cutPower() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.cut = time.Now()
+	v.cutAt = time.Now()
 }
 
 func (v *volume) setFaults(f Faults) {
@@ -289,28 +290,29 @@ func (v *volume) setFaults(f Faults) {
 	v.faults = f
 }
 
-func (v *volume) counted() Stats {
+func (v *volume) currentStats() Stats {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.stats
 }
 
-// opened counts the files that processes have open: by is 1 or -1.
-func (v *volume) opened(by int) {
+// addOpenFiles adjusts the number of open files by 1 or -1.
+func (v *volume) addOpenFiles(by int) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.open += by
 }
 
-// losePower leaves what is durable, and some of the rest. It does nothing and returns how many files are open when there
-// are any: their processes run on, so power is not lost.
+// losePower reverts the volume to its durable state, plus the part of the unsynced data that l
+// keeps. If files are open, their processes are still running, so it does nothing and returns the
+// number of open files.
 func (v *volume) losePower(l PowerLoss) (open int) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.open > 0 {
 		return v.open
 	}
-	v.cut = time.Time{}
+	v.cutAt = time.Time{}
 	random := rand.New(rand.NewPCG(l.Seed, 0))
 	if l.KeepPercent > 0 && len(v.journal) > 0 {
 		v.commitLocked(random.IntN(len(v.journal) + 1))
@@ -318,22 +320,23 @@ func (v *volume) losePower(l PowerLoss) (open int) {
 	v.stats.PowerLosses++
 	v.stats.LostChanges += int64(len(v.journal))
 	v.journal, v.count, v.stats.Bytes = nil, 0, 0
-	v.loseLocked(v.root, l.KeepPercent, random)
+	v.revertLocked(v.root, l.KeepPercent, random)
 	return 0
 }
 
-// loseLocked goes through the tree in the order of names, so that a seed decides all.
-func (v *volume) loseLocked(f *file, keepPercent int, random *rand.Rand) {
-	if !f.directory() {
+// revertLocked applies a power loss to the tree under f. It visits entries in name order, so the
+// seed determines the result.
+func (v *volume) revertLocked(f *file, keepPercent int, random *rand.Rand) {
+	if !f.isDir() {
 		v.stats.LostSectors += f.losePower(keepPercent, random)
 		v.stats.Bytes += int64(len(f.live))
 		return
 	}
-	f.entries = maps.Clone(f.kept)
+	f.entries = maps.Clone(f.durableEntries)
 	for _, name := range slices.Sorted(maps.Keys(f.entries)) {
 		c := f.entries[name]
 		c.name = name
 		v.count++
-		v.loseLocked(c, keepPercent, random)
+		v.revertLocked(c, keepPercent, random)
 	}
 }

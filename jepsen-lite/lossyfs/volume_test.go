@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// disk is a volume with what tests do to it.
+// disk wraps a volume with test helpers.
 type disk struct {
 	*volume
 	t *testing.T
@@ -36,10 +36,10 @@ func (d *disk) make(dir *file, name string, mode uint32) *file {
 	return f
 }
 
-// contents are the files below a directory, each as path=contents.
+// contents lists the files under dir as path=contents.
 func (d *disk) contents(dir *file, path string) (out []string) {
 	for _, e := range d.list(dir) {
-		if e.file.directory() {
+		if e.file.isDir() {
 			out = append(append(out, path+e.name+"/"), d.contents(e.file, path+e.name+"/")...)
 			continue
 		}
@@ -62,7 +62,7 @@ func (d *disk) lose(l PowerLoss) {
 	}
 }
 
-// What is just being synced when the power goes off is lost as well, and nobody is told that it is there.
+// A sync that is in progress when the power is cut neither saves its data nor reports success.
 func TestVolume_PowerGoesOffDuringASync_IsNotKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDisk(t, Faults{SyncDelay: 20 * time.Millisecond})
@@ -90,7 +90,7 @@ func TestVolume_PowerLoss_KeepsWhatWasSynced(t *testing.T) {
 	d.want("before", "a=forgot and longer", "b=never synced")
 	d.lose(PowerLoss{})
 	d.want("after", "a=synced")
-	if s := d.counted(); s.PowerLosses != 1 || s.LostSectors != 1 || s.LostChanges != 1 || s.Bytes != 6 {
+	if s := d.currentStats(); s.PowerLosses != 1 || s.LostSectors != 1 || s.LostChanges != 1 || s.Bytes != 6 {
 		t.Errorf("counted %+v", s)
 	}
 	d.ok(d.resize(d.at("a"), 2))
@@ -105,7 +105,7 @@ func (d *disk) at(name string) *file {
 	return f
 }
 
-// A file whose directory was not synced is there by the ordered rule, and gone by the strict one.
+// A file whose directory was not synced survives in ordered mode, but not in strict mode.
 func TestVolume_DirectoryIsNotSynced_ByTheRule(t *testing.T) {
 	for strict, want := range map[bool][]string{false: {"dir/", "dir/new=1"}, true: nil} {
 		d := newDisk(t, Faults{StrictDirectories: strict})
@@ -130,7 +130,7 @@ func TestVolume_DirectoryIsNotSynced_ByTheRule(t *testing.T) {
 	d.want("moved, and one of two directories synced", "dir/", "dir/f=", "g=")
 }
 
-// An entry that was taken away comes back when that was not synced.
+// A removed entry reappears if the removal was not synced.
 func TestVolume_RemovedAndNotSynced_IsThereAgain(t *testing.T) {
 	d := newDisk(t, Faults{})
 	f := d.make(d.root, "f", syscall.S_IFREG)
@@ -146,13 +146,13 @@ func TestVolume_RemovedAndNotSynced_IsThereAgain(t *testing.T) {
 	d.want("removed and synced")
 }
 
-// torn is what a power loss leaves of 64 sectors, half of them synced.
+// torn returns what a power loss leaves of 64 sectors, half of which were synced.
 func torn(t *testing.T, l PowerLoss) []byte {
 	d := newDisk(t, Faults{})
 	f := d.make(d.root, "f", syscall.S_IFREG)
-	d.ok(d.write(f, bytes.Repeat([]byte{1}, 32*sector), 0))
+	d.ok(d.write(f, bytes.Repeat([]byte{1}, 32*sectorSize), 0))
 	d.ok(d.sync(f))
-	d.ok(d.write(f, bytes.Repeat([]byte{2}, 48*sector), 16*sector))
+	d.ok(d.write(f, bytes.Repeat([]byte{2}, 48*sectorSize), 16*sectorSize))
 	d.lose(l)
 	return d.at("f").live
 }
@@ -167,8 +167,8 @@ func TestVolume_PowerLoss_KeepsARandomPart(t *testing.T) {
 		if !bytes.Equal(got, torn(t, PowerLoss{KeepPercent: 50, Seed: seed + 1})) {
 			different++
 		}
-		for s := 0; s < len(got)/sector; s++ {
-			if part := got[s*sector : (s+1)*sector]; !bytes.Equal(part, bytes.Repeat(part[:1], sector)) || part[0] != 1 && s < 16 || part[0] == 0 && s < 32 {
+		for s := 0; s < len(got)/sectorSize; s++ {
+			if part := got[s*sectorSize : (s+1)*sectorSize]; !bytes.Equal(part, bytes.Repeat(part[:1], sectorSize)) || part[0] != 1 && s < 16 || part[0] == 0 && s < 32 {
 				t.Fatalf("seed %d: sector %d is %d", seed, s, part[0])
 			}
 		}
@@ -176,15 +176,15 @@ func TestVolume_PowerLoss_KeepsARandomPart(t *testing.T) {
 	if different < 15 {
 		t.Errorf("of 20 pairs of seeds %d leave different things", different)
 	}
-	if got := torn(t, PowerLoss{KeepPercent: 100}); len(got) != 64*sector || got[63*sector] != 2 {
+	if got := torn(t, PowerLoss{KeepPercent: 100}); len(got) != 64*sectorSize || got[63*sectorSize] != 2 {
 		t.Error("all is to be kept, and is not")
 	}
-	if got := torn(t, PowerLoss{}); len(got) != 32*sector || got[31*sector] != 1 {
+	if got := torn(t, PowerLoss{}); len(got) != 32*sectorSize || got[31*sectorSize] != 1 {
 		t.Error("nothing is to be kept, and something is")
 	}
 }
 
-// The changes of directories that are kept are the first ones, and a rename is one.
+// The surviving directory changes are a prefix, and a rename is atomic.
 func TestVolume_PowerLoss_KeepsTheFirstChanges(t *testing.T) {
 	seen := map[string]bool{}
 	for seed := range uint64(40) {
@@ -206,7 +206,7 @@ func TestVolume_PowerLoss_KeepsTheFirstChanges(t *testing.T) {
 	}
 }
 
-// After a sync that failed the next one says that all is well, and what the first was to save is not there.
+// After a failed sync the next sync succeeds, but the data of the first is lost.
 func TestVolume_SyncFails_IsForgotten(t *testing.T) {
 	d := newDisk(t, Faults{})
 	f := d.make(d.root, "f", syscall.S_IFREG)
@@ -240,7 +240,7 @@ func TestVolume_Faults_OfTheNamedFiles(t *testing.T) {
 		t.Errorf("read: %v", e)
 	}
 	d.ok(d.sync(g))
-	if s := d.counted(); s.Errors != 3 || s.Reads != 2 || s.Writes != 2 || s.Syncs != 2 {
+	if s := d.currentStats(); s.Errors != 3 || s.Reads != 2 || s.Writes != 2 || s.Syncs != 2 {
 		t.Errorf("counted %+v", s)
 	}
 }
@@ -266,27 +266,27 @@ func TestVolume_Capacity_NoSpaceBeyond(t *testing.T) {
 func TestVolume_PowerLoss_WhileOpen_NothingHappens(t *testing.T) {
 	d := newDisk(t, Faults{})
 	d.make(d.root, "f", syscall.S_IFREG)
-	d.opened(1)
+	d.addOpenFiles(1)
 	if open := d.losePower(PowerLoss{}); open != 1 {
 		t.Errorf("%d open", open)
 	}
 	d.want("meanwhile", "f=")
-	d.opened(-1)
+	d.addOpenFiles(-1)
 	d.lose(PowerLoss{})
 	d.want("after")
 }
 
-// A file that was cut off and is long again has zeros where it was cut, also after a power loss.
+// A file that is truncated and then extended has zeros in the new part, even after a power loss.
 func TestFile_CutOffAndLongAgain_HasZeros(t *testing.T) {
 	f := &file{unsynced: map[int64]struct{}{}}
-	f.resize(3 * sector)
-	f.write(bytes.Repeat([]byte{1}, 3*sector), 0)
+	f.resize(3 * sectorSize)
+	f.write(bytes.Repeat([]byte{1}, 3*sectorSize), 0)
 	f.sync()
 	f.resize(0)
-	f.resize(2 * sector)
+	f.resize(2 * sectorSize)
 	f.sync()
 	f.losePower(0, nil)
-	if !bytes.Equal(f.live, make([]byte, 2*sector)) {
+	if !bytes.Equal(f.live, make([]byte, 2*sectorSize)) {
 		t.Errorf("it has %v …", f.live[:4])
 	}
 }

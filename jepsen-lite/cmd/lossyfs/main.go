@@ -1,5 +1,6 @@
-// Command lossyfs is the process of a file system that loses power on demand. Package jepsen-lite/lossyfs starts it, in a
-// mount namespace of its own, and tells it on its standard input what to do; it is of no use by itself.
+// Command lossyfs serves a file system that can simulate power loss. Package jepsen-lite/lossyfs
+// starts it in a private mount namespace and sends it requests on standard input. It is not meant
+// to be run directly.
 package main
 
 import (
