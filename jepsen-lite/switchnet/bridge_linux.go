@@ -13,10 +13,10 @@ import (
 	"github.com/berth/berth/jepsen-lite/procs"
 )
 
-// bridge is the switch between hosts without TAP devices: a bridge of the kernel in a namespace of its own, a pair of veth
-// devices from it to each host, and a packet filter for what is cut.
+// bridge connects hosts without TAP devices. It is a kernel bridge in a private namespace, with a
+// veth pair to each host and a packet filter that cuts links.
 type bridge struct {
-	namespace *os.File // keeps the bridge
+	namespace *os.File // keeps the bridge alive
 	route     *netlink
 	filter    *filter
 
@@ -24,24 +24,24 @@ type bridge struct {
 	links map[[2]int]Link
 }
 
-// bridgePort is the number of host i's device in the namespace of the bridge.
+// bridgePort returns the interface index of a host's port in the bridge's namespace.
 func bridgePort(host int) uint32 { return uint32(firstPort + host) }
 
 const (
-	firstPort  = 10 // behind what a namespace has from the beginning
-	bridgePlug = firstPort + HostsMax
-	hostPlug   = 2 // of a host's device in its namespace, behind the loopback device
-	vethPeer   = 1 // VETH_INFO_PEER of linux/veth.h
+	firstPort       = 10 // above the interfaces that a new namespace starts with
+	bridgeIndex     = firstPort + HostsMax
+	hostDeviceIndex = 2 // in the host's namespace, after the loopback device
+	vethPeer        = 1 // VETH_INFO_PEER of linux/veth.h
 )
 
-// openBridge joins hosts that have no device yet.
+// openBridge connects hosts that have no device yet.
 func openBridge(hosts []*Host) (*bridge, error) {
 	b := &bridge{links: map[[2]int]Link{}}
 	opened := make(chan error)
-	procs.OnThread(func() { opened <- b.open(hosts) }) // the thread, which is of another namespace, ends; what is open stays
+	procs.OnThread(func() { opened <- b.open(hosts) }) // the thread exits; open files keep its namespace
 	err := <-opened
 	for i := 0; i < len(hosts) && err == nil; i++ {
-		err = hosts[i].Do(func() error { return plugIn(i, len(hosts)) })
+		err = hosts[i].Do(func() error { return bringUp(i, len(hosts)) })
 	}
 	for i := 0; i < len(hosts) && err == nil; i++ {
 		err = b.route.awaitCarrier(bridgePort(i))
@@ -53,34 +53,35 @@ func openBridge(hosts []*Host) (*bridge, error) {
 	return b, nil
 }
 
-// open makes everything, in a namespace of the calling thread's own.
+// open moves the calling thread to a new namespace and creates the bridge, veth pairs and filter
+// there.
 func (b *bridge) open(hosts []*Host) error {
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-		return &UnavailableError{Need: "a network namespace", Next: "run it as root; scenarios of tier 2 run without it", Err: err}
+		return &UnavailableError{Need: "a network namespace", Next: "run as root, or run only tier 2 scenarios", Err: err}
 	}
 	var err error
 	if b.namespace, err = os.Open("/proc/thread-self/ns/net"); err != nil {
-		return &UnavailableError{Need: "/proc", Next: "scenarios of tier 2 run without it", Err: err}
+		return &UnavailableError{Need: "/proc", Next: "tier 2 scenarios do not need it", Err: err}
 	}
 	if b.route, err = openNetlink(unix.NETLINK_ROUTE); err != nil {
-		return fmt.Errorf("a socket to the kernel's network: %w", err)
+		return fmt.Errorf("open a netlink route socket: %w", err)
 	}
 	if err := b.route.newBridge(); err != nil {
-		return &UnavailableError{Need: "a bridge", Next: "load the module bridge (modprobe bridge); scenarios of tier 2 run without it", Err: err}
+		return &UnavailableError{Need: "a bridge", Next: "load the bridge module (modprobe bridge), or run only tier 2 scenarios", Err: err}
 	}
 	for i, h := range hosts {
 		if err := b.route.newPair(i, h.namespace); err != nil {
-			return &UnavailableError{Need: "a pair of veth devices", Next: "load the module veth (modprobe veth); scenarios of tier 2 run without it", Err: err}
+			return &UnavailableError{Need: "a pair of veth devices", Next: "load the veth module (modprobe veth), or run only tier 2 scenarios", Err: err}
 		}
 	}
 	if b.filter, err = openFilter(); err != nil {
-		return &UnavailableError{Need: "the packet filter nf_tables for bridges", Next: "load the module nf_tables (modprobe nf_tables); scenarios of tier 2 run without it", Err: err}
+		return &UnavailableError{Need: "nf_tables support for bridges", Next: "load the nf_tables module (modprobe nf_tables), or run only tier 2 scenarios", Err: err}
 	}
 	return nil
 }
 
-// plugIn has the device of the calling thread's host work, and waits until it does.
-func plugIn(host, hosts int) error {
+// bringUp configures the device in the calling thread's namespace and waits for its carrier.
+func bringUp(host, hosts int) error {
 	if err := configure(host, hosts); err != nil {
 		return err
 	}
@@ -88,71 +89,71 @@ func plugIn(host, hosts int) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(n.awaitCarrier(hostPlug), n.close())
+	return errors.Join(n.awaitCarrier(hostDeviceIndex), n.close())
 }
 
 const (
-	// carrierTimeout is how long a device may take until it carries frames: the kernel sees to that on a thread of its own, in a
-	// moment, or a second on a busy machine.
+	// carrierTimeout limits the wait for a device's carrier. The kernel brings it up
+	// asynchronously, which can take a second on a busy machine.
 	carrierTimeout = 10 * time.Second
 	// stateUp is IF_OPER_UP of linux/if.h.
 	stateUp = 6
 )
 
-// awaitCarrier waits until a device carries frames: before that it loses them.
+// awaitCarrier waits until a device is operational. Until then it drops frames.
 func (n *netlink) awaitCarrier(number uint32) error {
 	for deadline := time.Now().Add(carrierTimeout); ; time.Sleep(time.Millisecond) {
-		state, err := n.attribute(n.begin(unix.RTM_GETLINK, 0, link(number)), unix.SizeofIfInfomsg, unix.IFLA_OPERSTATE)
+		state, err := n.attribute(n.newMessage(unix.RTM_GETLINK, 0, ifInfo(number)), unix.SizeofIfInfomsg, unix.IFLA_OPERSTATE)
 		if err != nil {
-			return fmt.Errorf("the state of device %d: %w", number, err)
+			return fmt.Errorf("read the state of device %d: %w", number, err)
 		}
 		if len(state) == 1 && state[0] == stateUp {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("device %d does not carry frames within %v", number, carrierTimeout)
+			return fmt.Errorf("device %d has no carrier after %v", number, carrierTimeout)
 		}
 	}
 }
 
-// link is struct ifinfomsg of a device with this number.
-func link(number uint32) []byte {
+// ifInfo returns a struct ifinfomsg for the given interface index.
+func ifInfo(number uint32) []byte {
 	b := make([]byte, unix.SizeofIfInfomsg)
 	binary.NativeEndian.PutUint32(b[4:], number)
 	return b
 }
 
-// linkInfo is struct ifinfomsg of a device that is to be made, with this number, and to run.
-func linkInfo(number uint32) []byte {
-	b := link(number)
-	binary.NativeEndian.PutUint32(b[8:], unix.IFF_UP)  // flags
-	binary.NativeEndian.PutUint32(b[12:], unix.IFF_UP) // and which of them are meant
+// ifInfoUp is like ifInfo, but also sets IFF_UP.
+func ifInfoUp(number uint32) []byte {
+	b := ifInfo(number)
+	binary.NativeEndian.PutUint32(b[8:], unix.IFF_UP)  // ifi_flags
+	binary.NativeEndian.PutUint32(b[12:], unix.IFF_UP) // ifi_change
 	return b
 }
 
 func (n *netlink) newLink(number uint32) *message {
-	return n.begin(unix.RTM_NEWLINK, unix.NLM_F_CREATE|unix.NLM_F_EXCL|unix.NLM_F_ACK, linkInfo(number))
+	return n.newMessage(unix.RTM_NEWLINK, unix.NLM_F_CREATE|unix.NLM_F_EXCL|unix.NLM_F_ACK, ifInfoUp(number))
 }
 
-// newBridge makes the bridge.
+// newBridge creates the bridge device.
 func (n *netlink) newBridge() error {
-	m := n.newLink(bridgePlug)
-	m.text(unix.IFLA_IFNAME, "switch")
-	m.nest(unix.IFLA_LINKINFO, func() { m.text(unix.IFLA_INFO_KIND, "bridge") })
+	m := n.newLink(bridgeIndex)
+	m.str(unix.IFLA_IFNAME, "switch")
+	m.nest(unix.IFLA_LINKINFO, func() { m.str(unix.IFLA_INFO_KIND, "bridge") })
 	return n.send(m.seq, m)
 }
 
-// newPair makes a pair of devices: a port of the bridge, and the device of a host, in its namespace.
+// newPair creates a veth pair. One end is a bridge port, and the other is in the host's namespace.
 func (n *netlink) newPair(host int, namespace *os.File) error {
 	m := n.newLink(bridgePort(host))
-	m.text(unix.IFLA_IFNAME, fmt.Sprintf("port%d", host))
-	m.native(unix.IFLA_MASTER, bridgePlug)
+	m.str(unix.IFLA_IFNAME, fmt.Sprintf("port%d", host))
+	m.native(unix.IFLA_MASTER, bridgeIndex)
 	m.nest(unix.IFLA_LINKINFO, func() {
-		m.text(unix.IFLA_INFO_KIND, "veth")
+		m.str(unix.IFLA_INFO_KIND, "veth")
 		m.nest(unix.IFLA_INFO_DATA, func() {
 			m.nest(vethPeer, func() {
-				m.bytes = append(m.bytes, link(hostPlug)...)
-				m.text(unix.IFLA_IFNAME, device)
+				m.bytes = append(m.bytes, ifInfo(hostDeviceIndex)...)
+				m.str(unix.IFLA_IFNAME, device)
 				m.native(unix.IFLA_NET_NS_FD, uint32(namespace.Fd()))
 			})
 		})
@@ -160,7 +161,7 @@ func (n *netlink) newPair(host int, namespace *os.File) error {
 	return n.send(m.seq, m)
 }
 
-// check says what a bridge cannot make of a link.
+// check returns an error if l has any fault other than a cut.
 func (b *bridge) check(l Link) error {
 	if l != (Link{Cut: l.Cut}) {
 		return &LinkError{Link: l}
@@ -168,7 +169,7 @@ func (b *bridge) check(l Link) error {
 	return nil
 }
 
-// each gives all links to f.
+// each calls f for every link.
 func (b *bridge) each(hosts int, f func(from, to int, l Link)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -181,27 +182,27 @@ func (b *bridge) each(hosts int, f func(from, to int, l Link)) {
 	}
 }
 
-// set changes links at one moment.
+// set replaces all links atomically.
 func (b *bridge) set(links map[[2]int]Link) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var cut [][2]uint32
-	for way, l := range links { // in any order
+	for pair, l := range links { // order does not matter
 		if l.Cut {
-			cut = append(cut, [2]uint32{bridgePort(way[0]), bridgePort(way[1])})
+			cut = append(cut, [2]uint32{bridgePort(pair[0]), bridgePort(pair[1])})
 		}
 	}
 	if err := b.filter.set(cut); err != nil {
-		return fmt.Errorf("cut links by the packet filter: %w", err)
+		return fmt.Errorf("update the packet filter: %w", err)
 	}
 	b.links = links
 	return nil
 }
 
-// counts are zero: the kernel does not count frames by what became of them.
+// counts returns zeros, because the kernel does not count frames by outcome.
 func (b *bridge) counts() Counts { return Counts{} }
 
-// close gives the bridge up, which vanishes with its devices.
+// close releases the namespace, which destroys the bridge and its devices.
 func (b *bridge) close() error {
 	var err error
 	if b.filter != nil {

@@ -10,11 +10,12 @@ import (
 
 const device = "eth0"
 
-// openDevice makes the device of the calling thread's namespace. It exists as long as the file is open.
+// openDevice creates a TAP device in the calling thread's namespace. The device exists until the
+// file is closed.
 func openDevice() (*os.File, error) {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
-		return nil, &UnavailableError{Need: "/dev/net/tun", Next: "load the module tun (modprobe tun) and run it as root; scenarios of tier 2 run without it", Err: err, device: true}
+		return nil, &UnavailableError{Need: "/dev/net/tun", Next: "load the tun module (modprobe tun) and run as root, or run only tier 2 scenarios", Err: err, device: true}
 	}
 	req, err := unix.NewIfreq(device)
 	if err == nil {
@@ -23,14 +24,15 @@ func openDevice() (*os.File, error) {
 	}
 	if err != nil {
 		_ = unix.Close(fd)
-		return nil, &UnavailableError{Need: "a TAP device", Next: "run it as root; scenarios of tier 2 run without it", Err: err, device: true}
+		return nil, &UnavailableError{Need: "a TAP device", Next: "run as root, or run only tier 2 scenarios", Err: err, device: true}
 	}
-	// Not before: a file without a device tells the poller nothing, for ever.
+	// Create the File only now. The poller never gets events for a descriptor that was registered
+	// before it had a device.
 	return os.NewFile(uintptr(fd), "/dev/net/tun"), nil
 }
 
-// configure gives the device of the calling thread's namespace its addresses, tells it all other hosts', and has it and
-// the loopback device run.
+// configure assigns the addresses of the device in the calling thread's namespace, brings it and
+// the loopback device up, and adds ARP entries for all other hosts.
 func configure(host, hosts int) error {
 	s, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -44,7 +46,7 @@ func configure(host, hosts int) error {
 		request uint
 		set     func(*unix.Ifreq) error
 	}{
-		{"hardware address", device, unix.SIOCSIFHWADDR, func(r *unix.Ifreq) error { setHardware(r, hardware(host)); return nil }},
+		{"hardware address", device, unix.SIOCSIFHWADDR, func(r *unix.Ifreq) error { setHardware(r, macAddress(host)); return nil }},
 		{"address", device, unix.SIOCSIFADDR, func(r *unix.Ifreq) error { return r.SetInet4Addr(own[:]) }},
 		{"netmask", device, unix.SIOCSIFNETMASK, func(r *unix.Ifreq) error { return r.SetInet4Addr([]byte{255, 255, 255, 0}) }},
 		{"running", device, unix.SIOCSIFFLAGS, up},
@@ -58,13 +60,13 @@ func configure(host, hosts int) error {
 			err = unix.IoctlIfreq(s, step.request, req)
 		}
 		if err != nil {
-			return fmt.Errorf("%s of %s: %w", step.what, step.device, err)
+			return fmt.Errorf("configure %s of %s: %w", step.what, step.device, err)
 		}
 	}
 	for other := range hosts {
 		if other != host {
-			if err := introduce(s, other); err != nil {
-				return fmt.Errorf("the address of host %d: %w", other, err)
+			if err := addARPEntry(s, other); err != nil {
+				return fmt.Errorf("add the ARP entry for host %d: %w", other, err)
 			}
 		}
 	}
@@ -76,14 +78,14 @@ func up(r *unix.Ifreq) error {
 	return nil
 }
 
-// rawRequest is struct ifreq with an address in it, as the kernel has it.
+// rawRequest has the layout of a struct ifreq that holds an address.
 type rawRequest struct {
 	name   [unix.IFNAMSIZ]byte
 	family uint16
 	data   [22]byte
 }
 
-// setHardware puts an Ethernet address into a request.
+// setHardware stores an Ethernet address in r.
 func setHardware(r *unix.Ifreq, a [6]byte) {
 	raw := (*rawRequest)(unsafe.Pointer(r))
 	raw.family = unix.ARPHRD_ETHER
@@ -98,13 +100,14 @@ type arpRequest struct {
 	device             [unix.IFNAMSIZ]byte
 }
 
-// introduce tells the kernel the hardware address of a host for ever: nobody has to ask, and a cut is silent.
-func introduce(socket, host int) error {
+// addARPEntry adds a permanent ARP entry for a host. Without ARP requests, a cut link drops packets
+// silently instead of reporting an unreachable host.
+func addARPEntry(socket, host int) error {
 	var r arpRequest
 	r.protocol.Family = unix.AF_INET
-	a, h := address(host), hardware(host)
+	a, h := address(host), macAddress(host)
 	for i, b := range a {
-		setByte(&r.protocol, 2+i, b) // behind the port
+		setByte(&r.protocol, 2+i, b) // after the port
 	}
 	r.hardware.Family = unix.ARPHRD_ETHER
 	for i, b := range h {
@@ -118,13 +121,14 @@ func introduce(socket, host int) error {
 	return nil
 }
 
-// Flags of an entry: complete, and permanent.
+// ARP entry flags: complete and permanent.
 const (
 	atfCom  = 0x02
 	atfPerm = 0x04
 )
 
-// setByte sets a byte of an address; its type is signed on some machines and not on others.
+// setByte sets a byte of a socket address, whose element type is signed on some architectures and
+// unsigned on others.
 func setByte(a *unix.RawSockaddr, i int, b byte) {
 	*(*byte)(unsafe.Pointer(&a.Data[i])) = b
 }

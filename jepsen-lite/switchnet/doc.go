@@ -1,22 +1,23 @@
-// Package switchnet is a network of hosts on one machine: each host is a network namespace with a TAP device, and the
-// devices are joined by a switch in this process, which delays, loses, duplicates, reorders and slows frames, or
-// carries none, for each direction of each pair of hosts by itself. No tool, no kernel queueing discipline and no packet
-// filter is needed, and the machine's own network is not touched.
+// Package switchnet simulates a network of hosts on one machine. Each host is a network namespace
+// with a TAP device, and a switch in this process connects the devices. The switch can delay, drop,
+// duplicate, reorder and rate-limit frames, or cut a link, separately for each direction between
+// each pair of hosts. It needs no external tool, queueing discipline or packet filter, and does not
+// touch the machine's own network.
 //
-// Where there are no TAP devices, the hosts are joined by pairs of veth devices and a bridge of the kernel, in a namespace of its own. A packet
-// filter there (nf_tables, told over netlink: no tool is needed) cuts links, each direction by itself and all at one moment.
-// It does nothing else: a link that is slow or loses frames is refused with a LinkError.
+// If TAP devices are unavailable, veth pairs and a kernel bridge in a private namespace connect the
+// hosts. An nf_tables filter, configured over netlink, then cuts links atomically and per
+// direction. Any other link fault is rejected with a [LinkError].
 //
-// Nothing can be left behind. The namespaces have no names: they, and the devices in them, exist as long as this process
-// holds them open or a process runs in them, and processes that are started by Host.Do with the signal of a parent's
-// death (package procs) end with this one, however it does.
+// The namespaces are anonymous, so nothing can be left behind. They and their devices exist only
+// while this process holds them open or a process runs in them. Processes that package procs starts
+// through [Host.Do] die with this process.
 //
-// The hosts know each other's addresses from the beginning, so a cut is silent, as between machines with routers in
-// between: nothing comes back, neither an answer nor an error.
+// The hosts have static ARP entries for each other. A cut link is therefore silent, as in a routed
+// network: the sender gets neither a response nor an error.
 //
-// It needs Linux, the right to make network namespaces, and /dev/net/tun or a kernel with bridge, veth and nf_tables, as Debian's
-// has; without them Open says what is missing.
+// The package needs Linux, permission to create network namespaces, and either /dev/net/tun or a
+// kernel with bridge, veth and nf_tables, such as Debian's. [Open] reports what is missing.
 //
-// Goroutines: one for each host's device and one for frames on their way, until Network.Close; one for each host, locked
-// to a thread that lives in the host's namespace, until then, too.
+// Until [Network.Close], each host has a goroutine locked to a thread in its namespace. The switch
+// has one goroutine for each device and one for delayed frames.
 package switchnet

@@ -2,15 +2,15 @@ package switchnet
 
 import "fmt"
 
-// UnavailableError says what a network needs and this machine, or this user, has not.
+// UnavailableError reports a requirement that the machine or the user does not meet.
 type UnavailableError struct {
-	// Need is what is missing, and Next what to do about it.
+	// Need is what is missing, and Next is the suggested remedy.
 	Need, Next string
 	Err        error
-	device     bool // it is the TAP device
+	device     bool // the TAP device is what is missing
 }
 
-// Error has all of it.
+// Error names the requirement, the system's error and the remedy.
 func (e *UnavailableError) Error() string {
 	return fmt.Sprintf("a network of namespaces needs %s: %v; %s", e.Need, e.Err, e.Next)
 }
@@ -18,10 +18,10 @@ func (e *UnavailableError) Error() string {
 // Unwrap returns the system's error.
 func (e *UnavailableError) Unwrap() error { return e.Err }
 
-// LinkError: the network cannot make a link so, since it has no TAP devices.
+// LinkError reports a link fault that a network without TAP devices cannot produce.
 type LinkError struct{ Link Link }
 
-// Error says what can.
+// Error names the link and the requirement.
 func (e *LinkError) Error() string {
-	return fmt.Sprintf("a network of veth pairs can cut links, and make them no worse (%+v): that needs TAP devices (/dev/net/tun)", e.Link)
+	return fmt.Sprintf("cannot apply link %+v: a veth network can only cut links; other faults need TAP devices (/dev/net/tun)", e.Link)
 }

@@ -5,31 +5,31 @@ import (
 	"time"
 )
 
-// frame is one that is on its way.
+// frame is an Ethernet frame in flight.
 type frame struct {
 	at   time.Time
-	seq  uint64 // of two that arrive at one moment the first one sent is the first
+	seq  uint64 // breaks ties in arrival time by send order
 	to   int
 	data []byte
 }
 
-// flight is the frames on their way, the next to arrive first.
-type flight []frame
+// frameHeap is a min-heap of frames, ordered by arrival time.
+type frameHeap []frame
 
-func (f flight) Len() int { return len(f) }
-func (f flight) Less(i, j int) bool {
+func (f frameHeap) Len() int { return len(f) }
+func (f frameHeap) Less(i, j int) bool {
 	if f[i].at.Equal(f[j].at) {
 		return f[i].seq < f[j].seq
 	}
 	return f[i].at.Before(f[j].at)
 }
-func (f flight) Swap(i, j int) { f[i], f[j] = f[j], f[i] }
+func (f frameHeap) Swap(i, j int) { f[i], f[j] = f[j], f[i] }
 
-// Push is for package heap.
-func (f *flight) Push(x any) { *f = append(*f, x.(frame)) }
+// Push implements heap.Interface.
+func (f *frameHeap) Push(x any) { *f = append(*f, x.(frame)) }
 
-// Pop is for package heap.
-func (f *flight) Pop() any {
+// Pop implements heap.Interface.
+func (f *frameHeap) Pop() any {
 	old := *f
 	x := old[len(old)-1]
 	old[len(old)-1] = frame{}
@@ -37,8 +37,8 @@ func (f *flight) Pop() any {
 	return x
 }
 
-// due takes the frames out that arrive by now, in their order.
-func (f *flight) due(now time.Time) []frame {
+// popDue removes and returns the frames that have arrived by now, in order.
+func (f *frameHeap) popDue(now time.Time) []frame {
 	var list []frame
 	for len(*f) > 0 && !(*f)[0].at.After(now) {
 		list = append(list, heap.Pop(f).(frame))

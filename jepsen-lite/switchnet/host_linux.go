@@ -11,7 +11,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/procs"
 )
 
-// Host is one host of a Network: a network namespace, and a thread that lives in it.
+// Host is a host in a [Network]. It consists of a network namespace and a thread in that namespace.
 type Host struct {
 	name, address string
 	calls         chan func()
@@ -21,12 +21,12 @@ type Host struct {
 	device        *os.File // nil with veth pairs
 }
 
-// openHost makes the namespace of host number i; enter is called in it.
+// openHost creates the namespace of host i and calls enter inside it.
 func openHost(name string, i int, enter func(*Host) error) (*Host, error) {
 	ctx, quit := context.WithCancel(context.Background())
-	h := &Host{name: name, address: addressText(i), calls: make(chan func()), quit: quit, done: make(chan struct{})}
+	h := &Host{name: name, address: addressString(i), calls: make(chan func()), quit: quit, done: make(chan struct{})}
 	opened := make(chan error)
-	procs.OnThread(func() { // one that is of another namespace than all others
+	procs.OnThread(func() { // only this thread enters the namespace
 		defer close(h.done)
 		err := h.enter()
 		if err == nil {
@@ -54,28 +54,28 @@ func openHost(name string, i int, enter func(*Host) error) (*Host, error) {
 	return h, nil
 }
 
-// enter takes the calling thread into a namespace of its own.
+// enter moves the calling thread to a new network namespace.
 func (h *Host) enter() error {
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-		return &UnavailableError{Need: "a network namespace", Next: "run it as root; scenarios of tier 2 run without it", Err: err}
+		return &UnavailableError{Need: "a network namespace", Next: "run as root, or run only tier 2 scenarios", Err: err}
 	}
 	namespace, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
-		return &UnavailableError{Need: "/proc", Next: "scenarios of tier 2 run without it", Err: err}
+		return &UnavailableError{Need: "/proc", Next: "tier 2 scenarios do not need it", Err: err}
 	}
 	h.namespace = namespace
 	return nil
 }
 
-// Name is the host's name.
+// Name returns the host's name.
 func (h *Host) Name() string { return h.name }
 
-// Address is the host's IPv4 address.
+// Address returns the host's IPv4 address.
 func (h *Host) Address() string { return h.address }
 
-// Do runs f on the host's thread, and returns what it returns. What f starts as a process runs on the host, and with the
-// signal of a parent's death it ends with the Network. Do not wait in f: there is one thread. It
-// fails with net.ErrClosed after Close.
+// Do runs f on the host's thread and returns its result. A process that f starts runs on the host,
+// and dies with the Network if it has a parent-death signal. f must not block, because the host has
+// only one thread. After Close, Do returns [net.ErrClosed].
 func (h *Host) Do(f func() error) error {
 	result := make(chan error, 1)
 	select {
@@ -93,7 +93,7 @@ func (h *Host) Dial(ctx context.Context, network, address string) (net.Conn, err
 		err error
 	}
 	dialled := make(chan result, 1)
-	procs.OnThread(func() { // a thread that was in another namespace is not given back
+	procs.OnThread(func() { // a thread that changed its namespace must not be reused
 		if err := unix.Setns(int(h.namespace.Fd()), unix.CLONE_NEWNET); err != nil {
 			dialled <- result{err: fmt.Errorf("enter the namespace of %s: %w", h.name, err)}
 			return
@@ -106,14 +106,14 @@ func (h *Host) Dial(ctx context.Context, network, address string) (net.Conn, err
 	return r.c, r.err
 }
 
-// close ends the thread, and with it the processes that were started on it.
+// close stops the host's thread, which kills the processes that were started on it.
 func (h *Host) close() {
 	h.quit()
 	<-h.done
 	h.closeFiles()
 }
 
-// closeFiles gives the namespace up. The device is closed with the switch, which may have done so already.
+// closeFiles releases the namespace and the device. The switch may have closed the device already.
 func (h *Host) closeFiles() {
 	for _, f := range []*os.File{h.namespace, h.device} {
 		if f != nil {

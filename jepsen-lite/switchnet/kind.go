@@ -1,12 +1,12 @@
 package switchnet
 
-// Kind is what hosts of a Network are joined by.
+// Kind selects how the hosts of a [Network] are connected.
 type Kind string
 
-// The kinds.
+// The kinds of network.
 const (
-	// TAP is TAP devices and a switch in this process, which can make links as bad as a Link says.
+	// TAP uses TAP devices and a switch in this process. It supports every fault in [Link].
 	TAP Kind = "tap"
-	// Veth is pairs of veth devices and a bridge of the kernel, whose packet filter can cut links, and do no more.
+	// Veth uses veth pairs and a kernel bridge. It can only cut links.
 	Veth Kind = "veth"
 )

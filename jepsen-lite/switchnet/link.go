@@ -7,39 +7,42 @@ import (
 	"time"
 )
 
-// Limits of a Link.
+// Limits for the fields of a [Link].
 const (
-	// DelayMax bounds Delay and Jitter.
+	// DelayMax is the maximum Delay and Jitter.
 	DelayMax = 10 * time.Second
-	// RateMin is the smallest BytesPerSecond: a frame takes half a second then.
+	// RateMin is the minimum BytesPerSecond. At that rate a full frame takes half a second.
 	RateMin = 3000
-	// PartsMax is certainty for Loss, Duplicate and Reorder.
+	// PartsMax is the value of Loss, Duplicate and Reorder that means every frame.
 	PartsMax = 10_000
 )
 
-// Link is how frames travel from one host to another, in that direction alone. The zero value is a perfect wire.
+// Link describes one direction of the connection between two hosts. The zero value is a link
+// without faults.
 type Link struct {
-	// Cut carries nothing.
+	// Cut drops all frames.
 	Cut bool
-	// Delay is how long a frame travels, and Jitter by how much that differs, in both directions.
+	// Delay is the latency of a frame. Jitter is the maximum deviation from it, up or down.
 	Delay, Jitter time.Duration
-	// Loss, Duplicate and Reorder are how many of 10,000 frames are lost, come twice, or are overtaken by later ones.
+	// Loss, Duplicate and Reorder are how many frames in 10,000 are dropped, delivered twice, or
+	// overtaken by later frames.
 	Loss, Duplicate, Reorder uint32
-	// BytesPerSecond is how much fits through; zero is no limit. What waits for longer than a quarter of a second is lost.
+	// BytesPerSecond limits the bandwidth; zero means unlimited. A frame that would be queued for
+	// more than 250ms is dropped.
 	BytesPerSecond int
 }
 
-// Validate reports every fault of the Link at once.
+// Validate returns an error that lists every invalid field.
 func (l Link) Validate() error {
 	var errs []error
 	length := func(name string, d time.Duration) {
 		if d < 0 || d > DelayMax {
-			errs = append(errs, fmt.Errorf("%s %v: 0 to %v is allowed", name, d, DelayMax))
+			errs = append(errs, fmt.Errorf("%s %v: must be between 0 and %v", name, d, DelayMax))
 		}
 	}
 	parts := func(name string, n uint32) {
 		if n > PartsMax {
-			errs = append(errs, fmt.Errorf("%s %d: 0 to %d is allowed", name, n, PartsMax))
+			errs = append(errs, fmt.Errorf("%s %d: must be between 0 and %d", name, n, PartsMax))
 		}
 	}
 	length("Delay", l.Delay)
@@ -48,43 +51,45 @@ func (l Link) Validate() error {
 	parts("Duplicate", l.Duplicate)
 	parts("Reorder", l.Reorder)
 	if l.BytesPerSecond != 0 && l.BytesPerSecond < RateMin {
-		errs = append(errs, fmt.Errorf("BytesPerSecond %d: 0, or at least %d, is allowed", l.BytesPerSecond, RateMin))
+		errs = append(errs, fmt.Errorf("BytesPerSecond %d: must be 0 or at least %d", l.BytesPerSecond, RateMin))
 	}
 	return errors.Join(errs...)
 }
 
 const (
-	// backlog is how long a frame may wait for its turn on a slow link. Not shorter: a burst of a TCP window would be
-	// lost. Not longer: real devices lose frames rather than keep them for seconds.
-	backlog = 250 * time.Millisecond
-	// held is by how much a frame that is to be overtaken comes later.
-	held = 2 * time.Millisecond
+	// maxQueueDelay is how long a frame may be queued on a rate-limited link. A smaller value would
+	// drop a burst of one TCP window. A larger one is unrealistic: real devices drop frames instead
+	// of queueing them for seconds.
+	maxQueueDelay = 250 * time.Millisecond
+	// reorderDelay is the extra delay that lets later frames overtake a frame.
+	reorderDelay = 2 * time.Millisecond
 )
 
-// wire is one direction between two hosts, with what its frames leave behind.
+// wire is the state of one direction between two hosts.
 type wire struct {
-	link Link
-	free time.Time // when a slow link can take the next frame
-	last time.Time // when the last frame that keeps its place arrives
-	rng  *rand.Rand
+	link        Link
+	busyUntil   time.Time // when a rate-limited link can accept the next frame
+	lastArrival time.Time // arrival time of the last frame that was not reordered
+	rng         *rand.Rand
 }
 
-// carry says when the copies of a frame arrive, if any: none, one or two.
-func (w *wire) carry(now time.Time, bytes int) []time.Time {
+// schedule returns the arrival times of a frame: none if it is dropped, and two if it is
+// duplicated.
+func (w *wire) schedule(now time.Time, bytes int) []time.Time {
 	l := &w.link
 	if l.Cut || w.happens(l.Loss) {
 		return nil
 	}
 	at := now
 	if l.BytesPerSecond > 0 {
-		if w.free.After(at) {
-			at = w.free
+		if w.busyUntil.After(at) {
+			at = w.busyUntil
 		}
-		if at.Sub(now) > backlog {
+		if at.Sub(now) > maxQueueDelay {
 			return nil
 		}
 		at = at.Add(time.Duration(bytes) * time.Second / time.Duration(l.BytesPerSecond))
-		w.free = at
+		w.busyUntil = at
 	}
 	at = at.Add(l.Delay)
 	if l.Jitter > 0 {
@@ -94,12 +99,12 @@ func (w *wire) carry(now time.Time, bytes int) []time.Time {
 		at = now
 	}
 	if w.happens(l.Reorder) {
-		at = at.Add(held)
+		at = at.Add(reorderDelay)
 	} else {
-		if w.last.After(at) {
-			at = w.last
+		if w.lastArrival.After(at) {
+			at = w.lastArrival
 		}
-		w.last = at
+		w.lastArrival = at
 	}
 	if w.happens(l.Duplicate) {
 		return []time.Time{at, at}

@@ -10,13 +10,14 @@ import (
 
 var begin = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// sendAll sends frames one millisecond apart and returns how long each copy took after the first was sent.
+// sendAll sends frames 1ms apart. It returns the arrival time of each copy, relative to the first
+// send.
 func sendAll(l Link, frames, bytes int) []time.Duration {
 	w := wire{link: l, rng: rand.New(rand.NewPCG(1, 2))}
 	var list []time.Duration
 	for i := range frames {
 		now := begin.Add(time.Duration(i) * time.Millisecond)
-		for _, at := range w.carry(now, bytes) {
+		for _, at := range w.schedule(now, bytes) {
 			list = append(list, at.Sub(begin))
 		}
 	}
@@ -68,7 +69,7 @@ func TestLink_LossAndDuplicate_AsOftenAsTold(t *testing.T) {
 }
 
 func TestLink_Rate_IsTheOneToldAndTheBacklogIsLost(t *testing.T) {
-	// 1500 bytes a millisecond are offered and 100,000 bytes a second fit.
+	// Offer 1.5 MB/s to a link that carries 100 kB/s.
 	got := sendAll(Link{BytesPerSecond: 100_000}, 1000, 1500)
 	if rate := float64(len(got)) * 1500 / got[len(got)-1].Seconds(); rate < 95_000 || rate > 105_000 {
 		t.Errorf("%.0f bytes a second come through, want 100000", rate)

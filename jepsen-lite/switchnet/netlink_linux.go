@@ -10,13 +10,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// netlink is a socket to the kernel, of the namespace in which it was opened. It is for one goroutine at a time.
+// netlink is a netlink socket, bound to the namespace in which it was opened. It is not safe for
+// concurrent use.
 type netlink struct {
 	fd  int
 	seq uint32
 }
 
-// netlinkTimeout bounds the waiting for an answer: the kernel answers at once, or something is wrong with the request.
+// netlinkTimeout limits the wait for a response. The kernel responds immediately unless the request
+// is malformed.
 const netlinkTimeout = 5 * time.Second
 
 // openNetlink opens a socket of a netlink family in the namespace of the calling thread.
@@ -34,8 +36,8 @@ func openNetlink(family int) (*netlink, error) {
 
 func (n *netlink) close() error { return unix.Close(n.fd) }
 
-// begin begins a message whose end the kernel is to confirm, unless it is one that frames a batch.
-func (n *netlink) begin(kind, flags uint16, header []byte) *message {
+// newMessage starts a request with the next sequence number.
+func (n *netlink) newMessage(kind, flags uint16, header []byte) *message {
 	n.seq++
 	m := &message{seq: n.seq, bytes: make([]byte, unix.SizeofNlMsghdr, 256)}
 	binary.NativeEndian.PutUint16(m.bytes[4:], kind)
@@ -45,16 +47,16 @@ func (n *netlink) begin(kind, flags uint16, header []byte) *message {
 	return m
 }
 
-// send sends messages as one, and waits until the kernel has confirmed the one with the number last. The error is the kernel's
-// first.
+// send sends the messages in one datagram and waits for the acknowledgment of sequence number last.
+// It returns the first error that the kernel reports.
 func (n *netlink) send(last uint32, list ...*message) error {
-	return n.ask(list, func(kind uint16, number uint32, _ []byte) bool { return kind == unix.NLMSG_ERROR && number == last })
+	return n.roundTrip(list, func(kind uint16, number uint32, _ []byte) bool { return kind == unix.NLMSG_ERROR && number == last })
 }
 
-// attribute asks a question, and returns an attribute of the answer, which stands behind a header of so many bytes; nil when
-// the answer has none.
+// attribute sends m and returns the attribute want of the response, or nil if it is absent. header
+// is the number of bytes that precede the attributes.
 func (n *netlink) attribute(m *message, header int, want uint16) (value []byte, err error) {
-	err = n.ask([]*message{m}, func(kind uint16, number uint32, body []byte) bool {
+	err = n.roundTrip([]*message{m}, func(kind uint16, number uint32, body []byte) bool {
 		if number != m.seq || kind == unix.NLMSG_ERROR {
 			return false
 		}
@@ -70,13 +72,13 @@ func (n *netlink) attribute(m *message, header int, want uint16) (value []byte, 
 	return value, err
 }
 
-// ask sends messages as one, and gives what the kernel answers to f until that says that it was the last. The error is the kernel's
-// first.
-func (n *netlink) ask(list []*message, f func(kind uint16, number uint32, body []byte) (last bool)) error {
+// roundTrip sends the messages in one datagram and passes each response to f until f returns true.
+// It returns the first error that the kernel reports.
+func (n *netlink) roundTrip(list []*message, f func(kind uint16, number uint32, body []byte) (last bool)) error {
 	var all []byte
 	first := list[0].seq
 	for _, m := range list {
-		all = append(all, m.whole()...)
+		all = append(all, m.encode()...)
 		first = min(first, m.seq)
 	}
 	if err := unix.Sendto(n.fd, all, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
@@ -89,7 +91,7 @@ func (n *netlink) ask(list []*message, f func(kind uint16, number uint32, body [
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("wait for the kernel's answer: %w", err)
+			return fmt.Errorf("read netlink response: %w", err)
 		}
 		for b := buf[:size]; len(b) >= unix.SizeofNlMsghdr; {
 			length := int(binary.NativeEndian.Uint32(b))
@@ -97,7 +99,7 @@ func (n *netlink) ask(list []*message, f func(kind uint16, number uint32, body [
 			body := b[unix.SizeofNlMsghdr:max(unix.SizeofNlMsghdr, min(len(b), length))]
 			b = b[min(len(b), align(max(length, unix.SizeofNlMsghdr))):]
 			if number < first {
-				continue // to what failed before
+				continue // a response to an earlier request that failed
 			}
 			if kind == unix.NLMSG_ERROR && len(body) >= 4 {
 				if errno := -int32(binary.NativeEndian.Uint32(body)); errno != 0 {
@@ -111,23 +113,23 @@ func (n *netlink) ask(list []*message, f func(kind uint16, number uint32, body [
 	}
 }
 
-// message is a message in the making.
+// message is a netlink message under construction.
 type message struct {
 	seq   uint32
 	bytes []byte
 }
 
-// whole is the message with its length.
-func (m *message) whole() []byte {
+// encode fills in the length field and returns the message's bytes.
+func (m *message) encode() []byte {
 	binary.NativeEndian.PutUint32(m.bytes, uint32(len(m.bytes)))
 	return m.bytes
 }
 
-// align is where what follows so many bytes begins.
+// align rounds n up to the netlink alignment of 4 bytes.
 func align(n int) int { return (n + 3) &^ 3 }
 
-// part appends an attribute that consists of what f appends.
-func (m *message) part(kind uint16, f func()) {
+// appendAttr appends an attribute whose payload is what f appends.
+func (m *message) appendAttr(kind uint16, f func()) {
 	at := len(m.bytes)
 	m.bytes = append(m.bytes, make([]byte, unix.SizeofNlAttr)...)
 	f()
@@ -136,17 +138,17 @@ func (m *message) part(kind uint16, f func()) {
 	m.bytes = append(m.bytes, make([]byte, align(len(m.bytes))-len(m.bytes))...)
 }
 
-// nest appends an attribute that consists of the attributes that f appends.
-func (m *message) nest(kind uint16, f func()) { m.part(kind|unix.NLA_F_NESTED, f) }
+// nest appends a nested attribute that contains the attributes that f appends.
+func (m *message) nest(kind uint16, f func()) { m.appendAttr(kind|unix.NLA_F_NESTED, f) }
 
-// data appends an attribute of bytes, and text one that is a text.
+// data appends a binary attribute, and str a NUL-terminated string attribute.
 func (m *message) data(kind uint16, b []byte) {
-	m.part(kind, func() { m.bytes = append(m.bytes, b...) })
+	m.appendAttr(kind, func() { m.bytes = append(m.bytes, b...) })
 }
 
-func (m *message) text(kind uint16, s string) { m.data(kind, append([]byte(s), 0)) }
+func (m *message) str(kind uint16, s string) { m.data(kind, append([]byte(s), 0)) }
 
-// native and network append an attribute that is a number, in the byte order of the machine or of the network.
+// native and network append an integer attribute in host and network byte order.
 func (m *message) native(kind uint16, v uint32) {
 	m.data(kind, binary.NativeEndian.AppendUint32(nil, v))
 }

@@ -7,35 +7,36 @@ import (
 	"io"
 )
 
-// Network is hosts, joined by a switch. It is safe for concurrent use.
+// Network is a set of hosts connected by a switch. It is safe for concurrent use.
 type Network struct {
 	hosts  []*Host
 	number map[string]int
 	medium medium
 }
 
-// medium is what joins the hosts.
+// medium connects the hosts.
 type medium interface {
-	// check says what the medium cannot make of a link.
+	// check returns an error if the medium does not support the faults of l.
 	check(l Link) error
-	// each gives all links between so many hosts to f, and set changes all of them at one moment.
+	// each calls f for every link, and set replaces all links atomically.
 	each(hosts int, f func(from, to int, l Link))
 	set(links map[[2]int]Link) error
 	counts() Counts
 	close() error
 }
 
-// Open makes a network of hosts with these names, joined by perfect wires; seed decides what is lost and delayed later. Without
-// a kind it has TAP devices, or veth pairs where there are none.
-// Errors are an UnavailableError where the machine has not what it takes, and names that are too many or not different.
+// Open creates a network of the named hosts, initially without link faults. seed determines which
+// frames later faults drop or delay. If kind is empty, Open uses TAP devices and falls back to veth
+// pairs. It returns an [*UnavailableError] if the machine lacks a requirement, and another error if
+// there are too many names or duplicates.
 func Open(kind Kind, names []string, seed uint64) (*Network, error) {
 	if len(names) == 0 || len(names) > HostsMax {
-		return nil, fmt.Errorf("a network has 1 to %d hosts, not %d", HostsMax, len(names))
+		return nil, fmt.Errorf("a network must have 1 to %d hosts, not %d", HostsMax, len(names))
 	}
 	number := map[string]int{}
 	for i, name := range names {
 		if _, ok := number[name]; ok {
-			return nil, fmt.Errorf("two hosts are called %q", name)
+			return nil, fmt.Errorf("duplicate host name %q", name)
 		}
 		number[name] = i
 	}
@@ -46,7 +47,7 @@ func Open(kind Kind, names []string, seed uint64) (*Network, error) {
 		return open(names, number, vethPairs())
 	case "":
 	default:
-		return nil, fmt.Errorf("there is no network of the kind %.40q: %s and %s are", kind, TAP, Veth)
+		return nil, fmt.Errorf("unknown network kind %.40q: must be %s or %s", kind, TAP, Veth)
 	}
 	n, err := open(names, number, tapDevices(seed))
 	var missing *UnavailableError
@@ -60,7 +61,8 @@ func Open(kind Kind, names []string, seed uint64) (*Network, error) {
 	return n, nil
 }
 
-// wiring is how hosts are joined: what each gets as it is opened, and what is done when all are.
+// wiring sets up one kind of network. enter runs in each new host's namespace, and join runs after
+// all hosts exist.
 type wiring struct {
 	enter func(h *Host, i, hosts int) error
 	join  func(hosts []*Host) (medium, error)
@@ -109,11 +111,12 @@ func open(names []string, number map[string]int, w wiring) (*Network, error) {
 	return n, nil
 }
 
-// Shapes says whether links can also be slow, and lose, double and delay frames, as TAP devices allow. Otherwise they can be
-// cut, and Change refuses all else with a LinkError.
+// Shapes reports whether the network supports traffic shaping: delay, loss, duplication, reordering
+// and rate limits. If not, links can only be cut, and Change rejects other faults with a
+// [LinkError].
 func (n *Network) Shapes() bool { return n.medium.check(Link{Delay: 1}) == nil }
 
-// Host is the host of a name; nil when there is none.
+// Host returns the named host, or nil if there is none.
 func (n *Network) Host(name string) *Host {
 	i, ok := n.number[name]
 	if !ok {
@@ -122,9 +125,9 @@ func (n *Network) Host(name string) *Host {
 	return n.hosts[i]
 }
 
-// Change changes links: do is called for every pair of different hosts, in both directions, with what their link is, and
-// all changes take effect at one moment. A link that is not valid, or that the network cannot make (LinkError), is an error, and
-// nothing is changed. do must not wait.
+// Change calls do with the current link of every ordered pair of hosts, and then applies all
+// modifications atomically. If a link is invalid or unsupported ([LinkError]), Change returns an
+// error and changes nothing. do must not block.
 func (n *Network) Change(do func(from, to string, l *Link)) error {
 	var errs []error
 	change := map[[2]int]Link{}
@@ -141,10 +144,11 @@ func (n *Network) Change(do func(from, to string, l *Link)) error {
 	return n.medium.set(change)
 }
 
-// Counts are what became of the frames so far; zero with veth pairs.
+// Counts returns the frame counters. They are zero for a veth network.
 func (n *Network) Counts() Counts { return n.medium.counts() }
 
-// Close removes the network. Processes that were started on its hosts with the signal of a parent's death end.
+// Close destroys the network. It kills the processes that were started on its hosts with a
+// parent-death signal.
 func (n *Network) Close() error {
 	err := n.medium.close()
 	n.closeHosts()

@@ -9,42 +9,42 @@ import (
 	"runtime"
 )
 
-// Network and Host exist on Linux alone.
+// Network and Host are implemented only on Linux.
 type (
 	Network struct{}
 	Host    struct{}
 )
 
-// Open fails.
+// Open always returns an [*UnavailableError].
 func Open(Kind, []string, uint64) (*Network, error) {
-	return nil, &UnavailableError{Need: "Linux", Next: "scenarios of tier 2 run without it", Err: errors.New("this is " + runtime.GOOS)}
+	return nil, &UnavailableError{Need: "Linux", Next: "tier 2 scenarios do not need it", Err: errors.New("this is " + runtime.GOOS)}
 }
 
 // Host returns nil.
 func (*Network) Host(string) *Host { return nil }
 
-// Change does nothing.
+// Change returns [errors.ErrUnsupported].
 func (*Network) Change(func(from, to string, l *Link)) error { return errors.ErrUnsupported }
 
-// Shapes is false.
+// Shapes returns false.
 func (*Network) Shapes() bool { return false }
 
-// Counts are zero.
+// Counts returns zeros.
 func (*Network) Counts() Counts { return Counts{} }
 
 // Close does nothing.
 func (*Network) Close() error { return nil }
 
-// Name is empty.
+// Name returns "".
 func (*Host) Name() string { return "" }
 
-// Address is empty.
+// Address returns "".
 func (*Host) Address() string { return "" }
 
-// Do fails.
+// Do returns [errors.ErrUnsupported].
 func (*Host) Do(func() error) error { return errors.ErrUnsupported }
 
-// Dial fails.
+// Dial returns [errors.ErrUnsupported].
 func (*Host) Dial(context.Context, string, string) (net.Conn, error) {
 	return nil, errors.ErrUnsupported
 }

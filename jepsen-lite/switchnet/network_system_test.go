@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// TestMain runs the tests, or is a process that a test starts and kills.
+// TestMain runs the tests, or acts as a helper process that a test has started.
 func TestMain(m *testing.M) {
 	switch os.Getenv("SWITCHNET_TEST_OWNER") {
 	case "own":
@@ -29,8 +29,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// without takes the TAP device from this process, which has the files of the machine to itself, opens a network, and says what it
-// can do.
+// without hides /dev/net/tun in this process's private mount namespace, opens a network, and prints
+// what it supports.
 func without() {
 	err := errors.Join(syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""), syscall.Mount("/dev/null", "/dev/net/tun", "", syscall.MS_BIND, ""))
 	if err != nil {
@@ -48,7 +48,7 @@ func without() {
 	}
 }
 
-// own makes a network, starts a process in it, stops that one, says its number, and waits to be killed.
+// own creates a network, starts and pauses a process in it, prints its PID, and waits to be killed.
 func own() {
 	n, err := Open("", []string{"a", "b"}, 1)
 	if err != nil {
@@ -66,7 +66,7 @@ func own() {
 	select {}
 }
 
-// network opens a network for a test. Without the rights for that the test fails, and says so.
+// network opens a network, and fails the test if the user lacks the privileges.
 func network(t *testing.T, kind Kind, names ...string) *Network {
 	t.Helper()
 	n, err := Open(kind, names, 1)
@@ -81,7 +81,7 @@ func network(t *testing.T, kind Kind, names ...string) *Network {
 	return n
 }
 
-// echo listens on a host and answers with what it gets.
+// echo starts an echo server on a host.
 func echo(t *testing.T, h *Host) string {
 	t.Helper()
 	var l net.Listener
@@ -108,17 +108,17 @@ func echo(t *testing.T, h *Host) string {
 	return l.Addr().String()
 }
 
-// ping dials from a host, and returns how long a byte takes there and back.
-func ping(t *testing.T, h *Host, address string, patience time.Duration) (time.Duration, error) {
+// ping dials from a host and returns the round-trip time of one byte.
+func ping(t *testing.T, h *Host, address string, timeout time.Duration) (time.Duration, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	c, err := h.Dial(ctx, "tcp", address)
 	if err != nil {
 		return 0, err
 	}
 	defer func() { _ = c.Close() }()
-	if err := c.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return 0, err
 	}
 	begin := time.Now()
@@ -143,12 +143,12 @@ func TestNetwork_Hosts_ReachEachOther(t *testing.T) {
 			}
 		}
 		if n.Host("d") != nil {
-			t.Error("there is a host that nobody asked for")
+			t.Error("Host returned a host for an unknown name")
 		}
 	}
 }
 
-// cut cuts the way from a to b, and no other.
+// cut cuts or heals only the link from a to b.
 func cut(t *testing.T, n *Network, cut bool) {
 	t.Helper()
 	if err := n.Change(func(from, to string, l *Link) { l.Cut = cut && from == "a" && to == "b" }); err != nil {
@@ -172,7 +172,7 @@ func TestNetwork_Cut_IsSilentAndHeals(t *testing.T) {
 	}
 }
 
-// datagrams are what one host may send to another: a socket on each.
+// datagrams opens a UDP socket on a host.
 func datagrams(t *testing.T, n *Network, name string) *net.UDPConn {
 	t.Helper()
 	h := n.Host(name)
@@ -188,13 +188,13 @@ func datagrams(t *testing.T, n *Network, name string) *net.UDPConn {
 	return c
 }
 
-// arrives says whether a datagram gets from one socket to another.
-func arrives(t *testing.T, from, to *net.UDPConn, patience time.Duration) bool {
+// arrives reports whether a datagram gets from one socket to another.
+func arrives(t *testing.T, from, to *net.UDPConn, timeout time.Duration) bool {
 	t.Helper()
 	if _, err := from.WriteTo([]byte("x"), to.LocalAddr()); err != nil {
 		t.Fatal(err)
 	}
-	if err := to.SetReadDeadline(time.Now().Add(patience)); err != nil {
+	if err := to.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 		t.Fatal(err)
 	}
 	_, _, err := to.ReadFrom(make([]byte, 8))
@@ -214,7 +214,7 @@ func TestNetwork_CutOneWay_TheOtherCarries(t *testing.T) {
 				t.Errorf("%s: a datagram got over a cut", kind)
 			}
 			if !so && !arrives(t, a, b, 5*time.Second) {
-				t.Errorf("%s: nothing gets over a link that is well", kind)
+				t.Errorf("%s: a healthy link delivers nothing", kind)
 			}
 			if !arrives(t, b, a, 5*time.Second) || !arrives(t, a, c, 5*time.Second) || !arrives(t, c, b, 5*time.Second) {
 				t.Errorf("%s: with that cut %t, another way carries nothing", kind, so)
@@ -223,7 +223,7 @@ func TestNetwork_CutOneWay_TheOtherCarries(t *testing.T) {
 	}
 }
 
-// All ways between the most hosts that there may be are cut, and carry again.
+// All links of the largest possible network can be cut and healed.
 func TestNetwork_EverythingCut_Heals(t *testing.T) {
 	names := make([]string, HostsMax)
 	for i := range names {
@@ -237,11 +237,11 @@ func TestNetwork_EverythingCut_Heals(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Logf("%d ways took %v", HostsMax*(HostsMax-1), time.Since(begin))
-		patience := 5 * time.Second
+		timeout := 5 * time.Second
 		if so {
-			patience = 200 * time.Millisecond // nothing is to come
+			timeout = 200 * time.Millisecond // no datagram is expected
 		}
-		if arrives(t, first, last, patience) == so || arrives(t, last, first, patience) == so {
+		if arrives(t, first, last, timeout) == so || arrives(t, last, first, timeout) == so {
 			t.Errorf("with everything cut %t, that is not what a datagram sees", so)
 		}
 	}
@@ -328,7 +328,7 @@ func TestNetwork_OwnerKilled_NothingIsLeft(t *testing.T) {
 	for deadline := time.Now().Add(5 * time.Second); ; {
 		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 		if err != nil || strings.Contains(string(b), ") Z ") {
-			break // nobody is left in it
+			break // the namespace has no processes left
 		}
 		if time.Now().After(deadline) {
 			t.Fatalf("process %d is left in %s: %s", pid, namespace, b)

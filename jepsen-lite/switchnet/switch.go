@@ -11,19 +11,19 @@ import (
 )
 
 const (
-	// flightMax is how many frames may be on their way at once; more are lost. It is 100 MB at the most.
-	flightMax = 65_536
-	// frameBytesMax is more than a device with an MTU of 1500 gives.
+	// maxInFlight limits the number of delayed frames to about 100 MB. Further frames are dropped.
+	maxInFlight = 65_536
+	// frameBytesMax exceeds the largest frame of a device with an MTU of 1500.
 	frameBytesMax = 4096
 )
 
-// Counts are what became of the frames of a switch.
+// Counts holds the number of frames that a switch has delivered, dropped and duplicated.
 type Counts struct {
 	Carried, Dropped, Duplicated uint64
 }
 
-// fabric is the switch between ports. Each port is what a host's device is to it: each Read gives a frame, each Write
-// takes one.
+// fabric is the in-process switch. Each port is a host's device: a Read returns one frame, and a
+// Write sends one.
 type fabric struct {
 	ports []io.ReadWriteCloser
 	wake  chan struct{}
@@ -33,10 +33,10 @@ type fabric struct {
 
 	mu struct {
 		sync.Mutex
-		wires  [][]wire
-		flight flight
-		seq    uint64
-		closed bool
+		wires    [][]wire
+		inFlight frameHeap
+		seq      uint64
+		closed   bool
 	}
 }
 
@@ -56,7 +56,7 @@ func newFabric(ports []io.ReadWriteCloser, seed uint64) *fabric {
 	return f
 }
 
-// change changes the links of both directions and all pairs at one moment: no frame sees half of it.
+// change calls do for every link while holding the lock, so no frame sees a partial change.
 func (f *fabric) change(do func(from, to int, l *Link)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -69,21 +69,21 @@ func (f *fabric) change(do func(from, to int, l *Link)) {
 	}
 }
 
-// check finds nothing wrong: a link can be all that a Link says.
+// check returns nil, because the switch supports every fault.
 func (f *fabric) check(Link) error { return nil }
 
-// each gives all links to do.
+// each calls do for every link.
 func (f *fabric) each(_ int, do func(from, to int, l Link)) {
 	f.change(func(i, j int, l *Link) { do(i, j, *l) })
 }
 
-// set changes links at one moment.
+// set replaces all links atomically.
 func (f *fabric) set(links map[[2]int]Link) error {
 	f.change(func(i, j int, l *Link) { *l = links[[2]int{i, j}] })
 	return nil
 }
 
-// serve takes the frames of one port until it is closed.
+// serve forwards the frames from one port until the port is closed.
 func (f *fabric) serve(from int) {
 	buf := make([]byte, frameBytesMax)
 	for {
@@ -97,21 +97,22 @@ func (f *fabric) serve(from int) {
 	}
 }
 
-// forward sends a frame on its way; what arrives at once is written at once. The frame is the caller's.
+// forward writes a frame immediately if it has no delay, and otherwise queues a copy. It does not
+// retain data.
 func (f *fabric) forward(from, to int, data []byte) {
 	now := time.Now()
 	f.mu.Lock()
-	times := f.mu.wires[from][to].carry(now, len(data))
+	times := f.mu.wires[from][to].schedule(now, len(data))
 	at, later := 0, false
 	for _, due := range times {
 		switch {
 		case !due.After(now):
 			at++
-		case len(f.mu.flight) >= flightMax:
+		case len(f.mu.inFlight) >= maxInFlight:
 			f.dropped.Add(1)
 		default:
 			f.mu.seq++
-			heap.Push(&f.mu.flight, frame{due, f.mu.seq, to, append([]byte(nil), data...)})
+			heap.Push(&f.mu.inFlight, frame{due, f.mu.seq, to, append([]byte(nil), data...)})
 			later = true
 		}
 	}
@@ -126,19 +127,19 @@ func (f *fabric) forward(from, to int, data []byte) {
 		f.duplicated.Add(1)
 	}
 	if later {
-		f.rouse()
+		f.wakeDeliverer()
 	}
 }
 
-// rouse has deliver look again.
-func (f *fabric) rouse() {
+// wakeDeliverer makes deliver recheck the queue.
+func (f *fabric) wakeDeliverer() {
 	select {
 	case f.wake <- struct{}{}:
 	default:
 	}
 }
 
-// deliver writes the frames that are on their way when they arrive, until close.
+// deliver writes delayed frames when they are due, until the switch is closed.
 func (f *fabric) deliver() {
 	t := time.NewTimer(0)
 	defer t.Stop()
@@ -148,10 +149,10 @@ func (f *fabric) deliver() {
 			f.mu.Unlock()
 			return
 		}
-		due := f.mu.flight.due(time.Now())
+		due := f.mu.inFlight.popDue(time.Now())
 		wait := time.Hour
-		if len(f.mu.flight) > 0 {
-			wait = time.Until(f.mu.flight[0].at)
+		if len(f.mu.inFlight) > 0 {
+			wait = time.Until(f.mu.inFlight[0].at)
 		}
 		f.mu.Unlock()
 		for _, x := range due {
@@ -165,7 +166,7 @@ func (f *fabric) deliver() {
 	}
 }
 
-// write gives a frame to a port. A device that is full loses it, as a real one does.
+// write sends a frame to a port. A full device drops the frame, as real hardware does.
 func (f *fabric) write(to int, data []byte) {
 	if _, err := f.ports[to].Write(data); err != nil {
 		f.dropped.Add(1)
@@ -174,17 +175,17 @@ func (f *fabric) write(to int, data []byte) {
 	f.carried.Add(1)
 }
 
-// counts are what became of the frames so far.
+// counts returns the frame counters.
 func (f *fabric) counts() Counts {
 	return Counts{Carried: f.carried.Load(), Dropped: f.dropped.Load(), Duplicated: f.duplicated.Load()}
 }
 
-// close closes the ports and waits for the goroutines. What is on its way is lost.
+// close closes the ports and waits for the goroutines. Frames in flight are dropped.
 func (f *fabric) close() error {
 	f.mu.Lock()
 	f.mu.closed = true
 	f.mu.Unlock()
-	f.rouse()
+	f.wakeDeliverer()
 	var errs []error
 	for _, p := range f.ports {
 		errs = append(errs, p.Close())

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// memoryPort is a port in memory: what the host sends and what it got.
+// memoryPort is an in-memory port, with channels for the frames that the host sends and receives.
 type memoryPort struct {
 	sent   chan []byte
 	got    chan []byte
@@ -37,12 +37,12 @@ func (p *memoryPort) Close() error {
 	return nil
 }
 
-// ethernet is a frame for a host.
+// ethernet returns a frame addressed to a host.
 func ethernet(to [6]byte, payload string) []byte {
 	return append(append(append([]byte{}, to[:]...), make([]byte, 8)...), payload...)
 }
 
-// withFabric runs a test on three ports in virtual time.
+// withFabric runs a test with three ports in virtual time.
 func withFabric(t *testing.T, do func(f *fabric, p []*memoryPort)) {
 	synctest.Test(t, func(t *testing.T) {
 		p := []*memoryPort{newMemoryPort(), newMemoryPort(), newMemoryPort()}
@@ -56,10 +56,10 @@ func withFabric(t *testing.T, do func(f *fabric, p []*memoryPort)) {
 
 func TestFabric_Frames_GoToWhomTheyAreFor(t *testing.T) {
 	withFabric(t, func(f *fabric, p []*memoryPort) {
-		p[0].sent <- ethernet(hardware(1), "a")
-		p[0].sent <- ethernet(hardware(2), "b")
-		p[0].sent <- ethernet(hardware(0), "to itself")
-		p[0].sent <- ethernet(hardware(3), "to nobody")
+		p[0].sent <- ethernet(macAddress(1), "a")
+		p[0].sent <- ethernet(macAddress(2), "b")
+		p[0].sent <- ethernet(macAddress(0), "to itself")
+		p[0].sent <- ethernet(macAddress(3), "to nobody")
 		p[0].sent <- ethernet([6]byte{255, 255, 255, 255, 255, 255}, "to all")
 		p[0].sent <- []byte("short")
 		synctest.Wait()
@@ -75,15 +75,15 @@ func TestFabric_Frames_GoToWhomTheyAreFor(t *testing.T) {
 func TestFabric_Change_IsOfOneDirection(t *testing.T) {
 	withFabric(t, func(f *fabric, p []*memoryPort) {
 		f.change(func(from, to int, l *Link) { l.Cut = from == 0 && to == 1 })
-		p[0].sent <- ethernet(hardware(1), "cut")
-		p[1].sent <- ethernet(hardware(0), "back")
-		p[0].sent <- ethernet(hardware(2), "beside")
+		p[0].sent <- ethernet(macAddress(1), "cut")
+		p[1].sent <- ethernet(macAddress(0), "back")
+		p[0].sent <- ethernet(macAddress(2), "beside")
 		synctest.Wait()
 		if len(p[1].got) != 0 || len(p[0].got) != 1 || len(p[2].got) != 1 {
 			t.Fatalf("the ports got %d, %d and %d frames, want 1, 0 and 1", len(p[0].got), len(p[1].got), len(p[2].got))
 		}
 		f.change(func(_, _ int, l *Link) { l.Cut = false })
-		p[0].sent <- ethernet(hardware(1), "healed")
+		p[0].sent <- ethernet(macAddress(1), "healed")
 		synctest.Wait()
 		if len(p[1].got) != 1 {
 			t.Error("nothing came after the cut was healed")
@@ -97,8 +97,8 @@ func TestFabric_Change_IsOfOneDirection(t *testing.T) {
 func TestFabric_Delay_IsKept(t *testing.T) {
 	withFabric(t, func(f *fabric, p []*memoryPort) {
 		f.change(func(from, _ int, l *Link) { l.Delay = time.Duration(from+1) * 100 * time.Millisecond })
-		p[1].sent <- ethernet(hardware(2), "second")
-		p[0].sent <- ethernet(hardware(2), "first")
+		p[1].sent <- ethernet(macAddress(2), "second")
+		p[0].sent <- ethernet(macAddress(2), "first")
 		begin := time.Now()
 		for i, want := range []string{"first", "second"} {
 			got := <-p[2].got
@@ -112,8 +112,8 @@ func TestFabric_Delay_IsKept(t *testing.T) {
 func TestFabric_Full_FramesAreLost(t *testing.T) {
 	withFabric(t, func(f *fabric, p []*memoryPort) {
 		f.change(func(_, _ int, l *Link) { l.Delay = time.Second })
-		for range flightMax + 10 {
-			f.forward(0, 1, ethernet(hardware(1), "x"))
+		for range maxInFlight + 10 {
+			f.forward(0, 1, ethernet(macAddress(1), "x"))
 		}
 		if c := f.counts(); c.Dropped != 10 {
 			t.Errorf("%d frames were lost, want 10", c.Dropped)
