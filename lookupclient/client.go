@@ -18,7 +18,7 @@ import (
 
 // BatchMax is the most identities that [Client.LookupAll] and [Client.PlaceAll] send in one call.
 // Longer lists are split into several calls.
-const BatchMax = 1000
+const BatchMax = apiv1.BatchMax
 
 // Client looks up, places and removes identities in one cluster. It is safe for concurrent use.
 type Client struct {

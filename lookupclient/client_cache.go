@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/cache"
 	"github.com/berth/berth/placement"
 )
 
@@ -13,9 +14,9 @@ import (
 // while the watch is out of sync.
 type lookupCache struct {
 	client  *Client
-	entries *cache
+	entries *cache.Cache
 	watcher *cacheWatcher
-	flights flightGroup
+	flights cache.FlightGroup[Placement]
 
 	ctx     context.Context // for the watch
 	cancel  context.CancelFunc
@@ -26,7 +27,7 @@ type lookupCache struct {
 }
 
 func newLookupCache(c *Client, limit int) *lookupCache {
-	r := &lookupCache{client: c, entries: newCache(limit), done: make(chan struct{}), flights: flightGroup{inFlight: map[placement.Identity]*flight{}}}
+	r := &lookupCache{client: c, entries: cache.New(limit), done: make(chan struct{})}
 	r.watcher = newCacheWatcher(c, r.entries)
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
@@ -61,7 +62,7 @@ func (r *lookupCache) close() {
 // lookup returns the cached placement of id, or fetches it from a server.
 func (r *lookupCache) lookup(ctx context.Context, id placement.Identity) (Placement, error) {
 	if r.watcher.fresh() && !r.client.conn.closed.Load() && ctx.Err() == nil {
-		if p, ok := r.entries.get(id); ok {
+		if p, ok := r.get(id); ok {
 			return p, nil
 		}
 	}
@@ -71,18 +72,45 @@ func (r *lookupCache) lookup(ctx context.Context, id placement.Identity) (Placem
 		ctx, cancel = context.WithTimeout(ctx, r.client.conn.config.Timeout)
 		defer cancel()
 	}
-	return r.flights.do(ctx, id, func() (Placement, error) {
+	p, shared, err := r.flights.Do(ctx, id, func() (Placement, error) {
 		return r.client.lookupRemote(ctx, &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key})
 	})
+	switch {
+	case err == cache.ErrWaitCanceled:
+		return Placement{}, (&Error{Reason: apiv1.ReasonUnreachable, Message: ctx.Err().Error()}).withContextErr(ctx)
+	case shared:
+		return p.asCached(), nil
+	}
+	return p, err
 }
 
-// put caches the result of a call.
+// get returns the cached placement of id.
+func (r *lookupCache) get(id placement.Identity) (Placement, bool) {
+	e, ok := r.entries.Get(id)
+	if !ok {
+		return Placement{}, false
+	}
+	return Placement{
+		Identity: id, Phase: placement.Settled, Member: e.Member, Address: e.Address, Epoch: e.Epoch, Draining: e.Draining, Index: e.Index,
+	}.asCached(), true
+}
+
+// put caches the result of a call, if it is settled and was read linearizably.
 func (r *lookupCache) put(p Placement) {
 	r.start()
-	r.entries.put(p)
+	if p.Phase != placement.Settled || p.Level == Stale {
+		return
+	}
+	r.entries.Put(cache.Entry{Identity: p.Identity, Member: p.Member, Address: p.Address, Epoch: p.Epoch, Draining: p.Draining, Index: p.Index})
 }
 
 func (r *lookupCache) forget(id placement.Identity, epoch placement.Epoch) {
-	r.entries.remove(id, epoch)
-	r.flights.forget(id)
+	r.entries.Remove(id, epoch)
+	r.flights.Forget(id)
+}
+
+// asCached marks p as a result that was not read for this call.
+func (p Placement) asCached() Placement {
+	p.Level, p.Age, p.Cached = Stale, -1, true
+	return p
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/cache"
 	"github.com/berth/berth/placement"
 )
 
@@ -26,7 +27,7 @@ var invalidatingEvents = []apiv1.Event_Type{apiv1.Event_UNSETTLED, apiv1.Event_S
 // cacheWatcher watches the cluster and deletes ended placements from a cache.
 type cacheWatcher struct {
 	client    *Client
-	cache     *cache
+	cache     *cache.Cache
 	start     time.Time
 	bootStart time.Duration // BootClock at start
 	syncedAt  atomic.Int64  // time since start up to which all events are applied; 0 if not synced yet
@@ -37,8 +38,8 @@ type cacheWatcher struct {
 	}
 }
 
-func newCacheWatcher(c *Client, cache *cache) *cacheWatcher {
-	return &cacheWatcher{client: c, cache: cache, start: time.Now(), bootStart: BootClock()}
+func newCacheWatcher(c *Client, entries *cache.Cache) *cacheWatcher {
+	return &cacheWatcher{client: c, cache: entries, start: time.Now(), bootStart: BootClock()}
 }
 
 // now returns the time since the watcher was created. It includes time during which the machine was
@@ -73,7 +74,7 @@ func (w *cacheWatcher) run(ctx context.Context) {
 func (w *cacheWatcher) reset() {
 	w.position = nil
 	w.syncedAt.Store(0)
-	w.cache.reset(^uint64(0))
+	w.cache.Reset(^uint64(0))
 }
 
 func isCompacted(err error) bool {
@@ -119,9 +120,9 @@ func (w *cacheWatcher) watch(ctx context.Context) error {
 func (w *cacheWatcher) invalidate(e *apiv1.Event) {
 	switch e.Type {
 	case apiv1.Event_UNSETTLED, apiv1.Event_STOPPING:
-		w.cache.invalidate(placement.Identity{Kind: e.Kind, Key: e.Key}, e.Index)
+		w.cache.Invalidate(placement.Identity{Kind: e.Kind, Key: e.Key}, e.Index)
 	case apiv1.Event_MEMBER_LEFT, apiv1.Event_MEMBER_EXPIRED:
-		w.cache.invalidateMember(placement.MemberID(e.Member), e.Index)
+		w.cache.InvalidateMember(placement.MemberID(e.Member), e.Index)
 	}
 }
 
@@ -129,7 +130,7 @@ func (w *cacheWatcher) invalidate(e *apiv1.Event) {
 func (w *cacheWatcher) advance(u Update, newest uint64) {
 	index, now := u.Position.Index, max(1, w.now())
 	if w.position == nil || w.position.Generation != u.Position.Generation {
-		w.cache.reset(index)
+		w.cache.Reset(index)
 		newest = index // the cache is empty, so older events do not matter
 	}
 	w.position = &u.Position

@@ -76,7 +76,7 @@ func (c *Client) Reach(ctx context.Context, id placement.Identity, f func(ctx co
 		}
 		select {
 		case <-time.After(policy.normal.NextBackOff()):
-		case <-c.conn.prober.ctx.Done():
+		case <-c.conn.ctx.Done():
 			return errClientClosed
 		case <-ctx.Done():
 			return &ReachError{p, attempts, fmt.Errorf("%w; %w", err, context.Cause(ctx))}

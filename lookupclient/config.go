@@ -76,6 +76,9 @@ type TLSFiles = mtls.Files
 // AttemptsMax is the maximum value of [Config.Attempts].
 const AttemptsMax = 1000
 
+// CacheMax is the maximum value of [Config.Cache].
+const CacheMax = 10_000_000
+
 const (
 	timeoutDefault = 5 * time.Second
 	timeoutMax     = time.Minute

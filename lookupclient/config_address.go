@@ -6,8 +6,6 @@ import (
 	"net"
 	"strings"
 
-	"google.golang.org/grpc/resolver"
-
 	"github.com/berth/berth/internal/typed"
 )
 
@@ -34,10 +32,4 @@ func (c Config) serverAddresses() (addresses []string, err error) {
 
 func errServerForm(s string) error {
 	return fmt.Errorf("config: Servers %q: want host:port, the gRPC address of a server", s)
-}
-
-// resolverAddress converts a server address for gRPC, which sends ServerName as the :authority of
-// each call. TLS does not depend on ServerName: the dialer verifies the host that it connects to.
-func resolverAddress(address string) resolver.Address {
-	return resolver.Address{Addr: address, ServerName: address}
 }

@@ -26,6 +26,7 @@ import (
 
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/balancer"
 )
 
 // Conn is a connection to a cluster. It implements [grpc.ClientConnInterface]. Calls go to any
@@ -39,15 +40,17 @@ type Conn struct {
 	dials   dialResults
 	tracing *tracing
 
-	endpoints   *endpointSet
-	conns       *connTracker
-	stats       *serverStats
+	endpoints   *balancer.EndpointSet
+	conns       *balancer.ConnTracker
+	stats       *balancer.ServerStats
 	hedgeBudget hedgeBudget
 	batcher     lookupBatcher
-	prober      *prober
+	prober      *balancer.Prober
 	warnings    *warnings
 
 	closed atomic.Bool
+	ctx    context.Context // canceled by Close
+	cancel context.CancelFunc
 
 	mu          sync.Mutex
 	index       uint64    // the highest log index seen in a response
@@ -125,22 +128,27 @@ func newConn(c Config) (*Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("config: %w", err)
 	}
-	conn := &Conn{config: c, keys: keys, cluster: c.Cluster, dials: dialResults{errs: map[string]error{}}, endpoints: newEndpointSet(c),
-		conns: newConnTracker(), stats: newServerStats(), prober: newProber(), warnings: newWarnings(c.Logger), tracing: newTracing(c.TracerProvider)}
+	conn := &Conn{
+		config: c, keys: keys, cluster: c.Cluster, dials: dialResults{errs: map[string]error{}},
+		conns: balancer.NewConnTracker(), stats: balancer.NewServerStats(),
+		warnings: newWarnings(c.Logger), tracing: newTracing(c.TracerProvider),
+	}
 	conn.batcher.conn = conn
 	r := manual.NewBuilderWithScheme("berth")
+	conn.endpoints = balancer.NewEndpointSet(balancer.EndpointConfig{
+		Servers: c.Servers, ServersOnly: c.ServersOnly, Discover: conn.discoverServers,
+		OnChange: func() {
+			conn.retainServers(conn.endpoints.All())
+			r.UpdateState(conn.endpoints.ResolverState())
+		},
+	})
 	r.InitialState(conn.endpoints.ResolverState())
-	conn.endpoints.discover = conn.discoverServers
-	conn.endpoints.onChange = func() {
-		conn.retainServers(conn.endpoints.All())
-		r.UpdateState(conn.endpoints.ResolverState())
-	}
-	cc, err := grpc.NewClient("berth:///servers", append(conn.dialOptions(conn.conns), grpc.WithResolvers(r),
-		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"`+balancerName+`":{}}]}`))...)
-	if err != nil {
+	opts := append(conn.dialOptions(conn.conns), grpc.WithResolvers(r), grpc.WithDefaultServiceConfig(balancer.ServiceConfig))
+	if conn.cc, err = grpc.NewClient("berth:///servers", opts...); err != nil {
 		return nil, err
 	}
-	conn.cc = cc
+	conn.prober = balancer.NewProber(conn.cc, conn.stats, conn.conns)
+	conn.ctx, conn.cancel = context.WithCancel(context.Background())
 	return conn, nil
 }
 
@@ -184,7 +192,7 @@ func (b *tlsAlertConn) Read(p []byte) (int, error) {
 
 // dialOptions returns the options for both the load-balanced connection and connections to a single
 // server.
-func (c *Conn) dialOptions(conns *connTracker) []grpc.DialOption {
+func (c *Conn) dialOptions(conns *balancer.ConnTracker) []grpc.DialOption {
 	params := grpc.ConnectParams{MinConnectTimeout: 2 * time.Second,
 		Backoff: grpcbackoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second}}
 	return append(c.tracing.dialOptions(),
@@ -212,8 +220,8 @@ func (c *Conn) retainServers(keep []string) {
 
 // connectTo returns a connection to a single server. The caller must call CloseAll on the tracker,
 // then close the connection.
-func (c *Conn) connectTo(address string) (*grpc.ClientConn, *connTracker, error) {
-	conns := newConnTracker()
+func (c *Conn) connectTo(address string) (*grpc.ClientConn, *balancer.ConnTracker, error) {
+	conns := balancer.NewConnTracker()
 	conn, err := grpc.NewClient("passthrough:///"+address, c.dialOptions(conns)...)
 	return conn, conns, err
 }
@@ -221,12 +229,12 @@ func (c *Conn) connectTo(address string) (*grpc.ClientConn, *connTracker, error)
 // classify converts err to an *Error. If no server was reachable, nothing was sent, and the message
 // describes each address.
 func (c *Conn) classify(ctx context.Context, err error, isWrite bool) *Error {
-	unreachable := status.Code(err) == codes.Unavailable && c.cc.GetState() != connectivity.Ready && !maybeSent(err)
+	unreachable := status.Code(err) == codes.Unavailable && c.cc.GetState() != connectivity.Ready && !balancer.MaybeSent(err)
 	var e *Error
-	if r, _, _ := apiv1.ReasonOf(err); err == errForeignCluster || r == "" && (unreachable || ctx.Err() != nil && c.cc.GetState() != connectivity.Ready && !maybeSent(err)) {
+	if r, _, _ := apiv1.ReasonOf(err); err == errForeignCluster || r == "" && (unreachable || ctx.Err() != nil && c.cc.GetState() != connectivity.Ready && !balancer.MaybeSent(err)) {
 		return &Error{Reason: apiv1.ReasonUnreachable, Message: "no server could be reached: " + c.dials.describe(c.endpoints.All()), err: err}
 	}
-	errors.As(toError(err, isWrite && maybeSent(err)), &e)
+	errors.As(toError(err, isWrite && balancer.MaybeSent(err)), &e)
 	return e
 }
 
@@ -277,8 +285,8 @@ func (c *Conn) freshIndex(ctx context.Context) uint64 {
 // NewStream opens a stream to any healthy server. Streams are not retried. A stream ends with
 // [io.EOF] or an [*Error].
 func (c *Conn) NewStream(ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	c.probeUnhealthy()
-	r := &route{Stats: c.stats}
+	c.prober.ProbeUnhealthy()
+	r := &balancer.Route{Stats: c.stats}
 	s, err := c.cc.NewStream(c.withClusterID(r.Context(ctx)), d, method, append(opts, grpc.WaitForReady(false))...)
 	if err != nil {
 		return nil, c.streamError(ctx, r.WrapError(err))
@@ -298,7 +306,7 @@ func (c *Conn) streamError(ctx context.Context, err error) error {
 type clientStream struct {
 	grpc.ClientStream
 	conn           *Conn
-	route          *route
+	route          *balancer.Route
 	callerCtx      context.Context // not the stream's own context, which gRPC cancels on any error
 	clusterChecked bool
 }
@@ -323,11 +331,11 @@ func markInvalidRequest(request any, err error) error {
 	switch status.Code(err) {
 	case codes.Internal:
 		if _, why := proto.Marshal(m); why != nil {
-			return unsentError{status.Error(codes.InvalidArgument, why.Error())}
+			return balancer.MarkUnsent(status.Error(codes.InvalidArgument, why.Error()))
 		}
 	case codes.ResourceExhausted:
 		if proto.Size(m) > apiv1.RequestBytesMax {
-			return unsentError{err}
+			return balancer.MarkUnsent(err)
 		}
 	}
 	return err
@@ -424,7 +432,8 @@ func (c *Conn) checkStreamClusterID(s grpc.ClientStream) (own bool, err error) {
 func (c *Conn) Close() error {
 	c.closed.Store(true)
 	c.conns.CloseAll()
-	c.prober.close()
+	c.cancel()
+	c.prober.Close()
 	c.endpoints.Close()
 	_ = c.cc.Close() // fails only if it is already closed
 	return nil

@@ -155,7 +155,7 @@ func (b *lookupBatcher) call(x *lookupBatch) {
 	defer close(x.done)
 	defer b.updateSkipDelay(x)
 	has, least := b.timeouts()
-	ctx, cancel := context.WithTimeout(trace.ContextWithSpanContext(context.WithValue(b.conn.prober.ctx, batchKey{}, x), x.trace), has)
+	ctx, cancel := context.WithTimeout(trace.ContextWithSpanContext(context.WithValue(b.conn.ctx, batchKey{}, x), x.trace), has)
 	defer cancel()
 	begin := time.Now()
 	err := b.conn.invoke(ctx, apiv1.Placements_BatchLookup_FullMethodName, x.request, x.response)

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/balancer"
 )
 
 // Initial and maximum backoff between attempts. An overloaded cluster gets a longer backoff,
@@ -149,7 +150,7 @@ func (x *retrier) run(ctx context.Context, attempt func() (metadata.MD, error)) 
 		if err == nil {
 			return nil
 		}
-		if c.closed.Load() && (!x.isWrite || !maybeSent(err)) {
+		if c.closed.Load() && (!x.isWrite || !balancer.MaybeSent(err)) {
 			return x.closedError()
 		}
 		e := c.classify(ctx, err, x.isWrite)
@@ -168,7 +169,7 @@ func (x *retrier) run(ctx context.Context, attempt func() (metadata.MD, error)) 
 		}
 		select {
 		case <-time.After(x.backoff.next(e)):
-		case <-c.prober.ctx.Done(): // the client is closed
+		case <-c.ctx.Done(): // the client is closed
 		case <-ctx.Done():
 			return x.last.withContextErr(ctx)
 		}
@@ -231,7 +232,7 @@ func (e *Error) isUnavailable() bool { return errors.Is(e, ErrUnavailable) }
 // interrupted reports whether e only indicates that ctx was done while a server had the call, and
 // that nothing was changed.
 func (e *Error) interrupted(ctx context.Context) bool {
-	return ctx.Err() != nil && e.Reason == apiv1.ReasonUnreachable && status.FromContextError(ctx.Err()).Code() == status.Code(e.err) && maybeSent(e.err)
+	return ctx.Err() != nil && e.Reason == apiv1.ReasonUnreachable && status.FromContextError(ctx.Err()).Code() == status.Code(e.err) && balancer.MaybeSent(e.err)
 }
 
 // conclusive reports whether e also settles the outcome of earlier attempts. That is so if the

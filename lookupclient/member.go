@@ -151,7 +151,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 			return nil, fmt.Errorf("join: %w: %w", context.Cause(ctx), err)
 		}
 		return nil, fmt.Errorf("join: %w", context.Cause(ctx))
-	case <-c.conn.prober.ctx.Done(): // the client is closed
+	case <-c.conn.ctx.Done(): // the client is closed
 		x.Close()
 		return nil, errClientClosed
 	case <-x.done:

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/balancer"
 )
 
 const (
@@ -54,8 +55,8 @@ func (m *Member) dial(first *apiv1.FromMember, prevAddress string) (*memberStrea
 		m.tasks.Go(func() { x.results <- m.dialOne(ctx, address, first) })
 		return true
 	}
-	f := m.client.conn.endpoints
-	list, others := moveToEnd(f.configured, prevAddress), moveToEnd(f.Discovered(), prevAddress)
+	endpoints := m.client.conn.endpoints
+	list, others := moveToEnd(m.client.conn.config.Servers, prevAddress), moveToEnd(endpoints.Discovered(), prevAddress)
 	next, wait, started := list, dialStagger, false
 	for {
 		if len(next) == 0 && !x.reached {
@@ -78,7 +79,7 @@ func (m *Member) dial(first *apiv1.FromMember, prevAddress string) (*memberStrea
 			if errors.Is(d.err, ErrInvalid) || errors.Is(d.err, ErrMemberBlocked) || errors.Is(d.err, ErrLimit) {
 				return nil, d.err // every server would respond the same way
 			}
-			x.record(d, m.client.conn.endpoints)
+			x.record(d, endpoints)
 			started = !redirected && try(d.leader, true)
 		case <-time.After(wait):
 			if len(next) == 0 && wait < streamOpenTimeout {
@@ -89,10 +90,10 @@ func (m *Member) dial(first *apiv1.FromMember, prevAddress string) (*memberStrea
 }
 
 // record records the result of an attempt that yielded no stream.
-func (x *leaderSearch) record(d dialResult, f *endpointSet) {
+func (x *leaderSearch) record(d dialResult, endpoints *balancer.EndpointSet) {
 	delete(x.errs, d.address)
 	switch {
-	case errors.Is(d.err, ErrClusterMismatch) && f.SkipForeign(d.address):
+	case errors.Is(d.err, ErrClusterMismatch) && endpoints.SkipForeign(d.address):
 		x.errs[d.address] = fmt.Errorf("%s: %w", d.address, errOtherCluster) // not fatal, unlike ErrClusterMismatch
 	case errors.Is(d.err, ErrClusterMismatch):
 		x.foreignErr = fmt.Errorf("%s: %w", d.address, d.err)

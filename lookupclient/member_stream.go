@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/balancer"
 )
 
 // memberStream is a member's stream to the leader.
@@ -20,7 +21,7 @@ type memberStream struct {
 	down          chan error // receives the stream's error; has capacity 1
 
 	conn       *grpc.ClientConn
-	conns      *connTracker
+	conns      *balancer.ConnTracker
 	rpc        grpc.BidiStreamingClient[apiv1.FromMember, apiv1.ToMember]
 	cancel     context.CancelFunc
 	tasks      sync.WaitGroup

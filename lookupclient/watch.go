@@ -207,7 +207,7 @@ func (w *watcher) waitToRetry(ctx context.Context, err error) error {
 	select {
 	case <-time.After(w.backoff.NextBackOff()):
 		return nil
-	case <-conn.prober.ctx.Done():
+	case <-conn.ctx.Done():
 		return errClientClosed
 	case <-ctx.Done():
 		return context.Cause(ctx)

@@ -19,6 +19,9 @@ const module = "github.com/berth/berth"
 // mayImport says which packages of the module each one may import, outside its tests. What ends in "/" stands for all
 // below. A package that is not here fails the test: it has to be given its place in the house.
 var mayImport = map[string][]string{
+	"lookupclient/internal/balancer": {"lookupclient/apiv1"},
+	"lookupclient/internal/cache":    {"placement"},
+
 	"placement":                nil,
 	"placement/placementtest":  {"placement"},
 	"snapshot":                 {"placement", "snapshot/snapshotpb"},
@@ -27,7 +30,7 @@ var mayImport = map[string][]string{
 	"fsm/commandpb":            nil,
 	"raftnode/lease":           {"placement"},
 	"lookupclient/apiv1":       nil,
-	"lookupclient":             {"placement", "lookupclient/apiv1", "raftnode/lease", "internal/mtls", "internal/safetext", "internal/typed"},
+	"lookupclient":             {"placement", "lookupclient/apiv1", "lookupclient/internal/", "raftnode/lease", "internal/mtls", "internal/safetext", "internal/typed"},
 	"lookupclient/contract":    {"placement", "lookupclient", "lookupclient/apiv1"},
 	"lookupclient/fence":       {"placement"},
 	"lookupclient/lookuptest":  {"lookupclient", "lookupclient/apiv1", "raftnode", "raftnode/lease", "raftnode/raftnodetest"},

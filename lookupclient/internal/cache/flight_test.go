@@ -1,4 +1,4 @@
-package lookupclient
+package cache
 
 import (
 	"context"
@@ -12,20 +12,28 @@ import (
 	"github.com/berth/berth/placement"
 )
 
+var errNotPlaced = errors.New("not placed")
+
+type result struct {
+	Identity placement.Identity
+	Epoch    placement.Epoch
+	shared   bool
+}
+
 // asked is a look-up that takes a second, and fails as often as it is told to.
 type asked struct {
-	flights flightGroup
+	flights FlightGroup[result]
 	mu      sync.Mutex
 	times   int
 	fail    int
 }
 
 func newAsked(fail int) *asked {
-	return &asked{flights: flightGroup{inFlight: map[placement.Identity]*flight{}}, fail: fail}
+	return &asked{fail: fail}
 }
 
-func (a *asked) lookup(ctx context.Context, id placement.Identity) (Placement, error) {
-	return a.flights.do(ctx, id, func() (Placement, error) {
+func (a *asked) lookup(ctx context.Context, id placement.Identity) (result, error) {
+	r, shared, err := a.flights.Do(ctx, id, func() (result, error) {
 		a.mu.Lock()
 		a.times++
 		n := a.times
@@ -33,13 +41,15 @@ func (a *asked) lookup(ctx context.Context, id placement.Identity) (Placement, e
 		select {
 		case <-time.After(time.Second):
 		case <-ctx.Done():
-			return Placement{}, ctx.Err()
+			return result{}, ctx.Err()
 		}
 		if n <= a.fail {
-			return Placement{}, ErrNotPlaced
+			return result{}, errNotPlaced
 		}
-		return Placement{Identity: id, Level: Leader, Epoch: placement.Epoch(n)}, nil
+		return result{Identity: id, Epoch: placement.Epoch(n)}, nil
 	})
+	r.shared = shared
+	return r, err
 }
 
 func TestFlights_ManyAtOnce_AskOnce(t *testing.T) {
@@ -56,10 +66,7 @@ func TestFlights_ManyAtOnce_AskOnce(t *testing.T) {
 				}
 				mu.Lock()
 				defer mu.Unlock()
-				if p.Cached != (p.Level == Stale && p.Age < 0) {
-					t.Errorf("a hint and not: %+v", p)
-				}
-				if p.Cached {
+				if p.shared {
 					hints++
 				}
 			})
@@ -77,7 +84,7 @@ func TestFlights_Error_IsSharedByThoseBeforeIt(t *testing.T) {
 		id := cached(1, 0, 0).Identity
 		var tasks sync.WaitGroup
 		tasks.Go(func() {
-			if _, err := a.lookup(t.Context(), id); !errors.Is(err, ErrNotPlaced) {
+			if _, err := a.lookup(t.Context(), id); !errors.Is(err, errNotPlaced) {
 				t.Errorf("who asked first: %v", err)
 			}
 		})
@@ -96,7 +103,7 @@ func TestFlights_Error_IsSharedByThoseBeforeIt(t *testing.T) {
 		a.times, a.fail = 0, 9
 		for range 10 {
 			tasks.Go(func() {
-				if _, err := a.lookup(t.Context(), id); !errors.Is(err, ErrNotPlaced) {
+				if _, err := a.lookup(t.Context(), id); !errors.Is(err, errNotPlaced) {
 					t.Errorf("nobody owns it: %v", err)
 				}
 			})
@@ -144,10 +151,10 @@ func TestFlights_WhoAskedDoesNotComeBack_AnotherAsks(t *testing.T) {
 			id := cached(1, 0, 0).Identity
 			go func() {
 				defer func() { _ = recover() }()
-				_, _ = a.flights.do(t.Context(), id, func() (Placement, error) {
+				_, _, _ = a.flights.Do(t.Context(), id, func() (result, error) {
 					time.Sleep(time.Second)
 					end()
-					return Placement{}, nil
+					return result{}, nil
 				})
 			}()
 			synctest.Wait()
@@ -170,8 +177,8 @@ func TestFlights_Forgotten_AsksAnew(t *testing.T) {
 		var tasks sync.WaitGroup
 		tasks.Go(func() { _, _ = a.lookup(t.Context(), id) })
 		synctest.Wait()
-		a.flights.forget(id)
-		if p, err := a.lookup(t.Context(), id); err != nil || p.Epoch != 2 || p.Cached {
+		a.flights.Forget(id)
+		if p, err := a.lookup(t.Context(), id); err != nil || p.Epoch != 2 || p.shared {
 			t.Errorf("%+v, %v", p, err)
 		}
 		tasks.Wait()

@@ -1,4 +1,4 @@
-package lookupclient
+package balancer
 
 import (
 	"fmt"
@@ -11,8 +11,8 @@ import (
 // What is learned is bounded, without what was given and what leads nowhere, and as of the newest index.
 func TestFollowed_Take_NewestAndFew(t *testing.T) {
 	told := 0
-	f := newEndpointSet(Config{Servers: []string{"s1:7420"}})
-	f.onChange = func() { told++ }
+	f := NewEndpointSet(EndpointConfig{Servers: []string{"s1:7420"}})
+	f.config.OnChange = func() { told++ }
 	f.Update(nil)
 	f.Update(&apiv1.Servers{Index: 9})
 	f.Update(&apiv1.Servers{Index: 7, Addresses: []string{"s1:7420", "s2:7420", "s2:7420", ":7420", "0.0.0.0:7420", "[::]:7420", "s3", "s3:", ""}})
@@ -45,7 +45,7 @@ func TestFollowed_Take_NewestAndFew(t *testing.T) {
 		t.Errorf("learned %v, one that came back", got)
 	}
 
-	only := newEndpointSet(Config{Servers: []string{"s1:7420"}, ServersOnly: true})
+	only := NewEndpointSet(EndpointConfig{Servers: []string{"s1:7420"}, ServersOnly: true})
 	only.Update(&apiv1.Servers{Index: 7, Addresses: []string{"s2:7420"}})
 	if got := only.All(); len(got) != 1 {
 		t.Errorf("learned %v, which is not wanted", got)
@@ -55,8 +55,8 @@ func TestFollowed_Take_NewestAndFew(t *testing.T) {
 // Another cluster at an address that was given is passed over as long as the cluster has said that its own server there was replaced.
 func TestFollowed_Leave_GivenServerWasReplaced_IsPassedOver(t *testing.T) {
 	told := 0
-	f := newEndpointSet(Config{Servers: []string{"s1:7420", "outside:7420"}})
-	f.onChange = func() { told++ }
+	f := NewEndpointSet(EndpointConfig{Servers: []string{"s1:7420", "outside:7420"}})
+	f.config.OnChange = func() { told++ }
 	for i, step := range []struct {
 		servers []string
 		passed  bool

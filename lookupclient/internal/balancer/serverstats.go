@@ -1,4 +1,4 @@
-package lookupclient
+package balancer
 
 import (
 	"maps"
@@ -17,9 +17,9 @@ const (
 	reprobeInterval = time.Second
 )
 
-// serverStats tracks the latency and health of each server, and which server is the leader. It is
+// ServerStats tracks the latency and health of each server, and which server is the leader. It is
 // safe for concurrent use.
-type serverStats struct {
+type ServerStats struct {
 	mu      sync.Mutex
 	servers map[string]*serverStat // by address; bounded by the number of known servers
 	leader  string                 // the leader's address; empty if unknown
@@ -34,60 +34,61 @@ type serverStat struct {
 	responses uint64        // number of responses of any kind
 }
 
-func newServerStats() *serverStats { return &serverStats{servers: map[string]*serverStat{}} }
+// NewServerStats returns an empty ServerStats.
+func NewServerStats() *ServerStats { return &ServerStats{servers: map[string]*serverStat{}} }
 
 // Retain discards the state of all servers that are not in keep.
-func (d *serverStats) Retain(keep []string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	maps.DeleteFunc(d.servers, func(address string, _ *serverStat) bool { return !slices.Contains(keep, address) })
+func (st *ServerStats) Retain(keep []string) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	maps.DeleteFunc(st.servers, func(address string, _ *serverStat) bool { return !slices.Contains(keep, address) })
 }
 
 // get returns the state of a server, creating it if necessary. The caller holds mu.
-func (d *serverStats) get(address string) *serverStat {
-	x := d.servers[address]
+func (st *ServerStats) get(address string) *serverStat {
+	x := st.servers[address]
 	if x == nil {
 		x = &serverStat{}
-		d.servers[address] = x
+		st.servers[address] = x
 	}
 	return x
 }
 
 // healthy narrows fits to the healthy servers, if there are any. The caller holds mu.
-func (d *serverStats) healthy(servers []readyServer, fits func(*readyServer) bool) func(*readyServer) bool {
-	return narrow(servers, fits, func(s *readyServer) bool { return !d.get(s.address).unhealthy })
+func (st *ServerStats) healthy(servers []readyServer, fits func(*readyServer) bool) func(*readyServer) bool {
+	return narrow(servers, fits, func(s *readyServer) bool { return !st.get(s.address).unhealthy })
 }
 
 // near narrows fits to the near servers. It prefers healthy servers that are not on probation.
 // Among those, a server is near if its latency is close to the lowest or has not been measured. The
 // caller holds mu.
-func (d *serverStats) near(servers []readyServer, fits func(*readyServer) bool) func(*readyServer) bool {
-	proven := narrow(servers, d.healthy(servers, fits), func(s *readyServer) bool { return d.get(s.address).probation == 0 })
+func (st *ServerStats) near(servers []readyServer, fits func(*readyServer) bool) func(*readyServer) bool {
+	proven := narrow(servers, st.healthy(servers, fits), func(s *readyServer) bool { return st.get(s.address).probation == 0 })
 	best := time.Duration(0)
 	for i := range servers {
-		if x := d.get(servers[i].address).latency; x > 0 && (best == 0 || x < best) && proven(&servers[i]) {
+		if x := st.get(servers[i].address).latency; x > 0 && (best == 0 || x < best) && proven(&servers[i]) {
 			best = x
 		}
 	}
 	return func(s *readyServer) bool {
-		return proven(s) && (best == 0 || d.get(s.address).latency <= 2*best+nearSlack)
+		return proven(s) && (best == 0 || st.get(s.address).latency <= 2*best+nearSlack)
 	}
 }
 
 // leaderOrHealthy narrows fits to the leader if it is known and healthy, and otherwise to the
 // healthy servers. The caller holds mu.
-func (d *serverStats) leaderOrHealthy(servers []readyServer, fits func(*readyServer) bool) func(*readyServer) bool {
-	return narrow(servers, d.healthy(servers, fits), func(s *readyServer) bool { return s.address == d.leader })
+func (st *ServerStats) leaderOrHealthy(servers []readyServer, fits func(*readyServer) bool) func(*readyServer) bool {
+	return narrow(servers, st.healthy(servers, fits), func(s *readyServer) bool { return s.address == st.leader })
 }
 
 // SetLeader records whether the server at address is the leader.
-func (d *serverStats) SetLeader(address string, leads bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+func (st *ServerStats) SetLeader(address string, leads bool) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
 	if leads {
-		d.leader = address
-	} else if d.leader == address {
-		d.leader = ""
+		st.leader = address
+	} else if st.leader == address {
+		st.leader = ""
 	}
 }
 
@@ -105,10 +106,10 @@ func narrow(servers []readyServer, allowed, narrower func(*readyServer) bool) fu
 // ObserveLookup records that a server has served a lookup. took is the round-trip time, or zero if
 // that is not a valid latency sample. The estimate rises by an eighth of the difference and falls
 // by half of it, so one slow response has little effect.
-func (d *serverStats) ObserveLookup(address string, took time.Duration) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	x := d.get(address)
+func (st *ServerStats) ObserveLookup(address string, took time.Duration) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	x := st.get(address)
 	x.responses, x.unhealthy, x.probation = x.responses+1, false, max(0, x.probation-1)
 	switch {
 	case took <= 0:
@@ -123,35 +124,35 @@ func (d *serverStats) ObserveLookup(address string, took time.Duration) {
 
 // ObserveResponse records any other response from a server. If ready is true, the server becomes
 // healthy.
-func (d *serverStats) ObserveResponse(address string, ready bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	x := d.get(address)
+func (st *ServerStats) ObserveResponse(address string, ready bool) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	x := st.get(address)
 	x.responses, x.unhealthy = x.responses+1, x.unhealthy && !ready
 }
 
 // responseCount returns the number of responses received from a server.
-func (d *serverStats) responseCount(address string) uint64 {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.get(address).responses
+func (st *ServerStats) responseCount(address string) uint64 {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return st.get(address).responses
 }
 
 // MarkUnhealthy records that a server has stalled a lookup or is not ready. The picker avoids the
 // server until it reports ready or serves a lookup, and it is on probation after that.
-func (d *serverStats) MarkUnhealthy(address string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	x := d.get(address)
+func (st *ServerStats) MarkUnhealthy(address string) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	x := st.get(address)
 	x.unhealthy, x.probation, x.probedAt = true, probationLookups, time.Now()
 }
 
 // dueForProbe returns the unhealthy servers that were not probed recently, and marks them as
 // probed.
-func (d *serverStats) dueForProbe() (list []string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for address, x := range d.servers {
+func (st *ServerStats) dueForProbe() (list []string) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	for address, x := range st.servers {
 		if x.unhealthy && time.Since(x.probedAt) >= reprobeInterval {
 			x.probedAt = time.Now()
 			list = append(list, address)
@@ -161,10 +162,10 @@ func (d *serverStats) dueForProbe() (list []string) {
 }
 
 // MinLatency returns the latency of the nearest server, or zero if none has been measured.
-func (d *serverStats) MinLatency() (best time.Duration) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, x := range d.servers {
+func (st *ServerStats) MinLatency() (best time.Duration) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	for _, x := range st.servers {
 		if x.latency > 0 && (best == 0 || x.latency < best) {
 			best = x.latency
 		}

@@ -1,4 +1,10 @@
-package lookupclient
+// Package cache is the placement cache of a berth client.
+//
+// [Cache] is a bounded, sharded map from identities to settled placements. It orders responses and
+// invalidations by log index, so a delayed response cannot bring back a placement that has ended.
+// [FlightGroup] deduplicates concurrent lookups of one identity. The package does no I/O: the
+// client supplies the entries, and the invalidations that it receives from a watch.
+package cache
 
 import (
 	"hash/maphash"
@@ -11,8 +17,6 @@ import (
 )
 
 const (
-	// CacheMax is the maximum value of [Config.Cache].
-	CacheMax = 10_000_000
 
 	// A cache with a limit of at least shardThreshold has shardCount shards, each with its own
 	// lock.
@@ -20,37 +24,48 @@ const (
 	shardCount     = 64
 )
 
-// cache holds a bounded number of settled placements. Each entry records the log index at which it
-// was read, and information from a later index overrides it.
-type cache struct {
-	seed   maphash.Seed
-	shards []cacheShard
+// Entry is a settled placement.
+type Entry struct {
+	Identity placement.Identity
+	Member   placement.MemberID
+	Address  string
+	Epoch    placement.Epoch
+	Draining bool
+	// Index is the log index at which the placement was read.
+	Index uint64
 }
 
-// cacheShard is one shard of a cache. When it is full, it evicts an entry that was not read
+// Cache holds a bounded number of settled placements. Each entry records the log index at which it
+// was read, and information from a later index overrides it. It is safe for concurrent use.
+type Cache struct {
+	seed   maphash.Seed
+	shards []shard
+}
+
+// shard is one shard of a cache. When it is full, it evicts an entry that was not read
 // recently (the CLOCK algorithm).
-type cacheShard struct {
+type shard struct {
 	mu     sync.Mutex
 	limit  int
 	floor  uint64 // entries read before this log index are rejected: they may be outdated
 	byHash map[uint64]int32
-	slots  []cacheSlot
+	slots  []slot
 	free   []int32
 	hand   int // the next slot to consider for eviction
 }
 
-// cacheSlot holds one placement. A free slot has no owner.
-type cacheSlot struct {
+// slot holds one placement. A free slot has no owner.
+type slot struct {
 	hash  uint64
 	kind  unique.Handle[string]
 	key   string
-	owner unique.Handle[cacheOwner]
+	owner unique.Handle[owner]
 	epoch placement.Epoch
 	index uint64 // log index of the read, plus referencedBit if the entry was used recently
 }
 
-// cacheOwner holds the fields that all placements of a member share.
-type cacheOwner struct {
+// owner holds the fields that all placements of a member share.
+type owner struct {
 	member   placement.MemberID
 	address  string
 	draining bool
@@ -58,12 +73,14 @@ type cacheOwner struct {
 
 const referencedBit = 1 << 63
 
-func newCache(limit int) *cache {
+// New returns a cache that holds at most limit entries. It rejects all entries until [Cache.Reset]
+// lowers its floor.
+func New(limit int) *Cache {
 	n := 1
 	if limit >= shardThreshold {
 		n = shardCount
 	}
-	c := &cache{seed: maphash.MakeSeed(), shards: make([]cacheShard, n)}
+	c := &Cache{seed: maphash.MakeSeed(), shards: make([]shard, n)}
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.limit, s.byHash = limit/n, map[uint64]int32{}
@@ -72,37 +89,34 @@ func newCache(limit int) *cache {
 	return c
 }
 
-// shard returns the shard and the hash of id.
-func (c *cache) shard(id placement.Identity) (*cacheShard, uint64) {
+// locate returns the shard and the hash of id.
+func (c *Cache) locate(id placement.Identity) (*shard, uint64) {
 	h := maphash.String(c.seed, id.Key) ^ bits.RotateLeft64(maphash.String(c.seed, id.Kind), 1)
 	return &c.shards[h>>32%uint64(len(c.shards))], h
 }
 
-// get returns the cached placement of id.
-func (c *cache) get(id placement.Identity) (Placement, bool) {
-	s, h := c.shard(id)
+// Get returns the cached placement of id.
+func (c *Cache) Get(id placement.Identity) (Entry, bool) {
+	s, h := c.locate(id)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n, ok := s.find(h, id)
 	if !ok {
-		return Placement{}, false
+		return Entry{}, false
 	}
 	x := &s.slots[n]
 	x.index |= referencedBit
 	o := x.owner.Value()
-	return Placement{
-		Identity: id, Phase: placement.Settled, Member: o.member, Address: o.address, Epoch: x.epoch, Draining: o.draining,
-		Index: x.index &^ referencedBit, Level: Stale, Age: -1, Cached: true,
+	return Entry{
+		Identity: id, Member: o.member, Address: o.address, Epoch: x.epoch, Draining: o.draining,
+		Index: x.index &^ referencedBit,
 	}, true
 }
 
-// put caches a placement. It does nothing if the placement is not settled, if it may already have
-// ended, or if the cache has one with a larger epoch or a later index.
-func (c *cache) put(p Placement) {
-	if p.Phase != placement.Settled || p.Level == Stale {
-		return
-	}
-	s, h := c.shard(p.Identity)
+// Put caches a placement. It does nothing if the placement may already have ended, or if the cache
+// has one with a larger epoch or a later index.
+func (c *Cache) Put(p Entry) {
+	s, h := c.locate(p.Identity)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p.Index < s.floor {
@@ -118,16 +132,16 @@ func (c *cache) put(p Placement) {
 		n = s.allocate()
 		s.byHash[h] = n
 	}
-	s.slots[n] = cacheSlot{
+	s.slots[n] = slot{
 		hash: h, kind: unique.Make(p.Identity.Kind), key: p.Identity.Key, epoch: p.Epoch, index: p.Index,
-		owner: unique.Make(cacheOwner{p.Member, p.Address, p.Draining}),
+		owner: unique.Make(owner{p.Member, p.Address, p.Draining}),
 	}
 }
 
-// remove deletes the entry for id if its epoch is at most the given one. An epoch of zero matches
+// Remove deletes the entry for id if its epoch is at most the given one. An epoch of zero matches
 // any entry.
-func (c *cache) remove(id placement.Identity, epoch placement.Epoch) {
-	s, h := c.shard(id)
+func (c *Cache) Remove(id placement.Identity, epoch placement.Epoch) {
+	s, h := c.locate(id)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if n, ok := s.find(h, id); ok && (epoch == 0 || s.slots[n].epoch <= epoch) {
@@ -135,10 +149,10 @@ func (c *cache) remove(id placement.Identity, epoch placement.Epoch) {
 	}
 }
 
-// invalidate handles a placement that ended or changed at the given log index. It deletes the entry
+// Invalidate handles a placement that ended or changed at the given log index. It deletes the entry
 // for id if that was read earlier, and rejects equally old entries that arrive later.
-func (c *cache) invalidate(id placement.Identity, index uint64) {
-	s, h := c.shard(id)
+func (c *Cache) Invalidate(id placement.Identity, index uint64) {
+	s, h := c.locate(id)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.floor = max(s.floor, index)
@@ -147,8 +161,8 @@ func (c *cache) invalidate(id placement.Identity, index uint64) {
 	}
 }
 
-// invalidateMember is like invalidate, for all placements of a member.
-func (c *cache) invalidateMember(member placement.MemberID, index uint64) {
+// InvalidateMember is like [Cache.Invalidate], for all placements of a member.
+func (c *Cache) InvalidateMember(member placement.MemberID, index uint64) {
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.mu.Lock()
@@ -163,8 +177,8 @@ func (c *cache) invalidateMember(member placement.MemberID, index uint64) {
 	}
 }
 
-// reset deletes all entries. Afterwards the cache rejects entries that were read before floor.
-func (c *cache) reset(floor uint64) {
+// Reset deletes all entries. Afterwards the cache rejects entries that were read before floor.
+func (c *Cache) Reset(floor uint64) {
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.mu.Lock()
@@ -174,7 +188,7 @@ func (c *cache) reset(floor uint64) {
 }
 
 // size returns the number of entries.
-func (c *cache) size() (n int) {
+func (c *Cache) size() (n int) {
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.mu.Lock()
@@ -184,36 +198,36 @@ func (c *cache) size() (n int) {
 	return n
 }
 
-func (x *cacheSlot) occupied() bool { return x.owner != unique.Handle[cacheOwner]{} }
+func (x *slot) occupied() bool { return x.owner != unique.Handle[owner]{} }
 
-func (x *cacheSlot) is(id placement.Identity) bool {
+func (x *slot) is(id placement.Identity) bool {
 	return x.key == id.Key && x.kind.Value() == id.Kind
 }
 
 // find returns the slot of id. Two identities with the same hash share a slot and evict each other.
-func (s *cacheShard) find(h uint64, id placement.Identity) (int32, bool) {
+func (s *shard) find(h uint64, id placement.Identity) (int32, bool) {
 	n, ok := s.byHash[h]
 	return n, ok && s.slots[n].is(id)
 }
 
-func (s *cacheShard) drop(n int32) {
+func (s *shard) drop(n int32) {
 	delete(s.byHash, s.slots[n].hash)
-	s.slots[n] = cacheSlot{}
+	s.slots[n] = slot{}
 	s.free = append(s.free, n)
 }
 
 // allocate returns a free slot, evicting an entry if necessary.
-func (s *cacheShard) allocate() int32 {
+func (s *shard) allocate() int32 {
 	if n := len(s.free); n > 0 {
-		slot := s.free[n-1]
+		i := s.free[n-1]
 		s.free = s.free[:n-1]
-		return slot
+		return i
 	}
 	if n := len(s.slots); n < s.limit {
 		if n == cap(s.slots) {
 			s.slots = slices.Grow(s.slots, min(max(n/2, 8), s.limit-n))
 		}
-		s.slots = append(s.slots, cacheSlot{})
+		s.slots = append(s.slots, slot{})
 		return int32(n)
 	}
 	for {

@@ -1,4 +1,4 @@
-package lookupclient
+package balancer
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
@@ -28,40 +29,47 @@ const (
 	probedService = "ready"
 )
 
-// prober sends health checks to servers that have slow calls or are marked unhealthy.
+// Prober sends health checks to servers that have slow calls or are marked unhealthy.
 //
 // A machine that has vanished sends no reset, and gRPC needs ten seconds or more to notice. Without
 // probes, its calls would wait that long.
-type prober struct {
-	ctx    context.Context // canceled when the client is closed
+type Prober struct {
+	cc    grpc.ClientConnInterface
+	stats *ServerStats
+	conns *ConnTracker
+
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup
 
 	mu      sync.Mutex
 	closed  bool
 	probing map[string]bool                  // servers with a running probe loop
-	waiting map[string]map[*waitingCall]bool // calls in flight for longer than probeAfter, by server
+	waiting map[string]map[*WatchedCall]bool // calls in flight for longer than probeAfter, by server
 }
 
-// waitingCall is a slow call that is waiting for a server.
-type waitingCall struct {
+// WatchedCall is a call in flight whose server is probed if the call is slow.
+type WatchedCall struct {
 	ctx        context.Context
 	failOver   context.CancelFunc // cancels the call; nil if it cannot fail over
 	failedOver atomic.Bool        // failOver was called
+	timer      *time.Timer        // starts the probes
 
 	address string // the call's server, if any; guarded by the prober's mu, like done
 	done    bool   // the call has finished
 }
 
-func newProber() *prober {
-	p := &prober{probing: map[string]bool{}, waiting: map[string]map[*waitingCall]bool{}}
+// NewProber returns a Prober that sends its health checks on cc, which must use this package's
+// balancer. It records the results in stats, and finds the connections to close in conns.
+func NewProber(cc grpc.ClientConnInterface, stats *ServerStats, conns *ConnTracker) *Prober {
+	p := &Prober{cc: cc, stats: stats, conns: conns, probing: map[string]bool{}, waiting: map[string]map[*WatchedCall]bool{}}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
 }
 
 // begin reports whether the caller should start a probe loop for address. It returns false if one
 // is running.
-func (p *prober) begin(address string) bool {
+func (p *Prober) begin(address string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed || p.probing[address] {
@@ -74,7 +82,7 @@ func (p *prober) begin(address string) bool {
 
 // waitForNext waits until the next probe is due. If no call is waiting for the server, it
 // unregisters the probe loop and returns false.
-func (p *prober) waitForNext(address string) bool {
+func (p *Prober) waitForNext(address string) bool {
 	if p.hasWaiters(address) {
 		select {
 		case <-time.After(probeAfter):
@@ -92,14 +100,14 @@ func (p *prober) waitForNext(address string) bool {
 }
 
 // hasWaiters reports whether any call is waiting for the server.
-func (p *prober) hasWaiters(address string) bool {
+func (p *Prober) hasWaiters(address string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.waiting[address]) > 0 && !p.closed
 }
 
 // addWaiter registers w as waiting for address, instead of its previous server.
-func (p *prober) addWaiter(address string, w *waitingCall) {
+func (p *Prober) addWaiter(address string, w *WatchedCall) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if w.done || w.address == address {
@@ -108,13 +116,13 @@ func (p *prober) addWaiter(address string, w *waitingCall) {
 	p.removeLocked(w)
 	w.address = address
 	if p.waiting[address] == nil {
-		p.waiting[address] = map[*waitingCall]bool{}
+		p.waiting[address] = map[*WatchedCall]bool{}
 	}
 	p.waiting[address][w] = true
 }
 
 // finishWaiter unregisters a finished call.
-func (p *prober) finishWaiter(w *waitingCall) {
+func (p *Prober) finishWaiter(w *WatchedCall) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.removeLocked(w)
@@ -122,14 +130,14 @@ func (p *prober) finishWaiter(w *waitingCall) {
 }
 
 // removeLocked removes w from its server's waiting calls. The caller holds mu.
-func (p *prober) removeLocked(w *waitingCall) {
+func (p *Prober) removeLocked(w *WatchedCall) {
 	if delete(p.waiting[w.address], w); len(p.waiting[w.address]) == 0 {
 		delete(p.waiting, w.address)
 	}
 }
 
 // failOver cancels the calls that are waiting for address and can be retried on another server.
-func (p *prober) failOver(address string) {
+func (p *Prober) failOver(address string) {
 	p.mu.Lock()
 	waiting := slices.Collect(maps.Keys(p.waiting[address]))
 	p.mu.Unlock()
@@ -141,8 +149,8 @@ func (p *prober) failOver(address string) {
 	}
 }
 
-// close cancels all probes, and waits for them.
-func (p *prober) close() {
+// Close cancels all probes, and waits for them.
+func (p *Prober) Close() {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
@@ -150,29 +158,47 @@ func (p *prober) close() {
 	p.tasks.Wait()
 }
 
-// watchCall probes the server of a slow call for as long as the call waits. It follows the call if
+// Watch monitors a call that uses route r. If the call takes longer than a second, its server is
+// probed until ctx is canceled. If that server is then unresponsive or not ready, and another one
+// is ready, the Prober calls failOver, which must cancel the call. Pass nil for a call that must
+// stay on its server.
+//
+// When the call has finished, the caller must call [WatchedCall.Stop] and cancel ctx.
+func (p *Prober) Watch(ctx context.Context, r *Route, failOver context.CancelFunc) *WatchedCall {
+	w := &WatchedCall{ctx: ctx, failOver: failOver}
+	w.timer = time.AfterFunc(probeAfter, func() { p.followCall(w, r) })
+	return w
+}
+
+// Stop prevents probes for the call from starting.
+func (w *WatchedCall) Stop() { w.timer.Stop() }
+
+// FailedOver reports whether the Prober canceled the call.
+func (w *WatchedCall) FailedOver() bool { return w.failedOver.Load() }
+
+// followCall probes the server of a slow call for as long as the call waits. It follows the call if
 // gRPC moves it to another server, which gRPC does when it could not send it.
-func (c *Conn) watchCall(w *waitingCall, r *route) {
+func (p *Prober) followCall(w *WatchedCall, r *Route) {
 	follow := func() {
 		if address := r.Server(); address != "" { // otherwise it is still waiting for a connection
-			c.prober.addWaiter(address, w)
-			c.probe(address)
+			p.addWaiter(address, w)
+			p.Probe(address)
 		}
 	}
 	r.onPick.Store(&follow)
-	context.AfterFunc(w.ctx, func() { c.prober.finishWaiter(w) })
+	context.AfterFunc(w.ctx, func() { p.finishWaiter(w) })
 	follow()
 }
 
-// probe starts a probe loop for a server. The loop sends one probe, and continues while calls are
+// Probe starts a probe loop for a server. The loop sends one probe, and continues while calls are
 // waiting.
-func (c *Conn) probe(address string) {
-	if c.conns.newest(address) == nil || !c.prober.begin(address) {
+func (p *Prober) Probe(address string) {
+	if p.conns.newest(address) == nil || !p.begin(address) {
 		return // never connected, or already being probed
 	}
 	go func() {
-		for again := true; again; again = c.prober.waitForNext(address) {
-			c.probeOnce(address)
+		for again := true; again; again = p.waitForNext(address) {
+			p.probeOnce(address)
 		}
 	}()
 }
@@ -180,15 +206,15 @@ func (c *Conn) probe(address string) {
 // probeOnce sends one health check to a server. If the server is not ready, or sends no response of
 // any kind within probeTimeout, its calls fail over. If it sends none within deadConnTimeout, its
 // connection is closed. gRPC then reconnects, and the waiting calls are retried.
-func (c *Conn) probeOnce(address string) {
-	conn, responses := c.conns.newest(address), c.stats.responseCount(address)
+func (p *Prober) probeOnce(address string) {
+	conn, responses := p.conns.newest(address), p.stats.responseCount(address)
 	type result struct {
 		ready bool
 		err   error
 	}
 	done := make(chan result, 1)
 	go func() { // runs for at most deadConnTimeout
-		ready, err := c.checkReady(&route{only: address}, deadConnTimeout)
+		ready, err := p.checkReady(&Route{only: address}, deadConnTimeout)
 		done <- result{ready, err}
 	}()
 	for {
@@ -196,20 +222,20 @@ func (c *Conn) probeOnce(address string) {
 		case x := <-done:
 			switch code := status.Code(x.err); {
 			case code == codes.DeadlineExceeded:
-				if c.stats.responseCount(address) == responses { // otherwise it is slow, but alive
+				if p.stats.responseCount(address) == responses { // otherwise it is slow, but alive
 					_ = conn.Close()
 				}
 			// the connection or the client is already closed
 			case code == codes.Unavailable, code == codes.Canceled:
 			default:
-				if c.stats.ObserveResponse(address, x.ready); !x.ready {
-					c.avoidServer(address)
+				if p.stats.ObserveResponse(address, x.ready); !x.ready {
+					p.avoidServer(address)
 				}
 			}
 			return
 		case <-time.After(probeTimeout):
-			if c.stats.responseCount(address) == responses {
-				c.avoidServer(address)
+			if p.stats.responseCount(address) == responses {
+				p.avoidServer(address)
 			}
 		}
 	}
@@ -217,25 +243,32 @@ func (c *Conn) probeOnce(address string) {
 
 // avoidServer marks a server as unhealthy, and makes its waiting calls fail over if another server
 // is ready.
-func (c *Conn) avoidServer(address string) {
-	c.stats.MarkUnhealthy(address)
-	if !c.prober.hasWaiters(address) {
+func (p *Prober) avoidServer(address string) {
+	p.stats.MarkUnhealthy(address)
+	if !p.hasWaiters(address) {
 		return
 	}
-	if ready, err := c.checkReady(&route{Stats: c.stats, Avoid: address}, probeTimeout); ready && err == nil {
-		c.prober.failOver(address)
+	if ready, err := p.checkReady(&Route{Stats: p.stats, Avoid: address}, probeTimeout); ready && err == nil {
+		p.failOver(address)
 	}
 }
 
 // checkReady sends a health check along r. A server counts as ready unless it responds NOT_SERVING.
 // The error is non-nil only if no response arrived.
-func (c *Conn) checkReady(r *route, timeout time.Duration) (bool, error) {
-	ctx, cancel := context.WithTimeout(r.Context(c.prober.ctx), timeout)
+func (p *Prober) checkReady(r *Route, timeout time.Duration) (bool, error) {
+	ctx, cancel := context.WithTimeout(r.Context(p.ctx), timeout)
 	defer cancel()
-	resp, err := healthpb.NewHealthClient(c.cc).Check(ctx, &healthpb.HealthCheckRequest{Service: probedService})
+	resp, err := healthpb.NewHealthClient(p.cc).Check(ctx, &healthpb.HealthCheckRequest{Service: probedService})
 	switch status.Code(err) {
 	case codes.DeadlineExceeded, codes.Unavailable, codes.Canceled:
 		return false, err
 	}
 	return err != nil || resp.Status != healthpb.HealthCheckResponse_NOT_SERVING, nil
+}
+
+// ProbeUnhealthy probes the unhealthy servers that were not probed recently.
+func (p *Prober) ProbeUnhealthy() {
+	for _, address := range p.stats.dueForProbe() {
+		p.Probe(address)
+	}
 }

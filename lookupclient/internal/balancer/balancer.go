@@ -1,19 +1,19 @@
-package lookupclient
+package balancer
 
 import (
 	"slices"
 
 	"google.golang.org/grpc/attributes"
-	"google.golang.org/grpc/balancer"
+	grpcbalancer "google.golang.org/grpc/balancer"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/resolver"
 )
 
 // ResolverState returns the state to pass to gRPC. It lists the configured addresses, and has an
 // attribute through which the balancer finds the discovered ones.
-func (f *endpointSet) ResolverState() resolver.State {
-	state := resolver.State{Attributes: attributes.New(endpointsKey{}, f)}
-	for _, s := range f.usableConfigured() {
+func (e *EndpointSet) ResolverState() resolver.State {
+	state := resolver.State{Attributes: attributes.New(endpointsKey{}, e)}
+	for _, s := range e.usableConfigured() {
 		state.Addresses = append(state.Addresses, resolverAddress(s))
 	}
 	return state
@@ -22,21 +22,21 @@ func (f *endpointSet) ResolverState() resolver.State {
 type endpointsKey struct{}
 
 // fallbackBuilder builds fallbackBalancers.
-type fallbackBuilder struct{ balancer.Builder }
+type fallbackBuilder struct{ grpcbalancer.Builder }
 
 // Build returns a balancer for cc.
-func (b fallbackBuilder) Build(cc balancer.ClientConn, o balancer.BuildOptions) balancer.Balancer {
-	n := &fallbackBalancer{subConns: map[string]*subConnState{}}
-	n.Balancer = b.Builder.Build(&stateTrackingConn{cc, n}, o)
-	return n
+func (f fallbackBuilder) Build(cc grpcbalancer.ClientConn, o grpcbalancer.BuildOptions) grpcbalancer.Balancer {
+	b := &fallbackBalancer{subConns: map[string]*subConnState{}}
+	b.Balancer = f.Builder.Build(&stateTrackingConn{cc, b}, o)
+	return b
 }
 
 // fallbackBalancer wraps gRPC's base balancer. It connects to the configured servers, and also to
 // the discovered ones while too few configured servers are reachable. gRPC serializes calls to it.
 type fallbackBalancer struct {
-	balancer.Balancer
-	endpoints   *endpointSet
-	state       balancer.ClientConnState
+	grpcbalancer.Balancer
+	endpoints   *EndpointSet
+	state       grpcbalancer.ClientConnState
 	subConns    map[string]*subConnState // by address
 	useFallback bool                     // too few configured servers are reachable
 }
@@ -48,27 +48,27 @@ type subConnState struct {
 }
 
 // UpdateClientConnState applies a new address list.
-func (n *fallbackBalancer) UpdateClientConnState(s balancer.ClientConnState) error {
-	n.state = s
-	n.endpoints, _ = s.ResolverState.Attributes.Value(endpointsKey{}).(*endpointSet)
-	n.updateFallback()
-	return n.connect()
+func (b *fallbackBalancer) UpdateClientConnState(s grpcbalancer.ClientConnState) error {
+	b.state = s
+	b.endpoints, _ = s.ResolverState.Attributes.Value(endpointsKey{}).(*EndpointSet)
+	b.updateFallback()
+	return b.connect()
 }
 
 // connect passes the addresses that should be in use to the base balancer.
-func (n *fallbackBalancer) connect() error {
-	s := n.state
-	if n.useFallback && n.endpoints != nil {
+func (b *fallbackBalancer) connect() error {
+	s := b.state
+	if b.useFallback && b.endpoints != nil {
 		s.ResolverState.Addresses = slices.Clone(s.ResolverState.Addresses)
-		for _, a := range n.endpoints.Discovered() {
+		for _, a := range b.endpoints.Discovered() {
 			s.ResolverState.Addresses = append(s.ResolverState.Addresses, resolverAddress(a))
 		}
 	}
-	return n.Balancer.UpdateClientConnState(s)
+	return b.Balancer.UpdateClientConnState(s)
 }
 
 // onStateChange handles a state change of one connection.
-func (n *fallbackBalancer) onStateChange(x *subConnState, state connectivity.State) {
+func (b *fallbackBalancer) onStateChange(x *subConnState, state connectivity.State) {
 	before := x.ready
 	switch x.ready = state == connectivity.Ready; state {
 	case connectivity.Ready:
@@ -76,26 +76,26 @@ func (n *fallbackBalancer) onStateChange(x *subConnState, state connectivity.Sta
 	case connectivity.TransientFailure:
 		x.failed = true
 	}
-	if n.endpoints == nil {
+	if b.endpoints == nil {
 		return
 	}
 	if before && !x.ready && state != connectivity.Shutdown { // Shutdown means that this balancer closed it
-		n.endpoints.connectionLost()
+		b.endpoints.connectionLost()
 	}
-	if n.updateFallback() {
-		_ = n.connect() // fails only if there are no addresses
+	if b.updateFallback() {
+		_ = b.connect() // fails only if there are no addresses
 	}
 }
 
 // updateFallback recomputes useFallback, and reports whether it changed.
-func (n *fallbackBalancer) updateFallback() bool {
-	if n.endpoints == nil {
+func (b *fallbackBalancer) updateFallback() bool {
+	if b.endpoints == nil {
 		return false
 	}
-	before := n.useFallback
-	n.useFallback = n.needsFallback()
-	n.endpoints.useFallback.Store(n.useFallback)
-	return n.useFallback != before
+	before := b.useFallback
+	b.useFallback = b.needsFallback()
+	b.endpoints.useFallback.Store(b.useFallback)
+	return b.useFallback != before
 }
 
 // reachableMin is how many configured servers must be reachable for discovered ones to stay unused.
@@ -106,10 +106,10 @@ const reachableMin = 2
 // needsFallback reports whether fewer than reachableMin configured servers are reachable or, if
 // only one is configured, whether it is unreachable. An address whose server was replaced does not
 // count.
-func (n *fallbackBalancer) needsFallback() bool {
-	configured, reachable := n.endpoints.configured, 0
+func (b *fallbackBalancer) needsFallback() bool {
+	configured, reachable := b.endpoints.config.Servers, 0
 	for _, a := range configured {
-		if x := n.subConns[a]; (x == nil || !x.failed) && !n.endpoints.replaced(a) {
+		if x := b.subConns[a]; (x == nil || !x.failed) && !b.endpoints.replaced(a) {
 			reachable++
 		}
 	}
@@ -118,18 +118,24 @@ func (n *fallbackBalancer) needsFallback() bool {
 
 // stateTrackingConn reports the state changes of each SubConn to a fallbackBalancer.
 type stateTrackingConn struct {
-	balancer.ClientConn
+	grpcbalancer.ClientConn
 	balancer *fallbackBalancer
 }
 
 // NewSubConn creates a SubConn whose state is tracked.
-func (c *stateTrackingConn) NewSubConn(to []resolver.Address, o balancer.NewSubConnOptions) (balancer.SubConn, error) {
+func (c *stateTrackingConn) NewSubConn(to []resolver.Address, o grpcbalancer.NewSubConnOptions) (grpcbalancer.SubConn, error) {
 	x, listener := &subConnState{}, o.StateListener
-	o.StateListener = func(s balancer.SubConnState) {
+	o.StateListener = func(s grpcbalancer.SubConnState) {
 		listener(s)
 		c.balancer.onStateChange(x, s.ConnectivityState)
 	}
 	c.balancer.subConns[to[0].Addr] = x
 	//lint:ignore SA1019 only passing several addresses is deprecated, and there is one.
 	return c.ClientConn.NewSubConn(to, o)
+}
+
+// resolverAddress converts a server address for gRPC, which sends ServerName as the :authority of
+// each call. TLS does not depend on ServerName: the dialer verifies the host that it connects to.
+func resolverAddress(address string) resolver.Address {
+	return resolver.Address{Addr: address, ServerName: address}
 }

@@ -1,4 +1,4 @@
-package lookupclient
+package cache
 
 import (
 	"fmt"
@@ -11,67 +11,59 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-func cached(i int, epoch placement.Epoch, index uint64) Placement {
-	return Placement{
-		Identity: placement.Identity{Kind: "cart", Key: fmt.Sprint("customer-", i)}, Phase: placement.Settled, Epoch: epoch, Index: index,
-		Member: placement.MemberID(fmt.Sprint("m", epoch%7)), Address: fmt.Sprint("10.0.0.", epoch%7, ":9000"), Level: Leased,
+func cached(i int, epoch placement.Epoch, index uint64) Entry {
+	return Entry{
+		Identity: placement.Identity{Kind: "cart", Key: fmt.Sprint("customer-", i)}, Epoch: epoch, Index: index,
+		Member: placement.MemberID(fmt.Sprint("m", epoch%7)), Address: fmt.Sprint("10.0.0.", epoch%7, ":9000"),
 	}
 }
 
 func TestCache_OlderAnswers_DoNotCount(t *testing.T) {
-	c := newCache(4)
+	c := New(4)
 	want := func(what string, i int, epoch placement.Epoch) {
 		t.Helper()
-		if p, ok := c.get(cached(i, 0, 0).Identity); ok != (epoch != 0) || p.Epoch != epoch {
+		if p, ok := c.Get(cached(i, 0, 0).Identity); ok != (epoch != 0) || p.Epoch != epoch {
 			t.Errorf("%s: %d, %t, want %d", what, p.Epoch, ok, epoch)
 		}
 	}
-	c.put(cached(1, 5, 10))
+	c.Put(cached(1, 5, 10))
 	want("before the watch has begun", 1, 0)
-	c.reset(10)
-	c.put(cached(1, 5, 9))
+	c.Reset(10)
+	c.Put(cached(1, 5, 9))
 	want("as of before the watch", 1, 0)
-	c.put(cached(1, 5, 10))
+	c.Put(cached(1, 5, 10))
 	want("remembered", 1, 5)
-	c.put(cached(1, 4, 12))
+	c.Put(cached(1, 4, 12))
 	want("a smaller epoch", 1, 5)
 	moved := cached(1, 5, 9)
 	moved.Address = "old:1"
-	c.put(moved)
-	if p, _ := c.get(moved.Identity); p.Address == "old:1" {
+	c.Put(moved)
+	if p, _ := c.Get(moved.Identity); p.Address == "old:1" {
 		t.Error("an answer as of an earlier index took the place of a later one")
 	}
-	c.put(cached(1, 6, 13))
+	c.Put(cached(1, 6, 13))
 	want("a larger epoch", 1, 6)
-	c.invalidate(cached(1, 0, 0).Identity, 13)
+	c.Invalidate(cached(1, 0, 0).Identity, 13)
 	want("what is told later than it was looked up", 1, 6)
-	c.invalidate(cached(1, 0, 0).Identity, 14)
+	c.Invalidate(cached(1, 0, 0).Identity, 14)
 	want("ended", 1, 0)
-	c.put(cached(1, 6, 13))
+	c.Put(cached(1, 6, 13))
 	want("an answer that came after the end and is of before it", 1, 0)
-	c.put(cached(1, 7, 15))
-	c.remove(cached(1, 0, 0).Identity, 6)
+	c.Put(cached(1, 7, 15))
+	c.Remove(cached(1, 0, 0).Identity, 6)
 	want("another epoch was met", 1, 7)
-	c.remove(cached(1, 0, 0).Identity, 7)
+	c.Remove(cached(1, 0, 0).Identity, 7)
 	want("forgotten", 1, 0)
-	c.put(cached(1, 7, 15))
-	c.put(cached(2, 8, 15)) // of the member m1
-	c.invalidateMember("m0", 16)
+	c.Put(cached(1, 7, 15))
+	c.Put(cached(2, 8, 15)) // of the member m1
+	c.InvalidateMember("m0", 16)
 	want("of a member that ended", 1, 0)
 	want("of another member", 2, 8)
-	c.put(cached(3, 14, 15)) // m0, looked up before it ended
+	c.Put(cached(3, 14, 15)) // m0, looked up before it ended
 	want("of a member that ended, late", 3, 0)
-	stale := cached(4, 9, 20)
-	stale.Level = Stale
-	c.put(stale)
-	want("a stale answer", 4, 0)
-	pending := cached(4, 9, 20)
-	pending.Phase = placement.Pending
-	c.put(pending)
-	want("not settled", 4, 0)
-	p, _ := c.get(cached(2, 0, 0).Identity)
-	if want := (Placement{
-		Identity: cached(2, 0, 0).Identity, Phase: placement.Settled, Member: "m1", Address: "10.0.0.1:9000", Epoch: 8, Index: 15, Level: Stale, Age: -1, Cached: true,
+	p, _ := c.Get(cached(2, 0, 0).Identity)
+	if want := (Entry{
+		Identity: cached(2, 0, 0).Identity, Member: "m1", Address: "10.0.0.1:9000", Epoch: 8, Index: 15,
 	}); p != want {
 		t.Errorf("got %+v, want %+v", p, want)
 	}
@@ -80,21 +72,21 @@ func TestCache_OlderAnswers_DoNotCount(t *testing.T) {
 // A cache never has more than its limit, and keeps what is asked for.
 func TestCache_Full_KeepsWhatIsAskedFor(t *testing.T) {
 	for _, limit := range []int{1, 7, shardThreshold, 5000} {
-		c := newCache(limit)
-		c.reset(1)
+		c := New(limit)
+		c.Reset(1)
 		for i := range 4 * limit {
-			c.put(cached(i, placement.Epoch(i+1), 1))
+			c.Put(cached(i, placement.Epoch(i+1), 1))
 			if limit > 1 {
-				c.get(cached(0, 0, 0).Identity)
+				c.Get(cached(0, 0, 0).Identity)
 			}
 		}
 		if n := c.size(); n > limit || n < limit*9/10 {
 			t.Errorf("%d of %d are remembered", n, limit)
 		}
-		if _, ok := c.get(cached(0, 0, 0).Identity); ok != (limit > 1) {
+		if _, ok := c.Get(cached(0, 0, 0).Identity); ok != (limit > 1) {
 			t.Errorf("limit %d: what was asked for all the time is remembered: %t", limit, ok)
 		}
-		if _, ok := c.get(cached(4*limit-1, 0, 0).Identity); !ok {
+		if _, ok := c.Get(cached(4*limit-1, 0, 0).Identity); !ok {
 			t.Errorf("limit %d: the newest is not remembered", limit)
 		}
 	}
@@ -105,8 +97,8 @@ func TestCache_AgreesWithTheModel(t *testing.T) {
 	seed := testseed.Get(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	c := newCache(shardThreshold)
-	c.reset(0)
+	c := New(shardThreshold)
+	c.Reset(0)
 	type known struct {
 		epoch placement.Epoch
 		index uint64
@@ -119,13 +111,13 @@ func TestCache_AgreesWithTheModel(t *testing.T) {
 		index += uint64(rng.IntN(2))
 		switch rng.IntN(8) {
 		case 0:
-			c.invalidate(id, index)
+			c.Invalidate(id, index)
 			end[i] = index
 		case 1:
-			c.remove(id, 0)
+			c.Remove(id, 0)
 		case 2:
 			if rng.IntN(200) == 0 {
-				c.invalidateMember("m3", index)
+				c.InvalidateMember("m3", index)
 				for j, all := range put {
 					for k := range all {
 						if k.epoch%7 == 3 && k.index < index {
@@ -137,13 +129,13 @@ func TestCache_AgreesWithTheModel(t *testing.T) {
 			}
 		case 3, 4, 5:
 			k := known{placement.Epoch(rng.Uint64N(index) + 1), index - min(index-1, uint64(rng.IntN(20)))}
-			c.put(cached(i, k.epoch, k.index))
+			c.Put(cached(i, k.epoch, k.index))
 			if put[i] == nil {
 				put[i] = map[known]bool{}
 			}
 			put[i][k] = true
 		default:
-			p, ok := c.get(id)
+			p, ok := c.Get(id)
 			if ok && (!put[i][known{p.Epoch, p.Index}] || p.Index < end[i]) {
 				t.Fatalf("%v is remembered as %+v, it ended at %d", id, p, end[i])
 			}
@@ -155,12 +147,12 @@ func TestCache_AgreesWithTheModel(t *testing.T) {
 }
 
 func BenchmarkCache_Hit(b *testing.B) {
-	c := newCache(1_000_000)
-	c.reset(1)
+	c := New(1_000_000)
+	c.Reset(1)
 	ids := make([]placement.Identity, 1<<16)
 	for i := range 1_000_000 {
 		p := cached(i, placement.Epoch(i+1), 1)
-		c.put(p)
+		c.Put(p)
 		if i < len(ids) {
 			ids[i] = p.Identity
 		}
@@ -168,7 +160,7 @@ func BenchmarkCache_Hit(b *testing.B) {
 	b.ReportAllocs()
 	hits, n := 0, 0
 	for b.Loop() {
-		if _, ok := c.get(ids[n&(len(ids)-1)]); ok {
+		if _, ok := c.Get(ids[n&(len(ids)-1)]); ok {
 			hits++
 		}
 		n++
@@ -186,10 +178,10 @@ func BenchmarkCache_Million(b *testing.B) {
 	}
 	for b.Loop() {
 		before := heap()
-		c := newCache(1_000_000)
-		c.reset(1)
+		c := New(1_000_000)
+		c.Reset(1)
 		for i := range 1_100_000 {
-			c.put(cached(i, placement.Epoch(i+1), 1))
+			c.Put(cached(i, placement.Epoch(i+1), 1))
 		}
 		b.ReportMetric(float64(heap()-before)/1e6, "MB")
 		b.ReportMetric(float64(c.size()), "identities")

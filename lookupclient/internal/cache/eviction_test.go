@@ -1,4 +1,4 @@
-package lookupclient
+package cache
 
 import (
 	"fmt"
@@ -9,8 +9,8 @@ import (
 
 // remembers is what the test below looks at.
 type remembers interface {
-	put(Placement)
-	get(placement.Identity) (Placement, bool)
+	Put(Entry)
+	Get(placement.Identity) (Entry, bool)
 }
 
 // makesRoom says whether a cache that is full makes room when something new comes, and only then, and not always with what came
@@ -18,25 +18,25 @@ type remembers interface {
 func makesRoom(open func() remembers, limit int) error {
 	c := open()
 	for i := range limit {
-		c.put(cached(i, 1, 1))
+		c.Put(cached(i, 1, 1))
 	}
 	for i := range limit { // each of them is known as of a later index
-		c.put(cached(i, 2, 2))
+		c.Put(cached(i, 2, 2))
 	}
 	for i := range limit {
-		if p, ok := c.get(cached(i, 0, 0).Identity); !ok || p.Epoch != 2 {
+		if p, ok := c.Get(cached(i, 0, 0).Identity); !ok || p.Epoch != 2 {
 			return fmt.Errorf("one that was replaced took the place of number %d: %+v, %t", i, p, ok)
 		}
 	}
 	c = open()
 	for i := range limit {
-		c.put(cached(i, 1, 1))
+		c.Put(cached(i, 1, 1))
 	}
 	for i := range limit {
-		c.get(cached(0, 0, 0).Identity)
-		c.put(cached(limit+i, 3, 3))
+		c.Get(cached(0, 0, 0).Identity)
+		c.Put(cached(limit+i, 3, 3))
 	}
-	if _, ok := c.get(cached(0, 0, 0).Identity); !ok {
+	if _, ok := c.Get(cached(0, 0, 0).Identity); !ok {
 		return fmt.Errorf("what came first and is asked for all the time is gone")
 	}
 	return nil
@@ -47,10 +47,10 @@ type firstGoes struct {
 	limit int
 	also  bool // also when it replaces
 	order []placement.Identity
-	all   map[placement.Identity]Placement
+	all   map[placement.Identity]Entry
 }
 
-func (f *firstGoes) put(p Placement) {
+func (f *firstGoes) Put(p Entry) {
 	_, there := f.all[p.Identity]
 	if len(f.all) == f.limit && (!there || f.also) {
 		delete(f.all, f.order[0])
@@ -62,7 +62,7 @@ func (f *firstGoes) put(p Placement) {
 	f.all[p.Identity] = p
 }
 
-func (f *firstGoes) get(id placement.Identity) (Placement, bool) {
+func (f *firstGoes) Get(id placement.Identity) (Entry, bool) {
 	p, ok := f.all[id]
 	return p, ok
 }
@@ -72,8 +72,8 @@ func (f *firstGoes) get(id placement.Identity) (Placement, bool) {
 func TestCache_Replaced_NobodyElseGoes(t *testing.T) {
 	for _, limit := range []int{2, 7, 100} {
 		open := func() remembers {
-			c := newCache(limit)
-			c.reset(1)
+			c := New(limit)
+			c.Reset(1)
 			return c
 		}
 		if err := makesRoom(open, limit); err != nil {
@@ -81,7 +81,7 @@ func TestCache_Replaced_NobodyElseGoes(t *testing.T) {
 		}
 		for _, also := range []bool{false, true} {
 			broken := func() remembers {
-				return &firstGoes{limit: limit, also: also, all: map[placement.Identity]Placement{}}
+				return &firstGoes{limit: limit, also: also, all: map[placement.Identity]Entry{}}
 			}
 			if makesRoom(broken, limit) == nil {
 				t.Errorf("limit %d: a cache that drops what came first is not seen (also when it replaces: %t)", limit, also)

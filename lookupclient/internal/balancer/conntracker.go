@@ -1,4 +1,4 @@
-package lookupclient
+package balancer
 
 import (
 	"net"
@@ -14,33 +14,34 @@ const connsPerServer = 4
 // connLinger is how long connections stay open after their server has left the cluster.
 const connLinger = 5 * time.Second
 
-// connTracker tracks the network connections of a gRPC client, so that they can be closed directly.
+// ConnTracker tracks the network connections of a gRPC client, so that they can be closed directly.
 // gRPC sends GOAWAY before it closes a connection, and blocks for seconds if the peer is
 // unreachable. Its Close also does not wait for connections that it has already abandoned.
-type connTracker struct {
+type ConnTracker struct {
 	mu     sync.Mutex
 	closed bool
 	conns  map[string][]net.Conn // the latest connections by address, oldest first
 }
 
-func newConnTracker() *connTracker { return &connTracker{conns: map[string][]net.Conn{}} }
+// NewConnTracker returns an empty ConnTracker.
+func NewConnTracker() *ConnTracker { return &ConnTracker{conns: map[string][]net.Conn{}} }
 
 // Add tracks conn. It closes conn if CloseAll has been called.
-func (l *connTracker) Add(address string, conn net.Conn) {
-	l.mu.Lock()
-	closed, list := l.closed, l.conns[address]
-	l.conns[address] = append(list[max(0, len(list)-connsPerServer+1):], conn)
-	l.mu.Unlock()
+func (t *ConnTracker) Add(address string, conn net.Conn) {
+	t.mu.Lock()
+	closed, list := t.closed, t.conns[address]
+	t.conns[address] = append(list[max(0, len(list)-connsPerServer+1):], conn)
+	t.mu.Unlock()
 	if closed {
 		_ = conn.Close()
 	}
 }
 
 // newest returns the latest connection to a server, or nil if there is none.
-func (l *connTracker) newest(address string) net.Conn {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if list := l.conns[address]; len(list) > 0 {
+func (t *ConnTracker) newest(address string) net.Conn {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if list := t.conns[address]; len(list) > 0 {
 		return list[len(list)-1]
 	}
 	return nil
@@ -49,39 +50,39 @@ func (l *connTracker) newest(address string) net.Conn {
 // Retain closes the connections to all servers that are not in keep, after connLinger. The delay
 // lets calls in flight finish. Without the close, gRPC would wait forever for a vanished server to
 // acknowledge the shutdown.
-func (l *connTracker) Retain(keep []string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for address, list := range l.conns {
+func (t *ConnTracker) Retain(keep []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for address, list := range t.conns {
 		if !slices.Contains(keep, address) {
 			list = slices.Clone(list)
-			time.AfterFunc(connLinger, func() { l.drop(address, list) })
+			time.AfterFunc(connLinger, func() { t.drop(address, list) })
 		}
 	}
 }
 
 // drop closes the given connections to a server, and stops tracking them.
-func (l *connTracker) drop(address string, conns []net.Conn) {
-	l.mu.Lock()
-	l.conns[address] = slices.DeleteFunc(l.conns[address], func(c net.Conn) bool { return slices.Contains(conns, c) })
-	if len(l.conns[address]) == 0 {
-		delete(l.conns, address)
+func (t *ConnTracker) drop(address string, conns []net.Conn) {
+	t.mu.Lock()
+	t.conns[address] = slices.DeleteFunc(t.conns[address], func(c net.Conn) bool { return slices.Contains(conns, c) })
+	if len(t.conns[address]) == 0 {
+		delete(t.conns, address)
 	}
-	l.mu.Unlock()
+	t.mu.Unlock()
 	for _, conn := range conns {
 		_ = conn.Close()
 	}
 }
 
 // CloseAll closes all tracked connections, and any that are added later.
-func (l *connTracker) CloseAll() {
-	l.mu.Lock()
-	l.closed = true
+func (t *ConnTracker) CloseAll() {
+	t.mu.Lock()
+	t.closed = true
 	var all []net.Conn
-	for _, list := range l.conns {
+	for _, list := range t.conns {
 		all = append(all, list...)
 	}
-	l.mu.Unlock()
+	t.mu.Unlock()
 	for _, conn := range all {
 		_ = conn.Close()
 	}

@@ -1,0 +1,108 @@
+package lookupclient
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/balancer"
+)
+
+// leaderMethods are frequent calls that only the leader can serve. They go directly to the leader
+// once it is known, because forwarding by a follower adds about 50% to their cost.
+var leaderMethods = map[string]bool{
+	apiv1.Placements_Place_FullMethodName:      true,
+	apiv1.Placements_BatchPlace_FullMethodName: true,
+	apiv1.Placements_Remove_FullMethodName:     true,
+	apiv1.Placements_Move_FullMethodName:       true,
+	apiv1.Sessions_KeepSession_FullMethodName:  true,
+	apiv1.Locks_AcquireLock_FullMethodName:     true,
+	apiv1.Locks_RenewLock_FullMethodName:       true,
+	apiv1.Locks_ReleaseLock_FullMethodName:     true,
+}
+
+// attempt makes one attempt of a call. A lookup goes to a near server and may be hedged; other
+// calls go to any healthy server. last indicates that the call will not be retried.
+func (c *Conn) attempt(ctx context.Context, last bool, method string, args, reply any, opts []grpc.CallOption) (metadata.MD, error) {
+	c.prober.ProbeUnhealthy()
+	if !hedgedMethods[method] {
+		return c.invokeOnce(ctx, &balancer.Route{Stats: c.stats, PreferLeader: leaderMethods[method]}, last, method, args, reply, opts)
+	}
+	message, ok := reply.(proto.Message)
+	if !ok || c.config.HedgeAfter < 0 || !onlyStaticOptions(opts) {
+		return c.invokeOnce(ctx, &balancer.Route{Stats: c.stats, PreferNear: true}, last, method, args, reply, opts)
+	}
+	c.hedgeBudget.countLookup()
+	// Get the response type now: when the hedge is sent, the first response may be being written
+	// into reply.
+	x := &hedgedCall{conn: c, method: method, args: args, reply: message, replyType: message.ProtoReflect().Type(), delay: c.hedgeDelay(), last: last}
+	return x.run(ctx, opts)
+}
+
+// invokeOnce sends a call to one server. If the call is slow, the server is probed. If the server
+// is then unresponsive or not ready, and another server is ready, a call that can fail over is
+// canceled with errNotReady.
+func (c *Conn) invokeOnce(ctx context.Context, r *balancer.Route, last bool, method string, args, reply any, opts []grpc.CallOption) (header metadata.MD, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	begin := time.Now()
+	var failOver context.CancelFunc
+	if !last && canFailOver(method, args) { // the last attempt has nothing to gain from a failover
+		failOver = cancel
+	}
+	watched := c.prober.Watch(ctx, r, failOver)
+	defer watched.Stop()
+	err = c.cc.Invoke(c.withClusterID(r.Context(ctx)), method, args, reply, append([]grpc.CallOption{grpc.Header(&header)}, opts...)...)
+	err = c.skipForeignCluster(r.Server(), r.WrapError(markInvalidRequest(args, err)))
+	if r.PreferLeader {
+		c.observeLeader(r.Server(), reply, err)
+	}
+	if reason, _, _ := apiv1.ReasonOf(err); reason == "" && err != nil { // the error did not come from the server
+		if at := r.Server(); watched.FailedOver() {
+			err = errNotReady
+		} else if at != "" && balancer.MaybeSent(err) && status.Code(err) == codes.DeadlineExceeded {
+			err = status.Error(codes.DeadlineExceeded, at+" did not respond: "+status.Convert(err).Message())
+		}
+		return header, err
+	}
+	if !hedgedMethods[method] || !isDefinitive(err) {
+		c.stats.ObserveResponse(r.Server(), false)
+		return header, err
+	}
+	took := time.Duration(0)
+	if err == nil && measuresLatency(reply) {
+		took = max(1, time.Since(begin))
+	}
+	c.stats.ObserveLookup(r.Server(), took)
+	return header, err
+}
+
+// observeLeader infers from the result of a leader-only call whether the server that received it is
+// the leader.
+func (c *Conn) observeLeader(at string, reply any, err error) {
+	if a, ok := reply.(readResponse); err == nil && ok {
+		c.stats.SetLeader(at, a.GetRead().GetForwardedBy() == "")
+	}
+	if reason, _, _ := apiv1.ReasonOf(err); reason == apiv1.ReasonNoLeader || reason == "" && err != nil && status.Code(err) != codes.Canceled {
+		c.stats.SetLeader(at, false)
+	}
+}
+
+// errNotReady is the error of an attempt that was canceled in order to fail over to another server.
+var errNotReady = status.Error(codes.Unavailable, "the server is not ready or not responding, and another server is ready")
+
+// canFailOver reports whether a call may be canceled on one server and retried on another. The call
+// must be retryable, and canceling it must have no side effect. Canceling an AcquireLock call gives
+// up its place in the queue, unless Stay is set.
+func canFailOver(method string, args any) bool {
+	if lock, ok := args.(*apiv1.AcquireLockRequest); ok && !lock.Stay {
+		return false
+	}
+	return !writesWithoutRequestID[method] || apiv1.Repeatable(args)
+}

@@ -1,0 +1,249 @@
+package balancer
+
+import (
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+const (
+	// discoveredMax is the maximum number of discovered servers that are kept.
+	discoveredMax = 16
+	// The server list is refreshed while the client is in use, at an interval that doubles from
+	// refreshMin to refreshMax, with 25% jitter. The interval restarts at refreshMin after a
+	// connection is lost, because a replacement server may not have joined yet.
+	refreshMin, refreshMax = 2 * time.Second, 30 * time.Second
+)
+
+// EndpointConfig configures an [EndpointSet].
+type EndpointConfig struct {
+	// Servers are the configured addresses.
+	Servers []string
+	// ServersOnly disables discovery.
+	ServersOnly bool
+	// Discover fetches the server list. ok is false if no server responded. The list may be nil
+	// even if ok is true.
+	Discover func() (s *apiv1.Servers, ok bool)
+	// OnChange is called, without locks held, when the usable addresses change. It must pass the
+	// new [EndpointSet.ResolverState] to gRPC.
+	OnChange func()
+}
+
+// EndpointSet holds the addresses of the cluster's servers: the configured ones, and those
+// discovered from the cluster. Discovered servers are used only while too few configured ones are
+// reachable, because an advertised address may not be reachable from the client. It is safe for
+// concurrent use.
+type EndpointSet struct {
+	config EndpointConfig
+
+	start       time.Time
+	nextRefresh atomic.Int64 // as time since start
+	useFallback atomic.Bool  // too few configured servers are reachable
+	tasks       sync.WaitGroup
+
+	mu         sync.Mutex
+	closed     bool
+	refreshing bool
+	refreshDue bool          // a connection was lost, and no refresh has succeeded since
+	interval   time.Duration // until the next refresh
+	index      uint64        // log index of the current list
+	discovered []string
+	inCluster  map[string]bool // whether a configured address is still listed; absent if it never was
+	foreign    map[string]bool // discovered or replaced addresses where another cluster responded
+}
+
+// NewEndpointSet returns a set that holds only the configured addresses.
+func NewEndpointSet(c EndpointConfig) *EndpointSet {
+	return &EndpointSet{config: c, start: time.Now(), inCluster: map[string]bool{}, foreign: map[string]bool{}}
+}
+
+// usableConfigured returns the configured addresses, without the skipped ones. The caller must not
+// modify the result.
+func (e *EndpointSet) usableConfigured() []string { return e.withoutForeign(&e.config.Servers) }
+
+// Discovered returns the discovered addresses, without the skipped ones. The caller must not modify
+// the result.
+func (e *EndpointSet) Discovered() []string { return e.withoutForeign(&e.discovered) }
+
+func (e *EndpointSet) withoutForeign(list *[]string) []string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if len(e.foreign) == 0 {
+		return *list
+	}
+	return slices.DeleteFunc(slices.Clone(*list), func(a string) bool { return e.foreign[a] })
+}
+
+// replaced reports whether the cluster used to list a configured address and no longer does.
+func (e *EndpointSet) replaced(address string) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.replacedLocked(address)
+}
+
+func (e *EndpointSet) replacedLocked(address string) bool {
+	has, had := e.inCluster[address]
+	return had && !has
+}
+
+// All returns all known addresses.
+func (e *EndpointSet) All() []string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return slices.Concat(e.config.Servers, e.discovered)
+}
+
+// InUse returns the number of servers that calls can currently go to.
+func (e *EndpointSet) InUse() int {
+	if e.useFallback.Load() {
+		return len(e.config.Servers) + len(e.Discovered())
+	}
+	return len(e.config.Servers)
+}
+
+// MaybeRefresh starts a refresh if one is due. Call it whenever a server responds, so that an idle
+// client sends no requests.
+func (e *EndpointSet) MaybeRefresh() {
+	if int64(time.Since(e.start)) >= e.nextRefresh.Load() {
+		e.refresh()
+	}
+}
+
+// connectionLost starts a refresh, because the remaining servers may know a replacement for the
+// lost one. It does not block.
+func (e *EndpointSet) connectionLost() {
+	e.mu.Lock()
+	e.refreshDue = true
+	e.mu.Unlock()
+	e.refresh()
+}
+
+// refresh fetches the server list in the background, unless a refresh is already in progress.
+func (e *EndpointSet) refresh() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.config.ServersOnly || e.closed || e.refreshing {
+		return
+	}
+	e.refreshing = true
+	e.tasks.Go(func() {
+		for again := true; again; {
+			e.mu.Lock()
+			wasDue := e.refreshDue
+			e.refreshDue = false
+			e.mu.Unlock()
+			s, ok := e.config.Discover()
+			e.Update(s)
+			again = e.finishRefresh(ok, wasDue)
+		}
+	})
+}
+
+// finishRefresh schedules the next refresh. ok indicates that a server responded, and wasDue that a
+// lost connection triggered this refresh. It returns true if another refresh must start
+// immediately, because a connection was lost during this one.
+func (e *EndpointSet) finishRefresh(ok, wasDue bool) (again bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.interval = min(2*e.interval, refreshMax)
+	if !ok || wasDue || e.interval == 0 {
+		e.interval = refreshMin
+	}
+	e.nextRefresh.Store(int64(time.Since(e.start) + e.interval*3/4 + rand.N(e.interval/2)))
+	again = ok && e.refreshDue && !e.closed
+	e.refreshDue = e.refreshDue || wasDue && !ok
+	e.refreshing = again
+	return again
+}
+
+// Update applies a server list from the client's own cluster. It ignores a list that is nil, empty
+// or outdated.
+func (e *EndpointSet) Update(s *apiv1.Servers) {
+	e.mu.Lock()
+	if e.config.ServersOnly || s == nil || len(s.Addresses) == 0 || s.Index < e.index {
+		e.mu.Unlock()
+		return
+	}
+	e.index = s.Index
+	var list []string
+	for _, a := range s.Addresses {
+		if len(list) < discoveredMax && dialable(a) && !slices.Contains(e.config.Servers, a) && !slices.Contains(list, a) {
+			list = append(list, a)
+		}
+	}
+	changed := !slices.Equal(list, e.discovered)
+	e.discovered = list
+	for _, a := range e.config.Servers {
+		has := slices.Contains(s.Addresses, a)
+		if before, had := e.inCluster[a]; has || had {
+			e.inCluster[a] = has
+			changed = changed || had && has != before
+		}
+	}
+	for a := range e.foreign {
+		if !slices.Contains(list, a) && !e.replacedLocked(a) {
+			delete(e.foreign, a)
+		}
+	}
+	e.mu.Unlock()
+	if changed {
+		e.config.OnChange()
+	}
+}
+
+// dialable reports whether address can be dialed. A server that listens on all interfaces may
+// advertise an unspecified address.
+func dialable(address string) bool {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil || host == "" || port == "" || len(address) > addressBytesMax {
+		return false
+	}
+	ip := net.ParseIP(host)
+	return ip == nil || !ip.IsUnspecified()
+}
+
+// addressBytesMax is the maximum length of a discovered address.
+const addressBytesMax = 300
+
+// SkipForeign records that another cluster responded at address, and reports whether the address is
+// now skipped for a while. A configured address is skipped only if the cluster has reported that
+// its server was replaced.
+func (e *EndpointSet) SkipForeign(address string) (skipped bool) {
+	e.mu.Lock()
+	known := e.foreign[address]
+	skipped = slices.Contains(e.discovered, address) || e.replacedLocked(address)
+	if skipped {
+		e.foreign[address] = true
+	}
+	e.mu.Unlock()
+	if skipped && !known {
+		e.config.OnChange()
+		time.AfterFunc(refreshMax, func() { e.unskip(address) })
+	}
+	return skipped
+}
+
+// unskip makes a skipped address usable again.
+func (e *EndpointSet) unskip(address string) {
+	e.mu.Lock()
+	delete(e.foreign, address)
+	closed := e.closed
+	e.mu.Unlock()
+	if !closed {
+		e.config.OnChange()
+	}
+}
+
+// Close prevents further refreshes, and waits for the one in progress. Cancel that one's call
+// first.
+func (e *EndpointSet) Close() {
+	e.mu.Lock()
+	e.closed = true
+	e.mu.Unlock()
+	e.tasks.Wait()
+}

@@ -1,0 +1,166 @@
+package balancer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	grpcbalancer "google.golang.org/grpc/balancer"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// A call that failed was sent as soon as a connection has taken one attempt, or one attempt is not over: gRPC tells of each that is.
+func TestRoute_Failed_IsUnsentWhenNoConnectionHasTakenIt(t *testing.T) {
+	failed := status.Error(codes.Unavailable, "it broke")
+	for name, test := range map[string]struct {
+		ends []bool // of each attempt that is over, whether a connection has taken it
+		open int    // attempts that are not
+		sent bool
+	}{
+		"no connection was chosen":                    {},
+		"the one that was chosen has not taken it":    {ends: []bool{false}},
+		"none of several has":                         {ends: []bool{false, false, false}},
+		"it has":                                      {ends: []bool{true}, sent: true},
+		"it was asked for again, and nobody took it":  {ends: []bool{true, false}, sent: true},
+		"nobody took it, and it was asked for again":  {ends: []bool{false, true}, sent: true},
+		"the one that was chosen has not said so yet": {open: 1, sent: true},
+		"the second has not":                          {ends: []bool{false}, open: 1, sent: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p, r := &picker{servers: []readyServer{{nil, "s1"}}}, &Route{}
+			for i := range len(test.ends) + test.open {
+				result, err := p.Pick(grpcbalancer.PickInfo{Ctx: r.Context(context.Background())})
+				if err != nil {
+					t.Fatal(err)
+				}
+				if i < len(test.ends) {
+					result.Done(grpcbalancer.DoneInfo{Err: failed, BytesSent: test.ends[i]})
+				}
+			}
+			err := r.WrapError(failed)
+			if MaybeSent(err) != test.sent {
+				t.Errorf("sent %t, want %t", MaybeSent(err), test.sent)
+			}
+			if status.Code(err) != codes.Unavailable || status.Convert(err).Message() != "it broke" || !errors.Is(err, failed) {
+				t.Errorf("the error is %v", err)
+			}
+		})
+	}
+	if err := (&Route{}).WrapError(nil); err != nil {
+		t.Errorf("no error: %v", err)
+	}
+}
+
+// chosen counts the servers that look-ups go to.
+func chosen(p *picker, d *ServerStats, n int) map[string]int {
+	list := map[string]int{}
+	for turn := range uint32(n) {
+		list[p.choose(&Route{Stats: d, PreferNear: true}, turn).address]++
+	}
+	return list
+}
+
+func servers(n int) *picker {
+	p := &picker{}
+	for i := range n {
+		p.servers = append(p.servers, readyServer{address: fmt.Sprint("s", i+1)})
+	}
+	return p
+}
+
+// However many servers there are, each is met now and then, so that its distance is known; the near ones share the rest.
+func TestPicker_Choose_NearOnesAndNowAndThenEach(t *testing.T) {
+	for n := 1; n <= 9; n++ {
+		p, d := servers(n), NewServerStats()
+		for i, s := range p.servers {
+			d.ObserveLookup(s.address, 10*time.Millisecond)
+			if i == n/2 {
+				d.ObserveLookup(s.address, time.Millisecond)
+				d.servers[s.address].latency = time.Millisecond
+			}
+		}
+		list := chosen(p, d, exploreEvery*n*4)
+		for i, s := range p.servers {
+			if i == n/2 {
+				continue
+			}
+			if list[s.address] != 4 {
+				t.Errorf("%d servers, %s is far: %v", n, s.address, list)
+			}
+		}
+		if len(list) != n {
+			t.Errorf("%d servers: %v", n, list)
+		}
+	}
+	p, d := servers(4), NewServerStats()
+	for i, took := range []time.Duration{1000, 1100, 2400, 2600} { // the last is farther than twice the nearest and the slack
+		d.ObserveLookup(p.servers[i].address, took*time.Microsecond)
+	}
+	list := chosen(p, d, 6400)
+	for i, want := range []int{2125, 2125, 2125, 25} {
+		if got := list[p.servers[i].address]; got < want-25 || got > want+25 {
+			t.Errorf("look-ups that went to %s: %d, want %d: %v", p.servers[i].address, got, want, list)
+		}
+	}
+}
+
+// A server that let somebody wait is not asked until it has said something, and is not near until it has answered a few; when
+// all are late all are asked.
+func TestPicker_Choose_LateOnesAreAvoided(t *testing.T) {
+	p, d := servers(3), NewServerStats()
+	for _, s := range p.servers {
+		d.ObserveLookup(s.address, time.Millisecond)
+	}
+	d.MarkUnhealthy("s1")
+	if list := chosen(p, d, 1000); list["s1"] != 0 || list["s2"] == 0 || list["s3"] == 0 {
+		t.Errorf("s1 is late: %v", list)
+	}
+	if got := d.dueForProbe(); len(got) != 0 {
+		t.Errorf("it was asked just now, and is to be asked again: %v", got)
+	}
+	d.servers["s1"].probedAt = time.Now().Add(-reprobeInterval)
+	if got := d.dueForProbe(); len(got) != 1 || got[0] != "s1" || len(d.dueForProbe()) != 0 {
+		t.Errorf("who is to be asked again: %v", got)
+	}
+	d.ObserveResponse("s1", false) // it is there, and not ready
+	if list := chosen(p, d, 1000); list["s1"] != 0 {
+		t.Errorf("s1 is not ready: %v", list)
+	}
+	d.ObserveResponse("s1", true)
+	if list := chosen(p, d, 1000); list["s1"] == 0 || list["s1"] > 20 {
+		t.Errorf("s1 is ready, and has answered nothing yet: %v", list)
+	}
+	for range probationLookups {
+		d.ObserveLookup("s1", time.Millisecond)
+	}
+	if list := chosen(p, d, 1000); list["s1"] < 300 {
+		t.Errorf("s1 has answered again: %v", list)
+	}
+	for _, s := range p.servers {
+		d.MarkUnhealthy(s.address)
+	}
+	if list := chosen(p, d, 999); len(list) != 3 || list["s1"] < 300 {
+		t.Errorf("all are late: %v", list)
+	}
+	d.ObserveLookup("s2", time.Millisecond)
+	for turn := range uint32(300) { // a change goes to whoever is well
+		if s := p.choose(&Route{Stats: d}, turn); s.address != "s2" {
+			t.Fatalf("%s is late", s.address)
+		}
+	}
+	r := &Route{Stats: d, PreferNear: true, Avoid: "s2"}
+	for turn := range uint32(300) {
+		if s := p.choose(r, turn); s.address == "s2" {
+			t.Fatal("s2 was to be avoided")
+		}
+	}
+	if s := servers(1).choose(&Route{Stats: d, PreferNear: true, Avoid: "s1"}, 1); s != nil {
+		t.Errorf("there is no other: %v", s)
+	}
+	if s := p.choose(&Route{only: "s4"}, 1); s != nil {
+		t.Errorf("it is not connected: %v", s)
+	}
+}

@@ -1,0 +1,41 @@
+package balancer
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+
+	grpcbalancer "google.golang.org/grpc/balancer"
+)
+
+// Waiting calls are counted, and none is left.
+func TestProbes_Waits_AsLongAsTheCallLasts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewProber(nil, NewServerStats(), NewConnTracker())
+		ctx, cancel := context.WithCancel(t.Context())
+		w := &WatchedCall{ctx: ctx}
+		r := &Route{}
+		p.followCall(w, r)                        // for a connection to any
+		for _, to := range []string{"s1", "s2"} { // gRPC moves a call that it could not send
+			r.only = to
+			if _, err := servers(2).Pick(grpcbalancer.PickInfo{Ctx: r.Context(ctx)}); err != nil {
+				t.Fatal(err)
+			}
+			if !p.hasWaiters(to) || len(p.waiting) != 1 || len(p.probing) != 0 { // none was ever connected: nobody can be asked
+				t.Errorf("it went to %s, and %v wait", to, p.waiting)
+			}
+		}
+		cancel()
+		synctest.Wait()
+		if len(p.waiting) != 0 {
+			t.Errorf("%v wait", p.waiting)
+		}
+		if p.addWaiter("s1", w); len(p.waiting) != 0 {
+			t.Error("a call that is over waits")
+		}
+		p.Close()
+		if p.begin("s1") {
+			t.Error("a closed client asks")
+		}
+	})
+}
