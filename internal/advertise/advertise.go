@@ -1,6 +1,7 @@
-// Package advertise finds the address by which others reach a port of this process. Servers and members register that address, and
-// look-ups return it. Address knows only this machine's own name for itself. When others cannot resolve that name, whoever starts the
-// process has to give another one, with a flag.
+// Package advertise determines the address at which other processes reach a port of this process.
+// Servers and members register that address, and lookups return it. The package knows only the
+// local host name. If other machines cannot resolve that name, the operator must supply a different
+// one with a flag.
 package advertise
 
 import (
@@ -11,16 +12,16 @@ import (
 	"strings"
 )
 
-// Validate says why others cannot reach anything by a host: the port is added to it.
+// Validate returns an error unless host is a host name or an IP address without a port.
 func Validate(host string) error {
 	if _, err := netip.ParseAddr(host); err != nil && strings.ContainsAny(host, ":/[] ") {
-		return errors.New("want a host, a name or an IP address, without a port")
+		return errors.New("want a host name or an IP address, without a port")
 	}
 	return nil
 }
 
-// Address is where others reach what listens at an address: by the given host, if that is not empty, or else by the one that it
-// listens on. What listens on every interface is reached by the name of this machine.
+// Address returns the address to advertise for a listener. It uses host if that is not empty, and
+// otherwise the listener's own host. For a listener on all interfaces, it uses the local host name.
 func Address(host string, listening net.Addr) string {
 	own, port, err := net.SplitHostPort(listening.String())
 	if err != nil {

@@ -1,5 +1,6 @@
-// Package freeport finds free ports of this machine, for servers that tests, fault runs and demos start. To listen on port 0 and
-// close the listener again is not enough: the system may give that port to the next connection before the server listens on it.
+// Package freeport reserves free local ports for the servers that tests, fault runs and demos
+// start. Listening on port 0 and closing the listener is not enough: the kernel may assign that
+// port to an outgoing connection before the server listens on it.
 package freeport
 
 import (
@@ -14,18 +15,18 @@ import (
 
 const (
 	loopback = "127.0.0.1"
-	// claims is the address of this machine's loopback interface on which whoever has a port here listens until it gives it
-	// back. The port of the loopback address that servers use is free until one has it, and whenever one starts again.
-	claims = "127.66.82.84"
+	// claimHost is a second loopback address. The holder of a reservation listens on the port
+	// there, because the port on 127.0.0.1 is unbound until the server starts, and during each
+	// restart.
+	claimHost = "127.66.82.84"
 
-	// portsLow is below the range from which systems give ports to connections, so that a server that starts again finds its
-	// own free.
+	// The range is below the ephemeral ports, so a restarted server finds its port free.
 	portsLow  = 10_000
 	portsHigh = 30_000
 	portTries = 50
 )
 
-// Ports are ports in a row.
+// Ports is a reserved range of consecutive ports.
 type Ports struct {
 	First, Count int
 
@@ -33,23 +34,24 @@ type Ports struct {
 	once   sync.Once
 }
 
-// Take takes so many ports in a row of 127.0.0.1 on which nobody listens. They are the caller's until Close, or until its
-// process ends: Take gives them to nobody else, in no other process either. (Where the system has but one loopback address it
-// cannot promise that, and goes by who listens alone.) When there are none it says which one it found taken last.
+// Take reserves count consecutive unused ports on 127.0.0.1. Until Close is called or the process
+// exits, Take does not return them again, in this or any other process. On a system with only one
+// loopback address it cannot reserve ports, and only checks that they are unused. If it finds no
+// range, the error names the last port that was in use.
 func Take(count int) (*Ports, error) {
 	var err error
 	for range portTries {
 		p := &Ports{First: portsLow + rand.IntN(portsHigh-portsLow-count), Count: count}
-		if err = p.take(); err == nil {
+		if err = p.claim(); err == nil {
 			return p, nil
 		}
 		p.Close()
 	}
-	return nil, fmt.Errorf("no %d free ports in a row from %d to %d: %w", count, portsLow, portsHigh, err)
+	return nil, fmt.Errorf("no %d consecutive free ports between %d and %d: %w", count, portsLow, portsHigh, err)
 }
 
-// Address returns an address, host:port, of this machine's loopback interface that nobody uses. It is the test's until that ends,
-// and ends the test when there is none.
+// Address returns an unused loopback host:port that is reserved until the test ends. It fails the
+// test if there is none.
 func Address(t interface {
 	Helper()
 	Fatal(...any)
@@ -64,19 +66,19 @@ func Address(t interface {
 	return net.JoinHostPort(loopback, strconv.Itoa(p.First))
 }
 
-// Close gives the ports back.
+// Close releases the ports.
 func (p *Ports) Close() {
 	p.once.Do(func() {
 		for _, l := range p.claims {
-			_ = l.Close() // it took no connection
+			_ = l.Close() // it never accepted a connection
 		}
 	})
 }
 
-// take claims the ports, or some of them when it fails.
-func (p *Ports) take() error {
+// claim reserves the ports. After an error, some of them may be reserved.
+func (p *Ports) claim() error {
 	for port := p.First; port < p.First+p.Count; port++ {
-		l, err := listen(claims, port)
+		l, err := listen(claimHost, port)
 		if err != nil {
 			return err
 		}
@@ -93,7 +95,7 @@ func (p *Ports) take() error {
 	return nil
 }
 
-// listen returns nil and no error when this machine has no address for claims.
+// listen returns nil, nil if host is claimHost and this machine does not have that address.
 func listen(host string, port int) (net.Listener, error) {
 	l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port)))
 	switch {
@@ -101,7 +103,7 @@ func listen(host string, port int) (net.Listener, error) {
 		return l, nil
 	case errors.Is(err, syscall.EADDRINUSE):
 		return nil, fmt.Errorf("port %d is taken", port)
-	case errors.Is(err, syscall.EADDRNOTAVAIL) && host == claims:
+	case errors.Is(err, syscall.EADDRNOTAVAIL) && host == claimHost:
 		return nil, nil
 	}
 	return nil, err

@@ -13,13 +13,13 @@ func TestTake_TakenPort_IsNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.Close()
-	for _, host := range []string{loopback, claims} {
+	for _, host := range []string{loopback, claimHost} {
 		l, err := net.Listen("tcp", fmt.Sprintf("%s:%d", host, p.First+1))
 		if err != nil {
 			t.Fatal(err)
 		}
 		again := &Ports{First: p.First, Count: 3}
-		if err := again.take(); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("port %d is taken", p.First+1)) {
+		if err := again.claim(); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("port %d is taken", p.First+1)) {
 			t.Errorf("somebody listens on %s: %v", host, err)
 		}
 		again.Close()
@@ -29,7 +29,8 @@ func TestTake_TakenPort_IsNamed(t *testing.T) {
 	}
 }
 
-// Nobody listens on a port that was taken, and yet nobody else gets it, until it is given back; a server can have it.
+// A reserved port has no listener and a server can bind it, but Take does not return it again until
+// it is released.
 func TestTake_Twice_NobodyElseGetsIt(t *testing.T) {
 	p, err := Take(2)
 	if err != nil {
@@ -44,13 +45,13 @@ func TestTake_Twice_NobodyElseGetsIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := &Ports{First: p.First + 1, Count: 1}
-	if err := other.take(); err == nil {
+	if err := other.claim(); err == nil {
 		t.Errorf("port %d has two owners", other.First)
 	}
 	other.Close()
 	p.Close()
 	other = &Ports{First: p.First + 1, Count: 1}
-	if err := other.take(); err != nil {
+	if err := other.claim(); err != nil {
 		t.Errorf("it was given back: %v", err)
 	}
 	other.Close()

@@ -20,40 +20,41 @@ import (
 	"time"
 )
 
-// The files of an Authority in its directory.
+// The names of an [Authority]'s files in its directory.
 const (
 	AuthorityCert = "ca.crt"
 	AuthorityKey  = "ca.key"
 )
 
-// authorityYears is how long the certificate of an authority is valid.
+// authorityYears is the validity period of a CA certificate.
 const authorityYears = 10
 
-// Authority signs certificates. It is for those who have none of their own.
+// Authority is a minimal certificate authority (CA) for users who have none of their own.
 type Authority struct {
 	dir  string
 	pair tls.Certificate
 }
 
-// OpenAuthority reads the authority in a directory, and makes it, and the directory, when there is none; made says so. Of several at once one makes it,
-// and all have that one.
-func OpenAuthority(dir string) (a *Authority, made bool, err error) {
+// OpenAuthority loads the CA in dir. If there is none, it creates the CA and the directory, and
+// created is true. If several callers race, one creates the CA and all of them load it.
+func OpenAuthority(dir string) (a *Authority, created bool, err error) {
 	cert, key := filepath.Join(dir, AuthorityCert), filepath.Join(dir, AuthorityKey)
-	if _, there := os.Lstat(cert); errors.Is(there, fs.ErrNotExist) {
-		made, err = makeAuthority(dir, cert, key)
+	if _, statErr := os.Lstat(cert); errors.Is(statErr, fs.ErrNotExist) {
+		created, err = makeAuthority(dir, cert, key)
 	}
 	var pair tls.Certificate
 	if err == nil {
 		pair, err = tls.LoadX509KeyPair(cert, key)
 	}
 	if err != nil {
-		return nil, false, fmt.Errorf("%s has no authority that can be used: %w", dir, err)
+		return nil, false, fmt.Errorf("cannot load or create a CA in %s: %w", dir, err)
 	}
-	return &Authority{dir, pair}, made, nil
+	return &Authority{dir, pair}, created, nil
 }
 
-// makeAuthority makes the key first, and a certificate of the key that is there then: any one will do.
-func makeAuthority(dir, certPath, keyPath string) (made bool, err error) {
+// makeAuthority writes the key first, then certifies whichever key is in the file. If callers race,
+// the certificate of any of them therefore matches the key.
+func makeAuthority(dir, certPath, keyPath string) (created bool, err error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return false, err
 	}
@@ -61,7 +62,7 @@ func makeAuthority(dir, certPath, keyPath string) (made bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if _, err := write(keyPath, "PRIVATE KEY", own, 0o600, false); err != nil {
+	if _, err := writePEM(keyPath, "PRIVATE KEY", own, 0o600, false); err != nil {
 		return false, err
 	}
 	text, err := os.ReadFile(keyPath)
@@ -70,7 +71,7 @@ func makeAuthority(dir, certPath, keyPath string) (made bool, err error) {
 	}
 	block, _ := pem.Decode(text)
 	if block == nil {
-		return false, fmt.Errorf("there is no key in %s", keyPath)
+		return false, fmt.Errorf("no PEM private key in %s", keyPath)
 	}
 	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
@@ -84,13 +85,15 @@ func makeAuthority(dir, certPath, keyPath string) (made bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	return write(certPath, "CERTIFICATE", cert, 0o644, false)
+	return writePEM(certPath, "CERTIFICATE", cert, 0o644, false)
 }
 
-// NotAfter is when its certificate ends, and with it all that it has signed.
+// NotAfter returns the expiry of the CA certificate. All certificates that it signed become invalid
+// then.
 func (a *Authority) NotAfter() time.Time { return a.pair.Leaf.NotAfter }
 
-// Hosts are the names and IP addresses in the certificate of that name; none when there is none.
+// Hosts returns the DNS names and IP addresses in the named certificate, or nil if it does not
+// exist.
 func (a *Authority) Hosts(name string) ([]string, error) {
 	path := filepath.Join(a.dir, name+".crt")
 	text, err := os.ReadFile(path)
@@ -102,7 +105,7 @@ func (a *Authority) Hosts(name string) ([]string, error) {
 	}
 	block, _ := pem.Decode(text)
 	if block == nil {
-		return nil, fmt.Errorf("there is no certificate in %s", path)
+		return nil, fmt.Errorf("no PEM certificate in %s", path)
 	}
 	cert, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
@@ -115,12 +118,13 @@ func (a *Authority) Hosts(name string) ([]string, error) {
 	return hosts, nil
 }
 
-// clockSkew is how far the clock of who reads a new certificate may be behind.
+// clockSkew is how far a verifier's clock may lag and still accept a new certificate.
 const clockSkew = time.Hour
 
-// Issue makes a certificate, valid for so long, and its key, as NAME.crt and NAME.key in the directory of the authority, and returns how
-// they are used. With hosts, names or IP addresses, it is that of a server that is reached by them; without, that of a client or a
-// member. One of that name is replaced.
+// Issue creates a certificate with the given validity, and its key. It writes them to NAME.crt and
+// NAME.key in the CA's directory, replacing existing files, and returns the paths. If hosts (DNS
+// names or IP addresses) are given, it is a server certificate for them. Otherwise it is for a
+// client or a member.
 func (a *Authority) Issue(name string, valid time.Duration, hosts ...string) (Files, error) {
 	now := time.Now()
 	template := &x509.Certificate{
@@ -146,14 +150,14 @@ func (a *Authority) Issue(name string, valid time.Duration, hosts ...string) (Fi
 	if err != nil {
 		return f, err
 	}
-	if _, err := write(f.Key, "PRIVATE KEY", private, 0o600, true); err != nil {
+	if _, err := writePEM(f.Key, "PRIVATE KEY", private, 0o600, true); err != nil {
 		return f, err
 	}
-	_, err = write(f.Cert, "CERTIFICATE", cert, 0o644, true)
+	_, err = writePEM(f.Cert, "CERTIFICATE", cert, 0o644, true)
 	return f, err
 }
 
-// newKey makes a key, and what stands in its file.
+// newKey generates a key and returns it with its PKCS #8 encoding.
 func newKey() (*ecdsa.PrivateKey, []byte, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -163,26 +167,26 @@ func newKey() (*ecdsa.PrivateKey, []byte, error) {
 	return key, der, err
 }
 
-// sign makes a certificate of a key, which an authority signs, or itself when there is none.
+// sign creates a certificate for key, issued by authority. If authority is nil, it is self-signed.
 func sign(template, authority *x509.Certificate, key, signer any) (der []byte, err error) {
 	if template.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127)); err != nil {
 		return nil, err
 	}
 	own, ok := key.(crypto.Signer)
 	if !ok {
-		return nil, fmt.Errorf("a key of the type %T signs nothing", key)
+		return nil, fmt.Errorf("key of type %T cannot sign", key)
 	}
 	return x509.CreateCertificate(rand.Reader, template, cmp.Or(authority, template), own.Public(), signer)
 }
 
-// write makes a file at once. One that is there is replaced, or stays, and written says whether the new one is there; a file system without links
-// replaces it in any case.
-func write(path, kind string, der []byte, mode fs.FileMode, replace bool) (written bool, err error) {
+// writePEM writes a file atomically. If replace is false, an existing file is kept and written is
+// false, except on a file system without hard links, where the file is always replaced.
+func writePEM(path, kind string, der []byte, mode fs.FileMode, replace bool) (written bool, err error) {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*")
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = os.Remove(f.Name()) }() // its first name, unless it has another one alone
+	defer func() { _ = os.Remove(f.Name()) }() // already gone after a rename
 	err = errors.Join(pem.Encode(f, &pem.Block{Type: kind, Bytes: der}), f.Chmod(mode), f.Close())
 	if err != nil {
 		return false, err

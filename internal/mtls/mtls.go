@@ -1,11 +1,12 @@
-// Package mtls encrypts connections with mutual TLS: both ends show a certificate.
+// Package mtls secures connections with mutual TLS: both ends present a certificate.
 //
-// Files has the paths of a certificate, of its key, and of the authorities that are trusted. Open reads them and returns Keys. A
-// server wraps its listeners with Keys.Listener, and says for each whom it lets in; a client wraps its connections with Keys.Client.
-// Both read the files again when these have changed, so a certificate can be replaced without a restart. Open returns nil for
-// empty Files, and nil Keys leave connections unencrypted.
+// [Files] holds the paths of a certificate, its key and the trusted CA certificates. [Open] loads
+// them and returns [Keys]. A server wraps each listener with [Keys.Listener], and a client wraps
+// each connection with [Keys.Client]. Both reload the files when they change, so a certificate can
+// be rotated without a restart. Open returns nil for the zero Files, and nil Keys leave connections
+// unencrypted.
 //
-// An Authority makes such files, for those who have none.
+// An [Authority] creates such files for users who have no CA.
 package mtls
 
 import (
@@ -23,28 +24,30 @@ import (
 	"time"
 )
 
-// Files are what a process proves itself with, and whom it believes, each in PEM. The zero value stands for connections without encryption.
+// Files holds the paths of a process's PEM-encoded credentials and trust roots. The zero value
+// disables TLS.
 type Files struct {
-	// Cert is the certificate, behind it those between it and its authority, if there are any; Key is its private key.
+	// Cert is the certificate, followed by any intermediate certificates. Key is its private key.
 	Cert, Key string
-	// CA has the certificates of the authorities: who shows a certificate of one of them is believed.
+	// CA holds the CA certificates. A peer is trusted if one of them issued its certificate.
 	CA string
 }
 
-// FileError is a file of Files that cannot be used.
+// FileError reports that one of the [Files] cannot be used.
 type FileError struct {
-	// Field is its name in Files, and Path the file; empty when none is named.
+	// Field is the name of the field in Files. Path is its value, which may be empty.
 	Field, Path string
 	Err         error
 }
 
-// Error says which file, and why.
+// Error returns the field, the path and the cause.
 func (e *FileError) Error() string { return fmt.Sprintf("TLS.%s %q: %v", e.Field, e.Path, e.Err) }
 
-// Unwrap returns why.
+// Unwrap returns the cause.
 func (e *FileError) Unwrap() error { return e.Err }
 
-// Validate says which of the files are not named, nil when all or none are. It does not read them.
+// Validate returns an error for each missing path, unless all are missing. It does not read the
+// files.
 func (f Files) Validate() error {
 	if f == (Files{}) {
 		return nil
@@ -52,7 +55,7 @@ func (f Files) Validate() error {
 	var errs []error
 	for _, x := range f.all() {
 		if x.path == "" {
-			errs = append(errs, &FileError{x.field, "", errors.New("all three are needed: Cert, Key and CA")})
+			errs = append(errs, &FileError{x.field, "", errors.New("all three files are required: certificate, key and CA")})
 		}
 	}
 	return errors.Join(errs...)
@@ -62,17 +65,19 @@ type file struct{ field, path string }
 
 func (f Files) all() [3]file { return [3]file{{"Cert", f.Cert}, {"Key", f.Key}, {"CA", f.CA}} }
 
-// Keys are the contents of the files. A nil one secures nothing: what it is given it returns as it is.
+// Keys holds the loaded contents of [Files]. A nil *Keys returns listeners and connections
+// unchanged.
 type Keys struct {
 	files Files
 
 	mu          sync.Mutex
-	read        [3]fs.FileInfo // of the files, when they were read
+	loaded      [3]fs.FileInfo // file metadata at the last load
 	certificate *tls.Certificate
 	authorities *x509.CertPool
 }
 
-// Open reads the files; no Keys are those of the zero Files. Errors are those of Validate, or a *FileError.
+// Open loads the files. It returns nil Keys for the zero Files. The error is from [Files.Validate],
+// or is a [*FileError].
 func Open(f Files) (*Keys, error) {
 	if err := f.Validate(); err != nil || f == (Files{}) {
 		return nil, err
@@ -81,7 +86,7 @@ func Open(f Files) (*Keys, error) {
 	return k, k.refresh()
 }
 
-// refresh reads the files again when one of them has changed.
+// refresh reloads the files if any of them has changed.
 func (k *Keys) refresh() error {
 	var (
 		infos    [3]fs.FileInfo
@@ -93,7 +98,7 @@ func (k *Keys) refresh() error {
 			return &FileError{f.field, f.path, err}
 		}
 	}
-	if slices.EqualFunc(infos[:], k.read[:], same) {
+	if slices.EqualFunc(infos[:], k.loaded[:], sameFile) {
 		return nil
 	}
 	for i, f := range k.files.all() {
@@ -107,17 +112,18 @@ func (k *Keys) refresh() error {
 	}
 	authorities := x509.NewCertPool()
 	if !authorities.AppendCertsFromPEM(contents[2]) {
-		return &FileError{"CA", k.files.CA, errors.New("there is no certificate in it")}
+		return &FileError{"CA", k.files.CA, errors.New("the file contains no PEM certificate")}
 	}
-	k.read, k.certificate, k.authorities = infos, &certificate, authorities
+	k.loaded, k.certificate, k.authorities = infos, &certificate, authorities
 	return nil
 }
 
-func same(a, b fs.FileInfo) bool {
+func sameFile(a, b fs.FileInfo) bool {
 	return b != nil && os.SameFile(a, b) && a.ModTime().Equal(b.ModTime()) && a.Size() == b.Size()
 }
 
-// current is what the files have now. While they are being replaced, and do not fit together, it is what they had before.
+// current returns the current credentials. If the files cannot be loaded, for example halfway
+// through a rotation, it returns the previous ones.
 func (k *Keys) current() (*tls.Certificate, *x509.CertPool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -125,7 +131,7 @@ func (k *Keys) current() (*tls.Certificate, *x509.CertPool) {
 	return k.certificate, k.authorities
 }
 
-// NotAfter is when the certificate ends; zero without one.
+// NotAfter returns the expiry of the certificate, or the zero time if k is nil.
 func (k *Keys) NotAfter() time.Time {
 	if k == nil {
 		return time.Time{}
@@ -134,39 +140,40 @@ func (k *Keys) NotAfter() time.Time {
 	return certificate.Leaf.NotAfter
 }
 
-// Serves says why others would not believe the certificate where this process is reached, at addresses of host:port; nil when they would.
+// Serves returns an error if peers would reject the certificate as a server certificate for any of
+// the given host:port addresses.
 func (k *Keys) Serves(addresses ...string) error {
 	certificate, _ := k.current()
 	if !time.Now().Before(certificate.Leaf.NotAfter) {
-		return fmt.Errorf("the certificate ended at %s", certificate.Leaf.NotAfter.Format(time.RFC3339))
+		return fmt.Errorf("the certificate expired at %s", certificate.Leaf.NotAfter.Format(time.RFC3339))
 	}
-	errs := []error{forServers(certificate.Leaf)}
+	errs := []error{checkServerUsage(certificate.Leaf)}
 	for _, a := range addresses {
 		errs = append(errs, certificate.Leaf.VerifyHostname(hostOf(a)))
 	}
 	return errors.Join(errs...)
 }
 
-// Callers are whom a port lets in.
+// Callers selects which peers a listener accepts.
 type Callers int
 
 const (
-	// Servers have a certificate for servers.
+	// Servers accepts only peers with a server certificate.
 	Servers Callers = iota
-	// Members have a certificate of any use: members, clients and servers.
+	// Members accepts any trusted certificate: members, clients and servers.
 	Members
-	// Anybody need not have one; who shows a certificate shows one that is believed.
+	// Anybody makes the certificate optional. A certificate that is presented must be trusted.
 	Anybody
 )
 
-// Listener accepts connections that are secured: of those callers, who speak one of the protocols (ALPN) if any are given.
-// A handshake is made by the first who reads or writes, under the deadlines of the connection. Those from Anybody are a *tls.Conn each, as
-// net/http wants them.
+// Listener wraps l with TLS. It accepts the given callers and, if protocols are given, negotiates
+// one of them by ALPN. The handshake runs on the first read or write, under the connection's
+// deadlines. With [Anybody], each connection is a *tls.Conn, as net/http requires.
 func (k *Keys) Listener(l net.Listener, from Callers, protocols ...string) net.Listener {
 	if k == nil {
 		return l
 	}
-	c := &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return k.server(from, protocols), nil }}
+	c := &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return k.serverConfig(from, protocols), nil }}
 	if from == Anybody {
 		return tls.NewListener(l, c)
 	}
@@ -178,7 +185,7 @@ type listener struct {
 	config *tls.Config
 }
 
-// Accept waits for a connection.
+// Accept implements [net.Listener].
 func (l *listener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
@@ -187,54 +194,56 @@ func (l *listener) Accept() (net.Conn, error) {
 	return &conn{tls.Server(c, l.config), c}, nil
 }
 
-// server is what a connection is accepted with now.
-func (k *Keys) server(from Callers, protocols []string) *tls.Config {
+// serverConfig returns the TLS configuration for a new incoming connection.
+func (k *Keys) serverConfig(from Callers, protocols []string) *tls.Config {
 	certificate, authorities := k.current()
 	c := &tls.Config{
 		Certificates: []tls.Certificate{*certificate}, ClientCAs: authorities, ClientAuth: tls.RequireAndVerifyClientCert, NextProtos: protocols,
-		SessionTicketsDisabled: true, // each connection proves itself by what is believed now
+		SessionTicketsDisabled: true, // verify each connection against the current CAs
 	}
 	switch from {
 	case Servers:
-		c.VerifyConnection = func(s tls.ConnectionState) error { return forServers(s.PeerCertificates[0]) }
+		c.VerifyConnection = func(s tls.ConnectionState) error { return checkServerUsage(s.PeerCertificates[0]) }
 	case Anybody:
 		c.ClientAuth = tls.VerifyClientCertIfGiven
 	}
 	return c
 }
 
-// Failed says whether an error of a connection is one of proving and believing, which does not pass by itself. crypto/tls has no type for what the
-// other end did not like.
+// Failed reports whether err is a TLS authentication error, which a retry will not fix. It matches
+// the message because crypto/tls has no exported type for alerts from the peer.
 func Failed(err error) bool {
 	return errors.Is(err, ErrNotAServer) || err != nil && strings.Contains(err.Error(), "tls: ")
 }
 
-// ErrNotAServer says that a certificate may be used by clients alone.
-var ErrNotAServer = errors.New("the certificate is not one for servers")
+// ErrNotAServer means that a certificate is valid only for client authentication.
+var ErrNotAServer = errors.New("the certificate is not a server certificate")
 
-func forServers(c *x509.Certificate) error {
+func checkServerUsage(c *x509.Certificate) error {
 	if slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny) {
 		return nil
 	}
 	return ErrNotAServer
 }
 
-// Client secures a connection to an address, whose host must be in the certificate that is shown there. It is closed when that fails.
+// Client performs a TLS handshake on c. The server's certificate must be valid for the host in
+// address. If the handshake fails, Client closes c.
 func (k *Keys) Client(ctx context.Context, c net.Conn, address string, protocols ...string) (net.Conn, error) {
 	if k == nil {
 		return c, nil
 	}
 	certificate, authorities := k.current()
-	secured := tls.Client(c, &tls.Config{
+	tlsConn := tls.Client(c, &tls.Config{
 		ServerName: hostOf(address), RootCAs: authorities, NextProtos: protocols,
-		// Shown whatever the server says whom it believes, so that it can say what it does not like.
+		// Send the certificate even if the server does not list its CA, so that the server can
+		// report why it rejects it.
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate, nil },
 	})
-	if err := secured.HandshakeContext(ctx); err != nil {
+	if err := tlsConn.HandshakeContext(ctx); err != nil {
 		_ = c.Close()
 		return nil, err
 	}
-	return &conn{secured, c}, nil
+	return &conn{tlsConn, c}, nil
 }
 
 func hostOf(address string) string {
@@ -244,11 +253,12 @@ func hostOf(address string) string {
 	return address
 }
 
-// conn is closed at once: a tls.Conn tells the other end, and waits up to five seconds for one that takes nothing.
+// conn is a TLS connection that closes immediately. tls.Conn.Close sends an alert, which blocks for
+// up to five seconds if the peer is not reading.
 type conn struct {
 	*tls.Conn
-	below net.Conn
+	raw net.Conn
 }
 
-// Close closes the connection.
-func (c *conn) Close() error { return c.below.Close() }
+// Close closes the underlying connection.
+func (c *conn) Close() error { return c.raw.Close() }

@@ -17,9 +17,9 @@ import (
 
 func authority(t *testing.T) *Authority {
 	t.Helper()
-	a, made, err := OpenAuthority(filepath.Join(t.TempDir(), "certs"))
-	if err != nil || !made {
-		t.Fatalf("made %v, %v", made, err)
+	a, created, err := OpenAuthority(filepath.Join(t.TempDir(), "certs"))
+	if err != nil || !created {
+		t.Fatalf("made %v, %v", created, err)
 	}
 	return a
 }
@@ -37,7 +37,7 @@ func open(t *testing.T, a *Authority, name string, hosts ...string) *Keys {
 	return k
 }
 
-// meet connects a client to a listener and has them say a word to each other.
+// meet connects a client to a listener, exchanges a message, and returns the errors of both ends.
 func meet(t *testing.T, server, client *Keys, from Callers, address string) (ofServer, ofClient error) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -78,7 +78,7 @@ func TestKeys_WhoIsLetIn(t *testing.T) {
 		server, client *Keys
 		from           Callers
 		address        string
-		want           string // of either end; empty when both are content
+		want           string // substring of either end's error; empty on success
 	}{
 		{"a server", s1, s2, Servers, "s1.berth:7421", ""},
 		{"a server, by its address", s1, s2, Servers, "10.0.0.1:7421", ""},
@@ -86,7 +86,7 @@ func TestKeys_WhoIsLetIn(t *testing.T) {
 		{"a client where servers are let in", s1, shop, Servers, "s1.berth:7421", ErrNotAServer.Error()},
 		{"a client", s1, shop, Members, "s1.berth:7420", ""},
 		{"a stranger", s1, stranger, Members, "s1.berth:7420", "unknown authority"},
-		{"a stranger where anybody is", s1, stranger, Anybody, "s1.berth:7422", "unknown authority"},
+		{"an untrusted client where certificates are optional", s1, stranger, Anybody, "s1.berth:7422", "unknown authority"},
 		{"a client's certificate shown by a server", shop, s1, Members, "s1.berth:7420", "x509"},
 		{"no encryption on either side", nil, nil, Servers, "s1.berth:7421", ""},
 	} {
@@ -101,7 +101,8 @@ func TestKeys_WhoIsLetIn(t *testing.T) {
 	}
 }
 
-// Files that are replaced are used from then on, and those before while the new ones do not fit together.
+// Replaced files take effect. While the new certificate and key do not match, the old ones stay in
+// use.
 func TestKeys_FilesAreReplaced_NewOnesAreUsed(t *testing.T) {
 	a := authority(t)
 	k := open(t, a, "s1", "s1.berth")
@@ -155,9 +156,9 @@ func TestOpen_BadFiles_SaysWhich(t *testing.T) {
 
 func TestOpenAuthority_Again_IsTheSame(t *testing.T) {
 	a := authority(t)
-	again, made, err := OpenAuthority(a.dir)
-	if err != nil || made || !again.pair.Leaf.Equal(a.pair.Leaf) {
-		t.Errorf("made %v, %v", made, err)
+	again, created, err := OpenAuthority(a.dir)
+	if err != nil || created || !again.pair.Leaf.Equal(a.pair.Leaf) {
+		t.Errorf("made %v, %v", created, err)
 	}
 	if err := os.Remove(filepath.Join(a.dir, AuthorityKey)); err != nil {
 		t.Fatal(err)
@@ -170,7 +171,7 @@ func TestOpenAuthority_Again_IsTheSame(t *testing.T) {
 	}
 }
 
-// Whoever makes the first certificates at one moment has one authority.
+// Concurrent callers that create the first certificates end up with the same CA.
 func TestOpenAuthority_SeveralAtOnce_HaveOne(t *testing.T) {
 	for range 20 {
 		dir := filepath.Join(t.TempDir(), "certs")
@@ -179,13 +180,13 @@ func TestOpenAuthority_SeveralAtOnce_HaveOne(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range all {
 			wg.Go(func() {
-				a, made, err := OpenAuthority(dir)
+				a, created, err := OpenAuthority(dir)
 				if err != nil {
 					t.Error(err)
 					return
 				}
 				all[i] = a
-				if made {
+				if created {
 					makers.Add(1)
 				}
 			})

@@ -2,14 +2,15 @@ package scratch
 
 import "golang.org/x/sys/unix"
 
-// shared is where Linux has memory as a directory; without much of it in a container.
-const shared = "/dev/shm"
+// shmDir is Linux's tmpfs mount. It is often small in a container.
+const shmDir = "/dev/shm"
 
-// InMemory is a directory in memory with roomMin bytes free, for files that need not outlast a power loss; empty when there is none.
+// InMemory returns a writable tmpfs directory with at least minFreeBytes free, or "" if there is
+// none. It is for files that need not survive a power loss.
 func InMemory() string {
 	var fs unix.Statfs_t
-	if err := unix.Statfs(shared, &fs); err != nil || fs.Type != unix.TMPFS_MAGIC || fs.Bavail*uint64(fs.Bsize) < roomMin || unix.Access(shared, unix.W_OK) != nil {
+	if err := unix.Statfs(shmDir, &fs); err != nil || fs.Type != unix.TMPFS_MAGIC || fs.Bavail*uint64(fs.Bsize) < minFreeBytes || unix.Access(shmDir, unix.W_OK) != nil {
 		return ""
 	}
-	return shared
+	return shmDir
 }

@@ -2,5 +2,5 @@
 
 package scratch
 
-// InMemory is empty: memory is a directory on Linux alone.
+// InMemory returns "": tmpfs is only used on Linux.
 func InMemory() string { return "" }

@@ -1,6 +1,7 @@
-// Package scratch makes temporary folders for a program: for what it builds, for sockets, and for the disks of servers that it starts.
-// The program removes its folder when it ends, also when it is interrupted. A program that is killed cannot do that. So each
-// folder has the process id in its name, and the next program that asks for one removes those whose process is gone.
+// Package scratch creates temporary directories for build output, sockets and the data directories
+// of child servers. A program removes its directory when it exits or is interrupted, but cannot if
+// it is killed. Each directory name therefore contains the process ID, and the next call removes
+// the directories of processes that no longer exist.
 package scratch
 
 import (
@@ -13,9 +14,12 @@ import (
 	"syscall"
 )
 
-// New makes a folder below dir, empty for the one that there is for such files, whose name begins with a prefix, which has no digits
-// and no pattern in it. It is named for the process as well, which removes it when it ends, and New removes those of processes that
-// are gone, which were killed before they could. On Linux it ends what still runs of the programs in these.
+// New creates a directory in dir, or in [os.TempDir] if dir is empty. Its name consists of prefix,
+// the process ID and a random number. prefix must not contain digits or glob characters. The caller
+// removes the directory when it is done.
+//
+// New also removes directories with the same prefix whose process no longer exists. On Linux it
+// first kills any process whose executable is in such a directory.
 func New(dir, prefix string) (string, error) {
 	if dir == "" {
 		dir = os.TempDir()
@@ -27,16 +31,16 @@ func New(dir, prefix string) (string, error) {
 	for _, path := range old {
 		var pid, rest int
 		if _, err := fmt.Sscanf(filepath.Base(path), prefix+"-%d-%d", &pid, &rest); err == nil && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
-			end(path)
-			_ = os.RemoveAll(path) // another user's stays
+			killProcesses(path)
+			_ = os.RemoveAll(path) // fails for another user's directory
 		}
 	}
 	return os.MkdirTemp(dir, fmt.Sprintf("%s-%d-", prefix, os.Getpid()))
 }
 
-// end kills the processes whose programs are in a folder.
-func end(folder string) {
-	links, _ := filepath.Glob("/proc/[0-9]*/exe") // the pattern is a good one
+// killProcesses kills the processes whose executables are in folder.
+func killProcesses(folder string) {
+	links, _ := filepath.Glob("/proc/[0-9]*/exe") // the pattern is valid
 	for _, link := range links {
 		program, err := os.Readlink(link)
 		if err != nil || !strings.HasPrefix(program, folder+"/") {

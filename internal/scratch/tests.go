@@ -8,13 +8,13 @@ import (
 	"runtime/debug"
 )
 
-// roomMin is how much room there has to be in memory: two programs of tests, or of the simulation, have as much at a time.
-const roomMin = 2 << 30
+// minFreeBytes is the tmpfs space that two test or simulation binaries use concurrently.
+const minFreeBytes = 2 << 30
 
-// Tests runs the tests of a package, m.Run of its TestMain, with a TMPDIR in memory where that can be, and returns its exit status: whole
-// clusters in virtual time wait for no disk then, whose speed is of no interest to them. Their garbage is collected when there is four
-// times as much of it as of the rest, which saves the simulation some 15 % of its time. Benchmarks wait for the disk, and have their
-// garbage collected as usual; a TMPDIR and a GOGC that are given stay.
+// Tests calls m.Run from a TestMain and returns the exit status. If possible, it puts TMPDIR in
+// memory, so that clusters in virtual time do not wait for a real disk. It also sets GOGC to 400,
+// which speeds up the simulation. It changes neither for benchmarks, and it respects a TMPDIR or
+// GOGC that is already set.
 func Tests(m interface{ Run() int }) int {
 	flag.Parse()
 	if b := flag.Lookup("test.bench"); b != nil && b.Value.String() != "" {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// tests are a package's.
+// tests is a fake testing.M.
 type tests func() int
 
 func (f tests) Run() int { return f() }

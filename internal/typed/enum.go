@@ -2,8 +2,8 @@ package typed
 
 import "strings"
 
-// Enum returns the element of names that s stands for, and whether there is one. An exact match
-// has priority. Otherwise letter case and surrounding spaces do not count, and "-" equals "_".
+// Enum returns the element of names that s matches, and whether there is one. An exact match has
+// priority. Otherwise letter case and surrounding spaces are ignored, and "-" equals "_".
 func Enum(s string, names ...string) (string, bool) {
 	fold := func(s string) string { return strings.ReplaceAll(strings.TrimSpace(s), "_", "-") }
 	match, found := "", false

@@ -2,5 +2,5 @@
 
 package underrace
 
-// On says that this program has the race detector.
+// On reports whether the race detector is enabled.
 const On = false

@@ -1,11 +1,14 @@
-// Package underrace says whether tests run with the race detector, under which they take five to ten times as long.
+// Package underrace reports whether tests run with the race detector, which slows them down five to
+// ten times.
 //
-// The detector finds races by the order of events, which it sees in the first rounds of a test as well as in the last. So tests run
-// fewer rounds with it. What needs many rounds, such as a small percentile or a rare error, is judged by the same tests without
-// the detector, which run them all.
+// The detector finds races from the order of events, and sees that order in the first rounds of a
+// test as well as in the last. Tests therefore run fewer rounds with it. Checks that need many
+// rounds, such as a tail percentile or a rare error, are covered when the same tests run without
+// the detector.
 package underrace
 
-// Rounds is how many rounds a test makes, or how many seeds it draws: all of them, or few under the race detector.
+// Rounds returns the number of rounds or seeds for a test: few under the race detector, otherwise
+// all.
 func Rounds(all, few int) int {
 	if On {
 		return few
