@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// BenchmarkChoose is the cost of a first choice among members that all host the kind.
+// BenchmarkChoose measures a first choice among members that all host the kind.
 func BenchmarkChoose(b *testing.B) {
 	for _, s := range strategies {
 		for _, n := range []int{3, 16, 1000} {
@@ -21,7 +21,7 @@ func BenchmarkChoose(b *testing.B) {
 	}
 }
 
-// BenchmarkOwners is what a choice for each of 10,000 identities over 128 members costs.
+// BenchmarkOwners measures choosing owners for 10,000 identities among 128 members.
 func BenchmarkOwners(b *testing.B) {
 	for _, s := range strategies {
 		b.Run(s.Name(), func(b *testing.B) {
@@ -40,7 +40,7 @@ func BenchmarkOwners(b *testing.B) {
 	}
 }
 
-// BenchmarkSpread is what it costs to plan the moves when a tenth member has joined nine with so many identities.
+// BenchmarkSpread measures planning the moves after a tenth member has joined nine loaded ones.
 func BenchmarkSpread(b *testing.B) {
 	for _, n := range []int{10_000, 1_000_000} {
 		b.Run(fmt.Sprint("identities=", n), func(b *testing.B) {

@@ -2,61 +2,73 @@ package placement
 
 import "context"
 
-// The contracts are what a place where placements are decided offers to whoever starts activations: the adapter of an actor
-// framework, or a program that keeps its own. Package placement/placementtest has the suite that an implementation must
-// pass, and an implementation in memory; package lookupclient/contract has those of berth. Another store, etcd for example,
-// can take their place.
+// The contracts are the interfaces that a placement store offers to code that starts activations,
+// such as the adapter of an actor framework. Package placement/placementtest has their conformance
+// suite and an in-memory implementation. Package lookupclient/contract implements them on berth,
+// and another store, such as etcd, can replace it. There are three interfaces because a store is
+// useful without an activator, and the reverse.
 //
-// All methods are safe for concurrent use, also by several processes. They end when ctx does, with an error that wraps its
-// cause. An error that wraps one of the sentinels of this package, or that says which rule an argument breaks
-// (*IdentityError, *MemberError), means that nothing was changed. After any other error of a call that changes something,
-// the change may have happened or not.
+// All methods are safe for concurrent use, including by several processes. If ctx is done, they
+// return an error that wraps its cause. An error that wraps a sentinel of this package, an
+// [*IdentityError] or a [*MemberError] means that nothing was changed. After any other error from a
+// write, the outcome is unknown.
 type (
-	// Locker gives out the right to activate an identity: the Lock contract.
+	// Locker is the Lock contract. It grants the right to activate an identity.
 	Locker interface {
-		// TryAcquire takes the right to activate an identity. It does not wait for whoever has it. No member has to be
-		// known for that. The lock is over when it was released, used or not used for a time that the implementation sets,
-		// at most SpawnLockStaleMax; whoever died while it had the lock is in nobody's way for longer than that.
+		// TryAcquire acquires the right to activate id. It does not wait for the current holder,
+		// and it does not require any member to exist. The lock ends when it is released or used,
+		// or when it has gone unused for a time that the implementation chooses. That time is at
+		// most [SpawnLockStaleMax], which bounds how long a crashed holder can block other callers.
 		//
-		// It fails with ErrNotGranted while another has the lock, and while an activation of the identity is stored.
+		// It returns [ErrNotGranted] if another caller holds the lock or an activation of id is
+		// stored.
 		TryAcquire(ctx context.Context, id Identity) (SpawnLock, error)
-		// Release gives a lock up that was not used. A lock that is over, or never was, is no error, and neither is one that
-		// was used: what it stored stays. It is safe to repeat.
+		// Release releases an unused lock. It is not an error if the lock has expired, never
+		// existed or was already used; an activation that was stored with it remains. Release is
+		// idempotent.
 		Release(ctx context.Context, lock SpawnLock) error
 	}
 
-	// Storage keeps who runs what: the Storage contract. Its members exist by being named: they need not have joined
-	// anything, and one that was removed never comes back under its name.
+	// Storage is the Storage contract. It records which member runs which identity. Members need
+	// not join or register: naming one is enough. The name of a removed member is never reused.
 	Storage interface {
-		// Load returns the activation that is stored of an identity, when there is one. It is linearizable: what was stored,
-		// or removed, before the call is seen by it.
+		// Load returns the stored activation of id, if there is one. It is linearizable: it
+		// observes every Store and removal that completed before the call.
 		Load(ctx context.Context, id Identity) (a StoredActivation, ok bool, err error)
-		// Wait returns the activation that is stored of an identity, and while there is none waits for whoever has the lock
-		// to store one. ok is false when nobody has the lock any more and nothing is stored: the caller may try to acquire it.
+		// Wait returns the stored activation of id. If there is none, it waits for the lock holder
+		// to store one. ok is false if the lock is free and nothing is stored; the caller may then
+		// try to acquire the lock.
 		Wait(ctx context.Context, id Identity) (a StoredActivation, ok bool, err error)
-		// Store uses the lock up and stores the activation, in one step: of any number of calls for one lock, one does it.
-		// The lock may have been acquired by another process.
+		// Store atomically consumes the lock and stores the activation. At most one call succeeds
+		// per lock. The lock may have been acquired by another process.
 		//
-		// It fails with ErrLockNotFound when the lock is over, was used before, or never was: its ID may be any text. It
-		// fails with ErrMemberBarred when the member was removed; the lock can still be used then. After an unknown outcome
-		// Load tells; a second Store fails when the first one did it.
+		// It returns:
+		//   - [ErrLockNotFound] if the lock has expired, was already used or never existed. The
+		//     lock's ID may be any string.
+		//   - [ErrMemberBarred] if the member was removed. The lock remains usable.
+		//
+		// After an unknown outcome, call Load: a second Store fails if the first one succeeded.
 		Store(ctx context.Context, lock SpawnLock, a StoredActivation) error
-		// Remove removes exactly this activation. When another one of the identity is stored, or none, it does nothing, and
-		// that is no error. It is safe to repeat.
+		// Remove removes exactly the given activation. If a different activation of id is stored,
+		// or none, it does nothing and returns nil. Remove is idempotent.
 		Remove(ctx context.Context, id Identity, a StoredActivation) error
-		// RemoveMember removes every activation of a member, and bars the member: nothing is stored for it any more, at
-		// least for MemberBarredMin. A member that is unknown is barred alike. It is safe to repeat.
+		// RemoveMember removes all activations of a member and bars it: Store rejects the member
+		// for at least [MemberBarredMin]. An unknown member is barred too. RemoveMember is
+		// idempotent.
 		RemoveMember(ctx context.Context, member MemberID) error
 	}
 
-	// Activator has identities activated: the Activation contract. Which member does it is the implementation's choice.
+	// Activator is the Activation contract. It activates identities on members that the
+	// implementation chooses.
 	Activator interface {
-		// Ensure has an identity activated on one member that can, or finds the activation that there is, and returns when it
-		// acts. It is safe to repeat: nothing is started twice. It fails with ErrNoHost, which says why of those that were
-		// asked, when no member activates it.
+		// Ensure activates id on an eligible member, or finds the existing activation, and returns
+		// once the activation is running. It is idempotent and never starts a second activation. If
+		// no member activates id, it returns [ErrNoHost], with the reason for each member that it
+		// tried.
 		Ensure(ctx context.Context, id Identity) (Activated, error)
-		// End ends exactly this activation, and returns when it has stopped and nobody can find it any more. When it has
-		// ended already, or another one is there, it does nothing, and that is no error. It is safe to repeat.
+		// End stops exactly the given activation, and returns once it has stopped and can no longer
+		// be found. If it has already stopped or has been replaced, End does nothing and returns
+		// nil. End is idempotent.
 		End(ctx context.Context, a Activated) error
 	}
 )

@@ -1,27 +1,30 @@
 package placement
 
-// A crash loop: an identity whose activation fails again and again, wherever it is tried. Each crash in a row keeps it from
-// being placed for longer.
+// Crash-loop backoff. An identity is in a crash loop if its activation fails repeatedly, on
+// whichever member it is placed. Each consecutive crash blocks it for longer.
 const (
-	// CrashesFree is how many crashes in a row cost nothing. Not fewer: one fault of a resource that it needs is no loop.
+	// CrashesFree is the number of consecutive crashes that cause no backoff. It is not smaller
+	// because a single failure of a dependency is not a crash loop.
 	CrashesFree = 2
-	// CrashBackoffMinMs and CrashBackoffMaxMs are how long an identity is blocked after the first crash that costs something,
-	// and at most, in milliseconds; each crash in between doubles it.
+	// CrashBackoffMinMs and CrashBackoffMaxMs are the initial and the maximum backoff, in
+	// milliseconds. Each further crash doubles the backoff.
 	CrashBackoffMinMs, CrashBackoffMaxMs = 1_000, 300_000
-	// CrashForgetMs is how long behind the end of that time crashes are forgotten: whatever has lasted for so long is well.
+	// CrashForgetMs is how long after the end of the backoff the crash count is reset, in
+	// milliseconds. An identity that has not crashed for that long is considered healthy.
 	CrashForgetMs = 600_000
 )
 
-// CrashBackoffMs is how long an identity is blocked after its count-th crash in a row, in milliseconds; zero for not at all.
+// CrashBackoffMs returns how long an identity is blocked after count consecutive crashes, in
+// milliseconds. Zero means that it is not blocked.
 func CrashBackoffMs(count uint32) uint64 {
 	if count <= CrashesFree {
 		return 0
 	}
-	// 2^9 times the first one is more than the longest.
+	// Nine doublings already exceed the maximum.
 	return min(uint64(CrashBackoffMinMs)<<min(count-CrashesFree-1, 9), CrashBackoffMaxMs)
 }
 
-// Crash says whether a failure is one of what was activated, and not of the member that was asked.
+// Crash reports whether the failure is attributed to the activation rather than to the member.
 func (c FailureCode) Crash() bool {
 	return c == FailureActivation || c == FailureTimeout || c == FailureCrash
 }

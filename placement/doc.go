@@ -1,24 +1,29 @@
-// Package placement has the terms and the decisions of berth: identities, the members that may host them, the phases of a
-// placement, and the choice of its owner. It is made of values and pure functions: it reads no clock, starts no goroutine, does
-// no I/O and uses no floating point, so that every replica on every processor decides the same.
+// Package placement defines berth's domain model: identities, the members that host them, the
+// phases of a placement, and the strategies that choose an owner. It consists of values and pure
+// functions. It reads no clock, starts no goroutine, does no I/O and uses no floating point (which
+// a compiler may fuse or reorder), so every replica makes the same decisions on every processor.
 //
 // # Vocabulary
 //
 //   - An [Identity] is the name of one virtual actor: kind/key, for example cart/42.
-//   - A [Member] is a process that hosts activations of some kinds. Each of its lives is an [Incarnation].
+//   - A [Member] is a process that hosts activations of some kinds. Each time it joins, it gets a
+//     new [Incarnation].
 //   - An [Entry] is the placement of one identity: its [Phase], its owner and its [Epoch].
-//   - An [Epoch] is a fencing token: a number that only grows and is never reused.
+//   - An [Epoch] is a fencing token: a number that only increases and is never reused.
 //   - A [Roster] is the set of members as of one log index.
-//   - A [Strategy] picks the owner among the members that may host a kind. [KindSettings] name it.
-//   - A [Session] is a lease that locks depend on: when it ends, they are lost. A [Claim] is its place at a lock, as a holder or waiting.
-//   - A [Verdict] is the answer of a decision.
-//   - [Locker], [Storage] and [Activator] are interfaces for adapters of actor frameworks; package placementtest tests
-//     implementations of them.
+//   - A [Strategy] chooses the owner among the members that may host a kind. [KindSettings] select
+//     the strategy.
+//   - A [Session] is a lease that locks depend on: they are lost when it ends. A [Claim] is a
+//     session's position at a lock, as a holder or as a waiter.
+//   - A [Verdict] is the result code of a decision.
+//   - [Locker], [Storage] and [Activator] are interfaces for adapters of actor frameworks. Package
+//     placementtest tests their implementations.
 //
-// # Using it
+// # Usage
 //
-// The state machine (package fsm) takes an entry as every reader must see it, applies one step to it, and stores the result. A
-// step that is refused returns the entry as it was, and the verdict says why:
+// The state machine (package fsm) computes the effective entry with [Entry.Seen], applies one
+// transition to it, and stores the result. A rejected transition returns the entry unchanged, and a
+// verdict that gives the reason:
 //
 //	seen := entry.Seen(died, barrier)
 //	next, verdict := seen.Place(epoch, false, func() placement.Choice {
@@ -26,10 +31,10 @@
 //		return placement.Rendezvous{}.Choose(&q, roster.Eligible(nil, id.Kind))
 //	})
 //
-// Check texts from outside with [ParseIdentity], [MemberID.Validate] and [Member.Validate]. DESIGN.md explains the
-// decisions, and REQUIREMENTS.md names the code and the test of every requirement of the product.
+// Validate untrusted input with [ParseIdentity], [MemberID.Validate] and [Member.Validate]. See
+// docs/concepts.md for an overview.
 //
-// # The laws
+// # Phases
 //
 // A placement goes through four phases:
 //
@@ -39,13 +44,14 @@
 //	   └───────────────┴───────────────────────────────◀─────────────────────────────────┘
 //	                                                              barrier ≥ r
 //
-// A Pending or Settled entry has exactly one owner, an incarnation, and only that incarnation's own release or death takes a Settled
-// entry from it. What a Settled entry answers never changes in place: another owner means a removal and a new Place, with a
-// higher epoch.
+// A Pending or Settled entry has exactly one owner, which is an incarnation. A Settled entry is
+// removed only when its owner releases it or dies. Its owner and epoch never change in place: a
+// change of owner takes a removal and a new Place, with a higher epoch.
 //
-// A Tombstone stands for a removal, at log index r, that not everybody may know of yet: some servers may still answer Settled, under
-// their read leases. The barrier is a log index too: removals up to it are visible to everybody. Until it has reached r, the
-// identity cannot be placed again.
+// A Tombstone records a removal, at log index r, that may not be visible everywhere yet: some
+// servers may still report the entry as Settled under their read leases. The barrier is the log
+// index up to which removals are visible to all readers. The identity cannot be placed again until
+// the barrier has reached r.
 //
-// The caller says which incarnations are alive and where the barrier stands.
+// The caller supplies the liveness of incarnations and the current barrier.
 package placement

@@ -1,24 +1,24 @@
 package placement
 
-// Phase is where a placement is in its life.
+// Phase is the lifecycle state of a placement.
 type Phase uint8
 
 // The phases of a placement. The zero value is Absent.
 const (
-	// Absent: nobody owns the identity, and a Place will choose an owner.
+	// Absent means that the identity has no owner. The next Place chooses one.
 	Absent Phase = iota
-	// Pending: an owner is chosen and holds the activation lock, but has not confirmed yet.
+	// Pending means that an owner was chosen and holds the activation lock, but has not confirmed.
 	Pending
-	// Settled: the owner confirmed. Only its own release, or its death, ends this phase.
+	// Settled means that the owner has confirmed. Only its release or its death ends this phase.
 	Settled
-	// Tombstone: the placement was removed, and somebody may still rightfully answer Settled. Nothing can be
-	// decided about the identity until the barrier reaches the removal.
+	// Tombstone means that the placement was removed, but a server may still legitimately report it
+	// as Settled. No transition is possible until the barrier reaches the removal.
 	Tombstone
 )
 
 var phases = [...]string{"absent", "pending", "settled", "tombstone"}
 
-// String is the phase's word in lower case.
+// String returns the phase's name in lower case.
 func (p Phase) String() string {
 	if int(p) < len(phases) {
 		return phases[p]
@@ -26,50 +26,53 @@ func (p Phase) String() string {
 	return "unknown"
 }
 
-// AttemptsMax is the number of candidates that one placement may be offered to, so that an attempt fits four bits.
+// AttemptsMax is the maximum number of candidates that one placement is offered to. An attempt
+// number must fit in four bits.
 const AttemptsMax = 16
 
-// Entry is what the cluster knows of one identity. The zero value is an Absent entry.
+// Entry is the placement state of one identity. The zero value is an Absent entry.
 type Entry struct {
-	// Phase says which of the other fields mean something.
+	// Phase determines which of the other fields are meaningful.
 	Phase Phase
 	// Owner is the incarnation that owns a Pending or Settled entry.
 	Owner Incarnation
-	// Epoch is the fencing token of a Pending or Settled entry, made by the command that chose the owner.
+	// Epoch is the fencing token of a Pending or Settled entry. It is the epoch of the command that
+	// chose the owner.
 	Epoch Epoch
 	// Attempt is the number of candidates before Owner that failed to activate, 0 to AttemptsMax-1.
 	Attempt uint8
-	// Draining says that the owner was asked to stop and release a Settled entry. It changes no answer.
+	// Draining indicates that the owner of a Settled entry was asked to stop and release it. It
+	// does not affect lookups.
 	Draining bool
-	// Reason says how the owner of a Pending or Settled entry was chosen.
+	// Reason records how the owner of a Pending or Settled entry was chosen.
 	Reason Reason
-	// Removed is the log index of the removal that made a Tombstone.
+	// Removed is the log index of the removal that created a Tombstone.
 	Removed uint64
 }
 
-// Reason says how the owner of a placement was chosen. The numbers are part of the log and of snapshots: a reason is
-// never renumbered.
+// Reason records how the owner of a placement was chosen. The values are stored in the log and in
+// snapshots, and must never be renumbered.
 type Reason uint8
 
-// The reasons of a choice.
+// The reasons for a choice.
 const (
-	// ReasonNone stands in entries that have no owner.
+	// ReasonNone is the reason in entries without an owner.
 	ReasonNone Reason = 0
-	// ReasonRendezvous: the first in the ranking of Rendezvous among the eligible members.
+	// ReasonRendezvous means that the member ranked first by [Rendezvous] among eligible members.
 	ReasonRendezvous Reason = 1
-	// ReasonOnly: one member was eligible.
+	// ReasonOnly means that only one member was eligible.
 	ReasonOnly Reason = 2
-	// ReasonNextCandidate: the candidates before this one failed to activate.
+	// ReasonNextCandidate means that the previous candidates failed to activate the identity.
 	ReasonNextCandidate Reason = 3
-	// ReasonLeastLoaded: the least load for its weight among the eligible members.
+	// ReasonLeastLoaded means that the member had the lowest load relative to its weight.
 	ReasonLeastLoaded Reason = 4
-	// ReasonLocal: the request came from the member, or from near by.
+	// ReasonLocal means that the request came from the member or from near it.
 	ReasonLocal Reason = 5
-	// ReasonRandom: drawn by the position in the log.
+	// ReasonRandom means that the member was chosen pseudo-randomly from the log position.
 	ReasonRandom Reason = 6
-	// ReasonProtoActorGo: the highest score of protoactor-go.
+	// ReasonProtoActorGo means that the member had the highest protoactor-go score.
 	ReasonProtoActorGo Reason = 7
-	// ReasonMoved: an operator moved the identity to the member.
+	// ReasonMoved means that an operator moved the identity to the member.
 	ReasonMoved Reason = 8
 )
 
@@ -78,7 +81,7 @@ var reasons = [...]string{
 	"moved",
 }
 
-// String is the reason's word in lower case.
+// String returns the reason's name in lower case.
 func (r Reason) String() string {
 	if int(r) < len(reasons) {
 		return reasons[r]
@@ -86,16 +89,17 @@ func (r Reason) String() string {
 	return "unknown"
 }
 
-// Seen gives the entry that everybody must see in place of a stored one, given what became of its owner and where the
-// barrier stands. died is the log index at which the owner's incarnation ended, zero while it is alive; it is not
-// looked at for entries without an owner.
+// Seen returns the effective entry: what readers must see in place of the stored entry e, given the
+// liveness of its owner and the barrier. died is the log index at which the owner's incarnation
+// ended, or zero if it is alive. It is ignored for entries without an owner.
 //
-// This is how the death of a member with a million placements is one small change: its entries stay as they are,
-// and every look at them passes here: an entry whose owner died at r is Tombstone(r).
+// Seen makes the death of a member with a million placements a single small write. The stored
+// entries stay unchanged, and every read passes through Seen, which turns a Settled entry whose
+// owner died at r into Tombstone(r). Rewriting each entry would take seconds.
 func (e Entry) Seen(died, barrier uint64) Entry {
 	switch e.Phase {
 	case Pending:
-		// A Pending entry was never answered by a server on its own, so nobody has to be waited for.
+		// No server returns a Pending entry from a local read, so no tombstone is needed.
 		if died != 0 {
 			return Entry{}
 		}

@@ -2,12 +2,13 @@ package placement
 
 import "fmt"
 
-// An Epoch is a fencing token: strictly growing over the life of a cluster and never reused, also not after a
-// disaster recovery that reuses log indexes. Zero is no epoch.
+// An Epoch is a fencing token. Epochs increase strictly over the lifetime of a cluster and are
+// never reused, even after a disaster recovery that reuses log indexes. Zero is not a valid epoch.
 //
-// From the high bits down it holds the recovery generation (16 bits), the log index of the command that made it,
-// counted from the generation's base (36 bits), and the command's place within its log entry (12 bits). When a
-// generation runs out of indexes the state machine begins the next one by itself.
+// From the most significant bit, an epoch holds the recovery generation (16 bits), the log index of
+// the command that created it, relative to the generation's base (36 bits), and the command's
+// position in its log entry (12 bits). When a generation's indexes are exhausted, the state machine
+// starts the next generation automatically.
 type Epoch uint64
 
 // Widths of the parts of an Epoch.
@@ -15,15 +16,15 @@ const (
 	epochPlaceBits = 12
 	epochIndexBits = 36
 
-	// BatchCommandsMax is the number of commands that one log entry may hold: an epoch has room to tell
-	// that many apart.
+	// BatchCommandsMax is the maximum number of commands in one log entry: the number of positions
+	// that an epoch can distinguish.
 	BatchCommandsMax = 1 << epochPlaceBits
-	// GenerationIndexes is the number of log indexes that one recovery generation can tell apart.
+	// GenerationIndexes is the number of log indexes in one recovery generation.
 	GenerationIndexes = uint64(1) << epochIndexBits
 )
 
-// MakeEpoch puts an epoch together. It panics when offset or place is out of range: the state machine keeps them
-// in range, and an epoch that wraps would be a fencing token that shrinks.
+// MakeEpoch builds an epoch from its parts. It panics if offset or place is out of range, because
+// an epoch that wrapped would be a decreasing fencing token. The state machine keeps both in range.
 func MakeEpoch(generation uint16, offset uint64, place int) Epoch {
 	if offset >= GenerationIndexes || place < 0 || place >= BatchCommandsMax {
 		panic(fmt.Sprintf("placement: epoch offset %d, place %d out of range", offset, place))
@@ -31,11 +32,12 @@ func MakeEpoch(generation uint16, offset uint64, place int) Epoch {
 	return Epoch(uint64(generation)<<(epochIndexBits+epochPlaceBits) | offset<<epochPlaceBits | uint64(place))
 }
 
-// Generation is the recovery generation in which the epoch was made.
+// Generation returns the recovery generation in which the epoch was created.
 func (e Epoch) Generation() uint16 { return uint16(e >> (epochIndexBits + epochPlaceBits)) }
 
-// Offset is the log index that made the epoch, counted from the base of its generation (zero for the first).
+// Offset returns the log index that created the epoch, relative to the base of its generation. The
+// base of the first generation is zero.
 func (e Epoch) Offset() uint64 { return uint64(e) >> epochPlaceBits & (GenerationIndexes - 1) }
 
-// Place is the position, within its log entry, of the command that made the epoch.
+// Place returns the position, in its log entry, of the command that created the epoch.
 func (e Epoch) Place() int { return int(e & (BatchCommandsMax - 1)) }

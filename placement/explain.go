@@ -2,72 +2,78 @@ package placement
 
 import "slices"
 
-// RankedMax is how many candidates an explanation ranks at most.
+// RankedMax is the maximum number of candidates that [Explain] ranks.
 const RankedMax = 16
 
-// Exclusion says why a member may not be given an identity. The zero value says that it may.
+// Exclusion is the reason why a member is not eligible for an identity. The zero value means that
+// it is eligible.
 type Exclusion uint8
 
-// The exclusions, in the order in which they are looked at.
+// The exclusions, in the order in which they are checked.
 const (
-	// ExcludedByState: it is not live; Member.State says what it is.
+	// ExcludedByState means that the member is not live. See Member.State.
 	ExcludedByState Exclusion = iota + 1
-	// ExcludedByKind: it does not host the kind.
+	// ExcludedByKind means that the member does not host the kind.
 	ExcludedByKind
-	// ExcludedByLabel: it does not carry a label that the kind requires.
+	// ExcludedByLabel means that the member lacks a label that the kind requires.
 	ExcludedByLabel
-	// ExcludedByCapacity: it has no room, for anything or for the kind.
+	// ExcludedByCapacity means that the member is at its own capacity or at the kind's.
 	ExcludedByCapacity
 )
 
-// Candidate is what a strategy makes of one member.
+// Candidate is a strategy's evaluation of one member.
 type Candidate struct {
 	Member *Member
-	// Excluded says why it may not be given the identity; the fields below mean nothing then.
+	// Excluded is the reason why the member is not eligible. If it is set, the fields below are not
+	// meaningful.
 	Excluded Exclusion
-	// Rank is 1 for the member that would be chosen, 2 for the one that would be if that were not there, and so on. It is
-	// zero for those behind the first RankedMax.
+	// Rank is 1 for the member that would be chosen, 2 for the one that would be chosen without it,
+	// and so on. It is zero after the first [RankedMax] members.
 	Rank int
-	// Load is the number of placements that it owns.
+	// Load is the number of placements that the member owns.
 	Load uint32
-	// Score is the number that the strategy compares, smaller first but for protoactor-go/1. It is the waiting time of
-	// rendezvous in units of 2^-52, or for least-loaded what the load would be for each unit of weight, in units of 2^-20.
+	// Score is the value that the strategy compares. Lower is better, except for protoactor-go/1.
+	// For least-loaded it is the resulting load per unit of weight, in units of 2^-20. For the
+	// strategies based on [Rendezvous] it is the waiting time, in units of 2^-52.
 	Score uint64
-	// Distance is 0 for the member that the request is from, 1 for those near by, 2 for all others. Prefer-local looks at
-	// it first.
+	// Distance is 0 for the member that the request came from, 1 for nearby members and 2 for all
+	// others. The prefer-local strategy compares it first.
 	Distance uint8
 }
 
-// scored are strategies that can say which number they compare.
-type scored interface{ score(*Query, *Member) uint64 }
+// scorer is implemented by strategies that can report the value that they compare.
+type scorer interface{ score(*Query, *Member) uint64 }
 
-// Explain says what a strategy makes of all members, for a query with Attempt zero: whom it would choose, whom after that,
-// and who may not be given the identity and why. It asks the strategy itself, again and again without those that it has
-// named, so it says what the strategy does. Candidates are those that are ranked, in their order, then those behind, then
-// those that are excluded, each ascending by name and incarnation as members are given.
+// Explain evaluates all members for a query whose Attempt is zero. It reports which member the
+// strategy would choose, which would follow, and why the others are excluded. It calls the strategy
+// repeatedly, each time without the members chosen so far, so the ranks cannot differ from the
+// strategy's real decisions.
+//
+// The result lists the ranked candidates by rank, then the unranked ones, then the excluded ones.
+// The last two groups keep the order of members, which must be sorted by name and incarnation.
 func Explain(s Strategy, q *Query, settings *KindSettings, members []*Member) []Candidate {
-	var left []*Member
+	var unranked []*Member
 	var list, excluded []Candidate
 	for _, m := range members {
 		c := Candidate{Member: m, Load: q.Load(m), Distance: q.Near.distance(m), Excluded: q.Excluded(settings, m)}
-		if x, ok := s.(scored); ok && c.Excluded == 0 {
+		if x, ok := s.(scorer); ok && c.Excluded == 0 {
 			c.Score = x.score(q, m)
 		}
 		if c.Excluded != 0 {
 			excluded = append(excluded, c)
 			continue
 		}
-		left, list = append(left, m), append(list, c)
+		unranked, list = append(unranked, m), append(list, c)
 	}
-	for rank := 1; rank <= RankedMax && len(left) > 0; rank++ {
-		chosen := s.Choose(q, left).Owner
-		i := slices.IndexFunc(left, func(m *Member) bool { return m.Incarnation == chosen })
+	for rank := 1; rank <= RankedMax && len(unranked) > 0; rank++ {
+		chosen := s.Choose(q, unranked).Owner
+		i := slices.IndexFunc(unranked, func(m *Member) bool { return m.Incarnation == chosen })
 		if i < 0 {
 			break
 		}
-		at := slices.IndexFunc(list, func(c Candidate) bool { return c.Member == left[i] })
+		at := slices.IndexFunc(list, func(c Candidate) bool { return c.Member == unranked[i] })
 		list[at].Rank = rank
-		left = slices.Delete(left, i, i+1)
+		unranked = slices.Delete(unranked, i, i+1)
 	}
 	slices.SortStableFunc(list, func(a, b Candidate) int {
 		switch {
@@ -83,7 +89,7 @@ func Explain(s Strategy, q *Query, settings *KindSettings, members []*Member) []
 	return append(list, excluded...)
 }
 
-// Excluded says why a member may not be given the identity of the query; zero when it may.
+// Excluded returns the reason why m is not eligible for the query's identity, or zero if it is.
 func (q *Query) Excluded(settings *KindSettings, m *Member) Exclusion {
 	switch _, missing := settings.Missing(m); {
 	case m.State != MemberLive:
@@ -98,7 +104,7 @@ func (q *Query) Excluded(settings *KindSettings, m *Member) Exclusion {
 	return 0
 }
 
-// wait is the waiting time of a score, in units of 2^-52 for each unit of weight.
+// wait returns the score's waiting time divided by the member's weight, in units of 2^-52.
 func (s score) wait() uint64 { return negLog2(s.u) << 20 / uint64(s.member.Weight) }
 
 func (Rendezvous) score(q *Query, m *Member) uint64 {
@@ -108,7 +114,7 @@ func (Rendezvous) score(q *Query, m *Member) uint64 {
 func (PreferLocal) score(q *Query, m *Member) uint64 { return Rendezvous{}.score(q, m) }
 
 func (RandomByIndex) score(q *Query, m *Member) uint64 {
-	return scoreOf(q.drawKey(), m).wait()
+	return scoreOf(q.randomKey(), m).wait()
 }
 
 func (LeastLoaded) score(q *Query, m *Member) uint64 {

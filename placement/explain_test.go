@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// What is explained is what is decided: each rank is the choice among those behind, whatever the strategy, and the numbers
-// that are shown rise, or fall, with the ranks.
+// The explanation matches the decisions: for every strategy, each rank is the choice among the
+// remaining members, and the scores are monotonic in the rank.
 func TestExplain_IsWhatIsChosen(t *testing.T) {
 	settings := KindSettings{Require: [RequireMax]Label{{Name: "ssd"}}}
 	for seed := range uint64(300) {

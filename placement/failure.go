@@ -1,25 +1,29 @@
 package placement
 
-// FailureCode says why an activation did not come about. The numbers are part of the log: a code is never renumbered.
+// FailureCode is the reason why an activation failed. The values are stored in the log and must
+// never be renumbered.
 type FailureCode uint8
 
-// The codes.
+// The failure codes.
 const (
-	// FailureUnspecified: nobody said why.
+	// FailureUnspecified means that no reason was given.
 	FailureUnspecified FailureCode = 0
-	// FailureActivation: the owner tried, and its program reported an error.
+	// FailureActivation means that the owner tried to activate and the application returned an
+	// error.
 	FailureActivation FailureCode = 1
-	// FailureTimeout: the owner did not confirm in time.
+	// FailureTimeout means that the owner did not confirm in time.
 	FailureTimeout FailureCode = 2
-	// FailureRefused: the owner did not try.
+	// FailureRefused means that the owner did not try to activate.
 	FailureRefused FailureCode = 3
-	// FailureCrash: it was active, and its program ended it by a fault.
+	// FailureCrash means that the activation was running and the application ended it with an
+	// error.
 	FailureCrash FailureCode = 4
 )
 
+// failureCodes holds replicated strings and must not be reworded. See Failure.String.
 var failureCodes = [...]string{"failed", "failed", "did not confirm in time", "refused", "crashed"}
 
-// String is the code in words, lower case.
+// String returns the code in lower-case words.
 func (c FailureCode) String() string {
 	if int(c) < len(failureCodes) {
 		return failureCodes[c]
@@ -27,17 +31,20 @@ func (c FailureCode) String() string {
 	return "unknown"
 }
 
-// Known says whether the code is one of those above.
+// Known reports whether c is a defined code.
 func (c FailureCode) Known() bool { return int(c) < len(failureCodes) }
 
-// Failure is why one candidate did not become the owner, or did not stay it.
+// Failure is the reason why a candidate did not become, or did not remain, the owner.
 type Failure struct {
 	Code FailureCode
-	// Text says more, for people; ValidateText takes it with ReasonBytesMax. Empty when there is nothing to add.
+	// Text is an optional human-readable detail. It must pass [ValidateText] with [ReasonBytesMax].
 	Text string
 }
 
-// String is the code, and the text when there is one.
+// String returns the code, followed by the text if there is one.
+//
+// The state machine stores the result in the reason of a crash-loop block, so it is replicated
+// state. Changing the format or the words of a code would make replicas of two versions diverge.
 func (f Failure) String() string {
 	if f.Text == "" {
 		return f.Code.String()

@@ -10,7 +10,7 @@ func TestParseIdentity(t *testing.T) {
 	long := strings.Repeat("k", KeyBytesMax)
 	tests := []struct {
 		text, kind, key string
-		rule            string // part of the rule that is broken; empty when none is
+		rule            string // substring of the violated rule; empty if valid
 	}{
 		{text: "cart/42", kind: "cart", key: "42"},
 		{text: "file/src/fmt/print.go", kind: "file", key: "src/fmt/print.go"},

@@ -8,32 +8,34 @@ import (
 )
 
 const (
-	// AttemptsDefault is the number of candidates of kinds that name none.
+	// AttemptsDefault is the default for KindSettings.Attempts.
 	AttemptsDefault = 3
-	// StrategyBytesMax is the length of the longest name of a strategy, in bytes.
+	// StrategyBytesMax is the maximum length of a strategy name, in bytes.
 	StrategyBytesMax = 64
-	// RequireMax is the number of labels that a kind may require. Not larger: settings are values that are copied.
+	// RequireMax is the maximum number of labels that a kind may require. The labels are a small
+	// array so that settings are values that can be copied and compared with ==.
 	RequireMax = 4
-	// ConfirmMsMin and ConfirmMsMax bound how long an owner may take to confirm: less than the first is over before an
-	// answer can come, and more than the second is a placement that nobody waits for any more.
+	// ConfirmMsMin and ConfirmMsMax bound the confirmation timeout. A shorter timeout would expire
+	// before a response could arrive, and after a longer one no caller would still be waiting.
 	ConfirmMsMin, ConfirmMsMax = 100, 600_000
 )
 
-// SettleMode says when the placement of an identity is settled. The numbers are part of the log and of snapshots: a mode
-// is never renumbered.
+// SettleMode determines when a placement becomes settled. The values are stored in the log and in
+// snapshots, and must never be renumbered.
 type SettleMode uint8
 
-// The modes.
+// The settle modes.
 const (
-	// SettleOnConfirm: when the owner says that it has activated it.
+	// SettleOnConfirm settles a placement when the owner confirms that it has activated it.
 	SettleOnConfirm SettleMode = 1
-	// SettleOnPlace: as soon as the owner is chosen, who activates it when it is first used.
+	// SettleOnPlace settles a placement as soon as the owner is chosen. The owner activates the
+	// identity on first use.
 	SettleOnPlace SettleMode = 2
 )
 
 var settleModes = [...]string{"", "on-confirm", "on-place"}
 
-// String is the mode's word in lower case, empty for zero.
+// String returns the mode's name in lower case, or "" for the zero value.
 func (s SettleMode) String() string {
 	if int(s) < len(settleModes) {
 		return settleModes[s]
@@ -41,31 +43,32 @@ func (s SettleMode) String() string {
 	return "unknown"
 }
 
-// SettleModeNamed returns the mode of a word; zero when there is none.
+// SettleModeNamed returns the mode with the given name, or zero if there is none.
 func SettleModeNamed(word string) SettleMode {
 	return SettleMode(max(0, slices.Index(settleModes[:], word)))
 }
 
-// KindSettings say how the identities of a kind are placed.
+// KindSettings determine how the identities of a kind are placed.
 type KindSettings struct {
-	// Strategy is the name of the strategy that picks the owner. Empty stands for StrategyDefault.
+	// Strategy is the name of the strategy that chooses the owner. Empty means [StrategyDefault].
 	Strategy string
-	// Attempts is the number of candidates that one placement is offered to before it fails, 1 to AttemptsMax. Zero
-	// stands for AttemptsDefault.
+	// Attempts is the number of candidates that a placement is offered to before it fails, 1 to
+	// [AttemptsMax]. Zero means [AttemptsDefault].
 	Attempts uint8
-	// Settle says when a placement is settled. Zero stands for SettleOnConfirm.
+	// Settle determines when a placement becomes settled. Zero means [SettleOnConfirm].
 	Settle SettleMode
-	// Require are the labels that a member must carry to be given an identity of the kind. Those without a name stand
-	// for none.
+	// Require lists the labels that a member must have to be eligible for the kind. Zero-valued
+	// elements are unused.
 	Require [RequireMax]Label
-	// MemberCapacity is the number of identities of the kind that one member may own at most. Zero is no limit.
+	// MemberCapacity is the maximum number of identities of the kind that one member may own. Zero
+	// means no limit.
 	MemberCapacity uint32
-	// ConfirmMs is how long an owner may take to confirm, in milliseconds, ConfirmMsMin to ConfirmMsMax. Zero is what
-	// the servers are told.
+	// ConfirmMs is the confirmation timeout in milliseconds, [ConfirmMsMin] to [ConfirmMsMax]. Zero
+	// means the servers' configured activation timeout.
 	ConfirmMs uint32
 }
 
-// Normalize fills in the defaults and puts the labels into their order, so that equal settings are equal values.
+// Normalize fills in the defaults and sorts the labels, so that equivalent settings compare equal.
 func (s *KindSettings) Normalize() {
 	if s.Strategy == "" {
 		s.Strategy = StrategyDefault
@@ -76,11 +79,11 @@ func (s *KindSettings) Normalize() {
 	if s.Settle == 0 {
 		s.Settle = SettleOnConfirm
 	}
-	s.order()
+	s.sortRequired()
 }
 
-// order sorts the labels that are required, those without a name last.
-func (s *KindSettings) order() {
+// sortRequired sorts the required labels, with unused elements last.
+func (s *KindSettings) sortRequired() {
 	slices.SortFunc(s.Require[:], func(a, b Label) int {
 		switch none := (Label{}); {
 		case a == b:
@@ -94,7 +97,7 @@ func (s *KindSettings) order() {
 	})
 }
 
-// Over returns the settings with what is zero in them taken from old.
+// Over returns s with each zero field replaced by the corresponding field of old.
 func (s KindSettings) Over(old KindSettings) KindSettings {
 	if s.Strategy == "" {
 		s.Strategy = old.Strategy
@@ -114,11 +117,12 @@ func (s KindSettings) Over(old KindSettings) KindSettings {
 	if s.ConfirmMs == 0 {
 		s.ConfirmMs = old.ConfirmMs
 	}
-	s.order()
+	s.sortRequired()
 	return s
 }
 
-// Required are the labels that a member must carry. The slice belongs to the settings, which must be in order.
+// Required returns the labels that a member must have. The labels in s must be sorted, and the
+// result aliases s.
 func (s *KindSettings) Required() []Label {
 	for i, l := range s.Require {
 		if l == (Label{}) {
@@ -128,7 +132,7 @@ func (s *KindSettings) Required() []Label {
 	return s.Require[:]
 }
 
-// Missing returns the first label that is required and that the member does not carry; ok is false when it carries all.
+// Missing returns the first required label that m lacks. ok is false if m has all of them.
 func (s *KindSettings) Missing(m *Member) (l Label, ok bool) {
 	for _, l := range s.Require {
 		if l != (Label{}) && !slices.Contains(m.Labels, l) {
@@ -138,8 +142,8 @@ func (s *KindSettings) Missing(m *Member) (l Label, ok bool) {
 	return Label{}, false
 }
 
-// Validate reports the first rule that the settings break, as a *KindError; nil when they break none. Whether there is a
-// strategy of that name is not looked at: that is another question on each version.
+// Validate returns a [*KindError] for the first rule that s violates, or nil. It does not check
+// that the strategy exists, because that depends on the version.
 func (s *KindSettings) Validate() error {
 	if len(s.Strategy) > StrategyBytesMax {
 		return &KindError{"strategy", fmt.Sprintf("%d bytes, at most %d are allowed", len(s.Strategy), StrategyBytesMax)}
@@ -148,13 +152,13 @@ func (s *KindSettings) Validate() error {
 		return &KindError{"strategy", "it has a space, a control character or bytes that are not UTF-8"}
 	}
 	if s.Attempts > AttemptsMax {
-		return &KindError{"attempts", fmt.Sprintf("%d is over %d", s.Attempts, AttemptsMax)}
+		return &KindError{"attempts", fmt.Sprintf("%d exceeds the maximum of %d", s.Attempts, AttemptsMax)}
 	}
 	if int(s.Settle) >= len(settleModes) {
-		return &KindError{"settle", fmt.Sprintf("there is no mode %d", s.Settle)}
+		return &KindError{"settle", fmt.Sprintf("unknown mode %d", s.Settle)}
 	}
 	ordered := *s
-	ordered.order()
+	ordered.sortRequired()
 	if rule := labelsRule(ordered.Required()); rule != "" {
 		return &KindError{"require", rule}
 	}

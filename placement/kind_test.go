@@ -8,17 +8,17 @@ import (
 func TestKindSettings_Validate(t *testing.T) {
 	for _, tt := range []struct {
 		s    KindSettings
-		want string // part of the error; empty when there is none
+		want string // substring of the error; empty if valid
 	}{
 		{KindSettings{}, ""}, {KindSettings{Strategy: "least-loaded", Attempts: AttemptsMax}, ""}, {KindSettings{Strategy: "of-a-later-version/9", Attempts: 1}, ""},
 		{KindSettings{Strategy: strings.Repeat("s", StrategyBytesMax+1)}, "strategy: 65 bytes"}, {KindSettings{Strategy: "a\x1bb"}, "strategy: it has"},
-		{KindSettings{Attempts: AttemptsMax + 1}, "attempts: 17 is over 16"},
-		{KindSettings{Settle: SettleOnPlace, MemberCapacity: 1<<32 - 1, ConfirmMs: ConfirmMsMax}, ""}, {KindSettings{Settle: 3}, "settle: there is no mode 3"},
+		{KindSettings{Attempts: AttemptsMax + 1}, "attempts: 17 exceeds the maximum of 16"},
+		{KindSettings{Settle: SettleOnPlace, MemberCapacity: 1<<32 - 1, ConfirmMs: ConfirmMsMax}, ""}, {KindSettings{Settle: 3}, "settle: unknown mode 3"},
 		{KindSettings{ConfirmMs: ConfirmMsMin - 1}, "confirm time: 99 ms"}, {KindSettings{ConfirmMs: ConfirmMsMax + 1}, "confirm time: 600001 ms"},
 		{KindSettings{Require: require("zone=a", "", "disk=")}, ""}, {KindSettings{Require: require("zone=a", "disk=", "rack=1", "arch=arm")}, ""},
 		{KindSettings{Require: require("zone=a", "", "zone=b")}, `require: label "zone" is given twice`}, {KindSettings{Require: require("=a")}, `require: label ""`},
 		{KindSettings{Require: require("", "=a", "zone=a")}, `require: label ""`}, {KindSettings{Require: require("a b=c")}, "has a space"},
-		{KindSettings{Require: require(strings.Repeat("n", LabelBytesMax+1) + "=")}, "name and value have"},
+		{KindSettings{Require: require(strings.Repeat("n", LabelBytesMax+1) + "=")}, "name and value are limited"},
 	} {
 		if err := tt.s.Validate(); (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%+v: %v, want %q", tt.s, err, tt.want)
@@ -49,7 +49,7 @@ func TestKindSettings_Defaults(t *testing.T) {
 	}
 }
 
-// require makes the labels that a kind requires; an empty text is none.
+// require builds the required labels from name=value strings. An empty string is an unused element.
 func require(texts ...string) (labels [RequireMax]Label) {
 	for i, text := range texts {
 		labels[i].Name, labels[i].Value, _ = strings.Cut(text, "=")
@@ -75,7 +75,7 @@ func TestKindSettings_Missing(t *testing.T) {
 	m := &Member{Labels: []Label{{"disk", "ssd"}, {"zone", "a"}}}
 	for _, tt := range []struct {
 		require [RequireMax]Label
-		want    string // the name of the label that is missing
+		want    string // name of the missing label
 	}{
 		{require(), ""}, {require("zone=a"), ""}, {require("zone=a", "disk=ssd"), ""}, {require("zone=b"), "zone"}, {require("zone=a", "rack=1"), "rack"}, {require("zone="), "zone"},
 	} {

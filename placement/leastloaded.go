@@ -1,18 +1,20 @@
 package placement
 
-// LeastLoaded picks the member that owns least for its weight. What counts is what it would own with the placement at
-// hand, so of two members without any the heavier one is first. Fractions are compared exactly, as products in 64 bits.
-// Members of equal load are ranked as Rendezvous ranks them, so that they do not all get the same identities at once.
+// LeastLoaded chooses the member with the lowest (load+1)/weight. Counting the new placement makes
+// the heavier of two empty members win. Ratios are compared exactly, as 64-bit products. Ties are
+// broken by the [Rendezvous] ranking, which spreads identities over equally loaded members. Loads
+// are exact on every replica, so it compares all candidates instead of sampling two.
 //
-// A candidate that failed is followed by the next one of that ranking, whatever its load.
+// After a failed candidate it chooses the next member in the Rendezvous ranking, regardless of
+// load.
 type LeastLoaded struct{}
 
-// Name is "least-loaded".
+// Name returns "least-loaded".
 func (LeastLoaded) Name() string { return "least-loaded" }
 
-// Choose returns the member with the least load for its weight.
+// Choose returns the member with the lowest load relative to its weight.
 func (LeastLoaded) Choose(q *Query, candidates []*Member) Choice {
-	if c, ok := q.following(candidates); ok {
+	if c, ok := q.nextCandidate(candidates); ok {
 		return c
 	}
 	key := rendezvousKey(q.Identity)
@@ -24,7 +26,7 @@ func (LeastLoaded) Choose(q *Query, candidates []*Member) Choice {
 			continue
 		}
 		eligible++
-		load := uint64(q.Load(m)) + 1 // at most 2^32, and a weight at most 2^20
+		load := uint64(q.Load(m)) + 1 // at most 2^32; a weight is at most 2^20
 		if best != nil {
 			a, b := load*uint64(best.Weight), bestLoad*uint64(m.Weight)
 			if a > b || a == b && !scoreOf(key, m).less(scoreOf(key, best)) {
@@ -33,5 +35,5 @@ func (LeastLoaded) Choose(q *Query, candidates []*Member) Choice {
 		}
 		best, bestLoad = m, load
 	}
-	return q.chose(best, eligible, ReasonLeastLoaded)
+	return q.newChoice(best, eligible, ReasonLeastLoaded)
 }

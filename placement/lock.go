@@ -5,34 +5,35 @@ import (
 	"time"
 )
 
-// Limits of locks.
+// Limits on locks.
 const (
-	// LockNameBytesMax is the length of the longest name of a lock, in bytes: that of a key.
+	// LockNameBytesMax is the maximum length of a lock name, in bytes.
 	LockNameBytesMax = KeyBytesMax
-	// PermitsMax is the number of permits of the largest semaphore.
+	// PermitsMax is the maximum number of permits of a semaphore.
 	PermitsMax = 1 << 15
-	// LockDelayMax is the longest lock-delay.
+	// LockDelayMax is the maximum lock-delay.
 	LockDelayMax = 5 * time.Minute
-	// LockPatienceMax is how long a claim may wait at most when nobody asks for it any more.
+	// LockPatienceMax is the maximum value of Claim.Patience.
 	LockPatienceMax = 5 * time.Minute
 )
 
-// LockMode says how a claim shares its lock. The numbers are part of the log and of snapshots: a mode is never renumbered.
+// LockMode determines how a claim shares its lock. The values are stored in the log and in
+// snapshots, and must never be renumbered.
 type LockMode uint8
 
-// The modes of a claim.
+// The lock modes.
 const (
-	// LockExclusive shares with nobody.
+	// LockExclusive excludes all other claims.
 	LockExclusive LockMode = 1
-	// LockShared shares with other claims that are shared.
+	// LockShared is compatible with other shared claims.
 	LockShared LockMode = 2
-	// LockPermit takes one of the permits of a semaphore.
+	// LockPermit takes one permit of a semaphore.
 	LockPermit LockMode = 3
 )
 
 var lockModes = [...]string{"none", "exclusive", "shared", "semaphore"}
 
-// String is the mode's word in lower case.
+// String returns the mode's name in lower case.
 func (m LockMode) String() string {
 	if int(m) < len(lockModes) {
 		return lockModes[m]
@@ -40,26 +41,27 @@ func (m LockMode) String() string {
 	return "unknown"
 }
 
-// Known says whether the number is that of a mode.
+// Known reports whether m is a defined mode.
 func (m LockMode) Known() bool { return m >= LockExclusive && m <= LockPermit }
 
-// LockLoss says how a claim was lost that still keeps its place. The numbers are part of snapshots: a loss is never
+// LockLoss records how a claim was lost. The values are stored in snapshots and must never be
 // renumbered.
 type LockLoss uint8
 
 // The ways to lose a lock.
 const (
-	// LockKept: it is not lost.
+	// LockKept means that the claim is not lost.
 	LockKept LockLoss = 0
-	// LockExpired: its session did not prove its lease.
+	// LockExpired means that the claim's session expired.
 	LockExpired LockLoss = 1
-	// LockBroken: an operator took it away. Its session may still believe that it holds the lock.
+	// LockBroken means that an operator force-released the claim. Its session may still assume that
+	// it holds the lock.
 	LockBroken LockLoss = 2
 )
 
 var lockLosses = [...]string{"kept", "expired", "broken"}
 
-// String is the loss's word in lower case.
+// String returns the name of the loss in lower case.
 func (l LockLoss) String() string {
 	if int(l) < len(lockLosses) {
 		return lockLosses[l]
@@ -67,25 +69,27 @@ func (l LockLoss) String() string {
 	return "unknown"
 }
 
-// Claim is one session's part in a lock: it holds the lock, or waits for it.
+// Claim is one session's request for a lock. It either holds the lock or waits for it.
 type Claim struct {
-	// Token is the fencing token, and the claim's place in the queue: the epoch of the command that asked for the lock.
+	// Token is the fencing token, and determines the claim's position in the queue. It is the epoch
+	// of the command that requested the lock.
 	Token Epoch
-	// Session is who asked.
+	// Session is the session that requested the lock.
 	Session SessionID
-	// Mode says how it shares the lock.
+	// Mode determines how the claim shares the lock.
 	Mode LockMode
-	// Delay is the lock-delay: how long a lost claim keeps its place after the loss was committed. That of a broken one has the TTL of its
-	// session as well.
+	// Delay is the lock-delay: how long a lost claim continues to block other claims after the loss
+	// is committed. For a broken claim it includes the session's TTL.
 	Delay time.Duration
-	// Patience is how long the claim may go on waiting when nobody asks for it any more. Zero: as long as its session lasts.
+	// Patience is the idle timeout of a waiting claim: how long it stays queued while no call is
+	// waiting for it. Zero means as long as its session lasts.
 	Patience time.Duration
-	// Lost says how a claim was lost that keeps its place until its Delay is over.
+	// Lost records how the claim was lost. A lost claim counts as a holder until Delay has elapsed.
 	Lost LockLoss
 }
 
-// Validate reports the first rule that the claim breaks, as a *LockError; nil when it breaks none. permits is the size of
-// the semaphore. It does not look at Token and Session.
+// Validate returns a [*LockError] for the first rule that c violates, or nil. permits is the size
+// of the semaphore. Token and Session are not checked.
 func (c *Claim) Validate(permits uint32) error {
 	delayMax := LockDelayMax
 	if c.Lost == LockBroken {
@@ -93,7 +97,7 @@ func (c *Claim) Validate(permits uint32) error {
 	}
 	switch {
 	case !c.Mode.Known():
-		return &LockError{"mode", "exclusive, shared and semaphore are allowed"}
+		return &LockError{"mode", "must be exclusive, shared or semaphore"}
 	case c.Mode == LockPermit && (permits == 0 || permits > PermitsMax):
 		return &LockError{"permits", fmt.Sprintf("%d: a semaphore has 1 to %d", permits, PermitsMax)}
 	case c.Mode != LockPermit && permits != 0:
@@ -106,12 +110,13 @@ func (c *Claim) Validate(permits uint32) error {
 	return nil
 }
 
-// Lose is what becomes of a claim that holds its lock when it is lost uncleanly. keeps says that the claim keeps its place
-// until its delay is over; otherwise it is gone at once. ttl is that of its session.
+// Lose returns the state of a holding claim after it is lost without a release. If keeps is true,
+// the claim continues to block other claims until its delay has elapsed. Otherwise it is removed
+// immediately. ttl is the TTL of its session.
 //
-// A session that expired cannot believe any more that it holds anything, so its claim keeps its place for the lock-delay
-// that it asked for, and no longer. Where a lock is broken, the session lives on and believes what it was told last: the
-// lock-delay begins when every lease that was granted before is over.
+// An expired session can no longer assume that it holds anything, so its claim remains only for the
+// lock-delay that it requested. If the lock is broken, the session is still alive and may not know.
+// The lock-delay therefore starts only after every lease granted before the break has expired.
 func (c Claim) Lose(how LockLoss, ttl time.Duration) (next Claim, keeps bool) {
 	if c.Lost != LockKept {
 		return c, true
@@ -123,20 +128,22 @@ func (c Claim) Lose(how LockLoss, ttl time.Duration) (next Claim, keeps bool) {
 	return c, c.Delay > 0
 }
 
-// LockUse is what decides whether a claim is let in: how a lock is held, and whether others wait for it. The zero value is
-// that of a lock that nobody has to do with.
+// LockUse is the state that determines whether a claim is granted: how the lock is held, and
+// whether other claims are waiting. The zero value describes a lock without claims.
 //
-// The claims of a lock are ordered by their tokens. Those that hold it are always the first of that order, and the next
-// one to hold it is the first that waits: nobody overtakes.
+// Claims are ordered by token and granted strictly in that order. The holders are therefore always
+// a prefix of the order.
 type LockUse struct {
-	// Mode is that of the oldest claim that there is, and Permits the size of the semaphore.
+	// Mode is the mode of the oldest claim. Permits is the size of the semaphore.
 	Mode    LockMode
 	Permits uint32
-	// Held and Waiting count the claims that hold the lock, lost ones that keep their place included, and those that wait.
+	// Held counts the claims that hold the lock, including lost claims in their lock-delay. Waiting
+	// counts the queued claims.
 	Held, Waiting int
 }
 
-// Fits says whether a claim of the mode can have to do with the lock at all: a semaphore is no lock of another kind or size.
+// Fits reports whether a claim with the given mode and permits is of the lock's type. A semaphore
+// accepts only permit claims that specify the same size, and other locks accept no permit claims.
 func (u *LockUse) Fits(mode LockMode, permits uint32) bool {
 	if u.Held+u.Waiting == 0 {
 		return true
@@ -144,7 +151,8 @@ func (u *LockUse) Fits(mode LockMode, permits uint32) bool {
 	return (u.Mode == LockPermit) == (mode == LockPermit) && u.Permits == permits
 }
 
-// Admits says whether the first claim that waits, of the given mode, may hold the lock now. The claim must fit.
+// Admits reports whether the first waiting claim, which has the given mode, can be granted now. The
+// claim must satisfy [LockUse.Fits].
 func (u *LockUse) Admits(mode LockMode) bool {
 	if u.Held == 0 {
 		return true
@@ -158,11 +166,11 @@ func (u *LockUse) Admits(mode LockMode) bool {
 	return false
 }
 
-// AdmitsAtOnce says whether a claim that does not wait for anybody may hold the lock now.
+// AdmitsAtOnce reports whether a new claim can be granted immediately, without queueing.
 func (u *LockUse) AdmitsAtOnce(mode LockMode) bool { return u.Waiting == 0 && u.Admits(mode) }
 
-// ValidateLockName reports the rule that the name of a lock breaks, as a *LockError; nil when it breaks none. The rules
-// are those of a key: 1 to LockNameBytesMax bytes of UTF-8 without control characters; it may contain slashes.
+// ValidateLockName returns a [*LockError] if name is invalid. As for a key, it must be 1 to
+// [LockNameBytesMax] bytes of UTF-8 without control characters, and may contain slashes.
 func ValidateLockName(name string) error {
 	if rule := textRule("the name", name, LockNameBytesMax); rule != "" {
 		return &LockError{"name", rule}

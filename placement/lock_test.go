@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Who may have to do with a lock, by how it is used: each mode, when it waits for nobody and when others wait.
+// Checks each mode against each state of a lock, with and without other waiters.
 func TestLockUse(t *testing.T) {
 	use := func(mode LockMode, permits uint32, held, waiting int) LockUse {
 		return LockUse{Mode: mode, Permits: permits, Held: held, Waiting: waiting}
@@ -19,7 +19,7 @@ func TestLockUse(t *testing.T) {
 		mode          LockMode
 		permits       uint32
 		fits          bool
-		admits, first bool // behind nobody who waits, and at once
+		admits, first bool // granted at the head of the queue; granted immediately
 	}{
 		{"free, exclusive", LockUse{}, x, 0, true, true, true},
 		{"free, shared", LockUse{}, s, 0, true, true, true},
@@ -53,7 +53,8 @@ func TestLockUse(t *testing.T) {
 	}
 }
 
-// What is lost keeps its place for its delay; what is broken keeps it from when its session cannot believe in it any more.
+// A lost claim remains for its delay. For a broken claim, the delay starts after the session's
+// lease has expired.
 func TestClaim_Lose(t *testing.T) {
 	const ttl = 10 * time.Second
 	for _, tt := range []struct {
@@ -81,7 +82,7 @@ func TestClaim_Validate(t *testing.T) {
 	for _, tt := range []struct {
 		claim   Claim
 		permits uint32
-		field   string // empty when it is valid
+		field   string // empty if valid
 	}{
 		{Claim{Mode: LockExclusive}, 0, ""}, {Claim{Mode: LockShared, Delay: LockDelayMax, Patience: LockPatienceMax}, 0, ""},
 		{Claim{Mode: LockPermit}, 1, ""}, {Claim{Mode: LockPermit}, PermitsMax, ""},
@@ -104,7 +105,7 @@ func TestSession_Validate(t *testing.T) {
 	valid := Session{TTL: 30 * time.Second, Holder: "ci-7 über alles"}
 	for _, tt := range []struct {
 		change func(*Session)
-		field  string // empty when it is valid
+		field  string // empty if valid
 	}{
 		{func(*Session) {}, ""}, {func(s *Session) { s.TTL = SessionTTLMin }, ""}, {func(s *Session) { s.TTL = SessionTTLMax }, ""},
 		{func(s *Session) { s.Holder = strings.Repeat("h", SessionHolderBytesMax) }, ""}, {func(s *Session) { s.Owner = "pid 7 on a" }, ""},
@@ -136,7 +137,7 @@ func TestValidateLockName(t *testing.T) {
 	}
 }
 
-// Every verdict has its words, and no number has those of another.
+// Every verdict has a distinct name.
 func TestVerdict_String_IsItsOwn(t *testing.T) {
 	seen := map[string]Verdict{}
 	for v := Verdict(1); v < 60; v++ {

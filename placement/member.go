@@ -9,63 +9,67 @@ import (
 	"unicode/utf8"
 )
 
-// Limits of a member's description.
+// Limits on a member's description.
 const (
-	// MemberIDBytesMax is the length of the longest member name, in bytes.
+	// MemberIDBytesMax is the maximum length of a member name, in bytes.
 	MemberIDBytesMax = 64
-	// AddressBytesMax is the length of the longest address, in bytes.
+	// AddressBytesMax is the maximum length of an address, in bytes.
 	AddressBytesMax = 255
-	// MemberKindsMax is the number of kinds that one member may host.
+	// MemberKindsMax is the maximum number of kinds that one member may host.
 	MemberKindsMax = 1024
-	// MemberLabelsMax is the number of labels that one member may carry.
+	// MemberLabelsMax is the maximum number of labels on one member.
 	MemberLabelsMax = 32
-	// LabelBytesMax is the length of the longest label name or value, in bytes.
+	// LabelBytesMax is the maximum length of a label's name or value, in bytes.
 	LabelBytesMax = 64
-	// ActivatingMax is how many activations a member makes ready at once.
+	// ActivatingMax is the number of activations that a member starts concurrently.
 	ActivatingMax = 64
-	// WeightDefault is the weight of a member that names none: large enough to halve several times.
+	// WeightDefault is the default weight. It is large enough to be halved several times.
 	WeightDefault = 100
-	// WeightMax is the largest weight. Not larger: a weight is multiplied with a 38-bit score in 64 bits.
+	// WeightMax is the maximum weight. The product of a weight and a 38-bit score must fit in 64
+	// bits.
 	WeightMax = 1 << 20
 )
 
-// MemberID is the name that a member chose for itself and keeps over its restarts: 1 to MemberIDBytesMax bytes, an
-// ASCII letter or digit, then letters, digits, '.', '_' or '-'.
+// MemberID is a member's self-chosen name, which is stable across restarts. It is 1 to
+// [MemberIDBytesMax] bytes: an ASCII letter or digit, then letters, digits, '.', '_' or '-'.
 type MemberID string
 
-// An Incarnation is one life of a member, named by the epoch of the command that let it join. Zero is none. A
-// member that joins again is another incarnation, and nothing that the former held is its own.
+// An Incarnation identifies one membership of a member, from its Join to its end. It is the epoch
+// of the Join command; zero means none. A member that joins again gets a new incarnation, which
+// inherits nothing from the previous one.
 type Incarnation uint64
 
-// MemberState is where an incarnation is in its life.
+// MemberState is the lifecycle state of an incarnation.
 type MemberState uint8
 
-// The states of a member. Live, Draining, Blocked, Superseded and Barred incarnations are alive: what they own is theirs. The
-// others are over for good. The numbers are part of snapshots: a state is never renumbered.
+// The member states. Live, Draining, Blocked, Superseded and Barred incarnations are alive and keep
+// their placements. Left and Expired are final. The values are stored in snapshots and must never
+// be renumbered.
 const (
-	// MemberLive may be given new placements.
+	// MemberLive is eligible for new placements.
 	MemberLive MemberState = iota + 1
-	// MemberDraining keeps what it owns and is given nothing new.
+	// MemberDraining keeps its placements and receives no new ones.
 	MemberDraining
-	// MemberLeft said itself that it stopped everything.
+	// MemberLeft reported that it had stopped all its activations.
 	MemberLeft
-	// MemberExpired did not prove its lease in time.
+	// MemberExpired did not renew its lease in time.
 	MemberExpired
-	// MemberBlocked is on the block list, or was when it was live: it keeps what it owns, is asked to release it, is given
-	// nothing new and no more time, and ends. It stands for its name until then.
+	// MemberBlocked was put on the block list while it was the current incarnation. It keeps its
+	// placements but is asked to release them. It receives no new placements and no lease renewals,
+	// and remains the current incarnation until it ends.
 	MemberBlocked
-	// MemberSuperseded keeps what it owns until it ends; a newer incarnation stands for its name.
+	// MemberSuperseded was replaced by a newer incarnation. It keeps its placements until it ends.
 	MemberSuperseded
-	// MemberBarred is both of that: blocked, and a newer incarnation stands for its name, or did.
+	// MemberBarred is both blocked and superseded.
 	MemberBarred
 )
 
-// memberStateMax is the largest number of a state.
+// memberStateMax is the largest defined state.
 const memberStateMax = MemberBarred
 
 var memberStates = [...]string{"unknown", "live", "draining", "left", "expired", "blocked", "superseded", "barred"}
 
-// String is the state's word in lower case.
+// String returns the state's name in lower case.
 func (s MemberState) String() string {
 	if int(s) < len(memberStates) {
 		return memberStates[s]
@@ -73,62 +77,67 @@ func (s MemberState) String() string {
 	return "unknown"
 }
 
-// Alive says whether an incarnation in this state may own placements.
+// Alive reports whether an incarnation in this state may own placements.
 func (s MemberState) Alive() bool {
 	return s.Stands() || s == MemberSuperseded || s == MemberBarred
 }
 
-// Stands says whether an incarnation in this state stands for its name: no two of one name do.
+// Stands reports whether an incarnation in this state is the current incarnation of its member. A
+// member has at most one.
 func (s MemberState) Stands() bool {
 	return s == MemberLive || s == MemberDraining || s == MemberBlocked
 }
 
-// Barred says whether a member in this state is on its way out for good: it is given nothing, no time either.
+// Barred reports whether an incarnation in this state is permanently blocked. It receives no
+// placements and no lease renewals.
 func (s MemberState) Barred() bool { return s == MemberBlocked || s == MemberBarred }
 
-// Leaving says whether a member in this state is to be rid of what it owns.
+// Leaving reports whether an incarnation in this state must release its placements.
 func (s MemberState) Leaving() bool { return s == MemberDraining || s.Barred() }
 
-// Known says whether the state is one of those above.
+// Known reports whether s is a defined state.
 func (s MemberState) Known() bool { return s >= MemberLive && s <= memberStateMax }
 
 // Label is one name=value that placement constraints can refer to.
 type Label struct{ Name, Value string }
 
-// Member describes one incarnation of a member. It is a value that is never changed once it is part of a Roster;
-// a change makes a copy.
+// Member describes one incarnation of a member. It is immutable once it is part of a [Roster]: to
+// change it, make a copy.
 type Member struct {
-	// ID is the name that the member keeps over its restarts.
+	// ID is the member's name, which is stable across restarts.
 	ID MemberID
-	// Incarnation is this life of it.
+	// Incarnation identifies this incarnation.
 	Incarnation Incarnation
-	// Address is where the member's activations are reached, host:port. berth never dials it.
+	// Address is the host:port at which the member's activations are reached. berth never dials it.
 	Address string
-	// Kinds are the kinds that it hosts, ascending and each once.
+	// Kinds lists the kinds that the member hosts, sorted and without duplicates.
 	Kinds []string
-	// Labels are ascending by name, each name once.
+	// Labels is sorted by name, without duplicate names.
 	Labels []Label
-	// Weight is its share of the keys relative to the other members, 1 to WeightMax. Zero stands for
-	// WeightDefault.
+	// Weight is the member's relative share of the keys, 1 to [WeightMax]. Zero means
+	// [WeightDefault].
 	Weight uint32
-	// Capacity is the number of placements it may own at most. Zero is no limit.
+	// Capacity is the maximum number of placements that the member may own. Zero means no limit.
 	Capacity uint32
-	// State is where it is in its life.
+	// State is the incarnation's lifecycle state.
 	State MemberState
-	// Drained says of a blocked member that it drained when it was blocked, and of a superseded one that it is to drain when it stands for its
-	// name again. It is false in every other state.
+	// Drained indicates that a blocked member was draining when it was blocked, or that a
+	// superseded member must drain if it becomes the current incarnation again. It is false in all
+	// other states.
 	Drained bool
-	// DrainRate bounds how many placements a second a member is asked for while it drains; zero is no bound. It is zero when
-	// it does not drain. Of one that is Drained it is what goes with that, and bounds nothing.
+	// DrainRate is the maximum number of placements per second that a draining member is asked to
+	// release; zero means no limit. If Drained is set, it records the rate of that drain and has no
+	// effect. Otherwise it is zero unless the member is draining.
 	DrainRate uint32
-	// Ended is the log index at which the incarnation stopped being alive; zero while it is.
+	// Ended is the log index at which the incarnation ended, or zero if it is alive.
 	Ended uint64
 
-	hash uint64 // of ID, for Rendezvous; zero when Normalize was not called
+	hash uint64 // hash of ID, for Rendezvous; zero until Normalize is called
 }
 
-// Normalize puts kinds and labels into their order, drops repeated kinds and fills in the default weight, so that
-// equal descriptions are equal values. It changes m's slices in place. It must be called again when ID changes.
+// Normalize sorts the kinds and labels, removes duplicate kinds and fills in the default weight, so
+// that equivalent descriptions are equal. It modifies m's slices in place. Call it again after
+// changing ID.
 func (m *Member) Normalize() {
 	slices.Sort(m.Kinds)
 	m.Kinds = slices.Compact(m.Kinds)
@@ -139,15 +148,15 @@ func (m *Member) Normalize() {
 	m.hash = memberKey(m.ID)
 }
 
-// Hosts says whether the member registered the kind. Kinds must be in ascending order.
+// Hosts reports whether the member registered the kind. Kinds must be sorted.
 func (m *Member) Hosts(kind string) bool {
 	_, ok := slices.BinarySearch(m.Kinds, kind)
 	return ok
 }
 
-// Validate reports the first rule that the description breaks, as a *MemberError, or as the *IdentityError of a
-// kind; nil when it breaks none. It expects a normalized member and does not look at Incarnation, State,
-// Drained, DrainRate and Ended.
+// Validate returns an error for the first rule that m violates, or nil. The error is a
+// [*MemberError], or an [*IdentityError] for an invalid kind. m must be normalized. Incarnation,
+// State, Drained, DrainRate and Ended are not checked.
 func (m *Member) Validate() error {
 	if err := m.ID.Validate(); err != nil {
 		return err
@@ -167,18 +176,18 @@ func (m *Member) Validate() error {
 		return &MemberError{string(m.ID), "labels", rule}
 	}
 	if m.Weight > WeightMax {
-		return &MemberError{string(m.ID), "weight", fmt.Sprintf("%d is over %d", m.Weight, WeightMax)}
+		return &MemberError{string(m.ID), "weight", fmt.Sprintf("%d exceeds the maximum of %d", m.Weight, WeightMax)}
 	}
 	return nil
 }
 
-// Validate reports the rule that the name breaks, as a *MemberError; nil when it breaks none.
+// Validate returns a [*MemberError] if the name is invalid.
 func (id MemberID) Validate() error {
 	if id == "" || len(id) > MemberIDBytesMax {
 		return &MemberError{string(id), "name", fmt.Sprintf("%d bytes, 1 to %d are allowed", len(id), MemberIDBytesMax)}
 	}
 	for i := 0; i < len(id); i++ {
-		if !nameByte(id[i], i == 0) {
+		if !isNameByte(id[i], i == 0) {
 			return &MemberError{string(id), "name", fmt.Sprintf("%q at byte %d: a name is an ASCII letter or digit, then letters, digits, '.', '_' or '-'", id[i], i)}
 		}
 	}
@@ -212,7 +221,7 @@ func labelsRule(labels []Label) string {
 	}
 	for i, l := range labels {
 		if l.Name == "" || len(l.Name) > LabelBytesMax || len(l.Value) > LabelBytesMax {
-			return fmt.Sprintf("label %s: name and value have 1 and 0 to %d bytes", quoted(l.Name), LabelBytesMax)
+			return fmt.Sprintf("label %s: the name must not be empty, and name and value are limited to %d bytes each", quoted(l.Name), LabelBytesMax)
 		}
 		if !printable(l.Name) || !printable(l.Value) {
 			return fmt.Sprintf("label %s has a space, a control character or bytes that are not UTF-8", quoted(l.Name))

@@ -23,7 +23,7 @@ func TestMember_Validate(t *testing.T) {
 	tests := []struct {
 		name   string
 		change func(*Member)
-		want   string // part of the error; empty when there is none
+		want   string // substring of the error; empty if valid
 	}{
 		{"good", func(*Member) {}, ""},
 		{"IPv6", func(m *Member) { m.Address = "[::1]:9000" }, ""},
@@ -102,7 +102,7 @@ func TestRoster(t *testing.T) {
 	}
 }
 
-// Of one name one incarnation stands for it at the most, and what is barred never lives on.
+// Checks the predicates of each state. A barred state is always a leaving state.
 func TestMemberState_WhatItMeans(t *testing.T) {
 	type means struct{ known, alive, stands, leaving, barred bool }
 	for s, want := range map[MemberState]means{

@@ -1,18 +1,19 @@
 package placement
 
-// PreferLocal picks the member that the request names as the nearest one, else the first in the ranking of Rendezvous
-// among those that carry the label of the request, else the first of all. A member that is full, or does not host the
-// kind, is near to nobody.
+// PreferLocal chooses the member that the request names as nearest. Failing that, it chooses the
+// first member in the [Rendezvous] ranking that has the request's label, and failing that, the
+// first of all. Members that are full or do not host the kind are never chosen.
 //
-// A candidate that failed is followed by the next one of the ranking, near or not: the request is over by then.
+// After a failed candidate it chooses the next member in the ranking regardless of distance,
+// because the request's locality is not stored.
 type PreferLocal struct{}
 
-// Name is "prefer-local".
+// Name returns "prefer-local".
 func (PreferLocal) Name() string { return "prefer-local" }
 
 // Choose returns the nearest member.
 func (PreferLocal) Choose(q *Query, candidates []*Member) Choice {
-	if c, ok := q.following(candidates); ok {
+	if c, ok := q.nextCandidate(candidates); ok {
 		return c
 	}
 	key := rendezvousKey(q.Identity)
@@ -33,5 +34,5 @@ func (PreferLocal) Choose(q *Query, candidates []*Member) Choice {
 	if bestDistance < 2 {
 		reason = ReasonLocal
 	}
-	return q.chose(best.member, eligible, reason)
+	return q.newChoice(best.member, eligible, reason)
 }

@@ -1,27 +1,28 @@
 package placement
 
-// ProtoActorGo1 picks the member that protoactor-go picks (package cluster, Rendezvous): the score of a member is the
-// 32-bit FNV-1a hash of the identity's key followed by the member's address, and the largest one wins. The kind is not
-// hashed, weights do not count, of equal scores the smallest name wins, and a score of zero wins only when there is one
-// member. It is for clusters that move over from there. Its shares are uneven on addresses that differ in their last
-// digits alone, by the nature of the hash.
+// ProtoActorGo1 makes the same choice as protoactor-go (package cluster, Rendezvous), for clusters
+// that migrate from it. A member's score is the 32-bit FNV-1a hash of the identity's key followed
+// by the member's address, and the highest score wins. The kind and the weights are ignored. The
+// smallest name wins a tie, and a score of zero wins only if there is a single member. The hash
+// distributes unevenly over addresses that differ only in their last digits.
 type ProtoActorGo1 struct{}
 
-// Name is "protoactor-go/1".
+// Name returns "protoactor-go/1".
 func (ProtoActorGo1) Name() string { return "protoactor-go/1" }
 
-// Choose returns the member with the largest score; after a candidate that failed, the next one of the ranking, which is walked as a circle:
-// an operator's move may have asked any of them first.
+// Choose returns the member with the highest score. After a failed candidate it returns the next
+// member in the ranking. The ranking wraps around, because an operator's move may have started at
+// any member.
 func (ProtoActorGo1) Choose(q *Query, candidates []*Member) Choice {
 	key := fnv1a(fnvOffset, q.Identity.Key)
 	var failed, first, next *Member
 	var failedScore, firstScore, nextScore uint32
-	if i := q.failed(candidates); i >= 0 {
+	if i := q.failedIndex(candidates); i >= 0 {
 		failed = candidates[i]
 		failedScore = fnv1a(key, failed.Address)
 	}
 	eligible := 0
-	for _, m := range candidates { // ascending by name, so of equal scores the first one stays
+	for _, m := range candidates { // sorted by name, so the first one wins a tie
 		if m == failed || q.Full(m) {
 			continue
 		}
@@ -40,7 +41,7 @@ func (ProtoActorGo1) Choose(q *Query, candidates []*Member) Choice {
 	case next != nil:
 		first = next
 	}
-	return q.chose(first, eligible, ReasonProtoActorGo)
+	return q.newChoice(first, eligible, ReasonProtoActorGo)
 }
 
 const (
@@ -48,7 +49,7 @@ const (
 	fnvPrime  = 16777619
 )
 
-// fnv1a goes on with an FNV-1a hash over the bytes of s.
+// fnv1a continues the FNV-1a hash h with the bytes of s.
 func fnv1a(h uint32, s string) uint32 {
 	for i := 0; i < len(s); i++ {
 		h = (h ^ uint32(s[i])) * fnvPrime

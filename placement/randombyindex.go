@@ -1,19 +1,19 @@
 package placement
 
-// RandomByIndex draws the member by the place in the log at which the identity is placed: each placement of an identity
-// draws anew, and every replica draws the same. The draw is that of Rendezvous with the epoch hashed in, so shares follow
-// the weights.
+// RandomByIndex chooses a member pseudo-randomly, seeded by the log position of the placement. Each
+// placement of an identity is an independent choice, and all replicas make the same one. It is
+// [Rendezvous] with the epoch hashed in, so shares are proportional to the weights.
 //
-// A candidate that failed is followed by the next one of the ranking of Rendezvous.
+// After a failed candidate it chooses the next member in the Rendezvous ranking.
 type RandomByIndex struct{}
 
-// Name is "random-by-index".
+// Name returns "random-by-index".
 func (RandomByIndex) Name() string { return "random-by-index" }
 
-// Choose returns the member that was drawn.
+// Choose returns a pseudo-randomly chosen member.
 func (RandomByIndex) Choose(q *Query, candidates []*Member) Choice {
-	return q.ranked(candidates, q.drawKey(), ReasonRandom)
+	return q.chooseByRank(candidates, q.randomKey(), ReasonRandom)
 }
 
-// drawKey is the key of an identity at one place in the log.
-func (q *Query) drawKey() uint64 { return mix(rendezvousKey(q.Identity), uint64(q.Epoch)) }
+// randomKey returns the hash key of the identity at the query's log position.
+func (q *Query) randomKey() uint64 { return mix(rendezvousKey(q.Identity), uint64(q.Epoch)) }

@@ -6,26 +6,32 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Rendezvous is weighted highest-random-weight hashing (Thaler and Ravishankar 1998) in integer arithmetic.
+// Rendezvous is weighted highest-random-weight hashing (Thaler and Ravishankar 1998) in integer
+// arithmetic.
 //
-// Each pair of identity and member gets a pseudo-random number u, even over 64 bits, and with it the waiting time
-// -log2(u)/weight; the member that waits least wins. The waits are exponentially distributed with rates in
-// proportion to the weights (the "exponential race"), so each member wins its share, and since a member's wait
-// depends on nothing but the identity and the member itself, a member that leaves, joins or changes its weight moves
-// only its own keys.
+// Each pair of identity and member gets a uniform 64-bit pseudo-random number u, and from it the
+// waiting time -log2(u)/weight. The member with the shortest wait wins. The waits are exponentially
+// distributed with rates proportional to the weights (the "exponential race"), so each member's
+// share is proportional to its weight. A member's wait depends only on the identity and on that
+// member, so a member that joins, leaves or changes its weight affects only its own keys.
+//
+// A hash ring would need very many virtual nodes for even shares and exact weights. With jump
+// hashing, only the last bucket can be removed.
 type Rendezvous struct{}
 
-// Name is "rendezvous".
+// Name returns "rendezvous".
 func (Rendezvous) Name() string { return StrategyDefault }
 
-// Choose returns the member with the least wait; after a candidate that failed, the next one of the ranking.
+// Choose returns the member with the shortest wait. After a failed candidate it returns the next
+// member in the ranking.
 func (Rendezvous) Choose(q *Query, candidates []*Member) Choice {
-	return q.ranked(candidates, rendezvousKey(q.Identity), ReasonRendezvous)
+	return q.chooseByRank(candidates, rendezvousKey(q.Identity), ReasonRendezvous)
 }
 
-// ranked is the choice of the member with the least wait by a key; after a candidate that failed, that of the next one.
-func (q *Query) ranked(candidates []*Member, key uint64, reason Reason) Choice {
-	if c, ok := q.following(candidates); ok {
+// chooseByRank chooses the member with the shortest wait for key or, after a failed candidate, the
+// next candidate.
+func (q *Query) chooseByRank(candidates []*Member, key uint64, reason Reason) Choice {
+	if c, ok := q.nextCandidate(candidates); ok {
 		return c
 	}
 	var best score
@@ -39,10 +45,10 @@ func (q *Query) ranked(candidates []*Member, key uint64, reason Reason) Choice {
 			best = s
 		}
 	}
-	return q.chose(best.member, eligible, reason)
+	return q.newChoice(best.member, eligible, reason)
 }
 
-// score is one member's number for one identity.
+// score is one member's pseudo-random number for one identity.
 type score struct {
 	u      uint64
 	member *Member
@@ -56,8 +62,8 @@ func scoreOf(key uint64, m *Member) score {
 	return score{u: mix(key, hash), member: m}
 }
 
-// less orders by -log2(u)/weight, compared as products under 2^59, then by the larger u, then by the smaller name.
-// The logarithm never grows with u, so among equal weights the order is that of u alone.
+// less orders by -log2(u)/weight, compared as products under 2^59, then by the larger u, then by
+// the smaller name. The logarithm is monotonic, so u alone orders members of equal weight.
 func (s score) less(t score) bool {
 	if s.member.Weight != t.member.Weight {
 		a, b := negLog2(s.u)*uint64(t.member.Weight), negLog2(t.u)*uint64(s.member.Weight)
@@ -71,7 +77,8 @@ func (s score) less(t score) bool {
 	return s.member.ID < t.member.ID
 }
 
-// rendezvousKey hashes both parts of an identity, each after its length, so that no two identities read the same.
+// rendezvousKey hashes both parts of an identity. Each has a length prefix, so different identities
+// never produce the same input.
 func rendezvousKey(id Identity) uint64 {
 	var buf [KindBytesMax + KeyBytesMax + 2*binary.MaxVarintLen16]byte
 	b := binary.AppendUvarint(buf[:0], uint64(len(id.Kind)))
@@ -80,11 +87,12 @@ func rendezvousKey(id Identity) uint64 {
 	return xxh3.Hash(append(b, id.Key...))
 }
 
-// memberKey hashes a member's name, which it keeps over its restarts: its keys come back to it.
+// memberKey hashes a member's name. The name is stable across restarts, so a restarted member is
+// chosen for the same keys.
 func memberKey(id MemberID) uint64 { return xxh3.HashString(string(id)) }
 
-// mix gives the pair its number. The finaliser is splitmix64's (Steele, Lea and Flood 2014); it stands after the
-// member's bytes, since hashes that end in the member's bytes give near-equal names near-equal scores.
+// mix combines an identity's hash with a member's hash. It ends with the splitmix64 finalizer
+// (Steele, Lea and Flood 2014). Without a finalizer, similar member names would get similar scores.
 func mix(key, member uint64) uint64 {
 	z := key + member*0x9e3779b97f4a7c15
 	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9

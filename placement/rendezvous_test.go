@@ -13,7 +13,7 @@ var update = flag.Bool("update", false, "rewrite the golden files")
 
 func noLoad(*Member) uint32 { return 0 }
 
-// loopback are members as processes on one machine are: nothing differs but the last digits.
+// loopback returns n members that differ only in their last digits, like processes on one machine.
 func loopback(n int) (out []*Member) {
 	for i := range n {
 		m := testMember(fmt.Sprintf("127.0.0.1-%d", 9000+i), Incarnation(i+1), "k")
@@ -47,7 +47,7 @@ func TestRendezvous_SharesFollowWeights(t *testing.T) {
 			}
 			for _, m := range from {
 				want := float64(keys) * float64(m.Weight) / float64(total)
-				// Three in a hundred, or four standard deviations where a share is so small that chance is more.
+				// Allow 3%, or four standard deviations if the share is so small that this is more.
 				slack := max(0.03*want, 4*math.Sqrt(want))
 				if d := math.Abs(float64(got[m.ID]) - want); d > slack {
 					t.Errorf("%d members, weights %v: %s of weight %d owns %d of %d keys, want %.0f ± %.0f", n, weights, m.ID, m.Weight, got[m.ID], keys, want, slack)
@@ -103,7 +103,7 @@ func TestRendezvous_AttemptsWalkTheRanking(t *testing.T) {
 				t.Fatalf("%s: attempt %d gives %s again", key, attempt, id)
 			}
 			seen[id] = true
-			// The next best of all is the best of those not tried yet.
+			// The next candidate is the best of the members not yet tried.
 			if best := chooseID(key, 0, left); best != id {
 				t.Fatalf("%s: attempt %d gives %s, the best of the rest is %s", key, attempt, id, best)
 			}
@@ -144,7 +144,7 @@ func TestRendezvous_FullMembersAreLeftOut(t *testing.T) {
 
 func TestNegLog2_AgreesWithTheLogarithm(t *testing.T) {
 	for i := range 1 << 16 {
-		u := ^(uint64(i)*uint64(i)*uint64(i)*65521 + uint64(i)) // falls, in uneven steps, over the whole range
+		u := ^(uint64(i)*uint64(i)*uint64(i)*65521 + uint64(i)) // decreases in uneven steps over the whole range
 		want := (64 - math.Log2(float64(u)+1)) * (1 << 32)
 		if d := math.Abs(float64(negLog2(u)) - want); d > 1<<11 {
 			t.Fatalf("negLog2(%#x) = %d, want %.0f", u, negLog2(u), want)
@@ -163,7 +163,7 @@ func TestNegLog2_AgreesWithTheLogarithm(t *testing.T) {
 	}
 }
 
-// The golden file keeps an upgrade, or another processor, from moving placements.
+// The golden file ensures that a different version or processor makes the same choices.
 func TestRendezvous_Golden(t *testing.T) {
 	var b strings.Builder
 	for _, n := range []int{1, 3, 16} {

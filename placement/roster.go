@@ -5,26 +5,27 @@ import (
 	"strings"
 )
 
-// Roster is the set of members as of one log index: for each name the incarnation that stands for it,
-// ascending by name. That of a view is immutable; the next one is made of a Clone.
+// Roster holds the current incarnation of each member as of one log index, sorted by name. The
+// roster of a published view is immutable and is read without a lock. To build the next one, call
+// [Roster.Clone] once and modify the copy.
 type Roster struct {
 	members []*Member
 }
 
-// NewRoster returns the roster of members, of which no two may have one name. It takes the slice and sorts it.
+// NewRoster returns a roster of members, whose names must be distinct. It takes ownership of the
+// slice and sorts it.
 func NewRoster(members []*Member) Roster {
 	slices.SortFunc(members, func(a, b *Member) int { return strings.Compare(string(a.ID), string(b.ID)) })
 	return Roster{members}
 }
 
-// Len is the number of members.
+// Len returns the number of members.
 func (r Roster) Len() int { return len(r.members) }
 
-// All returns the members, ascending by name. The slice and what it points to belong to the roster and must not be
-// changed.
+// All returns the members, sorted by name. The caller must not modify the slice or the members.
 func (r Roster) All() []*Member { return r.members }
 
-// Find returns the incarnation that stands for a name, nil when there is none. The member must not be changed.
+// Find returns the current incarnation of the named member, or nil. The caller must not modify it.
 func (r Roster) Find(id MemberID) *Member {
 	i, ok := r.search(id)
 	if !ok {
@@ -39,10 +40,10 @@ func (r Roster) search(id MemberID) (int, bool) {
 	})
 }
 
-// Clone returns a copy, which Put and Drop may change.
+// Clone returns a copy that Put and Drop may modify.
 func (r Roster) Clone() Roster { return Roster{slices.Clone(r.members)} }
 
-// Put has m stand for its name. m must not be changed afterwards.
+// Put makes m the current incarnation of its member. The caller must not modify m afterwards.
 func (r *Roster) Put(m *Member) {
 	if i, ok := r.search(m.ID); ok {
 		r.members[i] = m
@@ -51,15 +52,15 @@ func (r *Roster) Put(m *Member) {
 	}
 }
 
-// Drop has nobody stand for the name, provided that the incarnation does so now.
+// Drop removes the named member if inc is its current incarnation.
 func (r *Roster) Drop(id MemberID, inc Incarnation) {
 	if i, ok := r.search(id); ok && r.members[i].Incarnation == inc {
 		r.members = slices.Delete(r.members, i, i+1)
 	}
 }
 
-// Eligible appends to dst the members that may be given new placements of the kind, ascending by name, and returns it.
-// Whether a member has room is not looked at: that changes with every placement.
+// Eligible appends the live members that host kind to dst, sorted by name, and returns the result.
+// It ignores capacity, because loads change with every placement.
 func (r Roster) Eligible(dst []*Member, kind string) []*Member {
 	for _, m := range r.members {
 		if m.State == MemberLive && m.Hosts(kind) {

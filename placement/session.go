@@ -5,38 +5,40 @@ import (
 	"time"
 )
 
-// Limits of sessions.
+// Limits on sessions.
 const (
-	// SessionTTLMin is the shortest TTL. Not shorter: a failover, in which no lease is renewed, takes about a second, and a
-	// session that cannot outlive one round trip to the leader is none.
+	// SessionTTLMin is the minimum TTL. A failover, during which no lease is renewed, takes about a
+	// second, and a session must outlast a round trip to the leader.
 	SessionTTLMin = time.Second
-	// SessionTTLMax is the longest TTL. Not longer: it is how long the locks of a holder that died stay taken.
+	// SessionTTLMax is the maximum TTL. It bounds how long the locks of a dead holder stay held.
 	SessionTTLMax = 5 * time.Minute
-	// SessionHolderBytesMax is the length of the longest name of a holder, in bytes.
+	// SessionHolderBytesMax is the maximum length of Session.Holder, in bytes.
 	SessionHolderBytesMax = 128
-	// SessionOwnerBytesMax is the length of the longest text about who opened a session, in bytes.
+	// SessionOwnerBytesMax is the maximum length of Session.Owner, in bytes.
 	SessionOwnerBytesMax = 255
 )
 
-// A SessionID names one session by the epoch of the command that opened it. Zero is none.
+// A SessionID identifies a session. It is the epoch of the command that opened the session; zero
+// means none.
 type SessionID uint64
 
-// Session is a lease that locks hang on. It is a value that is never changed after it was opened.
+// Session is a lease that locks depend on. It is immutable once opened.
 type Session struct {
-	// ID is what it is called.
+	// ID identifies the session.
 	ID SessionID
-	// TTL is how long the lease lasts after each keepalive, SessionTTLMin to SessionTTLMax. No leader grants more and none
-	// less, so its end can be told from it alone.
+	// TTL is how long the lease lasts after each keepalive, [SessionTTLMin] to [SessionTTLMax].
+	// Every leader grants exactly this duration, so the TTL alone determines when the session
+	// expires.
 	TTL time.Duration
-	// Holder is the name of who holds it, for people: 1 to SessionHolderBytesMax bytes of UTF-8 without control characters.
-	// Two sessions may have one name.
+	// Holder is a human-readable name for the holder: 1 to [SessionHolderBytesMax] bytes of UTF-8
+	// without control characters. It need not be unique.
 	Holder string
-	// Owner says who opened it, at most SessionOwnerBytesMax bytes of UTF-8 without control characters; it may be empty.
+	// Owner optionally describes the process that opened the session: at most
+	// [SessionOwnerBytesMax] bytes of UTF-8 without control characters.
 	Owner string
 }
 
-// Validate reports the first rule that the session breaks, as a *SessionError; nil when it breaks none. It does not look
-// at ID.
+// Validate returns a [*SessionError] for the first rule that s violates, or nil. ID is not checked.
 func (s *Session) Validate() error {
 	if s.TTL < SessionTTLMin || s.TTL > SessionTTLMax {
 		return &SessionError{"ttl", fmt.Sprintf("%v: %v to %v is allowed", s.TTL, SessionTTLMin, SessionTTLMax)}

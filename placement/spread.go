@@ -5,197 +5,214 @@ import (
 	"slices"
 )
 
-// Spread is how the identities of one kind lie on the members that may own them, and how even that is to be.
+// Spread is the distribution of one kind's identities over the eligible members, and the tolerance
+// to which it should be balanced.
 type Spread struct {
-	// Strategy picks where each identity goes, among those that have less than their share.
+	// Strategy chooses each identity's destination among the members that are below their share.
 	Strategy Strategy
-	// KindCapacity is the number of identities of the kind that one member may own at most; zero is no limit.
+	// KindCapacity is the maximum number of identities of the kind that one member may own. Zero
+	// means no limit.
 	KindCapacity uint32
-	// Members may be given the kind, ascending by name. Even changes their numbers.
+	// Members lists the eligible members, sorted by name. [Spread.Even] updates their counts.
 	Members []SpreadMember
-	// Within is how far from its share a member may be without anything being moved, in percent of the share. One identity is
-	// allowed in any case: shares are whole numbers.
+	// Within is how far a member may deviate from its share without causing a move, in percent of
+	// the share. A deviation of one identity is always allowed, because shares are integers.
 	Within uint32
 }
 
-// SpreadMember is one member, what it owns and what it should.
+// SpreadMember is a member with its current and target load.
 type SpreadMember struct {
 	*Member
-	// Owned is the number of identities of the kind that it owns, and Load that of all kinds.
+	// Owned is the number of identities of the kind that the member owns. Load counts all kinds.
 	Owned, Load uint32
-	// Leaving is the number of identities of the kind that it has and that are on their way elsewhere: they are not among Owned, and need their
-	// room until they have gone.
+	// Leaving is the number of identities of the kind that are being moved off the member. They are
+	// not included in Owned, but use capacity until they are gone.
 	Leaving uint32
-	// Share is what it should own of the kind, by weight and capacity. Even sets it.
+	// Share is the member's target count for the kind, by weight and capacity. [Spread.SetShares]
+	// sets it.
 	Share uint32
 }
 
-// OwnedIdentity is one identity that may be moved.
+// OwnedIdentity is an identity that may be moved.
 type OwnedIdentity struct {
 	Identity Identity
 	Owner    Incarnation
 	Epoch    Epoch
 }
 
-// SpreadMove is one identity that is to go to another member.
+// SpreadMove is a planned move of one identity to another member.
 type SpreadMove struct {
 	OwnedIdentity
 	To *Member
-	// Reason says why it is that one.
+	// Reason records why To was chosen.
 	Reason Reason
 }
 
-// SetShares gives every member its share of what all of them own: by weight, and not more than it has room for. What is left
-// over when everybody's share is rounded down goes to the largest fractions, of equal ones to the first.
+// SetShares divides the total number of identities among the members in proportion to weight,
+// capped by capacity. Shares are rounded down. The remainder goes to the members with the largest
+// fractional parts, and ties go to the earlier member.
 func (s *Spread) SetShares() {
-	var left, weights uint64
-	open := make([]bool, len(s.Members))
+	var remaining, weights uint64
+	uncapped := make([]bool, len(s.Members))
 	for i := range s.Members {
 		m := &s.Members[i]
-		left += uint64(m.Owned)
+		remaining += uint64(m.Owned)
 		weights += uint64(m.Weight)
-		open[i] = true
+		uncapped[i] = true
 	}
-	// Who has not room for its part gets as much as it has room for, and the others share the rest: that makes their parts
-	// larger, so who was filled stays so.
-	for filled := weights > 0; filled; {
-		filled = false
-		rest, heavy := left, weights
+	// Cap each member whose proportional share exceeds its capacity, and divide the rest among the
+	// others. That only increases their shares, so a capped member stays capped.
+	for capped := weights > 0; capped; {
+		capped = false
+		nextRemaining, nextWeights := remaining, weights
 		for i := range s.Members {
 			m := &s.Members[i]
-			if room := s.room(m); open[i] && left*uint64(m.Weight)/weights >= room {
-				m.Share, open[i], filled = uint32(room), false, true
-				rest -= room
-				heavy -= uint64(m.Weight)
+			if capacity := s.capacity(m); uncapped[i] && remaining*uint64(m.Weight)/weights >= capacity {
+				m.Share, uncapped[i], capped = uint32(capacity), false, true
+				nextRemaining -= capacity
+				nextWeights -= uint64(m.Weight)
 			}
 		}
-		left, weights = rest, heavy
+		remaining, weights = nextRemaining, nextWeights
 	}
-	var rounded []int // whose shares were rounded down
+	var rounded []int // members whose shares were rounded down
 	for i := range s.Members {
-		if m := &s.Members[i]; open[i] && weights > 0 {
-			m.Share = uint32(left * uint64(m.Weight) / weights)
+		if m := &s.Members[i]; uncapped[i] && weights > 0 {
+			m.Share = uint32(remaining * uint64(m.Weight) / weights)
 			rounded = append(rounded, i)
 		}
 	}
-	fraction := func(i int) uint64 { return left * uint64(s.Members[i].Weight) % weights }
+	fraction := func(i int) uint64 { return remaining * uint64(s.Members[i].Weight) % weights }
 	slices.SortStableFunc(rounded, func(i, j int) int { return cmp.Compare(fraction(j), fraction(i)) })
 	for _, i := range rounded {
-		left -= uint64(s.Members[i].Share) // what is left is less than one for each
+		remaining -= uint64(s.Members[i].Share) // less than one per member remains
 	}
-	for _, i := range rounded[:min(left, uint64(len(rounded)))] {
+	for _, i := range rounded[:min(remaining, uint64(len(rounded)))] {
 		s.Members[i].Share++
 	}
 }
 
-// room is the number of identities of the kind that a member may own, with what it owns of other kinds.
-func (s *Spread) room(m *SpreadMember) uint64 {
-	room := uint64(1)<<32 - 1
+// capacity returns the number of identities of the kind that m can own, given its load from other
+// kinds.
+func (s *Spread) capacity(m *SpreadMember) uint64 {
+	limit := uint64(1)<<32 - 1
 	if s.KindCapacity != 0 {
-		room = uint64(s.KindCapacity) - min(uint64(s.KindCapacity), uint64(m.Leaving))
+		limit = uint64(s.KindCapacity) - min(uint64(s.KindCapacity), uint64(m.Leaving))
 	}
 	if m.Capacity != 0 {
-		room = min(room, uint64(m.Capacity)-min(uint64(m.Capacity), uint64(m.Load-m.Owned)))
+		limit = min(limit, uint64(m.Capacity)-min(uint64(m.Capacity), uint64(m.Load-m.Owned)))
 	}
-	return room
+	return limit
 }
 
-// slack is how far from its share a member may be.
-func (s *Spread) slack(m *SpreadMember) uint64 { return max(1, uint64(m.Share)*uint64(s.Within)/100) }
+// tolerance returns how far m may deviate from its share.
+func (s *Spread) tolerance(m *SpreadMember) uint64 {
+	return max(1, uint64(m.Share)*uint64(s.Within)/100)
+}
 
-func (s *Spread) over(m *SpreadMember) bool { return uint64(m.Owned) > uint64(m.Share)+s.slack(m) }
+func (s *Spread) overloaded(m *SpreadMember) bool {
+	return uint64(m.Owned) > uint64(m.Share)+s.tolerance(m)
+}
 
-func (s *Spread) under(m *SpreadMember) bool { return uint64(m.Owned)+s.slack(m) < uint64(m.Share) }
+func (s *Spread) underloaded(m *SpreadMember) bool {
+	return uint64(m.Owned)+s.tolerance(m) < uint64(m.Share)
+}
 
-// Uneven says how many members own too much or too little. Shares must be set.
+// Uneven returns the number of members that are outside the tolerance. [Spread.SetShares] must have
+// been called.
 func (s *Spread) Uneven() int {
 	n := 0
 	for i := range s.Members {
-		if s.over(&s.Members[i]) || s.under(&s.Members[i]) {
+		if s.overloaded(&s.Members[i]) || s.underloaded(&s.Members[i]) {
 			n++
 		}
 	}
 	return n
 }
 
-// Even finds the moves after which every member is close enough to its share, at most so many; none when all are. Shares must
-// be set. The identities may be moved, and must be in a fixed order: the answer goes by it. What is not among them stays where
-// it is, and counts all the same.
+// Even returns up to maxMoves moves that bring every member within the tolerance of its share. It
+// returns none if all members already are. [Spread.SetShares] must have been called.
 //
-// Every move takes from a member with more than its share and gives to one with less, and one of the two is too far from it: so
-// nobody gets further away, and it ends. Identities come first that the strategy would give to such a member anyway, so
-// a strategy by which each identity has its place is followed as far as that leaves the members even.
-func (s *Spread) Even(identities []OwnedIdentity, most int) []SpreadMove {
-	e := &evening{Spread: s, at: make(map[Incarnation]int, len(s.Members)), moved: make([]bool, len(identities))}
+// identities lists the movable identities. Their order must be deterministic, because the result
+// depends on it. Other identities stay in place but still count as load.
+//
+// Each move takes from a member above its share and gives to one below its share, and at least one
+// of the two is outside the tolerance. No member's deviation ever grows, so the algorithm
+// terminates. The first pass moves only identities to the member that the strategy prefers among
+// all members, so a hashing strategy is followed as far as balance allows. Placing everything again
+// instead would move more than necessary: nearly all identities, under least-loaded.
+func (s *Spread) Even(identities []OwnedIdentity, maxMoves int) []SpreadMove {
+	p := &spreadPlanner{Spread: s, indexOf: make(map[Incarnation]int, len(s.Members)), moved: make([]bool, len(identities))}
 	for i := range s.Members {
 		m := &s.Members[i]
-		e.at[m.Incarnation] = i
-		e.all = append(e.all, m.Member)
+		p.indexOf[m.Incarnation] = i
+		p.all = append(p.all, m.Member)
 	}
-	e.uneven = s.Uneven()
-	for _, anyway := range []bool{true, false} {
+	p.uneven = s.Uneven()
+	for _, preferredOnly := range []bool{true, false} {
 		for i := range identities {
-			if len(e.moves) >= most || e.uneven == 0 {
-				return e.moves
+			if len(p.moves) >= maxMoves || p.uneven == 0 {
+				return p.moves
 			}
-			if !e.moved[i] {
-				e.moved[i] = e.move(&identities[i], anyway)
+			if !p.moved[i] {
+				p.moved[i] = p.tryMove(&identities[i], preferredOnly)
 			}
 		}
 	}
-	return e.moves
+	return p.moves
 }
 
-// evening is one run of Even.
-type evening struct {
+// spreadPlanner holds the state of one call to Even.
+type spreadPlanner struct {
 	*Spread
-	at     map[Incarnation]int // place in Members
-	all    []*Member
-	some   []*Member // reused
-	moved  []bool    // by place in the identities
-	moves  []SpreadMove
-	uneven int
+	indexOf   map[Incarnation]int // index in Members
+	all       []*Member
+	receivers []*Member // scratch buffer
+	moved     []bool    // parallel to the identities
+	moves     []SpreadMove
+	uneven    int
 }
 
-// move moves one identity, when that helps. With anyway it goes only where the strategy would have it among all members.
-func (e *evening) move(o *OwnedIdentity, anyway bool) bool {
-	i, ok := e.at[o.Owner]
-	if !ok || e.Members[i].Owned <= e.Members[i].Share {
+// tryMove moves one identity if that improves the balance, and reports whether it did. If
+// preferredOnly is set, the destination must be the strategy's choice among all members.
+func (p *spreadPlanner) tryMove(o *OwnedIdentity, preferredOnly bool) bool {
+	i, ok := p.indexOf[o.Owner]
+	if !ok || p.Members[i].Owned <= p.Members[i].Share {
 		return false
 	}
-	from := &e.Members[i]
-	takes := func(m *SpreadMember) bool {
-		return m.Owned < m.Share && (e.over(from) || e.under(m))
+	from := &p.Members[i]
+	canReceive := func(m *SpreadMember) bool {
+		return m.Owned < m.Share && (p.overloaded(from) || p.underloaded(m))
 	}
-	candidates := e.all
-	if !anyway {
-		e.some = e.some[:0]
-		for i := range e.Members {
-			if takes(&e.Members[i]) {
-				e.some = append(e.some, e.Members[i].Member)
+	candidates := p.all
+	if !preferredOnly {
+		p.receivers = p.receivers[:0]
+		for i := range p.Members {
+			if canReceive(&p.Members[i]) {
+				p.receivers = append(p.receivers, p.Members[i].Member)
 			}
 		}
-		candidates = e.some
+		candidates = p.receivers
 	}
 	q := Query{
-		Identity: o.Identity, Epoch: o.Epoch, KindCapacity: e.KindCapacity,
-		Load: func(m *Member) uint32 { return e.Members[e.at[m.Incarnation]].Load },
+		Identity: o.Identity, Epoch: o.Epoch, KindCapacity: p.KindCapacity,
+		Load: func(m *Member) uint32 { return p.Members[p.indexOf[m.Incarnation]].Load },
 		KindLoad: func(m *Member) uint32 {
-			at := &e.Members[e.at[m.Incarnation]]
+			at := &p.Members[p.indexOf[m.Incarnation]]
 			return at.Owned + at.Leaving
 		},
 	}
-	c := e.Strategy.Choose(&q, candidates)
-	j, ok := e.at[c.Owner]
-	if !ok || !takes(&e.Members[j]) {
+	c := p.Strategy.Choose(&q, candidates)
+	j, ok := p.indexOf[c.Owner]
+	if !ok || !canReceive(&p.Members[j]) {
 		return false
 	}
-	to := &e.Members[j]
+	to := &p.Members[j]
 	from.Owned--
 	from.Load--
 	to.Owned++
 	to.Load++
-	e.uneven = e.Uneven()
-	e.moves = append(e.moves, SpreadMove{*o, to.Member, c.Reason})
+	p.uneven = p.Uneven()
+	p.moves = append(p.moves, SpreadMove{*o, to.Member, c.Reason})
 	return true
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// randomSpread is a kind that lies anyhow on some members, and what of it may be moved.
+// randomSpread returns a random distribution of one kind, and its movable identities.
 func randomSpread(rng *rand.Rand, strategy Strategy) (*Spread, []OwnedIdentity) {
 	s := &Spread{Strategy: strategy, Within: rng.Uint32N(40)}
 	if rng.IntN(4) == 0 {
@@ -34,7 +34,7 @@ func randomSpread(rng *rand.Rand, strategy Strategy) (*Spread, []OwnedIdentity) 
 	return s, may
 }
 
-// away is how far the members are from their shares, all together.
+// away returns the total deviation of the members from their shares.
 func (s *Spread) away() (n uint64) {
 	for _, m := range s.Members {
 		n += uint64(max(m.Owned, m.Share) - min(m.Owned, m.Share))
@@ -42,7 +42,8 @@ func (s *Spread) away() (n uint64) {
 	return n
 }
 
-// Shares go by weight, nobody's is more than it has room for, and nothing is lost while there is room.
+// Shares are proportional to weight, never exceed capacity, and sum to the total if capacity
+// allows.
 func TestSpread_Shares_GoByWeightAndRoom(t *testing.T) {
 	for seed := range uint64(2000) {
 		rng := rand.New(rand.NewPCG(seed, 20))
@@ -51,14 +52,15 @@ func TestSpread_Shares_GoByWeightAndRoom(t *testing.T) {
 		total, shared, room := uint64(0), uint64(0), uint64(0)
 		for i := range s.Members {
 			m := &s.Members[i]
-			total, shared, room = total+uint64(m.Owned), shared+uint64(m.Share), room+s.room(m)
-			if uint64(m.Share) > s.room(m) {
-				t.Fatalf("seed %d: %s has room for %d, and a share of %d", seed, m.ID, s.room(m), m.Share)
+			total, shared, room = total+uint64(m.Owned), shared+uint64(m.Share), room+s.capacity(m)
+			if uint64(m.Share) > s.capacity(m) {
+				t.Fatalf("seed %d: %s has room for %d, and a share of %d", seed, m.ID, s.capacity(m), m.Share)
 			}
 			for j := range s.Members {
-				// Of two that are not full, the shares are as the weights, but for the rounding.
+				// The shares of two uncapped members are proportional to their weights, up to
+				// rounding.
 				o := &s.Members[j]
-				if uint64(m.Share) < s.room(m) && uint64(o.Share) < s.room(o) {
+				if uint64(m.Share) < s.capacity(m) && uint64(o.Share) < s.capacity(o) {
 					a, b := uint64(m.Share)*uint64(o.Weight), uint64(o.Share)*uint64(m.Weight)
 					if max(a, b)-min(a, b) > uint64(m.Weight)+uint64(o.Weight) {
 						t.Fatalf("seed %d: shares %d and %d of weights %d and %d", seed, m.Share, o.Share, m.Weight, o.Weight)
@@ -72,7 +74,7 @@ func TestSpread_Shares_GoByWeightAndRoom(t *testing.T) {
 	}
 }
 
-// Ten times as many members take some ten times as long, and not a hundred times.
+// SetShares takes roughly linear time in the number of members, not quadratic.
 func TestSpread_Shares_ManyMembers(t *testing.T) {
 	took := func(members int) time.Duration {
 		s := &Spread{Strategy: Rendezvous{}}
@@ -81,7 +83,7 @@ func TestSpread_Shares_ManyMembers(t *testing.T) {
 			s.Members = append(s.Members, SpreadMember{Member: m, Owned: uint32(10 + i%2), Load: 20})
 		}
 		least := time.Hour
-		for range 5 { // something else may want the processor
+		for range 5 { // take the fastest run, in case the machine is busy
 			begin := time.Now()
 			s.SetShares()
 			least = min(least, time.Since(begin))
@@ -93,8 +95,9 @@ func TestSpread_Shares_ManyMembers(t *testing.T) {
 	}
 }
 
-// It ends; every move brings the members closer to their shares; nobody gets more than it has room for; what is close enough
-// stays; the same is answered again; and when nothing stands in the way, everybody is close enough afterwards.
+// Even terminates and is deterministic. Each move reduces the deviation and respects capacity, and
+// balanced members are left unchanged. Unless something prevents it, all members end within the
+// tolerance.
 func TestSpread_Even_OnlyGetsBetter(t *testing.T) {
 	moved, even := 0, 0
 	for seed := range uint64(2000) {
@@ -134,7 +137,7 @@ func TestSpread_Even_OnlyGetsBetter(t *testing.T) {
 			if owned[m.Incarnation] != m.Owned {
 				t.Fatalf("seed %d: %s owns %d, and is said to own %d", seed, m.ID, owned[m.Incarnation], m.Owned)
 			}
-			full = full || uint64(m.Owned) > s.room(m)
+			full = full || uint64(m.Owned) > s.capacity(m)
 		}
 		if slices.Compare(textOf(again.Even(may, most)), textOf(moves)) != 0 {
 			t.Fatalf("seed %d: another answer the second time", seed)
@@ -143,7 +146,7 @@ func TestSpread_Even_OnlyGetsBetter(t *testing.T) {
 			t.Fatalf("seed %d: %v of nothing", seed, rest)
 		}
 		moved += len(moves)
-		// What cannot be moved, and members that own more than there is room for anywhere, may be in the way.
+		// Immovable identities and exhausted capacity can prevent a balanced result.
 		if len(moves) < most && !full && s.Uneven() == 0 {
 			even++
 		}
@@ -151,17 +154,17 @@ func TestSpread_Even_OnlyGetsBetter(t *testing.T) {
 			t.Fatalf("seed %d: %d members are uneven, and there was more to move", seed, s.Uneven())
 		}
 	}
-	t.Logf("%d moves; everybody was even in %d of 2,000", moved, even)
+	t.Logf("%d moves; all members were balanced in %d of 2,000", moved, even)
 	if moved < 1000 || even < 500 {
 		t.Error("that shows nothing")
 	}
 }
 
-// needs says that one of two members is too far from its share: the one that gives or the one that takes.
-func (s *Spread) needs(gives, takes Incarnation, owned map[Incarnation]uint32) bool {
+// needs reports whether the source or the destination of a move is outside the tolerance.
+func (s *Spread) needs(gives, canReceive Incarnation, owned map[Incarnation]uint32) bool {
 	for _, m := range s.Members {
 		m.Owned = owned[m.Incarnation]
-		if m.Incarnation == gives && s.over(&m) || m.Incarnation == takes && s.under(&m) {
+		if m.Incarnation == gives && s.overloaded(&m) || m.Incarnation == canReceive && s.underloaded(&m) {
 			return true
 		}
 	}
@@ -175,8 +178,8 @@ func textOf(moves []SpreadMove) (list []string) {
 	return list
 }
 
-// movable says that an identity is left on a member that owns too much, or on one with more than its share while another one
-// owns too little.
+// movable reports whether a movable identity remains on an overloaded member, or on a member above
+// its share while another is underloaded.
 func movable(s *Spread, may []OwnedIdentity, moved map[Identity]bool) bool {
 	left := map[Incarnation]bool{}
 	for _, o := range may {
@@ -187,7 +190,7 @@ func movable(s *Spread, may []OwnedIdentity, moved map[Identity]bool) bool {
 	for i := range s.Members {
 		for j := range s.Members {
 			from, to := &s.Members[i], &s.Members[j]
-			if left[from.Incarnation] && from.Owned > from.Share && to.Owned < to.Share && (s.over(from) || s.under(to)) {
+			if left[from.Incarnation] && from.Owned > from.Share && to.Owned < to.Share && (s.overloaded(from) || s.underloaded(to)) {
 				return true
 			}
 		}
@@ -195,8 +198,8 @@ func movable(s *Spread, may []OwnedIdentity, moved map[Identity]bool) bool {
 	return false
 }
 
-// When a member has joined, rendezvous gives it the identities that it would have had from the beginning, as far as that makes
-// the members even.
+// Under rendezvous, a new member receives identities that it would have owned from the start, as
+// far as that balances the members.
 func TestSpread_Even_FollowsTheStrategy(t *testing.T) {
 	s := &Spread{Strategy: Rendezvous{}, Within: 10}
 	var may []OwnedIdentity
@@ -215,19 +218,19 @@ func TestSpread_Even_FollowsTheStrategy(t *testing.T) {
 		may = append(may, OwnedIdentity{id, owner, 1})
 	}
 	s.SetShares()
-	moves, anyway := s.Even(may, 1<<20), 0
+	moves, preferredOnly := s.Even(may, 1<<20), 0
 	for _, m := range moves {
 		if (Rendezvous{}).Choose(&Query{Identity: m.Identity}, all).Owner == m.To.Incarnation {
-			anyway++
+			preferredOnly++
 		}
 	}
-	t.Logf("%d moves, %d of them where the strategy has it", len(moves), anyway)
-	if len(moves) < 600 || len(moves) > 760 || anyway < len(moves)*95/100 || s.Uneven() != 0 {
-		t.Errorf("%d moves, %d of them where the strategy has it, %d uneven", len(moves), anyway, s.Uneven())
+	t.Logf("%d moves, %d of them where the strategy has it", len(moves), preferredOnly)
+	if len(moves) < 600 || len(moves) > 760 || preferredOnly < len(moves)*95/100 || s.Uneven() != 0 {
+		t.Errorf("%d moves, %d of them where the strategy has it, %d uneven", len(moves), preferredOnly, s.Uneven())
 	}
 }
 
-// Without members, or without anything, there is nothing to do.
+// A spread without members or without identities needs no moves.
 func TestSpread_Nothing_IsEven(t *testing.T) {
 	s := &Spread{Strategy: LeastLoaded{}}
 	s.SetShares()

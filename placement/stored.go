@@ -3,33 +3,35 @@ package placement
 import "time"
 
 const (
-	// RefBytesMax is the length of the longest reference to an activation, in bytes.
+	// RefBytesMax is the maximum length of StoredActivation.Ref, in bytes.
 	RefBytesMax = 255
-	// SpawnLockStaleMax is how long a lock that nobody uses may be in the way. Not longer: a request for the identity waits
-	// for it.
+	// SpawnLockStaleMax is the maximum lifetime of an unused [SpawnLock]. It is short because
+	// requests for the identity wait for the lock.
 	SpawnLockStaleMax = 10 * time.Second
-	// MemberBarredMin is how long a member that was removed is kept out at least. Not shorter: whoever stores for it may not
-	// have heard of the removal; names are not used again, so longer is harmless.
+	// MemberBarredMin is the minimum time for which a removed member is barred. A process that
+	// stores activations for it may not know of the removal yet. Names are never reused, so a
+	// longer time is harmless.
 	MemberBarredMin = 5 * time.Minute
 )
 
 // SpawnLock is the right to activate one identity, once.
 type SpawnLock struct {
-	// ID tells the lock from every other one. It means nothing but that: it can be handed to another process as it is.
+	// ID identifies the lock. It is opaque and can be passed to another process.
 	ID string
-	// Identity is what may be activated.
+	// Identity is the identity that may be activated.
 	Identity Identity
 }
 
-// StoredActivation is an activation as a Storage keeps it.
+// StoredActivation is an activation as a [Storage] records it.
 type StoredActivation struct {
-	// Member is where it runs.
+	// Member is the member that runs the activation.
 	Member MemberID
-	// Ref is how it is reached there, a PID for example: 1 to RefBytesMax bytes of UTF-8 without control characters.
+	// Ref addresses the activation on that member, for example by PID. It is 1 to [RefBytesMax]
+	// bytes of UTF-8 without control characters.
 	Ref string
 }
 
-// Validate reports the first rule that the activation breaks, as a *MemberError; nil when it breaks none.
+// Validate returns a [*MemberError] for the first rule that a violates, or nil.
 func (a StoredActivation) Validate() error {
 	if err := a.Member.Validate(); err != nil {
 		return err
@@ -40,12 +42,13 @@ func (a StoredActivation) Validate() error {
 	return nil
 }
 
-// Activated is an activation that an Activator ensured.
+// Activated is an activation returned by [Activator.Ensure].
 type Activated struct {
 	Identity Identity
-	// Member runs it, and Address is where the member is reached.
+	// Member is the member that runs the activation, and Address is that member's address.
 	Member  MemberID
 	Address string
-	// Epoch is the fencing token: larger than those of all activations of the identity before.
+	// Epoch is the fencing token. It is larger than that of every earlier activation of the
+	// identity.
 	Epoch Epoch
 }

@@ -9,7 +9,7 @@ import (
 func TestStoredActivation_Validate(t *testing.T) {
 	for _, tt := range []struct {
 		a     StoredActivation
-		field string // empty when it is valid
+		field string // empty if valid
 	}{
 		{StoredActivation{"m1", "pid"}, ""},
 		{StoredActivation{"m1", strings.Repeat("é", RefBytesMax/2)}, ""},

@@ -2,36 +2,38 @@ package placement
 
 import "slices"
 
-// Query is one question to a Strategy.
+// Query is the input to a [Strategy].
 type Query struct {
-	// Identity is to be placed.
+	// Identity is the identity to place.
 	Identity Identity
-	// Attempt is the number of candidates that failed before: 0 asks for the best one, 1 for the second best.
+	// Attempt is the number of candidates that have failed: 0 selects the best member, 1 the next.
 	Attempt uint8
-	// Failed is the candidate that failed last. It says nothing when Attempt is zero.
+	// Failed is the candidate that failed last. It is ignored if Attempt is zero.
 	Failed Incarnation
-	// Epoch is the one that the placement will have. Random choices are drawn from it.
+	// Epoch is the epoch that the placement will have. It seeds random choices.
 	Epoch Epoch
-	// Near says where the request comes from.
+	// Near describes where the request came from.
 	Near Near
-	// Load is the number of placements that a member owns.
+	// Load returns the number of placements that a member owns.
 	Load func(*Member) uint32
-	// KindCapacity is the number of placements of the identity's kind that one member may own at most; zero is no limit.
+	// KindCapacity is the maximum number of placements of the identity's kind that one member may
+	// own. Zero means no limit.
 	KindCapacity uint32
-	// KindLoad is the number of placements of the identity's kind that a member owns. It is called only when there is a
-	// limit.
+	// KindLoad returns the number of placements of the identity's kind that a member owns. It is
+	// called only if KindCapacity is set.
 	KindLoad func(*Member) uint32
 }
 
-// Near says where a request comes from: which members are near to it. The zero value says nothing.
+// Near is a locality hint: it describes which members are close to the requester. The zero value
+// expresses no preference.
 type Near struct {
-	// Member is the nearest one, empty for none.
+	// Member is the nearest member, if any.
 	Member MemberID
-	// Label is one that all members near by carry; an empty name stands for none.
+	// Label is a label that all nearby members have. An empty name means none.
 	Label Label
 }
 
-// Validate reports the rule that the member's name or the label breaks, as a *MemberError; nil when it breaks none.
+// Validate returns a [*MemberError] if the member name or the label is invalid.
 func (n *Near) Validate() error {
 	if n.Member != "" {
 		if err := n.Member.Validate(); err != nil {
@@ -42,12 +44,12 @@ func (n *Near) Validate() error {
 		return nil
 	}
 	if rule := labelsRule([]Label{n.Label}); rule != "" {
-		return &MemberError{string(n.Member), "label near by", rule}
+		return &MemberError{string(n.Member), "near label", rule}
 	}
 	return nil
 }
 
-// distance is 0 for the nearest member, 1 for those that carry the label, 2 for all others.
+// distance returns 0 for the nearest member, 1 for members with the label, and 2 for all others.
 func (n *Near) distance(m *Member) uint8 {
 	switch {
 	case n.Member != "" && m.ID == n.Member:
@@ -58,23 +60,28 @@ func (n *Near) distance(m *Member) uint8 {
 	return 2
 }
 
-// A Strategy picks the owner of an identity among the members that may host its kind, which it is given ascending
-// by name. It is a pure function: equal input gives equal output on every replica and on every platform. It
-// returns a zero Choice when no candidate is left. It must not keep or change candidates.
+// A Strategy chooses the owner of an identity among the members that may host its kind, which are
+// passed sorted by name. It must be a pure function that gives the same result on every replica and
+// platform. It returns a zero [Choice] if no candidate is left. It must not retain or modify the
+// candidates.
+//
+// Strategy names are stored in the log and in snapshots. A strategy whose decisions change must get
+// a new name.
 type Strategy interface {
-	// Name is the word by which a kind names the strategy, with its version where there are several.
+	// Name returns the name that selects the strategy in [KindSettings], with a version suffix if
+	// needed.
 	Name() string
-	// Choose picks the owner.
+	// Choose chooses the owner.
 	Choose(q *Query, candidates []*Member) Choice
 }
 
-// StrategyDefault is the name of the strategy of kinds that name none.
+// StrategyDefault is the name of the default strategy.
 const StrategyDefault = "rendezvous"
 
-// strategies are the built-in ones, ascending by name.
+// strategies lists the built-in strategies, sorted by name.
 var strategies = [...]Strategy{LeastLoaded{}, PreferLocal{}, ProtoActorGo1{}, RandomByIndex{}, Rendezvous{}}
 
-// StrategyNamed returns the built-in strategy of that name, nil when there is none.
+// StrategyNamed returns the built-in strategy with the given name, or nil.
 func StrategyNamed(name string) Strategy {
 	for _, s := range strategies {
 		if s.Name() == name {
@@ -84,7 +91,7 @@ func StrategyNamed(name string) Strategy {
 	return nil
 }
 
-// StrategyNames are the names of the built-in strategies, ascending.
+// StrategyNames returns the sorted names of the built-in strategies.
 func StrategyNames() []string {
 	var names []string
 	for _, s := range strategies {
@@ -93,13 +100,14 @@ func StrategyNames() []string {
 	return names
 }
 
-// Full says that the member has no room for another placement, or for none of the kind.
+// Full reports whether m has reached its own capacity or the kind's per-member capacity.
 func (q *Query) Full(m *Member) bool {
 	return m.Capacity != 0 && q.Load(m) >= m.Capacity || q.KindCapacity != 0 && q.KindLoad(m) >= q.KindCapacity
 }
 
-// chose is the choice of m, nil for nobody, among so many that were eligible.
-func (q *Query) chose(m *Member, eligible int, reason Reason) Choice {
+// newChoice returns the Choice of m, which is nil if no member was found. eligible is the number of
+// members that were considered.
+func (q *Query) newChoice(m *Member, eligible int, reason Reason) Choice {
 	switch {
 	case m == nil:
 		return Choice{}
@@ -111,20 +119,24 @@ func (q *Query) chose(m *Member, eligible int, reason Reason) Choice {
 	return Choice{Owner: m.Incarnation, Reason: reason}
 }
 
-// failed is the place of the candidate that failed last; -1 on the first attempt, and when it is no candidate any more.
-func (q *Query) failed(candidates []*Member) int {
+// failedIndex returns the index of the candidate that failed last. It returns -1 on the first
+// attempt, or if that member is no longer a candidate.
+func (q *Query) failedIndex(candidates []*Member) int {
 	if q.Attempt == 0 {
 		return -1
 	}
 	return slices.IndexFunc(candidates, func(m *Member) bool { return m.Incarnation == q.Failed })
 }
 
-// following is the choice after a failed attempt, for strategies whose ranking is another one by then. The order in which
-// Rendezvous ranks the members is walked as a circle from the candidate that failed, so nobody is asked twice, whoever was
-// asked first. It is not ok on the first attempt, nor when the candidate that failed is none any more: then the strategy
-// chooses anew.
-func (q *Query) following(candidates []*Member) (c Choice, ok bool) {
-	i := q.failed(candidates)
+// nextCandidate chooses the candidate that follows a failed attempt. It walks the Rendezvous
+// ranking circularly from the failed candidate, so no member is tried twice, whichever was tried
+// first. A strategy's own ranking would not do, because loads, the requester and the epoch differ
+// between attempts.
+//
+// ok is false on the first attempt, and if the failed member is no longer a candidate. The strategy
+// then makes a fresh choice.
+func (q *Query) nextCandidate(candidates []*Member) (c Choice, ok bool) {
+	i := q.failedIndex(candidates)
 	if i < 0 {
 		return Choice{}, false
 	}
@@ -146,10 +158,10 @@ func (q *Query) following(candidates []*Member) (c Choice, ok bool) {
 		}
 	}
 	if int(q.Attempt) > others {
-		return Choice{}, true // the circle is closed
+		return Choice{}, true // every candidate has been tried
 	}
 	if next.member == nil {
 		next = first
 	}
-	return q.chose(next.member, others, ReasonNextCandidate), true
+	return q.newChoice(next.member, others, ReasonNextCandidate), true
 }

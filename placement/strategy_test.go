@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// pick is the member that a strategy chooses, nil for nobody.
+// pick returns the member that s chooses, or nil.
 func pick(s Strategy, q Query, from []*Member) (*Member, Reason) {
 	if q.Load == nil {
 		q.Load = noLoad
@@ -24,7 +24,8 @@ func pick(s Strategy, q Query, from []*Member) (*Member, Reason) {
 	return nil, c.Reason
 }
 
-// attempts are the members that are asked one after the other when all of them fail, each under an epoch of its own.
+// attempts returns the members in the order in which they are tried if all fail. Each attempt has
+// its own epoch.
 func attempts(s Strategy, q Query, from []*Member, most int) (asked []*Member) {
 	for n := range most {
 		q.Attempt = uint8(n)
@@ -55,8 +56,8 @@ func TestStrategyNamed(t *testing.T) {
 	}
 }
 
-// Shares on addresses of one machine, 127.0.0.1:8001 and on, at 60,000 keys: within 3 % of the ideal. Of 16 members some
-// are further off by chance alone (TestRendezvous_SharesFollowWeights).
+// With 60,000 keys and addresses from 127.0.0.1:8001 up, shares are within 3% of the ideal. With 16
+// members, chance alone would exceed that; see TestRendezvous_SharesFollowWeights.
 func TestShares_SequentialLoopbackAddresses(t *testing.T) {
 	const keys = 60000
 	for _, s := range []Strategy{Rendezvous{}, RandomByIndex{}, LeastLoaded{}, PreferLocal{}} {
@@ -89,7 +90,7 @@ func TestShares_SequentialLoopbackAddresses(t *testing.T) {
 	}
 }
 
-// Whoever leaves moves its own keys only, and whoever gets lighter moves keys of its own only.
+// If a member leaves or its weight decreases, only its own keys move.
 func TestChange_MovesOnlyThatMembersKeys(t *testing.T) {
 	const keys = 10000
 	for _, s := range []Strategy{Rendezvous{}, RandomByIndex{}, ProtoActorGo1{}, PreferLocal{}} {
@@ -121,7 +122,7 @@ func TestChange_MovesOnlyThatMembersKeys(t *testing.T) {
 	}
 }
 
-// Half the weight keeps about the share that follows from it.
+// A member whose weight is halved keeps about the share that the new weight implies.
 func TestChange_HalfTheWeight_KeepsItsShare(t *testing.T) {
 	const keys = 60000
 	from := loopback(4)
@@ -142,7 +143,8 @@ func TestChange_HalfTheWeight_KeepsItsShare(t *testing.T) {
 	}
 }
 
-// Nobody is asked twice while the members stay, everybody is asked before nobody is, and the first one is the strategy's.
+// While membership is stable, each member is tried exactly once, starting with the strategy's first
+// choice.
 func TestAttempts_EveryMemberOnce(t *testing.T) {
 	for _, s := range strategies {
 		for _, n := range []int{1, 2, 3, 9} {
@@ -165,7 +167,7 @@ func TestAttempts_EveryMemberOnce(t *testing.T) {
 	}
 }
 
-// Whoever was asked first by other means, an operator's say that is, the others follow, each once.
+// If the first candidate was chosen by an operator's move, each other member is still tried once.
 func TestAttempts_FirstOneByOtherMeans_OthersFollowOnce(t *testing.T) {
 	from := loopback(5)
 	for _, s := range strategies {
@@ -186,7 +188,7 @@ func TestAttempts_FirstOneByOtherMeans_OthersFollowOnce(t *testing.T) {
 	}
 }
 
-// The one that failed went away: the choice is a new one, however few are left.
+// If the failed candidate is gone, the strategy makes a fresh choice, however few members remain.
 func TestAttempts_FailedMemberIsGone(t *testing.T) {
 	for n := 1; n <= 3; n++ {
 		from := loopback(n)
@@ -257,7 +259,7 @@ func TestLeastLoaded(t *testing.T) {
 			t.Errorf("%s: chose %v, %v, want %s", tt.name, m, reason, from[tt.want].ID)
 		}
 	}
-	// Equal loads are ranked as Rendezvous ranks them.
+	// Ties are broken by the Rendezvous ranking.
 	from := loopback(5)
 	for i := range 100 {
 		q := Query{Identity: Identity{"k", fmt.Sprint(i)}}
@@ -289,7 +291,7 @@ func TestPreferLocal(t *testing.T) {
 			{"a label", Near{Label: Label{"zone", "a"}}, near, ReasonLocal},
 			{"a member before a label", Near{Member: from[3].ID, Label: Label{"zone", "a"}}, from[3], ReasonLocal},
 			{"a member that is not there", Near{Member: "other", Label: Label{"zone", "a"}}, near, ReasonLocal},
-			{"a label of nobody", Near{Label: Label{"zone", "c"}}, far, ReasonRendezvous},
+			{"a label that no member has", Near{Label: Label{"zone", "c"}}, far, ReasonRendezvous},
 			{"a label of all", Near{Label: Label{"disk", "ssd"}}, far, ReasonLocal},
 		} {
 			q.Near = tt.near
@@ -303,11 +305,11 @@ func TestPreferLocal(t *testing.T) {
 func TestNear_Validate(t *testing.T) {
 	for _, tt := range []struct {
 		near Near
-		want string // part of the error; empty when there is none
+		want string // substring of the error; empty if valid
 	}{
 		{Near{}, ""}, {Near{Member: "m1"}, ""}, {Near{Label: Label{"zone", "a"}}, ""}, {Near{Label: Label{"zone", ""}}, ""},
-		{Near{Member: "a b"}, "name: ' ' at byte 1"}, {Near{Label: Label{"", "a"}}, "label near by"},
-		{Near{Label: Label{strings.Repeat("z", 65), ""}}, "label near by"}, {Near{Label: Label{"zone", "a\n"}}, "label near by"},
+		{Near{Member: "a b"}, "name: ' ' at byte 1"}, {Near{Label: Label{"", "a"}}, "near label"},
+		{Near{Label: Label{strings.Repeat("z", 65), ""}}, "near label"}, {Near{Label: Label{"zone", "a\n"}}, "near label"},
 	} {
 		if err := tt.near.Validate(); (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%+v: %v, want %q", tt.near, err, tt.want)
@@ -315,7 +317,7 @@ func TestNear_Validate(t *testing.T) {
 	}
 }
 
-// Each place in the log draws by itself, and the same on every replica.
+// Each log position gives an independent choice, which is the same on every replica.
 func TestRandomByIndex_DrawsAnewAtEachIndex(t *testing.T) {
 	from := loopback(4)
 	got := map[*Member]int{}
@@ -335,7 +337,7 @@ func TestRandomByIndex_DrawsAnewAtEachIndex(t *testing.T) {
 	}
 }
 
-// vectors is testdata/protoactor-go.json: what protoactor-go itself answered.
+// vectors is the content of testdata/protoactor-go.json: results recorded from protoactor-go.
 type vectors struct {
 	MemberSets  map[string][]vectorMember `json:"member_sets"`
 	Vectors     []vector                  `json:"vectors"`
@@ -401,7 +403,8 @@ func TestProtoActorGo1_AgreesWithItsVectors(t *testing.T) {
 	}
 }
 
-// The golden file keeps an upgrade, or another processor, from deciding otherwise: replicas would part.
+// The golden file ensures that a different version or processor makes the same choices. Otherwise
+// replicas would diverge.
 func TestStrategies_Golden(t *testing.T) {
 	var b strings.Builder
 	for _, s := range strategies {
@@ -453,8 +456,9 @@ func TestChoose_AllocatesNothing(t *testing.T) {
 	}
 }
 
-// FuzzChoose makes members of any weights, loads and capacities. A choice has room, is nobody only when nobody has, is the
-// same each time, and changes neither members nor order.
+// FuzzChoose generates members with arbitrary weights, loads and capacities. The chosen member has
+// spare capacity, and the choice is empty only if no member has. Choose is deterministic and does
+// not modify or reorder the members.
 func FuzzChoose(f *testing.F) {
 	f.Add("42", []byte{1, 2, 3, 4, 5, 6, 7, 8, 9}, uint8(0), uint64(1<<12))
 	f.Add("日本", []byte{0, 0, 0, 255, 255, 1, 9, 9, 9, 0, 1, 1}, uint8(2), uint64(0))

@@ -7,11 +7,11 @@ import (
 	"unicode/utf8"
 )
 
-// ReasonBytesMax is the length of the longest text that says why something was done or failed, in bytes.
+// ReasonBytesMax is the maximum length of a human-readable reason, in bytes.
 const ReasonBytesMax = 255
 
-// ValidateText reports the rule that a text for people breaks, as an error; nil when it breaks none. It may be empty, has
-// at most limit bytes, and is UTF-8 without control characters.
+// ValidateText returns an error unless text is at most limit bytes of UTF-8 without control
+// characters. The empty string is valid.
 func ValidateText(text string, limit int) error {
 	if len(text) > limit {
 		return fmt.Errorf("%d bytes, at most %d are allowed", len(text), limit)
@@ -25,10 +25,13 @@ func ValidateText(text string, limit int) error {
 	return nil
 }
 
-// FitText makes a text of any bytes one that ValidateText takes: what is not allowed becomes a space or a mark, and what
-// is too long is cut between two characters.
+// FitText converts arbitrary bytes to a string that [ValidateText] accepts. It replaces control
+// characters with spaces and invalid UTF-8 with U+FFFD, and truncates at a character boundary.
+//
+// The state machine stores the result in the reason of a crash-loop block, so its output must not
+// change between versions.
 func FitText(text string, limit int) string {
-	text = text[:min(len(text), 4*limit)] // enough for what follows, whatever else there is
+	text = text[:min(len(text), 4*limit)] // bounds the work on long input
 	text = strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
 			return ' '

@@ -1,19 +1,19 @@
 package placement
 
-// The transitions below take an entry as it is seen (Entry.Seen) and return the entry that follows and the verdict.
-// When the verdict is not Done the entry returned is the one given: nothing changes.
+// Each transition below takes an effective entry (see Entry.Seen) and returns the next entry and a
+// verdict. Unless the verdict is Done, the entry is returned unchanged.
 
-// Choice is what a Strategy decided for one identity.
+// Choice is a [Strategy]'s decision for one identity.
 type Choice struct {
-	// Owner is the incarnation chosen; zero when no member may host the identity.
+	// Owner is the chosen incarnation, or zero if no member is eligible.
 	Owner Incarnation
-	// Reason says why it was that one.
+	// Reason records why it was chosen.
 	Reason Reason
 }
 
-// Place gives an absent identity an owner. A Pending or Settled entry stays as it is and the verdict is Already; a
-// Tombstone answers Unsettled. choose is called only when an owner is needed. settle says that the kind settles in
-// one step, without the owner's confirmation.
+// Place assigns an owner to an absent identity. The verdict is Already for a Pending or Settled
+// entry, and Unsettled for a Tombstone. choose is called only if an owner is needed. If settle is
+// true, the entry becomes Settled without waiting for the owner's confirmation.
 func (e Entry) Place(epoch Epoch, settle bool, choose func() Choice) (Entry, Verdict) {
 	switch e.Phase {
 	case Pending, Settled:
@@ -32,9 +32,10 @@ func (e Entry) Place(epoch Epoch, settle bool, choose func() Choice) (Entry, Ver
 	return Entry{Phase: phase, Owner: c.Owner, Epoch: epoch, Reason: c.Reason}, Done
 }
 
-// Confirm settles the Pending entry that owner holds under epoch. Confirming a Settled entry again is Already.
+// Confirm settles the Pending entry that owner holds under epoch. If the entry is already Settled,
+// the verdict is Already.
 func (e Entry) Confirm(owner Incarnation, epoch Epoch) (Entry, Verdict) {
-	if v := e.held(owner, epoch); v != Done {
+	if v := e.checkOwner(owner, epoch); v != Done {
 		return e, v
 	}
 	if e.Phase == Settled {
@@ -44,10 +45,10 @@ func (e Entry) Confirm(owner Incarnation, epoch Epoch) (Entry, Verdict) {
 	return e, Done
 }
 
-// Release ends what owner holds under epoch, at log index at. A Settled entry leaves a Tombstone; a Pending one leaves
-// nothing.
+// Release removes the entry that owner holds under epoch, at log index at. A Settled entry becomes
+// a Tombstone, and a Pending entry becomes Absent.
 func (e Entry) Release(owner Incarnation, epoch Epoch, at uint64) (Entry, Verdict) {
-	if v := e.held(owner, epoch); v != Done {
+	if v := e.checkOwner(owner, epoch); v != Done {
 		return e, v
 	}
 	if e.Phase == Pending {
@@ -56,13 +57,15 @@ func (e Entry) Release(owner Incarnation, epoch Epoch, at uint64) (Entry, Verdic
 	return Entry{Phase: Tombstone, Removed: at}, Done
 }
 
-// Fail ends the attempt that the Pending entry of the given epoch stands for and offers the identity to the next
-// candidate under a new epoch. attempts is how many candidates the kind allows; when they are used up, or choose
-// finds nobody, the identity is Absent again and the verdict is still Done. choose is given the attempt's number.
+// Fail ends the Pending attempt with epoch failed, and offers the identity to the next candidate
+// under epoch next. The new epoch fences off a late Confirm of the failed attempt. attempts is the
+// number of candidates that the kind allows. If they are exhausted, or choose finds no member, the
+// identity becomes Absent and the verdict is still Done. choose receives the attempt number.
 //
-// left says that the owner did not try, since it is no candidate any more. That is no failure, and which of the others were asked before it
-// cannot be told: the attempts begin anew.
-func (e Entry) Fail(failed, next Epoch, attempts int, left bool, choose func(attempt uint8) Choice) (Entry, Verdict) {
+// ineligible indicates that the owner did not try, because it is no longer a candidate. That does
+// not count as a failure. The attempts restart from zero, because the position in the ranking is
+// lost.
+func (e Entry) Fail(failed, next Epoch, attempts int, ineligible bool, choose func(attempt uint8) Choice) (Entry, Verdict) {
 	switch {
 	case e.Phase == Tombstone:
 		return e, Unsettled
@@ -74,7 +77,7 @@ func (e Entry) Fail(failed, next Epoch, attempts int, left bool, choose func(att
 		return e, Already
 	}
 	attempt := e.Attempt + 1
-	if left {
+	if ineligible {
 		attempt = 0
 	}
 	if int(attempt) >= min(attempts, AttemptsMax) {
@@ -87,8 +90,9 @@ func (e Entry) Fail(failed, next Epoch, attempts int, left bool, choose func(att
 	return Entry{Phase: Pending, Owner: c.Owner, Epoch: next, Attempt: attempt, Reason: c.Reason}, Done
 }
 
-// Evict asks the owner of a Settled entry to stop the activation and to release it. It ends a Pending entry at once,
-// since nobody was told of it. An epoch other than zero makes it conditional.
+// Evict asks the owner of a Settled entry to stop the activation and release it. It removes a
+// Pending entry immediately, because no reader has been sent to its owner. A non-zero epoch makes
+// the eviction conditional on that epoch.
 func (e Entry) Evict(epoch Epoch) (Entry, Verdict) {
 	switch {
 	case e.Phase == Tombstone:
@@ -106,8 +110,9 @@ func (e Entry) Evict(epoch Epoch) (Entry, Verdict) {
 	return e, Done
 }
 
-// held says Done when owner holds the entry under epoch.
-func (e Entry) held(owner Incarnation, epoch Epoch) Verdict {
+// checkOwner returns Done if owner holds the entry under epoch, and otherwise the verdict for the
+// rejection.
+func (e Entry) checkOwner(owner Incarnation, epoch Epoch) Verdict {
 	switch {
 	case e.Phase == Tombstone:
 		return Unsettled

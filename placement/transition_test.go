@@ -2,7 +2,7 @@ package placement
 
 import "testing"
 
-// The whole matrix of phases and transitions, one row each.
+// Covers every combination of phase and transition, one per row.
 func TestTransitions(t *testing.T) {
 	const (
 		m1, m2 = Incarnation(100), Incarnation(200)

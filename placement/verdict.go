@@ -1,75 +1,84 @@
 package placement
 
-// Verdict is the answer of a decision. Anything but Done and Already means that nothing changed, but that a removal ends the move of its identity
-// whatever it finds.
+// Verdict is the result code of a command. Any verdict other than Done means that nothing changed,
+// with one exception: a removal cancels a pending move of its identity even if it finds no
+// placement.
 //
-// The numbers are part of snapshots, which remember the answers that were given: a verdict is never renumbered.
+// Snapshots retain the results of requests, so the values must never be renumbered.
 type Verdict uint8
 
 // The closed set of verdicts.
 const (
-	// Done: the state changed as asked.
+	// Done means that the state changed as requested.
 	Done Verdict = 1
-	// Already: the state is as asked, and was before; nothing changed.
+	// Already means that the state was already as requested.
 	Already Verdict = 2
-	// Unsettled: a removal is not yet visible to everybody. Ask again when the barrier has passed it.
+	// Unsettled means that a removal is not yet visible to all readers. Retry after the barrier has
+	// passed it.
 	Unsettled Verdict = 3
-	// NotPlaced: the identity has no placement.
+	// NotPlaced means that the identity has no placement.
 	NotPlaced Verdict = 4
-	// EpochMismatch: the identity is placed under another epoch than the one named; the asker is fenced.
+	// EpochMismatch means that the identity is placed under a different epoch: the caller is
+	// fenced.
 	EpochMismatch Verdict = 5
-	// NoEligibleMember: no member may host the identity.
+	// NoEligibleMember means that no member may host the identity.
 	NoEligibleMember Verdict = 6
-	// MemberGone: the incarnation named is not alive, or never was.
+	// MemberGone means that the incarnation has ended or never existed.
 	MemberGone Verdict = 7
-	// NotOwner: the incarnation named does not own the placement.
+	// NotOwner means that the incarnation does not own the placement.
 	NotOwner Verdict = 8
-	// WrongTerm: the log entry was made for another tenure than the one it was committed in, and did nothing.
+	// WrongTerm means that the log entry was committed in a different term than it was proposed
+	// for, and had no effect.
 	WrongTerm Verdict = 9
-	// Forgotten: the request is older than the results that are remembered, so nobody can say whether it was
-	// carried out before. It was not carried out now.
+	// Forgotten means that a retry is older than the retained results, so the outcome of its
+	// earlier attempts is unknown. The retry was not applied.
 	Forgotten Verdict = 10
-	// LimitReached: a table of the state machine is full.
+	// LimitReached means that a table of the state machine is full.
 	LimitReached Verdict = 11
-	// ServerMismatch: a server of that name is registered with another disk, or was removed.
+	// ServerMismatch means that the server name is registered with a different disk, or was
+	// removed.
 	ServerMismatch Verdict = 12
-	// Invalid: the command breaks a rule that is checked before a command is proposed.
+	// Invalid means that the command violates a rule that is normally checked before it is
+	// proposed.
 	Invalid Verdict = 13
-	// RequestReused: the request's identifier was used before, for something else.
+	// RequestReused means that the request ID was already used for a different command.
 	RequestReused Verdict = 14
-	// UnknownStrategy: not every server has a strategy of that name.
+	// UnknownStrategy means that the strategy does not exist at the cluster's feature level.
 	UnknownStrategy Verdict = 15
-	// Late: so much was done since the request was made that an answer to another attempt of it would be remembered no more. It was not
-	// carried out.
+	// Late means that a first attempt arrived after results newer than the request had been
+	// discarded, so it could not be deduplicated. It was not applied.
 	Late Verdict = 16
 
-	// Blocked: the identity is on the block list, so it gets no owner.
+	// Blocked means that the identity is on the block list, so it cannot be placed.
 	Blocked Verdict = 20
-	// NotBlocked: the member or identity is not on the block list.
+	// NotBlocked means that the member or identity is not on the block list.
 	NotBlocked Verdict = 21
-	// MemberUnknown: no member of that name is alive.
+	// MemberUnknown means that no member with that name is alive.
 	MemberUnknown Verdict = 22
-	// NotEligible: the member that was named may not be given the identity.
+	// NotEligible means that the specified member is not eligible for the identity.
 	NotEligible Verdict = 23
-	// LevelNotReached: not every server is known to understand that.
+	// LevelNotReached means that not all servers are known to support the required feature level.
 	LevelNotReached Verdict = 24
-	// Barred: the member is on the block list, so no incarnation of it may join, and one that was blocked gets nothing.
+	// Barred means that the member is on the block list and may not join, or that the incarnation
+	// was blocked and may not receive placements.
 	Barred Verdict = 25
 
-	// LockHeld: others hold the lock, or wait for it, and the asker does not want to wait.
+	// LockHeld means that other claims hold or wait for the lock, and the caller chose not to wait.
 	LockHeld Verdict = 30
-	// LockNotFound: nobody holds the lock or waits for it.
+	// LockNotFound means that the lock has no claims.
 	LockNotFound Verdict = 31
-	// NotHolder: the session has no claim to the lock, or none under the token that is named.
+	// NotHolder means that the session has no claim on the lock, or none with the given token.
 	NotHolder Verdict = 32
-	// SessionGone: the session is not open, or never was.
+	// SessionGone means that the session has ended or never existed.
 	SessionGone Verdict = 33
-	// LockMismatch: the lock is in use in another way: a semaphore of another size, or none, or by the same session in another
-	// mode.
+	// LockMismatch means that the lock is in use as a different type (a semaphore or not, or a
+	// semaphore of a different size), or by the same session in a different mode.
 	LockMismatch Verdict = 34
-	// LockLost: the session's claim was broken and keeps its place until the session gives it up.
+	// LockLost means that the session's claim was broken. It remains until the session releases it
+	// or its delay elapses.
 	LockLost Verdict = 35
-	// LockGranted: the claim that was to be withdrawn while it waits holds the lock meanwhile.
+	// LockGranted means that a claim that was to be withdrawn from the queue has been granted in
+	// the meantime.
 	LockGranted Verdict = 36
 )
 
@@ -84,7 +93,7 @@ var verdicts = [...]string{
 	LevelNotReached: "feature level not reached", Barred: "barred",
 }
 
-// String is the verdict in words, lower case.
+// String returns the verdict in lower-case words.
 func (v Verdict) String() string {
 	if int(v) < len(verdicts) && verdicts[v] != "" {
 		return verdicts[v]
@@ -92,5 +101,5 @@ func (v Verdict) String() string {
 	return "unknown"
 }
 
-// OK says that the state is as asked.
+// OK reports whether the state is as requested.
 func (v Verdict) OK() bool { return v == Done || v == Already }

@@ -10,8 +10,8 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// hosting makes a member that counts what it begins of a kind.
-func (x *trial) hosting(member placement.MemberID, kind string) *atomic.Int64 {
+// addCountingHost adds a member that hosts kind, and returns its count of started activations.
+func (x *caseRun) addCountingHost(member placement.MemberID, kind string) *atomic.Int64 {
 	n := new(atomic.Int64)
 	x.place.Host(member, map[string]func(placement.Identity) error{kind: func(placement.Identity) error {
 		n.Add(1)
@@ -20,10 +20,10 @@ func (x *trial) hosting(member placement.MemberID, kind string) *atomic.Int64 {
 	return n
 }
 
-// ensure has an identity activated, which must work.
-func (x *trial) ensure(id placement.Identity) placement.Activated {
+// ensure activates id, and fails the test on error.
+func (x *caseRun) ensure(id placement.Identity) placement.Activated {
 	x.Helper()
-	a, err := x.Ensure(x.within(), id)
+	a, err := x.Ensure(x.callContext(), id)
 	if err != nil {
 		x.Fatalf("Ensure(%v): %v", id, err)
 	}
@@ -33,37 +33,37 @@ func (x *trial) ensure(id placement.Identity) placement.Activated {
 	return a
 }
 
-// ActivatorCases are what an Activator must do.
+// ActivatorCases returns the conformance cases for a [placement.Activator].
 func ActivatorCases() []Case {
 	return []Case{
-		trialOf("EnsureActivatesOnAMemberThatHostsTheKind", func(x *trial) {
-			carts, users := x.hosting("member-1", "cart"), x.hosting("member-2", "user")
+		newCase("EnsureActivatesOnAMemberThatHostsTheKind", func(x *caseRun) {
+			carts, users := x.addCountingHost("member-1", "cart"), x.addCountingHost("member-2", "user")
 			if a := x.ensure(identity("1")); a.Member != "member-1" || carts.Load() != 1 || users.Load() != 0 {
-				x.Errorf("it is %+v; %d carts and %d users were begun", a, carts.Load(), users.Load())
+				x.Errorf("got %+v; %d carts and %d users were started", a, carts.Load(), users.Load())
 			}
 		}),
-		trialOf("EnsureFindsWhatIsThere", func(x *trial) {
-			n := x.hosting("member-1", "cart")
+		newCase("EnsureFindsWhatIsThere", func(x *caseRun) {
+			n := x.addCountingHost("member-1", "cart")
 			first := x.ensure(identity("1"))
-			again, err := x.place.Open().Ensure(x.within(), identity("1"))
+			again, err := x.place.Open().Ensure(x.callContext(), identity("1"))
 			if err != nil || again != first || n.Load() != 1 {
-				x.Errorf("Ensure again = %+v, %v, begun %d times; want %+v, once", again, err, n.Load(), first)
+				x.Errorf("second Ensure = %+v, %v, started %d times; want %+v, started once", again, err, n.Load(), first)
 			}
-			x.hosting("member-2", "cart") // a member that joins moves nothing
+			x.addCountingHost("member-2", "cart") // a new member takes no placements
 			if again := x.ensure(identity("1")); again != first {
-				x.Errorf("after a member joined it is %+v, was %+v", again, first)
+				x.Errorf("after a member joined: got %+v, want %+v", again, first)
 			}
 		}),
-		trialOf("EnsuredAtOnceIsActivatedOnce", func(x *trial) {
-			a, b := x.hosting("member-1", "cart"), x.hosting("member-2", "cart")
+		newCase("EnsuredAtOnceIsActivatedOnce", func(x *caseRun) {
+			a, b := x.addCountingHost("member-1", "cart"), x.addCountingHost("member-2", "cart")
 			instances := []Instance{x.Instance, x.place.Open()}
 			var mu sync.Mutex
 			found := map[placement.Activated]bool{}
 			var all sync.WaitGroup
 			for i := range 20 {
 				all.Go(func() {
-					got, err := instances[i%2].Ensure(x.within(), identity("1"))
-					x.is("Ensure", err, nil)
+					got, err := instances[i%2].Ensure(x.callContext(), identity("1"))
+					x.checkErr("Ensure", err, nil)
 					mu.Lock()
 					found[got] = true
 					mu.Unlock()
@@ -71,58 +71,58 @@ func ActivatorCases() []Case {
 			}
 			all.Wait()
 			if n := a.Load() + b.Load(); len(found) != 1 || n != 1 {
-				x.Errorf("20 calls found %v; %d activations were begun", found, n)
+				x.Errorf("20 concurrent calls returned %v and started %d activations; want one", found, n)
 			}
 		}),
-		trialOf("UnknownKindIsRefused", func(x *trial) {
-			x.hosting("member-1", "user")
-			_, err := x.Ensure(x.within(), identity("1"))
-			x.is("Ensure of a kind that nobody hosts", err, placement.ErrNoHost)
+		newCase("UnknownKindIsRefused", func(x *caseRun) {
+			x.addCountingHost("member-1", "user")
+			_, err := x.Ensure(x.callContext(), identity("1"))
+			x.checkErr("Ensure of a kind that no member hosts", err, placement.ErrNoHost)
 		}),
-		trialOf("NextCandidateIsAskedAndReasonsAreTold", func(x *trial) {
+		newCase("NextCandidateIsAskedAndReasonsAreTold", func(x *caseRun) {
 			full := func(placement.Identity) error { return errors.New("the disk is full") }
 			x.place.Host("member-1", map[string]func(placement.Identity) error{"cart": full})
-			_, err := x.Ensure(x.within(), identity("1"))
-			if x.is("Ensure where the only one fails", err, placement.ErrNoHost); err != nil && !strings.Contains(err.Error(), "the disk is full") {
-				x.Errorf("the reason is not told: %v", err)
+			_, err := x.Ensure(x.callContext(), identity("1"))
+			if x.checkErr("Ensure when the only host fails", err, placement.ErrNoHost); err != nil && !strings.Contains(err.Error(), "the disk is full") {
+				x.Errorf("the error lacks the host's reason: %v", err)
 			}
-			x.hosting("member-2", "cart")
+			x.addCountingHost("member-2", "cart")
 			if a := x.ensure(identity("1")); a.Member != "member-2" {
-				x.Errorf("it is on %s; want the one that does not fail", a.Member)
+				x.Errorf("activated on %s; want the member that does not fail", a.Member)
 			}
 		}),
-		trialOf("EndIsConditional", func(x *trial) {
-			n := x.hosting("member-1", "cart")
+		newCase("EndIsConditional", func(x *caseRun) {
+			n := x.addCountingHost("member-1", "cart")
 			first := x.ensure(identity("1"))
 			other := first
 			other.Epoch++
-			x.is("End of another epoch", x.End(x.within(), other), nil)
+			x.checkErr("End of another epoch", x.End(x.callContext(), other), nil)
 			other.Epoch = 0
-			x.is("End of no epoch", x.End(x.within(), other), nil)
+			x.checkErr("End of epoch 0", x.End(x.callContext(), other), nil)
 			if again := x.ensure(identity("1")); again != first || n.Load() != 1 {
-				x.Errorf("it is %+v, was %+v; begun %d times", again, first, n.Load())
+				x.Errorf("got %+v, want %+v; started %d times", again, first, n.Load())
 			}
-			x.is("End", x.End(x.within(), first), nil)
-			x.is("End again", x.End(x.within(), first), nil)
+			x.checkErr("End", x.End(x.callContext(), first), nil)
+			x.checkErr("End again", x.End(x.callContext(), first), nil)
 			second := x.ensure(identity("1"))
 			if second.Epoch <= first.Epoch || n.Load() != 2 {
-				x.Errorf("epoch %d after %d, begun %d times", second.Epoch, first.Epoch, n.Load())
+				x.Errorf("epoch %d after %d, started %d times", second.Epoch, first.Epoch, n.Load())
 			}
-			x.is("End of the first while there is a second", x.End(x.within(), first), nil)
+			x.checkErr("End of a replaced activation", x.End(x.callContext(), first), nil)
 			if again := x.ensure(identity("1")); again != second {
-				x.Errorf("it is %+v, was %+v", again, second)
+				x.Errorf("got %+v, want %+v", again, second)
 			}
 		}),
-		trialOf("ActivatorRefusesBadArguments", func(x *trial) {
-			x.hosting("member-1", "cart")
+		newCase("ActivatorRefusesBadArguments", func(x *caseRun) {
+			x.addCountingHost("member-1", "cart")
 			over, cancel := context.WithCancel(context.Background())
 			cancel()
 			_, err := x.Ensure(over, identity("1"))
-			x.is("Ensure with a context that is over", err, context.Canceled)
-			x.is("End with a context that is over", x.End(over, placement.Activated{Identity: identity("1"), Epoch: 1}), context.Canceled)
-			_, err = x.Ensure(x.within(), placement.Identity{Kind: "cart"})
-			refused[*placement.IdentityError](x, "Ensure", err)
-			refused[*placement.IdentityError](x, "End", x.End(x.within(), placement.Activated{Epoch: 1}))
+			x.checkErr("Ensure with a canceled context", err, context.Canceled)
+			x.checkErr("End with a canceled context", x.End(over, placement.Activated{Identity: identity("1"), Epoch: 1}), context.Canceled)
+			_, err = x.Ensure(x.callContext(), placement.Identity{Kind: "cart"})
+			checkErrType[*placement.IdentityError](x, "Ensure", err)
+			checkErrType[*placement.IdentityError](x, "End", x.End(x.callContext(), placement.Activated{Epoch: 1}))
 		}),
 	}
 }

@@ -15,12 +15,13 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// broken are implementations with one fault each, and the case that has to see it; others may see it too.
+// broken lists implementations with one bug each, and the case that must detect it. Other cases may
+// detect it too.
 var broken = []struct {
 	name, seenBy string
 	open         func(m *Memory) Instance
 }{
-	{"a lock is granted to everybody", "GlobalLockActivatesOnceOnly", func(m *Memory) Instance { return storing(everybodyLocks{m}) }},
+	{"a lock is granted to every caller", "GlobalLockActivatesOnceOnly", func(m *Memory) Instance { return storing(everybodyLocks{m}) }},
 	{"each client has locks of its own", "GlobalLockActivatesOnceOnlyAcrossMultipleClients", func(m *Memory) Instance {
 		own := NewMemory(m.stale)
 		return Instance{Locker: own, Storage: m}
@@ -37,7 +38,7 @@ var broken = []struct {
 	{"RemoveMember removes a page", "CanRemoveMemberWithManyActivations", func(m *Memory) Instance { return storing(removesAPage{m}) }},
 	{"Wait does not wait", "CanWaitForActivation", func(m *Memory) Instance { return storing(waitsNot{m}) }},
 	{"locks last for ever", "RemovesLockIfStale", func(m *Memory) Instance { return storing(keepsLocks{m}) }},
-	{"whoever stores has to be known", "MembersExistByBeingNamed", func(m *Memory) Instance { return storing(newForgetful(m)) }},
+	{"Store requires a known member", "MembersExistByBeingNamed", func(m *Memory) Instance { return storing(newForgetful(m)) }},
 	{"members have locks of their own", "ConcurrentActivationsOnSameIdWorks", func(m *Memory) Instance { return Instance{Locker: NewMemory(m.stale), Storage: storesAnything{m}} }},
 	{"members have stores of their own", "HandlesLosingANode", func(m *Memory) Instance { return storing(NewMemory(m.stale)) }},
 	{"a lock that was used is a fault to release", "LockIsUsedOnce", func(m *Memory) Instance { return storing(refusesUsed{m}) }},
@@ -49,10 +50,10 @@ var broken = []struct {
 	{"a member that was removed stores", "RemovedMemberIsBarred", func(m *Memory) Instance { return storing(barsNobody{m}) }},
 	{"RemoveMember bars when it has removed", "NothingIsStoredAfterRemoveMember", func(m *Memory) Instance { return storing(barsLater{m}) }},
 	{"Wait sleeps until the lock is stale", "WaitEndsWithTheLock", func(m *Memory) Instance { return storing(waitsLong{m}) }},
-	{"one waiter is told after the other", "WaitersAreToldAllTogether", func(m *Memory) Instance { return storing(&waitsInTurn{Memory: m}) }},
+	{"waiters are woken one at a time", "WaitersAreToldAllTogether", func(m *Memory) Instance { return storing(&waitsInTurn{Memory: m}) }},
 	{"contexts are not looked at", "CallsEndWithTheirContext", func(m *Memory) Instance { return storing(noContext{m}) }},
 	{"identities are not looked at", "BadArgumentsAreRefused", func(m *Memory) Instance { return storing(anyIdentity{m}) }},
-	{"identities are told apart by their first part", "IdentitiesAreApart", func(m *Memory) Instance { return storing(mixesKeys{m}) }},
+	{"identities are compared by prefix", "IdentitiesAreApart", func(m *Memory) Instance { return storing(mixesKeys{m}) }},
 	{"an activation is begun again", "EnsureFindsWhatIsThere", func(m *Memory) Instance { return Instance{Activator: beginsAgain{m}} }},
 	{"each client activates by itself", "EnsuredAtOnceIsActivatedOnce", func(m *Memory) Instance {
 		own := NewMemory(m.stale)
@@ -63,7 +64,7 @@ var broken = []struct {
 	{"End looks at the identity alone", "EndIsConditional", func(m *Memory) Instance { return Instance{Activator: endsAnything{m}} }},
 }
 
-// storing is an instance of one value.
+// storing returns an Instance that uses one value as both Locker and Storage.
 func storing[T interface {
 	placement.Locker
 	placement.Storage
@@ -71,7 +72,7 @@ func storing[T interface {
 	return Instance{Locker: x, Storage: x}
 }
 
-// Each fault is seen by the case that is there for it.
+// Each bug is detected by its designated case.
 func TestCases_BrokenImplementation_IsSeen(t *testing.T) {
 	for _, b := range broken {
 		t.Run(b.name, func(t *testing.T) {
@@ -95,7 +96,7 @@ func TestCases_BrokenImplementation_IsSeen(t *testing.T) {
 	}
 }
 
-// Each case has a broken implementation that it sees.
+// Each case fails for at least one broken implementation.
 func TestCases_EachCanFail(t *testing.T) {
 	nothing := Factory{New: func(testing.TB) Place {
 		return Place{Open: func() Instance { return Instance{deaf{}, deaf{}, deaf{}} }, Host: func(placement.MemberID, map[string]func(placement.Identity) error) {}}
@@ -111,7 +112,7 @@ func TestCases_EachCanFail(t *testing.T) {
 	}
 }
 
-// recorder is a testing.TB that notes failures and goes on.
+// recorder is a testing.TB that records failures instead of failing the test.
 type recorder struct {
 	testing.TB
 	mu       sync.Mutex
@@ -150,13 +151,13 @@ func (r *recorder) Fatalf(format string, args ...any) {
 	runtime.Goexit()
 }
 
-// The faults.
+// The broken implementations.
 
 type everybodyLocks struct{ *Memory }
 
 func (m everybodyLocks) TryAcquire(ctx context.Context, id placement.Identity) (placement.SpawnLock, error) {
 	m.mu.Lock()
-	delete(m.spawning, id)
+	delete(m.locks, id)
 	m.mu.Unlock()
 	return m.Memory.TryAcquire(ctx, id)
 }
@@ -281,12 +282,12 @@ func (m keepsLocks) TryAcquire(ctx context.Context, id placement.Identity) (plac
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err == nil {
-		m.spawning[id] = spawning{l.ID, time.Now().Add(time.Hour)}
+		m.locks[id] = memoryLock{l.ID, time.Now().Add(time.Hour)}
 	}
 	return l, err
 }
 
-// forgetful drops what members have stored that nobody has seen for a while.
+// forgetful drops the activations of members that have been idle for a while.
 type forgetful struct {
 	*Memory
 	at map[placement.Identity]time.Time
@@ -337,14 +338,14 @@ func (m looksThenStores) Store(_ context.Context, l placement.SpawnLock, a place
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.stored[l.Identity] = a
-	delete(m.spawning, l.Identity)
+	delete(m.locks, l.Identity)
 	return nil
 }
 
 type releasesStored struct{ *Memory }
 
 func (m releasesStored) Release(ctx context.Context, l placement.SpawnLock) error {
-	time.Sleep(time.Millisecond) // the answer of Store is out by then
+	time.Sleep(time.Millisecond) // let Store return first
 	m.mu.Lock()
 	delete(m.stored, l.Identity)
 	m.mu.Unlock()
@@ -355,8 +356,8 @@ type storesStale struct{ *Memory }
 
 func (m storesStale) Store(ctx context.Context, l placement.SpawnLock, a placement.StoredActivation) error {
 	m.mu.Lock()
-	if s := m.spawning[l.Identity]; s.id == l.ID {
-		m.spawning[l.Identity] = spawning{l.ID, time.Now().Add(time.Hour)}
+	if s := m.locks[l.Identity]; s.id == l.ID {
+		m.locks[l.Identity] = memoryLock{l.ID, time.Now().Add(time.Hour)}
 	}
 	m.mu.Unlock()
 	return m.Memory.Store(ctx, l, a)
@@ -485,7 +486,7 @@ func (m endsAnything) End(_ context.Context, a placement.Activated) error {
 	return nil
 }
 
-// deaf does nothing, and says that it is done.
+// deaf does nothing and reports success.
 type deaf struct{}
 
 func (deaf) TryAcquire(context.Context, placement.Identity) (placement.SpawnLock, error) {

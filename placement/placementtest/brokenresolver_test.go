@@ -11,16 +11,16 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// plain is a resolver without coalescing, and with one fault perhaps: those of a resolver that was written before.
+// plain is a resolver that does not coalesce calls. Each flag enables one common resolver bug.
 type plain struct {
 	placement.Locker
 	placement.Storage
 	hosts *Hosts
 
-	ignoresStore bool // a Store that failed counts as one that was done
-	adopts       bool // what is stored is taken, whoever owns it
-	asksNobody   bool // what is stored on a member that is there is taken without asking it
-	insists      bool // a Release that fails takes the answer along
+	ignoresStore bool // treats a failed Store as successful
+	adopts       bool // accepts a stored activation even if its member is dead
+	asksNobody   bool // accepts an activation on a live member without checking it
+	insists      bool // returns the error of a failed Release instead of the result
 }
 
 func (p *plain) Ensure(ctx context.Context, id placement.Identity) (a placement.Activated, err error) {
@@ -51,11 +51,11 @@ func (p *plain) try(ctx context.Context, id placement.Identity) (none placement.
 		_, _, _ = p.Wait(ctx, id)
 		return none, true, err
 	}
-	why := []error{placement.ErrNoHost}
+	errs := []error{placement.ErrNoHost}
 	for _, member := range p.hosts.Members() {
 		ref, err := p.hosts.Begin(member, id)
 		if err != nil {
-			why = append(why, err)
+			errs = append(errs, err)
 			continue
 		}
 		a = placement.StoredActivation{Member: member, Ref: ref}
@@ -69,15 +69,15 @@ func (p *plain) try(ctx context.Context, id placement.Identity) (none placement.
 		}
 		return activatedOf(id, a), false, nil
 	}
-	return none, false, errors.Join(append(why, p.Release(ctx, l))...)
+	return none, false, errors.Join(append(errs, p.Release(ctx, l))...)
 }
 
 func (p *plain) End(ctx context.Context, a placement.Activated) error {
 	return (&Resolver{storage: p.Storage, hosts: p.hosts}).End(ctx, a)
 }
 
-// Each fault that a resolver is known to have had is seen by the case that is there for it. Without a fault nothing is seen,
-// but that nobody coalesces.
+// Each resolver bug is detected by its designated case. Without a bug, only the coalescing case
+// fails.
 func TestClusterCases_BrokenResolver_IsSeen(t *testing.T) {
 	const alone = "WhoAsksAtOnceSharesALock"
 	for _, tt := range []struct {
@@ -85,10 +85,10 @@ func TestClusterCases_BrokenResolver_IsSeen(t *testing.T) {
 		fault        func(*plain)
 	}{
 		{"a Store that failed counts", "FailedStoreIsNoActivation", func(p *plain) { p.ignoresStore = true }},
-		{"what is stored is adopted, whoever owns it", "WhoIsGoneIsNotAdopted", func(p *plain) { p.adopts = true }},
+		{"an activation on a dead member is adopted", "WhoIsGoneIsNotAdopted", func(p *plain) { p.adopts = true }},
 		{"the owner is not asked", "OwnerIsAsked", func(p *plain) { p.asksNobody = true }},
 		{"a failed Release drops what was resolved", "FailedReleaseDropsNothing", func(p *plain) { p.insists = true }},
-		{"everybody who asks tries the lock", alone, func(*plain) {}},
+		{"every caller tries the lock", alone, func(*plain) {}},
 		{"nothing", "", func(*plain) {}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -116,12 +116,12 @@ func TestClusterCases_BrokenResolver_IsSeen(t *testing.T) {
 	}
 }
 
-// A resolution of which nobody waits for the end any more ends: what it has begun is not found later, hidden.
+// A resolution stops when its last waiter leaves, and leaves no hidden activation.
 func TestResolver_NobodyWaitsAnyMore_Ends(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // which fails when anything goes on after its end
+	synctest.Test(t, func(t *testing.T) { // fails if a goroutine outlives the test
 		hosts, m := NewHosts(), NewMemory(10*time.Second)
 		hosts.Add("member-1", map[string]func(placement.Identity) error{"cart": func(placement.Identity) error { return nil }})
-		r := NewResolver(m, noStores{m}, hosts)
+		r := NewResolver(m, storeErrorStorage{m}, hosts)
 		soon, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		later, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
@@ -130,12 +130,12 @@ func TestResolver_NobodyWaitsAnyMore_Ends(t *testing.T) {
 		go func() {
 			defer close(gaveUp)
 			if _, err := r.Ensure(soon, identity("1")); !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("Ensure that nobody can answer = %v", err)
+				t.Errorf("Ensure that cannot succeed = %v", err)
 			}
 		}()
 		_, err := r.Ensure(later, identity("1"))
 		if <-gaveUp; !errors.Is(err, context.DeadlineExceeded) || hosts.Begun() < 2 {
-			t.Errorf("Ensure beside another that gave up = %v, with %d begun: it is to go on", err, hosts.Begun())
+			t.Errorf("Ensure after a concurrent call was canceled = %v, with %d started; want it to continue", err, hosts.Begun())
 		}
 		if acting, hidden := hosts.Of(identity("1")); acting != 0 || hidden != 0 {
 			t.Errorf("%d act and %d are hidden after the end", acting, hidden)

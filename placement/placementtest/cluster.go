@@ -12,31 +12,32 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// members is a cluster of three members over a store, with a resolver in each.
-type members struct {
-	*trial
-	hosts     *Hosts
-	make      func(placement.Locker, placement.Storage, *Hosts) placement.Activator
-	resolvers []placement.Activator
-	fails     bool // calls are made to fail
+// testCluster is a cluster of three members that share a store. Each has its own resolver.
+type testCluster struct {
+	*caseRun
+	hosts           *Hosts
+	newResolver     func(placement.Locker, placement.Storage, *Hosts) placement.Activator
+	resolvers       []placement.Activator
+	injectsFailures bool // the factory came from Failing
 }
 
-// clusterOf makes a case of what needs such a cluster. No two activations of an identity may act at once in it.
-func clusterOf(name string, f func(c *members)) Case {
+// newClusterCase returns a case that runs f on a testCluster. The case also fails if two
+// activations of one identity are ever visible concurrently.
+func newClusterCase(name string, f func(c *testCluster)) Case {
 	return Case{Name: name, Run: func(t testing.TB, factory Factory) {
 		t.Helper()
 		place := factory.New(t)
-		c := &members{trial: &trial{TB: t, place: place, Instance: place.Open()}, hosts: NewHosts(), make: factory.Resolver, fails: factory.failing != nil}
-		if c.fails { // what the case itself does is done
-			c.Instance = (&persevering{locks: map[placement.SpawnLock]*heldLock{}}).instance(c.Instance)
+		c := &testCluster{caseRun: &caseRun{TB: t, place: place, Instance: place.Open()}, hosts: NewHosts(), newResolver: factory.Resolver, injectsFailures: factory.injector != nil}
+		if c.injectsFailures { // the case's own calls must succeed
+			c.Instance = (&retrier{locks: map[placement.SpawnLock]*heldLock{}}).wrap(c.Instance)
 		}
-		if c.make == nil {
-			c.make = NewResolver
+		if c.newResolver == nil {
+			c.newResolver = NewResolver
 		}
 		for i := range 3 {
 			c.add(placement.MemberID(fmt.Sprint("member-", i+1)))
 			i := place.Open()
-			c.resolvers = append(c.resolvers, c.make(i.Locker, i.Storage, c.hosts))
+			c.resolvers = append(c.resolvers, c.newResolver(i.Locker, i.Storage, c.hosts))
 		}
 		f(c)
 		for _, twice := range c.hosts.Twice() {
@@ -46,20 +47,21 @@ func clusterOf(name string, f func(c *members)) Case {
 }
 
 // add adds a member that hosts carts and users.
-func (c *members) add(member placement.MemberID) {
+func (c *testCluster) add(member placement.MemberID) {
 	takes := func(placement.Identity) error { return nil }
 	c.hosts.Add(member, map[string]func(placement.Identity) error{"cart": takes, "user": takes})
 }
 
-// kill ends a member, and says so to the store.
-func (c *members) kill(member placement.MemberID) {
+// kill kills a member and removes it from the store.
+func (c *testCluster) kill(member placement.MemberID) {
 	c.Helper()
 	c.hosts.Kill(member)
-	c.is("RemoveMember", c.RemoveMember(c.within(), member), nil)
+	c.checkErr("RemoveMember", c.RemoveMember(c.callContext(), member), nil)
 }
 
-// all has each of the resolvers that are named resolve each of the identities, all at once, and returns what they agree on.
-func (c *members) all(ids []placement.Identity, by ...int) map[placement.Identity]placement.Activated {
+// ensureAll resolves all ids concurrently through each resolver listed in by. It checks that the
+// resolvers agree, and returns the activations.
+func (c *testCluster) ensureAll(ids []placement.Identity, by ...int) map[placement.Identity]placement.Activated {
 	c.Helper()
 	var mu sync.Mutex
 	found := map[placement.Identity]placement.Activated{}
@@ -67,15 +69,15 @@ func (c *members) all(ids []placement.Identity, by ...int) map[placement.Identit
 	for _, r := range by {
 		for _, id := range ids {
 			calls.Go(func() {
-				a, err := c.resolvers[r].Ensure(c.within(), id)
+				a, err := c.resolvers[r].Ensure(c.callContext(), id)
 				if err != nil {
-					c.Errorf("Ensure(%v) by %d: %v", id, r+1, err)
+					c.Errorf("Ensure(%v) through resolver %d: %v", id, r+1, err)
 					return
 				}
 				mu.Lock()
 				defer mu.Unlock()
 				if before, ok := found[id]; ok && before != a {
-					c.Errorf("Ensure(%v) gave %+v and %+v", id, before, a)
+					c.Errorf("Ensure(%v) returned both %+v and %+v", id, before, a)
 				}
 				found[id] = a
 			})
@@ -84,7 +86,7 @@ func (c *members) all(ids []placement.Identity, by ...int) map[placement.Identit
 	calls.Wait()
 	for _, id := range ids {
 		if acting, hidden := c.hosts.Of(id); acting != 1 || hidden != 0 {
-			c.Errorf("%d activations of %v act, %d are hidden", acting, id, hidden)
+			c.Errorf("%d visible activations of %v and %d hidden; want 1 and 0", acting, id, hidden)
 		}
 	}
 	return found
@@ -97,36 +99,37 @@ func carts(n int) (ids []placement.Identity) {
 	return ids
 }
 
-// ClusterCases are what members that resolve identities by a Locker and a Storage must come to: the behaviour that
-// Proto.Actor's suite expects of a cluster, by the names there, and what has gone wrong in such resolvers. They ask the store and
-// the resolver at once; with Failing the resolver's calls fail.
+// ClusterCases returns the cases for members that resolve identities through a Locker and a
+// Storage. They cover the cluster tests of Proto.Actor's suite, under the same names, and common
+// resolver bugs. They test the store and the resolver together. With [Failing], the resolver's
+// calls fail.
 func ClusterCases() []Case {
 	return []Case{
-		clusterOf("CanSpawnASingleVirtualActor", func(c *members) { c.all(carts(1), 0) }),
-		clusterOf("ConcurrentActivationsOnSameIdWorks", func(c *members) {
-			c.all([]placement.Identity{identity("1")}, 0, 1, 2, 0, 1, 2, 0, 1, 2, 0)
+		newClusterCase("CanSpawnASingleVirtualActor", func(c *testCluster) { c.ensureAll(carts(1), 0) }),
+		newClusterCase("ConcurrentActivationsOnSameIdWorks", func(c *testCluster) {
+			c.ensureAll([]placement.Identity{identity("1")}, 0, 1, 2, 0, 1, 2, 0, 1, 2, 0)
 		}),
-		clusterOf("CanSpawnVirtualActorsSequentially", func(c *members) {
+		newClusterCase("CanSpawnVirtualActorsSequentially", func(c *testCluster) {
 			for _, id := range carts(10) {
-				c.all([]placement.Identity{id}, 0)
+				c.ensureAll([]placement.Identity{id}, 0)
 			}
 		}),
-		clusterOf("CanSpawnVirtualActorsConcurrently", func(c *members) { c.all(carts(10), 0) }),
-		clusterOf("CanSpawnVirtualActorsConcurrentlyOnAllNodes", func(c *members) { c.all(carts(10), 0, 1, 2) }),
-		clusterOf("CanSpawnMultipleKindsWithSameIdentityConcurrently", func(c *members) {
+		newClusterCase("CanSpawnVirtualActorsConcurrently", func(c *testCluster) { c.ensureAll(carts(10), 0) }),
+		newClusterCase("CanSpawnVirtualActorsConcurrentlyOnAllNodes", func(c *testCluster) { c.ensureAll(carts(10), 0, 1, 2) }),
+		newClusterCase("CanSpawnMultipleKindsWithSameIdentityConcurrently", func(c *testCluster) {
 			var ids []placement.Identity
 			for _, id := range carts(10) {
 				ids = append(ids, id, placement.Identity{Kind: "user", Key: id.Key})
 			}
-			if found := c.all(ids, 0, 1); len(found) != 20 {
+			if found := c.ensureAll(ids, 0, 1); len(found) != 20 {
 				c.Errorf("%d activations of 20 identities", len(found))
 			}
 		}),
-		clusterOf("CanRespawnVirtualActors", func(c *members) {
-			first := c.all(carts(10), 0)
+		newClusterCase("CanRespawnVirtualActors", func(c *testCluster) {
+			first := c.ensureAll(carts(10), 0)
 			for _, a := range first {
 				for try := 0; ; try++ {
-					err := c.resolvers[1].End(c.within(), a)
+					err := c.resolvers[1].End(c.callContext(), a)
 					if err == nil {
 						break
 					}
@@ -135,79 +138,79 @@ func ClusterCases() []Case {
 					}
 				}
 			}
-			for id, a := range c.all(carts(10), 2) {
+			for id, a := range c.ensureAll(carts(10), 2) {
 				if a.Epoch <= first[id].Epoch {
-					c.Errorf("%v is %+v, was %+v", id, a, first[id])
+					c.Errorf("%v is now %+v, was %+v", id, a, first[id])
 				}
 			}
 		}),
-		clusterOf("HandlesLosingANode", func(c *members) {
-			first := c.all(carts(10), 0)
+		newClusterCase("HandlesLosingANode", func(c *testCluster) {
+			first := c.ensureAll(carts(10), 0)
 			c.kill("member-1")
-			for id, a := range c.all(carts(10), 1, 2) {
+			for id, a := range c.ensureAll(carts(10), 1, 2) {
 				if was := first[id]; a.Member == "member-1" || was.Member != "member-1" && a != was {
-					c.Errorf("%v is %+v, was %+v", id, a, was)
+					c.Errorf("%v is now %+v, was %+v", id, a, was)
 				}
 			}
 		}),
-		clusterOf("HandlesLosingANodeWhileProcessing", func(c *members) { c.loseWhileProcessing() }),
+		newClusterCase("HandlesLosingANodeWhileProcessing", func(c *testCluster) { c.loseWhileProcessing() }),
 
-		clusterOf("FailedStoreIsNoActivation", func(c *members) { c.failedStore() }),
-		clusterOf("WhoIsGoneIsNotAdopted", func(c *members) {
-			a := c.ensureBy(c.resolvers[0], identity("1"))
-			c.hosts.Kill(a.Member) // the store has not been told
-			if again := c.ensureBy(c.resolvers[1], identity("1")); again.Member == a.Member {
-				c.Errorf("it is on %s, which is gone", again.Member)
+		newClusterCase("FailedStoreIsNoActivation", func(c *testCluster) { c.failedStore() }),
+		newClusterCase("WhoIsGoneIsNotAdopted", func(c *testCluster) {
+			a := c.ensureWith(c.resolvers[0], identity("1"))
+			c.hosts.Kill(a.Member) // without removing it from the store
+			if again := c.ensureWith(c.resolvers[1], identity("1")); again.Member == a.Member {
+				c.Errorf("resolved to the dead member %s", again.Member)
 			}
 		}),
-		clusterOf("OwnerIsAsked", func(c *members) {
-			a := c.ensureBy(c.resolvers[0], identity("1"))
-			c.hosts.Stop(a.Member, fmt.Sprint("pid-", uint64(a.Epoch))) // it ended, and nobody was told
-			if again := c.ensureBy(c.resolvers[1], identity("1")); again == a {
-				c.Errorf("it is %+v, which its member does not run", again)
+		newClusterCase("OwnerIsAsked", func(c *testCluster) {
+			a := c.ensureWith(c.resolvers[0], identity("1"))
+			c.hosts.Stop(a.Member, fmt.Sprint("pid-", uint64(a.Epoch))) // without removing it from the store
+			if again := c.ensureWith(c.resolvers[1], identity("1")); again == a {
+				c.Errorf("resolved to %+v, which its member does not run", again)
 			}
 		}),
-		clusterOf("FailedReleaseDropsNothing", func(c *members) {
+		newClusterCase("FailedReleaseDropsNothing", func(c *testCluster) {
 			i := c.place.Open()
-			r := c.make(noRelease{i.Locker}, i.Storage, c.hosts)
-			a := c.ensureBy(r, identity("1"))
+			r := c.newResolver(releaseErrorLocker{i.Locker}, i.Storage, c.hosts)
+			a := c.ensureWith(r, identity("1"))
 			if n, _ := c.hosts.Of(identity("1")); n != 1 || !c.hosts.Runs(a.Member, a.Identity, fmt.Sprint("pid-", uint64(a.Epoch))) {
-				c.Errorf("%d act, and the answer is %+v", n, a)
+				c.Errorf("%d visible activations; Ensure returned %+v", n, a)
 			}
-			_, err := r.Ensure(c.within(), placement.Identity{Kind: "room", Key: "1"})
-			if c.is("Ensure of a kind that nobody hosts", err, placement.ErrNoHost); err != nil && !strings.Contains(err.Error(), "member-2 does not host the kind") {
-				c.Errorf("the reasons are not told: %v", err)
+			_, err := r.Ensure(c.callContext(), placement.Identity{Kind: "room", Key: "1"})
+			if c.checkErr("Ensure of a kind that no member hosts", err, placement.ErrNoHost); err != nil && !strings.Contains(err.Error(), "member-2 does not host the kind") {
+				c.Errorf("the error lacks the members' reasons: %v", err)
 			}
 		}),
-		clusterOf("WhoAsksAtOnceSharesALock", func(c *members) {
+		newClusterCase("WhoAsksAtOnceSharesALock", func(c *testCluster) {
 			i := c.place.Open()
-			counted := &countsLocks{Locker: i.Locker}
-			r := c.make(counted, slowStore{i.Storage}, c.hosts)
+			counted := &countingLocker{Locker: i.Locker}
+			r := c.newResolver(counted, slowStore{i.Storage}, c.hosts)
 			var calls sync.WaitGroup
 			for range 10 {
-				calls.Go(func() { c.ensureBy(r, identity("1")) })
+				calls.Go(func() { c.ensureWith(r, identity("1")) })
 			}
 			calls.Wait()
-			// Tries that were made to fail are made again, one at a time.
-			if counted.most != 1 || counted.all > 1 && !c.fails {
-				c.Errorf("10 that asked one resolver at once tried the lock %d times, %d of them at once", counted.all, counted.most)
+			// Injected failures cause retries, but never concurrent ones.
+			if counted.maxInFlight != 1 || counted.total > 1 && !c.injectsFailures {
+				c.Errorf("10 concurrent calls to one resolver made %d TryAcquire calls, %d of them concurrently", counted.total, counted.maxInFlight)
 			}
 		}),
 	}
 }
 
-// ensureBy has one resolver resolve an identity, which must work.
-func (c *members) ensureBy(r placement.Activator, id placement.Identity) placement.Activated {
+// ensureWith resolves id through r, and fails the test on error.
+func (c *testCluster) ensureWith(r placement.Activator, id placement.Identity) placement.Activated {
 	c.Helper()
-	a, err := r.Ensure(c.within(), id)
+	a, err := r.Ensure(c.callContext(), id)
 	if err != nil {
 		c.Errorf("Ensure(%v): %v", id, err)
 	}
 	return a
 }
 
-// loseWhileProcessing kills a member while all identities are asked for all the time.
-func (c *members) loseWhileProcessing() {
+// loseWhileProcessing kills a member while all identities are being resolved continuously.
+func (c *testCluster) loseWhileProcessing() {
 	c.Helper()
 	ids := carts(10)
 	stop, end := context.WithCancel(context.Background())
@@ -215,7 +218,7 @@ func (c *members) loseWhileProcessing() {
 	for n, r := range c.resolvers {
 		calls.Go(func() {
 			for i := n; stop.Err() == nil; i++ {
-				if _, err := r.Ensure(c.within(), ids[i%len(ids)]); err != nil {
+				if _, err := r.Ensure(c.callContext(), ids[i%len(ids)]); err != nil {
 					c.Errorf("Ensure(%v): %v", ids[i%len(ids)], err)
 				}
 				time.Sleep(time.Millisecond)
@@ -227,71 +230,71 @@ func (c *members) loseWhileProcessing() {
 	time.Sleep(50 * time.Millisecond)
 	end()
 	calls.Wait()
-	for id, a := range c.all(ids, 0, 1, 2) {
+	for id, a := range c.ensureAll(ids, 0, 1, 2) {
 		if a.Member == "member-1" {
-			c.Errorf("%v is on a member that is gone", id)
+			c.Errorf("%v is on a dead member", id)
 		}
 	}
 }
 
-// failedStore has nothing stored any more: nothing may act, and nothing be answered, while it is so.
-func (c *members) failedStore() {
+// failedStore checks that, while every Store fails, Ensure fails and leaves no activation running.
+func (c *testCluster) failedStore() {
 	c.Helper()
 	i := c.place.Open()
-	r := c.make(i.Locker, noStores{i.Storage}, c.hosts)
+	r := c.newResolver(i.Locker, storeErrorStorage{i.Storage}, c.hosts)
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	a, err := r.Ensure(ctx, identity("1"))
 	if acting, hidden := c.hosts.Of(identity("1")); err == nil || acting != 0 || hidden != 0 {
-		c.Errorf("without its being stored it is %+v, %v; %d act, %d are hidden", a, err, acting, hidden)
+		c.Errorf("Ensure with a failing Store = %+v, %v; %d visible activations, %d hidden", a, err, acting, hidden)
 	}
-	if _, ok, err := c.Load(c.within(), identity("1")); err != nil || ok {
+	if _, ok, err := c.Load(c.callContext(), identity("1")); err != nil || ok {
 		c.Errorf("Load = %t, %v", ok, err)
 	}
 	if c.hosts.Begun() == 0 {
-		c.Errorf("nothing was begun: nothing is shown")
+		c.Errorf("no activation was started, so the case tested nothing")
 	}
-	time.Sleep(placement.SpawnLockStaleMax) // its lock is over, also when it was not released
-	c.all([]placement.Identity{identity("1")}, 0)
+	time.Sleep(placement.SpawnLockStaleMax) // let the lock expire if it was not released
+	c.ensureAll([]placement.Identity{identity("1")}, 0)
 }
 
-// noStores fails every Store, with nothing stored.
-type noStores struct{ placement.Storage }
+// storeErrorStorage fails every Store without storing anything.
+type storeErrorStorage struct{ placement.Storage }
 
-func (noStores) Store(context.Context, placement.SpawnLock, placement.StoredActivation) error {
+func (storeErrorStorage) Store(context.Context, placement.SpawnLock, placement.StoredActivation) error {
 	return errors.New("the disk is full")
 }
 
-// noRelease fails every Release.
-type noRelease struct{ placement.Locker }
+// releaseErrorLocker fails every Release.
+type releaseErrorLocker struct{ placement.Locker }
 
-func (noRelease) Release(context.Context, placement.SpawnLock) error {
+func (releaseErrorLocker) Release(context.Context, placement.SpawnLock) error {
 	return errors.New("the network is down")
 }
 
-// countsLocks counts who tries a lock.
-type countsLocks struct {
+// countingLocker counts calls to TryAcquire.
+type countingLocker struct {
 	placement.Locker
 
-	mu             sync.Mutex
-	all, now, most int // tries, those on their way, the most of them at once
+	mu                           sync.Mutex
+	total, inFlight, maxInFlight int
 }
 
-func (c *countsLocks) TryAcquire(ctx context.Context, id placement.Identity) (placement.SpawnLock, error) {
+func (c *countingLocker) TryAcquire(ctx context.Context, id placement.Identity) (placement.SpawnLock, error) {
 	c.mu.Lock()
-	c.all++
-	c.now++
-	c.most = max(c.most, c.now)
+	c.total++
+	c.inFlight++
+	c.maxInFlight = max(c.maxInFlight, c.inFlight)
 	c.mu.Unlock()
 	time.Sleep(10 * time.Millisecond)
 	l, err := c.Locker.TryAcquire(ctx, id)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.now--
+	c.inFlight--
 	return l, err
 }
 
-// slowStore stores late, so that all who ask at once have asked.
+// slowStore delays Store, so that concurrent callers overlap.
 type slowStore struct{ placement.Storage }
 
 func (s slowStore) Store(ctx context.Context, l placement.SpawnLock, a placement.StoredActivation) error {

@@ -1,21 +1,22 @@
-// Package placementtest tests implementations of the interfaces Locker, Storage and Activator of package placement. Its cases are
-// what actor frameworks rely on. Cases of storages with the same name as one of Proto.Actor's own test suite expect the same as that
-// one.
+// Package placementtest is a conformance suite for implementations of [placement.Locker],
+// [placement.Storage] and [placement.Activator]. Its cases check the behavior that actor frameworks
+// rely on. A case that has the name of a test in Proto.Actor's suite checks the same behavior.
 //
 //	func TestStorage(t *testing.T) {
 //		placementtest.Run(t, placementtest.Factory{
 //			New: func(t testing.TB) placementtest.Place {
-//				s := startStore(t) // empty; t.Cleanup ends it
+//				s := startStore(t) // empty; stopped by t.Cleanup
 //				return placementtest.Place{Open: func() placementtest.Instance {
 //					c := s.connect(t)
 //					return placementtest.Instance{Locker: c, Storage: c}
 //				}}
 //			},
-//			Bubble: synctest.Test, // unless the store is a process of its own
+//			Bubble: synctest.Test, // omit if the store is a separate process
 //		})
 //	}
 //
-// Some cases wait up to a minute until a lock has expired; with a Bubble that takes no time.
+// Some cases wait up to a minute for a lock to expire. With a Bubble, that wait is in virtual time.
 //
-// [Memory] is an implementation in memory, for tests of code that uses these interfaces, and for programs of one process.
+// [Memory] is an in-memory implementation, for tests of code that uses these interfaces and for
+// single-process programs.
 package placementtest

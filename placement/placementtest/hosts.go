@@ -9,39 +9,41 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Hosts are the members of a cluster in one process that a Storage knows nothing of: they run what they are told to, and end
-// when they are killed. They see when two of them act for one identity.
+// Hosts simulates the members of a cluster in one process, independently of any Storage. Members
+// run activations on request until they are killed. Hosts records each time that two activations of
+// one identity are visible concurrently.
 type Hosts struct {
-	mu      sync.Mutex
-	alive   map[placement.MemberID]map[string]func(placement.Identity) error // the kinds of each
-	running map[placement.MemberID]map[string]*running                       // by reference
-	last    uint64
-	begun   int
-	twice   []string
+	mu         sync.Mutex
+	alive      map[placement.MemberID]map[string]func(placement.Identity) error // kinds by member
+	running    map[placement.MemberID]map[string]*hostedActivation              // by reference
+	last       uint64
+	begun      int
+	duplicates []string
 }
 
-// beginTakes is how long it takes to begin an activation: so that others come meanwhile.
-const beginTakes = 2 * time.Millisecond
+// beginDuration is how long an activation takes to start, so that concurrent calls overlap.
+const beginDuration = 2 * time.Millisecond
 
-// running is one activation. It is hidden until it acts.
-type running struct {
-	id   placement.Identity
-	acts bool
+// hostedActivation is one activation. It is hidden until Hosts.Act makes it visible.
+type hostedActivation struct {
+	id      placement.Identity
+	visible bool
 }
 
 // NewHosts returns a cluster without members.
 func NewHosts() *Hosts {
-	return &Hosts{alive: map[placement.MemberID]map[string]func(placement.Identity) error{}, running: map[placement.MemberID]map[string]*running{}}
+	return &Hosts{alive: map[placement.MemberID]map[string]func(placement.Identity) error{}, running: map[placement.MemberID]map[string]*hostedActivation{}}
 }
 
-// Add adds a member that hosts the kinds that its functions are named by. Their errors refuse an activation.
+// Add adds a member. kinds maps each kind that it hosts to an activation function, which rejects an
+// activation by returning an error.
 func (h *Hosts) Add(member placement.MemberID, kinds map[string]func(placement.Identity) error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.alive[member], h.running[member] = kinds, map[string]*running{}
+	h.alive[member], h.running[member] = kinds, map[string]*hostedActivation{}
 }
 
-// Kill ends a member, with all that runs on it.
+// Kill removes a member and all its activations.
 func (h *Hosts) Kill(member placement.MemberID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -49,7 +51,7 @@ func (h *Hosts) Kill(member placement.MemberID) {
 	delete(h.running, member)
 }
 
-// Members are those that are there, ascending by name.
+// Members returns the sorted names of the live members.
 func (h *Hosts) Members() (list []placement.MemberID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -60,14 +62,14 @@ func (h *Hosts) Members() (list []placement.MemberID) {
 	return list
 }
 
-// Begin has a member begin an activation, which does not act yet, and returns its reference.
+// Begin starts a hidden activation on a member and returns its reference.
 func (h *Hosts) Begin(member placement.MemberID, id placement.Identity) (ref string, err error) {
 	h.mu.Lock()
 	kinds, there := h.alive[member]
 	h.mu.Unlock()
 	switch begin := kinds[id.Kind]; {
 	case !there:
-		return "", fmt.Errorf("%s is not there", member)
+		return "", fmt.Errorf("%s is not a live member", member)
 	case begin == nil:
 		return "", fmt.Errorf("%s does not host the kind", member)
 	default:
@@ -75,45 +77,45 @@ func (h *Hosts) Begin(member placement.MemberID, id placement.Identity) (ref str
 			return "", fmt.Errorf("%s: %w", member, err)
 		}
 	}
-	time.Sleep(beginTakes)
+	time.Sleep(beginDuration)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.running[member] == nil {
-		return "", fmt.Errorf("%s has ended meanwhile", member)
+		return "", fmt.Errorf("%s was killed during the activation", member)
 	}
 	h.last++
 	h.begun++
 	ref = fmt.Sprint("pid-", h.last)
-	h.running[member][ref] = &running{id: id}
+	h.running[member][ref] = &hostedActivation{id: id}
 	return ref, nil
 }
 
-// Act lets an activation act: it is stored.
+// Act makes an activation visible. Call it after the activation has been stored.
 func (h *Hosts) Act(member placement.MemberID, ref string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	r := h.running[member][ref]
-	if r == nil || r.acts {
+	if r == nil || r.visible {
 		return
 	}
-	r.acts = true
+	r.visible = true
 	for other, all := range h.running {
 		for name, x := range all {
-			if x.acts && x.id == r.id && x != r {
-				h.twice = append(h.twice, fmt.Sprintf("%v acts as %s on %s and as %s on %s", r.id, ref, member, name, other))
+			if x.visible && x.id == r.id && x != r {
+				h.duplicates = append(h.duplicates, fmt.Sprintf("%v is active both as %s on %s and as %s on %s", r.id, ref, member, name, other))
 			}
 		}
 	}
 }
 
-// Stop ends an activation. One that is not there is none.
+// Stop stops an activation. It does nothing if the activation does not exist.
 func (h *Hosts) Stop(member placement.MemberID, ref string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.running[member], ref)
 }
 
-// Runs asks a member whether it runs an activation of the identity under the reference, acting or not.
+// Runs reports whether member runs an activation of id under ref, visible or hidden.
 func (h *Hosts) Runs(member placement.MemberID, id placement.Identity, ref string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -121,14 +123,14 @@ func (h *Hosts) Runs(member placement.MemberID, id placement.Identity, ref strin
 	return r != nil && r.id == id
 }
 
-// Begun is the number of activations that were begun.
+// Begun returns the number of activations that have been started.
 func (h *Hosts) Begun() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.begun
 }
 
-// Of is the number of activations of an identity that act, and of those that are hidden still.
+// Of returns the number of visible (acting) and hidden activations of id.
 func (h *Hosts) Of(id placement.Identity) (acting, hidden int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -136,7 +138,7 @@ func (h *Hosts) Of(id placement.Identity) (acting, hidden int) {
 		for _, r := range all {
 			switch {
 			case r.id != id:
-			case r.acts:
+			case r.visible:
 				acting++
 			default:
 				hidden++
@@ -146,9 +148,10 @@ func (h *Hosts) Of(id placement.Identity) (acting, hidden int) {
 	return acting, hidden
 }
 
-// Twice says where two acted for one identity at once.
+// Twice returns a description of each time that two activations of one identity were visible
+// concurrently.
 func (h *Hosts) Twice() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return slices.Clone(h.twice)
+	return slices.Clone(h.duplicates)
 }

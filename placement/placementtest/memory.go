@@ -12,23 +12,23 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Memory keeps the contracts within one process. Every user of one Memory is another instance of it. What it keeps ends with
-// the process.
+// Memory implements the contracts in memory, for one process. All users of a Memory share its
+// state, like the instances of a real store. Nothing is persisted.
 type Memory struct {
 	stale time.Duration
 
-	mu       sync.Mutex
-	last     uint64 // of the numbers that were given to locks and epochs
-	spawning map[placement.Identity]spawning
-	stored   map[placement.Identity]placement.StoredActivation
-	barred   map[placement.MemberID]bool
-	changed  chan struct{} // closed when a lock ends or something is stored; then there is another one
-	hosts    []host
-	active   map[placement.Identity]*active
+	mu      sync.Mutex
+	last    uint64 // last number used as a lock ID or an epoch
+	locks   map[placement.Identity]memoryLock
+	stored  map[placement.Identity]placement.StoredActivation
+	barred  map[placement.MemberID]bool
+	changed chan struct{} // closed and replaced when a lock is released or used
+	hosts   []host
+	active  map[placement.Identity]*memoryActivation
 }
 
-// spawning is a lock that somebody has.
-type spawning struct {
+// memoryLock is a held spawn lock.
+type memoryLock struct {
 	id    string
 	until time.Time
 }
@@ -38,48 +38,48 @@ type host struct {
 	kinds  map[string]func(placement.Identity) error
 }
 
-// active is an activation that is being begun, or acts.
-type active struct {
+// memoryActivation is an activation that is starting or running.
+type memoryActivation struct {
 	placement.Activated
 	err  error
-	done chan struct{} // closed when it acts, or failed
+	done chan struct{} // closed once it is running or has failed
 }
 
-// NewMemory returns an empty one, whose locks are over after stale without being used. It panics unless stale is more than
-// zero and at most placement.SpawnLockStaleMax.
+// NewMemory returns an empty Memory whose unused locks expire after stale. It panics unless stale
+// is positive and at most [placement.SpawnLockStaleMax].
 func NewMemory(stale time.Duration) *Memory {
 	if stale <= 0 || stale > placement.SpawnLockStaleMax {
-		panic(fmt.Sprintf("placementtest: stale %v: more than 0 and at most %v is allowed", stale, placement.SpawnLockStaleMax))
+		panic(fmt.Sprintf("placementtest: invalid stale timeout %v: must be positive and at most %v", stale, placement.SpawnLockStaleMax))
 	}
 	return &Memory{
-		stale: stale, spawning: map[placement.Identity]spawning{}, stored: map[placement.Identity]placement.StoredActivation{},
-		barred: map[placement.MemberID]bool{}, changed: make(chan struct{}), active: map[placement.Identity]*active{},
+		stale: stale, locks: map[placement.Identity]memoryLock{}, stored: map[placement.Identity]placement.StoredActivation{},
+		barred: map[placement.MemberID]bool{}, changed: make(chan struct{}), active: map[placement.Identity]*memoryActivation{},
 	}
 }
 
-// begin checks what every call begins with.
-func begin(ctx context.Context, id placement.Identity) error {
+// checkCall returns an error if id is invalid or ctx is done.
+func checkCall(ctx context.Context, id placement.Identity) error {
 	if err := id.Validate(); err != nil {
 		return err
 	}
 	return context.Cause(ctx)
 }
 
-// tell wakes those who wait.
-func (m *Memory) tellLocked() {
+// notifyLocked wakes all calls to Wait.
+func (m *Memory) notifyLocked() {
 	close(m.changed)
 	m.changed = make(chan struct{})
 }
 
-// holdsLocked says whether the lock is one that somebody has.
+// holdsLocked reports whether l is currently held.
 func (m *Memory) holdsLocked(l placement.SpawnLock) bool {
-	s, ok := m.spawning[l.Identity]
+	s, ok := m.locks[l.Identity]
 	return ok && s.id == l.ID && time.Now().Before(s.until)
 }
 
-// TryAcquire is that of placement.Locker.
+// TryAcquire implements [placement.Locker].
 func (m *Memory) TryAcquire(ctx context.Context, id placement.Identity) (placement.SpawnLock, error) {
-	if err := begin(ctx, id); err != nil {
+	if err := checkCall(ctx, id); err != nil {
 		return placement.SpawnLock{}, err
 	}
 	m.mu.Lock()
@@ -87,32 +87,32 @@ func (m *Memory) TryAcquire(ctx context.Context, id placement.Identity) (placeme
 	if a, ok := m.stored[id]; ok {
 		return placement.SpawnLock{}, fmt.Errorf("%v is activated on %s: %w", id, a.Member, placement.ErrNotGranted)
 	}
-	if s, ok := m.spawning[id]; ok && time.Now().Before(s.until) {
+	if s, ok := m.locks[id]; ok && time.Now().Before(s.until) {
 		return placement.SpawnLock{}, fmt.Errorf("%v is being activated: %w", id, placement.ErrNotGranted)
 	}
 	m.last++
-	s := spawning{id: strconv.FormatUint(m.last, 10), until: time.Now().Add(m.stale)}
-	m.spawning[id] = s
+	s := memoryLock{id: strconv.FormatUint(m.last, 10), until: time.Now().Add(m.stale)}
+	m.locks[id] = s
 	return placement.SpawnLock{ID: s.id, Identity: id}, nil
 }
 
-// Release is that of placement.Locker.
+// Release implements [placement.Locker].
 func (m *Memory) Release(ctx context.Context, l placement.SpawnLock) error {
-	if err := begin(ctx, l.Identity); err != nil {
+	if err := checkCall(ctx, l.Identity); err != nil {
 		return err
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.holdsLocked(l) {
-		delete(m.spawning, l.Identity)
-		m.tellLocked()
+		delete(m.locks, l.Identity)
+		m.notifyLocked()
 	}
 	return nil
 }
 
-// Load is that of placement.Storage.
+// Load implements [placement.Storage].
 func (m *Memory) Load(ctx context.Context, id placement.Identity) (placement.StoredActivation, bool, error) {
-	if err := begin(ctx, id); err != nil {
+	if err := checkCall(ctx, id); err != nil {
 		return placement.StoredActivation{}, false, err
 	}
 	m.mu.Lock()
@@ -121,15 +121,15 @@ func (m *Memory) Load(ctx context.Context, id placement.Identity) (placement.Sto
 	return a, ok, nil
 }
 
-// Wait is that of placement.Storage.
+// Wait implements [placement.Storage].
 func (m *Memory) Wait(ctx context.Context, id placement.Identity) (placement.StoredActivation, bool, error) {
 	for {
-		if err := begin(ctx, id); err != nil {
+		if err := checkCall(ctx, id); err != nil {
 			return placement.StoredActivation{}, false, err
 		}
 		m.mu.Lock()
 		a, ok := m.stored[id]
-		s, locked := m.spawning[id]
+		s, locked := m.locks[id]
 		changed := m.changed
 		m.mu.Unlock()
 		left := time.Until(s.until)
@@ -146,9 +146,9 @@ func (m *Memory) Wait(ctx context.Context, id placement.Identity) (placement.Sto
 	}
 }
 
-// Store is that of placement.Storage.
+// Store implements [placement.Storage].
 func (m *Memory) Store(ctx context.Context, l placement.SpawnLock, a placement.StoredActivation) error {
-	if err := errors.Join(a.Validate(), begin(ctx, l.Identity)); err != nil {
+	if err := errors.Join(a.Validate(), checkCall(ctx, l.Identity)); err != nil {
 		return err
 	}
 	m.mu.Lock()
@@ -159,15 +159,15 @@ func (m *Memory) Store(ctx context.Context, l placement.SpawnLock, a placement.S
 	case m.barred[a.Member]:
 		return fmt.Errorf("store %v on %s: %w", l.Identity, a.Member, placement.ErrMemberBarred)
 	}
-	delete(m.spawning, l.Identity)
+	delete(m.locks, l.Identity)
 	m.stored[l.Identity] = a
-	m.tellLocked()
+	m.notifyLocked()
 	return nil
 }
 
-// Remove is that of placement.Storage.
+// Remove implements [placement.Storage].
 func (m *Memory) Remove(ctx context.Context, id placement.Identity, a placement.StoredActivation) error {
-	if err := begin(ctx, id); err != nil {
+	if err := checkCall(ctx, id); err != nil {
 		return err
 	}
 	m.mu.Lock()
@@ -178,7 +178,7 @@ func (m *Memory) Remove(ctx context.Context, id placement.Identity, a placement.
 	return nil
 }
 
-// RemoveMember is that of placement.Storage. The member is barred for as long as the Memory lasts.
+// RemoveMember implements [placement.Storage]. The member is barred permanently.
 func (m *Memory) RemoveMember(ctx context.Context, member placement.MemberID) error {
 	if err := errors.Join(member.Validate(), context.Cause(ctx)); err != nil {
 		return err
@@ -194,25 +194,27 @@ func (m *Memory) RemoveMember(ctx context.Context, member placement.MemberID) er
 	return nil
 }
 
-// Host makes a member that activates identities of the kinds that its functions are named by. Their errors refuse one.
+// Host adds a member. kinds maps each kind that it hosts to an activation function, which rejects
+// an activation by returning an error.
 func (m *Memory) Host(member placement.MemberID, kinds map[string]func(placement.Identity) error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.hosts = append(m.hosts, host{member, kinds})
 }
 
-// Ensure is that of placement.Activator. It asks the members in the order in which they came. An Activated has no address.
+// Ensure implements [placement.Activator]. It tries the members in the order in which they were
+// added. The result has no address.
 func (m *Memory) Ensure(ctx context.Context, id placement.Identity) (placement.Activated, error) {
-	if err := begin(ctx, id); err != nil {
+	if err := checkCall(ctx, id); err != nil {
 		return placement.Activated{}, err
 	}
 	m.mu.Lock()
 	a := m.active[id]
 	if a == nil {
 		m.last++
-		a = &active{Activated: placement.Activated{Identity: id, Epoch: placement.Epoch(m.last)}, done: make(chan struct{})}
+		a = &memoryActivation{Activated: placement.Activated{Identity: id, Epoch: placement.Epoch(m.last)}, done: make(chan struct{})}
 		m.active[id] = a
-		go m.activate(a, slices.Clone(m.hosts)) // ends with the hosts' functions
+		go m.activate(a, slices.Clone(m.hosts)) // exits when the hosts' functions return
 	}
 	m.mu.Unlock()
 	select {
@@ -223,13 +225,13 @@ func (m *Memory) Ensure(ctx context.Context, id placement.Identity) (placement.A
 	}
 }
 
-// activate asks one member after the other.
-func (m *Memory) activate(a *active, hosts []host) {
-	var why []error
+// activate tries each host in turn.
+func (m *Memory) activate(a *memoryActivation, hosts []host) {
+	var errs []error
 	for _, h := range hosts {
 		begin := h.kinds[a.Identity.Kind]
 		if begin == nil {
-			why = append(why, fmt.Errorf("%s does not host the kind", h.member))
+			errs = append(errs, fmt.Errorf("%s does not host the kind", h.member))
 			continue
 		}
 		err := begin(a.Identity)
@@ -238,18 +240,18 @@ func (m *Memory) activate(a *active, hosts []host) {
 			close(a.done)
 			return
 		}
-		why = append(why, fmt.Errorf("%s: %w", h.member, err))
+		errs = append(errs, fmt.Errorf("%s: %w", h.member, err))
 	}
 	m.mu.Lock()
 	delete(m.active, a.Identity)
 	m.mu.Unlock()
-	a.Activated, a.err = placement.Activated{}, errors.Join(append([]error{fmt.Errorf("ensure %v: %w", a.Identity, placement.ErrNoHost)}, why...)...)
+	a.Activated, a.err = placement.Activated{}, errors.Join(append([]error{fmt.Errorf("ensure %v: %w", a.Identity, placement.ErrNoHost)}, errs...)...)
 	close(a.done)
 }
 
-// End is that of placement.Activator.
+// End implements [placement.Activator].
 func (m *Memory) End(ctx context.Context, x placement.Activated) error {
-	if err := begin(ctx, x.Identity); err != nil {
+	if err := checkCall(ctx, x.Identity); err != nil {
 		return err
 	}
 	m.mu.Lock()

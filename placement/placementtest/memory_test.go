@@ -9,7 +9,7 @@ import (
 	"github.com/berth/berth/placement/placementtest"
 )
 
-// memory makes implementations in memory.
+// memory is a factory for the in-memory implementation.
 var memory = placementtest.Factory{
 	New: func(testing.TB) placementtest.Place {
 		m := placementtest.NewMemory(5 * time.Second)
@@ -22,7 +22,7 @@ var memory = placementtest.Factory{
 
 func TestMemory(t *testing.T) { placementtest.Run(t, memory) }
 
-// The same holds while one call of five fails.
+// The suite also passes if one call in five fails.
 func TestMemory_CallsFail(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -32,7 +32,7 @@ func TestMemory_CallsFail(t *testing.T) {
 	}
 }
 
-// A Resolver over an implementation in memory is an Activator by itself.
+// A Resolver on top of Memory passes the Activator cases.
 func TestResolver(t *testing.T) {
 	resolving := placementtest.Factory{
 		New: func(t testing.TB) placementtest.Place {

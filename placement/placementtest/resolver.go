@@ -12,21 +12,23 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Resolver is how the adapter of a framework uses a Locker and a Storage: one that has members of its own and wants a store that
-// says which of them runs what. It is a placement.Activator. What it begins is hidden until it is stored, and ended when it is
-// not. The Epoch of an Activated is the number of its reference.
+// Resolver is a reference [placement.Activator] built on a Locker and a Storage. It shows how a
+// framework that manages its own members uses the store to record which member runs what. A new
+// activation stays hidden until it is stored, and is stopped if Store fails. The Epoch of a result
+// is the number in its reference.
 type Resolver struct {
 	locker  placement.Locker
 	storage placement.Storage
 	hosts   *Hosts
 
 	mu      sync.Mutex
-	flights map[placement.Identity]*resolving
+	flights map[placement.Identity]*resolution
 }
 
-// resolving is one resolution that all who ask meanwhile share. It ends with the last of them that gives up.
-type resolving struct {
-	waiting int // of Resolver.mu
+// resolution is one resolution, shared by all concurrent callers for an identity. It is canceled
+// when the last caller abandons it.
+type resolution struct {
+	waiting int // guarded by Resolver.mu
 	cancel  context.CancelFunc
 	done    chan struct{}
 	a       placement.Activated
@@ -34,29 +36,30 @@ type resolving struct {
 }
 
 const (
-	// resolveTries is how often a resolution begins anew: calls may fail, and activations end meanwhile.
-	resolveTries = 20
-	resolvePause = 5 * time.Millisecond
+	// resolveTries is the maximum number of attempts per resolution. Calls may fail, and
+	// activations may stop concurrently.
+	resolveTries   = 20
+	resolveBackoff = 5 * time.Millisecond
 )
 
-// NewResolver returns a resolver of one process.
+// NewResolver returns a resolver for one process.
 func NewResolver(locker placement.Locker, storage placement.Storage, hosts *Hosts) placement.Activator {
-	return &Resolver{locker: locker, storage: storage, hosts: hosts, flights: map[placement.Identity]*resolving{}}
+	return &Resolver{locker: locker, storage: storage, hosts: hosts, flights: map[placement.Identity]*resolution{}}
 }
 
-// Ensure is that of placement.Activator.
+// Ensure implements [placement.Activator].
 func (r *Resolver) Ensure(ctx context.Context, id placement.Identity) (placement.Activated, error) {
-	if err := begin(ctx, id); err != nil {
+	if err := checkCall(ctx, id); err != nil {
 		return placement.Activated{}, err
 	}
 	r.mu.Lock()
 	f := r.flights[id]
 	if f == nil {
-		f = &resolving{done: make(chan struct{})}
+		f = &resolution{done: make(chan struct{})}
 		r.flights[id] = f
 		var all context.Context
-		all, f.cancel = context.WithTimeout(context.WithoutCancel(ctx), patience)
-		go r.resolve(all, id, f) // ends after its tries, or with all
+		all, f.cancel = context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
+		go r.resolve(all, id, f) // exits after its last attempt, or when all is done
 	}
 	f.waiting++
 	r.mu.Unlock()
@@ -64,13 +67,13 @@ func (r *Resolver) Ensure(ctx context.Context, id placement.Identity) (placement
 	case <-f.done:
 		return f.a, f.err
 	case <-ctx.Done():
-		r.giveUp(id, f)
+		r.abandon(id, f)
 		return placement.Activated{}, context.Cause(ctx)
 	}
 }
 
-// giveUp is the end of one that waited. The last one ends the resolution, and waits until nothing of it goes on.
-func (r *Resolver) giveUp(id placement.Identity, f *resolving) {
+// abandon removes one waiter. The last waiter cancels the resolution and waits for it to finish.
+func (r *Resolver) abandon(id placement.Identity, f *resolution) {
 	r.mu.Lock()
 	f.waiting--
 	last := f.waiting == 0
@@ -84,11 +87,11 @@ func (r *Resolver) giveUp(id placement.Identity, f *resolving) {
 	}
 }
 
-func (r *Resolver) resolve(ctx context.Context, id placement.Identity, f *resolving) {
+func (r *Resolver) resolve(ctx context.Context, id placement.Identity, f *resolution) {
 	defer close(f.done)
 	defer f.cancel()
 	for try := range resolveTries {
-		if f.a, f.err = r.try(ctx, id); f.err == nil || errors.Is(f.err, placement.ErrNoHost) || !slept(ctx, time.Duration(try+1)*resolvePause) {
+		if f.a, f.err = r.try(ctx, id); f.err == nil || errors.Is(f.err, placement.ErrNoHost) || !sleep(ctx, time.Duration(try+1)*resolveBackoff) {
 			break
 		}
 	}
@@ -99,8 +102,8 @@ func (r *Resolver) resolve(ctx context.Context, id placement.Identity, f *resolv
 	r.mu.Unlock()
 }
 
-// slept says whether the time has passed before ctx ended.
-func slept(ctx context.Context, d time.Duration) bool {
+// sleep waits for d and returns true, or returns false if ctx is done first.
+func sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -111,7 +114,7 @@ func slept(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// try finds the activation that there is, or makes one.
+// try finds the existing activation or creates one.
 func (r *Resolver) try(ctx context.Context, id placement.Identity) (placement.Activated, error) {
 	if a, ok, err := r.find(ctx, id); err != nil || ok {
 		return a, err
@@ -123,7 +126,7 @@ func (r *Resolver) try(ctx context.Context, id placement.Identity) (placement.Ac
 		}
 		a, ok, err := r.find(ctx, id)
 		if err == nil && !ok {
-			err = fmt.Errorf("%v is being activated by others", id)
+			err = fmt.Errorf("%v is being activated by another caller", id)
 		}
 		return a, err
 	}
@@ -133,7 +136,8 @@ func (r *Resolver) try(ctx context.Context, id placement.Identity) (placement.Ac
 	return r.activate(ctx, l)
 }
 
-// find returns the activation that is stored, when its member says that it runs. One that does not is removed: nobody else.
+// find returns the stored activation if its member confirms that it is running. Otherwise it
+// removes exactly that activation from the store.
 func (r *Resolver) find(ctx context.Context, id placement.Identity) (placement.Activated, bool, error) {
 	a, ok, err := r.storage.Load(ctx, id)
 	if err != nil || !ok {
@@ -145,37 +149,39 @@ func (r *Resolver) find(ctx context.Context, id placement.Identity) (placement.A
 	return placement.Activated{}, false, r.storage.Remove(ctx, id, a)
 }
 
-// activate has a member begin an activation under a lock, and stores it.
+// activate starts an activation on a member while holding l, and stores it.
 func (r *Resolver) activate(ctx context.Context, l placement.SpawnLock) (placement.Activated, error) {
-	why := []error{fmt.Errorf("ensure %v: %w", l.Identity, placement.ErrNoHost)}
+	errs := []error{fmt.Errorf("ensure %v: %w", l.Identity, placement.ErrNoHost)}
 	for _, member := range r.hosts.Members() {
 		ref, err := r.hosts.Begin(member, l.Identity)
 		if err != nil {
-			why = append(why, err)
+			errs = append(errs, err)
 			continue
 		}
 		a := placement.StoredActivation{Member: member, Ref: ref}
 		if err := r.storage.Store(ctx, l, a); err != nil {
-			return placement.Activated{}, r.notStored(ctx, l, a, err)
+			return placement.Activated{}, r.abortActivation(ctx, l, a, err)
 		}
 		r.hosts.Act(member, ref)
 		return activatedOf(l.Identity, a), nil
 	}
-	// What it fails with says nothing of why nobody activates it, and the lock ends by itself.
+	// Ignore the error: it would hide why no member activated the identity, and the lock expires
+	// anyway.
 	_ = r.locker.Release(ctx, l)
-	return placement.Activated{}, errors.Join(why...)
+	return placement.Activated{}, errors.Join(errs...)
 }
 
-// notStored ends what a Store that failed was for. When it was stored all the same, whoever finds it finds that nobody runs it.
-func (r *Resolver) notStored(ctx context.Context, l placement.SpawnLock, a placement.StoredActivation, err error) error {
+// abortActivation stops an activation whose Store failed. If it was stored after all, the next
+// caller finds that it is not running and removes it.
+func (r *Resolver) abortActivation(ctx context.Context, l placement.SpawnLock, a placement.StoredActivation, err error) error {
 	r.hosts.Stop(a.Member, a.Ref)
 	_ = r.locker.Release(ctx, l)
 	return fmt.Errorf("%v on %s: %w", l.Identity, a.Member, err)
 }
 
-// End is that of placement.Activator.
+// End implements [placement.Activator].
 func (r *Resolver) End(ctx context.Context, a placement.Activated) error {
-	if err := begin(ctx, a.Identity); err != nil {
+	if err := checkCall(ctx, a.Identity); err != nil {
 		return err
 	}
 	ref := fmt.Sprint("pid-", uint64(a.Epoch))

@@ -10,46 +10,48 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Factory makes what is tested.
+// Factory creates the implementation under test.
 type Factory struct {
-	// New makes a place in which nothing is locked and nothing stored, once for each case. What it started ends in t.Cleanup.
+	// New creates an empty store or cluster. It is called once per case, and must register its
+	// teardown with t.Cleanup.
 	New func(t testing.TB) Place
-	// Bubble, unless it is nil, runs each case: synctest.Test for implementations that work in virtual time.
+	// Bubble, if not nil, runs each case. Use synctest.Test for implementations that work in
+	// virtual time.
 	Bubble func(t *testing.T, f func(t *testing.T))
-	// Resolver, unless it is nil, is what ClusterCases are run with in place of NewResolver: the adapter of a framework that
-	// resolves identities by a Locker and a Storage.
+	// Resolver, if not nil, replaces [NewResolver] in [ClusterCases]. Use it to test a framework
+	// adapter that resolves identities through a Locker and a Storage.
 	Resolver func(placement.Locker, placement.Storage, *Hosts) placement.Activator
 
-	failing *injecting // of Failing
+	injector *faultInjector // set by Failing
 }
 
-// Place is one store, or cluster.
+// Place is one store or cluster under test.
 type Place struct {
-	// Open returns one more instance, as another process would open it: what one has done, the others see.
+	// Open returns a new instance, as another process would open it. All instances share state.
 	Open func() Instance
-	// Host makes a member that activates identities of the kinds that its functions are named by. A function is called for
-	// each activation that is begun on the member, perhaps from several goroutines; its error refuses it. Needed when
-	// instances have an Activator.
+	// Host adds a member. kinds maps each kind that it hosts to a function that is called, possibly
+	// concurrently, for each activation on the member. An error rejects the activation. Host is
+	// required if instances have an Activator.
 	Host func(member placement.MemberID, kinds map[string]func(placement.Identity) error)
 }
 
-// Instance is what one process has. An implementation that has no Locker and Storage, or no Activator, leaves them nil, and
-// their cases are not run.
+// Instance is one process's connection to the implementation. Leave Locker and Storage, or
+// Activator, nil to skip their cases.
 type Instance struct {
 	placement.Locker
 	placement.Storage
 	placement.Activator
 }
 
-// Case is one expectation.
+// Case is one conformance test.
 type Case struct {
 	Name string
-	// Run fails t when the expectation is not met. New is called with t once.
+	// Run runs the case and reports failures to t. It calls f.New once.
 	Run func(t testing.TB, f Factory)
 }
 
-// Run runs every case that f has an implementation for, each as a test of its name. A factory whose instances implement
-// nothing fails, and so does one of Failing of which no call failed.
+// Run runs every case that applies to f as a subtest. It fails if the instances implement no
+// interface, or if f came from [Failing] and no failure was injected.
 func Run(t *testing.T, f Factory) {
 	t.Helper()
 	bubble := f.Bubble
@@ -76,39 +78,39 @@ func Run(t *testing.T, f Factory) {
 			bubble(t, func(t *testing.T) { c.Run(t, f) })
 		})
 	}
-	if i := f.failing; i != nil {
-		if t.Logf("%d calls were made to fail", i.n.Load()); i.n.Load() == 0 {
-			t.Error("no call was made to fail")
+	if i := f.injector; i != nil {
+		if t.Logf("%d failures were injected", i.injected.Load()); i.injected.Load() == 0 {
+			t.Error("no failure was injected")
 		}
 	}
 }
 
-// patience bounds a call: longer than every wait that a case expects.
-const patience = time.Minute
+// callTimeout bounds each call. It is longer than any wait that a case expects.
+const callTimeout = time.Minute
 
-// trial is one case while it runs.
-type trial struct {
+// caseRun is the state of a running case.
+type caseRun struct {
 	testing.TB
 	place Place
 	Instance
 }
 
-// trialOf makes a case of what needs one instance to begin with.
-func trialOf(name string, f func(x *trial)) Case {
+// newCase returns a case that runs f with one open instance.
+func newCase(name string, f func(x *caseRun)) Case {
 	return Case{Name: name, Run: func(t testing.TB, factory Factory) {
 		t.Helper()
 		place := factory.New(t)
-		if factory.failing != nil {
-			p, open := &persevering{locks: map[placement.SpawnLock]*heldLock{}}, place.Open
-			place.Open = func() Instance { return p.instance(open()) }
+		if factory.injector != nil {
+			p, open := &retrier{locks: map[placement.SpawnLock]*heldLock{}}, place.Open
+			place.Open = func() Instance { return p.wrap(open()) }
 		}
-		f(&trial{TB: t, place: place, Instance: place.Open()})
+		f(&caseRun{TB: t, place: place, Instance: place.Open()})
 	}}
 }
 
-// within is a context for one call.
-func (x *trial) within() context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+// callContext returns a context for one call.
+func (x *caseRun) callContext() context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	x.Cleanup(cancel)
 	return ctx
 }
@@ -119,55 +121,55 @@ func stored(member placement.MemberID, ref string) placement.StoredActivation {
 	return placement.StoredActivation{Member: member, Ref: ref}
 }
 
-// acquire takes a lock, which must be granted.
-func (x *trial) acquire(id placement.Identity) placement.SpawnLock {
+// acquire acquires the lock for id, and fails the test on error.
+func (x *caseRun) acquire(id placement.Identity) placement.SpawnLock {
 	x.Helper()
-	l, err := x.TryAcquire(x.within(), id)
+	l, err := x.TryAcquire(x.callContext(), id)
 	if err != nil {
 		x.Fatalf("TryAcquire(%v): %v", id, err)
 	}
 	if l.Identity != id || l.ID == "" {
-		x.Fatalf("TryAcquire(%v) = %+v: want a lock of the identity, with an ID", id, l)
+		x.Fatalf("TryAcquire(%v) = %+v: want a lock for that identity, with an ID", id, l)
 	}
 	return l
 }
 
-// store acquires and stores.
-func (x *trial) store(id placement.Identity, a placement.StoredActivation) placement.SpawnLock {
+// store acquires the lock for id and stores a.
+func (x *caseRun) store(id placement.Identity, a placement.StoredActivation) placement.SpawnLock {
 	x.Helper()
 	l := x.acquire(id)
-	if err := x.Store(x.within(), l, a); err != nil {
+	if err := x.Store(x.callContext(), l, a); err != nil {
 		x.Fatalf("Store(%v, %+v): %v", id, a, err)
 	}
 	return l
 }
 
-// has fails unless the activation is what is stored.
-func (x *trial) has(s placement.Storage, id placement.Identity, want placement.StoredActivation) {
+// checkStored checks that want is the stored activation of id.
+func (x *caseRun) checkStored(s placement.Storage, id placement.Identity, want placement.StoredActivation) {
 	x.Helper()
-	if got, ok, err := s.Load(x.within(), id); err != nil || !ok || got != want {
+	if got, ok, err := s.Load(x.callContext(), id); err != nil || !ok || got != want {
 		x.Errorf("Load(%v) = %+v, %t, %v; want %+v", id, got, ok, err, want)
 	}
 }
 
-// hasNothing fails unless nothing is stored.
-func (x *trial) hasNothing(s placement.Storage, id placement.Identity) {
+// checkNotStored checks that no activation of id is stored.
+func (x *caseRun) checkNotStored(s placement.Storage, id placement.Identity) {
 	x.Helper()
-	if got, ok, err := s.Load(x.within(), id); err != nil || ok {
+	if got, ok, err := s.Load(x.callContext(), id); err != nil || ok {
 		x.Errorf("Load(%v) = %+v, %t, %v; want nothing", id, got, ok, err)
 	}
 }
 
-// is fails unless the error is the wanted one.
-func (x *trial) is(what string, err, want error) {
+// checkErr checks that err matches want.
+func (x *caseRun) checkErr(what string, err, want error) {
 	x.Helper()
 	if !errors.Is(err, want) || want == nil && err != nil {
 		x.Errorf("%s: %v; want %v", what, err, want)
 	}
 }
 
-// refused fails unless the error is of type E.
-func refused[E error](x *trial, what string, err error) {
+// checkErrType checks that err wraps an error of type E.
+func checkErrType[E error](x *caseRun, what string, err error) {
 	x.Helper()
 	var e E
 	if !errors.As(err, &e) {

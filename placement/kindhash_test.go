@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// apart says whether the owners of one key in two kinds have nothing to do with each other: of n members they are the same one
-// time in n.
+// apart checks that the owners of one key in two kinds are independent: with n members, they
+// coincide for one key in n.
 func apart(s Strategy, from []*Member) error {
 	const keys = 4000
 	same := 0
@@ -18,14 +18,14 @@ func apart(s Strategy, from []*Member) error {
 			same++
 		}
 	}
-	// Four standard deviations are a sixth of what is expected.
+	// Four standard deviations are a sixth of the expected count.
 	if want := keys / len(from); same < want*5/6 || same > want*7/6 {
 		return fmt.Errorf("%d of %d keys have the same owner in two kinds, want about %d", same, keys, want)
 	}
 	return nil
 }
 
-// keyAlone ranks the members by the key.
+// keyAlone is a broken strategy that hashes only the key.
 type keyAlone struct{ Rendezvous }
 
 func (k keyAlone) Choose(q *Query, candidates []*Member) Choice {
@@ -34,8 +34,9 @@ func (k keyAlone) Choose(q *Query, candidates []*Member) Choice {
 	return k.Rendezvous.Choose(&x, candidates)
 }
 
-// A kind is part of what is hashed: whoever has many kinds of one key does not have all of them on one member. The one
-// strategy that leaves it out does so since its model does, and is seen to, as is one that forgets it.
+// The kind is part of the hash, so identities that share a key do not all land on one member.
+// protoactor-go/1 ignores the kind, as protoactor-go does. The check must detect that, and
+// keyAlone.
 func TestStrategies_Kinds_LieApart(t *testing.T) {
 	from := loopback(8)
 	for _, s := range strategies {

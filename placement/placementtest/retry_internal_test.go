@@ -8,13 +8,14 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// storeMeanwhile is a storage that looks for those who wait before something is stored, and tells them afterwards.
+// storeMeanwhile is a Storage whose Wait finds nothing, but returns only after a Store has
+// completed.
 type storeMeanwhile struct {
 	*Memory
 	store func()
 }
 
-// Wait is that of placement.Storage.
+// Wait implements [placement.Storage].
 func (s *storeMeanwhile) Wait(ctx context.Context, id placement.Identity) (placement.StoredActivation, bool, error) {
 	if store := s.store; store != nil {
 		s.store = nil
@@ -24,14 +25,15 @@ func (s *storeMeanwhile) Wait(ctx context.Context, id placement.Identity) (place
 	return s.Memory.Wait(ctx, id)
 }
 
-// A Store that has lost its lock by a failure, and is over before anybody asks whether there is one, is waited for as well.
+// Wait also finds the result of a Store that lost its lock to an injected failure, and then
+// completed before Wait checked for Store calls in flight.
 func TestPersevering_StoreEndsAsNothingIsThere_ItIsWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		id, a := placement.Identity{Kind: "cart", Key: "1"}, placement.StoredActivation{Member: "member-1", Ref: "pid-1"}
 		m := NewMemory(placement.SpawnLockStaleMax)
 		inner := &storeMeanwhile{Memory: m}
-		p := persevering{locks: map[placement.SpawnLock]*heldLock{}}
-		x := p.instance(Instance{Locker: m, Storage: inner})
+		p := retrier{locks: map[placement.SpawnLock]*heldLock{}}
+		x := p.wrap(Instance{Locker: m, Storage: inner})
 		l, err := x.TryAcquire(t.Context(), id)
 		if err != nil {
 			t.Fatal(err)
