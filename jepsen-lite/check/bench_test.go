@@ -12,7 +12,8 @@ import (
 
 var opsMax = flag.Int("ops", 100_000, "how many operations the largest history of a benchmark has")
 
-// BenchmarkRun is each checker's time, and that of all of them, for histories of a thousand operations and more, a hundred to an identity, eight clients.
+// BenchmarkRun measures each checker, and all together, on histories of 1,000 or more operations,
+// with 100 operations per identity and eight clients.
 func BenchmarkRun(b *testing.B) {
 	for n := 1000; n <= *opsMax; n *= 10 {
 		w := checktest.Make(checktest.Config{Seed: 1, Ops: n, Clients: 8, Unknown: 1})

@@ -9,25 +9,26 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// checkBlocks looks at what watchers were told, and at what was answered: from the log index at which a member or an identity is put on the
-// block list to that at which it is taken off, it is given nothing. At those indexes themselves nobody can say what came first. A retry is
-// held back by a block, which is told right before.
-func checkBlocks(h *history.History, _ *Options, f *finding) {
-	blocksTold(h, f)
-	blocksAcknowledged(h, f)
+// checkBlocks verifies, from watch streams and from results, that a blocked member or identity gets
+// no placement between the log index that blocks it and the one that unblocks it. The two indexes
+// themselves are exempt, because the order within an index is unknown. It also verifies that a
+// retry_throttled event directly follows the block that causes it.
+func checkBlocks(h *history.History, _ *Options, f *findings) {
+	checkBlocksInStreams(h, f)
+	checkBlocksInResults(h, f)
 }
 
-// blocksTold looks at each stream by itself.
-func blocksTold(h *history.History, f *finding) {
-	for _, list := range streams(h) {
-		blocked := map[string]uint64{} // members and identities, and since which index
+// checkBlocksInStreams checks each watch stream separately.
+func checkBlocksInStreams(h *history.History, f *findings) {
+	for _, list := range groupByStream(h) {
+		blocked := map[string]uint64{} // member or identity to the index of its block
 		for len(list) > 0 {
 			switch w := &list[0].V; {
 			case w.What == history.WatchOpen || w.What == history.WatchReset:
-				clear(blocked) // what was in between was not told
+				clear(blocked) // the stream may have missed events
 			case w.What == history.WatchEntry && w.Type == replay.BlockAdded:
-				f.looked++
-				blocked[blockOf(w)] = w.Index
+				f.checked++
+				blocked[blockSubject(w)] = w.Index
 			}
 			if list[0].V.What != history.WatchEvent {
 				list = list[1:]
@@ -37,20 +38,20 @@ func blocksTold(h *history.History, f *finding) {
 			for n < len(list) && list[n].V.What == history.WatchEvent && list[n].V.Index == list[0].V.Index {
 				n++
 			}
-			blocksAt(list[:n], blocked, f)
+			checkBlocksAtIndex(list[:n], blocked, f)
 			list = list[n:]
 		}
 	}
 }
 
-// blockOf is what a block is about.
-func blockOf(w *history.Watch) string { return cmp.Or(w.Identity, w.Member) }
+// blockSubject returns the identity or member that a block event refers to.
+func blockSubject(w *history.Watch) string { return cmp.Or(w.Identity, w.Member) }
 
-// blocksAt looks at what was told of one index.
-func blocksAt(list []*history.Timed[history.Watch], blocked map[string]uint64, f *finding) {
+// checkBlocksAtIndex checks the events of one log index, and updates blocked.
+func checkBlocksAtIndex(list []*history.Timed[history.Watch], blocked map[string]uint64, f *findings) {
 	for _, w := range list {
 		if w.V.Type == replay.BlockRemoved {
-			delete(blocked, blockOf(&w.V))
+			delete(blocked, blockSubject(&w.V))
 		}
 	}
 	for _, w := range list {
@@ -59,34 +60,35 @@ func blocksAt(list []*history.Timed[history.Watch], blocked map[string]uint64, f
 		}
 		for _, name := range []string{w.V.Identity, w.V.Member} {
 			if since, ok := blocked[name]; ok {
-				f.bad(name, w.At, w.At, nil, "stream %d: %s is on the block list since index %d, and there is %s on %s", w.V.Stream, name, since, event(&w.V), w.V.Member)
+				f.violation(name, w.At, w.At, nil, "stream %d: %s has been blocked since index %d, but the stream has %s on %s", w.V.Stream, name, since, describeEvent(&w.V), w.V.Member)
 			}
 		}
 	}
 	for i, w := range list {
 		switch w.V.Type {
 		case replay.BlockAdded:
-			f.looked++
-			blocked[blockOf(&w.V)] = w.V.Index
-		case replay.BlockRemoved: // perhaps what this very index added
-			delete(blocked, blockOf(&w.V))
+			f.checked++
+			blocked[blockSubject(&w.V)] = w.V.Index
+		case replay.BlockRemoved: // may undo a block added at this same index
+			delete(blocked, blockSubject(&w.V))
 		case replay.RetryThrottled:
 			if i == 0 || list[i-1].V.Type != replay.BlockAdded || list[i-1].V.Identity != w.V.Identity {
-				f.bad(w.V.Identity, w.At, w.At, nil, "stream %d: no block is told right before %s", w.V.Stream, event(&w.V))
+				f.violation(w.V.Identity, w.At, w.At, nil, "stream %d: no block_added event directly precedes %s", w.V.Stream, describeEvent(&w.V))
 			}
 		}
 	}
 }
 
-// blocksAcknowledged holds the placements that were seen, each of which has the log index that made it in its epoch, against the blocks that
-// somebody was told of: from the index of the answer up to what anybody had seen when it was first asked to be taken off.
-func blocksAcknowledged(h *history.History, f *finding) {
+// checkBlocksInResults compares observed placements with acknowledged blocks. An epoch encodes the
+// log index that created the placement. A block is known to be in effect from the index in its
+// result up to the highest index that any client had seen when the first Unblock was invoked.
+func checkBlocksInResults(h *history.History, f *findings) {
 	type seen struct {
 		index uint64
 		op    *history.Op
 	}
-	of := map[string][]seen{} // by member and identity
-	var answered newest
+	of := map[string][]seen{} // by member and by identity
+	var answered indexTimeline
 	for i := range h.Ops {
 		op := &h.Ops[i]
 		if op.Outcome != history.OutcomeOK {
@@ -95,7 +97,7 @@ func blocksAcknowledged(h *history.History, f *finding) {
 		if op.Answer.Read != nil {
 			answered.add(op)
 		}
-		// The first generation's offsets are log indexes.
+		// In the first generation, an epoch's offset is its log index.
 		if epoch := placement.Epoch(op.Answer.Epoch); op.Answer.Phase == history.Settled && epoch.Generation() == 0 {
 			for _, name := range []string{op.Identity, op.Answer.Member} {
 				of[name] = append(of[name], seen{epoch.Offset(), op})
@@ -108,7 +110,7 @@ func blocksAcknowledged(h *history.History, f *finding) {
 		if on.F != history.Block || on.Outcome != history.OutcomeOK || on.Answer.Read == nil {
 			continue
 		}
-		f.looked++
+		f.checked++
 		from, to := on.Answer.Read.Index, uint64(math.MaxUint64)
 		for j := range h.Ops {
 			off := &h.Ops[j]
@@ -123,7 +125,7 @@ func blocksAcknowledged(h *history.History, f *finding) {
 		}
 		for _, x := range of[on.Subject] {
 			if x.index > from && x.index <= to {
-				f.bad(on.Subject, on.Begin, x.op.End, ops(on, x.op), "%s was put on the block list at index %d, and %s was placed on %s at index %d", on.Subject, from, x.op.Identity, x.op.Answer.Member, x.index)
+				f.violation(on.Subject, on.Begin, x.op.End, opNumbers(on, x.op), "%s was blocked at index %d, but %s was placed on %s at index %d", on.Subject, from, x.op.Identity, x.op.Answer.Member, x.index)
 			}
 		}
 	}

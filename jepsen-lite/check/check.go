@@ -8,28 +8,30 @@ import (
 	"github.com/berth/berth/jepsen-lite/replay"
 )
 
-// Options say how a history is checked. The zero value checks all that the history alone allows.
+// Options configures [Run]. The zero value runs every check that needs only the history.
 type Options struct {
-	// Log is what the committed log says; nil when it was not copied.
+	// Log is the replayed committed log, or nil if it is not available.
 	Log *replay.Timeline
-	// LogErr is why there is no Log although it was copied: the logs disagree, or cannot be replayed.
+	// LogErr is set if logs were copied but are unusable: they disagree, or cannot be replayed.
 	LogErr error
-	// Search bounds the search for one order of one identity's or lock's operations. Default 30 s. When it ends the result
-	// is unknown.
+	// Search limits the linearizability search for one identity or lock. The default is 30s. On
+	// timeout the result is unknown.
 	Search time.Duration
-	// Only names the checkers that run beside "run", which looks whether the history is whole; empty for all. Each must find something to look at.
+	// Only, if not empty, selects the checkers to run. Each of them must find something to check.
+	// The "run" checker always runs.
 	Only []string
 }
 
-// checker is one promise.
+// checker verifies one guarantee.
 type checker struct {
 	name string
-	// about is the workload that the checker must find something of, empty for every run.
-	about string
-	run   func(*history.History, *Options, *finding)
+	// workload is the workload that the checker covers. If the run has it, the checker must find
+	// something to check. Empty means every run.
+	workload string
+	run      func(*history.History, *Options, *findings)
 }
 
-// The workloads, as they are named in a run.
+// The workload names used in [history.Run.Workload].
 const (
 	WorkLookup     = "lookup"
 	WorkActivation = "activation"
@@ -39,20 +41,23 @@ const (
 	WorkRestore    = "restore"
 	WorkBlock      = "block"
 	WorkDrain      = "drain"
-	// WorkSummon is in each run whose members activate something by themselves.
+	// WorkSummon marks a run whose members activate identities on demand.
 	WorkSummon = "summon"
-	// WorkLog is in each run whose servers keep all of their logs: there is one to hold the history against (judge.Timeline).
+	// WorkLog marks a run that retains its complete log, so the history must be checked against
+	// that log (see judge.Timeline).
 	WorkLog = "log"
 )
 
-// never is the workload that no run has: the checker is idle when there is nothing.
-const never = "-"
+// optional is a workload that no run has. A checker with this workload is idle if it finds nothing
+// to check.
+const optional = "-"
 
-// wholeRun is the checker that looks whether the history is whole: without it no other one proves anything.
-const wholeRun = "run"
+// runChecker names the checker that verifies that the history is complete. Without that, the other
+// checkers prove nothing.
+const runChecker = "run"
 
 var checkers = []checker{
-	{wholeRun, "", checkRun},
+	{runChecker, "", checkRun},
 	{"processes", "", checkProcesses},
 	{"answers", "", checkAnswers},
 	{"faults", "", checkFaults},
@@ -66,16 +71,16 @@ var checkers = []checker{
 	{"export", WorkExport, checkExport},
 	{"restore", WorkRestore, checkRestore},
 	{"terms", "", checkTerms},
-	{"positions", never, checkPositions},
+	{"positions", optional, checkPositions},
 	{"watch", WorkWatch, checkWatch},
 	{"blocks", WorkBlock, checkBlocks},
 	{"draining", WorkDrain, checkDraining},
-	{"log", never, checkLog},
-	{"requests", never, checkRequests},
+	{"log", optional, checkLog},
+	{"requests", optional, checkRequests},
 	{"progress", "", checkProgress},
 }
 
-// Names are the names of the checkers, in their order.
+// Names returns the names of the checkers, in the order in which they run.
 func Names() []string {
 	var names []string
 	for _, c := range checkers {
@@ -84,12 +89,12 @@ func Names() []string {
 	return names
 }
 
-// Run checks a history.
+// Run runs the checkers on a history.
 func Run(h *history.History, o Options) *Results {
 	if o.Search == 0 {
 		o.Search = 30 * time.Second
 	}
-	// Whether a promise was broken on purpose only those can say that are to find it.
+	// Expect the deliberate violation only if a checker that should detect it is selected.
 	broken := h.Run.ExpectedToFail && (len(o.Only) == 0 || slices.ContainsFunc(h.Run.Breaks, func(name string) bool { return slices.Contains(o.Only, name) }))
 	r := &Results{ExpectedToFail: broken, Ops: len(h.Ops), Last: h.Last, Valid: True}
 	for i := range h.Ops {
@@ -104,13 +109,13 @@ func Run(h *history.History, o Options) *Results {
 	}
 	for _, c := range checkers {
 		named := slices.Contains(o.Only, c.name)
-		if len(o.Only) > 0 && !named && c.name != wholeRun {
+		if len(o.Only) > 0 && !named && c.name != runChecker {
 			continue
 		}
 		begin := time.Now()
-		f := &finding{}
+		f := &findings{}
 		c.run(h, &o, f)
-		x := f.result(c.name, named || c.about == "" || slices.Contains(h.Run.Workload, c.about))
+		x := f.result(c.name, named || c.workload == "" || slices.Contains(h.Run.Workload, c.workload))
 		x.Took = time.Since(begin)
 		r.Checkers = append(r.Checkers, x)
 		switch {
@@ -122,20 +127,21 @@ func Run(h *history.History, o Options) *Results {
 	}
 	r.Passed = r.Valid == True
 	if r.ExpectedToFail {
-		r.Passed = r.brokeOnly(h.Run.Breaks)
+		r.Passed = r.onlyExpectedViolations(h.Run.Breaks)
 	}
 	return r
 }
 
-// brokeOnly says whether one of some checkers says false, of all when none is named, and no other one finds anything wrong.
-func (r *Results) brokeOnly(breaks []string) bool {
+// onlyExpectedViolations reports whether a checker in breaks found a violation, and no other
+// checker is false or unknown. An empty breaks stands for all checkers.
+func (r *Results) onlyExpectedViolations(breaks []string) bool {
 	broke := false
 	for _, c := range r.Checkers {
-		meant := len(breaks) == 0 || slices.Contains(breaks, c.Checker)
-		if !meant && (c.Valid == False || c.Valid == Unknown) {
+		expected := len(breaks) == 0 || slices.Contains(breaks, c.Checker)
+		if !expected && (c.Valid == False || c.Valid == Unknown) {
 			return false
 		}
-		broke = broke || meant && c.Valid == False
+		broke = broke || expected && c.Valid == False
 	}
 	return broke
 }

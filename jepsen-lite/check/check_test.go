@@ -11,7 +11,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/replay"
 )
 
-// judge checks a history with the log behind it.
+// judge checks events against the world's log.
 func judge(t *testing.T, w *checktest.World, events []history.Event) *Results {
 	t.Helper()
 	h, err := history.FromEvents(events)
@@ -25,7 +25,7 @@ func judge(t *testing.T, w *checktest.World, events []history.Event) *Results {
 	return Run(h, Options{Log: timeline, Search: time.Minute})
 }
 
-// A run that breaks a promise on purpose passes when that one is broken, and no other.
+// A run that violates a guarantee on purpose passes only if no other guarantee is violated.
 func TestRun_ExpectedToFail_NothingElseMayBeBroken(t *testing.T) {
 	for _, x := range []struct {
 		breaks               []string
@@ -65,7 +65,8 @@ func TestRun_ExpectedToFail_NothingElseMayBeBroken(t *testing.T) {
 	}
 }
 
-// An owner that looked once may have been told so long before: in the time of another it proves nothing. It does when it looks again.
+// A single ownership check during another owner's hold proves nothing, because it may have
+// succeeded long before. A second check does prove an overlap.
 func TestRun_OneLookInTheTimeOfAnother_ProvesNothing(t *testing.T) {
 	for _, of := range []func(h *history.Hold){
 		func(h *history.Hold) { h.Identity = "cart/two" },
@@ -87,7 +88,7 @@ func TestRun_OneLookInTheTimeOfAnother_ProvesNothing(t *testing.T) {
 	}
 }
 
-// Histories that are right are accepted by every checker, with and without their log.
+// Every checker accepts valid histories, with and without the log.
 func TestRun_RandomValidHistories_AllAccept(t *testing.T) {
 	for seed := range uint64(24) {
 		c := checktest.Config{Seed: seed, Ops: 300 + int(seed)*10, Clients: 2 + int(seed%6), Unknown: int(seed%4) * 4, Kills: int(seed % 3)}

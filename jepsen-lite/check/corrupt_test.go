@@ -12,7 +12,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// spoiled is a world that is about to be made wrong.
+// spoiled is a valid history and log that a test case corrupts.
 type spoiled struct {
 	t      *testing.T
 	events []history.Event
@@ -20,7 +20,7 @@ type spoiled struct {
 	ops    []history.Op
 }
 
-// answer is the event that answers an operation.
+// answer returns the result event of op.
 func (s *spoiled) answer(op *history.Op) *history.Event {
 	for i := range s.events {
 		if e := &s.events[i]; e.OK != nil && e.OK.Op == op.Op || e.Fail != nil && e.Fail.Op == op.Op || e.Unknown != nil && e.Unknown.Op == op.Op {
@@ -31,22 +31,23 @@ func (s *spoiled) answer(op *history.Op) *history.Event {
 	return nil
 }
 
-// blocks says whether an operation puts something on the block list.
+// blocks reports whether op is a Block.
 func (s *spoiled) blocks(op uint64) bool {
 	return slices.ContainsFunc(s.ops, func(x history.Op) bool { return x.Op == op && x.F == history.Block })
 }
 
-// blockedAt is the log index at which something was put on the block list.
+// blockedAt returns the log index of the first Block.
 func (s *spoiled) blockedAt() uint64 {
 	return s.ops[slices.IndexFunc(s.ops, func(x history.Op) bool { return x.F == history.Block })].Answer.Read.Index
 }
 
-// lookedWhileBlocked is the log index of the state of which a look-up was answered before that was taken off the block list.
+// lookedWhileBlocked returns the log index of the lookup that ran while the identity was blocked.
 func (s *spoiled) lookedWhileBlocked() uint64 {
 	return s.ops[slices.IndexFunc(s.ops, func(x history.Op) bool { return x.Identity == "cart/blocked" })].Answer.Read.Index
 }
 
-// placedWhileBlocked has somebody see, in the end, that what was on the block list was placed so many indexes after that.
+// placedWhileBlocked appends a result which shows that the blocked identity was placed the given
+// number of indexes after its block.
 func (s *spoiled) placedWhileBlocked(after uint64) {
 	i := s.find(func(e *history.Event) bool { return e.Phase != nil && e.Phase.Name == history.PhaseTeardown })
 	op := uint64(len(s.ops) + 1)
@@ -56,7 +57,7 @@ func (s *spoiled) placedWhileBlocked(after uint64) {
 	s.events = slices.Insert(s.events, i, history.Event{At: at, Invoke: &call}, history.Event{At: at, OK: &a})
 }
 
-// placed is an operation that made a placement which others have seen.
+// placed returns a Place that created a placement which a lookup also saw.
 func (s *spoiled) placed() *history.Op {
 	i := slices.IndexFunc(s.ops, func(made history.Op) bool {
 		return made.Answer.Created && slices.ContainsFunc(s.ops, func(x history.Op) bool { return settledLookup(&x) && x.Answer.Epoch == made.Answer.Epoch })
@@ -64,13 +65,13 @@ func (s *spoiled) placed() *history.Op {
 	return &s.ops[i]
 }
 
-// refuse has an operation be refused that was carried out.
+// refuse changes the result of an applied operation to a rejection.
 func (s *spoiled) refuse(op *history.Op, reason string) {
 	e := s.answer(op)
 	e.OK, e.Fail = nil, &history.Answer{Op: op.Op, Reason: reason}
 }
 
-// find is the first event that is as wanted.
+// find returns the index of the first event that satisfies want.
 func (s *spoiled) find(want func(*history.Event) bool) int {
 	i := slices.IndexFunc(s.events, func(e history.Event) bool { return want(&e) })
 	if i < 0 {
@@ -79,19 +80,20 @@ func (s *spoiled) find(want func(*history.Event) bool) int {
 	return i
 }
 
-// usage is what a server has in use.
+// usage returns a server's initial or final resource usage.
 func (s *spoiled) usage(server string, final bool) *history.Usage {
 	return s.events[s.find(func(e *history.Event) bool {
 		return e.Usage != nil && e.Usage.Server == server && e.Usage.Final == final
 	})].Usage
 }
 
-// restored is what was seen of a cluster that was restored.
+// restored returns the event that describes the restored cluster.
 func (s *spoiled) restored() *history.Restored {
 	return s.events[s.find(func(e *history.Event) bool { return e.Restored != nil })].Restored
 }
 
-// newest is the largest log index that answers are of, below another one unless that is zero.
+// newest returns the highest log index in any result. If below is not zero, it considers only lower
+// indexes.
 func (s *spoiled) newest(below uint64) (index uint64) {
 	for i := range s.ops {
 		if r := s.ops[i].Answer.Read; r != nil && (below == 0 || r.Index < below) {
@@ -101,7 +103,7 @@ func (s *spoiled) newest(below uint64) (index uint64) {
 	return index
 }
 
-// inTerm2 has all answers of a log index be of term 2, and returns their proofs.
+// inTerm2 sets the term of all results at index to 2, and returns their proofs.
 func (s *spoiled) inTerm2(index uint64) (proofs []*history.Proof) {
 	for i := range s.ops {
 		if r := s.ops[i].Answer.Read; r != nil && r.Index == index {
@@ -111,8 +113,8 @@ func (s *spoiled) inTerm2(index uint64) (proofs []*history.Proof) {
 	return proofs
 }
 
-// each gives all pairs of operations about one identity that were answered with a settled placement, the earlier one first, until
-// f says that it has what it needs.
+// pairs calls f for each pair of operations that saw the same identity settled, earlier one first,
+// until f returns true.
 func (s *spoiled) pairs(f func(a, b *history.Op) bool) {
 	for i := range s.ops {
 		for j := range s.ops[i+1:] {
@@ -129,7 +131,7 @@ func settledLookup(op *history.Op) bool {
 	return op.F == history.Lookup && op.Answer.Phase == history.Settled && op.Answer.Read != nil && !op.Final
 }
 
-// holdPair gives two holds of one thing that follow each other.
+// holdPair returns two consecutive holds of one identity or lock.
 func (s *spoiled) holdPair(lock bool) (a, b *history.Event) {
 	for i := range s.events {
 		for j := range s.events {
@@ -143,7 +145,7 @@ func (s *spoiled) holdPair(lock bool) (a, b *history.Event) {
 	return nil, nil
 }
 
-// streamEvents are the places of the events of stream 1.
+// streamEvents returns the indexes in s.events of the events of stream 1.
 func (s *spoiled) streamEvents() (at []int) {
 	for i := range s.events {
 		if w := s.events[i].Watch; w != nil && w.What == history.WatchEvent && w.Stream == 1 {
@@ -155,16 +157,16 @@ func (s *spoiled) streamEvents() (at []int) {
 
 var corruptions = []struct {
 	name string
-	// want are the checkers that must refuse it, and no other may.
+	// want lists exactly the checkers that must reject the history.
 	want  string
 	spoil func(s *spoiled)
 }{
-	{"a look-up sees a placement that was over", "order linearizable", func(s *spoiled) {
+	{"a lookup returns an ended placement", "order linearizable", func(s *spoiled) {
 		s.pairs(func(a, b *history.Op) bool {
 			if !settledLookup(a) || !settledLookup(b) || a.Answer.Epoch >= b.Answer.Epoch {
 				return false
 			}
-			// Somebody saw the later epoch before this look-up asked.
+			// Another operation must have seen the later epoch before this lookup was invoked.
 			if !slices.ContainsFunc(s.ops, func(x history.Op) bool {
 				return x.Identity == a.Identity && x.Outcome == history.OutcomeOK && x.Answer.Epoch == b.Answer.Epoch && x.Answer.Phase == history.Settled && x.End < b.Begin
 			}) {
@@ -176,7 +178,7 @@ var corruptions = []struct {
 			return true
 		})
 	}},
-	{"a move to another member is answered with the placement that was there before", "order", func(s *spoiled) {
+	{"a move returns the previous placement", "order", func(s *spoiled) {
 		s.pairs(func(a, b *history.Op) bool {
 			if !a.Final || !b.Final || b.Answer.Phase != history.Settled || a.Answer.Epoch != b.Answer.Epoch || a.End >= b.Begin {
 				return false
@@ -186,7 +188,7 @@ var corruptions = []struct {
 			return true
 		})
 	}},
-	{"a look-up sees an epoch that nobody made", "order linearizable log", func(s *spoiled) {
+	{"a lookup returns an epoch without a creator", "order linearizable log", func(s *spoiled) {
 		s.pairs(func(a, b *history.Op) bool {
 			if !settledLookup(a) || !settledLookup(b) || a.Answer.Epoch != b.Answer.Epoch || a.End >= b.Begin {
 				return false
@@ -195,15 +197,15 @@ var corruptions = []struct {
 			return true
 		})
 	}},
-	{"a look-up names another member", "fence log", func(s *spoiled) {
+	{"a lookup returns the wrong member", "fence log", func(s *spoiled) {
 		i := s.find(func(e *history.Event) bool { return e.OK != nil && e.OK.Phase == history.Settled && !e.OK.Created })
 		s.events[i].OK.Member = "m9"
 	}},
-	{"a look-up names another life of the member", "log", func(s *spoiled) {
+	{"a lookup returns the wrong incarnation", "log", func(s *spoiled) {
 		i := s.find(func(e *history.Event) bool { return e.OK != nil && e.OK.Phase == history.Settled && !e.OK.Created })
 		s.events[i].OK.Incarnation++
 	}},
-	{"a look-up sees nobody in the middle of a placement", "order linearizable log", func(s *spoiled) {
+	{"a lookup misses an existing placement", "order linearizable log", func(s *spoiled) {
 		s.pairs(func(a, b *history.Op) bool {
 			if !settledLookup(a) || !settledLookup(b) || a.Answer.Epoch != b.Answer.Epoch || a.Answer.Read.Index >= b.Answer.Read.Index || a.End >= b.Begin {
 				return false
@@ -214,7 +216,7 @@ var corruptions = []struct {
 			})
 		})
 	}},
-	{"a removal is acknowledged while the placement is still seen", "order linearizable", func(s *spoiled) {
+	{"a removal is acknowledged while the placement is visible", "order linearizable", func(s *spoiled) {
 		for i := range s.ops {
 			r := &s.ops[i]
 			if r.F != history.Remove || r.Outcome != history.OutcomeOK {
@@ -227,9 +229,9 @@ var corruptions = []struct {
 				return
 			}
 		}
-		s.t.Fatal("no look-up began during a removal")
+		s.t.Fatal("no lookup began during a removal")
 	}},
-	{"an answer is of an index at which it was not so", "log requests", func(s *spoiled) {
+	{"a result has the wrong log index", "log requests", func(s *spoiled) {
 		i := s.find(func(e *history.Event) bool { return e.OK != nil && e.OK.Phase == history.Settled })
 		s.events[i].OK.Read.Index = 1
 	}},
@@ -237,21 +239,21 @@ var corruptions = []struct {
 		i := slices.IndexFunc(s.ops, func(op history.Op) bool { return op.F == history.Release && op.Outcome == history.OutcomeOK })
 		s.answer(&s.ops[i]).OK.Read.Index = 1
 	}},
-	{"a lock is given that the log has nobody hold", "log", func(s *spoiled) {
+	{"an acknowledged grant is not in the log", "log", func(s *spoiled) {
 		i := slices.IndexFunc(s.ops, func(op history.Op) bool { return op.F == history.Acquire && op.Answer.Held })
-		s.answer(&s.ops[i]).OK.Read = nil // as the client library has it
+		s.answer(&s.ops[i]).OK.Read = nil // the client library reports no index
 		s.log.Claims[s.ops[i].Answer.Token].Held = 0
 	}},
-	{"a release is acknowledged that the log does not have", "log", func(s *spoiled) {
+	{"an acknowledged release is not in the log", "log", func(s *spoiled) {
 		i := slices.IndexFunc(s.ops, func(op history.Op) bool { return op.F == history.Release && op.Outcome == history.OutcomeOK })
 		s.answer(&s.ops[i]).OK.Read = nil
 		s.log.Claims[s.ops[i].Token].Ended = 0
 	}},
-	{"a lock is held by a session that was told nothing of it", "log", func(s *spoiled) {
+	{"a grant is not reported to its session", "log", func(s *spoiled) {
 		i := slices.IndexFunc(s.ops, func(op history.Op) bool { return op.F == history.Acquire && op.Answer.Held })
 		s.log.Claims[1] = &replay.Claim{Lock: s.ops[i].Lock, Token: 1, Session: s.ops[i].Session, Held: 7, Ended: 9}
 	}},
-	{"a placement is gone in the end", "durable", func(s *spoiled) {
+	{"a placement is missing from the final reads", "durable", func(s *spoiled) {
 		killed := s.events[s.find(func(e *history.Event) bool { return e.Fault != nil })].Fault.Targets[0]
 		for i := range s.ops {
 			last := &s.ops[i]
@@ -271,14 +273,14 @@ var corruptions = []struct {
 		}
 		s.t.Fatal("every placement was removed")
 	}},
-	{"a server is not asked in the end", "durable progress", func(s *spoiled) {
+	{"a server has no final reads", "durable progress", func(s *spoiled) {
 		for i := range s.events {
 			if c := s.events[i].Invoke; c != nil && c.Final && c.Server == "s3" {
 				c.Server = "s2"
 			}
 		}
 	}},
-	{"two activations believe at once", "owner", func(s *spoiled) {
+	{"two activations overlap", "owner", func(s *spoiled) {
 		a, b := s.holdPair(false)
 		a.Hold.To = b.Hold.From + 1
 	}},
@@ -292,13 +294,13 @@ var corruptions = []struct {
 	}},
 	{"an activation has a smaller epoch than the one before it", "owner", func(s *spoiled) {
 		_, b := s.holdPair(false)
-		b.Hold.Epoch = 1 // nobody else has it
+		b.Hold.Epoch = 1 // an otherwise unused epoch
 	}},
-	{"two holders of a lock believe at once", "lock", func(s *spoiled) {
+	{"two holders of a lock overlap", "lock", func(s *spoiled) {
 		a, b := s.holdPair(true)
 		a.Hold.To = b.Hold.From + 1
 	}},
-	{"a lock is granted before it is given up", "lock", func(s *spoiled) {
+	{"a lock is granted before it is released", "lock", func(s *spoiled) {
 		for i := range s.ops {
 			for j := range s.ops {
 				a, b := &s.ops[i], &s.ops[j]
@@ -313,7 +315,7 @@ var corruptions = []struct {
 				}
 			}
 		}
-		s.t.Fatal("nobody waited for a lock")
+		s.t.Fatal("no client waited for a lock")
 	}},
 	{"a write under an older token is accepted", "fence", func(s *spoiled) {
 		var before *history.Write
@@ -337,14 +339,14 @@ var corruptions = []struct {
 		i := s.find(func(e *history.Event) bool { return e.Hold != nil })
 		s.events[i].Hold.Member = "m9"
 	}},
-	{"a saved state differs", "export", func(s *spoiled) {
+	{"two exports differ", "export", func(s *spoiled) {
 		i := s.find(func(e *history.Event) bool { return e.OK != nil && e.OK.Hash != "" })
 		call, answer := *s.events[s.find(func(e *history.Event) bool { return e.Invoke != nil && e.Invoke.Op == s.events[i].OK.Op })].Invoke, *s.events[i].OK
 		call.Op, answer.Op, answer.Hash = 1<<40, 1<<40, "00"
 		begin := s.events[s.find(func(e *history.Event) bool { return e.Invoke != nil && e.Invoke.Op == s.events[i].OK.Op })].At
 		s.events = append(s.events, history.Event{At: begin, Invoke: &call}, history.Event{At: s.events[i].At, OK: &answer})
 	}},
-	{"a saved state is older than what was acknowledged", "export", func(s *spoiled) {
+	{"an export lacks an acknowledged change", "export", func(s *spoiled) {
 		var old *history.Answer
 		for i := range s.events {
 			a := s.events[i].OK
@@ -364,8 +366,8 @@ var corruptions = []struct {
 		s.t.Fatal("there are no two saved states")
 	}},
 	{"a restored cluster lacks a placement", "restore", func(s *spoiled) { s.restored().Differs = []string{"cart/1 is absent"} }},
-	{"a restored cluster is of the old generation", "restore", func(s *spoiled) { s.restored().To = s.restored().From }},
-	{"a restored cluster makes an epoch that the old one had made", "restore", func(s *spoiled) {
+	{"a restored cluster keeps the old generation", "restore", func(s *spoiled) { s.restored().To = s.restored().From }},
+	{"a restored cluster reuses an epoch", "restore", func(s *spoiled) {
 		i := s.find(func(e *history.Event) bool { return e.OK != nil && e.OK.Phase == history.Settled })
 		s.restored().Epochs[1] = s.events[i].OK.Epoch
 	}},
@@ -377,14 +379,14 @@ var corruptions = []struct {
 		i := s.find(func(e *history.Event) bool { return e.Digest != nil && e.Digest.Final })
 		s.events[i].Digest.Digest = "0"
 	}},
-	{"a server does not say its digest in the end", "replicas", func(s *spoiled) {
+	{"a server reports no final digest", "replicas", func(s *spoiled) {
 		s.events = slices.DeleteFunc(s.events, func(e history.Event) bool { return e.Digest != nil && e.Digest.Final && e.Digest.Server == "s3" })
 	}},
 	{"a term has two leaders", "terms", func(s *spoiled) {
 		i := s.find(func(e *history.Event) bool { return e.Server != nil && e.Server.Name == "s2" })
 		s.events[i].Server.Role = "leader"
 	}},
-	{"no server says that it leads", "terms", func(s *spoiled) {
+	{"no server reports being the leader", "terms", func(s *spoiled) {
 		for i := range s.events {
 			if x := s.events[i].Server; x != nil {
 				x.Role = "follower"
@@ -393,13 +395,13 @@ var corruptions = []struct {
 	}},
 	{"a log index has two terms", "positions", func(s *spoiled) {
 		s.log.Terms = nil
-		s.inTerm2(s.newest(0))[0].Term = 1 // the others have the second one
+		s.inTerm2(s.newest(0))[0].Term = 1 // the other results at this index keep term 2
 	}},
 	{"a larger log index has a smaller term", "positions", func(s *spoiled) {
 		s.log.Terms = nil
 		s.inTerm2(s.newest(s.newest(0)))
 	}},
-	{"the log has another term than the newest answers", "positions", func(s *spoiled) { s.inTerm2(s.newest(0)) }},
+	{"the log and the newest results differ in term", "positions", func(s *spoiled) { s.inTerm2(s.newest(0)) }},
 	{"two watch events are swapped", "watch", func(s *spoiled) {
 		at := s.streamEvents()
 		for n := 1; n < len(at); n++ {
@@ -414,28 +416,28 @@ var corruptions = []struct {
 		at := s.streamEvents()
 		s.events = slices.Delete(s.events, at[len(at)/2], at[len(at)/2]+1)
 	}},
-	{"nobody is told that a lock was granted", "watch", func(s *spoiled) {
+	{"a lock_granted event is missing", "watch", func(s *spoiled) {
 		i := s.find(func(e *history.Event) bool { return e.Watch != nil && e.Watch.Type == replay.LockGranted })
 		s.events = slices.Delete(s.events, i, i+1)
 	}},
-	{"nobody is told that a session was opened", "watch", func(s *spoiled) {
+	{"a session_opened event is missing", "watch", func(s *spoiled) {
 		s.events = slices.DeleteFunc(s.events, func(e history.Event) bool { return e.Watch != nil && e.Watch.Type == replay.SessionOpened })
 	}},
-	{"nobody is told that a member joined", "watch", func(s *spoiled) {
+	{"a member_joined event is missing", "watch", func(s *spoiled) {
 		s.events = slices.DeleteFunc(s.events, func(e history.Event) bool { return e.Watch != nil && e.Watch.Type == replay.MemberJoined })
 	}},
 	{"the last watch event is lost", "watch", func(s *spoiled) {
 		at := s.streamEvents()
 		s.events = slices.Delete(s.events, at[len(at)-1], at[len(at)-1]+1)
 	}},
-	{"a watch event comes twice", "watch", func(s *spoiled) {
+	{"a watch event is duplicated", "watch", func(s *spoiled) {
 		at := s.streamEvents()
 		s.events = slices.Insert(s.events, at[3]+1, s.events[at[3]])
 	}},
-	{"a watch event says another epoch", "watch", func(s *spoiled) {
+	{"a watch event has the wrong epoch", "watch", func(s *spoiled) {
 		s.events[s.streamEvents()[2]].Watch.Epoch++
 	}},
-	{"a watch event that nothing made", "watch", func(s *spoiled) {
+	{"a watch event is not in the log", "watch", func(s *spoiled) {
 		at := s.streamEvents()[2]
 		extra := *s.events[at].Watch
 		extra.Identity = "cart/nowhere"
@@ -450,12 +452,12 @@ var corruptions = []struct {
 			}
 		}
 	}},
-	{"a stream goes on at what it has sent", "watch", func(s *spoiled) {
+	{"a resumed stream repeats events", "watch", func(s *spoiled) {
 		at := s.streamEvents()
 		i := at[len(at)/2]
 		s.events = slices.Insert(s.events, i, history.Event{At: s.events[i].At, Watch: &history.Watch{Stream: 1, What: history.WatchOpen, Index: s.events[i].Watch.Index}})
 	}},
-	{"a stream says what its filter does not let through", "watch", func(s *spoiled) {
+	{"a stream ignores its filter", "watch", func(s *spoiled) {
 		i := s.find(func(e *history.Event) bool {
 			return e.Watch != nil && e.Watch.Stream == 2 && e.Watch.What == history.WatchEvent
 		})
@@ -467,7 +469,7 @@ var corruptions = []struct {
 		index := s.events[i].Watch.Index - 1
 		s.events = slices.Insert(s.events, i, history.Event{At: s.events[i].At, Watch: &history.Watch{Stream: 1, What: history.WatchReset, Index: index}})
 	}},
-	{"no stream says anything", "draining watch", func(s *spoiled) {
+	{"all streams are empty", "draining watch", func(s *spoiled) {
 		s.events = slices.DeleteFunc(s.events, func(e history.Event) bool { return e.Watch != nil && e.Watch.What != history.WatchOpen })
 	}},
 	{"a blocked identity is placed", "blocks watch", func(s *spoiled) {
@@ -477,19 +479,19 @@ var corruptions = []struct {
 		extra.Index--
 		s.events = slices.Insert(s.events, i, history.Event{At: s.events[i].At, Watch: &extra})
 	}},
-	{"no stream tells of a block", "blocks watch", func(s *spoiled) {
+	{"block events are missing", "blocks watch", func(s *spoiled) {
 		s.events = slices.DeleteFunc(s.events, func(e history.Event) bool { return e.Watch != nil && e.Watch.Type == replay.BlockAdded })
 	}},
-	{"no block is seen at all", "blocks watch", func(s *spoiled) {
+	{"no block is observed", "blocks watch", func(s *spoiled) {
 		s.events = slices.DeleteFunc(s.events, func(e history.Event) bool {
 			return e.Watch != nil && (e.Watch.Type == replay.BlockAdded || e.Watch.Type == replay.RetryThrottled) || e.OK != nil && s.blocks(e.OK.Op)
 		})
 	}},
 	{"an identity was placed after its block was acknowledged", "blocks", func(s *spoiled) { s.placedWhileBlocked(1) }},
-	{"an identity was placed at the last index that was seen before it was taken off the block list", "blocks", func(s *spoiled) {
+	{"an identity was placed at the last index seen before its unblock", "blocks", func(s *spoiled) {
 		s.placedWhileBlocked(s.lookedWhileBlocked() - s.blockedAt())
 	}},
-	{"what a snapshot in a stream has on the block list is placed", "blocks", func(s *spoiled) {
+	{"an identity that a snapshot shows as blocked is placed", "blocks", func(s *spoiled) {
 		i := s.find(func(e *history.Event) bool {
 			return e.Watch != nil && e.Watch.Type == replay.Placed && e.Watch.Stream == 1 && e.Watch.Index > 20
 		})
@@ -497,7 +499,7 @@ var corruptions = []struct {
 		entry := history.Watch{Stream: 1, What: history.WatchEntry, Type: replay.BlockAdded, Identity: w.Identity, Index: w.Index - 1}
 		s.events = slices.Insert(s.events, i, history.Event{At: s.events[i].At, Watch: &entry})
 	}},
-	{"a member that drains is given something", "draining watch", func(s *spoiled) {
+	{"a draining member gets a placement", "draining watch", func(s *spoiled) {
 		i := s.find(func(e *history.Event) bool { return e.Watch != nil && e.Watch.Type == replay.MemberDraining })
 		drained := s.events[i].Watch
 		w := s.events[s.find(func(e *history.Event) bool {
@@ -505,18 +507,18 @@ var corruptions = []struct {
 		})].Watch
 		w.Member, w.Incarnation = drained.Member, drained.Incarnation
 	}},
-	{"nobody is told that a member drains", "draining watch", func(s *spoiled) {
+	{"a member_draining event is missing", "draining watch", func(s *spoiled) {
 		s.events = slices.DeleteFunc(s.events, func(e history.Event) bool { return e.Watch != nil && e.Watch.Type == replay.MemberDraining })
 	}},
-	{"a retry that is held back is not told", "watch", func(s *spoiled) {
+	{"a retry_throttled event is missing", "watch", func(s *spoiled) {
 		i := s.find(func(e *history.Event) bool { return e.Watch != nil && e.Watch.Type == replay.RetryThrottled })
 		s.events = slices.Delete(s.events, i, i+1)
 	}},
-	{"a retry is held back before its block", "blocks", func(s *spoiled) {
+	{"retry_throttled precedes its block", "blocks", func(s *spoiled) {
 		i := s.find(func(e *history.Event) bool { return e.Watch != nil && e.Watch.Type == replay.RetryThrottled })
 		s.events[i], s.events[i-1] = s.events[i-1], s.events[i]
 	}},
-	{"a retry is held back that an operator blocks", "watch", func(s *spoiled) {
+	{"retry_throttled follows an operator's block", "watch", func(s *spoiled) {
 		i := s.find(func(e *history.Event) bool {
 			return e.Watch != nil && e.Watch.Type == replay.BlockAdded && e.Watch.Identity == "cart/blocked"
 		})
@@ -524,37 +526,37 @@ var corruptions = []struct {
 		extra.Type, extra.Member, extra.Incarnation, extra.Epoch = replay.RetryThrottled, "m1", 1, 1
 		s.events = slices.Insert(s.events, i+1, history.Event{At: s.events[i].At, Watch: &extra})
 	}},
-	{"another crash than the last one is said to hold back", "watch", func(s *spoiled) {
+	{"retry_throttled names the wrong crash", "watch", func(s *spoiled) {
 		i := s.find(func(e *history.Event) bool { return e.Watch != nil && e.Watch.Type == replay.RetryThrottled })
 		s.events[i].Watch.Epoch--
 	}},
-	{"a refused request was carried out", "requests", func(s *spoiled) {
+	{"a rejected request was applied", "requests", func(s *spoiled) {
 		i := slices.IndexFunc(s.ops, func(op history.Op) bool { return op.F == history.Release && op.Outcome == history.OutcomeOK })
 		e := s.answer(&s.ops[i])
 		*e = history.Event{At: e.At, Fail: &history.Answer{Op: s.ops[i].Op, Reason: "NO_LEADER"}}
 	}},
-	{"a place that was refused for a block has given the identity an owner", "requests", func(s *spoiled) { s.refuse(s.placed(), "IDENTITY_BLOCKED") }},
-	{"a place that changed nothing has made a placement", "requests", func(s *spoiled) { s.refuse(s.placed(), "MEMBER_UNKNOWN") }},
-	{"a lock is broken, and the log does not know of it", "requests", func(s *spoiled) {
+	{"a place that a block rejected led to an owner", "requests", func(s *spoiled) { s.refuse(s.placed(), "IDENTITY_BLOCKED") }},
+	{"a place that reported no change made a placement", "requests", func(s *spoiled) { s.refuse(s.placed(), "MEMBER_UNKNOWN") }},
+	{"an acknowledged break is not in the log", "requests", func(s *spoiled) {
 		i := slices.IndexFunc(s.ops, func(op history.Op) bool { return op.F == history.Release && op.Outcome == history.OutcomeOK })
 		request, op := "01ARZ3NDEKTSV4RRFFQ69G5FAV", uint64(len(s.ops)+1)
 		call := history.Call{Op: op, Client: "operator", F: history.Break, Lock: s.ops[i].Lock, Request: request}
 		at := s.events[s.find(func(e *history.Event) bool { return e.Phase != nil && e.Phase.Name == history.PhaseHealed })].At
 		s.events = append(s.events, history.Event{At: at, Invoke: &call}, history.Event{At: at, OK: &history.Answer{Op: op, Changed: true}})
 	}},
-	{"a session held two locks of which it was not told, and one of its calls had no answer", "log", func(s *spoiled) {
+	{"one unknown call cannot explain two unreported grants", "log", func(s *spoiled) {
 		i := slices.IndexFunc(s.ops, func(op history.Op) bool { return op.F == history.Acquire && op.Answer.Held })
 		e := s.answer(&s.ops[i])
 		e.OK, e.Unknown = nil, &history.Answer{Op: s.ops[i].Op}
 		s.log.Claims[1] = &replay.Claim{Lock: s.ops[i].Lock, Token: 1, Session: s.ops[i].Session, Held: 7, Ended: 9}
 	}},
-	{"berth says that it has made a mistake", "answers", func(s *spoiled) {
+	{"a result reports an internal error", "answers", func(s *spoiled) {
 		s.events[s.find(func(e *history.Event) bool { return e.Fail != nil })].Fail.Reason = "INTERNAL"
 	}},
-	{"a state is damaged, and no disk was", "answers", func(s *spoiled) {
+	{"a result reports corruption without a disk fault", "answers", func(s *spoiled) {
 		s.events[s.find(func(e *history.Event) bool { return e.Fail != nil })].Fail.Reason = "CORRUPT"
 	}},
-	{"a run about faults has none", "faults", func(s *spoiled) {
+	{"a fault scenario has no faults", "faults", func(s *spoiled) {
 		w := checktest.Make(checktest.Config{Seed: 5, Ops: 300})
 		timeline, err := replay.Replay(w.Log, nil, uint64(len(w.Log)))
 		if err != nil {
@@ -563,37 +565,37 @@ var corruptions = []struct {
 		s.events, *s.log = w.Events, *timeline
 		s.events[0].Run.Faults = []string{"transfer"}
 	}},
-	{"the leadership was never handed over", "faults", func(s *spoiled) {
+	{"no leadership transfer succeeded", "faults", func(s *spoiled) {
 		s.events[0].Run.Faults = []string{"transfer"}
 		for n := range uint64(2) {
 			s.events = slices.Insert(s.events, 1, history.Event{Fault: &history.Fault{Fault: 90 + n, Kind: "transfer", Ends: true, Undone: true}})
 		}
 	}},
-	{"a request was carried out twice", "requests", func(s *spoiled) {
+	{"a request was applied twice", "requests", func(s *spoiled) {
 		i := slices.IndexFunc(s.ops, func(op history.Op) bool { return len(s.log.Requests[op.Request]) == 1 })
 		s.log.Requests[s.ops[i].Request] = append(s.log.Requests[s.ops[i].Request], replay.Carried{Index: 7})
 	}},
-	{"a request is carried out when its call has been answered", "requests", func(s *spoiled) {
+	{"a request is applied after its result", "requests", func(s *spoiled) {
 		i := slices.IndexFunc(s.ops, func(op history.Op) bool {
 			return op.F == history.Place && op.Outcome == history.OutcomeOK && !op.Answer.Created && s.log.Requests[op.Request] == nil
 		})
 		s.log.Requests[s.ops[i].Request] = []replay.Carried{{Index: s.ops[i].Answer.Read.Index + 1, Placed: s.ops[i].Identity}}
 	}},
-	{"a removal that found nothing is carried out", "requests", func(s *spoiled) {
+	{"a removal that found nothing is applied", "requests", func(s *spoiled) {
 		i := slices.IndexFunc(s.ops, func(op history.Op) bool {
 			return op.F == history.Remove && op.Answer.Reason == "NOT_PLACED"
 		})
 		s.log.Requests[s.ops[i].Request] = []replay.Carried{{Index: 7}}
 	}},
-	{"a removal ends another placement than the one that it names", "requests", func(s *spoiled) {
+	{"a removal ends another epoch than it names", "requests", func(s *spoiled) {
 		i := slices.IndexFunc(s.ops, func(op history.Op) bool { return op.F == history.Remove && len(s.log.Requests[op.Request]) == 1 })
 		s.events[s.find(func(e *history.Event) bool { return e.Invoke != nil && e.Invoke.Op == s.ops[i].Op })].Invoke.Epoch = 1
 	}},
-	{"an identity is given an owner again that nobody wants to have one", "requests", func(s *spoiled) {
+	{"an identity is placed again without a request", "requests", func(s *spoiled) {
 		i := slices.IndexFunc(s.ops, func(op history.Op) bool { return op.F == history.Place })
 		s.log.Unasked = []replay.Carried{{Index: 7, Placed: s.ops[i].Identity}}
 	}},
-	{"an identity is given an owner for a request that nobody made", "requests", func(s *spoiled) {
+	{"an identity is placed by a request that no client sent", "requests", func(s *spoiled) {
 		i := slices.IndexFunc(s.ops, func(op history.Op) bool { return op.F == history.Place })
 		s.log.Requests["01ARZ3NDEKTSV4RRFFQ69G5FAV"] = []replay.Carried{{Index: 7, Placed: s.ops[i].Identity}}
 	}},
@@ -605,7 +607,7 @@ var corruptions = []struct {
 			}
 		}
 	}},
-	{"nothing is removed any more, and who wants that is told that there is nothing", "progress", func(s *spoiled) {
+	{"all removals after healing find nothing", "progress", func(s *spoiled) {
 		healed := s.events[s.find(func(e *history.Event) bool { return e.Phase != nil && e.Phase.Name == history.PhaseHealed })].At
 		for i := range s.ops {
 			if op := &s.ops[i]; op.F == history.Remove && op.Begin >= healed {
@@ -614,21 +616,21 @@ var corruptions = []struct {
 			}
 		}
 	}},
-	{"nobody acts on what is settled in the end", "progress", func(s *spoiled) {
+	{"a final placement has no running owner", "progress", func(s *spoiled) {
 		i := s.find(func(e *history.Event) bool { return e.Phase != nil && e.Phase.Name == history.PhaseTeardown })
 		s.events = slices.Delete(s.events, i-1, i)
 		s.events[0].Run.Tier = 2
 	}},
-	{"nothing is placed for long after everything healed", "progress", func(s *spoiled) {
+	{"placements resume too late after healing", "progress", func(s *spoiled) {
 		last := slices.IndexFunc(s.ops, func(op history.Op) bool { return op.Client == "last" && op.F == history.Place })
 		s.answer(&s.ops[last]).At += 11e9
 	}},
-	{"no watcher is told anything after everything healed", "draining progress", func(s *spoiled) {
+	{"watchers get no message after healing", "draining progress", func(s *spoiled) {
 		healed := s.events[s.find(func(e *history.Event) bool { return e.Phase != nil && e.Phase.Name == history.PhaseHealed })].At
 		s.events = slices.DeleteFunc(s.events, func(e history.Event) bool { return e.Watch != nil && e.At >= healed })
 		s.events[0].Run.Tier = 2
 	}},
-	{"a server does not answer after everything healed", "progress durable", func(s *spoiled) {
+	{"a server does not respond after healing", "progress durable", func(s *spoiled) {
 		for i := range s.events {
 			if c := s.events[i].Invoke; c != nil && c.Final && c.Server == "s3" {
 				c.Server = "s2"
@@ -636,8 +638,8 @@ var corruptions = []struct {
 		}
 		s.events[len(s.events)-1].At += 11e9
 	}},
-	{"nothing is acknowledged for a while without a fault", "progress", func(s *spoiled) { s.events[0].Run.Bounds.Gap = 1 }},
-	{"nothing is acknowledged for a while as a server is restarted in order", "progress", func(s *spoiled) {
+	{"changes stall without a fault", "progress", func(s *spoiled) { s.events[0].Run.Bounds.Gap = 1 }},
+	{"changes stall during a graceful restart", "progress", func(s *spoiled) {
 		s.events[0].Run.Bounds.Gap = 1
 		restart := history.Fault{Fault: 99, Kind: "restart", Targets: []string{"s1"}, Orderly: true}
 		s.events = slices.Insert(s.events, 1, history.Event{Fault: &restart})
@@ -645,29 +647,29 @@ var corruptions = []struct {
 	{"a process crashes", "processes", func(s *spoiled) {
 		s.events = append(s.events, history.Event{At: 9, Process: &history.Process{Name: "s1", Kind: "server", What: history.ProcessCrash, Status: "panic"}})
 	}},
-	{"a process is left behind", "processes", func(s *spoiled) {
+	{"a process leaks", "processes", func(s *spoiled) {
 		s.events[s.find(func(e *history.Event) bool { return e.Leaks != nil })].Leaks.Processes = 1
 	}},
-	{"a mount is left behind", "processes", func(s *spoiled) {
+	{"a mount leaks", "processes", func(s *spoiled) {
 		s.events[s.find(func(e *history.Event) bool { return e.Leaks != nil })].Leaks.Mounts = 1
 	}},
-	{"a server that does not lead has more goroutines than the leader had", "processes", func(s *spoiled) {
+	{"a follower leaks goroutines", "processes", func(s *spoiled) {
 		s.usage("s2", true).Goroutines = 111
 	}},
-	{"a server has more file descriptors", "processes", func(s *spoiled) { s.usage("s1", true).Descriptors = 36 }},
-	{"nobody looks at what a server has in use in the end", "processes", func(s *spoiled) { s.usage("s3", true).Server = "s2" }},
-	{"nobody looks at what servers have in use in the beginning", "processes", func(s *spoiled) {
+	{"a server leaks file descriptors", "processes", func(s *spoiled) { s.usage("s1", true).Descriptors = 36 }},
+	{"a server has no final usage", "processes", func(s *spoiled) { s.usage("s3", true).Server = "s2" }},
+	{"no server has an initial usage", "processes", func(s *spoiled) {
 		s.events = slices.DeleteFunc(s.events, func(e history.Event) bool { return e.Usage != nil && !e.Usage.Final })
 		s.events[0].Run.Bounds.Goroutines, s.events[0].Run.Bounds.Descriptors = 1000, 1000
 	}},
-	{"nobody looks for what is left behind", "processes", func(s *spoiled) {
+	{"the leak check is missing", "processes", func(s *spoiled) {
 		s.events = slices.DeleteFunc(s.events, func(e history.Event) bool { return e.Leaks != nil })
 	}},
-	{"the run is broken off", "run", func(s *spoiled) { s.events = s.events[:len(s.events)-1] }},
+	{"the run is interrupted", "run", func(s *spoiled) { s.events = s.events[:len(s.events)-1] }},
 	{"the test itself fails", "run", func(s *spoiled) { s.events[len(s.events)-1].End.Error = "no space left" }},
 }
 
-// Each edit of a history that is right is refused by the checkers that are named, and by no other.
+// Each corruption of a valid history is rejected by exactly the checkers that it names.
 func TestRun_CorruptedHistory_NamedCheckersRefuse(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")

@@ -1,32 +1,37 @@
-// Package check judges what clients, members and resources saw during a run: one checker for each promise, each of which
-// depends on the history alone and says true, false or unknown.
+// Package check verifies the history of a fault test. There is one checker for each guarantee. A
+// checker depends only on the history and, if available, the committed log. It returns true, false
+// or unknown.
 //
-//	run          the run came to its end, and the test itself had no error
-//	processes    no process crashed, and nothing was left behind
-//	answers      no answer says that berth, or the caller, has made a mistake
-//	faults       a run about faults had them, and each kind came about
-//	order        the answers about an identity have an order that agrees with time: by the epochs that they carry
-//	linearizable the same by values alone, found by porcupine, which trusts no index and no epoch's order
-//	owner        no two members believed to own an identity at one moment, and their epochs grow
-//	fence        a resource accepted no write under an older token than before, and no token is of two holders
-//	lock         no two holders of a lock that exclude each other at one moment, and the answers about it have an order
-//	durable      what was acknowledged is there at the end, on every server, unless something ended it
-//	replicas     servers have one digest at one index, and one computed anew is the one that was carried
-//	export       a saved state is as new as what was acknowledged before, and the same everywhere at one index
-//	restore      a new cluster made of a saved state has what that has, and its epochs are larger than all before
+//	run          the run completed, and the test itself did not fail
+//	processes    no process crashed, and no resources leaked
+//	answers      no result reports an internal error or an invalid request
+//	faults       the planned faults were injected
+//	order        the results for an identity respect real-time order, judged by epochs
+//	linearizable the same, by porcupine's search, without trusting indexes or epoch order
+//	owner        no two activations of an identity overlap, and epochs increase
+//	fence        no resource accepted a stale token, and no token has two holders
+//	lock         no conflicting holders overlap, and lock operations are linearizable
+//	durable      every server ends with each acknowledged placement, unless it was ended
+//	replicas     all digests at one log index are equal, including recomputed ones
+//	export       an export includes earlier changes, and equals others at its index
+//	restore      a restored cluster matches the saved state, and issues higher epochs
 //	terms        no term has two leaders
-//	positions    the log index of an answer has one term, and a larger index no smaller term
-//	watch        streams are filtered, ordered, unique, atomic, bookmarkable, resumable and reliable
-//	blocks       who is on the block list is given nothing, and no retry is held back but by it
-//	draining     nothing is placed on a member that drains
-//	log          every answer is what the committed log says at its index, when that was copied
-//	requests     a request was carried out once at most, unless what it placed came to nothing, and never when it was refused; nothing was placed that nobody asked for
-//	progress     after everything healed, everything worked again within the bound
+//	positions    a log index has one term, and terms do not decrease along the log
+//	watch        streams are filtered, ordered, unique, atomic, bookmarkable, resumable
+//	             and reliable
+//	blocks       nothing blocked gets a placement, and only a block throttles a retry
+//	draining     nothing is placed on a draining member
+//	log          every result matches the committed log at its index
+//	requests     a request is applied at most once, and never if it was rejected; every
+//	             placement was requested
+//	progress     after healing, everything works again within the bound
 //
-// Unknown is no pass: a search that was broken off proves nothing, and neither does a checker that had nothing to look at
-// although the run's workload is about it. A checker that had nothing to look at, and that nobody asked for, is idle.
+// Unknown counts as a failure. A search that timed out proves nothing, and neither does a checker
+// that found nothing to check in a run that has its workload. A checker that found nothing to check
+// and was not required is idle.
 //
-// What a checker finds it shows by the fewest operations that it can: the window of a result.
+// A checker reports a violation with the fewest operations that show it, and their time window.
 //
-// There are no waivers. A run that breaks a promise on purpose says so in its first line, and is wrong when it passes.
+// Violations cannot be waived. A run that violates a guarantee on purpose declares that in its
+// first event, and fails if the checkers do not detect it.
 package check

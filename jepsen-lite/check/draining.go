@@ -5,23 +5,24 @@ import (
 	"github.com/berth/berth/jepsen-lite/replay"
 )
 
-// checkDraining looks at what watchers were told: from the log index at which a member drains to that at which it does not any more, it is
-// given nothing. At those indexes themselves nobody can say what came first.
-func checkDraining(h *history.History, _ *Options, f *finding) {
-	for _, list := range streams(h) {
-		for _, s := range segments(list, &finding{}) { // what is wrong with the order of a stream is for checkWatch to say
+// checkDraining verifies, from watch streams, that a member gets no placement between the log index
+// at which it starts draining and the one at which it stops. The two indexes themselves are exempt,
+// because the order within an index is unknown.
+func checkDraining(h *history.History, _ *Options, f *findings) {
+	for _, list := range groupByStream(h) {
+		for _, s := range splitSegments(list, &findings{}) { // checkWatch reports ordering violations
 			for i, e := range s.events {
 				if e.Type == replay.MemberDraining {
-					f.looked++
-					s.drains(e, s.events[i+1:], f)
+					f.checked++
+					s.checkDrain(e, s.events[i+1:], f)
 				}
 			}
 		}
 	}
 }
 
-// drains looks at what follows when a member began to drain.
-func (s *segment) drains(began *history.Watch, rest []*history.Watch, f *finding) {
+// checkDrain checks the events in rest, which follow the start of a drain.
+func (s *segment) checkDrain(began *history.Watch, rest []*history.Watch, f *findings) {
 	var given *history.Watch
 	for _, e := range rest {
 		if given != nil && e.Index > given.Index {
@@ -29,7 +30,7 @@ func (s *segment) drains(began *history.Watch, rest []*history.Watch, f *finding
 		}
 		switch {
 		case e.Incarnation != began.Incarnation:
-		case e.Type == replay.MemberLive: // perhaps at the index at which it began
+		case e.Type == replay.MemberLive: // possibly at the index at which the drain began
 			return
 		case e.Index == began.Index:
 		case given == nil && (e.Type == replay.Placed || e.Type == moved):
@@ -37,6 +38,6 @@ func (s *segment) drains(began *history.Watch, rest []*history.Watch, f *finding
 		}
 	}
 	if given != nil {
-		f.bad(began.Member, s.from, s.to, nil, "stream %d: %s drains since index %d, and there is %s", s.stream, began.Member, began.Index, event(given))
+		f.violation(began.Member, s.from, s.to, nil, "stream %d: %s has been draining since index %d, but the stream has %s", s.stream, began.Member, began.Index, describeEvent(given))
 	}
 }

@@ -7,56 +7,58 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// checkDurable looks at the last reads, after everything has healed: every server must have made some, and an identity whose
-// placement was acknowledged has that placement, or a newer one, unless something may have ended it: a Remove, a Move or a Free
-// of it, its member giving it up, or whatever befell the member.
-func checkDurable(h *history.History, _ *Options, f *finding) {
-	befell := befallen(h)
-	gone := map[string]int64{} // identity and epoch that a member gave up, and when
+// checkDurable verifies the final reads, which run after all faults have healed. Every server must
+// have served some. Each identity must have its last acknowledged placement or a newer one, unless
+// something may have ended that placement: a Remove, Move or Free, a release by its member, or a
+// disruption of its member.
+func checkDurable(h *history.History, _ *Options, f *findings) {
+	disruptions := memberDisruptions(h)
+	gone := map[string]int64{} // epochKey to the time at which the member released it
 	for i := range h.Holds {
 		if x := &h.Holds[i].V; x.Identity != "" && x.Ended {
-			gone[epochOf(x.Identity, x.Epoch)] = x.To
+			gone[epochKey(x.Identity, x.Epoch)] = x.To
 		}
 	}
 	names, by := byIdentity(h)
 	served := map[string]bool{}
 	asked := false
 	for _, name := range names {
-		var newest *history.Op // the placement that was acknowledged last
+		var newest *history.Op // the acknowledged placement with the highest epoch
 		var ends []*history.Op
 		for _, op := range by[name] {
 			asked = asked || op.Final
 			if mayHaveEnded(op) {
 				ends = append(ends, op)
 			}
-			e, _, ok := saw(op)
+			e, _, ok := observation(op)
 			if ok && e != 0 && !op.Final && (newest == nil || e > newest.Answer.Epoch || e == newest.Answer.Epoch && op.Answer.Created) {
 				newest = op
 			}
 		}
 		for _, op := range by[name] {
-			if !op.Final || op.F != history.Lookup || op.Outcome != history.OutcomeOK || !strict(op) {
+			if !op.Final || op.F != history.Lookup || op.Outcome != history.OutcomeOK || !isLinearizable(op) {
 				continue
 			}
-			f.looked++
+			f.checked++
 			served[op.Server] = true
-			epoch, absent, says := saw(op)
-			if op.Answer.Phase == history.Unsettled { // what was settled is no more, for the same reasons for which it is absent
-				absent, says = true, true
+			epoch, absent, informative := observation(op)
+			if op.Answer.Phase == history.Unsettled { // no longer settled, which needs the same excuse as absent
+				absent, informative = true, true
 			}
-			if newest == nil || !says || op.Begin < newest.End || epoch >= newest.Answer.Epoch {
+			if newest == nil || !informative || op.Begin < newest.End || epoch >= newest.Answer.Epoch {
 				continue
 			}
 			a := &newest.Answer
-			left, released := gone[epochOf(name, a.Epoch)]
-			ended := slices.ContainsFunc(ends, func(x *history.Op) bool { return x.Begin < op.End && !spares(x, newest) })
-			// Who was told that it made the placement knows that its member was well then. What others saw may have been ended by what had befallen the member
-			// before they asked.
-			struck := slices.ContainsFunc(befell[a.Member], func(at int64) bool { return (at >= newest.Begin || !a.Created) && at < op.End })
-			if absent && (released && left < op.End || ended || struck) {
+			left, released := gone[epochKey(name, a.Epoch)]
+			ended := slices.ContainsFunc(ends, func(x *history.Op) bool { return x.Begin < op.End && !cannotHaveEnded(x, newest) })
+			// If the call created the placement, its member was healthy at that time, so earlier
+			// disruptions are no excuse. If the call only observed it, an earlier disruption may
+			// still have ended it.
+			disrupted := slices.ContainsFunc(disruptions[a.Member], func(at int64) bool { return (at >= newest.Begin || !a.Created) && at < op.End })
+			if absent && (released && left < op.End || ended || disrupted) {
 				continue
 			}
-			f.bad(name, newest.Begin, op.End, ops(newest, op), "%s, acknowledged at %s, is lost: in the end %s says %s", described(newest), at(newest.End), where(op), described(op))
+			f.violation(name, newest.Begin, op.End, opNumbers(newest, op), "lost placement: %s was acknowledged at %s, but the final read on %s returned %s", describeResult(newest), formatTime(newest.End), servedBy(op), describeResult(op))
 		}
 	}
 	if h.End == nil || len(h.FinalServers()) == 0 || len(names) == 0 {
@@ -64,13 +66,14 @@ func checkDurable(h *history.History, _ *Options, f *finding) {
 	}
 	for _, s := range h.FinalServers() {
 		if !asked || !served[s] {
-			f.unknown("there is no look-up in the end that %s answered", s)
+			f.unknown("%s served no final read", s)
 		}
 	}
 }
 
-// spares says that an operation that ends placements cannot have ended this one: it was over before anybody saw it, or ended an earlier one.
-func spares(op, placed *history.Op) bool {
+// cannotHaveEnded reports whether op cannot have ended the placement that placed observed: op
+// completed before placed was invoked, or it ended an earlier placement.
+func cannotHaveEnded(op, placed *history.Op) bool {
 	if op.Outcome != history.OutcomeOK {
 		return false
 	}
@@ -83,21 +86,21 @@ func spares(op, placed *history.Op) bool {
 	return op.End < placed.Begin
 }
 
-func epochOf(identity string, epoch uint64) string { return fmt.Sprintf("%d %s", epoch, identity) }
+func epochKey(identity string, epoch uint64) string { return fmt.Sprintf("%d %s", epoch, identity) }
 
-func where(op *history.Op) string {
+func servedBy(op *history.Op) string {
 	if op.Answer.Read != nil {
 		return op.Answer.Read.Server
 	}
 	return op.Server
 }
 
-// befallen are the members to which something happened that may end what they own, and when: they were stopped, killed or cut
-// off, or lost their lease.
-func befallen(h *history.History) map[string][]int64 {
-	befell := map[string][]int64{}
+// memberDisruptions returns, for each member, the times of events that may end its placements: it
+// was paused, killed or partitioned, or it lost its lease.
+func memberDisruptions(h *history.History) map[string][]int64 {
+	disruptions := map[string][]int64{}
 	note := func(member string, at int64) {
-		befell[member] = append(befell[member], at)
+		disruptions[member] = append(disruptions[member], at)
 	}
 	for _, x := range h.Faults {
 		for _, t := range x.V.Targets {
@@ -114,5 +117,5 @@ func befallen(h *history.History) map[string][]int64 {
 			note(x.V.Member, x.V.To)
 		}
 	}
-	return befell
+	return disruptions
 }

@@ -8,17 +8,19 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// undoneMost is how many faults of a kind may come to nothing when none comes about: that can happen to one while much else is wrong.
-const undoneMost = 1
+// failedInjectionsMax is how many failed injections of one kind are tolerated if none of that kind
+// succeeded. One failure can happen while other faults are in progress.
+const failedInjectionsMax = 1
 
-// checkFaults looks whether a run that is about faults had any, and whether some of each kind came about. Otherwise it has shown nothing, or the cluster does not
-// do what it is asked for, as when no server can be replaced.
-func checkFaults(h *history.History, _ *Options, f *finding) {
+// checkFaults verifies that a run with a fault menu had faults, and that each attempted kind
+// succeeded at least once. Otherwise the run proves nothing, or an operation such as replacing a
+// server is broken.
+func checkFaults(h *history.History, _ *Options, f *findings) {
 	if len(h.Run.Faults) == 0 {
-		f.looked++ // none was to be
+		f.checked++ // no faults were planned
 		return
 	}
-	done, undone := map[string]int{}, map[string][]string{} // the latter with why
+	done, undone := map[string]int{}, map[string][]string{} // by kind; undone holds the reasons
 	for i := range h.Faults {
 		switch x := &h.Faults[i].V; {
 		case !x.Ends:
@@ -28,18 +30,19 @@ func checkFaults(h *history.History, _ *Options, f *finding) {
 			done[x.Kind]++
 		}
 	}
-	if f.looked += len(h.Faults); f.looked == 0 {
-		f.unknown("the run is about faults, and had none")
+	if f.checked += len(h.Faults); f.checked == 0 {
+		f.unknown("the scenario has faults, but none was injected")
 	}
 	for _, kind := range slices.Sorted(maps.Keys(undone)) {
-		if why := undone[kind]; done[kind] == 0 && len(why) > undoneMost {
-			f.unknown("no %s came about, of %d: %s", kind, len(why), why[0])
+		if why := undone[kind]; done[kind] == 0 && len(why) > failedInjectionsMax {
+			f.unknown("no %s fault succeeded in %d attempts: %s", kind, len(why), why[0])
 		}
 	}
 }
 
-// firstFault is the moment from which on one of the faults that count can have had an effect; math.MaxInt64 when there is none. That is before it is recorded:
-// a member that is told to end has left long before its process is gone.
+// firstFault returns the earliest time at which a fault that satisfies counts can have had an
+// effect, or math.MaxInt64 if there is none. That time precedes the fault's event: for example, a
+// member that is shutting down leaves the cluster well before its process exits.
 func firstFault(h *history.History, counts func(*history.Fault) bool) int64 {
 	first := int64(math.MaxInt64)
 	for i := range h.Faults {

@@ -15,76 +15,80 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// The search of porcupine for an order, of one identity at a time. The model knows values alone: an identity is absent, or
-// settled under an epoch, which is a name like any other.
+// This file checks linearizability with porcupine, one identity at a time. The model treats epochs
+// as opaque values: an identity is either absent or settled under some epoch.
 //
-// What nobody asked for, or nobody was told of, is put into the history as operations of its own, as late and as short as it can
-// have been:
-//
-//   - made: an epoch that nobody was told to have placed. A Place or Move that was not answered may have, so it begins with the
-//     earliest of those, and it ends before the first answer that has the epoch. So may a Place that was answered with another one, but not after its answer.
-//   - over: an epoch that ended, or would have later. It begins with what may have ended it: a Remove, a Move, a lost lease, or any
-//     fault; without such a cause nothing ends it.
+// State changes that no client observed are added as synthetic operations, each with the narrowest
+// interval in which it can have happened:
+//   - A creation is added for an epoch that no Place reported as created. A Place or Move with an
+//     unknown outcome may have created it, so the interval runs from the earliest such call to the
+//     first result that has the epoch. A Place that returned another epoch may also have created
+//     it, but not after it returned.
+//   - An end is added for every epoch. Its interval is open-ended and starts at the first possible
+//     cause: a Remove, a Move, a lost lease or any fault. If there is no cause, the epoch cannot
+//     end.
 
-// act is what an operation does in the model.
-type act struct {
-	kind  actKind
+// identityOp is an operation in the model of an identity.
+type identityOp struct {
+	kind  identityOpKind
 	epoch uint64
-	op    *history.Op // nil for what was put in
+	op    *history.Op // nil for a synthetic operation
 }
 
-type actKind uint8
+type identityOpKind uint8
 
 const (
-	sees    actKind = iota // the identity is settled under the epoch, or absent when it is zero
-	makes                  // it was absent, and is settled under the epoch
-	ends                   // it was settled under the epoch, and is absent
-	without                // it is not settled under the epoch
+	opRead    identityOpKind = iota // requires the epoch, or absence if the epoch is zero
+	opCreate                        // from absent to the epoch
+	opEnd                           // from the epoch to absent
+	opReadNot                       // requires any state but the epoch
 )
 
-// identityModel is what an identity may do. The state is the epoch, zero for absent.
+// identityModel is the sequential specification of an identity. The state is its epoch, or zero if
+// it is absent.
 var identityModel = porcupine.Model{
 	Init: func() any { return uint64(0) },
 	Step: func(state, input, _ any) (bool, any) {
-		s, a := state.(uint64), input.(act)
+		s, a := state.(uint64), input.(identityOp)
 		switch a.kind {
-		case sees:
+		case opRead:
 			return s == a.epoch, s
-		case makes:
+		case opCreate:
 			return s == 0, a.epoch
-		case ends:
+		case opEnd:
 			return s == a.epoch, uint64(0)
 		}
 		return s != a.epoch, s
 	},
 	Hash: func(state any) uint64 { return state.(uint64) },
 	DescribeOperation: func(input, _ any) string {
-		a := input.(act)
+		a := input.(identityOp)
 		if a.op != nil {
-			return string(a.op.F) + ": " + described(a.op)
+			return string(a.op.F) + ": " + describeResult(a.op)
 		}
-		if a.kind == makes {
-			return "epoch " + number(a.epoch) + " made by a call without an answer"
+		if a.kind == opCreate {
+			return "epoch " + formatUint(a.epoch) + " created by a call with an unknown outcome"
 		}
-		return "epoch " + number(a.epoch) + " over"
+		return "epoch " + formatUint(a.epoch) + " ended"
 	},
 	DescribeState: func(state any) string {
 		if e := state.(uint64); e != 0 {
-			return "epoch " + number(e)
+			return "epoch " + formatUint(e)
 		}
 		return "absent"
 	},
 }
 
-// Partition is the operations about one identity or lock as porcupine takes them.
+// Partition holds the operations on one identity or lock, and their model, as input for porcupine.
 type Partition struct {
 	Name  string
 	Model porcupine.Model
 	Ops   []porcupine.Operation
 }
 
-// causes are the moments from which on something may end a placement that no client asked to end.
-func causes(h *history.History) int64 {
+// firstDisruption returns the earliest time at which a placement or lock may end without a client's
+// request, or math.MaxInt64 if there is none.
+func firstDisruption(h *history.History) int64 {
 	first := firstFault(h, func(*history.Fault) bool { return true })
 	for _, p := range h.Processes {
 		if p.V.What != history.ProcessStart && p.V.What != history.ProcessReady && p.V.What != history.ProcessGoOn {
@@ -100,55 +104,57 @@ func causes(h *history.History) int64 {
 	return first
 }
 
-// epochSeen is what the answers say of one epoch.
-type epochSeen struct {
+// epochInfo summarizes the results that contain one epoch.
+type epochInfo struct {
 	epoch      uint64
-	begin, end int64 // the first call, and the first answer
+	begin, end int64 // the earliest invocation and the earliest result
 	created    bool
-	first      *history.Op // answered first
+	first      *history.Op // the operation that completed first
 }
 
-// identityPartition makes the operations of one identity. bad is called when an epoch comes from nowhere.
-func identityPartition(name string, list []*history.Op, fault int64, bad func(e *epochSeen)) Partition {
+// identityPartition converts the operations on one identity. It calls report for each epoch that no
+// call can have created.
+func identityPartition(name string, list []*history.Op, fault int64, report func(e *epochInfo)) Partition {
 	p := Partition{Name: name, Model: identityModel}
-	add := func(a act, client string, begin, end int64) {
+	add := func(a identityOp, client string, begin, end int64) {
 		p.Ops = append(p.Ops, porcupine.Operation{Input: a, Call: begin, Return: end, Metadata: client})
 	}
-	seen := map[uint64]*epochSeen{}
+	seen := map[uint64]*epochInfo{}
 	removal := fault
-	var ghosts []int64        // when calls began that may have placed it
-	var until []int64         // up to when it may have been, by that one or an earlier one
-	for _, op := range list { // by Begin
+	var creatorBegins []int64 // invocation times of the calls that may have created an epoch
+	var creatorEnds []int64   // latest time at which that call, or an earlier one, may have done so
+	for _, op := range list { // sorted by Begin
 		if mayHaveEnded(op) {
 			removal = min(removal, op.Begin)
 		}
-		// A client tries again by itself, so a Place may have found what an attempt of its own had made whose answer was lost, or what came after that.
+		// The client library retries. A Place that found an existing placement may therefore have
+		// created that one, or an earlier one, in an attempt whose response was lost.
 		found := op.F == history.Place && op.Outcome == history.OutcomeOK && !op.Answer.Created
-		if found || op.F == history.Move && op.Outcome == history.OutcomeOK || op.F == history.Move && mayHaveDone(op) || op.F == history.Place && mayHaveSettled(op) {
+		if found || op.F == history.Move && op.Outcome == history.OutcomeOK || op.F == history.Move && mayHaveApplied(op) || op.F == history.Place && mayHaveSettled(op) {
 			end := int64(history.Never)
 			if found {
 				end = op.End
 			}
-			if len(until) > 0 {
-				end = max(end, until[len(until)-1])
+			if len(creatorEnds) > 0 {
+				end = max(end, creatorEnds[len(creatorEnds)-1])
 			}
-			ghosts, until = append(ghosts, op.Begin), append(until, end)
+			creatorBegins, creatorEnds = append(creatorBegins, op.Begin), append(creatorEnds, end)
 		}
-		epoch, none, says := saw(op)
+		epoch, none, informative := observation(op)
 		switch {
 		case op.F == history.Remove && op.Outcome == history.OutcomeOK && op.Answer.Epoch != 0:
-			add(act{without, op.Answer.Epoch, op}, op.Client, op.Begin, op.End)
+			add(identityOp{opReadNot, op.Answer.Epoch, op}, op.Client, op.Begin, op.End)
 		case foundNothing(op) && op.Epoch != 0:
-			add(act{without, op.Epoch, op}, op.Client, op.Begin, op.End)
+			add(identityOp{opReadNot, op.Epoch, op}, op.Client, op.Begin, op.End)
 		case op.F == history.Remove && op.Outcome == history.OutcomeOK && op.Epoch == 0:
-			add(act{sees, 0, op}, op.Client, op.Begin, op.End)
-		case !says:
+			add(identityOp{opRead, 0, op}, op.Client, op.Begin, op.End)
+		case !informative:
 		case none:
-			add(act{sees, 0, op}, op.Client, op.Begin, op.End)
+			add(identityOp{opRead, 0, op}, op.Client, op.Begin, op.End)
 		default:
 			s := seen[epoch]
 			if s == nil {
-				s = &epochSeen{epoch: epoch, begin: op.Begin, end: op.End, first: op}
+				s = &epochInfo{epoch: epoch, begin: op.Begin, end: op.End, first: op}
 				seen[epoch] = s
 			}
 			if op.End < s.end {
@@ -156,81 +162,83 @@ func identityPartition(name string, list []*history.Op, fault int64, bad func(e 
 			}
 			if op.F == history.Place && op.Answer.Created {
 				s.created = true
-				add(act{makes, epoch, op}, op.Client, op.Begin, op.End)
+				add(identityOp{opCreate, epoch, op}, op.Client, op.Begin, op.End)
 			} else {
-				add(act{sees, epoch, op}, op.Client, op.Begin, op.End)
+				add(identityOp{opRead, epoch, op}, op.Client, op.Begin, op.End)
 			}
 		}
 	}
-	epochs := make([]*epochSeen, 0, len(seen))
+	epochs := make([]*epochInfo, 0, len(seen))
 	for _, s := range seen { // any order
 		epochs = append(epochs, s)
 	}
-	slices.SortFunc(epochs, func(a, b *epochSeen) int { return cmp.Or(cmp.Compare(a.end, b.end), cmp.Compare(a.epoch, b.epoch)) })
+	slices.SortFunc(epochs, func(a, b *epochInfo) int { return cmp.Or(cmp.Compare(a.end, b.end), cmp.Compare(a.epoch, b.epoch)) })
 	orphans := 0
 	for _, s := range epochs {
 		if s.created {
 			continue
 		}
-		// The calls that may have made it and the orphans before it: one for each.
+		// Each epoch without a known creator, this one and the earlier ones, needs its own
+		// candidate call.
 		orphans++
-		if n, _ := slices.BinarySearch(ghosts, s.end+1); n < orphans {
-			bad(s)
-			add(act{makes, s.epoch, nil}, "", s.begin, s.end) // the search may find something else
+		if n, _ := slices.BinarySearch(creatorBegins, s.end+1); n < orphans {
+			report(s)
+			add(identityOp{opCreate, s.epoch, nil}, "", s.begin, s.end) // let the search look for other violations
 		} else {
-			add(act{makes, s.epoch, nil}, "", min(ghosts[0], s.end), min(s.end, until[n-1]))
+			add(identityOp{opCreate, s.epoch, nil}, "", min(creatorBegins[0], s.end), min(s.end, creatorEnds[n-1]))
 		}
 	}
 	if removal == math.MaxInt64 {
 		return p
 	}
 	for _, s := range epochs {
-		add(act{ends, s.epoch, nil}, "", max(removal, s.begin), history.Never)
+		add(identityOp{opEnd, s.epoch, nil}, "", max(removal, s.begin), history.Never)
 	}
 	return p
 }
 
-func checkLinearizable(h *history.History, o *Options, f *finding) {
+func checkLinearizable(h *history.History, o *Options, f *findings) {
 	names, by := byIdentity(h)
-	fault := causes(h)
+	fault := firstDisruption(h)
 	var parts []Partition
 	for _, name := range names {
-		p := identityPartition(name, by[name], fault, func(s *epochSeen) {
-			f.bad(name, s.first.Begin, s.first.End, ops(s.first), "epoch %d was made by nobody: no call that may have placed it began before it was seen at %s", s.epoch, at(s.end))
+		p := identityPartition(name, by[name], fault, func(s *epochInfo) {
+			f.violation(name, s.first.Begin, s.first.End, opNumbers(s.first), "epoch %d has no creator: no call that could have placed it was invoked before it was read at %s", s.epoch, formatTime(s.end))
 		})
 		if len(p.Ops) > 0 {
 			parts = append(parts, p)
 		}
 	}
-	search(parts, o, f)
+	checkPartitions(parts, o, f)
 }
 
-// search looks for an order of each partition, some at a time.
-func search(parts []Partition, o *Options, f *finding) {
+// checkPartitions runs porcupine on the partitions, up to GOMAXPROCS at a time.
+func checkPartitions(parts []Partition, o *Options, f *findings) {
 	results := make([]porcupine.CheckResult, len(parts))
 	var wg sync.WaitGroup
-	turn := make(chan struct{}, runtime.GOMAXPROCS(0))
+	sem := make(chan struct{}, runtime.GOMAXPROCS(0))
 	for i := range parts {
-		turn <- struct{}{}
+		sem <- struct{}{}
 		wg.Go(func() {
 			results[i] = porcupine.CheckOperationsTimeout(parts[i].Model, parts[i].Ops, o.Search)
-			<-turn
+			<-sem
 		})
 	}
 	wg.Wait()
 	for i, r := range results {
-		f.looked += len(parts[i].Ops)
+		f.checked += len(parts[i].Ops)
 		switch r {
 		case porcupine.Unknown:
-			f.unknown("the search for an order of the %d operations of %s was broken off after %v", len(parts[i].Ops), parts[i].Name, o.Search)
+			f.unknown("the linearizability search over the %d operations on %s timed out after %v", len(parts[i].Ops), parts[i].Name, o.Search)
 		case porcupine.Illegal:
-			show(parts[i], o.Search, f)
+			reportNonLinearizable(parts[i], o.Search, f)
 		}
 	}
 }
 
-// show makes a partition without an order as small as it can within the time, and notes it.
-func show(p Partition, within time.Duration, f *finding) {
+// reportNonLinearizable shrinks a partition that is not linearizable, within the time limit, and
+// reports the violation.
+func reportNonLinearizable(p Partition, within time.Duration, f *findings) {
 	p.Ops = shrink(p, time.Now().Add(within))
 	var seen []uint64
 	var list []*history.Op
@@ -242,76 +250,78 @@ func show(p Partition, within time.Duration, f *finding) {
 		}
 	}
 	slices.SortFunc(list, func(a, b *history.Op) int { return cmp.Compare(a.Begin, b.Begin) })
-	var said []string
-	for _, op := range list[:min(len(list), saidMax)] {
-		said = append(said, fmt.Sprintf("%s of %s from %s to %s: %s", op.F, op.Client, at(op.Begin), at(op.End), described(op)))
+	var lines []string
+	for _, op := range list[:min(len(list), describedOpsMax)] {
+		lines = append(lines, fmt.Sprintf("%s by %s from %s to %s: %s", op.F, op.Client, formatTime(op.Begin), formatTime(op.End), describeResult(op)))
 	}
-	f.bad(p.Name, from, to, seen, "%d answers have no order that agrees with time: %s", len(seen), strings.Join(said, "; "))
+	f.violation(p.Name, from, to, seen, "%d operations are not linearizable: %s", len(seen), strings.Join(lines, "; "))
 }
 
-// saidMax is how many operations a sentence names.
-const saidMax = 6
+// describedOpsMax limits the number of operations that a message lists.
+const describedOpsMax = 6
 
-// opOf is the operation behind what is given to porcupine; nil for what was put in.
+// opOf returns the history operation behind a porcupine input, or nil if the input is synthetic.
 func opOf(input any) *history.Op {
 	switch a := input.(type) {
-	case act:
+	case identityOp:
 		return a.op
-	case lockAct:
+	case lockOp:
 		return a.op
 	}
 	return nil
 }
 
-// observes says that an operation changes nothing in the model, so that leaving it out makes no order impossible.
-func observes(input any) bool {
+// isRead reports whether an operation leaves the model's state unchanged. Dropping such an
+// operation cannot create a violation.
+func isRead(input any) bool {
 	switch a := input.(type) {
-	case act:
-		return a.kind == sees || a.kind == without
-	case lockAct:
-		return a.kind == lockSees
+	case identityOp:
+		return a.kind == opRead || a.kind == opReadNot
+	case lockOp:
+		return a.kind == lockRead
 	}
 	return false
 }
 
-// shrink leaves out what is not needed for there to be no order: first everything after the first moment at which there is none,
-// then one observation after the other, then what is about epochs that are not spoken of any more.
-func shrink(p Partition, until time.Time) []porcupine.Operation {
+// shrink returns a subset of the operations that is still not linearizable. It first finds the
+// shortest such prefix in time, then drops reads in ever smaller chunks, and finally drops whole
+// epochs.
+func shrink(p Partition, deadline time.Time) []porcupine.Operation {
 	illegal := func(ops []porcupine.Operation) bool {
-		left := time.Until(until)
+		left := time.Until(deadline)
 		return left > 0 && porcupine.CheckOperationsTimeout(p.Model, ops, left) == porcupine.Illegal
 	}
 	list := slices.Clone(p.Ops)
 	slices.SortStableFunc(list, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
-	// An operation that was not answered by then may be left out if it only observes, or if nobody has seen what it makes, and may
-	// end later otherwise.
-	prefix := func(moment int64) []porcupine.Operation {
+	// prefix returns the history up to time ts. An operation still in progress at ts is dropped if it
+	// is a read or creates an epoch that was not yet read. Otherwise it becomes open-ended.
+	prefix := func(ts int64) []porcupine.Operation {
 		var kept []porcupine.Operation
-		seen := seenBy(list, moment)
+		seen := epochsReadBy(list, ts)
 		for _, x := range list {
 			switch {
-			case x.Call > moment || x.Return > moment && (observes(x.Input) || makesUnseen(x.Input, seen)):
+			case x.Call > ts || x.Return > ts && (isRead(x.Input) || createsUnread(x.Input, seen)):
 				continue
-			case x.Return > moment:
+			case x.Return > ts:
 				x.Return = history.Never
 			}
 			kept = append(kept, x)
 		}
-		return withoutEndsOfNothing(kept)
+		return dropOrphanEnds(kept)
 	}
-	moments := make([]int64, 0, len(list))
+	times := make([]int64, 0, len(list))
 	for _, x := range list {
-		moments = append(moments, x.Return)
+		times = append(times, x.Return)
 	}
-	slices.Sort(moments)
-	i, _ := slices.BinarySearchFunc(moments, true, func(moment int64, _ bool) int {
-		if illegal(prefix(moment)) {
+	slices.Sort(times)
+	i, _ := slices.BinarySearchFunc(times, true, func(ts int64, _ bool) int {
+		if illegal(prefix(ts)) {
 			return 1
 		}
 		return -1
 	})
-	if i < len(moments) {
-		list = prefix(moments[i])
+	if i < len(times) {
+		list = prefix(times[i])
 	}
 	if len(list) > shrinkMax {
 		return list
@@ -321,7 +331,7 @@ func shrink(p Partition, until time.Time) []porcupine.Operation {
 			kept := slices.Clone(list[:at])
 			end := min(at+chunk, len(list))
 			for _, x := range list[at:end] {
-				if !observes(x.Input) {
+				if !isRead(x.Input) {
 					kept = append(kept, x)
 				}
 			}
@@ -333,65 +343,67 @@ func shrink(p Partition, until time.Time) []porcupine.Operation {
 			}
 		}
 	}
-	return dropWhole(list, illegal)
+	return dropEpochs(list, illegal)
 }
 
-// seenBy are the epochs that answers up to a moment name.
-func seenBy(list []porcupine.Operation, moment int64) map[uint64]bool {
+// epochsReadBy returns the epochs that reads had returned by time ts.
+func epochsReadBy(list []porcupine.Operation, ts int64) map[uint64]bool {
 	seen := map[uint64]bool{}
 	for _, x := range list {
-		if a, ok := x.Input.(act); ok && a.kind == sees && x.Return <= moment {
+		if a, ok := x.Input.(identityOp); ok && a.kind == opRead && x.Return <= ts {
 			seen[a.epoch] = true
 		}
 	}
 	return seen
 }
 
-// makesUnseen says whether an operation makes an epoch that is not among those.
-func makesUnseen(input any, seen map[uint64]bool) bool {
-	a, ok := input.(act)
-	return ok && a.kind == makes && !seen[a.epoch]
+// createsUnread reports whether an operation creates an epoch that is not in seen.
+func createsUnread(input any, seen map[uint64]bool) bool {
+	a, ok := input.(identityOp)
+	return ok && a.kind == opCreate && !seen[a.epoch]
 }
 
-// withoutEndsOfNothing leaves out the ends that were put in of epochs that nothing makes, as when their call was left out: there is no
-// order of such, which says nothing.
-func withoutEndsOfNothing(list []porcupine.Operation) []porcupine.Operation {
+// dropOrphanEnds drops the synthetic ends of epochs whose creation was dropped. They would make any
+// history non-linearizable.
+func dropOrphanEnds(list []porcupine.Operation) []porcupine.Operation {
 	made := map[uint64]bool{}
 	for _, x := range list {
-		if a, ok := x.Input.(act); ok && a.kind == makes {
+		if a, ok := x.Input.(identityOp); ok && a.kind == opCreate {
 			made[a.epoch] = true
 		}
 	}
 	return slices.DeleteFunc(list, func(x porcupine.Operation) bool {
-		a, ok := x.Input.(act)
-		return ok && a.kind == ends && !made[a.epoch]
+		a, ok := x.Input.(identityOp)
+		return ok && a.kind == opEnd && !made[a.epoch]
 	})
 }
 
-// shrinkMax is the number of operations above which nothing is left out: it would take too long.
+// shrinkMax is the number of operations above which shrink stops after the prefix step, because the
+// other steps would take too long.
 const shrinkMax = 2000
 
-// subject is the epoch or token that an operation is about.
-func subject(input any) uint64 {
+// epochOrToken returns the epoch or lock token that an operation refers to.
+func epochOrToken(input any) uint64 {
 	switch a := input.(type) {
-	case act:
+	case identityOp:
 		return a.epoch
-	case lockAct:
+	case lockOp:
 		return a.token
 	}
 	return 0
 }
 
-// dropWhole leaves out epochs with all that is about them.
-func dropWhole(list []porcupine.Operation, illegal func([]porcupine.Operation) bool) []porcupine.Operation {
+// dropEpochs drops all operations on one epoch or token at a time, as long as the rest stays
+// illegal.
+func dropEpochs(list []porcupine.Operation, illegal func([]porcupine.Operation) bool) []porcupine.Operation {
 	var subjects []uint64
 	for _, x := range list {
-		if s := subject(x.Input); !slices.Contains(subjects, s) {
+		if s := epochOrToken(x.Input); !slices.Contains(subjects, s) {
 			subjects = append(subjects, s)
 		}
 	}
 	for _, s := range subjects {
-		kept := slices.DeleteFunc(slices.Clone(list), func(x porcupine.Operation) bool { return subject(x.Input) == s })
+		kept := slices.DeleteFunc(slices.Clone(list), func(x porcupine.Operation) bool { return epochOrToken(x.Input) == s })
 		if len(kept) > 0 && illegal(kept) {
 			list = kept
 		}

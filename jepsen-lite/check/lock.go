@@ -10,9 +10,9 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// checkLock looks for two holders that exclude each other at one moment, and searches for an order of the answers about each
-// lock.
-func checkLock(h *history.History, o *Options, f *finding) {
+// checkLock verifies that conflicting holders of a lock never overlap, and that the operations on
+// each lock are linearizable.
+func checkLock(h *history.History, o *Options, f *findings) {
 	permits := map[string]int{}
 	by := map[string][]*history.Op{}
 	var names []string
@@ -29,10 +29,10 @@ func checkLock(h *history.History, o *Options, f *finding) {
 			permits[op.Lock] = max(permits[op.Lock], int(op.Permits))
 		}
 	}
-	for name, list := range beliefs(h, func(h *history.Hold) string { return h.Lock }) {
-		lockOverlaps(name, list, permits[name], f)
+	for name, list := range holdsBy(h, func(h *history.Hold) string { return h.Lock }) {
+		checkLockHolds(name, list, permits[name], f)
 	}
-	fault := causes(h)
+	fault := firstDisruption(h)
 	var parts []Partition
 	slices.Sort(names)
 	for _, name := range names {
@@ -40,28 +40,29 @@ func checkLock(h *history.History, o *Options, f *finding) {
 			parts = append(parts, p)
 		}
 	}
-	search(parts, o, f)
+	checkPartitions(parts, o, f)
 }
 
-// lockOverlaps looks at the beliefs in one lock. Of a semaphore at most permits may overlap. Who holds it alone has a larger token than all before, and
-// who shares it than those who held it alone.
-func lockOverlaps(name string, list []*history.Hold, permits int, f *finding) {
+// checkLockHolds checks the holds of one lock. At most permits holders of a semaphore may overlap.
+// An exclusive holder must have a higher token than all earlier holders, and any other holder a
+// higher token than all earlier exclusive holders.
+func checkLockHolds(name string, list []*history.Hold, permits int, f *findings) {
 	var running []*history.Hold
-	var newest, alone *history.Hold // with the largest token so far: of all, and of those who held it alone
+	var newest, newestExclusive *history.Hold // highest token so far: of any holder, and of an exclusive holder
 	for _, b := range list {
-		f.looked++
-		exclusive, before := b.Mode == "" || b.Mode == history.Exclusive, alone
+		f.checked++
+		exclusive, before := b.Mode == "" || b.Mode == history.Exclusive, newestExclusive
 		if exclusive {
 			before = newest
 		}
 		if before != nil && b.Epoch < before.Epoch {
-			f.bad(name, before.From, b.To, nil, "%s held it from %s on under token %d, after %s under %d", b.Member, at(b.From), b.Epoch, before.Member, before.Epoch)
+			f.violation(name, before.From, b.To, nil, "token decreased: %s held the lock from %s with token %d, after %s with token %d", b.Member, formatTime(b.From), b.Epoch, before.Member, before.Epoch)
 		}
 		if newest == nil || b.Epoch > newest.Epoch {
 			newest = b
 		}
-		if exclusive && (alone == nil || b.Epoch > alone.Epoch) {
-			alone = b
+		if exclusive && (newestExclusive == nil || b.Epoch > newestExclusive.Epoch) {
+			newestExclusive = b
 		}
 		running = slices.DeleteFunc(running, func(a *history.Hold) bool { return a.To <= b.From })
 		others := map[uint64]*history.Hold{}
@@ -75,69 +76,70 @@ func lockOverlaps(name string, list []*history.Hold, permits int, f *finding) {
 				a.Mode == history.Semaphore && b.Mode == history.Semaphore && len(others) < permits {
 				continue
 			}
-			f.bad(name, a.From, min(a.To, b.To), nil, "%s, token %d, believed to hold it from %s to %s, and %s, token %d, from %s on",
-				a.Member, a.Epoch, at(a.From), at(a.To), b.Member, b.Epoch, at(b.From))
+			f.violation(name, a.From, min(a.To, b.To), nil, "conflicting holders: %s (token %d) held the lock from %s to %s, and %s (token %d) from %s",
+				a.Member, a.Epoch, formatTime(a.From), formatTime(a.To), b.Member, b.Epoch, formatTime(b.From))
 			break
 		}
 		running = append(running, b)
 	}
 }
 
-// lockAct is what an operation does in the model of a lock.
-type lockAct struct {
-	kind  lockActKind
+// lockOp is an operation in the model of a lock.
+type lockOp struct {
+	kind  lockOpKind
 	token uint64
 	mode  string
-	op    *history.Op // nil for what was put in
-	known []uint64    // of lockSees: the tokens that were seen, of those that anybody was given
+	op    *history.Op // nil for a synthetic operation
+	known []uint64    // for lockRead: the holders seen, restricted to tokens that an Acquire returned
 }
 
-type lockActKind uint8
+type lockOpKind uint8
 
 const (
-	lockTakes lockActKind = iota
-	lockGives             // given up by who holds it
-	lockLoses             // lost, or given up without an answer, or still held
-	lockHas               // the token holds it
-	lockSees              // these hold it
+	lockAcquire lockOpKind = iota
+	lockRelease            // the holder released it
+	lockLose               // synthetic: lost, released with an unknown outcome, or never released
+	lockHeld               // requires that the token holds the lock
+	lockRead               // requires exactly the holders in known
 )
 
-// lockModel is what a lock may do. The state is the tokens that hold it, in words, with the mode before.
+// lockModel returns the sequential specification of a lock. The state is a string with the mode
+// followed by the holders' sorted tokens.
 func lockModel(permits int) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return "" },
 		Step: func(state, input, _ any) (bool, any) {
-			mode, held := lockState(state.(string))
-			a := input.(lockAct)
-			word := number(a.token)
+			mode, held := decodeLockState(state.(string))
+			a := input.(lockOp)
+			word := formatUint(a.token)
 			has := slices.Contains(held, word)
 			switch a.kind {
-			case lockTakes:
+			case lockAcquire:
 				fits := len(held) == 0 || a.mode == mode && (mode == history.Shared || mode == history.Semaphore && len(held) < permits)
-				return fits && !has, lockWords(a.mode, append(held, word))
-			case lockGives:
-				return has, lockWords(mode, slices.DeleteFunc(held, func(w string) bool { return w == word }))
-			case lockLoses:
-				return true, lockWords(mode, slices.DeleteFunc(held, func(w string) bool { return w == word }))
-			case lockHas:
+				return fits && !has, encodeLockState(a.mode, append(held, word))
+			case lockRelease:
+				return has, encodeLockState(mode, slices.DeleteFunc(held, func(w string) bool { return w == word }))
+			case lockLose:
+				return true, encodeLockState(mode, slices.DeleteFunc(held, func(w string) bool { return w == word }))
+			case lockHeld:
 				return has, state
 			}
 			if len(a.known) != len(held) {
 				return false, state
 			}
 			for _, t := range a.known {
-				if !slices.Contains(held, number(t)) {
+				if !slices.Contains(held, formatUint(t)) {
 					return false, state
 				}
 			}
 			return true, state
 		},
 		DescribeOperation: func(input, _ any) string {
-			a := input.(lockAct)
+			a := input.(lockOp)
 			if a.op == nil {
-				return "token " + number(a.token) + " lost"
+				return "token " + formatUint(a.token) + " lost"
 			}
-			return string(a.op.F) + ": " + described(a.op)
+			return string(a.op.F) + ": " + describeResult(a.op)
 		},
 		DescribeState: func(state any) string {
 			if state == "" {
@@ -148,7 +150,7 @@ func lockModel(permits int) porcupine.Model {
 	}
 }
 
-func lockState(state string) (mode string, held []string) {
+func decodeLockState(state string) (mode string, held []string) {
 	words := strings.Fields(state)
 	if len(words) == 0 {
 		return "", nil
@@ -156,7 +158,7 @@ func lockState(state string) (mode string, held []string) {
 	return words[0], words[1:]
 }
 
-func lockWords(mode string, held []string) string {
+func encodeLockState(mode string, held []string) string {
 	if len(held) == 0 {
 		return ""
 	}
@@ -171,23 +173,23 @@ func modeOf(op *history.Op) string {
 	return op.Mode
 }
 
-// lockPartition makes the operations of one lock. A token that nobody was told to have been given up is lost at any moment
-// after there is a cause for that: a release without an answer, a break, or any fault.
+// lockPartition converts the operations on one lock. A token without an acknowledged release may be
+// lost at any time after a possible cause: a release that did not succeed, a break, or any fault.
 func lockPartition(name string, list []*history.Op, permits int, fault int64) Partition {
 	p := Partition{Name: "lock " + name, Model: lockModel(permits)}
-	add := func(a lockAct, begin, end int64) {
+	add := func(a lockOp, begin, end int64) {
 		p.Ops = append(p.Ops, porcupine.Operation{Input: a, Call: begin, Return: end})
 	}
-	type life struct {
+	type tokenSpan struct {
 		begin, cause int64
 		released     bool
 	}
-	lives := map[uint64]*life{}
+	spans := map[uint64]*tokenSpan{}
 	broken := int64(math.MaxInt64)
-	for _, op := range list { // by Begin
+	for _, op := range list { // sorted by Begin
 		if op.F == history.Acquire && op.Outcome == history.OutcomeOK && op.Answer.Held {
-			if lives[op.Answer.Token] == nil {
-				lives[op.Answer.Token] = &life{begin: op.Begin, cause: fault}
+			if spans[op.Answer.Token] == nil {
+				spans[op.Answer.Token] = &tokenSpan{begin: op.Begin, cause: fault}
 			}
 		}
 	}
@@ -195,33 +197,33 @@ func lockPartition(name string, list []*history.Op, permits int, fault int64) Pa
 	for _, op := range list {
 		switch ok := op.Outcome == history.OutcomeOK; {
 		case op.F == history.Acquire && ok && op.Answer.Held && slices.Contains(order, op.Answer.Token):
-			add(lockAct{kind: lockHas, token: op.Answer.Token, op: op}, op.Begin, op.End) // it was asked for again
+			add(lockOp{kind: lockHeld, token: op.Answer.Token, op: op}, op.Begin, op.End) // a repeated request
 		case op.F == history.Acquire && ok && op.Answer.Held:
 			order = append(order, op.Answer.Token)
-			add(lockAct{kind: lockTakes, token: op.Answer.Token, mode: modeOf(op), op: op}, op.Begin, op.End)
-		case op.F == history.Release && ok && lives[op.Token] != nil:
-			lives[op.Token].released = true
-			add(lockAct{kind: lockGives, token: op.Token, op: op}, op.Begin, op.End)
-		case op.F == history.Release && lives[op.Token] != nil:
-			l := lives[op.Token]
+			add(lockOp{kind: lockAcquire, token: op.Answer.Token, mode: modeOf(op), op: op}, op.Begin, op.End)
+		case op.F == history.Release && ok && spans[op.Token] != nil:
+			spans[op.Token].released = true
+			add(lockOp{kind: lockRelease, token: op.Token, op: op}, op.Begin, op.End)
+		case op.F == history.Release && spans[op.Token] != nil:
+			l := spans[op.Token]
 			l.cause = min(l.cause, op.Begin)
-		case op.F == history.Break && (ok || mayHaveDone(op)):
+		case op.F == history.Break && (ok || mayHaveApplied(op)):
 			broken = min(broken, op.Begin)
-		case op.F == history.Renew && ok && lives[op.Token] != nil:
-			add(lockAct{kind: lockHas, token: op.Token, op: op}, op.Begin, op.End)
-		case op.F == history.GetLock && ok && strict(op):
+		case op.F == history.Renew && ok && spans[op.Token] != nil:
+			add(lockOp{kind: lockHeld, token: op.Token, op: op}, op.Begin, op.End)
+		case op.F == history.GetLock && ok && isLinearizable(op):
 			var known []uint64
 			for _, t := range op.Answer.Holders {
-				if lives[t] != nil {
+				if spans[t] != nil {
 					known = append(known, t)
 				}
 			}
-			add(lockAct{kind: lockSees, known: known, op: op}, op.Begin, op.End)
+			add(lockOp{kind: lockRead, known: known, op: op}, op.Begin, op.End)
 		}
 	}
 	for _, t := range order {
-		if l := lives[t]; !l.released && min(l.cause, broken) != math.MaxInt64 {
-			add(lockAct{kind: lockLoses, token: t}, max(l.begin, min(l.cause, broken)), history.Never)
+		if l := spans[t]; !l.released && min(l.cause, broken) != math.MaxInt64 {
+			add(lockOp{kind: lockLose, token: t}, max(l.begin, min(l.cause, broken)), history.Never)
 		}
 	}
 	return p

@@ -11,15 +11,16 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// checkLog holds every answer that names a log index against what the committed log says there. Who was given a lock, or gave one back, names none: in the
-// end the log has that, when the run came to its end.
-func checkLog(h *history.History, o *Options, f *finding) {
+// checkLog compares every result that has a log index with the committed log at that index. Results
+// of lock acquisitions and releases have no index. If the run completed, they are compared with the
+// end of the log.
+func checkLog(h *history.History, o *Options, f *findings) {
 	t := o.Log
 	switch {
 	case errors.Is(o.LogErr, replay.ErrBadLog):
 		f.unknown("%v", o.LogErr)
 	case o.LogErr != nil:
-		f.bad("", 0, h.Last, nil, "%v", o.LogErr)
+		f.violation("", 0, h.Last, nil, "%v", o.LogErr)
 	}
 	if t == nil {
 		return
@@ -28,7 +29,7 @@ func checkLog(h *history.History, o *Options, f *finding) {
 		if index+1 >= t.First && index <= t.Last {
 			return true
 		}
-		f.unknown("an answer is of index %d, and the log that was copied has %d to %d", index, t.First, t.Last)
+		f.unknown("a result has index %d, but the copied log covers only %d to %d", index, t.First, t.Last)
 		return false
 	}
 	ended := h.End != nil && h.End.V.Error == "" && t.First == 1
@@ -43,76 +44,77 @@ func checkLog(h *history.History, o *Options, f *finding) {
 		if op.Outcome != history.OutcomeOK || !known(index) {
 			continue
 		}
-		f.looked++
-		if what := againstLog(t, op, index); what != "" {
-			f.bad(op.Identity+op.Lock, op.Begin, op.End, ops(op), "%s of %s answered %s at index %d, where the log says %s", op.F, op.Identity+op.Lock, described(op), index, what)
+		f.checked++
+		if what := logMismatch(t, op, index); what != "" {
+			f.violation(op.Identity+op.Lock, op.Begin, op.End, opNumbers(op), "%s of %s returned %s at index %d, but the log has %s", op.F, op.Identity+op.Lock, describeResult(op), index, what)
 		}
 	}
 	if ended {
-		untold(h, t, f)
+		checkUnreportedGrants(h, t, f)
 	}
 	for i := range h.Digests {
 		d := &h.Digests[i]
-		f.looked++
+		f.checked++
 		switch want, ok := t.DigestAt(d.V.Index); {
 		case ok && want != d.V.Digest:
-			f.bad(d.V.Server, d.At, d.At, nil, "%s has the digest %s at index %d, and the log gives %s", d.V.Server, d.V.Digest, d.V.Index, want)
+			f.violation(d.V.Server, d.At, d.At, nil, "%s has digest %s at index %d, but replaying the log gives %s", d.V.Server, d.V.Digest, d.V.Index, want)
 		case !ok && d.V.Index >= t.First && d.V.Index <= t.Last:
-			f.bad(d.V.Server, d.At, d.At, nil, "%s has carried out a command at index %d, and the log has none there", d.V.Server, d.V.Index)
+			f.violation(d.V.Server, d.At, d.At, nil, "%s applied a command at index %d, but the log has no command there", d.V.Server, d.V.Index)
 		}
 	}
 }
 
-// untold looks for locks that were held of which nobody was told, though each call that asked for them was refused: then nobody gives them back.
-func untold(h *history.History, t *replay.Timeline, f *finding) {
-	type asking struct {
+// checkUnreportedGrants finds locks that the log granted to a session although all of its Acquire
+// calls were rejected. The session would never release such a lock.
+func checkUnreportedGrants(h *history.History, t *replay.Timeline, f *findings) {
+	type claimKey struct {
 		session uint64
 		lock    string
 	}
-	calls, told := map[asking][]*history.Op{}, map[uint64]bool{}
-	unknown, lost := map[asking]int{}, map[asking]int{} // calls that may each have been given one lock
+	calls, reported := map[claimKey][]*history.Op{}, map[uint64]bool{}
+	unknown, lost := map[claimKey]int{}, map[claimKey]int{} // calls that can each explain one grant
 	for i := range h.Ops {
 		if op := &h.Ops[i]; op.F == history.Acquire {
-			by := asking{op.Session, op.Lock}
+			by := claimKey{op.Session, op.Lock}
 			calls[by] = append(calls[by], op)
-			told[op.Answer.Token] = true
+			reported[op.Answer.Token] = true
 			switch {
 			case op.Outcome == history.OutcomeUnknown:
 				unknown[by]++
-			case op.Outcome == history.OutcomeFail && mayHaveDone(op):
+			case op.Outcome == history.OutcomeFail && mayHaveApplied(op):
 				lost[by]++
 			}
 		}
 	}
 	for _, token := range slices.Sorted(maps.Keys(t.Claims)) {
 		c := t.Claims[token]
-		by := asking{c.Session, c.Lock}
+		by := claimKey{c.Session, c.Lock}
 		list := calls[by]
 		switch {
-		case c.Held == 0 || told[token] || len(list) == 0:
+		case c.Held == 0 || reported[token] || len(list) == 0:
 		case c.Lost != 0 && lost[by] > 0:
 			lost[by]--
 		case unknown[by] > 0:
 			unknown[by]--
 		default:
-			f.bad(c.Lock, list[0].Begin, list[len(list)-1].End, ops(list...), "session %d held %s from index %d on, under token %d, and nobody was told", c.Session, c.Lock, c.Held, token)
+			f.violation(c.Lock, list[0].Begin, list[len(list)-1].End, opNumbers(list...), "session %d was granted %s at index %d with token %d, but no call reported that", c.Session, c.Lock, c.Held, token)
 		}
 	}
 }
 
-// againstLog is what the log says at an index when an answer says something else; empty when they agree.
-func againstLog(t *replay.Timeline, op *history.Op, index uint64) string {
+// logMismatch returns what the log has at index if that contradicts op's result, and otherwise "".
+func logMismatch(t *replay.Timeline, op *history.Op, index uint64) string {
 	a := &op.Answer
 	switch op.F {
 	case history.Place, history.Lookup, history.Move:
 		v := t.At(op.Identity, index)
-		epoch, absent, says := a.Epoch, a.Phase == history.Absent, a.Phase == history.Settled || a.Phase == history.Absent
+		epoch, absent, informative := a.Epoch, a.Phase == history.Absent, a.Phase == history.Settled || a.Phase == history.Absent
 		switch {
-		case !says:
+		case !informative:
 		case absent && v.Phase == placement.Absent:
 		case !absent && v.Phase == placement.Settled && v.Epoch == epoch && v.Member == a.Member && (a.Incarnation == 0 || v.Incarnation == a.Incarnation):
 		case v.Phase == placement.Settled || v.Phase == placement.Pending:
-			return v.Phase.String() + " on " + v.Member + ", incarnation " + number(v.Incarnation) + ", under epoch " + number(v.Epoch)
+			return v.Phase.String() + " on " + v.Member + ", incarnation " + formatUint(v.Incarnation) + ", under epoch " + formatUint(v.Epoch)
 		default:
 			return v.Phase.String()
 		}
@@ -127,107 +129,111 @@ func againstLog(t *replay.Timeline, op *history.Op, index uint64) string {
 		case c == nil || c.Lock != op.Lock:
 			return "no such claim"
 		case c.Held == 0 || c.Held > index:
-			return "that it waits"
+			return "the claim still waiting"
 		case a.Read != nil && c.Ended != 0 && c.Ended <= index:
-			return "that it is gone"
+			return "the claim already ended"
 		}
 	case history.Release:
 		if c := t.Claims[op.Token]; op.Token != 0 && (c == nil || c.Ended == 0 || c.Ended > index) {
-			return "that it is held"
+			return "the lock still held"
 		}
 	case history.Export:
 		if want, ok := t.DigestAt(index); ok && a.Digest != "" && want != a.Digest {
-			return "the digest " + want
+			return "digest " + want
 		}
 	}
 	return ""
 }
 
-// checkRequests looks for requests that were carried out twice, or although every attempt was refused, and for identities that were
-// given an owner without anybody having asked for it: a client that asks again under another name has that carried out once more. And for removals and moves that
-// took another placement than the one that was named.
-func checkRequests(h *history.History, o *Options, f *finding) {
+// checkRequests compares requests with the committed log. It reports:
+//   - a request that was applied twice, after its result, or although every attempt was rejected;
+//   - an acknowledged change that is missing from the log;
+//   - a placement that no recorded request caused, as when a client retries with a new request ID;
+//   - a Remove or Move that affected another epoch than the one it named.
+func checkRequests(h *history.History, o *Options, f *findings) {
 	if o.Log == nil {
 		return
 	}
 	attempts := map[string][]*history.Op{}
-	about := map[string]bool{} // what is placed
-	unnamed := false           // some request of a Place is not known
+	placedIdentities := map[string]bool{} // identities that a recorded Place refers to
+	unnamed := false                      // some Place has no recorded request ID
 	for i := range h.Ops {
 		op := &h.Ops[i]
 		if op.Request != "" {
 			attempts[replay.CallOf(op.Request)] = append(attempts[replay.CallOf(op.Request)], op)
 		}
 		if op.F == history.Place {
-			about[op.Identity], unnamed = true, unnamed || op.Request == ""
+			placedIdentities[op.Identity], unnamed = true, unnamed || op.Request == ""
 		}
 	}
-	carriedOut := map[string][]replay.Carried{}
+	appliedByCall := map[string][]replay.Carried{}
 	for _, request := range slices.Sorted(maps.Keys(o.Log.Requests)) {
-		carriedOut[replay.CallOf(request)] = append(carriedOut[replay.CallOf(request)], o.Log.Requests[request]...)
+		appliedByCall[replay.CallOf(request)] = append(appliedByCall[replay.CallOf(request)], o.Log.Requests[request]...)
 		if !unnamed {
 			for _, c := range o.Log.Requests[request] {
-				if about[c.Placed] && attempts[replay.CallOf(request)] == nil {
-					f.bad(c.Placed, 0, h.Last, nil, "%s was given an owner at index %d for the request %s, which nobody has made", c.Placed, c.Index, request)
+				if placedIdentities[c.Placed] && attempts[replay.CallOf(request)] == nil {
+					f.violation(c.Placed, 0, h.Last, nil, "%s was placed at index %d by request %s, which no client sent", c.Placed, c.Index, request)
 				}
 			}
 		}
 	}
 	if !unnamed {
 		for _, c := range o.Log.Unasked {
-			if about[c.Placed] {
-				f.bad(c.Placed, 0, h.Last, nil, "%s, which had had an owner, was given one at index %d, and nobody had asked for that", c.Placed, c.Index)
+			if placedIdentities[c.Placed] {
+				f.violation(c.Placed, 0, h.Last, nil, "%s was placed again at index %d without a request", c.Placed, c.Index)
 			}
 		}
 	}
 	for _, call := range slices.Sorted(maps.Keys(attempts)) {
-		list, carried := attempts[call], carriedOut[call]
+		list, applied := attempts[call], appliedByCall[call]
 		request := list[0].Request
-		f.looked++
+		f.checked++
 		last := slices.MaxFunc(list, func(a, b *history.Op) int { return cmp.Compare(a.End, b.End) })
-		if first, second, ok := twice(carried); ok {
-			f.bad(list[0].Identity+list[0].Lock, list[0].Begin, last.End, ops(list...), "the request %s was carried out at index %d and again at %d", request, first, second)
+		if first, second, ok := appliedTwice(applied); ok {
+			f.violation(list[0].Identity+list[0].Lock, list[0].Begin, last.End, opNumbers(list...), "request %s was applied twice, at indexes %d and %d", request, first, second)
 		}
-		if epoch := list[0].Epoch; epoch != 0 && len(carried) > 0 && carried[0].Asked != epoch && (list[0].F == history.Remove || list[0].F == history.Move) {
-			f.bad(list[0].Identity, list[0].Begin, last.End, ops(list...), "the %s was to be of epoch %d, and at index %d it was of epoch %d", list[0].F, epoch, carried[0].Index, carried[0].Asked)
+		if epoch := list[0].Epoch; epoch != 0 && len(applied) > 0 && applied[0].Asked != epoch && (list[0].F == history.Remove || list[0].F == history.Move) {
+			f.violation(list[0].Identity, list[0].Begin, last.End, opNumbers(list...), "%s named epoch %d, but at index %d it affected epoch %d", list[0].F, epoch, applied[0].Index, applied[0].Asked)
 		}
 		for _, op := range list {
-			if i := slices.IndexFunc(carried, func(c replay.Carried) bool { return late(op, c.Index) }); i >= 0 {
-				f.bad(op.Identity+op.Lock, op.Begin, op.End, ops(op), "the %s was answered, and its request %s was carried out at index %d afterwards", op.F, request, carried[i].Index)
+			if i := slices.IndexFunc(applied, func(c replay.Carried) bool { return appliedAfterResult(op, c.Index) }); i >= 0 {
+				f.violation(op.Identity+op.Lock, op.Begin, op.End, opNumbers(op), "%s had already returned when its request %s was applied at index %d", op.F, request, applied[i].Index)
 			}
 		}
 		if i := slices.IndexFunc(list, func(op *history.Op) bool {
 			return op.Outcome == history.OutcomeOK && (op.Answer.Created || op.Answer.Changed)
-		}); i >= 0 && len(carried) == 0 {
+		}); i >= 0 && len(applied) == 0 {
 			op := list[i]
-			f.bad(op.Identity+op.Lock, op.Begin, op.End, ops(op), "the %s was answered as done, and the log has its request %s nowhere", op.F, request)
+			f.violation(op.Identity+op.Lock, op.Begin, op.End, opNumbers(op), "%s was acknowledged, but its request %s is not in the log", op.F, request)
 		}
-		refused := !slices.ContainsFunc(list, func(op *history.Op) bool { return op.Outcome == history.OutcomeOK || mayHaveDone(op) })
-		if refused && len(carried) > 0 {
-			f.bad(list[0].Identity+list[0].Lock, list[0].Begin, last.End, ops(list...), "the request %s was refused with %s, and was carried out at index %d", request, last.Answer.Reason, carried[0].Index)
+		refused := !slices.ContainsFunc(list, func(op *history.Op) bool { return op.Outcome == history.OutcomeOK || mayHaveApplied(op) })
+		if refused && len(applied) > 0 {
+			f.violation(list[0].Identity+list[0].Lock, list[0].Begin, last.End, opNumbers(list...), "request %s was rejected with %s, but was applied at index %d", request, last.Answer.Reason, applied[0].Index)
 		}
 		if list[0].F == history.Place && !slices.ContainsFunc(list, func(op *history.Op) bool { return op.Outcome == history.OutcomeOK || mayHaveSettled(op) }) {
-			for _, c := range carried {
+			for _, c := range applied {
 				if index := o.Log.Settled(c); index != 0 {
-					f.bad(c.Placed, list[0].Begin, last.End, ops(list...), "the place was refused with %s, and what it had made at index %d was settled at %d", last.Answer.Reason, c.Index, index)
+					f.violation(c.Placed, list[0].Begin, last.End, opNumbers(list...), "place was rejected with %s, but the placement that it made at index %d settled at index %d", last.Answer.Reason, c.Index, index)
 				}
 			}
 		}
 	}
 }
 
-// twice finds two log indexes at which one call was carried out. A Place may go on when what it has placed came to nothing.
-func twice(carried []replay.Carried) (first, second uint64, ok bool) {
-	carried = slices.SortedFunc(slices.Values(carried), func(a, b replay.Carried) int { return cmp.Compare(a.Index, b.Index) })
-	for i := 1; i < len(carried); i++ {
-		if !carried[i-1].Unconfirmed {
-			return carried[i-1].Index, carried[i].Index, true
+// appliedTwice returns two log indexes at which one call was applied. A Place may be applied again
+// if its earlier placement was never confirmed.
+func appliedTwice(applied []replay.Carried) (first, second uint64, ok bool) {
+	applied = slices.SortedFunc(slices.Values(applied), func(a, b replay.Carried) int { return cmp.Compare(a.Index, b.Index) })
+	for i := 1; i < len(applied); i++ {
+		if !applied[i-1].Unconfirmed {
+			return applied[i-1].Index, applied[i].Index, true
 		}
 	}
 	return 0, 0, false
 }
 
-// late says that a request cannot have been carried out at a log index when its call was answered: an attempt of the call came later.
-func late(op *history.Op, index uint64) bool {
+// appliedAfterResult reports whether op's result rules out that its request had been applied at
+// index. If the log has it there anyway, a delayed attempt was applied after the call returned.
+func appliedAfterResult(op *history.Op, index uint64) bool {
 	return foundNothing(op) || op.Outcome == history.OutcomeOK && op.Answer.Read != nil && index > op.Answer.Read.Index
 }

@@ -11,18 +11,22 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// The order check. An identity is absent, then settled under an epoch, then absent, then settled under a larger one, and so
-// on: those are its positions, 0 for absent, 1 for the first epoch, 2 for absent after it, 3 for the second. Each answer
-// allows some positions. An order that agrees with time is one in which no answer has a position before that of an answer
-// that came before its call. Taking for each, by the time of its call, the first allowed position that is not before those
-// finds such an order whenever there is one, in one sweep.
+// This file checks real-time order in O(n log n), using epochs.
 //
-// It believes the epochs, which is why checkLinearizable is there beside it.
+// An identity alternates between absent and settled, with increasing epochs. These states are
+// numbered as positions: 0 is absent, 1 is the first epoch, 2 is absent after it, 3 is the second
+// epoch, and so on. Each result allows some positions. The history is valid if every operation can
+// take a position no lower than that of any operation that completed before it was invoked. The
+// check visits operations in invocation order and gives each the lowest such position. This greedy
+// sweep finds a valid assignment whenever one exists.
+//
+// The check trusts the order of epochs. checkLinearizable does not, which is why both exist.
 
-// strict says that a read promises to be linearizable.
-func strict(op *history.Op) bool { return op.Level != history.Stale }
+// isLinearizable reports whether op was requested at a level that guarantees linearizability.
+func isLinearizable(op *history.Op) bool { return op.Level != history.Stale }
 
-// byIdentity groups the operations about identities, in the order of their calls.
+// byIdentity groups operations by identity, in invocation order. It also returns the sorted
+// identities.
 func byIdentity(h *history.History) (names []string, by map[string][]*history.Op) {
 	by = map[string][]*history.Op{}
 	for i := range h.Ops {
@@ -33,9 +37,10 @@ func byIdentity(h *history.History) (names []string, by map[string][]*history.Op
 	return slices.Sorted(maps.Keys(by)), by
 }
 
-// saw says what a client's answer says of an identity: that it is settled under an epoch, or absent.
-func saw(op *history.Op) (epoch uint64, absent, says bool) {
-	if op.Outcome != history.OutcomeOK || !strict(op) {
+// observation returns what op's result shows about its identity: the epoch under which it is
+// settled, or that it is absent. informative is false if the result shows neither.
+func observation(op *history.Op) (epoch uint64, absent, informative bool) {
+	if op.Outcome != history.OutcomeOK || !isLinearizable(op) {
 		return 0, false, false
 	}
 	switch a := &op.Answer; op.F {
@@ -50,27 +55,27 @@ func saw(op *history.Op) (epoch uint64, absent, says bool) {
 	return 0, false, false
 }
 
-// versions are the epochs of one identity, ascending.
-type versions []uint64
+// epochList is the observed epochs of one identity, in ascending order.
+type epochList []uint64
 
-func versionsOf(list []*history.Op) versions {
+func epochsOf(list []*history.Op) epochList {
 	seen := map[uint64]bool{}
 	for _, op := range list {
-		if e, _, ok := saw(op); ok && e != 0 {
+		if e, _, ok := observation(op); ok && e != 0 {
 			seen[e] = true
 		}
 	}
 	return slices.Sorted(maps.Keys(seen))
 }
 
-// settled is the position of an epoch that was seen.
-func (v versions) settled(epoch uint64) int {
+// settled returns the position of an observed epoch.
+func (v epochList) settled(epoch uint64) int {
 	i, _ := slices.BinarySearch(v, epoch)
 	return 2*i + 1
 }
 
-// after is the first position at which all epochs up to one are over.
-func (v versions) after(epoch uint64) int {
+// after returns the first position at which epoch and all lower epochs have ended.
+func (v epochList) after(epoch uint64) int {
 	i, found := slices.BinarySearch(v, epoch)
 	if found {
 		i++
@@ -78,38 +83,39 @@ func (v versions) after(epoch uint64) int {
 	return 2 * i
 }
 
-// absentAt is the position of an absence that was seen at a log index: after the epochs that were made up to there.
-func (v versions) absentAt(index uint64) (position int, known bool) {
-	// An epoch's offset is a log index in the first generation, which has no base.
+// absentAt returns the position of an absence observed at a log index: after all epochs created up
+// to that index.
+func (v epochList) absentAt(index uint64) (position int, known bool) {
+	// An epoch's offset is a log index only in the first generation, which has no base offset.
 	if len(v) > 0 && placement.Epoch(v[len(v)-1]).Generation() != 0 || index >= placement.GenerationIndexes {
 		return 0, false
 	}
 	return v.after(uint64(placement.MakeEpoch(0, index, placement.BatchCommandsMax-1))), true
 }
 
-// first is the first position from low on that the answer allows; ok says whether there is one, and whether the answer says
-// anything at all.
-func (v versions) first(op *history.Op, low int) (position int, says, ok bool) {
+// earliestPosition returns the first position at or after low that op's result allows. ok reports
+// whether there is one, and informative whether the result constrains the position at all.
+func (v epochList) earliestPosition(op *history.Op, low int) (position int, informative, ok bool) {
 	if op.F == history.Remove {
-		if foundNothing(op) && op.Epoch != 0 { // that placement is over
+		if foundNothing(op) && op.Epoch != 0 { // the named placement has ended
 			return max(low, v.after(op.Epoch)), true, true
 		}
 		if op.Outcome != history.OutcomeOK || op.Answer.Epoch == 0 && op.Epoch != 0 {
 			return 0, false, true
 		}
-		if op.Answer.Epoch == 0 { // whatever was there is gone
+		if op.Answer.Epoch == 0 { // the identity was absent at some point
 			return (low + 1) / 2 * 2, true, true
 		}
 		return max(low, v.after(op.Answer.Epoch)), true, true
 	}
-	epoch, absent, says := saw(op)
+	epoch, absent, informative := observation(op)
 	switch {
-	case !says:
+	case !informative:
 		return 0, false, true
 	case !absent:
 		p := v.settled(epoch)
 		if op.F == history.Place && op.Answer.Created {
-			return p, true, low < p // nobody may have seen it before it was asked for
+			return p, true, low < p // a placement cannot be observed before the call that creates it
 		}
 		return p, true, low <= p
 	}
@@ -121,83 +127,83 @@ func (v versions) first(op *history.Op, low int) (position int, says, ok bool) {
 	return (low + 1) / 2 * 2, true, true
 }
 
-// ended are operations that have a position, the one that was answered first on top.
-type ended []placed
+// completionHeap is a min-heap of positioned operations, ordered by completion time.
+type completionHeap []positionedOp
 
-type placed struct {
+type positionedOp struct {
 	op       *history.Op
 	position int
 }
 
-func (e ended) Len() int           { return len(e) }
-func (e ended) Less(i, j int) bool { return e[i].op.End < e[j].op.End }
-func (e ended) Swap(i, j int)      { e[i], e[j] = e[j], e[i] }
-func (e *ended) Push(x any)        { *e = append(*e, x.(placed)) }
-func (e *ended) Pop() any {
+func (e completionHeap) Len() int           { return len(e) }
+func (e completionHeap) Less(i, j int) bool { return e[i].op.End < e[j].op.End }
+func (e completionHeap) Swap(i, j int)      { e[i], e[j] = e[j], e[i] }
+func (e *completionHeap) Push(x any)        { *e = append(*e, x.(positionedOp)) }
+func (e *completionHeap) Pop() any {
 	last := (*e)[len(*e)-1]
 	*e = (*e)[:len(*e)-1]
 	return last
 }
 
-func checkOrder(h *history.History, _ *Options, f *finding) {
+func checkOrder(h *history.History, _ *Options, f *findings) {
 	names, by := byIdentity(h)
 	for _, name := range names {
-		orderOf(name, by[name], f)
+		checkIdentityOrder(name, by[name], f)
 	}
 }
 
-func orderOf(name string, list []*history.Op, f *finding) {
-	v := versionsOf(list)
-	var done ended
-	low := placed{position: math.MinInt}
-	made := map[uint64]*history.Op{}  // by epoch, who was told that it made the placement
-	first := map[uint64]*history.Op{} // by epoch, who was answered first
+func checkIdentityOrder(name string, list []*history.Op, f *findings) {
+	v := epochsOf(list)
+	var done completionHeap
+	low := positionedOp{position: math.MinInt}
+	made := map[uint64]*history.Op{}  // by epoch: the Place that reported creating it
+	first := map[uint64]*history.Op{} // by epoch: the first operation that returned it
 	for _, op := range list {
-		if e, _, says := saw(op); says && e != 0 && (first[e] == nil || op.End < first[e].End) {
+		if e, _, informative := observation(op); informative && e != 0 && (first[e] == nil || op.End < first[e].End) {
 			first[e] = op
 		}
 	}
-	for _, op := range list { // by Begin
+	for _, op := range list { // sorted by Begin
 		if op.F == history.Place && op.Outcome == history.OutcomeOK && op.Answer.Created {
 			if other := made[op.Answer.Epoch]; other != nil {
-				f.bad(name, other.Begin, op.End, ops(other, op), "%s and %s were both told that they made the placement under epoch %d", other.Client, op.Client, op.Answer.Epoch)
+				f.violation(name, other.Begin, op.End, opNumbers(other, op), "%s and %s both reported creating the placement with epoch %d", other.Client, op.Client, op.Answer.Epoch)
 			}
 			made[op.Answer.Epoch] = op
 		}
-		if e, _, says := saw(op); says && op.F == history.Move && op.To != "" && op.Answer.Member != op.To && first[e].End < op.Begin {
-			f.bad(name, first[e].Begin, op.End, ops(first[e], op), "the move to %s was answered as done, and it is still %s, as before", op.To, described(op))
+		if e, _, informative := observation(op); informative && op.F == history.Move && op.To != "" && op.Answer.Member != op.To && first[e].End < op.Begin {
+			f.violation(name, first[e].Begin, op.End, opNumbers(first[e], op), "a move to %s was acknowledged, but the identity is still %s", op.To, describeResult(op))
 		}
 		for len(done) > 0 && done[0].op.End < op.Begin {
-			if p := heap.Pop(&done).(placed); p.position > low.position {
+			if p := heap.Pop(&done).(positionedOp); p.position > low.position {
 				low = p
 			}
 		}
-		position, says, ok := v.first(op, max(low.position, 0))
-		if !says {
+		position, informative, ok := v.earliestPosition(op, max(low.position, 0))
+		if !informative {
 			continue
 		}
-		f.looked++
+		f.checked++
 		if !ok && low.op != nil {
-			f.bad(name, low.op.Begin, op.End, ops(low.op, op), "%s answered at %s %s, and %s asked at %s saw %s: time went back",
-				low.op.F, at(low.op.End), described(low.op), op.F, at(op.Begin), described(op))
+			f.violation(name, low.op.Begin, op.End, opNumbers(low.op, op), "stale result: %s completed at %s with %s, but a later %s, invoked at %s, returned %s",
+				low.op.F, formatTime(low.op.End), describeResult(low.op), op.F, formatTime(op.Begin), describeResult(op))
 			continue
 		}
-		heap.Push(&done, placed{op, position})
+		heap.Push(&done, positionedOp{op, position})
 	}
 }
 
-// described says what an operation saw, for people.
-func described(op *history.Op) string {
+// describeResult formats op's result for a message.
+func describeResult(op *history.Op) string {
 	a := &op.Answer
 	switch {
 	case op.Outcome != history.OutcomeOK:
 		return cmp.Or(a.Reason, op.Outcome.String())
 	case a.Phase == history.Settled:
-		return "settled on " + a.Member + " under epoch " + number(a.Epoch)
+		return "settled on " + a.Member + " under epoch " + formatUint(a.Epoch)
 	case op.F == history.Remove:
-		return "epoch " + number(a.Epoch) + " removed"
+		return "epoch " + formatUint(a.Epoch) + " removed"
 	case a.Token != 0:
-		return "token " + number(a.Token)
+		return "token " + formatUint(a.Token)
 	}
 	return cmp.Or(a.Phase, "ok")
 }

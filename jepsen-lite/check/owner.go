@@ -9,32 +9,33 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-func number(n uint64) string { return strconv.FormatUint(n, 10) }
+func formatUint(n uint64) string { return strconv.FormatUint(n, 10) }
 
-// checkOwner looks for two beliefs in one identity at one moment, and for one under a smaller epoch than one before it. A process that was stopped
-// believed meanwhile what it believed before, if it still does when it goes on. Beliefs that touch do not overlap. Two of one member under one epoch
-// that do are two activations, which no resource can tell apart.
-func checkOwner(h *history.History, _ *Options, f *finding) {
-	for name, list := range beliefs(h, func(h *history.Hold) string { return h.Identity }) {
-		var newest *history.Hold // with the largest epoch so far
+// checkOwner verifies that no two holds of an identity overlap, and that no hold has a lower epoch
+// than an earlier one. A hold includes any time for which its process was paused, if the owner
+// still held when it resumed. Holds that only touch do not overlap. Overlapping holds of one member
+// and epoch are also a violation: they are two activations that no resource can distinguish.
+func checkOwner(h *history.History, _ *Options, f *findings) {
+	for name, list := range holdsBy(h, func(h *history.Hold) string { return h.Identity }) {
+		var newest *history.Hold // the hold with the highest epoch so far
 		for _, b := range list {
 			if newest != nil && b.Epoch < newest.Epoch {
-				f.bad(name, newest.From, b.To, nil, "%s believed to own it from %s on under epoch %d, after %s under %d", b.Member, at(b.From), b.Epoch, newest.Member, newest.Epoch)
+				f.violation(name, newest.From, b.To, nil, "epoch decreased: %s owned the identity from %s with epoch %d, after %s with epoch %d", b.Member, formatTime(b.From), b.Epoch, newest.Member, newest.Epoch)
 			} else {
 				newest = b
 			}
 		}
-		overlaps(list, f, func(a, b *history.Hold) bool {
-			f.bad(name, a.From, min(a.To, b.To), nil, "%s, epoch %d, believed to own it from %s to %s, and %s, epoch %d, from %s on",
-				a.Member, a.Epoch, at(a.From), at(a.To), b.Member, b.Epoch, at(b.From))
+		forEachOverlap(list, f, func(a, b *history.Hold) bool {
+			f.violation(name, a.From, min(a.To, b.To), nil, "two owners: %s (epoch %d) owned the identity from %s to %s, and %s (epoch %d) from %s",
+				a.Member, a.Epoch, formatTime(a.From), formatTime(a.To), b.Member, b.Epoch, formatTime(b.From))
 			return true
 		})
 	}
 }
 
-// beliefs are the holds by what is held, each by From. Those that end where they begin are left out: who looked once believed at no moment
-// that is known.
-func beliefs(h *history.History, of func(*history.Hold) string) func(yield func(string, []*history.Hold) bool) {
+// holdsBy iterates over the holds, grouped by the name that of returns and sorted by From. It skips
+// empty holds, because a single ownership check proves nothing about any instant.
+func holdsBy(h *history.History, of func(*history.Hold) string) func(yield func(string, []*history.Hold) bool) {
 	by := map[string][]*history.Hold{}
 	for i := range h.Holds {
 		x := &h.Holds[i].V
@@ -53,12 +54,12 @@ func beliefs(h *history.History, of func(*history.Hold) string) func(yield func(
 	}
 }
 
-// overlaps gives pairs of holds that overlap to conflict, the earlier one first, until it says for the later one that they
-// exclude each other. A hold is compared with those before it that last beyond its beginning.
-func overlaps(list []*history.Hold, f *finding, conflict func(a, b *history.Hold) bool) {
+// forEachOverlap calls conflict(a, b) for each hold b and each earlier hold a that overlaps it. If
+// conflict returns true, it moves on to the next b.
+func forEachOverlap(list []*history.Hold, f *findings, conflict func(a, b *history.Hold) bool) {
 	var running []*history.Hold
 	for _, b := range list {
-		f.looked++
+		f.checked++
 		running = slices.DeleteFunc(running, func(a *history.Hold) bool { return a.To <= b.From })
 		for _, a := range running {
 			if conflict(a, b) {

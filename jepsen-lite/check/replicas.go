@@ -8,14 +8,15 @@ import (
 	"github.com/berth/berth/jepsen-lite/replay"
 )
 
-// checkReplicas joins what servers said of their state at one index. When a run ends, every server must have said so.
-func checkReplicas(h *history.History, _ *Options, f *finding) {
+// checkReplicas verifies that all digests reported for one log index are equal. In a completed run,
+// every server must have reported a final digest.
+func checkReplicas(h *history.History, _ *Options, f *findings) {
 	first := map[uint64]*history.Timed[history.Digest]{}
 	final := map[string]bool{}
 	shared := false
 	for i := range h.Digests {
 		d := &h.Digests[i]
-		f.looked++
+		f.checked++
 		if d.V.Final {
 			final[d.V.Server] = true
 		}
@@ -26,8 +27,8 @@ func checkReplicas(h *history.History, _ *Options, f *finding) {
 		}
 		shared = shared || before.V.Server != d.V.Server
 		if before.V.Digest != d.V.Digest {
-			f.bad(d.V.Server, before.At, d.At, nil, "at index %d %s has the digest %s%s, and %s has %s%s", d.V.Index,
-				before.V.Server, before.V.Digest, recomputed(before), d.V.Server, d.V.Digest, recomputed(d)).Others = []string{before.V.Server}
+			f.violation(d.V.Server, before.At, d.At, nil, "replicas diverged at index %d: %s has digest %s%s, but %s has %s%s", d.V.Index,
+				before.V.Server, before.V.Digest, recomputedSuffix(before), d.V.Server, d.V.Digest, recomputedSuffix(d)).Others = []string{before.V.Server}
 		}
 	}
 	if h.End == nil || len(h.FinalServers()) == 0 {
@@ -35,51 +36,52 @@ func checkReplicas(h *history.History, _ *Options, f *finding) {
 	}
 	for _, s := range h.FinalServers() {
 		if !final[s] {
-			f.unknown("%s did not say what its state is in the end", s)
+			f.unknown("%s reported no final digest", s)
 		}
 	}
 	if len(h.FinalServers()) > 1 && !shared {
-		f.unknown("no two servers said what their state is at one index")
+		f.unknown("no two servers reported a digest for the same index")
 	}
 }
 
-func recomputed(d *history.Timed[history.Digest]) string {
+func recomputedSuffix(d *history.Timed[history.Digest]) string {
 	if d.V.Recomputed {
-		return ", computed anew"
+		return " (recomputed)"
 	}
 	return ""
 }
 
-// checkTerms looks for two servers that took themselves for the leader of one term.
-func checkTerms(h *history.History, _ *Options, f *finding) {
+// checkTerms verifies that no two servers reported being the leader of the same term.
+func checkTerms(h *history.History, _ *Options, f *findings) {
 	leaders := map[uint64]*history.Timed[history.Server]{}
 	for i := range h.Servers {
 		s := &h.Servers[i]
 		if s.V.Role != "leader" || s.V.Term == 0 {
 			continue
 		}
-		f.looked++
+		f.checked++
 		before := leaders[s.V.Term]
 		if before == nil {
 			leaders[s.V.Term] = s
 		} else if before.V.Name != s.V.Name {
-			f.bad(s.V.Name, before.At, s.At, nil, "term %d has two leaders, %s and %s", s.V.Term, before.V.Name, s.V.Name).Others = []string{before.V.Name}
+			f.violation(s.V.Name, before.At, s.At, nil, "term %d has two leaders, %s and %s", s.V.Term, before.V.Name, s.V.Name).Others = []string{before.V.Name}
 		}
 	}
 }
 
-// checkPositions looks at the log positions that answers are of, and at those of the committed log when that was copied: in their order no term is smaller than
-// the one before it, and what has one index has one term. A new cluster, whose indexes begin anew, answers nobody whom a history has.
-func checkPositions(h *history.History, o *Options, f *finding) {
+// checkPositions verifies the log positions in results and, if available, in the committed log:
+// each index has one term, and terms do not decrease as the index grows. A restored cluster
+// restarts its indexes, but the history has no results from it.
+func checkPositions(h *history.History, o *Options, f *findings) {
 	type position struct {
 		replay.Position
 		by string
-		op *history.Op // nil for the log's
+		op *history.Op // nil for a position from the log
 	}
 	var list []position
 	for i := range h.Ops {
 		if read := h.Ops[i].Answer.Read; read != nil && read.Term != 0 {
-			f.looked++
+			f.checked++
 			list = append(list, position{replay.Position{Index: read.Index, Term: read.Term}, read.Server, &h.Ops[i]})
 		}
 	}
@@ -100,16 +102,16 @@ func checkPositions(h *history.History, o *Options, f *finding) {
 				server, from, to = op.Answer.Read.Server, min(from, op.Begin), max(to, op.End)
 			}
 		}
-		f.bad(server, from, max(from, to), ops(a.op, b.op), "index %d is of term %d by %s, and index %d of term %d by %s", a.Index, a.Term, a.by, b.Index, b.Term, b.by)
+		f.violation(server, from, max(from, to), opNumbers(a.op, b.op), "index %d has term %d according to %s, but index %d has term %d according to %s", a.Index, a.Term, a.by, b.Index, b.Term, b.by)
 	}
 }
 
-// checkExport looks at saved states: each is as new as every change that was acknowledged before it was asked for, and two of
-// one index are equal.
-func checkExport(h *history.History, _ *Options, f *finding) {
+// checkExport verifies that each export includes every change acknowledged before it was requested,
+// and that two exports at the same index are equal.
+func checkExport(h *history.History, _ *Options, f *findings) {
 	type saved struct{ op *history.Op }
 	first := map[uint64]saved{}
-	var acked newest
+	var acked indexTimeline
 	for i := range h.Ops {
 		if op := &h.Ops[i]; op.F.Changes() && op.Outcome == history.OutcomeOK && op.Answer.Read != nil {
 			acked.add(op)
@@ -121,10 +123,10 @@ func checkExport(h *history.History, _ *Options, f *finding) {
 		if op.F != history.Export || op.Outcome != history.OutcomeOK || op.Answer.Read == nil {
 			continue
 		}
-		f.looked++
+		f.checked++
 		index := op.Answer.Read.Index
-		if before := acked.before(op.Begin); before != nil && strict(op) && before.Answer.Read.Index > index {
-			f.bad(op.Answer.Read.Server, before.Begin, op.End, ops(before, op), "%s was acknowledged at index %d before the state was asked for, and what came is of index %d",
+		if before := acked.before(op.Begin); before != nil && isLinearizable(op) && before.Answer.Read.Index > index {
+			f.violation(op.Answer.Read.Server, before.Begin, op.End, opNumbers(before, op), "stale export: %s was acknowledged at index %d before the export was requested, but the export has index %d",
 				before.F, before.Answer.Read.Index, index)
 		}
 		other, seen := first[index]
@@ -133,7 +135,7 @@ func checkExport(h *history.History, _ *Options, f *finding) {
 			continue
 		}
 		if a, b := &other.op.Answer, &op.Answer; a.Hash != b.Hash || a.Digest != b.Digest {
-			f.bad(b.Read.Server, other.op.Begin, op.End, ops(other.op, op), "two saved states of index %d differ: of %s %s%s, of %s %s%s",
+			f.violation(b.Read.Server, other.op.Begin, op.End, opNumbers(other.op, op), "two exports at index %d differ: %s has digest %s and hash %s, but %s has digest %s and hash %s",
 				index, a.Read.Server, a.Digest, a.Hash, b.Read.Server, b.Digest, b.Hash)
 		}
 	}

@@ -8,107 +8,112 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// Valid is what a checker says.
+// Valid is the verdict of a checker.
 type Valid string
 
-// What checkers say.
+// The verdicts.
 const (
-	// True: the promise was kept, as far as the history shows.
+	// True means that the guarantee held, as far as the history shows.
 	True Valid = "true"
-	// False: it was broken. The result shows where.
+	// False means that the guarantee was violated. The result shows where.
 	False Valid = "false"
-	// Unknown: nobody can say. It counts as a failure.
+	// Unknown means that the checker could not decide. It counts as a failure.
 	Unknown Valid = "unknown"
-	// Idle: the history has nothing that the checker looks at, and the run did not ask for it.
+	// Idle means that the history has nothing for the checker, and the run does not require it.
 	Idle Valid = "idle"
 )
 
-// Result is what one checker says.
+// Result is the result of one checker.
 type Result struct {
 	Checker string `json:"checker"`
 	Valid   Valid  `json:"valid"`
-	// Why is a sentence: what was found, or why nobody can say.
+	// Why describes the violation, or the reason for an unknown verdict.
 	Why string `json:"why,omitempty"`
-	// Found is how many violations there are, as far as the checker counts; Why and the window are those of one of them.
+	// Found is the number of violations that the checker counted. The other fields describe the one
+	// that ends first.
 	Found int `json:"found,omitempty"`
 	// Subject is the identity, lock, server or stream of the violation.
 	Subject string `json:"subject,omitempty"`
-	// Others are the servers or streams that it takes beside the subject.
+	// Others lists further servers or streams involved in the violation.
 	Others []string `json:"others,omitempty"`
-	// Ops are the operations of the violation, as few as the checker could make do with, and From to To its moments.
+	// Ops is a small set of operations that shows the violation. From and To are its time window.
 	Ops  []uint64 `json:"ops,omitempty"`
 	From int64    `json:"from,omitempty"`
 	To   int64    `json:"to,omitempty"`
-	// Looked is how many things the checker looked at: operations, holds, writes.
+	// Looked is the number of items checked, such as operations, holds and writes.
 	Looked int           `json:"looked"`
 	Took   time.Duration `json:"took_ns"`
 }
 
-// Results are what all checkers say.
+// Results holds the results of all checkers.
 type Results struct {
-	// Valid is False when any checker says so, Unknown when none does and any says that, and True otherwise.
+	// Valid is False if any checker is false, otherwise Unknown if any is unknown, and otherwise
+	// True.
 	Valid Valid `json:"valid"`
-	// ExpectedToFail is the run's: Passed is then whether it failed, as it was to, and kept every other promise.
+	// ExpectedToFail is copied from the run. If it is set, Passed reports whether the expected
+	// violation was found and every other guarantee held.
 	ExpectedToFail bool `json:"expected_to_fail,omitempty"`
 	Passed         bool `json:"passed"`
-	// Ops counts the operations, by outcome.
+	// Ops is the number of operations. OK, Fail and Unknown break it down by outcome.
 	Ops     int `json:"ops"`
 	OK      int `json:"ok"`
 	Fail    int `json:"fail"`
 	Unknown int `json:"unknown"`
-	// Last is the moment of the last event.
+	// Last is the time of the last event.
 	Last     int64    `json:"last"`
 	Checkers []Result `json:"checkers"`
 }
 
-// finding is what a checker makes its result of.
-type finding struct {
-	looked int
-	found  int
-	first  *Result // the violation that is shown
-	why    string  // when it is unknown
+// findings accumulates the result of one checker.
+type findings struct {
+	checked       int
+	found         int
+	first         *Result // the violation to report
+	unknownReason string  // set if the verdict is unknown
 }
 
-// bad notes a violation, and returns it. The one that ends first is shown.
-func (f *finding) bad(subject string, from, to int64, ops []uint64, format string, args ...any) *Result {
+// violation records a violation and returns it, so that the caller can add details. Only the
+// violation that ends first is reported.
+func (f *findings) violation(subject string, from, to int64, ops []uint64, format string, args ...any) *Result {
 	f.found++
 	if f.first != nil && f.first.To <= to {
-		return &Result{} // of no use
+		return &Result{} // discarded
 	}
 	slices.Sort(ops)
 	f.first = &Result{Subject: subject, From: from, To: to, Ops: slices.Compact(ops), Why: fmt.Sprintf(format, args...)}
 	return f.first
 }
 
-// unknown notes that nobody can say, unless a violation is found.
-func (f *finding) unknown(format string, args ...any) {
-	if f.why == "" {
-		f.why = fmt.Sprintf(format, args...)
+// unknown makes the verdict unknown, unless a violation is also found. The first reason is kept.
+func (f *findings) unknown(format string, args ...any) {
+	if f.unknownReason == "" {
+		f.unknownReason = fmt.Sprintf(format, args...)
 	}
 }
 
-// result makes the result. asked says that the run's workload is about what the checker looks at.
-func (f *finding) result(name string, asked bool) Result {
+// result returns the checker's result. If required is true, having nothing to check makes the
+// verdict unknown instead of idle.
+func (f *findings) result(name string, required bool) Result {
 	r := Result{}
 	switch {
 	case f.found > 0:
 		r = *f.first
 		r.Valid, r.Found = False, f.found
-	case f.why != "":
-		r.Valid, r.Why = Unknown, f.why
-	case f.looked > 0:
+	case f.unknownReason != "":
+		r.Valid, r.Why = Unknown, f.unknownReason
+	case f.checked > 0:
 		r.Valid = True
-	case asked:
-		r.Valid, r.Why = Unknown, "the history has nothing to look at, although the run is about it"
+	case required:
+		r.Valid, r.Why = Unknown, "the history has nothing to check, although this checker is required"
 	default:
 		r.Valid = Idle
 	}
-	r.Checker, r.Looked = name, f.looked
+	r.Checker, r.Looked = name, f.checked
 	return r
 }
 
-// ops are the numbers of operations, of those that are there.
-func ops(list ...*history.Op) []uint64 {
+// opNumbers returns the numbers of the operations that are not nil.
+func opNumbers(list ...*history.Op) []uint64 {
 	var numbers []uint64
 	for _, op := range list {
 		if op != nil {
@@ -118,8 +123,8 @@ func ops(list ...*history.Op) []uint64 {
 	return numbers
 }
 
-// at is a moment for people.
-func at(ns int64) string {
+// formatTime formats a timestamp or duration for a message.
+func formatTime(ns int64) string {
 	if ns == history.Never {
 		return "never"
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// A stale look-up among hundreds of operations is shown by the three that matter: one that saw the old epoch, one that saw the new,
-// and the one that saw the old again.
+// A stale lookup among hundreds of operations shrinks to the three that matter: one that saw the
+// old epoch, one that saw the new one, and one that saw the old one again.
 func TestShrink_StaleLookup_ThreeOperations(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 7, Ops: 1000, Identities: 2, Clients: 6})
 	h, err := history.FromEvents(w.Events)
@@ -38,7 +38,7 @@ func TestShrink_StaleLookup_ThreeOperations(t *testing.T) {
 		}
 	}
 	r := Run(h, Options{Only: []string{"linearizable", "order"}})
-	for _, x := range r.Checkers[1:] { // behind run
+	for _, x := range r.Checkers[1:] { // skip the run checker
 		if x.Valid != False || len(x.Ops) > 3 || len(x.Ops) < 2 || x.Ops[len(x.Ops)-1] != spoiled {
 			t.Errorf("%s: %s, operations %v, want at most 3 with %d: %s", x.Checker, x.Valid, x.Ops, spoiled, x.Why)
 		}
@@ -54,8 +54,8 @@ func TestShrink_StaleLookup_ThreeOperations(t *testing.T) {
 	}
 }
 
-// Two Places that were told that they made one epoch are what is shown, with the removal that shows that it is over, also when a look-up of an epoch that comes later was called
-// before the Place that made that.
+// If two Places report creating the same epoch, the result has both, and the removal that ended the
+// epoch. This holds even if a lookup of a later epoch was invoked before the Place that created it.
 func TestShrink_OneEpochIsMadeTwice_BothPlaces(t *testing.T) {
 	events := []history.Event{{Run: &history.Run{Format: 1, Scenario: "x", Workload: []string{WorkLookup}}}}
 	add := func(op uint64, begin, end int64, f history.F, a history.Answer) {
@@ -81,10 +81,11 @@ func TestShrink_OneEpochIsMadeTwice_BothPlaces(t *testing.T) {
 	}
 }
 
-// A search that is broken off is no pass.
+// A search that times out does not pass.
 func TestLinearizable_SearchBrokenOff_Unknown(t *testing.T) {
 	events := []history.Event{{Run: &history.Run{Format: 1, Scenario: "x", Workload: []string{WorkLookup}}}}
-	// Hundreds of look-ups at once, of twenty epochs, and then two that cannot both be: many orders, none of them right.
+	// Hundreds of concurrent lookups of twenty epochs, followed by two that contradict each other,
+	// give the search many orders to try and no valid one.
 	const n = 400
 	add := func(op uint64, begin, end int64, f history.F, a history.Answer) {
 		a.Op = op
@@ -106,7 +107,7 @@ func TestLinearizable_SearchBrokenOff_Unknown(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := Run(h, Options{Only: []string{"linearizable"}, Search: 20e6})
-	if x := r.Checkers[1]; x.Valid != Unknown || r.Valid != Unknown || r.Passed || !strings.Contains(x.Why, "broken off") {
+	if x := r.Checkers[1]; x.Valid != Unknown || r.Valid != Unknown || r.Passed || !strings.Contains(x.Why, "timed out") {
 		t.Errorf("%+v", x)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// small is a history of a few events, each made for one question.
+// small builds a history of a few events for one test case.
 type small struct {
 	events []history.Event
 	ops    uint64
@@ -26,7 +26,7 @@ func (s *small) add(at int64, e history.Event) {
 	s.events = append(s.events, e)
 }
 
-// op adds an operation that ended ok.
+// op adds a successful operation.
 func (s *small) op(begin, end int64, c history.Call, a history.Answer) {
 	s.ops++
 	c.Op, a.Op, c.Client = s.ops, s.ops, cmp.Or(c.Client, "c")
@@ -34,7 +34,7 @@ func (s *small) op(begin, end int64, c history.Call, a history.Answer) {
 	s.add(end, history.Event{OK: &a})
 }
 
-// result is what a checker says of the history.
+// result runs one checker on the history.
 func (s *small) result(t *testing.T, checker string, o Options) Result {
 	t.Helper()
 	events := append([]history.Event{{Run: &history.Run{Format: history.Format, Scenario: "small", Servers: []string{"s1"}, Bounds: s.bounds, Workload: s.work}}}, s.events...)
@@ -49,10 +49,10 @@ func (s *small) result(t *testing.T, checker string, o Options) Result {
 	return r.Checkers[len(r.Checkers)-1]
 }
 
-// made is the epoch of a placement that was made at a log index.
+// made returns the epoch of a placement created at a log index.
 func made(index uint64) uint64 { return uint64(placement.MakeEpoch(0, index, 0)) }
 
-// settledAt is the answer that m1 owns an identity under the epoch made at a log index.
+// settledAt returns a result in which m1 owns the identity under the epoch created at a log index.
 func settledAt(index uint64, created bool) history.Answer {
 	return history.Answer{Phase: history.Settled, Member: "m1", Epoch: made(index), Created: created, Read: &history.Proof{Server: "s1", Index: index + 1}}
 }
@@ -61,7 +61,7 @@ func absentAt(index uint64) history.Answer {
 	return history.Answer{Phase: history.Absent, Read: &history.Proof{Server: "s1", Index: index}}
 }
 
-// Answers of old histories have no term.
+// Results in old histories have no term.
 func TestPositions_WithoutTerms_AreIdle(t *testing.T) {
 	var s small
 	s.op(1, 2, history.Call{F: history.Lookup, Identity: "cart/1"}, absentAt(5))
@@ -76,7 +76,7 @@ func TestPositions_WithoutTerms_AreIdle(t *testing.T) {
 	}
 }
 
-// What happened before a placement was made, or when everything was over, is no reason for its being lost.
+// Events from before a placement was created, or from after the final read, do not excuse its loss.
 func TestDurable_Lost_HasNoExcuse(t *testing.T) {
 	call := history.Call{F: history.Place, Identity: "cart/1"}
 	for name, before := range map[string]func(s *small){
@@ -107,11 +107,12 @@ func TestDurable_Lost_HasNoExcuse(t *testing.T) {
 	}
 }
 
-// Who was told that there is nothing to remove has removed nothing: what was placed is there, and who has named that must not be told so.
+// A Remove that found nothing has removed nothing, so the placement must still exist. A Remove that
+// names an existing placement must not report that it found nothing.
 func TestRemoval_FoundNothing_HasEndedNothing(t *testing.T) {
 	for _, tt := range []struct {
 		checker string
-		epoch   uint64 // that the removal names
+		epoch   uint64 // the epoch that the Remove names
 		last    history.Answer
 		want    Valid
 	}{
@@ -133,7 +134,8 @@ func TestRemoval_FoundNothing_HasEndedNothing(t *testing.T) {
 	}
 }
 
-// Who saw the placement alone does not know when it was made: what befell its member before may have ended it.
+// A call that only observed a placement does not know when it was created, so an earlier disruption
+// of its member may have ended it.
 func TestDurable_SeenAfterItsMemberWasKilled_MayBeOver(t *testing.T) {
 	s := &small{}
 	s.add(1, history.Event{Fault: &history.Fault{Fault: 1, Kind: "kill", Targets: []string{"m1"}}})
@@ -144,7 +146,8 @@ func TestDurable_SeenAfterItsMemberWasKilled_MayBeOver(t *testing.T) {
 	}
 }
 
-// A fault is recorded when it has been brought about. What it does may be seen from the moment on at which that was begun, and no earlier.
+// A fault is recorded after it has been injected. Its effects may be visible from the start of the
+// injection, but no earlier.
 func TestFault_TookAWhile_CountsFromItsBeginning(t *testing.T) {
 	place := history.Call{F: history.Place, Identity: "cart/1"}
 	for _, tt := range []struct {
@@ -170,7 +173,8 @@ func TestFault_TookAWhile_CountsFromItsBeginning(t *testing.T) {
 	}
 }
 
-// A look-up that sees what was removed before it asked is refused, whether the removal named what it ended or not.
+// A lookup that returns a placement removed before its invocation is a violation, whether or not
+// the Remove reported the epoch.
 func TestOrder_SeenAfterItsRemoval_IsFound(t *testing.T) {
 	for _, epoch := range []uint64{made(20), 0} {
 		for _, checker := range []string{"order", "linearizable"} {
@@ -187,7 +191,8 @@ func TestOrder_SeenAfterItsRemoval_IsFound(t *testing.T) {
 	}
 }
 
-// Of two calls at one time one has made the placement, also when nothing is seen of it later.
+// Only one of two concurrent calls can have created a placement, even if no later operation
+// observes it.
 func TestOrder_TwoMadeOnePlacement_IsFound(t *testing.T) {
 	s := &small{}
 	s.op(100, 200, history.Call{F: history.Place, Identity: "cart/1"}, settledAt(20, true))
@@ -197,7 +202,7 @@ func TestOrder_TwoMadeOnePlacement_IsFound(t *testing.T) {
 	}
 }
 
-// A resource that refuses smaller tokens hides that they went down. Their holders show it.
+// A fenced resource hides decreasing tokens by rejecting the writes. The holds reveal them.
 func TestLock_TokensGoDown_IsFound(t *testing.T) {
 	s := &small{}
 	for i, token := range []uint64{made(50), made(20)} {
@@ -209,7 +214,7 @@ func TestLock_TokensGoDown_IsFound(t *testing.T) {
 	}
 }
 
-// A process that was started must be seen at work when everything has healed: a client by what it asked for, a member by what it held.
+// After healing, every process must be active again: a client by an operation, a member by a hold.
 func TestProgress_ProcessIsNotSeenAgain_IsFound(t *testing.T) {
 	for _, idle := range []string{"", "a1", "m1", "l1"} {
 		s := &small{bounds: history.Bounds{Progress: 1000}}
@@ -232,21 +237,22 @@ func TestProgress_ProcessIsNotSeenAgain_IsFound(t *testing.T) {
 		if idle == "" {
 			want = True
 		}
-		if r := s.result(t, "progress", Options{}); r.Valid != want || idle != "" && !strings.Contains(r.Why, idle+" at work") {
+		if r := s.result(t, "progress", Options{}); r.Valid != want || idle != "" && !strings.Contains(r.Why, "process "+idle+" ") {
 			t.Errorf("without %q progress says %s: %s", idle, r.Valid, r.Why)
 		}
 	}
 }
 
-// When everything has healed each thing must work again, and not only others of its sort.
+// After healing, each goal must be reached itself. Reaching a similar goal is not enough.
 func TestProgress_OneThingWorksNoMore_IsFound(t *testing.T) {
-	for _, broken := range []string{"", "place", "remove", "holder of gate", "word for watchers of s1", "activation on demand"} {
+	for _, broken := range []string{"", "place", "remove", "holder of gate", "watch message from s1", "activation on demand"} {
 		s := &small{bounds: history.Bounds{Progress: 1000}, work: []string{WorkSummon}}
 		s.add(1, history.Event{Process: &history.Process{Name: "s2", Kind: "server", What: history.ProcessStart}})
 		hold := func(h history.Hold) { s.add(h.To, history.Event{Hold: &h}) }
 		hold(history.Hold{Lock: "gate", Member: "l1", Epoch: made(2), From: 10, To: 50})
 		hold(history.Hold{Identity: "note/1", Member: "m1", Epoch: made(3), From: 10, To: 50})
-		hold(history.Hold{Identity: "note/1", Member: "m1", Epoch: made(3), From: 150, To: 190}) // which began before
+		// an activation that started before healing
+		hold(history.Hold{Identity: "note/1", Member: "m1", Epoch: made(3), From: 150, To: 190})
 		s.add(100, history.Event{Phase: &history.Phase{Name: history.PhaseHealed}})
 		s.op(200, 300, history.Call{F: history.Lookup, Identity: "cart/1", Server: "s1"}, settledAt(5, false))
 		s.op(200, 300, history.Call{F: history.Lookup, Identity: "cart/1", Server: "s2"}, settledAt(5, false))
@@ -259,7 +265,7 @@ func TestProgress_OneThingWorksNoMore_IsFound(t *testing.T) {
 		s.op(400, 500, history.Call{F: history.Remove, Identity: "cart/2"}, removed)
 		s.op(200, 300, history.Call{F: history.Acquire, Lock: "lanes"}, history.Answer{Held: true, Token: made(11)})
 		hold(history.Hold{Lock: "lanes", Member: "l1", Epoch: made(11), From: 300, To: 400})
-		for i := range int64(3) { // somebody asks for the lock again and again, and is told at last
+		for i := range int64(3) { // a client keeps requesting the lock for longer than the bound
 			s.ops++
 			s.add(200+600*i, history.Event{Invoke: &history.Call{Op: s.ops, Client: "l2", F: history.Acquire, Lock: "gate"}})
 			s.add(700+600*i, history.Event{Unknown: &history.Answer{Op: s.ops}})
@@ -271,7 +277,7 @@ func TestProgress_OneThingWorksNoMore_IsFound(t *testing.T) {
 			hold(history.Hold{Identity: "note/1", Member: "m1", Epoch: made(13), From: 200, To: 300})
 		}
 		for i, server := range []string{"s1", "s2"} {
-			if "word for watchers of "+server != broken {
+			if "watch message from "+server != broken {
 				s.add(400, history.Event{Watch: &history.Watch{Stream: uint64(i + 1), What: history.WatchMark, Server: server, Index: 9}})
 			}
 		}
@@ -286,14 +292,15 @@ func TestProgress_OneThingWorksNoMore_IsFound(t *testing.T) {
 	}
 }
 
-// A process that is started when everything has healed, as that of a cluster that is made of a saved state, has its time from then on.
+// For a process that starts after healing, such as one of a restored cluster, the bound counts from
+// its start.
 func TestProgress_ProcessBeginsLater_HasItsTimeFromThen(t *testing.T) {
 	for held, want := range map[int64]Valid{3800: True, 4200: False} {
 		s := &small{bounds: history.Bounds{Progress: 1000}}
 		s.add(100, history.Event{Phase: &history.Phase{Name: history.PhaseHealed}})
 		s.op(200, 300, history.Call{F: history.Lookup, Identity: "cart/1", Server: "s1"}, absentAt(5))
 		s.add(3000, history.Event{Process: &history.Process{Name: "m1", Kind: "member", What: history.ProcessStart}})
-		s.add(3000, history.Event{Process: &history.Process{Name: "s4", Kind: "restored", What: history.ProcessStart}}) // which nobody is to ask
+		s.add(3000, history.Event{Process: &history.Process{Name: "s4", Kind: "restored", What: history.ProcessStart}}) // has no goal of its own
 		s.add(held, history.Event{Hold: &history.Hold{Identity: "cart/1", Member: "m1", Epoch: made(7), From: held, To: held}})
 		s.add(5000, history.Event{Phase: &history.Phase{Name: history.PhaseTeardown}})
 		if r := s.result(t, "progress", Options{}); r.Valid != want {
@@ -302,7 +309,7 @@ func TestProgress_ProcessBeginsLater_HasItsTimeFromThen(t *testing.T) {
 	}
 }
 
-// The log is held against what is told of placements, and streams against each other for the rest.
+// A missing lock event is detected, against the log or against another stream.
 func TestWatch_OneStreamLacksAnEventOfALock_IsFound(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 5, Ops: 300, Clients: 3})
 	log, err := replay.Replay(w.Log, nil, uint64(len(w.Log)))
@@ -331,7 +338,8 @@ func TestWatch_OneStreamLacksAnEventOfALock_IsFound(t *testing.T) {
 	}
 }
 
-// Two people who put an identity on the block list at once are one entry of the log, and two events. One event that comes twice is something else.
+// Two concurrent blocks of one identity can share a log entry and yield two events. That is not a
+// duplicate event.
 func TestWatch_BlockedTwiceInOneEntry_AreTwoEvents(t *testing.T) {
 	blocked := replay.Event{Index: 7, Type: replay.BlockAdded, Identity: "cart/1"}
 	for second, want := range map[string]Valid{"R2": True, "R1": False} {
@@ -349,7 +357,7 @@ func TestWatch_BlockedTwiceInOneEntry_AreTwoEvents(t *testing.T) {
 	}
 }
 
-// What is put on the block list and taken off it by one entry of the log is not on it: what is placed later is in order.
+// An identity that one log entry blocks and unblocks is not blocked, so a later placement is valid.
 func TestBlocks_AddedAndRemovedByOneEntry_IsNotBlocked(t *testing.T) {
 	s := &small{}
 	s.add(1, history.Event{Watch: &history.Watch{Stream: 1, What: history.WatchOpen, Index: 5}})
@@ -366,7 +374,7 @@ func TestBlocks_AddedAndRemovedByOneEntry_IsNotBlocked(t *testing.T) {
 	}
 }
 
-// A member that begins to drain and is let live on by one entry of the log does not drain.
+// A member whose drain starts and stops in one log entry is not draining.
 func TestDraining_BegunAndEndedByOneEntry_DoesNotDrain(t *testing.T) {
 	for ended, want := range map[uint64]Valid{7: True, 10: False} {
 		s := &small{}
@@ -387,7 +395,8 @@ func TestDraining_BegunAndEndedByOneEntry_DoesNotDrain(t *testing.T) {
 	}
 }
 
-// Who excludes those before has a larger token than they had, whoever of them shared the lock.
+// A holder must have a higher token than every earlier holder that it conflicts with, whichever of
+// them was shared.
 func TestLock_TokensGoDownBetweenModes_IsFound(t *testing.T) {
 	for _, tt := range []struct {
 		before, after string
@@ -396,7 +405,7 @@ func TestLock_TokensGoDownBetweenModes_IsFound(t *testing.T) {
 		{history.Exclusive, history.Shared, False},
 		{history.Shared, history.Exclusive, False},
 		{history.Exclusive, history.Semaphore, False},
-		{history.Shared, history.Shared, True}, // they may have held it at one time
+		{history.Shared, history.Shared, True}, // they may have held it concurrently
 	} {
 		s := &small{}
 		s.add(130, history.Event{Hold: &history.Hold{Lock: "book", Member: "l1", Mode: tt.before, Epoch: made(50), From: 100, To: 130}})
@@ -407,7 +416,7 @@ func TestLock_TokensGoDownBetweenModes_IsFound(t *testing.T) {
 	}
 }
 
-// Who holds a lock beside others that exclude it is found, and nobody else: by what they believed, and by the answers alone.
+// Exactly the conflicting holders are reported, both from holds and from results alone.
 func TestLock_HoldersAtOneTime(t *testing.T) {
 	alone, shared, counted := history.Exclusive, history.Shared, history.Semaphore
 	for _, tt := range []struct {
@@ -434,13 +443,14 @@ func TestLock_HoldersAtOneTime(t *testing.T) {
 				}
 			}
 			if r := s.result(t, "lock", Options{}); r.Valid != tt.want {
-				t.Errorf("%v, by what they believed (%t): lock says %s: %s", tt.modes, believed, r.Valid, r.Why)
+				t.Errorf("%v, by holds (%t): lock says %s: %s", tt.modes, believed, r.Valid, r.Why)
 			}
 		}
 	}
 }
 
-// A placement that is acknowledged and not settled in the end is as lost as one that is absent, unless something may have ended it.
+// An acknowledged placement that is unsettled in the final read counts as lost, unless something
+// may have ended it.
 func TestDurable_UnsettledInTheEnd_IsLost(t *testing.T) {
 	for removed, want := range map[bool]Valid{false: False, true: True} {
 		s := &small{}
@@ -455,7 +465,7 @@ func TestDurable_UnsettledInTheEnd_IsLost(t *testing.T) {
 	}
 }
 
-// A stream that wants the identities of a kind is told of nothing else.
+// A stream filtered by kind or prefix must not contain lock events.
 func TestWatch_LockInAStreamOfAKind_IsFound(t *testing.T) {
 	for _, open := range []history.Watch{{Kind: "cart"}, {Prefix: "4"}} {
 		s := &small{}
@@ -468,7 +478,7 @@ func TestWatch_LockInAStreamOfAKind_IsFound(t *testing.T) {
 	}
 }
 
-// Who is told that it holds a lock has a claim that the log has not ended by then.
+// If a result reports a lock as held, the log must have that claim held at the result's index.
 func TestLog_LockIsHeldBehindItsEnd_IsFound(t *testing.T) {
 	log := &replay.Timeline{First: 1, Last: 9, Claims: map[uint64]*replay.Claim{made(3): {Lock: "gate", Token: made(3), Held: 3, Ended: 5}}}
 	for index, want := range map[uint64]Valid{2: False, 3: True, 4: True, 5: False} {
@@ -480,7 +490,8 @@ func TestLog_LockIsHeldBehindItsEnd_IsFound(t *testing.T) {
 	}
 }
 
-// A server whose newest command is at an index at which the log has none has another log.
+// If a server's last command is at an index where the log has no command, that server has a
+// different log.
 func TestLog_StateOfAnIndexWithoutACommand_IsFound(t *testing.T) {
 	log := &replay.Timeline{First: 1, Last: 9, Digests: map[uint64]string{7: "x"}}
 	for index, want := range map[uint64]Valid{0: True, 7: True, 8: False, 10: True} {
@@ -492,12 +503,13 @@ func TestLog_StateOfAnIndexWithoutACommand_IsFound(t *testing.T) {
 	}
 }
 
-// A call that has found a placement may have made another one before it was answered, and none afterwards: what was made then, though it was removed and
-// nobody has asked for it, was made by an attempt that came late.
+// A Place that found an existing placement may have created another one before it returned, but not
+// afterwards. An unrequested placement that appears later, after a removal, must come from a
+// delayed attempt.
 func TestLinearizable_MadeByACallThatWasAnswered_IsRefused(t *testing.T) {
 	place, lookup := history.Call{F: history.Place, Identity: "cart/1"}, history.Call{F: history.Lookup, Identity: "cart/1"}
 	for name, tt := range map[string]struct {
-		seen int64 // when the placement that nobody was told to have made was found
+		seen int64 // when the placement without a known creator was read
 		want Valid
 	}{"before it was answered": {150, True}, "afterwards": {900, False}} {
 		t.Run(name, func(t *testing.T) {

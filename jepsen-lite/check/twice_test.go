@@ -20,7 +20,7 @@ func TestTwice_PlaceGoesOnAfterWhatCameToNothingAlone(t *testing.T) {
 		"after one that was settled":        {[]replay.Carried{lost(9), settled(5), lost(3)}, [2]uint64{5, 9}},
 		"another change than a Place twice": {[]replay.Carried{{Index: 3}, {Index: 5}}, [2]uint64{3, 5}},
 	} {
-		if first, second, ok := twice(tt.carried); [2]uint64{first, second} != tt.want || ok != (first != 0) {
+		if first, second, ok := appliedTwice(tt.carried); [2]uint64{first, second} != tt.want || ok != (first != 0) {
 			t.Errorf("%s: %d and %d, %t", name, first, second, ok)
 		}
 	}

@@ -10,17 +10,18 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// visualizeWithin bounds the search that is drawn.
-const visualizeWithin = 10 * time.Second
+// visualizeTimeout limits each search that Visualize runs.
+const visualizeTimeout = 10 * time.Second
 
-// Visualize draws, as a page of porcupine, the search for an order of the operations about an identity, or about a lock ("lock
-// NAME"), as small as a violation of it can be made. It reports false, and writes nothing, when there is an order.
+// Visualize writes porcupine's HTML visualization of a linearizability violation, shrunk as far as
+// possible. subject is an identity, or "lock NAME" for a lock. If it finds no violation for
+// subject, Visualize writes nothing and returns false.
 func Visualize(h *history.History, subject string, w io.Writer) (bool, error) {
 	p, ok := partitionOf(h, subject)
-	if !ok || porcupine.CheckOperationsTimeout(p.Model, p.Ops, visualizeWithin) != porcupine.Illegal {
+	if !ok || porcupine.CheckOperationsTimeout(p.Model, p.Ops, visualizeTimeout) != porcupine.Illegal {
 		return false, nil
 	}
-	p.Ops = shrink(p, time.Now().Add(visualizeWithin))
+	p.Ops = shrink(p, time.Now().Add(visualizeTimeout))
 	clients := map[string]int{}
 	for i := range p.Ops {
 		x := &p.Ops[i]
@@ -32,13 +33,13 @@ func Visualize(h *history.History, subject string, w io.Writer) (bool, error) {
 			clients[name] = len(clients)
 		}
 		x.ClientId = clients[name]
-		x.Return = min(x.Return, h.Last+1) // never cannot be drawn
+		x.Return = min(x.Return, h.Last+1) // an open-ended interval cannot be drawn
 	}
-	_, info := porcupine.CheckOperationsVerbose(p.Model, p.Ops, visualizeWithin)
+	_, info := porcupine.CheckOperationsVerbose(p.Model, p.Ops, visualizeTimeout)
 	return true, porcupine.Visualize(p.Model, info, w)
 }
 
-// partitionOf makes the operations about one thing.
+// partitionOf returns the partition for subject, and whether subject has any operations.
 func partitionOf(h *history.History, subject string) (Partition, bool) {
 	if name, ok := strings.CutPrefix(subject, "lock "); ok {
 		var list []*history.Op
@@ -49,9 +50,9 @@ func partitionOf(h *history.History, subject string) (Partition, bool) {
 				permits = max(permits, int(op.Permits))
 			}
 		}
-		return lockPartition(name, list, permits, causes(h)), len(list) > 0
+		return lockPartition(name, list, permits, firstDisruption(h)), len(list) > 0
 	}
 	_, by := byIdentity(h)
 	list := by[subject]
-	return identityPartition(subject, list, causes(h), func(*epochSeen) {}), len(list) > 0
+	return identityPartition(subject, list, firstDisruption(h), func(*epochInfo) {}), len(list) > 0
 }

@@ -12,17 +12,17 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// What a watch promises; a violation is named for what it breaks.
+// The ways in which a stream can violate the watch guarantees.
 const (
-	notFiltered     = "not filtered"     // an event that the filter does not let through
-	notOrdered      = "not ordered"      // an event of an earlier place after one of a later
-	notUnique       = "not unique"       // an event twice
-	notBookmarkable = "not bookmarkable" // an event at or below a mark, after the mark
-	notResumable    = "not resumable"    // an event at or below the index that the stream was to go on from
-	notReliable     = "not reliable"     // an event is missing, or says something else than the log, or than another stream
+	notFiltered     = "not filtered"     // an event that does not match the filter
+	notOrdered      = "not ordered"      // an event after one with a later position
+	notUnique       = "not unique"       // a duplicate event
+	notBookmarkable = "not bookmarkable" // an event at or below the index of an earlier mark
+	notResumable    = "not resumable"    // an event at or below the index from which the stream resumed
+	notReliable     = "not reliable"     // an event is missing, or differs from the log or another stream
 )
 
-// segment is what one stream said between an open, or a reset, and the next.
+// segment is the part of a stream from one open or reset to the next.
 type segment struct {
 	stream uint64
 	kind   string
@@ -31,31 +31,31 @@ type segment struct {
 	from   int64
 	to     int64
 	events []*history.Watch
-	// whole is the index up to which everything has been sent; zero for none.
-	whole   uint64
-	entries []*history.Watch
-	reset   bool
+	// complete is the index up to which all events have been sent, or zero.
+	complete uint64
+	entries  []*history.Watch
+	reset    bool
 }
 
-func checkWatch(h *history.History, o *Options, f *finding) {
+func checkWatch(h *history.History, o *Options, f *findings) {
 	var all []*segment
-	for _, list := range streams(h) {
-		all = append(all, segments(list, f)...)
+	for _, list := range groupByStream(h) {
+		all = append(all, splitSegments(list, f)...)
 	}
 	for _, s := range all {
-		if s.whole == 0 && len(s.events) == 0 {
-			continue // a stream that said nothing proves nothing
+		if s.complete == 0 && len(s.events) == 0 {
+			continue // an empty segment proves nothing
 		}
-		f.looked += max(1, len(s.events))
+		f.checked += max(1, len(s.events))
 		if o.Log != nil {
-			s.againstLog(o.Log, f)
+			s.compareWithLog(o.Log, f)
 		}
 	}
-	againstEachOther(all, f)
+	compareSegments(all, f)
 }
 
-// streams are the messages by stream, in order.
-func streams(h *history.History) [][]*history.Timed[history.Watch] {
+// groupByStream returns the watch messages grouped by stream, each in time order.
+func groupByStream(h *history.History) [][]*history.Timed[history.Watch] {
 	by := map[uint64][]*history.Timed[history.Watch]{}
 	for i := range h.Watches {
 		w := &h.Watches[i]
@@ -68,14 +68,14 @@ func streams(h *history.History) [][]*history.Timed[history.Watch] {
 	return list
 }
 
-// segments cuts a stream, and looks at the order of its messages.
-func segments(list []*history.Timed[history.Watch], f *finding) []*segment {
+// splitSegments splits a stream into segments, and checks the filter and order of its events.
+func splitSegments(list []*history.Timed[history.Watch], f *findings) []*segment {
 	var all []*segment
 	var s *segment
 	for _, w := range list {
 		v := &w.V
-		bad := func(promise string) {
-			f.bad(fmt.Sprintf("stream %d", v.Stream), s.from, w.At, nil, "%s: %s", promise, event(v))
+		report := func(property string) {
+			f.violation(fmt.Sprintf("stream %d", v.Stream), s.from, w.At, nil, "%s: %s", property, describeEvent(v))
 		}
 		switch {
 		case v.What == history.WatchOpen:
@@ -91,10 +91,10 @@ func segments(list []*history.Timed[history.Watch], f *finding) []*segment {
 				s.entries = append(s.entries, v)
 			}
 		case v.What == history.WatchMark:
-			s.whole = max(s.whole, v.Index)
+			s.complete = max(s.complete, v.Index)
 		case v.What == history.WatchEvent:
-			if promise := s.take(v); promise != "" {
-				bad(promise)
+			if property := s.add(v); property != "" {
+				report(property)
 			}
 		}
 		s.to = w.At
@@ -102,57 +102,58 @@ func segments(list []*history.Timed[history.Watch], f *finding) []*segment {
 	return all
 }
 
-// lets says whether the filter lets an event through.
-func (s *segment) lets(identity string) bool {
+// matches reports whether the filter accepts an event for identity.
+func (s *segment) matches(identity string) bool {
 	kind, key, _ := strings.Cut(identity, "/")
 	return (s.kind == "" || s.kind == kind) && (s.prefix == "" || strings.HasPrefix(key, s.prefix))
 }
 
-// letsOthers says whether the filter lets an event through that is about no identity: a stream of a kind is told of the kind's settings.
-func (s *segment) letsOthers(what string) bool {
+// matchesNonIdentity reports whether the filter accepts an event of the given type that has no
+// identity. A stream filtered by kind also receives changes to the kind's settings.
+func (s *segment) matchesNonIdentity(what string) bool {
 	return s.prefix == "" && (s.kind == "" || what == replay.KindChanged)
 }
 
-func same(a, b *history.Watch) bool {
+func sameEvent(a, b *history.Watch) bool {
 	return a.Index == b.Index && a.Position == b.Position && a.Type == b.Type && a.Identity == b.Identity && a.Lock == b.Lock && a.Member == b.Member &&
 		a.Incarnation == b.Incarnation && a.Epoch == b.Epoch && a.Session == b.Session && a.Request == b.Request
 }
 
-// take takes an event, and returns the promise that it breaks.
-func (s *segment) take(v *history.Watch) (promise string) {
+// add appends an event to the segment, and returns the property that it violates, or "".
+func (s *segment) add(v *history.Watch) (property string) {
 	defer func() { s.events = append(s.events, v) }()
-	if v.Identity != "" && !s.lets(v.Identity) || v.Identity == "" && !s.letsOthers(v.Type) {
+	if v.Identity != "" && !s.matches(v.Identity) || v.Identity == "" && !s.matchesNonIdentity(v.Type) {
 		return notFiltered
 	}
 	for _, before := range slices.Backward(s.events) {
 		if before.Index < v.Index {
 			break
 		}
-		if same(before, v) {
+		if sameEvent(before, v) {
 			return notUnique
 		}
 	}
 	switch {
 	case v.Index <= s.since:
 		return notResumable
-	case v.Index <= s.whole:
+	case v.Index <= s.complete:
 		return notBookmarkable
 	}
 	if n := len(s.events); n > 0 {
 		if last := s.events[n-1]; cmp.Or(cmp.Compare(v.Index, last.Index), cmp.Compare(v.Position, last.Position)) < 0 {
 			return notOrdered
 		}
-		// Events come in order, so what is before this one has been sent.
-		s.whole = max(s.whole, min(s.events[n-1].Index, v.Index-1))
+		// Events are ordered, so all earlier indexes are complete.
+		s.complete = max(s.complete, min(s.events[n-1].Index, v.Index-1))
 	}
 	return ""
 }
 
-// moved stands in the place of placed when an operator chose the owner.
+// moved is the event type that replaces placed if the caller chose the owner.
 const moved = "moved"
 
-// key is what an event says, whatever its place within its index.
-func key(w *history.Watch) string {
+// eventKey returns the content of an event, without its position within its index.
+func eventKey(w *history.Watch) string {
 	what := w.Type
 	if what == moved {
 		what = replay.Placed
@@ -160,109 +161,111 @@ func key(w *history.Watch) string {
 	return fmt.Sprintf("%d %s %s %s %s %d %d %d", w.Index, what, w.Identity, w.Lock, w.Member, w.Incarnation, w.Epoch, w.Session)
 }
 
-// againstLog holds what a segment said, up to where it is whole, against the log.
-func (s *segment) againstLog(t *replay.Timeline, f *finding) {
+// compareWithLog compares the complete part of the segment with the committed log.
+func (s *segment) compareWithLog(t *replay.Timeline, f *findings) {
 	name := fmt.Sprintf("stream %d", s.stream)
-	if s.since+1 < t.First || s.whole > t.Last {
-		f.unknown("%s is of the indexes %d to %d, and the log that was copied has %d to %d", name, s.since+1, s.whole, t.First, t.Last)
+	if s.since+1 < t.First || s.complete > t.Last {
+		f.unknown("%s covers indexes %d to %d, but the copied log covers only %d to %d", name, s.since+1, s.complete, t.First, t.Last)
 		return
 	}
 	if s.reset {
-		s.entriesAgainstLog(name, t, f)
+		s.compareSnapshotWithLog(name, t, f)
 	}
-	said := map[string]int{} // how often
+	counts := map[string]int{} // by eventKey
 	var events []*history.Watch
 	for _, e := range s.events {
-		if e.Index <= s.whole {
-			said[key(e)]++
+		if e.Index <= s.complete {
+			counts[eventKey(e)]++
 			events = append(events, e)
 		}
 	}
 	first, _ := slices.BinarySearchFunc(t.Events, s.since+1, func(e replay.Event, index uint64) int { return cmp.Compare(e.Index, index) })
 	for _, e := range t.Events[first:] {
-		if e.Index > s.whole {
+		if e.Index > s.complete {
 			break
 		}
-		if e.Identity != "" && !s.lets(e.Identity) || e.Identity == "" && !(s.prefix == "" && (s.kind == "" || s.kind == e.Kind)) {
+		if e.Identity != "" && !s.matches(e.Identity) || e.Identity == "" && !(s.prefix == "" && (s.kind == "" || s.kind == e.Kind)) {
 			continue
 		}
 		want := &history.Watch{Index: e.Index, Type: e.Type, Identity: e.Identity, Lock: e.Lock, Member: e.Member, Incarnation: e.Incarnation, Epoch: e.Epoch, Session: e.Session}
-		if said[key(want)] == 0 {
-			f.bad(name, s.from, s.to, nil, "%s: the log has %s, and the stream does not", notReliable, event(want))
+		if counts[eventKey(want)] == 0 {
+			f.violation(name, s.from, s.to, nil, "%s: the log has %s, but the stream does not", notReliable, describeEvent(want))
 			return
 		}
-		said[key(want)]--
+		counts[eventKey(want)]--
 	}
 	for _, e := range events {
-		// What is settled as it is placed may be told as both.
-		if said[key(e)] > 0 && !(e.Type == replay.Settled && t.At(e.Identity, e.Index).From == e.Index && t.At(e.Identity, e.Index-1).Epoch != e.Epoch) {
-			f.bad(name, s.from, s.to, nil, "%s: the stream has %s, and the log does not", notReliable, event(e))
+		// A placement that settles as it is placed may be sent as both placed and settled.
+		if counts[eventKey(e)] > 0 && !(e.Type == replay.Settled && t.At(e.Identity, e.Index).From == e.Index && t.At(e.Identity, e.Index-1).Epoch != e.Epoch) {
+			f.violation(name, s.from, s.to, nil, "%s: the stream has %s, but the log does not", notReliable, describeEvent(e))
 			return
 		}
 	}
 }
 
-// entriesAgainstLog holds the snapshot in a stream against the state at its index.
-func (s *segment) entriesAgainstLog(name string, t *replay.Timeline, f *finding) {
+// compareSnapshotWithLog compares the segment's snapshot with the log's state at that index.
+func (s *segment) compareSnapshotWithLog(name string, t *replay.Timeline, f *findings) {
 	seen := map[string]bool{}
 	for _, e := range s.entries {
 		v := t.At(e.Identity, s.since)
 		if seen[e.Identity] = true; v.Phase != placement.Settled || v.Epoch != e.Epoch {
-			f.bad(name, s.from, s.to, nil, "%s: the snapshot of index %d has %s, and the log %v under %d", notReliable, s.since, event(e), v.Phase, v.Epoch)
+			f.violation(name, s.from, s.to, nil, "%s: the snapshot at index %d has %s, but the log has %v under epoch %d", notReliable, s.since, describeEvent(e), v.Phase, v.Epoch)
 			return
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(t.Identities)) {
-		if s.lets(id) && !seen[id] && t.At(id, s.since).Phase == placement.Settled {
-			f.bad(name, s.from, s.to, nil, "%s: the snapshot of index %d has no %s", notReliable, s.since, id)
+		if s.matches(id) && !seen[id] && t.At(id, s.since).Phase == placement.Settled {
+			f.violation(name, s.from, s.to, nil, "%s: the snapshot at index %d lacks %s", notReliable, s.since, id)
 			return
 		}
 	}
 }
 
-// againstEachOther compares segments of one filter where both are whole.
-func againstEachOther(all []*segment, f *finding) {
+// compareSegments compares segments with the same filter, over the indexes for which both are
+// complete.
+func compareSegments(all []*segment, f *findings) {
 	for i, a := range all {
 		for _, b := range all[i+1:] {
 			if a.kind != b.kind || a.prefix != b.prefix {
 				continue
 			}
-			since, whole := max(a.since, b.since), min(a.whole, b.whole)
-			if whole <= since {
+			since, upTo := max(a.since, b.since), min(a.complete, b.complete)
+			if upTo <= since {
 				continue
 			}
-			x, y := a.between(since, whole), b.between(since, whole)
+			x, y := a.between(since, upTo), b.between(since, upTo)
 			for n := range max(len(x), len(y)) {
-				if n < len(x) && n < len(y) && same(x[n], y[n]) {
+				if n < len(x) && n < len(y) && sameEvent(x[n], y[n]) {
 					continue
 				}
-				f.bad(fmt.Sprintf("stream %d", b.stream), min(a.from, b.from), max(a.to, b.to), nil, "%s: between %d and %d, stream %d has %s where stream %d has %s",
-					notReliable, since, whole, a.stream, eventAt(x, n), b.stream, eventAt(y, n)).Others = []string{fmt.Sprintf("stream %d", a.stream)}
+				f.violation(fmt.Sprintf("stream %d", b.stream), min(a.from, b.from), max(a.to, b.to), nil, "%s: between indexes %d and %d, stream %d has %s where stream %d has %s",
+					notReliable, since, upTo, a.stream, describeEventAt(x, n), b.stream, describeEventAt(y, n)).Others = []string{fmt.Sprintf("stream %d", a.stream)}
 				break
 			}
 		}
 	}
 }
 
-// between are the events above since, up to whole.
-func (s *segment) between(since, whole uint64) []*history.Watch {
+// between returns the events with an index in (since, upTo].
+func (s *segment) between(since, upTo uint64) []*history.Watch {
 	var list []*history.Watch
 	for _, e := range s.events {
-		if e.Index > since && e.Index <= whole {
+		if e.Index > since && e.Index <= upTo {
 			list = append(list, e)
 		}
 	}
 	return list
 }
 
-func eventAt(list []*history.Watch, n int) string {
+func describeEventAt(list []*history.Watch, n int) string {
 	if n >= len(list) {
 		return "nothing"
 	}
-	return event(list[n])
+	return describeEvent(list[n])
 }
 
-// event is an event for people.
-func event(w *history.Watch) string {
+// describeEvent formats an event for a message. Package report uses the same format to find the
+// events that a violation mentions.
+func describeEvent(w *history.Watch) string {
 	return fmt.Sprintf("%s %s, epoch %d, at index %d", w.Type, cmp.Or(w.Identity, w.Lock, w.Member), w.Epoch, w.Index)
 }

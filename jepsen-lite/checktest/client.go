@@ -14,27 +14,27 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// client asks one thing after the other.
+// client runs one operation at a time.
 type client struct {
 	*world
 	name string
-	lock string          // that it holds
-	held placement.Epoch // its token
-	from int64           // since when it believes so
+	lock string          // the lock that it holds, if any
+	held placement.Epoch // the token of that lock
+	from int64           // the start of the hold
 }
 
 func identity(i int) placement.Identity {
 	return placement.Identity{Kind: "cart", Key: fmt.Sprint(i)}
 }
 
-// request is the name of an operation's request.
+// request returns the request ID of an operation, in binary and as a string.
 func (w *world) request(op uint64) (snapshot.RequestID, string) {
 	var id snapshot.RequestID
 	binary.BigEndian.PutUint64(id[8:], op)
 	return id, ulid.ULID(id).String()
 }
 
-// call begins an operation.
+// call records the invocation of an operation and returns its number.
 func (c *client) call(x history.Call) uint64 {
 	c.calls++
 	c.op++
@@ -46,26 +46,27 @@ func (c *client) call(x history.Call) uint64 {
 	return c.op
 }
 
-// answer gives an operation its answer, and goes on; now and then a change gets none, and the client goes on as another.
+// answer records a result and schedules the next operation. For Config.Unknown percent of changes
+// it records an unknown outcome instead.
 func (c *client) answer(a history.Answer, changes bool) {
 	if changes && !c.final && c.rand.IntN(100) < c.Unknown {
 		c.record(history.Event{Unknown: &history.Answer{Op: a.Op, Reason: "OUTCOME_UNKNOWN"}})
 	} else {
 		c.record(history.Event{OK: &a})
 	}
-	c.in(c.soon(100*us), c.next)
+	c.after(c.jitter(100*us), c.next)
 }
 
 func (c *client) fail(op uint64, reason string) {
 	c.record(history.Event{Fail: &history.Answer{Op: op, Reason: reason}})
-	c.in(c.soon(100*us), c.next)
+	c.after(c.jitter(100*us), c.next)
 }
 
 func proof(s *server, v *snapshot.View, role string) *history.Proof {
 	return &history.Proof{Server: s.name, Role: role, Term: term, Index: v.Index}
 }
 
-// next has the client ask for something.
+// next starts the client's next operation.
 func (c *client) next() {
 	if c.lock != "" {
 		c.release()
@@ -74,7 +75,7 @@ func (c *client) next() {
 	if c.done() {
 		return
 	}
-	// Some identities are asked about at a time, and others later.
+	// A window of three identities moves forward as the run progresses.
 	at := min(c.calls*c.Identities/c.Ops, c.Identities-1)
 	id := identity(max(0, at-c.rand.IntN(3)))
 	switch n := c.rand.IntN(100); {
@@ -91,7 +92,8 @@ func (c *client) next() {
 	}
 }
 
-// lookup asks a server, which answers alone for what it sees settled, or asks the leader.
+// lookup reads id on server s. The server responds locally if id is settled in its view, and
+// otherwise forwards to the leader.
 func (c *client) lookup(id placement.Identity, s *server, level string, final bool) {
 	op := c.call(history.Call{F: history.Lookup, Identity: id.String(), Server: s.name, Level: level, Final: final})
 	answer := func() {
@@ -107,7 +109,7 @@ func (c *client) lookup(id placement.Identity, s *server, level string, final bo
 		case placement.Absent:
 			a.Phase = history.Absent
 			if op%2 == 0 {
-				a.Read = nil // an error has no proof
+				a.Read = nil // an error response has no log index
 			}
 		}
 		if final {
@@ -115,16 +117,16 @@ func (c *client) lookup(id placement.Identity, s *server, level string, final bo
 			c.record(history.Event{OK: &a})
 			return
 		}
-		c.in(c.soon(100*us), func() { c.answer(a, false) })
+		c.after(c.jitter(100*us), func() { c.answer(a, false) })
 	}
 	if final {
 		answer()
 		return
 	}
-	c.in(c.soon(100*us), answer)
+	c.after(c.jitter(100*us), answer)
 }
 
-// place proposes, has the owner activate, and waits until it is settled.
+// place proposes a placement, schedules the owner's activation, and waits until it is settled.
 func (c *client) place(id placement.Identity) {
 	op := c.call(history.Call{F: history.Place, Identity: id.String()})
 	request, _ := c.request(op)
@@ -133,8 +135,8 @@ func (c *client) place(id placement.Identity) {
 		r := c.commit(&fsm.Place{Identity: id}, request)
 		switch r.Verdict {
 		case placement.Done:
-			if m := c.of(r.Entry.Owner); m != nil {
-				c.in(c.soon(100*us), func() { m.activate(id, r.Entry.Epoch) })
+			if m := c.memberByIncarnation(r.Entry.Owner); m != nil {
+				c.after(c.jitter(100*us), func() { m.activate(id, r.Entry.Epoch) })
 			}
 			fallthrough
 		case placement.Already:
@@ -145,10 +147,10 @@ func (c *client) place(id placement.Identity) {
 			c.fail(op, "NO_ELIGIBLE_MEMBER")
 		}
 	}
-	c.in(c.soon(100*us), propose)
+	c.after(c.jitter(100*us), propose)
 }
 
-// settle waits for what a place has made or found.
+// settle waits for the placement that a Place created or found, and records the result.
 func (c *client) settle(op uint64, id placement.Identity, epoch placement.Epoch, created bool) {
 	seen := c.view
 	c.await(func(v *snapshot.View) bool {
@@ -158,7 +160,7 @@ func (c *client) settle(op uint64, id placement.Identity, epoch placement.Epoch,
 	}, func() {
 		e, owner := seen.Lookup(id)
 		if e.Epoch != epoch || e.Phase != placement.Settled {
-			c.fail(op, "UNSETTLED") // it came to nothing
+			c.fail(op, "UNSETTLED") // the placement ended before it settled
 			return
 		}
 		c.answer(history.Answer{
@@ -167,26 +169,26 @@ func (c *client) settle(op uint64, id placement.Identity, epoch placement.Epoch,
 	})
 }
 
-// remove has the owner stop, and waits until nobody can see the placement.
+// remove stops the owner and waits until no server shows the placement.
 func (c *client) remove(id placement.Identity) {
 	op := c.call(history.Call{F: history.Remove, Identity: id.String()})
 	request, _ := c.request(op)
-	c.in(c.soon(100*us), func() {
+	c.after(c.jitter(100*us), func() {
 		e, _ := c.view.Lookup(id)
 		switch e.Phase {
 		case placement.Settled:
 		case placement.Absent:
-			c.record(history.Event{OK: &history.Answer{Op: op, Phase: history.Absent, Reason: "NOT_PLACED"}}) // as clients have it
-			c.in(c.soon(100*us), c.next)
+			c.record(history.Event{OK: &history.Answer{Op: op, Phase: history.Absent, Reason: "NOT_PLACED"}}) // as workload.Caller records it
+			c.after(c.jitter(100*us), c.next)
 			return
-		default: // it comes or goes
+		default: // the placement is in transition
 			c.fail(op, "UNSETTLED")
 			return
 		}
 		epoch := e.Epoch
 		c.commit(&fsm.Evict{Identity: id, Epoch: epoch}, request)
-		if m := c.of(e.Owner); m != nil {
-			c.in(c.soon(100*us), func() { m.stop(id, epoch) })
+		if m := c.memberByIncarnation(e.Owner); m != nil {
+			c.after(c.jitter(100*us), func() { m.stop(id, epoch) })
 		}
 		seen, gone := c.view, false
 		c.await(func(v *snapshot.View) bool {
@@ -199,12 +201,12 @@ func (c *client) remove(id placement.Identity) {
 	})
 }
 
-// acquire asks for a lock and waits for it.
+// acquire requests a lock and waits for it.
 func (c *client) acquire(name string) {
 	session := c.session[c.name]
 	op := c.call(history.Call{F: history.Acquire, Lock: name, Session: uint64(session)})
 	request, _ := c.request(op)
-	c.in(c.soon(100*us), func() {
+	c.after(c.jitter(100*us), func() {
 		r := c.commit(&fsm.AcquireLock{Name: name, Session: session, Mode: placement.LockExclusive, Wait: true}, request)
 		if !r.Verdict.OK() {
 			panic(fmt.Sprintf("checktest: acquire: %v", r.Verdict))
@@ -214,12 +216,12 @@ func (c *client) acquire(name string) {
 			c.lock, c.held, c.from = name, r.Token, c.now+1
 			a := history.Answer{Op: op, Token: uint64(r.Token), Session: uint64(session), Held: true, Read: proof(c.servers[0], seen, "leader")}
 			c.record(history.Event{OK: &a})
-			c.in(c.soon(200*us), c.next)
+			c.after(c.jitter(200*us), c.next)
 		})
 	})
 }
 
-// release gives the lock up.
+// release writes under the held lock and then releases it.
 func (c *client) release() {
 	c.record(history.Event{Write: &history.Write{Resource: c.lock, Writer: c.name, Token: uint64(c.held), Accepted: true}})
 	c.record(history.Event{Hold: &history.Hold{
@@ -230,29 +232,29 @@ func (c *client) release() {
 	request, _ := c.request(op)
 	name := c.lock
 	c.lock = ""
-	c.in(c.soon(100*us), func() {
+	c.after(c.jitter(100*us), func() {
 		c.commit(&fsm.ReleaseLock{Name: name, Session: session}, request)
 		v := c.view
-		c.in(c.soon(100*us), func() { c.answer(history.Answer{Op: op, Read: proof(c.servers[0], v, "leader")}, true) })
+		c.after(c.jitter(100*us), func() { c.answer(history.Answer{Op: op, Read: proof(c.servers[0], v, "leader")}, true) })
 	})
 }
 
-// export saves the leader's state, through any server.
+// export saves the leader's state through server s.
 func (c *client) export(s *server) {
 	op := c.call(history.Call{F: history.Export, Server: s.name})
-	c.in(c.soon(100*us), func() {
+	c.after(c.jitter(100*us), func() {
 		v := c.view
 		h := fnv.New64a()
 		if err := v.Encode(h); err != nil {
 			panic(fmt.Sprintf("checktest: %v", err))
 		}
 		a := history.Answer{Op: op, Hash: fmt.Sprintf("%016x", h.Sum64()), Digest: replay.Digest(v.Digest()), Read: proof(s, v, "leader")}
-		c.in(c.soon(100*us), func() { c.answer(a, false) })
+		c.after(c.jitter(100*us), func() { c.answer(a, false) })
 	})
 }
 
-// once has one operation of a kind, after all others.
-func (w *world) once(f history.F) {
+// runFinalOp runs one successful operation of type f, after all others have completed.
+func (w *world) runFinalOp(f history.F) {
 	c := &client{world: w, name: "last"}
 	call, a := history.Call{F: f}, history.Answer{Read: proof(w.servers[0], w.view, "leader")}
 	id := placement.Identity{Kind: "cart", Key: "last"}
@@ -276,7 +278,7 @@ func (w *world) once(f history.F) {
 	switch f {
 	case history.Place:
 		r := w.commit(&fsm.Place{Identity: id}, request)
-		m := w.of(r.Entry.Owner)
+		m := w.memberByIncarnation(r.Entry.Owner)
 		w.commit(&fsm.Confirm{Identity: id, Incarnation: m.inc, Epoch: r.Entry.Epoch}, snapshot.RequestID{})
 		a.Phase, a.Member, a.Incarnation, a.Epoch, a.Created = history.Settled, m.name, uint64(m.inc), uint64(r.Entry.Epoch), true
 	case history.Remove:
@@ -286,7 +288,7 @@ func (w *world) once(f history.F) {
 		for _, s := range w.servers {
 			s.view = w.view
 		}
-		w.entry(fsm.AppendEntry(nil, fsm.Batch{Term: term, Barrier: w.barrier()}, nil))
+		w.appendEntry(fsm.AppendEntry(nil, fsm.Batch{Term: term, Barrier: w.barrier()}, nil))
 		a.Phase, a.Epoch = history.Absent, uint64(e.Epoch)
 	case history.Acquire:
 		r := w.commit(&fsm.AcquireLock{Name: "last", Session: session, Mode: placement.LockExclusive}, request)

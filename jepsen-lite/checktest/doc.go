@@ -1,11 +1,12 @@
-// Package checktest makes histories that are right: those of a small cluster that exists only as a list of things to do at
-// moments, with the real state machine in its middle. Checkers must accept them, whatever the seed; a history with one thing in
-// it made wrong must be refused.
+// Package checktest generates valid histories for testing the checkers. It runs a discrete-event
+// simulation of a small cluster around the real state machine. The checkers must accept the history
+// for every seed, and must reject it after any single corruption.
 //
-// The cluster keeps the promises by the plainest means. One list of entries is the log. A server shows the state after some of
-// them, never less than the barrier needs, and answers alone for what is settled there. A member believes between the consent to
-// its confirmation and the moment at which it gives up; when it is killed, the cluster waits before it says so. A client's answer
-// may come late, or never.
+// The simulated cluster keeps berth's guarantees in the simplest way. There is a single log. Each
+// server shows the state after a prefix of it, at least up to the barrier, and serves settled
+// placements locally. A member holds an identity from the commit of its confirmation until it
+// releases it. If a member is killed, the cluster waits before expiring it. A client's response may
+// be delayed or lost.
 //
 //	world := checktest.Make(checktest.Config{Seed: 1, Ops: 1000})
 //	h, err := history.FromEvents(world.Events)

@@ -7,12 +7,13 @@ import (
 	"github.com/berth/berth/jepsen-lite/replay"
 )
 
-// stream is a watch. What it says is worked out by replaying what the log has so far.
+// stream is a watch stream. Only its marks are recorded during the simulation; fillWatchEvents
+// derives its events from the log afterwards.
 type stream struct {
 	*world
 	number       uint64
 	kind, prefix string
-	sent         uint64 // the index up to which it has been sent
+	sent         uint64 // index of the last mark
 }
 
 func (w *world) watch(kind, prefix string) {
@@ -21,7 +22,7 @@ func (w *world) watch(kind, prefix string) {
 	w.record(history.Event{Watch: &history.Watch{Stream: s.number, What: history.WatchOpen, Server: "s2", Kind: kind, Prefix: prefix, Index: w.index}})
 }
 
-// mark says that everything has been sent.
+// mark records that all events up to the current index have been sent.
 func (s *stream) mark() {
 	if s.index == s.sent {
 		return
@@ -30,8 +31,9 @@ func (s *stream) mark() {
 	s.sent = s.index
 }
 
-// fill puts the events in front of the marks that they come before.
-func (w *world) fill() {
+// fillWatchEvents replays the log and inserts each stream's events before the mark that covers
+// them.
+func (w *world) fillWatchEvents() {
 	t, err := replay.Replay(w.Log, nil, w.index)
 	if err != nil {
 		panic("checktest: " + err.Error())
@@ -48,7 +50,7 @@ func (w *world) fill() {
 		if e.Watch != nil && e.Watch.What == history.WatchMark {
 			s := w.streams[e.Watch.Stream-1]
 			for ; next[s.number] < len(t.Events) && t.Events[next[s.number]].Index <= e.Watch.Index; next[s.number]++ {
-				if x := t.Events[next[s.number]]; s.lets(x.Identity) {
+				if x := t.Events[next[s.number]]; s.matches(x.Identity) {
 					events = append(events, history.Event{At: e.At, Watch: &history.Watch{
 						Stream: s.number, What: history.WatchEvent, Index: x.Index, Position: x.Position, Type: x.Type, Identity: x.Identity, Lock: x.Lock, Member: x.Member,
 						Incarnation: x.Incarnation, Epoch: x.Epoch, Session: x.Session,
@@ -61,7 +63,7 @@ func (w *world) fill() {
 	w.Events = events
 }
 
-func (s *stream) lets(identity string) bool {
+func (s *stream) matches(identity string) bool {
 	kind, key, _ := strings.Cut(identity, "/")
 	return (s.kind == "" || kind == s.kind) && strings.HasPrefix(key, s.prefix)
 }

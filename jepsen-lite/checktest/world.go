@@ -15,74 +15,77 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Config says what is made.
+// Config configures [Make].
 type Config struct {
 	Seed uint64
-	// Ops is about how many operations there are. Default 500.
+	// Ops is the approximate number of operations. The default is 500.
 	Ops int
-	// Clients is how many ask at once. Default 4.
+	// Clients is the number of concurrent clients. The default is 4.
 	Clients int
-	// Identities is how many there are to be asked about; each is asked about for a while. Default Ops/100, at least 3.
+	// Identities is the number of identities, each of which is used for part of the run. The
+	// default is Ops/100, but at least 3.
 	Identities int
-	// Unknown is how many of a hundred changes get no answer.
+	// Unknown is the percentage of changes whose outcome is unknown.
 	Unknown int
-	// Kills is how many members are killed, one after the other.
+	// Kills is the number of member kills, spread over the run.
 	Kills int
 }
 
-// World is what was made: a history, and the log behind it.
+// World is a generated history and its committed log.
 type World struct {
 	Events []history.Event
 	Log    []replay.Entry
 }
 
-// moment is something to be done at a time.
-type moment struct {
+// task is a function scheduled for a simulated time.
+type task struct {
 	at int64
-	n  int // the order of making, so that there is one order
+	n  int // scheduling order, to break ties deterministically
 	do func()
 }
 
-type moments []moment
+type taskHeap []task
 
-func (m moments) Len() int           { return len(m) }
-func (m moments) Less(i, j int) bool { return cmp.Or(cmp.Compare(m[i].at, m[j].at), m[i].n-m[j].n) < 0 }
-func (m moments) Swap(i, j int)      { m[i], m[j] = m[j], m[i] }
-func (m *moments) Push(x any)        { *m = append(*m, x.(moment)) }
-func (m *moments) Pop() any {
+func (m taskHeap) Len() int { return len(m) }
+func (m taskHeap) Less(i, j int) bool {
+	return cmp.Or(cmp.Compare(m[i].at, m[j].at), m[i].n-m[j].n) < 0
+}
+func (m taskHeap) Swap(i, j int) { m[i], m[j] = m[j], m[i] }
+func (m *taskHeap) Push(x any)   { *m = append(*m, x.(task)) }
+func (m *taskHeap) Pop() any {
 	last := (*m)[len(*m)-1]
 	*m = (*m)[:len(*m)-1]
 	return last
 }
 
-// server is what a server shows.
+// server is a simulated server and its published state.
 type server struct {
 	name string
 	view *snapshot.View
 }
 
-// world is a cluster in the making of its history.
+// world is the state of the simulation.
 type world struct {
 	Config
 	*World
-	rand    *rand.Rand
-	now     int64
-	todo    moments
-	made    int
-	machine *fsm.Machine
-	view    *snapshot.View // the leader's
-	index   uint64
-	servers []*server
-	members []*member
-	waiting []waiter // for a view
-	calls   int      // operations that were begun
-	op      uint64
-	session map[string]placement.SessionID
-	streams []*stream
-	final   bool
+	rand      *rand.Rand
+	now       int64
+	todo      taskHeap
+	scheduled int
+	machine   *fsm.Machine
+	view      *snapshot.View // the leader's state
+	index     uint64
+	servers   []*server
+	members   []*member
+	waiting   []waiter // tasks that wait for a condition on the state
+	calls     int      // number of operations invoked
+	op        uint64
+	session   map[string]placement.SessionID
+	streams   []*stream
+	final     bool
 }
 
-// waiter is whom a new view may concern.
+// waiter runs then once the leader's state satisfies want.
 type waiter struct {
 	want func(*snapshot.View) bool
 	then func()
@@ -91,11 +94,11 @@ type waiter struct {
 const (
 	us = int64(time.Microsecond)
 	ms = int64(time.Millisecond)
-	// term is that of the one tenure.
+	// term is the Raft term. The leader never changes.
 	term = 1
 )
 
-// Make makes a history.
+// Make generates a valid history.
 func Make(c Config) *World {
 	c.Ops, c.Clients = cmp.Or(c.Ops, 500), cmp.Or(c.Clients, 4)
 	c.Identities = cmp.Or(c.Identities, max(3, c.Ops/100))
@@ -108,24 +111,24 @@ func Make(c Config) *World {
 	}
 	w.begin()
 	for len(w.todo) > 0 {
-		m := heap.Pop(&w.todo).(moment)
+		m := heap.Pop(&w.todo).(task)
 		w.now = m.at
 		m.do()
 	}
 	w.end()
-	w.fill()
+	w.fillWatchEvents()
 	slices.SortStableFunc(w.Events, func(a, b history.Event) int { return cmp.Compare(a.At, b.At) })
 	return w.World
 }
 
-// in has something done after a while.
-func (w *world) in(after int64, do func()) {
-	w.made++
-	heap.Push(&w.todo, moment{w.now + max(1, after), w.made, do})
+// after schedules do to run after the given delay.
+func (w *world) after(after int64, do func()) {
+	w.scheduled++
+	heap.Push(&w.todo, task{w.now + max(1, after), w.scheduled, do})
 }
 
-// soon is a random time around so much.
-func (w *world) soon(about int64) int64 { return about/2 + w.rand.Int64N(about) }
+// jitter returns a random duration within 50% of about.
+func (w *world) jitter(about int64) int64 { return about/2 + w.rand.Int64N(about) }
 
 func (w *world) record(e history.Event) {
 	e.At = w.now
@@ -140,7 +143,7 @@ func (w *world) begin() {
 	}})
 	w.usage(false)
 	w.record(history.Event{Phase: &history.Phase{Name: history.PhaseSteady}})
-	w.entry(fsm.EncodeStart(fsm.Start{Server: "s1", ReadLease: uint64(time.Second), MemberTTL: uint64(time.Second), ClusterID: "checktest", Seed: 7}))
+	w.appendEntry(fsm.EncodeStart(fsm.Start{Server: "s1", ReadLease: uint64(time.Second), MemberTTL: uint64(time.Second), ClusterID: "checktest", Seed: 7}))
 	for i := range 3 {
 		w.join(fmt.Sprintf("m%d", i+1))
 	}
@@ -148,19 +151,19 @@ func (w *world) begin() {
 		c := &client{world: w, name: fmt.Sprintf("c%d", i+1)}
 		r := w.commit(&fsm.OpenSession{Session: placement.Session{TTL: time.Minute, Holder: c.name}}, snapshot.RequestID{})
 		w.session[c.name] = r.Session
-		w.in(w.soon(ms), c.next)
+		w.after(w.jitter(ms), c.next)
 	}
 	w.watch("", "")
 	w.watch("cart", "1")
-	w.in(ms, w.pulse)
+	w.after(ms, w.tick)
 	for i := range w.Kills {
-		lasts := int64(w.Ops) * 300 * us / int64(w.Clients) // about
-		w.in(lasts*int64(i+1)/int64(w.Kills+1)+w.soon(ms), func() { w.kill(i % len(w.members)) })
+		lasts := int64(w.Ops) * 300 * us / int64(w.Clients) // approximate length of the run
+		w.after(lasts*int64(i+1)/int64(w.Kills+1)+w.jitter(ms), func() { w.kill(i % len(w.members)) })
 	}
 }
 
-// entry appends an entry to the log and applies it.
-func (w *world) entry(data []byte) *fsm.Output {
+// appendEntry appends an entry to the log and applies it.
+func (w *world) appendEntry(data []byte) *fsm.Output {
 	w.index++
 	w.Log = append(w.Log, replay.Entry{Index: w.index, Term: term, Command: data})
 	out, err := w.machine.Apply(w.index, term, data)
@@ -172,11 +175,11 @@ func (w *world) entry(data []byte) *fsm.Output {
 	if w.index%16 == 0 {
 		w.digest(w.servers[0], false)
 	}
-	// Others may wait for what is so from now on. They are told in a moment of their own.
+	// Wake the waiters whose condition now holds, each in its own task.
 	var still []waiter
 	for _, x := range w.waiting {
 		if x.want(w.view) {
-			w.in(w.soon(20*us), x.then)
+			w.after(w.jitter(20*us), x.then)
 		} else {
 			still = append(still, x)
 		}
@@ -185,7 +188,7 @@ func (w *world) entry(data []byte) *fsm.Output {
 	return out
 }
 
-// barrier is the index up to which every server shows the removals.
+// barrier returns the highest index that all servers have published.
 func (w *world) barrier() uint64 {
 	b := w.index
 	for _, s := range w.servers {
@@ -194,30 +197,31 @@ func (w *world) barrier() uint64 {
 	return b
 }
 
-// commit has a command carried out.
+// commit applies a command in a new log entry and returns its result.
 func (w *world) commit(body fsm.Body, request snapshot.RequestID) fsm.Result {
 	command, err := fsm.Encode(fsm.Command{Request: request, Body: body})
 	if err != nil {
 		panic(fmt.Sprintf("checktest: %v", err))
 	}
-	out := w.entry(fsm.AppendEntry(nil, fsm.Batch{Term: term, Barrier: w.barrier(), Time: uint64(w.now / ms)}, [][]byte{command}))
+	out := w.appendEntry(fsm.AppendEntry(nil, fsm.Batch{Term: term, Barrier: w.barrier(), Time: uint64(w.now / ms)}, [][]byte{command}))
 	return out.Results[0]
 }
 
-// await has something done once a view is as wanted.
+// await schedules then to run once the leader's state satisfies want.
 func (w *world) await(want func(*snapshot.View) bool, then func()) {
 	if want(w.view) {
-		w.in(w.soon(20*us), then)
+		w.after(w.jitter(20*us), then)
 		return
 	}
 	w.waiting = append(w.waiting, waiter{want, then})
 }
 
-// done says that all that clients will ask has been asked.
+// done reports whether the clients have invoked all their operations.
 func (w *world) done() bool { return w.calls >= w.Ops }
 
-// pulse brings followers up to some entry, and says what servers are like, every now and then.
-func (w *world) pulse() {
+// tick runs periodically. It lets random followers catch up, records the status of each server,
+// advances the barrier, and marks the watch streams.
+func (w *world) tick() {
 	for _, s := range w.servers[1:] {
 		if w.rand.IntN(3) > 0 && s.view != w.view {
 			s.view = w.view
@@ -231,13 +235,13 @@ func (w *world) pulse() {
 	}
 	w.record(history.Event{Server: &history.Server{Name: "s1", Role: "leader", Term: term, Leader: "s1", Applied: w.view.Index, Barrier: w.view.Barrier}})
 	if v := w.view; v.OldestRemoval() != 0 && v.OldestRemoval() <= w.barrier() {
-		w.entry(fsm.AppendEntry(nil, fsm.Batch{Term: term, Barrier: w.barrier(), Time: uint64(w.now / ms)}, nil))
+		w.appendEntry(fsm.AppendEntry(nil, fsm.Batch{Term: term, Barrier: w.barrier(), Time: uint64(w.now / ms)}, nil))
 	}
 	for _, s := range w.streams {
 		s.mark()
 	}
 	if !w.done() || len(w.waiting)+len(w.todo) > 0 {
-		w.in(w.soon(ms), w.pulse)
+		w.after(w.jitter(ms), w.tick)
 	}
 }
 
@@ -245,14 +249,15 @@ func (w *world) digest(s *server, final bool) {
 	w.record(history.Event{Digest: &history.Digest{Server: s.name, Index: s.view.Index, Digest: replay.Digest(s.view.Digest()), Recomputed: final, Final: final}})
 }
 
-// usage is what servers have in use: the one that leads has more.
+// usage records the servers' resource usage, which is higher on the leader.
 func (w *world) usage(final bool) {
 	for i, s := range w.servers {
 		w.record(history.Event{Usage: &history.Usage{Server: s.name, Goroutines: 100 - 20*min(i, 1), Descriptors: 30 - 5*min(i, 1), Final: final}})
 	}
 }
 
-// end is what follows when everything has been asked: the last reads.
+// end runs everything that follows the clients' operations: the final reads, the remaining
+// workloads and the teardown.
 func (w *world) end() {
 	w.now += ms
 	w.final = true
@@ -266,25 +271,25 @@ func (w *world) end() {
 			c.lookup(identity(i), s, history.Leader, true)
 		}
 	}
-	w.crashes()
-	w.blocked()
-	w.drained()
+	w.simulateCrashLoop()
+	w.simulateBlock()
+	w.simulateDrain()
 	for _, f := range []history.F{history.Place, history.Remove, history.Acquire, history.Release, history.Export} {
-		w.once(f)
+		w.runFinalOp(f)
 	}
 	w.record(history.Event{Phase: &history.Phase{Name: history.PhaseFinal}})
 	for _, s := range w.servers {
 		w.digest(s, true)
 	}
 	w.usage(true)
-	w.restored()
+	w.simulateRestore()
 	for _, s := range w.streams {
 		s.mark()
 	}
 	for _, m := range w.members {
 		for i := range w.Identities {
 			if h := m.holds[identity(i)]; h != nil {
-				m.believed(identity(i), h, "")
+				m.recordHold(identity(i), h, "")
 			}
 		}
 	}
@@ -293,8 +298,9 @@ func (w *world) end() {
 	w.record(history.Event{End: &history.End{}})
 }
 
-// restored is what would be seen of a new cluster that is made of the last state: it has all of it, and makes epochs.
-func (w *world) restored() {
+// simulateRestore records a cluster restored from the final state, with all its placements and some
+// new epochs.
+func (w *world) simulateRestore() {
 	v, err := fsm.Restore(w.view, "restored", 0, false)
 	if err != nil {
 		panic(fmt.Sprintf("checktest: %v", err))
@@ -311,8 +317,9 @@ func (w *world) restored() {
 	w.record(history.Event{Restored: x})
 }
 
-// crashes has an identity that nobody asks about fail everywhere, until it is blocked for that.
-func (w *world) crashes() {
+// simulateCrashLoop fails the activation of an otherwise unused identity on every member until it
+// is blocked as a crash loop.
+func (w *world) simulateCrashLoop() {
 	id := placement.Identity{Kind: "cart", Key: "crashes"}
 	for range placement.CrashesFree + 1 {
 		w.now += us
@@ -325,26 +332,26 @@ func (w *world) crashes() {
 	}
 }
 
-// drained has a member drain for some entries, while an identity is placed that it could be given.
-func (w *world) drained() {
+// simulateDrain drains a member and meanwhile places an identity that it could otherwise get.
+func (w *world) simulateDrain() {
 	m := w.members[0]
-	does := func(body fsm.Body) fsm.Result {
+	run := func(body fsm.Body) fsm.Result {
 		w.now += us
 		return w.commit(body, snapshot.RequestID{})
 	}
 	id := placement.Identity{Kind: "cart", Key: "elsewhere"}
-	does(&fsm.Drain{Incarnation: m.inc})
-	does(&fsm.Place{Identity: id})
-	does(&fsm.Drain{Incarnation: m.inc, Off: true})
-	does(&fsm.Evict{Identity: id})
+	run(&fsm.Drain{Incarnation: m.inc})
+	run(&fsm.Place{Identity: id})
+	run(&fsm.Drain{Incarnation: m.inc, Off: true})
+	run(&fsm.Evict{Identity: id})
 }
 
-// blocked puts an identity on the block list for some entries, and asks about it meanwhile.
-func (w *world) blocked() {
+// simulateBlock blocks an identity, looks it up, and unblocks it.
+func (w *world) simulateBlock() {
 	id := placement.Identity{Kind: "cart", Key: "blocked"}
 	subject := snapshot.Subject{Identity: id}
 	c := &client{world: w, name: "operator"}
-	does := func(x history.Call, body fsm.Body) {
+	run := func(x history.Call, body fsm.Body) {
 		w.now += us
 		op := c.call(x)
 		w.now += us
@@ -352,14 +359,14 @@ func (w *world) blocked() {
 		w.now += us
 		w.record(history.Event{OK: &history.Answer{Op: op, Read: proof(w.servers[0], w.view, "leader")}})
 	}
-	does(history.Call{F: history.Block, Subject: id.String()}, &fsm.Block{Subject: subject})
+	run(history.Call{F: history.Block, Subject: id.String()}, &fsm.Block{Subject: subject})
 	w.now += us
-	w.entry(fsm.AppendEntry(nil, fsm.Batch{Term: term, Barrier: w.barrier(), Time: uint64(w.now / ms)}, nil))
+	w.appendEntry(fsm.AppendEntry(nil, fsm.Batch{Term: term, Barrier: w.barrier(), Time: uint64(w.now / ms)}, nil))
 	w.now += us
 	op := c.call(history.Call{F: history.Lookup, Identity: id.String(), Level: history.Leader})
 	w.now += us
 	w.record(history.Event{OK: &history.Answer{Op: op, Phase: history.Absent, Read: proof(w.servers[0], w.view, "leader")}})
-	does(history.Call{F: history.Unblock, Subject: id.String()}, &fsm.Unblock{Subject: subject})
+	run(history.Call{F: history.Unblock, Subject: id.String()}, &fsm.Unblock{Subject: subject})
 	w.now += us
 	w.streams[0].mark()
 	for _, s := range w.servers {

@@ -6,43 +6,45 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// checkRun looks whether the run came to its end.
-func checkRun(h *history.History, _ *Options, f *finding) {
-	f.looked++
+// checkRun verifies that the run completed and that the test itself did not fail.
+func checkRun(h *history.History, _ *Options, f *findings) {
+	f.checked++
 	switch {
 	case h.End == nil:
-		f.unknown("the history was broken off at %s", at(h.Last))
+		f.unknown("the run was interrupted: the history stops at %s without an end event", formatTime(h.Last))
 	case h.End.V.Error != "":
 		f.unknown("the test itself failed: %s", h.End.V.Error)
 	}
 }
 
-// checkProcesses looks for crashes, for what was left behind, and for servers that have more and more in use.
-func checkProcesses(h *history.History, _ *Options, f *finding) {
+// checkProcesses verifies that no process crashed and that neither the test nor a server leaked
+// resources.
+func checkProcesses(h *history.History, _ *Options, f *findings) {
 	for i := range h.Processes {
 		p := &h.Processes[i]
-		f.looked++
+		f.checked++
 		if p.V.What == history.ProcessCrash {
-			f.bad(p.V.Name, p.At, p.At, nil, "%s crashed: %s", p.V.Name, p.V.Status)
+			f.violation(p.V.Name, p.At, p.At, nil, "%s crashed: %s", p.V.Name, p.V.Status)
 		}
 	}
 	for i := range h.Leaks {
 		l := &h.Leaks[i]
-		f.looked++
+		f.checked++
 		if n := l.V.Goroutines + l.V.Processes + l.V.Namespaces + l.V.Mounts + l.V.Files; n > 0 {
-			f.bad("", l.At, l.At, nil, "%d goroutines, %d processes, %d namespaces, %d mounts and %d files were left behind: %s",
+			f.violation("", l.At, l.At, nil, "the run leaked %d goroutines, %d processes, %d namespaces, %d mounts and %d files: %s",
 				l.V.Goroutines, l.V.Processes, l.V.Namespaces, l.V.Mounts, l.V.Files, strings.Join(l.V.What, ", "))
 		}
 	}
 	if h.End != nil && len(h.Leaks) == 0 {
-		f.unknown("nobody looked for what was left behind")
+		f.unknown("the history has no leak check")
 	}
 	checkUsage(h, f)
 }
 
-// checkUsage holds what each server has in use in the end against the most that one had in the beginning: another one may lead, and
-// some have begun anew, or later.
-func checkUsage(h *history.History, f *finding) {
+// checkUsage compares each server's final resource usage with the highest initial usage of any
+// server. A server's own initial usage is no baseline, because leadership moves and servers restart
+// or join later.
+func checkUsage(h *history.History, f *findings) {
 	goroutines, descriptors := h.Run.Bounds.Goroutines, h.Run.Bounds.Descriptors
 	if goroutines == 0 && descriptors == 0 {
 		return
@@ -59,14 +61,14 @@ func checkUsage(h *history.History, f *finding) {
 		if !u.V.Final {
 			continue
 		}
-		f.looked++
+		f.checked++
 		final[u.V.Server] = true
 		for _, x := range []struct {
 			what             string
 			had, has, within int
 		}{{"goroutines", most.Goroutines, u.V.Goroutines, goroutines}, {"file descriptors", most.Descriptors, u.V.Descriptors, descriptors}} {
 			if x.within > 0 && x.has > x.had+x.within {
-				f.bad(u.V.Server, u.At, u.At, nil, "%s has %d %s in the end, where none had over %d in the beginning, and at most %d more are allowed",
+				f.violation(u.V.Server, u.At, u.At, nil, "%s ended with %d %s; no server started with more than %d, and the allowed growth is %d",
 					u.V.Server, x.has, x.what, x.had, x.within)
 			}
 		}
@@ -75,11 +77,11 @@ func checkUsage(h *history.History, f *finding) {
 		return
 	}
 	if most == (history.Usage{}) {
-		f.unknown("nobody looked at what servers have in use in the beginning")
+		f.unknown("the history has no initial resource usage of any server")
 	}
 	for _, s := range h.FinalServers() {
 		if !final[s] {
-			f.unknown("nobody looked at what %s has in use in the end", s)
+			f.unknown("the history has no final resource usage of %s", s)
 		}
 	}
 }
