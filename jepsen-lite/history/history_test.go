@@ -203,7 +203,7 @@ func TestRead_BadInput_NamesTheLine(t *testing.T) {
 		{"before the beginning", head + `{"at":-1,"end":{}}` + "\n", 2, ErrBadLine},
 		{"too long", head + `{"at":0,"end":{"error":"` + strings.Repeat("x", LineBytesMax) + `"}}` + "\n", 2, ErrLineTooLong},
 		{"a long text", head + `{"at":0,"end":{"error":"` + strings.Repeat("x", textBytesMax+1) + `"}}` + "\n", 2, ErrBadLine},
-		{"an operation nobody knows", head + `{"at":0,"invoke":{"op":1,"client":"c","f":"cook"}}` + "\n", 2, ErrBadLine},
+		{"an unknown operation", head + `{"at":0,"invoke":{"op":1,"client":"c","f":"cook"}}` + "\n", 2, ErrBadLine},
 		{"a lock's operation on an identity", head + `{"at":0,"invoke":{"op":1,"client":"c","f":"acquire","identity":"a/b"}}` + "\n", 2, ErrBadLine},
 		{"settled under no epoch", head + `{"at":0,"ok":{"op":1,"phase":"settled","member":"m"}}` + "\n", 2, ErrBadLine},
 		{"a hold that ends before it begins", head + `{"at":0,"hold":{"identity":"a/b","member":"m","epoch":1,"from":5,"to":4}}` + "\n", 2, ErrBadLine},

@@ -1,10 +1,12 @@
-// Package judge gives a run its verdict: it reads what the run left, has it checked, and writes the results, the page, and for an
-// identity without an order the search for one. It is what ends a run, and what `berth check` does to an old one with the checkers
-// of today.
+// Package judge checks the directory of a fault test run. It loads the history and the logs, runs
+// the checkers, and writes the results, the HTML report and a visualization of each linearizability
+// violation. Every run ends with this step, and `berth check` repeats it on an old run with the
+// current checkers.
 //
-// A run's folder has the logs that were copied from its servers, when they were (rundir.Dir.Log). Two of them must agree up to what
-// both had applied, and one that was not compacted is replayed. A log that disagrees, or that the state machine does not take, is a
-// broken promise of its own, told by the checker "log".
+// A run directory may contain the logs copied from its servers (see [rundir.Dir.Log]). Any two logs
+// must agree up to the index that both servers had applied. If the logs together cover every entry,
+// they are replayed. Logs that disagree, or that the state machine rejects, are a violation that
+// the "log" checker reports.
 package judge
 
 import (
@@ -24,14 +26,14 @@ import (
 	"github.com/berth/berth/jepsen-lite/rundir"
 )
 
-// Judged is a history with its results.
+// Judged is a history with its check results.
 type Judged struct {
 	History *history.History
 	Results *check.Results
 }
 
-// Path judges a history, or the history in the folder of a run with its logs. It writes nothing. Errors are those of
-// history.Open, rundir.Open, and of logs that cannot be read.
+// Path checks a history file, or a run directory including its logs. It writes nothing. It returns
+// the errors of [history.Open], [rundir.Open] and [replay.Read].
 func Path(path string, o check.Options) (*Judged, error) {
 	fi, err := os.Stat(path)
 	if err != nil {
@@ -53,7 +55,7 @@ func Path(path string, o check.Options) (*Judged, error) {
 		return nil, err
 	}
 	if o.Log == nil && o.LogErr == nil {
-		logs, err := logsOf(d)
+		logs, err := readLogs(d)
 		if err != nil {
 			return nil, err
 		}
@@ -62,7 +64,7 @@ func Path(path string, o check.Options) (*Judged, error) {
 	return &Judged{h, check.Run(h, o)}, nil
 }
 
-// Dir judges a run and writes its results, its page, and the searches for orders that were not found.
+// Dir checks a run directory and writes the results into it, as [Judged.Write] does.
 func Dir(d rundir.Dir, o check.Options) (*Judged, error) {
 	j, err := Path(d.Path(), o)
 	if err != nil {
@@ -71,7 +73,8 @@ func Dir(d rundir.Dir, o check.Options) (*Judged, error) {
 	return j, j.Write(d)
 }
 
-// Write writes the results of a run into its folder.
+// Write writes the results, the report and the visualizations of linearizability violations into
+// the run directory.
 func (j *Judged) Write(d rundir.Dir) error {
 	orders := map[string]string{}
 	for _, r := range j.Results.Checkers {
@@ -96,7 +99,7 @@ func (j *Judged) Write(d rundir.Dir) error {
 	return j.writePage(d.Report(), orders)
 }
 
-// WritePage writes the page alone.
+// WritePage writes only the HTML report, to path.
 func (j *Judged) WritePage(path string) error { return j.writePage(path, nil) }
 
 func (j *Judged) writePage(path string, orders map[string]string) error {
@@ -107,8 +110,8 @@ func (j *Judged) writePage(path string, orders map[string]string) error {
 	return rundir.WriteFile(path, b.Bytes())
 }
 
-// logsOf reads the logs in a run's folder, by server.
-func logsOf(d rundir.Dir) (map[string][]replay.Entry, error) {
+// readLogs reads the logs in a run directory, keyed by server name.
+func readLogs(d rundir.Dir) (map[string][]replay.Entry, error) {
 	paths, err := d.Glob("servers/*/log.jsonl")
 	if err != nil {
 		return nil, err
@@ -133,39 +136,43 @@ func readLog(path string) ([]replay.Entry, error) {
 	return log, errors.Join(err, f.Close())
 }
 
-// Timeline is what the logs of a run's servers say, up to the newest index that one of them showed. It is nil when an entry is in none of them,
-// since they were compacted. The error says that two disagree, that one cannot be replayed, or that one is missing: see check.WorkLog.
+// Timeline replays the servers' logs up to the highest index that any server reported as applied.
+// It returns nil if compaction has removed an entry from all logs.
+//
+// It returns an error if two logs disagree or replay fails. If the run has the workload
+// [check.WorkLog], a missing entry or log is also an error.
 func Timeline(h *history.History, logs map[string][]replay.Entry) (*replay.Timeline, error) {
-	applied := appliedBy(h)
+	applied := appliedIndexes(h)
 	names := slices.Sorted(maps.Keys(logs))
 	for i, name := range names {
 		for _, other := range names[:i] {
-			// What a server has not applied may have been given up since.
+			// Entries that a server has not applied may be uncommitted.
 			if err := replay.Agree(logs[other], logs[name], min(applied[other], applied[name])); err != nil {
 				return nil, fmt.Errorf("%s and %s: %w", other, name, err)
 			}
 		}
 	}
 	kept := slices.Contains(h.Run.Workload, check.WorkLog)
-	log, whole := joined(logs, applied)
+	log, whole := mergeLogs(logs, applied)
 	switch {
 	case !whole && kept:
-		return nil, fmt.Errorf("%w: none has entry %d", replay.ErrBadLog, len(log)+1)
+		return nil, fmt.Errorf("%w: no server's log has entry %d", replay.ErrBadLog, len(log)+1)
 	case !whole:
 		return nil, nil
 	}
 	t, err := replay.Replay(log, nil, uint64(len(log)))
 	if err == nil && kept {
-		err = onDisks(h, logs, applied)
+		err = checkLogsOnDisk(h, logs, applied)
 	}
 	return t, err
 }
 
-// joined is the committed log, of all that servers have of it: one that was taken out has the beginning, and one that came later the rest. It
-// is not whole when there are none, or when some go on behind an entry that none has.
-func joined(logs map[string][]replay.Entry, applied map[string]uint64) (log []replay.Entry, whole bool) {
+// mergeLogs assembles the committed log from the parts that the servers have. For example, a
+// removed server may have the start and its replacement the rest. whole is false if there are no
+// entries, or if there is a gap.
+func mergeLogs(logs map[string][]replay.Entry, applied map[string]uint64) (log []replay.Entry, whole bool) {
 	names := slices.SortedFunc(maps.Keys(logs), func(a, b string) int {
-		return cmp.Or(cmp.Compare(firstOf(logs[a]), firstOf(logs[b])), cmp.Compare(a, b))
+		return cmp.Or(cmp.Compare(firstIndex(logs[a]), firstIndex(logs[b])), cmp.Compare(a, b))
 	})
 	for _, name := range names {
 		part, next := logs[name], uint64(len(log)+1)
@@ -175,7 +182,7 @@ func joined(logs map[string][]replay.Entry, applied map[string]uint64) (log []re
 		if whole = part[0].Index <= next; !whole {
 			break
 		}
-		// What a server has not applied may have been given up since.
+		// Entries that a server has not applied may be uncommitted.
 		if end := min(applied[name], part[len(part)-1].Index); end >= next {
 			log = append(log, part[next-part[0].Index:end+1-part[0].Index]...)
 		}
@@ -183,16 +190,17 @@ func joined(logs map[string][]replay.Entry, applied map[string]uint64) (log []re
 	return log, whole
 }
 
-// firstOf is the index of a log's first entry; zero for none.
-func firstOf(log []replay.Entry) uint64 {
+// firstIndex returns the index of the first entry, or zero if the log is empty.
+func firstIndex(log []replay.Entry) uint64 {
 	if len(log) == 0 {
 		return 0
 	}
 	return log[0].Index
 }
 
-// onDisks looks whether each server's disk has, in the end, all that the server had applied.
-func onDisks(h *history.History, logs map[string][]replay.Entry, applied map[string]uint64) error {
+// checkLogsOnDisk verifies that each final server's log has every entry that the server had
+// applied.
+func checkLogsOnDisk(h *history.History, logs map[string][]replay.Entry, applied map[string]uint64) error {
 	for _, name := range h.FinalServers() {
 		log, copied := logs[name]
 		last := uint64(0)
@@ -201,16 +209,17 @@ func onDisks(h *history.History, logs map[string][]replay.Entry, applied map[str
 		}
 		switch {
 		case !copied:
-			return fmt.Errorf("%w: there is none of %s", replay.ErrBadLog, name)
+			return fmt.Errorf("%w: the log of %s is missing", replay.ErrBadLog, name)
 		case last < applied[name]:
-			return fmt.Errorf("%s had applied index %d, and its log ends at %d", name, applied[name], last)
+			return fmt.Errorf("%s had applied index %d, but its log ends at %d", name, applied[name], last)
 		}
 	}
 	return nil
 }
 
-// appliedBy are the largest log indexes that servers showed: up to there their logs are committed.
-func appliedBy(h *history.History) map[string]uint64 {
+// appliedIndexes returns the highest log index that each server reported. Its log is committed up
+// to there.
+func appliedIndexes(h *history.History) map[string]uint64 {
 	by := map[string]uint64{}
 	note := func(server string, index uint64) { by[server] = max(by[server], index) }
 	for i := range h.Ops {
@@ -227,7 +236,8 @@ func appliedBy(h *history.History) map[string]uint64 {
 	return by
 }
 
-// Damaged says that an error of Path is about what is in a history or in a log, and not about whether there is one.
+// Damaged reports whether an error from [Path] means that a history or log is corrupt, as opposed
+// to missing or unreadable.
 func Damaged(err error) bool {
 	var line *history.LineError
 	return errors.As(err, &line) || errors.Is(err, replay.ErrBadLog)

@@ -16,7 +16,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/rundir"
 )
 
-// left makes the folder that a run leaves. change may change what is in it.
+// left creates a run directory with a valid history and logs. change may modify them first.
 func left(t *testing.T, change func(w *checktest.World, logs map[string][]replay.Entry)) rundir.Dir {
 	t.Helper()
 	d, err := rundir.Create(t.TempDir(), "checktest", 5, time.Unix(0, 0))
@@ -79,7 +79,7 @@ func TestDir_ValidRun_LeavesResultsAndPage(t *testing.T) {
 	if err := json.Unmarshal(b, &r); err != nil || !r.Passed || r.Valid != check.True || len(r.Checkers) != len(check.Names()) {
 		t.Errorf("%s: %v", b, err)
 	}
-	if page, err := os.ReadFile(d.Report()); err != nil || !strings.Contains(string(page), "Every promise was kept") {
+	if page, err := os.ReadFile(d.Report()); err != nil || !strings.Contains(string(page), "All checks passed") {
 		t.Errorf("the page: %v", err)
 	}
 	if _, err := os.Stat(d.Order(1)); err == nil {
@@ -87,7 +87,7 @@ func TestDir_ValidRun_LeavesResultsAndPage(t *testing.T) {
 	}
 }
 
-// An identity without an order has the search for one beside the page, which leads there.
+// A linearizability violation gets a visualization, and the report links to it.
 func TestDir_NoOrder_LeavesTheSearch(t *testing.T) {
 	d := left(t, func(w *checktest.World, _ map[string][]replay.Entry) {
 		identities, first := map[uint64]string{}, map[string]*history.Answer{}
@@ -150,7 +150,7 @@ func TestPath_LogsOfServers_AreHeldAgainstEachOther(t *testing.T) {
 			}
 		}, check.Unknown},
 		{"one has entries that were given up", func(w *checktest.World, logs map[string][]replay.Entry) {
-			// s3 was cut off after it had applied less than half.
+			// s3 was partitioned after it had applied less than half of the log.
 			for i := range w.Events {
 				e := &w.Events[i]
 				if e.Server != nil && e.Server.Name == "s3" {
@@ -170,7 +170,7 @@ func TestPath_LogsOfServers_AreHeldAgainstEachOther(t *testing.T) {
 		{"one was taken out, and has what the others have no more", func(_ *checktest.World, logs map[string][]replay.Entry) {
 			logs["s1"], logs["s2"], logs["s3"] = logs["s1"][:60], logs["s2"][50:], logs["s3"][70:]
 		}, check.True},
-		{"nobody has some in the middle", func(_ *checktest.World, logs map[string][]replay.Entry) {
+		{"all logs lack some middle entries", func(_ *checktest.World, logs map[string][]replay.Entry) {
 			logs["s1"], logs["s2"], logs["s3"] = logs["s1"][:60], logs["s2"][61:], logs["s3"][70:]
 		}, check.Idle},
 		{"all begin late, and should not", func(w *checktest.World, logs map[string][]replay.Entry) {
@@ -212,7 +212,7 @@ func TestPath_NoRun_IsAnError(t *testing.T) {
 	}
 }
 
-// The servers of a run that keeps all logs have on their disks what they had applied.
+// In a run that retains its logs, each server's disk must have every entry that the server applied.
 func TestPath_DiskLacksWhatItsServerHadApplied_IsFound(t *testing.T) {
 	for _, tt := range []struct {
 		name string

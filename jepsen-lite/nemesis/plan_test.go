@@ -44,7 +44,7 @@ func TestPlan_Steps_AreOverByTheEndAndOneAtATime(t *testing.T) {
 					}
 				}
 				if under > most {
-					t.Fatalf("seed %d: %d steps are under way at %v, at most %d may be", seed, under, s.At, most)
+					t.Fatalf("seed %d: %d steps are in progress at %v, at most %d may be", seed, under, s.At, most)
 				}
 			}
 		}

@@ -2,7 +2,8 @@ package replay
 
 import "github.com/berth/berth/raftnode"
 
-// FromDataDir reads the log from the data directory of a server that has ended. Errors are those of raftnode.ReadLog.
+// FromDataDir reads the log from the data directory of a stopped server. It returns the errors of
+// [raftnode.ReadLog].
 func FromDataDir(path string) ([]Entry, error) {
 	var entries []Entry
 	err := raftnode.ReadLog(path, func(e raftnode.LogEntry) error {

@@ -13,28 +13,28 @@ import (
 type Entry struct {
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
-	// Command is what the state machine is given; nil for an entry that Raft made for itself.
+	// Command is the input to the state machine. It is nil for Raft's internal entries.
 	Command []byte `json:"command,omitempty"`
 }
 
-// Limits of a log in a file.
+// Limits for a log file.
 const (
 	EntriesMax    = 50_000_000
-	lineBytesMax  = 16 << 20 // the largest entry, in base64
+	lineBytesMax  = 16 << 20 // fits the largest entry, in base64
 	readerBufSize = 64 << 10
 )
 
-// Errors of a log.
+// Errors from reading, comparing and replaying logs.
 var (
-	// ErrBadLog: a line is no entry, or the entries do not follow each other.
-	ErrBadLog = errors.New("the log is damaged")
-	// ErrDisagree: two servers have different entries at one committed index.
+	// ErrBadLog means that a line is not a valid entry, or that entries are missing.
+	ErrBadLog = errors.New("corrupt or incomplete log")
+	// ErrDisagree means that two servers have different entries at a committed index.
 	ErrDisagree = errors.New("two logs differ")
-	// ErrDiffer: the model and the state machine have different states.
+	// ErrDiffer means that the model and the state machine reached different states.
 	ErrDiffer = errors.New("the model and the state machine differ")
 )
 
-// Write writes a log.
+// Write writes entries to w, one JSON object per line.
 func Write(w io.Writer, entries []Entry) error {
 	b := bufio.NewWriter(w)
 	e := json.NewEncoder(b)
@@ -46,7 +46,8 @@ func Write(w io.Writer, entries []Entry) error {
 	return b.Flush()
 }
 
-// Read reads a log. The entries follow each other without a gap. The error wraps ErrBadLog, or is that of r.
+// Read reads a log whose entries have consecutive indexes. An error wraps [ErrBadLog] or comes from
+// r.
 func Read(r io.Reader) ([]Entry, error) {
 	var entries []Entry
 	lines := bufio.NewScanner(r)
@@ -59,7 +60,7 @@ func Read(r io.Reader) ([]Entry, error) {
 			return nil, fmt.Errorf("%w: line %d: %w", ErrBadLog, len(entries)+1, err)
 		}
 		if n := len(entries); e.Index == 0 || n > 0 && e.Index != entries[n-1].Index+1 || n >= EntriesMax {
-			return nil, fmt.Errorf("%w: line %d has the index %d", ErrBadLog, n+1, e.Index)
+			return nil, fmt.Errorf("%w: line %d has the unexpected index %d", ErrBadLog, n+1, e.Index)
 		}
 		entries = append(entries, e)
 	}
@@ -71,7 +72,8 @@ func Read(r io.Reader) ([]Entry, error) {
 	return entries, nil
 }
 
-// Agree says whether two logs have the same entries up to a committed index, where both have any.
+// Agree returns an error that wraps [ErrDisagree] if a and b differ at any index up to committed
+// that both contain.
 func Agree(a, b []Entry, committed uint64) error {
 	if len(a) == 0 || len(b) == 0 {
 		return nil
@@ -81,7 +83,7 @@ func Agree(a, b []Entry, committed uint64) error {
 	for i := first; i <= last; i++ {
 		x, y := &a[i-a[0].Index], &b[i-b[0].Index]
 		if x.Term != y.Term || !bytes.Equal(x.Command, y.Command) {
-			return fmt.Errorf("%w at index %d: one is of term %d, the other of term %d", ErrDisagree, i, x.Term, y.Term)
+			return fmt.Errorf("%w at index %d: the entries have terms %d and %d", ErrDisagree, i, x.Term, y.Term)
 		}
 	}
 	return nil

@@ -8,24 +8,24 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// model is the plain account of what became of everything: maps, and no cleverness.
+// model is a deliberately simple reference implementation of the state, built on plain maps.
 type model struct {
-	now    map[placement.Identity]Version
-	owned  map[placement.Incarnation]map[placement.Identity]bool
-	graves map[placement.Identity]uint64 // removals that are not complete, and their log index
-	blocks map[snapshot.Subject]snapshot.Block
-	ended  Version // the newest one that a command about its identity ended
+	current    map[placement.Identity]Version
+	owned      map[placement.Incarnation]map[placement.Identity]bool
+	tombstones map[placement.Identity]uint64 // incomplete removals and their log indexes
+	blocks     map[snapshot.Subject]snapshot.Block
+	lastEnded  Version // the last placement that a command on its identity ended
 }
 
 func newModel() *model {
 	return &model{
-		now: map[placement.Identity]Version{}, owned: map[placement.Incarnation]map[placement.Identity]bool{}, graves: map[placement.Identity]uint64{},
+		current: map[placement.Identity]Version{}, owned: map[placement.Incarnation]map[placement.Identity]bool{}, tombstones: map[placement.Identity]uint64{},
 		blocks: map[snapshot.Subject]snapshot.Block{},
 	}
 }
 
-// begin takes over the state that a log follows.
-func (m *model) begin(v *snapshot.View, t *Timeline) {
+// load initializes the model from the state that precedes the log.
+func (m *model) load(v *snapshot.View, t *Timeline) {
 	for p := range v.Placements() {
 		x := Version{Phase: p.Entry.Phase, Epoch: uint64(p.Entry.Epoch), Incarnation: uint64(p.Entry.Owner)}
 		if p.Owner != nil {
@@ -33,7 +33,7 @@ func (m *model) begin(v *snapshot.View, t *Timeline) {
 		}
 		m.set(t, p.Identity, x)
 		if p.Entry.Phase == placement.Tombstone {
-			m.graves[p.Identity] = p.Entry.Removed
+			m.tombstones[p.Identity] = p.Entry.Removed
 		}
 	}
 	for b := range v.Blocks() {
@@ -41,12 +41,12 @@ func (m *model) begin(v *snapshot.View, t *Timeline) {
 	}
 }
 
-// set gives an identity a version, and to its owner.
+// set records a new version of an identity, and updates the index by owner.
 func (m *model) set(t *Timeline, id placement.Identity, v Version) {
-	if before := m.now[id]; before.Incarnation != 0 {
+	if before := m.current[id]; before.Incarnation != 0 {
 		delete(m.owned[placement.Incarnation(before.Incarnation)], id)
 	}
-	m.now[id] = v
+	m.current[id] = v
 	if v.Phase == placement.Pending || v.Phase == placement.Settled {
 		inc := placement.Incarnation(v.Incarnation)
 		if m.owned[inc] == nil {
@@ -58,10 +58,10 @@ func (m *model) set(t *Timeline, id placement.Identity, v Version) {
 	t.Identities[name] = append(t.Identities[name], v)
 }
 
-func (m *model) change(t *Timeline, index uint64, c *fsm.Change, barrier uint64) {
+func (m *model) apply(t *Timeline, index uint64, c *fsm.Change, barrier uint64) {
 	switch c.Type {
 	case fsm.PlacementChanged:
-		m.placement(t, index, c)
+		m.applyPlacement(t, index, c)
 	case fsm.MemberJoined:
 		t.Events = append(t.Events, Event{Index: index, Position: c.Position, Type: MemberJoined, Member: string(c.Member.ID), Incarnation: uint64(c.Member.Incarnation)})
 	case fsm.MemberChanged:
@@ -69,7 +69,7 @@ func (m *model) change(t *Timeline, index uint64, c *fsm.Change, barrier uint64)
 	case fsm.MemberEnded:
 		m.memberEnded(t, index, c)
 	case fsm.RemovalsCompleted:
-		m.completed(t, index, barrier)
+		m.completeRemovals(t, index, barrier)
 	case fsm.KindChanged:
 		t.Events = append(t.Events, Event{Index: index, Position: c.Position, Type: KindChanged, Kind: c.Identity.Kind})
 	case fsm.SessionOpened:
@@ -77,15 +77,15 @@ func (m *model) change(t *Timeline, index uint64, c *fsm.Change, barrier uint64)
 	case fsm.SessionEnded:
 		t.Events = append(t.Events, Event{Index: index, Position: c.Position, Type: SessionEnded, Session: uint64(c.Session)})
 	case fsm.LockQueued, fsm.LockGranted, fsm.LockReleased, fsm.LockLost:
-		m.lock(t, index, c)
+		m.applyLock(t, index, c)
 	case fsm.BlockAdded, fsm.BlockRemoved:
-		m.block(t, index, c)
+		m.applyBlock(t, index, c)
 	}
 }
 
-// block changes the block list. A block that no operator asked for is that of a crash loop: what the same command ended is not
-// tried again for a while.
-func (m *model) block(t *Timeline, index uint64, c *fsm.Change) {
+// applyBlock updates the block list. A block caused by a failure or a release, not by an operator,
+// marks a crash loop: it throttles retries of the placement that the same command ended.
+func (m *model) applyBlock(t *Timeline, index uint64, c *fsm.Change) {
 	b := c.Block.Block
 	e := Event{Index: index, Position: c.Position, Type: BlockAdded, Member: string(b.Member)}
 	if b.Member == "" {
@@ -97,28 +97,28 @@ func (m *model) block(t *Timeline, index uint64, c *fsm.Change) {
 	}
 	t.Events = append(t.Events, e)
 	if e.Type == BlockAdded && (c.Cause == fsm.CauseFail || c.Cause == fsm.CauseRelease) {
-		e.Type, e.Member, e.Incarnation, e.Epoch = RetryThrottled, m.ended.Member, m.ended.Incarnation, m.ended.Epoch
+		e.Type, e.Member, e.Incarnation, e.Epoch = RetryThrottled, m.lastEnded.Member, m.lastEnded.Incarnation, m.lastEnded.Epoch
 		t.Events = append(t.Events, e)
 	}
 }
 
-func (m *model) placement(t *Timeline, index uint64, c *fsm.Change) {
-	before, after := m.now[c.Identity], Version{From: index, Phase: c.Entry.Phase, Epoch: uint64(c.Entry.Epoch), Incarnation: uint64(c.Entry.Owner)}
+func (m *model) applyPlacement(t *Timeline, index uint64, c *fsm.Change) {
+	before, after := m.current[c.Identity], Version{From: index, Phase: c.Entry.Phase, Epoch: uint64(c.Entry.Epoch), Incarnation: uint64(c.Entry.Owner)}
 	event := Event{Index: index, Position: c.Position, Identity: c.Identity.String()}
-	say := func(what string, v *Version) {
+	emit := func(what string, v *Version) {
 		event.Type, event.Member, event.Incarnation, event.Epoch = what, v.Member, v.Incarnation, v.Epoch
 		t.Events = append(t.Events, event)
 	}
 	owns := func(p placement.Phase) bool { return p == placement.Pending || p == placement.Settled }
 	if owns(before.Phase) && before.Epoch != after.Epoch {
-		m.ended = before
+		m.lastEnded = before
 		switch {
 		case c.Cause == fsm.CauseFail:
-			say(Failed, &before)
+			emit(Failed, &before)
 		case before.Phase == placement.Settled:
-			say(Unsettled, &before)
+			emit(Unsettled, &before)
 		default:
-			say(Removed, &before)
+			emit(Removed, &before)
 		}
 	}
 	switch {
@@ -126,23 +126,24 @@ func (m *model) placement(t *Timeline, index uint64, c *fsm.Change) {
 		after.Member = string(c.Member.ID)
 		switch {
 		case before.Epoch != after.Epoch || !owns(before.Phase):
-			say(Placed, &after)
+			emit(Placed, &after)
 		case before.Phase != after.Phase:
-			say(Settled, &after)
+			emit(Settled, &after)
 		case c.Entry.Draining && !c.Before.Draining:
-			say(Stopping, &after)
+			emit(Stopping, &after)
 		}
 	case after.Phase == placement.Tombstone:
 		after.Epoch, after.Member, after.Incarnation = before.Epoch, before.Member, before.Incarnation
-		m.graves[c.Identity] = c.Entry.Removed
+		m.tombstones[c.Identity] = c.Entry.Removed
 	}
 	if owns(after.Phase) {
-		delete(m.graves, c.Identity)
+		delete(m.tombstones, c.Identity)
 	}
 	m.set(t, c.Identity, after)
 }
 
-// memberChanged says that a member drains, is blocked or superseded, or is so no longer.
+// memberChanged emits the event for a member that became draining, blocked, superseded or live
+// again.
 func (m *model) memberChanged(t *Timeline, index uint64, c *fsm.Change) {
 	what := map[placement.MemberState]string{
 		placement.MemberDraining: MemberDraining, placement.MemberLive: MemberLive, placement.MemberSuperseded: MemberSuperseded,
@@ -151,7 +152,8 @@ func (m *model) memberChanged(t *Timeline, index uint64, c *fsm.Change) {
 	t.Events = append(t.Events, Event{Index: index, Position: c.Position, Type: what, Member: string(c.Member.ID), Incarnation: uint64(c.Member.Incarnation)})
 }
 
-// memberEnded ends what a member owned: what was settled is a removal, and what was on its way is absent.
+// memberEnded ends a member's placements. Settled ones become tombstones, and pending ones become
+// absent.
 func (m *model) memberEnded(t *Timeline, index uint64, c *fsm.Change) {
 	inc := c.Member.Incarnation
 	ended := Event{Index: index, Position: c.Position, Type: MemberExpired, Member: string(c.Member.ID), Incarnation: uint64(inc)}
@@ -165,12 +167,12 @@ func (m *model) memberEnded(t *Timeline, index uint64, c *fsm.Change) {
 	}
 	slices.SortFunc(ids, placement.Identity.Compare)
 	for _, id := range ids {
-		v := m.now[id]
+		v := m.current[id]
 		gone := Event{Index: index, Position: c.Position, Type: Removed, Identity: id.String(), Member: v.Member, Incarnation: v.Incarnation, Epoch: v.Epoch}
 		v.From = index
 		if v.Phase == placement.Settled {
 			v.Phase = placement.Tombstone
-			m.graves[id] = index
+			m.tombstones[id] = index
 			gone.Type = Unsettled
 		} else {
 			v = Version{From: index}
@@ -181,24 +183,24 @@ func (m *model) memberEnded(t *Timeline, index uint64, c *fsm.Change) {
 	delete(m.owned, inc)
 }
 
-// completed ends the removals that the barrier has passed.
-func (m *model) completed(t *Timeline, index, barrier uint64) {
+// completeRemovals completes the removals at or below the barrier.
+func (m *model) completeRemovals(t *Timeline, index, barrier uint64) {
 	var ids []placement.Identity
-	for id, removed := range m.graves { // any order
+	for id, removed := range m.tombstones { // any order
 		if removed <= barrier {
 			ids = append(ids, id)
 		}
 	}
 	slices.SortFunc(ids, placement.Identity.Compare)
 	for _, id := range ids {
-		v := m.now[id]
+		v := m.current[id]
 		t.Events = append(t.Events, Event{Index: index, Type: Removed, Identity: id.String(), Member: v.Member, Incarnation: v.Incarnation, Epoch: v.Epoch})
-		delete(m.graves, id)
+		delete(m.tombstones, id)
 		m.set(t, id, Version{From: index})
 	}
 }
 
-func (m *model) lock(t *Timeline, index uint64, c *fsm.Change) {
+func (m *model) applyLock(t *Timeline, index uint64, c *fsm.Change) {
 	claim := &c.Lock.Claim
 	x := t.Claims[uint64(claim.Token)]
 	if x == nil {
@@ -215,7 +217,7 @@ func (m *model) lock(t *Timeline, index uint64, c *fsm.Change) {
 		x.Ended, e.Type = index, LockReleased
 	case fsm.LockLost:
 		x.Lost, e.Type = index, LockLost
-		if claim.Lost == placement.LockKept || claim.Delay == 0 { // it does not keep its place
+		if claim.Lost == placement.LockKept || claim.Delay == 0 { // no lock-delay keeps the claim in place
 			x.Ended = index
 		}
 	}

@@ -22,7 +22,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// The logs on the disks of real servers agree, and replayed they give the state and the digest that the servers had.
+// The logs on the disks of real servers agree, and replaying them yields the servers' state and
+// digest.
 func TestReplay_LogsOfRealServers_GiveTheirState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 3, nil)
@@ -64,7 +65,7 @@ func TestReplay_LogsOfRealServers_GiveTheirState(t *testing.T) {
 		leader.Kill()
 		c.Leader(leader)
 		leader.Start()
-		a.Close() // its lease runs out
+		a.Close() // its lease will expire
 		for _, id := range ids {
 			if _, _, err := client.Place(ctx, id); err != nil {
 				t.Fatal(err)
@@ -104,8 +105,8 @@ func TestReplay_LogsOfRealServers_GiveTheirState(t *testing.T) {
 	})
 }
 
-// What the model makes of a crash loop in the log of a real server is what a watch told: each block, each retry that is held back
-// for longer, and the ends, in one order.
+// For a crash loop on a real server, the model emits the same events as a watch, in the same order:
+// each block, each throttled retry, and each unblock.
 func TestReplay_CrashLoop_IsWhatAWatchTells(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 1, nil)
@@ -130,7 +131,8 @@ func TestReplay_CrashLoop_IsWhatAWatchTells(t *testing.T) {
 		}
 		for range 5 {
 			for _, kind := range []string{"cart", "room"} {
-				_, _, _ = client.Place(ctx, placement.Identity{Kind: kind, Key: "1"}) // it fails, at once or later, or is blocked
+				// fails, immediately or later, or is blocked
+				_, _, _ = client.Place(ctx, placement.Identity{Kind: kind, Key: "1"})
 			}
 			time.Sleep(3 * time.Second)
 		}
@@ -139,7 +141,7 @@ func TestReplay_CrashLoop_IsWhatAWatchTells(t *testing.T) {
 		v := c.Save()
 		types := []string{replay.Failed, replay.Unsettled, replay.BlockAdded, replay.RetryThrottled, replay.BlockRemoved}
 		var told, want []string
-		say := func(list *[]string, e replay.Event) {
+		emit := func(list *[]string, e replay.Event) {
 			if slices.Contains(types, e.Type) {
 				*list = append(*list, fmt.Sprintf("%d %s %s %s %d %d", e.Index, e.Type, e.Identity, e.Member, e.Incarnation, e.Epoch))
 			}
@@ -150,7 +152,7 @@ func TestReplay_CrashLoop_IsWhatAWatchTells(t *testing.T) {
 			}
 			for _, e := range u.Events {
 				if e.Index <= v.Index {
-					say(&told, replay.Event{Index: e.Index, Type: strings.ToLower(e.Type.String()), Identity: e.Kind + "/" + e.Key, Member: e.Member, Incarnation: e.Incarnation, Epoch: e.Epoch})
+					emit(&told, replay.Event{Index: e.Index, Type: strings.ToLower(e.Type.String()), Identity: e.Kind + "/" + e.Key, Member: e.Member, Incarnation: e.Incarnation, Epoch: e.Epoch})
 				}
 			}
 			if u.Position.Index >= v.Index {
@@ -167,7 +169,7 @@ func TestReplay_CrashLoop_IsWhatAWatchTells(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, e := range all.Events {
-			say(&want, e)
+			emit(&want, e)
 		}
 		if !slices.Equal(told, want) {
 			t.Errorf("told is\n%s\nand the log has\n%s", strings.Join(told, "\n"), strings.Join(want, "\n"))
@@ -186,7 +188,7 @@ func TestReplay_CrashLoop_IsWhatAWatchTells(t *testing.T) {
 	})
 }
 
-// A replay may begin in the middle, from the state there, and says the same from then on.
+// A replay that starts from an intermediate state matches the full replay from there on.
 func TestReplay_FromAStateInTheMiddle_SameFromThere(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 2, Ops: 400, Kills: 2})
 	all, err := replay.Replay(w.Log, nil, 1<<40)
@@ -204,7 +206,8 @@ func TestReplay_FromAStateInTheMiddle_SameFromThere(t *testing.T) {
 			for i := from; i <= all.Last; i += 7 {
 				a, b := all.At(id, i), part.At(id, i)
 				a.From, b.From = 0, 0
-				if a.Phase == placement.Tombstone || a.Phase == placement.Absent { // whose it was the state does not say
+				// the state does not retain the previous owner
+				if a.Phase == placement.Tombstone || a.Phase == placement.Absent {
 					a.Epoch, a.Member, a.Incarnation, b.Epoch, b.Member, b.Incarnation = 0, "", 0, 0, "", 0
 				}
 				if a != b {
@@ -255,7 +258,7 @@ func TestAgree_OneEntryDiffers_SaysWhere(t *testing.T) {
 	}
 }
 
-// A request has one place where it was carried out, which says what a Place gave an owner, and nothing of what others did.
+// Each request is applied at one position, and only a Place sets Placed.
 func TestReplay_Requests_SayWhatWasPlaced(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 4, Ops: 400})
 	line, err := replay.Replay(w.Log, nil, 1<<40)
@@ -283,7 +286,7 @@ func TestReplay_Requests_SayWhatWasPlaced(t *testing.T) {
 			}
 		}
 		if n := len(line.Requests[op.Request]); n > 1 {
-			t.Errorf("%s of %s was carried out %d times", op.F, op.Identity, n)
+			t.Errorf("%s of %s was applied %d times", op.F, op.Identity, n)
 		}
 	}
 	if placed == 0 || others == 0 {
@@ -291,7 +294,8 @@ func TestReplay_Requests_SayWhatWasPlaced(t *testing.T) {
 	}
 }
 
-// A claim is gone when its session's lease has run out, unless it has a lock-delay: then it keeps its place until that is over.
+// A claim ends when its session expires. With a lock-delay, it stays in place until the delay has
+// passed.
 func TestReplay_SessionExpires_ClaimIsGoneBehindItsDelay(t *testing.T) {
 	for _, delay := range []time.Duration{0, time.Second} {
 		log := []replay.Entry{{Index: 1, Term: 1, Command: fsm.EncodeStart(fsm.Start{Server: "s1", ClusterID: "c"})}}
@@ -350,6 +354,6 @@ func FuzzRead(f *testing.F) {
 			}
 			return
 		}
-		_, _ = replay.Replay(entries, nil, 1<<40) // what is no log is an error, and not a panic
+		_, _ = replay.Replay(entries, nil, 1<<40) // invalid input must cause an error, not a panic
 	})
 }

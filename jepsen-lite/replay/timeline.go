@@ -12,41 +12,45 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Version is what an identity is from a log index on.
+// Version is the state of an identity, starting at log index From.
 type Version struct {
 	From  uint64
 	Phase placement.Phase
-	// Epoch, Member and Incarnation are those of a Pending or Settled one; of a Tombstone, those of what was removed.
+	// Epoch, Member and Incarnation describe a pending or settled placement. For a tombstone, they
+	// describe the removed placement.
 	Epoch       uint64
 	Member      string
 	Incarnation uint64
 }
 
-// Claim is what became of one claim to a lock: the log indexes from which on it was queued, held the lock and was gone. Zero is
-// not yet.
+// Claim is the history of one claim on a lock. Queued, Held and Ended are the log indexes at which
+// it was queued, granted and removed, or zero if that has not happened.
 type Claim struct {
 	Lock                string
 	Token               uint64
 	Session             uint64
 	Mode                placement.LockMode
 	Queued, Held, Ended uint64
-	// Lost is the index at which it was taken from its session; it may keep its place for a while from then on.
+	// Lost is the index at which the session lost the claim. The claim may keep the lock occupied
+	// for its lock-delay after that.
 	Lost uint64
 }
 
-// Carried is where a request was carried out.
+// Carried is a position in the log at which a request was applied.
 type Carried struct {
 	Index    uint64
 	Position int
-	// Placed is the identity that a Place gave an owner there; empty for what others did.
+	// Placed is the identity that a Place assigned an owner to. It is empty for other commands.
 	Placed string
-	// Unconfirmed says that neither that owner nor a candidate after it has confirmed: the placement came to nothing, or is pending still.
+	// Unconfirmed reports that neither that owner nor a later candidate confirmed the placement: it
+	// failed, or is still pending.
 	Unconfirmed bool
-	// Asked is the epoch of the placement that a Remove or a Move asked back there, or ended; zero for what others did.
+	// Asked is the epoch of the placement that a Remove or Move began to stop, or ended. It is zero
+	// for other commands.
 	Asked uint64
 }
 
-// Event is one thing that happened, as a watch tells it. Those of one index have no order that counts.
+// Event is a change as a watch reports it. The order of events within one index is not significant.
 type Event struct {
 	Index       uint64
 	Position    int
@@ -55,29 +59,29 @@ type Event struct {
 	Lock        string
 	Member      string
 	Incarnation uint64
-	Epoch       uint64 // of a lock, the token
+	Epoch       uint64 // for a lock, the token
 	Session     uint64
-	Kind        string // that has other settings
+	Kind        string // for KindChanged
 }
 
-// The types of events, as a watch names them in lower case.
+// The event types. They are the API's names in lower case.
 const (
 	Placed           = "placed"
 	Settled          = "settled"
 	Failed           = "failed"
 	Stopping         = "stopping"
-	Unsettled        = "unsettled" // its owner has it no longer, and not everybody has seen that
-	Removed          = "removed"   // nobody can see it any more
+	Unsettled        = "unsettled" // the placement has ended, but some servers may still show it
+	Removed          = "removed"   // no server shows the placement
 	MemberJoined     = "member_joined"
 	MemberLeft       = "member_left"
 	MemberExpired    = "member_expired"
 	MemberDraining   = "member_draining"
-	MemberLive       = "member_live" // it drains no longer, or stands for its name again
+	MemberLive       = "member_live" // no longer draining, or the current incarnation again
 	MemberBlocked    = "member_blocked"
 	MemberSuperseded = "member_superseded"
 	BlockAdded       = "block_added"
 	BlockRemoved     = "block_removed"
-	RetryThrottled   = "retry_throttled" // it crashed too often in a row
+	RetryThrottled   = "retry_throttled" // the identity is in a crash loop
 	KindChanged      = "kind_changed"
 	LeaderChanged    = "leader_changed"
 	SessionOpened    = "session_opened"
@@ -88,30 +92,32 @@ const (
 	LockLost         = "lock_lost"
 )
 
-// Position is the place of an entry in the log.
+// Position is the index and term of a log entry.
 type Position struct{ Index, Term uint64 }
 
-// Timeline is what a log says.
+// Timeline is the result of replaying a log.
 type Timeline struct {
-	// First and Last are the log indexes between which it knows everything.
+	// First and Last are the first and last log index that the timeline covers.
 	First, Last uint64
-	// Identities has the versions of each, ascending; two may be of one index, and the later one counts.
+	// Identities holds each identity's versions in ascending order. If two versions have the same
+	// index, the later one applies.
 	Identities map[string][]Version
-	// Claims has all claims to locks, by token.
+	// Claims holds all lock claims, keyed by token.
 	Claims map[uint64]*Claim
-	// Requests has where each request changed something, by ULID.
+	// Requests holds the positions at which each request changed the state, keyed by ULID.
 	Requests map[string][]Carried
-	// Unasked are the identities that were given an owner, for no request, after they had had one for good. A Move does so, and is none of them.
+	// Unasked lists placements that were made without a request ID for an identity whose previous
+	// placement had settled. Placements that complete a Move are excluded.
 	Unasked []Carried
-	// Digests has the digest after each entry that had a command.
+	// Digests holds the state digest after each entry that has a command.
 	Digests map[uint64]string
-	// Terms are the first and the last position of each term, in the order of the log.
+	// Terms holds the first and last position of each term, in log order.
 	Terms []Position
-	// Events are what happened, in order.
+	// Events holds all events in log order.
 	Events []Event
 }
 
-// At is what an identity is at a log index.
+// At returns the state of an identity at a log index.
 func (t *Timeline) At(identity string, index uint64) Version {
 	list := t.Identities[identity]
 	i, _ := slices.BinarySearchFunc(list, index+1, func(v Version, index uint64) int { return cmp.Compare(v.From, index) })
@@ -121,7 +127,8 @@ func (t *Timeline) At(identity string, index uint64) Version {
 	return list[i-1]
 }
 
-// Settled is the log index at which the placement was settled that a request made; zero when it never was.
+// Settled returns the log index at which the placement made by a request settled, or zero if it
+// never did.
 func (t *Timeline) Settled(made Carried) uint64 {
 	epoch := t.At(made.Placed, made.Index).Epoch
 	for _, v := range t.Identities[made.Placed] {
@@ -132,22 +139,24 @@ func (t *Timeline) Settled(made Carried) uint64 {
 	return 0
 }
 
-// DigestAt is the digest after the command at a log index; ok is false where the log has none.
+// DigestAt returns the digest after the command at a log index. ok is false if the log has no
+// command there.
 func (t *Timeline) DigestAt(index uint64) (digest string, ok bool) {
 	digest, ok = t.Digests[index]
 	return digest, ok
 }
 
-// Digest is a digest as it is written.
+// Digest formats a digest as it appears in a history.
 func Digest(d snapshot.Digest) string { return fmt.Sprintf("%016x", uint64(d)) }
 
-// Replay runs the committed entries, up to the index committed, from the state base on, which is empty when it is nil. The first
-// entry must follow that state. Errors wrap ErrBadLog, ErrDiffer, or those of the state machine.
+// Replay applies the entries up to index committed to the state base, or to the empty state if base
+// is nil. There must be no gap between base and the first entry. An error wraps [ErrBadLog] or
+// [ErrDiffer], or comes from the state machine.
 func Replay(entries []Entry, base *snapshot.View, committed uint64) (*Timeline, error) {
 	if base == nil {
 		base = snapshot.Empty()
 	}
-	r := &replaying{
+	r := &replayer{
 		pending: map[placement.Identity]string{},
 		Timeline: &Timeline{
 			First: base.Index + 1, Identities: map[string][]Version{}, Claims: map[uint64]*Claim{}, Requests: map[string][]Carried{}, Digests: map[uint64]string{},
@@ -155,9 +164,9 @@ func Replay(entries []Entry, base *snapshot.View, committed uint64) (*Timeline, 
 		machine: fsm.New(base), model: newModel(),
 	}
 	r.machine.Observed = true
-	r.model.begin(base, r.Timeline)
+	r.model.load(base, r.Timeline)
 	if len(entries) > 0 && entries[0].Index > base.Index+1 {
-		return nil, fmt.Errorf("%w: it begins at %d, and the state before it is of index %d", ErrBadLog, entries[0].Index, base.Index)
+		return nil, fmt.Errorf("%w: the log starts at index %d, but the base state has index %d", ErrBadLog, entries[0].Index, base.Index)
 	}
 	for i := range entries {
 		e := &entries[i]
@@ -184,8 +193,8 @@ func Replay(entries []Entry, base *snapshot.View, committed uint64) (*Timeline, 
 	return r.Timeline, r.compareAll()
 }
 
-// State is the state after the entries, from the state base on, which is empty when it is nil. Errors are those of the state
-// machine.
+// State applies the entries to the state base, or to the empty state if base is nil, and returns
+// the result. Errors come from the state machine.
 func State(entries []Entry, base *snapshot.View) (*snapshot.View, error) {
 	if base == nil {
 		base = snapshot.Empty()
@@ -202,16 +211,16 @@ func State(entries []Entry, base *snapshot.View) (*snapshot.View, error) {
 	return m.Publish(), nil
 }
 
-// replaying is a timeline in the making.
-type replaying struct {
+// replayer builds a Timeline.
+type replayer struct {
 	*Timeline
 	machine *fsm.Machine
 	model   *model
 	view    *snapshot.View
-	pending map[placement.Identity]string // the request that placed each last, until it is settled
+	pending map[placement.Identity]string // the last request that placed each identity, until it settles
 }
 
-func (r *replaying) apply(e *Entry) error {
+func (r *replayer) apply(e *Entry) error {
 	before := r.view
 	out, err := r.machine.Apply(e.Index, e.Term, e.Command)
 	if err != nil {
@@ -225,10 +234,10 @@ func (r *replaying) apply(e *Entry) error {
 	touched := map[placement.Identity]bool{}
 	for i := range out.Changes {
 		c := &out.Changes[i]
-		r.request(e.Index, c)
-		r.confirmed(c)
-		r.unasked(e.Index, c, before)
-		r.model.change(r.Timeline, e.Index, c, r.view.Barrier)
+		r.recordRequest(e.Index, c)
+		r.trackConfirmation(c)
+		r.recordUnrequested(e.Index, c, before)
+		r.model.apply(r.Timeline, e.Index, c, r.view.Barrier)
 		if c.Type == fsm.PlacementChanged {
 			touched[c.Identity] = true
 		}
@@ -241,8 +250,8 @@ func (r *replaying) apply(e *Entry) error {
 	return r.compareBlocks()
 }
 
-// compareBlocks holds the model's block list against the state machine's.
-func (r *replaying) compareBlocks() error {
+// compareBlocks compares the model's block list with the state machine's.
+func (r *replayer) compareBlocks() error {
 	for b := range r.view.Blocks() {
 		if got, ok := r.model.blocks[b.Subject]; !ok || got != b {
 			return fmt.Errorf("%w at index %d: the block list has %+v in the model, and %+v in the state machine", ErrDiffer, r.view.Index, got, b)
@@ -254,7 +263,7 @@ func (r *replaying) compareBlocks() error {
 	return nil
 }
 
-func (r *replaying) request(index uint64, c *fsm.Change) {
+func (r *replayer) recordRequest(index uint64, c *fsm.Change) {
 	if c.Request == (snapshot.RequestID{}) {
 		return
 	}
@@ -274,8 +283,8 @@ func (r *replaying) request(index uint64, c *fsm.Change) {
 	}
 }
 
-// confirmed follows what a request has placed until it is settled.
-func (r *replaying) confirmed(c *fsm.Change) {
+// trackConfirmation clears a request's Unconfirmed flag once its placement settles.
+func (r *replayer) trackConfirmation(c *fsm.Change) {
 	if c.Type != fsm.PlacementChanged {
 		return
 	}
@@ -290,8 +299,8 @@ func (r *replaying) confirmed(c *fsm.Change) {
 	}
 }
 
-// unasked notes a placement that is Unasked.
-func (r *replaying) unasked(index uint64, c *fsm.Change, before *snapshot.View) {
+// recordUnrequested adds c to Timeline.Unasked if it qualifies.
+func (r *replayer) recordUnrequested(index uint64, c *fsm.Change, before *snapshot.View) {
 	if before == nil || c.Type != fsm.PlacementChanged || c.Cause != fsm.CausePlace || c.Request != (snapshot.RequestID{}) {
 		return
 	}
@@ -310,8 +319,8 @@ func (r *replaying) unasked(index uint64, c *fsm.Change, before *snapshot.View) 
 	}
 }
 
-// compare holds the model's account of an identity against the state machine's.
-func (r *replaying) compare(id placement.Identity) error {
+// compare compares the state of an identity in the model and in the state machine.
+func (r *replayer) compare(id placement.Identity) error {
 	entry, owner := r.view.Lookup(id)
 	got := r.At(id.String(), r.view.Index)
 	want := Version{Phase: entry.Phase}
@@ -327,7 +336,7 @@ func (r *replaying) compare(id placement.Identity) error {
 	return nil
 }
 
-func (r *replaying) compareAll() error {
+func (r *replayer) compareAll() error {
 	if r.view == nil {
 		return nil
 	}
@@ -353,7 +362,8 @@ func (r *replaying) compareAll() error {
 	return nil
 }
 
-// CallOf is what the requests of one call have in common, by ULID: a Place that goes on after an answer which is remembered takes another request.
+// CallOf returns the ULID that all request IDs of one call have in common. A Place that continues
+// after a recorded result uses a new request ID, derived from the first.
 func CallOf(request string) string {
 	id, err := ulid.ParseStrict(request)
 	if err != nil {

@@ -11,32 +11,33 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// group is some rows under one title.
+// group is a titled set of rows in the timeline.
 type group struct {
 	Title, Legend string
 	Rows          []row
 	More          string
-	Keys          []fact // the colours
+	Keys          []fact // the color legend
 }
 
-// row is one lane: spans on the axis of time.
+// row is one lane of the timeline.
 type row struct {
 	Name  string
 	Spans []span
 	Marks []span
-	Terms []mark // where the server begins to lead
+	Terms []mark // labels at which the server becomes leader
 }
 
-// span is drawn from From on, Length long, in its row at Y, H high, of 100.
+// span is a rectangle in a row. From and Length are in milliseconds. Y and H are in percent of the
+// row's height.
 type span struct {
 	From, Length, Y, H float64
 	Class, Title       string
-	text               string // in few words
+	text               string // short label
 }
 
-// servers are the roles, terms and leases of the servers, and what became of their processes.
-func servers(h *history.History, end int64) group {
-	g := group{Title: "Servers", Legend: "role by colour, the read lease below it, and what happened to the process"}
+// serverGroup returns the rows that show each server's roles, terms, read leases and downtime.
+func serverGroup(h *history.History, end int64) group {
+	g := group{Title: "Servers", Legend: "role by color, with the read lease below it; pauses and downtime on top"}
 	names := slices.Clone(h.Run.Servers)
 	by := map[string][]*history.Timed[history.Server]{}
 	for i := range h.Servers {
@@ -49,9 +50,9 @@ func servers(h *history.History, end int64) group {
 	slices.Sort(names)
 	for _, name := range names {
 		r := row{Name: name}
-		r.roles(by[name], end)
-		r.leases(by[name], end)
-		r.processes(h, name, end)
+		r.addRoles(by[name], end)
+		r.addLeases(by[name], end)
+		r.addDowntime(h, name, end)
 		if len(r.Spans)+len(r.Marks) > 0 {
 			g.Rows = append(g.Rows, r)
 		}
@@ -60,20 +61,20 @@ func servers(h *history.History, end int64) group {
 	return g
 }
 
-// roles joins what a server said of itself into spans of one role, term and leader. A server that says nothing for a while has no
-// role.
-func (r *row) roles(list []*history.Timed[history.Server], end int64) {
-	silent := max(end/100, int64(500*time.Millisecond), 5*usual(list)/2)
+// addRoles merges a server's status reports into spans of one role and term. It leaves a gap where
+// the server stopped reporting.
+func (r *row) addRoles(list []*history.Timed[history.Server], end int64) {
+	gapMax := max(end/100, int64(500*time.Millisecond), 5*medianInterval(list)/2)
 	for i := 0; i < len(list); {
 		first, last := list[i], list[i]
-		for i++; i < len(list) && list[i].V.Role == first.V.Role && list[i].V.Term == first.V.Term && list[i].At-last.At < silent; i++ {
+		for i++; i < len(list) && list[i].V.Role == first.V.Role && list[i].V.Term == first.V.Term && list[i].At-last.At < gapMax; i++ {
 			last = list[i]
 		}
 		until := last.At
-		if i < len(list) && list[i].At-last.At < silent {
+		if i < len(list) && list[i].At-last.At < gapMax {
 			until = list[i].At
 		}
-		if first.V.Role == "leader" && until-first.At > end/40 { // there is room
+		if first.V.Role == "leader" && until-first.At > end/40 { // the label fits
 			r.Terms = append(r.Terms, mark{At: ms(first.At), Percent: percent(first.At, end), Name: fmt.Sprintf("term %d", first.V.Term)})
 		}
 		class := "other"
@@ -82,14 +83,15 @@ func (r *row) roles(list []*history.Timed[history.Server], end int64) {
 		}
 		r.Spans = append(r.Spans, span{
 			ms(first.At), max(ms(until-first.At), ms(end)/3000), 18, 44, class,
-			fmt.Sprintf("%s: %s of term %d, from %s to %s, applied %d to %d", r.Name, first.V.Role, first.V.Term, at(first.At), at(until), first.V.Applied, last.V.Applied),
+			fmt.Sprintf("%s: %s of term %d, from %s to %s, applied %d to %d", r.Name, first.V.Role, first.V.Term, formatTime(first.At), formatTime(until), first.V.Applied, last.V.Applied),
 			fmt.Sprintf("%s of term %d", first.V.Role, first.V.Term),
 		})
 	}
 }
 
-// usual is the time that there usually is between two things that a server says of itself: the simulation asks it more seldom.
-func usual(list []*history.Timed[history.Server]) int64 {
+// medianInterval returns the median time between a server's status reports. The simulator polls
+// less often than a run with real processes.
+func medianInterval(list []*history.Timed[history.Server]) int64 {
 	var times []int64
 	for i := 1; i < len(list); i++ {
 		times = append(times, list[i].At-list[i-1].At)
@@ -101,8 +103,8 @@ func usual(list []*history.Timed[history.Server]) int64 {
 	return times[len(times)/2]
 }
 
-// leases joins the leases of a server.
-func (r *row) leases(list []*history.Timed[history.Server], end int64) {
+// addLeases merges a server's overlapping read leases into spans.
+func (r *row) addLeases(list []*history.Timed[history.Server], end int64) {
 	for i := 0; i < len(list); {
 		first := list[i]
 		if i++; first.V.LeaseUntil <= first.At {
@@ -113,16 +115,16 @@ func (r *row) leases(list []*history.Timed[history.Server], end int64) {
 			until = max(until, list[i].V.LeaseUntil)
 		}
 		until = min(until, end)
-		r.Spans = append(r.Spans, span{ms(first.At), ms(until - first.At), 70, 14, "lease", fmt.Sprintf("%s: read lease from %s to %s", r.Name, at(first.At), at(until)), ""})
+		r.Spans = append(r.Spans, span{ms(first.At), ms(until - first.At), 70, 14, "lease", fmt.Sprintf("%s: read lease from %s to %s", r.Name, formatTime(first.At), formatTime(until)), ""})
 	}
 }
 
-// processes draws over a row when its process was stopped or down.
-func (r *row) processes(h *history.History, name string, end int64) {
+// addDowntime overlays the row with the times at which its process was paused or down.
+func (r *row) addDowntime(h *history.History, name string, end int64) {
 	since, class := int64(-1), ""
 	draw := func(until int64) {
 		if since >= 0 {
-			r.Marks = append(r.Marks, span{ms(since), max(ms(until-since), ms(end)/2000), 10, 80, class, fmt.Sprintf("%s: %s from %s to %s", name, class, at(since), at(until)), class})
+			r.Marks = append(r.Marks, span{ms(since), max(ms(until-since), ms(end)/2000), 10, 80, class, fmt.Sprintf("%s: %s from %s to %s", name, class, formatTime(since), formatTime(until)), class})
 		}
 		since = -1
 	}
@@ -147,11 +149,12 @@ func (r *row) processes(h *history.History, name string, end int64) {
 	draw(end)
 }
 
-func at(ns int64) string { return time.Duration(ns).Round(10 * time.Microsecond).String() }
+func formatTime(ns int64) string { return time.Duration(ns).Round(10 * time.Microsecond).String() }
 
-// owners are the beliefs by what is believed in, those with overlaps and most changes first.
-func owners(h *history.History, title string, of func(*history.Hold) string) group {
-	g := group{Title: title, Legend: "each bar is a belief, its colour the holder; two at one moment are red"}
+// holdGroup returns one row of holds for each name that of returns. Rows with overlaps come first.
+// If there are too many rows, it keeps those with the most overlaps and owner changes.
+func holdGroup(h *history.History, title string, of func(*history.Hold) string) group {
+	g := group{Title: title, Legend: "each bar is a hold, colored by holder; overlapping holds are red"}
 	by := map[string][]*history.Hold{}
 	members := map[string]bool{}
 	for i := range h.Holds {
@@ -176,18 +179,18 @@ func owners(h *history.History, title string, of func(*history.Hold) string) gro
 	var rows []named
 	for name, list := range by { // any order
 		r := named{row: row{Name: name}}
-		joined := join(list)
+		joined := mergeHolds(list)
 		r.first = ms(joined[0].From)
 		r.changes = len(joined)
 		for i := range joined {
 			x := &joined[i]
 			if i < SpansMax {
-				r.Spans = append(r.Spans, span{ms(x.From), max(ms(x.To-x.From), ms(h.Last)/4000), 20, 60, colours[x.Member], belief(x), ""})
+				r.Spans = append(r.Spans, span{ms(x.From), max(ms(x.To-x.From), ms(h.Last)/4000), 20, 60, colours[x.Member], describeHold(x), ""})
 			}
 			for j := range joined[:i] {
 				if y := &joined[j]; y.To > x.From && (y.Epoch != x.Epoch || y.Member != x.Member) && !(x.Mode == history.Shared && y.Mode == history.Shared) && x.Mode != history.Semaphore {
 					r.overlaps++
-					r.Marks = append(r.Marks, span{ms(x.From), max(ms(min(x.To, y.To)-x.From), ms(h.Last)/1000), 6, 88, "overlap", belief(y) + ", and " + belief(x), ""})
+					r.Marks = append(r.Marks, span{ms(x.From), max(ms(min(x.To, y.To)-x.From), ms(h.Last)/1000), 6, 88, "overlap", describeHold(y) + ", and " + describeHold(x), ""})
 				}
 			}
 		}
@@ -200,9 +203,9 @@ func owners(h *history.History, title string, of func(*history.Hold) string) gro
 		return cmp.Or(cmp.Compare(b.overlaps, a.overlaps), cmp.Compare(b.changes, a.changes), strings.Compare(a.Name, b.Name))
 	})
 	if n := len(rows); n > RowsMax {
-		g.More = fmt.Sprintf("%d more, with no overlap that is not shown here", n-RowsMax)
+		g.More = fmt.Sprintf("%d more rows, none with an overlap", n-RowsMax)
 		if rows[RowsMax].overlaps > 0 {
-			g.More = fmt.Sprintf("%d more, some of them with overlaps", n-RowsMax)
+			g.More = fmt.Sprintf("%d more rows, some with overlaps", n-RowsMax)
 		}
 		rows = rows[:RowsMax]
 	}
@@ -215,11 +218,11 @@ func owners(h *history.History, title string, of func(*history.Hold) string) gro
 	return g
 }
 
-// join makes one belief of holds that meet.
-func join(list []*history.Hold) []history.Hold {
+// mergeHolds merges adjacent holds of the same holder and epoch.
+func mergeHolds(list []*history.Hold) []history.Hold {
 	slices.SortStableFunc(list, func(a, b *history.Hold) int { return cmp.Compare(a.From, b.From) })
 	var joined []history.Hold
-	last := map[string]int{} // of a holder's epoch: its place in joined
+	last := map[string]int{} // holder and epoch to index in joined
 	for _, x := range list {
 		key := fmt.Sprintf("%d %d %s", x.Epoch, x.Incarnation, x.Member)
 		if i, ok := last[key]; ok && x.From <= joined[i].To {
@@ -233,8 +236,8 @@ func join(list []*history.Hold) []history.Hold {
 	return joined
 }
 
-func belief(x *history.Hold) string {
-	s := fmt.Sprintf("%s, epoch %d, from %s to %s", x.Member, x.Epoch, at(x.From), at(x.To))
+func describeHold(x *history.Hold) string {
+	s := fmt.Sprintf("%s, epoch %d, from %s to %s", x.Member, x.Epoch, formatTime(x.From), formatTime(x.To))
 	if x.Why != "" {
 		s += ", " + x.Why
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// view is what the page shows.
+// view is the data for the page template.
 type view struct {
 	Verdict, Class, Sentence string
 	Title, Subtitle          string
@@ -22,7 +22,7 @@ type view struct {
 	Tiles                    []fact
 	Checkers                 []checker
 	Failures                 []failure
-	End                      float64 // of the axis, in milliseconds
+	End                      float64 // end of the time axis, in milliseconds
 	Ticks                    []tick
 	Phases                   []mark
 	Bands                    []band
@@ -40,20 +40,20 @@ type checker struct {
 	Text string
 }
 
-// tick is a mark of the axis, at so many percent of its length.
+// tick is a label on an axis. At is in percent of the axis length.
 type tick struct {
 	At   float64
 	Text string
 }
 
-// mark is a moment with a name.
+// mark is a labeled point in time.
 type mark struct {
 	At, Percent float64
 	Name        string
 	Class       string
 }
 
-// band is a fault: it shades all lanes.
+// band is a fault, drawn as shading across all lanes.
 type band struct {
 	From, Length, Left, Width float64
 	Kind, Title               string
@@ -68,46 +68,48 @@ func newPage(h *history.History, r *check.Results, o Options) *view {
 	p := &view{
 		Title: h.Run.Scenario, Subtitle: fmt.Sprintf("seed %d", h.Run.Seed), Command: h.Run.Command, End: ms(end),
 	}
-	p.verdict(h, r)
-	p.facts(h, r)
+	p.setVerdict(h, r)
+	p.addFacts(h, r)
 	for _, c := range r.Checkers {
 		x := checker{Result: c, Time: c.Took.Round(10 * time.Microsecond).String(), Text: c.Why}
 		if c.Valid == check.False {
-			x.Text = strings.TrimSpace("broken " + c.Subject)
+			x.Text = strings.TrimSpace("violated " + c.Subject)
 			p.Failures = append(p.Failures, newFailure(h, &c, o))
 		}
 		p.Checkers = append(p.Checkers, x)
 	}
 	for i := range 11 {
-		p.Ticks = append(p.Ticks, tick{At: float64(i) * 10, Text: short(end / 10 * int64(i))})
+		p.Ticks = append(p.Ticks, tick{At: float64(i) * 10, Text: axisLabel(end / 10 * int64(i))})
 	}
-	p.phases(h, end)
-	p.bands(h, end)
+	p.addPhases(h, end)
+	p.addBands(h, end)
 	p.Rate = newRate(h, end)
 	p.Latency = newLatency(h)
-	p.Groups = append(p.Groups, servers(h, end))
-	p.Groups = append(p.Groups, owners(h, "Who owned what", func(x *history.Hold) string { return x.Identity }), owners(h, "Who held which lock", func(x *history.Hold) string { return x.Lock }))
+	p.Groups = append(p.Groups, serverGroup(h, end))
+	p.Groups = append(p.Groups, holdGroup(h, "Owners", func(x *history.Hold) string { return x.Identity }), holdGroup(h, "Lock holders", func(x *history.Hold) string { return x.Lock }))
 	p.Groups = slices.DeleteFunc(p.Groups, func(g group) bool { return len(g.Rows) == 0 })
 	if h.Torn {
-		p.Notes = append(p.Notes, "the last line of the history was not whole, and is left out")
+		p.Notes = append(p.Notes, "the last line of the history was incomplete and was skipped")
 	}
 	if n := len(h.Ops); n > PointsMax {
-		p.Notes = append(p.Notes, fmt.Sprintf("the plot of latency shows %s of %s operations", humanize.Comma(PointsMax), humanize.Comma(int64(n))))
+		p.Notes = append(p.Notes, fmt.Sprintf("the latency plot shows %s of %s operations", humanize.Comma(PointsMax), humanize.Comma(int64(n))))
 	}
 	return p
 }
 
-// phases marks where each phase begins. Its name stands behind the mark, or before it ("late") when there is no room.
-func (p *view) phases(h *history.History, end int64) {
+// addPhases marks the start of each phase. The name goes to the right of the mark, or to its left
+// (class "late") if there is no room.
+func (p *view) addPhases(h *history.History, end int64) {
 	for _, x := range h.Phases {
 		m := mark{At: ms(x.At), Percent: percent(x.At, end), Name: x.V.Name}
 		if n := len(p.Phases); n > 0 {
 			before := &p.Phases[n-1]
-			gap, name := m.Percent-before.Percent, 100*float64(len(before.Name)+1)/letters
+			gap, name := m.Percent-before.Percent, 100*float64(len(before.Name)+1)/pageChars
 			switch {
 			case gap < name && before.Percent < name:
 				before.Class = "unnamed"
-			case gap < name, m.Percent > 92 && gap < 12: // at the end both names would stand between the two
+			// near the end, both names would fall between the two marks
+			case gap < name, m.Percent > 92 && gap < 12:
 				before.Class = "late"
 			}
 		}
@@ -120,8 +122,8 @@ func (p *view) phases(h *history.History, end int64) {
 
 func percent(at, end int64) float64 { return float64(at) / float64(end) * 100 }
 
-// short is a moment for the axis.
-func short(ns int64) string {
+// axisLabel formats a time for the axis.
+func axisLabel(ns int64) string {
 	d := time.Duration(ns)
 	switch {
 	case ns == 0:
@@ -136,7 +138,7 @@ func short(ns int64) string {
 	return fmt.Sprintf("%.0f min", d.Minutes())
 }
 
-func (p *view) verdict(h *history.History, r *check.Results) {
+func (p *view) setVerdict(h *history.History, r *check.Results) {
 	broken, undecided := 0, 0
 	for _, c := range r.Checkers {
 		switch c.Valid {
@@ -148,23 +150,23 @@ func (p *view) verdict(h *history.History, r *check.Results) {
 	}
 	switch {
 	case r.ExpectedToFail && r.Passed:
-		p.Verdict, p.Class, p.Sentence = "Broken, as it was meant to be", "good", "This run breaks a promise on purpose, and the checkers saw it."
+		p.Verdict, p.Class, p.Sentence = "Expected violation found", "good", "This run violates a guarantee on purpose, and the checkers detected it."
 	case r.ExpectedToFail && r.Valid == check.False:
-		p.Verdict, p.Class, p.Sentence = "A promise was broken", "bad", fmt.Sprintf("This run breaks %s on purpose, and what was found is not that alone.", strings.Join(h.Run.Breaks, " or "))
+		p.Verdict, p.Class, p.Sentence = "A guarantee was violated", "bad", fmt.Sprintf("Only %s should report a violation in this run, but another checker did not pass.", strings.Join(h.Run.Breaks, " or "))
 	case r.ExpectedToFail:
-		p.Verdict, p.Class, p.Sentence = "Not broken", "bad", "This run breaks a promise on purpose, and no checker saw it: the test itself is wrong."
+		p.Verdict, p.Class, p.Sentence = "Expected violation not found", "bad", "This run violates a guarantee on purpose, but no checker detected it. The test itself is faulty."
 	case r.Valid == check.True:
-		p.Verdict, p.Class = "Every promise was kept", "good"
-		p.Sentence = fmt.Sprintf("%s operations, %s under %s.", humanize.Comma(int64(r.Ops)), plural(faults(h), "fault"), plural(len(h.Run.Servers), "server"))
+		p.Verdict, p.Class = "All checks passed", "good"
+		p.Sentence = fmt.Sprintf("%s operations, %s, %s.", humanize.Comma(int64(r.Ops)), plural(countFaults(h), "fault"), plural(len(h.Run.Servers), "server"))
 	case r.Valid == check.Unknown:
-		p.Verdict, p.Class = "Not proved", "unknown"
-		p.Sentence = fmt.Sprintf("%s could not say. What is not proved does not pass.", plural(undecided, "checker"))
+		p.Verdict, p.Class = "Inconclusive", "unknown"
+		p.Sentence = fmt.Sprintf("%s could not decide. An inconclusive run does not pass.", plural(undecided, "checker"))
 	default:
-		p.Verdict, p.Class = "A promise was broken", "bad"
+		p.Verdict, p.Class = "A guarantee was violated", "bad"
 		p.Sentence = fmt.Sprintf("%s found a violation.", plural(broken, "checker"))
 	}
-	if r.Valid == check.True && faults(h) > 0 {
-		p.Sentence = fmt.Sprintf("%s operations on %s, through %s.", humanize.Comma(int64(r.Ops)), plural(len(h.Run.Servers), "server"), plural(faults(h), "fault"))
+	if r.Valid == check.True && countFaults(h) > 0 {
+		p.Sentence = fmt.Sprintf("%s operations on %s, with %s.", humanize.Comma(int64(r.Ops)), plural(len(h.Run.Servers), "server"), plural(countFaults(h), "fault"))
 	}
 }
 
@@ -175,7 +177,7 @@ func plural(n int, what string) string {
 	return humanize.Comma(int64(n)) + " " + what + "s"
 }
 
-func faults(h *history.History) int {
+func countFaults(h *history.History) int {
 	n := 0
 	for _, f := range h.Faults {
 		if !f.V.Ends {
@@ -185,7 +187,7 @@ func faults(h *history.History) int {
 	return n
 }
 
-func (p *view) facts(h *history.History, r *check.Results) {
+func (p *view) addFacts(h *history.History, r *check.Results) {
 	run := &h.Run
 	add := func(name, value string) {
 		if value != "" {
@@ -198,7 +200,7 @@ func (p *view) facts(h *history.History, r *check.Results) {
 	if !run.Started.IsZero() {
 		add("started", run.Started.UTC().Format("2006-01-02 15:04:05 UTC"))
 	}
-	add("lasted", time.Duration(h.Last).Round(time.Millisecond).String())
+	add("duration", time.Duration(h.Last).Round(time.Millisecond).String())
 	add("servers", strings.Join(run.Servers, ", "))
 	add("members", strings.Join(run.Members, ", "))
 	add("workload", strings.Join(run.Workload, ", "))
@@ -211,9 +213,9 @@ func (p *view) facts(h *history.History, r *check.Results) {
 	tile := func(name, value, class string) { p.Tiles = append(p.Tiles, fact{name, value, class}) }
 	tile("operations", humanize.Comma(int64(r.Ops)), "")
 	tile("ok", humanize.Comma(int64(r.OK)), "ok")
-	tile("refused", humanize.Comma(int64(r.Fail)), "fail")
+	tile("failed", humanize.Comma(int64(r.Fail)), "fail")
 	tile("unknown", humanize.Comma(int64(r.Unknown)), "info")
-	tile("faults", humanize.Comma(int64(faults(h))), "")
+	tile("faults", humanize.Comma(int64(countFaults(h))), "")
 	terms := map[uint64]bool{}
 	for _, s := range h.Servers {
 		if s.V.Term > 0 {
@@ -221,14 +223,14 @@ func (p *view) facts(h *history.History, r *check.Results) {
 		}
 	}
 	tile("terms", fmt.Sprint(len(terms)), "")
-	tile("longest pause", short(pause(h)), "")
-	if all, alone := lookups(h); all > 0 {
-		tile("by followers", fmt.Sprintf("%.0f %%", float64(alone)/float64(all)*100), "")
+	tile("longest gap", axisLabel(longestGap(h)), "")
+	if all, byFollowers := countLookups(h); all > 0 {
+		tile("follower reads", fmt.Sprintf("%.0f %%", float64(byFollowers)/float64(all)*100), "")
 	}
 }
 
-// pause is the longest time between two answers that were ok.
-func pause(h *history.History) (longest int64) {
+// longestGap returns the longest time between two successful results.
+func longestGap(h *history.History) (longest int64) {
 	var ends []int64
 	for i := range h.Ops {
 		if h.Ops[i].Outcome == history.OutcomeOK {
@@ -242,26 +244,27 @@ func pause(h *history.History) (longest int64) {
 	return longest
 }
 
-// lookups counts the look-ups with a proof, and those that a follower answered alone.
-func lookups(h *history.History) (all, alone int) {
+// countLookups counts the lookups whose result names a server, and those that a follower served
+// locally.
+func countLookups(h *history.History) (all, byFollowers int) {
 	for i := range h.Ops {
 		if a := &h.Ops[i].Answer; h.Ops[i].F == history.Lookup && a.Read != nil {
 			all++
 			if a.Read.Role == "follower" {
-				alone++
+				byFollowers++
 			}
 		}
 	}
-	return all, alone
+	return all, byFollowers
 }
 
-// faultSpan is a fault from its beginning to its end.
+// faultSpan is a fault with its start and end time.
 type faultSpan struct {
 	f        *history.Timed[history.Fault]
 	from, to int64
 }
 
-// title is all of a fault, for a tooltip.
+// title describes the fault in full, for a tooltip.
 func (s faultSpan) title() string {
 	t := fmt.Sprintf("%s %s from %s to %s", s.f.V.Kind, strings.Join(s.f.V.Targets, " "), time.Duration(s.from).Round(time.Millisecond), time.Duration(s.to).Round(time.Millisecond))
 	if s.f.V.Detail != "" {
@@ -270,8 +273,9 @@ func (s faultSpan) title() string {
 	return t
 }
 
-// spansOf are all faults in the order in which they begin, from when somebody began to bring them about. One that does not end lasts until end.
-func spansOf(h *history.History, end int64) []faultSpan {
+// faultSpans returns all faults, sorted by the time at which their injection began. A fault without
+// an end event lasts until end.
+func faultSpans(h *history.History, end int64) []faultSpan {
 	open := map[uint64]*history.Timed[history.Fault]{}
 	var spans []faultSpan
 	for i := range h.Faults {
@@ -292,12 +296,12 @@ func spansOf(h *history.History, end int64) []faultSpan {
 	return spans
 }
 
-// bands are the faults, each from its beginning to its end, in as few rows as they and their names fit without covering each other,
-// and in bandRowsMax at most.
-func (p *view) bands(h *history.History, end int64) {
-	spans := spansOf(h, end)
+// addBands lays out the faults in as few rows as possible without overlapping bands or labels, and
+// in at most bandRowsMax rows.
+func (p *view) addBands(h *history.History, end int64) {
+	spans := faultSpans(h, end)
 	kinds := map[string]int{}
-	var rows []int64 // until when each is taken
+	var rows []int64 // time until which each row is occupied
 	for _, s := range spans {
 		kind := s.f.V.Kind
 		if _, ok := kinds[kind]; !ok {
@@ -305,7 +309,7 @@ func (p *view) bands(h *history.History, end int64) {
 		}
 		b := band{
 			From: ms(s.from), Length: max(ms(s.to-s.from), p.End/2000), Left: percent(s.from, end), Width: max(percent(s.to-s.from, end), 0.15),
-			Kind: label(s.f), Class: fmt.Sprintf("f%d", kinds[kind]%6),
+			Kind: faultLabel(s.f), Class: fmt.Sprintf("f%d", kinds[kind]%6),
 		}
 		b.Title = s.title()
 		b.Row = slices.IndexFunc(rows, func(until int64) bool { return until <= s.from })
@@ -314,30 +318,30 @@ func (p *view) bands(h *history.History, end int64) {
 		case len(rows) < bandRowsMax:
 			b.Row = len(rows)
 			rows = append(rows, 0)
-		default: // it has no room for its name, which is in its title
+		default: // no room for the label; the tooltip still has it
 			b.Row, b.Kind = slices.Index(rows, slices.Min(rows)), ""
 		}
-		rows[b.Row] = max(rows[b.Row], s.to, s.from+end/letters*int64(len(b.Kind)))
+		rows[b.Row] = max(rows[b.Row], s.to, s.from+end/pageChars*int64(len(b.Kind)))
 		p.Bands = append(p.Bands, b)
 	}
 }
 
 const (
-	// bandRowsMax is how many rows of faults the page has room for, and letters how many letters its width has.
-	bandRowsMax, letters = 6, 160
-	// targetsMax is how many targets the name of a fault has.
+	// bandRowsMax limits the rows of faults. pageChars is the page width in characters.
+	bandRowsMax, pageChars = 6, 160
+	// targetsMax limits the number of targets listed in a fault's label.
 	targetsMax = 3
 )
 
-// label is the name of a fault, in few words.
-func label(f *history.Timed[history.Fault]) string {
+// faultLabel returns a short label for a fault.
+func faultLabel(f *history.Timed[history.Fault]) string {
 	if n := len(f.V.Targets); n > targetsMax {
 		return fmt.Sprintf("%s %d hosts", f.V.Kind, n)
 	}
 	return strings.TrimSpace(f.V.Kind + " " + strings.Join(f.V.Targets, " "))
 }
 
-// BandRows is how many rows the faults need.
+// BandRows returns the number of rows that the faults occupy.
 func (p *view) BandRows() int {
 	n := 0
 	for _, b := range p.Bands {

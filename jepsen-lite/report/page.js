@@ -1,9 +1,10 @@
 "use strict";
+// Zooms the timeline: dragging selects a time range, and a double click resets it.
 (() => {
   const time = document.getElementById("time"), axis = document.getElementById("axis"), end = Number(time.dataset.end);
-  const plots = [...time.querySelectorAll("svg.t")], placed = [...time.querySelectorAll("[data-at]")];
+  const plots = [...time.querySelectorAll("svg.t")], labels = [...time.querySelectorAll("[data-at]")];
   let from = 0, to = end;
-  const word = (ms) => {
+  const formatTime = (ms) => {
     const span = to - from;
     if (ms === 0) return "0";
     if (span < 1) return ms.toFixed(3) + " ms";
@@ -14,36 +15,36 @@
   const draw = () => {
     const span = to - from;
     for (const svg of plots) svg.setAttribute("viewBox", `${from} 0 ${span} 100`);
-    for (const x of placed) {
+    for (const x of labels) {
       const at = Number(x.dataset.at), length = Number(x.dataset.length || 0);
       x.style.left = ((at - from) / span) * 100 + "%";
       if (length) x.style.width = Math.max((length / span) * 100, 0.15) + "%";
     }
-    [...axis.children].forEach((x, i) => (x.textContent = word(from + (span * i) / 10)));
+    [...axis.children].forEach((x, i) => (x.textContent = formatTime(from + (span * i) / 10)));
   };
-  let picked = null;
-  const part = (e) => {
+  let selection = null;
+  const axisFraction = (e) => {
     const box = axis.getBoundingClientRect();
     return Math.min(1, Math.max(0, (e.clientX - box.left) / box.width));
   };
   time.addEventListener("pointerdown", (e) => {
     const lane = e.target.closest(".lane, .axis");
     if (!lane || e.button !== 0) return;
-    picked = { begin: part(e), mark: document.createElement("div"), lane };
-    picked.mark.className = "pick";
-    lane.append(picked.mark);
+    selection = { begin: axisFraction(e), mark: document.createElement("div"), lane };
+    selection.mark.className = "pick";
+    lane.append(selection.mark);
   });
   addEventListener("pointermove", (e) => {
-    if (!picked) return;
-    const now = part(e);
-    picked.mark.style.left = Math.min(now, picked.begin) * 100 + "%";
-    picked.mark.style.width = Math.abs(now - picked.begin) * 100 + "%";
+    if (!selection) return;
+    const now = axisFraction(e);
+    selection.mark.style.left = Math.min(now, selection.begin) * 100 + "%";
+    selection.mark.style.width = Math.abs(now - selection.begin) * 100 + "%";
   });
   addEventListener("pointerup", (e) => {
-    if (!picked) return;
-    const a = Math.min(part(e), picked.begin), b = Math.max(part(e), picked.begin), span = to - from;
-    picked.mark.remove();
-    picked = null;
+    if (!selection) return;
+    const a = Math.min(axisFraction(e), selection.begin), b = Math.max(axisFraction(e), selection.begin), span = to - from;
+    selection.mark.remove();
+    selection = null;
     if (b - a < 0.005 || (b - a) * span < 0.001) return;
     [from, to] = [from + a * span, from + b * span];
     draw();

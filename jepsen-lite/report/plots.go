@@ -9,10 +9,10 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// buckets is into how many pieces the time is cut.
+// buckets is the number of time intervals in a plot.
 const buckets = 120
 
-// rate is the number of answers in each piece of time, by outcome, one area on the other.
+// rate is a stacked area plot of the results per time bucket, by outcome.
 type rate struct {
 	Areas []area
 	Most  string
@@ -67,18 +67,19 @@ func perSecond(n float64) string {
 	return fmt.Sprintf("%.0f/s", n)
 }
 
-// latency is a point for each operation, and lines of the median and the 99th percentile of those that were ok.
+// latency is a scatter plot of operation latencies, with lines for the median and the 99th
+// percentile of successful operations.
 type latency struct {
-	Points []area // many in one path
-	Named  []area // those that say what they are
+	Points []area // one SVG path per outcome
+	Named  []area // points that have a tooltip
 	Lines  []area
 	Grid   []tick
 }
 
-// decades are the latencies at the bottom and the top of the plot, powers of ten.
+// decades is the range of the latency axis. Both bounds are powers of ten.
 type decades struct{ low, high int64 }
 
-// The latencies between which a plot ends, whatever there is: 1 µs and 1,000 s.
+// The widest range of the latency axis: 1 µs to 1,000 s.
 const latencyLow, latencyHigh = int64(1e3), int64(1e12)
 
 func decadesOf(ops []history.Op) decades {
@@ -98,7 +99,7 @@ func decadesOf(ops []history.Op) decades {
 	return d
 }
 
-// height is where a latency is drawn, 0 at the top and 100 at the bottom.
+// height returns the y coordinate of a latency, from 0 at the top to 100 at the bottom.
 func (d decades) height(ns int64) float64 {
 	l := math.Log10(float64(max(ns, 1))/float64(d.low)) / math.Log10(float64(d.high)/float64(d.low))
 	return 100 - 100*min(1, max(0, l))
@@ -145,16 +146,16 @@ func newLatency(h *history.History) latency {
 		if at == history.Never {
 			at, took = op.Begin, d.high
 		}
-		l.Named = append(l.Named, area{classes[op.Outcome], fmt.Sprintf("M%.3f %.2fh0", ms(at), d.height(took)), title(op)})
+		l.Named = append(l.Named, area{classes[op.Outcome], fmt.Sprintf("M%.3f %.2fh0", ms(at), d.height(took)), describeOp(op)})
 	}
 	l.Lines = []area{{"p99", d.quantiles(all, h.Last, 0.99), "99th percentile"}, {"p50", d.quantiles(all, h.Last, 0.5), "median"}}
 	for ns := d.low; ns <= d.high; ns *= 10 {
-		l.Grid = append(l.Grid, tick{d.height(ns), unit(ns)})
+		l.Grid = append(l.Grid, tick{d.height(ns), latencyLabel(ns)})
 	}
 	return l
 }
 
-func unit(ns int64) string {
+func latencyLabel(ns int64) string {
 	switch {
 	case ns < 1e6:
 		return fmt.Sprintf("%d µs", ns/1e3)
@@ -164,7 +165,7 @@ func unit(ns int64) string {
 	return fmt.Sprintf("%d s", ns/1e9)
 }
 
-// slowest are the operations that took longest, of those that were answered.
+// slowest returns the n slowest successful operations.
 func slowest(ops []history.Op, n int) []*history.Op {
 	var list []*history.Op
 	for i := range ops {
@@ -176,7 +177,7 @@ func slowest(ops []history.Op, n int) []*history.Op {
 	return list[:min(n, len(list))]
 }
 
-// quantiles is the line of one quantile over the pieces of time that have any.
+// quantiles returns an SVG path for quantile q, with gaps at empty buckets.
 func (d decades) quantiles(all [buckets][]int64, end int64, q float64) string {
 	var b strings.Builder
 	command := "M"

@@ -1,11 +1,14 @@
-// Package report draws a history as one page that a person looks at: the verdict on top, then what broke, the smallest part of
-// the history in which it shows, and one axis of time with everything below each other: rate and latency, faults, servers with
-// their roles, terms and leases, and who owned what.
+// Package report renders a history and its check results as an HTML page. The verdict comes first,
+// then each violation with the smallest part of the history that shows it. Below that, one time
+// axis aligns throughput, latency, faults, the servers' roles, terms and leases, and the owners of
+// identities and locks.
 //
-// The page is one file. It asks for nothing from anywhere, works without scripts, and in the dark; with scripts a part of the time
-// can be dragged out to be looked at closely. What it shows of names it shows as text: a history may have any in it.
+// The page is a single file that loads no external resources. It works without JavaScript and
+// supports dark mode. With JavaScript, dragging over the timeline zooms in. All names are escaped,
+// because a history may contain arbitrary strings.
 //
-// A page of a long history is thinned out: it has at most PointsMax points and RowsMax rows of identities, and says so.
+// For a long history, the page shows at most [PointsMax] points and [RowsMax] identities, and notes
+// what it omits.
 package report
 
 import (
@@ -17,13 +20,13 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// Limits of a page.
+// Limits on the size of a page.
 const (
-	// PointsMax is how many operations are drawn in the plot of latency, and NamedMax how many of them say what they are.
+	// PointsMax limits the operations in the latency plot. NamedMax limits those with a tooltip.
 	PointsMax, NamedMax = 20_000, 400
-	// RowsMax is how many identities, and how many locks, have a row.
+	// RowsMax limits the rows of identities, and separately those of locks.
 	RowsMax = 30
-	// SpansMax is how many spans of belief one row has.
+	// SpansMax limits the holds in one row.
 	SpansMax = 400
 )
 
@@ -31,25 +34,26 @@ const (
 var files embed.FS
 
 var page = template.Must(template.New("page.html").Funcs(template.FuncMap{
-	"style":  func() template.CSS { return template.CSS(must("style.css")) },
-	"script": func() template.JS { return template.JS(must("page.js")) },
+	"style":  func() template.CSS { return template.CSS(mustRead("style.css")) },
+	"script": func() template.JS { return template.JS(mustRead("page.js")) },
 }).ParseFS(files, "page.html"))
 
-func must(name string) string {
+func mustRead(name string) string {
 	b, err := files.ReadFile(name)
 	if err != nil {
-		panic("report: " + err.Error()) // it is embedded
+		panic("report: " + err.Error()) // cannot happen: the file is embedded
 	}
 	return string(b)
 }
 
-// Options say what else is on the page.
+// Options configures [Write].
 type Options struct {
-	// Orders are the files with the search for an order that was not found, by what it was of: the subject of a result.
+	// Orders maps the subject of a linearizability violation to the file with its visualization.
+	// The page links to these files.
 	Orders map[string]string
 }
 
-// Write writes the page of a history and its results.
+// Write writes the HTML report for a history and its results to w.
 func Write(w io.Writer, h *history.History, r *check.Results, o Options) error {
 	return page.Execute(w, newPage(h, r, o))
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// pageOf is the page of a history, which a test may change before.
+// pageOf generates a history, applies change, and returns its report and results.
 func pageOf(t *testing.T, change func(events []history.Event) []history.Event) (string, *check.Results) {
 	t.Helper()
 	w := checktest.Make(checktest.Config{Seed: 4, Ops: 1500, Clients: 6, Identities: 12, Unknown: 3, Kills: 4})
@@ -31,7 +31,7 @@ func pageOf(t *testing.T, change func(events []history.Event) []history.Event) (
 	if err := Write(&b, h, r, Options{Orders: map[string]string{"cart/1": "order-1.html"}}); err != nil {
 		t.Fatal(err)
 	}
-	if path := os.Getenv("REPORT_PAGE"); path != "" { // to be looked at
+	if path := os.Getenv("REPORT_PAGE"); path != "" { // for manual inspection
 		if err := os.WriteFile(path+"/"+strings.ReplaceAll(t.Name(), "/", "-")+".html", b.Bytes(), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -41,7 +41,7 @@ func pageOf(t *testing.T, change func(events []history.Event) []history.Event) (
 
 func same(events []history.Event) []history.Event { return events }
 
-// spoil makes an activation last into the next, and a look-up see what was over.
+// spoil makes one hold overlap the next, and makes one lookup return a stale placement.
 func spoil(events []history.Event) []history.Event {
 	var last *history.Hold
 	for i := range events {
@@ -81,7 +81,7 @@ func spoil(events []history.Event) []history.Event {
 
 func TestWrite_ValidHistory_SaysSoOnTop(t *testing.T) {
 	page, r := pageOf(t, same)
-	if !r.Passed || !strings.Contains(page, "<h1>Every promise was kept</h1>") {
+	if !r.Passed || !strings.Contains(page, "<h1>All checks passed</h1>") {
 		t.Errorf("passed is %t, and the page begins with %.600s", r.Passed, page)
 	}
 	for _, c := range r.Checkers {
@@ -96,7 +96,7 @@ func TestWrite_ValidHistory_SaysSoOnTop(t *testing.T) {
 
 func TestWrite_Violation_ShowsItsWindow(t *testing.T) {
 	page, r := pageOf(t, spoil)
-	if r.Valid != check.False || !strings.Contains(page, "<h1>A promise was broken</h1>") {
+	if r.Valid != check.False || !strings.Contains(page, "<h1>A guarantee was violated</h1>") {
 		t.Errorf("valid is %s, and the page begins with %.600s", r.Valid, page)
 	}
 	for _, c := range r.Checkers {
@@ -118,7 +118,7 @@ func TestWrite_Violation_ShowsItsWindow(t *testing.T) {
 	}
 }
 
-// A violation that no operation shows has the servers, processes and streams that it is about in its window.
+// If a violation has no operations, its window shows the servers, processes and streams involved.
 func TestWrite_ViolationWithoutOperations_ShowsWhoItIsAbout(t *testing.T) {
 	first := func(events []history.Event, want func(*history.Event) bool) int {
 		return slices.IndexFunc(events, func(e history.Event) bool { return want(&e) })
@@ -127,7 +127,7 @@ func TestWrite_ViolationWithoutOperations_ShowsWhoItIsAbout(t *testing.T) {
 		checker string
 		spoil   func(events []history.Event) []history.Event
 		lanes   []string
-		named   string // what it is that shows the violation
+		named   string // the label of the bar that shows the violation
 	}{
 		{"terms", func(events []history.Event) []history.Event {
 			events[first(events, func(e *history.Event) bool { return e.Server != nil && e.Server.Name == "s2" })].Server.Role = "leader"
@@ -170,7 +170,7 @@ func TestWrite_ViolationWithoutOperations_ShowsWhoItIsAbout(t *testing.T) {
 	}
 }
 
-// Names are text, whatever is in them, and the page asks nobody for anything.
+// Names are always escaped, and the page loads no external resources.
 func TestWrite_HostileNames_AreText(t *testing.T) {
 	hostile := `"><script>alert(1)</script><img src=http://x.example/>`
 	page, _ := pageOf(t, func(events []history.Event) []history.Event {
@@ -200,7 +200,7 @@ func TestWrite_HostileNames_AreText(t *testing.T) {
 	}
 }
 
-// The drawings are well formed.
+// The SVG elements must parse as XML.
 func TestWrite_Drawings_AreWellFormed(t *testing.T) {
 	page, _ := pageOf(t, spoil)
 	drawings := regexp.MustCompile(`(?s)<svg.*?</svg>`).FindAllString(page, -1)
@@ -222,19 +222,19 @@ func TestWrite_Drawings_AreWellFormed(t *testing.T) {
 	}
 }
 
-// A history that was broken off at its beginning has a page too.
+// A history that stops after its first event still gets a report.
 func TestWrite_AlmostNothing_HasAPage(t *testing.T) {
 	h, err := history.FromEvents([]history.Event{{Run: &history.Run{Format: 1, Scenario: "x"}}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	var b bytes.Buffer
-	if err := Write(&b, h, check.Run(h, check.Options{}), Options{}); err != nil || !strings.Contains(b.String(), "Not proved") || strings.Contains(b.String(), "NaN") {
+	if err := Write(&b, h, check.Run(h, check.Options{}), Options{}); err != nil || !strings.Contains(b.String(), "Inconclusive") || strings.Contains(b.String(), "NaN") {
 		t.Errorf("%v: %s", err, b.String())
 	}
 }
 
-// The page of a long history does not grow with it for ever.
+// The size of the report is bounded, however long the history.
 func TestWrite_LongHistory_PageIsBounded(t *testing.T) {
 	events := []history.Event{{Run: &history.Run{Format: 1, Scenario: "x"}}}
 	for i := range uint64(100_000) {
@@ -252,7 +252,7 @@ func TestWrite_LongHistory_PageIsBounded(t *testing.T) {
 	}
 }
 
-// Faults do not cover each other, nor the name of the one before, as long as there is room; a page has six rows of them.
+// Fault bands and their labels do not overlap while there is room. The page has six rows for them.
 func TestBands_ManyFaults_HaveRoom(t *testing.T) {
 	for _, n := range []int{5, 500} {
 		events := []history.Event{{Run: &history.Run{Format: 1, Scenario: "x"}}}
@@ -274,7 +274,7 @@ func TestBands_ManyFaults_HaveRoom(t *testing.T) {
 			if before, ok := last[b.Row]; ok && before.From+before.Length > b.From {
 				t.Errorf("%+v covers %+v", b, before)
 			}
-			if before := last[b.Row]; before.Kind != "" && b.From-before.From < p.End/float64(letters)*float64(len(before.Kind))-1 && b.Kind != "" {
+			if before := last[b.Row]; before.Kind != "" && b.From-before.From < p.End/float64(pageChars)*float64(len(before.Kind))-1 && b.Kind != "" {
 				t.Errorf("%+v covers the name of %+v", b, before)
 			}
 			if b.Kind != "" {
@@ -291,7 +291,8 @@ func TestBands_ManyFaults_HaveRoom(t *testing.T) {
 	}
 }
 
-// What was broken meanwhile is above the others, the latest first to stay.
+// A window shows concurrent faults above the other lanes, and keeps the latest if there are too
+// many.
 func TestWindow_FaultsMeanwhile_AreThere(t *testing.T) {
 	events := []history.Event{{Run: &history.Run{Format: 1, Scenario: "x"}}}
 	fault := func(n uint64, from, to int64) {
@@ -300,7 +301,7 @@ func TestWindow_FaultsMeanwhile_AreThere(t *testing.T) {
 		end.Ends = true
 		events = append(events, history.Event{At: from, Fault: &f}, history.Event{At: to, Fault: &end})
 	}
-	fault(1, 0, 1e9) // over before
+	fault(1, 0, 1e9) // ends before the window
 	for n := range uint64(windowFaults) + 1 {
 		fault(n+2, int64(2e9+n), 21e8)
 	}
@@ -320,7 +321,7 @@ func TestWindow_FaultsMeanwhile_AreThere(t *testing.T) {
 	}
 }
 
-// Beliefs that meet are one bar of a window.
+// Adjacent holds form one bar in a window.
 func TestWindow_BeliefInPieces_IsOneBar(t *testing.T) {
 	events := []history.Event{{Run: &history.Run{Format: 1, Scenario: "x"}}}
 	hold := func(member string, epoch uint64, from, to int64) {
@@ -339,7 +340,7 @@ func TestWindow_BeliefInPieces_IsOneBar(t *testing.T) {
 	}
 }
 
-// A fault is written down when it has been brought about; it is shown from when that began.
+// A fault is recorded after its injection, but drawn from the start of the injection.
 func TestSpans_TookAWhile_BeginsBefore(t *testing.T) {
 	h, err := history.FromEvents([]history.Event{
 		{Run: &history.Run{Format: 1, Scenario: "x"}},
@@ -349,12 +350,13 @@ func TestSpans_TookAWhile_BeginsBefore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if spans := spansOf(h, 9e9); len(spans) != 1 || spans[0].from != 1e9 || spans[0].to != 6e9 {
+	if spans := faultSpans(h, 9e9); len(spans) != 1 || spans[0].from != 1e9 || spans[0].to != 6e9 {
 		t.Errorf("it is shown as %+v", spans)
 	}
 }
 
-// However seldom a server is asked, it has its role from one answer to the next, unless one is missing.
+// At any polling interval, a server's role is drawn from one report to the next, unless a report is
+// missing.
 func TestRoles_AskedSeldom_AreDrawnThrough(t *testing.T) {
 	for _, every := range []time.Duration{100 * time.Millisecond, time.Second} {
 		var list []*history.Timed[history.Server]
@@ -364,13 +366,14 @@ func TestRoles_AskedSeldom_AreDrawnThrough(t *testing.T) {
 			}
 		}
 		var r row
-		if r.roles(list, 20*int64(every)); len(r.Spans) != 2 || r.Spans[0].Length < ms(7*int64(every)) {
+		if r.addRoles(list, 20*int64(every)); len(r.Spans) != 2 || r.Spans[0].Length < ms(7*int64(every)) {
 			t.Errorf("asked every %v: %+v", every, r.Spans)
 		}
 	}
 }
 
-// In a long run the faults begin soon after the steady phase. Its name stands before it then, or nowhere when there is no room.
+// In a long run, the fault phase starts close to the steady phase. The steady phase's name then
+// moves to the left, or is hidden if there is no room.
 func TestPhases_CloseTogether_NamesDoNotCoverEachOther(t *testing.T) {
 	for _, x := range []struct {
 		steady, faults time.Duration

@@ -11,9 +11,10 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// concerned adds lanes for the servers, other processes and streams that a violation is about: what they were, and what they said, from a moment
-// to another. What shows the violation is named.
-func concerned(h *history.History, r *check.Result, from, to int64, add func(lane string, b bar, begin, end int64)) {
+// addSubjectLanes adds lanes for the servers, other processes and streams that a violation
+// involves, with their state and messages between from and to. Bars that show the violation are
+// marked as Named.
+func addSubjectLanes(h *history.History, r *check.Result, from, to int64, add func(lane string, b bar, begin, end int64)) {
 	names := append([]string{r.Subject}, r.Others...)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
@@ -23,22 +24,22 @@ func concerned(h *history.History, r *check.Result, from, to int64, add func(lan
 	}
 	for i := range h.Restored {
 		if x := &h.Restored[i]; r.Checker == "restore" && x.At >= from && x.At <= to {
-			add("new cluster", bar{Class: "info", Title: fmt.Sprintf("a new cluster has the state of index %d at %s", x.V.Index, at(x.At)), Text: "restored", Named: x.At == r.To}, x.At, x.At)
+			add("new cluster", bar{Class: "info", Title: fmt.Sprintf("cluster restored from index %d at %s", x.V.Index, formatTime(x.At)), Text: "restored", Named: x.At == r.To}, x.At, x.At)
 		}
 	}
 }
 
-// addProcess adds the roles of a server, and when a process was stopped or down.
+// addProcess adds a server's roles, and the times at which a process was paused or down.
 func addProcess(h *history.History, r *check.Result, name string, from, to int64, add func(lane string, b bar, begin, end int64)) {
-	var said []*history.Timed[history.Server]
+	var records []*history.Timed[history.Server]
 	for i := range h.Servers {
 		if s := &h.Servers[i]; s.V.Name == name {
-			said = append(said, s)
+			records = append(records, s)
 		}
 	}
 	x := row{Name: name}
-	x.roles(said, h.Last)
-	x.processes(h, name, h.Last)
+	x.addRoles(records, h.Last)
+	x.addDowntime(h, name, h.Last)
 	for _, s := range slices.Concat(x.Spans, x.Marks) {
 		begin, end := int64(s.From*float64(time.Millisecond)), int64((s.From+s.Length)*float64(time.Millisecond))
 		if end < from || begin > to {
@@ -48,12 +49,12 @@ func addProcess(h *history.History, r *check.Result, name string, from, to int64
 	}
 	for i := range h.Processes {
 		if p := &h.Processes[i]; p.V.Name == name && p.V.What == history.ProcessCrash && p.At >= from && p.At <= to {
-			add(name+"\x00crashes", bar{Class: "hold", Title: fmt.Sprintf("%s crashed at %s: %s", name, at(p.At), p.V.Status), Text: "crashed", Named: p.At == r.To}, p.At, p.At)
+			add(name+"\x00crashes", bar{Class: "hold", Title: fmt.Sprintf("%s crashed at %s: %s", name, formatTime(p.At), p.V.Status), Text: "crashed", Named: p.At == r.To}, p.At, p.At)
 		}
 	}
 }
 
-// addDigests adds what a server said of its state.
+// addDigests adds the digests that a server reported.
 func addDigests(h *history.History, r *check.Result, name string, from, to int64, add func(lane string, b bar, begin, end int64)) {
 	if r.Checker != "replicas" {
 		return
@@ -63,7 +64,7 @@ func addDigests(h *history.History, r *check.Result, name string, from, to int64
 		if d.V.Server != name || d.At < from || d.At > to {
 			continue
 		}
-		b := bar{Class: "info", Title: fmt.Sprintf("%s has the digest %s at index %d, at %s", name, d.V.Digest, d.V.Index, at(d.At)), Named: d.At == r.From || d.At == r.To}
+		b := bar{Class: "info", Title: fmt.Sprintf("%s reported digest %s for index %d at %s", name, d.V.Digest, d.V.Index, formatTime(d.At)), Named: d.At == r.From || d.At == r.To}
 		if b.Named {
 			b.Text = fmt.Sprintf("%.8s at index %d", d.V.Digest, d.V.Index)
 		}
@@ -71,21 +72,22 @@ func addDigests(h *history.History, r *check.Result, name string, from, to int64
 	}
 }
 
-// addStream adds the last messages of a stream, and those that the violation names.
+// addStream adds the last messages of a stream, and those that the violation mentions. It finds the
+// latter by formatting each message exactly as package check does.
 func addStream(h *history.History, r *check.Result, name string, from, to int64, add func(lane string, b bar, begin, end int64)) {
-	var said []*history.Timed[history.Watch]
+	var records []*history.Timed[history.Watch]
 	for i := range h.Watches {
 		if w := &h.Watches[i]; w.At >= from && w.At <= to && fmt.Sprintf("stream %d", w.V.Stream) == name {
-			said = append(said, w)
+			records = append(records, w)
 		}
 	}
-	for i, w := range said {
+	for i, w := range records {
 		what := fmt.Sprintf("%s %s, epoch %d, at index %d", cmp.Or(w.V.Type, w.V.What), cmp.Or(w.V.Identity, w.V.Lock, w.V.Member), w.V.Epoch, w.V.Index)
-		b := bar{Class: "info", Title: fmt.Sprintf("%s: %s, by %s at %s", name, what, w.V.Server, at(w.At)), Named: strings.Contains(r.Why, what)}
+		b := bar{Class: "info", Title: fmt.Sprintf("%s: %s, from %s at %s", name, what, w.V.Server, formatTime(w.At)), Named: strings.Contains(r.Why, what)}
 		if b.Named {
 			b.Text = what
 		}
-		if b.Named || i >= len(said)-windowOps {
+		if b.Named || i >= len(records)-windowOps {
 			add(name, b, w.At, w.At)
 		}
 	}

@@ -11,34 +11,34 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// failure is a broken promise, and the part of the history in which it shows.
+// failure is a violation, with the window of the history that shows it.
 type failure struct {
 	check.Result
-	Order  string // a file
+	Order  string // file with the linearizability visualization, if any
 	Window []lane
 	From   string
 	To     string
 	Height int
 }
 
-// lane is one client's, or one member's, part of the window, or a fault.
+// lane is one row of a window: a client, a member, a server, a stream or a fault.
 type lane struct {
 	Name string
 	Y    int
 	Bars []bar
 }
 
-// bar is one operation, belief or fault.
+// bar is one operation, hold or fault in a lane.
 type bar struct {
 	X, Width    float64
 	Class       string
 	Text, Title string
-	Anchor      string  // start or end: which end of the text is at TextX
+	Anchor      string  // "start" or "end": the end of the text that is at TextX
 	TextX       float64 // in percent
-	Named       bool    // it belongs to the violation
+	Named       bool    // part of the violation
 }
 
-// The window's size in its own units, and how many operations and faults it has at most.
+// The size of a window in SVG units, and its limits on operations and faults.
 const windowWidth, laneHeight, windowOps, windowFaults = 1000, 34, 60, 12
 
 func newFailure(h *history.History, r *check.Result, o Options) failure {
@@ -49,7 +49,7 @@ func newFailure(h *history.History, r *check.Result, o Options) failure {
 	}
 	from, to := r.From, min(r.To, h.Last)
 	margin := max((to-from)/10, 1000)
-	if from == to { // what was around that moment
+	if from == to { // a single instant: show its surroundings
 		margin = int64(time.Second)
 	}
 	from, to = max(0, from-margin), to+margin
@@ -68,18 +68,19 @@ func newFailure(h *history.History, r *check.Result, o Options) failure {
 	var around []*history.Op
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if named[op.Op] || len(r.Ops) > 0 && len(r.Subject) > 0 && about(op) == strings.TrimPrefix(r.Subject, "lock ") && op.Begin <= to && op.End >= from {
+		if named[op.Op] || len(r.Ops) > 0 && len(r.Subject) > 0 && subjectOf(op) == strings.TrimPrefix(r.Subject, "lock ") && op.Begin <= to && op.End >= from {
 			around = append(around, op)
 		}
 	}
-	slices.SortStableFunc(around, func(a, b *history.Op) int { // the named ones are kept
+	// the violation's operations first, so that they are kept
+	slices.SortStableFunc(around, func(a, b *history.Op) int {
 		return cmp.Or(cmp.Compare(btoi(named[b.Op]), btoi(named[a.Op])), cmp.Compare(a.Begin, b.Begin))
 	})
 	for _, op := range around[:min(len(around), windowOps)] {
 		class := [...]string{"info", "ok", "fail"}[op.Outcome]
-		b := bar{Class: class, Title: title(op), Named: named[op.Op]}
+		b := bar{Class: class, Title: describeOp(op), Named: named[op.Op]}
 		if b.Named {
-			b.Text = string(op.F) + " " + saw(op)
+			b.Text = string(op.F) + " " + describeResult(op)
 		}
 		add(op.Client, b, op.Begin, op.End)
 	}
@@ -90,16 +91,16 @@ func newFailure(h *history.History, r *check.Result, o Options) failure {
 				holds = append(holds, v)
 			}
 		}
-		for _, v := range join(holds) {
-			// Each epoch has a lane of its own, or two of one member would cover each other.
-			add(fmt.Sprintf("%s\x00%020d", v.Member, v.Epoch), bar{Class: "hold", Title: belief(&v), Text: fmt.Sprintf("epoch %d", v.Epoch), Named: true}, v.From, v.To)
+		for _, v := range mergeHolds(holds) {
+			// Give each epoch its own lane, so that two holds of one member do not hide each other.
+			add(fmt.Sprintf("%s\x00%020d", v.Member, v.Epoch), bar{Class: "hold", Title: describeHold(&v), Text: fmt.Sprintf("epoch %d", v.Epoch), Named: true}, v.From, v.To)
 		}
 	}
-	concerned(h, r, from, to, add)
+	addSubjectLanes(h, r, from, to, add)
 	if len(lanes) > 0 {
-		spans := slices.DeleteFunc(spansOf(h, h.Last), func(s faultSpan) bool { return s.from > to || s.to < from })
-		for i, s := range spans[max(0, len(spans)-windowFaults):] { // above the others, since no client has so small a name
-			add(fmt.Sprintf("\x00%020d", i), bar{Class: "fault", Title: s.title(), Text: label(s.f)}, s.from, s.to)
+		spans := slices.DeleteFunc(faultSpans(h, h.Last), func(s faultSpan) bool { return s.from > to || s.to < from })
+		for i, s := range spans[max(0, len(spans)-windowFaults):] { // the \x00 prefix sorts these lanes first
+			add(fmt.Sprintf("\x00%020d", i), bar{Class: "fault", Title: s.title(), Text: faultLabel(s.f)}, s.from, s.to)
 		}
 	}
 	names := make([]string, 0, len(lanes))
@@ -108,19 +109,20 @@ func newFailure(h *history.History, r *check.Result, o Options) failure {
 	}
 	slices.Sort(names)
 	for i, name := range names {
-		who, _, _ := strings.Cut(name, "\x00")
-		uncover(lanes[name])
-		f.Window = append(f.Window, lane{Name: cmp.Or(who, "fault"), Y: i * laneHeight, Bars: lanes[name]})
+		actor, _, _ := strings.Cut(name, "\x00")
+		hideOverlappingText(lanes[name])
+		f.Window = append(f.Window, lane{Name: cmp.Or(actor, "fault"), Y: i * laneHeight, Bars: lanes[name]})
 	}
-	f.From, f.To, f.Height = at(from), at(to), len(names)*laneHeight
+	f.From, f.To, f.Height = formatTime(from), formatTime(to), len(names)*laneHeight
 	return f
 }
 
-// letterWidth is how wide a letter of a text is at most, in percent of a window on a wide page.
-const letterWidth = 0.75
+// charWidth is the maximum width of a character, in percent of a window on a wide page.
+const charWidth = 0.75
 
-// uncover takes the texts of a lane away that would cover others. Those of bars that belong to the violation stay first.
-func uncover(bars []bar) {
+// hideOverlappingText removes the labels in a lane that would overlap others. Labels of the
+// violation's bars take priority.
+func hideOverlappingText(bars []bar) {
 	type part struct{ from, to float64 }
 	var taken []part
 	for _, named := range []bool{true, false} {
@@ -129,7 +131,7 @@ func uncover(bars []bar) {
 			if b.Named != named || b.Text == "" {
 				continue
 			}
-			p := part{b.TextX, b.TextX + letterWidth*float64(len(b.Text))}
+			p := part{b.TextX, b.TextX + charWidth*float64(len(b.Text))}
 			if b.Anchor == "end" {
 				p = part{2*p.from - p.to, p.from}
 			}
@@ -149,10 +151,10 @@ func btoi(b bool) int {
 	return 0
 }
 
-func about(op *history.Op) string { return op.Identity + op.Lock }
+func subjectOf(op *history.Op) string { return op.Identity + op.Lock }
 
-// saw is what an operation saw, in few words.
-func saw(op *history.Op) string {
+// describeResult summarizes op's result in a few words.
+func describeResult(op *history.Op) string {
 	a := &op.Answer
 	switch {
 	case op.Outcome != history.OutcomeOK:
@@ -167,15 +169,15 @@ func saw(op *history.Op) string {
 	return strings.TrimSpace("→ " + cmp.Or(a.Phase, "ok"))
 }
 
-// title is all of an operation, for a tooltip.
-func title(op *history.Op) string {
-	end := "never answered"
+// describeOp describes op in full, for a tooltip.
+func describeOp(op *history.Op) string {
+	end := "with no result"
 	if op.End != history.Never {
-		end = fmt.Sprintf("to %s (%s)", at(op.End), at(op.End-op.Begin))
+		end = fmt.Sprintf("to %s (%s)", formatTime(op.End), formatTime(op.End-op.Begin))
 	}
-	s := fmt.Sprintf("%d: %s %s %s by %s, from %s %s", op.Op, op.F, about(op), saw(op), op.Client, at(op.Begin), end)
+	s := fmt.Sprintf("%d: %s %s %s by %s, from %s %s", op.Op, op.F, subjectOf(op), describeResult(op), op.Client, formatTime(op.Begin), end)
 	if r := op.Answer.Read; r != nil {
-		s += fmt.Sprintf("; answered by %s at index %d", r.Server, r.Index)
+		s += fmt.Sprintf("; served by %s at index %d", r.Server, r.Index)
 	}
 	return s
 }

@@ -12,14 +12,14 @@ import (
 
 const (
 	latestLink = "latest"
-	// timeLayout starts the name of a run's folder, so that names sort by time.
+	// timeLayout starts the name of a run directory, so that names sort by time.
 	timeLayout = "20060102T150405Z"
 )
 
-// runName matches the name of a run's folder.
+// runName matches the name of a run directory.
 var runName = regexp.MustCompile(`^\d{8}T\d{6}Z-seed\d+(-\d+)?$`)
 
-// split returns the root of the run, and the path of its folder within the root.
+// split returns the root of the run, and the path of the run directory within the root.
 func (d Dir) split() (root, run string) {
 	scenario := filepath.Dir(d.path)
 	return filepath.Dir(scenario), filepath.Join(filepath.Base(scenario), filepath.Base(d.path))
@@ -52,7 +52,7 @@ func (d Dir) unmarkLatest() error {
 	if other := newestRun(root, run); other != "" && link(root, other) == nil {
 		return nil
 	}
-	return remove(latest)
+	return removeIfExists(latest)
 }
 
 // newestRun returns the run in root that started last, other than except, or "" if there is none.

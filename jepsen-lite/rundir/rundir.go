@@ -1,20 +1,21 @@
-// Package rundir is the folder that a run of the fault tests leaves: where each file is, and how one is begun.
+// Package rundir creates the directory that a fault test run leaves, and defines its layout.
 //
-//	ROOT/latest                      a link to the run that was begun last
-//	ROOT/SCENARIO/TIME-seedN/        one run
-//	    run.json                     what was run: the history's first line, for people
-//	    history.jsonl                what was seen (package history)
-//	    faults.jsonl                 the schedule: the faults alone, as in the history
-//	    results.json                 the verdict of each checker (package check)
-//	    report.html                  all of it to look at, in one file (package report)
-//	    export.berth                 the saved state of which the run made a new cluster
-//	    order-NAME.html              the order that was not found, when an identity's answers have none
-//	    servers/NAME/                of each server: stdout.log, log.jsonl (its committed log), and its data directory when
-//	                                 the run failed
-//	    members/NAME/                of each member: stdout.log, history.jsonl (what it wrote itself)
+//	ROOT/latest                  a link to the run that started last
+//	ROOT/SCENARIO/TIME-seedN/    one run
+//	    run.json                 the history's first event, indented for reading
+//	    history.jsonl            the history (package history)
+//	    faults.jsonl             only the fault events of the history
+//	    results.json             the verdict of each checker (package check)
+//	    report.html              the report (package report)
+//	    export.berth             the saved state that the run restored, if any
+//	    order-N.html             the visualization of a linearizability violation
+//	    output.txt               the output of a simulator run
+//	    servers/NAME/            stdout.log, the committed log in log.jsonl, and the data
+//	                             directory if the run failed
+//	    members/NAME/            stdout.log, and one history-N.jsonl for each start
 //
-// Nothing else reads these names; whoever needs a path asks a Dir for it. A run's folder is never written over: two runs of one
-// scenario and seed in one second are told apart by a number.
+// Other packages get these paths from a [Dir]. A run directory is never overwritten: runs of the
+// same scenario and seed that start in the same second get a numeric suffix.
 package rundir
 
 import (
@@ -28,20 +29,20 @@ import (
 	"time"
 )
 
-// Dir is the folder of one run.
+// Dir is the directory of one run.
 type Dir struct {
-	path string
-	made string // the outermost folder that Create made for it
+	path    string
+	created string // the outermost parent directory that Prepare created, if any
 }
 
-// ErrNoRun: the folder has no history in it.
-var ErrNoRun = errors.New("it is not the folder of a run")
+// ErrNoRun means that a directory contains no history.
+var ErrNoRun = errors.New("not a run directory: it has no history.jsonl")
 
-// sameMax is how many runs of one scenario and seed there may be in one second.
-const sameMax = 1000
+// collisionsMax limits the runs of one scenario and seed that start in the same second.
+const collisionsMax = 1000
 
-// Create makes the folder of a run that begins at the moment started, in root, and has root/latest point to it. After an error
-// nothing is left.
+// Create creates the directory for a run under root, and points root/latest to it. On error it
+// leaves nothing behind.
 func Create(root, scenario string, seed uint64, started time.Time) (Dir, error) {
 	d, err := Prepare(root, scenario, seed, started)
 	if err != nil {
@@ -59,14 +60,14 @@ func Prepare(root, scenario string, seed uint64, started time.Time) (_ Dir, err 
 	if err := checkName(scenario); err != nil {
 		return Dir{}, fmt.Errorf("scenario: %w", err)
 	}
-	folder := filepath.Join(root, scenario)
-	d := Dir{made: missing(folder)}
+	scenarioDir := filepath.Join(root, scenario)
+	d := Dir{created: outermostMissing(scenarioDir)}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, unmake(folder, d.made))
+			err = errors.Join(err, removeEmptyDirs(scenarioDir, d.created))
 		}
 	}()
-	if err := os.MkdirAll(folder, 0o755); err != nil {
+	if err := os.MkdirAll(scenarioDir, 0o755); err != nil {
 		return d, err
 	}
 	name := fmt.Sprintf("%s-seed%d", started.UTC().Format(timeLayout), seed)
@@ -76,7 +77,7 @@ func Prepare(root, scenario string, seed uint64, started time.Time) (_ Dir, err 
 			in = fmt.Sprintf("%s-%d", in, n)
 		}
 		err := os.Mkdir(filepath.Join(root, in), 0o755)
-		if errors.Is(err, fs.ErrExist) && n < sameMax {
+		if errors.Is(err, fs.ErrExist) && n < collisionsMax {
 			continue
 		}
 		if err != nil {
@@ -87,8 +88,9 @@ func Prepare(root, scenario string, seed uint64, started time.Time) (_ Dir, err 
 	}
 }
 
-// missing is the outermost folder on the way to a path that is not there; empty when all are.
-func missing(path string) string {
+// outermostMissing returns the outermost directory on path that does not exist, or "" if path
+// exists.
+func outermostMissing(path string) string {
 	found := ""
 	for ; ; path = filepath.Dir(path) {
 		if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
@@ -98,8 +100,8 @@ func missing(path string) string {
 	}
 }
 
-// Remove removes the folder of a run, and the empty folders that were created for it. If
-// ROOT/latest points to the run, it then points to the newest other run.
+// Remove removes the run directory, and any empty parents that were created for it. If ROOT/latest
+// points to the run, it then points to the newest other run.
 func (d Dir) Remove() error {
 	if err := d.unmarkLatest(); err != nil {
 		return err
@@ -107,24 +109,24 @@ func (d Dir) Remove() error {
 	if err := os.RemoveAll(d.path); err != nil {
 		return err
 	}
-	return unmake(filepath.Dir(d.path), d.made)
+	return removeEmptyDirs(filepath.Dir(d.path), d.created)
 }
 
-// unmake removes empty folders, from one outwards to the one that was made first.
-func unmake(path, made string) error {
-	for ; made != ""; path = filepath.Dir(path) {
+// removeEmptyDirs removes path and its parents, up to and including created, while they are empty.
+func removeEmptyDirs(path, created string) error {
+	for ; created != ""; path = filepath.Dir(path) {
 		list, err := os.ReadDir(path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) || len(list) > 0 {
-			return err // somebody else has something there
+			return err // nil if the directory is in use
 		}
-		if err := remove(path); err != nil || path == made {
+		if err := removeIfExists(path); err != nil || path == created {
 			return err
 		}
 	}
 	return nil
 }
 
-// Open returns the folder of a run. It fails with ErrNoRun when there is no history in it.
+// Open returns the run directory at path. It returns [ErrNoRun] if the directory has no history.
 func Open(path string) (Dir, error) {
 	d := Dir{path: path}
 	fi, err := os.Stat(d.History())
@@ -134,10 +136,11 @@ func Open(path string) (Dir, error) {
 	return d, err
 }
 
-// Path is the folder.
+// Path returns the path of the directory.
 func (d Dir) Path() string { return d.path }
 
-// Glob returns the paths of all that fit a pattern, that of path.Match, below the folder, whose own path is taken as it is.
+// Glob returns the paths in the directory that match pattern, in the syntax of [path.Match]. The
+// directory's own path is not treated as a pattern.
 func (d Dir) Glob(pattern string) ([]string, error) {
 	list, err := fs.Glob(os.DirFS(d.path), pattern)
 	for i := range list {
@@ -146,43 +149,43 @@ func (d Dir) Glob(pattern string) ([]string, error) {
 	return list, err
 }
 
-// Run is the file that says what was run.
+// Run returns the path of the run's description.
 func (d Dir) Run() string { return filepath.Join(d.path, "run.json") }
 
-// History is the file of what was seen.
+// History returns the path of the history.
 func (d Dir) History() string { return filepath.Join(d.path, "history.jsonl") }
 
-// Faults is the file of the schedule.
+// Faults returns the path of the fault events.
 func (d Dir) Faults() string { return filepath.Join(d.path, "faults.jsonl") }
 
-// Results is the file of the verdicts.
+// Results returns the path of the checkers' results.
 func (d Dir) Results() string { return filepath.Join(d.path, "results.json") }
 
-// Report is the page to look at.
+// Report returns the path of the HTML report.
 func (d Dir) Report() string { return filepath.Join(d.path, "report.html") }
 
-// Order is the page of an identity whose answers have no order; n counts them from 1.
+// Order returns the path of the nth linearizability visualization, starting at 1.
 func (d Dir) Order(n int) string { return filepath.Join(d.path, fmt.Sprintf("order-%d.html", n)) }
 
-// Output is what a run of the simulation printed.
+// Output returns the path of a simulator run's output.
 func (d Dir) Output() string { return filepath.Join(d.path, "output.txt") }
 
-// Export is the newest state that was saved, of a run that made a new cluster of it.
+// Export returns the path of the saved state that the run restored.
 func (d Dir) Export() string { return filepath.Join(d.path, "export.berth") }
 
-// Servers is the folder of the servers' folders.
+// Servers returns the path of the parent of the servers' directories.
 func (d Dir) Servers() string { return filepath.Join(d.path, "servers") }
 
-// Log is the committed log of a server, as package replay wrote it.
+// Log returns the path of a server's log, in the format of package replay.
 func (d Dir) Log(server string) string { return filepath.Join(d.Servers(), server, "log.jsonl") }
 
-// Server makes the folder of a server.
-func (d Dir) Server(name string) (string, error) { return d.make("servers", name) }
+// Server creates the directory for a server and returns its path.
+func (d Dir) Server(name string) (string, error) { return d.mkdir("servers", name) }
 
-// Member makes the folder of a member.
-func (d Dir) Member(name string) (string, error) { return d.make("members", name) }
+// Member creates the directory for a member and returns its path.
+func (d Dir) Member(name string) (string, error) { return d.mkdir("members", name) }
 
-func (d Dir) make(of, name string) (string, error) {
+func (d Dir) mkdir(of, name string) (string, error) {
 	if err := checkName(name); err != nil {
 		return "", err
 	}
@@ -190,7 +193,7 @@ func (d Dir) make(of, name string) (string, error) {
 	return path, os.MkdirAll(path, 0o755)
 }
 
-// WriteJSON writes a file of the folder so that it is there whole or not at all.
+// WriteJSON atomically writes v to path as indented JSON.
 func WriteJSON(path string, v any) error {
 	b, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
@@ -199,33 +202,33 @@ func WriteJSON(path string, v any) error {
 	return WriteFile(path, append(b, '\n'))
 }
 
-// WriteFile writes a file of the folder so that it is there whole or not at all.
+// WriteFile atomically writes b to path.
 func WriteFile(path string, b []byte) error {
 	tmp := fmt.Sprintf("%s.%d.tmp", path, os.Getpid())
 	if err := os.WriteFile(tmp, b, 0o644); err != nil {
-		return errors.Join(err, remove(tmp))
+		return errors.Join(err, removeIfExists(tmp))
 	}
 	if err := os.Rename(tmp, path); err != nil {
-		return errors.Join(err, remove(tmp))
+		return errors.Join(err, removeIfExists(tmp))
 	}
 	return nil
 }
 
-// remove removes a file that may not be there.
-func remove(path string) error {
+// removeIfExists removes a file and ignores its absence.
+func removeIfExists(path string) error {
 	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-// nameBytesMax is the length of the longest name of a scenario, server or member.
+// nameBytesMax limits the length of a scenario, server or member name.
 const nameBytesMax = 128
 
-// checkName refuses what is not the name of one folder.
+// checkName returns an error if name is not safe as a single path element.
 func checkName(name string) error {
 	if name == "" || len(name) > nameBytesMax || strings.ContainsAny(name, "/\\\x00") || name[0] == '.' {
-		return fmt.Errorf("%.150q cannot be the name of a folder", name)
+		return fmt.Errorf("invalid directory name %.150q: must have 1 to 128 bytes, no slash, backslash or NUL, and no leading dot", name)
 	}
 	return nil
 }

@@ -49,7 +49,8 @@ func TestRemove_Run_NothingIsLeftOfIt(t *testing.T) {
 	if err := second.Remove(); err != nil {
 		t.Error(err)
 	}
-	// The second found the folders there, so they stay; a run that is alone takes its own with it.
+	// The second run did not create the parent directories, so they stay. A run that created them
+	// removes them.
 	if list, err := os.ReadDir(root); err != nil || len(list) != 1 || list[0].Name() != "partition" {
 		t.Errorf("in the root there are %v (%v), want the folder of the scenario", list, err)
 	}
@@ -118,18 +119,18 @@ func TestWriteJSON_CannotBeMade_LeavesNothing(t *testing.T) {
 	}
 }
 
-// A folder's path may have what is special in a pattern.
+// The path of a run directory may contain glob metacharacters.
 func TestGlob_FolderLooksLikeAPattern_IsTakenAsItIs(t *testing.T) {
 	d, err := Create(filepath.Join(t.TempDir(), "runs [1]"), "partition", 42, noon)
 	if err != nil {
 		t.Fatal(err)
 	}
-	folder, err := d.Server("s1")
+	scenarioDir, err := d.Server("s1")
 	if err != nil {
 		t.Fatal(err)
 	}
 	list, err := d.Glob("servers/*")
-	if err != nil || len(list) != 1 || list[0] != folder {
-		t.Errorf("it has %v, %v, want %s", list, err, folder)
+	if err != nil || len(list) != 1 || list[0] != scenarioDir {
+		t.Errorf("it has %v, %v, want %s", list, err, scenarioDir)
 	}
 }

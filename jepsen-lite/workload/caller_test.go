@@ -92,7 +92,7 @@ func TestCaller_Remove_RecordsWhatIsKnown(t *testing.T) {
 				t.Errorf("%s: %s %+v after %d calls", name, got, a, len(api.asked))
 			}
 			if c.currentName() == "c1" != (got != "unknown") {
-				t.Errorf("%s: it goes on as %s", name, c.currentName())
+				t.Errorf("%s: it continues as %s", name, c.currentName())
 			}
 		})
 	}

@@ -24,7 +24,7 @@ func TestCoverage_Anew_EachKindThatWasIsOwedOnceMore(t *testing.T) {
 	before := begins(history.Move)
 	works(begins(history.Lookup))
 	if !w.Covered() {
-		t.Error("something is owed before anybody wants it")
+		t.Error("something is owed before the first round")
 	}
 	w.Again()
 	works(before)

@@ -60,7 +60,7 @@ func TestBelief_StoppedWithinALook_ProvesNothingOfThatTime(t *testing.T) {
 	})
 	for _, h := range got {
 		if h.V.To > 2*step && h.V.From < 1000*step {
-			t.Errorf("it is said to have believed from %d to %d", h.V.From, h.V.To)
+			t.Errorf("recorded a hold from %d to %d", h.V.From, h.V.To)
 		}
 	}
 }
