@@ -1,39 +1,51 @@
-// Package lease is the lease protocol of a cluster, without clock, log and network: it decides who may promise what to whom, and
-// until when. The caller passes in the time and acts on the decisions; in a server that is package raftnode, in a member
-// package lookupclient.
+// Package lease implements the cluster's lease protocol as pure logic, with no clock, log or
+// network. It decides which leases may be granted and when they expire. The caller passes in the
+// time and acts on the decisions: package raftnode in a server, package lookupclient in a member.
 //
-// DESIGN.md lists the rules of the protocol by name. This package keeps those of the leader (S1, S3 to S6, S8; M2 to M4), of
-// servers that hold a read lease (H1 to H5), and of members and sessions (M2, M5). The caller must keep rules S2, S7 and M6.
+// docs/leases.md defines the protocol's rules. This package enforces those of the leader (S1, S3 to
+// S6, S8, M2 to M4), of servers that hold a read lease (H1 to H5), and of members and sessions (M2,
+// M5). The caller must enforce S2, S7 and M6.
 //
-// A [Tenure] is one term of a leader, with what it has promised. Begin makes it when the entry that starts the term is committed,
-// Grant and Ack keep its table of read leases, and Barrier says up to which log index removals are visible to everybody:
+// # Terms
+//
+// A server publishes a log index when it makes the state at that index visible to its readers. The
+// barrier is the log index up to which removals are visible on every server that can serve reads. A
+// leadership check is a log entry whose commit confirms that the server that proposed it is still
+// the leader.
+//
+// # Read leases
+//
+// A [Tenure] is one uninterrupted period of leadership. The leader creates it with [Begin] when its
+// Start entry commits. [Tenure.Grant] and [Tenure.Ack] maintain the table of read leases, and
+// [Tenure.Barrier] computes the barrier from that table:
 //
 //	t := lease.Begin(lease.Started{…}, now)
-//	g, refusal := t.Grant(request, t0, index, now) // after a pulse, proposed at t0 and after the request, has committed
-//	t.Ack(holder, published, now)                  // the holder answers from its state at the log index published
-//	b := t.Barrier(now, index, term)               // goes into the next batch
+//	g, refusal := t.Grant(request, t0, index, now) // after a leadership check proposed at t0
+//	t.Ack(holder, published, now)                  // the holder has published this index
+//	b := t.Barrier(now, index, term)               // replicated with the next batch
 //
-// A pulse is a log entry whose commit proves that the server still leads.
+// A [Holder] is the requesting server's side of the protocol. It turns a grant into a [Lease]:
 //
-// A [Holder] is a server that asks for a read lease, and is granted a [Lease]:
+//	nonce, ok := h.Request(now)    // before sending the request
+//	l, ok := h.Granted(g)          // share l with the goroutines that serve lookups
+//	ok = l.Serves(view.Index, now) // for each lookup: load the view, then l, then the clock
 //
-//	nonce, ok := h.Request(now)      // before it is sent
-//	l, ok := h.Granted(g)            // make l known to all who answer look-ups
-//	ok = l.Serves(view.Index, now)   // read the view, then l, then the clock, all after the look-up arrived
+// # Member and session leases
 //
-// [Members] is the tenure's table of members' leases, and [Sessions] that of sessions. [Kept] is the lease as the member itself
-// counts it:
+// [Members] and [Sessions] are the leader's tables of member and session leases. [MemberLease] is
+// the same lease as the member or session tracks it.
 //
 //	m := lease.NewMembers(begun, maxTTL, ttl, alive)
-//	ok := m.Answer(inc, isAlive, t0) // may a keepalive be answered? After a pulse that was proposed at t0 has committed
-//	due := m.Expire(now)             // those whose leases are over: propose their expiry
+//	ok := m.Answer(inc, isAlive, t0) // accept a keepalive, after a leadership check proposed at t0
+//	due := m.Expire(now)             // propose the expiry of these incarnations
 //
 // # Time
 //
-// An [Instant] is read from a clock that is never set, and that goes on while the process or the machine is paused. Clocks of two
-// machines are never compared. A lease of length d runs for d on its holder's clock, from when the holder asked for it. For the one
-// who granted it, it runs for 1.25 times d ([Stretch]), from a later moment. So it has ended for the holder before anybody else can be
-// granted the same, as long as no clock runs more than 1.25 times as fast as another. (With chrony alone, two clocks may differ by
-// a factor of 1.18 while they are adjusted.) A hypervisor that stops the clock of a paused virtual
-// machine violates this assumption.
+// An [Instant] must come from a clock that is never set and that keeps running while the process or
+// the machine is paused. Clocks of different machines are never compared. The holder measures a
+// lease of length d from when it sent the request. The leader measures 1.25 × d ([Stretch]) from a
+// later moment. The lease therefore expires at the holder before it expires at the leader, as long
+// as no clock runs more than 1.25 times as fast as another. (Slewing by chrony can make two clocks
+// differ by a factor of 1.18.) A hypervisor that stops the clock of a paused virtual machine
+// violates this assumption.
 package lease

@@ -7,14 +7,15 @@ import (
 	"time"
 )
 
-const readLease = 4 * time.Second // 5 s, stretched
+const readLease = 4 * time.Second // 5 s with the clock-drift margin
 
-// leading is a tenure with Start 10 that grants read leases, and has waited for those of former leaders.
+// leading returns a tenure that starts at index 10, grants read leases, and has no previous leader
+// to wait for.
 func leading() *Tenure {
 	return Begin(Started{Term: 3, Index: 10, Barrier: 7, MaxReadLease: readLease, ReadLease: readLease}, 0)
 }
 
-// grant has a holder granted a lease, or fails.
+// grant grants a lease to a holder, or fails the test.
 func grant(t *testing.T, ten *Tenure, holder uint64, t0 Instant, index uint64) Grant {
 	t.Helper()
 	g, refusal := ten.Grant(Request{Holder: holder, Name: fmt.Sprintf("s%d", holder), Nonce: holder * 100}, t0, index, t0)
@@ -24,7 +25,8 @@ func grant(t *testing.T, ten *Tenure, holder uint64, t0 Instant, index uint64) G
 	return g
 }
 
-// S4: the floor of a new holder is what the leader has published, and the record is there with the grant.
+// S4: a new holder's floor is the leader's published index, and Grant records the lease before it
+// returns.
 func TestGrant_NewHolder_FloorIsTheLeadersIndex(t *testing.T) {
 	ten := leading()
 	if g := grant(t, ten, 1, 0, 12); g != (Grant{Nonce: 100, ReadLease: readLease, Floor: 12}) {
@@ -35,7 +37,8 @@ func TestGrant_NewHolder_FloorIsTheLeadersIndex(t *testing.T) {
 	}
 }
 
-// S4: a barrier that was used before the lock was taken is below the floor, whatever index was loaded before that.
+// S4: the floor is at least the current barrier, even if the caller loaded an older index before it
+// took the lock.
 func TestGrant_BarrierPassedTheIndex_FloorIsTheBarrier(t *testing.T) {
 	ten := leading()
 	ten.Barrier(0, 15, 3)
@@ -44,7 +47,7 @@ func TestGrant_BarrierPassedTheIndex_FloorIsTheBarrier(t *testing.T) {
 	}
 }
 
-// S4: a record lasts 1+ρ times as long as the lease, from before the pulse.
+// S4: a record lasts 1.25 times the lease, measured from before the leadership check.
 func TestGrant_Record_LastsStretchedFromThePulse(t *testing.T) {
 	ten := leading()
 	g, refusal := ten.Grant(Request{Holder: 1}, 1*second, 12, 3*second)
@@ -59,7 +62,7 @@ func TestGrant_Record_LastsStretchedFromThePulse(t *testing.T) {
 	}
 }
 
-// S4: pulses overlap, so their instants come out of order.
+// S4: leadership checks overlap, so a grant with an older t0 must not shorten the record.
 func TestGrant_OlderPulse_RecordLastsAsLongAsBefore(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 1, 2*second, 12)
@@ -69,7 +72,7 @@ func TestGrant_OlderPulse_RecordLastsAsLongAsBefore(t *testing.T) {
 	}
 }
 
-// S4: a record that has lapsed is none.
+// S4: an expired record is replaced, not extended.
 func TestGrant_LapsedRecord_IsANewOne(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 1, 0, 12)
@@ -81,7 +84,7 @@ func TestGrant_LapsedRecord_IsANewOne(t *testing.T) {
 	}
 }
 
-// S5: a renewal does not raise the low of a live record, since it may never arrive.
+// S5: a renewal does not raise the Low of a live record, because the grant may never arrive.
 func TestGrant_Renewal_LowStays(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 1, 0, 12)
@@ -93,7 +96,7 @@ func TestGrant_Renewal_LowStays(t *testing.T) {
 	}
 }
 
-// S5: an acknowledgement moves the barrier on, by itself or with a request, and only forward.
+// S5: an acknowledgement, standalone or in a request, advances the barrier and never lowers it.
 func TestAck_RaisesTheLow(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 1, 0, 12)
@@ -115,7 +118,7 @@ func TestAck_RaisesTheLow(t *testing.T) {
 	}
 }
 
-// S5: without a live record of that very incarnation an acknowledgement has no effect.
+// S5: an acknowledgement has no effect unless the same incarnation has a live record.
 func TestAck_NoLiveRecord_HasNoEffect(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 1, 0, 12)
@@ -129,7 +132,8 @@ func TestAck_NoLiveRecord_HasNoEffect(t *testing.T) {
 	}
 }
 
-// S6: the barrier is the least of the own index and of every live record's low, and only in the own term.
+// S6: the barrier is the minimum of the leader's index and the Low of every live record. It only
+// advances in the tenure's term.
 func TestBarrier_Holders_TheSlowestDecides(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 1, 0, 14)
@@ -145,7 +149,7 @@ func TestBarrier_Holders_TheSlowestDecides(t *testing.T) {
 	}
 }
 
-// The slowest holder lapses first, and then the next one decides.
+// When the slowest holder's record expires, the next slowest limits the barrier.
 func TestBarrier_SlowestLapses_TheNextDecides(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 1, 0, 12)
@@ -155,7 +159,7 @@ func TestBarrier_SlowestLapses_TheNextDecides(t *testing.T) {
 	}
 }
 
-// S3: holders of this tenure are granted while those of former leaders are waited for.
+// S3: a tenure grants leases while it waits for those of previous leaders to expire.
 func TestBarrier_DuringTheWait_GrantsGoOn(t *testing.T) {
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7, FormerReadLease: readLease, MaxReadLease: readLease, ReadLease: readLease}, 0)
 	grant(t, ten, 1, 1*second, 12)
@@ -175,7 +179,8 @@ func TestBarrier_DuringTheWait_GrantsGoOn(t *testing.T) {
 	}
 }
 
-// S3: the next leader waits for what was announced, so nothing longer is granted.
+// S3: a lease is never longer than the announced length, which is all that the next leader waits
+// for.
 func TestGrant_NotAnnounced_LastsAsLongAsWhatWas(t *testing.T) {
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7, MaxReadLease: time.Second, ReadLease: readLease}, 0)
 	if g := grant(t, ten, 1, 0, 12); g.ReadLease != time.Second {
@@ -186,7 +191,7 @@ func TestGrant_NotAnnounced_LastsAsLongAsWhatWas(t *testing.T) {
 	}
 }
 
-// S8: the leader's own lease counts from before the pulse, and its floor is the Start.
+// S8: the leader's own lease starts before the leadership check, and its floor is the Start entry.
 func TestOwn_FloorIsTheStart(t *testing.T) {
 	ten := leading()
 	if got, ok := ten.Own(2 * second); !ok || got != (Lease{Expiry: 6 * second, Floor: 10}) {
@@ -197,7 +202,7 @@ func TestOwn_FloorIsTheStart(t *testing.T) {
 	}
 }
 
-// Without read leases there are no holders, and the barrier is what is published.
+// With read leases disabled there are no holders, and the barrier is the published index.
 func TestGrant_Off_IsRefused(t *testing.T) {
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7}, 0)
 	if g, refusal := ten.Grant(Request{Holder: 1}, 0, 12, 0); refusal != NoLeases || g != (Grant{}) {
@@ -221,7 +226,8 @@ func TestGrant_PulseTookLonger_IsRefused(t *testing.T) {
 	}
 }
 
-// A holder that a removal has waited for longer than Grace gets no renewal; when its lease is over it may begin again.
+// A holder that has delayed a removal for longer than Grace is not renewed. It can get a new lease
+// after the old one has expired.
 func TestGrant_HolderLags_GetsNoRenewal(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 1, 0, 12)
@@ -254,13 +260,13 @@ func TestGrant_TooManyHolders_IsRefused(t *testing.T) {
 	if _, got := ten.Grant(Request{Holder: HoldersMax + 1}, 1*second, 12, 1*second); got != Full {
 		t.Errorf("refusal %v, want %v", got, Full)
 	}
-	grant(t, ten, 1, 1*second, 12) // who is there may stay
+	grant(t, ten, 1, 1*second, 12) // an existing holder can renew
 	if _, got := ten.Grant(Request{Holder: HoldersMax + 1}, 1*second, 12, 5*second+1); got != None {
 		t.Errorf("one has lapsed: %v, want none", got)
 	}
 }
 
-// What people look at: who there is, and who holds removals back.
+// Holders and HeldBy tell an operator which servers hold leases and which one delays removals.
 func TestHolders_HeldBy(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 3, 0, 12)
@@ -284,7 +290,7 @@ func TestHolders_HeldBy(t *testing.T) {
 func TestOldestWait_UntilTheBarrierPasses(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 1, 0, 12)
-	ten.Removed(11, 0) // is not waited for when the barrier passes it
+	ten.Removed(11, 0) // does not count once the barrier passes it
 	ten.Removed(13, 1*second)
 	ten.Removed(14, 2*second)
 	ten.Removed(14, 3*second)
@@ -304,30 +310,30 @@ func TestOldestWait_UntilTheBarrierPasses(t *testing.T) {
 	}
 }
 
-// However many removals wait, the table of them is small, and none is forgotten.
+// The table stays small and loses no removal, however many are pending.
 func TestRemovals_Many_AreFewMarks(t *testing.T) {
-	var r removals
+	var r pendingRemovals
 	for i := range Instant(100_000) {
-		r.note(uint64(i)+1, i*second/1000)
+		r.add(uint64(i)+1, i*second/1000)
 	}
 	if len(r.marks) != marksMax || cap(r.marks) > 2*marksMax {
 		t.Errorf("%d marks in memory for %d", len(r.marks), cap(r.marks))
 	}
-	if got := r.late(100 * second); got != 100_000 {
+	if got := r.overdue(100 * second); got != 100_000 {
 		t.Errorf("the newest that is late is %d", got)
 	}
-	if got := r.late(3 * second); got < 2751 || got > 2800 {
+	if got := r.overdue(3 * second); got < 2751 || got > 2800 {
 		t.Errorf("3 s after the first, of 1000 a second, the newest that is late is %d, want 2751 to 2800", got)
 	}
-	if r.passed(99_999); r.oldest(100*second) == 0 {
+	if r.dropThrough(99_999); r.oldestWait(100*second) == 0 {
 		t.Error("the newest is forgotten")
 	}
-	if r.passed(100_000); len(r.marks) != 0 {
+	if r.dropThrough(100_000); len(r.marks) != 0 {
 		t.Errorf("%v is not forgotten", r.marks)
 	}
 }
 
-// The time of a barrier must not depend on the number of holders.
+// The cost of Barrier must not depend on the number of holders.
 func BenchmarkBarrier(b *testing.B) {
 	for _, n := range []uint64{0, 3, HoldersMax} {
 		b.Run(fmt.Sprintf("holders=%d", n), func(b *testing.B) {
@@ -343,7 +349,7 @@ func BenchmarkBarrier(b *testing.B) {
 	}
 }
 
-// A clock that goes back by an hour neither ends what was granted sooner nor holds a removal up for an hour.
+// If the clock jumps back by an hour, no lease expires early and no removal is delayed by an hour.
 func TestTenure_ClockGoesBack_WhatIsLeftStays(t *testing.T) {
 	const hour = 3600 * second
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7, FormerReadLease: readLease, MaxReadLease: readLease, ReadLease: readLease}, hour)

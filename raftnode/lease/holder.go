@@ -2,59 +2,68 @@ package lease
 
 import "time"
 
-// Holder is a server's own side of its read lease (H1, H2). It lives in memory alone, and so does its incarnation: a process
-// that starts again knows nothing of the leases, requests and acknowledgements of its former life (H5). The same goes for one
-// that opens its state anew: what is published may go back then, so there has to be a new Holder, and no Lease. It belongs
-// to whoever holds the lock around it; what serves reads is the Lease.
+// Holder is a server's side of the read-lease protocol (H1, H2).
+//
+// A Holder and its incarnation exist only in memory, so a restarted process inherits no leases,
+// requests or acknowledgements (H5). A process that reopens its state must also create a new Holder
+// and discard its [Lease], because its published index may go backward.
+//
+// A Holder is not safe for concurrent use. Readers use the immutable [Lease] instead.
 type Holder struct {
 	incarnation uint64
-	asking      Asking
-	renew       Instant // not before; of no meaning while nothing was granted
+	requests    RequestTracker
+	renewAt     Instant // when to renew; only valid if granted is set
 	granted     bool
 }
 
-// NewHolder makes the holder of a process. The incarnation is a random number, not zero; nonces are counted from it, so that
-// no grant to a former life of the server answers a request of this one.
+// NewHolder returns the holder for a process. incarnation must be a nonzero random number. Nonces
+// start from it, so that a grant sent to a previous incarnation of the server matches no request of
+// this one.
 func NewHolder(incarnation uint64) *Holder {
-	return &Holder{incarnation: incarnation, asking: NewAsking(incarnation)}
+	return &Holder{incarnation: incarnation, requests: NewAsking(incarnation)}
 }
 
-// Incarnation is the number that requests and acknowledgements carry. An acknowledgement names the index of a state that is
-// published, which every later read here sees: never one that Raft says is applied (H4).
+// Incarnation returns the number that identifies the holder in requests and acknowledgements. An
+// acknowledgement must carry a published index, which every later local read sees, and never the
+// index that Raft reports as applied (H4).
 func (h *Holder) Incarnation() uint64 { return h.incarnation }
 
-// Request notes a request just before it is sent (H1), and returns its nonce. It says no while another one is outstanding.
-func (h *Holder) Request(now Instant) (nonce uint64, ok bool) { return h.asking.Ask(now) }
+// Request records a new request and returns its nonce. Call it just before sending the request
+// (H1). It returns false if another request is outstanding.
+func (h *Holder) Request(now Instant) (nonce uint64, ok bool) { return h.requests.Ask(now) }
 
-// GiveUp forgets the outstanding request, after a refusal or when no answer comes.
-func (h *Holder) GiveUp() { h.asking.GiveUp() }
+// GiveUp abandons the outstanding request after a refusal or a timeout.
+func (h *Holder) GiveUp() { h.requests.GiveUp() }
 
-// Granted takes a grant in: the lease that replaces the one before, counted from when it was asked for. It says no to a grant
-// that does not answer the outstanding request (H2).
+// Granted handles a grant and returns the lease that replaces the previous one. The lease is
+// measured from when the request was sent. Granted returns false if g is not the response to the
+// outstanding request (H2).
 func (h *Holder) Granted(g Grant) (Lease, bool) {
-	asked, ok := h.asking.Answered(g.Nonce)
+	asked, ok := h.requests.Answered(g.Nonce)
 	if !ok {
 		return Lease{}, false
 	}
-	h.granted, h.renew = true, asked.Add(g.ReadLease/4)
+	h.granted, h.renewAt = true, asked.Add(g.ReadLease/4)
 	return Lease{Expiry: asked.Add(g.ReadLease), Floor: g.Floor}, true
 }
 
-// Again forgets that anything was granted or asked for, so that it is time to ask.
+// Again discards the outstanding request and the renewal time, so that a new request is due
+// immediately.
 func (h *Holder) Again() {
-	h.asking.GiveUp()
+	h.requests.GiveUp()
 	h.granted = false
 }
 
-// Due says whether it is time to ask: nothing is outstanding, and a quarter of the lease is over, or there never was one.
+// Due reports whether the caller should send a request: none is outstanding, and either there is no
+// lease or a quarter of it has elapsed.
 func (h *Holder) Due(now Instant) bool {
-	return !h.asking.Outstanding() && (!h.granted || now >= h.renew)
+	return !h.requests.Outstanding() && (!h.granted || now >= h.renewAt)
 }
 
-// Waiting is how long the outstanding request has waited for its answer; zero when none is outstanding.
+// Waiting returns how long the outstanding request has been waiting, or zero if there is none.
 func (h *Holder) Waiting(now Instant) time.Duration {
-	if !h.asking.Outstanding() {
+	if !h.requests.Outstanding() {
 		return 0
 	}
-	return max(0, now.Sub(h.asking.Asked()))
+	return max(0, now.Sub(h.requests.Asked()))
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// H1: the lease counts from before the request was sent, and one request is outstanding.
+// H1: the lease starts before the request was sent, and only one request is outstanding at a time.
 func TestHolder_Granted_CountsFromTheRequest(t *testing.T) {
 	h := NewHolder(7)
 	nonce, ok := h.Request(1 * second)
@@ -27,7 +27,8 @@ func TestHolder_Granted_CountsFromTheRequest(t *testing.T) {
 	}
 }
 
-// H2: only the answer to the outstanding request counts, once, and none to a former life.
+// H2: only the response to the outstanding request is accepted, and only once. A response to a
+// previous incarnation is rejected.
 func TestHolder_OtherNonce_IsRefused(t *testing.T) {
 	former, h := NewHolder(1000), NewHolder(2000)
 	old, _ := former.Request(0)
@@ -57,13 +58,13 @@ func TestHolder_OtherNonce_IsRefused(t *testing.T) {
 }
 
 func TestAsking_NonceWraps_IsNeverZero(t *testing.T) {
-	a := Asking{nonce: ^uint64(0)}
+	a := RequestTracker{nonce: ^uint64(0)}
 	if nonce, ok := a.Ask(0); !ok || nonce == 0 {
 		t.Errorf("Ask = %d, %v", nonce, ok)
 	}
 }
 
-// H2: it renews when a quarter of the lease is over.
+// A holder renews after a quarter of the lease has elapsed.
 func TestHolder_Due_EveryQuarter(t *testing.T) {
 	h := NewHolder(7)
 	if !h.Due(0) {
@@ -79,7 +80,7 @@ func TestHolder_Due_EveryQuarter(t *testing.T) {
 	}
 }
 
-// H3: the state that answers has the floor, and the clock is before the expiry.
+// H3: a lease serves a read if the state has reached the floor and the lease has not expired.
 func TestLease_Serves(t *testing.T) {
 	l := &Lease{Expiry: 5 * second, Floor: 12}
 	for _, tt := range []struct {
@@ -97,11 +98,11 @@ func TestLease_Serves(t *testing.T) {
 	}
 }
 
-// M2: a member's lease counts from before the keepalive was sent, and never becomes shorter.
+// M2: a member's lease starts before the keepalive was sent, and is never shortened.
 func TestKept_CountsFromTheKeepalive(t *testing.T) {
 	k := Keep(1*second, 4*time.Second)
 	for _, tt := range []struct {
-		k    Kept
+		k    MemberLease
 		want Instant
 	}{{k, 5 * second}, {k.Extend(3*second, 4*time.Second), 7 * second}, {k.Extend(2*second, time.Second), 5 * second}} {
 		if tt.k.Expiry != tt.want {
@@ -114,7 +115,7 @@ func TestKept_CountsFromTheKeepalive(t *testing.T) {
 }
 
 func TestAsking_Began_CountsAsAnswered(t *testing.T) {
-	var a Asking
+	var a RequestTracker
 	nonce, _ := a.Ask(1 * second)
 	a.Began(2 * second)
 	if _, ok := a.Answered(nonce); ok || a.Outstanding() || a.Asked() != 2*second {

@@ -6,48 +6,51 @@ import (
 	"time"
 )
 
-// HoldersMax is how many processes may have a read lease of one tenure. A server that restarts again and again has one
-// record for each of its lives until they lapse, so it is far more than there are servers.
+// HoldersMax is the maximum number of read leases in one tenure. It is far above the number of
+// servers, because a server in a crash loop has one record per incarnation until those records
+// expire.
 const HoldersMax = 1024
 
-// Record is what a tenure knows of one holder (S4).
+// Record is the leader's record of one read lease (S4).
 type Record struct {
-	// Holder is the incarnation of the holder's process, Name its server's.
+	// Holder is the incarnation of the holder's process, and Name is its server name.
 	Holder uint64
 	Name   string
-	// Low is not above any state that the holder may still serve.
+	// Low is a lower bound on the index of any state that the holder may still serve.
 	Low uint64
-	// Until is when the lease has ended at the holder, at the latest possible, by this server's clock.
+	// Until is the latest time, on this server's clock, at which the lease can expire at the
+	// holder.
 	Until Instant
 }
 
-// holders is the table of a tenure's read leases. The zero value is empty.
-type holders struct {
+// holderTable holds the records of a tenure's read leases. The zero value is empty.
+type holderTable struct {
 	records map[uint64]*Record
-	// Of the records: not above the least Low, and not after the first Until. They are exact after a scan.
-	low   uint64
-	first Instant
-	dirty bool // low may be too low: a record that it came from has changed
+	// Cached lower bounds on the Low and the Until of all records. They are exact after scan.
+	low         uint64
+	firstExpiry Instant
+	dirty       bool // low may be stale, because a record with that Low was raised
 }
 
 const (
-	everything = ^uint64(0)         // the least Low of nobody
-	never      = Instant(1<<63 - 1) // the first Until of nobody
+	maxIndex   = ^uint64(0)         // the minimum Low of an empty table
+	maxInstant = Instant(1<<63 - 1) // the minimum Until of an empty table
 )
 
-// live is the record of a holder whose lease may last; nil when there is none.
-func (h *holders) live(holder uint64, now Instant) *Record {
+// live returns the holder's record, or nil if it has none or the record has expired.
+func (h *holderTable) live(holder uint64, now Instant) *Record {
 	if r := h.records[holder]; r != nil && now < r.Until {
 		return r
 	}
 	return nil
 }
 
-// record notes a lease and returns the Low of its record. A live record keeps its Low, whatever is granted: the grant may
-// never arrive (S5). It says no when the table is full.
-func (h *holders) record(r Record, now Instant) (low uint64, ok bool) {
+// record adds or extends a lease and returns the Low of its record. Extending a live record does
+// not raise its Low, because the grant may never reach the holder (S5). ok is false if the table is
+// full.
+func (h *holderTable) record(r Record, now Instant) (low uint64, ok bool) {
 	if old := h.live(r.Holder, now); old != nil {
-		old.Until = max(old.Until, r.Until) // pulses overlap, so their instants may come out of order
+		old.Until = max(old.Until, r.Until) // leadership checks overlap, so Until may arrive out of order
 		return old.Low, true
 	}
 	if len(h.records) >= HoldersMax {
@@ -57,45 +60,45 @@ func (h *holders) record(r Record, now Instant) (low uint64, ok bool) {
 		return 0, false
 	}
 	if h.records == nil {
-		h.records, h.low, h.first = map[uint64]*Record{}, everything, never
+		h.records, h.low, h.firstExpiry = map[uint64]*Record{}, maxIndex, maxInstant
 	}
 	h.records[r.Holder] = &r
-	h.low, h.first = min(h.low, r.Low), min(h.first, r.Until)
+	h.low, h.firstExpiry = min(h.low, r.Low), min(h.firstExpiry, r.Until)
 	return r.Low, true
 }
 
 // ack raises the Low of a live record.
-func (h *holders) ack(holder, index uint64, now Instant) {
+func (h *holderTable) ack(holder, index uint64, now Instant) {
 	if r := h.live(holder, now); r != nil && index > r.Low {
 		h.dirty = h.dirty || r.Low == h.low
 		r.Low = index
 	}
 }
 
-// lowest is the least Low of the records that are live.
-func (h *holders) lowest(now Instant) uint64 {
+// lowest returns the minimum Low of all live records.
+func (h *holderTable) lowest(now Instant) uint64 {
 	if len(h.records) == 0 {
-		return everything
+		return maxIndex
 	}
-	if h.dirty || now >= h.first {
+	if h.dirty || now >= h.firstExpiry {
 		h.scan(now)
 	}
 	return h.low
 }
 
-// scan drops what has lapsed and looks at the rest.
-func (h *holders) scan(now Instant) {
-	h.low, h.first, h.dirty = everything, never, false
+// scan deletes expired records and recomputes the cached bounds.
+func (h *holderTable) scan(now Instant) {
+	h.low, h.firstExpiry, h.dirty = maxIndex, maxInstant, false
 	for holder, r := range h.records {
 		if now >= r.Until {
 			delete(h.records, holder)
 			continue
 		}
-		h.low, h.first = min(h.low, r.Low), min(h.first, r.Until)
+		h.low, h.firstExpiry = min(h.low, r.Low), min(h.firstExpiry, r.Until)
 	}
 }
 
-func (h *holders) list(now Instant) []Record {
+func (h *holderTable) list(now Instant) []Record {
 	var out []Record
 	for _, r := range h.records {
 		if now < r.Until {
@@ -106,7 +109,7 @@ func (h *holders) list(now Instant) []Record {
 	return out
 }
 
-func (h *holders) heldBy(index uint64, now Instant) (held Record, ok bool) {
+func (h *holderTable) heldBy(index uint64, now Instant) (held Record, ok bool) {
 	if h.lowest(now) >= index {
 		return Record{}, false
 	}
@@ -114,12 +117,12 @@ func (h *holders) heldBy(index uint64, now Instant) (held Record, ok bool) {
 	return slices.MinFunc(list, func(a, b Record) int { return cmp.Or(cmp.Compare(a.Low, b.Low), cmp.Compare(b.Until, a.Until)) }), true
 }
 
-// back moves every instant back.
-func (h *holders) back(by time.Duration) {
+// shiftBack moves all stored instants earlier by the given duration.
+func (h *holderTable) shiftBack(by time.Duration) {
 	for _, r := range h.records {
 		r.Until = r.Until.Add(-by)
 	}
-	if h.first != never {
-		h.first = h.first.Add(-by)
+	if h.firstExpiry != maxInstant {
+		h.firstExpiry = h.firstExpiry.Add(-by)
 	}
 }

@@ -16,7 +16,8 @@ func TestStretch(t *testing.T) {
 	}
 }
 
-// S3: leases of former leaders are waited for, by the longest ever announced and stretched.
+// S3: a new leader waits for the longest announced lease of previous leaders, plus the clock-drift
+// margin.
 func TestTenure_Wait_KeepsTheReplicatedBarrier(t *testing.T) {
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7, FormerReadLease: 4 * time.Second}, 100*second)
 	for _, tt := range []struct {
@@ -29,11 +30,11 @@ func TestTenure_Wait_KeepsTheReplicatedBarrier(t *testing.T) {
 	}
 }
 
-// A clock that goes backward must not hold up removals once the wait is over.
+// Once the wait has finished, a backward clock jump must not delay removals again.
 func TestTenure_ClockGoesBack_WaitStaysOver(t *testing.T) {
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7, FormerReadLease: 4 * time.Second}, 100*second)
 	if got := ten.Barrier(99*second, 20, 3); got != 7 {
-		t.Errorf("before the wait is over the barrier is %d, want 7", got)
+		t.Errorf("during the wait the barrier is %d, want 7", got)
 	}
 	ten.Barrier(105*second, 20, 3)
 	if got := ten.Barrier(50*second, 30, 3); got != 30 {
@@ -41,7 +42,8 @@ func TestTenure_ClockGoesBack_WaitStaysOver(t *testing.T) {
 	}
 }
 
-// S6: a leader that was deposed and applies its successor's entries calls none of its removals complete.
+// S6: a deposed leader that applies its successor's entries does not report their removals as
+// complete.
 func TestTenure_OtherTerm_BarrierStays(t *testing.T) {
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7}, 0)
 	if got := ten.Barrier(0, 12, 3); got != 12 {
@@ -58,7 +60,7 @@ func TestTenure_OtherTerm_BarrierStays(t *testing.T) {
 func TestMembers_NewTenure_GrantsTheFullTime(t *testing.T) {
 	m := NewMembers(100*second, 4*time.Second, 4*time.Second, []placement.Incarnation{1, 2})
 	m.Joined(3, 102*second)
-	m.Joined(1, 102*second) // is in the table already
+	m.Joined(1, 102*second) // already in the table
 	for _, tt := range []struct {
 		now  Instant
 		want []placement.Incarnation
@@ -69,7 +71,7 @@ func TestMembers_NewTenure_GrantsTheFullTime(t *testing.T) {
 	}
 }
 
-// A TTL that was longer once is waited for once, and not whenever a member dies.
+// A longer TTL of a previous leader is waited for once, not every time a member dies.
 func TestMembers_FormerTTLWasLonger_CountsForFormerLeasesAlone(t *testing.T) {
 	m := NewMembers(0, 40*time.Second, 4*time.Second, []placement.Incarnation{1, 2})
 	m.Joined(3, 1*second)
@@ -90,7 +92,7 @@ func TestMembers_Answer_CountsFromBeforeThePulse(t *testing.T) {
 	if !m.Answer(1, true, 3*second) {
 		t.Fatal("a living member was refused")
 	}
-	if !m.Answer(1, true, 2*second) { // answers come out of order
+	if !m.Answer(1, true, 2*second) { // keepalives are handled out of order
 		t.Fatal("a living member was refused")
 	}
 	if got := m.Left(1, 4*second); got != 4*time.Second {
@@ -104,7 +106,7 @@ func TestMembers_Answer_CountsFromBeforeThePulse(t *testing.T) {
 	}
 }
 
-// M3 and M4: who is marked, or not alive, gets no answer any more.
+// M3, M4: a member that is marked or not alive has its keepalives rejected.
 func TestMembers_MarkedOrDead_IsRefused(t *testing.T) {
 	m := NewMembers(0, 4*time.Second, 4*time.Second, []placement.Incarnation{1, 2})
 	if m.Answer(2, false, 1*second) {

@@ -7,57 +7,64 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Members is a tenure's table of the members' leases (M3, M4). It belongs to whoever holds the lock around it.
+// Members is a tenure's table of member leases (M3, M4). It is not safe for concurrent use.
 //
-// A keepalive is answered in three steps, of which the table has the last: it arrives; then a pulse of the tenure, proposed
-// after that, commits; then Answer, with the instant just before the pulse was proposed.
+// The leader handles a keepalive in three steps: it receives the keepalive, commits a leadership
+// check that it proposed afterwards, and calls [Members.Answer].
 type Members struct {
-	full     time.Duration                     // the tenure's own TTL, stretched
-	ends     map[placement.Incarnation]Instant // when the lease has ended, at the latest
-	expiring map[placement.Incarnation]bool
+	ttl       time.Duration                     // this tenure's TTL plus the clock-drift margin
+	deadlines map[placement.Incarnation]Instant // the latest time at which each lease can expire
+	expiring  map[placement.Incarnation]bool
 }
 
-// NewMembers makes the table of a tenure that begins now and grants ttl. Everybody who is alive has the full time that a former leader may have
-// granted: the new one cannot know until when. maxTTL is the longest that may last still, of all that were announced; it is no matter any more once
-// the tenure has granted a lease that ends later.
+// NewMembers returns the table for a tenure that starts at begun and grants leases of length ttl.
+//
+// The new leader cannot know when its predecessors last renewed a lease, so every incarnation in
+// alive starts with the longest lease that they may have granted. maxTTL is that length: the
+// longest announced TTL that may still be in effect. It stops mattering for a member once this
+// tenure has granted it a lease that expires later.
 func NewMembers(begun Instant, maxTTL, ttl time.Duration, alive []placement.Incarnation) *Members {
-	m := &Members{full: Stretch(ttl), ends: map[placement.Incarnation]Instant{}, expiring: map[placement.Incarnation]bool{}}
-	former := Stretch(max(maxTTL, ttl))
+	m := &Members{ttl: Stretch(ttl), deadlines: map[placement.Incarnation]Instant{}, expiring: map[placement.Incarnation]bool{}}
+	initial := Stretch(max(maxTTL, ttl))
 	for _, inc := range alive {
-		m.ends[inc] = begun.Add(former)
+		m.deadlines[inc] = begun.Add(initial)
 	}
 	return m
 }
 
-// Joined notes an incarnation when this server first sees its Join in its own state.
+// Joined adds an incarnation. Call it when the incarnation first appears in this server's state.
 func (m *Members) Joined(inc placement.Incarnation, now Instant) {
-	if _, ok := m.ends[inc]; !ok {
-		m.ends[inc] = now.Add(m.full)
+	if _, ok := m.deadlines[inc]; !ok {
+		m.deadlines[inc] = now.Add(m.ttl)
 	}
 }
 
-// Ended forgets an incarnation when this server sees its end in its own state.
+// Ended removes an incarnation. Call it when this server's state shows that the incarnation has
+// ended.
 func (m *Members) Ended(inc placement.Incarnation) {
-	delete(m.ends, inc)
+	delete(m.deadlines, inc)
 	delete(m.expiring, inc)
 }
 
-// Answer says whether a keepalive may be answered, and notes it when it may. alive is what this server's own state says
-// of the incarnation, and t0 the instant just before the proposal of the pulse that proved the tenure. An incarnation
-// that is marked to expire is refused for the rest of the tenure, since the decision may be on its way already.
+// Answer reports whether the leader may accept a keepalive, and if so extends the lease. alive is
+// the incarnation's status in this server's state. t0 is the time just before the leadership check
+// was proposed.
+//
+// An incarnation that is marked to expire is rejected for the rest of the tenure, because the
+// command that expires it may already be in flight.
 func (m *Members) Answer(inc placement.Incarnation, alive bool, t0 Instant) bool {
 	if !alive || m.expiring[inc] {
 		return false
 	}
-	m.ends[inc] = max(m.ends[inc], t0.Add(m.full))
+	m.deadlines[inc] = max(m.deadlines[inc], t0.Add(m.ttl))
 	return true
 }
 
-// Expire marks the incarnations whose leases have ended, at the latest possible, and returns them, ascending. Their
-// expiry may be proposed now, in this tenure's term alone.
+// Expire marks the incarnations whose leases have certainly expired and returns them in ascending
+// order. The caller may now propose their expiry, but only in this tenure's term.
 func (m *Members) Expire(now Instant) []placement.Incarnation {
 	var due []placement.Incarnation
-	for inc, end := range m.ends {
+	for inc, end := range m.deadlines {
 		if !m.expiring[inc] && now >= end {
 			m.expiring[inc] = true
 			due = append(due, inc)
@@ -67,8 +74,8 @@ func (m *Members) Expire(now Instant) []placement.Incarnation {
 	return due
 }
 
-// Expiring lists the incarnations that are marked and have not ended yet, ascending: a proposal to expire them may have
-// been refused, and is to be made again.
+// Expiring returns, in ascending order, the incarnations that are marked but have not ended yet.
+// The caller uses it to retry expiry proposals that were rejected.
 func (m *Members) Expiring() []placement.Incarnation {
 	var out []placement.Incarnation
 	for inc := range m.expiring {
@@ -78,19 +85,20 @@ func (m *Members) Expiring() []placement.Incarnation {
 	return out
 }
 
-// Left is how long the lease of an incarnation may still last at the longest; zero when it is not in the table.
+// Left returns the maximum time remaining on an incarnation's lease, or zero if it is not in the
+// table.
 func (m *Members) Left(inc placement.Incarnation, now Instant) time.Duration {
-	end, ok := m.ends[inc]
+	end, ok := m.deadlines[inc]
 	if !ok {
 		return 0
 	}
 	return max(0, end.Sub(now))
 }
 
-// All lists the incarnations in the table, ascending.
+// All returns the incarnations in the table in ascending order.
 func (m *Members) All() []placement.Incarnation {
 	var out []placement.Incarnation
-	for inc := range m.ends {
+	for inc := range m.deadlines {
 		out = append(out, inc)
 	}
 	slices.Sort(out)

@@ -10,13 +10,13 @@ import (
 	"testing"
 )
 
-// edit is how a rule that this package keeps is switched off in its source: what stands there once, and what stands there
-// instead while the searches run that have to fail. The product has no switch.
+// edit is a source patch that lets the model check disable a rule that this package enforces. from
+// must occur exactly once in file. Patching keeps such switches out of the shipped code.
 type edit struct{ file, from, to string }
 
 var edits = []edit{
-	{"asking.go", `nonce != a.nonce {`, `nonce != a.nonce && !off(otherNonce|keepNonce) {`},
-	{"holder.go", `asked, ok := h.asking.Answered(g.Nonce)`, `asked, ok := h.asking.Answered(g.Nonce); asked = pick(fromSend, present, asked)`},
+	{"request.go", `nonce != a.nonce {`, `nonce != a.nonce && !off(otherNonce|keepNonce) {`},
+	{"holder.go", `asked, ok := h.requests.Answered(g.Nonce)`, `asked, ok := h.requests.Answered(g.Nonce); asked = pick(fromSend, present, asked)`},
 	{"tenure.go", `now.Add(Stretch(s.FormerReadLease))`,
 		`now.Add(pick(wait, 0, pick(waitStretched, s.FormerReadLease, Stretch(pick(waitLongest, s.ReadLease, s.FormerReadLease)))))`},
 	{"tenure.go", `t.waited && term == t.Term`, `t.waited && (term == t.Term || off(barrierTerm))`},
@@ -25,7 +25,7 @@ var edits = []edit{
 		if off(barrierLows) {
 			return index
 		}
-		if off(barrierOwn) && lowest != everything {
+		if off(barrierOwn) && lowest != maxIndex {
 			return lowest
 		}
 		return min(index, lowest)
@@ -38,14 +38,14 @@ var edits = []edit{
 	{"holders.go", `h.records[r.Holder] = &r`, `if off(recordFirst) { return r.Low, true }; h.records[r.Holder] = &r`},
 	{"members.go", `Stretch(ttl)`, `pick(stretchedTTL, ttl, Stretch(ttl))`},
 	{"members.go", `Stretch(max(maxTTL, ttl))`, `pick(stretchedTTL, max(maxTTL, ttl), Stretch(max(maxTTL, ttl)))`},
-	{"members.go", `begun.Add(former)`, `begun.Add(pick(fullTTL, 0, former))`},
+	{"members.go", `begun.Add(initial)`, `begun.Add(pick(fullTTL, 0, initial))`},
 	{"members.go", `!alive || m.expiring[inc]`, `!alive && !off(keepAlive) || m.expiring[inc] && !off(keepMark)`},
 	{"sessions.go", `Stretch(ttl)`, `pick(stretchedTTL, ttl, Stretch(ttl))`},
 	{"sessions.go", `!open || !known || s.expiring[id]`, `!open && !off(keepAlive) || !known && !off(keepAlive) || s.expiring[id] && !off(keepMark)`},
-	{"kept.go", `Expiry: asked.Add(ttl)`, `Expiry: pick(keepFromSend, present, asked).Add(ttl)`},
+	{"memberlease.go", `Expiry: asked.Add(ttl)`, `Expiry: pick(keepFromSend, present, asked).Add(ttl)`},
 }
 
-// edited builds this package's tests from its source with every edit, and returns the program.
+// edited builds this package's test binary with all edits applied and returns its path.
 func edited(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -87,10 +87,10 @@ func edited(t *testing.T) string {
 	return program
 }
 
-// editedRun is the variable that is set for the program with the edits.
+// editedRun is the environment variable that is set when the patched test binary runs.
 const editedRun = "BERTH_LEASE_EDITED"
 
-// necessary are the smallest bounds within which the lack of each rule is found.
+// necessary lists, for each rule, the smallest bounds within which disabling it causes a violation.
 var necessary = []struct {
 	name   string
 	rule   rule
@@ -148,8 +148,8 @@ var necessary = []struct {
 	{"F5 owner alone", ownerOnly, "members", "terms=1"},
 }
 
-// TestModel_EveryRule_IsNeeded switches each rule off alone and has the search find what comes of it. It runs the program
-// that is built with the edits; in that program it is the search.
+// TestModel_EveryRule_IsNeeded disables one rule at a time and checks that the search finds a
+// violation. The test builds the patched binary and runs itself in it.
 func TestModel_EveryRule_IsNeeded(t *testing.T) {
 	if os.Getenv(editedRun) == "" {
 		cmd := exec.Command(edited(t), "-test.run", "^TestModel_EveryRule_IsNeeded$", "-test.v")

@@ -2,7 +2,7 @@ package lease
 
 import "github.com/berth/berth/placement"
 
-// takeHost takes the steps of the members that are about X.
+// takeHost executes the member steps that concern X.
 func (m *hosts) takeHost(s *memberState, kind, p int) bool {
 	x := &s.M[p]
 	switch kind {
@@ -30,14 +30,14 @@ func (m *hosts) takeHost(s *memberState, kind, p int) bool {
 		if !off(rejoinDrops) {
 			x.Holds, x.ToRelease, x.Left, x.Slow = 0, 0, 0, 0
 		}
-		x.hold(Keep(present, m.granted(s.Term)), 0) // the answer to a Join is a first lease
+		x.hold(Keep(present, m.granted(s.Term)), 0) // the response to a Join grants the first lease
 	default:
 		return false
 	}
 	return true
 }
 
-// reply delivers the answer to the oldest Confirm that has none: from then on the member holds X.
+// reply delivers the response to the oldest unanswered Confirm. The member holds X from then on.
 func (m *hosts) reply(s *memberState, p int) bool {
 	x := &s.M[p]
 	for _, e := range s.Log[:s.Len] {
@@ -53,7 +53,7 @@ func (m *hosts) reply(s *memberState, p int) bool {
 	return false
 }
 
-// stop ends the activation, which is released from then on. In a merged run it is released at once.
+// stop stops the activation, after which it can be released. A merged run releases it immediately.
 func (m *hosts) stop(s *memberState, p int) bool {
 	x := &s.M[p]
 	switch {

@@ -6,7 +6,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// judge says what is violated.
+// judge returns the invariant that s violates, or "".
 func (m *hosts) judge(s *memberState) (violated string) {
 	v := &m.views(s)[s.Len]
 	holding := 0
@@ -30,13 +30,13 @@ func (m *hosts) judge(s *memberState) (violated string) {
 	return violated
 }
 
-// What has to come about.
+// Situations that a search must reach.
 const (
 	reachHolds       = "a member holds X"
 	reachHoldsChange = "a member holds X after a change of the leader"
 	reachHoldsExpiry = "a member holds X after an expiry"
 	reachRemembers   = "a member without a lease still remembers X, which another owns"
-	reachOldExpire   = "a deposed leader's Expire is on its way"
+	reachOldExpire   = "a deposed leader's Expire is in flight"
 )
 
 func (m *hosts) reach(s *memberState, seen map[string]uint64) {

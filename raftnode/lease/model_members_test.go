@@ -7,28 +7,31 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// The model of members' leases: members that host one identity X, and three servers. The leader's table, and how a member
-// counts, are this package's own; X is an entry of package placement. Raft and time are those of the reads. There are no read
-// leases and no barrier here: a removed X is free at once, which allows more than the whole protocol does.
+// The model of member leases has three servers and members that host one identity, X. It uses this
+// package's code for the leader's table and the member's lease, and a placement.Entry for X. Raft
+// and time are modeled as for read leases. There are no read leases and no barrier: a removed X is
+// free immediately, which allows more behaviors than the full protocol does.
 //
-// A member holds X while its lease lasts by its own clock, its placement was confirmed, and it has not stopped. Who holds X
-// is its owner, with that very epoch, in the newest committed state, so no two hold it; and nobody holds it with an epoch
-// below one that was held.
+// A member holds X if its placement was confirmed, it has not stopped, and its lease is valid on
+// its own clock. The invariants are that a member that holds X is its owner, with the same epoch,
+// in the latest committed state (so there is at most one), and that X is never held with an epoch
+// lower than an earlier one.
 
 const (
 	membersMax   = 2
 	memberLogMax = 12
 )
 
-// memberBounds say how far the model goes.
+// memberBounds limits the size of the model.
 type memberBounds struct {
-	terms, places, joins uint8 // joins: how often a member may join again
+	terms, places, joins uint8 // joins: how many times a member may rejoin
 	ttl, drift           uint8 // in ticks
-	lowerT               bool  // terms behind the first announce a shorter TTL, and say when the longer leases are over
-	members              uint8
-	sessions             bool // the leases are those of sessions
-	late, merged         bool
-	leaders              int // how many servers may lead
+	// later terms announce a shorter TTL, and announce when the longer leases have expired
+	lowerT       bool
+	members      uint8
+	sessions     bool // model session leases instead of member leases
+	late, merged bool
+	leaders      int // how many servers may lead
 }
 
 const (
@@ -38,29 +41,32 @@ const (
 	memberConfirm
 	memberRelease
 	memberExpire
-	memberRemove // by a third party
+	memberRemove // by a client other than the owner
 	memberLower
 )
 
-// memberEntry is one of the log: Who is a server or a member, What an epoch or an incarnation.
+// memberEntry is a log entry. Its Who is a server or a member, and its What is an epoch or an
+// incarnation.
 type memberEntry struct{ Kind, Term, Who, What uint8 }
 
 type keepaliveAsked struct{ There, Current, Covered, Incarnation uint8 }
 
 type memberServer struct {
-	Published, Tenure                       uint8
-	Wait                                    uint8 // ticks until all that former leaders granted is over, when it is to be said
+	Published, Tenure uint8
+	// ticks until the leader may announce that the leases of previous leaders have expired
+	Wait                                    uint8
 	Pulse, PulseAge                         uint8
-	Expire, Expired, ExpiredInc, ExpireTerm uint8 // an Expire that was decided and not proposed yet
+	Expire, Expired, ExpiredInc, ExpireTerm uint8 // an Expire that was decided but not yet proposed
 	Requests                                [membersMax]keepaliveAsked
-	Left, Marked                            [membersMax]uint8 // ticks until it may be expired; whether it is marked
+	// ticks until the member may be expired; whether it is marked
+	Left, Marked [membersMax]uint8
 }
 
 type memberHost struct {
 	Incarnation, Left, Slow    uint8
 	Asked, Age, AskedSlow      uint8
-	Sent, SentCurrent, SentTTL uint8 // an answer on its way to it
-	Holds, Answered, ToRelease uint8 // the epoch it holds; the newest whose Confirm was answered; one to be released
+	Sent, SentCurrent, SentTTL uint8 // a response in flight to the member
+	Holds, Answered, ToRelease uint8 // epochs: held; latest with an answered Confirm; to be released
 }
 
 type memberState struct {
@@ -75,12 +81,12 @@ type memberState struct {
 // hosts is the model.
 type hosts struct {
 	memberBounds
-	log   [memberLogMax]memberEntry // whose views these are
+	log   [memberLogMax]memberEntry // the log from which seen was computed
 	seen  [memberLogMax + 1]memberView
 	valid bool
 }
 
-// memberView is what the state of an index says: the incarnations that are alive, and X, as everybody sees it.
+// memberView is the state at one log index: the live incarnations and the visible entry of X.
 type memberView struct {
 	alive [membersMax]uint8
 	entry placement.Entry
@@ -120,17 +126,18 @@ func (v *memberView) apply(e memberEntry, index uint8) {
 		}
 		v.alive[e.Who] = 0
 		if owned && x.Owner == placement.Incarnation(e.What) {
-			x = x.Seen(uint64(index), everything)
+			x = x.Seen(uint64(index), maxIndex)
 		}
 	case memberRemove:
 		x = placement.Entry{}
 	}
-	if v.entry = x.Seen(0, everything); v.entry.Phase == placement.Absent {
+	if v.entry = x.Seen(0, maxIndex); v.entry.Phase == placement.Absent {
 		v.owner = 0
 	}
 }
 
-// start: server 0 leads term 1, member 0 has joined, everybody knows it.
+// start returns the initial state: server 0 leads term 1, member 0 has joined, and all servers have
+// applied that.
 func (m *hosts) start() (s memberState) {
 	s.Log[0] = memberEntry{memberStart, 1, 0, 0}
 	s.Len, s.Term, s.Leader, s.Started = 1, 1, 0, 1
@@ -147,7 +154,7 @@ func (m *hosts) start() (s memberState) {
 }
 
 const (
-	memberConfirmStep = iota + restartStep // the steps that are not those of the reads
+	memberConfirmStep = iota + restartStep // steps that the read model does not have
 	memberReplyStep
 	memberStopStep
 	memberReleaseStep
@@ -245,7 +252,7 @@ func (m *hosts) describe(c uint16) string {
 	case memberPlaceStep:
 		return fmt.Sprintf("Place(X on m%d) of %d is committed", q, p)
 	case memberLowerStep:
-		return fmt.Sprintf("that longer leases are over is committed by %d", p)
+		return fmt.Sprintf("%d commits that the longer leases have expired", p)
 	case memberConfirmStep:
 		return fmt.Sprintf("Confirm of m%d is committed", p)
 	case memberReplyStep:
@@ -257,7 +264,7 @@ func (m *hosts) describe(c uint16) string {
 	case memberJoinStep:
 		return fmt.Sprintf("m%d joins again", p)
 	case memberRemoveStep:
-		return "somebody else's removal of X is committed"
+		return "another client's removal of X is committed"
 	}
 	return "?"
 }
@@ -285,7 +292,7 @@ func (m *hosts) show(s *memberState) string {
 			fmt.Fprintf(&b, " asked %d ago", x.Age)
 		}
 		if x.Sent > 0 {
-			b.WriteString(" answer on its way")
+			b.WriteString(" response in flight")
 		}
 	}
 	for i := range s.S {

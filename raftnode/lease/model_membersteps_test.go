@@ -7,7 +7,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// granted is the TTL that the leader of a term grants.
+// granted returns the TTL that the leader of a term grants.
 func (m *hosts) granted(term uint8) time.Duration {
 	if m.lowerT && term > 1 {
 		return time.Duration(m.ttl-1) * tick
@@ -15,7 +15,7 @@ func (m *hosts) granted(term uint8) time.Duration {
 	return time.Duration(m.ttl) * tick
 }
 
-// longest is the longest TTL that may last, as a tenure of the term begins.
+// longest returns the longest TTL that may still be in effect when a tenure of the term begins.
 func (m *hosts) longest(s *memberState, term uint8) (d time.Duration) {
 	for _, e := range s.Log[:s.Len] {
 		switch {
@@ -29,7 +29,7 @@ func (m *hosts) longest(s *memberState, term uint8) (d time.Duration) {
 	return max(d, m.granted(term))
 }
 
-// newTable is the table of a tenure that begins with nobody in it.
+// newTable returns an empty table for a new tenure.
 func (m *hosts) newTable(s *memberState, term uint8) table {
 	if m.sessions {
 		return sessionTable{NewSessions(), m.granted(1)}
@@ -37,7 +37,7 @@ func (m *hosts) newTable(s *memberState, term uint8) table {
 	return memberTable{NewMembers(present, m.longest(s, term), m.granted(term), nil)}
 }
 
-// table is the table of a server's tenure. What is done to it goes back with keep.
+// table decodes the table of a server's tenure. keep stores changes back into the state.
 func (m *hosts) table(s *memberState, p int) table {
 	x := &s.S[p]
 	t := m.newTable(s, x.Tenure)
@@ -62,7 +62,7 @@ func (m *hosts) keep(s *memberState, p int, t table) {
 	}
 }
 
-// begin begins a server's tenure: everybody who is alive is granted the full time.
+// begin starts a server's tenure and gives every live member a full lease.
 func (m *hosts) begin(s *memberState, p int, term uint8) {
 	x := &s.S[p]
 	*x = memberServer{Published: x.Published, Tenure: term, Expire: x.Expire, Expired: x.Expired, ExpiredInc: x.ExpiredInc, ExpireTerm: x.ExpireTerm}
@@ -80,7 +80,7 @@ func (m *hosts) begin(s *memberState, p int, term uint8) {
 		}
 	}
 	m.keep(s, p, t)
-	if longest := m.longest(s, term); longest > m.granted(term) && term < m.terms { // it is said for those who lead later
+	if longest := m.longest(s, term); longest > m.granted(term) && term < m.terms { // only matters if there is a later leader
 		x.Wait = until(present.Add(Stretch(longest)))
 	}
 }
@@ -174,7 +174,8 @@ func (m *hosts) take(s *memberState, kind, p, q int) bool {
 	return true
 }
 
-// tickAll moves all clocks but those of the members in a set. It is enabled when something depends on it.
+// tickAll advances all clocks except those of the members in the set still. It is enabled only if
+// something depends on time.
 func (m *hosts) tickAll(s *memberState, still int) bool {
 	busy := false
 	for j := range s.M {
@@ -200,7 +201,7 @@ func (m *hosts) tickAll(s *memberState, still int) bool {
 		}
 		if asks {
 			if x.Age = min(x.Age+1, m.ttl); x.Age == m.ttl && !off(keepFromSend) {
-				m.giveUp(s, j) // an answer would be worth nothing
+				m.giveUp(s, j) // the lease in a response would already have expired
 			}
 		}
 	}
@@ -224,7 +225,7 @@ func (m *hosts) tickAll(s *memberState, still int) bool {
 	return busy
 }
 
-// apply publishes the next entry at a server. Its table learns of joins and ends.
+// apply publishes the next entry at a server and updates its table with joins and ends.
 func (m *hosts) apply(s *memberState, p int) bool {
 	x := &s.S[p]
 	if x.Published >= s.Len {
@@ -261,7 +262,8 @@ func (m *hosts) giveUp(s *memberState, j int) {
 	}
 }
 
-// pulse proposes one. In a merged run it commits at once, and covers the keepalives of a set that are just sent.
+// pulse proposes a leadership check. In a merged run it commits immediately and covers new
+// keepalives from the members in set.
 func (m *hosts) pulse(s *memberState, p, set int) bool {
 	x := &s.S[p]
 	if x.Tenure == 0 || x.Pulse != 0 {
@@ -285,7 +287,8 @@ func (m *hosts) pulse(s *memberState, p, set int) bool {
 	return true
 }
 
-// answerAll answers all that the pulse covers. In a merged run the answers to a set arrive at once, and the others never.
+// answerAll responds to all keepalives that the leadership check covers. In a merged run, responses
+// to the members in set arrive immediately and the others are lost.
 func (m *hosts) answerAll(s *memberState, p, set int) bool {
 	x := &s.S[p]
 	if x.Pulse != 2 {
@@ -319,10 +322,10 @@ func (m *hosts) answerAll(s *memberState, p, set int) bool {
 	return true
 }
 
-// kept is a member's lease.
-func (x *memberHost) kept() Kept { return Kept{Expiry: ahead(x.Left)} }
+// kept returns the member's lease.
+func (x *memberHost) kept() MemberLease { return MemberLease{Expiry: ahead(x.Left)} }
 
-func (x *memberHost) hold(k Kept, slow uint8) {
+func (x *memberHost) hold(k MemberLease, slow uint8) {
 	if left := until(k.Expiry); left != x.Left {
 		x.Left, x.Slow = left, slow
 	}
@@ -331,7 +334,7 @@ func (x *memberHost) hold(k Kept, slow uint8) {
 	}
 }
 
-// accept delivers the answer that is on its way to a member.
+// accept delivers the response that is in flight to a member.
 func (m *hosts) accept(s *memberState, p int) bool {
 	x := &s.M[p]
 	if x.Sent == 0 {
@@ -341,14 +344,15 @@ func (m *hosts) accept(s *memberState, p int) bool {
 	x.Sent, x.SentCurrent, x.SentTTL = 0, 0, 0
 	asked, ok := asking.Answered(nonce)
 	if !ok {
-		return true // it is lost
+		return true // the response is dropped
 	}
 	x.hold(x.kept().Extend(asked, ttl), pick(keepFromSend, 0, x.AskedSlow))
 	m.giveUp(s, p)
 	return true
 }
 
-// decide marks who has expired. In a merged run that is committed at once, unless its delay is what matters.
+// decide marks expired members. A merged run commits the expiry immediately, unless rule F1 is
+// disabled and the delay matters.
 func (m *hosts) decide(s *memberState, p int) bool {
 	x, atOnce := &s.S[p], m.merged && !off(fence)
 	if x.Tenure == 0 || atOnce && !s.leads(p) {
@@ -375,7 +379,7 @@ func (m *hosts) decide(s *memberState, p int) bool {
 	return true
 }
 
-// expire commits an Expire that was decided.
+// expire commits an Expire that was decided earlier.
 func (m *hosts) expire(s *memberState, p int) bool {
 	x := &s.S[p]
 	if x.Expire == 0 || int(s.Leader) != p || x.ExpireTerm != s.Term && !off(fence) || m.views(s)[s.Len].alive[x.Expired] != x.ExpiredInc ||
@@ -386,7 +390,7 @@ func (m *hosts) expire(s *memberState, p int) bool {
 	return true
 }
 
-// place commits a Place. In a merged run it is confirmed at once.
+// place commits a Place. A merged run confirms it immediately.
 func (m *hosts) place(s *memberState, p, q int) bool {
 	v := &m.views(s)[s.Len]
 	if !s.leads(p) || v.entry.Phase != placement.Absent || v.alive[q] == 0 || s.count(memberPlace) >= m.places {

@@ -2,27 +2,28 @@ package lease
 
 import "time"
 
-// The way from the model's bytes to this package's own types and back.
+// This file converts between the model's compact state and this package's types.
 
 const (
-	// tick is a tick of the model's clocks: Stretch makes one tick more of a lease of up to four.
+	// tick is the resolution of the model's clocks. Stretch adds one tick to a lease of up to four
+	// ticks.
 	tick = 4 * time.Nanosecond
-	// present is the instant of every step.
+	// present is the current time in every step.
 	present = Instant(1000 * tick)
 )
 
-// ahead is the instant so many ticks from the present.
+// ahead returns the instant that is the given number of ticks after the present.
 func ahead(ticks uint8) Instant { return present.Add(time.Duration(ticks) * tick) }
 
-// ago is the instant so many ticks before the present.
+// ago returns the instant that is the given number of ticks before the present.
 func ago(ticks uint8) Instant { return present.Add(-time.Duration(ticks) * tick) }
 
-// until is in how many ticks an instant has come.
+// until returns the number of ticks until i, rounded up.
 func until(i Instant) uint8 {
 	return uint8(max(0, (i.Sub(present)+tick-1)/tick))
 }
 
-// readLease is what the leader of a term grants.
+// readLease returns the lease length that the leader of a term grants.
 func (m *reads) readLease(term uint8) time.Duration { return time.Duration(m.ticks(term)) * tick }
 
 func (m *reads) ticks(term uint8) uint8 {
@@ -32,7 +33,7 @@ func (m *reads) ticks(term uint8) uint8 {
 	return m.d
 }
 
-// holder is the incarnation that holds a slot.
+// holder returns the incarnation in a slot.
 func (m *reads) holder(s *readState, slot int) uint64 {
 	switch {
 	case slot == former:
@@ -43,7 +44,7 @@ func (m *reads) holder(s *readState, slot int) uint64 {
 	return 1 + uint64(slot)
 }
 
-// startOf is the index of a term's Start by a server; zero when it is not in the log.
+// startOf returns the index of a server's Start entry for a term, or zero if it is not in the log.
 func (s *readState) startOf(term uint8, server int) uint8 {
 	for i, e := range s.Log[:s.Len] {
 		if e.Kind == startEntry && e.Term == term && int(e.Server) == server {
@@ -53,7 +54,8 @@ func (s *readState) startOf(term uint8, server int) uint8 {
 	return 0
 }
 
-// tenure is a server's tenure, until the next call. What is done to it goes back with keep.
+// tenure decodes a server's tenure. The result is valid until the next call. keep stores changes
+// back into the state.
 func (m *reads) tenure(s *readState, p int) *Tenure {
 	x := &s.S[p]
 	if m.table == nil {
@@ -64,7 +66,7 @@ func (m *reads) tenure(s *readState, p int) *Tenure {
 	*t = Tenure{
 		Term: uint64(x.Tenure), Start: uint64(s.startOf(x.Tenure, p)), Begun: present, readLease: m.readLease(x.Tenure),
 		waitUntil: ahead(x.Wait), waited: x.Wait == 0, barrier: uint64(x.Barrier),
-		holders: holders{records: m.table, low: everything, first: never},
+		holders: holderTable{records: m.table, low: maxIndex, firstExpiry: maxInstant},
 	}
 	for slot, r := range x.Records {
 		if r.Low == 0 {
@@ -72,12 +74,12 @@ func (m *reads) tenure(s *readState, p int) *Tenure {
 		}
 		m.records[slot] = Record{Holder: m.holder(s, slot), Low: uint64(r.Low), Until: ahead(r.Left)}
 		m.table[m.records[slot].Holder] = &m.records[slot]
-		t.holders.low, t.holders.first = min(t.holders.low, uint64(r.Low)), min(t.holders.first, ahead(r.Left))
+		t.holders.low, t.holders.firstExpiry = min(t.holders.low, uint64(r.Low)), min(t.holders.firstExpiry, ahead(r.Left))
 	}
 	return t
 }
 
-// keep puts a tenure back.
+// keep stores a tenure back into the state.
 func (m *reads) keep(s *readState, p int, t *Tenure) {
 	x := &s.S[p]
 	x.Wait, x.Barrier = until(t.waitUntil), uint8(t.barrier)
@@ -92,7 +94,7 @@ func (m *reads) keep(s *readState, p int, t *Tenure) {
 	}
 }
 
-// longest is the longest read lease that may last, as the state of an index has it.
+// longest returns the longest read lease that may still be valid according to the state at index.
 func (m *reads) longest(s *readState, index uint8) (d time.Duration) {
 	for _, e := range s.Log[:index] {
 		switch e.Kind {
@@ -105,7 +107,7 @@ func (m *reads) longest(s *readState, index uint8) (d time.Duration) {
 	return d
 }
 
-// begin begins a server's tenure, as its Start has been applied.
+// begin starts a server's tenure after it has applied its Start entry.
 func (m *reads) begin(s *readState, p int, term uint8) {
 	x := &s.S[p]
 	barrier := m.views(s)[x.Published].barrier
@@ -116,7 +118,7 @@ func (m *reads) begin(s *readState, p int, term uint8) {
 	x.end()
 	x.Tenure = term
 	start := s.startOf(term, p)
-	before := x.Published // without a Start of its own, all that it knows
+	before := x.Published // without a Start entry, use everything published
 	if start != 0 {
 		before = start - 1
 	}
@@ -127,7 +129,7 @@ func (m *reads) begin(s *readState, p int, term uint8) {
 	}, present))
 }
 
-// end ends a tenure.
+// end clears the server's tenure.
 func (x *readServer) end() {
 	x.Tenure, x.Wait, x.Barrier, x.Pulse, x.PulseAge, x.PulseIndex, x.Heartbeat = 0, 0, 0, 0, 0, 0, 0
 	x.Requests, x.Records = [slots]asked{}, [slots]record{}
@@ -136,7 +138,7 @@ func (x *readServer) end() {
 	}
 }
 
-// The nonces of the model: of the request that is outstanding, and of any other.
+// The model has two nonces: one for the outstanding request and one for all others.
 const (
 	otherRequest   = 1
 	currentRequest = 2
@@ -144,15 +146,15 @@ const (
 
 func nonceOf(current uint8) uint64 { return otherRequest + uint64(current) }
 
-// asking is what a holder, or a member, remembers of its outstanding request.
-func askingFor(outstanding bool, age uint8) Asking {
+// askingFor returns the request tracker of a holder or a member.
+func askingFor(outstanding bool, age uint8) RequestTracker {
 	if !outstanding {
-		return Asking{nonce: otherRequest}
+		return RequestTracker{nonce: otherRequest}
 	}
-	return Asking{nonce: currentRequest, open: true, at: ago(age)}
+	return RequestTracker{nonce: currentRequest, outstanding: true, sentAt: ago(age)}
 }
 
-// lease is a server's lease; nil when it has none.
+// lease returns the server's lease, or nil if it has none.
 func (x *readServer) lease() *Lease {
 	if x.Left == 0 {
 		return nil
@@ -160,7 +162,7 @@ func (x *readServer) lease() *Lease {
 	return &Lease{Expiry: ahead(x.Left), Floor: uint64(x.Floor)}
 }
 
-// serves says whether a server may answer from the state of an index.
+// serves reports whether the server may serve reads from the state at index.
 func (x *readServer) serves(index uint8) bool { return x.lease().Serves(uint64(index), present) }
 
 // hold replaces a server's lease.

@@ -2,15 +2,15 @@ package lease
 
 import "time"
 
-// The steps of the reads' model that holders and leaders take with each other.
+// This file has the steps of the read model in which holders and leaders interact.
 
-// ask sends a request of p to q.
+// ask sends a lease request from p to q.
 func (m *reads) ask(s *readState, p, q int) bool {
 	x := &s.S[p]
 	if s.S[q].Tenure == 0 || p > int(m.holders) {
 		return false
 	}
-	h := Holder{asking: askingFor(x.Asked != 0, x.Age)}
+	h := Holder{requests: askingFor(x.Asked != 0, x.Age)}
 	if nonce, ok := h.Request(present); !ok || nonce != currentRequest {
 		return false
 	}
@@ -19,7 +19,7 @@ func (m *reads) ask(s *readState, p, q int) bool {
 	return true
 }
 
-// giveUp makes a server forget its outstanding request. What is on its way answers it no more.
+// giveUp abandons a server's outstanding request. Messages in flight no longer match it.
 func (m *reads) giveUp(s *readState, p int) {
 	x := &s.S[p]
 	x.Asked, x.Age, x.AskedSlow, x.SentCurrent = 0, 0, 0, 0
@@ -28,7 +28,7 @@ func (m *reads) giveUp(s *readState, p int) {
 	}
 }
 
-// pulse proposes one that covers what waits.
+// pulse proposes a leadership check that covers the waiting requests.
 func (m *reads) pulse(s *readState, p int) bool {
 	x := &s.S[p]
 	some := m.self
@@ -51,7 +51,8 @@ func (m *reads) pulse(s *readState, p int) bool {
 	return true
 }
 
-// pulseFor is a pulse that commits at once, proposed as the requests of a set arrive that are just sent.
+// pulseFor is a leadership check that commits immediately and covers new requests from the servers
+// in set.
 func (m *reads) pulseFor(s *readState, p, set int) bool {
 	x := &s.S[p]
 	if x.Tenure == 0 || x.Pulse != 0 || !s.leads(p) || set == 0 && !m.self {
@@ -73,7 +74,7 @@ func (m *reads) proposed(x *readServer, stage uint8) {
 	}
 }
 
-// committed proves the tenure by the pulse.
+// committed commits the leadership check.
 func (m *reads) committed(s *readState, p int) bool {
 	x := &s.S[p]
 	if x.Pulse != 1 {
@@ -90,7 +91,8 @@ func (m *reads) committed(s *readState, p int) bool {
 	return true
 }
 
-// grantAll answers all that the pulse covers. In a merged run the grants to a set arrive at once, and the others never.
+// grantAll responds to all requests that the leadership check covers. In a merged run, grants to
+// the servers in set arrive immediately and the others are lost.
 func (m *reads) grantAll(s *readState, p, set int) bool {
 	x := &s.S[p]
 	if x.Pulse != 2 {
@@ -135,7 +137,7 @@ func (m *reads) grantAll(s *readState, p, set int) bool {
 			y.Sent, y.SentFloor, y.SentTicks = 1, uint8(g.Floor), uint8(g.ReadLease/tick)
 			y.SentCurrent = uint8(g.Nonce - otherRequest)
 		case set>>b&1 == 1:
-			h := Holder{asking: askingFor(true, x.PulseAge)}
+			h := Holder{requests: askingFor(true, x.PulseAge)}
 			if l, ok := h.Granted(g); ok {
 				y.hold(l, 0)
 			}
@@ -145,33 +147,33 @@ func (m *reads) grantAll(s *readState, p, set int) bool {
 	return true
 }
 
-// accept delivers the grant that is on its way to a server.
+// accept delivers the grant that is in flight to a server.
 func (m *reads) accept(s *readState, p int) bool {
 	x := &s.S[p]
 	if x.Sent == 0 || x.Asked == 2 {
 		return false
 	}
-	h := Holder{asking: askingFor(x.Asked == 1, x.Age)}
+	h := Holder{requests: askingFor(x.Asked == 1, x.Age)}
 	g := Grant{Nonce: nonceOf(x.SentCurrent), ReadLease: time.Duration(x.SentTicks) * tick, Floor: uint64(x.SentFloor)}
 	x.Sent, x.SentCurrent, x.SentFloor, x.SentTicks = 0, 0, 0, 0
 	l, ok := h.Granted(g)
 	if !ok {
-		return true // it is lost
+		return true // the grant is dropped
 	}
 	x.hold(l, pick(fromSend, 0, x.AskedSlow))
 	m.giveUp(s, p)
 	return true
 }
 
-// ack delivers an acknowledgement of the holder of a slot.
+// ack delivers an acknowledgement from the holder in a slot.
 func (m *reads) ack(s *readState, leader, slot int, index uint8) {
 	t := m.tenure(s, leader)
 	t.Ack(m.holder(s, slot), uint64(index), present)
 	m.keep(s, leader, t)
 }
 
-// startAgain makes a server forget everything, its newest states too. Its last acknowledgement, its requests, its records
-// and a grant may still be on their way.
+// startAgain restarts a server, which loses its memory and its latest states. Its records remain at
+// the leaders, and its last acknowledgement, its requests and a grant may still be in flight.
 func (m *reads) startAgain(s *readState, p int) bool {
 	if !m.restart || s.Former != 0 {
 		return false
@@ -183,7 +185,7 @@ func (m *reads) startAgain(s *readState, p int) bool {
 	}
 	for i := range s.Log {
 		if e := &s.Log[i]; e.Kind == startEntry && int(e.Server) == p {
-			e.Server = former // of a former life: it begins no tenure
+			e.Server = former // written by a previous incarnation, so it starts no tenure
 		}
 	}
 	s.Former = uint8(p) + 1

@@ -6,20 +6,21 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// judge moves the barriers on, shows everybody whatever could be shown now, and says what is violated: as soon as anyone could
-// have learned of a version of X by a read, an acknowledgement, a listing or an event, no server may be able to answer an
+// judge advances the barriers, records every version of X that a client could observe now, and
+// returns the violated invariant, or "". The invariant is that once any client could have observed
+// a version of X, through a read, an acknowledgement, a listing or an event, no server can serve an
 // older one.
 func (m *reads) judge(s *readState) (violated string) {
 	v := m.views(s)
 	shown := s.Shown
-	// All but a fresh tombstone may be shown by anyone, in any way, as soon as it is committed.
+	// Anything but a tombstone above the barrier can be observed as soon as it is committed.
 	if newest := &v[s.Len]; newest.at(0) != placement.Tombstone {
 		shown = max(shown, newest.version)
 	}
 	for i := range s.S {
 		x := &s.S[i]
 		if x.Published >= x.Floor && !m.loadFirst {
-			x.Floor = 0 // it is the same for good
+			x.Floor = 0 // the floor no longer matters
 		}
 		if x.Tenure == 0 {
 			continue
@@ -28,13 +29,13 @@ func (m *reads) judge(s *readState) (violated string) {
 		at := &v[x.Published]
 		phase := at.at(x.Barrier)
 		if at.entry.Phase == placement.Tombstone && (phase == placement.Absent || off(reveal)) {
-			shown = max(shown, at.version) // whoever released it in the own term is told
+			shown = max(shown, at.version) // the leader acknowledges a release from its own term
 		}
 		if s.leads(i) && x.Published == s.Len && (phase != placement.Tombstone || off(mask)) {
-			shown = max(shown, at.version) // a read through a pulse
+			shown = max(shown, at.version) // a read with a leadership check
 		}
 	}
-	for range 2 { // what one shows, another may not be behind of
+	for range 2 { // twice, to check each server against what the others reveal
 		for i := range s.S {
 			x := &s.S[i]
 			at := &v[x.Published]
@@ -58,7 +59,8 @@ func (m *reads) judge(s *readState) (violated string) {
 	return violated
 }
 
-// moveBarrier moves a leader's barrier as far as it goes. Where steps are merged, acknowledgements have arrived.
+// moveBarrier advances a leader's barrier as far as possible. In a merged run, all acknowledgements
+// arrive first.
 func (m *reads) moveBarrier(s *readState, p int) {
 	x := &s.S[p]
 	t := m.tenure(s, p)
@@ -75,15 +77,15 @@ func (m *reads) moveBarrier(s *readState, p int) {
 	m.keep(s, p, t)
 }
 
-// judgeRead judges the read in two steps by its own beginning.
+// judgeRead checks the two-step read against what had been observed when it started.
 func (m *reads) judgeRead(s *readState) string {
 	x := &s.S[s.ReadAt]
 	version, answered := uint8(0), false
 	switch s.Read {
-	case leaseChecked: // the state is loaded, and answered
+	case leaseChecked: // load the state and respond
 		at := &m.views(s)[x.Published]
 		version, answered = at.version, at.at(0) == placement.Settled
-	case stateLoaded: // the lease is checked, and what was loaded answered
+	case stateLoaded: // check the lease and respond from the loaded state
 		version, answered = s.ReadVersion, x.serves(pick(readLoaded, x.Published, s.ReadIndex))
 	}
 	if answered && version < s.ReadShown {
@@ -92,7 +94,7 @@ func (m *reads) judgeRead(s *readState) string {
 	return ""
 }
 
-// What has to come about in a search for its result to mean something.
+// Situations that a search must reach for its result to be meaningful.
 const (
 	reachServes    = "a follower serves under a lease"
 	reachChange    = "a follower serves after a change of the leader"

@@ -7,39 +7,43 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// The model of read leases: three servers, one identity X, and Raft as what it guarantees. The leader's tenures, the holders
-// and their leases are this package's own; X is an entry of package placement. What the driver of the rules does, and the
-// state machine around an entry, is the model's.
+// The model of read leases has three servers and one identity, X. It uses this package's code for
+// tenures, holders and leases, and a placement.Entry for X. The calling code and the state machine
+// are modeled.
 //
-// Raft: there is the committed log, to which only the winner of the newest election appends, at any moment until the next
-// one. An entry in flight when the leader fell, and committed by the next one, is an append just before the election which
-// the old leader never hears of. A server applies what is committed in order and as late as it likes. A deposed leader goes
-// on acting. Pauses, and messages that are late or lost, are steps that are taken late or not at all.
+// Raft is reduced to its guarantees. There is one committed log, and only the winner of the latest
+// election appends to it, at any time until the next election. An entry that was in flight when a
+// leader failed, and that the next leader commits, is modeled as an append just before the election
+// that the old leader never learns about. A server applies committed entries in order, with any
+// delay. A deposed leader keeps acting. Pauses and late or lost messages are steps that are taken
+// late or never.
 //
-// Time: a tick moves every clock, but a holder's own may stand still for one within a lease. Leaders' clocks are exact, since
-// only the ratio of two matters.
+// A tick advances every clock, except that a holder's clock may skip a tick during a lease.
+// Leaders' clocks are exact, because only the ratio between two clocks matters.
 
 const (
 	servers = 3
-	former  = servers     // the slot of a former life of a server, beside those of the servers
-	slots   = servers + 1 // who may hold a lease
+	former  = servers     // the slot for a server's previous incarnation
+	slots   = servers + 1 // possible lease holders
 	logMax  = 8
 	nobody  = 255
 )
 
-// readBounds say how far the model goes.
+// readBounds limits the size of the model.
 type readBounds struct {
 	terms, places, removes uint8
-	batches                uint8 // entries that carry a barrier alone
-	restart                bool  // one server starts again once, from an old snapshot
-	holders                uint8 // servers that may ask for leases: 1 is server 1 and the former leader 0
-	d, drift               uint8 // the read lease, and what a clock may lose within one, in ticks
-	lowerD                 bool  // terms behind the first announce a shorter lease, and say when the longer ones are over
-	self                   bool  // leaders have leases of their own
-	checkFirst, loadFirst  bool  // reads in two steps: the lease is checked and then the state loaded, or the other way round
-	oldIndex               bool  // grants go by the index that was published when their pulse was proposed
-	late                   bool  // a tenure does not end by itself when its server learns of a later term
-	merged                 bool  // steps whose delay can only help the protocol are one
+	batches                uint8 // entries that only carry a barrier
+	restart                bool  // one server restarts once, from an old snapshot
+	holders                uint8 // servers that may request leases: 1 means server 1 and the previous leader, 0
+	d, drift               uint8 // in ticks: the lease length, and how much a clock may lose during it
+	// later terms announce a shorter lease, and announce when the longer ones have expired
+	lowerD                bool
+	self                  bool // leaders hold their own leases
+	checkFirst, loadFirst bool // two-step reads: check the lease and then load the state, or the reverse
+	// grants use the index that was published when their leadership check was proposed
+	oldIndex bool
+	late     bool // a tenure continues after its server learns of a later term
+	merged   bool // merge steps whose delay can only make the protocol safer
 }
 
 const (
@@ -52,33 +56,35 @@ const (
 
 type readEntry struct{ Kind, Term, Server, Barrier uint8 }
 
-// asked is a request that waits at a leader: whether its answer is still waited for, whether the pulse covers it, and what
-// it acknowledges.
+// asked is a request waiting at a leader: whether the sender still waits for it, whether the
+// leadership check covers it, and the index that it acknowledges.
 type asked struct{ There, Current, Covered, Index uint8 }
 
-// record of a holder in a leader's table: ticks left, and its low. One without ticks has lapsed and is still there.
+// record is a holder's record in a leader's table: the ticks left and its Low. A record with no
+// ticks left has expired but has not been deleted.
 type record struct{ Left, Low uint8 }
 
 type readServer struct {
-	Published                               uint8
-	Left, Floor, Slow                       uint8 // its lease: ticks left by its own clock, the floor, ticks that clock has lost
-	Asked, Age, AskedSlow                   uint8 // the outstanding request (2: of itself), ticks since, ticks lost
-	Sent, SentCurrent, SentFloor, SentTicks uint8 // a grant on its way to it
-	Tenure, Wait, Barrier                   uint8 // its tenure's term, ticks of the wait that are left, the barrier
-	Pulse, PulseAge, PulseIndex             uint8 // 1 proposed, 2 committed
-	Heartbeat                               uint8 // an acknowledgement of an old heartbeat is on its way
-	Place, PlaceBarrier, PlaceTerm          uint8 // a Place that was decided and not proposed yet
+	Published uint8
+	// its lease: ticks left on its own clock, the floor, ticks that its clock has lost
+	Left, Floor, Slow                       uint8
+	Asked, Age, AskedSlow                   uint8 // the outstanding request (2: to itself), its age, ticks lost
+	Sent, SentCurrent, SentFloor, SentTicks uint8 // a grant in flight to it
+	Tenure, Wait, Barrier                   uint8 // its tenure's term, ticks left of the S3 wait, the barrier
+	Pulse, PulseAge, PulseIndex             uint8 // leadership check: 1 proposed, 2 committed
+	Heartbeat                               uint8 // an acknowledgement of an old heartbeat is in flight
+	Place, PlaceBarrier, PlaceTerm          uint8 // a Place that was decided but not yet proposed
 	Requests                                [slots]asked
 	Records                                 [slots]record
 }
 
 type readState struct {
 	Log                             [logMax]readEntry
-	Len, Term, Leader, Started      uint8 // of the log; the newest election, and whether its Start is committed
-	Former                          uint8 // the server that started again, plus one
-	Shown                           uint8 // the newest version of X that anybody may have been shown
-	LateAck, LateAckSlot, LateIndex uint8 // an acknowledgement of the former life, on its way
-	Read, ReadAt, ReadShown         uint8 // a read in two steps: its stage, its server, what had been shown as it was asked
+	Len, Term, Leader, Started      uint8 // log length; the latest election, and whether its Start is committed
+	Former                          uint8 // the restarted server, plus one
+	Shown                           uint8 // the latest version of X that a client may have observed
+	LateAck, LateAckSlot, LateIndex uint8 // an acknowledgement in flight from the previous incarnation
+	Read, ReadAt, ReadShown         uint8 // a two-step read: its stage, its server, Shown when it started
 	ReadIndex, ReadVersion          uint8
 	S                               [servers]readServer
 }
@@ -86,7 +92,7 @@ type readState struct {
 // reads is the model.
 type reads struct {
 	readBounds
-	log     [logMax]readEntry // whose views these are
+	log     [logMax]readEntry // the log from which seen was computed
 	seen    [logMax + 1]view
 	valid   bool
 	scratch Tenure
@@ -94,19 +100,19 @@ type reads struct {
 	records [slots]Record
 }
 
-// view is what the state of an index says of X.
+// view is the state of X at one log index.
 type view struct {
-	entry   placement.Entry // as it is stored
-	version uint8           // the index of what made it so
+	entry   placement.Entry // as stored
+	version uint8           // index of the entry that last changed it
 	barrier uint8
 }
 
-// at is how X is seen behind a barrier that may be newer than the state.
+// at returns the visible phase of X under a barrier that may be newer than the state.
 func (v *view) at(barrier uint8) placement.Phase {
 	return v.entry.Seen(0, uint64(max(v.barrier, barrier))).Phase
 }
 
-// views are the views of every index of the log.
+// views returns the view at every log index.
 func (m *reads) views(s *readState) *[logMax + 1]view {
 	if m.valid && m.log == s.Log {
 		return &m.seen
@@ -115,7 +121,7 @@ func (m *reads) views(s *readState) *[logMax + 1]view {
 		m.seen[i] = m.seen[i-1]
 		x, e := &m.seen[i], s.Log[i-1]
 		x.barrier = max(x.barrier, e.Barrier)
-		barrier := pick(placeBarrier, everything, uint64(x.barrier))
+		barrier := pick(placeBarrier, maxIndex, uint64(x.barrier))
 		next, verdict := x.entry, placement.Already
 		switch e.Kind {
 		case placeEntry:
@@ -131,7 +137,8 @@ func (m *reads) views(s *readState) *[logMax + 1]view {
 	return &m.seen
 }
 
-// start: server 0 leads term 1, X was placed at index 2, everybody has it, nobody has a lease.
+// start returns the initial state: server 0 leads term 1, X was placed at index 2, all servers have
+// published that, and there are no leases.
 func (m *reads) start() (s readState) {
 	s.Log[0] = readEntry{startEntry, 1, 0, 0}
 	s.Log[1] = readEntry{placeEntry, 1, 0, 0}
@@ -143,7 +150,7 @@ func (m *reads) start() (s readState) {
 	return s
 }
 
-// The steps of both models are numbers with up to two servers, members or sets of them.
+// Both models encode a step as a kind and up to two arguments: servers, members or sets of them.
 const (
 	tickStep = iota
 	electStep
@@ -262,7 +269,7 @@ func (m *reads) describe(c uint16) string {
 	case batchStep:
 		return fmt.Sprintf("a batch of %d with its barrier is committed", p)
 	case lowerStep:
-		return fmt.Sprintf("that longer leases are over is committed by %d", p)
+		return fmt.Sprintf("%d commits that the longer leases have expired", p)
 	case lateAckStep:
 		return fmt.Sprintf("an acknowledgement of a former life reaches %d", p)
 	case readStep:
@@ -305,7 +312,7 @@ func (m *reads) show(s *readState) string {
 			fmt.Fprintf(&b, " asked %d ago", x.Age)
 		}
 		if x.Sent > 0 {
-			fmt.Fprintf(&b, " grant on its way, floor %d", x.SentFloor)
+			fmt.Fprintf(&b, " grant in flight, floor %d", x.SentFloor)
 		}
 		if x.Tenure > 0 {
 			fmt.Fprintf(&b, " tenure %d wait %d barrier %d", x.Tenure, x.Wait, x.Barrier)

@@ -2,7 +2,7 @@ package lease
 
 import "github.com/berth/berth/placement"
 
-// step takes a step, and then shows everybody whatever could be shown.
+// step executes a step and checks the invariant.
 func (m *reads) step(s readState, c uint16) (readState, bool, string) {
 	if !m.take(&s, int(c>>6), int(c>>3&7), int(c&7)) {
 		return s, false, ""
@@ -10,7 +10,7 @@ func (m *reads) step(s readState, c uint16) (readState, bool, string) {
 	return s, true, m.judge(&s)
 }
 
-// take says whether a step is enabled, and takes it.
+// take executes a step if it is enabled, and reports whether it was.
 func (m *reads) take(s *readState, kind, p, q int) bool {
 	x := &s.S[p]
 	switch kind {
@@ -69,7 +69,7 @@ func (m *reads) take(s *readState, kind, p, q int) bool {
 	case ackStep:
 		index := pick(ackPublished, s.Len, x.Published)
 		if r := s.S[q].Records[p]; s.S[q].Tenure == 0 || r.Left == 0 || index <= r.Low {
-			return false // it would change nothing
+			return false // no effect
 		}
 		m.ack(s, q, p, index)
 	case lateAckStep:
@@ -96,7 +96,7 @@ func (m *reads) take(s *readState, kind, p, q int) bool {
 			return false
 		}
 	case lowerStep:
-		// It is for those who lead later.
+		// The announcement only matters if there is a later leader.
 		if !s.leads(p) || s.Term == m.terms || x.Wait > 0 && !off(waitLowered) || m.longest(s, s.Len) <= m.readLease(s.Term) || !s.append(readEntry{lowerEntry, s.Term, 0, 0}) {
 			return false
 		}
@@ -106,7 +106,7 @@ func (m *reads) take(s *readState, kind, p, q int) bool {
 	return true
 }
 
-// leads says whether a server is the newest leader, and in tenure.
+// leads reports whether a server won the latest election and has started its tenure.
 func (s *readState) leads(p int) bool {
 	return int(s.Leader) == p && s.S[p].Tenure == s.Term
 }
@@ -129,7 +129,8 @@ func (s *readState) count(kind uint8) (n uint8) {
 	return n
 }
 
-// tickAll moves all clocks but those of holders in a set. It is enabled when something depends on it.
+// tickAll advances all clocks except those of the holders in the set still. It is enabled only if
+// something depends on time.
 func (m *reads) tickAll(s *readState, still int) bool {
 	busy := false
 	for i := range s.S {
@@ -153,7 +154,7 @@ func (m *reads) tickAll(s *readState, still int) bool {
 			}
 			if asks {
 				if x.Age = min(x.Age+1, m.d); x.Age == m.d && !off(fromSend) {
-					m.giveUp(s, i) // a grant would be worth nothing
+					m.giveUp(s, i) // the lease in a grant would already have expired
 				}
 			}
 		}
@@ -174,7 +175,7 @@ func (m *reads) tickAll(s *readState, still int) bool {
 	return busy
 }
 
-// decide is that a leader makes a batch with a Place.
+// decide makes a leader build a batch with a Place.
 func (m *reads) decide(s *readState, p int) bool {
 	x, v := &s.S[p], m.views(s)
 	barrier := max(x.Barrier, v[x.Published].barrier)
@@ -182,7 +183,7 @@ func (m *reads) decide(s *readState, p int) bool {
 		return false
 	}
 	if off(placeBarrier) && v[x.Published].at(barrier) == placement.Tombstone {
-		return false // the leader looks, and the state machine does not
+		return false // the leader checks this instead of the state machine
 	}
 	x.Place, x.PlaceBarrier, x.PlaceTerm = 1, barrier, x.Tenure
 	return true
@@ -202,13 +203,13 @@ func (m *reads) place(s *readState, p int) bool {
 	}
 	before := m.views(s)[s.Len].version
 	if !s.append(readEntry{placeEntry, s.Term, 0, x.PlaceBarrier}) || m.views(s)[s.Len].version == before {
-		return false // it was refused: X is placed, or unsettled
+		return false // rejected: X is placed or unsettled
 	}
 	x.Place, x.PlaceBarrier, x.PlaceTerm = 0, 0, 0
 	return true
 }
 
-// read is a read in two steps.
+// read executes one step of a two-step read.
 func (m *reads) read(s *readState, kind, p int) bool {
 	x := &s.S[p]
 	switch {
@@ -239,7 +240,7 @@ func (m *reads) read(s *readState, kind, p int) bool {
 	return true
 }
 
-// The stages of a read in two steps.
+// The stages of a two-step read.
 const (
 	leaseChecked = 1 + iota
 	stateLoaded

@@ -8,31 +8,32 @@ import (
 	"unsafe"
 )
 
-// model is the protocol as states and steps. A state is a flat struct of bytes, and the same situation is the same bytes. A
-// step is determined by its state and its code, so that a trace is a list of codes.
+// model describes a protocol as states and steps. A state is a flat struct of bytes in canonical
+// form. A step is determined by the state and a code, so a trace is a list of codes.
 type model[S comparable] interface {
 	start() S
-	codes() []uint16                         // of every step, enabled or not
-	step(s S, code uint16) (S, bool, string) // the next state; whether the step is enabled; what it violates
+	codes() []uint16                         // all steps, enabled or not
+	step(s S, code uint16) (S, bool, string) // the next state, whether the step is enabled, the violation
 	describe(code uint16) string
 	show(s *S) string
-	reach(s *S, seen map[string]uint64) // counts what has to come about for the result to mean something
+	reach(s *S, seen map[string]uint64) // counts the situations that the search must reach
 }
 
-// found is what a search found.
+// found is the result of a search.
 type found struct {
 	states, steps uint64
 	depth         int
-	all           bool // every state was seen that there is
+	all           bool // the search was exhaustive
 	violated      string
 	trace         []uint16
-	took          time.Duration // of processor time, since machines are shared
+	took          time.Duration // CPU time, which does not depend on other load
 	reached       map[string]uint64
 }
 
-// search looks at every state, breadth first, until one violates something, or so many were seen. Whole states are kept for
-// two levels; of the others there is a fingerprint of 64 bits, the number of the state before, and the code of the step. Two
-// of n states have one fingerprint, so that one of them is not looked at, with a chance below n²/2⁶⁵: 0.0003 for 100 million.
+// search explores states breadth first until it finds a violation or has seen the given number of
+// states. It keeps full states for two levels. For older states it keeps a 64-bit fingerprint, the
+// number of the predecessor and the code of the step. Among n states, the probability that a
+// fingerprint collision hides one is below n²/2⁶⁵, or 0.0003 for 100 million.
 func search[S comparable](m model[S], most uint64) (f found) {
 	began := processorTime()
 	f.reached = map[string]uint64{}
@@ -45,7 +46,7 @@ func search[S comparable](m model[S], most uint64) (f found) {
 	by.add(0)
 	level := &list[S]{}
 	level.add(first)
-	n := uint32(0) // the number of the state at hand, in the order in which they are found
+	n := uint32(0) // number of the current state, in order of discovery
 	codes := m.codes()
 	end := func() {
 		f.states, f.took = prints.used, processorTime()-began
@@ -94,7 +95,7 @@ func search[S comparable](m model[S], most uint64) (f found) {
 	return f
 }
 
-// story is a trace in words, with the state after each step.
+// story formats a trace, with the state after each step.
 func story[S comparable](m model[S], f *found) string {
 	var b strings.Builder
 	s := m.start()
@@ -118,7 +119,7 @@ func processorTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// fingerprint is of a struct of bytes, which has no padding. It is never zero.
+// fingerprint hashes a struct of bytes without padding. It never returns zero.
 func fingerprint[S comparable](s *S) uint64 {
 	bytes := unsafe.Slice((*byte)(unsafe.Pointer(s)), unsafe.Sizeof(*s))
 	h := uint64(0x9E3779B97F4A7C15) ^ uint64(len(bytes))
@@ -140,13 +141,13 @@ func fingerprint[S comparable](s *S) uint64 {
 	return max(h, 1)
 }
 
-// fingerprints is a set of them, by open addressing.
+// fingerprints is an open-addressing hash set.
 type fingerprints struct {
 	slots []uint64
 	used  uint64
 }
 
-// add says whether it is a new one.
+// add inserts h and reports whether it was new.
 func (f *fingerprints) add(h uint64) bool {
 	if f.used*10 >= uint64(len(f.slots))*7 {
 		old := f.slots
@@ -177,7 +178,7 @@ func (f *fingerprints) put(h uint64) bool {
 	}
 }
 
-// list grows in chunks, so that it is never in memory twice.
+// list is a slice that grows in chunks, so that growing never copies it.
 type list[T any] struct {
 	chunks [][]T
 	len    int

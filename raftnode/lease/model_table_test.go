@@ -7,14 +7,13 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// table is what a tenure keeps of the leases that the members' model is about: of members, or of sessions, whose rules are the
-// same.
+// table abstracts over Members and Sessions, which follow the same rules.
 type table interface {
 	joined(inc placement.Incarnation, now Instant)
 	ended(inc placement.Incarnation)
 	answer(inc placement.Incarnation, alive bool, t0 Instant) bool
 	expire(now Instant) []placement.Incarnation
-	// put and get are one line of it: when its time is over, and whether it is marked.
+	// put and get access one row: when the lease expires, and whether it is marked.
 	put(inc placement.Incarnation, over Instant, marked bool)
 	get(inc placement.Incarnation) (over Instant, marked, ok bool)
 }
@@ -29,18 +28,18 @@ func (t memberTable) answer(inc placement.Incarnation, alive bool, t0 Instant) b
 func (t memberTable) expire(now Instant) []placement.Incarnation { return t.Expire(now) }
 
 func (t memberTable) put(inc placement.Incarnation, over Instant, marked bool) {
-	t.ends[inc] = over
+	t.deadlines[inc] = over
 	if marked {
 		t.expiring[inc] = true
 	}
 }
 
 func (t memberTable) get(inc placement.Incarnation) (over Instant, marked, ok bool) {
-	over, ok = t.ends[inc]
+	over, ok = t.deadlines[inc]
 	return over, t.expiring[inc], ok
 }
 
-// sessionTable has a session for each incarnation.
+// sessionTable uses one session per incarnation.
 type sessionTable struct {
 	*Sessions
 	ttl time.Duration
@@ -63,16 +62,16 @@ func (t sessionTable) expire(now Instant) (due []placement.Incarnation) {
 
 func (t sessionTable) put(inc placement.Incarnation, over Instant, marked bool) {
 	id := placement.SessionID(inc)
-	t.full[id] = pick(stretchedTTL, t.ttl, Stretch(t.ttl))
+	t.ttls[id] = pick(stretchedTTL, t.ttl, Stretch(t.ttl))
 	if marked {
-		t.expiring[id] = true // and is not due any more
+		t.expiring[id] = true // a marked session has no timer
 	} else {
-		t.due.Set(id, over)
+		t.deadlines.Set(id, over)
 	}
 }
 
 func (t sessionTable) get(inc placement.Incarnation) (over Instant, marked, ok bool) {
 	id := placement.SessionID(inc)
-	over, _ = t.due.At(id)
+	over, _ = t.deadlines.At(id)
 	return over, t.expiring[id], t.Known(id)
 }

@@ -11,15 +11,15 @@ import (
 	"testing"
 )
 
-var whole = flag.Bool("model", false, "search as far as the tables in DESIGN.md say: 20 minutes, 6 GB")
+var whole = flag.Bool("model", false, "run the model check with its full bounds: 20 minutes, 6 GB")
 
-// run is one search: of the reads or of the members, and how far.
+// run is one search: a model and its bounds.
 type run struct {
 	model, bounds string
-	reached       []string // what has to have come about
+	reached       []string // situations that the search must reach
 }
 
-// bounds of a run, from words like "terms=2 holders=1 self".
+// bounds parses a string such as "terms=2 holders=1 self".
 func bounds(words string) map[string]uint8 {
 	b := map[string]uint8{"terms": 2, "places": 2, "removes": 1, "d": 2}
 	for _, w := range strings.Fields(words) {
@@ -67,7 +67,7 @@ func searched[S comparable](m model[S], most uint64) (f found, told string) {
 	return f, told
 }
 
-// line is a search as a line of the tables.
+// line formats the result of a search as a table row.
 func line(name, words string, f *found) string {
 	verdict := "none found, all states seen"
 	if !f.all {
@@ -81,7 +81,7 @@ func line(name, words string, f *found) string {
 	return fmt.Sprintf("| %s | %s | %d | %d | %d | %.1f s | %.1f GB | %s |", name, words, f.states, f.steps, f.depth, f.took.Seconds(), float64(mem.Sys)/(1<<30), verdict)
 }
 
-// Runs that are not merged check, within smaller bounds, that merging hides nothing.
+// The runs without "merged" check, within smaller bounds, that merging steps hides no violation.
 var shortRuns = []run{
 	{"reads", "terms=1 holders=1 drift=1", []string{reachServes, reachSecond, reachLags, reachByAck}},
 	{"reads", "terms=2 holders=1 d=1 self merged places=1", []string{reachChange, reachLags, reachDeposedOf, reachOwn, reachByAck, reachHeldBack}},
@@ -120,7 +120,7 @@ var wholeRuns = []run{
 	{"members", "terms=2 d=1 places=1", []string{reachHoldsChange, reachOldExpire}},
 }
 
-// mostStates bounds a search, so that it needs less than 8 GB.
+// mostStates limits a search to less than 8 GB of memory.
 const mostStates = 100e6
 
 func TestModel_AllRules_NothingIsViolated(t *testing.T) {

@@ -2,20 +2,23 @@ package lease
 
 import "time"
 
-// Pace remembers which log index a server had published a while ago. A holder that has not come as far is behind: it could not
-// serve what it is granted, and each removal would wait for it. This is for comfort; no rule needs it. It belongs to
-// whoever holds the lock around it.
+// Pace tracks which log index the leader had published one grace period ago. A server that has not
+// reached that index is lagging and should not get a lease: it could not serve reads under it, and
+// every removal would wait for it. This is an optimization that no safety rule depends on.
+//
+// A Pace is not safe for concurrent use.
 type Pace struct {
 	grace time.Duration
-	marks []mark // ascending in both; the first is the newest that is older than grace, when there is one
+	marks []mark // ascending by index and time; only the first may be older than grace
 }
 
-// NewPace remembers as far back as grace, and some more.
+// NewPace returns a Pace with the given grace period.
 func NewPace(grace time.Duration) *Pace { return &Pace{grace: grace} }
 
-// Note takes in what is published. Whatever comes within a quarter of grace is one mark, so there are few.
+// Note records that index has been published. It keeps at most one mark per quarter of the grace
+// period.
 func (p *Pace) Note(index uint64, now Instant) {
-	p.drop(now)
+	p.prune(now)
 	n := len(p.marks)
 	if n > 0 && (index <= p.marks[n-1].index || now < p.marks[n-1].at.Add(p.grace/4)) {
 		return
@@ -23,17 +26,18 @@ func (p *Pace) Note(index uint64, now Instant) {
 	p.marks = append(p.marks, mark{index, now})
 }
 
-// Due is what was published longer ago than grace; zero when nothing is known to be.
+// Due returns the latest index known to have been published more than one grace period ago, or zero
+// if there is none.
 func (p *Pace) Due(now Instant) uint64 {
-	p.drop(now)
+	p.prune(now)
 	if len(p.marks) == 0 || now <= p.marks[0].at.Add(p.grace) {
 		return 0
 	}
 	return p.marks[0].index
 }
 
-// drop forgets what came before the newest mark that is older than grace.
-func (p *Pace) drop(now Instant) {
+// prune discards all marks before the latest one that is older than the grace period.
+func (p *Pace) prune(now Instant) {
 	n := 0
 	for n+1 < len(p.marks) && now > p.marks[n+1].at.Add(p.grace) {
 		n++
@@ -43,7 +47,7 @@ func (p *Pace) drop(now Instant) {
 	}
 }
 
-// Back takes in that the clock went back.
+// Back adjusts the recorded times after the clock has jumped backward by the given duration.
 func (p *Pace) Back(by time.Duration) {
 	for i := range p.marks {
 		p.marks[i].at = p.marks[i].at.Add(-by)

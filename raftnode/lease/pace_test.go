@@ -13,7 +13,7 @@ func TestPace_WhatWasPublishedLongerAgoThanGrace(t *testing.T) {
 		t.Errorf("due of nothing: %d", got)
 	}
 	p.Note(10, 0)
-	p.Note(11, 10*ms) // within a quarter of the first
+	p.Note(11, 10*ms) // within grace/4 of the first
 	p.Note(20, 100*ms)
 	for _, tt := range []struct {
 		now  Instant
@@ -25,7 +25,8 @@ func TestPace_WhatWasPublishedLongerAgoThanGrace(t *testing.T) {
 	}
 }
 
-// It never asks for more than was published, is never behind by more than grace and a quarter, and stays small.
+// Due never exceeds the published index and lags by at most 1.25 grace periods, and the list of
+// marks stays short.
 func TestPace_AgreesWithAList(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	const grace = 100

@@ -9,7 +9,7 @@ import (
 	"github.com/berth/berth/internal/testseed"
 )
 
-// plain is a tenure's table as the rules say it, without anything remembered.
+// plain is a reference implementation of a tenure's table, without caching.
 type plain struct {
 	barrier uint64
 	records map[uint64]Record
@@ -50,8 +50,8 @@ func (p *plain) move(now Instant, index uint64) uint64 {
 	return p.barrier
 }
 
-// What a tenure remembers of its table must not show: whatever is granted, acknowledged and lapses, in any order, it is as if
-// the table were looked at each time.
+// The tenure's cached bounds must not be observable: for any order of grants, acknowledgements and
+// expiries, it agrees with the reference implementation.
 func TestTenure_AgreesWithThePlainTable(t *testing.T) {
 	seed := testseed.Get(t)
 	t.Logf("seed %d", seed)

@@ -2,23 +2,23 @@ package lease
 
 import "time"
 
-// Lease is a server's right to answer settled reads from its own state. It is never changed, so that readers may load it
-// from an atomic pointer. None, which is nil, serves nothing.
+// Lease allows a server to serve reads of settled placements from its local state. It is immutable,
+// so readers can load it from an atomic pointer. A nil Lease serves nothing.
 type Lease struct {
-	// Expiry is when it ends, by the holder's own clock.
+	// Expiry is when the lease expires, on the holder's clock.
 	Expiry Instant
-	// Floor is the log index that the state has to have that is read.
+	// Floor is the lowest log index of a state that may be served.
 	Floor uint64
 }
 
-// Serves says whether a read may be answered from the state of an index, at a moment (H3). The reader loads the state, then
-// the lease, then the clock, all after its request arrived, and index is that of the very state that answers. What is not
-// settled there is not answered under a lease.
+// Serves reports whether a read may be served at time now from the state at index (H3). After the
+// request has arrived, the reader must load the state, then the lease, then the clock. It must
+// respond from that same state, and only for a placement that is settled there.
 func (l *Lease) Serves(index uint64, now Instant) bool {
 	return l != nil && index >= l.Floor && now < l.Expiry
 }
 
-// Left is how long the lease still lasts.
+// Left returns the remaining time, or zero if the lease is nil or has expired.
 func (l *Lease) Left(now Instant) time.Duration {
 	if l == nil {
 		return 0

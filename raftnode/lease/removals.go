@@ -5,26 +5,28 @@ import (
 	"time"
 )
 
-// Grace is how long a holder that lags may hold a removal back before it gets no more time. Shorter, and a pause of a
-// holder's garbage collector or disk costs it its lease; longer, and every removal waits as long for one slow server.
+// Grace is how long a lagging holder may delay a removal before the leader stops renewing its
+// lease. With a shorter value, a garbage collection or disk stall would cost a holder its lease.
+// With a longer one, every removal would wait longer for one slow server.
 const Grace = 200 * time.Millisecond
 
-// removals are those that the barrier has not passed, with when this server published them. Those of a quarter of Grace
-// are one mark, and there are marksMax at most, so neither memory nor time depends on how many wait.
-type removals struct{ marks []mark } // ascending in both
+// pendingRemovals tracks the removals above the barrier and when this server published them.
+// Removals within Grace/4 share one mark, and there are at most marksMax marks, so the cost does
+// not depend on the number of removals.
+type pendingRemovals struct{ marks []mark } // ascending by index and time
 
-// mark stands for the removals since the mark before.
+// mark covers all removals since the previous mark.
 type mark struct {
-	index uint64  // of the newest of them
-	at    Instant // when the oldest of them was published
+	index uint64  // index of the latest removal
+	at    Instant // when the earliest removal was published
 }
 
-// marksMax marks are enough for removals that wait for three seconds. From then on later ones count as if they had waited
-// longer than they have.
+// marksMax marks cover about three seconds. After that, new removals join the last mark and appear
+// to have waited longer than they have.
 const marksMax = 64
 
-// note adds a removal.
-func (r *removals) note(index uint64, now Instant) {
+// add records a removal.
+func (r *pendingRemovals) add(index uint64, now Instant) {
 	if n := len(r.marks); n > 0 {
 		last := &r.marks[n-1]
 		if index <= last.index {
@@ -38,8 +40,8 @@ func (r *removals) note(index uint64, now Instant) {
 	r.marks = append(r.marks, mark{index, now})
 }
 
-// passed forgets what the barrier has passed.
-func (r *removals) passed(barrier uint64) {
+// dropThrough discards the marks at or below the barrier.
+func (r *pendingRemovals) dropThrough(barrier uint64) {
 	n := 0
 	for n < len(r.marks) && r.marks[n].index <= barrier {
 		n++
@@ -47,8 +49,9 @@ func (r *removals) passed(barrier uint64) {
 	r.marks = slices.Delete(r.marks, 0, n)
 }
 
-// late is the index of the newest removal that has waited for longer than Grace; zero when there is none.
-func (r *removals) late(now Instant) (index uint64) {
+// overdue returns the index of the latest removal that has waited longer than Grace, or zero if
+// there is none.
+func (r *pendingRemovals) overdue(now Instant) (index uint64) {
 	for _, m := range r.marks {
 		if now <= m.at.Add(Grace) {
 			break
@@ -58,16 +61,16 @@ func (r *removals) late(now Instant) (index uint64) {
 	return index
 }
 
-// oldest is how long the oldest has waited.
-func (r *removals) oldest(now Instant) time.Duration {
+// oldestWait returns how long the oldest removal has waited.
+func (r *pendingRemovals) oldestWait(now Instant) time.Duration {
 	if len(r.marks) == 0 {
 		return 0
 	}
 	return max(0, now.Sub(r.marks[0].at))
 }
 
-// back moves every instant back.
-func (r *removals) back(by time.Duration) {
+// shiftBack moves all stored instants earlier by the given duration.
+func (r *pendingRemovals) shiftBack(by time.Duration) {
 	for i := range r.marks {
 		r.marks[i].at = r.marks[i].at.Add(-by)
 	}

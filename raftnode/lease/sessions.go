@@ -7,53 +7,57 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Sessions is a tenure's table of the sessions' leases. The rules are those of the members' (M2 to M4), but for one thing: a
-// session's TTL is in its record and never changes, so the longest that any leader granted is its own. It belongs to
-// whoever holds the lock around it.
+// Sessions is a tenure's table of session leases. It follows the same rules as [Members] (M2 to
+// M4), with one simplification: a session's TTL is replicated and never changes, so no previous
+// leader can have granted a longer lease. It is not safe for concurrent use.
 type Sessions struct {
-	full     map[placement.SessionID]time.Duration // the TTL, stretched
-	due      Timers[placement.SessionID]
-	expiring map[placement.SessionID]bool
+	ttls      map[placement.SessionID]time.Duration // each session's TTL plus the clock-drift margin
+	deadlines Timers[placement.SessionID]
+	expiring  map[placement.SessionID]bool
 }
 
-// NewSessions makes the table of a tenure. Whoever is open as it begins is noted with Opened, at its beginning: everybody is
-// granted the full time, since the new leader cannot know until when the former one granted it.
+// NewSessions returns an empty table. At the start of the tenure, the caller must call
+// [Sessions.Opened] for every open session. This gives each a full TTL, because the new leader
+// cannot know when its predecessor last renewed the lease.
 func NewSessions() *Sessions {
-	return &Sessions{full: map[placement.SessionID]time.Duration{}, expiring: map[placement.SessionID]bool{}}
+	return &Sessions{ttls: map[placement.SessionID]time.Duration{}, expiring: map[placement.SessionID]bool{}}
 }
 
-// Opened notes a session when this server first sees it in its own state.
+// Opened adds a session. Call it when the session first appears in this server's state.
 func (s *Sessions) Opened(id placement.SessionID, ttl time.Duration, now Instant) {
-	if _, ok := s.full[id]; !ok {
-		s.full[id] = Stretch(ttl)
-		s.due.Set(id, now.Add(s.full[id]))
+	if _, ok := s.ttls[id]; !ok {
+		s.ttls[id] = Stretch(ttl)
+		s.deadlines.Set(id, now.Add(s.ttls[id]))
 	}
 }
 
-// Ended forgets a session when this server sees its end in its own state.
+// Ended removes a session. Call it when this server's state shows that the session has ended.
 func (s *Sessions) Ended(id placement.SessionID) {
-	delete(s.full, id)
+	delete(s.ttls, id)
 	delete(s.expiring, id)
-	s.due.Drop(id)
+	s.deadlines.Drop(id)
 }
 
-// Answer says whether a keepalive may be answered, and notes it when it may. open is what this server's own state says of the
-// session, and t0 the instant just before the proposal of the pulse that proved the tenure. A session that is marked to
-// expire is refused for the rest of the tenure, since the decision may be on its way already.
+// Answer reports whether the leader may accept a keepalive, and if so extends the lease. open is
+// the session's status in this server's state. t0 is the time just before the leadership check was
+// proposed.
+//
+// A session that is marked to expire is rejected for the rest of the tenure, because the command
+// that expires it may already be in flight.
 func (s *Sessions) Answer(id placement.SessionID, open bool, t0 Instant) bool {
-	full, known := s.full[id]
+	ttl, known := s.ttls[id]
 	if !open || !known || s.expiring[id] {
 		return false
 	}
-	at, _ := s.due.At(id)
-	s.due.Set(id, max(at, t0.Add(full)))
+	at, _ := s.deadlines.At(id)
+	s.deadlines.Set(id, max(at, t0.Add(ttl)))
 	return true
 }
 
-// Expire marks the sessions whose leases have ended, at the latest possible, and returns them, ascending, at most so many.
-// Their expiry may be proposed now, in this tenure's term alone.
-func (s *Sessions) Expire(now Instant, most int) []placement.SessionID {
-	due := s.due.Due(now, most)
+// Expire marks up to limit sessions whose leases have certainly expired and returns them in
+// ascending order. The caller may now propose their expiry, but only in this tenure's term.
+func (s *Sessions) Expire(now Instant, limit int) []placement.SessionID {
+	due := s.deadlines.Due(now, limit)
 	for _, id := range due {
 		s.expiring[id] = true
 	}
@@ -61,31 +65,33 @@ func (s *Sessions) Expire(now Instant, most int) []placement.SessionID {
 	return due
 }
 
-// Refuse marks a session that is to end before its lease does.
+// Refuse marks a session that is being ended before its lease expires, so that its keepalives are
+// rejected.
 func (s *Sessions) Refuse(id placement.SessionID) {
 	s.expiring[id] = true
-	s.due.Drop(id)
+	s.deadlines.Drop(id)
 }
 
-// Left is how long the lease of a session may still last at the longest; zero when it is not in the table, or marked.
+// Left returns the maximum time remaining on a session's lease, or zero if the session is marked or
+// not in the table.
 func (s *Sessions) Left(id placement.SessionID, now Instant) time.Duration {
-	at, ok := s.due.At(id)
+	at, ok := s.deadlines.At(id)
 	if !ok {
 		return 0
 	}
 	return max(0, at.Sub(now))
 }
 
-// Known says whether a session is in the table.
+// Known reports whether a session is in the table.
 func (s *Sessions) Known(id placement.SessionID) bool {
-	_, ok := s.full[id]
+	_, ok := s.ttls[id]
 	return ok
 }
 
-// All lists the sessions in the table, ascending.
+// All returns the sessions in the table in ascending order.
 func (s *Sessions) All() []placement.SessionID {
-	out := make([]placement.SessionID, 0, len(s.full))
-	for id := range s.full {
+	out := make([]placement.SessionID, 0, len(s.ttls))
+	for id := range s.ttls {
 		out = append(out, id)
 	}
 	slices.Sort(out)

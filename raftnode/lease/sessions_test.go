@@ -9,13 +9,13 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Each session has the full of its own TTL, from when the tenure learned of it.
+// Each session gets its full TTL, measured from when the tenure learned of it.
 func TestSessions_NewTenure_GrantsTheFullTime(t *testing.T) {
 	s := NewSessions()
 	s.Opened(1, 4*time.Second, 100*second)
 	s.Opened(2, 40*time.Second, 100*second)
 	s.Opened(3, 4*time.Second, 102*second)
-	s.Opened(1, 4*time.Second, 102*second) // is in the table already
+	s.Opened(1, 4*time.Second, 102*second) // already in the table
 	for _, tt := range []struct {
 		now  Instant
 		want []placement.SessionID
@@ -32,7 +32,7 @@ func TestSessions_NewTenure_GrantsTheFullTime(t *testing.T) {
 func TestSessions_Answer_CountsFromBeforeThePulse(t *testing.T) {
 	s := NewSessions()
 	s.Opened(1, 4*time.Second, 0)
-	if !s.Answer(1, true, 3*second) || !s.Answer(1, true, 2*second) { // answers come out of order
+	if !s.Answer(1, true, 3*second) || !s.Answer(1, true, 2*second) { // keepalives are handled out of order
 		t.Fatal("an open session was refused")
 	}
 	if got := s.Left(1, 4*second); got != 4*time.Second {
@@ -46,7 +46,7 @@ func TestSessions_Answer_CountsFromBeforeThePulse(t *testing.T) {
 	}
 }
 
-// M3 and M4: what is marked, not open or not known gets no answer any more.
+// M3, M4: a session that is marked, closed or unknown has its keepalives rejected.
 func TestSessions_MarkedOrClosed_IsRefused(t *testing.T) {
 	s := NewSessions()
 	s.Opened(1, 4*time.Second, 0)
@@ -74,14 +74,14 @@ func TestSessions_Expire_AtMostSoMany(t *testing.T) {
 		t.Errorf("the first are %v", got)
 	}
 	if !s.Answer(5, true, 100*second) {
-		t.Error("one whose time is up, and whose expiry nobody decided, was refused")
+		t.Error("a session that is past its deadline but not marked was rejected")
 	}
 	if got := s.Expire(100*second, 10); !slices.Equal(got, []placement.SessionID{6, 7, 8, 9, 10}) {
 		t.Errorf("then come %v", got)
 	}
 }
 
-// Timers agree with a map that is looked through, however they are set, moved and dropped; and what they keep is bounded.
+// Timers agrees with a plain map for any sequence of operations, and its heap stays bounded.
 func TestTimers_AgreeWithAMap(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	var timers Timers[int]

@@ -2,43 +2,47 @@ package lease
 
 import "time"
 
-// Tenure is what one leadership knows and promises, from its committed Start on. It begins with empty tables, whatever
-// the server did before (S1). It belongs to whoever holds the lock around it: tables, barrier and grants change under one
-// lock (S6).
+// Tenure is the read-lease state of one uninterrupted period of leadership. It starts with empty
+// tables when the leader's Start entry commits (S1).
+//
+// A Tenure is not safe for concurrent use. The caller must guard grants, acknowledgements and the
+// barrier with a single lock (S6).
 type Tenure struct {
-	// Term is the Raft term that names the tenure.
+	// Term is the Raft term of the tenure.
 	Term uint64
-	// Start is the log index of the tenure's Start.
+	// Start is the log index of the tenure's Start entry.
 	Start uint64
-	// Begun is when the tenure learned that its Start is committed.
+	// Begun is when the leader learned that its Start entry had committed.
 	Begun Instant
 
-	readLease time.Duration // zero: none is granted
-	waitUntil Instant       // S3
-	waited    bool          // the wait is over, whatever the clock says from now on
+	readLease time.Duration // zero disables read leases
+	waitUntil Instant       // when the leases of previous leaders have expired (S3)
+	waited    bool          // waitUntil has passed; stays set if the clock jumps backward
 	barrier   uint64
-	holders   holders
-	removals  removals
+	holders   holderTable
+	removals  pendingRemovals
 }
 
-// Started is what a committed Start says.
+// Started describes a committed Start entry.
 type Started struct {
-	// Term and Index are the Start's own.
+	// Term and Index are the entry's position in the log.
 	Term, Index uint64
-	// Barrier is the replicated barrier as of the Start.
+	// Barrier is the replicated barrier as of that entry.
 	Barrier uint64
-	// FormerReadLease is the longest read lease that a former leader may have granted and that may last still. Zero: there is none, and nobody
-	// has to be waited for.
+	// FormerReadLease is the longest read lease that a previous leader may have granted and that
+	// may still be valid. If it is zero, the new leader does not have to wait.
 	FormerReadLease time.Duration
-	// MaxReadLease is that with this Start's own.
+	// MaxReadLease is the larger of FormerReadLease and the length that this entry announces.
 	MaxReadLease time.Duration
-	// ReadLease is how long the read leases of this tenure last, and never longer than MaxReadLease: the next leader waits for
-	// what was announced. Zero: it grants none, and leads by pulses alone.
+	// ReadLease is the length of the read leases that this tenure grants. It is capped at
+	// MaxReadLease, because the next leader only waits for the announced length. If it is zero, the
+	// tenure grants none and every linearizable read needs a leadership check.
 	ReadLease time.Duration
 }
 
-// Begin starts the tenure of a term. Leases of former leaders may last as long as FormerReadLease (S3):
-// who announces something later is not a former leader, and while its entries are the newest the barrier stays (S6).
+// Begin starts a tenure. The barrier stays fixed until the leases of previous leaders, of length
+// s.FormerReadLease, have expired (S3). A length that a later leader announces needs no wait,
+// because the barrier does not move once that leader's entries are published (S6).
 func Begin(s Started, now Instant) *Tenure {
 	return &Tenure{
 		Term: s.Term, Start: s.Index, Begun: now, readLease: min(s.ReadLease, s.MaxReadLease),
@@ -46,23 +50,27 @@ func Begin(s Started, now Instant) *Tenure {
 	}
 }
 
-// Barrier returns the log index up to which removals are visible to everybody, given the position of the newest command
-// that this server has published. Once it has returned a number, that number is a fact for good, in every term.
+// Barrier advances and returns the barrier: the log index up to which removals are visible on every
+// server that can serve reads. index and term identify the latest command that this server has
+// published. A returned barrier remains valid forever, in every term.
 //
-// Behind the wait for the leases of former leaders it is what is published here and by every holder with a lease, while
-// the newest published command is of the tenure's own term (S6): a leader that was deposed without knowing it applies its
-// successor's removals, and must not call them complete. While no record changes it takes the same time however many
-// there are.
+// Once the leases of previous leaders have expired, the barrier is the lowest index published by
+// this server and by all lease holders. It only advances while term is the tenure's term (S6). A
+// leader that has been deposed without noticing applies its successor's removals, and must not
+// report them as complete.
+//
+// Barrier takes constant time unless a record has changed or expired.
 func (t *Tenure) Barrier(now Instant, index, term uint64) uint64 {
 	t.waited = t.waited || now >= t.waitUntil
 	if t.waited && term == t.Term {
 		t.barrier = max(t.barrier, min(index, t.holders.lowest(now)))
-		t.removals.passed(t.barrier)
+		t.removals.dropThrough(t.barrier)
 	}
 	return t.barrier
 }
 
-// WaitLeft is how long the barrier still stays where it was, for the sake of former leaders' leases (S3).
+// WaitLeft returns how much longer the barrier stays fixed while the leases of previous leaders
+// expire (S3).
 func (t *Tenure) WaitLeft(now Instant) time.Duration {
 	if t.waited {
 		return 0
@@ -70,9 +78,11 @@ func (t *Tenure) WaitLeft(now Instant) time.Duration {
 	return max(0, t.waitUntil.Sub(now))
 }
 
-// Own is the leader's own read lease, after a pulse that was proposed at t0 (S8). Its floor is the Start: a read that was
-// on its way since before the election must not pass. It needs no record, since the barrier never passes what this
-// server has published. ok is false when the tenure grants none.
+// Own returns the leader's own read lease, after a leadership check that was proposed at t0 (S8).
+// ok is false if read leases are disabled.
+//
+// The floor is the Start entry, which rejects a read that loaded its state before the election. The
+// lease needs no record, because the barrier never passes the index that this server has published.
 func (t *Tenure) Own(t0 Instant) (l Lease, ok bool) {
 	if t.readLease <= 0 {
 		return Lease{}, false
@@ -80,10 +90,10 @@ func (t *Tenure) Own(t0 Instant) (l Lease, ok bool) {
 	return Lease{Expiry: t0.Add(t.readLease), Floor: t.Start}, true
 }
 
-// Back takes in that this server's clock went back by so much: whatever was counted by it has as long to go as before. Nobody's
-// lease ends the sooner for it.
+// Back adjusts the tenure after this server's clock has jumped backward by the given duration.
+// Every deadline keeps its remaining time, so no lease expires early.
 func (t *Tenure) Back(by time.Duration) {
 	t.waitUntil = t.waitUntil.Add(-by)
-	t.holders.back(by)
-	t.removals.back(by)
+	t.holders.shiftBack(by)
+	t.removals.shiftBack(by)
 }

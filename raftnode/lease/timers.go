@@ -2,11 +2,12 @@ package lease
 
 import "container/heap"
 
-// Timers are keys with the instants at which they are due. Setting one again is cheap, so an instant that moves on with
-// every sign of life may be set at each. The zero value is empty. They belong to whoever holds the lock around them.
+// Timers maps keys to deadlines and returns the keys whose deadlines have passed. Postponing a
+// deadline is cheap, so a caller can do it on every keepalive. The zero value is empty. Timers is
+// not safe for concurrent use.
 type Timers[K comparable] struct {
-	at   map[K]Instant
-	heap timerHeap[K] // at least one for each key, not later than it is due, and some for keys that are gone
+	deadlines map[K]Instant
+	heap      timerHeap[K] // for each key, at least one entry at or before its deadline; may hold dropped keys
 }
 
 type timer[K comparable] struct {
@@ -14,55 +15,55 @@ type timer[K comparable] struct {
 	at  Instant
 }
 
-// Set makes a key due at an instant. One that it had before is forgotten.
+// Set sets the deadline of a key, replacing any previous one.
 func (t *Timers[K]) Set(k K, at Instant) {
-	if t.at == nil {
-		t.at = map[K]Instant{}
+	if t.deadlines == nil {
+		t.deadlines = map[K]Instant{}
 	}
-	old, ok := t.at[k]
-	t.at[k] = at
+	old, ok := t.deadlines[k]
+	t.deadlines[k] = at
 	if !ok || at < old {
 		heap.Push(&t.heap, timer[K]{k, at})
 	}
-	if len(t.heap) > 2*len(t.at)+16 {
-		t.sweep()
+	if len(t.heap) > 2*len(t.deadlines)+16 {
+		t.compact()
 	}
 }
 
-// Drop forgets a key.
-func (t *Timers[K]) Drop(k K) { delete(t.at, k) }
+// Drop removes a key.
+func (t *Timers[K]) Drop(k K) { delete(t.deadlines, k) }
 
-// At is when a key is due; ok is false when it is not there.
+// At returns the deadline of a key. ok is false if the key is not present.
 func (t *Timers[K]) At(k K) (at Instant, ok bool) {
-	at, ok = t.at[k]
+	at, ok = t.deadlines[k]
 	return at, ok
 }
 
-// Len is the number of keys.
-func (t *Timers[K]) Len() int { return len(t.at) }
+// Len returns the number of keys.
+func (t *Timers[K]) Len() int { return len(t.deadlines) }
 
-// Due takes out the keys that are due, at most so many, the earliest first.
-func (t *Timers[K]) Due(now Instant, most int) []K {
+// Due removes and returns up to limit keys whose deadlines have passed, earliest first.
+func (t *Timers[K]) Due(now Instant, limit int) []K {
 	var due []K
-	for len(due) < most && len(t.heap) > 0 && t.heap[0].at <= now {
+	for len(due) < limit && len(t.heap) > 0 && t.heap[0].at <= now {
 		top := heap.Pop(&t.heap).(timer[K])
-		switch at, ok := t.at[top.key]; {
+		switch at, ok := t.deadlines[top.key]; {
 		case !ok:
 		case at > now:
 			heap.Push(&t.heap, timer[K]{top.key, at})
 		default:
-			delete(t.at, top.key)
+			delete(t.deadlines, top.key)
 			due = append(due, top.key)
 		}
 	}
 	return due
 }
 
-// sweep throws away what stands for nothing any more.
-func (t *Timers[K]) sweep() {
-	kept, seen := t.heap[:0], make(map[K]bool, len(t.at))
+// compact removes stale and duplicate entries from the heap.
+func (t *Timers[K]) compact() {
+	kept, seen := t.heap[:0], make(map[K]bool, len(t.deadlines))
 	for _, x := range t.heap {
-		if at, ok := t.at[x.key]; ok && !seen[x.key] {
+		if at, ok := t.deadlines[x.key]; ok && !seen[x.key] {
 			kept, seen[x.key] = append(kept, timer[K]{x.key, at}), true
 		}
 	}
