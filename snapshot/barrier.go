@@ -6,9 +6,10 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// SetBarrier says that removals up to log index b are visible to everybody for good. From now on they are seen as
-// Absent, all at once; Collect takes them out of memory step by step. The barrier never goes back. SetBarrier says
-// whether there were any that it had not passed before.
+// SetBarrier advances the barrier to log index b, which declares that all removals up to b are
+// permanently visible on every server. The removed identities read as Absent immediately, and
+// [Editor.Collect] frees their records later. The barrier never moves backward. SetBarrier reports
+// whether it completed any removal.
 func (e *Editor) SetBarrier(b uint64) (completed bool) {
 	if b <= e.v.Barrier {
 		return false
@@ -17,34 +18,34 @@ func (e *Editor) SetBarrier(b uint64) (completed bool) {
 	n := 0
 	for ; n < len(e.tombstones) && e.tombstones[n].at <= b; n++ {
 		g := &e.tombstones[n]
-		e.v.records -= g.digest
-		e.buried = append(e.buried, g.hashes...)
+		e.v.recordsDigest -= g.digest
+		e.collectable = append(e.collectable, g.hashes...)
 	}
 	e.tombstones = slices.Delete(e.tombstones, 0, n)
 	completed = n > 0
-	for n = 0; n < len(e.deaths) && e.deaths[n].at <= b; n++ {
-		e.hide(e.deaths[n].slot)
+	for n = 0; n < len(e.endedMembers) && e.endedMembers[n].at <= b; n++ {
+		e.hide(e.endedMembers[n].slot)
 	}
-	e.deaths = slices.Delete(e.deaths, 0, n)
+	e.endedMembers = slices.Delete(e.endedMembers, 0, n)
 	return completed || n > 0
 }
 
-// hide takes all that an ended incarnation owned out of sight.
+// hide marks all records of an ended incarnation as garbage and removes them from the digest.
 func (e *Editor) hide(i uint32) {
 	s := e.v.slots.edit(e.v.gen, i)
 	s.hidden = true
-	e.v.records -= s.digest
+	e.v.recordsDigest -= s.digest
 	s.digest = 0
 	s.kinds = nil
 	e.garbage += int(s.settled) + int(s.pending)
 	e.freeIfUnused(i)
 }
 
-// tombstone notes a removal that the barrier has not passed.
-func (e *Editor) tombstone(at, hash, digest uint64) {
+// addTombstone tracks a removal above the barrier.
+func (e *Editor) addTombstone(at, hash, digest uint64) {
 	n := len(e.tombstones)
 	if n == 0 || e.tombstones[n-1].at != at {
-		e.tombstones = append(e.tombstones, tombGroup{at: at})
+		e.tombstones = append(e.tombstones, tombstoneGroup{at: at})
 		n++
 	}
 	g := &e.tombstones[n-1]
@@ -57,29 +58,29 @@ func (e *Editor) oldestRemoval() uint64 {
 	if len(e.tombstones) > 0 {
 		oldest = e.tombstones[0].at
 	}
-	if len(e.deaths) > 0 && (oldest == 0 || e.deaths[0].at < oldest) {
-		oldest = e.deaths[0].at
+	if len(e.endedMembers) > 0 && (oldest == 0 || e.endedMembers[0].at < oldest) {
+		oldest = e.endedMembers[0].at
 	}
 	return oldest
 }
 
-// Collect takes records that mean nothing any more out of memory, looking at about that many buckets at most. It
-// changes nothing that anybody can see, so replicas need not do it in step.
+// Collect frees garbage records, visiting at most the given number of buckets. It changes nothing
+// that readers or the digest can observe, so replicas may call it at different times.
 func (e *Editor) Collect(buckets int) {
-	for ; buckets > 0 && len(e.buried) > 0; buckets-- {
-		n := len(e.buried) - 1
-		hash := e.buried[n]
-		e.buried = e.buried[:n]
+	for ; buckets > 0 && len(e.collectable) > 0; buckets-- {
+		n := len(e.collectable) - 1
+		hash := e.collectable[n]
+		e.collectable = e.collectable[:n]
 		if e.v.table.buckets > 0 {
 			e.collectBucket(e.v.table.bucket(hash))
 		}
 	}
 	for ; buckets > 0 && e.garbage > 0; buckets-- {
-		if e.cursor >= e.v.table.buckets {
-			e.cursor = 0
+		if e.gcCursor >= e.v.table.buckets {
+			e.gcCursor = 0
 		}
-		e.collectBucket(e.cursor)
-		e.cursor++
+		e.collectBucket(e.gcCursor)
+		e.gcCursor++
 	}
 }
 
@@ -87,7 +88,7 @@ func (e *Editor) collectBucket(b int) {
 	var owners []uint32
 	e.v.table.remove(e.v.gen, b, func(r record) bool {
 		s := r.value()
-		if !e.v.hides(s) {
+		if !e.v.isGarbage(s) {
 			return false
 		}
 		if s.phase() != placement.Tombstone {
@@ -107,8 +108,8 @@ func (e *Editor) collectBucket(b int) {
 	}
 }
 
-// findDeaths makes the list of members that ended, and the free slots, from the view.
-func (e *Editor) findDeaths() {
+// rebuildSlotLists derives the ended members, the free slots and the garbage count from the view.
+func (e *Editor) rebuildSlotLists() {
 	for i := range uint32(e.v.slots.count) {
 		s := e.v.slots.at(i)
 		switch {
@@ -117,15 +118,15 @@ func (e *Editor) findDeaths() {
 		case s.hidden:
 			e.garbage += int(s.settled) + int(s.pending)
 		case !s.member.State.Alive():
-			e.deaths = append(e.deaths, death{s.member.Ended, i})
+			e.endedMembers = append(e.endedMembers, endedMember{s.member.Ended, i})
 		}
 	}
-	slices.SortFunc(e.deaths, func(a, b death) int { return compare(a.at, b.at) })
+	slices.SortFunc(e.endedMembers, func(a, b endedMember) int { return compare(a.at, b.at) })
 }
 
-// findTombstones makes the list of removals from the view.
-func (e *Editor) findTombstones() {
-	groups := map[uint64]*tombGroup{}
+// rebuildTombstones derives the pending and the collectable tombstones from the view.
+func (e *Editor) rebuildTombstones() {
+	groups := map[uint64]*tombstoneGroup{}
 	for r := range e.v.storedRecords() {
 		s := r.value()
 		if s.phase() != placement.Tombstone {
@@ -134,12 +135,12 @@ func (e *Editor) findTombstones() {
 		k := r.key()
 		hash := k.hash(e.v.table.seed)
 		if s.number <= e.v.Barrier {
-			e.buried = append(e.buried, hash)
+			e.collectable = append(e.collectable, hash)
 			continue
 		}
 		g := groups[s.number]
 		if g == nil {
-			g = &tombGroup{at: s.number}
+			g = &tombstoneGroup{at: s.number}
 			groups[s.number] = g
 		}
 		g.digest += e.v.recordDigest(hash, s)
@@ -148,7 +149,7 @@ func (e *Editor) findTombstones() {
 	for _, g := range groups { // any order: sorted below
 		e.tombstones = append(e.tombstones, *g)
 	}
-	slices.SortFunc(e.tombstones, func(a, b tombGroup) int { return compare(a.at, b.at) })
+	slices.SortFunc(e.tombstones, func(a, b tombstoneGroup) int { return compare(a.at, b.at) })
 }
 
 func compare(a, b uint64) int {

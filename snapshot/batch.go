@@ -6,24 +6,25 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// lookupsAtOnce is how many look-ups LookupBatch has under way at a time. Not fewer: a processor waits for ten to fifty
-// loads from memory at once. Not more: what they have found so far is to stay in the nearest cache.
-const lookupsAtOnce = 64
+// lookupGroupSize is the number of lookups that LookupBatch interleaves. A CPU can have 10 to 50
+// memory loads in flight, so a smaller group would not keep it busy. The intermediate state of a
+// larger group would not fit in the L1 cache.
+const lookupGroupSize = 64
 
-// LookupBatch is Lookup for each of the identities, and fills in their Entry and Owner. In a large index it takes a third
-// of the time of as many single look-ups: most of that is waiting for memory, and here they wait together. It takes no
-// lock and allocates nothing.
+// LookupBatch looks up the Identity of each element and fills in its Entry and Owner. In a large
+// index it is about three times as fast as calling [View.Lookup] in a loop, because it overlaps the
+// cache misses. It takes no lock and does not allocate.
 func (v *View) LookupBatch(of []Placement) {
 	for len(of) > 0 {
-		n := min(len(of), lookupsAtOnce)
+		n := min(len(of), lookupGroupSize)
 		v.lookupGroup(of[:n])
 		of = of[n:]
 	}
 }
 
-// lookupGroup finds all of them, and then looks at what it found.
+// lookupGroup prefetches the records of up to lookupGroupSize identities and then reads them.
 func (v *View) lookupGroup(of []Placement) {
-	var g group
+	var g lookupPipeline
 	for i := range of {
 		g.begin(v, i, of[i].Identity)
 	}
@@ -32,25 +33,25 @@ func (v *View) lookupGroup(of []Placement) {
 		p, l := &of[i], &g[i]
 		p.Entry, p.Owner = placement.Entry{}, nil
 		if at := l.page.find(tagOf(l.hash), &l.key); at != 0 {
-			p.Owner = v.see(l.page.value(at), &p.Entry)
+			p.Owner = v.resolve(l.page.value(at), &p.Entry)
 		}
 	}
 }
 
-// group is a number of look-ups that go on together: all are taken one step further before any of them takes the next.
-// Each step ends with asking for the memory that the next one needs, without waiting for it, and does little else, so that
-// the processor has many loads under way.
-type group [lookupsAtOnce]struct {
+// lookupPipeline interleaves several lookups: all of them complete one step before any starts the
+// next. Each step does little more than prefetch the memory for the following step, so the CPU has
+// many loads in flight.
+type lookupPipeline [lookupGroupSize]struct {
 	key    key
 	hash   uint64
 	bucket uint
-	chunk  **chunk // where the pointer to it stands; nil when it is known that there is nothing
-	place  **page
+	chunk  **chunk // address of the chunk pointer; nil if the key cannot exist
+	ref    **page
 	page   *page
 }
 
-// begin is the first step of the i-th look-up.
-func (g *group) begin(v *View, i int, id placement.Identity) {
+// begin hashes the key of the i-th lookup and prefetches its chunk pointer.
+func (g *lookupPipeline) begin(v *View, i int, id placement.Identity) {
 	kind, ok := v.kinds.get(id.Kind)
 	if !ok || v.table.buckets == 0 {
 		return
@@ -62,18 +63,21 @@ func (g *group) begin(v *View, i int, id placement.Identity) {
 	prefetch(unsafe.Pointer(l.chunk))
 }
 
-// load takes the other steps of the first n look-ups: to the pointer to the page, to its head, to the record.
-func (g *group) load(n int) {
+// load prefetches, for the first n lookups, the page pointer, then the page header, then the
+// record.
+// It prefetches only those two cache lines of each page, because a CPU has about 16 loads in
+// flight, and prefetching whole pages is slower.
+func (g *lookupPipeline) load(n int) {
 	of := g[:n]
 	for i := range of {
 		if l := &of[i]; l.chunk != nil {
-			l.place = &(*l.chunk).page[l.bucket%chunkPages]
-			prefetch(unsafe.Pointer(l.place))
+			l.ref = &(*l.chunk).page[l.bucket%chunkPages]
+			prefetch(unsafe.Pointer(l.ref))
 		}
 	}
 	for i := range of {
-		if l := &of[i]; l.place != nil && *l.place != nil {
-			l.page = *l.place
+		if l := &of[i]; l.ref != nil && *l.ref != nil {
+			l.page = *l.ref
 			prefetch(unsafe.Pointer(l.page))
 		}
 	}

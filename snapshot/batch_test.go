@@ -8,7 +8,8 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// mixedEditor has identities of all shapes in its index, some of them removed, some owned by a member that ended.
+// mixedEditor returns an editor with keys of every form. Some are removed, and some belong to a
+// member that has ended.
 func mixedEditor() (*Editor, []placement.Identity) {
 	e := newTestEditor()
 	e.Join(member("m1", 1))

@@ -14,7 +14,7 @@ func (w *countingWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// BenchmarkEncode writes the view as a file, to nowhere.
+// BenchmarkEncode measures encoding a view and discards the output.
 func BenchmarkEncode(b *testing.B) {
 	v := benchEditor().Publish()
 	w := &countingWriter{}
@@ -27,7 +27,7 @@ func BenchmarkEncode(b *testing.B) {
 	b.ReportMetric(float64(w.n)/float64(*identities), "B/identity")
 }
 
-// BenchmarkDecode makes a view that is ready of a file in memory.
+// BenchmarkDecode measures decoding a snapshot from memory.
 func BenchmarkDecode(b *testing.B) {
 	var file bytes.Buffer
 	if err := benchEditor().Publish().Encode(&file); err != nil {
@@ -40,7 +40,7 @@ func BenchmarkDecode(b *testing.B) {
 			}
 		}
 	})
-	b.Run("editor", func(b *testing.B) { // what a server needs before it applies the next entry
+	b.Run("editor", func(b *testing.B) { // what a server needs before it can apply the next entry
 		for b.Loop() {
 			v, err := Decode(bytes.NewReader(file.Bytes()))
 			if err != nil {
@@ -49,7 +49,7 @@ func BenchmarkDecode(b *testing.B) {
 			NewEditor(v)
 		}
 	})
-	b.Run("crc32c", func(b *testing.B) { // the bound: to read it all and check it once
+	b.Run("crc32c", func(b *testing.B) { // lower bound: read and checksum the file once
 		h := crc32.New(castagnoli)
 		for b.Loop() {
 			if _, err := io.Copy(h, bytes.NewReader(file.Bytes())); err != nil {

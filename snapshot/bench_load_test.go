@@ -5,13 +5,13 @@ import (
 	"testing"
 )
 
-// BenchmarkLoad is the floor of what a look-up in an index of so many identities can take: a load from anywhere in as much
-// memory, of which each says where the next one is; and as many of them as a processor may have under way, a load.
+// BenchmarkLoad gives a lower bound for a lookup. It measures random loads from as much memory as
+// the index takes, in one dependent chain and in several independent chains.
 func BenchmarkLoad(b *testing.B) {
 	const line = 8 // words
 	lines := *identities * 38 / 64
 	memory := make([]uint64, lines*line)
-	// One round through all lines in a random order (Sattolo's).
+	// Build one random cycle through all cache lines (Sattolo's algorithm).
 	order := make([]uint32, lines)
 	for i := range order {
 		order[i] = uint32(i)

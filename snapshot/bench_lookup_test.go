@@ -15,10 +15,11 @@ const (
 	perRound      = 10_000
 )
 
-// cold draws requests for identities all over the index: most of what they touch is in no cache.
+// cold returns requests for random identities from the whole index, so most accesses miss the
+// cache.
 func cold(round uint64) requests { return drawn(perRound, 1000+round) }
 
-// hot returns requests for few identities, in another order each round.
+// hot returns requests for a small set of identities, shuffled for each round.
 func hot(few requests) func(round uint64) requests {
 	return func(round uint64) requests {
 		var r requests
@@ -43,8 +44,8 @@ func lookupEach(v *View) func(requests) {
 	}
 }
 
-// lookupInTurn is lookupEach where which look-up comes next follows from the answer before, as for a caller who does
-// something with it: no look-up begins while another one waits for memory.
+// lookupInTurn is like lookupEach, but makes each lookup depend on the previous result, so the CPU
+// cannot overlap their cache misses.
 func lookupInTurn(v *View) func(requests) {
 	return func(r requests) {
 		for i := uint64(0); i < uint64(len(r.ids)); i++ {
@@ -93,8 +94,8 @@ func getEach(get func(string) (peerEntry, bool)) func(requests) {
 	}
 }
 
-// BenchmarkLookup is a look-up on one core: of few identities again and again beside a map without a lock, and of identities
-// all over the index beside a map with one.
+// BenchmarkLookup measures lookups on one core. It compares hot lookups with a plain map, and cold
+// lookups with a locked map.
 func BenchmarkLookup(b *testing.B) {
 	v, m := benchEditor().Publish(), benchMap()
 	plain := func(r requests) {
@@ -128,7 +129,8 @@ func BenchmarkLookup(b *testing.B) {
 	})
 }
 
-// BenchmarkLookupByIdentity is the same beside a map that is asked as a view is: by kind and key.
+// BenchmarkLookupByIdentity is like BenchmarkLookup, but the map is keyed by kind and key, as a
+// view is.
 func BenchmarkLookupByIdentity(b *testing.B) {
 	v, m := benchEditor().Publish(), map[placement.Identity]peerEntry{}
 	for i := range uint64(*identities) {
@@ -151,8 +153,8 @@ func BenchmarkLookupByIdentity(b *testing.B) {
 	})
 }
 
-// BenchmarkLookupBesideWriter is a look-up all over the index by each of two readers, while a writer makes a hundred updates
-// every millisecond.
+// BenchmarkLookupBesideWriter measures cold lookups by two readers while a writer makes 100 updates
+// per millisecond.
 func BenchmarkLookupBesideWriter(b *testing.B) {
 	e, shards := benchEditor(), benchShards()
 	var current atomic.Pointer[View]
@@ -181,7 +183,7 @@ func BenchmarkLookupBesideWriter(b *testing.B) {
 					case <-stop:
 						return
 					case <-tick.C:
-						// A late tick makes up for those that were lost, up to a second's worth.
+						// A late tick catches up on missed ticks, for up to one second.
 						for due := min(int(time.Since(began)/time.Millisecond)*100, n+100_000); n < due; n += 100 {
 							write(round, requests{r.ids[n%(9*perRound):][:100], r.texts[n%(9*perRound):][:100]})
 						}

@@ -14,21 +14,21 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// The benchmarks have their peers beside them: plain Go maps, in the same process and in turn, so that what else the
-// machine does meets both. What counts is the ratio. DESIGN.md has the goals and the figures.
+// The benchmarks alternate between the index and plain Go maps in the same process, so that
+// background load affects both. Compare the ratios, not the absolute times.
 var identities = flag.Int("identities", 1_000_000, "how many identities the index has in benchmarks")
 
-// uuidIdentity is the i-th of a row of identities that look random.
+// uuidIdentity returns the i-th identity of a pseudo-random sequence of UUIDs.
 func uuidIdentity(i uint64) placement.Identity {
 	return placement.Identity{Kind: "shipment", Key: unpackUUID(uuid{fold(i, 1), fold(i, 2)})}
 }
 
-// textIdentity is the i-th of a row of identities that are no UUIDs, with keys of 24 bytes.
+// textIdentity returns the i-th identity of a sequence of 24-byte keys that are not UUIDs.
 func textIdentity(i uint64) placement.Identity {
 	return placement.Identity{Kind: "shipment", Key: fmt.Sprintf("order:%018x", fold(i, 1)>>8)}
 }
 
-// filledEditor places n identities with 16 members, in batches of a thousand.
+// filledEditor places n identities on 16 members, in batches of 1,000.
 func filledEditor(b testing.TB, n int, identity func(uint64) placement.Identity) *Editor {
 	e := NewEditor(Empty())
 	e.SetPosition(1, 1)
@@ -52,14 +52,14 @@ func filledEditor(b testing.TB, n int, identity func(uint64) placement.Identity)
 	return e
 }
 
-// peerEntry is what a map keeps of an identity.
+// peerEntry is the value type of the baseline maps.
 type peerEntry struct {
 	epoch  uint64
 	member uint32
 	phase  uint8
 }
 
-// lockedMap is the map that readers and a writer share.
+// lockedMap is a baseline map with one lock.
 type lockedMap struct {
 	sync.RWMutex
 	m map[string]peerEntry
@@ -78,7 +78,7 @@ func (l *lockedMap) put(key string, e peerEntry) {
 	l.Unlock()
 }
 
-// shardedMap is the map that readers and a writer share without meeting each other often.
+// shardedMap is a baseline map that is sharded to reduce contention.
 type shardedMap [64]lockedMap
 
 func (s *shardedMap) shard(key string) *lockedMap {
@@ -91,7 +91,7 @@ func fill(n int, put func(key string, e peerEntry)) {
 	}
 }
 
-// The index and its peers are made once for all benchmarks that only read them.
+// The index and the baseline maps are built once and shared by the benchmarks.
 var (
 	benchEditor = sync.OnceValue(func() *Editor { return filledEditor(nil, *identities, uuidIdentity) })
 	benchMap    = sync.OnceValue(func() *lockedMap {
@@ -109,13 +109,13 @@ var (
 	})
 )
 
-// requests are identities that are asked for, as a server has them: texts that it has just read from somewhere.
+// requests holds identities to look up, in freshly written strings as a server would have them.
 type requests struct {
 	ids   []placement.Identity
 	texts []string // kind/key
 }
 
-// drawn returns n identities of the index, drawn at random by seed.
+// drawn returns n random identities from the index.
 func drawn(n int, seed uint64) requests {
 	const kind, width = len("shipment"), len("shipment/") + uuidTextBytes
 	var b strings.Builder
@@ -135,16 +135,16 @@ func drawn(n int, seed uint64) requests {
 	return r
 }
 
-// contender is one side of a comparison: what it is called, and what is done for one round of so many operations.
+// contender is one side of a comparison: a name, and a function that runs one round.
 type contender struct {
 	name string
 	run  func(requests)
 }
 
-// versus lets two sides do the same in turn, each round with requests of its own, and reports the median time of one
-// operation of each, and the median ratio. Rounds are short, so that most of them are over before the machine turns to
-// something else. A warm round is one that the same side has just been through. The best ratio is that of the shortest
-// rounds of both sides: what a machine does that has nothing else to do.
+// versus runs two contenders alternately, with new requests for each round. It reports each side's
+// median time per operation and the median ratio. Rounds are short, so most finish without being
+// preempted. If warm is set, each side runs a round once before it is timed. The best ratio
+// compares the fastest rounds, which approximates an idle machine.
 func versus(b *testing.B, warm bool, draw func(round uint64) requests, ours, peer contender) {
 	var times [2][]float64
 	var ratios []float64
@@ -153,7 +153,7 @@ func versus(b *testing.B, warm bool, draw func(round uint64) requests, ours, pee
 		r := draw(round)
 		var took [2]float64
 		for i := range sides {
-			side := (uint64(i) + round) % 2 // each goes first every other time
+			side := (uint64(i) + round) % 2 // alternate which side goes first
 			if warm {
 				sides[side].run(r)
 			}
@@ -177,7 +177,7 @@ func median(x []float64) float64 {
 	return x[len(x)/2]
 }
 
-// heap says how many bytes are alive, and how many of them the garbage collector looks into.
+// heap returns the live heap size, and how much of it the garbage collector scans.
 func heap() (alive, scanned uint64) {
 	runtime.GC()
 	runtime.GC()
@@ -186,7 +186,7 @@ func heap() (alive, scanned uint64) {
 	return s[0].Value.Uint64(), s[1].Value.Uint64()
 }
 
-// BenchmarkMemory is what an identity takes in memory.
+// BenchmarkMemory measures the memory per identity.
 func BenchmarkMemory(b *testing.B) {
 	run := func(name string, key int, build func() any) {
 		b.Run(name, func(b *testing.B) {

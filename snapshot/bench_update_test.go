@@ -9,7 +9,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// changing changes every identity that is asked for and publishes after each thousand.
+// changing updates every requested identity and publishes after each 1,000.
 func changing(e *Editor) func(requests) {
 	return func(r requests) {
 		for i, id := range r.ids {
@@ -23,7 +23,7 @@ func changing(e *Editor) func(requests) {
 	}
 }
 
-// BenchmarkUpdate is a change of one identity, published by the thousand, beside a write to a map.
+// BenchmarkUpdate compares an update, published in batches of 1,000, with a map write.
 func BenchmarkUpdate(b *testing.B) {
 	e, m := benchEditor(), benchMap()
 	b.ReportAllocs()
@@ -34,7 +34,7 @@ func BenchmarkUpdate(b *testing.B) {
 	}})
 }
 
-// BenchmarkUpdateWhileEncoding is the same while a snapshot is written, beside the same while none is.
+// BenchmarkUpdateWhileEncoding compares updates with and without a concurrent Encode.
 func BenchmarkUpdateWhileEncoding(b *testing.B) {
 	e := benchEditor()
 	while := func(r requests) {
@@ -58,7 +58,7 @@ func BenchmarkUpdateWhileEncoding(b *testing.B) {
 	versus(b, false, cold, contender{"encoding", while}, contender{"quiet", changing(e)})
 }
 
-// stoppedWriter takes everything until it is told to stop.
+// stoppedWriter discards its input until stop is closed.
 type stoppedWriter struct{ stop chan struct{} }
 
 func (w *stoppedWriter) Write(b []byte) (int, error) {
@@ -70,8 +70,8 @@ func (w *stoppedWriter) Write(b []byte) (int, error) {
 	}
 }
 
-// BenchmarkStall is how long changes wait for a snapshot to be taken, which is a Publish, for two sizes of the index; and
-// what the first change behind it costs, which copies what the snapshot holds.
+// BenchmarkStall measures how long taking a snapshot (a Publish) delays updates, for two index
+// sizes. It also measures the first update afterwards, which has to copy shared nodes.
 func BenchmarkStall(b *testing.B) {
 	small, large := filledEditor(b, *identities/10, uuidIdentity), benchEditor()
 	stall := func(e *Editor, round uint64) (publish, first float64) {
@@ -104,7 +104,7 @@ func BenchmarkStall(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// BenchmarkBuild is how long an identity takes to be placed first.
+// BenchmarkBuild measures inserting a new identity.
 func BenchmarkBuild(b *testing.B) {
 	var v *View
 	for b.Loop() {

@@ -8,18 +8,18 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// BlocksMax is the number of members and identities that may be blocked at once. Not larger: each may carry a kilobyte of
-// names and texts, and all of them are in memory.
+// BlocksMax is the maximum number of members and identities that can be blocked at the same time.
+// All blocks are kept in memory, and each can hold about a kilobyte of strings.
 const BlocksMax = 1 << 16
 
-// Subject is what a block is about: a member, by its name, or an identity. One of the two is set.
+// Subject is the target of a block: a member name or an identity. Exactly one field is set.
 type Subject struct {
-	// Member stands for all incarnations of that name, those that will join too.
+	// Member covers all incarnations with that name, including future ones.
 	Member   placement.MemberID
 	Identity placement.Identity
 }
 
-// Key is a text that tells subjects apart and orders them: members first.
+// Key returns a unique string for the subject. Members sort before identities.
 func (s Subject) Key() string {
 	if s.Member != "" {
 		return "m" + string(s.Member)
@@ -27,13 +27,14 @@ func (s Subject) Key() string {
 	return "o" + s.Identity.String()
 }
 
-// Block keeps a member from being given anything, or an identity from being given an owner.
+// Block prevents a member from being assigned placements, or an identity from being assigned an
+// owner.
 type Block struct {
 	Subject
-	// Reason and By say for people why it was blocked and by whom.
+	// Reason and By are free text that records why the block was set and who set it.
 	Reason, By string
-	// Since is when it was blocked and Until when that ends, by the replicated clock, in milliseconds since 1970. An
-	// Until of zero is no end.
+	// Since and Until are the start and end of the block on the replicated clock, in Unix
+	// milliseconds. An Until of zero means that the block does not expire.
 	Since, Until uint64
 }
 
@@ -43,18 +44,18 @@ func (b *Block) digest() uint64 {
 	return fold(fold(x, b.Since), b.Until)
 }
 
-// blocks are the blocks of a view, by the key of their subjects.
+// blocks holds a view's blocks, keyed by Subject.Key.
 type blocks struct {
 	all    tree[string, Block]
-	digest uint64 // sum of the digests of all of them
+	digest uint64 // sum of the entries' digests
 }
 
-// deadlineOf is when a block ends and which it is, in one text that is in the order of the times.
-func deadlineOf(until uint64, key string) string {
+// deadlineKey combines a time and a key into a string that sorts by time.
+func deadlineKey(until uint64, key string) string {
 	return string(binary.BigEndian.AppendUint64(nil, until)) + key
 }
 
-// Block returns the block of a member or an identity; ok is false when there is none.
+// Block returns the block of a member or an identity. ok is false if there is none.
 func (v *View) Block(s Subject) (b Block, ok bool) {
 	if v.blocks.all.count == 0 {
 		return Block{}, false
@@ -62,10 +63,12 @@ func (v *View) Block(s Subject) (b Block, ok bool) {
 	return v.blocks.all.find(s.Key())
 }
 
-// Blocks yields the blocks: members first, ascending by name, then identities in the order of their texts.
+// Blocks yields all blocks: members in order of name, then identities in order of their string
+// form.
 func (v *View) Blocks() iter.Seq[Block] { return v.BlocksAfter("") }
 
-// BlocksAfter yields the blocks whose subjects' keys come after one, in the order of Blocks.
+// BlocksAfter yields the blocks whose [Subject.Key] is greater than key, in the order of
+// [View.Blocks].
 func (v *View) BlocksAfter(key string) iter.Seq[Block] {
 	return func(yield func(Block) bool) {
 		for _, b := range v.blocks.all.from(key) {
@@ -76,60 +79,61 @@ func (v *View) BlocksAfter(key string) iter.Seq[Block] {
 	}
 }
 
-// BlockCount is the number of blocks, at most BlocksMax.
+// BlockCount returns the number of blocks, which is at most [BlocksMax].
 func (v *View) BlockCount() int { return v.blocks.all.count }
 
-// PutBlock adds a block, or replaces the one of the same subject. It fails with ErrLimit when there are BlocksMax others.
-// What the block means for members and placements is the caller's to do.
+// PutBlock adds a block or replaces the block of the same subject. It returns [ErrLimit] if there
+// are already [BlocksMax] other blocks. The caller must apply the block's effects on members and
+// placements.
 func (e *Editor) PutBlock(b Block) error {
 	key := b.Key()
 	old := e.v.blocks.all.get(key)
 	if old == nil && e.v.blocks.all.count >= BlocksMax {
-		return fmt.Errorf("%d blocks: %w", BlocksMax, ErrLimit)
+		return fmt.Errorf("add block: %w: at most %d blocks", ErrLimit, BlocksMax)
 	}
 	if old != nil {
-		e.forgetBlock(key, old)
+		e.unindexBlock(key, old)
 	}
 	e.v.blocks.all.put(e.v.gen, key, b)
 	e.v.blocks.digest += b.digest()
 	if b.Until != 0 {
-		e.deadlines.add(0, deadlineOf(b.Until, key), struct{}{})
+		e.blockDeadlines.add(0, deadlineKey(b.Until, key), struct{}{})
 	}
 	return nil
 }
 
-// DropBlock takes the block of a subject away.
+// DropBlock removes the block of a subject.
 func (e *Editor) DropBlock(s Subject) {
 	key := s.Key()
 	if old := e.v.blocks.all.get(key); old != nil {
-		e.forgetBlock(key, old)
+		e.unindexBlock(key, old)
 		e.v.blocks.all.remove(e.v.gen, key)
 	}
 }
 
-// forgetBlock takes a block out of the sum and of the list of ends.
-func (e *Editor) forgetBlock(key string, b *Block) {
+// unindexBlock removes a block from the digest and from the deadline index.
+func (e *Editor) unindexBlock(key string, b *Block) {
 	e.v.blocks.digest -= b.digest()
 	if b.Until != 0 {
-		e.deadlines.remove(0, deadlineOf(b.Until, key))
+		e.blockDeadlines.remove(0, deadlineKey(b.Until, key))
 	}
 }
 
-// BlockOver returns the first of the blocks whose end has come by the replicated clock; ok is false when there is none.
-// Which one is first does not depend on how the editor came to its state.
+// BlockOver returns the first block that has expired on the replicated clock. ok is false if there
+// is none. The order depends only on the state, so all replicas return the same block.
 func (e *Editor) BlockOver() (b Block, ok bool) {
-	d, _, ok := e.deadlines.after("")
+	d, _, ok := e.blockDeadlines.after("")
 	if !ok || binary.BigEndian.Uint64([]byte(d)) > e.v.Time {
 		return Block{}, false
 	}
 	return e.v.blocks.all.find(d[8:])
 }
 
-// findDeadlines makes the list of the blocks' ends from the view.
-func (e *Editor) findDeadlines() {
+// rebuildBlockDeadlines derives the deadline index of blocks from the view.
+func (e *Editor) rebuildBlockDeadlines() {
 	for key, b := range e.v.blocks.all.from("") {
 		if b.Until != 0 {
-			e.deadlines.add(0, deadlineOf(b.Until, key), struct{}{})
+			e.blockDeadlines.add(0, deadlineKey(b.Until, key), struct{}{})
 		}
 	}
 }

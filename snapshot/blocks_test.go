@@ -23,7 +23,7 @@ func TestEditor_Blocks_EndInTheOrderOfTheirTimes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// The end of a block that is replaced, or taken away, is that of nothing.
+	// The deadline of a replaced or removed block has no effect.
 	for _, b := range []Block{{Subject: blocked("0"), Until: 150}, {Subject: blocked("3")}} {
 		if err := e.PutBlock(b); err != nil {
 			t.Fatal(err)
@@ -64,10 +64,10 @@ func TestEditor_Blocks_EndInTheOrderOfTheirTimes(t *testing.T) {
 		t.Error("the time is no part of the digest")
 	}
 	fresh := newTestEditor()
-	fresh.AdvanceTime(99) // as above: when the log had its index is part of the state
+	fresh.AdvanceTime(99) // as above, because the timeline is part of the state
 	fresh.AdvanceTime(1000)
 	if e.Publish().Digest() != fresh.Publish().Digest() {
-		t.Error("blocks that are over leave a trace")
+		t.Error("expired blocks leave a trace")
 	}
 }
 
@@ -101,7 +101,7 @@ func TestEditor_BlocksAndMoves_AreBounded(t *testing.T) {
 	if got.BlockCount() != BlocksMax || got.MoveCount() != MovesMax || got.RecomputeDigest() != v.Digest() {
 		t.Errorf("%d blocks and %d moves come back from a file", got.BlockCount(), got.MoveCount())
 	}
-	// The end of the member is the end of all moves to it.
+	// Ending a member removes all moves to it.
 	e.SetPosition(9, 1)
 	e.End(1, placement.MemberLeft)
 	if e.v.MoveCount() != 0 || len(e.movesTo) != 0 || e.v.Digest() != e.v.RecomputeDigest() {
@@ -122,7 +122,7 @@ func TestEditor_OlderIncarnationEnds_MovesStay(t *testing.T) {
 	}
 	e.End(2, placement.MemberExpired)
 	if _, ok := e.v.Move(blocked("1").Identity); ok {
-		t.Error("the move to nobody is still there")
+		t.Error("the move to the ended member is still there")
 	}
 }
 
@@ -149,7 +149,7 @@ func TestView_Eligible_LooksAtTheLabels(t *testing.T) {
 	}
 }
 
-// What no machine could have written is refused, behind the checksums too.
+// Decode rejects impossible content even if the checksums are valid.
 func TestDecode_BlocksAndMovesThatMakeNoSense_AreRefused(t *testing.T) {
 	block := func(b ...*snapshotpb.Block) *snapshotpb.Blocks { return &snapshotpb.Blocks{Blocks: b} }
 	move := func(m ...*snapshotpb.Move) *snapshotpb.Moves { return &snapshotpb.Moves{Moves: m} }
@@ -185,7 +185,7 @@ func TestDecode_BlocksAndMovesThatMakeNoSense_AreRefused(t *testing.T) {
 		{"a rate of a member that does not drain", rate(placement.MemberLive, false), nil, nil},
 		{"a rate of a blocked member that does not drain", rate(placement.MemberBlocked, false), block(&snapshotpb.Block{Member: "m1"}), nil},
 		{"a move of nothing", live, nil, move(&snapshotpb.Move{To: "m1"})},
-		{"a move to nobody", live, nil, move(&snapshotpb.Move{Kind: "cart", Key: "1", To: "m2"})},
+		{"a move to an unknown member", live, nil, move(&snapshotpb.Move{Kind: "cart", Key: "1", To: "m2"})},
 		{"a move twice", live, nil, move(&snapshotpb.Move{Kind: "cart", Key: "1", To: "m1"}, &snapshotpb.Move{Kind: "cart", Key: "1", To: "m1"})},
 		{"a move to one that is barred", slot(placement.MemberBarred, false), nil, move(&snapshotpb.Move{Kind: "cart", Key: "1", To: "m1"})},
 		{"a move to one that is superseded", slot(placement.MemberSuperseded, false), nil, move(&snapshotpb.Move{Kind: "cart", Key: "1", To: "m1"})},
@@ -212,7 +212,7 @@ func TestDecode_BlocksAndMovesThatMakeNoSense_AreRefused(t *testing.T) {
 	}
 }
 
-// Whatever a block, a move, a member or a kind says is part of the digest.
+// Every field of a block, move, member or kind affects the digest.
 func TestDigest_CoversEveryField(t *testing.T) {
 	block := func(b Block) func(*Editor) { return func(e *Editor) { _ = e.PutBlock(b) } }
 	move := func(key, to string) func(*Editor) {
@@ -259,7 +259,8 @@ func TestDigest_CoversEveryField(t *testing.T) {
 	}
 }
 
-// Who was blocked stays so when the block is over: with another life beside it, and in a file.
+// A blocked incarnation stays blocked after its block expires, when it is superseded, and in a
+// snapshot file.
 func TestEditor_Join_FormerLifeThatWasBlocked_IsBarred(t *testing.T) {
 	e := newTestEditor()
 	e.Join(member("m", 1))

@@ -7,35 +7,35 @@ import (
 	"github.com/berth/berth/snapshot/snapshotpb"
 )
 
-// Limits of the texts of a block, in bytes.
+// Maximum lengths of a block's strings, in bytes.
 const (
 	BlockReasonBytesMax = placement.ReasonBytesMax
 	BlockByBytesMax     = 128
 )
 
-// Validate reports the first rule that a subject breaks: it is either a member's name or an identity.
+// Validate returns an error unless the subject is exactly one valid member name or identity.
 func (s Subject) Validate() error {
 	switch {
 	case s.Member == "" && s.Identity == (placement.Identity{}):
-		return fmt.Errorf("neither a member nor an identity is named")
+		return fmt.Errorf("neither a member nor an identity is specified")
 	case s.Member != "" && s.Identity != (placement.Identity{}):
-		return fmt.Errorf("both a member and an identity are named")
+		return fmt.Errorf("both a member and an identity are specified")
 	case s.Member != "":
 		return s.Member.Validate()
 	}
 	return s.Identity.Validate()
 }
 
-// Validate reports the first rule that the block breaks.
+// Validate returns an error for the first invalid field of the block.
 func (b *Block) Validate() error {
 	if err := b.Subject.Validate(); err != nil {
 		return err
 	}
 	if err := placement.ValidateText(b.Reason, BlockReasonBytesMax); err != nil {
-		return fmt.Errorf("the reason: %w", err)
+		return fmt.Errorf("block reason: %w", err)
 	}
 	if err := placement.ValidateText(b.By, BlockByBytesMax); err != nil {
-		return fmt.Errorf("by whom: %w", err)
+		return fmt.Errorf("block author (by): %w", err)
 	}
 	return nil
 }
@@ -69,10 +69,10 @@ func (d *decoder) decodeBlocks(payload []byte) error {
 			Reason:  p.Reason, By: p.By, Since: p.SinceMs, Until: p.UntilMs,
 		}
 		if err := b.Validate(); err != nil {
-			return d.f.corrupt("a block is not valid", err)
+			return d.f.corrupt("invalid block", err)
 		}
 		if _, ok := d.e.v.Block(b.Subject); ok {
-			return d.f.corrupt("a block stands twice", nil)
+			return d.f.corrupt("duplicate block", nil)
 		}
 		if err := d.e.PutBlock(b); err != nil {
 			return d.f.corrupt("too many blocks", err)
@@ -105,10 +105,10 @@ func (d *decoder) decodeMoves(payload []byte) error {
 	for _, p := range m.Moves {
 		x := Move{Identity: placement.Identity{Kind: p.Kind, Key: p.Key}, To: placement.MemberID(p.To)}
 		if err := x.Identity.Validate(); err != nil {
-			return d.f.corrupt("a move is not valid", err)
+			return d.f.corrupt("invalid move", err)
 		}
 		if _, ok := d.e.v.Move(x.Identity); ok || !d.names[x.To] {
-			return d.f.corrupt("a move stands twice, or names a member that is not there", nil)
+			return d.f.corrupt("duplicate move, or move to an unknown member", nil)
 		}
 		if err := d.e.PutMove(x); err != nil {
 			return d.f.corrupt("too many moves", err)
@@ -117,12 +117,13 @@ func (d *decoder) decodeMoves(payload []byte) error {
 	return nil
 }
 
-// crossCheck compares the states of the members with the blocks: one that was blocked stays so when its block is over. It
-// returns what is wrong, or nothing.
-func (d *decoder) crossCheck() string {
+// checkBlockedMembers checks that every member with a block is in the blocked state. The converse
+// does not hold, because a member stays blocked after its block expires. It returns a description
+// of the problem, or "".
+func (d *decoder) checkBlockedMembers() string {
 	for _, m := range d.roster {
 		if _, blocked := d.e.v.Block(Subject{Member: m.ID}); blocked && m.State != placement.MemberBlocked {
-			return fmt.Sprintf("the member %s is %v, and the blocks say otherwise", m.ID, m.State)
+			return fmt.Sprintf("member %s has a block, but its state is %v", m.ID, m.State)
 		}
 	}
 	return ""

@@ -13,15 +13,15 @@ import (
 
 var churnUpdates = flag.Int("churn", 1_000_000, "how many updates BenchmarkChurn makes")
 
-// churn is an index in which identities come and go at the rate at which they change, as in weeks of use: its live ones
-// are those from oldest to next.
+// churn simulates long use of an index: identities are added and removed as often as they are
+// updated. The live identities are those from oldest to next.
 type churn struct {
 	e            *Editor
 	index        uint64
 	oldest, next uint64
 	updates      int
 	sum          uint64
-	remember     bool // the answers
+	remember     bool // also retain request results
 }
 
 func newChurn(tb testing.TB, n int) *churn {
@@ -29,8 +29,9 @@ func newChurn(tb testing.TB, n int) *churn {
 	return &churn{e: e, index: e.View().Index, next: uint64(n)}
 }
 
-// batch makes a thousand updates and publishes: half of them change an identity, a quarter removes the oldest one, and a
-// quarter places a new one. Removals are complete ten batches later, and garbage is collected as the state machine does it.
+// batch applies and publishes 1,000 updates: half modify an identity, a quarter remove the oldest,
+// and a quarter place a new one. Removals complete ten batches later, and garbage is collected at
+// the state machine's rate.
 func (c *churn) batch() {
 	const n = 1000
 	e := c.e
@@ -72,7 +73,7 @@ func TestEditor_Churn_MemoryStaysBounded(t *testing.T) {
 	}
 	before := alive()
 	c := newChurn(t, live)
-	for c.updates < 20_000 { // until there are removals that are not complete
+	for c.updates < 20_000 { // until some removals are pending
 		c.batch()
 	}
 	fresh := alive() - before
@@ -87,17 +88,18 @@ func TestEditor_Churn_MemoryStaysBounded(t *testing.T) {
 		t.Errorf("%d identities are alive, want %d", settled, live)
 	}
 	if got, want := c.e.View().Digest(), c.e.View().RecomputeDigest(); got != want {
-		t.Errorf("the digest is %v, computed anew it is %v", got, want)
+		t.Errorf("the digest is %v, recomputed it is %v", got, want)
 	}
 	runtime.KeepAlive(c)
 }
 
-// BenchmarkChurn is what many updates do to the memory of the process: -churn of them over -identities that are alive.
+// BenchmarkChurn measures process memory during -churn updates to an index of -identities live
+// identities.
 func BenchmarkChurn(b *testing.B) {
 	for b.Loop() {
 		c := newChurn(b, *identities)
 		c.remember = true
-		for c.updates < 100_000 { // until as many results are remembered as ever will be
+		for c.updates < 100_000 { // until the result queue is full
 			c.batch()
 		}
 		fresh := resident(b)
@@ -121,11 +123,11 @@ func BenchmarkChurn(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// resident is the memory that the process has of the machine, in bytes.
+// resident returns the process's resident memory in bytes.
 func resident(b *testing.B) float64 {
 	stat, err := os.ReadFile("/proc/self/statm")
 	if err != nil {
-		var m runtime.MemStats // where there is no /proc: what the Go runtime has not given back
+		var m runtime.MemStats // without /proc, use what the Go runtime has not released
 		runtime.ReadMemStats(&m)
 		return float64(m.Sys - m.HeapReleased)
 	}

@@ -22,12 +22,13 @@ import (
 
 var update = flag.Bool("update", false, "write golden files that are missing")
 
-// goldenView is the view in testdata/format1.berth. It must not be changed: the file is of a released format.
+// goldenView returns the view in testdata/format1.berth. Do not change it: the file is in a
+// released format.
 func goldenView() *View {
 	e := newTestEditor()
 	e.SetPosition(70, 3)
 	e.AdvanceTime(1_700_000_000_000)
-	e.v.timeline = timeline{} // the file is older than those
+	e.v.timeline = timeline{} // the file predates timelines
 	e.SetBarrier(41)
 	e.SetCluster(Cluster{ID: "golden", Seed: 7, Generation: 2, EpochBase: 5, FeatureLevel: 1, MaxReadLease: 3e9, MaxMemberTTL: 5e9})
 	for i := range placement.Incarnation(5) {
@@ -56,7 +57,7 @@ func goldenView() *View {
 	return e.Publish()
 }
 
-// goldenKindsView is the view in testdata/format1-kinds.berth: the same, with kinds that have settings.
+// goldenKindsView returns the view in testdata/format1-kinds.berth, which adds kind settings.
 func goldenKindsView() *View {
 	e := NewEditor(goldenView())
 	for _, k := range []struct {
@@ -71,7 +72,8 @@ func goldenKindsView() *View {
 	return e.Publish()
 }
 
-// goldenBlocksView is the view in testdata/format1-blocks.berth: the same, with blocks, moves and every setting of a kind.
+// goldenBlocksView returns the view in testdata/format1-blocks.berth, which adds blocks, moves and
+// every kind setting.
 func goldenBlocksView() *View {
 	e := NewEditor(goldenKindsView())
 	_ = e.SetKind("room", placement.KindSettings{
@@ -94,7 +96,7 @@ func goldenBlocksView() *View {
 	return e.Publish()
 }
 
-// goldenTimelineView is the view in testdata/format1-timeline.berth: the same, with what it remembers of when.
+// goldenTimelineView returns the view in testdata/format1-timeline.berth, which adds a timeline.
 func goldenTimelineView() *View {
 	e := NewEditor(goldenView())
 	at := uint64(1_700_000_000_000)
@@ -106,7 +108,8 @@ func goldenTimelineView() *View {
 	return e.Publish()
 }
 
-// goldenRatesView is the view in testdata/format1-rates.berth: the same, with a member that drains at a rate.
+// goldenRatesView returns the view in testdata/format1-rates.berth, which adds a member with a
+// drain rate.
 func goldenRatesView() *View {
 	e := NewEditor(goldenView())
 	m := *e.View().Roster.All()[0]
@@ -115,7 +118,7 @@ func goldenRatesView() *View {
 	return e.Publish()
 }
 
-// goldenCrashesView is the view in testdata/format1-crashes.berth: the same, with what is remembered of crashes.
+// goldenCrashesView returns the view in testdata/format1-crashes.berth, which adds crash records.
 func goldenCrashesView() *View {
 	e := NewEditor(goldenView())
 	for i := range uint32(3) {
@@ -194,8 +197,8 @@ func bytesOf(t testing.TB, v *View) []byte {
 	return b.Bytes()
 }
 
-// Removals that the barrier has not passed are known of a state that was read as of one that came about: of members that ended, of what was
-// removed by itself, and of both.
+// A decoded view has the same OldestRemoval as the original, with ended members, tombstones, or
+// both.
 func TestDecode_RemovalsUnderWay_OldestIsKnown(t *testing.T) {
 	removed := func(e *Editor, at ...uint64) {
 		for i, at := range at {
@@ -278,7 +281,7 @@ func TestDecode_NewerFormat_IsNamed(t *testing.T) {
 	}
 }
 
-// What only a newer version can have written is called that, and not damaged: the checksums are right.
+// Unknown content with valid checksums is reported as a newer version, not as corruption.
 func TestDecode_OfANewerVersion_IsNamed(t *testing.T) {
 	unknown := func(m proto.Message) []byte {
 		b, err := proto.Marshal(m)
@@ -319,8 +322,8 @@ func TestDecode_OfANewerVersion_IsNamed(t *testing.T) {
 	}
 }
 
-// A file with settings that this version does not have is refused: a server that went on with others would decide otherwise
-// than the rest.
+// Decode rejects unsupported kind settings, because a server that substituted others would diverge
+// from its peers.
 func TestDecode_SettingsOfNoKind_AreRefused(t *testing.T) {
 	label := func(name string) *snapshotpb.Label { return &snapshotpb.Label{Name: name} }
 	for _, k := range []*snapshotpb.Kind{
@@ -349,7 +352,8 @@ func TestDecode_SettingsOfNoKind_AreRefused(t *testing.T) {
 	}
 }
 
-// A few hundred bytes of a file may be millions of texts and messages without anything in them. The reader makes none of them.
+// A few hundred compressed bytes can hold millions of empty strings and messages. Decode must not
+// allocate them.
 func TestDecode_MillionsOfEmptyParts_TakeLittleMemory(t *testing.T) {
 	header, err := proto.Marshal(&snapshotpb.Header{Index: 5})
 	if err != nil {
@@ -441,7 +445,8 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// FuzzDecodeFrames reaches behind the checksums: the input is the payloads of frames.
+// FuzzDecodeFrames fuzzes frame payloads and adds valid checksums, so that the input reaches the
+// decoder.
 func FuzzDecodeFrames(f *testing.F) {
 	seed := func(v *View) {
 		var b bytes.Buffer

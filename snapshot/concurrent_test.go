@@ -9,8 +9,8 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Views are read, in every way there is, while the editor that published them goes on. The race detector watches: nothing else here has
-// goroutines, so `make race` runs this test of the package alone.
+// Goroutines read views through every accessor while the editor continues. This is the only test in
+// the package with goroutines, so it is the only one that `make race` runs.
 func TestView_ReadWhileItIsEdited(t *testing.T) {
 	for seed := range uint64(underrace.Rounds(4, 1)) {
 		views := make(chan *View, 16)
@@ -34,7 +34,7 @@ func TestView_ReadWhileItIsEdited(t *testing.T) {
 	}
 }
 
-// readAll reads all that a view has, and what became different since another one, nil for none.
+// readAll reads everything in v, and diffs it against last unless that is nil.
 func readAll(t *testing.T, last, v *View) {
 	if v.RecomputeDigest() != v.Digest() {
 		t.Errorf("at index %d the digest is not that of what is there", v.Index)

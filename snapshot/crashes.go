@@ -8,26 +8,26 @@ import (
 	"github.com/berth/berth/snapshot/snapshotpb"
 )
 
-// CrashesMax is the number of identities whose crashes are remembered. Not larger: they are mistakes of programs, and take
-// memory from what works.
+// CrashesMax is the maximum number of identities with a crash record. It bounds the memory that
+// faulty applications can consume.
 const CrashesMax = 1 << 16
 
-// Crash is what is remembered of the crashes of an identity.
+// Crash records the recent activation crashes of an identity.
 type Crash struct {
 	Identity placement.Identity
-	// Count is how many there were in a row, at least one.
+	// Count is the number of consecutive crashes, at least one.
 	Count uint32
-	// Last is when the last one was, by the replicated clock, in milliseconds since 1970.
+	// Last is the time of the latest crash on the replicated clock, in Unix milliseconds.
 	Last uint64
 }
 
-// Forgotten is when the crashes count no more.
+// Forgotten returns the time at which the record expires.
 func (c *Crash) Forgotten() uint64 {
 	after := placement.CrashBackoffMs(c.Count) + placement.CrashForgetMs
 	return c.Last + min(after, timeMax-c.Last)
 }
 
-// timeMax is the last moment of the replicated clock.
+// timeMax is the maximum value of the replicated clock.
 const timeMax = 1<<64 - 1
 
 func (c *Crash) digest() uint64 {
@@ -35,13 +35,13 @@ func (c *Crash) digest() uint64 {
 	return fold(fold(x, uint64(c.Count)), c.Last)
 }
 
-// crashes are those of a view, by the texts of their identities.
+// crashes holds a view's crash records, keyed by Identity.String.
 type crashes struct {
 	all    tree[string, Crash]
-	digest uint64 // sum of the digests of all of them
+	digest uint64 // sum of the entries' digests
 }
 
-// Crash returns what is remembered of the crashes of an identity; ok is false when that is nothing.
+// Crash returns the crash record of an identity. ok is false if there is none.
 func (v *View) Crash(id placement.Identity) (c Crash, ok bool) {
 	if v.crashes.all.count == 0 {
 		return Crash{}, false
@@ -49,7 +49,7 @@ func (v *View) Crash(id placement.Identity) (c Crash, ok bool) {
 	return v.crashes.all.find(id.String())
 }
 
-// Crashes yields what is remembered of crashes, in the order of the identities' texts.
+// Crashes yields all crash records, in order of their identities' string form.
 func (v *View) Crashes() iter.Seq[Crash] {
 	return func(yield func(Crash) bool) {
 		for _, c := range v.crashes.all.from("") {
@@ -60,45 +60,45 @@ func (v *View) Crashes() iter.Seq[Crash] {
 	}
 }
 
-// CrashCount is the number of identities whose crashes are remembered, at most CrashesMax.
+// CrashCount returns the number of crash records, which is at most [CrashesMax].
 func (v *View) CrashCount() int { return v.crashes.all.count }
 
-// PutCrash remembers the crashes of an identity in place of what was remembered of it. When there are CrashesMax others, the
-// one goes that would be forgotten first.
+// PutCrash adds or replaces the crash record of an identity. If there are already [CrashesMax]
+// other records, it evicts the one that expires first.
 func (e *Editor) PutCrash(c Crash) {
 	key := c.Identity.String()
 	if old := e.v.crashes.all.get(key); old != nil {
-		e.forgetCrash(key, old)
+		e.unindexCrash(key, old)
 	} else if e.v.crashes.all.count >= CrashesMax {
-		first, _, _ := e.crashEnds.after("")
+		first, _, _ := e.crashDeadlines.after("")
 		e.dropCrash(first[8:])
 	}
 	e.v.crashes.all.put(e.v.gen, key, c)
 	e.v.crashes.digest += c.digest()
-	e.crashEnds.add(0, deadlineOf(c.Forgotten(), key), struct{}{})
+	e.crashDeadlines.add(0, deadlineKey(c.Forgotten(), key), struct{}{})
 }
 
-// DropCrash forgets the crashes of an identity.
+// DropCrash removes the crash record of an identity.
 func (e *Editor) DropCrash(id placement.Identity) { e.dropCrash(id.String()) }
 
 func (e *Editor) dropCrash(key string) {
 	if old := e.v.crashes.all.get(key); old != nil {
-		e.forgetCrash(key, old)
+		e.unindexCrash(key, old)
 		e.v.crashes.all.remove(e.v.gen, key)
 	}
 }
 
-// forgetCrash takes a crash out of the sum and of the list of ends.
-func (e *Editor) forgetCrash(key string, c *Crash) {
+// unindexCrash removes a crash record from the digest and from the deadline index.
+func (e *Editor) unindexCrash(key string, c *Crash) {
 	e.v.crashes.digest -= c.digest()
-	e.crashEnds.remove(0, deadlineOf(c.Forgotten(), key))
+	e.crashDeadlines.remove(0, deadlineKey(c.Forgotten(), key))
 }
 
-// ForgetCrashes forgets the crashes that count no more by the replicated clock, n of them at most, in the order of their
-// times. Which they are does not depend on how the editor came to its state.
+// ForgetCrashes removes up to n crash records that have expired on the replicated clock, earliest
+// first. The order depends only on the state, so all replicas remove the same records.
 func (e *Editor) ForgetCrashes(n int) {
 	for range n {
-		d, _, ok := e.crashEnds.after("")
+		d, _, ok := e.crashDeadlines.after("")
 		if !ok || binary.BigEndian.Uint64([]byte(d)) > e.v.Time {
 			return
 		}
@@ -106,10 +106,10 @@ func (e *Editor) ForgetCrashes(n int) {
 	}
 }
 
-// findCrashEnds makes the list of the crashes' ends from the view.
-func (e *Editor) findCrashEnds() {
+// rebuildCrashDeadlines derives the deadline index of crash records from the view.
+func (e *Editor) rebuildCrashDeadlines() {
 	for key, c := range e.v.crashes.all.from("") {
-		e.crashEnds.add(0, deadlineOf(c.Forgotten(), key), struct{}{})
+		e.crashDeadlines.add(0, deadlineKey(c.Forgotten(), key), struct{}{})
 	}
 }
 
@@ -137,10 +137,10 @@ func (d *decoder) decodeCrashes(payload []byte) error {
 	for _, p := range m.Crashes {
 		c := Crash{Identity: placement.Identity{Kind: p.Kind, Key: p.Key}, Count: p.Count, Last: p.LastMs}
 		if err := c.Identity.Validate(); err != nil || c.Count == 0 {
-			return d.f.corrupt("a crash is not valid", err)
+			return d.f.corrupt("invalid crash record", err)
 		}
 		if _, ok := d.e.v.Crash(c.Identity); ok || d.e.v.CrashCount() == CrashesMax {
-			return d.f.corrupt("there are too many crashes, or one stands twice", nil)
+			return d.f.corrupt("duplicate crash record, or too many", nil)
 		}
 		d.e.PutCrash(c)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/berth/berth/snapshot/snapshotpb"
 )
 
-// stepCrashes remembers and forgets crashes, on the editor and on the model.
+// stepCrashes adds and removes crash records in the editor and the model.
 func (m *model) stepCrashes(rng *rand.Rand, e *Editor, keys []placement.Identity) {
 	id := keys[rng.IntN(20)]
 	switch rng.IntN(4) {
@@ -46,13 +46,14 @@ func crashed(key string, count uint32, last uint64) Crash {
 	return Crash{placement.Identity{Kind: "cart", Key: key}, count, last}
 }
 
-// Crashes are forgotten when they are said to be, a few at a time, in one order, and leave no trace.
+// Crash records expire on time, a few per call, in a deterministic order, and leave no trace in the
+// digest.
 func TestEditor_Crashes_AreForgotten(t *testing.T) {
 	e := newTestEditor()
 	for i := range 10 {
 		e.PutCrash(crashed(fmt.Sprint(i), 1+uint32(i%3), uint64(i%3*500)))
 	}
-	e = NewEditor(recode(t, e.Publish())) // the order does not depend on how the editor came to it
+	e = NewEditor(recode(t, e.Publish())) // the order must survive a reload
 	for _, tt := range []struct {
 		at   uint64
 		n    int
@@ -78,7 +79,7 @@ func TestEditor_Crashes_AreBounded(t *testing.T) {
 	for i := range CrashesMax {
 		e.PutCrash(crashed(fmt.Sprint(i), 1, uint64(CrashesMax-i)))
 	}
-	e.PutCrash(crashed("7", 2, 5)) // is there already
+	e.PutCrash(crashed("7", 2, 5)) // already present
 	if _, ok := e.v.Crash(crashed(fmt.Sprint(CrashesMax-1), 0, 0).Identity); !ok || e.v.CrashCount() != CrashesMax {
 		t.Errorf("one that is there took the place of another: %d are left", e.v.CrashCount())
 	}
@@ -92,7 +93,7 @@ func TestEditor_Crashes_AreBounded(t *testing.T) {
 	}
 }
 
-// Whatever a crash says is part of the digest.
+// Every field of a crash record affects the digest.
 func TestDigest_Crashes_EveryFactCounts(t *testing.T) {
 	seen := map[Digest]int{}
 	for i, list := range [][]Crash{
@@ -114,7 +115,7 @@ func TestDigest_Crashes_EveryFactCounts(t *testing.T) {
 	}
 }
 
-// What no machine could have written is refused, behind the checksums too.
+// Decode rejects impossible content even if the checksums are valid.
 func TestDecode_CrashesThatMakeNoSense_AreRefused(t *testing.T) {
 	for name, list := range map[string][]*snapshotpb.Crash{
 		"of nothing":                     {{Count: 1}},

@@ -15,9 +15,9 @@ import (
 	"github.com/berth/berth/snapshot/snapshotpb"
 )
 
-// Decode reads one whole snapshot. It fails with a *CorruptError, a *NewerFormatError, or an error of r; it never
-// returns a view that differs from the one that was encoded, and it does not panic, whatever the bytes are. r is read
-// to its end.
+// Decode reads a complete snapshot from r, up to EOF. It never panics on malformed input and never
+// returns a view that differs from the encoded one. The error is a [*CorruptError], a
+// [*NewerFormatError], or an error from r.
 func Decode(r io.Reader) (*View, error) {
 	f, err := newFrameReader(r)
 	if err != nil {
@@ -34,16 +34,16 @@ type decoder struct {
 	e      *Editor
 	header snapshotpb.Header
 	page   pageBuilder
-	roster []*placement.Member // those that stand for their names
+	roster []*placement.Member // the current incarnation of each name
 	names  map[placement.MemberID]bool
 
-	session placement.SessionID // the newest that was read
-	lock    string              // the last that was read
-	oldest  uint64              // of the removals that the barrier has not passed; zero for none
+	session placement.SessionID // the last session read
+	lock    string              // the last lock read
+	oldest  uint64              // index of the oldest removal above the barrier, or zero
 }
 
-// removed notes a removal that the barrier has not passed.
-func (d *decoder) removed(at uint64) {
+// trackRemoval records a removal above the barrier.
+func (d *decoder) trackRemoval(at uint64) {
 	if d.oldest == 0 || at < d.oldest {
 		d.oldest = at
 	}
@@ -92,20 +92,21 @@ func (d *decoder) frame(t frameType, payload []byte) error {
 	case frameCrashes:
 		return d.decodeCrashes(payload)
 	}
-	return newer("a frame of type %d", t)
+	return newerFormatError("a frame of type %d", t)
 }
 
-// partsMax is how many texts and messages there may be in the message of a frame. The most that are written are some 45,000: locks with long
-// names, and one with all the claims that it may have.
-const partsMax = 1 << 16
+// fieldsMax is the maximum number of strings and nested messages in one frame. The encoder writes
+// at most about 45,000: a frame of locks that ends with a lock with LockClaimsMax claims.
+const fieldsMax = 1 << 16
 
-// parts counts on from n the texts and messages in a message that is not read yet, until there are too many: each takes up to a hundred
-// bytes of memory, and two in a file.
-func parts(b []byte, m protoreflect.MessageDescriptor, n int) int {
-	for len(b) > 0 && n <= partsMax {
+// countFields adds the number of strings and nested messages in the encoded message b to n, and
+// stops once the sum exceeds fieldsMax. It runs before unmarshaling, because a field of two bytes
+// can take a hundred bytes of memory.
+func countFields(b []byte, m protoreflect.MessageDescriptor, n int) int {
+	for len(b) > 0 && n <= fieldsMax {
 		number, kind, size := protowire.ConsumeTag(b)
 		if size < 0 {
-			break // whoever reads it says so
+			break // proto.Unmarshal reports the error
 		}
 		b = b[size:]
 		if size = protowire.ConsumeFieldValue(number, kind, b); size < 0 {
@@ -115,7 +116,7 @@ func parts(b []byte, m protoreflect.MessageDescriptor, n int) int {
 			n++
 			if f := m.Fields().ByNumber(number); f != nil && f.Message() != nil {
 				part, _ := protowire.ConsumeBytes(b)
-				n = parts(part, f.Message(), n)
+				n = countFields(part, f.Message(), n)
 			}
 		}
 		b = b[size:]
@@ -123,26 +124,27 @@ func parts(b []byte, m protoreflect.MessageDescriptor, n int) int {
 	return n
 }
 
-// message decodes the payload of a frame that holds one message.
+// message unmarshals a frame's payload into m.
 func (d *decoder) message(payload []byte, m proto.Message) error {
-	if parts(payload, m.ProtoReflect().Descriptor(), 0) > partsMax {
-		return d.f.corrupt("a frame's message has too many parts", nil)
+	if countFields(payload, m.ProtoReflect().Descriptor(), 0) > fieldsMax {
+		return d.f.corrupt("frame has too many fields", nil)
 	}
 	if err := proto.Unmarshal(payload, m); err != nil {
-		return d.f.corrupt("a frame's message cannot be read", err)
+		return d.f.corrupt("cannot unmarshal frame", err)
 	}
 	if hasUnknown(m.ProtoReflect()) {
-		return newer("fields in its %s", m.ProtoReflect().Descriptor().Name())
+		return newerFormatError("fields in its %s", m.ProtoReflect().Descriptor().Name())
 	}
 	return nil
 }
 
-// newer is the error for what only a newer version can have written: the checksum of its frame is right.
-func newer(format string, args ...any) error {
+// newerFormatError returns the error for unknown content in a frame with a valid checksum, which
+// only a newer version can have written.
+func newerFormatError(format string, args ...any) error {
 	return &NewerFormatError{Format: Format, Known: Format, What: fmt.Sprintf(format, args...)}
 }
 
-// hasUnknown says whether a message, or one in it, has fields that this version does not know.
+// hasUnknown reports whether m or a nested message has unknown fields.
 func hasUnknown(m protoreflect.Message) (found bool) {
 	if len(m.GetUnknown()) > 0 {
 		return true
@@ -168,17 +170,17 @@ func (d *decoder) decodeHeader() error {
 		return err
 	}
 	if t != frameHeader {
-		return d.f.corrupt("the first frame is not the header", nil)
+		return d.f.corrupt("first frame is not the header", nil)
 	}
 	if err := d.message(payload, &d.header); err != nil {
 		return err
 	}
 	h, c := &d.header, d.header.GetCluster()
 	if h.Buckets > bucketsMax || c.GetGeneration() > 1<<16-1 {
-		return d.f.corrupt("the header makes no sense", nil)
+		return d.f.corrupt("bucket count or generation in the header is out of range", nil)
 	}
 	v := &d.e.v
-	v.Index, v.Term, v.Time, v.Barrier, v.results.forgotten = h.Index, h.Term, h.TimeMs, h.Barrier, h.ForgottenIndex
+	v.Index, v.Term, v.Time, v.Barrier, v.results.discardedIndex = h.Index, h.Term, h.TimeMs, h.Barrier, h.ForgottenIndex
 	d.e.SetCluster(Cluster{
 		ID: c.GetId(), Seed: c.GetSeed(), Generation: uint16(c.GetGeneration()), EpochBase: c.GetEpochBase(),
 		FeatureLevel: c.GetFeatureLevel(), MaxReadLease: c.GetMaxReadLeaseNs(), MaxMemberTTL: c.GetMaxMemberTtlNs(),
@@ -195,17 +197,17 @@ func (d *decoder) decodeKinds(payload []byte) error {
 	}
 	for _, k := range m.Kinds {
 		if int(k.Number) != len(d.e.v.kindNames) || d.e.v.HasKind(k.Name) {
-			return d.f.corrupt("the kinds are not numbered in order", nil)
+			return d.f.corrupt("duplicate kind, or kinds not numbered consecutively", nil)
 		}
 		if err := placement.ValidateKind(k.Name); err != nil {
-			return d.f.corrupt("a kind is not valid", err)
+			return d.f.corrupt("invalid kind name", err)
 		}
 		s, ok := settingsOf(k)
 		if err := s.Validate(); err != nil || !ok {
-			return d.f.corrupt("the settings of a kind are not valid", err)
+			return d.f.corrupt("invalid kind settings", err)
 		}
 		if placement.StrategyNamed(s.Strategy) == nil {
-			return newer("the strategy %.80q for the kind %s", s.Strategy, k.Name)
+			return newerFormatError("the strategy %.80q for kind %s", s.Strategy, k.Name)
 		}
 		if err := d.e.SetKind(k.Name, s); err != nil {
 			return d.f.corrupt("too many kinds", err)
@@ -246,29 +248,29 @@ func (d *decoder) decodeSlots(payload []byte) error {
 func (d *decoder) slot(s *snapshotpb.Slot) error {
 	v := &d.e.v
 	if int(s.Slot) != v.slots.count || s.Member == nil {
-		return d.f.corrupt("the slots are not numbered in order", nil)
+		return d.f.corrupt("empty slot, or slots not numbered consecutively", nil)
 	}
 	m := memberOf(s.Member)
 	if err := m.Validate(); err != nil {
-		return d.f.corrupt("a member is not valid", err)
+		return d.f.corrupt("invalid member", err)
 	}
 	alive := m.State.Alive()
 	if s.Member.State > 255 || !m.State.Known() || alive != (m.Ended == 0) || !alive && m.Ended <= v.Barrier || m.Ended > v.Index ||
 		m.Drained && m.State != placement.MemberBlocked && m.State != placement.MemberSuperseded ||
 		m.DrainRate != 0 && m.State != placement.MemberDraining && !m.Drained {
-		return d.f.corrupt("a member's state makes no sense", nil)
+		return d.f.corrupt("inconsistent member state", nil)
 	}
 	if _, ok := v.incarnations.get(incarnationKey(m.Incarnation)); ok || m.Incarnation == 0 {
-		return d.f.corrupt("an incarnation stands twice", nil)
+		return d.f.corrupt("zero or duplicate incarnation", nil)
 	}
 	if !alive {
-		d.removed(m.Ended)
+		d.trackRemoval(m.Ended)
 	}
 	v.slots.edit(d.e.v.gen, v.slots.add(d.e.v.gen)).member = m
 	v.incarnations.put(incarnationKey(m.Incarnation), s.Slot)
 	if m.State.Stands() {
 		if d.names[m.ID] {
-			return d.f.corrupt("two incarnations stand for one name", nil)
+			return d.f.corrupt("two current incarnations have the same member name", nil)
 		}
 		d.names[m.ID] = true
 		d.roster = append(d.roster, m)
@@ -295,11 +297,11 @@ func (d *decoder) decodeResults(payload []byte) error {
 	}
 	for _, r := range m.Results {
 		if len(r.RequestId) != len(RequestID{}) || r.Verdict > 255 || r.Phase > uint32(placement.Tombstone) || r.Attempt >= placement.AttemptsMax || r.Reason > 255 {
-			return d.f.corrupt("a result makes no sense", nil)
+			return d.f.corrupt("invalid request result", nil)
 		}
 		old := d.e.Recall(RequestID(r.RequestId))
 		if d.e.v.results.count == ResultsMax+resultChunk || old != nil && old.Index >= r.Index {
-			return d.f.corrupt("there are too many results, or one stands twice", nil)
+			return d.f.corrupt("duplicate request result, or too many", nil)
 		}
 		result := Result{
 			Request: RequestID(r.RequestId), Body: r.BodyHash, Index: r.Index, Verdict: placement.Verdict(r.Verdict),
@@ -309,7 +311,7 @@ func (d *decoder) decodeResults(payload []byte) error {
 				Attempt: uint8(r.Attempt), Draining: r.Draining, Reason: placement.Reason(r.Reason), Removed: r.Removed,
 			},
 		}
-		d.e.recalled[result.Request] = d.e.v.results.add(result)
+		d.e.resultsByID[result.Request] = d.e.v.results.add(result)
 	}
 	return nil
 }
@@ -318,7 +320,7 @@ func (d *decoder) decodePlacements(payload []byte) error {
 	for len(payload) > 0 {
 		k, s, rest, ok := readRecord(payload)
 		if !ok {
-			return d.f.corrupt("a placement cannot be read", nil)
+			return d.f.corrupt("malformed placement record", nil)
 		}
 		payload = rest
 		if what := d.placement(&k, s); what != "" {
@@ -328,26 +330,27 @@ func (d *decoder) decodePlacements(payload []byte) error {
 	return nil
 }
 
-// placement checks one record and puts it in its place. It returns what is wrong, or nothing.
-func (d *decoder) placement(k *key, s stored) string {
+// placement validates one record and adds it to the index. It returns a description of the problem,
+// or "".
+func (d *decoder) placement(k *key, s recordValue) string {
 	v := &d.e.v
 	if int(k.kind) >= len(v.kindNames) {
-		return "a placement has a kind that is not there"
+		return "placement has an unknown kind"
 	}
 	if !k.packed && (k.text == "" || len(k.text) > placement.KeyBytesMax || !utf8.ValidString(k.text)) {
-		return "a placement has a key that is not valid"
+		return "placement has an invalid key"
 	}
-	if k.repacks() {
-		return "a placement has a key in the wrong form"
+	if k.shouldBePacked() {
+		return "placement has a UUID key that is not packed"
 	}
 	hash := k.hash(v.table.seed)
 	if s.phase() == placement.Tombstone {
 		if s.bits != uint64(placement.Tombstone) || s.number <= v.Barrier || s.number > v.Index {
-			return "a tombstone makes no sense"
+			return "invalid tombstone"
 		}
-		d.removed(s.number)
+		d.trackRemoval(s.number)
 	} else if s.slot() >= uint32(v.slots.count) {
-		return "a placement names a slot that is not there"
+		return "placement refers to an unknown slot"
 	}
 	if what := d.page.add(hash, k, s); what != "" {
 		return what
@@ -356,14 +359,14 @@ func (d *decoder) placement(k *key, s stored) string {
 	return ""
 }
 
-// repacks says that the key is a UUID that should have been packed.
-func (k *key) repacks() bool {
+// shouldBePacked reports whether the key is a canonical UUID stored as a string.
+func (k *key) shouldBePacked() bool {
 	_, ok := packUUID(k.text)
 	return ok && !k.packed
 }
 
-// readRecord cuts one record off b. The key's text points into b.
-func readRecord(b []byte) (k key, s stored, rest []byte, ok bool) {
+// readRecord parses one record from the front of b. The key's text aliases b.
+func readRecord(b []byte) (k key, s recordValue, rest []byte, ok bool) {
 	if len(b) < 2 || b[0]&flagPhase == 0 {
 		return k, s, nil, false
 	}
@@ -381,7 +384,7 @@ func readRecord(b []byte) (k key, s stored, rest []byte, ok bool) {
 		return k, s, nil, false
 	}
 	k.kind, k.packed = KindNumber(numbers[0]), flags&flagPacked != 0
-	s = stored{uint64(flags&^flagPacked) | uint64(reason)<<shiftReason | numbers[1]<<shiftSlot, numbers[2]}
+	s = recordValue{uint64(flags&^flagPacked) | uint64(reason)<<shiftReason | numbers[1]<<shiftSlot, numbers[2]}
 	if k.packed {
 		if len(b) < 16 {
 			return k, s, nil, false
@@ -402,13 +405,13 @@ func (d *decoder) finish() (*View, error) {
 	d.page.finish()
 	e := d.e
 	e.v.Roster = placement.NewRoster(d.roster)
-	if what := d.crossCheck(); what != "" {
+	if what := d.checkBlockedMembers(); what != "" {
 		return nil, d.f.corrupt(what, nil)
 	}
 	v := e.Publish()
-	v.oldest = d.oldest // the editor has not seen them come about
+	v.oldestRemoval = d.oldest // the editor has not tracked the ended members
 	if got, want := v.Digest(), Digest(d.header.Digest); got != want {
-		return nil, d.f.corrupt(fmt.Sprintf("the state has digest %v, the header says %v", got, want), nil)
+		return nil, d.f.corrupt(fmt.Sprintf("state has digest %v, but the header has %v", got, want), nil)
 	}
 	return v, nil
 }

@@ -8,11 +8,13 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-const dictShards = 256 // a change copies the array of shards and one of them: 2 KiB and 1/256 of the entries
+const dictShards = 256 // a change copies the shard array (2 KiB) and one shard
 
-// dict is an immutable map from names to values; with and without make another one and share what did not change.
-// A nil dict is empty. It is for names that no stranger chooses: who knows how they are hashed can have all of them in one
-// shard. What strangers name is in a tree.
+// dict is an immutable map with string keys. with and without return a new dict that shares the
+// unchanged shards. A nil dict is empty.
+//
+// The hash is not seeded, so an attacker could put all keys into one shard. Use a tree for keys
+// that clients choose.
 type dict[V any] struct {
 	count  int
 	shards [dictShards]map[string]V
@@ -36,7 +38,7 @@ func (d *dict[V]) get(name string) (V, bool) {
 	return v, ok
 }
 
-// with returns a dict in which name has the value v.
+// with returns a copy of d in which name maps to v.
 func (d *dict[V]) with(name string, v V) *dict[V] {
 	next := d.copy()
 	i := dictShard(name)
@@ -52,7 +54,7 @@ func (d *dict[V]) with(name string, v V) *dict[V] {
 	return next
 }
 
-// put sets the value of a name in a dict that nobody else has seen: with is dear when there are many.
+// put sets a value in place, which is cheaper than with for bulk loading. d must not be shared yet.
 func (d *dict[V]) put(name string, v V) {
 	i := dictShard(name)
 	if d.shards[i] == nil {
@@ -64,7 +66,7 @@ func (d *dict[V]) put(name string, v V) {
 	d.shards[i][name] = v
 }
 
-// without returns a dict in which name has no value.
+// without returns a copy of d without name.
 func (d *dict[V]) without(name string) *dict[V] {
 	if _, ok := d.get(name); !ok {
 		return d
@@ -86,7 +88,7 @@ func (d *dict[V]) copy() *dict[V] {
 	return &next
 }
 
-// all yields the entries in ascending order of their names.
+// all yields the entries in order of name.
 func (d *dict[V]) all() iter.Seq2[string, V] {
 	return func(yield func(string, V) bool) {
 		if d == nil {

@@ -6,24 +6,24 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// ChangeType says how two views differ in one identity.
+// ChangeType describes how an identity differs between two views.
 type ChangeType uint8
 
-// The types of changes.
+// The change types. A pending placement counts as having an owner.
 const (
-	// Placed: nobody owned it, and now somebody does or was chosen to.
+	// Placed means that the identity had no owner and now has one.
 	Placed ChangeType = iota + 1
-	// Removed: somebody owned it or was chosen to, and nobody is now.
+	// Removed means that the identity had an owner and now has none.
 	Removed
-	// Moved: another member owns it, or was chosen to.
+	// Moved means that a different member owns the identity.
 	Moved
-	// Renewed: the same member, under another epoch.
+	// Renewed means that the same member owns the identity with a different epoch.
 	Renewed
-	// Confirmed: the owner that was chosen has confirmed.
+	// Confirmed means that the owner has confirmed a pending placement.
 	Confirmed
 )
 
-// String is the type's name, in small letters.
+// String returns the lowercase name of the type.
 func (t ChangeType) String() string {
 	switch t {
 	case Placed:
@@ -43,12 +43,13 @@ func (t ChangeType) String() string {
 // Change is the difference between two views in one identity.
 type Change struct {
 	Type ChangeType
-	// From and To are what the views say. What nobody owns has no Owner.
+	// From and To are the placements in the two views. Owner is nil if there is no owner.
 	From, To Placement
 }
 
-// Diff returns the identities whose owner differs between two views, each once: first those that from has, in its order,
-// then those that only to has. Tombstones count as nobody's. It costs a look-up for each identity of both.
+// Diff yields one change for each identity whose ownership differs between two views. It first
+// yields identities that have an owner in from, in index order, and then the others. A tombstone
+// counts as having no owner. Diff does one lookup per identity in each view.
 func Diff(from, to *View) iter.Seq[Change] {
 	return func(yield func(Change) bool) {
 		for p := range from.Placements() {
@@ -76,7 +77,8 @@ func (v *View) placement(id placement.Identity) Placement {
 	return Placement{Identity: id, Entry: entry, Owner: owner}
 }
 
-// changeType is what became of an identity that somebody owned; zero when nothing did.
+// changeType classifies the change of an identity that had an owner. It returns zero if nothing
+// changed.
 func changeType(from, to *Placement) ChangeType {
 	switch {
 	case to.Owner == nil:

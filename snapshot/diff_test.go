@@ -8,7 +8,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// owned is what a view says of identities that somebody owns.
+// owned returns the entries of all identities that have an owner.
 func owned(v *View) map[placement.Identity]placement.Entry {
 	m := map[placement.Identity]placement.Entry{}
 	for p := range v.Placements() {
@@ -19,7 +19,8 @@ func owned(v *View) map[placement.Identity]placement.Entry {
 	return m
 }
 
-// What Diff says, done to the one view, gives the other; and it says nothing twice, and nothing that is not so.
+// Applying the result of Diff to the first view gives the second, with no duplicate or spurious
+// changes.
 func TestDiff_GivesTheOtherView(t *testing.T) {
 	seen := map[ChangeType]int{}
 	for seed := range uint64(underrace.Rounds(20, 6)) {
@@ -58,7 +59,7 @@ func TestDiff_GivesTheOtherView(t *testing.T) {
 					if !changed[id] && e != want[id] && (e.Owner != want[id].Owner || e.Epoch != want[id].Epoch || e.Phase != want[id].Phase) {
 						t.Errorf("%v changed from %+v to %+v, and Diff did not say so", id, e, want[id])
 					}
-					state[id] = want[id] // what is no change of the owner, as draining
+					state[id] = want[id] // ignore changes that do not affect ownership, such as draining
 				}
 				if !maps.Equal(state, want) {
 					t.Fatalf("seed %d: from view %d to %d: %d placements, want %d", seed, i, j, len(state), len(want))

@@ -8,26 +8,27 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Digest is a hash of everything that a view means. Replicas that applied the same log have the same digest at the
-// same index, whatever the order in which their memory came to hold it: it is a sum over the records, kept up to date
-// by each change. It finds accidents, not forgeries.
+// Digest is a hash of a view's logical content. Replicas that applied the same log have the same
+// digest at the same index, regardless of their memory layout. It is a sum over the records that
+// each change updates incrementally. It detects accidental divergence and is not cryptographic.
 type Digest uint64
 
-// String is the digest as 16 hexadecimal digits.
+// String returns the digest as 16 hexadecimal digits.
 func (d Digest) String() string { return fmt.Sprintf("%016x", uint64(d)) }
 
-// Digest returns the digest as carried along by the changes. Its cost does not depend on the number of placements.
+// Digest returns the incrementally maintained digest. Its cost does not depend on the number of
+// placements.
 func (v *View) Digest() Digest {
-	return v.digest(sums{records: v.records, locks: v.tables.digest, blocks: v.blocks.digest, moves: v.moves.digest, marks: v.timeline.digest, crashes: v.crashes.digest})
+	return v.digest(digestSums{records: v.recordsDigest, locks: v.lockTables.digest, blocks: v.blocks.digest, moves: v.moves.digest, marks: v.timeline.digest, crashes: v.crashes.digest})
 }
 
-// sums are the sums of the digests of the records of which there may be many.
-type sums struct{ records, locks, blocks, moves, marks, crashes uint64 }
+// digestSums holds the sum of the entries' digests for each large table.
+type digestSums struct{ records, locks, blocks, moves, marks, crashes uint64 }
 
-// RecomputeDigest computes the digest anew from everything in the view. Where it differs from Digest, memory or code
-// is broken.
+// RecomputeDigest computes the digest from scratch. A result that differs from [View.Digest]
+// indicates memory corruption or a bug.
 func (v *View) RecomputeDigest() Digest {
-	var sum sums
+	var sum digestSums
 	for b := range v.Blocks() {
 		sum.blocks += b.digest()
 	}
@@ -39,7 +40,7 @@ func (v *View) RecomputeDigest() Digest {
 	}
 	for r := range v.storedRecords() {
 		s := r.value()
-		if v.hides(s) {
+		if v.isGarbage(s) {
 			continue
 		}
 		k := r.key()
@@ -49,16 +50,16 @@ func (v *View) RecomputeDigest() Digest {
 	return v.digest(sum)
 }
 
-// hides says that a record means nothing any more and only waits to be taken out of memory.
-func (v *View) hides(s stored) bool {
+// isGarbage reports whether a record is no longer visible and is waiting to be collected.
+func (v *View) isGarbage(s recordValue) bool {
 	if s.phase() == placement.Tombstone {
 		return s.number <= v.Barrier
 	}
 	return v.slots.at(s.slot()).hidden
 }
 
-// recordDigest is the share of one record.
-func (v *View) recordDigest(hash uint64, s stored) uint64 {
+// recordDigest returns one record's contribution to the digest.
+func (v *View) recordDigest(hash uint64, s recordValue) uint64 {
 	x := uint64(s.phase()) | uint64(s.attempt())<<8 | uint64(s.reason())<<16
 	if s.draining() {
 		x |= 1 << 24
@@ -70,7 +71,7 @@ func (v *View) recordDigest(hash uint64, s stored) uint64 {
 	return fold(fold(fold(hash, x), uint64(owner)), s.number)
 }
 
-// fold mixes y into x, with splitmix64's finaliser.
+// fold mixes y into x with the splitmix64 finalizer.
 func fold(x, y uint64) uint64 {
 	z := x + (y+1)*0x9e3779b97f4a7c15
 	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
@@ -80,7 +81,7 @@ func fold(x, y uint64) uint64 {
 
 func foldText(x uint64, s string) uint64 { return fold(x, xxh3.HashString(s)) }
 
-func (v *View) digest(sum sums) Digest {
+func (v *View) digest(sum digestSums) Digest {
 	x := fold(v.Index, v.Term)
 	x = fold(fold(x, v.Time), v.Barrier)
 	x = v.Cluster.fold(x)
@@ -96,9 +97,10 @@ func (v *View) digest(sum sums) Digest {
 	for s := range v.Servers() {
 		x = s.fold(x)
 	}
-	x = fold(fold(fold(x, v.results.forgotten), uint64(v.results.count)), v.results.digest)
+	x = fold(fold(fold(x, v.results.discardedIndex), uint64(v.results.count)), v.results.digest)
 	x = v.foldLocks(x, sum.locks)
-	// What old files know nothing of leaves no trace when there is none of it.
+	// Empty tables are left out, so that snapshots written before these tables existed keep their
+	// digest.
 	if n := v.BlockCount(); n > 0 {
 		x = fold(fold(x, uint64(n)), sum.blocks)
 	}
@@ -114,7 +116,8 @@ func (v *View) digest(sum sums) Digest {
 	return Digest(x)
 }
 
-// foldSettings mixes in what a kind has beside strategy and attempts, when that is not the defaults.
+// foldSettings mixes in a kind's settings other than strategy and attempts, unless they all have
+// default values.
 func foldSettings(x uint64, s *placement.KindSettings) uint64 {
 	if plain := (placement.KindSettings{Strategy: s.Strategy, Attempts: s.Attempts, Settle: placement.SettleOnConfirm}); *s == plain {
 		return x
@@ -142,7 +145,7 @@ func (s *Server) fold(x uint64) uint64 {
 	return fold(x, uint64(s.FeatureLevel))
 }
 
-// membersDigest is a sum, since slots have no order that replicas agree on.
+// membersDigest uses a sum because replicas number their slots differently.
 func (v *View) membersDigest() (sum uint64) {
 	for m := range v.Members() {
 		x := fold(foldText(uint64(m.Incarnation), string(m.ID)), uint64(m.State)<<56|m.Ended)

@@ -1,36 +1,42 @@
-// Package snapshot is the published state of the cluster: an immutable View of every placement, member and lock as of one
-// log index, the Editor that makes one view after the other, and the bytes of a view in a file.
+// Package snapshot holds the cluster's state in memory and on disk. A [View] is an immutable copy
+// of every placement, member and lock as of one log index. An [Editor] produces successive views.
+// [View.Encode] and [Decode] convert between a view and a snapshot file.
 //
 // # Views
 //
-// One writer changes an Editor and publishes a View after each batch; any number of readers use published views without
-// a lock. A view shares every page that did not change with the view before it, so publishing one copies a few words, however
-// much is in it. When Raft wants a snapshot it gets such a view, which is written to disk while new changes go on.
-//
-// A look-up hashes the key, finds one page, compares one byte for each record there, and allocates nothing. View.LookupBatch
-// overlaps the memory accesses of many look-ups. A change copies one page of about 256 bytes. The end of a member is one small
-// change, however much it owned. Placements are stored without pointers, so the garbage collector does not scan them. A view may be
-// held for any time; as long as it is, the pages that newer views have replaced stay in memory.
+// A single writer applies changes to an Editor and publishes a View after each batch. Any number of
+// goroutines can read published views without locking. Views are copy-on-write: each shares all
+// unchanged pages with its predecessor, so publishing takes constant time. A Raft snapshot is
+// simply a view, which is written to disk while the editor continues.
 //
 //	e := snapshot.NewEditor(v)
 //	e.SetPosition(index, term)
-//	entry := e.Seek(id) // the entry as every reader must see it
-//	e.Put(next)         // replaces what Seek found last
+//	entry := e.Seek(id) // the entry as readers see it
+//	e.Put(next)         // replaces the entry of the last Seek
 //	v = e.Publish()
 //	entry, owner := v.Lookup(id)
 //
-// # What is stored and what is seen
+// A lookup hashes the key, finds one page, compares a one-byte tag per record, and does not
+// allocate. [View.LookupBatch] overlaps the cache misses of many lookups. An update copies one page
+// of about 256 bytes. Ending a member takes constant time, however many placements it owned. Pages
+// contain no pointers, so the garbage collector does not scan them.
 //
-// The index keeps records as they were written. Every read passes them through [placement.Entry.Seen], which takes into account
-// whether the owner has ended, and which removals everybody may see by now (those up to the barrier). Records that have become
-// meaningless are removed later, in small steps (Editor.Collect). That changes nothing that can be seen: two replicas may do it at
-// different times and still have the same digest.
+// A view can be held indefinitely, but it keeps alive the pages that newer views have replaced.
+//
+// # Stored and visible entries
+//
+// The index keeps records as they were written. Every read passes them through
+// [placement.Entry.Seen], which accounts for an owner that has ended and for the barrier: the log
+// index up to which removals are visible on every server. Records that are no longer visible are
+// garbage, which [Editor.Collect] frees incrementally. Collection does not affect reads or the
+// digest, so replicas may do it at different times.
 //
 // # Files
 //
-// View.Encode writes the format that FORMAT.md describes, and Decode reads it. Decode trusts nothing, and checks the state that it has
-// read by its digest. DESIGN.md explains the decisions, and names the test of each promise.
+// FORMAT.md specifies the file format. Decode validates all input and verifies the digest of the
+// decoded state. docs/storage.md explains the design.
 //
-// The package is pure: it has no clock and no goroutine, does no I/O but with the io.Reader and io.Writer that it is given, and no
-// result depends on the order of a map.
+// The package is pure. It reads no clock, starts no goroutine, does I/O only through the
+// [io.Reader] and [io.Writer] passed to it, and returns no result that depends on map iteration
+// order.
 package snapshot

@@ -8,94 +8,95 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// ErrLimit says that a table of the view is full: its limit is one of the constants of this package. Nothing was
-// changed.
-var ErrLimit = errors.New("limit of the state reached")
+// ErrLimit indicates that a table has reached its limit, which is one of this package's constants.
+// The operation changed nothing.
+var ErrLimit = errors.New("state limit reached")
 
-// Editor makes one view after the other: changes gather in it until Publish returns the next view. It belongs to one
-// goroutine. Views that were published stay as they are.
+// Editor accumulates changes and publishes them as a new [View]. Views that it has published never
+// change. An Editor is not safe for concurrent use.
 type Editor struct {
-	v View // the state with all changes
+	v View // the working state, including unpublished changes
 
-	ownRoster bool // the roster is no published view's
+	rosterCloned bool // the roster is not shared with a published view
 
-	// What Seek found, for Put.
-	spot struct {
+	// The result of the last Seek, for Put.
+	last struct {
 		id     placement.Identity
-		known  bool // the kind is known
+		known  bool // the identity's kind exists
 		key    key
 		hash   uint64
-		old    stored
+		old    recordValue
 		exists bool
-		page   *page // of the bucket
-		at     int   // of the record in it
+		page   *page // the bucket's page
+		at     int   // the record's offset in the page
 	}
-	expected expected
-	owners   [ownersNear]uint32 // the slots where incarnations were found last
+	prefetched prefetchQueue
+	slotCache  [slotCacheSize]uint32 // recently used slots, by hash of the incarnation
 
-	// Work that follows from the barrier. All of it can be found again from a view, so it is not part of one.
-	deaths     []death     // members that ended above the barrier, ascending
-	tombstones []tombGroup // removals above the barrier, ascending
-	buried     []uint64    // hashes of tombstones at or below the barrier, still in memory
-	garbage    int         // records of hidden slots, still in memory
-	cursor     int         // the bucket where the search for garbage goes on
-	free       []uint32    // slots without a member
+	// Bookkeeping for the barrier and for Collect. NewEditor derives it from the view.
+	endedMembers []endedMember    // members that ended above the barrier, by ascending index
+	tombstones   []tombstoneGroup // removals above the barrier, by ascending index
+	collectable  []uint64         // hashes of uncollected tombstones at or below the barrier
+	garbage      int              // number of uncollected records in hidden slots
+	gcCursor     int              // the next bucket that Collect scans
+	free         []uint32         // unused slots
 
-	recalled map[RequestID]*Result
+	resultsByID map[RequestID]*Result
 
-	// What follows from the blocks and the moves, and can be found again from a view too.
-	deadlines tree[string, struct{}]                 // of blocks that end, see deadlineOf; nobody else has seen it
-	movesTo   map[placement.MemberID]map[string]bool // the keys of the moves to each member
-	crashEnds tree[string, struct{}]                 // when crashes are forgotten, as deadlines
+	// Secondary indexes. NewEditor derives them from the view, and they are never published.
+	blockDeadlines tree[string, struct{}]                 // blocks that expire, by deadlineKey
+	movesTo        map[placement.MemberID]map[string]bool // keys of the moves to each member
+	crashDeadlines tree[string, struct{}]                 // crash records, by deadlineKey
 }
 
-type death struct {
+type endedMember struct {
 	at   uint64
 	slot uint32
 }
 
-type tombGroup struct {
+type tombstoneGroup struct {
 	at     uint64
 	digest uint64
 	hashes []uint64
 }
 
-// NewEditor returns an editor whose state is that of the view. It costs one pass over the view.
+// NewEditor returns an editor that starts from v. It makes one pass over the whole view.
 func NewEditor(v *View) *Editor {
-	e := &Editor{v: *v, recalled: map[RequestID]*Result{}, movesTo: map[placement.MemberID]map[string]bool{}}
+	e := &Editor{v: *v, resultsByID: map[RequestID]*Result{}, movesTo: map[placement.MemberID]map[string]bool{}}
 	e.v.gen++
-	// What the editor appends to must not be the array that another editor of the same view appends to.
+	// Clip the slices, so that two editors of the same view do not append to the same array.
 	e.v.kindNames = slices.Clip(e.v.kindNames)
 	e.v.timeline.marks = slices.Clip(e.v.timeline.marks)
 	e.v.results.full = slices.Clip(e.v.results.full)
 	e.v.results.tail = append(make([]Result, 0, resultChunk), e.v.results.tail...)
-	e.v.results.all(func(r *Result) { e.recalled[r.Request] = r })
-	e.findDeaths()
-	e.findTombstones()
-	e.findDeadlines()
-	e.findMoves()
-	e.findCrashEnds()
+	e.v.results.all(func(r *Result) { e.resultsByID[r.Request] = r })
+	e.rebuildSlotLists()
+	e.rebuildTombstones()
+	e.rebuildBlockDeadlines()
+	e.rebuildMoveIndex()
+	e.rebuildCrashDeadlines()
 	return e
 }
 
-// View returns the state with all changes. It is for reading between two changes; unlike a published view it changes.
+// View returns the working state, for reading between changes. Unlike a published view, it changes
+// with the editor.
 func (e *Editor) View() *View { return &e.v }
 
-// Publish returns the state as an immutable view.
+// Publish returns the current state as an immutable view.
 func (e *Editor) Publish() *View {
-	e.v.oldest = e.oldestRemoval()
+	e.v.oldestRemoval = e.oldestRemoval()
 	v := e.v
 	e.v.gen++
-	e.ownRoster = false
+	e.rosterCloned = false
 	return &v
 }
 
-// Seek returns what everybody must see of an identity, and remembers where it stands for the Put that may follow.
-// id's strings are not kept beyond that.
+// Seek returns the visible entry of an identity, and saves its position for a following
+// [Editor.Put]. The strings in id are only used until then.
 func (e *Editor) Seek(id placement.Identity) (entry placement.Entry) {
-	s := &e.spot
+	s := &e.last
 	s.id, s.exists, s.page, s.at = id, false, nil, 0
-	if s.known = e.expected.take(id, &s.key, &s.hash); !s.known {
+	if s.known = e.prefetched.take(id, &s.key, &s.hash); !s.known {
 		var kind KindNumber
 		if kind, s.known = e.v.kinds.get(id.Kind); !s.known {
 			return entry
@@ -107,14 +108,15 @@ func (e *Editor) Seek(id placement.Identity) (entry placement.Entry) {
 		return entry
 	}
 	s.old, s.exists = s.page.value(s.at), true
-	e.v.see(s.old, &entry)
+	e.v.resolve(s.old, &entry)
 	return entry
 }
 
-// Cut is the Pending entry, with its owner, that the identity which Seek found last had until the owner ended at the index of this
-// very log entry, as long as nothing was put in its place; the owner is nil when there is none. The owner must not be changed.
+// Cut returns the Pending entry and the owner of the identity of the last [Editor.Seek], if that
+// owner ended in the log entry being applied and the record has not been replaced since. Otherwise
+// owner is nil. The caller must not modify owner.
 func (e *Editor) Cut() (entry placement.Entry, owner *placement.Member) {
-	s := &e.spot
+	s := &e.last
 	if !s.exists || s.old.phase() != placement.Pending {
 		return entry, nil
 	}
@@ -127,55 +129,58 @@ func (e *Editor) Cut() (entry placement.Entry, owner *placement.Member) {
 	return entry, owner
 }
 
-// Put replaces the entry of the identity that Seek found last. The owner of a Pending or Settled entry must be an
-// incarnation of this view, and a Tombstone must not be above the index of a later one; the kind must be known. It
-// panics otherwise: the state machine would have decided something that the state cannot say.
+// Put replaces the entry of the identity of the last [Editor.Seek]. Tombstones must be put in order
+// of their removal index.
+//
+// Put panics if the kind is unknown, if the owner of a Pending or Settled entry is not an
+// incarnation in this view, or if it would overwrite a tombstone above the barrier. Each of these
+// is a bug in the state machine.
 func (e *Editor) Put(entry placement.Entry) {
-	s := &e.spot
+	s := &e.last
 	if !s.known {
-		panic(fmt.Sprintf("snapshot: put of %v, whose kind is not known", s.id))
+		panic(fmt.Sprintf("snapshot: put %v: unknown kind", s.id))
 	}
 	if entry.Phase == placement.Absent {
 		if s.exists {
-			e.forget(s.hash, s.key.kind, s.old)
+			e.unaccount(s.hash, s.key.kind, s.old)
 			e.v.table.remove(e.v.gen, e.v.table.bucket(s.hash), func(r record) bool { return r.has(&s.key) })
 		}
 		s.exists, s.page, s.at = false, nil, 0
 		return
 	}
-	var next stored
+	var next recordValue
 	if s.exists && e.keepsOwner(entry) {
-		next = storedEntry(entry, s.old.slot())
-		e.recount(s.hash, s.old, next)
+		next = valueOf(entry, s.old.slot())
+		e.reaccount(s.hash, s.old, next)
 	} else {
 		if s.exists {
-			e.forget(s.hash, s.key.kind, s.old)
+			e.unaccount(s.hash, s.key.kind, s.old)
 		}
-		next = e.store(entry)
+		next = e.toValue(entry)
 		e.account(s.hash, s.key.kind, next)
 	}
 	s.page, s.at = e.v.table.put(e.v.gen, s.hash, &s.key, next, s.page, s.at)
 	s.old, s.exists = next, true
 }
 
-// store turns an entry into what the index keeps.
-func (e *Editor) store(entry placement.Entry) stored {
+// toValue converts an entry to the form that the index stores.
+func (e *Editor) toValue(entry placement.Entry) recordValue {
 	if entry.Phase == placement.Tombstone {
-		return storedEntry(entry, 0)
+		return valueOf(entry, 0)
 	}
-	slot, ok := e.slotNear(entry.Owner)
+	slot, ok := e.cachedSlot(entry.Owner)
 	if !ok {
-		panic(fmt.Sprintf("snapshot: put of %v with an owner that is not there: %#x", e.spot.id, entry.Owner))
+		panic(fmt.Sprintf("snapshot: put %v: unknown owner %#x", e.last.id, entry.Owner))
 	}
-	return storedEntry(entry, slot)
+	return valueOf(entry, slot)
 }
 
-// account adds a record to the sums of its slot and of the view.
-func (e *Editor) account(hash uint64, kind KindNumber, s stored) {
+// account adds a record to the counts and digests of its slot and of the view.
+func (e *Editor) account(hash uint64, kind KindNumber, s recordValue) {
 	d := e.v.recordDigest(hash, s)
-	e.v.records += d
+	e.v.recordsDigest += d
 	if s.phase() == placement.Tombstone {
-		e.tombstone(s.number, hash, d)
+		e.addTombstone(s.number, hash, d)
 		return
 	}
 	slot := e.v.slots.edit(e.v.gen, s.slot())
@@ -188,21 +193,21 @@ func (e *Editor) account(hash uint64, kind KindNumber, s stored) {
 	}
 }
 
-// keepsOwner says whether the entry has the owner that the record has which it replaces.
+// keepsOwner reports whether entry has the same owner as the record that it replaces.
 func (e *Editor) keepsOwner(entry placement.Entry) bool {
-	if e.spot.old.phase() == placement.Tombstone || entry.Phase == placement.Tombstone {
+	if e.last.old.phase() == placement.Tombstone || entry.Phase == placement.Tombstone {
 		return false
 	}
-	slot := e.v.slots.at(e.spot.old.slot())
+	slot := e.v.slots.at(e.last.old.slot())
 	return !slot.hidden && slot.member.Incarnation == entry.Owner
 }
 
-// recount is forget and account of a record whose owner stays.
-func (e *Editor) recount(hash uint64, old, next stored) {
+// reaccount is a faster unaccount followed by account, for a record that keeps its owner.
+func (e *Editor) reaccount(hash uint64, old, next recordValue) {
 	slot := e.v.slots.edit(e.v.gen, next.slot())
 	was, is := e.v.recordDigest(hash, old), e.v.recordDigest(hash, next)
 	slot.digest += is - was
-	e.v.records += is - was
+	e.v.recordsDigest += is - was
 	switch {
 	case old.phase() == next.phase():
 	case next.phase() == placement.Pending:
@@ -214,11 +219,11 @@ func (e *Editor) recount(hash uint64, old, next stored) {
 	}
 }
 
-// forget takes a record that is about to go out of the sums.
-func (e *Editor) forget(hash uint64, kind KindNumber, s stored) {
+// unaccount subtracts a record that is about to be replaced or removed from the counts and digests.
+func (e *Editor) unaccount(hash uint64, kind KindNumber, s recordValue) {
 	if s.phase() == placement.Tombstone {
 		if s.number > e.v.Barrier {
-			panic(fmt.Sprintf("snapshot: %v is overwritten at barrier %d, under a removal at %d", e.spot.id, e.v.Barrier, s.number))
+			panic(fmt.Sprintf("snapshot: tombstone of %v is overwritten at barrier %d, before its removal at index %d is complete", e.last.id, e.v.Barrier, s.number))
 		}
 		return
 	}
@@ -236,49 +241,51 @@ func (e *Editor) forget(hash uint64, kind KindNumber, s stored) {
 	d := e.v.recordDigest(hash, s)
 	slot.digest -= d
 	slot.count(e.v.gen, kind, -1)
-	e.v.records -= d
+	e.v.recordsDigest -= d
 }
 
-// SetPosition says which log entry is being applied.
+// SetPosition sets the index and term of the log entry that is being applied.
 func (e *Editor) SetPosition(index, term uint64) {
 	e.v.Index, e.v.Term = index, term
-	e.expected.forget()
+	e.prefetched.reset()
 }
 
-// AdvanceTime moves the replicated clock forward; it never goes back.
+// AdvanceTime advances the replicated clock to ms. The clock never moves backward.
 func (e *Editor) AdvanceTime(ms uint64) {
 	e.v.Time = max(e.v.Time, ms)
 	e.v.timeline.add(e.v.Index, e.v.Time)
 }
 
-// SetCluster replaces what is known of the cluster. The seed can be given once, before anything is placed.
+// SetCluster replaces the cluster metadata. It panics if the seed changes while the index holds
+// records.
 func (e *Editor) SetCluster(c Cluster) {
 	if c.Seed != e.v.table.seed && e.v.table.records != 0 {
-		panic("snapshot: the seed of a view that holds placements was changed")
+		panic("snapshot: cannot change the seed of a view that holds placements")
 	}
 	e.v.Cluster, e.v.table.seed = c, c.Seed
 }
 
-// AddKind makes a kind known. It fails with ErrLimit when there are KindsMax already.
+// AddKind registers a kind if it is new. It returns [ErrLimit] if there are already [KindsMax]
+// kinds.
 func (e *Editor) AddKind(name string) error {
 	if e.v.HasKind(name) {
 		return nil
 	}
 	if len(e.v.kindNames) >= KindsMax {
-		return fmt.Errorf("%d kinds: %w", KindsMax, ErrLimit)
+		return fmt.Errorf("add kind: %w: at most %d kinds", ErrLimit, KindsMax)
 	}
 	e.v.kinds = e.v.kinds.with(name, KindNumber(len(e.v.kindNames)))
 	e.v.kindNames = append(e.v.kindNames, name)
 	return nil
 }
 
-// SetKind gives a kind other settings, and makes it known. It fails with ErrLimit when that makes too many kinds. It
-// panics when the settings are not valid or there is no such strategy: what is decided by the state must be the same
-// everywhere.
+// SetKind sets the settings of a kind, and registers the kind if it is new. It returns [ErrLimit]
+// if there are too many kinds. It panics if the settings are invalid or the strategy is unknown,
+// because every replica must be able to make the same decisions from them.
 func (e *Editor) SetKind(name string, s placement.KindSettings) error {
 	s.Normalize()
 	if err := s.Validate(); err != nil || placement.StrategyNamed(s.Strategy) == nil {
-		panic(fmt.Sprintf("snapshot: kind %s is given the settings %+v, which are none", name, s))
+		panic(fmt.Sprintf("snapshot: kind %s: invalid settings %+v", name, s))
 	}
 	if err := e.AddKind(name); err != nil {
 		return err
@@ -291,37 +298,40 @@ func (e *Editor) SetKind(name string, s placement.KindSettings) error {
 	return nil
 }
 
-// defaultSettings are those of kinds that were never given any. Views do not keep them: that a kind has them again leaves
-// no trace.
+// defaultSettings returns the settings of a kind that was never configured. Views do not store
+// them, so a kind that is reset to the defaults is indistinguishable from one that was never
+// configured.
 func defaultSettings() (s placement.KindSettings) {
 	s.Normalize()
 	return s
 }
 
-// PutServer registers a server under its name, or changes its registration. It fails with ErrLimit when there are
-// ServersMax names already.
+// PutServer registers a server or updates its registration. It returns [ErrLimit] if there are
+// already [ServersMax] other names.
 func (e *Editor) PutServer(s Server) error {
 	if _, ok := e.v.servers.get(s.Name); !ok && e.v.servers.len() >= ServersMax {
-		return fmt.Errorf("%d servers: %w", ServersMax, ErrLimit)
+		return fmt.Errorf("add server: %w: at most %d server names", ErrLimit, ServersMax)
 	}
 	e.v.servers = e.v.servers.with(s.Name, s)
 	return nil
 }
 
-// DropServers forgets every server, those that were removed too: their names may be used again.
+// DropServers deletes all server registrations, including those of removed servers, so that their
+// names can be reused.
 func (e *Editor) DropServers() { e.v.servers = nil }
 
-// Recall returns the remembered answer to a request, nil when there is none.
-func (e *Editor) Recall(id RequestID) *Result { return e.recalled[id] }
+// Recall returns the retained result of a request, or nil if there is none.
+func (e *Editor) Recall(id RequestID) *Result { return e.resultsByID[id] }
 
-// Remember keeps the answer to a request, and forgets the oldest ones when there are more than ResultsMax. Of two answers to one request the later counts.
+// Remember retains the result of a request, and discards the oldest results if there are more than
+// [ResultsMax]. A later result for the same request supersedes an earlier one.
 func (e *Editor) Remember(r Result) {
-	e.recalled[r.Request] = e.v.results.add(r)
+	e.resultsByID[r.Request] = e.v.results.add(r)
 	for e.v.results.count > ResultsMax {
 		dropped := e.v.results.dropOldest()
 		for i := range dropped {
-			if old := &dropped[i]; e.recalled[old.Request] == old {
-				delete(e.recalled, old.Request)
+			if old := &dropped[i]; e.resultsByID[old.Request] == old {
+				delete(e.resultsByID, old.Request)
 			}
 		}
 	}

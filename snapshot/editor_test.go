@@ -33,7 +33,7 @@ func newTestEditor() *Editor {
 	return e
 }
 
-// model is the state said in the plainest way.
+// model is a simple reference implementation of the state.
 type model struct {
 	barrier, index uint64
 	entries        map[placement.Identity]placement.Entry
@@ -43,7 +43,7 @@ type model struct {
 	blocks         map[Subject]Block
 	moves          map[placement.Identity]placement.MemberID
 	crashes        map[placement.Identity]Crash
-	names          map[placement.MemberID]placement.Incarnation // who stands for each name
+	names          map[placement.MemberID]placement.Incarnation // the current incarnation of each name
 	states         map[placement.Incarnation]placement.MemberState
 	called         map[placement.Incarnation]placement.MemberID
 }
@@ -85,7 +85,7 @@ func (m *model) check(t *testing.T, v *View, keys []placement.Identity) {
 	m.checkCrashes(t, v)
 	m.checkLoads(t, v, keys)
 	if got, want := v.Digest(), v.RecomputeDigest(); got != want {
-		t.Fatalf("at index %d: the digest is %v, computed anew it is %v", v.Index, got, want)
+		t.Fatalf("at index %d: the digest is %v, recomputed it is %v", v.Index, got, want)
 	}
 	m.locks.check(t, v)
 	listed := map[placement.Identity]placement.Entry{}
@@ -101,17 +101,17 @@ func (m *model) check(t *testing.T, v *View, keys []placement.Identity) {
 		}
 	}
 	checkScan(t, v)
-	for index := uint64(2); index <= v.Index; index += 1 + index%9 { // of which the time is ten times as much
+	for index := uint64(2); index <= v.Index; index += 1 + index%9 { // the time is ten times the index
 		from, to := v.When(index)
-		if from > index*10 || to < index*10 || to-from > markEvery {
+		if from > index*10 || to < index*10 || to-from > markIntervalMs {
 			t.Fatalf("at index %d: index %d was between %d and %d", v.Index, index, from, to)
 		}
 	}
 }
 
-// run plays random commands on an editor and on the model. When reopen is not nil, the editor is made anew from a view,
-// or from the bytes of one, at its random moments: what can be seen must not depend on it, nor on when garbage is
-// collected.
+// run applies random commands to an editor and the model. If reopen is not nil, run recreates the
+// editor at random points, from a view or from its encoding. Neither that nor the timing of garbage
+// collection may affect the visible state.
 func run(t *testing.T, seed uint64, reopen *rand.Rand, each func(*View)) {
 	rng := rand.New(rand.NewPCG(seed, 7))
 	e := newTestEditor()
@@ -139,7 +139,7 @@ func run(t *testing.T, seed uint64, reopen *rand.Rand, each func(*View)) {
 		}
 		if len(alive) < 3 || rng.IntN(20) == 0 {
 			x := member(fmt.Sprintf("m%d", rng.IntN(6)), next)
-			m.unblock(e, Subject{Member: x.ID}) // nobody joins who is blocked
+			m.unblock(e, Subject{Member: x.ID}) // a blocked member cannot join
 			e.Join(x)
 			m.joined(x.ID, next)
 			alive = append(alive, next)
@@ -240,7 +240,7 @@ func recode(t *testing.T, v *View) *View {
 	return got
 }
 
-// joined notes a new incarnation, and what becomes of the one that stood for its name.
+// joined adds an incarnation and updates the previous one with the same name.
 func (m *model) joined(id placement.MemberID, inc placement.Incarnation) {
 	if old, ok := m.names[id]; ok {
 		switch m.states[old] {
@@ -253,8 +253,8 @@ func (m *model) joined(id placement.MemberID, inc placement.Incarnation) {
 	m.ended[inc], m.names[id], m.states[inc], m.called[inc] = 0, inc, placement.MemberLive, id
 }
 
-// bar gives the incarnations of a name the states that follow from its block, in the editor and in the model. Who was blocked
-// stays so when it ends.
+// bar applies a name's block to its incarnations, in the editor and the model. They stay blocked
+// after the block ends.
 func (m *model) bar(e *Editor, id placement.MemberID) {
 	for inc, name := range m.called {
 		state := m.states[inc]
@@ -272,7 +272,7 @@ func (m *model) bar(e *Editor, id placement.MemberID) {
 	}
 }
 
-// checkStates compares the members that are alive, and who stands for their names.
+// checkStates compares the live members and the current incarnation of each name.
 func (m *model) checkStates(t *testing.T, v *View) {
 	t.Helper()
 	n := 0
@@ -294,7 +294,7 @@ func (m *model) checkStates(t *testing.T, v *View) {
 	}
 }
 
-// stepBlocks blocks, unblocks and moves, and ends what is over, on the editor and on the model.
+// stepBlocks adds, removes and expires blocks and moves, in the editor and the model.
 func (m *model) stepBlocks(t *testing.T, rng *rand.Rand, e *Editor, keys []placement.Identity) {
 	t.Helper()
 	for b, ok := e.BlockOver(); ok; b, ok = e.BlockOver() {
@@ -343,7 +343,7 @@ func (m *model) unblock(e *Editor, s Subject) {
 	delete(m.blocks, s)
 }
 
-// gone notes that an incarnation ended, in whatever state: moves to a name end with the one that stands for it.
+// gone records that an incarnation has ended. Moves to a name end with its current incarnation.
 func (m *model) gone(inc placement.Incarnation) {
 	delete(m.states, inc)
 	delete(m.called, inc)
@@ -413,7 +413,8 @@ func TestEditor_AgreesWithTheModel(t *testing.T) {
 	}
 }
 
-// A replica that restarts, or is sent a snapshot, has the same digest as one that did not, at every index.
+// A replica that restarts or installs a snapshot has the same digest at every index as one that did
+// not.
 func TestEditor_ReopenedEditors_HaveTheSameDigests(t *testing.T) {
 	for seed := range uint64(underrace.Rounds(8, 2)) {
 		var steady, reopened []Digest
@@ -510,7 +511,7 @@ func TestEditor_MemberDeath_CostsTheSameWhateverItOwned(t *testing.T) {
 	}
 }
 
-// A million members joined and left: memory holds what is alive.
+// After many members have joined and left, only the live ones take memory.
 func TestEditor_ManyMembersComeAndGo_SlotsAreUsedAgain(t *testing.T) {
 	e := newTestEditor()
 	const lives = 100_000
@@ -536,7 +537,7 @@ func TestEditor_SetKind(t *testing.T) {
 	e := newTestEditor()
 	before := e.Publish()
 	if got, want := before.KindSettings("cart"), (placement.KindSettings{Strategy: "rendezvous", Attempts: 3, Settle: placement.SettleOnConfirm}); got != want {
-		t.Errorf("a kind that nobody set has %+v, want %+v", got, want)
+		t.Errorf("an unconfigured kind has %+v, want %+v", got, want)
 	}
 	set := placement.KindSettings{Strategy: "least-loaded", Attempts: 3, Settle: placement.SettleOnConfirm}
 	if err := e.SetKind("cart", set); err != nil {
@@ -549,7 +550,7 @@ func TestEditor_SetKind(t *testing.T) {
 	if before.Digest() == after.Digest() {
 		t.Error("the settings are no part of the digest")
 	}
-	// Whoever has the defaults again is as if nobody had set it.
+	// A kind that is reset to the defaults is the same as one that was never configured.
 	if err := e.SetKind("cart", placement.KindSettings{}); err != nil {
 		t.Fatal(err)
 	}

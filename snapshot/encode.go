@@ -10,8 +10,9 @@ import (
 	"github.com/berth/berth/snapshot/snapshotpb"
 )
 
-// Encode writes the view to w in the form of FORMAT.md. It may run beside the editor that made the view. An error is
-// one of w; what was written until then is no snapshot.
+// Encode writes the view to w in the format that FORMAT.md specifies. It can run concurrently with
+// the editor that published the view. If w returns an error, Encode returns it, and the partial
+// output is not a valid snapshot.
 func (v *View) Encode(w io.Writer) error {
 	f, err := newFrameWriter(w)
 	if err != nil {
@@ -45,17 +46,17 @@ func (v *View) encodeHeader(f *frameWriter) error {
 			FeatureLevel: v.Cluster.FeatureLevel, MaxReadLeaseNs: v.Cluster.MaxReadLease, MaxMemberTtlNs: v.Cluster.MaxMemberTTL,
 			MaxSessionTtlNs: v.Cluster.MaxSessionTTL,
 		},
-		Buckets: uint32(v.table.buckets), Digest: uint64(v.Digest()), ForgottenIndex: v.results.forgotten,
+		Buckets: uint32(v.table.buckets), Digest: uint64(v.Digest()), ForgottenIndex: v.results.discardedIndex,
 	})
 }
 
-// Messages are split into frames of a few hundred records, so that none comes near the largest frame.
+// recordsPerFrame keeps frames of protobuf records far below frameBytesMax.
 const recordsPerFrame = 512
 
 func (v *View) encodeKinds(f *frameWriter) error {
 	var m snapshotpb.Kinds
 	for i, name := range v.kindNames {
-		s, _ := v.settings.get(name) // nothing for the defaults
+		s, _ := v.settings.get(name) // zero for the defaults
 		m.Kinds = append(m.Kinds, kindMessage(i, name, &s))
 		if len(m.Kinds) == recordsPerFrame || i == len(v.kindNames)-1 {
 			if err := f.message(frameKinds, &m); err != nil {
@@ -81,10 +82,10 @@ func (v *View) encodeServers(f *frameWriter) error {
 	return f.message(frameServers, &m)
 }
 
-// A member may be tens of kilobytes long, by its kinds.
+// slotsPerFrame is small because a member's list of kinds can take tens of kilobytes.
 const slotsPerFrame = 16
 
-// encodeSlots writes the slots that have a member, numbered without gaps.
+// encodeSlots writes the visible slots, renumbered consecutively.
 func (v *View) encodeSlots(f *frameWriter) error {
 	var m snapshotpb.Slots
 	flush := func() error {
@@ -111,7 +112,7 @@ func (v *View) encodeSlots(f *frameWriter) error {
 
 const noSlot = ^uint32(0)
 
-// slotNumbers gives each slot its number in a file, noSlot to those that are not written.
+// slotNumbers maps each slot to its number in the file, or to noSlot if it is not written.
 func (v *View) slotNumbers() []uint32 {
 	numbers := make([]uint32, v.slots.count)
 	next := uint32(0)
@@ -165,7 +166,7 @@ func (v *View) encodePlacements(f *frameWriter) error {
 	numbers := v.slotNumbers()
 	for r := range v.storedRecords() {
 		s := r.value()
-		if v.hides(s) {
+		if v.isGarbage(s) {
 			continue
 		}
 		if s.phase() != placement.Tombstone {
@@ -188,7 +189,7 @@ func (v *View) encodePlacements(f *frameWriter) error {
 
 const recordBytesMax = 2 + 4*binary.MaxVarintLen64 + placement.KeyBytesMax
 
-func appendRecord(b []byte, k *key, s stored) []byte {
+func appendRecord(b []byte, k *key, s recordValue) []byte {
 	flags := byte(s.bits)
 	if k.packed {
 		flags |= flagPacked

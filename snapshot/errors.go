@@ -2,17 +2,17 @@ package snapshot
 
 import "fmt"
 
-// CorruptError says that bytes are not a snapshot, or not the one that was written. Nothing was made of them.
+// CorruptError indicates that the input is not a snapshot, or differs from what was written.
 type CorruptError struct {
-	// Offset is where in the file the frame begins that is bad, in bytes from the start.
+	// Offset is the byte offset of the corrupt frame in the file.
 	Offset int64
-	// What is wrong with it, a clause.
+	// What describes the problem.
 	What string
-	// Err is the cause, when there is one: an error of the reader or of the decompressor.
+	// Err is the underlying error, if any.
 	Err error
 }
 
-// Error names the offset and what is wrong.
+// Error returns the offset and the problem.
 func (e *CorruptError) Error() string {
 	s := fmt.Sprintf("snapshot is corrupt at byte %d: %s", e.Offset, e.What)
 	if e.Err != nil {
@@ -21,22 +21,23 @@ func (e *CorruptError) Error() string {
 	return s
 }
 
-// Unwrap returns the cause.
+// Unwrap returns the underlying error.
 func (e *CorruptError) Unwrap() error { return e.Err }
 
-// NewerFormatError says that a snapshot was written by a newer version, in a format that this one does not know, or with
-// something in it that this one cannot follow. Nothing was made of it: what would be left out would be missed.
+// NewerFormatError indicates that a newer version wrote the snapshot, with a format number or
+// content that this version does not support. [Decode] rejects such a snapshot, because skipping
+// the unknown parts would lose state.
 type NewerFormatError struct {
-	// Format is the file's, Known the newest that can be read.
+	// Format is the file's format number, and Known is the highest that this version can read.
 	Format, Known uint16
-	// What is in it that is not known, when it is not the format.
+	// What describes the unsupported content. It is empty if the format number is the problem.
 	What string
 }
 
-// Error names both formats, or what is not known.
+// Error returns both format numbers, or the unsupported content.
 func (e *NewerFormatError) Error() string {
 	if e.What != "" {
-		return "snapshot is of a newer version: it has " + e.What + ", which this version does not know"
+		return "snapshot was written by a newer version: it has " + e.What + ", which this version does not support"
 	}
-	return fmt.Sprintf("snapshot has format %d, this version reads up to %d", e.Format, e.Known)
+	return fmt.Sprintf("snapshot has format %d, but this version only reads up to format %d", e.Format, e.Known)
 }

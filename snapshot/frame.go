@@ -13,15 +13,16 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Format is the number of the file format that Encode writes, and the newest that Decode reads.
+// Format is the format number that [View.Encode] writes, and the highest that [Decode] reads.
 const Format = 1
 
 const (
 	magic = "BERTHSNP"
 
 	frameHeaderBytes = 16
-	// A frame is written when its payload has grown to frameBytes; frameBytesMax is what a reader accepts. Not
-	// smaller: zstd needs something to work with. Not larger: writer and reader each hold a frame in memory.
+	// The writer flushes a frame when its payload reaches frameBytes, and the reader accepts up to
+	// frameBytesMax. Smaller frames would compress poorly. Larger ones would cost memory, because
+	// writer and reader each buffer a whole frame.
 	frameBytes    = 256 << 10
 	frameBytesMax = 4 << 20
 )
@@ -51,7 +52,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// frameWriter writes frames and keeps the checksum of the whole file.
+// frameWriter writes frames and computes the checksum of the whole file.
 type frameWriter struct {
 	w    io.Writer
 	sum  hash.Hash
@@ -60,7 +61,7 @@ type frameWriter struct {
 }
 
 func newFrameWriter(w io.Writer) (*frameWriter, error) {
-	// One goroutine, the caller's: EncodeAll starts none.
+	// With a concurrency of 1, EncodeAll runs on the caller's goroutine.
 	z, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false))
 	if err != nil {
 		return nil, err
@@ -75,7 +76,8 @@ func (f *frameWriter) write(b []byte) error {
 	return err
 }
 
-// frame writes one frame. Compression that saves less than an eighth is not worth its price at restore.
+// frame writes one frame. It skips compression that saves less than an eighth, which would not be
+// worth the time to decompress.
 func (f *frameWriter) frame(t frameType, payload []byte) error {
 	f.out = append(f.out[:0], make([]byte, frameHeaderBytes)...)
 	coding := byte(codingPlain)
@@ -97,12 +99,12 @@ func (f *frameWriter) frame(t frameType, payload []byte) error {
 
 func (f *frameWriter) end() error { return f.frame(frameEnd, f.sum.Sum(nil)) }
 
-// frameReader reads what frameWriter wrote and trusts none of it.
+// frameReader reads and validates frames.
 type frameReader struct {
 	r      io.Reader
 	sum    hash.Hash
 	zstd   *zstd.Decoder
-	offset int64 // of the frame being read
+	offset int64 // offset of the current frame
 	read   int64
 	last   frameType
 	stored []byte
@@ -116,17 +118,17 @@ func newFrameReader(r io.Reader) (*frameReader, error) {
 	}
 	f := &frameReader{r: r, sum: sha256.New(), zstd: z}
 	var head [len(magic) + 2]byte
-	if err := f.full(head[:]); err != nil {
+	if err := f.readFull(head[:]); err != nil {
 		return nil, err
 	}
 	if string(head[:len(magic)]) != magic {
-		return nil, f.corrupt("it does not begin like a snapshot", nil)
+		return nil, f.corrupt("not a berth snapshot (wrong magic number)", nil)
 	}
 	if format := binary.LittleEndian.Uint16(head[len(magic):]); format != Format {
 		if format > Format {
 			return nil, &NewerFormatError{Format: format, Known: Format}
 		}
-		return nil, f.corrupt(fmt.Sprintf("there is no format %d", format), nil)
+		return nil, f.corrupt(fmt.Sprintf("invalid format number %d", format), nil)
 	}
 	f.sum.Write(head[:])
 	return f, nil
@@ -138,13 +140,13 @@ func (f *frameReader) corrupt(what string, err error) error {
 	return &CorruptError{Offset: f.offset, What: what, Err: err}
 }
 
-// full fills b or says why it cannot.
-func (f *frameReader) full(b []byte) error {
+// readFull fills b. It reports an early EOF as corruption.
+func (f *frameReader) readFull(b []byte) error {
 	n, err := io.ReadFull(f.r, b)
 	f.read += int64(n)
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return f.corrupt("it ends too early", nil)
+		return f.corrupt("file is truncated", nil)
 	case err != nil:
 		return fmt.Errorf("read snapshot at byte %d: %w", f.read, err)
 	}
@@ -155,12 +157,12 @@ func (f *frameReader) full(b []byte) error {
 func (f *frameReader) next() (frameType, []byte, error) {
 	f.offset = f.read
 	var h [frameHeaderBytes]byte
-	if err := f.full(h[:]); err != nil {
+	if err := f.readFull(h[:]); err != nil {
 		return 0, nil, err
 	}
 	t, raw, stored := frameType(h[0]), binary.LittleEndian.Uint32(h[4:]), binary.LittleEndian.Uint32(h[8:])
 	if raw > frameBytesMax || stored > frameBytesMax || h[2] != 0 || h[3] != 0 || h[1] > codingZstd {
-		return 0, nil, f.corrupt("a frame's header makes no sense", nil)
+		return 0, nil, f.corrupt("invalid frame header", nil)
 	}
 	if t < f.last {
 		return 0, nil, f.corrupt("frames are out of order", nil)
@@ -169,7 +171,7 @@ func (f *frameReader) next() (frameType, []byte, error) {
 		return 0, nil, err
 	}
 	if crc := crc32.Update(crc32.Checksum(h[:12], castagnoli), castagnoli, f.stored); crc != binary.LittleEndian.Uint32(h[12:]) {
-		return 0, nil, f.corrupt("a frame's checksum is wrong", nil)
+		return 0, nil, f.corrupt("frame checksum mismatch", nil)
 	}
 	f.last = t
 	if t == frameEnd {
@@ -183,41 +185,42 @@ func (f *frameReader) next() (frameType, []byte, error) {
 func (f *frameReader) decode(t frameType, coding byte, raw int) (frameType, []byte, error) {
 	if coding == codingPlain {
 		if len(f.stored) != raw {
-			return 0, nil, f.corrupt("a frame's lengths differ", nil)
+			return 0, nil, f.corrupt("uncompressed frame has different raw and stored lengths", nil)
 		}
 		return t, f.stored, nil
 	}
 	var err error
 	if f.raw, err = f.zstd.DecodeAll(f.stored, f.raw[:0]); err != nil {
-		return 0, nil, f.corrupt("a frame cannot be decompressed", err)
+		return 0, nil, f.corrupt("cannot decompress frame", err)
 	}
 	if len(f.raw) != raw {
-		return 0, nil, f.corrupt("a frame has another length than it says", nil)
+		return 0, nil, f.corrupt("decompressed frame has the wrong length", nil)
 	}
 	return t, f.raw, nil
 }
 
-// readStored reads n bytes, growing only as they arrive.
+// readStored reads n bytes. It grows the buffer as data arrives, so that a bogus length cannot
+// force a large allocation.
 func (f *frameReader) readStored(n int) error {
 	f.stored = f.stored[:0]
 	for len(f.stored) < n {
 		at := len(f.stored)
 		step := min(n-at, max(64<<10, at))
 		f.stored = append(f.stored, make([]byte, step)...)
-		if err := f.full(f.stored[at:]); err != nil {
+		if err := f.readFull(f.stored[at:]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkEnd compares the checksum of the whole file, and that nothing follows.
+// checkEnd verifies the checksum of the whole file, and that no data follows the end frame.
 func (f *frameReader) checkEnd(raw, stored uint32) error {
 	if raw != sha256.Size || stored != sha256.Size || !bytes.Equal(f.stored, f.sum.Sum(nil)) {
-		return f.corrupt("the checksum of the file is wrong", nil)
+		return f.corrupt("file checksum mismatch", nil)
 	}
 	if n, err := f.r.Read(make([]byte, 1)); n != 0 {
-		return f.corrupt("something follows the last frame", nil)
+		return f.corrupt("trailing data after the last frame", nil)
 	} else if err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read snapshot at byte %d: %w", f.read, err)
 	}

@@ -10,20 +10,20 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// KindNumber stands for a kind in the index. Numbers are given in the order in which kinds become known and are
-// replicated.
+// KindNumber identifies a kind in the index. Kinds are numbered in order of registration, and the
+// numbers are the same on all replicas.
 type KindNumber uint16
 
-// key is an identity as the index stores it: the kind as its number, and a key that is a UUID in canonical lower-case
-// form as its 16 bytes.
+// key is an identity in the form that the index stores. The kind is a number, and a key that is a
+// canonical lowercase UUID is packed into 16 bytes.
 type key struct {
-	uuid   uuid   // when packed
-	text   string // otherwise; the index keeps a copy
+	uuid   uuid   // if packed
+	text   string // if not packed; the index stores a copy
 	kind   KindNumber
 	packed bool
 }
 
-// set makes k the key of an identity, packed when it can be, and returns its hash.
+// set initializes k, packing text if possible, and returns its hash.
 func (k *key) set(kind KindNumber, text string, seed uint64) (hash uint64) {
 	if len(text) == uuidTextBytes {
 		if u, hash, ok := hashUUID(unsafe.StringData(text), packedSeed(seed, kind)); ok {
@@ -38,15 +38,15 @@ func (k *key) set(kind KindNumber, text string, seed uint64) (hash uint64) {
 	return k.hash(seed)
 }
 
-// original is the key of the identity, unpacked.
-func (k *key) original() string {
+// unpacked returns the key as a string.
+func (k *key) unpacked() string {
 	if !k.packed {
 		return k.text
 	}
 	return unpackUUID(k.uuid)
 }
 
-// hash spreads keys over the buckets of an index with the given seed.
+// hash returns the key's hash in an index with the given seed.
 func (k *key) hash(seed uint64) uint64 {
 	if k.packed {
 		return k.uuid.hash(packedSeed(seed, k.kind))
@@ -60,7 +60,7 @@ func packedSeed(seed uint64, kind KindNumber) uint64 {
 	return bits.RotateLeft64(kindSeed(seed, kind), 32) + 1
 }
 
-// size is the room that a record with the key takes in a page.
+// size returns the size in bytes of a record with this key.
 func (k *key) size() int {
 	if k.packed {
 		return packedRecordBytes
@@ -68,11 +68,11 @@ func (k *key) size() int {
 	return recordHeaderBytes + len(k.text)
 }
 
-// identity gives the stored key its names back.
+// identity converts a stored key back to an identity.
 func (v *View) identity(k key) placement.Identity {
-	text := k.original()
+	text := k.unpacked()
 	if !k.packed {
-		text = strings.Clone(text) // whoever keeps the identity shall not keep the page
+		text = strings.Clone(text) // so that the identity does not keep the page alive
 	}
 	return placement.Identity{Kind: v.kindName(k.kind), Key: text}
 }

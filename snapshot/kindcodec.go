@@ -5,12 +5,12 @@ import (
 	"github.com/berth/berth/snapshot/snapshotpb"
 )
 
-// kindMessage is a kind with its settings, which are zero for those that were never given any.
+// kindMessage encodes a kind. s is zero for a kind with default settings.
 func kindMessage(number int, name string, s *placement.KindSettings) *snapshotpb.Kind {
 	k := &snapshotpb.Kind{
 		Number: uint32(number), Name: name, Strategy: s.Strategy, Attempts: uint32(s.Attempts), MemberCapacity: s.MemberCapacity, ConfirmMs: s.ConfirmMs,
 	}
-	if s.Settle != placement.SettleOnConfirm { // as it was written before there was another mode
+	if s.Settle != placement.SettleOnConfirm { // omit the default, as files from before this field did
 		k.Settle = uint32(s.Settle)
 	}
 	for _, l := range s.Required() {
@@ -19,7 +19,7 @@ func kindMessage(number int, name string, s *placement.KindSettings) *snapshotpb
 	return k
 }
 
-// settingsOf reads the settings of a kind; ok is false when there are more labels than there may be.
+// settingsOf decodes the settings of a kind. ok is false if it requires too many labels.
 func settingsOf(k *snapshotpb.Kind) (s placement.KindSettings, ok bool) {
 	s = placement.KindSettings{
 		Strategy: k.Strategy, Attempts: uint8(min(k.Attempts, 255)), Settle: placement.SettleMode(min(k.Settle, 255)),

@@ -5,27 +5,28 @@ import (
 	"math/bits"
 )
 
-// kinds is an immutable table of the numbers of kinds; with makes another one. A nil one is empty.
+// kinds is an immutable map from kind names to numbers. A nil *kinds is empty.
 type kinds struct {
 	all *dict[KindNumber]
-	// near has the short names that came first for their place. A cluster has a dozen kinds, and every look-up asks for
-	// one: most find it here without a hash of the name and without a call.
-	near [nearKinds]nearKind
+	// cache is a direct-mapped cache of short names, in which the first kind to use an entry keeps
+	// it. Every lookup resolves a kind and a cluster has few kinds, so most lookups avoid hashing
+	// the name.
+	cache [kindCacheSize]cachedKind
 }
 
 const (
-	nearKinds     = 1 << nearKindsBits
-	nearKindsBits = 6
+	kindCacheSize = 1 << kindCacheBits
+	kindCacheBits = 6
 )
 
-// nearKind is a kind whose name has 4 to 16 bytes.
-type nearKind struct {
+// cachedKind is an entry of kinds.cache.
+type cachedKind struct {
 	name   shortName
 	number KindNumber
 }
 
-// shortName is a name of 4 to 16 bytes: its first and its last eight, or four of each when it has less than eight, and its
-// length. Zero is none.
+// shortName represents a name of 4 to 16 bytes by its length and its first and last eight bytes, or
+// four if it is shorter than eight. Any other name maps to the zero value.
 type shortName struct {
 	first, last uint64
 	length      int
@@ -42,8 +43,8 @@ func shortNameOf(s string) shortName {
 	}
 }
 
-func (n shortName) place() uint64 {
-	return (n.first ^ bits.RotateLeft64(n.last, 32)) * 0x9e3779b97f4a7c15 >> (64 - nearKindsBits)
+func (n shortName) cacheIndex() uint64 {
+	return (n.first ^ bits.RotateLeft64(n.last, 32)) * 0x9e3779b97f4a7c15 >> (64 - kindCacheBits)
 }
 
 func (t *kinds) get(name string) (KindNumber, bool) {
@@ -51,13 +52,13 @@ func (t *kinds) get(name string) (KindNumber, bool) {
 		return 0, false
 	}
 	short := shortNameOf(name)
-	if near := &t.near[short.place()]; near.name == short && short.length != 0 {
-		return near.number, true
+	if cached := &t.cache[short.cacheIndex()]; cached.name == short && short.length != 0 {
+		return cached.number, true
 	}
 	return t.all.get(name)
 }
 
-// with returns a table in which the kind has the number.
+// with returns a copy of t with the kind added.
 func (t *kinds) with(name string, number KindNumber) *kinds {
 	next := &kinds{}
 	if t != nil {
@@ -65,13 +66,13 @@ func (t *kinds) with(name string, number KindNumber) *kinds {
 	}
 	next.all = next.all.with(name, number)
 	short := shortNameOf(name)
-	if near := &next.near[short.place()]; near.name.length == 0 {
-		*near = nearKind{short, number}
+	if cached := &next.cache[short.cacheIndex()]; cached.name.length == 0 {
+		*cached = cachedKind{short, number}
 	}
 	return next
 }
 
-// names yields the kinds in ascending order.
+// names yields the kind names in ascending order.
 func (t *kinds) names() iter.Seq[string] {
 	return func(yield func(string) bool) {
 		if t == nil {

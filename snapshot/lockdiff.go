@@ -7,20 +7,20 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// LockChangeType says how two views differ in who holds a lock.
+// LockChangeType describes how the holders of a lock differ between two views.
 type LockChangeType uint8
 
-// The types of changes of locks.
+// The lock change types.
 const (
-	// LockGranted: nobody held it, and now somebody does.
+	// LockGranted means that the lock had no holder and now has one.
 	LockGranted LockChangeType = iota + 1
-	// LockReleased: somebody held it, and nobody does now.
+	// LockReleased means that the lock had a holder and now has none.
 	LockReleased
-	// LockMoved: others hold it, or the same under other tokens.
+	// LockMoved means that the lock is held under different tokens, by the same or other sessions.
 	LockMoved
 )
 
-// String is the type's name, in small letters.
+// String returns the lowercase name of the type.
 func (t LockChangeType) String() string {
 	switch t {
 	case LockGranted:
@@ -36,11 +36,12 @@ func (t LockChangeType) String() string {
 // LockChange is the difference between two views in one lock.
 type LockChange struct {
 	Type LockChangeType
-	// From and To are what the views say. A lock that is not in a view has its name there, and no claims.
+	// From and To are the lock in the two views. A lock that is absent from a view has a name but
+	// no claims.
 	From, To Lock
 }
 
-// Holders yields the claims that hold the lock and are not lost, in their order.
+// Holders yields, in token order, the claims that hold the lock and are not lost.
 func (l Lock) Holders() iter.Seq[placement.Claim] {
 	return func(yield func(placement.Claim) bool) {
 		for c, held := range l.Claims() {
@@ -51,8 +52,8 @@ func (l Lock) Holders() iter.Seq[placement.Claim] {
 	}
 }
 
-// DiffLocks returns the locks whose holders differ between two views, ascending by name. Who waits does not count. It
-// costs a pass over the locks of both.
+// DiffLocks yields the locks whose holders differ between two views, in order of name. It ignores
+// waiting claims. It makes one pass over the locks of each view.
 func DiffLocks(from, to *View) iter.Seq[LockChange] {
 	return func(yield func(LockChange) bool) {
 		next, stop := iter.Pull(to.Locks(""))
@@ -81,7 +82,7 @@ func DiffLocks(from, to *View) iter.Seq[LockChange] {
 	}
 }
 
-// yieldLock yields the change of one lock, when there is one. It says whether more are wanted.
+// yieldLock yields the change of one lock, if there is one, and reports whether to continue.
 func yieldLock(yield func(LockChange) bool, from, to Lock) bool {
 	a, b := slices.Collect(from.Holders()), slices.Collect(to.Holders())
 	same := func(x, y placement.Claim) bool { return x.Token == y.Token }

@@ -7,30 +7,31 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// lockRecord is a lock that somebody has a claim to; there are no others.
+// lockRecord is the state of a lock. A lock exists only while it has at least one claim.
 //
-// Claims stand in the order of their tokens. Those up to granted hold the lock, all above wait: so letting the next one in
-// moves one number, nobody can overtake, and the tokens of a lock grow with each claim that is let in.
+// Claims are ordered by token. Those up to granted hold the lock, and the rest wait. Granting the
+// next claim only advances granted, so the queue is FIFO and each holder's token is higher than all
+// earlier ones.
 type lockRecord struct {
 	permits uint32
-	held    int // claims up to granted
+	held    int // number of claims up to granted
 	granted placement.Epoch
 	claims  tree[placement.Epoch, placement.Claim]
 }
 
-// Lock is a lock as of one view.
+// Lock is the state of a lock in one view.
 type Lock struct {
-	// Name is what it is called.
+	// Name is the lock's name.
 	Name string
-	// Use says how it is used.
+	// Use summarizes the lock's mode, holders and waiters.
 	Use placement.LockUse
 
 	record *lockRecord
 }
 
-// Lock returns the lock of that name; ok is false when nobody holds it or waits for it.
+// Lock returns the named lock. ok is false if it has no holders or waiters.
 func (v *View) Lock(name string) (l Lock, ok bool) {
-	r := v.tables.locks.get(name)
+	r := v.lockTables.locks.get(name)
 	if r == nil {
 		return Lock{Name: name}, false
 	}
@@ -44,10 +45,10 @@ func lockOf(name string, r *lockRecord) Lock {
 	return l
 }
 
-// Locks yields the locks whose names are above the given one, ascending.
+// Locks yields the locks whose names are greater than above, in ascending order.
 func (v *View) Locks(above string) iter.Seq[Lock] {
 	return func(yield func(Lock) bool) {
-		for name, r := range v.tables.locks.from(above) {
+		for name, r := range v.lockTables.locks.from(above) {
 			if !yield(lockOf(name, r)) {
 				return
 			}
@@ -55,13 +56,14 @@ func (v *View) Locks(above string) iter.Seq[Lock] {
 	}
 }
 
-// LockCount is the number of locks that somebody holds or waits for.
-func (v *View) LockCount() int { return v.tables.locks.count }
+// LockCount returns the number of locks that have holders or waiters.
+func (v *View) LockCount() int { return v.lockTables.locks.count }
 
-// ClaimCount is the number of claims to all locks, at most ClaimsMax.
-func (v *View) ClaimCount() int { return v.tables.claims }
+// ClaimCount returns the total number of claims on all locks, which is at most [ClaimsMax].
+func (v *View) ClaimCount() int { return v.lockTables.claims }
 
-// Claims yields the claims to the lock in their order: first those that hold it, which held says, then those that wait.
+// Claims yields the lock's claims in token order: first the holders, paired with true, and then the
+// waiters.
 func (l Lock) Claims() iter.Seq2[placement.Claim, bool] {
 	return func(yield func(placement.Claim, bool) bool) {
 		if l.record == nil {
@@ -75,7 +77,8 @@ func (l Lock) Claims() iter.Seq2[placement.Claim, bool] {
 	}
 }
 
-// Claim returns the claim of a token. held says that it holds the lock; a lost claim that keeps its place does so too.
+// Claim returns the claim with the given token. held reports whether it holds the lock, which
+// includes a lost claim that has not been removed yet.
 func (l Lock) Claim(token placement.Epoch) (c placement.Claim, held, ok bool) {
 	if l.record == nil {
 		return c, false, false
@@ -87,7 +90,7 @@ func (l Lock) Claim(token placement.Epoch) (c placement.Claim, held, ok bool) {
 	return *at, token <= l.record.granted, true
 }
 
-// Next returns the claim that is the first to wait.
+// Next returns the first waiting claim.
 func (l Lock) Next() (c placement.Claim, ok bool) {
 	if l.record == nil {
 		return c, false
@@ -99,9 +102,9 @@ func (l Lock) Next() (c placement.Claim, ok bool) {
 	return *at, true
 }
 
-// ClaimOf returns the claim that a session has to a lock.
+// ClaimOf returns a session's claim on the named lock.
 func (v *View) ClaimOf(id placement.SessionID, name string) (c placement.Claim, held, ok bool) {
-	s := v.tables.sessions.get(id)
+	s := v.lockTables.sessions.get(id)
 	if s == nil {
 		return c, false, false
 	}
@@ -113,24 +116,28 @@ func (v *View) ClaimOf(id placement.SessionID, name string) (c placement.Claim, 
 	return l.Claim(*token)
 }
 
-// AddClaim lets a claim wait for a lock, behind all others; permits is the size of a semaphore. Its session must be open
-// and have no claim to the lock, its token must be above all that the lock ever had, and it must fit. name is kept.
+// AddClaim appends a waiting claim to a lock's queue. permits is the size of a semaphore. The
+// editor retains name.
+//
+// The claim's session must be open and have no other claim on the lock. The token must be higher
+// than all previous tokens of the lock, and the mode and permits must be compatible with the
+// existing claims.
 func (e *Editor) AddClaim(name string, permits uint32, c placement.Claim) {
 	if _, open := e.v.Session(c.Session); !open || c.Lost != placement.LockKept {
-		panic(fmt.Sprintf("snapshot: claim %+v to the lock %q is of no session, or lost", c, name))
+		panic(fmt.Sprintf("snapshot: claim %+v on lock %q is lost or has no open session", c, name))
 	}
 	e.addClaim(name, permits, c)
 }
 
 func (e *Editor) addClaim(name string, permits uint32, c placement.Claim) {
-	t := &e.v.tables
+	t := &e.v.lockTables
 	if t.locks.get(name) == nil {
 		t.locks.add(e.v.gen, name, lockRecord{permits: permits})
 		t.digest += lockDigest(name, &lockRecord{permits: permits})
 	}
 	l := t.locks.edit(e.v.gen, name)
 	if l.permits != permits || c.Token <= l.granted {
-		panic(fmt.Sprintf("snapshot: claim %+v does not fit the lock %q", c, name))
+		panic(fmt.Sprintf("snapshot: claim %+v has the wrong permits or a stale token for lock %q", c, name))
 	}
 	l.claims.add(e.v.gen, c.Token, c)
 	t.claims++
@@ -141,14 +148,15 @@ func (e *Editor) addClaim(name string, permits uint32, c placement.Claim) {
 	}
 }
 
-// Grant lets the first claim that waits hold the lock, and returns it. There must be one.
+// Grant grants the lock to the first waiting claim and returns that claim. It panics if there is
+// none.
 func (e *Editor) Grant(name string) placement.Claim {
-	t := &e.v.tables
+	t := &e.v.lockTables
 	l := t.locks.edit(e.v.gen, name)
 	t.digest -= lockDigest(name, l)
 	token, c, ok := l.claims.after(l.granted)
 	if !ok {
-		panic(fmt.Sprintf("snapshot: nobody waits for the lock %q", name))
+		panic(fmt.Sprintf("snapshot: grant lock %q: no waiting claim", name))
 	}
 	l.granted = token
 	l.held++
@@ -156,17 +164,17 @@ func (e *Editor) Grant(name string) placement.Claim {
 	return *c
 }
 
-// SetClaim replaces what is known of a claim, which stays that of its session, in its mode.
+// SetClaim updates the claim with the same token. Its session and mode must not change.
 func (e *Editor) SetClaim(name string, c placement.Claim) {
-	t := &e.v.tables
+	t := &e.v.lockTables
 	at := t.locks.edit(e.v.gen, name).claims.edit(e.v.gen, c.Token)
 	t.digest += claimDigest(name, &c) - claimDigest(name, at)
 	*at = c
 }
 
-// RemoveClaim takes a claim away, which must be there. A lock without claims is gone.
+// RemoveClaim removes a claim, which must exist. Removing the last claim deletes the lock.
 func (e *Editor) RemoveClaim(name string, token placement.Epoch) {
-	t := &e.v.tables
+	t := &e.v.lockTables
 	l := t.locks.edit(e.v.gen, name)
 	c := *l.claims.get(token)
 	t.digest -= claimDigest(name, &c) + lockDigest(name, l)
@@ -187,9 +195,9 @@ func (e *Editor) RemoveClaim(name string, token placement.Epoch) {
 	t.digest -= linkDigest(c.Session, name, token)
 }
 
-// setGranted says which claims hold a lock, as a file has it.
+// setGranted sets a lock's holders during decoding.
 func (e *Editor) setGranted(name string, token placement.Epoch, held int) {
-	t := &e.v.tables
+	t := &e.v.lockTables
 	l := t.locks.edit(e.v.gen, name)
 	t.digest -= lockDigest(name, l)
 	l.granted, l.held = token, held
@@ -206,9 +214,10 @@ func claimDigest(name string, c *placement.Claim) uint64 {
 	return foldText(fold(x, uint64(c.Patience)), name)
 }
 
-// foldLocks mixes sessions and locks into a digest; a view without any leaves it as it is. sum is that of their shares.
+// foldLocks mixes sessions and locks into the digest x. sum is the sum of their digests. If the
+// cluster has never had a session, it returns x unchanged.
 func (v *View) foldLocks(x, sum uint64) uint64 {
-	t := &v.tables
+	t := &v.lockTables
 	if v.Cluster.MaxSessionTTL != 0 {
 		x = fold(x, v.Cluster.MaxSessionTTL)
 	}
@@ -219,24 +228,24 @@ func (v *View) foldLocks(x, sum uint64) uint64 {
 	return fold(fold(x, uint64(t.claims)), sum)
 }
 
-// sumLocks computes the sum of the shares anew, from both sides: what the locks know of their claims, and what the
-// sessions know.
+// sumLocks recomputes the sum of the digests of sessions and locks. It covers each claim twice:
+// from the lock and from the session.
 func (v *View) sumLocks() (sum uint64) {
-	for _, s := range v.tables.sessions.from(0) {
+	for _, s := range v.lockTables.sessions.from(0) {
 		sum += sessionDigest(&s.Session)
 		for name, token := range s.claims.from("") {
 			sum += linkDigest(s.ID, name, *token)
 		}
 	}
-	for name, l := range v.tables.locks.from("") {
-		anew := lockRecord{permits: l.permits, granted: l.granted}
+	for name, l := range v.lockTables.locks.from("") {
+		recomputed := lockRecord{permits: l.permits, granted: l.granted}
 		for token, c := range l.claims.from(0) {
 			sum += claimDigest(name, c)
 			if token <= l.granted {
-				anew.held++
+				recomputed.held++
 			}
 		}
-		sum += lockDigest(name, &anew)
+		sum += lockDigest(name, &recomputed)
 	}
 	return sum
 }

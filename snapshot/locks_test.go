@@ -15,8 +15,8 @@ import (
 	"github.com/berth/berth/snapshot/snapshotpb"
 )
 
-// lockModel is sessions and locks said in the plainest way: a lock is a list of claims, and those that hold it are as many
-// from its front as go together.
+// lockModel is a simple reference implementation of sessions and locks. A lock is a list of claims,
+// and its holders are the longest compatible prefix.
 type lockModel struct {
 	sessions map[placement.SessionID]placement.Session
 	locks    map[string][]placement.Claim
@@ -27,7 +27,7 @@ func newLockModel() *lockModel {
 	return &lockModel{sessions: map[placement.SessionID]placement.Session{}, locks: map[string][]placement.Claim{}, permits: map[string]uint32{}}
 }
 
-// held is the number of claims of a list that hold the lock.
+// held returns the number of claims that hold the lock.
 func (m *lockModel) held(name string) int {
 	n, mode := 0, placement.LockMode(0)
 	for _, c := range m.locks[name] {
@@ -54,7 +54,7 @@ func (m *lockModel) remove(e *Editor, name string, i int) {
 	letIn(e, name)
 }
 
-// letIn lets in who may hold the lock, as the state machine does.
+// letIn grants the lock to all waiting claims that can hold it, as the state machine does.
 func letIn(e *Editor, name string) {
 	for {
 		l, _ := e.View().Lock(name)
@@ -66,7 +66,8 @@ func letIn(e *Editor, name string) {
 	}
 }
 
-// step does something at random, to the editor and to the model. token is larger than all before it.
+// step applies a random operation to the editor and the model. token must be higher than all
+// previous ones.
 func (m *lockModel) step(rng *rand.Rand, e *Editor, token uint64) {
 	ids := slices.Sorted(maps.Keys(m.sessions))
 	if len(ids) < 4 || rng.IntN(30) == 0 {
@@ -98,7 +99,7 @@ func (m *lockModel) step(rng *rand.Rand, e *Editor, token uint64) {
 	letIn(e, name)
 }
 
-// change removes a claim, or loses one that holds its lock.
+// change removes a claim, or marks a holder as lost.
 func (m *lockModel) change(rng *rand.Rand, e *Editor, name string, i int) {
 	c := m.locks[name][i]
 	if i >= m.held(name) || c.Lost != placement.LockKept || rng.IntN(3) > 0 {
@@ -110,7 +111,7 @@ func (m *lockModel) change(rng *rand.Rand, e *Editor, name string, i int) {
 	m.locks[name][i] = c
 }
 
-// end ends a session; its lost claims stay, and so do those that it held when it expires.
+// end ends a session. Its lost claims remain, and so do its held claims if it expires.
 func (m *lockModel) end(e *Editor, id placement.SessionID, expires bool) {
 	for _, name := range slices.Sorted(maps.Keys(m.locks)) {
 		i := m.find(name, id)
@@ -186,7 +187,7 @@ func (m *lockModel) check(t *testing.T, v *View) {
 	}
 }
 
-// goldenLocksView is the view in testdata/format1-locks.berth. It must not be changed.
+// goldenLocksView returns the view in testdata/format1-locks.berth. Do not change it.
 func goldenLocksView() *View {
 	e := NewEditor(goldenView())
 	for i := range placement.SessionID(5) {
@@ -231,7 +232,7 @@ func TestDecode_GoldenLocks(t *testing.T) {
 	}
 }
 
-// Every fact about sessions and locks is in the digest, as it is carried and as it is computed anew.
+// Every field of sessions and locks affects both the incremental and the recomputed digest.
 func TestDigest_SessionsAndLocks_EveryFactCounts(t *testing.T) {
 	base := func(session placement.Session, permits uint32, claims ...placement.Claim) *View {
 		e := NewEditor(goldenView())
@@ -270,22 +271,23 @@ func TestDigest_SessionsAndLocks_EveryFactCounts(t *testing.T) {
 		seen[d] = name
 	}
 	broken := base(s, 0, c)
-	broken.tables.sessions.edit(broken.gen, 11).claims = tree[string, placement.Epoch]{}
+	broken.lockTables.sessions.edit(broken.gen, 11).claims = tree[string, placement.Epoch]{}
 	if broken.Digest() == broken.RecomputeDigest() {
 		t.Error("a session that lost sight of its claim goes unseen")
 	}
 	broken = base(s, 0, c)
-	broken.tables.locks.edit(broken.gen, "nightly").held = 0
-	if broken.Digest() != broken.RecomputeDigest() { // held is carried in the share of the lock, and counted anew
+	broken.lockTables.locks.edit(broken.gen, "nightly").held = 0
+	// RecomputeDigest counts the holders and ignores the held field
+	if broken.Digest() != broken.RecomputeDigest() {
 		t.Error("the count itself is no fact")
 	}
-	broken.tables.locks.edit(broken.gen, "nightly").granted = 0
+	broken.lockTables.locks.edit(broken.gen, "nightly").granted = 0
 	if broken.Digest() == broken.RecomputeDigest() {
 		t.Error("a lock that forgot who holds it goes unseen")
 	}
 }
 
-// An editor of a view writes to nothing that the view holds, also when the one before it changed nothing but locks.
+// A new editor does not modify its source view, even if the previous editor only changed locks.
 func TestNewEditor_OfLocksAlone_LeavesTheViewAsItWas(t *testing.T) {
 	e := NewEditor(Empty())
 	var views []*View
@@ -305,7 +307,7 @@ func TestNewEditor_OfLocksAlone_LeavesTheViewAsItWas(t *testing.T) {
 	}
 }
 
-// Files of locks that no editor wrote are refused.
+// Decode rejects lock states that an editor cannot produce.
 func TestDecode_LocksThatMakeNoSense_AreRefused(t *testing.T) {
 	session := func(id uint64) *snapshotpb.Session {
 		return &snapshotpb.Session{Id: id, TtlNs: uint64(time.Minute), Holder: "h"}
@@ -322,32 +324,32 @@ func TestDecode_LocksThatMakeNoSense_AreRefused(t *testing.T) {
 		name     string
 		sessions []*snapshotpb.Session
 		locks    []*snapshotpb.Lock
-		want     string // in the error
+		want     string // substring of the error
 	}{
-		{"whole", three, []*snapshotpb.Lock{lock("a", 0, 5, claim(5, 1, 1), claim(6, 2, 2), claim(7, 3, 1))}, "digest"}, // but for the header
-		{"session without a name", []*snapshotpb.Session{{Id: 1, TtlNs: uint64(time.Minute)}}, nil, "session is not valid"},
-		{"session of a year", []*snapshotpb.Session{{Id: 1, TtlNs: 1 << 63, Holder: "h"}}, nil, "session is not valid"},
-		{"session longer than any", []*snapshotpb.Session{{Id: 1, TtlNs: uint64(2 * time.Minute), Holder: "h"}}, nil, "longer TTL"},
-		{"session zero", []*snapshotpb.Session{session(0)}, nil, "not in order"},
-		{"session twice", []*snapshotpb.Session{session(1), session(1)}, nil, "not in order"},
-		{"name", three, []*snapshotpb.Lock{lock("a\n", 0, 5, claim(5, 1, 1))}, "lock is not valid"},
-		{"lock twice", three, []*snapshotpb.Lock{lock("a", 0, 5, claim(5, 1, 1)), lock("a", 0, 6, claim(6, 2, 1))}, "not in order"},
+		{"whole", three, []*snapshotpb.Lock{lock("a", 0, 5, claim(5, 1, 1), claim(6, 2, 2), claim(7, 3, 1))}, "digest"}, // valid except for the header's digest
+		{"session without a name", []*snapshotpb.Session{{Id: 1, TtlNs: uint64(time.Minute)}}, nil, "invalid session"},
+		{"session of a year", []*snapshotpb.Session{{Id: 1, TtlNs: 1 << 63, Holder: "h"}}, nil, "invalid session"},
+		{"session longer than any", []*snapshotpb.Session{{Id: 1, TtlNs: uint64(2 * time.Minute), Holder: "h"}}, nil, "TTL exceeds"},
+		{"session zero", []*snapshotpb.Session{session(0)}, nil, "out of order"},
+		{"session twice", []*snapshotpb.Session{session(1), session(1)}, nil, "out of order"},
+		{"name", three, []*snapshotpb.Lock{lock("a\n", 0, 5, claim(5, 1, 1))}, "invalid lock name"},
+		{"lock twice", three, []*snapshotpb.Lock{lock("a", 0, 5, claim(5, 1, 1)), lock("a", 0, 6, claim(6, 2, 1))}, "out of order"},
 		{"no claims", three, []*snapshotpb.Lock{lock("a", 0, 5)}, "no claims"},
-		{"claims out of order", three, []*snapshotpb.Lock{lock("a", 0, 9, claim(5, 1, 2), claim(5, 2, 2))}, "not in order"},
-		{"token zero", three, []*snapshotpb.Lock{lock("a", 0, 9, claim(0, 1, 2))}, "not in order"},
-		{"mode", three, []*snapshotpb.Lock{lock("a", 0, 5, claim(5, 1, 9))}, "not valid"},
-		{"semaphore without permits", three, []*snapshotpb.Lock{lock("a", 0, 5, claim(5, 1, 3))}, "not valid"},
-		{"semaphore and more", three, []*snapshotpb.Lock{lock("a", 2, 5, claim(5, 1, 3), claim(6, 2, 1))}, "do not fit"},
+		{"claims out of order", three, []*snapshotpb.Lock{lock("a", 0, 9, claim(5, 1, 2), claim(5, 2, 2))}, "out of order"},
+		{"token zero", three, []*snapshotpb.Lock{lock("a", 0, 9, claim(0, 1, 2))}, "out of order"},
+		{"mode", three, []*snapshotpb.Lock{lock("a", 0, 5, claim(5, 1, 9))}, "invalid claim"},
+		{"semaphore without permits", three, []*snapshotpb.Lock{lock("a", 0, 5, claim(5, 1, 3))}, "invalid claim"},
+		{"semaphore and more", three, []*snapshotpb.Lock{lock("a", 2, 5, claim(5, 1, 3), claim(6, 2, 1))}, "incompatible"},
 		{"nobody's", three, []*snapshotpb.Lock{lock("a", 0, 5, claim(5, 4, 1))}, "not open"},
-		{"of no session", three, []*snapshotpb.Lock{lock("a", 0, 5, lost(claim(5, 0, 1), 1))}, "no sense"},
+		{"of no session", three, []*snapshotpb.Lock{lock("a", 0, 5, lost(claim(5, 0, 1), 1))}, "inconsistent claim"},
 		{"two of one session", three, []*snapshotpb.Lock{lock("a", 0, 9, claim(5, 1, 2), claim(6, 1, 2))}, "two claims"},
-		{"lost while it waits", three, []*snapshotpb.Lock{lock("a", 0, 5, claim(5, 1, 1), lost(claim(6, 2, 1), 2))}, "no sense"},
-		{"lost in a new way", three, []*snapshotpb.Lock{lock("a", 0, 5, lost(claim(5, 1, 1), 3))}, "no sense"},
+		{"lost while it waits", three, []*snapshotpb.Lock{lock("a", 0, 5, claim(5, 1, 1), lost(claim(6, 2, 1), 2))}, "inconsistent claim"},
+		{"lost in a new way", three, []*snapshotpb.Lock{lock("a", 0, 5, lost(claim(5, 1, 1), 3))}, "inconsistent claim"},
 		{"two exclusive holders", three, []*snapshotpb.Lock{lock("a", 0, 6, claim(5, 1, 1), claim(6, 2, 1))}, "exclude each other"},
 		{"shared with exclusive", three, []*snapshotpb.Lock{lock("a", 0, 6, claim(5, 1, 2), claim(6, 2, 1))}, "exclude each other"},
 		{"too many permits", three, []*snapshotpb.Lock{lock("a", 1, 6, claim(5, 1, 3), claim(6, 2, 3))}, "exclude each other"},
-		{"nobody holds it", three, []*snapshotpb.Lock{lock("a", 0, 4, claim(5, 1, 1))}, "free for a claim"},
-		{"one more could", three, []*snapshotpb.Lock{lock("a", 2, 5, claim(5, 1, 3), claim(6, 2, 3))}, "free for a claim"},
+		{"no holder", three, []*snapshotpb.Lock{lock("a", 0, 4, claim(5, 1, 1))}, "should have been granted"},
+		{"one more could", three, []*snapshotpb.Lock{lock("a", 2, 5, claim(5, 1, 3), claim(6, 2, 3))}, "should have been granted"},
 	} {
 		var b bytes.Buffer
 		w, err := newFrameWriter(&b)
@@ -369,7 +371,7 @@ func TestDecode_LocksThatMakeNoSense_AreRefused(t *testing.T) {
 	}
 }
 
-// A lock with as many claims as there may be fits a file.
+// A lock with the maximum number of claims fits in a frame.
 func TestEncode_LargestLock_ComesBack(t *testing.T) {
 	e := newTestEditor()
 	for i := range LockClaimsMax {
@@ -382,7 +384,7 @@ func TestEncode_LargestLock_ComesBack(t *testing.T) {
 			letIn(e, strings.Repeat("n", placement.LockNameBytesMax))
 		}
 	}
-	for i := range claimsPerFrame - 1 { // all that may stand in one frame with it
+	for i := range claimsPerFrame - 1 { // the most locks that can share its frame
 		id, name := placement.SessionID(1)<<62+placement.SessionID(i), fmt.Sprintf("%0*d", placement.LockNameBytesMax, i)
 		e.AddClaim(name, 0, placement.Claim{
 			Token: placement.Epoch(id) + LockClaimsMax, Session: id, Mode: placement.LockExclusive, Delay: placement.LockDelayMax, Patience: placement.LockPatienceMax,
@@ -395,7 +397,7 @@ func TestEncode_LargestLock_ComesBack(t *testing.T) {
 	}
 }
 
-// What DiffLocks says, done to the one view, gives the holders of the other.
+// Applying the result of DiffLocks to the first view gives the holders of the second.
 func TestDiffLocks_GivesTheOtherView(t *testing.T) {
 	holders := func(v *View) map[string]string {
 		m := map[string]string{}

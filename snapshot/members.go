@@ -6,17 +6,19 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Join adds an incarnation. The member must be valid, normalized and alive, its kinds must be known, and it must not
-// be changed afterwards. From now on it stands for its name in the roster; the incarnation that did so before is
-// superseded, or barred when it is blocked. One that drained does so again when it stands for its name again.
+// Join adds an incarnation and makes it the current one for its name. m must be valid, normalized
+// and alive, and its kinds must be registered. The caller must not modify m afterwards.
+//
+// The previous incarnation becomes superseded, or barred if it was blocked. If it was draining, it
+// resumes draining should it become current again.
 func (e *Editor) Join(m *placement.Member) {
 	if old := e.v.Roster.Find(m.ID); old != nil {
-		former := *old
-		former.State, former.Drained = placement.MemberSuperseded, old.State == placement.MemberDraining
+		previous := *old
+		previous.State, previous.Drained = placement.MemberSuperseded, old.State == placement.MemberDraining
 		if old.State.Barred() {
-			former.State, former.DrainRate = placement.MemberBarred, 0
+			previous.State, previous.DrainRate = placement.MemberBarred, 0
 		}
-		e.v.slots.edit(e.v.gen, e.slotOf(old.Incarnation)).member = &former
+		e.v.slots.edit(e.v.gen, e.slotOf(old.Incarnation)).member = &previous
 	}
 	var i uint32
 	if n := len(e.free); n > 0 {
@@ -26,30 +28,31 @@ func (e *Editor) Join(m *placement.Member) {
 	}
 	*e.v.slots.edit(e.v.gen, i) = slot{member: m}
 	e.v.incarnations = e.v.incarnations.with(incarnationKey(m.Incarnation), i)
-	e.roster().Put(m)
+	e.mutableRoster().Put(m)
 }
 
-// roster is the roster to be changed. There is a copy for each view that is published, and not for each change: after an outage of everything
-// thousands of members end, and join, at one moment.
-func (e *Editor) roster() *placement.Roster {
-	if !e.ownRoster {
-		e.v.Roster, e.ownRoster = e.v.Roster.Clone(), true
+// mutableRoster returns the roster for modification. It clones the roster once per published view
+// instead of once per change, because thousands of members end and rejoin together after a total
+// outage.
+func (e *Editor) mutableRoster() *placement.Roster {
+	if !e.rosterCloned {
+		e.v.Roster, e.rosterCloned = e.v.Roster.Clone(), true
 	}
 	return &e.v.Roster
 }
 
-// SetMember replaces the description of an incarnation that is alive. It may stand for its name when it did before, or when nobody does,
-// and m must not be changed afterwards.
+// SetMember replaces the description of a live incarnation. m may only be the current incarnation
+// of its name if it already was, or if the name has none. The caller must not modify m afterwards.
 func (e *Editor) SetMember(m *placement.Member) {
 	e.v.slots.edit(e.v.gen, e.slotOf(m.Incarnation)).member = m
 	if m.State.Stands() {
-		e.roster().Put(m)
+		e.mutableRoster().Put(m)
 	}
 }
 
-// End ends an incarnation that is alive, at the current index, in the given state. It costs the same however much the
-// incarnation owns: its records are seen as removals from now on, and taken out of memory step by step once the
-// barrier has passed them.
+// End ends a live incarnation at the current index, with the given final state. It takes constant
+// time however many placements the incarnation owns: its records read as tombstones from now on,
+// and are collected incrementally once the barrier has passed this index.
 func (e *Editor) End(inc placement.Incarnation, state placement.MemberState) *placement.Member {
 	i := e.slotOf(inc)
 	s := e.v.slots.edit(e.v.gen, i)
@@ -57,35 +60,35 @@ func (e *Editor) End(inc placement.Incarnation, state placement.MemberState) *pl
 	m.State, m.Ended = state, e.v.Index
 	s.member = &m
 	m.Drained, m.DrainRate = false, 0
-	e.roster().Drop(m.ID, inc)
+	e.mutableRoster().Drop(m.ID, inc)
 	if e.v.Roster.Find(m.ID) == nil {
 		e.dropMovesTo(m.ID)
 	}
-	e.deaths = append(e.deaths, death{e.v.Index, i})
+	e.endedMembers = append(e.endedMembers, endedMember{e.v.Index, i})
 	return &m
 }
 
-// ownersNear is how many incarnations are found without a look into a table, when their numbers fall together.
-const ownersNear = 256
+// slotCacheSize is the number of entries in Editor.slotCache.
+const slotCacheSize = 256
 
-// slotNear returns the slot of an incarnation. Most are where they were found last.
-func (e *Editor) slotNear(inc placement.Incarnation) (uint32, bool) {
-	near := &e.owners[uint64(inc)*0x9e3779b97f4a7c15>>56]
-	if int(*near) < e.v.slots.count {
-		if m := e.v.slots.at(*near).member; m != nil && m.Incarnation == inc {
-			return *near, true
+// cachedSlot returns the slot of an incarnation, checking the cache first.
+func (e *Editor) cachedSlot(inc placement.Incarnation) (uint32, bool) {
+	cached := &e.slotCache[uint64(inc)*0x9e3779b97f4a7c15>>56]
+	if int(*cached) < e.v.slots.count {
+		if m := e.v.slots.at(*cached).member; m != nil && m.Incarnation == inc {
+			return *cached, true
 		}
 	}
 	i, ok := e.v.incarnations.get(incarnationKey(inc))
 	if ok {
-		*near = i
+		*cached = i
 	}
 	return i, ok
 }
 
-// Incarnation is View.Incarnation, for those that are asked for again and again.
+// Incarnation is like [View.Incarnation], but faster for repeated calls.
 func (e *Editor) Incarnation(inc placement.Incarnation) *placement.Member {
-	i, ok := e.slotNear(inc)
+	i, ok := e.cachedSlot(inc)
 	if !ok || e.v.slots.at(i).hidden {
 		return nil
 	}
@@ -95,12 +98,12 @@ func (e *Editor) Incarnation(inc placement.Incarnation) *placement.Member {
 func (e *Editor) slotOf(inc placement.Incarnation) uint32 {
 	i, ok := e.v.incarnations.get(incarnationKey(inc))
 	if !ok || !e.v.slots.at(i).member.State.Alive() {
-		panic(fmt.Sprintf("snapshot: incarnation %#x is changed, but it is not alive", inc))
+		panic(fmt.Sprintf("snapshot: cannot change incarnation %#x: not alive", inc))
 	}
 	return i
 }
 
-// freeIfUnused gives a slot back when its incarnation is past and no record names it.
+// freeIfUnused frees a slot if it is hidden and no record refers to it.
 func (e *Editor) freeIfUnused(i uint32) {
 	s := e.v.slots.edit(e.v.gen, i)
 	if !s.hidden || s.settled != 0 || s.pending != 0 {

@@ -9,7 +9,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// manyMembers is a view with so many members that are alive.
+// manyMembers returns a view with n live members.
 func manyMembers(n int) *View {
 	e := NewEditor(Empty())
 	e.SetPosition(1, 1)
@@ -26,7 +26,7 @@ func manyMembers(n int) *View {
 	return e.Publish()
 }
 
-// The roster is the same whether members came one by one or with a snapshot.
+// The roster is the same whether the members joined one by one or were decoded from a snapshot.
 func TestDecode_ManyMembers_AreInTheirOrder(t *testing.T) {
 	v := manyMembers(2000)
 	got := recode(t, v).Roster
@@ -43,8 +43,8 @@ func TestDecode_ManyMembers_AreInTheirOrder(t *testing.T) {
 	}
 }
 
-// After an outage of everything all members end at one moment, and come back. What that takes of every server must not grow with the square of
-// their number; views that are published meanwhile stay as they are.
+// After a total outage, all members end and rejoin together. The cost must not be quadratic in
+// their number, and views published in between must not change.
 func TestEditor_ManyMembersComeAndGo_TakesLittleMemory(t *testing.T) {
 	const members, change = 10_000, 1000
 	v := manyMembers(members)
@@ -72,7 +72,8 @@ func TestEditor_ManyMembersComeAndGo_TakesLittleMemory(t *testing.T) {
 	}
 }
 
-// BenchmarkDecode_Members is the cost of a member in a snapshot; it must not grow with their number.
+// BenchmarkDecode_Members measures the cost of decoding one member, which must not grow with their
+// number.
 func BenchmarkDecode_Members(b *testing.B) {
 	for _, n := range []int{1000, 10_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {

@@ -7,35 +7,41 @@ import (
 	"unsafe"
 )
 
-// A page holds the records of one bucket in one block of memory without pointers, so the garbage collector never
-// looks inside, and a copy is one memmove. Most pages hold packed UUIDs alone, whose records have 32 bytes:
+// A page holds the records of one bucket in a single pointer-free block of memory, so the garbage
+// collector does not scan it and copying it is one memmove. There are three layouts.
+//
+// A packed page, the common case, holds only packed UUIDs, in records of 32 bytes:
 //
 //	head u64 │ tag × count, pad to 32 │ record × count
 //
-// The sizes of such pages are sizes that Go's allocator has, at places that are multiples of 32: a record never lies across
-// two lines of the cache. A page that holds another key is mixed, and says where each record begins, and where the last one
-// ends, in bytes from the start of the page:
+// Its size is one of the Go allocator's size classes and it is 32-byte aligned, so no record
+// straddles a cache line.
+//
+// A mixed page holds at least one other key. It stores the offset of each record and of the end of
+// the last one, in bytes from the start of the page:
 //
 //	head u64 │ tag × count, pad to 8 │ offset u16 × (count + 1) │ records
 //
-// A page that is too large for that is wide: it is a mixed one whose offsets have 64 bits, and its count stands in the word before the head. There
-// is none as long as nobody chooses keys for their hashes; whoever has a saved state knows the seed of these, and can.
+// A wide page is a mixed page that is too large for 16-bit offsets. Its offsets have 64 bits, and
+// its count is in the word before the head. Wide pages only occur if keys are chosen to collide,
+// which requires the hash seed. A snapshot file reveals that seed.
 //
-// A tag is the top byte of a key's hash: a look-up compares eight tags at once and touches only the records whose tag is
-// equal. The head is
+// A tag is the top byte of a key's hash. A lookup compares many tags in parallel and reads only the
+// records whose tag matches. The head is
 //
-//	bits 0–12 count, all set in a wide page · bit 13 mixed · bits 14–63 the generation that wrote the page
+//	bits 0–12 count, all ones if wide · bit 13 mixed · bits 14–63 the generation that wrote it
 //
-// A page is written only while it belongs to the editor's current generation; published ones never change. It is handled
-// by a pointer to its head, since a slice for each page would take three words in place of one.
+// A page is only modified while it belongs to the editor's current generation, so published pages
+// never change. Pages are referenced by a pointer to the head, because a slice would take three
+// words instead of one.
 type page struct {
 	head uint64
-	// The rest follows.
+	// The tags and records follow in the same allocation.
 }
 
 const (
 	pageHeadBytes = 8
-	// pageBytesMax is the size of the largest page that is not wide: offsets have 16 bits.
+	// pageBytesMax is the size of the largest page with 16-bit offsets.
 	pageBytesMax = 1<<16 - 1
 
 	headCount    = 1<<13 - 1
@@ -43,10 +49,10 @@ const (
 	headGenShift = 14
 )
 
-// offsetsAt is where the offsets of a mixed page of n records begin.
+// offsetsAt returns the position of the offset array in a mixed page of n records.
 func offsetsAt(n int) int { return pageHeadBytes + (n+7)&^7 }
 
-// recordsAt is where the records of a page of n begin.
+// recordsAt returns the position of the first record in a page of n records.
 func recordsAt(n int, mixed bool) int {
 	if mixed {
 		return offsetsAt(n) + 2*(n+1)
@@ -54,13 +60,13 @@ func recordsAt(n int, mixed bool) int {
 	return packedAt(n)
 }
 
-// packedAt is recordsAt of a page that is not mixed.
+// packedAt is recordsAt for a packed page.
 func packedAt(n int) int { return (pageHeadBytes + n + 31) &^ 31 }
 
-// fits says whether a page of n records that take so many bytes needs not be wide.
+// fits reports whether n records with the given total size fit in a page that is not wide.
 func fits(n int, mixed bool, records int) bool { return recordsAt(n, mixed)+records <= pageBytesMax }
 
-// newPage returns a page for n records that take so many bytes, which are to be written to it.
+// newPage allocates a page for n records with the given total size. The caller writes the records.
 func newPage(gen uint64, n int, mixed bool, records int) *page {
 	if !fits(n, mixed, records) {
 		at := offsetsAt(n) + 8*(n+1)
@@ -79,7 +85,7 @@ func newPage(gen uint64, n int, mixed bool, records int) *page {
 	return p
 }
 
-// pageIn is the page in its memory; the first word of a wide one stands before it.
+// pageIn returns the page stored in words. The head of a wide page is the second word.
 func pageIn(words []uint64, wide bool) *page {
 	if wide {
 		return (*page)(unsafe.Pointer(&words[1]))
@@ -99,7 +105,7 @@ func (p *page) wideCount() *uint64 { return (*uint64)(unsafe.Add(unsafe.Pointer(
 func (p *page) mixed() bool        { return p.head&headMixed != 0 }
 func (p *page) gen() uint64        { return p.head >> headGenShift }
 
-// size is the length of the page in bytes.
+// size returns the size of the page in bytes.
 func (p *page) size() int {
 	n := p.count()
 	if p.mixed() {
@@ -108,26 +114,27 @@ func (p *page) size() int {
 	return packedAt(n) + n*packedRecordBytes
 }
 
-// bytes is a part of the page, which must have it.
+// bytes returns n bytes of the page at an offset. It does not check bounds.
 func (p *page) bytes(at, n int) []byte {
 	return unsafe.Slice((*byte)(unsafe.Add(unsafe.Pointer(p), at)), n)
 }
 
-// word is the eight bytes that begin at an offset.
+// word returns the eight bytes at an offset.
 func (p *page) word(at int) uint64 {
 	return binary.LittleEndian.Uint64((*[8]byte)(unsafe.Add(unsafe.Pointer(p), at))[:])
 }
 
-func (p *page) half(at int) uint16 {
+func (p *page) uint16At(at int) uint16 {
 	return binary.LittleEndian.Uint16((*[2]byte)(unsafe.Add(unsafe.Pointer(p), at))[:])
 }
 
-// offset is where the i-th record of a mixed page begins, and the one before it ends.
+// offset returns the offset of the i-th record of a mixed page, which is also the end of the
+// previous one.
 func (p *page) offset(i int) int {
 	if p.wide() {
 		return int(p.word(offsetsAt(p.count()) + 8*i))
 	}
-	return int(p.half(offsetsAt(p.count()) + 2*i))
+	return int(p.uint16At(offsetsAt(p.count()) + 2*i))
 }
 
 func (p *page) putOffset(i, at int) {
@@ -140,7 +147,8 @@ func (p *page) putOffset(i, at int) {
 
 func (p *page) tags() []byte { return p.bytes(pageHeadBytes, p.count()) }
 
-// record returns the i-th record, which must not be changed unless the page is of the editor's generation.
+// record returns the i-th record. The caller may only modify it if the page belongs to the editor's
+// generation.
 func (p *page) record(i int) record {
 	if p.mixed() {
 		at := p.offset(i)
@@ -149,7 +157,7 @@ func (p *page) record(i int) record {
 	return p.bytes(packedAt(p.count())+i*packedRecordBytes, packedRecordBytes)
 }
 
-// memory is all that the page takes.
+// memory returns the page's whole allocation.
 func (p *page) memory() []uint64 {
 	words := (p.size() + 7) / 8
 	if p.wide() {
@@ -164,21 +172,21 @@ func (p *page) clone(gen uint64) *page {
 	return q
 }
 
-// tagged are the records with a tag among sixteen from the given one on, a bit for each, and perhaps others. There are no
-// branches in it: what stands in a page is nothing that a processor can foresee, and it would wait for the page before it
-// went on to the next look-up.
-func (p *page) tagged(tag byte, from int) uint32 {
+// matchTags compares tag with the 16 tags starting at from, and returns a bit for each match. It
+// can return false positives. It is branch-free: page contents are unpredictable, and a
+// mispredicted branch would keep the CPU from starting the next lookup while it waits for the page.
+func (p *page) matchTags(tag byte, from int) uint32 {
 	const each = 0x0101010101010101
 	all := each * uint64(tag)
 	a := p.word(pageHeadBytes+from) ^ all
 	b := p.word(pageHeadBytes+8+from) ^ all
-	// The top bit of each byte that is zero, and perhaps of bytes above the first one.
+	// Set the top bit of each zero byte. Bytes above the first zero byte may be false positives.
 	a, b = (a-each)&^a&(0x80*each), (b-each)&^b&(0x80*each)
-	// Those bits side by side: each factor puts every bit at a place of its own.
+	// Gather those bits into a mask: the multiplication moves each to a distinct position.
 	return (uint32(a>>7*0x0102040810204080>>56) | uint32(b>>7*0x0102040810204080>>48)&0xff00) & (1<<uint(p.count()-from) - 1)
 }
 
-// find returns where the record with the key is, zero when there is none.
+// find returns the offset of the record with key k, or zero if there is none.
 func (p *page) find(tag byte, k *key) int {
 	if k.packed {
 		return p.findUUID(tag, k.kind, k.uuid)
@@ -189,11 +197,11 @@ func (p *page) find(tag byte, k *key) int {
 	return p.findMixed(tag, k)
 }
 
-// findMixed is find in a page that is mixed.
+// findMixed is find for a mixed page.
 func (p *page) findMixed(tag byte, k *key) int {
 	for from := 0; from < p.count(); from += 16 {
-		for tagged := p.tagged(tag, from); tagged != 0; tagged &= tagged - 1 {
-			if i := from + bits.TrailingZeros32(tagged); p.record(i).has(k) {
+		for matches := p.matchTags(tag, from); matches != 0; matches &= matches - 1 {
+			if i := from + bits.TrailingZeros32(matches); p.record(i).has(k) {
 				return p.offset(i)
 			}
 		}
@@ -210,9 +218,9 @@ func (p *page) findUUID(tag byte, kind KindNumber, u uuid) int {
 		return p.findMixed(tag, &key{kind: kind, packed: true, uuid: u})
 	}
 	for from := 0; from < p.count(); from += 16 {
-		for tagged := p.tagged(tag, from); tagged != 0; tagged &= tagged - 1 {
-			at := packedAt(p.count()) + (from+bits.TrailingZeros32(tagged))*packedRecordBytes
-			if p.word(at+recordHeaderBytes) == u.lo && p.word(at+recordHeaderBytes+8) == u.hi && KindNumber(p.half(at+2)) == kind {
+		for matches := p.matchTags(tag, from); matches != 0; matches &= matches - 1 {
+			at := packedAt(p.count()) + (from+bits.TrailingZeros32(matches))*packedRecordBytes
+			if p.word(at+recordHeaderBytes) == u.lo && p.word(at+recordHeaderBytes+8) == u.hi && KindNumber(p.uint16At(at+2)) == kind {
 				return at
 			}
 		}
@@ -220,10 +228,10 @@ func (p *page) findUUID(tag byte, kind KindNumber, u uuid) int {
 	return 0
 }
 
-// candidate is where the record is that probably has the key with the tag, when any has. It must not be asked of a page
-// without records.
+// candidate returns the offset of the record that most likely has the tag, for prefetching. The
+// page must not be empty.
 func (p *page) candidate(tag byte) int {
-	i := bits.TrailingZeros32(p.tagged(tag, 0) | 1<<31)
+	i := bits.TrailingZeros32(p.matchTags(tag, 0) | 1<<31)
 	if i >= p.count() {
 		i = 0
 	}
@@ -233,14 +241,14 @@ func (p *page) candidate(tag byte) int {
 	return packedAt(p.count()) + i*packedRecordBytes
 }
 
-// value is what the record says of its key that begins at an offset.
-func (p *page) value(at int) stored { return stored{p.word(at) &^ keyBits, p.word(at + 8)} }
+// value returns the value of the record at an offset.
+func (p *page) value(at int) recordValue { return recordValue{p.word(at) &^ keyBits, p.word(at + 8)} }
 
-// set overwrites what the record says of its key that begins at an offset.
-func (p *page) set(at int, s stored) { record(p.bytes(at, recordHeaderBytes)).set(s) }
+// set overwrites the value of the record at an offset.
+func (p *page) set(at int, s recordValue) { record(p.bytes(at, recordHeaderBytes)).set(s) }
 
-// with returns a page of generation gen that holds one more record. The page itself is unchanged.
-func (p *page) with(gen uint64, tag byte, k *key, s stored) *page {
+// with returns a copy of p, in generation gen, with one more record.
+func (p *page) with(gen uint64, tag byte, k *key, s recordValue) *page {
 	if p == nil {
 		f := startPage(gen, 1, !k.packed, k.size())
 		f.next(tag, k.size()).init(k, s)
@@ -263,7 +271,7 @@ func (p *page) with(gen uint64, tag byte, k *key, s stored) *page {
 	return f.page
 }
 
-// recordsBytes is what all records take.
+// recordsBytes returns the total size of the records.
 func (p *page) recordsBytes() int {
 	if p.mixed() {
 		return p.size() - p.offset(0)
@@ -271,8 +279,9 @@ func (p *page) recordsBytes() int {
 	return p.count() * packedRecordBytes
 }
 
-// only returns a page of generation gen with those records that are to be kept, nil when there are none.
-func (p *page) only(gen uint64, keep []bool) *page {
+// filter returns a copy of p, in generation gen, with only the records selected by keep. It returns
+// nil if there are none.
+func (p *page) filter(gen uint64, keep []bool) *page {
 	n, size, mixed := 0, 0, false
 	for i, keep := range keep {
 		if keep {
@@ -292,7 +301,7 @@ func (p *page) only(gen uint64, keep []bool) *page {
 	return f.page
 }
 
-// joinPages returns a page of generation gen with the records of both, nil when there are none.
+// joinPages returns a page in generation gen with the records of a and b, or nil if there are none.
 func joinPages(gen uint64, a, b *page) *page {
 	n, size, mixed := 0, 0, false
 	for _, p := range []*page{a, b} {
@@ -315,23 +324,23 @@ func joinPages(gen uint64, a, b *page) *page {
 	return f.page
 }
 
-// filler writes the records of a page one after the other.
-type filler struct {
+// pageWriter fills a new page with records, in order.
+type pageWriter struct {
 	page  *page
 	i, at int
 }
 
-// startPage begins a page for n records that take so many bytes.
-func startPage(gen uint64, n int, mixed bool, records int) filler {
-	f := filler{page: newPage(gen, n, mixed, records), at: packedAt(n)}
+// startPage allocates a page for n records with the given total size and returns its writer.
+func startPage(gen uint64, n int, mixed bool, records int) pageWriter {
+	f := pageWriter{page: newPage(gen, n, mixed, records), at: packedAt(n)}
 	if f.page.mixed() {
 		f.at = f.page.offset(0)
 	}
 	return f
 }
 
-// next is the room for the next record.
-func (f *filler) next(tag byte, size int) record {
+// next reserves and returns the space for the next record.
+func (f *pageWriter) next(tag byte, size int) record {
 	f.page.tags()[f.i] = tag
 	r := f.page.bytes(f.at, size)
 	f.i++
@@ -342,4 +351,4 @@ func (f *filler) next(tag byte, size int) record {
 	return r
 }
 
-func (f *filler) add(tag byte, r record) { copy(f.next(tag, len(r)), r) }
+func (f *pageWriter) add(tag byte, r record) { copy(f.next(tag, len(r)), r) }

@@ -7,14 +7,15 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// pageOf is a page with n packed keys, all of one tag, of kind 1, and with one that is not packed when it is to be mixed.
+// pageOf returns a page with n packed keys of kind 1 that share one tag. If mixed is set, it adds
+// an unpacked key.
 func pageOf(n int, mixed bool, tag byte) *page {
 	var p *page
 	for i := range n {
-		p = p.with(1, tag, &key{kind: 1, packed: true, uuid: uuid{uint64(i), 7}}, storedEntry(placement.Entry{Phase: placement.Settled, Epoch: placement.Epoch(i)}, 0))
+		p = p.with(1, tag, &key{kind: 1, packed: true, uuid: uuid{uint64(i), 7}}, valueOf(placement.Entry{Phase: placement.Settled, Epoch: placement.Epoch(i)}, 0))
 	}
 	if mixed {
-		p = p.with(1, tag, &key{kind: 1, text: "text"}, storedEntry(placement.Entry{Phase: placement.Settled, Epoch: 99}, 0))
+		p = p.with(1, tag, &key{kind: 1, text: "text"}, valueOf(placement.Entry{Phase: placement.Settled, Epoch: 99}, 0))
 	}
 	return p
 }
@@ -47,15 +48,16 @@ func TestPage_Find_TellsKeysOfOneTagApart(t *testing.T) {
 	}
 }
 
-// Whoever knows the seed of the hashes can choose keys that all go into one bucket. Its page grows, and shrinks again.
+// A client that knows the hash seed can choose keys that all fall into one bucket. The page becomes
+// wide, and later shrinks again.
 func TestPage_LargerThanItsOffsetsReach_KeepsEverything(t *testing.T) {
 	text := func(i int) *key { return &key{kind: 1, text: fmt.Sprintf("%0*d", 1+i%placement.KeyBytesMax, i)} }
 	packed := func(i int) *key { return &key{kind: 1, packed: true, uuid: uuid{uint64(i), 7}} }
 	for name, keyOf := range map[string]func(int) *key{"texts": text, "UUIDs": packed} {
 		t.Run(name, func(t *testing.T) {
-			const n = 9000 // more than the head can count
-			s := func(i int) stored {
-				return storedEntry(placement.Entry{Phase: placement.Settled, Epoch: placement.Epoch(i)}, 0)
+			const n = 9000 // more than the head's count field can hold
+			s := func(i int) recordValue {
+				return valueOf(placement.Entry{Phase: placement.Settled, Epoch: placement.Epoch(i)}, 0)
 			}
 			look := func(p *page, from, to int) {
 				t.Helper()
@@ -86,7 +88,7 @@ func TestPage_LargerThanItsOffsetsReach_KeepsEverything(t *testing.T) {
 			for i := n - 50; i < n; i++ {
 				keep[i] = true
 			}
-			few := q.only(4, keep)
+			few := q.filter(4, keep)
 			look(few, n-50, n)
 			if few.wide() || !p.wide() || !q.wide() || q.gen() != 3 || few.mixed() != (name == "texts") {
 				t.Errorf("50 of them are wide: %v, %d of them: %v", few.wide(), n, p.wide())
@@ -94,7 +96,7 @@ func TestPage_LargerThanItsOffsetsReach_KeepsEverything(t *testing.T) {
 			for i := range keep {
 				keep[i] = !keep[i]
 			}
-			look(joinPages(5, q.only(4, keep), few), 0, n)
+			look(joinPages(5, q.filter(4, keep), few), 0, n)
 		})
 	}
 }
@@ -112,8 +114,8 @@ func TestPage_Candidate_IsARecord(t *testing.T) {
 	}
 }
 
-// A page without offsets takes sizes that the allocator has, so that no room is lost and no record lies across two lines
-// of the cache.
+// Packed pages match the allocator's size classes, so no memory is wasted and no record straddles a
+// cache line.
 func TestPage_PackedRecords_AreAligned(t *testing.T) {
 	for n := 1; n <= 15; n++ {
 		if p := pageOf(n, false, 1); p.size() != 32*(n+1) || packedAt(n)%32 != 0 {

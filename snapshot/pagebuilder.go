@@ -1,16 +1,16 @@
 package snapshot
 
-// pageBuilder fills the buckets of an empty table from records that come bucket by bucket.
+// pageBuilder fills an empty table from records that arrive in bucket order.
 type pageBuilder struct {
 	t      *table
 	gen    uint64
-	layout table // of as many buckets, and nothing in them
+	layout table // an empty table with the file's bucket count, to map hashes to buckets
 
-	now   int // the bucket being filled
-	tags  []byte
-	room  []byte // the records, one after the other
-	ends  []int  // of each record in room
-	mixed bool
+	bucket int // the bucket being filled
+	tags   []byte
+	buf    []byte // the bucket's records, concatenated
+	ends   []int  // end offset of each record in buf
+	mixed  bool
 }
 
 func newPageBuilder(t *table, gen uint64, buckets int) pageBuilder {
@@ -19,30 +19,30 @@ func newPageBuilder(t *table, gen uint64, buckets int) pageBuilder {
 	return b
 }
 
-// add takes one record. It returns what is wrong with it, or nothing. k is copied.
-func (b *pageBuilder) add(hash uint64, k *key, s stored) string {
+// add copies one record into the table. It returns a description of the problem, or "".
+func (b *pageBuilder) add(hash uint64, k *key, s recordValue) string {
 	if b.layout.buckets == 0 {
-		return "there are placements, but no buckets"
+		return "file has placements but no buckets"
 	}
 	i := b.layout.bucket(hash)
-	if i < b.now {
-		return "a placement stands in the wrong bucket"
+	if i < b.bucket {
+		return "placements are not in bucket order"
 	}
-	if i > b.now {
+	if i > b.bucket {
 		b.flush()
-		b.now = i
+		b.bucket = i
 	}
 	tag := tagOf(hash)
 	for j, other := range b.tags {
 		if other == tag && b.record(j).has(k) {
-			return "a placement stands twice"
+			return "duplicate placement"
 		}
 	}
-	at, size := len(b.room), k.size()
-	b.room = append(b.room, make([]byte, size)...)
-	record(b.room[at:]).init(k, s)
+	at, size := len(b.buf), k.size()
+	b.buf = append(b.buf, make([]byte, size)...)
+	record(b.buf[at:]).init(k, s)
 	b.tags = append(b.tags, tag)
-	b.ends = append(b.ends, len(b.room))
+	b.ends = append(b.ends, len(b.buf))
 	b.mixed = b.mixed || !k.packed
 	return ""
 }
@@ -52,23 +52,23 @@ func (b *pageBuilder) record(i int) record {
 	if i > 0 {
 		from = b.ends[i-1]
 	}
-	return b.room[from:b.ends[i]]
+	return b.buf[from:b.ends[i]]
 }
 
 func (b *pageBuilder) flush() {
 	if len(b.tags) == 0 {
 		return
 	}
-	b.grow(b.now + 1)
-	f := startPage(b.gen, len(b.tags), b.mixed, len(b.room))
+	b.grow(b.bucket + 1)
+	f := startPage(b.gen, len(b.tags), b.mixed, len(b.buf))
 	for i, tag := range b.tags {
 		f.add(tag, b.record(i))
 	}
-	b.t.setPage(b.gen, b.now, f.page)
-	b.tags, b.room, b.ends, b.mixed = b.tags[:0], b.room[:0], b.ends[:0], false
+	b.t.setPage(b.gen, b.bucket, f.page)
+	b.tags, b.buf, b.ends, b.mixed = b.tags[:0], b.buf[:0], b.ends[:0], false
 }
 
-// grow makes room for n buckets.
+// grow extends the table to at least n buckets.
 func (b *pageBuilder) grow(n int) {
 	t := b.t
 	t.rootGen = b.gen
@@ -78,12 +78,12 @@ func (b *pageBuilder) grow(n int) {
 	t.setBuckets(max(t.buckets, n))
 }
 
-// finish makes the buckets as many as were announced, and then as many as this version would have made: the file may be of
-// one that had larger pages.
+// finish extends the table to the file's bucket count. It then splits buckets until pages have the
+// target size, because the file may come from a version that used larger pages.
 func (b *pageBuilder) finish() {
 	b.flush()
 	b.grow(b.layout.buckets)
-	for b.t.full() {
+	for b.t.needsSplit() {
 		b.t.split(b.gen)
 	}
 }

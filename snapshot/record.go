@@ -7,9 +7,9 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// record is one record of a page: two numbers, and then 16 bytes of a packed UUID or the bytes of another key.
+// record is one record in a page: two 64-bit words, followed by the key.
 //
-//	flags u8 · reason u8 · kind u16 · slot u32 │ epoch or removed u64 │ 16 bytes, or the key to the end of the record
+//	flags u8 · reason u8 · kind u16 · slot u32 │ epoch or removal index u64 │ packed UUID or string
 type record []byte
 
 const (
@@ -17,7 +17,8 @@ const (
 	packedRecordBytes = recordHeaderBytes + 16
 )
 
-// Bits of a record's first number. In a stored value the kind and flagPacked are zero: they belong to the key.
+// The bit layout of a record's first word. The kind and flagPacked belong to the key, so they are
+// zero in a recordValue.
 const (
 	flagPhase    = 0b0000_0011 // placement.Phase
 	flagDraining = 0b0000_0100
@@ -29,18 +30,18 @@ const (
 	keyBits      = flagPacked | 0xffff<<shiftKind
 )
 
-// stored is what a record says of its key: an entry that names its owner by slot.
-type stored struct {
-	bits   uint64 // flags, reason and slot, where a record has them
-	number uint64 // the epoch, or for a tombstone the index of the removal
+// recordValue is a record without its key: an entry that refers to its owner by slot.
+type recordValue struct {
+	bits   uint64 // flags, reason and slot, laid out as in a record
+	number uint64 // the epoch, or the removal index of a tombstone
 }
 
-// storedEntry is what the index keeps of an entry whose owner has the slot. A tombstone has no owner.
-func storedEntry(e placement.Entry, slot uint32) stored {
+// valueOf converts an entry whose owner has the given slot. A tombstone has no owner.
+func valueOf(e placement.Entry, slot uint32) recordValue {
 	if e.Phase == placement.Tombstone {
-		return stored{bits: uint64(e.Phase), number: e.Removed}
+		return recordValue{bits: uint64(e.Phase), number: e.Removed}
 	}
-	s := stored{
+	s := recordValue{
 		bits:   uint64(e.Phase) | uint64(e.Attempt)<<flagAttempt | uint64(e.Reason)<<shiftReason | uint64(slot)<<shiftSlot,
 		number: uint64(e.Epoch),
 	}
@@ -50,29 +51,29 @@ func storedEntry(e placement.Entry, slot uint32) stored {
 	return s
 }
 
-func (s stored) phase() placement.Phase   { return placement.Phase(s.bits & flagPhase) }
-func (s stored) draining() bool           { return s.bits&flagDraining != 0 }
-func (s stored) attempt() uint8           { return uint8(s.bits) >> flagAttempt }
-func (s stored) reason() placement.Reason { return placement.Reason(s.bits >> shiftReason) }
-func (s stored) slot() uint32             { return uint32(s.bits >> shiftSlot) }
+func (s recordValue) phase() placement.Phase   { return placement.Phase(s.bits & flagPhase) }
+func (s recordValue) draining() bool           { return s.bits&flagDraining != 0 }
+func (s recordValue) attempt() uint8           { return uint8(s.bits) >> flagAttempt }
+func (s recordValue) reason() placement.Reason { return placement.Reason(s.bits >> shiftReason) }
+func (s recordValue) slot() uint32             { return uint32(s.bits >> shiftSlot) }
 
-func (s stored) withSlot(slot uint32) stored {
+func (s recordValue) withSlot(slot uint32) recordValue {
 	s.bits = s.bits&(1<<shiftSlot-1) | uint64(slot)<<shiftSlot
 	return s
 }
 
-func (r record) value() stored {
-	return stored{binary.LittleEndian.Uint64(r) &^ keyBits, binary.LittleEndian.Uint64(r[8:])}
+func (r record) value() recordValue {
+	return recordValue{binary.LittleEndian.Uint64(r) &^ keyBits, binary.LittleEndian.Uint64(r[8:])}
 }
 
-// set overwrites what the record says of its key.
-func (r record) set(s stored) {
+// set overwrites the record's value and keeps its key.
+func (r record) set(s recordValue) {
 	binary.LittleEndian.PutUint64(r, binary.LittleEndian.Uint64(r)&keyBits|s.bits)
 	binary.LittleEndian.PutUint64(r[8:], s.number)
 }
 
-// init writes a whole record, which is as long as the key says.
-func (r record) init(k *key, s stored) {
+// init writes a whole record. r must be k.size() bytes long.
+func (r record) init(k *key, s recordValue) {
 	head := s.bits | uint64(k.kind)<<shiftKind
 	if k.packed {
 		head |= flagPacked
@@ -84,7 +85,7 @@ func (r record) init(k *key, s stored) {
 	binary.LittleEndian.PutUint64(r[8:], s.number)
 }
 
-// key is the record's key, whose text points into the record.
+// key returns the record's key. Its text aliases the record.
 func (r record) key() key {
 	k := key{kind: KindNumber(binary.LittleEndian.Uint16(r[2:])), packed: r.packed()}
 	if b := r[recordHeaderBytes:]; k.packed {

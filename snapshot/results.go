@@ -6,13 +6,16 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// RequestID names one request of a client, so that a retry is not carried out twice. Zero is none.
+// RequestID identifies a client request, so that a retry is not applied twice. The zero value means
+// no ID.
 type RequestID [16]byte
 
-// requestStep is the byte that tells the requests of one call apart. It is none of those by which the requests of one client and one millisecond differ.
+// requestStep is the position of the byte that distinguishes the successive requests of one call.
+// It is not one of the bytes that distinguish a client's calls within a millisecond.
 const requestStep = 8
 
-// Next is the request that a call goes on with after an answer that is remembered: each attempt of the call comes to the same one.
+// Next returns the ID that a call uses for its next request, once the result of r has been
+// retained. It is deterministic, so all attempts of the call use the same ID.
 func (r RequestID) Next() RequestID {
 	if r != (RequestID{}) {
 		r[requestStep]++
@@ -20,25 +23,26 @@ func (r RequestID) Next() RequestID {
 	return r
 }
 
-// Call is what all requests of one call have in common.
+// Call returns the part of the ID that all requests of one call share.
 func (r RequestID) Call() RequestID {
 	r[requestStep] = 0
 	return r
 }
 
-// Result is the remembered answer to one request.
+// Result is the retained result of one request.
 type Result struct {
-	// Request is what was asked, and Body the hash of its contents: an identifier used again for something else
-	// is a mistake that must not get the old answer.
+	// Request is the request's ID, and Body is the hash of its contents. The hash detects an ID
+	// that is reused for a different request, which must not get the old result.
 	Request RequestID
 	Body    uint64
-	// Index is the log index at which it was carried out.
+	// Index is the log index at which the request was applied.
 	Index uint64
-	// Verdict and Entry are what was answered. Incarnation is what a Join made.
+	// Verdict and Entry are the outcome. Incarnation is the incarnation that a Join created.
 	Verdict     placement.Verdict
 	Entry       placement.Entry
 	Incarnation placement.Incarnation
-	// Session is what an OpenSession made. Token is what an AcquireLock was given, and Queued says that it waits.
+	// Session is the session that an OpenSession created. Token is the token that an AcquireLock
+	// received, and Queued indicates that its claim is waiting.
 	Session placement.SessionID
 	Token   placement.Epoch
 	Queued  bool
@@ -46,14 +50,14 @@ type Result struct {
 
 const resultChunk = 256
 
-// results is an immutable queue of results in the order of the log: full chunks, and a tail that views share and see
-// to different lengths.
+// results is a copy-on-write queue of results in log order. It consists of full chunks and an
+// append-only tail, which views share with different lengths.
 type results struct {
-	full      [][]Result
-	tail      []Result
-	count     int
-	digest    uint64 // sum of the digests of all of them
-	forgotten uint64 // log index of the newest result that was dropped
+	full           [][]Result
+	tail           []Result
+	count          int
+	digest         uint64 // sum of the entries' digests
+	discardedIndex uint64 // log index of the latest discarded result
 }
 
 func (r *Result) digest() uint64 {
@@ -74,7 +78,7 @@ func (r *Result) digest() uint64 {
 	return x
 }
 
-// add appends a result and returns where it stands, for as long as it is remembered.
+// add appends a result and returns a pointer to it, which is valid while the result is retained.
 func (q *results) add(r Result) *Result {
 	if len(q.tail) == cap(q.tail) {
 		if q.tail != nil {
@@ -88,7 +92,7 @@ func (q *results) add(r Result) *Result {
 	return &q.tail[len(q.tail)-1]
 }
 
-// dropOldest takes the oldest chunk away and returns it.
+// dropOldest removes and returns the oldest chunk.
 func (q *results) dropOldest() []Result {
 	old := q.full[0]
 	q.full = q.full[1:]
@@ -96,11 +100,11 @@ func (q *results) dropOldest() []Result {
 	for i := range old {
 		q.digest -= old[i].digest()
 	}
-	q.forgotten = old[len(old)-1].Index
+	q.discardedIndex = old[len(old)-1].Index
 	return old
 }
 
-// all calls f with every result in the order of the log.
+// all calls f for every result, in log order.
 func (q *results) all(f func(*Result)) {
 	for _, c := range q.full {
 		for i := range c {
@@ -112,6 +116,7 @@ func (q *results) all(f func(*Result)) {
 	}
 }
 
-// ForgottenIndex is the log index of the newest result of a request that is no longer remembered; zero when none was
-// dropped. Whether a request was carried out at or below it cannot be told any more.
-func (v *View) ForgottenIndex() uint64 { return v.results.forgotten }
+// ForgottenIndex returns the log index of the latest request result that has been discarded, or
+// zero if there is none. It is no longer possible to tell whether a request was applied at or below
+// that index.
+func (v *View) ForgottenIndex() uint64 { return v.results.discardedIndex }

@@ -6,58 +6,61 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// scanAll is a limit that no index reaches.
+// scanAll is a scan limit that is never reached.
 const scanAll = int(^uint(0) >> 1)
 
-// Filter says which placements are wanted. The zero value wants all that are not Absent.
+// Filter selects placements. The zero value selects all that are not Absent.
 type Filter struct {
-	// Kind, when it is not empty, is that of the identity.
+	// Kind, if not empty, selects identities of that kind.
 	Kind string
-	// Prefix is what the key begins with, byte for byte.
+	// Prefix selects keys that start with these bytes.
 	Prefix string
-	// Member, when it is not empty, is the name of the owner.
+	// Member, if not empty, selects placements that this member owns.
 	Member placement.MemberID
-	// Phase, when it is not Absent, is that of the entry.
+	// Phase, if not Absent, selects entries in that phase.
 	Phase placement.Phase
-	// Unsettled wants no Settled entries.
+	// Unsettled excludes Settled entries.
 	Unsettled bool
-	// Open wants what its owner has to do something about: Pending entries, and those that it is to let go of.
+	// Open selects entries that need action by their owner: those that are Pending, and those that
+	// it must release.
 	Open bool
 }
 
-// Cursor is a place in the order of one view's placements. Zero is the beginning.
+// Cursor is a position in the placements of one view. Zero is the start.
 type Cursor uint64
 
-// cursorRecordBits are those of the record within its bucket, below those of the bucket. A bucket has as many records as somebody has
-// chosen for it; with one bit more the number would not fit an int everywhere.
+// cursorRecordBits is the number of low bits of a Cursor that hold the record number. The bucket is
+// in the bits above. Colliding keys can make a bucket arbitrarily large, and 31 bits is the most
+// that fits an int on all platforms.
 const cursorRecordBits = 31
 
-// cursorOf is the place before a record: a bucket, and a number within it.
+// cursorOf returns the position just before the given record of a bucket.
 func cursorOf(bucket, record int) Cursor { return Cursor(bucket)<<cursorRecordBits | Cursor(record) }
 
-// Scan looks at the records from a cursor on, in the order of the index, at no more than limit of them, and calls take with
-// each placement that the filter wants. When take returns false it is not done with that one: the scan ends before it. Next
-// is where to go on, with the same view and any filter; whole says that there is nothing more.
+// Scan examines up to limit records in index order, starting at from, and calls take for each
+// placement that matches f. If take returns false, the scan stops before that placement. Pass next
+// to resume the scan, on the same view and with any filter. done reports that the end was reached.
 //
-// A bucket without records counts as one, so that the limit bounds the work whatever the filter wants.
-func (v *View) Scan(f Filter, from Cursor, limit int, take func(Placement) bool) (next Cursor, whole bool) {
+// Each bucket also counts against limit, even if it is empty, so limit bounds the work for any
+// filter.
+func (v *View) Scan(f Filter, from Cursor, limit int, take func(Placement) bool) (next Cursor, done bool) {
 	kind, known := v.kinds.get(f.Kind)
 	if f.Kind != "" && !known {
 		return from, true
 	}
 	return v.scan(from, limit, func(r record) bool {
 		k := r.key()
-		if f.Kind != "" && k.kind != kind || f.Prefix != "" && !k.begins(f.Prefix) {
+		if f.Kind != "" && k.kind != kind || f.Prefix != "" && !k.hasPrefix(f.Prefix) {
 			return true
 		}
 		var e placement.Entry
-		owner := v.see(r.value(), &e)
-		return !f.wants(&e, owner) || take(Placement{v.identity(k), e, owner})
+		owner := v.resolve(r.value(), &e)
+		return !f.matches(&e, owner) || take(Placement{v.identity(k), e, owner})
 	})
 }
 
-// scan is Scan of everything that is stored.
-func (v *View) scan(from Cursor, limit int, take func(record) bool) (next Cursor, whole bool) {
+// scan is like Scan, but yields every stored record, including garbage.
+func (v *View) scan(from Cursor, limit int, take func(record) bool) (next Cursor, done bool) {
 	record := int(from & (1<<cursorRecordBits - 1))
 	for b := int(min(uint64(from>>cursorRecordBits), bucketsMax)); b < v.table.buckets; b, record = b+1, 0 {
 		if limit <= 0 {
@@ -78,10 +81,13 @@ func (v *View) scan(from Cursor, limit int, take func(record) bool) (next Cursor
 	return cursorOf(v.table.buckets, 0), true
 }
 
-// ScanEnded looks at records from a cursor on, as Scan does, and calls take with those that an incarnation owned when it
-// ended: as they were then, without their owner. They are all there as of the view of the log index at which it ended; later
-// views lose them. When take returns false it is not done with that one. Zero stands for all incarnations that ended at the view's index.
-func (v *View) ScanEnded(inc placement.Incarnation, from Cursor, limit int, take func(placement.Identity, placement.Entry) bool) (next Cursor, whole bool) {
+// ScanEnded is like [View.Scan], but calls take for the placements that an incarnation owned when
+// it ended, with the entries that they had then. If inc is zero, it covers all incarnations that
+// ended at the view's index.
+//
+// The result is only complete on the view of the log index at which the incarnation ended. Later
+// views lose these records.
+func (v *View) ScanEnded(inc placement.Incarnation, from Cursor, limit int, take func(placement.Identity, placement.Entry) bool) (next Cursor, done bool) {
 	slot, ok := v.incarnations.get(incarnationKey(inc))
 	if inc != 0 && (!ok || v.slots.at(slot).hidden) {
 		return from, true
@@ -100,8 +106,8 @@ func (v *View) ScanEnded(inc placement.Incarnation, from Cursor, limit int, take
 	})
 }
 
-// wants looks at what everybody must see of a record.
-func (f *Filter) wants(e *placement.Entry, owner *placement.Member) bool {
+// matches reports whether the filter selects a visible entry.
+func (f *Filter) matches(e *placement.Entry, owner *placement.Member) bool {
 	return e.Phase != placement.Absent &&
 		(f.Phase == placement.Absent || e.Phase == f.Phase) &&
 		(!f.Unsettled || e.Phase != placement.Settled) &&
@@ -109,8 +115,8 @@ func (f *Filter) wants(e *placement.Entry, owner *placement.Member) bool {
 		(f.Member == "" || owner != nil && owner.ID == f.Member)
 }
 
-// begins says whether the key begins with a text.
-func (k *key) begins(prefix string) bool {
+// hasPrefix reports whether the key's string form starts with prefix.
+func (k *key) hasPrefix(prefix string) bool {
 	if !k.packed {
 		return strings.HasPrefix(k.text, prefix)
 	}

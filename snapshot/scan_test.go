@@ -11,7 +11,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// checkScan compares scans with random filters, in pieces of random sizes, with what all placements say.
+// checkScan compares scans that use random filters and limits with the full list of placements.
 func checkScan(t *testing.T, v *View) {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(v.Index, 3))
@@ -51,7 +51,7 @@ func checkScan(t *testing.T, v *View) {
 	}
 }
 
-// A scan that finds nothing ends all the same when its limit is reached, and goes on where it ended.
+// A scan that matches nothing still stops at its limit, and resumes from there.
 func TestScan_FilterThatWantsNothing_IsBounded(t *testing.T) {
 	e := newTestEditor()
 	e.Join(member("m1", 1))
@@ -78,7 +78,7 @@ func TestScan_FilterThatWantsNothing_IsBounded(t *testing.T) {
 			t.Errorf("a scan of %d records finds %d", limit, n)
 		}
 	}
-	// A bucket without records is work too.
+	// Empty buckets count against the limit.
 	e = newTestEditor()
 	e.v.table.buckets = 0
 	for range 1000 {
@@ -91,13 +91,14 @@ func TestScan_FilterThatWantsNothing_IsBounded(t *testing.T) {
 	if scans != 10 && scans != 11 {
 		t.Errorf("%d scans of 1,000 buckets that are empty", scans)
 	}
-	// A cursor that was never given, as a stranger may send it, does no harm.
+	// An arbitrary cursor from an untrusted client is harmless.
 	for _, c := range []Cursor{1 << 63, ^Cursor(0), cursorOf(0, 1<<cursorRecordBits-1), cursorOf(12345, 0)} {
 		v.Scan(Filter{}, c, limit, func(Placement) bool { return true })
 	}
 }
 
-// Who knows the seed can choose any number of identities for one bucket. A scan in pieces sees each of them once, and ends.
+// A client that knows the seed can put any number of identities into one bucket. A paged scan
+// returns each once, and terminates.
 func TestScan_MuchInOneBucket_SeesEachOnceAndEnds(t *testing.T) {
 	const n, piece = 70_000, 7000
 	for bucket := range 2 {
@@ -105,7 +106,7 @@ func TestScan_MuchInOneBucket_SeesEachOnceAndEnds(t *testing.T) {
 		e.Join(member("m1", 1))
 		f := startPage(e.v.gen, n, false, n*packedRecordBytes)
 		for i := range n {
-			f.next(0, packedRecordBytes).init(&key{packed: true, uuid: uuid{lo: uint64(i)}}, storedEntry(placement.Entry{Phase: placement.Settled, Epoch: 1}, 0))
+			f.next(0, packedRecordBytes).init(&key{packed: true, uuid: uuid{lo: uint64(i)}}, valueOf(placement.Entry{Phase: placement.Settled, Epoch: 1}, 0))
 		}
 		e.v.table.grow(e.v.gen)
 		e.v.table.grow(e.v.gen)
@@ -136,7 +137,7 @@ func BenchmarkScan(b *testing.B) {
 	}
 }
 
-// What an incarnation owned when it ended is found in the view of that moment, in pieces of any size, and nothing else.
+// ScanEnded returns exactly what an incarnation owned when it ended, for any limit.
 func TestScanEnded_FindsWhatItOwned(t *testing.T) {
 	e := newTestEditor()
 	for i := range 3 {
@@ -157,7 +158,7 @@ func TestScanEnded_FindsWhatItOwned(t *testing.T) {
 			want[placement.Identity{Kind: "cart", Key: fmt.Sprint(i)}] = entry
 		}
 	}
-	put(1, placement.Entry{Phase: placement.Tombstone, Removed: e.View().Index}) // that one it gave up itself
+	put(1, placement.Entry{Phase: placement.Tombstone, Removed: e.View().Index}) // released before the member ended
 	e.End(2, placement.MemberExpired)
 	v := e.Publish()
 	for i, size := range []int{1, 7, 10_000, 100} {
@@ -178,11 +179,11 @@ func TestScanEnded_FindsWhatItOwned(t *testing.T) {
 	}
 	none := func(placement.Identity, placement.Entry) bool { t.Error("something is found"); return false }
 	if _, whole := v.ScanEnded(9, 0, scanAll, none); !whole {
-		t.Error("a scan for a stranger goes on")
+		t.Error("a scan for an unknown incarnation did not finish")
 	}
 	e.SetPosition(v.Index+1, 1)
 	e.SetBarrier(v.Index)
 	if _, whole := e.Publish().ScanEnded(2, 0, scanAll, none); !whole {
-		t.Error("a scan behind the barrier goes on")
+		t.Error("a scan below the barrier did not finish")
 	}
 }

@@ -1,7 +1,7 @@
 package snapshot
 
-// What seekUUID says in place of where a record is.
+// Special values that seekUUID returns instead of a record offset.
 const (
-	seekInPage = -1 // the page is mixed or has more than sixteen records: look into it
-	seekNot    = -2 // the text is no UUID, or there is no short way on this processor
+	seekInPage      = -1 // the page is mixed or has more than 16 records: search it in Go
+	seekUnsupported = -2 // the text is not a UUID, or there is no fast path for this CPU
 )

@@ -1,26 +1,30 @@
 //go:build !purego && !race
 
+// The lookup fast path for UUID keys. It takes about 120 instructions where the Go code takes 300.
+// It only reads the key and the pages, and leaves every case that it cannot handle to the Go code.
+
 #include "go_asm.h"
 #include "textflag.h"
 
-// Sixteen bytes each, in one block, which the linker puts at a place that is a multiple of 32.
-DATA digits<>+0(SB)/8, $0x0706050403020100 // first: where the digits 0 to 13 of a UUID stand in its bytes 0 to 15
+// Vector constants of 16 bytes each, in one symbol that the linker aligns to 32 bytes.
+DATA digits<>+0(SB)/8, $0x0706050403020100 // shuffle: digits 0 to 13 from bytes 0 to 15
 DATA digits<>+8(SB)/8, $0x80800f0e0c0b0a09
-DATA digits<>+16(SB)/8, $0x0b0a090806050403 // second: where the digits 16 to 27 stand in its bytes 16 to 31
+DATA digits<>+16(SB)/8, $0x0b0a090806050403 // shuffle: digits 16 to 27 from bytes 16 to 31
 DATA digits<>+24(SB)/8, $0x808080800f0e0d0c
-DATA digits<>+32(SB)/8, $0x3939393939393939 // nine: the largest digit that is no letter
+DATA digits<>+32(SB)/8, $0x3939393939393939 // '9': anything greater is a letter
 DATA digits<>+40(SB)/8, $0x3939393939393939
-DATA digits<>+48(SB)/8, $0x0909090909090909 // letter: what is added to a letter
+DATA digits<>+48(SB)/8, $0x0909090909090909 // added to a letter to get its value
 DATA digits<>+56(SB)/8, $0x0909090909090909
-DATA digits<>+64(SB)/8, $0x3736353433323130 // text: the digits
+DATA digits<>+64(SB)/8, $0x3736353433323130 // "0123456789abcdef", to validate by re-encoding
 DATA digits<>+72(SB)/8, $0x6665646362613938
-DATA digits<>+80(SB)/8, $0x0f0f0f0f0f0f0f0f // low: the bits of a digit's value
+DATA digits<>+80(SB)/8, $0x0f0f0f0f0f0f0f0f // mask for a digit's value
 DATA digits<>+88(SB)/8, $0x0f0f0f0f0f0f0f0f
-DATA digits<>+96(SB)/8, $0x0110011001100110 // pair: the weights of two digits that make a byte
+DATA digits<>+96(SB)/8, $0x0110011001100110 // weights 16 and 1, to combine two digits
 DATA digits<>+104(SB)/8, $0x0110011001100110
 GLOBL digits<>(SB), RODATA|NOPTR, $112
 
-// PACK reads the 36 bytes at SI into X5, R8 and R9, or jumps to no. It is packUUID.
+// PACK implements packUUID. It parses the 36 bytes at SI into X5, and into R8 and R9. It jumps to
+// the label no if they are not a canonical UUID.
 #define PACK(no) \
 	CMPB 8(SI), $0x2d; JNE no; \
 	CMPB 13(SI), $0x2d; JNE no; \
@@ -51,7 +55,7 @@ GLOBL digits<>(SB), RODATA|NOPTR, $112
 	PMADDUBSW X7, X5; PMADDUBSW X7, X9; PACKUSWB X9, X5; \
 	MOVQ X5, R8; PEXTRQ $1, X5, R9
 
-// HASH is uuid.hash of R8 and R9 with the seed in BX, in AX.
+// HASH implements uuid.hash. It hashes R8 and R9 with the seed in BX, and leaves the result in AX.
 #define HASH \
 	MOVQ $0x6782737bea4239b9, AX; ADDQ BX, AX; XORQ R8, AX; \
 	MOVQ $0xaf56bc3b0996523a, CX; SUBQ BX, CX; XORQ R9, CX; \
@@ -63,7 +67,7 @@ GLOBL digits<>(SB), RODATA|NOPTR, $112
 
 // func hashUUID(text *byte, seed uint64) (u uuid, hash uint64, ok bool)
 TEXT ·hashUUID(SB), NOSPLIT, $0-41
-	CMPB ·vectors(SB), $1
+	CMPB ·hasSSE(SB), $1
 	JNE no
 	MOVQ text+0(FP), SI
 	PACK(no)
@@ -98,7 +102,7 @@ line:
 
 // func seekUUID(t *table, text *byte, seed uint64, kind KindNumber) (p *page, at int, u uuid, hash uint64)
 TEXT ·seekUUID(SB), NOSPLIT, $0-72
-	CMPB ·vectors(SB), $1
+	CMPB ·hasSSE(SB), $1
 	JNE no
 	MOVQ text+8(FP), SI
 	PACK(no)
@@ -108,7 +112,7 @@ TEXT ·seekUUID(SB), NOSPLIT, $0-72
 	MOVQ R9, u_hi+56(FP)
 	MOVQ AX, hash+64(FP)
 
-	// The bucket, as table.bucket.
+	// Compute the bucket, as table.bucket does.
 	MOVQ t+0(FP), DI
 	MOVQ table_mask(DI), CX
 	MOVQ AX, BX
@@ -120,7 +124,8 @@ TEXT ·seekUUID(SB), NOSPLIT, $0-72
 	ORQ CX, DX
 	ANDQ DX, BX
 
-	// Its page, as table.page.
+	// Load its page, as table.page does. Prefetch the next three cache lines, so that the head and
+	// the record cost one cache miss instead of two.
 	MOVQ table_root(DI), DI
 	MOVQ BX, CX
 	SHRQ $(const_chunkBits+const_branchBits), CX
@@ -138,7 +143,7 @@ TEXT ·seekUUID(SB), NOSPLIT, $0-72
 	PREFETCHT0 128(DI)
 	PREFETCHT0 192(DI)
 
-	// The records with the tag.
+	// Compare the tags, and then the key and kind of each record that matches.
 	MOVQ (DI), CX
 	TESTL $const_headMixed, CX
 	JNZ other
@@ -184,5 +189,5 @@ other:
 	RET
 no:
 	MOVQ $0, p+32(FP)
-	MOVQ $const_seekNot, at+40(FP)
+	MOVQ $const_seekUnsupported, at+40(FP)
 	RET

@@ -4,17 +4,18 @@ package snapshot
 
 import "unsafe"
 
-// There is no short way on this processor, nor where the race detector is to see what is read: package snapshot then does in
-// Go what seek_amd64.go says of these functions.
+// These stubs replace the assembly fast path on other architectures, and under the race detector,
+// which cannot see reads from assembly. Callers fall back to the Go code.
 
 func hashUUID(*byte, uint64) (u uuid, hash uint64, ok bool) { return u, 0, false }
 
 func seekUUID(*table, *byte, uint64, KindNumber) (p *page, at int, u uuid, hash uint64) {
-	return nil, seekNot, u, 0
+	return nil, seekUnsupported, u, 0
 }
 
-// prefetch loads a byte and has no use for it, so nothing waits for it but the end of the instruction.
+// prefetch approximates a prefetch with a load whose result is unused, so no later instruction
+// depends on it.
 func prefetch(at unsafe.Pointer) { _ = *(*byte)(at) }
 
-// prefetchAll leaves it to the processor, which sees that line follows line.
+// prefetchAll does nothing and relies on the CPU to detect sequential access.
 func prefetchAll(unsafe.Pointer, int) {}

@@ -8,22 +8,23 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// A slot stands for one incarnation of a member in the records of the index: four bytes instead of a name, and one
-// place to write when a member dies. Slots are numbered by each server for itself; nothing that is replicated depends
-// on the numbers. A slot is used again only when no record names it.
+// A slot represents one member incarnation in the index. Records refer to their owner by a
+// four-byte slot number, so ending a member only has to update its slot. Each server numbers slots
+// independently, and no replicated state depends on the numbers. A slot is only reused when no
+// record refers to it.
 type slot struct {
-	member  *placement.Member // nil while the slot is free
-	settled uint32            // records that name it, by phase
+	member  *placement.Member // nil if the slot is free
+	settled uint32            // number of records that refer to the slot, by phase
 	pending uint32
 	digest  uint64 // sum of the digests of those records
-	hidden  bool   // the incarnation ended at or below the barrier: its records mean nothing any more
+	hidden  bool   // the incarnation ended at or below the barrier, so its records are garbage
 	kinds   *kindLoads
 }
 
-// kindLoads are the records that name a slot, counted by kind. An editor writes to those of its own generation alone.
+// kindLoads counts a slot's records by kind. An editor only modifies those of its own generation.
 type kindLoads struct {
 	gen  uint64
-	list []kindLoad // ascending by kind
+	list []kindLoad // sorted by kind
 }
 
 type kindLoad struct {
@@ -31,7 +32,7 @@ type kindLoad struct {
 	n    uint32
 }
 
-// count adds to, or takes from, the records of a kind.
+// count adds by, which may be negative, to the count of a kind.
 func (s *slot) count(gen uint64, kind KindNumber, by int) {
 	if s.kinds == nil || s.kinds.gen != gen {
 		next := &kindLoads{gen: gen}
@@ -54,49 +55,50 @@ func (k *kindLoads) find(kind KindNumber) (int, bool) {
 	return slices.BinarySearchFunc(k.list, kind, func(l kindLoad, kind KindNumber) int { return cmp.Compare(l.kind, kind) })
 }
 
-const slotChunk = 64
+const slotBlockSize = 64
 
-// slots is an immutable array of slots; set writes only to chunks of its generation.
+// slots is a copy-on-write array of slots.
 type slots struct {
 	count   int
-	chunks  []*slotChunkOf
+	chunks  []*slotBlock
 	rootGen uint64
 }
 
-type slotChunkOf struct {
+type slotBlock struct {
 	gen  uint64
-	slot [slotChunk]slot
+	slot [slotBlockSize]slot
 }
 
-// at returns a slot, which must not be changed.
-func (s *slots) at(i uint32) *slot { return &s.chunks[i/slotChunk].slot[i%slotChunk] }
+// at returns a slot for reading.
+func (s *slots) at(i uint32) *slot { return &s.chunks[i/slotBlockSize].slot[i%slotBlockSize] }
 
-// edit returns a slot to write to.
+// edit returns a slot for writing. It first copies the chunk if that belongs to an older
+// generation.
 func (s *slots) edit(gen uint64, i uint32) *slot {
-	s.own(gen)
-	c := s.chunks[i/slotChunk]
+	s.copyRoot(gen)
+	c := s.chunks[i/slotBlockSize]
 	if c.gen != gen {
 		next := *c
 		next.gen = gen
 		c = &next
-		s.chunks[i/slotChunk] = c
+		s.chunks[i/slotBlockSize] = c
 	}
-	return &c.slot[i%slotChunk]
+	return &c.slot[i%slotBlockSize]
 }
 
-// add makes one more slot.
+// add appends an empty slot and returns its number.
 func (s *slots) add(gen uint64) uint32 {
-	s.own(gen)
-	if s.count%slotChunk == 0 {
-		s.chunks = append(s.chunks, &slotChunkOf{gen: gen})
+	s.copyRoot(gen)
+	if s.count%slotBlockSize == 0 {
+		s.chunks = append(s.chunks, &slotBlock{gen: gen})
 	}
 	s.count++
 	return uint32(s.count - 1)
 }
 
-func (s *slots) own(gen uint64) {
+func (s *slots) copyRoot(gen uint64) {
 	if s.rootGen != gen {
-		s.chunks = append(make([]*slotChunkOf, 0, len(s.chunks)+1), s.chunks...)
+		s.chunks = append(make([]*slotBlock, 0, len(s.chunks)+1), s.chunks...)
 		s.rootGen = gen
 	}
 }

@@ -3,37 +3,38 @@ package snapshot
 import "math/bits"
 
 const (
-	// A change copies one chunk of pointers to pages and one branch of pointers to chunks, unless a change of the same
-	// generation has done so: 136 and 520 bytes. Not more: that would cost more than the page. Not fewer: each level is
-	// a load on the path of a look-up.
+	// Page pointers are stored in a three-level tree: root, branch, chunk. The first change to a
+	// page in a generation copies its chunk (136 bytes) and its branch (520 bytes). Larger nodes
+	// would cost more to copy than the page. Smaller ones would need more levels, and each level
+	// adds a memory load to every lookup.
 	chunkPages   = 1 << chunkBits
 	chunkBits    = 4
 	branchChunks = 1 << branchBits
 	branchBits   = 6
 	branchPages  = chunkPages * branchChunks
 
-	// pageTargetBytes is the mean size of a page that splits and merges aim at, about seven UUIDs. Not larger: each update
-	// copies a page, and a look-up finds tags and record in neighbouring lines of the cache. Not smaller: each page costs
-	// a pointer, a head and a share of an allocator's size class.
+	// pageTargetBytes is the target mean page size, about seven UUIDs. Each update copies a page,
+	// and a small page keeps the tags and the record in adjacent cache lines. Smaller pages would
+	// add overhead: a pointer, a head and size-class rounding for each.
 	pageTargetBytes = 256
 
-	// bucketsMax bounds what a snapshot can make a reader allocate for nothing, 1 MiB, and is far above what
-	// fits in memory.
+	// bucketsMax limits what a snapshot header alone can make the decoder allocate, to 1 MiB. It is
+	// far above the size of an index that fits in memory.
 	bucketsMax = 1 << 28
 )
 
-// table is the index: an immutable map from keys to records, by linear hashing (Litwin 1980). There are n buckets, each
-// one page; the bucket of a hash follows from the hash and n alone, and n grows and shrinks by one, so nothing is ever
-// rebuilt at once. A changed table shares with its former self every page that did not change.
+// table is the index: a copy-on-write map from keys to records that uses linear hashing (Litwin
+// 1980). Each bucket is one page. The bucket of a hash depends only on the hash and the number of
+// buckets, which grows and shrinks by one, so the table is never rehashed as a whole.
 //
-// A table is a value. Its methods that change something write only to pages, chunks, branches and the root of generation
-// gen, which no published view holds.
+// A table is a value, and copies share their pages. Mutating methods only write to pages, chunks,
+// branches and roots of generation gen, which no published view references.
 type table struct {
 	seed    uint64
 	buckets int
-	mask    uint64 // of the bits of a hash that say its bucket; see bucketMask
+	mask    uint64 // see bucketMask
 	records int
-	bytes   int64 // of all pages
+	bytes   int64 // total size of all pages
 	root    []*branch
 	rootGen uint64
 }
@@ -48,8 +49,8 @@ type chunk struct {
 	page [chunkPages]*page
 }
 
-// emptyChunk and emptyBranch stand for all that have no pages. They belong to no generation, so they are copied before
-// they are written.
+// emptyChunk and emptyBranch are shared placeholders for nodes without pages. They belong to no
+// generation, so they are always copied before a write.
 var (
 	emptyChunk  = &chunk{}
 	emptyBranch = func() *branch {
@@ -61,13 +62,14 @@ var (
 	}()
 )
 
-// bucketMask has the bits of a hash that tell n buckets apart: one more than needed, while n is no power of two.
+// bucketMask returns the smallest mask of low bits that can address n buckets.
 func bucketMask(n int) uint64 { return 1<<bits.Len(uint(n-1)) - 1 }
 
-// bucket is the bucket of a hash: its low bits, or one bit less where there is no such bucket yet.
+// bucket returns the bucket of a hash: its masked low bits, or one bit fewer if that bucket does
+// not exist yet.
 func (t *table) bucket(hash uint64) int {
 	i := hash & t.mask
-	// Nobody can foresee which of the two it is, so it is no branch: all bits are set when i is a bucket, none otherwise.
+	// Avoid an unpredictable branch: exists is all ones if bucket i exists, and zero otherwise.
 	exists := uint64(int64(i-uint64(t.buckets)) >> 63)
 	return int(i & (exists | t.mask>>1))
 }
@@ -76,12 +78,12 @@ func (t *table) setBuckets(n int) { t.buckets, t.mask = n, bucketMask(n) }
 
 func (t *table) page(i int) *page { return t.chunk(i).page[uint(i)%chunkPages] }
 
-// chunk is the one that holds the page of a bucket.
+// chunk returns the chunk that holds the page of bucket i.
 func (t *table) chunk(i int) *chunk {
 	return t.root[uint(i)/branchPages].chunk[uint(i)/chunkPages%branchChunks]
 }
 
-// get returns the page of a key and where in it the record is; zero when there is none.
+// get returns the page for a key and the offset of its record, which is zero if there is no record.
 func (t *table) get(hash uint64, k *key) (*page, int) {
 	if t.buckets == 0 {
 		return nil, 0
@@ -92,8 +94,9 @@ func (t *table) get(hash uint64, k *key) (*page, int) {
 
 func tagOf(hash uint64) byte { return byte(hash >> 56) }
 
-// place is where the page of a bucket stands, to be written to.
-func (t *table) place(gen uint64, i int) **page {
+// pageRef returns a writable reference to the page pointer of bucket i. It copies any node on the
+// path that belongs to an older generation.
+func (t *table) pageRef(gen uint64, i int) **page {
 	if t.rootGen != gen {
 		t.root = append(make([]*branch, 0, len(t.root)+1), t.root...)
 		t.rootGen = gen
@@ -117,7 +120,7 @@ func (t *table) place(gen uint64, i int) **page {
 
 // setPage replaces the page of a bucket.
 func (t *table) setPage(gen uint64, i int, p *page) {
-	at := t.place(gen, i)
+	at := t.pageRef(gen, i)
 	if old := *at; old != nil {
 		t.bytes -= int64(old.size())
 		t.records -= old.count()
@@ -129,9 +132,9 @@ func (t *table) setPage(gen uint64, i int, p *page) {
 	*at = p
 }
 
-// put sets the record of a key, of which get may have said the page and where in it, and returns where it is now; nil
-// and zero when that is to be asked of get.
-func (t *table) put(gen, hash uint64, k *key, s stored, was *page, at int) (*page, int) {
+// put sets the value of a key. was and at are an optional hint from an earlier get or put. put
+// returns the record's page and offset, or nil and zero after inserting a new record.
+func (t *table) put(gen, hash uint64, k *key, s recordValue, was *page, at int) (*page, int) {
 	if t.buckets == 0 {
 		t.grow(gen)
 	}
@@ -142,32 +145,32 @@ func (t *table) put(gen, hash uint64, k *key, s stored, was *page, at int) (*pag
 	}
 	if at == 0 {
 		t.setPage(gen, b, p.with(gen, tagOf(hash), k, s))
-		if t.full() {
+		if t.needsSplit() {
 			t.split(gen)
 		}
 		return nil, 0
 	}
 	if p.gen() != gen {
 		p = p.clone(gen)
-		*t.place(gen, b) = p
+		*t.pageRef(gen, b) = p
 	}
 	p.set(at, s)
 	return p, at
 }
 
-// full says that the pages are larger than they should be.
-func (t *table) full() bool {
+// needsSplit reports whether the mean page size exceeds the target.
+func (t *table) needsSplit() bool {
 	return t.bytes > int64(t.buckets)*pageTargetBytes && t.buckets < bucketsMax
 }
 
-// remove takes away the records of one bucket that drop wants, and returns how many there were.
+// remove deletes the records in bucket b for which drop returns true, and returns their number.
 func (t *table) remove(gen uint64, b int, drop func(record) bool) int {
 	p := t.page(b)
 	if p == nil {
 		return 0
 	}
-	var room [64]bool
-	keep, n := room[:0], 0
+	var buf [64]bool
+	keep, n := buf[:0], 0
 	for i := range p.count() {
 		dropped := drop(p.record(i))
 		keep = append(keep, !dropped)
@@ -178,15 +181,16 @@ func (t *table) remove(gen uint64, b int, drop func(record) bool) int {
 	if n == 0 {
 		return 0
 	}
-	t.setPage(gen, b, p.only(gen, keep))
-	// A third of the target: an index that shrinks and grows by a few records does not split and merge each time.
+	t.setPage(gen, b, p.filter(gen, keep))
+	// Merge only below a third of the target, so that small fluctuations do not cause repeated
+	// splits and merges.
 	if t.buckets > 1 && t.bytes < int64(t.buckets)*pageTargetBytes/3 {
 		t.merge(gen)
 	}
 	return n
 }
 
-// grow adds an empty bucket at the end.
+// grow appends an empty bucket.
 func (t *table) grow(gen uint64) {
 	if t.buckets%branchPages == 0 {
 		t.root = append(append(make([]*branch, 0, len(t.root)+1), t.root...), emptyBranch)
@@ -195,27 +199,27 @@ func (t *table) grow(gen uint64) {
 	t.setBuckets(t.buckets + 1)
 }
 
-// split adds a bucket and moves into it what belongs there, all of it from one other bucket.
+// split appends a bucket and moves records into it from the one bucket that it splits off from.
 func (t *table) split(gen uint64) {
-	from := t.buckets &^ (1 << (bits.Len(uint(t.buckets)) - 1)) // the bucket whose records have their next bit in question
+	from := t.buckets &^ (1 << (bits.Len(uint(t.buckets)) - 1)) // the new bucket's number without its top bit
 	t.grow(gen)
 	to := t.buckets - 1
 	p := t.page(from)
 	if p == nil {
 		return
 	}
-	var room [2][64]bool
-	stay, move := room[0][:0], room[1][:0]
+	var buf [2][64]bool
+	stay, move := buf[0][:0], buf[1][:0]
 	for i := range p.count() {
 		k := p.record(i).key()
 		stays := t.bucket(k.hash(t.seed)) == from
 		stay, move = append(stay, stays), append(move, !stays)
 	}
-	t.setPage(gen, to, p.only(gen, move))
-	t.setPage(gen, from, p.only(gen, stay))
+	t.setPage(gen, to, p.filter(gen, move))
+	t.setPage(gen, from, p.filter(gen, stay))
 }
 
-// merge takes away the last bucket; its records go back to where split took them from.
+// merge reverses split: it removes the last bucket and moves its records back.
 func (t *table) merge(gen uint64) {
 	last := t.buckets - 1
 	into := last &^ (1 << (bits.Len(uint(last)) - 1))

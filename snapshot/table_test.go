@@ -19,7 +19,7 @@ func TestBucket_EveryNumberOfBucketsCoversItsRange(t *testing.T) {
 			if i < 0 || i >= n {
 				t.Fatalf("hash %d is in bucket %d of %d", h, i, n)
 			}
-			// When the buckets are one more, a hash stays or moves to the new one.
+			// After adding a bucket, a hash either stays in its bucket or moves to the new one.
 			if j := more.bucket(h); j != i && j != n {
 				t.Fatalf("bucket %d of %d becomes %d of %d", i, n, j, n+1)
 			}
@@ -37,14 +37,15 @@ func testKey(i int) key {
 	return key{kind: 3, packed: true, uuid: uuid{uint64(i), uint64(i) << 32}}
 }
 
-// The table against a map, over growing, changing, shrinking, and generations of which each must stay as it was.
+// The table agrees with a map as it grows, changes and shrinks, and older generations stay
+// unchanged.
 func TestTable_AgreesWithAMap(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	tab := table{seed: 42}
-	want := map[int]stored{}
+	want := map[int]recordValue{}
 	type kept struct {
 		table table
-		want  map[int]stored
+		want  map[int]recordValue
 	}
 	var past []kept
 	gen := uint64(1)
@@ -70,16 +71,16 @@ func TestTable_AgreesWithAMap(t *testing.T) {
 				delete(want, i)
 				continue
 			}
-			s := storedEntry(placement.Entry{Phase: placement.Settled, Epoch: placement.Epoch(rng.Uint64()), Reason: 1, Attempt: uint8(rng.IntN(16)), Draining: rng.IntN(2) == 0}, rng.Uint32N(5))
+			s := valueOf(placement.Entry{Phase: placement.Settled, Epoch: placement.Epoch(rng.Uint64()), Reason: 1, Attempt: uint8(rng.IntN(16)), Draining: rng.IntN(2) == 0}, rng.Uint32N(5))
 			p, at := tab.get(h, &k)
 			if was, ok := want[i]; ok != (at != 0) || ok && was != p.value(at) {
 				t.Fatalf("key %d is there: %t, want %+v, %t", i, at != 0, was, ok)
 			}
 			switch rng.IntN(4) {
 			case 0:
-				p, at = nil, 0 // nobody has looked
+				p, at = nil, 0 // no hint
 			case 1:
-				p, at = seen[i].page, seen[i].at // somebody has looked, and other keys were put since
+				p, at = seen[i].page, seen[i].at // a hint that later puts may have made stale
 			}
 			p, at = tab.put(gen, h, &k, s, p, at)
 			if p != nil && (p.find(tagOf(h), &k) != at || p.value(at) != s) {
@@ -88,7 +89,7 @@ func TestTable_AgreesWithAMap(t *testing.T) {
 			want[i] = s
 			seen[i].page, seen[i].at = tab.get(h, &k)
 		}
-		copied := map[int]stored{}
+		copied := map[int]recordValue{}
 		for i, s := range want {
 			copied[i] = s
 		}
@@ -123,7 +124,7 @@ func TestTable_AgreesWithAMap(t *testing.T) {
 	}
 }
 
-// A file says how many buckets its writer had; the reader has as many as it would have made itself.
+// The decoder splits buckets to its own target size, regardless of the writer's bucket count.
 func TestPageBuilder_FewLargeBuckets_AreSplit(t *testing.T) {
 	var from table
 	from.seed = 5
@@ -140,13 +141,13 @@ func TestPageBuilder_FewLargeBuckets_AreSplit(t *testing.T) {
 	for _, some := range by {
 		for _, i := range some {
 			k := testKey(i)
-			if what := b.add(k.hash(from.seed), &k, storedEntry(placement.Entry{Phase: placement.Settled, Epoch: placement.Epoch(i)}, 0)); what != "" {
+			if what := b.add(k.hash(from.seed), &k, valueOf(placement.Entry{Phase: placement.Settled, Epoch: placement.Epoch(i)}, 0)); what != "" {
 				t.Fatalf("key %d: %s", i, what)
 			}
 		}
 	}
 	b.finish()
-	if from.full() || from.buckets <= buckets || from.records != keys {
+	if from.needsSplit() || from.buckets <= buckets || from.records != keys {
 		t.Errorf("%d records in %d bytes and %d buckets", from.records, from.bytes, from.buckets)
 	}
 	for i := range keys {

@@ -9,29 +9,32 @@ import (
 )
 
 const (
-	// MarksMax is how many marks a timeline has at most. Not more: each view's change of them copies 16 KiB, once a second
-	// at most. Not fewer: with as many, a moment of long ago is known to 2 % of its age.
+	// MarksMax is the maximum number of marks in the timeline. With this many, an old time is known
+	// to within about 2% of its age. Adding a mark to a full timeline copies 16 KiB, at most once a
+	// second.
 	MarksMax = 1024
-	// markEvery is how far two marks are apart at least, in milliseconds.
-	markEvery = 1000
+	// markIntervalMs is the minimum time between two marks.
+	markIntervalMs = 1000
 )
 
-// mark says that the log had an index at a moment of the replicated clock, in milliseconds since 1970.
+// mark records that the log reached an index at a time on the replicated clock, in Unix
+// milliseconds.
 type mark struct{ index, time uint64 }
 
-// timeline tells when log entries were applied. It is part of the state, so that every server tells the same; the older
-// the moment, the fewer marks are kept of it. A timeline is a value: marks that a view has seen do not change.
+// timeline maps log indexes to the times at which they were applied, with a resolution that
+// decreases with age. It is replicated, so all servers report the same times. A timeline is a
+// value, and marks that a view references never change.
 type timeline struct {
-	marks  []mark // ascending by both; the array may be shared, and is only appended to
-	digest uint64 // sum over the marks
+	marks  []mark // ascending by index and time; the array may be shared and is append-only
+	digest uint64 // sum of the marks' digests
 }
 
 func (m mark) digest() uint64 { return fold(fold(m.index, 12), m.time) }
 
-// add takes the moment of an entry in, when it is worth a mark.
+// add adds a mark, unless it is too close to the previous one.
 func (t *timeline) add(index, time uint64) {
 	n := len(t.marks)
-	if n > 0 && (index <= t.marks[n-1].index || time < t.marks[n-1].time+markEvery) || time == 0 {
+	if n > 0 && (index <= t.marks[n-1].index || time < t.marks[n-1].time+markIntervalMs) || time == 0 {
 		return
 	}
 	t.marks = append(t.marks, mark{index, time})
@@ -41,8 +44,8 @@ func (t *timeline) add(index, time uint64) {
 	}
 }
 
-// thin takes away the mark whose neighbours are closest to each other for their age: what is left of the past is as exact,
-// for its age, wherever one looks. The first mark and the newest two stay.
+// thin removes the mark whose neighbors are closest together relative to their age, which keeps the
+// relative error uniform. It never removes the first mark or the last two.
 func (t *timeline) thin() {
 	now := t.marks[len(t.marks)-1].time
 	least, leastGap, leastAge := 1, uint64(1), uint64(0)
@@ -57,7 +60,8 @@ func (t *timeline) thin() {
 	t.marks = append(append(kept, t.marks[:least]...), t.marks[least+1:]...)
 }
 
-// lessRatio says whether a/b is less than c/d, in integers. What is divided by zero is larger than all else.
+// lessRatio reports whether a/b < c/d, using exact integer arithmetic. A ratio with a zero
+// denominator counts as infinite.
 func lessRatio(a, b, c, d uint64) bool {
 	hi1, lo1 := bits.Mul64(a, d)
 	hi2, lo2 := bits.Mul64(c, b)
@@ -67,9 +71,9 @@ func lessRatio(a, b, c, d uint64) bool {
 	return hi1 < hi2 || hi1 == hi2 && lo1 < lo2
 }
 
-// When says between which moments of the replicated clock the log came to an index, in milliseconds since 1970. From is
-// zero when nothing is known of a time so early; both are zero for an index that this view has not reached. What is long
-// ago is known to about 2 % of its age, and to a second at best.
+// When returns the interval on the replicated clock, in Unix milliseconds, in which the log reached
+// index. from is zero if index precedes the timeline. Both are zero if the view has not reached
+// index. The resolution is about 2% of the age, and one second at best.
 func (v *View) When(index uint64) (from, to uint64) {
 	if index > v.Index {
 		return 0, 0
@@ -97,7 +101,8 @@ func (v *View) sumMarks() (sum uint64) {
 	return sum
 }
 
-// IndexOf is the log index at which an epoch was made; ok is false for those of a former generation.
+// IndexOf returns the log index at which an epoch was created. ok is false if the epoch is zero or
+// belongs to another generation.
 func (c *Cluster) IndexOf(e placement.Epoch) (index uint64, ok bool) {
 	return c.EpochBase + e.Offset(), e != 0 && e.Generation() == c.Generation
 }

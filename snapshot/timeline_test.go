@@ -10,7 +10,8 @@ import (
 	"github.com/berth/berth/snapshot/snapshotpb"
 )
 
-// Whatever the pace of the log, every moment lies where the timeline says, and is known to a small part of its age.
+// At any write rate, When returns an interval that contains the true time and is small relative to
+// its age.
 func TestTimeline_KnowsEveryMoment(t *testing.T) {
 	for name, pace := range map[string]func(*rand.Rand) uint64{
 		"busy":   func(rng *rand.Rand) uint64 { return rng.Uint64N(40) },
@@ -43,14 +44,14 @@ func TestTimeline_KnowsEveryMoment(t *testing.T) {
 			if from > times[index] || to < times[index] || from == 0 {
 				t.Fatalf("%s: index %d was at %d, and is said to be between %d and %d", name, index, times[index], from, to)
 			}
-			step := uint64(0) // no timeline is finer than the log itself: two marks may stand on both sides of a pause
-			for i := index; i > 2 && times[index]-times[i] <= markEvery; i-- {
+			step := uint64(0) // two marks may straddle an idle period, which limits the resolution
+			for i := index; i > 2 && times[index]-times[i] <= markIntervalMs; i-- {
 				step = max(step, times[i]-times[i-1])
 			}
-			for i := index; int(i)+1 < len(times) && times[i]-times[index] <= markEvery; i++ {
+			for i := index; int(i)+1 < len(times) && times[i]-times[index] <= markIntervalMs; i++ {
 				step = max(step, times[i+1]-times[i])
 			}
-			if slack := 2*markEvery + 2*step; to-from > slack {
+			if slack := 2*markIntervalMs + 2*step; to-from > slack {
 				worst = max(worst, (to-from-slack)*1000/(now-from))
 			}
 		}
@@ -66,7 +67,7 @@ func TestTimeline_KnowsEveryMoment(t *testing.T) {
 	}
 }
 
-// Views that were published keep their marks, and two editors of one view do not write into each other's.
+// Published views keep their marks, and two editors of one view do not overwrite each other's.
 func TestTimeline_PublishedViewsDoNotChange(t *testing.T) {
 	e := newTestEditor()
 	type seen struct {
@@ -76,7 +77,7 @@ func TestTimeline_PublishedViewsDoNotChange(t *testing.T) {
 	var views []seen
 	for i := range uint64(3 * MarksMax) {
 		e.SetPosition(10+i, 1)
-		e.AdvanceTime(1 + i*markEvery)
+		e.AdvanceTime(1 + i*markIntervalMs)
 		if i%50 == 0 {
 			v := e.Publish()
 			views = append(views, seen{v, v.Digest()})
@@ -95,7 +96,7 @@ func TestTimeline_PublishedViewsDoNotChange(t *testing.T) {
 func TestDecode_TimelineThatMakesNoSense_IsRefused(t *testing.T) {
 	many := &snapshotpb.Timeline{}
 	for i := range uint64(MarksMax + 1) {
-		many.Indexes, many.TimesMs = append(many.Indexes, i+1), append(many.TimesMs, (i+1)*markEvery)
+		many.Indexes, many.TimesMs = append(many.Indexes, i+1), append(many.TimesMs, (i+1)*markIntervalMs)
 	}
 	for name, m := range map[string]*snapshotpb.Timeline{
 		"nothing":           {},

@@ -21,11 +21,11 @@ func (d *decoder) decodeTimeline(payload []byte) error {
 	v := &d.e.v
 	n := len(m.Indexes)
 	if len(v.timeline.marks) > 0 || n == 0 || n > MarksMax || n != len(m.TimesMs) || m.Indexes[n-1] > v.Index || m.TimesMs[n-1] > v.Time {
-		return d.f.corrupt("the timeline makes no sense", nil)
+		return d.f.corrupt("invalid timeline", nil)
 	}
 	for i, index := range m.Indexes {
 		if v.timeline.add(index, m.TimesMs[i]); len(v.timeline.marks) != i+1 {
-			return d.f.corrupt("the timeline is out of order", nil)
+			return d.f.corrupt("timeline is out of order", nil)
 		}
 	}
 	return nil

@@ -6,13 +6,16 @@ import (
 	"math/rand/v2"
 )
 
-// tree is an immutable map in the order of its keys: a treap (Aragon and Seidel 1989). Its depth is about 2 log2 of the number
-// of keys, so a change copies some tens of nodes, each once a generation. Its priorities are random, and no hashes of the keys:
-// whoever chooses keys, and knows the state, could make a list of it. So no two replicas have the same shape, and nothing may
-// depend on it. The zero value is empty.
+// tree is a copy-on-write ordered map, implemented as a treap (Aragon and Seidel 1989). Its depth
+// is about 2·log2(n), so a change copies a few dozen nodes, each at most once per generation. The
+// zero value is empty.
 //
-// A tree is a value. Its methods that change something write only to nodes of generation gen, which no published view
-// holds.
+// Priorities are random instead of hashes of the keys, because a client that knows the seed could
+// otherwise choose keys that degrade the tree to a list. The shape therefore differs between
+// replicas, and no result may depend on it.
+//
+// A tree is a value, and copies share their nodes. Mutating methods only write to nodes of
+// generation gen, which no published view references.
 type tree[K cmp.Ordered, V any] struct {
 	root  *treeNode[K, V]
 	count int
@@ -26,7 +29,7 @@ type treeNode[K cmp.Ordered, V any] struct {
 	left, right *treeNode[K, V]
 }
 
-// get returns the value of a key, nil when there is none. It must not be changed.
+// get returns a read-only pointer to the value of a key, or nil if the key is not present.
 func (t *tree[K, V]) get(k K) *V {
 	n := t.root
 	for n != nil {
@@ -42,7 +45,7 @@ func (t *tree[K, V]) get(k K) *V {
 	return nil
 }
 
-// find returns a copy of the value of a key; ok is false when there is none.
+// find returns a copy of the value of a key. ok is false if the key is not present.
 func (t *tree[K, V]) find(k K) (v V, ok bool) {
 	if at := t.get(k); at != nil {
 		return *at, true
@@ -50,11 +53,12 @@ func (t *tree[K, V]) find(k K) (v V, ok bool) {
 	return v, false
 }
 
-// edit returns the value of a key to write to, until the next change of the tree or the next generation. There must be one.
+// edit returns a writable pointer to the value of a key, which must be present. The pointer is
+// valid until the tree or the generation changes.
 func (t *tree[K, V]) edit(gen uint64, k K) *V {
 	at := &t.root
 	for {
-		n := (*at).own(gen)
+		n := (*at).mutable(gen)
 		*at = n
 		switch c := cmp.Compare(k, n.key); {
 		case c < 0:
@@ -76,12 +80,12 @@ func (t *tree[K, V]) put(gen uint64, k K, v V) {
 	*t.edit(gen, k) = v
 }
 
-// add adds a key, which must not be there.
+// add inserts a key, which must not be present.
 func (t *tree[K, V]) add(gen uint64, k K, v V) {
 	priority := rand.Uint64()
 	at := &t.root
 	for *at != nil && (*at).priority >= priority {
-		n := (*at).own(gen)
+		n := (*at).mutable(gen)
 		*at = n
 		if cmp.Less(k, n.key) {
 			at = &n.left
@@ -94,11 +98,11 @@ func (t *tree[K, V]) add(gen uint64, k K, v V) {
 	t.count++
 }
 
-// remove takes a key away, which must be there.
+// remove deletes a key, which must be present.
 func (t *tree[K, V]) remove(gen uint64, k K) {
 	at := &t.root
 	for (*at).key != k {
-		n := (*at).own(gen)
+		n := (*at).mutable(gen)
 		*at = n
 		if cmp.Less(k, n.key) {
 			at = &n.left
@@ -110,8 +114,8 @@ func (t *tree[K, V]) remove(gen uint64, k K) {
 	t.count--
 }
 
-// own returns the node as one of generation gen.
-func (n *treeNode[K, V]) own(gen uint64) *treeNode[K, V] {
+// mutable returns n if it belongs to generation gen, and otherwise a copy that does.
+func (n *treeNode[K, V]) mutable(gen uint64) *treeNode[K, V] {
 	if n.gen == gen {
 		return n
 	}
@@ -120,12 +124,12 @@ func (n *treeNode[K, V]) own(gen uint64) *treeNode[K, V] {
 	return &next
 }
 
-// split cuts a tree into the keys below k and those above it.
+// split splits a subtree into the keys below k and those above k.
 func split[K cmp.Ordered, V any](gen uint64, n *treeNode[K, V], k K) (below, above *treeNode[K, V]) {
 	if n == nil {
 		return nil, nil
 	}
-	n = n.own(gen)
+	n = n.mutable(gen)
 	if cmp.Less(n.key, k) {
 		n.right, above = split(gen, n.right, k)
 		return n, above
@@ -134,7 +138,7 @@ func split[K cmp.Ordered, V any](gen uint64, n *treeNode[K, V], k K) (below, abo
 	return below, n
 }
 
-// join makes one tree of two, of which all keys of the first are below those of the second.
+// join merges two subtrees. All keys in a must be less than all keys in b.
 func join[K cmp.Ordered, V any](gen uint64, a, b *treeNode[K, V]) *treeNode[K, V] {
 	switch {
 	case a == nil:
@@ -142,16 +146,16 @@ func join[K cmp.Ordered, V any](gen uint64, a, b *treeNode[K, V]) *treeNode[K, V
 	case b == nil:
 		return a
 	case a.priority >= b.priority:
-		a = a.own(gen)
+		a = a.mutable(gen)
 		a.right = join(gen, a.right, b)
 		return a
 	}
-	b = b.own(gen)
+	b = b.mutable(gen)
 	b.left = join(gen, a, b.left)
 	return b
 }
 
-// after returns the smallest key that is above k, and its value; ok is false when there is none.
+// after returns the smallest key greater than k, and its value. ok is false if there is none.
 func (t *tree[K, V]) after(k K) (key K, value *V, ok bool) {
 	for n := t.root; n != nil; {
 		if cmp.Less(k, n.key) {
@@ -164,7 +168,7 @@ func (t *tree[K, V]) after(k K) (key K, value *V, ok bool) {
 	return key, value, ok
 }
 
-// from yields the entries whose keys are above k, ascending. The values must not be changed.
+// from yields the entries with keys greater than k, in ascending order. The values are read-only.
 func (t *tree[K, V]) from(k K) iter.Seq2[K, *V] {
 	return func(yield func(K, *V) bool) { t.root.walk(k, yield) }
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// A tree is a map in order, in every generation, and what was published stays as it was.
+// A tree agrees with a sorted map in every generation, and published trees do not change.
 func TestTree_AgreesWithAMap(t *testing.T) {
 	type published struct {
 		tree tree[string, int]
@@ -85,7 +85,7 @@ func (n *treeNode[K, V]) depth() int {
 	return 1 + max(n.left.depth(), n.right.depth())
 }
 
-// Keys that only grow, as tokens do, make no list of the tree.
+// Ascending keys, such as tokens, do not degrade the tree to a list.
 func TestTree_GrowingKeys_IsNotDeep(t *testing.T) {
 	var up tree[uint64, struct{}]
 	const n = 100_000
@@ -103,7 +103,8 @@ func TestTree_GrowingKeys_IsNotDeep(t *testing.T) {
 	}
 }
 
-// Whoever may name identities and locks has no way to make one more change copy much, also when he knows a saved state, and with it the seed.
+// A client that chooses identities and lock names cannot make updates expensive, even if it knows
+// the seed from a snapshot.
 func TestEditor_ChosenNames_OneMoreChangeCopiesLittle(t *testing.T) {
 	const n = 1000
 	chosen := func(of func(i, j int) string, fits func(i int, name string) bool) (list []string) {
@@ -115,7 +116,8 @@ func TestEditor_ChosenNames_OneMoreChangeCopiesLittle(t *testing.T) {
 		return list
 	}
 	number := func(_, j int) string { return strconv.Itoa(j) }
-	// Identities that would stand in one part of a dict, and ascending names whose hashes by the seed fall.
+	// Choose identities that would share one dict shard, and ascending names with descending seeded
+	// hashes.
 	ids := chosen(number, func(_ int, key string) bool { return dictShard("cart/"+key) == 0 })
 	blocked := chosen(number, func(_ int, key string) bool { return dictShard("ocart/"+key) == 0 })
 	locks := chosen(func(i, j int) string { return fmt.Sprintf("%03d-%d", i, j) }, func(i int, name string) bool {

@@ -7,11 +7,12 @@ import (
 
 const uuidTextBytes = 36
 
-// uuid is the 16 bytes of a UUID as two little-endian numbers.
+// uuid holds the 16 bytes of a UUID as two little-endian words.
 type uuid struct{ lo, hi uint64 }
 
-// packUUID reads s and says whether it is a UUID in the one form that unpackUUID writes: 8-4-4-4-12 digits in lower case.
-// It takes eight digits at a time, since it is on the path of every look-up.
+// packUUID parses s and reports whether it is a UUID in canonical form: 8-4-4-4-12 lowercase hex
+// digits, as unpackUUID writes it. It parses eight digits at a time because it is on the lookup
+// path.
 func packUUID(s string) (uuid, bool) {
 	if len(s) != uuidTextBytes || s[8] != '-' || s[13] != '-' || s[18] != '-' || s[23] != '-' {
 		return uuid{}, false
@@ -23,14 +24,14 @@ func packUUID(s string) (uuid, bool) {
 	return uuid{a | b<<32, c | d<<32}, badA|badB|badC|badD == 0
 }
 
-// unhex8 reads eight hexadecimal digits, the first in the lowest byte, as four bytes. bad is zero when all of them are
-// digits in lower case.
+// unhex8 decodes eight hex digits, the first in the lowest byte of w, into four bytes. bad is zero
+// if all eight are valid lowercase digits.
 func unhex8(w uint64) (x, bad uint64) {
 	const each = 0x0101010101010101
-	letters := w >> 6 & each                    // 1 where bit 6 says that it is a letter
-	x = w&(0x0f*each) + letters*9               // 0 to 15 for digits, up to 24 for what is none
-	over := (x + 6*each) >> 4 & each            // 1 where it is over 9
-	bad = (x + '0'*each + over*('a'-'9'-1)) ^ w // what the digit looks like, against what stands there
+	letters := w >> 6 & each                    // 1 in each byte that is a letter (bit 6)
+	x = w&(0x0f*each) + letters*9               // 0 to 15 for a valid digit, up to 24 otherwise
+	over := (x + 6*each) >> 4 & each            // 1 in each byte whose value is above 9
+	bad = (x + '0'*each + over*('a'-'9'-1)) ^ w // re-encode the digits and compare with the input
 	bad |= x & (0xf0 * each)
 	x = (x<<4 | x>>8) & 0x00ff00ff00ff00ff
 	x = (x | x>>8) & 0x0000ffff0000ffff
@@ -48,7 +49,7 @@ func text4(s string) uint32 {
 	return uint32(s[0]) | uint32(s[1])<<8 | uint32(s[2])<<16 | uint32(s[3])<<24
 }
 
-// uuidDigits are the places of the pairs of digits in the text form.
+// uuidDigits holds the position of each pair of digits in the string form.
 var uuidDigits = [16]int{0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34}
 
 func unpackUUID(u uuid) string {
@@ -67,19 +68,18 @@ func (u uuid) text() (s [uuidTextBytes]byte) {
 	return s
 }
 
-// put writes the 16 bytes.
+// put writes the 16 bytes to b.
 func (u uuid) put(b []byte) {
 	binary.LittleEndian.PutUint64(b, u.lo)
 	binary.LittleEndian.PutUint64(b[8:], u.hi)
 }
 
-// uuidOf reads 16 bytes.
+// uuidOf reads a UUID from the first 16 bytes of b.
 func uuidOf(b []byte) uuid {
 	return uuid{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[8:])}
 }
 
-// hash is XXH3 with a seed over the 16 bytes, written out: it is the same as xxh3.HashSeed, without the choice between
-// lengths.
+// hash equals xxh3.HashSeed of the 16 bytes. It is inlined here to avoid the dispatch on length.
 func (u uuid) hash(seed uint64) uint64 {
 	const secret24, secret32, secret40, secret48 = 0x1f67b3b7a4a44072, 0x78e5c0cc4ee679cb, 0x2172ffcc7dd05a82, 0x8e2443f7744608b8
 	lo := u.lo ^ (secret24 ^ secret32 + seed)

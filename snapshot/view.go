@@ -9,94 +9,100 @@ import (
 
 // Limits of a view's tables.
 const (
-	// KindsMax is the number of kinds that a cluster may know: a kind's number has 16 bits.
+	// KindsMax is the maximum number of kinds in a cluster. A kind's number has 16 bits.
 	KindsMax = 65000
-	// ServersMax is the number of server names that a cluster remembers, removed ones included.
+	// ServersMax is the maximum number of server names in a cluster, including removed servers.
 	ServersMax = 1024
-	// ResultsMax is the number of results of requests that are remembered. At a failover no command is applied,
-	// so what counts is that all requests which are in flight at one moment fit.
+	// ResultsMax is the number of request results that are retained for deduplication. No commands
+	// are applied during a failover, so it only has to cover the requests that are in flight at one
+	// time.
 	ResultsMax = 1 << 16
 )
 
-// View is the state of the cluster as of one log index. It is immutable and safe for any number of readers; a look-up
-// takes no lock and allocates nothing. It may be held as long as one likes: what it shares with newer views is shared,
-// the rest stays in memory with it.
+// View is the state of the cluster as of one log index. It is immutable and safe for concurrent
+// use. A lookup takes no lock and does not allocate. A view can be held indefinitely, but it keeps
+// alive the memory that it does not share with newer views.
 type View struct {
-	// Index and Term are the log position of the newest command applied. Entries that Raft makes for itself do
+	// Index and Term are the log position of the last applied command. Raft's internal entries do
 	// not count.
 	Index, Term uint64
-	// Time is the replicated clock, in milliseconds since 1970: the newest of the times that leaders gave their batches. It never
-	// goes back. It says when blocks end and crashes are forgotten; nothing else is decided by it.
+	// Time is the replicated clock, in Unix milliseconds: the latest timestamp that a leader put in
+	// a batch. It never moves backward. The only decisions that depend on it are the expiry of
+	// blocks and of crash records.
 	Time uint64
-	// Barrier is the log index up to which removals are visible to everybody for good.
+	// Barrier is the log index up to which removals are permanently visible on every server.
 	Barrier uint64
-	// Cluster says which cluster this is.
+	// Cluster holds the cluster's metadata.
 	Cluster Cluster
-	// Roster has the incarnation that stands for each member's name.
+	// Roster holds the current incarnation of each member name.
 	Roster placement.Roster
 
-	gen          uint64 // the generation that it was written in; an editor of it begins the next one
-	table        table
-	slots        slots
-	incarnations *dict[uint32] // slot by incarnationKey
-	kinds        *kinds
-	kindNames    []string                      // by number; views share one array and differ in length
-	settings     *dict[placement.KindSettings] // of the kinds that have others than the defaults
-	servers      *dict[Server]
-	results      results
-	tables       lockTables
-	blocks       blocks
-	moves        moves
-	records      uint64 // sum of the digests of all records that mean something
-	oldest       uint64 // see OldestRemoval
-	timeline     timeline
-	crashes      crashes
+	gen           uint64 // the copy-on-write generation; an editor of this view starts at gen+1
+	table         table
+	slots         slots
+	incarnations  *dict[uint32] // slot by incarnationKey
+	kinds         *kinds
+	kindNames     []string                      // by number; views share the array with different lengths
+	settings      *dict[placement.KindSettings] // only kinds with non-default settings
+	servers       *dict[Server]
+	results       results
+	lockTables    lockTables
+	blocks        blocks
+	moves         moves
+	recordsDigest uint64 // sum of the digests of all records that are not garbage
+	oldestRemoval uint64 // see OldestRemoval
+	timeline      timeline
+	crashes       crashes
 }
 
-// OldestRemoval is the log index of the oldest removal that the barrier has not passed; zero when there is none.
-func (v *View) OldestRemoval() uint64 { return v.oldest }
+// OldestRemoval returns the log index of the oldest removal above the barrier, or zero if there is
+// none.
+func (v *View) OldestRemoval() uint64 { return v.oldestRemoval }
 
-// Cluster says which cluster a view is of, and holds what all of its tenures have in common.
+// Cluster identifies a cluster and holds the metadata that outlives a change of leader.
 type Cluster struct {
-	// ID names the cluster; empty before its first command.
+	// ID identifies the cluster. It is empty until the first command is applied.
 	ID string
-	// Seed spreads the identities over the index. It is secret enough: it keeps strangers from choosing
-	// identities that fall into one place.
+	// Seed is the hash seed of the index. It keeps clients from choosing identities that collide,
+	// as long as they cannot read a snapshot.
 	Seed uint64
-	// Generation is the recovery generation: it grows whenever log indexes may be used again.
+	// Generation is the recovery generation. It increases whenever log indexes may be reused, as
+	// after a restore.
 	Generation uint16
-	// EpochBase is the log index from which the epochs of the generation are counted.
+	// EpochBase is the log index from which this generation's epochs are counted.
 	EpochBase uint64
-	// FeatureLevel is the set of commands and fields that every server is known to understand.
+	// FeatureLevel identifies the set of commands and fields that every server is known to support.
 	FeatureLevel uint32
-	// MaxReadLease and MaxMemberTTL are the longest read lease and member TTL that may last still, in nanoseconds: the longest that any
-	// leader announced since one had waited for all that were granted before it.
+	// MaxReadLease and MaxMemberTTL are the longest read lease and member TTL that may still be in
+	// effect, in nanoseconds. A leader raises them when it announces longer values, and may lower
+	// them once it has waited for all earlier leases to expire.
 	MaxReadLease, MaxMemberTTL uint64
-	// MaxSessionTTL is the longest TTL that any session ever had, in nanoseconds.
+	// MaxSessionTTL is the longest TTL that any session has had, in nanoseconds.
 	MaxSessionTTL uint64
 }
 
-// Server is one registered server of the Raft group.
+// Server is the registration of one server in the Raft group.
 type Server struct {
-	// Name is chosen by the operator and kept for ever; a name that was removed is not used again.
+	// Name is chosen by the operator and never changes. The name of a removed server cannot be
+	// reused.
 	Name string
-	// Incarnation is the identity of the server's disk.
+	// Incarnation identifies the server's data directory.
 	Incarnation string
-	// RaftAddress, GRPCAddress and HTTPAddress are where others reach it, host:port.
+	// RaftAddress, GRPCAddress and HTTPAddress are the server's advertised addresses, as host:port.
 	RaftAddress, GRPCAddress, HTTPAddress string
-	// FeatureLevel is the newest that it understands.
+	// FeatureLevel is the highest feature level that the server supports.
 	FeatureLevel uint32
-	// Version is the version of its binary.
+	// Version is the version of the server's binary.
 	Version string
-	// Removed says that it is no longer part of the cluster.
+	// Removed indicates that the server is no longer part of the cluster.
 	Removed bool
 }
 
-// Empty returns the view of a cluster that has applied nothing.
+// Empty returns the view of a cluster that has applied no commands.
 func Empty() *View { return &View{} }
 
-// Lookup returns what everybody must see of an identity as of this view, and the member that owns it: nil unless the
-// entry is Pending or Settled. The member must not be changed.
+// Lookup returns the visible entry of an identity, and its owner. owner is nil unless the entry is
+// Pending or Settled. The caller must not modify owner.
 func (v *View) Lookup(id placement.Identity) (e placement.Entry, owner *placement.Member) {
 	kind, ok := v.kinds.get(id.Kind)
 	if !ok || v.table.buckets == 0 {
@@ -108,7 +114,7 @@ func (v *View) Lookup(id placement.Identity) (e placement.Entry, owner *placemen
 			at = p.findUUID(tagOf(hash), kind, u)
 		}
 		if at > 0 {
-			owner = v.see(p.value(at), &e)
+			owner = v.resolve(p.value(at), &e)
 			return e, owner
 		}
 		if at == 0 {
@@ -119,7 +125,7 @@ func (v *View) Lookup(id placement.Identity) (e placement.Entry, owner *placemen
 	return e, owner
 }
 
-// lookupText is Lookup where there is no short way.
+// lookupText is the slow path of Lookup, which handles any key.
 //
 //go:noinline
 func (v *View) lookupText(kind KindNumber, text string, e *placement.Entry) *placement.Member {
@@ -129,13 +135,15 @@ func (v *View) lookupText(kind KindNumber, text string, e *placement.Entry) *pla
 	if at == 0 {
 		return nil
 	}
-	return v.see(p.value(at), e)
+	return v.resolve(p.value(at), e)
 }
 
-// see sets e, which is zero, to the entry that everybody must see in place of a record, and returns its owner. It goes by
-// single fields and a pointer: a structure of this size that is assigned as a whole is written in small parts and at
-// once read in large ones, for which a processor waits as long as for the rest of the look-up.
-func (v *View) see(s stored, e *placement.Entry) *placement.Member {
+// resolve converts a record's value to the visible entry and returns its owner. e must be zero.
+//
+// It sets the fields one by one through a pointer. Assigning the whole struct would write it in
+// small pieces and immediately read it in large ones, and that store-forwarding stall takes as long
+// as the rest of the lookup.
+func (v *View) resolve(s recordValue, e *placement.Entry) *placement.Member {
 	if s.phase() != placement.Tombstone {
 		owner := v.slots.at(s.slot()).member
 		e.Phase, e.Attempt, e.Draining, e.Reason = s.phase(), s.attempt(), s.draining(), s.reason()
@@ -143,40 +151,43 @@ func (v *View) see(s stored, e *placement.Entry) *placement.Member {
 		if owner.Ended == 0 {
 			return owner
 		}
-		v.seeAgain(e, owner.Ended)
-		return nil // it has no owner any more
+		v.applyBarrier(e, owner.Ended)
+		return nil // the owner has ended
 	}
 	e.Phase, e.Removed = placement.Tombstone, s.number
-	v.seeAgain(e, 0)
+	v.applyBarrier(e, 0)
 	return nil
 }
 
-// seeAgain is apart from see, since the copies that it makes would be room on the stack of every look-up.
+// applyBarrier is separate from resolve so that its copies of the entry do not enlarge the stack
+// frame of every lookup.
 //
 //go:noinline
-func (v *View) seeAgain(e *placement.Entry, died uint64) { *e = e.Seen(died, v.Barrier) }
+func (v *View) applyBarrier(e *placement.Entry, died uint64) { *e = e.Seen(died, v.Barrier) }
 
-// Placement is one identity with what is known of it.
+// Placement is an identity with its entry and owner.
 type Placement struct {
 	Identity placement.Identity
 	Entry    placement.Entry
-	// Owner is the member that owns a Pending or Settled entry, nil otherwise. It must not be changed.
+	// Owner is the owner of a Pending or Settled entry, and nil otherwise. The caller must not
+	// modify it.
 	Owner *placement.Member
 }
 
-// Placements yields every identity that is not Absent, in the order of the index, which is no order that means anything
-// but is the same each time for one view.
+// Placements yields every identity that is not Absent, in index order. That order is arbitrary, but
+// stable for one view.
 func (v *View) Placements() iter.Seq[Placement] {
 	return func(yield func(Placement) bool) { v.Scan(Filter{}, 0, scanAll, yield) }
 }
 
-// Open yields the placements about which their owners have to do something: those that are Pending, and those that are to be let go of. Among
-// many others that takes a third of the time that all of them take.
+// Open yields the placements that need action by their owners: those that are Pending, and those
+// that must be released. If there are few, it is about three times as fast as filtering
+// [View.Placements].
 func (v *View) Open() iter.Seq[Placement] {
 	return func(yield func(Placement) bool) { v.Scan(Filter{Open: true}, 0, scanAll, yield) }
 }
 
-// storedRecords yields the records of the index, bucket by bucket.
+// storedRecords yields all records of the index, including garbage, in bucket order.
 func (v *View) storedRecords() iter.Seq[record] {
 	return func(yield func(record) bool) {
 		for b := range v.table.buckets {
@@ -193,10 +204,10 @@ func (v *View) storedRecords() iter.Seq[record] {
 	}
 }
 
-// Load is what one incarnation owns.
+// Load is the number of placements that one incarnation owns, by phase.
 type Load struct{ Settled, Pending uint32 }
 
-// MemberLoad returns what an incarnation owns as of this view; zeros when it is not alive.
+// MemberLoad returns the load of an incarnation, which is zero if it is not alive.
 func (v *View) MemberLoad(inc placement.Incarnation) Load {
 	i, ok := v.incarnations.get(incarnationKey(inc))
 	if !ok {
@@ -209,8 +220,8 @@ func (v *View) MemberLoad(inc placement.Incarnation) Load {
 	return Load{s.settled, s.pending}
 }
 
-// Owned returns how many identities an incarnation owns as of this view or, when it has ended, owned then: the barrier has not
-// passed its end. Zero for all others.
+// Owned returns the number of identities that an incarnation owns. For one that ended above the
+// barrier, it returns the number that it owned then. For any other, it returns zero.
 func (v *View) Owned(inc placement.Incarnation) uint32 {
 	i, ok := v.incarnations.get(incarnationKey(inc))
 	if !ok || v.slots.at(i).hidden {
@@ -220,7 +231,8 @@ func (v *View) Owned(inc placement.Incarnation) uint32 {
 	return s.settled + s.pending
 }
 
-// MemberKindLoad returns how many identities of a kind an incarnation owns as of this view; zero when it is not alive.
+// MemberKindLoad returns the number of identities of a kind that an incarnation owns, or zero if it
+// is not alive.
 func (v *View) MemberKindLoad(inc placement.Incarnation, kind string) uint32 {
 	i, ok := v.incarnations.get(incarnationKey(inc))
 	number, known := v.kinds.get(kind)
@@ -238,8 +250,9 @@ func (v *View) MemberKindLoad(inc placement.Incarnation, kind string) uint32 {
 	return s.kinds.list[n].n
 }
 
-// Eligible appends to dst the members that may be given new placements of the kind, ascending by name, and returns it:
-// those that are live, host it and carry the labels that it requires. Whether they have room is not looked at.
+// Eligible appends to dst, in order of name, the members that can be assigned new placements of the
+// kind, and returns the extended slice. A member is eligible if it is live, hosts the kind and has
+// the labels that the kind requires. Eligible does not check capacity.
 func (v *View) Eligible(dst []*placement.Member, kind string) []*placement.Member {
 	settings, n := v.KindSettings(kind), len(dst)
 	dst = v.Roster.Eligible(dst, kind)
@@ -255,8 +268,8 @@ func (v *View) Eligible(dst []*placement.Member, kind string) []*placement.Membe
 	return kept
 }
 
-// Incarnation returns the member of that incarnation: alive, or ended and still owning what not everybody has seen
-// removed. It is nil for all others. The member must not be changed.
+// Incarnation returns the member with the given incarnation if it is alive or ended above the
+// barrier, and nil otherwise. The caller must not modify the member.
 func (v *View) Incarnation(inc placement.Incarnation) *placement.Member {
 	i, ok := v.incarnations.get(incarnationKey(inc))
 	if !ok || v.slots.at(i).hidden {
@@ -265,8 +278,8 @@ func (v *View) Incarnation(inc placement.Incarnation) *placement.Member {
 	return v.slots.at(i).member
 }
 
-// Members yields every incarnation that is alive, and those that ended above the barrier: nobody may be told yet that
-// they are gone. They come in no particular order.
+// Members yields, in no particular order, every incarnation that is alive or that ended above the
+// barrier. The end of the latter must not be reported to clients yet.
 func (v *View) Members() iter.Seq2[*placement.Member, Load] {
 	return func(yield func(*placement.Member, Load) bool) {
 		for i := range v.slots.count {
@@ -281,7 +294,7 @@ func (v *View) Members() iter.Seq2[*placement.Member, Load] {
 	}
 }
 
-// Count is the number of placements that are Pending or Settled.
+// Count returns the number of Settled and Pending placements.
 func (v *View) Count() (settled, pending int) {
 	for m, load := range v.Members() {
 		if m.State.Alive() {
@@ -292,20 +305,21 @@ func (v *View) Count() (settled, pending int) {
 	return settled, pending
 }
 
-// RecordCount is the number of records in the index, and known at once: those of the placements that Count has, of removals that not everybody has
-// seen, and of what ended with its owner and is not cleared away yet.
+// RecordCount returns the number of records in the index, in constant time. Besides the placements
+// in [View.Count], it includes tombstones and uncollected garbage.
 func (v *View) RecordCount() int { return v.table.records }
 
-// Kinds yields the kinds that the cluster knows, ascending.
+// Kinds yields the registered kinds in ascending order.
 func (v *View) Kinds() iter.Seq[string] { return v.kinds.names() }
 
-// HasKind says whether the cluster knows the kind.
+// HasKind reports whether the kind is registered.
 func (v *View) HasKind(name string) bool {
 	_, ok := v.kinds.get(name)
 	return ok
 }
 
-// KindSettings are the settings of a kind: the defaults when it was never given any, or is not known.
+// KindSettings returns the settings of a kind. It returns the defaults if the kind was never
+// configured or is not registered.
 func (v *View) KindSettings(name string) placement.KindSettings {
 	s, _ := v.settings.get(name)
 	s.Normalize()
@@ -314,7 +328,7 @@ func (v *View) KindSettings(name string) placement.KindSettings {
 
 func (v *View) kindName(n KindNumber) string { return v.kindNames[n] }
 
-// Servers yields the registered servers, removed ones too, ascending by name.
+// Servers yields the registered servers, including removed ones, in order of name.
 func (v *View) Servers() iter.Seq[Server] {
 	return func(yield func(Server) bool) {
 		for _, s := range v.servers.all() {
@@ -325,11 +339,12 @@ func (v *View) Servers() iter.Seq[Server] {
 	}
 }
 
-// Server returns the registered server of that name.
+// Server returns the registration of the named server.
 func (v *View) Server(name string) (Server, bool) { return v.servers.get(name) }
 
-// ServerCount is how many names of servers there are, removed ones among them: ServersMax at most.
+// ServerCount returns the number of server names, including removed servers. It is at most
+// [ServersMax].
 func (v *View) ServerCount() int { return v.servers.len() }
 
-// KindCount is the number of kinds that the cluster knows, at most KindsMax.
+// KindCount returns the number of registered kinds, which is at most [KindsMax].
 func (v *View) KindCount() int { return len(v.kindNames) }

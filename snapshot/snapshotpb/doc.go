@@ -1,4 +1,6 @@
-// Package snapshotpb has the small records of a snapshot file, generated from snapshot.proto: [Header], [Kinds], [Servers],
-// [Slots] and [Results], one message in each frame. FORMAT.md in package snapshot says where they stand in the file. Placements are not
-// among them: there are many, so package snapshot encodes them itself. Fields are added and never renumbered.
+// Package snapshotpb contains the protobuf messages of a snapshot file, generated from
+// snapshot.proto. Each frame holds one message, such as [Header], [Kinds], [Servers], [Slots] or
+// [Results]. FORMAT.md in package snapshot specifies the file layout. Placements are not defined
+// here: there can be millions, so package snapshot encodes them directly. Fields may be added but
+// are never renumbered.
 package snapshotpb

@@ -4,7 +4,8 @@
 // 	protoc        (unknown)
 // source: snapshot/snapshotpb/snapshot.proto
 
-// The small records of a snapshot file. FORMAT.md in package snapshot says where they stand.
+// The protobuf messages of a snapshot file. FORMAT.md in package snapshot specifies the file
+// layout.
 
 package snapshotpb
 
@@ -26,19 +27,20 @@ const (
 // Header is the first frame of a snapshot.
 type Header struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The log index and term of the newest command in the snapshot.
+	// The log index and term of the last command in the snapshot.
 	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Term  uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
-	// The replicated clock, in milliseconds since 1970.
+	// The replicated clock, in Unix milliseconds.
 	TimeMs uint64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
-	// Removals up to this log index are visible to everybody.
+	// Removals up to this log index are visible on every server.
 	Barrier uint64   `protobuf:"varint,4,opt,name=barrier,proto3" json:"barrier,omitempty"`
 	Cluster *Cluster `protobuf:"bytes,5,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	// How many buckets the writer's index had: a reader that makes as many fills them in order.
+	// The number of buckets in the writer's index. A reader that uses the same number can fill them
+	// in order.
 	Buckets uint32 `protobuf:"varint,6,opt,name=buckets,proto3" json:"buckets,omitempty"`
-	// The digest of the state, which the reader computes again.
+	// The digest of the state, which the reader recomputes and verifies.
 	Digest uint64 `protobuf:"fixed64,7,opt,name=digest,proto3" json:"digest,omitempty"`
-	// The log index of the newest result of a request that is no longer remembered.
+	// The log index of the latest request result that has been discarded.
 	ForgottenIndex uint64 `protobuf:"varint,8,opt,name=forgotten_index,json=forgottenIndex,proto3" json:"forgotten_index,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -139,7 +141,7 @@ type Cluster struct {
 	FeatureLevel   uint32                 `protobuf:"varint,5,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	MaxReadLeaseNs uint64                 `protobuf:"varint,6,opt,name=max_read_lease_ns,json=maxReadLeaseNs,proto3" json:"max_read_lease_ns,omitempty"`
 	MaxMemberTtlNs uint64                 `protobuf:"varint,7,opt,name=max_member_ttl_ns,json=maxMemberTtlNs,proto3" json:"max_member_ttl_ns,omitempty"`
-	// The longest TTL that a session ever had.
+	// The longest TTL that any session has had.
 	MaxSessionTtlNs uint64 `protobuf:"varint,20,opt,name=max_session_ttl_ns,json=maxSessionTtlNs,proto3" json:"max_session_ttl_ns,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -231,7 +233,7 @@ func (x *Cluster) GetMaxSessionTtlNs() uint64 {
 	return 0
 }
 
-// Slot is one incarnation of a member that some placement may name by the number of the slot.
+// Slot is one member incarnation. Placements refer to their owner by slot number.
 type Slot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
@@ -295,9 +297,10 @@ type Member struct {
 	Capacity    uint32                 `protobuf:"varint,7,opt,name=capacity,proto3" json:"capacity,omitempty"`
 	State       uint32                 `protobuf:"varint,8,opt,name=state,proto3" json:"state,omitempty"`
 	Ended       uint64                 `protobuf:"varint,9,opt,name=ended,proto3" json:"ended,omitempty"`
-	// A blocked member drained when it was blocked; a superseded one is to drain when it stands for its name again.
+	// The member was draining when it became blocked or superseded. A superseded member resumes
+	// draining if it becomes the current incarnation again.
 	Drained bool `protobuf:"varint,10,opt,name=drained,proto3" json:"drained,omitempty"`
-	// The most placements a second that it is asked for while it drains; zero for no bound.
+	// The maximum number of placements released per second during a drain. Zero means no limit.
 	DrainRate     uint32 `protobuf:"varint,11,opt,name=drain_rate,json=drainRate,proto3" json:"drain_rate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -466,16 +469,17 @@ type Kind struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Number uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	Name   string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// How its identities are placed; nothing for the defaults.
+	// The placement settings. They are all unset for a kind with default settings.
 	Strategy string `protobuf:"bytes,3,opt,name=strategy,proto3" json:"strategy,omitempty"`
 	Attempts uint32 `protobuf:"varint,4,opt,name=attempts,proto3" json:"attempts,omitempty"`
-	// 2 when a placement is settled as soon as its owner is chosen; nothing when the owner has to confirm.
+	// 2 if a placement is settled as soon as its owner is chosen. Unset if the owner must confirm.
 	Settle uint32 `protobuf:"varint,5,opt,name=settle,proto3" json:"settle,omitempty"`
-	// The labels that a member must carry.
+	// The labels that a member must have.
 	Require []*Label `protobuf:"bytes,6,rep,name=require,proto3" json:"require,omitempty"`
-	// The most identities of the kind that one member may own; zero for no limit.
+	// The maximum number of identities of this kind per member. Zero means no limit.
 	MemberCapacity uint32 `protobuf:"varint,7,opt,name=member_capacity,json=memberCapacity,proto3" json:"member_capacity,omitempty"`
-	// How long an owner may take to confirm, in milliseconds; zero for what the servers are told.
+	// How long an owner may take to confirm, in milliseconds. Zero means the server's activation
+	// timeout.
 	ConfirmMs     uint32 `protobuf:"varint,8,opt,name=confirm_ms,json=confirmMs,proto3" json:"confirm_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -667,7 +671,7 @@ func (x *Server) GetRemoved() bool {
 	return false
 }
 
-// Slots, Kinds, Servers, Results, Blocks, Moves and Crashes are the payloads of their frames.
+// Slots, Kinds, Servers, Results, Blocks, Moves and Crashes are frame payloads.
 type Slots struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Slots         []*Slot                `protobuf:"bytes,1,rep,name=slots,proto3" json:"slots,omitempty"`
@@ -976,12 +980,13 @@ func (x *Crashes) GetCrashes() []*Crash {
 	return nil
 }
 
-// Crash is what is remembered of the crashes of an identity.
+// Crash records the recent activation crashes of an identity.
 type Crash struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// How many there were in a row, and when the last one was, by the replicated clock, in milliseconds since 1970.
+	// The number of consecutive crashes, and the time of the latest on the replicated clock, in Unix
+	// milliseconds.
 	Count         uint32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	LastMs        uint64 `protobuf:"varint,4,opt,name=last_ms,json=lastMs,proto3" json:"last_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1046,16 +1051,17 @@ func (x *Crash) GetLastMs() uint64 {
 	return 0
 }
 
-// Block keeps a member, by its name, from being given anything, or an identity from being given an owner.
+// Block prevents a member from being assigned placements, or an identity from being assigned an
+// owner.
 type Block struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Either the member, or kind and key.
+	// Either member, or kind and key, is set.
 	Member string `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	Kind   string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key    string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	By     string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
-	// By the replicated clock, in milliseconds since 1970. An end of zero is none.
+	// Times on the replicated clock, in Unix milliseconds. An until_ms of zero means no expiry.
 	SinceMs       uint64 `protobuf:"varint,6,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
 	UntilMs       uint64 `protobuf:"varint,7,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1141,12 +1147,12 @@ func (x *Block) GetUntilMs() uint64 {
 	return 0
 }
 
-// Move says who is given an identity when it is placed the next time.
+// Move specifies the member that gets an identity the next time it is placed.
 type Move struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// The name of a member that stands for it.
+	// The name of a member that has a current incarnation.
 	To            string `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1203,7 +1209,7 @@ func (x *Move) GetTo() string {
 	return ""
 }
 
-// Result is the remembered answer to one request.
+// Result is the retained result of one request.
 type Result struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	RequestId   []byte                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -1218,10 +1224,10 @@ type Result struct {
 	Draining    bool                   `protobuf:"varint,10,opt,name=draining,proto3" json:"draining,omitempty"`
 	Attempt     uint32                 `protobuf:"varint,11,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Reason      uint32                 `protobuf:"varint,12,opt,name=reason,proto3" json:"reason,omitempty"`
-	// What an OpenSession made, and what an AcquireLock was given.
+	// The session that an OpenSession created, and the token that an AcquireLock received.
 	Session uint64 `protobuf:"fixed64,20,opt,name=session,proto3" json:"session,omitempty"`
 	Token   uint64 `protobuf:"fixed64,21,opt,name=token,proto3" json:"token,omitempty"`
-	// It was let in to wait.
+	// The claim was queued and is waiting.
 	Queued        bool `protobuf:"varint,22,opt,name=queued,proto3" json:"queued,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1362,7 +1368,7 @@ func (x *Result) GetQueued() bool {
 	return false
 }
 
-// Sessions and Locks are the payloads of their frames.
+// Sessions and Locks are frame payloads.
 type Sessions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sessions      []*Session             `protobuf:"bytes,1,rep,name=sessions,proto3" json:"sessions,omitempty"`
@@ -1451,7 +1457,7 @@ func (x *Locks) GetLocks() []*Lock {
 	return nil
 }
 
-// Session is a lease that claims hang on.
+// Session is a lease that owns lock claims.
 type Session struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1520,15 +1526,15 @@ func (x *Session) GetOwner() string {
 	return ""
 }
 
-// Lock is a lock that somebody holds or waits for.
+// Lock is a lock with at least one holder or waiter.
 type Lock struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The size of a semaphore; zero for other locks.
 	Permits uint32 `protobuf:"varint,2,opt,name=permits,proto3" json:"permits,omitempty"`
-	// Claims up to this token hold the lock, all others wait.
+	// Claims up to this token hold the lock. The rest wait.
 	Granted uint64 `protobuf:"fixed64,3,opt,name=granted,proto3" json:"granted,omitempty"`
-	// Ascending by their tokens.
+	// Sorted by token.
 	Claims        []*Claim `protobuf:"bytes,4,rep,name=claims,proto3" json:"claims,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1600,7 +1606,8 @@ type Claim struct {
 	Mode       uint32 `protobuf:"varint,3,opt,name=mode,proto3" json:"mode,omitempty"`
 	DelayNs    uint64 `protobuf:"varint,4,opt,name=delay_ns,json=delayNs,proto3" json:"delay_ns,omitempty"`
 	PatienceNs uint64 `protobuf:"varint,5,opt,name=patience_ns,json=patienceNs,proto3" json:"patience_ns,omitempty"`
-	// 1 its session expired, 2 it was broken; it keeps its place for its delay.
+	// 1 if its session expired, 2 if it was broken. A lost claim keeps holding the lock until its
+	// lock-delay has elapsed.
 	Lost          uint32 `protobuf:"varint,6,opt,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1678,8 +1685,8 @@ func (x *Claim) GetLost() uint32 {
 	return 0
 }
 
-// Timeline says when the log had which index: the n-th index at the n-th time, in milliseconds since 1970. Both ascend, and
-// times are a second apart at least.
+// Timeline maps log indexes to times: the log reached indexes[n] at times_ms[n], in Unix
+// milliseconds. Both lists are ascending, and times are at least one second apart.
 type Timeline struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Indexes       []uint64               `protobuf:"varint,1,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`

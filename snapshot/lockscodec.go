@@ -8,7 +8,7 @@ import (
 	"github.com/berth/berth/snapshot/snapshotpb"
 )
 
-// The frames of sessions and locks, in a file.
+// This file encodes and decodes sessions and locks.
 
 func (v *View) encodeSessions(f *frameWriter) error {
 	var m snapshotpb.Sessions
@@ -26,7 +26,8 @@ func (v *View) encodeSessions(f *frameWriter) error {
 	return nil
 }
 
-// claimsPerFrame is where a frame of locks ends. A lock is not cut, so the largest frame has LockClaimsMax more.
+// claimsPerFrame is the number of claims after which a frame of locks is flushed. A lock is never
+// split, so a frame can hold up to LockClaimsMax more.
 const claimsPerFrame = 4096
 
 func (v *View) encodeLocks(f *frameWriter) error {
@@ -65,13 +66,13 @@ func (d *decoder) decodeSessions(payload []byte) error {
 	for _, p := range m.Sessions {
 		s := placement.Session{ID: placement.SessionID(p.GetId()), TTL: durationOf(p.GetTtlNs()), Holder: p.GetHolder(), Owner: p.GetOwner()}
 		if err := s.Validate(); err != nil {
-			return d.f.corrupt("a session is not valid", err)
+			return d.f.corrupt("invalid session", err)
 		}
 		if s.ID <= d.session || d.e.v.SessionCount() == SessionsMax {
-			return d.f.corrupt("the sessions are too many, or not in order", nil)
+			return d.f.corrupt("sessions are out of order, or too many", nil)
 		}
 		if uint64(s.TTL) > d.e.v.Cluster.MaxSessionTTL {
-			return d.f.corrupt("a session has a longer TTL than any ever had", nil)
+			return d.f.corrupt("session TTL exceeds the recorded maximum", nil)
 		}
 		d.session = s.ID
 		d.e.OpenSession(s)
@@ -79,7 +80,8 @@ func (d *decoder) decodeSessions(payload []byte) error {
 	return nil
 }
 
-// durationOf reads nanoseconds; what is too long for any rule stays so.
+// durationOf converts nanoseconds to a Duration. It saturates, so that an oversized value still
+// fails validation.
 func durationOf(ns uint64) time.Duration { return time.Duration(min(ns, 1<<63-1)) }
 
 func (d *decoder) decodeLocks(payload []byte) error {
@@ -89,20 +91,20 @@ func (d *decoder) decodeLocks(payload []byte) error {
 	}
 	for _, p := range m.Locks {
 		if err := placement.ValidateLockName(p.GetName()); err != nil {
-			return d.f.corrupt("a lock is not valid", err)
+			return d.f.corrupt("invalid lock name", err)
 		}
 		if p.GetName() <= d.lock || len(p.GetClaims()) == 0 || len(p.GetClaims()) > LockClaimsMax {
-			return d.f.corrupt("the locks are not in order, or one has no claims or too many", nil)
+			return d.f.corrupt("locks are out of order, or a lock has no claims or too many", nil)
 		}
 		d.lock = p.GetName()
 		if what := d.claims(p); what != "" {
-			return d.f.corrupt(fmt.Sprintf("the lock %q: %s", p.GetName(), what), nil)
+			return d.f.corrupt(fmt.Sprintf("lock %q: %s", p.GetName(), what), nil)
 		}
 	}
 	return nil
 }
 
-// claims takes the claims to one lock in. It returns what is wrong, or nothing.
+// claims decodes the claims of one lock. It returns a description of the problem, or "".
 func (d *decoder) claims(p *snapshotpb.Lock) string {
 	e, name := d.e, p.GetName()
 	use, last := placement.LockUse{Permits: p.GetPermits()}, placement.Epoch(0)
@@ -113,7 +115,7 @@ func (d *decoder) claims(p *snapshotpb.Lock) string {
 		}
 		held := pc.GetToken() <= p.GetGranted()
 		if c.Token <= last || !use.Fits(c.Mode, p.GetPermits()) {
-			return "its claims are not in order, or do not fit together"
+			return "claims are out of order or incompatible"
 		}
 		if what := d.claim(name, &c, p.GetPermits(), held); what != "" {
 			return what
@@ -127,7 +129,7 @@ func (d *decoder) claims(p *snapshotpb.Lock) string {
 		case use.Admits(c.Mode):
 			use.Held++
 		default:
-			return "it is held by claims that exclude each other"
+			return "holders exclude each other"
 		}
 		last = c.Token
 		e.addClaim(name, p.GetPermits(), c)
@@ -135,28 +137,28 @@ func (d *decoder) claims(p *snapshotpb.Lock) string {
 	e.setGranted(name, placement.Epoch(p.GetGranted()), use.Held)
 	l, _ := e.v.Lock(name)
 	if next, ok := l.Next(); ok && use.Admits(next.Mode) {
-		return "it is free for a claim that waits"
+		return "a waiting claim should have been granted"
 	}
 	return ""
 }
 
-// claim checks one claim. It returns what is wrong, or nothing.
+// claim validates one claim. It returns a description of the problem, or "".
 func (d *decoder) claim(name string, c *placement.Claim, permits uint32, held bool) string {
 	v := &d.e.v
 	if err := c.Validate(permits); err != nil {
-		return "a claim is not valid: " + err.Error()
+		return "invalid claim: " + err.Error()
 	}
 	if c.Lost > placement.LockBroken || c.Lost != placement.LockKept && !held || c.Session == 0 || v.ClaimCount() == ClaimsMax {
-		return "a claim makes no sense, or there are too many"
+		return "inconsistent claim, or too many claims"
 	}
 	if _, open := v.Session(c.Session); !open {
 		if c.Lost == placement.LockKept {
-			return "a claim is of a session that is not open"
+			return "claim belongs to a session that is not open"
 		}
 		return ""
 	}
 	if _, _, twice := v.ClaimOf(c.Session, name); twice || v.SessionClaimCount(c.Session) == SessionClaimsMax {
-		return "a session has two claims to it, or too many in all"
+		return "a session has two claims on the lock, or too many in total"
 	}
 	return ""
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// What Seek finds is the same whatever was expected: in that order, in another one, twice, not at all, or changed since.
+// Seek returns the same entry whether the identity was passed to Expect in order, out of order,
+// twice or not at all, or was changed since.
 func TestEditor_Expect_SeekFindsTheSame(t *testing.T) {
 	e, ids := mixedEditor()
 	e.Publish()
@@ -25,7 +26,7 @@ func TestEditor_Expect_SeekFindsTheSame(t *testing.T) {
 			id := ids[rng.IntN(len(ids))]
 			if len(told) > 0 && rng.IntN(4) > 0 {
 				id = told[0]
-				told = told[rng.IntN(2):] // some are asked for again
+				told = told[rng.IntN(2):] // seek some identities twice
 			}
 			want, ok := changed[id]
 			if !ok {
@@ -49,7 +50,7 @@ func TestEditor_Expect_SeekFindsTheSame(t *testing.T) {
 	}
 }
 
-// The texts are those of an entry, whose memory may be another entry's at the next index.
+// The strings passed to Expect alias a log entry, whose buffer may be reused at the next index.
 func TestEditor_Expect_IsForgottenWithItsEntry(t *testing.T) {
 	e, ids := mixedEditor()
 	text := []byte(ids[0].Key)

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A snapshot that lacks something is refused, whatever writer left it out: the digest is that of the state.
+// Decode rejects a snapshot with a missing section, because the digest covers the whole state.
 func TestDecode_ASectionIsLeftOut_IsRefused(t *testing.T) {
 	left := map[string]bool{}
 	for _, v := range []*View{goldenView(), goldenBlocksView(), goldenTimelineView(), goldenCrashesView()} {
@@ -36,7 +36,7 @@ func TestDecode_ASectionIsLeftOut_IsRefused(t *testing.T) {
 				t.Fatal(err)
 			}
 			if b.Len() == whole.Len() {
-				continue // there is nothing of it
+				continue // the section is empty in this view
 			}
 			left[sections[out].name] = true
 			var c *CorruptError
