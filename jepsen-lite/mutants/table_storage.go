@@ -4,23 +4,23 @@ package mutants
 func storageMutants() []Mutant {
 	return []Mutant{
 		{
-			Name: "published-changes", About: "a state that was published shares its memory with the one that goes on", Checkers: append([]string{"requests"}, divergence...),
+			Name: "published-changes", About: "the editor keeps modifying memory that a published view references", Checkers: append([]string{"requests"}, divergence...),
 			patches: []patch{{"snapshot/editor.go", "	v := e.v\n	e.v.gen++\n", "	v := e.v\n"}},
 		},
 		{
-			Name: "vote-in-two-steps", About: "the term of a vote and its candidate are written one after the other (hashicorp/raft#661)", Checkers: lostCommit,
+			Name: "vote-in-two-steps", About: "the term and the candidate of a vote are written separately (hashicorp/raft#661)", Checkers: lostCommit,
 			Package: "raftnode/internal/storage", Test: "TestVoteStore_CrashBetweenTermAndCandidate_LeavesTheOldVote",
 			patches: []patch{{"raftnode/internal/storage/vote.go", "if string(key) == voteTerm {", "if false {"}},
-			Gap:     "a server has to be killed between the two writes, and be asked again within one election",
+			Gap:     "a server must be killed between the two writes and get another vote request in the same election",
 		},
 		{
-			Name: "vote-forgotten", About: "the vote is not written to the disk", Checkers: lostCommit,
+			Name: "vote-forgotten", About: "the vote is not written to disk", Checkers: lostCommit,
 			Package: "raftnode/internal/storage", Test: "TestVoteStore_FlippedByte_IsRefusedOrHarmless",
 			patches: []patch{{"raftnode/internal/storage/vote.go", "	err := s.guard.write(\"write vote\", func() error {\n", "	err := s.guard.write(\"write vote\", func() error {\n		if string(key) == voteCand {\n			return nil\n		}\n"}},
-			Gap:     "a server has to be killed, start, and be asked again within one election",
+			Gap:     "a server must be killed, restart and get another vote request in the same election",
 		},
 		{
-			Name: "no-sync", About: "neither entries nor votes are synced to the disk", Scenario: "power-loss", Checkers: lostWrite, Refusal: "is corrupt",
+			Name: "no-sync", About: "neither log entries nor votes are synced to disk", Scenario: "power-loss", Checkers: lostWrite, Refusal: "is corrupt",
 			patches: []patch{
 				{"raftnode/internal/storage/bolt.go", "&bbolt.Options{\n", "&bbolt.Options{\n\t\tNoSync: true,\n"},
 				{"raftnode/internal/storage/log.go", "BoltOptions: options", "BoltOptions: options, NoSync: true"},
@@ -28,18 +28,18 @@ func storageMutants() []Mutant {
 			},
 		},
 		{
-			Name: "journal-not-synced", About: "an append does not wait for the sync of the journal", Scenario: "power-loss", Checkers: lostWrite, Refusal: "is corrupt",
+			Name: "journal-not-synced", About: "an append returns without syncing the journal", Scenario: "power-loss", Checkers: lostWrite, Refusal: "is corrupt",
 			patches: []patch{{"raftnode/internal/storage/journal.go", "		err = j.file.Sync()\n", "		if payload == nil {\n			err = j.file.Sync()\n		}\n"}},
 		},
 		{
-			Name: "no-directory-sync", About: "no directory is synced to the disk", Scenario: "power-loss", Checkers: lostWrite,
+			Name: "no-directory-sync", About: "directories are never synced", Scenario: "power-loss", Checkers: lostWrite,
 			patches: []patch{{"raftnode/internal/storage/dir.go", "	err = f.Sync()\n	return errors.Join", "	return errors.Join"}},
 		},
 		{
-			Name: "failed-sync-ignored", About: "a sync that fails, and that an append waits for, counts as one that did not", Checkers: lostWrite,
+			Name: "failed-sync-ignored", About: "an append ignores a failed sync of the journal", Checkers: lostWrite,
 			Package: "raftnode/internal/storage", Test: "TestJournal_DiskFails_NothingIsAcknowledged",
 			patches: []patch{{"raftnode/internal/storage/journal.go", "err = j.file.Sync()", "_ = j.file.Sync()"}},
-			Gap:     "disks do not fail there; nor by bad-disks: what the journal has goes to the log behind it within a second, whose own sync fails as well and ends the server; power would have to be lost before",
+			Gap:     "disks do not fail in the simulation; in bad-disks the journal is flushed to bbolt within a second, where the sync also fails and stops the server, so power would have to be lost before that",
 		},
 	}
 }

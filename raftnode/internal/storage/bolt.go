@@ -13,23 +13,24 @@ import (
 
 func boltOptions() *bbolt.Options {
 	return &bbolt.Options{
-		Timeout:        2 * time.Second, // the directory is locked, so nobody has the file: never wait for ever
-		NoFreelistSync: true,            // else each commit writes the whole list of free pages
+		Timeout:        2 * time.Second, // a safeguard: the directory lock already excludes other processes
+		NoFreelistSync: true,            // otherwise each commit writes the whole freelist
 		FreelistType:   bbolt.FreelistMapType,
 	}
 }
 
-// openBolt opens a bbolt file through open, and turns every way in which a damaged file makes bbolt fail, panic or
-// fault into a CorruptError. An existing file must have the bucket that is named.
+// openBolt checks a bbolt file and opens it by calling open. An existing file must contain the
+// named bucket. openBolt converts the errors, panics and memory faults that a corrupt file causes
+// in bbolt to a *CorruptError.
 func openBolt[T any](path, bucket string, open func() (T, error)) (store T, err error) {
 	buckets, err := checkBolt(path)
 	if err != nil {
 		return store, err
 	}
 	if buckets != nil && !slices.Contains(buckets, bucket) {
-		return store, &CorruptError{Path: path, What: "it is another file: it has no " + bucket}
+		return store, &CorruptError{Path: path, What: "wrong file: it has no bucket named " + bucket}
 	}
-	old := debug.SetPanicOnFault(true) // a page beyond the end of a mapped file is a fault, not an error
+	old := debug.SetPanicOnFault(true) // reading past the end of a mapped file causes a memory fault
 	defer debug.SetPanicOnFault(old)
 	defer func() {
 		if p := recover(); p != nil {
@@ -38,7 +39,7 @@ func openBolt[T any](path, bucket string, open func() (T, error)) (store T, err 
 	}()
 	store, err = open()
 	if errors.Is(err, bolterrors.ErrInvalid) || errors.Is(err, bolterrors.ErrChecksum) || errors.Is(err, bolterrors.ErrVersionMismatch) {
-		return store, &CorruptError{Path: path, What: "bbolt cannot read it", Err: err}
+		return store, &CorruptError{Path: path, What: "bbolt cannot open it", Err: err}
 	}
 	if err != nil {
 		return store, fmt.Errorf("open %s: %w", path, err)

@@ -11,8 +11,9 @@ import (
 	"os"
 )
 
-// bbolt maps its file and believes it: a page that is not there, or does not hold what it should, ends the process on
-// whatever goroutine meets it, some of bbolt's own among them. So the pages are looked through before bbolt sees them.
+// bbolt maps its file into memory and trusts its content. A missing or corrupt page crashes the
+// process, sometimes on one of bbolt's own goroutines, where the panic cannot be recovered. The
+// code in this file therefore validates every page in use before bbolt opens the file.
 //
 // The layout is that of go.etcd.io/bbolt/internal/common, format 2:
 //
@@ -20,7 +21,7 @@ import (
 //	meta     magic u32 │ version u32 │ page size u32 │ flags u32 │ root u64 │ sequence u64 │ freelist u64 │ pages u64 │ tx u64 │ FNV-1a u64
 //	branch   pos u32 │ key bytes u32 │ page u64
 //	leaf     flags u32 │ pos u32 │ key bytes u32 │ value bytes u32
-//	bucket   root u64 │ sequence u64 │ when root is 0, a page
+//	bucket   root u64 │ sequence u64 │ an inline page if root is 0
 
 const (
 	boltPageHeader  = 16
@@ -32,16 +33,16 @@ const (
 	boltBranch      = 0x01
 	boltLeaf        = 0x02
 	boltBucketFlag  = 0x01
-	// boltPageSizeMin and boltPageSizeMax bound the size of a page, which is that of the system's.
+	// boltPageSizeMin and boltPageSizeMax bound the page size, which bbolt takes from the OS.
 	boltPageSizeMin = 512
 	boltPageSizeMax = 64 << 10
 )
 
-// boltMeta is what a valid meta page says.
+// boltMeta holds the fields of a valid meta page.
 type boltMeta struct{ pageSize, root, pages, tx uint64 }
 
-// checkBolt looks an existing bbolt file through, and returns the names of its buckets; nil when there is no file. What is
-// wrong with it is a *CorruptError.
+// checkBolt validates a bbolt file and returns the names of its top-level buckets, or nil if the
+// file does not exist. It returns a *CorruptError if the file is invalid.
 func checkBolt(path string) (buckets []string, err error) {
 	f, err := os.Open(path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -57,7 +58,7 @@ func checkBolt(path string) (buckets []string, err error) {
 	}
 	meta, err := readBoltMeta(f)
 	if err == nil && uint64(fi.Size()) < meta.pages*meta.pageSize {
-		err = fmt.Errorf("it has %d bytes of at least %d", fi.Size(), meta.pages*meta.pageSize)
+		err = fmt.Errorf("truncated: %d bytes, expected at least %d", fi.Size(), meta.pages*meta.pageSize)
 	}
 	if err != nil {
 		return nil, boltError(path, err)
@@ -69,18 +70,19 @@ func checkBolt(path string) (buckets []string, err error) {
 	return c.buckets, nil
 }
 
-// boltError is what is wrong with a file that was looked through: a CorruptError, unless it could not be read. What a disk does not
-// give out today may be whole tomorrow.
+// boltError converts a validation failure to a *CorruptError. An I/O error is not reported as
+// corruption, because it may be transient.
 func boltError(path string, err error) error {
-	var unread *fs.PathError
-	if errors.As(err, &unread) {
-		return fmt.Errorf("look through %s: %w", path, err)
+	var pathErr *fs.PathError
+	if errors.As(err, &pathErr) {
+		return fmt.Errorf("check %s: %w", path, err)
 	}
 	return &CorruptError{Path: path, What: err.Error()}
 }
 
-// readBoltMeta returns the newer of the two meta pages. Both must be whole: each fits into one sector, so a crash leaves
-// none of them half written, and the older one lacks what was acknowledged last.
+// readBoltMeta returns the newer of the two meta pages, and requires both to be valid. Each fits in
+// one sector, so a crash cannot leave one half written. Falling back to the older page, as bbolt
+// does, would lose the last acknowledged write.
 func readBoltMeta(r io.ReaderAt) (boltMeta, error) {
 	a, err := boltMetaAt(r, 0)
 	if err != nil {
@@ -91,7 +93,7 @@ func readBoltMeta(r io.ReaderAt) (boltMeta, error) {
 		return b, fmt.Errorf("meta page 1: %w", err)
 	}
 	if b.pageSize != a.pageSize {
-		return a, fmt.Errorf("its pages have %d or %d bytes", a.pageSize, b.pageSize)
+		return a, fmt.Errorf("meta pages disagree on the page size: %d and %d bytes", a.pageSize, b.pageSize)
 	}
 	if b.tx > a.tx {
 		return b, nil
@@ -102,7 +104,7 @@ func readBoltMeta(r io.ReaderAt) (boltMeta, error) {
 func boltMetaAt(r io.ReaderAt, at int64) (m boltMeta, err error) {
 	var b [boltMetaBytes]byte
 	if _, err := r.ReadAt(b[:], at+boltPageHeader); errors.Is(err, io.EOF) {
-		return m, errors.New("it is not there")
+		return m, errors.New("page is missing")
 	} else if err != nil {
 		return m, err
 	}
@@ -111,49 +113,49 @@ func boltMetaAt(r io.ReaderAt, at int64) (m boltMeta, err error) {
 	_, _ = sum.Write(b[:56])
 	switch m = (boltMeta{uint64(le.Uint32(b[8:])), le.Uint64(b[16:]), le.Uint64(b[40:]), le.Uint64(b[48:])}); {
 	case le.Uint32(b[:]) != boltMagic || le.Uint32(b[4:]) != boltVersion:
-		return m, errors.New("it is none of bbolt's")
+		return m, errors.New("wrong bbolt magic number or version")
 	case le.Uint64(b[56:]) != sum.Sum64():
-		return m, errors.New("its checksum is wrong")
+		return m, errors.New("checksum mismatch")
 	case m.pageSize < boltPageSizeMin || m.pageSize > boltPageSizeMax || m.pages > 1<<40:
-		return m, fmt.Errorf("%d pages of %d bytes", m.pages, m.pageSize)
+		return m, fmt.Errorf("invalid size: %d pages of %d bytes", m.pages, m.pageSize)
 	}
 	return m, nil
 }
 
-// boltChecker walks through all pages in use.
+// boltChecker walks all pages that are in use.
 type boltChecker struct {
 	file    io.ReaderAt
 	meta    boltMeta
 	seen    map[uint64]bool
 	buckets []string
-	depth   int // of buckets: zero in the root
+	depth   int // bucket nesting depth; zero at the root
 }
 
-// keyRange bounds the keys of a page: from is the least, and to, unless it is nil, is beyond them.
+// keyRange is the half-open range [from, to) of keys allowed in a page. A nil to is unbounded.
 type keyRange struct{ from, to []byte }
 
-// page looks a page through, and those below it.
+// page validates a page and its subtree.
 func (c *boltChecker) page(id uint64, keys keyRange) error {
 	if id < 2 || id >= c.meta.pages {
-		return fmt.Errorf("page %d of %d is in use", id, c.meta.pages)
+		return fmt.Errorf("reference to page %d is out of range: the file has %d pages", id, c.meta.pages)
 	}
 	b := make([]byte, c.meta.pageSize)
 	if _, err := c.file.ReadAt(b, int64(id*c.meta.pageSize)); err != nil {
 		return fmt.Errorf("page %d: %w", id, err)
 	}
 	le := binary.LittleEndian
-	more := uint64(le.Uint32(b[12:]))
-	if le.Uint64(b) != id || id+more >= c.meta.pages {
-		return fmt.Errorf("page %d says that it is %d, with %d more", id, le.Uint64(b), more)
+	extra := uint64(le.Uint32(b[12:]))
+	if le.Uint64(b) != id || id+extra >= c.meta.pages {
+		return fmt.Errorf("page %d has an invalid header: id %d, %d overflow pages", id, le.Uint64(b), extra)
 	}
-	for i := id; i <= id+more; i++ {
+	for i := id; i <= id+extra; i++ {
 		if c.seen[i] {
-			return fmt.Errorf("page %d is in use twice", i)
+			return fmt.Errorf("page %d is referenced twice", i)
 		}
 		c.seen[i] = true
 	}
-	if more > 0 {
-		b = make([]byte, (1+more)*c.meta.pageSize)
+	if extra > 0 {
+		b = make([]byte, (1+extra)*c.meta.pageSize)
 		if _, err := c.file.ReadAt(b, int64(id*c.meta.pageSize)); err != nil {
 			return fmt.Errorf("page %d: %w", id, err)
 		}
@@ -164,15 +166,15 @@ func (c *boltChecker) page(id uint64, keys keyRange) error {
 	return nil
 }
 
-// elements looks through what a page holds.
+// elements validates the elements of a page.
 func (c *boltChecker) elements(b []byte, keys keyRange) error {
 	le := binary.LittleEndian
 	flags, n := le.Uint16(b[8:]), int(le.Uint16(b[10:]))
 	if flags != boltBranch && flags != boltLeaf || flags == boltBranch && n == 0 {
-		return fmt.Errorf("%d elements of type %x", n, flags)
+		return fmt.Errorf("invalid page: %d elements, type %x", n, flags)
 	}
 	if boltPageHeader+n*boltElement > len(b) {
-		return fmt.Errorf("%d elements in %d bytes", n, len(b))
+		return fmt.Errorf("%d elements do not fit in %d bytes", n, len(b))
 	}
 	key := func(i int) ([]byte, []byte, error) {
 		at := boltPageHeader + i*boltElement
@@ -183,7 +185,7 @@ func (c *boltChecker) elements(b []byte, keys keyRange) error {
 		}
 		begin := uint64(at) + pos
 		if begin < uint64(boltPageHeader+n*boltElement) || begin+keyBytes+valueBytes > uint64(len(b)) {
-			return nil, nil, fmt.Errorf("element %d has %d bytes at %d of %d", i, keyBytes+valueBytes, begin, len(b))
+			return nil, nil, fmt.Errorf("element %d is out of bounds: %d bytes at offset %d of %d", i, keyBytes+valueBytes, begin, len(b))
 		}
 		return b[begin : begin+keyBytes], b[begin+keyBytes : begin+keyBytes+valueBytes], nil
 	}
@@ -207,7 +209,7 @@ func (c *boltChecker) elements(b []byte, keys keyRange) error {
 			}
 			err = c.page(le.Uint64(b[boltPageHeader+i*boltElement+8:]), below)
 		case le.Uint32(b[boltPageHeader+i*boltElement:])&^boltBucketFlag != 0:
-			err = fmt.Errorf("element %d is of an unknown type", i)
+			err = fmt.Errorf("element %d has an unknown type", i)
 		case le.Uint32(b[boltPageHeader+i*boltElement:]) == boltBucketFlag:
 			err = c.bucket(string(k), value)
 		}
@@ -218,10 +220,10 @@ func (c *boltChecker) elements(b []byte, keys keyRange) error {
 	return nil
 }
 
-// bucket looks a bucket through.
+// bucket validates a bucket and its pages.
 func (c *boltChecker) bucket(name string, value []byte) error {
 	if len(value) < boltBucketBytes {
-		return fmt.Errorf("bucket %q has %d bytes", name, len(value))
+		return fmt.Errorf("bucket %q is too short: %d bytes", name, len(value))
 	}
 	if c.depth == 0 {
 		c.buckets = append(c.buckets, name)
@@ -232,7 +234,7 @@ func (c *boltChecker) bucket(name string, value []byte) error {
 	if root := binary.LittleEndian.Uint64(value); root != 0 {
 		err = c.page(root, keyRange{})
 	} else if value = value[boltBucketBytes:]; len(value) < boltPageHeader || binary.LittleEndian.Uint16(value[8:]) != boltLeaf {
-		err = errors.New("it has no page")
+		err = errors.New("invalid inline page")
 	} else {
 		err = c.elements(value, keyRange{})
 	}

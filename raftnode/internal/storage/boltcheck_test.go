@@ -14,7 +14,7 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// bushyBolt makes a bbolt file with branches, pages that overflow, buckets within buckets, and free pages.
+// bushyBolt creates a bbolt file with branch pages, overflow pages, nested buckets and free pages.
 func bushyBolt(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "bolt.db")
@@ -58,7 +58,7 @@ func bushyBolt(t *testing.T) string {
 	return path
 }
 
-// What cannot be read is not damaged: the error is the system's.
+// An I/O error is returned as such, not as corruption.
 func TestCheckBolt_CannotBeRead_SaysWhy(t *testing.T) {
 	var c *CorruptError
 	if _, err := checkBolt(t.TempDir()); !errors.Is(err, syscall.EISDIR) || errors.As(err, &c) {
@@ -76,8 +76,8 @@ func TestCheckBolt_WholeFile_NamesItsBuckets(t *testing.T) {
 	}
 }
 
-// Whatever the check lets through, bbolt opens and reads to the end: it has assertions on goroutines of its own, which
-// nobody can recover from.
+// bbolt must be able to open and read every file that passes the check, because it has assertions
+// on its own goroutines that cannot be recovered from.
 func TestCheckBolt_FlippedBytes_BboltIsNeverAskedInVain(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -90,7 +90,7 @@ func TestCheckBolt_FlippedBytes_BboltIsNeverAskedInVain(t *testing.T) {
 	page := os.Getpagesize()
 	for at := 0; at < len(whole); at += page {
 		n := int(binary.LittleEndian.Uint16(whole[at+10:]))
-		// The header, and the first, a middle and the last element.
+		// The header, and the first, middle and last elements.
 		places := []int{0, 4, 8, 9, 10, 11, 12, 15}
 		for _, i := range []int{0, n / 2, n - 1} {
 			for b := range 16 {
@@ -98,7 +98,7 @@ func TestCheckBolt_FlippedBytes_BboltIsNeverAskedInVain(t *testing.T) {
 			}
 		}
 		for _, p := range places {
-			if at+p >= len(whole) || (at/page*7+p)%97 != 0 && at > 2*page { // a part of them, to be quick
+			if at+p >= len(whole) || (at/page*7+p)%97 != 0 && at > 2*page { // only a sample, for speed
 				continue
 			}
 			tryBolt(t, path, int64(at+p), whole[at+p], fmt.Sprintf("byte %d of page %d", p, at/page))
@@ -106,7 +106,7 @@ func TestCheckBolt_FlippedBytes_BboltIsNeverAskedInVain(t *testing.T) {
 	}
 }
 
-// tryBolt opens the file with another byte at a place where x is.
+// tryBolt opens the file after corrupting the byte at the given offset, whose original value is x.
 func tryBolt(t *testing.T, path string, at int64, x byte, what string) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
@@ -141,7 +141,7 @@ func tryBolt(t *testing.T, path string, at int64, x byte, what string) {
 	}
 }
 
-// bbolt goes back to the older meta page when the newer one is damaged, and with it to before the last commit.
+// If the newer meta page is corrupt, bbolt falls back to the older one and loses the last commit.
 func TestCheckBolt_EitherMetaPageDamaged_IsRefused(t *testing.T) {
 	path := bushyBolt(t)
 	whole, err := os.ReadFile(path)
@@ -159,7 +159,7 @@ func TestCheckBolt_EitherMetaPageDamaged_IsRefused(t *testing.T) {
 	}
 }
 
-// A flipped byte of the vote is refused, or it is in none of what is read.
+// A flipped byte in the vote file is either detected or does not affect the values read.
 func TestVoteStore_FlippedByte_IsRefusedOrHarmless(t *testing.T) {
 	path := filepath.Join(t.TempDir(), voteFile)
 	s, err := openVoteStore(path, testGuard(t))
@@ -179,7 +179,7 @@ func TestVoteStore_FlippedByte_IsRefusedOrHarmless(t *testing.T) {
 		if x == 0 {
 			continue
 		}
-		if n++; n%3 != 0 { // a part of them, to be quick
+		if n++; n%3 != 0 { // only a sample, for speed
 			continue
 		}
 		damaged := bytes.Clone(whole)
@@ -205,7 +205,7 @@ func TestVoteStore_FlippedByte_IsRefusedOrHarmless(t *testing.T) {
 	}
 }
 
-// Files that were being made when the power went are made again; none of them was in use.
+// Files that were being created during a power loss were never used, and are recreated.
 func TestStores_UnfinishedFiles_AreMadeAgain(t *testing.T) {
 	path := t.TempDir()
 	for _, name := range []string{logFile, voteFile} {
@@ -217,7 +217,7 @@ func TestStores_UnfinishedFiles_AreMadeAgain(t *testing.T) {
 	_ = errors.Join(stores.Close(), d.Close())
 }
 
-// A bucket that is another file's is not taken for an empty store.
+// A file with another store's bucket is not treated as an empty store.
 func TestStores_FilesExchanged_AreRefused(t *testing.T) {
 	path := filled(t, 3)
 	log, vote, other := filepath.Join(path, logFile), filepath.Join(path, voteFile), filepath.Join(path, "other")

@@ -6,10 +6,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dataFile is a file whose Sync leaves out what only says when it was written.
+// dataFile is a file whose Sync uses fdatasync, which skips metadata such as the modification time.
 type dataFile struct{ *os.File }
 
-// Sync makes what was written durable.
+// Sync makes the written data durable.
 func (f dataFile) Sync() error {
 	for {
 		if err := unix.Fdatasync(int(f.Fd())); err != unix.EINTR {
@@ -18,7 +18,7 @@ func (f dataFile) Sync() error {
 	}
 }
 
-// syncFileSystem makes everything durable on the file system that holds path, if that is possible.
+// syncFileSystem syncs the whole file system that contains path, if that is supported.
 func syncFileSystem(path string) error {
 	f, err := os.Open(path)
 	if err != nil {

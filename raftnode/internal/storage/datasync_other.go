@@ -4,7 +4,7 @@ package storage
 
 import "os"
 
-// dataFile is a file.
+// dataFile is a plain file on systems other than Linux.
 type dataFile struct{ *os.File }
 
 // syncFileSystem does nothing: only Linux can sync a single file system.

@@ -22,16 +22,17 @@ const (
 	snapshotsDir  = "snapshots"
 )
 
-// Dir is a data directory that this process holds.
+// Dir is a data directory that this process has locked.
 type Dir struct {
 	path string
 	lock *os.File
 
-	onRead func(bytes int) // of the snapshot that is read when the stores are opened; nil for nobody
+	onRead func(bytes int) // reports progress while OpenStores reads a snapshot; may be nil
 }
 
-// OpenDir makes the directory when it is not there, and locks it. It fails with ErrInUse when another process has it, and does
-// not let go of it for two seconds: one that was killed holds it until its last write has come down.
+// OpenDir creates the directory if necessary and locks it. It returns [ErrInUse] if another process
+// holds the lock for two more seconds. The wait covers a killed process, which keeps its lock until
+// its last write has finished.
 func OpenDir(path string) (*Dir, error) {
 	path = filepath.Clean(path) // as filepath.Join does for the files in it
 	if err := makeDir(path, syncPath); err != nil {
@@ -42,7 +43,7 @@ func OpenDir(path string) (*Dir, error) {
 		return nil, fmt.Errorf("open data directory: %w", err)
 	}
 	if err := flock(lock); err != nil {
-		holder := holderOf(lock)
+		holder := describeHolder(lock)
 		_ = lock.Close()
 		if errors.Is(err, unix.EWOULDBLOCK) {
 			return nil, fmt.Errorf("%s: %w%s", path, ErrInUse, holder)
@@ -50,22 +51,22 @@ func OpenDir(path string) (*Dir, error) {
 		return nil, fmt.Errorf("lock data directory: %w", err)
 	}
 	d := &Dir{path: path, lock: lock}
-	if err := d.noteHolder(); err != nil {
+	if err := d.writePID(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
 }
 
 const (
-	lockPatience = 2 * time.Second
-	lockRetry    = 20 * time.Millisecond
+	lockTimeout = 2 * time.Second
+	lockRetry   = 20 * time.Millisecond
 )
 
-// flock locks a file, and waits for it for a while.
+// flock locks a file, retrying for up to lockTimeout.
 func flock(f *os.File) error {
 	for begin := time.Now(); ; time.Sleep(lockRetry) {
 		err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-		if err == nil || !errors.Is(err, unix.EWOULDBLOCK) || time.Since(begin) >= lockPatience {
+		if err == nil || !errors.Is(err, unix.EWOULDBLOCK) || time.Since(begin) >= lockTimeout {
 			return err
 		}
 	}
@@ -99,14 +100,15 @@ func makeDir(path string, sync func(path string) error) error {
 }
 
 // syncUnsupported reports whether a sync failed because the directory is unlistable or read-only,
-// or because its file system cannot sync directories, like squashfs. A failing disk is none of these.
+// or because its file system cannot sync directories, like squashfs. A failing disk is none of
+// these.
 func syncUnsupported(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.Is(err, errors.ErrUnsupported) ||
 		errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EROFS)
 }
 
-// holderOf reads who locked the directory, for the error.
-func holderOf(lock *os.File) string {
+// describeHolder returns an error suffix that names the process that holds the lock, or "".
+func describeHolder(lock *os.File) string {
 	b := make([]byte, 32)
 	n, _ := lock.ReadAt(b, 0)
 	if pid := strings.TrimSpace(string(b[:n])); pid != "" {
@@ -115,7 +117,7 @@ func holderOf(lock *os.File) string {
 	return ""
 }
 
-func (d *Dir) noteHolder() error {
+func (d *Dir) writePID() error {
 	if err := d.lock.Truncate(0); err != nil {
 		return fmt.Errorf("write to data directory: %w", err)
 	}
@@ -125,18 +127,18 @@ func (d *Dir) noteHolder() error {
 	return nil
 }
 
-// Path is the directory.
+// Path returns the directory's path.
 func (d *Dir) Path() string { return d.path }
 
 func (d *Dir) file(name string) string { return filepath.Join(d.path, name) }
 
-// Close lets the directory go.
+// Close unlocks the directory.
 func (d *Dir) Close() error { return d.lock.Close() }
 
-// sync makes the directory's own entries durable.
+// sync makes the directory's entries durable.
 func (d *Dir) sync() error { return syncPath(d.path) }
 
-// syncPath makes a file durable, or the entries of a directory.
+// syncPath syncs a file or a directory.
 func syncPath(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -146,7 +148,8 @@ func syncPath(path string) error {
 	return errors.Join(err, f.Close())
 }
 
-// writeFile replaces a file by one with the contents, so that after a crash either is there whole.
+// writeFile replaces a file atomically and durably. A crash leaves either the old or the new
+// contents.
 func (d *Dir) writeFile(name string, contents []byte) error {
 	tmp := d.file(name + ".tmp")
 	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
@@ -166,14 +169,14 @@ func (d *Dir) writeFile(name string, contents []byte) error {
 	return d.sync()
 }
 
-// size is a file's length, -1 when there is no such file.
+// size returns a file's size, or -1 if it does not exist.
 func (d *Dir) size(name string) (int64, error) {
 	fi, err := os.Stat(d.file(name))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return -1, nil
 	case err != nil:
-		return 0, fmt.Errorf("look at data directory: %w", err)
+		return 0, fmt.Errorf("inspect data directory: %w", err)
 	}
 	return fi.Size(), nil
 }

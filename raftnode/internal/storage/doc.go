@@ -1,37 +1,49 @@
-// Package storage is the data directory of one server: its identity, the Raft log, the vote, and the snapshots.
+// Package storage manages a server's data directory: its identity, the Raft log, the vote and the
+// snapshots.
 //
-//	server.json      who this server is, and of which cluster (Identity)
-//	addresses.json   where the other servers were last: the search for them begins there
-//	LOCK             held by the process that uses the directory; has its process id
-//	log.db           the Raft log, in bbolt by raft-boltdb, each record with a checksum (Log)
-//	log.journal      the newest entries of the log, until they are in log.db
-//	vote.db          Raft's term and vote, in bbolt (VoteStore)
-//	snapshots/       the newest two whole snapshots, by raft.FileSnapshotStore
+//	server.json      the server's name and cluster (Identity)
+//	addresses.json   the last known addresses of the other servers, as a hint for discovery
+//	LOCK             locked by the process that uses the directory; contains its PID
+//	log.db           the Raft log in bbolt (raft-boltdb), with a checksum per entry (Log)
+//	log.journal      the latest log entries, until they are flushed to log.db
+//	vote.db          the Raft term and vote, in bbolt (VoteStore)
+//	snapshots/       the two latest intact snapshots (raft.FileSnapshotStore)
 //
-// # What it adds to the libraries
+// [OpenDir] locks the directory. [Dir.LoadIdentity] reports whether it is new, and
+// [Dir.SaveIdentity] assigns it to a server. [Dir.OpenStores] opens the log, the vote and the
+// snapshots, checks that they are intact and consistent, and supervises their writes with a
+// [Guard].
 //
-// Each rule is there because of a known fault (raftnode/DESIGN.md, "Hosting hashicorp/raft"):
+// # Safeguards
 //
-//   - An error of the disk is final: afterwards nobody knows what is on the disk, and Raft would go on as if nothing had happened. So
-//     Stop is called, and the server must end. That goes for snapshots as well.
-//   - A write that does not return is final too: a leader whose disk hangs keeps sending heartbeats and commits nothing.
-//   - The term and the candidate of a vote are written in one transaction, as one record with a checksum.
-//   - The identity has a checksum. So have bbolt's two meta pages, and both must be whole: bbolt would go back to the older one.
-//   - The pages of a bbolt file are checked before it is opened: bbolt panics on goroutines of its own when a page is damaged, and
-//     that ends the process.
-//   - A page that the disk cannot read is an error. Without this rule the process would end on the spot, without a message,
-//     since bbolt maps its files into memory.
-//   - A record of the log is checked when it is read: bbolt accepts a flipped bit.
-//   - An append to the log is durable after one sync, where bbolt needs two: it goes into a journal first, and to bbolt a moment later.
-//   - Long deletions from the log are cut into pieces, since each holds the only write lock and has the time of one write.
-//   - New files are synced together with their directories: bbolt does not do that, and a power cut could take the whole log.
-//   - A directory in which files are missing or cut short is refused, and not taken for a new one.
-//   - A snapshot is sealed with a checksum over the library's own record of it. When one is damaged, the one before it is used, if the
-//     log reaches back to that. One that was not sealed yet when the server was killed is removed.
-//   - When a snapshot is damaged while the server runs, another one is made in its place. When that is damaged too, Stop is called.
+// Each of the following works around a known weakness of hashicorp/raft or bbolt. docs/storage.md
+// and docs/raft.md have the details.
 //
-// # Using it
-//
-// OpenDir locks the directory; LoadIdentity says whether it is new, and SaveIdentity makes it this server's; OpenStores
-// opens log, vote and snapshots, proves that they are whole and fit together, and watches their writes with a Guard.
+//   - A disk error is fatal, including one in a snapshot. After an error the state on disk is
+//     unknown, but hashicorp/raft would continue. The Guard calls its stop function instead, and
+//     the server must exit.
+//   - A stalled write is fatal too. A leader whose disk hangs would keep sending heartbeats and
+//     commit nothing.
+//   - The term and the candidate of a vote are written in one transaction, as one record with a
+//     checksum.
+//   - The identity has a checksum. Both of bbolt's meta pages must pass theirs, because bbolt would
+//     silently fall back to the older one.
+//   - The pages of a bbolt file are validated before it is opened, because a corrupt page makes
+//     bbolt panic on its own goroutines.
+//   - An unreadable page is reported as an error. bbolt maps its files into memory, so it would
+//     otherwise crash the process without explanation.
+//   - Each log entry's checksum is verified on every read, because bbolt does not detect flipped
+//     bits.
+//   - An append is durable after one sync instead of bbolt's two. It is written to a journal first
+//     and flushed to bbolt shortly afterwards.
+//   - Large deletions from the log are split into batches, because each holds bbolt's only write
+//     lock and must finish within the stall timeout.
+//   - The directory is synced after files are created. bbolt does not do that, so a power loss
+//     could lose the whole log.
+//   - A directory with missing or truncated files is rejected, not treated as new.
+//   - A snapshot is sealed with a checksum of its hashicorp/raft metadata. If the latest snapshot
+//     is corrupt, the previous one is used, provided that the log reaches back to it. A snapshot
+//     that a crash left unsealed is removed.
+//   - If a snapshot becomes corrupt while the server runs, the server takes a new one. If that is
+//     corrupt too, the Guard stops the server.
 package storage

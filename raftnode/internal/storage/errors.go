@@ -5,36 +5,38 @@ import (
 	"fmt"
 )
 
-// ErrInUse means that another process holds the data directory.
+// ErrInUse indicates that another process has locked the data directory.
 var ErrInUse = errors.New("data directory is in use")
 
-// ErrIncomplete means that files of a data directory are missing that were there before. Whatever the rest says, this
-// server no longer knows what it promised, so it must not take part under its old identity.
+// ErrIncomplete indicates that files are missing from a data directory. The server may have lost
+// votes or acknowledged entries, so it must not rejoin the cluster under its old identity.
 var ErrIncomplete = errors.New("data directory is incomplete")
 
-// ErrStalled means that a write to the disk did not return in time.
-var ErrStalled = errors.New("disk does not answer")
+// ErrStalled indicates that a disk write did not finish within the stall timeout.
+var ErrStalled = errors.New("disk is unresponsive")
 
-// ErrOutdated means that a snapshot was given up since there is a newer one: nothing is missing.
-var ErrOutdated = errors.New("there is a newer snapshot")
+// ErrOutdated indicates that a snapshot was discarded because a newer one exists. No data is lost.
+var ErrOutdated = errors.New("a newer snapshot exists")
 
-// errEnds means that a write was left undone since the server ends. Nothing is wrong with the disk.
-var errEnds = errors.New("server is stopping")
+// errStopping indicates that a write was skipped because the server is shutting down. It is not a
+// disk failure.
+var errStopping = errors.New("server is stopping")
 
-// ErrNewerVersion means that a snapshot was written by a newer version of berth, and that nothing older has what it holds.
-var ErrNewerVersion = errors.New("data directory is of a newer version")
+// ErrNewerVersion indicates that a newer version of berth wrote a snapshot, and that the older
+// snapshots and the log cannot replace it.
+var ErrNewerVersion = errors.New("data directory was written by a newer version")
 
-// CorruptError means that a file does not hold what was written to it.
+// CorruptError indicates that a file's content differs from what was written.
 type CorruptError struct {
-	// Path is the file.
+	// Path is the corrupt file or directory.
 	Path string
-	// What is wrong with it, a clause.
+	// What describes the problem.
 	What string
-	// Err is the cause, when there is one.
+	// Err is the underlying error, if any.
 	Err error
 }
 
-// Error names the file and what is wrong with it.
+// Error returns the path and the problem.
 func (e *CorruptError) Error() string {
 	s := fmt.Sprintf("%s is corrupt: %s", e.Path, e.What)
 	if e.Err != nil {
@@ -43,5 +45,5 @@ func (e *CorruptError) Error() string {
 	return s
 }
 
-// Unwrap returns the cause.
+// Unwrap returns the underlying error.
 func (e *CorruptError) Unwrap() error { return e.Err }

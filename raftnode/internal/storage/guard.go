@@ -9,42 +9,43 @@ import (
 	"time"
 )
 
-// Guard watches over writes to a disk. The first write that fails, or does not return in time, is final: the guard calls
-// its stop function, once, and the server must end.
+// Guard supervises disk writes. The first write that fails or stalls is fatal: the guard calls its
+// stop function once, and the server must exit.
 type Guard struct {
-	stall time.Duration
-	stop  func(error)
-	once  sync.Once
-	torn  atomic.Bool // a use of a mapped file was broken off by a fault
-	ends  atomic.Bool // see Stores.StopLongWrites
-	// Before, when set, is called before each write, under the same watch; an error takes the write's place. It is for
-	// tests.
+	stall    time.Duration
+	stop     func(error)
+	once     sync.Once
+	faulted  atomic.Bool // a memory fault interrupted an access to a mapped file
+	stopping atomic.Bool // see Stores.StopLongWrites
+	// Before is a test hook. If set, it is called before each write, within the stall timeout. If
+	// it returns an error, the write fails with that error.
 	Before func(what string) error
-	// OnWrite, when set, is told how long each write took. It is called on the writer's goroutine.
+	// OnWrite, if set, is called on the writer's goroutine with the duration of each write.
 	OnWrite func(what string, took time.Duration)
 }
 
-// NewGuard returns a guard that gives each write the time stall. stop may be called on any goroutine, must not return to
-// a server that goes on, and may be called while the write that stalls is still on its way.
+// NewGuard returns a guard with the given stall timeout. stop must shut the server down. It can be
+// called on any goroutine, even while the stalled write is still in progress.
 func NewGuard(stall time.Duration, stop func(error)) *Guard {
 	return &Guard{stall: stall, stop: stop}
 }
 
-// Fail calls the stop function, unless it was called before.
+// Fail calls the stop function, unless it has already been called.
 func (g *Guard) Fail(err error) { g.once.Do(func() { g.stop(err) }) }
 
-// write runs one write under watch and returns its error.
+// write runs f under the stall timeout and returns its error. what names the operation in errors
+// and metrics.
 func (g *Guard) write(what string, f func() error) error {
 	begin := time.Now()
-	returned := g.watch(what)
+	finish := g.watch(what)
 	var err error
 	if g.Before != nil {
 		err = g.Before(what)
 	}
 	if err == nil {
-		err = g.mapped(f)
+		err = g.catchFaults(f)
 	}
-	returned()
+	finish()
 	if g.OnWrite != nil {
 		g.OnWrite(what, time.Since(begin))
 	}
@@ -55,41 +56,43 @@ func (g *Guard) write(what string, f func() error) error {
 	return err
 }
 
-// looksMost is how often a write is looked at before it fails. A time in which the process was stopped, or its machine, counts as one look.
-const looksMost = 4
+// stallChecks is the number of intervals into which the stall timeout is divided. A pause of the
+// process or the machine counts as only one interval, so it is not mistaken for a stalled disk.
+const stallChecks = 4
 
-// watch has a write fail that has not returned in time.
-func (g *Guard) watch(what string) (returned func()) {
+// watch starts the stall timeout of a write. The caller must call finish when the write returns.
+func (g *Guard) watch(what string) (finish func()) {
 	var mu sync.Mutex
 	var timer *time.Timer
-	over, looks := false, 0
+	finished, checks := false, 0
 	stalled := func() bool {
 		mu.Lock()
 		defer mu.Unlock()
-		if looks++; !over && looks < looksMost {
-			timer.Reset(g.stall / looksMost)
+		if checks++; !finished && checks < stallChecks {
+			timer.Reset(g.stall / stallChecks)
 			return false
 		}
-		return !over
+		return !finished
 	}
 	mu.Lock()
 	defer mu.Unlock()
-	timer = time.AfterFunc(g.stall/looksMost, func() {
+	timer = time.AfterFunc(g.stall/stallChecks, func() {
 		if stalled() {
-			g.Fail(fmt.Errorf("%s takes over %v: %w", what, g.stall, ErrStalled))
+			g.Fail(fmt.Errorf("%s did not finish within %v: %w", what, g.stall, ErrStalled))
 		}
 	})
 	return func() {
 		mu.Lock()
 		defer mu.Unlock()
-		over = true
+		finished = true
 		timer.Stop()
 	}
 }
 
-// mapped runs what uses a file that is mapped into memory. A page of it that the disk does not give is a fault of memory, which ends a Go
-// program on the spot, and nobody is told why: here it is an error. What f held may stay locked then, so the file must not be closed any more.
-func (g *Guard) mapped(f func() error) (err error) {
+// catchFaults runs f, which accesses a memory-mapped file, and converts a memory fault to an error.
+// An unreadable page would otherwise crash the process without explanation. After a fault, f may
+// have left locks held, so the file must not be closed.
+func (g *Guard) catchFaults(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		p := recover()
@@ -99,16 +102,17 @@ func (g *Guard) mapped(f func() error) (err error) {
 		if _, fault := p.(interface{ Addr() uintptr }); !fault {
 			panic(p)
 		}
-		g.torn.Store(true)
+		g.faulted.Store(true)
 		err = fmt.Errorf("a page of the file cannot be read: %w", syscall.EIO)
 	}()
 	return f()
 }
 
-// close closes such a file, unless a fault may have left it locked: then it ends with the process, as the guard has it.
+// close closes a mapped file by calling f. After a memory fault it does nothing, because closing
+// could deadlock and the process is about to exit.
 func (g *Guard) close(f func() error) error {
-	if g.torn.Load() {
+	if g.faulted.Load() {
 		return nil
 	}
-	return g.mapped(f)
+	return g.catchFaults(f)
 }

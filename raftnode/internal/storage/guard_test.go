@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// A process that was stopped finds its timers due when it goes on. That says nothing about its disk.
+// When a paused process resumes, its timers fire immediately. That must not count as a stalled
+// disk.
 func TestGuard_ProcessWasStopped_GoesOn(t *testing.T) {
 	const stall = 500 * time.Millisecond
 	if os.Getenv("BERTH_TEST_GUARD") != "" {
@@ -29,8 +30,9 @@ func TestGuard_ProcessWasStopped_GoesOn(t *testing.T) {
 	}
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
-	for i := range 12 { // each may find its write done before it looks at the timer
-		stopped := []time.Duration{2 * stall, stall + stall/16}[i%2] // the second is hardly longer than a write may take
+	for i := range 12 { // repeat, because the write may finish before the timer is handled
+		// the second barely exceeds the stall timeout
+		stopped := []time.Duration{2 * stall, stall + stall/16}[i%2]
 		tasks.Go(func() {
 			cmd := exec.Command(os.Args[0], "-test.run=^TestGuard_ProcessWasStopped_GoesOn$")
 			cmd.Env = append(os.Environ(), "BERTH_TEST_GUARD=1")

@@ -13,32 +13,37 @@ import (
 
 const identityFormat = 1
 
-// Identity is who a server is, kept on its disk. What it promised to others, it promised under this identity, so a
-// disk without it is another server.
+// Identity is the persistent identity of a server. The server's votes and acknowledgements are tied
+// to it, so a disk without it counts as a different server.
 type Identity struct {
-	// Format is the version of this record.
+	// Format is the format version of this record.
 	Format int `json:"format"`
 	// Server is the server's name.
 	Server string `json:"server"`
-	// Incarnation names this disk: it is made with the directory and never changes.
+	// Incarnation identifies this data directory. It is created with the directory and never
+	// changes.
 	Incarnation string `json:"incarnation"`
-	// Cluster is the cluster that the server belongs to; empty until it has joined or formed one.
+	// Cluster is the ID of the server's cluster. It is empty until the server has joined or
+	// bootstrapped one.
 	Cluster string `json:"cluster,omitempty"`
-	// Founders are the servers that formed the cluster, this one among them or not: one that has not heard of it yet may ask anybody.
+	// Founders lists the servers that bootstrapped the cluster. Every server keeps the list,
+	// because a bootstrap server that starts late may learn of the cluster from any of them.
 	Founders []Founder `json:"founders,omitempty"`
-	// Joining says that the server joined a cluster that was there, with an empty disk, and has not found itself in its state yet. Until
-	// then the name may have had another disk, which has voted and acknowledged, so the server gives no vote.
+	// Joining indicates that the server joined an existing cluster with an empty disk and has not
+	// yet found itself in the replicated state. Until it does, its name may belong to an earlier
+	// disk that has voted and acknowledged entries, so the server does not vote.
 	Joining bool `json:"joining,omitempty"`
-	// Stores says that the files of the log and of the vote were made: from then on they must be there.
+	// Stores indicates that the log and vote files have been created. From then on they must exist.
 	Stores bool `json:"stores,omitempty"`
-	// FormerTTL is the longest lease of a member in the cluster that this one was restored from, until the server has
-	// waited for all of them to be over; zero then, and for clusters that were not restored.
+	// FormerTTL is the longest member lease of the cluster that this one was restored from. It is
+	// reset to zero once the server has waited for those leases to expire, and is zero for a
+	// cluster that was not restored.
 	FormerTTL time.Duration `json:"formerTTL,omitempty"`
-	// Sum is CRC-32C of the record without it, in hexadecimal digits.
+	// Sum is the hexadecimal CRC-32C of the record, computed with Sum empty.
 	Sum string `json:"sum,omitempty"`
 }
 
-// encode writes the record, with its checksum.
+// encode returns the record as JSON, with its checksum.
 func (id Identity) encode() ([]byte, error) {
 	id.Sum = ""
 	b, err := json.MarshalIndent(id, "", "  ")
@@ -50,19 +55,20 @@ func (id Identity) encode() ([]byte, error) {
 	return append(b, '\n'), err
 }
 
-// Founder is one of the servers that formed a cluster.
+// Founder is one of the servers that bootstrapped a cluster.
 type Founder struct {
 	Server      string `json:"server"`
 	Incarnation string `json:"incarnation"`
-	// Address is where its Raft port was when the cluster was formed.
+	// Address is the server's Raft address at the time of the bootstrap.
 	Address string `json:"address"`
 }
 
-// LoadIdentity reads the identity; ok is false when the directory has none, which means that it is new. It fails with
-// ErrIncomplete when the directory is not new although the identity is missing, and with ErrUnfinished when a restore has
-// not filled it.
+// LoadIdentity reads the identity. ok is false if the directory is new. It returns [ErrIncomplete]
+// if the identity is missing but other data exists, and [ErrUnfinished] if a restore into the
+// directory was interrupted.
 func (d *Dir) LoadIdentity() (id Identity, ok bool, err error) {
-	for _, name := range []string{restoringFile, restoringFile + ".tmp"} { // also one that was ended while it said that it begins
+	// .tmp: interrupted while writing the marker
+	for _, name := range []string{restoringFile, restoringFile + ".tmp"} {
 		if n, err := d.size(name); err != nil || n >= 0 {
 			return id, false, errors.Join(err, fmt.Errorf("%s: %w", d.path, ErrUnfinished))
 		}
@@ -74,7 +80,8 @@ func (d *Dir) LoadIdentity() (id Identity, ok bool, err error) {
 				return id, false, errors.Join(err, fmt.Errorf("%s: %w: there is a %s, but no %s", d.path, ErrIncomplete, name, identityFile))
 			}
 		}
-		// Deleting all files leaves the directories. The server would begin with the state of a snapshot, of whatever cluster that was.
+		// Deleting only the files leaves the snapshot directories behind. The server must not start
+		// from them, because they may belong to any cluster.
 		if left, err := os.ReadDir(d.file(snapshotsDir)); len(left) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return id, false, errors.Join(err, fmt.Errorf("%s: %w: there are %s, but no %s", d.path, ErrIncomplete, snapshotsDir, identityFile))
 		}
@@ -84,21 +91,21 @@ func (d *Dir) LoadIdentity() (id Identity, ok bool, err error) {
 		return id, false, fmt.Errorf("read identity: %w", err)
 	}
 	if err := json.Unmarshal(b, &id); err != nil {
-		return id, false, &CorruptError{Path: d.file(identityFile), What: "it is not an identity", Err: err}
+		return id, false, &CorruptError{Path: d.file(identityFile), What: "not a valid identity record", Err: err}
 	}
 	if id.Format != identityFormat {
-		return id, false, fmt.Errorf("%s has format %d, this version knows %d", d.file(identityFile), id.Format, identityFormat)
+		return id, false, fmt.Errorf("%s has format %d, but this version only supports format %d", d.file(identityFile), id.Format, identityFormat)
 	}
-	if whole, err := id.encode(); err != nil || !bytes.Equal(whole, b) {
-		return id, false, &CorruptError{Path: d.file(identityFile), What: "its checksum is wrong", Err: err}
+	if encoded, err := id.encode(); err != nil || !bytes.Equal(encoded, b) {
+		return id, false, &CorruptError{Path: d.file(identityFile), What: "checksum mismatch", Err: err}
 	}
 	if id.Server == "" || id.Incarnation == "" {
-		return id, false, &CorruptError{Path: d.file(identityFile), What: "it names no server"}
+		return id, false, &CorruptError{Path: d.file(identityFile), What: "server name or incarnation is missing"}
 	}
 	return id, true, nil
 }
 
-// SaveIdentity makes the identity durable.
+// SaveIdentity writes the identity durably.
 func (d *Dir) SaveIdentity(id Identity) error {
 	id.Format = identityFormat
 	b, err := id.encode()
@@ -108,8 +115,8 @@ func (d *Dir) SaveIdentity(id Identity) error {
 	return d.writeFile(identityFile, b)
 }
 
-// LoadAddresses reads where the other servers were when SaveAddresses was called last, by name. It is where a search begins, and nothing is
-// decided by it: what cannot be read is not there.
+// LoadAddresses returns the addresses last saved by [Dir.SaveAddresses], by server name. They are
+// only a hint for discovery, so it returns nil if the file cannot be read.
 func (d *Dir) LoadAddresses() map[string]string {
 	var list map[string]string
 	b, err := os.ReadFile(d.file(addressesFile))
@@ -119,7 +126,7 @@ func (d *Dir) LoadAddresses() map[string]string {
 	return list
 }
 
-// SaveAddresses notes where the other servers are, by name.
+// SaveAddresses saves the addresses of the other servers, by name.
 func (d *Dir) SaveAddresses(list map[string]string) error {
 	b, err := json.MarshalIndent(list, "", "  ")
 	if err != nil {

@@ -17,69 +17,80 @@ import (
 )
 
 const (
-	// blockBytes is what a disk writes, and damages, as one.
+	// blockBytes is the unit in which a disk is assumed to write, and to corrupt, data.
 	blockBytes = 4096
-	// headerBytes of each block say what it is part of.
+	// headerBytes is the size of a block's header. The rest of the block holds one part of a
+	// record.
 	headerBytes = 32
 	partBytes   = blockBytes - headerBytes
-	// journalBlocks are those of the file. What would take a quarter of them goes to the store at once.
+	// journalBlocks is the size of the file in blocks. An append of more than partsMax parts
+	// bypasses the journal.
 	journalBlocks = 1024
 	partsMax      = journalBlocks / 4
-	// moveAfter is how long entries wait for others to go to the store with.
-	moveAfter = 500 * time.Millisecond
+	// flushDelay is how long entries are batched before they are flushed to the store.
+	flushDelay = 500 * time.Millisecond
 
-	readBlocks = 32 // at a time
+	readBlocks = 32 // blocks per read during recovery
 
 	journalMagic = 0x31306a62 // "bj01"
 )
 
-// journal is a log in front of another one, which is kept by bbolt. What is appended is durable after one sync of a file of its own; bbolt takes two, one after the other, and
-// a commit waits for those of the leader, and then for those of a follower. Entries go on to bbolt soon afterwards, many at a time.
+// journal is a write-ahead log in front of the bbolt log store. An append to the journal is durable
+// after one sync, whereas bbolt needs two in sequence. This matters because a commit waits for the
+// leader's append and then for a follower's. A background goroutine flushes entries to bbolt in
+// batches.
 //
-// The file is a ring of blocks. An append is a record, with a number that is larger by one than that of the one before, in as many blocks as it takes, each of which is
-// there twice: so a block that was damaged later is not taken for one that was never written whole. Each says as well from which record on there may be entries that bbolt does
-// not have. When the file is opened, those of the records from there on that bbolt lacks are read.
+// The file is a ring of blocks. Each append is one record with the next sequence number, split into
+// as many parts as necessary, one per block. Every block is written twice, so that later corruption
+// of one block is not mistaken for an incomplete write. A block is
+//
+//	crc u32 │ magic u32 │ seq u64 │ from u64 │ part u16 │ parts u16 │ length u16 │ copy u16 │ data
+//
+// where from is the sequence number of the oldest record that may hold entries that bbolt lacks.
+// Recovery replays the records from there on. A record without entries is a checkpoint, which only
+// advances from.
 type journal struct {
 	store raft.LogStore
-	file  disk
+	file  blockFile
 	path  string
 	guard *Guard
 
-	// writing is full while somebody writes to the file, or must not find it written to. Others wait for it while the disk is slow.
-	writing chan struct{}
-	wake    chan struct{} // there are entries to be moved
-	hurry   chan struct{} // somebody waits for that
-	over    chan struct{}
-	mover   sync.WaitGroup
-	blocks  []byte // of who holds writing, used again
+	// writeLock is a semaphore held while writing to the file, or while excluding such writes. It
+	// can be held for as long as a slow disk takes.
+	writeLock chan struct{}
+	wake      chan struct{} // signals that there are entries to flush
+	flushNow  chan struct{} // signals that a caller is waiting for the flush
+	done      chan struct{}
+	flusher   sync.WaitGroup
+	buf       []byte // reusable write buffer, guarded by writeLock
 
-	mu      sync.Mutex
-	moved   *sync.Cond
-	tail    []*raft.Log // what the store does not have, ascending
-	records []record    // those whose blocks must stay, ascending
-	number  uint64      // of the newest
-	next    int         // the block behind it
-	err     error       // of the store; final
+	mu        sync.Mutex
+	flushed   *sync.Cond
+	tail      []*raft.Log     // entries not yet flushed to the store, ascending
+	records   []journalRecord // records whose blocks must not be overwritten, ascending
+	seq       uint64          // sequence number of the latest record
+	nextBlock int             // the block after the latest record
+	err       error           // the flush error; permanent
 }
 
-// record is where an append is, and what it has.
-type record struct {
-	number uint64
+// journalRecord describes one record in the ring.
+type journalRecord struct {
+	seq    uint64
 	blocks int
-	last   uint64 // index of its last entry; zero for none
+	last   uint64 // index of its last entry; zero for a checkpoint
 }
 
-// disk is the file of a journal.
-type disk interface {
+// blockFile is the journal's file. Tests replace it.
+type blockFile interface {
 	io.ReaderAt
 	io.WriterAt
 	io.Closer
-	// Sync makes what was written durable.
+	// Sync makes the written data durable.
 	Sync() error
 }
 
-// openJournal opens the journal in front of a store, and makes its file when the store is new. What the store lacks is moved there; or read alone, when the file is not to be
-// changed.
+// openJournal opens the journal for a store, and creates the file if it does not exist. It flushes
+// recovered entries to the store. If readOnly is set, it keeps them in memory and modifies nothing.
 func openJournal(path string, store raft.LogStore, guard *Guard, readOnly bool) (_ *journal, err error) {
 	flags := os.O_RDWR | os.O_CREATE
 	if readOnly {
@@ -87,7 +98,7 @@ func openJournal(path string, store raft.LogStore, guard *Guard, readOnly bool) 
 	}
 	file, err := os.OpenFile(path, flags, 0o600)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w: there is no %s", ErrIncomplete, path)
+		return nil, fmt.Errorf("%w: %s is missing", ErrIncomplete, path)
 	} else if err != nil {
 		return nil, fmt.Errorf("open journal: %w", err)
 	}
@@ -103,25 +114,25 @@ func openJournal(path string, store raft.LogStore, guard *Guard, readOnly bool) 
 	switch size := fi.Size(); {
 	case size == 0 && !readOnly:
 		if err := file.Truncate(journalBlocks * blockBytes); err != nil {
-			return nil, fmt.Errorf("make journal: %w", err)
+			return nil, fmt.Errorf("create journal: %w", err)
 		}
 	case size != journalBlocks*blockBytes:
-		return nil, &CorruptError{Path: path, What: fmt.Sprintf("it has %d bytes, not %d", size, journalBlocks*blockBytes)}
+		return nil, &CorruptError{Path: path, What: fmt.Sprintf("size is %d bytes, expected %d", size, journalBlocks*blockBytes)}
 	}
 	return newJournal(path, dataFile{file}, store, guard, readOnly)
 }
 
-func newJournal(path string, file disk, store raft.LogStore, guard *Guard, readOnly bool) (*journal, error) {
+func newJournal(path string, file blockFile, store raft.LogStore, guard *Guard, readOnly bool) (*journal, error) {
 	j := &journal{
 		store: store, file: file, path: path, guard: guard,
-		writing: make(chan struct{}, 1), wake: make(chan struct{}, 1), hurry: make(chan struct{}, 1), over: make(chan struct{}),
+		writeLock: make(chan struct{}, 1), wake: make(chan struct{}, 1), flushNow: make(chan struct{}, 1), done: make(chan struct{}),
 	}
-	j.moved = sync.NewCond(&j.mu)
+	j.flushed = sync.NewCond(&j.mu)
 	if err := j.recover(); err != nil {
 		return nil, err
 	}
 	if readOnly {
-		close(j.over)
+		close(j.done)
 		return j, nil
 	}
 	if len(j.tail) > 0 {
@@ -130,16 +141,17 @@ func newJournal(path string, file disk, store raft.LogStore, guard *Guard, readO
 		}
 		j.tail = nil
 	}
-	// Always: that makes the length of a new file durable, too. A record may have been begun of which nothing is left; its number is not used again.
-	j.number++
-	if err := j.forget(); err != nil {
+	// Skip a sequence number, which an interrupted write may have used without leaving a trace.
+	// Always write a checkpoint: its sync also makes the size of a new file durable.
+	j.seq++
+	if err := j.checkpoint(); err != nil {
 		return nil, err
 	}
-	j.mover.Go(j.move)
+	j.flusher.Go(j.flushLoop)
 	return j, nil
 }
 
-// FirstIndex returns the index of the oldest entry, zero for none.
+// FirstIndex returns the index of the first entry, or zero if the log is empty.
 func (j *journal) FirstIndex() (uint64, error) {
 	j.mu.Lock()
 	first := uint64(0)
@@ -147,14 +159,14 @@ func (j *journal) FirstIndex() (uint64, error) {
 		first = j.tail[0].Index
 	}
 	j.mu.Unlock()
-	// What is moved meanwhile is in the store before it is gone from the tail.
+	// A concurrent flush adds entries to the store before it removes them from the tail.
 	if i, err := j.store.FirstIndex(); i != 0 || err != nil {
 		return i, err
 	}
 	return first, nil
 }
 
-// LastIndex returns the index of the newest entry, zero for none.
+// LastIndex returns the index of the last entry, or zero if the log is empty.
 func (j *journal) LastIndex() (uint64, error) {
 	j.mu.Lock()
 	if n := len(j.tail); n > 0 {
@@ -180,11 +192,11 @@ func (j *journal) GetLog(index uint64, log *raft.Log) error {
 // StoreLog appends an entry.
 func (j *journal) StoreLog(log *raft.Log) error { return j.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs appends entries, and returns when they are durable. It keeps them.
+// StoreLogs appends entries and returns when they are durable. It retains the entries.
 func (j *journal) StoreLogs(logs []*raft.Log) error {
-	j.writing <- struct{}{}
-	defer func() { <-j.writing }()
-	if err := j.ready(logs); err != nil {
+	j.writeLock <- struct{}{}
+	defer func() { <-j.writeLock }()
+	if err := j.prepareLocked(logs); err != nil {
 		return err
 	}
 	payload := encodeEntries(logs)
@@ -201,32 +213,34 @@ func (j *journal) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// prepare waits until there is room for entries: that takes writes that are watched by themselves, and is no part of the one that follows.
+// prepare waits until there is space for the entries. Callers run it before the guarded append,
+// because it may wait for other writes, which have their own stall timeouts.
 func (j *journal) prepare(logs []*raft.Log) error {
-	j.writing <- struct{}{}
-	defer func() { <-j.writing }()
-	return j.ready(logs)
+	j.writeLock <- struct{}{}
+	defer func() { <-j.writeLock }()
+	return j.prepareLocked(logs)
 }
 
-// ready does that. What is too large for the journal goes behind all that it has. The caller holds writing.
-func (j *journal) ready(logs []*raft.Log) error {
+// prepareLocked is prepare for a caller that holds writeLock. For an append that bypasses the
+// journal, it waits until all earlier entries are flushed.
+func (j *journal) prepareLocked(logs []*raft.Log) error {
 	if parts := partsOf(entriesBytes(logs)); parts <= partsMax {
-		return j.room(parts)
+		return j.waitForSpace(parts)
 	}
-	return j.await(math.MaxUint64)
+	return j.waitFlushed(math.MaxUint64)
 }
 
-// DeleteRange deletes entries.
+// DeleteRange deletes the entries from first to last, inclusive.
 func (j *journal) DeleteRange(first, last uint64) error {
-	j.writing <- struct{}{}
+	j.writeLock <- struct{}{}
 	newest, err := j.LastIndex()
 	if err == nil && last >= newest {
-		defer func() { <-j.writing }()
-		return j.deleteEnd(first, last)
+		defer func() { <-j.writeLock }()
+		return j.deleteSuffix(first, last)
 	}
-	<-j.writing // others append meanwhile
+	<-j.writeLock // appends may continue while a prefix is deleted
 	if err == nil {
-		err = j.await(last)
+		err = j.waitFlushed(last)
 	}
 	if err != nil {
 		return err
@@ -234,29 +248,30 @@ func (j *journal) DeleteRange(first, last uint64) error {
 	return j.store.DeleteRange(first, last)
 }
 
-// deleteEnd deletes entries up to the newest. The journal has to forget them first, or they would come back. The caller holds writing.
-func (j *journal) deleteEnd(first, last uint64) error {
-	if err := j.await(math.MaxUint64); err != nil {
+// deleteSuffix deletes a range that includes the last entry. It first writes a checkpoint, or
+// recovery would bring the deleted entries back. The caller must hold writeLock.
+func (j *journal) deleteSuffix(first, last uint64) error {
+	if err := j.waitFlushed(math.MaxUint64); err != nil {
 		return err
 	}
 	if len(j.records) != 1 || j.records[0].last != 0 {
-		if err := j.forget(); err != nil {
+		if err := j.checkpoint(); err != nil {
 			return err
 		}
 	}
 	return j.store.DeleteRange(first, last)
 }
 
-// Close moves what is left and closes the file. Nobody may use the journal any more.
+// Close flushes the remaining entries and closes the file. The journal must not be used afterwards.
 func (j *journal) Close() error {
 	select {
-	case <-j.over: // it was for reading alone
+	case <-j.done: // opened read-only
 		return j.file.Close()
 	default:
 	}
-	err := j.await(math.MaxUint64)
-	close(j.over)
-	j.mover.Wait()
+	err := j.waitFlushed(math.MaxUint64)
+	close(j.done)
+	j.flusher.Wait()
 	return errors.Join(err, j.file.Close())
 }
 
@@ -267,30 +282,30 @@ func signal(c chan struct{}) {
 	}
 }
 
-// await waits until the store has all entries up to an index.
-func (j *journal) await(index uint64) error {
+// waitFlushed waits until all entries up to index are in the store.
+func (j *journal) waitFlushed(index uint64) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for j.err == nil && len(j.tail) > 0 && j.tail[0].Index <= index {
-		signal(j.hurry)
-		j.moved.Wait()
+		signal(j.flushNow)
+		j.flushed.Wait()
 	}
 	return j.err
 }
 
-// move moves entries to the store until the journal is closed.
-func (j *journal) move() {
+// flushLoop flushes entries to the store until the journal is closed or a flush fails.
+func (j *journal) flushLoop() {
 	for {
 		select {
 		case <-j.wake:
-		case <-j.over:
+		case <-j.done:
 			return
 		}
-		timer := time.NewTimer(moveAfter)
+		timer := time.NewTimer(flushDelay)
 		select {
 		case <-timer.C:
-		case <-j.hurry:
-		case <-j.over:
+		case <-j.flushNow:
+		case <-j.done:
 		}
 		timer.Stop()
 		j.mu.Lock()
@@ -306,7 +321,7 @@ func (j *journal) move() {
 		}
 		j.err = err
 		left := len(j.tail) > 0
-		j.moved.Broadcast()
+		j.flushed.Broadcast()
 		j.mu.Unlock()
 		if err != nil {
 			return
@@ -317,30 +332,32 @@ func (j *journal) move() {
 	}
 }
 
-// needed is the number of the first record with entries that the store lacks, or else of the next one. The caller holds mu.
-func (j *journal) needed() uint64 {
+// firstNeededSeq returns the sequence number of the first record with unflushed entries, or that of
+// the next record if there is none. The caller must hold mu.
+func (j *journal) firstNeededSeq() uint64 {
 	if len(j.tail) > 0 {
 		for _, r := range j.records {
 			if r.last >= j.tail[0].Index {
-				return r.number
+				return r.seq
 			}
 		}
 	}
-	return j.number + 1
+	return j.seq + 1
 }
 
-// room waits until there is room for a record, and for an empty one behind it. Blocks stay until a later record says that they are not needed.
-func (j *journal) room(parts int) error {
+// waitForSpace waits until the ring has space for a record with the given number of parts, plus a
+// checkpoint. A block can only be reused after a later record has declared it unneeded.
+func (j *journal) waitForSpace(parts int) error {
 	for {
 		j.mu.Lock()
 		used := 0
 		for _, r := range j.records {
 			used += r.blocks
 		}
-		needed, err := j.needed(), j.err
-		first := j.number + 1
+		needed, err := j.firstNeededSeq(), j.err
+		first := j.seq + 1
 		if len(j.records) > 0 {
-			first = j.records[0].number
+			first = j.records[0].seq
 		}
 		oldest := uint64(0)
 		if len(j.tail) > 0 {
@@ -353,9 +370,9 @@ func (j *journal) room(parts int) error {
 		case used+2*parts+2 <= journalBlocks:
 			return nil
 		case needed > first:
-			err = j.guard.write("make room in log", j.forget)
+			err = j.guard.write("make room in log", j.checkpoint)
 		default:
-			err = j.await(oldest)
+			err = j.waitFlushed(oldest)
 		}
 		if err != nil {
 			return err
@@ -363,22 +380,22 @@ func (j *journal) room(parts int) error {
 	}
 }
 
-// forget has what the store has by now count no more in the journal.
-func (j *journal) forget() error { return j.write(nil, 0) }
+// checkpoint writes an empty record, so that recovery skips all records that have been flushed.
+func (j *journal) checkpoint() error { return j.write(nil, 0) }
 
-// write writes a record, and syncs it. The caller has seen to the room, and holds writing.
+// write writes and syncs one record. The caller must hold writeLock and have waited for space.
 func (j *journal) write(payload []byte, last uint64) error {
 	j.mu.Lock()
-	number, from, at := j.number+1, j.needed(), j.next
+	seq, from, at := j.seq+1, j.firstNeededSeq(), j.nextBlock
 	j.mu.Unlock()
 	parts := partsOf(len(payload))
-	b := append(j.blocks[:0], make([]byte, 2*parts*blockBytes)...)
-	j.blocks = b
+	b := append(j.buf[:0], make([]byte, 2*parts*blockBytes)...)
+	j.buf = b
 	for i := range 2 * parts {
 		block, part := b[i*blockBytes:(i+1)*blockBytes], i%parts
 		data := payload[min(len(payload), part*partBytes):min(len(payload), (part+1)*partBytes)]
 		binary.LittleEndian.PutUint32(block[4:], journalMagic)
-		binary.LittleEndian.PutUint64(block[8:], number)
+		binary.LittleEndian.PutUint64(block[8:], seq)
 		binary.LittleEndian.PutUint64(block[16:], from)
 		binary.LittleEndian.PutUint16(block[24:], uint16(part))
 		binary.LittleEndian.PutUint16(block[26:], uint16(parts))
@@ -387,7 +404,7 @@ func (j *journal) write(payload []byte, last uint64) error {
 		copy(block[headerBytes:], data)
 		binary.LittleEndian.PutUint32(block, crc32.Checksum(block[4:], castagnoli))
 	}
-	before := min(len(b), (journalBlocks-at)*blockBytes) // the rest goes to the beginning
+	before := min(len(b), (journalBlocks-at)*blockBytes) // the rest wraps around to the start of the file
 	_, err := j.file.WriteAt(b[:before], int64(at)*blockBytes)
 	if err == nil && before < len(b) {
 		_, err = j.file.WriteAt(b[before:], 0)
@@ -400,10 +417,10 @@ func (j *journal) write(payload []byte, last uint64) error {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.number, j.next = number, (at+2*parts)%journalBlocks
-	j.records = append(slices.DeleteFunc(j.records, func(r record) bool { return r.number < from }), record{number, 2 * parts, last})
+	j.seq, j.nextBlock = seq, (at+2*parts)%journalBlocks
+	j.records = append(slices.DeleteFunc(j.records, func(r journalRecord) bool { return r.seq < from }), journalRecord{seq, 2 * parts, last})
 	return nil
 }
 
-// partsOf is how many blocks so many bytes take.
+// partsOf returns the number of parts that a payload of n bytes needs.
 func partsOf(n int) int { return max(1, (n+partBytes-1)/partBytes) }

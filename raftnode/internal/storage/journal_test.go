@@ -18,29 +18,30 @@ import (
 	"github.com/berth/berth/internal/underrace"
 )
 
-// volatile is the file of a journal on a disk that loses power: what was not synced is there or not, sector by sector.
-type volatile struct {
+// volatileFile simulates a file on a disk that can lose power. Each unsynced sector independently
+// survives or is lost.
+type volatileFile struct {
 	mu      sync.Mutex
 	durable []byte
 	written []byte
-	dirty   [][2]int // where these differ
+	dirty   [][2]int // ranges that were written but not synced
 	syncs   int
-	onSync  func() // before it
-	refuses error  // of writes
-	err     error  // of syncs; they save nothing then
+	onSync  func() // called before each sync
+	refuses error  // returned by writes
+	err     error  // returned by syncs, which then persist nothing
 }
 
-func newVolatile() *volatile {
-	return &volatile{durable: make([]byte, journalBlocks*blockBytes), written: make([]byte, journalBlocks*blockBytes)}
+func newVolatile() *volatileFile {
+	return &volatileFile{durable: make([]byte, journalBlocks*blockBytes), written: make([]byte, journalBlocks*blockBytes)}
 }
 
-func (v *volatile) ReadAt(b []byte, at int64) (int, error) {
+func (v *volatileFile) ReadAt(b []byte, at int64) (int, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return copy(b, v.written[at:]), nil
 }
 
-func (v *volatile) WriteAt(b []byte, at int64) (int, error) {
+func (v *volatileFile) WriteAt(b []byte, at int64) (int, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.refuses != nil {
@@ -50,7 +51,7 @@ func (v *volatile) WriteAt(b []byte, at int64) (int, error) {
 	return copy(v.written[at:], b), nil
 }
 
-func (v *volatile) Sync() error {
+func (v *volatileFile) Sync() error {
 	v.syncs++
 	if v.onSync != nil {
 		v.onSync()
@@ -67,13 +68,13 @@ func (v *volatile) Sync() error {
 	return nil
 }
 
-func (v *volatile) Close() error { return nil }
+func (v *volatileFile) Close() error { return nil }
 
-// lose is what is there after power was lost now.
-func (v *volatile) lose(r *rand.Rand) *volatile {
+// lose returns the file as it could be after a power loss now.
+func (v *volatileFile) lose(r *rand.Rand) *volatileFile {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	after := &volatile{durable: slices.Clone(v.durable)}
+	after := &volatileFile{durable: slices.Clone(v.durable)}
 	all := r.IntN(4) == 0
 	for _, d := range v.dirty {
 		for at := d[0]; at < d[1]; at += 512 {
@@ -86,19 +87,19 @@ func (v *volatile) lose(r *rand.Rand) *volatile {
 	return after
 }
 
-// behind is the store behind a journal. A write of it is there as a whole or not at all.
-type behind struct {
+// backingStore is an in-memory store for the journal to flush to. Its writes are atomic.
+type backingStore struct {
 	mu   sync.Mutex
 	logs []raft.Log
 }
 
-func (s *behind) clone() *behind {
+func (s *backingStore) clone() *backingStore {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return &behind{logs: slices.Clone(s.logs)}
+	return &backingStore{logs: slices.Clone(s.logs)}
 }
 
-func (s *behind) FirstIndex() (uint64, error) {
+func (s *backingStore) FirstIndex() (uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.logs) == 0 {
@@ -107,7 +108,7 @@ func (s *behind) FirstIndex() (uint64, error) {
 	return s.logs[0].Index, nil
 }
 
-func (s *behind) LastIndex() (uint64, error) {
+func (s *backingStore) LastIndex() (uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.logs) == 0 {
@@ -116,7 +117,7 @@ func (s *behind) LastIndex() (uint64, error) {
 	return s.logs[len(s.logs)-1].Index, nil
 }
 
-func (s *behind) GetLog(index uint64, log *raft.Log) error {
+func (s *backingStore) GetLog(index uint64, log *raft.Log) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.logs {
@@ -128,9 +129,9 @@ func (s *behind) GetLog(index uint64, log *raft.Log) error {
 	return raft.ErrLogNotFound
 }
 
-func (s *behind) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
+func (s *backingStore) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
-func (s *behind) StoreLogs(logs []*raft.Log) error {
+func (s *backingStore) StoreLogs(logs []*raft.Log) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range logs {
@@ -142,7 +143,7 @@ func (s *behind) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-func (s *behind) DeleteRange(first, last uint64) error {
+func (s *backingStore) DeleteRange(first, last uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.logs = without(s.logs, first, last)
@@ -153,7 +154,7 @@ func without(logs []raft.Log, first, last uint64) []raft.Log {
 	return slices.DeleteFunc(slices.Clone(logs), func(l raft.Log) bool { return first <= l.Index && l.Index <= last })
 }
 
-// contents are all entries of a log.
+// contents returns all entries of a log.
 func contents(t *testing.T, s raft.LogStore) (logs []raft.Log) {
 	t.Helper()
 	first, err := s.FirstIndex()
@@ -177,8 +178,9 @@ func sameLogs(a, b []raft.Log) bool {
 	})
 }
 
-// Whenever power is lost, what was appended is there, what was deleted is not, and what was under way is there or not as a whole. So it is again after
-// the next loss, right behind the start.
+// After a power loss at any point, appended entries are present, deleted entries are absent, and an
+// operation in progress is applied completely or not at all. The same holds for another power loss
+// right after the restart.
 func TestJournal_PowerIsLost_NothingElseIs(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -186,9 +188,9 @@ func TestJournal_PowerIsLost_NothingElseIs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for seed := range uint64(underrace.Rounds(100, 5)) {
 			r := rand.New(rand.NewPCG(seed, 1))
-			file, store, model := newVolatile(), &behind{}, []raft.Log(nil)
+			file, store, model := newVolatile(), &backingStore{}, []raft.Log(nil)
 			next, term := uint64(1), uint64(1)
-			for range 3 { // lives
+			for range 3 { // restarts
 				j, err := newJournal("journal", file, store, testGuard(t), false)
 				if err != nil {
 					t.Fatalf("seed %d: %v", seed, err)
@@ -196,8 +198,8 @@ func TestJournal_PowerIsLost_NothingElseIs(t *testing.T) {
 				if got := contents(t, j); !sameLogs(got, model) {
 					t.Fatalf("seed %d: %d entries, want %d", seed, len(got), len(model))
 				}
-				var lostFile *volatile
-				var lostStore *behind
+				var lostFile *volatileFile
+				var lostStore *backingStore
 				file.syncs = 0
 				at := 1 + r.IntN(150)
 				file.onSync = func() {
@@ -209,19 +211,19 @@ func TestJournal_PowerIsLost_NothingElseIs(t *testing.T) {
 				for lostFile == nil {
 					before = model
 					switch n := r.IntN(40); {
-					case n == 0 && len(model) > 0: // the end is another leader's
+					case n == 0 && len(model) > 0: // a new leader overwrites a suffix
 						from := model[r.IntN(len(model))].Index
 						if err := j.DeleteRange(from, model[len(model)-1].Index); err != nil {
 							t.Fatal(err)
 						}
 						model, next, term = without(model, from, next), from, term+1
-					case n == 1 && len(model) > 1: // what a snapshot has goes
+					case n == 1 && len(model) > 1: // compaction after a snapshot
 						to := model[r.IntN(len(model)-1)].Index
 						if err := j.DeleteRange(model[0].Index, to); err != nil {
 							t.Fatal(err)
 						}
 						model = without(model, 0, to)
-					case n == 2 && len(model) > 0: // a snapshot takes the place of all
+					case n == 2 && len(model) > 0: // an installed snapshot replaces the log
 						if err := j.DeleteRange(model[0].Index, model[len(model)-1].Index); err != nil {
 							t.Fatal(err)
 						}
@@ -271,13 +273,13 @@ func TestJournal_PowerIsLost_NothingElseIs(t *testing.T) {
 	})
 }
 
-// Whichever block is damaged, nothing is lost without a word.
+// Corrupting any one block never loses entries silently.
 func TestJournal_DamagedBlock_NothingIsLost(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	synctest.Test(t, func(t *testing.T) {
-		file, store := newVolatile(), &behind{}
+		file, store := newVolatile(), &backingStore{}
 		j, err := newJournal("journal", file, store, testGuard(t), false)
 		if err != nil {
 			t.Fatal(err)
@@ -288,10 +290,10 @@ func TestJournal_DamagedBlock_NothingIsLost(t *testing.T) {
 			}
 		}
 		want := contents(t, j)
-		for at := range j.next {
-			damaged := &volatile{written: slices.Clone(file.written)}
+		for at := range j.nextBlock {
+			damaged := &volatileFile{written: slices.Clone(file.written)}
 			clear(damaged.written[at*blockBytes : (at+1)*blockBytes])
-			look, err := newJournal("journal", damaged, &behind{}, testGuard(t), true)
+			look, err := newJournal("journal", damaged, &backingStore{}, testGuard(t), true)
 			if err != nil {
 				t.Fatalf("block %d: %v", at, err)
 			}
@@ -300,7 +302,7 @@ func TestJournal_DamagedBlock_NothingIsLost(t *testing.T) {
 			}
 			clear(damaged.written[(at+1)%journalBlocks*blockBytes : (at+2)%journalBlocks*blockBytes])
 			var corrupt *CorruptError
-			if look, err = newJournal("journal", damaged, &behind{}, testGuard(t), true); err == nil && !sameLogs(contents(t, look), want[:19]) && !sameLogs(contents(t, look), want) {
+			if look, err = newJournal("journal", damaged, &backingStore{}, testGuard(t), true); err == nil && !sameLogs(contents(t, look), want[:19]) && !sameLogs(contents(t, look), want) {
 				t.Errorf("without block %d and the next one there are %d entries", at, len(contents(t, look)))
 			} else if err != nil && !errors.As(err, &corrupt) {
 				t.Errorf("without block %d and the next one: %v", at, err)
@@ -312,12 +314,13 @@ func TestJournal_DamagedBlock_NothingIsLost(t *testing.T) {
 	})
 }
 
-// A record that was cut short has room behind it for one that is larger, which is cut short as well: what stood there before was not needed any more.
+// An incomplete record followed by a larger incomplete record does not prevent recovery, because
+// they only overwrite blocks that are no longer needed.
 func TestJournal_CutShortTwice_StartsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for seed := range uint64(underrace.Rounds(50, 5)) {
 			r := rand.New(rand.NewPCG(seed, 7))
-			file, store, next := newVolatile(), &behind{}, uint64(1)
+			file, store, next := newVolatile(), &backingStore{}, uint64(1)
 			open := func() *journal {
 				j, err := newJournal("journal", file, store, testGuard(t), false)
 				if err != nil {
@@ -340,10 +343,10 @@ func TestJournal_CutShortTwice_StartsAgain(t *testing.T) {
 			for range 19 {
 				add(j, journalBlocks/50)
 			}
-			time.Sleep(time.Second) // the store has all
+			time.Sleep(time.Second) // everything is flushed
 			for _, parts := range []int{partsMax / 2, partsMax - 1} {
-				var lostFile *volatile
-				var lostStore *behind
+				var lostFile *volatileFile
+				var lostStore *backingStore
 				file.onSync = func() {
 					if lostFile == nil {
 						lostFile, lostStore = file.lose(r), store.clone()
@@ -364,26 +367,27 @@ func TestJournal_CutShortTwice_StartsAgain(t *testing.T) {
 	})
 }
 
-// slowBehind takes as long as bbolt does when a sync takes a second.
-type slowBehind struct{ *behind }
+// slowBackingStore is as slow as bbolt on a disk that takes one second per sync.
+type slowBackingStore struct{ *backingStore }
 
-func (s slowBehind) StoreLogs(logs []*raft.Log) error {
+func (s slowBackingStore) StoreLogs(logs []*raft.Log) error {
 	time.Sleep(2 * time.Second)
-	return s.behind.StoreLogs(logs)
+	return s.backingStore.StoreLogs(logs)
 }
 
-func (s slowBehind) DeleteRange(first, last uint64) error {
+func (s slowBackingStore) DeleteRange(first, last uint64) error {
 	time.Sleep(2 * time.Second)
-	return s.behind.DeleteRange(first, last)
+	return s.backingStore.DeleteRange(first, last)
 }
 
-// Whatever waits for the journal to be moved is not taken for a write that does not return: a disk that is slow ends no server.
+// Time spent waiting for a flush does not count toward a write's stall timeout, so a slow disk does
+// not stop the server.
 func TestJournal_SlowDisk_EndsNoServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		guard := NewGuard(5*time.Second, func(err error) { t.Errorf("the guard stopped the server: %v", err) })
 		file := newVolatile()
 		file.onSync = func() { time.Sleep(time.Second) }
-		j, err := newJournal("journal", file, slowBehind{&behind{}}, guard, false)
+		j, err := newJournal("journal", file, slowBackingStore{&backingStore{}}, guard, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -396,7 +400,7 @@ func TestJournal_SlowDisk_EndsNoServer(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for range 10 { // more than there is room for
+		for range 10 { // more than fits in the ring
 			add((partsMax - 1) * partBytes)
 		}
 		add(1)
@@ -410,25 +414,25 @@ func TestJournal_SlowDisk_EndsNoServer(t *testing.T) {
 	})
 }
 
-// unread is a file of which some blocks cannot be read.
-type unread struct {
-	*volatile
+// unreadableFile is a file in which some blocks cannot be read.
+type unreadableFile struct {
+	*volatileFile
 	blocks []int
 }
 
-func (u unread) ReadAt(b []byte, at int64) (int, error) {
+func (u unreadableFile) ReadAt(b []byte, at int64) (int, error) {
 	for _, x := range u.blocks {
 		if first := int64(x) * blockBytes; at < first+blockBytes && first < at+int64(len(b)) {
 			return 0, syscall.EIO
 		}
 	}
-	return u.volatile.ReadAt(b, at)
+	return u.volatileFile.ReadAt(b, at)
 }
 
 func TestJournal_UnreadableBlocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := newVolatile()
-		j, err := newJournal("journal", file, &behind{}, testGuard(t), false)
+		j, err := newJournal("journal", file, &backingStore{}, testGuard(t), false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -438,7 +442,7 @@ func TestJournal_UnreadableBlocks(t *testing.T) {
 			}
 		}
 		for at := range 12 {
-			look, err := newJournal("journal", unread{file, []int{at}}, &behind{}, testGuard(t), true)
+			look, err := newJournal("journal", unreadableFile{file, []int{at}}, &backingStore{}, testGuard(t), true)
 			if err != nil {
 				t.Fatalf("without block %d: %v", at, err)
 			}
@@ -446,7 +450,7 @@ func TestJournal_UnreadableBlocks(t *testing.T) {
 				t.Errorf("without block %d there are %d entries", at, n)
 			}
 		}
-		if _, err := newJournal("journal", unread{file, []int{4, 5}}, &behind{}, testGuard(t), true); !errors.Is(err, syscall.EIO) {
+		if _, err := newJournal("journal", unreadableFile{file, []int{4, 5}}, &backingStore{}, testGuard(t), true); !errors.Is(err, syscall.EIO) {
 			t.Errorf("without two blocks: %v", err)
 		}
 		if err := j.Close(); err != nil {
@@ -455,31 +459,31 @@ func TestJournal_UnreadableBlocks(t *testing.T) {
 	})
 }
 
-// failingBehind is a store that takes nothing any more from some moment on.
-type failingBehind struct {
-	*behind
-	fails atomic.Bool // the journal's own goroutine writes to it
+// failingBackingStore rejects all appends once fails is set.
+type failingBackingStore struct {
+	*backingStore
+	fails atomic.Bool // atomic, because the flush goroutine uses the store
 }
 
-func (s *failingBehind) StoreLogs(l []*raft.Log) error {
+func (s *failingBackingStore) StoreLogs(l []*raft.Log) error {
 	if s.fails.Load() {
 		return syscall.EIO
 	}
-	return s.behind.StoreLogs(l)
+	return s.backingStore.StoreLogs(l)
 }
 
-// An entry that a disk refuses, wherever it is on its way, is not acknowledged, and the server stops.
+// If the disk fails at any stage of an append, the entry is not acknowledged and the server stops.
 func TestJournal_DiskFails_NothingIsAcknowledged(t *testing.T) {
-	for name, fail := range map[string]func(*volatile, *failingBehind){
-		"write": func(f *volatile, _ *failingBehind) { f.refuses = syscall.ENOSPC },
-		"sync":  func(f *volatile, _ *failingBehind) { f.err = syscall.EIO },
-		"move":  func(_ *volatile, s *failingBehind) { s.fails.Store(true) },
+	for name, fail := range map[string]func(*volatileFile, *failingBackingStore){
+		"write": func(f *volatileFile, _ *failingBackingStore) { f.refuses = syscall.ENOSPC },
+		"sync":  func(f *volatileFile, _ *failingBackingStore) { f.err = syscall.EIO },
+		"move":  func(_ *volatileFile, s *failingBackingStore) { s.fails.Store(true) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var stopped error
 				guard := NewGuard(time.Minute, func(err error) { stopped = err })
-				file, store := newVolatile(), &failingBehind{behind: &behind{}}
+				file, store := newVolatile(), &failingBackingStore{backingStore: &backingStore{}}
 				j, err := newJournal("journal", file, store, guard, false)
 				if err != nil {
 					t.Fatal(err)
@@ -491,7 +495,7 @@ func TestJournal_DiskFails_NothingIsAcknowledged(t *testing.T) {
 				}
 				fail(file, store)
 				if name == "move" {
-					time.Sleep(2 * moveAfter)
+					time.Sleep(2 * flushDelay)
 				}
 				if err := l.StoreLog(&raft.Log{Index: 2, Term: 1}); err == nil || stopped == nil {
 					t.Errorf("it is said: %v, and the server is stopped by %v", err, stopped)

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// encodeEntries writes entries one behind the other.
+// encodeEntries encodes entries as the payload of a journal record.
 func encodeEntries(logs []*raft.Log) []byte {
 	b := make([]byte, 0, entriesBytes(logs))
 	for _, l := range logs {
@@ -26,7 +26,7 @@ func encodeEntries(logs []*raft.Log) []byte {
 	return b
 }
 
-// entriesBytes is the length of that.
+// entriesBytes returns the encoded size of the entries.
 func entriesBytes(logs []*raft.Log) (n int) {
 	for _, l := range logs {
 		n += entryBytes + len(l.Data) + len(l.Extensions)
@@ -34,7 +34,7 @@ func entriesBytes(logs []*raft.Log) (n int) {
 	return n
 }
 
-// entryBytes come before the data of an entry.
+// entryBytes is the size of an entry's header: index, term, append time, two lengths and type.
 const entryBytes = 8 + 8 + 8 + 4 + 4 + 1
 
 func decodeEntries(b []byte) (logs []*raft.Log, ok bool) {
@@ -46,11 +46,11 @@ func decodeEntries(b []byte) (logs []*raft.Log, ok bool) {
 		if at := int64(binary.LittleEndian.Uint64(b[16:])); at != 0 {
 			l.AppendedAt = time.Unix(0, at)
 		}
-		data, more := uint64(binary.LittleEndian.Uint32(b[24:])), uint64(binary.LittleEndian.Uint32(b[28:]))
-		if b = b[entryBytes:]; data+more > uint64(len(b)) {
+		data, extra := uint64(binary.LittleEndian.Uint32(b[24:])), uint64(binary.LittleEndian.Uint32(b[28:]))
+		if b = b[entryBytes:]; data+extra > uint64(len(b)) {
 			return nil, false
 		}
-		l.Data, l.Extensions, b = b[:data:data], b[data:data+more:data+more], b[data+more:]
+		l.Data, l.Extensions, b = b[:data:data], b[data:data+extra:data+extra], b[data+extra:]
 		logs = append(logs, l)
 	}
 	return logs, true

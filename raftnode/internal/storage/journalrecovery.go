@@ -7,37 +7,39 @@ import (
 	"slices"
 )
 
-// found is a record as it is read: its parts, as far as they are whole.
-type found struct {
+// recoveredRecord is a record reassembled from its valid blocks. A missing part is nil.
+type recoveredRecord struct {
 	from  uint64
 	at    int // its first block
 	parts [][]byte
 }
 
-func (f *found) whole() bool {
+func (f *recoveredRecord) complete() bool {
 	return f != nil && !slices.ContainsFunc(f.parts, func(p []byte) bool { return p == nil })
 }
 
-// recover reads the records, and keeps the entries that the store lacks.
+// recover reads the ring and loads the entries that the store lacks into the tail.
 func (j *journal) recover() error {
-	list := map[uint64]*found{}
-	if err := j.read(func(at int, block []byte) { j.number = max(j.number, take(list, block, at)) }); err != nil {
+	list := map[uint64]*recoveredRecord{}
+	if err := j.read(func(at int, block []byte) { j.seq = max(j.seq, addBlock(list, block, at)) }); err != nil {
 		return fmt.Errorf("read %s: %w", j.path, err)
 	}
-	newest := j.number
+	newest := j.seq
 	if newest == 0 {
 		return nil
 	}
-	// The newest one may have been cut short: then it was not waited for, and nothing was written behind it. It may be the first that counts.
-	if !list[newest].whole() && list[newest].from != newest {
+	// The latest record may be incomplete after a crash. It was then never acknowledged and nothing
+	// follows it, so fall back to the previous record, unless the latest one says that no earlier
+	// record is needed.
+	if !list[newest].complete() && list[newest].from != newest {
 		newest--
 	}
 	x := list[newest]
-	if !x.whole() {
-		if x == nil || newest != j.number {
-			return j.damaged(newest)
+	if !x.complete() {
+		if x == nil || newest != j.seq {
+			return j.corruptRecordError(newest)
 		}
-		j.next = x.at
+		j.nextBlock = x.at
 		return nil
 	}
 	last, err := j.store.LastIndex()
@@ -46,12 +48,12 @@ func (j *journal) recover() error {
 	}
 	for n := x.from; n <= newest; n++ {
 		r := list[n]
-		if !r.whole() {
-			return j.damaged(n)
+		if !r.complete() {
+			return j.corruptRecordError(n)
 		}
 		logs, ok := decodeEntries(slices.Concat(r.parts...))
 		if !ok {
-			return j.damaged(n)
+			return j.corruptRecordError(n)
 		}
 		end := uint64(0)
 		for _, l := range logs {
@@ -59,24 +61,25 @@ func (j *journal) recover() error {
 				continue
 			}
 			if last != 0 && l.Index != last+1 {
-				return &CorruptError{Path: j.path, What: fmt.Sprintf("it goes on at entry %d, and the log ends at %d", l.Index, last)}
+				return &CorruptError{Path: j.path, What: fmt.Sprintf("journal continues at entry %d, but the log ends at %d", l.Index, last)}
 			}
 			j.tail, last = append(j.tail, l), l.Index
 		}
-		j.records = append(j.records, record{n, 2 * len(r.parts), end})
+		j.records = append(j.records, journalRecord{n, 2 * len(r.parts), end})
 	}
-	j.next = (x.at + 2*len(x.parts)) % journalBlocks
+	j.nextBlock = (x.at + 2*len(x.parts)) % journalBlocks
 	return nil
 }
 
-// read gives each block of the file to f, with its number; f may not keep it. One block that the disk does not give is like a damaged one, and is left out; of several
-// both copies may be among them.
+// read calls f for each block of the file. f must not retain the block. read skips one unreadable
+// block, like a corrupt one. It fails on a second, because the two could be both copies of one
+// part.
 func (j *journal) read(f func(at int, block []byte)) error {
-	some, missing := make([]byte, readBlocks*blockBytes), 0
+	buf, missing := make([]byte, readBlocks*blockBytes), 0
 	for first := 0; first < journalBlocks; first += readBlocks {
-		_, failed := j.file.ReadAt(some, int64(first)*blockBytes)
+		_, failed := j.file.ReadAt(buf, int64(first)*blockBytes)
 		for i := range readBlocks {
-			at, block := first+i, some[i*blockBytes:(i+1)*blockBytes]
+			at, block := first+i, buf[i*blockBytes:(i+1)*blockBytes]
 			var err error
 			if failed != nil {
 				_, err = j.file.ReadAt(block, int64(at)*blockBytes)
@@ -91,29 +94,30 @@ func (j *journal) read(f func(at int, block []byte)) error {
 	return nil
 }
 
-func (j *journal) damaged(number uint64) error {
-	return &CorruptError{Path: j.path, What: fmt.Sprintf("record %d is not whole", number)}
+func (j *journal) corruptRecordError(seq uint64) error {
+	return &CorruptError{Path: j.path, What: fmt.Sprintf("record %d is incomplete or invalid", seq)}
 }
 
-// take adds a block to the record that it is part of, and returns its number; zero when the block is not whole.
-func take(list map[uint64]*found, block []byte, at int) uint64 {
+// addBlock validates a block, adds it to its record in list, and returns the record's sequence
+// number. It returns zero if the block is invalid.
+func addBlock(list map[uint64]*recoveredRecord, block []byte, at int) uint64 {
 	if binary.LittleEndian.Uint32(block[4:]) != journalMagic || binary.LittleEndian.Uint32(block) != crc32.Checksum(block[4:], castagnoli) {
 		return 0
 	}
-	number, from := binary.LittleEndian.Uint64(block[8:]), binary.LittleEndian.Uint64(block[16:])
+	seq, from := binary.LittleEndian.Uint64(block[8:]), binary.LittleEndian.Uint64(block[16:])
 	of := func(at int) int { return int(binary.LittleEndian.Uint16(block[at:])) }
 	part, parts, n, second := of(24), of(26), of(28), of(30)
 	if part >= parts || parts > partsMax || n > partBytes {
 		return 0
 	}
-	r := list[number]
+	r := list[seq]
 	if r == nil {
-		r = &found{from: from, at: (at - part - second*parts + 2*journalBlocks) % journalBlocks, parts: make([][]byte, parts)}
-		list[number] = r
+		r = &recoveredRecord{from: from, at: (at - part - second*parts + 2*journalBlocks) % journalBlocks, parts: make([][]byte, parts)}
+		list[seq] = r
 	}
 	if len(r.parts) != parts {
 		return 0
 	}
-	r.parts[part] = append([]byte{}, block[headerBytes:headerBytes+n]...) // not nil, also when it is empty
-	return number
+	r.parts[part] = append([]byte{}, block[headerBytes:headerBytes+n]...) // non-nil even if empty
+	return seq
 }

@@ -12,32 +12,35 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// deleteFront and deleteEnd are the numbers of entries that one transaction takes from the front of the log, and from its end. Each holds the only
-// write lock, and 8,000 entries at once hold it for 27 to 150 ms. Others write while the front goes; for all of the end Raft's goroutine waits.
+// deletePrefixBatch and deleteSuffixBatch are the numbers of entries that one transaction deletes
+// from the start and from the end of the log. A transaction holds bbolt's only write lock, for tens
+// of milliseconds per 8,000 entries. Prefix batches are small because appends run concurrently.
+// Suffix batches are larger because Raft's main goroutine waits for the whole deletion anyway.
 const (
-	deleteFront = 256
-	deleteEnd   = 4096
+	deletePrefixBatch = 256
+	deleteSuffixBatch = 4096
 )
 
-// Log is a raft.LogStore around another one, which adds what the package comment promises.
+// Log wraps a [raft.LogStore] with checksums, batched deletions and a [Guard].
 type Log struct {
 	store raft.LogStore
 	close func() error
 	path  string
 	guard *Guard
-	// journal is the store of a log on a disk; nil for others.
+	// journal is the same as store for a log on disk, and nil otherwise.
 	journal *journal
 
 	closed   atomic.Bool
-	appended atomic.Uint64 // bytes of data; see AppendedBytes
-	// snapshot is the index of the newest snapshot that was made or installed; see OnTail.
+	appended atomic.Uint64 // see AppendedBytes
+	// snapshot is the index of the latest snapshot that was taken or installed; see OnTail.
 	snapshot *atomic.Uint64
 	onTail   func()
 }
 
-const logBucket = "logs" // raft-boltdb's
+const logBucket = "logs" // the bucket that raft-boltdb uses
 
-// openLog opens the log, and makes it when it is not there. One that is for reading alone stays as it is.
+// openLog opens the log, and creates it if it does not exist. If readOnly is set, it modifies
+// nothing.
 func openLog(path, journalPath string, guard *Guard, readOnly bool) (*Log, error) {
 	options := boltOptions()
 	options.ReadOnly = readOnly
@@ -56,36 +59,36 @@ func openLog(path, journalPath string, guard *Guard, readOnly bool) (*Log, error
 	return l, nil
 }
 
-// NewLog returns a Log around any store. path is named in errors.
+// NewLog returns a Log that wraps store. path is only used in errors.
 func NewLog(store raft.LogStore, close func() error, path string, guard *Guard) *Log {
 	return &Log{store: store, close: close, path: path, guard: guard, snapshot: new(atomic.Uint64), onTail: func() {}}
 }
 
-// IsMonotonic makes Raft clear the whole log when it installs a snapshot; with gaps, a log that conflicts with the
-// snapshot could never be mended (hashicorp/raft#697).
+// IsMonotonic returns true, which makes Raft clear the whole log when it installs a snapshot.
+// Otherwise a log that conflicts with the snapshot could never be repaired (hashicorp/raft#697).
 func (l *Log) IsMonotonic() bool { return true }
 
-// AppendedBytes is the size of all entries that were appended since the log was opened, and of those that it had then behind the newest
-// snapshot.
+// AppendedBytes returns the size of all entries appended since the log was opened, plus those that
+// followed the latest snapshot at that time.
 func (l *Log) AppendedBytes() uint64 { return l.appended.Load() }
 
-// FirstIndex returns the index of the oldest entry, zero for none.
+// FirstIndex returns the index of the first entry, or zero if the log is empty.
 func (l *Log) FirstIndex() (uint64, error) { return l.index(l.store.FirstIndex) }
 
-// LastIndex returns the index of the newest entry, zero for none.
+// LastIndex returns the index of the last entry, or zero if the log is empty.
 func (l *Log) LastIndex() (uint64, error) { return l.index(l.store.LastIndex) }
 
 func (l *Log) index(f func() (uint64, error)) (uint64, error) {
-	i, err := l.read(f)
+	i, err := l.readIndex(f)
 	if err != nil {
 		l.fail(err)
 	}
 	return i, err
 }
 
-// read reads an index from the store.
-func (l *Log) read(f func() (uint64, error)) (i uint64, err error) {
-	err = l.guard.mapped(func() (err error) {
+// readIndex calls f, which reads an index from the store, and converts a memory fault to an error.
+func (l *Log) readIndex(f func() (uint64, error)) (i uint64, err error) {
+	err = l.guard.catchFaults(func() (err error) {
 		i, err = f()
 		return err
 	})
@@ -95,15 +98,15 @@ func (l *Log) read(f func() (uint64, error)) (i uint64, err error) {
 	return i, nil
 }
 
-// fail ends the server, unless the log was closed and is read by a straggler.
+// fail stops the server. It ignores errors from late reads after the log has been closed.
 func (l *Log) fail(err error) {
 	if !l.closed.Load() {
 		l.guard.Fail(err)
 	}
 }
 
-// GetLog reads an entry and proves that it is the one that was written. It returns raft.ErrLogNotFound when there is
-// none; any other error ends the server.
+// GetLog reads an entry and verifies its checksum. It returns [raft.ErrLogNotFound] if the entry
+// does not exist. Any other error stops the server.
 func (l *Log) GetLog(index uint64, log *raft.Log) error {
 	err := l.get(index, log)
 	if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
@@ -113,10 +116,10 @@ func (l *Log) GetLog(index uint64, log *raft.Log) error {
 }
 
 func (l *Log) get(index uint64, log *raft.Log) error {
-	err := l.guard.mapped(func() error { return l.store.GetLog(index, log) })
+	err := l.guard.catchFaults(func() error { return l.store.GetLog(index, log) })
 	switch {
 	case errors.Is(err, raft.ErrLogNotFound):
-		return raft.ErrLogNotFound // Raft compares the value
+		return raft.ErrLogNotFound // hashicorp/raft compares with ==
 	case errors.Is(err, syscall.EIO):
 		return fmt.Errorf("read entry %d of %s: %w", index, l.path, err)
 	case err != nil:
@@ -131,7 +134,7 @@ func (l *Log) get(index uint64, log *raft.Log) error {
 		log.Extensions = nil
 	}
 	if log.Index != index || checksum(log) != want {
-		return &CorruptError{Path: l.path, What: fmt.Sprintf("the checksum of entry %d is wrong", index)}
+		return &CorruptError{Path: l.path, What: fmt.Sprintf("checksum mismatch in entry %d", index)}
 	}
 	return nil
 }
@@ -140,7 +143,7 @@ const crcBytes = 4
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checksum is CRC-32C over everything of an entry that means something.
+// checksum returns the CRC-32C of an entry's index, term, type, data and extensions.
 func checksum(log *raft.Log) uint32 {
 	var h [21]byte
 	binary.LittleEndian.PutUint64(h[0:], log.Index)
@@ -172,24 +175,25 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 	return l.guard.write("append to log", func() error { return l.store.StoreLogs(pointers) })
 }
 
-// DeleteRange deletes the entries from first to last piece by piece, the end of the log from behind: a crash in between leaves a shorter log, which
-// is whole. All of a long one at once may take a healthy disk longer than the guard's patience.
+// DeleteRange deletes the entries from first to last, inclusive. It works in batches, because one
+// large deletion could exceed the stall timeout on a healthy disk. A suffix is deleted from the end
+// backward, so a crash between batches leaves a shorter log without gaps.
 func (l *Log) DeleteRange(first, last uint64) error {
 	end, err := l.LastIndex()
 	if err != nil {
 		return err
 	}
 	for left := last - first + 1; left > 0; {
-		n := min(left, deleteFront)
+		n := min(left, deletePrefixBatch)
 		at := last - left + 1
 		if last >= end {
-			n = min(left, deleteEnd)
+			n = min(left, deleteSuffixBatch)
 			at = first + left - n
-		} else if l.guard.ends.Load() {
-			return errEnds
+		} else if l.guard.stopping.Load() {
+			return errStopping
 		}
-		if l.journal != nil { // it moves entries by writes of their own
-			if err := l.journal.await(at + n - 1); err != nil {
+		if l.journal != nil { // wait outside the guarded write: the flush has its own timeout
+			if err := l.journal.waitFlushed(at + n - 1); err != nil {
 				return err
 			}
 		}
@@ -198,7 +202,8 @@ func (l *Log) DeleteRange(first, last uint64) error {
 		}
 		left -= n
 	}
-	// A log that begins right behind the snapshot is emptied by a conflict with the next leader's, too: that takes nothing else away.
+	// Only report a deletion that covers the snapshot's index. A conflict with a new leader can
+	// also empty a log that starts right after the snapshot, but that is harmless.
 	if snapshot := l.snapshot.Load(); first <= snapshot && snapshot <= last {
 		if begin, err := l.FirstIndex(); err == nil && begin == 0 {
 			l.onTail()
@@ -207,12 +212,14 @@ func (l *Log) DeleteRange(first, last uint64) error {
 	return nil
 }
 
-// OnTail has f called when an installed snapshot took away a log that reached as far, or beyond it. Raft still remembers the
-// last entry of that log, refuses every entry that the leader sends, and is sent the snapshot again, without end
-// (hashicorp/raft#697); it has to be opened again.
+// OnTail registers f to be called when installing a snapshot has cleared a log that reached or
+// passed the snapshot's index. The caller must then reopen Raft. hashicorp/raft still caches the
+// last entry of the old log, so it would reject every append and be sent the snapshot again,
+// forever (hashicorp/raft#697).
 func (l *Log) OnTail(snapshot *atomic.Uint64, f func()) { l.snapshot, l.onTail = snapshot, f }
 
-// Verify reads every entry and proves that it is whole, and that none is missing in between. snapshot is the index of the newest one.
+// Verify reads every entry, verifies its checksum and checks that the log has no gaps. snapshot is
+// the index of the latest snapshot.
 func (l *Log) Verify(snapshot uint64) error {
 	return l.each(func(e *raft.Log) error {
 		if e.Index > snapshot {

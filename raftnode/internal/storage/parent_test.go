@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A parent that does not support a sync is no reason to refuse a data directory. A failing disk is.
+// A data directory is accepted if its parent does not support a sync, but not if the disk fails.
 func TestMakeDir_ParentSyncErrors(t *testing.T) {
 	for errno, tolerated := range map[unix.Errno]bool{
 		unix.EACCES: true, unix.EPERM: true, unix.EINVAL: true, unix.EROFS: true, unix.ENOTSUP: true, unix.ENOSYS: true,

@@ -13,22 +13,25 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// openEnded holds the data directory of a server that has ended. It makes none. The error is ErrInUse, ErrIncomplete when there is no log,
-// or one of the file system.
-func openEnded(path string) (*Dir, error) {
+// openStopped locks the existing data directory of a stopped server. It returns ErrInUse,
+// ErrIncomplete if there is no log, or a file system error.
+func openStopped(path string) (*Dir, error) {
 	if _, err := os.Stat(filepath.Join(path, logFile)); errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s: %w: there is no %s", path, ErrIncomplete, logFile)
+		return nil, fmt.Errorf("%s: %w: %s is missing", path, ErrIncomplete, logFile)
 	} else if err != nil {
-		return nil, fmt.Errorf("look at data directory: %w", err)
+		return nil, fmt.Errorf("inspect data directory: %w", err)
 	}
 	return OpenDir(path)
 }
 
-// ReadLog gives the entries of the log in a data directory to f, in their order, each proved to be the one that was written, and
-// ends at f's first error, which it returns. It holds the directory meanwhile and changes nothing else in it. Other errors are
-// ErrInUse, ErrIncomplete when there is no log, *CorruptError, or those of the file system.
+// ReadLog calls f for each entry of the log in a data directory, in order, after verifying its
+// checksum. It stops at the first error from f and returns it. It locks the directory while it runs
+// and modifies nothing else.
+//
+// Its own errors are [ErrInUse], [ErrIncomplete] if there is no log, [*CorruptError], and file
+// system errors.
 func ReadLog(path string, f func(*raft.Log) error) (err error) {
-	d, err := openEnded(path)
+	d, err := openStopped(path)
 	if err != nil {
 		return err
 	}
@@ -41,12 +44,16 @@ func ReadLog(path string, f func(*raft.Log) error) (err error) {
 	return log.each(f)
 }
 
-// ReadState gives the newest whole snapshot in a data directory to begin, one of an empty view when there is none, and then each entry
-// of the log behind it to the function that begin returns, whose first error it returns. The directory is opened, and checked, as by a
-// server that starts: what that would clean up is gone afterwards. onRead is told of the bytes of the snapshot; it may be nil. Other errors are
-// ErrInUse, ErrIncomplete, ErrUnfinished, ErrNewerVersion, *CorruptError, or those of the file system.
+// ReadState replays a data directory. It calls begin with the latest intact snapshot, or with an
+// empty view if there is none. It then calls the function that begin returns for each later log
+// entry, and returns that function's first error. onRead, if not nil, reports the bytes read from
+// the snapshot.
+//
+// ReadState opens and checks the directory as a starting server does, including the cleanup after a
+// crash. Its own errors are [ErrInUse], [ErrIncomplete], [ErrUnfinished], [ErrNewerVersion],
+// [*CorruptError], and file system errors.
 func ReadState(path string, onRead func(bytes int), begin func(Restored) (apply func(*raft.Log) error)) (err error) {
-	d, err := openEnded(path)
+	d, err := openStopped(path)
 	if err != nil {
 		return err
 	}
@@ -56,10 +63,10 @@ func ReadState(path string, onRead func(bytes int), begin func(Restored) (apply 
 	if err != nil {
 		return err
 	}
-	if !id.Stores { // OpenStores would begin anew
-		return fmt.Errorf("%s: %w: its server has never run", path, ErrIncomplete)
+	if !id.Stores { // OpenStores would create new stores
+		return fmt.Errorf("%s: %w: the server has never run", path, ErrIncomplete)
 	}
-	stores, err := d.OpenStores(id, unwatched(), hclog.NewNullLogger())
+	stores, err := d.OpenStores(id, offlineGuard(), hclog.NewNullLogger())
 	if err != nil {
 		return err
 	}
@@ -77,20 +84,20 @@ func ReadState(path string, onRead func(bytes int), begin func(Restored) (apply 
 	})
 }
 
-// each reads every entry, and proves that none is missing in between.
+// each calls f for every entry, and checks that the log has no gaps.
 func (l *Log) each(f func(*raft.Log) error) error {
-	first, err := l.read(l.store.FirstIndex)
+	first, err := l.readIndex(l.store.FirstIndex)
 	if err != nil {
 		return err
 	}
-	last, err := l.read(l.store.LastIndex)
+	last, err := l.readIndex(l.store.LastIndex)
 	if err != nil {
 		return err
 	}
 	for i := first; i <= last && i != 0; i++ {
 		var log raft.Log
 		if err := l.get(i, &log); errors.Is(err, raft.ErrLogNotFound) {
-			return &CorruptError{Path: l.path, What: fmt.Sprintf("entry %d of %d to %d is missing", i, first, last)}
+			return &CorruptError{Path: l.path, What: fmt.Sprintf("entry %d is missing from the range %d to %d", i, first, last)}
 		} else if err != nil {
 			return err
 		}

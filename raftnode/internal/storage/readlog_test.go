@@ -57,7 +57,7 @@ func TestReadLog_BadDirectory_Refused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b = bytes.ReplaceAll(b, []byte("command-005"), []byte("command-015")) // also where a page was copied from
+	b = bytes.ReplaceAll(b, []byte("command-005"), []byte("command-015")) // also in stale copies of the page
 	if err := os.WriteFile(filepath.Join(path, logFile), b, 0o600); err != nil {
 		t.Fatal(err)
 	}

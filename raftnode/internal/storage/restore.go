@@ -17,18 +17,18 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Progress is told of the bytes of the snapshot that a restore has written, and then of those that it has read back. Nil
-// functions are not called.
+// Progress holds optional callbacks that report the snapshot bytes that a restore has written, and
+// then those that it has read back.
 type Progress struct{ Written, Read func(bytes int) }
 
-// countedWriter tells of what is written.
-type countedWriter struct {
+// countingWriter reports the size of each write to a callback.
+type countingWriter struct {
 	w  io.Writer
 	on func(bytes int)
 }
 
 // Write implements io.Writer.
-func (c countedWriter) Write(b []byte) (int, error) {
+func (c countingWriter) Write(b []byte) (int, error) {
 	n, err := c.w.Write(b)
 	if c.on != nil {
 		c.on(n)
@@ -36,35 +36,36 @@ func (c countedWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// counted tells of what is read.
-func counted(r io.Reader, on func(bytes int)) io.Reader {
+// countingReader returns a reader that reports the size of each read to on, which may be nil.
+func countingReader(r io.Reader, on func(bytes int)) io.Reader {
 	if on == nil {
 		return r
 	}
-	return io.TeeReader(r, countedWriter{io.Discard, on})
+	return io.TeeReader(r, countingWriter{io.Discard, on})
 }
 
-// ErrNotEmpty means that a restore was asked to use a directory that has something in it.
+// ErrNotEmpty indicates that the target directory of a restore is not empty.
 var ErrNotEmpty = errors.New("data directory is not empty")
 
-// ErrUnfinished means that a restore into the directory has not come to its end.
+// ErrUnfinished indicates that a restore into the directory was interrupted.
 var ErrUnfinished = errors.New("a restore into the data directory was not finished")
 
-// restoringFile stands in a directory while a restore fills it: what else is there does not count before it is gone.
+// restoringFile marks a directory that a restore is writing. The other files are not valid until it
+// has been removed.
 const restoringFile = "RESTORING"
 
-// lostAndFound is in the root of a file system from the beginning, and a data directory may be one.
+// lostAndFound exists in the root of a new file system, which may be used as a data directory.
 const lostAndFound = "lost+found"
 
-// CheckRestore says whether a restore may use the directory: it is not there, or empty, or a restore into it was not
-// finished. Otherwise the error is ErrNotEmpty, or one of the file system.
+// CheckRestore returns nil if a restore may use the directory: it does not exist, is empty, or only
+// holds an interrupted restore. Otherwise it returns [ErrNotEmpty] or a file system error.
 func CheckRestore(path string) error {
 	entries, err := os.ReadDir(filepath.Clean(path)) // the directory that OpenDir uses
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("look at data directory: %w", err)
+		return fmt.Errorf("inspect data directory: %w", err)
 	}
 	var names []string
 	for _, e := range entries {
@@ -72,23 +73,23 @@ func CheckRestore(path string) error {
 			names = append(names, e.Name())
 		}
 	}
-	begun := slices.Contains(names, restoringFile) || slices.Equal(names, []string{restoringFile + ".tmp"})
-	if len(names) == 0 || begun && !slices.ContainsFunc(names, foreign) {
+	interrupted := slices.Contains(names, restoringFile) || slices.Equal(names, []string{restoringFile + ".tmp"})
+	if len(names) == 0 || interrupted && !slices.ContainsFunc(names, isForeignFile) {
 		return nil
 	}
-	return fmt.Errorf("%s: %w: there is %s", path, ErrNotEmpty, names[0])
+	return fmt.Errorf("%s: %w: it contains %s", path, ErrNotEmpty, names[0])
 }
 
-// foreign says that a file is not one that a restore makes.
-func foreign(name string) bool {
+// isForeignFile reports whether name is a file that a restore does not create.
+func isForeignFile(name string) bool {
 	return !slices.Contains([]string{restoringFile, identityFile, logFile, journalFile, voteFile, snapshotsDir}, strings.TrimSuffix(name, ".tmp"))
 }
 
-// Restore makes the directory that of a server which begins a cluster alone, with the state of a view. The identity's
-// Stores need not be set. What is written is read back. After a crash the directory is refused by LoadIdentity until
-// Restore has been called for it again. See CheckRestore for the directories that it takes.
+// Restore creates the data directory of a single-server cluster whose state is view, and verifies
+// it by reading it back. It reports progress to on. The caller need not set id.Stores.
 //
-// on is told how far it is.
+// The directory must pass [CheckRestore]. If Restore is interrupted, [Dir.LoadIdentity] rejects the
+// directory until Restore is run again.
 func Restore(path string, id Identity, view *snapshot.View, on Progress) (err error) {
 	if err := CheckRestore(path); err != nil {
 		return err
@@ -99,19 +100,19 @@ func Restore(path string, id Identity, view *snapshot.View, on Progress) (err er
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
 	d.onRead = on.Read
-	if err := CheckRestore(path); err != nil { // now that nobody else uses it
+	if err := CheckRestore(path); err != nil { // check again, now that the directory is locked
 		return err
 	}
-	if err := d.writeFile(restoringFile, []byte("berth snapshot restore fills this directory; it is not that of a server yet\n")); err != nil {
+	if err := d.writeFile(restoringFile, []byte("berth snapshot restore is writing this directory; a server cannot use it yet\n")); err != nil {
 		return err
 	}
-	if err := d.clear(); err != nil {
+	if err := d.clearForRestore(); err != nil {
 		return err
 	}
-	if err := d.fill(id, view, on.Written); err != nil {
+	if err := d.writeStores(id, view, on.Written); err != nil {
 		return err
 	}
-	if err := d.readBack(view.Digest()); err != nil {
+	if err := d.verifyRestore(view.Digest()); err != nil {
 		return err
 	}
 	id.Stores = true
@@ -124,11 +125,11 @@ func Restore(path string, id Identity, view *snapshot.View, on Progress) (err er
 	return d.sync()
 }
 
-// clear removes what an unfinished restore left, but for its mark.
-func (d *Dir) clear() error {
+// clearForRestore removes the leftovers of an interrupted restore, except for restoringFile.
+func (d *Dir) clearForRestore() error {
 	entries, err := os.ReadDir(d.path)
 	if err != nil {
-		return fmt.Errorf("look at data directory: %w", err)
+		return fmt.Errorf("inspect data directory: %w", err)
 	}
 	for _, e := range entries {
 		if e.Name() == lockFile || e.Name() == restoringFile || e.Name() == lostAndFound {
@@ -141,36 +142,38 @@ func (d *Dir) clear() error {
 	return d.sync()
 }
 
-// unwatched is the guard of writes whose errors end the command that made them.
-func unwatched() *Guard { return NewGuard(time.Hour, func(error) {}) }
+// offlineGuard returns a guard for offline commands, which only need write errors returned to them.
+func offlineGuard() *Guard { return NewGuard(time.Hour, func(error) {}) }
 
-// fill writes the log, the vote and one snapshot.
-func (d *Dir) fill(id Identity, view *snapshot.View, onWritten func(bytes int)) (err error) {
-	stores, err := d.OpenStores(Identity{}, unwatched(), hclog.NewNullLogger())
+// writeStores writes an empty log, the vote and one snapshot.
+func (d *Dir) writeStores(id Identity, view *snapshot.View, onWritten func(bytes int)) (err error) {
+	stores, err := d.OpenStores(Identity{}, offlineGuard(), hclog.NewNullLogger())
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, stores.Close()) }()
-	_, transport := raft.NewInmemTransport(raft.ServerAddress(id.Server)) // the library writes addresses through one
+	// hashicorp/raft needs a transport to encode addresses
+	_, transport := raft.NewInmemTransport(raft.ServerAddress(id.Server))
 	defer func() { _ = transport.Close() }()
-	alone := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(id.Server), Address: raft.ServerAddress(id.Server)}}}
-	sink, err := stores.Snapshots.Create(raft.SnapshotVersionMax, view.Index, view.Term, alone, 1, transport)
+	configuration := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(id.Server), Address: raft.ServerAddress(id.Server)}}}
+	sink, err := stores.Snapshots.Create(raft.SnapshotVersionMax, view.Index, view.Term, configuration, 1, transport)
 	if err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
-	if err := view.Encode(countedWriter{sink, onWritten}); err != nil {
+	if err := view.Encode(countingWriter{sink, onWritten}); err != nil {
 		return errors.Join(fmt.Errorf("write snapshot: %w", err), sink.Cancel())
 	}
 	if err := sink.Close(); err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
-	// The terms of the log only grow, so the next one is above the snapshot's.
+	// Terms in the log must not decrease, so the next election has to start above the snapshot's
+	// term.
 	return stores.Vote.SetUint64([]byte("CurrentTerm"), view.Term)
 }
 
-// readBack opens what was written, as a server does, and compares the state.
-func (d *Dir) readBack(want snapshot.Digest) error {
-	stores, err := d.OpenStores(Identity{Stores: true}, unwatched(), hclog.NewNullLogger())
+// verifyRestore opens the stores as a server would, and compares the digest of the state.
+func (d *Dir) verifyRestore(want snapshot.Digest) error {
+	stores, err := d.OpenStores(Identity{Stores: true}, offlineGuard(), hclog.NewNullLogger())
 	if err != nil {
 		return err
 	}
@@ -180,7 +183,7 @@ func (d *Dir) readBack(want snapshot.Digest) error {
 		err = errors.Join(err, b)
 	}
 	if err == nil && (restored == nil || restored.View.Digest() != want) {
-		err = &CorruptError{Path: d.path, What: "the state that was read back is not the one that was written"}
+		err = &CorruptError{Path: d.path, What: "the state read back differs from the state written"}
 	}
 	return err
 }

@@ -18,7 +18,7 @@ func restoredView() *snapshot.View {
 	return e.Publish()
 }
 
-// checkRestored wants a directory that holds what testIdentity and restoredView say.
+// checkRestored checks that the directory holds testIdentity and restoredView.
 func checkRestored(t *testing.T, path string) {
 	t.Helper()
 	d, err := OpenDir(path)
@@ -64,7 +64,7 @@ func TestRestore_MakesADirectory(t *testing.T) {
 	}
 }
 
-// The root of a new file system is not empty.
+// The root of a new file system contains lost+found, and still counts as empty.
 func TestRestore_DirectoryIsAMountPoint_IsFilled(t *testing.T) {
 	path := t.TempDir()
 	if err := os.Mkdir(filepath.Join(path, lostAndFound), 0o700); err != nil {
@@ -79,7 +79,7 @@ func TestRestore_DirectoryIsAMountPoint_IsFilled(t *testing.T) {
 	}
 }
 
-// Whatever a crash left is refused as a data directory, and can be restored into again.
+// An interrupted restore is rejected as a data directory, and can be run again.
 func TestRestore_Unfinished_IsRefusedAndMadeAgain(t *testing.T) {
 	for _, missing := range [][]string{
 		{}, {identityFile}, {identityFile, snapshotsDir}, {identityFile, snapshotsDir, voteFile}, {identityFile, snapshotsDir, voteFile, logFile},
@@ -108,7 +108,8 @@ func TestRestore_Unfinished_IsRefusedAndMadeAgain(t *testing.T) {
 	}
 }
 
-// A restore that was ended while it wrote that it begins has begun: a server must not form a cluster of its own there.
+// A restore that is interrupted while it writes its marker counts as started, so that no server
+// bootstraps a new cluster in the directory.
 func TestRestore_EndedAsItBegins_IsRefusedAndMadeAgain(t *testing.T) {
 	path := t.TempDir()
 	if err := os.WriteFile(filepath.Join(path, restoringFile+".tmp"), nil, 0o600); err != nil {
@@ -136,7 +137,7 @@ func TestRestore_DirectoryWithAnythingInIt_IsRefused(t *testing.T) {
 			t.Errorf("%s: the directory has %v, %v", name, entries, err)
 		}
 	}
-	// A restore that was not finished is no leave to delete what it did not make.
+	// An interrupted restore does not allow deleting files that it did not create.
 	path := t.TempDir()
 	for _, name := range []string{restoringFile, "notes.txt"} {
 		if err := os.WriteFile(filepath.Join(path, name), nil, 0o600); err != nil {
@@ -146,7 +147,7 @@ func TestRestore_DirectoryWithAnythingInIt_IsRefused(t *testing.T) {
 	if err := Restore(path, testIdentity, restoredView(), Progress{}); !errors.Is(err, ErrNotEmpty) {
 		t.Errorf("%v, want ErrNotEmpty", err)
 	}
-	// Just begun: nothing is there but the mark that was being written.
+	// The restore has only started to write its marker.
 	path = t.TempDir()
 	if err := os.WriteFile(filepath.Join(path, restoringFile+".tmp"), nil, 0o600); err != nil {
 		t.Fatal(err)

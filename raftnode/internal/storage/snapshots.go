@@ -25,80 +25,85 @@ import (
 )
 
 const (
-	// snapshotsRetained: the newest, and one to fall back to when the newest is damaged.
+	// snapshotsRetained covers the latest snapshot and a fallback in case it is corrupt.
 	snapshotsRetained = 2
 
 	metaFile  = "meta.json"
 	stateFile = "state.bin"
 	sealFile  = "meta.crc"
-	tmpSuffix = ".tmp" // the library's, of a snapshot that is being written
+	tmpSuffix = ".tmp" // hashicorp/raft's suffix for a snapshot in progress
 )
 
-// pieceBytes is how much of a snapshot is written and synced at a time: the guard's patience is for a piece, since all of a large snapshot
-// takes longer on a healthy disk.
-const pieceBytes = 4 << 20
+// syncChunkBytes is how much of a snapshot is written and synced at a time. The stall timeout
+// applies per chunk, because a whole snapshot can take longer than that on a healthy disk.
+const syncChunkBytes = 4 << 20
 
-// unsealed stands in the place of the seal until the snapshot is whole. One that has it was not damaged, but never finished.
+// unsealed is the content of the seal file until the snapshot is complete. It distinguishes an
+// unfinished snapshot from a corrupt one.
 var unsealed = []byte("not sealed yet\n")
 
-// Snapshots is a raft.SnapshotStore around raft.FileSnapshotStore. It gives each snapshot a seal, a checksum over the
-// library's own record of it, which says up to which log index it goes and who the servers are and is unprotected
-// otherwise; and it lists only snapshots that were read whole when the directory was opened, or made since. Its writes are watched by a Guard.
+// Snapshots is a [raft.SnapshotStore] that wraps [raft.FileSnapshotStore], and supervises its
+// writes with a [Guard].
+//
+// It seals each snapshot with a checksum of the metadata file, which holds the log position and the
+// Raft configuration and is otherwise unprotected. It does not list snapshots that it has found to
+// be corrupt.
 type Snapshots struct {
 	*raft.FileSnapshotStore
-	dir      string
-	guard    *Guard
-	closing  chan struct{} // held by who closes one: a follower may write its own while it is sent another. In virtual time nothing goes on while somebody waits for a mutex
-	newest   atomic.Uint64
-	restored *Restored
-	bad      map[string]error
-	onRead   func(bytes int)
+	dir       string
+	guard     *Guard
+	closeLock chan struct{} // serializes sealingSink.Close
+	newest    atomic.Uint64
+	restored  *Restored
+	bad       map[string]error
+	onRead    func(bytes int)
 
-	mu     sync.Mutex // held for moments
+	mu     sync.Mutex // guards health; only held briefly
 	health health
 }
 
-// health is what was found out about snapshots since the directory was opened.
+// health tracks snapshot corruption that is detected while the server runs.
 type health struct {
-	newest  string // the ID of the newest that is sealed
-	damaged string // that of one that cannot be read any more: the newest, or the one before it
-	why     error
+	newest  string // ID of the latest sealed snapshot
+	corrupt string // ID of a corrupt snapshot: the latest or its predecessor
+	err     error
 }
 
-// Restored is the newest whole snapshot of a directory, decoded.
+// Restored is the latest intact snapshot of a directory, decoded.
 type Restored struct {
 	View *snapshot.View
-	// ID names the snapshot; Index and Term are its position in the log. The view's own index may be lower: Raft has
-	// entries that the state machine does not see.
+	// ID identifies the snapshot, and Index and Term are its log position. View.Index may be lower,
+	// because the state machine does not see Raft's internal entries.
 	ID          string
 	Index, Term uint64
 }
 
-// View gives the state that a snapshot was decoded to, to whoever is handed it as a reader.
+// View is implemented by a reader from [Snapshots.Open] if the snapshot is already decoded.
 type View interface{ View() *snapshot.View }
 
-type decoded struct {
+type decodedSnapshot struct {
 	io.Reader
 	view *snapshot.View
 }
 
-func (d decoded) View() *snapshot.View { return d.view }
-func (d decoded) Close() error         { return nil }
+func (d decodedSnapshot) View() *snapshot.View { return d.view }
+func (d decodedSnapshot) Close() error         { return nil }
 
 func openSnapshots(d *Dir, guard *Guard, logger hclog.Logger) (*Snapshots, error) {
 	dir := d.file(snapshotsDir)
 	if err := removeUnfinished(dir); err != nil {
 		return nil, err
 	}
-	store, err := raft.NewFileSnapshotStoreWithLogger(d.path, math.MaxInt, logger) // see reap
+	store, err := raft.NewFileSnapshotStoreWithLogger(d.path, math.MaxInt, logger) // reap enforces retention instead
 	if err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
-	s := &Snapshots{FileSnapshotStore: store, dir: dir, guard: guard, closing: make(chan struct{}, 1), bad: map[string]error{}, onRead: d.onRead}
+	s := &Snapshots{FileSnapshotStore: store, dir: dir, guard: guard, closeLock: make(chan struct{}, 1), bad: map[string]error{}, onRead: d.onRead}
 	return s, s.verify()
 }
 
-// removeUnfinished deletes what a crash left of a snapshot that was being written: nothing has relied on it, and the log is as it was.
+// removeUnfinished deletes snapshots that a crash left incomplete. This is safe because nothing
+// depends on them yet and the log has not been compacted.
 func removeUnfinished(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -110,7 +115,8 @@ func removeUnfinished(dir string) error {
 			if seal, err := os.ReadFile(filepath.Join(path, sealFile)); err != nil || !bytes.Equal(seal, unsealed) {
 				continue
 			}
-			// After a crash in the middle of the removal, what is left must not look like a damaged snapshot.
+			// Rename first, so that a crash during the removal leaves nothing that looks like a
+			// corrupt snapshot.
 			if err := errors.Join(os.Rename(path, path+tmpSuffix), syncPath(dir)); err != nil {
 				return fmt.Errorf("remove unfinished snapshot: %w", err)
 			}
@@ -123,7 +129,7 @@ func removeUnfinished(dir string) error {
 	return nil
 }
 
-// verify decodes the newest snapshot that can be, and notes what is wrong with those before it.
+// verify decodes the latest intact snapshot, and records the errors of any newer ones.
 func (s *Snapshots) verify() error {
 	list, err := s.FileSnapshotStore.List()
 	if err != nil {
@@ -131,7 +137,7 @@ func (s *Snapshots) verify() error {
 	}
 	for _, meta := range list {
 		if s.restored != nil {
-			break // older ones were whole when they were made; they are not needed
+			break // older snapshots are not needed
 		}
 		view, err := s.decode(meta.ID)
 		if err != nil {
@@ -142,12 +148,13 @@ func (s *Snapshots) verify() error {
 		s.newest.Store(meta.Index)
 		s.health.newest = meta.ID
 	}
-	return s.verifyRecords()
+	return s.verifyMetadata()
 }
 
-// verifyRecords notes the snapshots, newer than the one that is used, whose record cannot be read: the library passes them over as if
-// they were not there, and with a log that was cleared for one of them the server would begin with nothing.
-func (s *Snapshots) verifyRecords() error {
+// verifyMetadata records the snapshots newer than the restored one whose metadata is unreadable.
+// hashicorp/raft silently skips them. If the log was cleared for such a snapshot, the server would
+// then start with an empty state.
+func (s *Snapshots) verifyMetadata() error {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {
 		return fmt.Errorf("list snapshots: %w", err)
@@ -163,7 +170,7 @@ func (s *Snapshots) verifyRecords() error {
 		case err != nil:
 			s.bad[id] = fmt.Errorf("read snapshot: %w", err)
 		case json.Unmarshal(b, &raft.SnapshotMeta{}) != nil:
-			s.bad[id] = &CorruptError{Path: filepath.Join(s.dir, id), What: "its record cannot be read"}
+			s.bad[id] = &CorruptError{Path: filepath.Join(s.dir, id), What: "snapshot metadata is unreadable"}
 		}
 	}
 	return nil
@@ -174,105 +181,108 @@ func (s *Snapshots) decode(id string) (*snapshot.View, error) {
 	if err != nil {
 		return nil, err
 	}
-	view, err := snapshot.Decode(counted(r, s.onRead))
+	view, err := snapshot.Decode(countingReader(r, s.onRead))
 	if err := errors.Join(err, r.Close()); err != nil {
 		return nil, fmt.Errorf("%s: %w", filepath.Join(s.dir, id), err)
 	}
 	return view, nil
 }
 
-// open opens a snapshot whose seal and checksum are right.
+// open opens a snapshot after verifying its seal and checksum.
 func (s *Snapshots) open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if err := s.checkSeal(id); err != nil {
 		return nil, nil, err
 	}
 	meta, r, err := s.FileSnapshotStore.Open(id)
 	if err != nil {
-		return nil, nil, &CorruptError{Path: filepath.Join(s.dir, id), What: "it cannot be opened", Err: err}
+		return nil, nil, &CorruptError{Path: filepath.Join(s.dir, id), What: "cannot open snapshot", Err: err}
 	}
 	return meta, r, nil
 }
 
-// Restored returns the newest whole snapshot, nil when there is none, and what is wrong with newer ones, which are left
-// where they are.
+// Restored returns the latest snapshot that was intact at startup, or nil. It also returns the
+// errors of newer snapshots, by ID. Those are left on disk.
 func (s *Snapshots) Restored() (*Restored, map[string]error) { return s.restored, s.bad }
 
-// Newest is the log index of the newest snapshot that was found, made or installed.
+// Newest returns the log index of the latest snapshot that was found, taken or installed.
 func (s *Snapshots) Newest() *atomic.Uint64 { return &s.newest }
 
-// Damaged says what is wrong with the newest snapshot when it cannot be read any more: another one is due.
+// Damaged returns an error if the latest snapshot has become unreadable. The caller should then
+// take a new one.
 func (s *Snapshots) Damaged() error {
-	if h := s.looked(); h.damaged == h.newest {
-		return h.why
+	if h := s.currentHealth(); h.corrupt == h.newest {
+		return h.err
 	}
 	return nil
 }
 
-func (s *Snapshots) looked() health {
+func (s *Snapshots) currentHealth() health {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.health
 }
 
-// noteDamage notes that the newest snapshot cannot be read. When the one before it could not either, the disk does not keep what is written to it, and
-// the server ends.
-func (s *Snapshots) noteDamage(id string, err error) {
+// markCorrupt records that the latest snapshot is unreadable. If its predecessor was too, the disk
+// is losing data, and markCorrupt stops the server.
+func (s *Snapshots) markCorrupt(id string, err error) {
 	if _, e := os.ReadDir(s.dir); e != nil {
-		return // nothing can be opened now: there may be too many open files
+		return // not specific to this snapshot; perhaps too many open files
 	}
 	s.mu.Lock()
-	before := s.health.damaged
+	before := s.health.corrupt
 	if before == "" && id == s.health.newest {
-		s.health.damaged, s.health.why = id, err
+		s.health.corrupt, s.health.err = id, err
 	}
 	s.mu.Unlock()
 	if before != "" && before != id {
-		s.guard.Fail(fmt.Errorf("one snapshot after the other is damaged: %w", err))
+		s.guard.Fail(fmt.Errorf("two consecutive snapshots are corrupt: %w", err))
 	}
 }
 
-// noteSealed notes that there is a newer snapshot, and forgets a damaged one that is not even the one before it.
-func (s *Snapshots) noteSealed(id string) {
+// markSealed records a new latest snapshot. It only keeps tracking a corrupt snapshot that is the
+// direct predecessor.
+func (s *Snapshots) markSealed(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.health.damaged != s.health.newest {
-		s.health.damaged, s.health.why = "", nil
+	if s.health.corrupt != s.health.newest {
+		s.health.corrupt, s.health.err = "", nil
 	}
 	s.health.newest = id
 }
 
-// List returns the snapshots that are whole, newest first. It fails when the newest is damaged: the library would send the one before it, to which the
-// log does not reach back, again and again.
+// List returns the intact snapshots, latest first. It fails if the latest is corrupt. Otherwise
+// hashicorp/raft would send the previous one to a follower forever, because the log no longer
+// reaches back to it.
 func (s *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 	if err := s.Damaged(); err != nil {
 		return nil, err
 	}
-	newest := s.looked().newest
+	newest := s.currentHealth().newest
 	all, err := s.FileSnapshotStore.List()
 	if err != nil {
 		return nil, err
 	}
 	if newest != "" && !slices.ContainsFunc(all, func(m *raft.SnapshotMeta) bool { return m.ID == newest }) {
-		err := &CorruptError{Path: filepath.Join(s.dir, newest), What: "its record cannot be read"}
-		s.noteDamage(newest, err)
+		err := &CorruptError{Path: filepath.Join(s.dir, newest), What: "snapshot metadata is unreadable"}
+		s.markCorrupt(newest, err)
 		return nil, err
 	}
-	return s.whole(all), nil
+	return s.intact(all), nil
 }
 
-// whole are those of a list that nobody has found damaged.
-func (s *Snapshots) whole(all []*raft.SnapshotMeta) (list []*raft.SnapshotMeta) {
-	damaged := s.looked().damaged
+// intact returns the snapshots in all that are not known to be corrupt.
+func (s *Snapshots) intact(all []*raft.SnapshotMeta) (list []*raft.SnapshotMeta) {
+	corrupt := s.currentHealth().corrupt
 	for _, meta := range all {
-		if s.bad[meta.ID] == nil && meta.ID != damaged {
+		if s.bad[meta.ID] == nil && meta.ID != corrupt {
 			list = append(list, meta)
 		}
 	}
 	return list
 }
 
-// Open returns a snapshot. The one that was decoded at the start is handed out as its view (interface View), once: the
-// memory is the state machine's from then on.
+// Open opens a snapshot. The first time that it opens the snapshot decoded at startup, it returns a
+// reader that implements [View], which passes ownership of the view to the state machine.
 func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if r := s.restored; r != nil && r.ID == id && r.View != nil {
 		list, err := s.List()
@@ -283,19 +293,19 @@ func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 			if meta.ID == id {
 				view := r.View
 				r.View = nil
-				return meta, decoded{bytes.NewReader(nil), view}, nil
+				return meta, decodedSnapshot{bytes.NewReader(nil), view}, nil
 			}
 		}
 	}
-	newest := s.looked().newest // before it is opened: one that is being sealed now is not damaged
+	newest := s.currentHealth().newest // read first: a snapshot that is being sealed is not corrupt
 	meta, r, err := s.open(id)
 	if err != nil && id == newest {
-		s.noteDamage(id, err)
+		s.markCorrupt(id, err)
 	}
 	return meta, r, err
 }
 
-// Create begins a snapshot.
+// Create starts a new snapshot.
 func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration, configurationIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
 	sink := &sealingSink{store: s, index: index}
 	err := s.write(func() (err error) {
@@ -308,33 +318,33 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, con
 	if err != nil {
 		return nil, err
 	}
-	sink.pieces = bufio.NewWriterSize(pieceWriter{sink}, pieceBytes)
+	sink.buf = bufio.NewWriterSize(syncingWriter{sink}, syncChunkBytes)
 	return sink, nil
 }
 
-// write runs a write to a snapshot under the guard's watch.
+// write runs a snapshot write under the guard.
 func (s *Snapshots) write(f func() error) error { return s.guard.write("write snapshot", f) }
 
 type sealingSink struct {
 	raft.SnapshotSink
-	store  *Snapshots
-	index  uint64
-	pieces *bufio.Writer
+	store *Snapshots
+	index uint64
+	buf   *bufio.Writer
 }
 
-// path is where the snapshot is until it is closed.
+// path returns the snapshot's temporary directory, which is used until Close.
 func (s *sealingSink) path() string { return filepath.Join(s.store.dir, s.ID()+tmpSuffix) }
 
-// Write appends to the state.
-func (s *sealingSink) Write(b []byte) (int, error) { return s.pieces.Write(b) }
+// Write appends to the snapshot's state file.
+func (s *sealingSink) Write(b []byte) (int, error) { return s.buf.Write(b) }
 
-// pieceWriter makes each piece of the state durable.
-type pieceWriter struct{ sink *sealingSink }
+// syncingWriter writes and syncs one chunk of the state file per call.
+type syncingWriter struct{ sink *sealingSink }
 
 // Write implements io.Writer.
-func (p pieceWriter) Write(b []byte) (n int, err error) {
-	if p.sink.store.guard.ends.Load() {
-		return 0, errEnds
+func (p syncingWriter) Write(b []byte) (n int, err error) {
+	if p.sink.store.guard.stopping.Load() {
+		return 0, errStopping
 	}
 	err = p.sink.store.write(func() error {
 		if n, err = p.sink.SnapshotSink.Write(b); err != nil {
@@ -345,14 +355,18 @@ func (p pieceWriter) Write(b []byte) (n int, err error) {
 	return n, err
 }
 
-// Close makes the snapshot durable, seals it, and removes those that are not needed any more. One that is older than the newest is given up
-// (ErrOutdated). One is closed after the other: all that are there but this one are sealed.
+// Close makes the snapshot durable, seals it, and removes snapshots that are no longer needed. If a
+// newer snapshot already exists, it discards this one and returns ErrOutdated.
+//
+// A follower can write its own snapshot while it receives one, so calls are serialized: during
+// Close, all other closed snapshots are sealed. The lock is a channel because waiting for a mutex
+// would stop virtual time in tests.
 func (s *sealingSink) Close() error {
-	if err := s.pieces.Flush(); err != nil {
+	if err := s.buf.Flush(); err != nil {
 		return err
 	}
-	s.store.closing <- struct{}{}
-	defer func() { <-s.store.closing }()
+	s.store.closeLock <- struct{}{}
+	defer func() { <-s.store.closeLock }()
 	if s.index < s.store.newest.Load() {
 		return errors.Join(ErrOutdated, s.Cancel())
 	}
@@ -363,18 +377,19 @@ func (s *sealingSink) Close() error {
 		return err
 	}
 	s.store.newest.Store(max(s.store.newest.Load(), s.index))
-	s.store.noteSealed(s.ID())
+	s.store.markSealed(s.ID())
 	return s.store.write(s.store.reap)
 }
 
-// reap removes all snapshots but the newest that are whole. The library would count damaged ones, and one that is not sealed yet.
+// reap removes all snapshots older than the snapshotsRetained latest intact ones. The retention in
+// hashicorp/raft would also count corrupt and unsealed snapshots.
 func (s *Snapshots) reap() error {
 	all, err := s.FileSnapshotStore.List()
-	whole := s.whole(all)
-	if err != nil || len(whole) <= snapshotsRetained {
+	intact := s.intact(all)
+	if err != nil || len(intact) <= snapshotsRetained {
 		return err
 	}
-	last := slices.IndexFunc(all, func(m *raft.SnapshotMeta) bool { return m.ID == whole[snapshotsRetained-1].ID })
+	last := slices.IndexFunc(all, func(m *raft.SnapshotMeta) bool { return m.ID == intact[snapshotsRetained-1].ID })
 	for _, meta := range all[last+1:] {
 		if err := os.RemoveAll(filepath.Join(s.dir, meta.ID)); err != nil {
 			return err
@@ -411,10 +426,10 @@ func (s *Snapshots) checkSeal(id string) error {
 	}
 	seal, err := os.ReadFile(filepath.Join(path, sealFile))
 	if err != nil {
-		return &CorruptError{Path: path, What: "it has no seal", Err: err}
+		return &CorruptError{Path: path, What: "cannot read the snapshot's seal", Err: err}
 	}
 	if len(seal) != crcBytes || binary.LittleEndian.Uint32(seal) != crc {
-		return &CorruptError{Path: path, What: "its record does not have the checksum that it was sealed with"}
+		return &CorruptError{Path: path, What: "snapshot metadata does not match its seal"}
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ func testGuard(t *testing.T) *Guard {
 
 var testIdentity = Identity{Server: "s1", Incarnation: "01J", Cluster: "C", Founders: []Founder{{"s1", "01J", "h:1"}}}
 
-// filled makes a directory with a log of n entries and a snapshot at each of the given indexes.
+// filled creates a directory with a log of n entries and a snapshot at each of the given indexes.
 func filled(t *testing.T, n uint64, snapshots ...uint64) string {
 	t.Helper()
 	path := t.TempDir()
@@ -61,7 +61,7 @@ func takeSnapshot(t *testing.T, stores *Stores, at uint64) {
 	}
 }
 
-// beginSnapshot writes a snapshot that is not closed.
+// beginSnapshot writes a snapshot without closing it.
 func beginSnapshot(t *testing.T, stores *Stores, at uint64) raft.SnapshotSink {
 	t.Helper()
 	return beginSnapshotOf(t, stores, at, 1)
@@ -194,12 +194,13 @@ func TestStores_EverythingIsThereAgain(t *testing.T) {
 		t.Fatalf("restored %+v, bad %v", r, bad)
 	}
 	if n := stores.Log.AppendedBytes(); n != uint64(5*len("command-007")) {
-		t.Errorf("%d bytes are behind the snapshot", n) // a snapshot is due by them, also when no life of the server is long
+		// they count toward the next snapshot, even across frequent restarts
+		t.Errorf("%d bytes are behind the snapshot", n)
 	}
 	if stores.Snapshots.Newest().Load() != 15 {
 		t.Errorf("newest snapshot is %d", stores.Snapshots.Newest().Load())
 	}
-	// The decoded view is handed out once, then the file is.
+	// The first Open returns the decoded view, and later calls return the file.
 	_, rc, err := stores.Snapshots.Open(r.ID)
 	if err != nil {
 		t.Fatal(err)
@@ -217,7 +218,8 @@ func TestStores_EverythingIsThereAgain(t *testing.T) {
 	_ = rc.Close()
 }
 
-// A follower writes a snapshot of its own while the leader sends it newer ones: the older one is given up, and nothing is wrong with the disk.
+// If a follower receives newer snapshots while it writes its own, it discards its own. That is not
+// a disk failure.
 func TestSnapshots_NewerOnesAreInstalledMeanwhile_IsNotKept(t *testing.T) {
 	d, stores := open(t, t.TempDir(), testIdentity)
 	defer d.Close()
@@ -237,9 +239,10 @@ func TestSnapshots_NewerOnesAreInstalledMeanwhile_IsNotKept(t *testing.T) {
 	}
 }
 
-// One that is closed on a slow disk holds up another one, and not virtual time: with a mutex this test would not end.
+// A Close on a slow disk blocks another Close without stopping virtual time. With a mutex, this
+// test would hang.
 func TestSnapshots_ClosedOnASlowDisk_TimeGoesOn(t *testing.T) {
-	defer time.AfterFunc(time.Minute, func() { panic("virtual time stands still") }).Stop()
+	defer time.AfterFunc(time.Minute, func() { panic("virtual time has stopped") }).Stop()
 	synctest.Test(t, func(t *testing.T) {
 		d, stores := open(t, t.TempDir(), testIdentity)
 		defer d.Close()
@@ -286,7 +289,8 @@ func TestSnapshots_ClosedAtOnce_NewestIsWhole(t *testing.T) {
 	}
 }
 
-// A snapshot is damaged while the server runs. Another one is due then, and no more than one: a disk that damages that too is not to be trusted.
+// If a snapshot becomes corrupt while the server runs, a new one is due. If that is corrupt too,
+// the disk cannot be trusted and the server stops.
 func TestSnapshots_NewestIsDamaged_AnotherOneIsDue(t *testing.T) {
 	d, err := OpenDir(t.TempDir())
 	if err != nil {
@@ -313,7 +317,7 @@ func TestSnapshots_NewestIsDamaged_AnotherOneIsDue(t *testing.T) {
 		if err := flipByte(filepath.Join(d.file(snapshotsDir), id, stateFile), 40); err != nil {
 			t.Fatal(err)
 		}
-		for range 2 { // two servers need it
+		for range 2 { // two followers request it
 			if _, _, err := stores.Snapshots.Open(id); err == nil {
 				t.Fatal("a damaged snapshot was opened")
 			}
@@ -359,7 +363,8 @@ func TestSnapshots_NewestIsDamaged_AnotherOneIsDue(t *testing.T) {
 	}
 }
 
-// What is missing, cut or flipped is refused with a typed error, and never taken for a new directory.
+// A missing, truncated or corrupt file causes a typed error, and the directory is never treated as
+// new.
 func TestStores_DamagedDirectory_IsRefused(t *testing.T) {
 	cut := func(name string, n int64) func(string) error {
 		return func(path string) error { return os.Truncate(filepath.Join(path, name), n) }
@@ -431,7 +436,7 @@ func TestStores_LogCutAnywhere_NeverFaults(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(path, logFile), whole[:n], 0o600); err != nil {
 			t.Fatal(err)
 		}
-		// The tail of the file beyond its last page in use may be missing: then nothing is lost.
+		// Truncating the file after its last used page loses nothing.
 		if err := reopen(path); err == nil && n < 8192 {
 			t.Fatalf("cut to %d of %d bytes: accepted", n, len(whole))
 		}
@@ -490,7 +495,7 @@ func TestStores_NoSnapshotReachesTheLog_IsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	var c *CorruptError
-	if err := reopen(path); !errors.As(err, &c) || !strings.Contains(err.Error(), "the log begins at 11") {
+	if err := reopen(path); !errors.As(err, &c) || !strings.Contains(err.Error(), "the log starts at index 11") {
 		t.Errorf("damaged: %v", err)
 	}
 	if err := os.RemoveAll(dirs[0]); err != nil {
@@ -501,7 +506,8 @@ func TestStores_NoSnapshotReachesTheLog_IsRefused(t *testing.T) {
 	}
 }
 
-// A log that was cleared for a snapshot whose record is not there, or no record, is not that of a server that has nothing.
+// If the log was cleared for a snapshot whose metadata is now missing or invalid, the directory
+// must not be treated as empty.
 func TestStores_NoRecordOfTheSnapshotAndNoLog_IsRefused(t *testing.T) {
 	for name, damage := range map[string]func(meta string) error{
 		"cut":  func(meta string) error { return os.Truncate(meta, 20) },
@@ -530,11 +536,12 @@ func TestStores_NoRecordOfTheSnapshotAndNoLog_IsRefused(t *testing.T) {
 	}
 }
 
-// An installed snapshot is durable before the old log is cleared. A server that is killed in between goes on behind the snapshot.
+// An installed snapshot becomes durable before the old log is cleared. A server that is killed in
+// between continues after the snapshot.
 func TestStores_KilledBeforeTheOldLogWasCleared_LogHasNoGap(t *testing.T) {
 	path := filled(t, 20, 50)
 	d, stores := open(t, path, Identity{Stores: true})
-	if err := stores.Log.StoreLog(&raft.Log{Index: 51, Term: 1}); err != nil { // as Raft does when the leader sends it
+	if err := stores.Log.StoreLog(&raft.Log{Index: 51, Term: 1}); err != nil { // as Raft does on the leader's next append
 		t.Fatal(err)
 	}
 	_ = errors.Join(stores.Close(), d.Close())
@@ -550,8 +557,8 @@ func TestStores_KilledBeforeTheOldLogWasCleared_LogHasNoGap(t *testing.T) {
 	_ = errors.Join(stores.Close(), d.Close())
 }
 
-// A log that reaches beyond the snapshot does not go with it when its entry there is of another term: no leader's log agrees with it, and Raft
-// would be sent that snapshot again, without end.
+// A log is cleared if its entry at the snapshot's index has a different term. No leader's log would
+// match it, and the server would be sent the snapshot forever.
 func TestStores_KilledBeforeALogThatConflictsWasCleared_IsCleared(t *testing.T) {
 	for _, last := range []uint64{20, 25} {
 		path := filled(t, last)
@@ -568,7 +575,8 @@ func TestStores_KilledBeforeALogThatConflictsWasCleared_IsCleared(t *testing.T) 
 	}
 }
 
-// A former leader may have a long log when it is sent a snapshot. Were it cleared at once, and that took longer than a write may, every start would end so.
+// A deposed leader may have a long log when it receives a snapshot. Clearing it in one transaction
+// could exceed the stall timeout on every start.
 func TestStores_LongLogBehindTheSnapshot_IsClearedInPieces(t *testing.T) {
 	path := filled(t, 1)
 	d, stores := open(t, path, Identity{Stores: true})
@@ -611,8 +619,8 @@ func TestStores_UnfinishedSnapshot_IsRemoved(t *testing.T) {
 	}
 }
 
-// The library puts a snapshot in its place before it is sealed. That of a server that is killed in between is no damaged one: a new server
-// has no log that could stand in for it.
+// hashicorp/raft renames a snapshot into place before it is sealed. After a crash in between, it
+// must count as unfinished, not corrupt, because a new server has no log to fall back on.
 func TestStores_KilledBeforeTheSnapshotWasSealed_IsRemoved(t *testing.T) {
 	for name, path := range map[string]string{"new": filled(t, 0), "with an older one": filled(t, 0, 20)} {
 		d, stores := open(t, path, Identity{Stores: true})
@@ -636,8 +644,9 @@ func TestStores_KilledBeforeTheSnapshotWasSealed_IsRemoved(t *testing.T) {
 	}
 }
 
-// An older snapshot is needed until a newer one is whole: when the newest is damaged, and the server is killed before the next is sealed, nothing else has
-// what is not in the log any more. Two whole ones are kept, whatever is damaged.
+// An older snapshot is kept until a newer one is sealed. If the latest is corrupt and the server is
+// killed before it seals the next, the older one is the only copy of the compacted entries. Two
+// intact snapshots are kept, however many are corrupt.
 func TestStores_KilledBeforeTheSnapshotWasSealed_NewestWholeOneIsKept(t *testing.T) {
 	path := filled(t, 20, 5, 15)
 	dirs, err := filepath.Glob(filepath.Join(path, snapshotsDir, "*-15-*"))
@@ -669,7 +678,8 @@ func TestStores_KilledBeforeTheSnapshotWasSealed_NewestWholeOneIsKept(t *testing
 	}
 }
 
-// hashicorp/raft#661: after a crash between the writes of a vote, the old vote must stand whole.
+// After a crash between the two writes of a vote, the previous vote must be intact
+// (hashicorp/raft#661).
 func TestVoteStore_CrashBetweenTermAndCandidate_LeavesTheOldVote(t *testing.T) {
 	path := filepath.Join(t.TempDir(), voteFile)
 	vote := func() (uint64, string) {
@@ -790,7 +800,8 @@ func TestGuard_FailingDisk_StopsTheServer(t *testing.T) {
 	}
 }
 
-// A follower is sent a snapshot on Raft's own goroutine: when the disk holds that up, nothing else is written that could be found to hang.
+// A follower receives a snapshot on Raft's main goroutine. If the disk stalls there, no other write
+// starts, so the snapshot write itself must time out.
 func TestGuard_DiskFailsOrStallsUnderASnapshot_StopsTheServer(t *testing.T) {
 	steps := []struct {
 		name string
@@ -803,7 +814,7 @@ func TestGuard_DiskFailsOrStallsUnderASnapshot_StopsTheServer(t *testing.T) {
 			return err
 		}},
 		{"write", func(_ *Stores, sink *raft.SnapshotSink) error {
-			_, err := (*sink).Write(make([]byte, 2*pieceBytes))
+			_, err := (*sink).Write(make([]byte, 2*syncChunkBytes))
 			return err
 		}},
 		{"close", func(_ *Stores, sink *raft.SnapshotSink) error { return (*sink).Close() }},
@@ -844,8 +855,8 @@ func TestGuard_DiskFailsOrStallsUnderASnapshot_StopsTheServer(t *testing.T) {
 	}
 }
 
-// A page that the disk does not give while the file is mapped into memory is an error that says so, and the server ends of it: it is no
-// crash. The file is cut off here, for which the system has the same signal.
+// An unreadable page of a mapped file causes a descriptive error that stops the server, not a
+// crash. The test truncates the file, which raises the same signal.
 func TestGuard_PageOfAMappedFileIsGone_StopsTheServer(t *testing.T) {
 	for name, use := range map[string]func(*Stores) error{
 		"an entry is read": func(s *Stores) error { return s.Log.GetLog(1, new(raft.Log)) },
@@ -902,20 +913,20 @@ func TestLog_DeleteRange_InPieces_LeavesNoGap(t *testing.T) {
 	}
 }
 
-// What the end of a server would have to wait for, and the next start can do without, is left undone. The end of the log goes all the same: what Raft appends
-// next takes its place.
+// StopLongWrites skips work that would delay shutdown and that the next start does not need.
+// Deleting a suffix still works, because Raft's next append replaces it.
 func TestStores_StopLongWrites_OthersGoOn(t *testing.T) {
 	path := filled(t, 10)
 	d, stores := open(t, path, Identity{Stores: true})
 	sink := beginSnapshot(t, stores, 10)
 	stores.StopLongWrites()
-	if err := sink.Close(); !errors.Is(err, errEnds) {
+	if err := sink.Close(); !errors.Is(err, errStopping) {
 		t.Errorf("the snapshot: %v", err)
 	}
 	if err := sink.Cancel(); err != nil {
 		t.Error(err)
 	}
-	if err := stores.Log.DeleteRange(1, 5); !errors.Is(err, errEnds) {
+	if err := stores.Log.DeleteRange(1, 5); !errors.Is(err, errStopping) {
 		t.Errorf("the front of the log: %v", err)
 	}
 	if err := stores.Log.DeleteRange(9, 10); err != nil {
@@ -950,7 +961,8 @@ func TestLog_OnTail_OnlyWhenTheLogReachedTheSnapshot(t *testing.T) {
 	}
 }
 
-// A server that was killed holds its directory for as long as its last write takes; the one that is started in its place waits.
+// A killed server keeps the directory locked until its last write finishes, so its replacement
+// waits for the lock.
 func TestOpenDir_HolderIsGoing_WaitsForIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := t.TempDir()
@@ -961,11 +973,11 @@ func TestOpenDir_HolderIsGoing_WaitsForIt(t *testing.T) {
 		time.AfterFunc(time.Second, func() { _ = first.Close() })
 		begin := time.Now()
 		second, err := OpenDir(path)
-		if took := time.Since(begin); err != nil || took < time.Second || took > lockPatience {
+		if took := time.Since(begin); err != nil || took < time.Second || took > lockTimeout {
 			t.Fatalf("after %v: %v", took, err)
 		}
 		begin = time.Now()
-		if third, err := OpenDir(path); !errors.Is(err, ErrInUse) || time.Since(begin) < lockPatience {
+		if third, err := OpenDir(path); !errors.Is(err, ErrInUse) || time.Since(begin) < lockTimeout {
 			t.Errorf("after %v: %v, %v", time.Since(begin), third, err)
 		}
 		if err := second.Close(); err != nil {

@@ -13,16 +13,18 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Stores are what Raft keeps on the disk.
+// Stores holds Raft's persistent state.
 type Stores struct {
 	Log       *Log
 	Vote      *VoteStore
 	Snapshots *Snapshots
 }
 
-// OpenStores opens the log, the vote and the snapshots of the directory, and proves that they are whole and fit together.
-// It makes them when the directory is new, which id says; on success the caller must save id with Stores set before it
-// uses them. Errors are ErrIncomplete, ErrNewerVersion, *CorruptError, or those of the file system.
+// OpenStores opens the log, the vote and the snapshots, and checks that they are intact and
+// consistent. If id.Stores is false, it creates them, and the caller must save id with Stores set
+// before using them.
+//
+// It returns [ErrIncomplete], [ErrNewerVersion], a [*CorruptError] or a file system error.
 func (d *Dir) OpenStores(id Identity, guard *Guard, logger hclog.Logger) (_ *Stores, err error) {
 	for _, name := range []string{logFile, journalFile, voteFile} {
 		n, err := d.size(name)
@@ -32,7 +34,7 @@ func (d *Dir) OpenStores(id Identity, guard *Guard, logger hclog.Logger) (_ *Sto
 		if id.Stores && n <= 0 {
 			return nil, fmt.Errorf("%s: %w: %s is missing or empty", d.path, ErrIncomplete, name)
 		}
-		if !id.Stores && n >= 0 { // left by a crash before it was used
+		if !id.Stores && n >= 0 { // left by a crash before first use
 			if err := os.Remove(d.file(name)); err != nil {
 				return nil, fmt.Errorf("remove unfinished %s: %w", name, err)
 			}
@@ -53,41 +55,42 @@ func (d *Dir) OpenStores(id Identity, guard *Guard, logger hclog.Logger) (_ *Sto
 	if s.Snapshots, err = openSnapshots(d, guard, logger); err != nil {
 		return nil, err
 	}
-	// bbolt syncs its files, but not the directory that names them: after a power cut the files would be gone.
+	// bbolt syncs its files but not their directory, so a power loss could remove them.
 	if err := d.sync(); err != nil {
 		return nil, err
 	}
 	return s, s.check()
 }
 
-// check proves that log and snapshots are whole, and that the log goes on where the snapshot ends. It clears a log that a crash
-// left there when a snapshot was installed over it.
+// check verifies the log, and that it continues where the restored snapshot ends. It clears a stale
+// log, which remains if the server crashed while it installed a snapshot.
 func (s *Stores) check() error {
 	restored, bad := s.Snapshots.Restored()
-	reached := uint64(0)
+	snapshotIndex := uint64(0)
 	if restored != nil {
-		reached = restored.Index
+		snapshotIndex = restored.Index
 	}
-	if err := s.Log.Verify(reached); err != nil {
+	if err := s.Log.Verify(snapshotIndex); err != nil {
 		return err
 	}
 	first, err := s.Log.store.FirstIndex()
 	if err != nil {
-		return &CorruptError{Path: s.Log.path, What: "it cannot be read", Err: err}
+		return &CorruptError{Path: s.Log.path, What: "cannot read the log's index range", Err: err}
 	}
 	last, err := s.Log.store.LastIndex()
 	if err != nil {
-		return &CorruptError{Path: s.Log.path, What: "it cannot be read", Err: err}
+		return &CorruptError{Path: s.Log.path, What: "cannot read the log's index range", Err: err}
 	}
 	var same raft.Log
-	conflicts := reached != 0 && s.Log.get(reached, &same) == nil && same.Term != restored.Term
-	if last != 0 && last < reached || conflicts { // Raft would append behind the snapshot, and leave a gap, or never agree with a leader
+	conflicts := snapshotIndex != 0 && s.Log.get(snapshotIndex, &same) == nil && same.Term != restored.Term
+	// Raft would leave a gap in the log, or never match the leader's
+	if last != 0 && last < snapshotIndex || conflicts {
 		return s.Log.DeleteRange(first, last)
 	}
-	if first <= reached+1 && (first != 0 || len(bad) == 0) {
-		return nil // what a damaged snapshot held is in an older one and the log
+	if first <= snapshotIndex+1 && (first != 0 || len(bad) == 0) {
+		return nil // an older snapshot and the log cover any corrupt snapshot
 	}
-	what := fmt.Sprintf("the log begins at %d, and no whole snapshot reaches it", first)
+	what := fmt.Sprintf("the log starts at index %d, and no intact snapshot reaches it", first)
 	newer := false
 	for _, id := range slices.Sorted(maps.Keys(bad)) {
 		what += "; " + bad[id].Error()
@@ -100,11 +103,11 @@ func (s *Stores) check() error {
 	return &CorruptError{Path: s.Snapshots.dir, What: what}
 }
 
-// StopLongWrites has what takes long and is not needed fail from now on, between two of its pieces: a snapshot that is being written, and a deletion from
-// the front of the log. Who closes Raft would wait for them.
-func (s *Stores) StopLongWrites() { s.Snapshots.guard.ends.Store(true) }
+// StopLongWrites makes snapshot writes and log compactions fail at their next chunk or batch. They
+// are not needed for correctness, and Raft's shutdown would wait for them.
+func (s *Stores) StopLongWrites() { s.Snapshots.guard.stopping.Store(true) }
 
-// Close closes what is open.
+// Close closes the stores that are open.
 func (s *Stores) Close() error {
 	var errs []error
 	if s.Log != nil {

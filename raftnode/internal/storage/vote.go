@@ -12,20 +12,21 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// VoteStore is Raft's stable store: the current term, and the vote. It implements raft.StableStore on a bbolt file of
-// its own, so that a vote never waits behind an append to the log. All of it is one record with a checksum: a server
-// that reads another term or vote than it wrote would vote twice.
+// VoteStore implements [raft.StableStore], which holds the current term and the vote. It uses its
+// own bbolt file, so that a vote never waits for a log append. All keys are stored in one record
+// with a checksum, because a server that read back a wrong term or vote could vote twice.
 //
-// Raft writes a vote as two keys, the term and then the candidate. A crash between the two leaves a term that was voted
-// in with the candidate of another, and the server would grant that candidate a second time without looking at its log
-// (hashicorp/raft#661). Here the term is held back until the candidate comes, and both are one transaction.
+// hashicorp/raft writes a vote as two keys: first the term, then the candidate. A crash in between
+// would pair the new term with an old candidate, which would then get the vote without a check of
+// its log (hashicorp/raft#661). VoteStore buffers the term until the candidate arrives, and writes
+// both in one transaction.
 type VoteStore struct {
 	db    *bbolt.DB
 	guard *Guard
 
 	mu      sync.Mutex
-	state   map[string][]byte // what is on the disk
-	pending []byte            // a vote's term that waits for its candidate
+	state   map[string][]byte // a copy of the record on disk
+	pending []byte            // the term of a vote whose candidate has not been set yet
 }
 
 const (
@@ -35,7 +36,7 @@ const (
 	voteCand   = "LastVoteCand"
 )
 
-// errNotFound has the text that Raft compares with.
+// errNotFound must have this exact text, which hashicorp/raft matches.
 var errNotFound = errors.New("not found")
 
 func openVoteStore(path string, guard *Guard) (*VoteStore, error) {
@@ -44,13 +45,13 @@ func openVoteStore(path string, guard *Guard) (*VoteStore, error) {
 		return nil, err
 	}
 	s := &VoteStore{db: db, guard: guard}
-	if err := guard.mapped(s.load); err != nil {
+	if err := guard.catchFaults(s.load); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
 	return s, nil
 }
 
-// load reads the record. A file without a bucket was made just now, and is given one.
+// load reads the record, or initializes it if the file is new and has no bucket.
 func (s *VoteStore) load() error {
 	return s.db.Update(func(tx *bbolt.Tx) error {
 		b := tx.Bucket([]byte(voteBucket))
@@ -65,10 +66,10 @@ func (s *VoteStore) load() error {
 		record := b.Get([]byte(voteRecord))
 		n := len(record) - crcBytes
 		if n < 0 || binary.LittleEndian.Uint32(record[n:]) != crc32.Checksum(record[:n], castagnoli) {
-			return &CorruptError{Path: s.db.Path(), What: "the checksum of the vote is wrong"}
+			return &CorruptError{Path: s.db.Path(), What: "checksum mismatch in the vote"}
 		}
 		if err := json.Unmarshal(record[:n], &s.state); err != nil {
-			return &CorruptError{Path: s.db.Path(), What: "the vote cannot be read", Err: err}
+			return &CorruptError{Path: s.db.Path(), What: "cannot decode the vote", Err: err}
 		}
 		return nil
 	})
@@ -82,7 +83,7 @@ func putVote(b *bbolt.Bucket, state map[string][]byte) error {
 	return b.Put([]byte(voteRecord), binary.LittleEndian.AppendUint32(record, crc32.Checksum(record, castagnoli)))
 }
 
-// Set stores a key. A vote's candidate is stored together with the term that came before it.
+// Set stores a value. Setting a vote's candidate also stores the buffered term.
 func (s *VoteStore) Set(key, value []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -103,7 +104,7 @@ func (s *VoteStore) Set(key, value []byte) error {
 	return nil
 }
 
-// SetUint64 stores a number. The term of a vote is not stored before its candidate is.
+// SetUint64 stores a number. The term of a vote is only buffered until its candidate is set.
 func (s *VoteStore) SetUint64(key []byte, value uint64) error {
 	b := binary.BigEndian.AppendUint64(nil, value)
 	if string(key) == voteTerm {
@@ -115,7 +116,7 @@ func (s *VoteStore) SetUint64(key []byte, value uint64) error {
 	return s.Set(key, b)
 }
 
-// Get returns a key's value; the error's text is "not found" when it has none.
+// Get returns the value of a key. If there is none, it returns an error with the text "not found".
 func (s *VoteStore) Get(key []byte) ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -126,14 +127,15 @@ func (s *VoteStore) Get(key []byte) ([]byte, error) {
 	return append([]byte{}, v...), nil
 }
 
-// GetUint64 returns a number; the error's text is "not found" when the key has none.
+// GetUint64 returns the number stored for a key. If there is none, it returns an error with the
+// text "not found".
 func (s *VoteStore) GetUint64(key []byte) (uint64, error) {
 	b, err := s.Get(key)
 	if err != nil {
 		return 0, err
 	}
 	if len(b) != 8 {
-		return 0, fmt.Errorf("%s: %s has %d bytes, and is no number", s.db.Path(), key, len(b))
+		return 0, fmt.Errorf("%s: value of %s has %d bytes, expected 8", s.db.Path(), key, len(b))
 	}
 	return binary.BigEndian.Uint64(b), nil
 }
