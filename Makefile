@@ -149,7 +149,7 @@ fuzz: ## run each fuzz target for FUZZTIME
 		done; \
 	done
 
-model: ## search all states of the lease protocol within the bounds of raftnode/lease/DESIGN.md: 20 minutes, 6 GB
+model: ## search all states of the lease protocol within the bounds in docs/leases.md: 20 minutes, 6 GB
 	$(GO) test ./raftnode/lease -count=1 -v -timeout 4h -run TestModel_ -model
 
 bench: ## run all benchmarks

@@ -178,7 +178,7 @@ func TestDisk_NewestSnapshotBad_OlderOneAndLogOrARefusal(t *testing.T) {
 		}
 		err := startDamaged(t, tt.name, dir, placed)
 		var r *raftnode.RefusedError
-		if !errors.As(err, &r) || !strings.Contains(r.Next, tt.says) || !strings.Contains(err.Error(), "no whole snapshot reaches it") {
+		if !errors.As(err, &r) || !strings.Contains(r.Next, tt.says) || !strings.Contains(err.Error(), "no intact snapshot reaches it") {
 			t.Errorf("%s, with a log that does not reach back: %v, want a refusal that says %q", tt.name, err, tt.says)
 		}
 	}
