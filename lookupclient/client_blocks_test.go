@@ -33,7 +33,7 @@ func members(t *testing.T, c *lookupclient.Client) map[string]*apiv1.Member {
 	return out
 }
 
-// until waits until it is so, and says how long that took.
+// until polls the condition until it holds, and returns how long that took.
 func until(t *testing.T, what string, so func() bool) time.Duration {
 	t.Helper()
 	begin := time.Now()
@@ -83,11 +83,11 @@ func TestBlock_Identity_IsRefusedAndAskedBack(t *testing.T) {
 		if _, err := c.Move(ctx, lookupclient.MoveRequest{Identity: cart(1), To: "a"}); !errors.Is(err, lookupclient.ErrNotPlaced) {
 			t.Errorf("move: %v", err)
 		}
-		// The block ends by the servers' clock.
+		// The block expires by the servers' clock.
 		if took := until(t, "it can be placed", func() bool { _, _, err := c.Place(ctx, cart(1)); return err == nil }); took > 11*time.Second {
 			t.Errorf("the block ended after %v", took)
 		}
-		// The same request again is the same request, whatever time it is by now.
+		// A retry is recognized as the same request, however much time has passed.
 		again := &apiv1.BlockRequest{Kind: "cart", Key: "9", Lasts: durationpb.New(time.Second), Retry: &apiv1.Retry{RequestId: "01JD3VXK5N8Y2T3B4C5D6E7F8G"}}
 		if resp := block(t, c, again); !resp.Changed {
 			t.Errorf("block: %v", resp)
@@ -148,7 +148,7 @@ func TestListBlocks_PagesAreWhole(t *testing.T) {
 	})
 }
 
-// A drain takes everything from a member that stays, over a change of the leader.
+// A drain removes all placements from a running member, even across a leader change.
 func TestDrain_TakesEverything_OverAFailover(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a := w.member("a", nil)
@@ -193,8 +193,8 @@ func TestDrain_TakesEverything_OverAFailover(t *testing.T) {
 	})
 }
 
-// An operator's expiry: the member stops, its placements are free when its lease must be over and not before, and the
-// process joins again.
+// When an operator expires a member, the member stops and rejoins. Its placements become free only
+// after its lease has certainly expired.
 func TestExpire_WaitsForTheLease(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a := w.member("a", nil)
@@ -260,7 +260,7 @@ func TestMove_GoesWhereItIsTold(t *testing.T) {
 			want error
 			text string
 		}{
-			{lookupclient.MoveRequest{Identity: cart(1), To: "nobody"}, lookupclient.ErrMemberUnknown, `no member "nobody"`},
+			{lookupclient.MoveRequest{Identity: cart(1), To: "nobody"}, lookupclient.ErrMemberUnknown, `unknown member "nobody"`},
 			{lookupclient.MoveRequest{Identity: cart(1), To: "r"}, lookupclient.ErrNoMember, "does not host cart"},
 			{lookupclient.MoveRequest{Identity: cart(1), To: "b", Epoch: 1}, lookupclient.ErrFenced, ""},
 			{lookupclient.MoveRequest{Identity: cart(2), To: "b"}, lookupclient.ErrNotPlaced, ""},
@@ -285,8 +285,8 @@ func TestMove_GoesWhereItIsTold(t *testing.T) {
 	})
 }
 
-// The process joins again as soon as it is told that its incarnation ends. Whoever asked to end that one does not end the next one as
-// well, when the leader ends during the call.
+// The process rejoins as soon as it learns that its incarnation was expired. If the leader fails
+// during the ExpireMember call, the retry must not expire the new incarnation too.
 func TestExpire_LeaderEnds_OneIncarnationEnds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -323,8 +323,8 @@ func TestExpire_LeaderEnds_OneIncarnationEnds(t *testing.T) {
 	}
 }
 
-// A move is carried out once: when it is asked for again, since its answer was lost, it does not place anew what was removed
-// meanwhile. One that was cut short before the member had the identity goes on.
+// A move is applied once. A retry after a lost response does not place an identity that was removed
+// in the meantime. A move that was interrupted before the target had the identity continues.
 func TestMove_AskedForAgain_IsCarriedOutOnce(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.member("a", nil)
@@ -363,7 +363,7 @@ func TestMove_AskedForAgain_IsCarriedOutOnce(t *testing.T) {
 		if r, err := move(cart(2), second, false, 0); err != nil || r.Done {
 			t.Fatalf("move without waiting: %v, %v", r, err)
 		}
-		until(t, "the owner released it", func() bool { // which the call may have seen, and gone on
+		until(t, "the owner released it", func() bool { // the call may have seen that and continued
 			p, err := c.Lookup(ctx, cart(2))
 			return errors.Is(err, lookupclient.ErrNotPlaced) || err == nil && p.Member == "b"
 		})
@@ -373,7 +373,8 @@ func TestMove_AskedForAgain_IsCarriedOutOnce(t *testing.T) {
 	})
 }
 
-// removedOnItsWay moves an identity to b, has somebody else remove it after a while, and wants that to be the end of both.
+// removedOnItsWay moves an identity to b, removes it from another client after a delay, and checks
+// that this ends both the move and the placement.
 func removedOnItsWay(ctx context.Context, t *testing.T, c, other *lookupclient.Client, after time.Duration) {
 	t.Helper()
 	moved := make(chan error, 1)
@@ -393,7 +394,7 @@ func removedOnItsWay(ctx context.Context, t *testing.T, c, other *lookupclient.C
 	}
 }
 
-// Who removes an identity that is on its way to another member ends that, also for the call that waits for it.
+// Removing an identity during a move ends the move, and the call that waits for it.
 func TestMove_RemovedOnItsWay_IsNotPlacedAnew(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		stop := make(chan struct{})
@@ -412,7 +413,7 @@ func TestMove_RemovedOnItsWay_IsNotPlacedAnew(t *testing.T) {
 	})
 }
 
-// So does who removes it while that other member begins with it.
+// The same holds if the identity is removed while the target is activating it.
 func TestMove_RemovedWhileItBegins_IsNotPlacedAnew(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.member("a", nil)
@@ -435,7 +436,8 @@ func TestMove_RemovedWhileItBegins_IsNotPlacedAnew(t *testing.T) {
 	})
 }
 
-// Whoever moves an identity on, while somebody else waits for a move of it, has the last word: the one who waits does not move it back.
+// If a second caller moves an identity while the first is waiting for its own move, the second move
+// wins. The first caller does not move it back.
 func TestMove_MovedOnMeanwhile_IsNotMovedBack(t *testing.T) {
 	away := func(t *testing.T, c *lookupclient.Client, to string) {
 		r, err := apiv1.NewPlacementsClient(c.Conn()).Move(t.Context(), &apiv1.MoveRequest{Kind: "cart", Key: "1", To: to, Wait: durationpb.New(0)})
@@ -447,9 +449,10 @@ func TestMove_MovedOnMeanwhile_IsNotMovedBack(t *testing.T) {
 		until(t, "it is at b", func() bool { p, _, err := c.Place(t.Context(), cart(1)); return err == nil && p.Member == "b" })
 	}
 	for _, tt := range []struct {
-		name    string
-		before  func(*testing.T, *lookupclient.Client)
-		between func(t *testing.T, c *lookupclient.Client, release func()) // two calls of the one who waits
+		name   string
+		before func(*testing.T, *lookupclient.Client)
+		// runs between two polls of the first caller
+		between func(t *testing.T, c *lookupclient.Client, release func())
 		err     error
 		end     placement.MemberID
 	}{
@@ -463,7 +466,7 @@ func TestMove_MovedOnMeanwhile_IsNotMovedBack(t *testing.T) {
 		{"while its owner is waited for", nil, func(t *testing.T, c *lookupclient.Client, release func()) {
 			away(t, c, "c")
 			time.AfterFunc(3*time.Second, release)
-		}, lookupclient.ErrFenced, "c"}, // it is on its way to c, and waits for whoever places it
+		}, lookupclient.ErrFenced, "c"}, // it is reserved for c, until the next Place
 		{"not at all, and both want the same", func(t *testing.T, c *lookupclient.Client) { away(t, c, "b") }, func(t *testing.T, c *lookupclient.Client, release func()) {
 			release()
 			arrives(t, c)
@@ -498,8 +501,8 @@ func TestMove_MovedOnMeanwhile_IsNotMovedBack(t *testing.T) {
 	}
 }
 
-// While the owner is waited for a majority of the servers dies. What has begun goes on when they are back, as long as the caller waits; and who
-// does not is not told that nothing was changed.
+// The cluster loses its quorum while a removal or move waits for the owner. The operation continues
+// when the quorum is back. A caller that gives up earlier is not told that nothing was changed.
 func TestRemoveAndMove_NoMajorityWhileTheyWait_GoOn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -557,7 +560,8 @@ func TestRemoveAndMove_NoMajorityWhileTheyWait_GoOn(t *testing.T) {
 	}
 }
 
-// The owner does not answer: its lease has to end first. Whoever places the identity meanwhile finds it where it was told.
+// If the owner is unresponsive, the move waits for its lease to expire. A concurrent Place finds
+// the identity on the target.
 func TestMove_OwnerDoesNotAnswer_WaitsForItsLease(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -571,7 +575,7 @@ func TestMove_OwnerDoesNotAnswer_WaitsForItsLease(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.member("b", nil)
-		w.member("c", func(m *lookupclient.MemberConfig) { m.Weight = placement.WeightMax }) // all would go there otherwise
+		w.member("c", func(m *lookupclient.MemberConfig) { m.Weight = placement.WeightMax }) // c would win every ordinary placement
 		w.isolate("a", true)
 		var waited atomic.Int64
 		short, cancelShort := context.WithTimeout(ctx, 2*time.Second)
@@ -591,7 +595,8 @@ func TestMove_OwnerDoesNotAnswer_WaitsForItsLease(t *testing.T) {
 	})
 }
 
-// A kind that is settled by placing: nobody is asked to activate it, the owner does it when it is used.
+// For a kind that is settled on placement, the cluster sends no activation orders. The owner
+// activates an identity on first use.
 func TestKind_SettledOnPlace_IsActivatedWhenItIsUsed(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var began atomic.Int64
@@ -631,7 +636,7 @@ func TestKind_SettledOnPlace_IsActivatedWhenItIsUsed(t *testing.T) {
 		if _, err := b.Activate(ctx, cart(1)); !errors.Is(err, lookupclient.ErrOwnedElsewhere) {
 			t.Errorf("activate at another member: %v", err)
 		}
-		// One that cannot be activated is free again.
+		// An identity that fails to activate is released.
 		bad := placement.Identity{Kind: "cart", Key: "bad"}
 		q, _, err := c.Place(ctx, bad)
 		if err != nil {
@@ -642,7 +647,7 @@ func TestKind_SettledOnPlace_IsActivatedWhenItIsUsed(t *testing.T) {
 			t.Errorf("activate what cannot be: %v", err)
 		}
 		until(t, "it is free", func() bool { _, err := c.Lookup(ctx, bad); return errors.Is(err, lookupclient.ErrNotPlaced) })
-		// What was never used is released all the same.
+		// An identity that was never activated can be released too.
 		r, _, err := c.Place(ctx, cart(2))
 		if err != nil {
 			t.Fatal(err)
@@ -656,7 +661,7 @@ func TestKind_SettledOnPlace_IsActivatedWhenItIsUsed(t *testing.T) {
 	})
 }
 
-// A drain at a rate takes so many a second, and goes on over a failover.
+// A rate-limited drain keeps to its rate, and continues after a failover.
 func TestDrain_AtARate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -694,8 +699,9 @@ func TestDrain_AtARate(t *testing.T) {
 	})
 }
 
-// A member that leaves at a rate stops so many a second, whoever asks for them, also when another life of it has taken its
-// place and the cluster asks for nothing; what it had not stopped at the deadline it names. Nobody acts beside another one.
+// A rate-limited Leave keeps to its rate, whichever side stops the activations. That holds even if
+// the member was superseded, so that the cluster sends no orders. At the deadline, Leave lists what
+// it has not stopped. No two activations overlap.
 func TestMember_LeaveAtARate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")

@@ -12,7 +12,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// caching returns a client with a cache on a host of its own, whose watch has begun.
+// caching returns a client on its own host, with a cache whose watch has started.
 func (w *world) caching(host string, change func(*lookupclient.Config)) *lookupclient.Client {
 	w.t.Helper()
 	config := lookupclient.Config{Timeout: 10 * time.Second, Cache: 100}
@@ -34,7 +34,7 @@ func (w *world) caching(host string, change func(*lookupclient.Config)) *lookupc
 	return c
 }
 
-// lookup looks up what is placed.
+// lookup looks up an identity that must be placed.
 func lookup(t *testing.T, c *lookupclient.Client, id placement.Identity) lookupclient.Placement {
 	t.Helper()
 	p, err := c.Lookup(context.Background(), id)
@@ -52,11 +52,11 @@ func TestCache_Lookup_AnswersUntilItEnds(t *testing.T) {
 		if _, _, err := other.Place(ctx, cart(1)); err != nil {
 			t.Fatal(err)
 		}
-		requestedAt := lookup(t, c, cart(1))
+		asked := lookup(t, c, cart(1))
 		p := lookup(t, c, cart(1))
-		if requestedAt.Cached || requestedAt.Level == lookupclient.Stale || !p.Cached || p.Level != lookupclient.Stale || p.Age >= 0 || p.Epoch != requestedAt.Epoch ||
-			p.Member != "m" || p.Address != "m:9000" || p.Index != requestedAt.Index {
-			t.Errorf("asked for: %+v; remembered: %+v", requestedAt, p)
+		if asked.Cached || asked.Level == lookupclient.Stale || !p.Cached || p.Level != lookupclient.Stale || p.Age >= 0 || p.Epoch != asked.Epoch ||
+			p.Member != "m" || p.Address != "m:9000" || p.Index != asked.Index {
+			t.Errorf("asked for: %+v; remembered: %+v", asked, p)
 		}
 		if q, err := c.LookupAt(ctx, cart(1), lookupclient.Read{}); err != nil || q.Cached {
 			t.Errorf("LookupAt: %+v, %v", q, err)
@@ -64,7 +64,7 @@ func TestCache_Lookup_AnswersUntilItEnds(t *testing.T) {
 		if err := other.Remove(ctx, cart(1), 0, nil); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(100 * time.Millisecond) // a server tells it
+		time.Sleep(100 * time.Millisecond) // wait for the invalidation
 		if q, err := c.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
 			t.Errorf("what was removed: %+v, %v", q, err)
 		}
@@ -96,7 +96,8 @@ func TestCache_Lookup_AnswersUntilItEnds(t *testing.T) {
 	})
 }
 
-// PlaceAll answers when everything is settled. What has ended by then is not remembered.
+// PlaceAll returns when all identities are settled. A placement that has ended by then is not
+// cached.
 func TestCache_EndsDuringPlaceAll_IsNotRemembered(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		short, slow := cart(1), cart(2)
@@ -132,7 +133,7 @@ func TestCache_EndsDuringPlaceAll_IsNotRemembered(t *testing.T) {
 	})
 }
 
-// When a member ends, in order or not, what is remembered of it is gone.
+// When a member leaves or expires, its cached placements are invalidated.
 func TestCache_MemberEnds_ItsPlacementsAreGone(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		c := w.caching("client", nil)
@@ -162,7 +163,8 @@ func TestCache_MemberEnds_ItsPlacementsAreGone(t *testing.T) {
 	})
 }
 
-// A client that hears of nothing any more does not answer from its cache; what has ended meanwhile it never does again.
+// A client that receives no invalidations bypasses its cache. After it reconnects, it never serves
+// a placement that ended in the meantime.
 func TestCache_CutOff_IsNotAskedAndCatchesUp(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
@@ -197,7 +199,8 @@ func TestCache_CutOff_IsNotAskedAndCatchesUp(t *testing.T) {
 	})
 }
 
-// A client that was cut off while much ended does not answer from its cache before it has heard of all that.
+// A client that was partitioned while many placements ended bypasses its cache until it has
+// received all invalidations.
 func TestCache_CutOffWhileMuchEnds_IsNotAskedBeforeItHasCaughtUp(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -212,7 +215,7 @@ func TestCache_CutOffWhileMuchEnds_IsNotAskedBeforeItHasCaughtUp(t *testing.T) {
 		}
 		kept := lookup(t, c, cart(many))
 		w.isolate("client", true)
-		for _, s := range w.c.Servers { // what ended takes several ways there and back
+		for _, s := range w.c.Servers { // the backlog takes several round trips
 			w.c.Network.Delay(s.Host, "client", 20*time.Millisecond)
 			w.c.Network.Delay("client", s.Host, 20*time.Millisecond)
 		}
@@ -237,7 +240,8 @@ func TestCache_CutOffWhileMuchEnds_IsNotAskedBeforeItHasCaughtUp(t *testing.T) {
 	})
 }
 
-// The server that tells what ends is cut off from the client without a word: another one goes on behind what was told.
+// If the watch's server is silently partitioned from the client, the watch resumes on another
+// server.
 func TestCache_ServerFallsSilent_AnotherTells(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -265,7 +269,8 @@ func TestCache_ServerFallsSilent_AnotherTells(t *testing.T) {
 	})
 }
 
-// The server that tells what ends is cut off from the others, together with the client: what it goes on saying is of a state that has no future.
+// If the watch's server and the client are partitioned from the other servers, the server's marks
+// describe an outdated state. The cache must be bypassed.
 func TestCache_CutOffWithAServer_IsNotAsked(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -287,7 +292,8 @@ func TestCache_CutOffWithAServer_IsNotAsked(t *testing.T) {
 		if err := other.Remove(t.Context(), cart(1), 0, nil); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(20 * time.Second) // an election timeout, then what the server lets its watchers wait, and watchSilence
+		// an election timeout, the server's grace period for watchers, and watchIdleTimeout
+		time.Sleep(20 * time.Second)
 		for range 60 {
 			short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			if p, err := c.Lookup(short, cart(1)); !errors.Is(err, lookupclient.ErrUnavailable) {
@@ -299,7 +305,7 @@ func TestCache_CutOffWithAServer_IsNotAsked(t *testing.T) {
 	})
 }
 
-// Who has moved or removed an identity is not answered from before that, also when the server that tells what ends is cut off.
+// A client sees its own moves and removals, even if the watch's server is partitioned.
 func TestCache_OwnMoveAndRemove_AreSeen(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("a", nil)

@@ -15,13 +15,14 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// What a member released at once as it left takes longer to be told than a server may be silent. The cache takes it in all the same, and is used again.
+// A leaving member releases so much that sending the events takes longer than the watch's idle
+// timeout. The cache still catches up, and is used again.
 func TestCache_MuchEndsAtOnce_SlowLink_CatchesUp(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	bubble(t, 3, func(t *testing.T, w *world) {
-		const many, rate = 3000, 5 << 10 // bytes a second
+		const many, rate = 3000, 5 << 10 // bytes per second
 		var slow atomic.Bool
 		var sent atomic.Int64
 		synctest.Wait()
@@ -62,7 +63,7 @@ func TestCache_MuchEndsAtOnce_SlowLink_CatchesUp(t *testing.T) {
 	})
 }
 
-// A client with a cache is told of a member that ended, and not of each thing that it owned.
+// A caching client receives one event for an expired member, not one for each of its placements.
 func TestCache_MemberWithMuchEnds_IsToldInAWord(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -82,10 +83,10 @@ func TestCache_MemberWithMuchEnds_IsToldInAWord(t *testing.T) {
 		if _, err := other.PlaceAll(t.Context(), carts(many)); err != nil {
 			t.Fatal(err)
 		}
-		lookup(t, c, cart(1)) // it is remembered
+		lookup(t, c, cart(1)) // cache it
 		before := sent.Load()
 		m.Close()
-		time.Sleep(20 * time.Second) // its end is complete
+		time.Sleep(20 * time.Second) // until the member has expired
 		if p, err := c.Lookup(t.Context(), cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
 			t.Errorf("of a member that ended: %+v, %v", p, err)
 		}
@@ -95,7 +96,8 @@ func TestCache_MemberWithMuchEnds_IsToldInAWord(t *testing.T) {
 	})
 }
 
-// A server that cannot tell all that ended sends what there is. The cache has no use for that: it forgets what it has, goes on from now, and is used again.
+// A server that has dropped events sends a snapshot instead. The cache ignores it, clears itself,
+// restarts the watch, and is used again.
 func TestCache_EventsAreLost_GoesOnWithoutTheState(t *testing.T) {
 	settled := func(_ context.Context, req *apiv1.LookupRequest) (*apiv1.LookupResponse, error) {
 		p := &apiv1.Placement{Kind: req.Kind, Key: req.Key, Epoch: 1, Phase: apiv1.Placement_SETTLED, Member: "m"}

@@ -12,10 +12,10 @@ import (
 	"github.com/berth/berth/raftnode"
 )
 
-// The member that an identity is moved to ends before it confirms. The move ends with it, also when the caller has asked again meanwhile, as Client.Move does
-// every second: the caller is told so, and the next Place gives the identity an owner.
+// If the target of a move dies before it confirms, the move fails, even if the caller has polled
+// again in the meantime, as Client.Move does every second. The next Place assigns a new owner.
 func TestMove_MemberDiesBeforeItConfirms_IsOver(t *testing.T) {
-	for _, requestedAt := range []bool{false, true} { // again before the member ends
+	for _, asked := range []bool{false, true} { // whether the caller polls again before the member expires
 		bubbleWith(t, 3, func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }, func(t *testing.T, w *world) {
 			w.member("a", nil)
 			c := w.client("client")
@@ -33,7 +33,7 @@ func TestMove_MemberDiesBeforeItConfirms_IsOver(t *testing.T) {
 			})
 			go func() {
 				<-began
-				if requestedAt {
+				if asked {
 					time.Sleep(2500 * time.Millisecond)
 				}
 				b.Close()
@@ -42,16 +42,17 @@ func TestMove_MemberDiesBeforeItConfirms_IsOver(t *testing.T) {
 			defer cancel()
 			p, err := c.Move(ctx, lookupclient.MoveRequest{Identity: cart(1), To: "b", OnWaiting: func(what string) { t.Log(what) }})
 			if !errors.Is(err, lookupclient.ErrFenced) || !strings.Contains(err.Error(), "no longer placed") {
-				t.Errorf("asked again: %t: moved: %+v, %v", requestedAt, p, err)
+				t.Errorf("asked again: %t: moved: %+v, %v", asked, p, err)
 			}
 			if p, created, err := c.Place(ctx, cart(1)); err != nil || !created || p.Member != "a" {
-				t.Errorf("asked again: %t: placed afterwards: %+v, created: %t, %v", requestedAt, p, created, err)
+				t.Errorf("asked again: %t: placed afterwards: %+v, created: %t, %v", asked, p, created, err)
 			}
 		})
 	}
 }
 
-// Nobody can activate what is moved: the caller is told why, also when that takes longer than one call.
+// If no member can activate a moved identity, the caller gets the reason, even if that takes more
+// than one poll.
 func TestMove_ActivateFailsLate_SaysWhy(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("a", func(m *lookupclient.MemberConfig) {

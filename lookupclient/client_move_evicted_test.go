@@ -15,7 +15,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// An owner takes long to stop, and so much is placed meanwhile that the cluster does not remember the request of the move any more.
+// The owner stops slowly, and so many writes happen meanwhile that the cluster evicts the result of
+// the move request.
 func TestMove_MovedOnMeanwhile_RequestIsForgotten_IsNotMovedBack(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")

@@ -12,7 +12,8 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// The owner dies: whoever reaches for the identity is led to the next one, with or without a cache, as soon as there is one.
+// After the owner dies, Reach finds the next owner as soon as there is one, with or without a
+// cache.
 func TestClient_Reach_OwnerDies_TheNextOneIsReached(t *testing.T) {
 	for _, cache := range []int{0, 100} {
 		bubble(t, 3, func(t *testing.T, w *world) {
@@ -46,7 +47,7 @@ func TestClient_Reach_OwnerDies_TheNextOneIsReached(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			reach() // nobody owned it
+			reach() // places the identity
 			reach()
 			if len(owners) != 2 || owners[0] != "a" || gone != 0 {
 				t.Fatalf("reached %v", owners)
@@ -63,7 +64,8 @@ func TestClient_Reach_OwnerDies_TheNextOneIsReached(t *testing.T) {
 	}
 }
 
-// It gives up when it is told to, when its time is over, and when the client is closed, and passes on whatever else f says.
+// Reach gives up at the attempt limit, at the deadline, and when the client is closed. It returns
+// other errors of f unchanged.
 func TestClient_Reach_GivesUp(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.member("m", nil)
@@ -97,7 +99,7 @@ func TestClient_Reach_GivesUp(t *testing.T) {
 	})
 }
 
-// With all defaults Reach waits for as long as it takes until an owner that vanished has a successor.
+// With the default settings, Reach waits long enough for a vanished owner to be replaced.
 func TestReach_OwnerVanishes_DefaultsAreEnough(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		members := map[placement.MemberID]*lookupclient.Member{"a": w.member("a", nil), "b": w.member("b", nil)}

@@ -29,8 +29,8 @@ type world struct {
 	locking []*lookupclient.Session
 
 	mu    sync.Mutex
-	owner map[placement.Identity]string // who acts on an identity now, by Run
-	twice []string                      // violations of one owner
+	owner map[placement.Identity]string // the member whose Run is active for each identity
+	twice []string                      // violations of single ownership
 }
 
 func bubble(t *testing.T, n int, f func(*testing.T, *world)) {
@@ -38,7 +38,7 @@ func bubble(t *testing.T, n int, f func(*testing.T, *world)) {
 	bubbleWith(t, n, nil, f)
 }
 
-// bubbleWith may change the servers' Configs.
+// bubbleWith is like bubble, but lets change modify the servers' configs.
 func bubbleWith(t *testing.T, n int, change func(*raftnode.Config), f func(*testing.T, *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -67,13 +67,13 @@ func (w *world) close() {
 	}
 }
 
-// client returns a client on a host of its own.
+// client returns a client on its own host.
 func (w *world) client(host string) *lookupclient.Client {
 	w.t.Helper()
 	return w.clientWith(host, nil)
 }
 
-// clientWith may change the client's Config.
+// clientWith is like client, but lets change modify the config.
 func (w *world) clientWith(host string, change func(*lookupclient.Config)) *lookupclient.Client {
 	w.t.Helper()
 	var servers []string
@@ -98,7 +98,7 @@ func (w *world) clientWith(host string, change func(*lookupclient.Config)) *look
 
 func memberNow() time.Duration { return time.Duration(raftnodetest.Now()) }
 
-// run acts as long as it may, and notes when two act at once.
+// run returns a Kind.Run that acts for as long as it may, and records overlapping activations.
 func (w *world) run(name string) func(a *lookupclient.Activation) {
 	return func(a *lookupclient.Activation) {
 		w.mu.Lock()
@@ -119,7 +119,7 @@ func (w *world) member(name string, change func(*lookupclient.MemberConfig)) *lo
 	return w.memberOf(w.client(name), name, change)
 }
 
-// memberOf has a client join.
+// memberOf joins a member through client c.
 func (w *world) memberOf(c *lookupclient.Client, name string, change func(*lookupclient.MemberConfig)) *lookupclient.Member {
 	w.t.Helper()
 	config := lookupclient.MemberConfig{
@@ -149,7 +149,7 @@ func carts(n int) (ids []placement.Identity) {
 	return ids
 }
 
-// isolate cuts a member's host off from all servers, or heals it.
+// isolate partitions a host from all servers, or heals the partition.
 func (w *world) isolate(host string, cut bool) {
 	for _, s := range w.c.Servers {
 		w.c.Network.Cut(host, s.Host, cut)
@@ -252,7 +252,8 @@ func TestClient_Errors(t *testing.T) {
 	})
 }
 
-// When there are as many placements as there may be, a new one is refused at once, alone or in a batch, and the others are what they were.
+// At the placement limit, a new placement is rejected immediately, singly or in a batch. Existing
+// placements are unaffected.
 func TestClient_AsManyPlacementsAsThereMayBe_NewOnesAreRefused(t *testing.T) {
 	bubbleWith(t, 3, func(c *raftnode.Config) { c.PlacementsMax = 3 }, func(t *testing.T, w *world) {
 		w.member("m", nil)
@@ -283,7 +284,8 @@ func TestClient_AsManyPlacementsAsThereMayBe_NewOnesAreRefused(t *testing.T) {
 	})
 }
 
-// A text that is not UTF-8 fits into no message: whoever asks with one is told that, by every call.
+// Protobuf cannot encode a string that is not valid UTF-8. Every call reports that as an invalid
+// argument.
 func TestClient_NotUTF8_IsInvalid(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		c := w.client("client")
@@ -330,7 +332,7 @@ func TestClient_Close_EndsCallsAtOnce(t *testing.T) {
 		}
 		begin := time.Now()
 		time.AfterFunc(time.Second, func() { _ = c.Close() })
-		if _, _, err := c.Place(ctx, cart(1)); !errors.Is(err, lookupclient.ErrUnknown) { // it was sent, and nobody knows
+		if _, _, err := c.Place(ctx, cart(1)); !errors.Is(err, lookupclient.ErrUnknown) { // it was already sent
 			t.Errorf("a placement on its way: %v", err)
 		}
 		if _, err := c.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrClosed) {
@@ -345,7 +347,7 @@ func TestClient_Close_EndsCallsAtOnce(t *testing.T) {
 	})
 }
 
-// The shortest lease that is allowed is kept by a member in an idle cluster.
+// A member in an idle cluster keeps a lease with the minimum TTL.
 func TestMember_ShortestTTL_IsKept(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -396,7 +398,8 @@ func TestClient_NoMajority_IsToldFromAnElection(t *testing.T) {
 		if !errors.As(err, &e) || e.Reason != apiv1.ReasonNoQuorum {
 			t.Errorf("lookup without a majority: %v", err)
 		}
-		// The one that is left is not ready. It is waited for all the same, since no other is, so that it is known that nothing was changed.
+		// The remaining server is not ready, but no other one is either. The call therefore waits
+		// for its response, which shows that nothing was changed.
 		if _, _, err := c.Place(context.Background(), cart(1)); !errors.As(err, &e) || e.Reason != apiv1.ReasonNoQuorum {
 			t.Errorf("placement without a majority: %v", err)
 		}
@@ -462,7 +465,8 @@ func TestClient_LeaderKilled_CallsGoOn(t *testing.T) {
 	})
 }
 
-// A batch that is on its way when the leadership is handed over goes on like a single call: every identity is placed, and by that call.
+// A batch in flight during a leadership transfer continues like a single call: that call places
+// every identity.
 func TestClient_PlaceAll_LeadershipIsHandedOver_EverythingIsPlaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -520,7 +524,8 @@ func TestClient_Remove_ContextEnds_SaysWhatIsWaitedFor(t *testing.T) {
 	}
 }
 
-// The owner has let go, and not everybody has seen it, when the caller is told so. What somebody places before it asks on stays.
+// Remove polls again after the owner has released the identity, but before all servers have seen
+// that. A placement made between the two polls is not removed.
 func TestClient_Remove_PlacedAnewBetweenTwoCalls_Stays(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
@@ -531,7 +536,7 @@ func TestClient_Remove_PlacedAnewBetweenTwoCalls_Stays(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.c.Leader(nil).Kill()
-		w.c.Leader(nil) // which waits for the leases that the former one may have granted
+		w.c.Leader(nil) // the new leader waits out the read leases of the previous one
 		var next lookupclient.Placement
 		err := c.Remove(ctx, cart(1), 0, func(what string) {
 			if next.Epoch == 0 && strings.Contains(what, "previous leaders") {
@@ -557,12 +562,12 @@ func TestClient_Remove_AsksTheOwnerAndWaits(t *testing.T) {
 			c.Kinds["cart"] = lookupclient.Kind{Run: func(a *lookupclient.Activation) {
 				<-a.Context().Done()
 				causes <- context.Cause(a.Context())
-				<-release // takes its time to stop
+				<-release // stop slowly
 			}}
 		})
 		c := w.client("client")
 		ctx := context.Background()
-		time.Sleep(5 * time.Second) // until all servers say that they are ready: a call leaves one that does not
+		time.Sleep(5 * time.Second) // until all servers report ready, so that no call fails over
 		p, _, err := c.Place(ctx, cart(1))
 		if err != nil {
 			t.Fatal(err)
@@ -592,7 +597,7 @@ func TestClient_Remove_AsksTheOwnerAndWaits(t *testing.T) {
 	})
 }
 
-// One key that is not UTF-8 among many is refused by itself, with its name.
+// In a batch, only the key that is not valid UTF-8 is rejected, and the error names it.
 func TestClient_NotUTF8AmongOthers_OthersAreAnswered(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.member("a", nil)

@@ -42,7 +42,7 @@ func TestAuthority(t *testing.T) {
 				return s.SendMsg(&apiv1.StatusResponse{})
 			})
 		}
-		// The client uses a server that it has learned only if a configured one is down.
+		// The client uses a discovered server only if a configured one is down.
 		for _, servers := range [][]string{{"s1:7420", "s2:7420"}, {"s1:7420", "down:7420"}} {
 			api := apiv1.NewClusterClient(openOn(t, network, lookupclient.Config{Servers: servers}).Conn())
 			for range 20 {

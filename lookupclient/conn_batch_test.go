@@ -20,12 +20,14 @@ import (
 	"github.com/berth/berth/raftnode"
 )
 
-// batchingWorld is a cluster a millisecond away, with a member and a hundred placements, and a client whose calls are counted by method.
+// batchingWorld runs f with a cluster that is 1 ms away, a member, 100 placements, and a client
+// whose calls are counted by method.
 func batchingWorld(t *testing.T, f func(t *testing.T, w *world, c *lookupclient.Client, calls func(method string) int64)) {
 	batchingWorldWith(t, nil, nil, f)
 }
 
-// batchingWorldWith may change the Configs of the servers and of the client.
+// batchingWorldWith is like batchingWorld, but can modify the configs of the servers and the
+// client.
 func batchingWorldWith(
 	t *testing.T, servers func(*raftnode.Config), client func(*lookupclient.Config), f func(t *testing.T, w *world, c *lookupclient.Client, calls func(method string) int64),
 ) {
@@ -51,7 +53,7 @@ func batchingWorldWith(
 		if _, err := c.PlaceAll(context.Background(), carts(100)); err != nil {
 			t.Fatal(err)
 		}
-		for n := range 300 { // every server is known, and has a read lease
+		for n := range 300 { // until every server is connected and has a read lease
 			lookup(t, c, cart(n%100))
 			time.Sleep(10 * time.Millisecond)
 		}
@@ -84,7 +86,7 @@ func TestBatching_ManyAtOnce_GoTogether(t *testing.T) {
 	})
 }
 
-// Who is alone, or one of two, has a call to himself, which waits for nobody.
+// With one or two callers, each lookup is sent immediately in its own call.
 func TestBatching_FewCallers_GoAlone(t *testing.T) {
 	batchingWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, calls func(string) int64) {
 		var tasks sync.WaitGroup
@@ -102,7 +104,8 @@ func TestBatching_FewCallers_GoAlone(t *testing.T) {
 	})
 }
 
-// Two that wait for long have the others go together. Who is alone beside them waits for nobody all the same, but once.
+// Two slow calls in flight force other lookups into batches. A single further caller pays the batch
+// delay only once.
 func TestBatching_TwoWait_ThirdIsAsFast(t *testing.T) {
 	batchingWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ func(string) int64) {
 		ready := make(chan struct{})
@@ -135,7 +138,8 @@ func TestBatching_TwoWait_ThirdIsAsFast(t *testing.T) {
 	})
 }
 
-// A look-up without a deadline has Config.Timeout in all, however long a batch would wait for another server.
+// A lookup without a deadline takes at most Config.Timeout in total, however long the hedging delay
+// of its batch is.
 func TestBatching_NobodyAnswers_TimeoutIsKept(t *testing.T) {
 	patient := func(c *lookupclient.Config) { c.HedgeAfter, c.Timeout = 10*time.Second, 5*time.Second }
 	batchingWorldWith(t, nil, patient, func(t *testing.T, w *world, c *lookupclient.Client, _ func(string) int64) {
@@ -156,7 +160,8 @@ func TestBatching_NobodyAnswers_TimeoutIsKept(t *testing.T) {
 	})
 }
 
-// Where a server asks the others before it answers, and they are far away, batches have the time for that.
+// If a server must contact distant peers before it responds, the batch timeout grows to allow for
+// that.
 func TestBatching_AnswersTakeLong_AreWaitedFor(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -180,14 +185,15 @@ func TestBatching_AnswersTakeLong_AreWaitedFor(t *testing.T) {
 			})
 		}
 		tasks.Wait()
-		// About a fifth go alone, depending on the scheduler. If batches timed out, nearly all would.
+		// About a fifth are unbatched, depending on the scheduler. If batches timed out, nearly all
+		// would be.
 		if alone, together := calls("Lookup"), calls("BatchLookup"); alone > 1000 {
 			t.Errorf("2,000 look-ups were %d calls alone and %d for several", alone, together)
 		}
 	})
 }
 
-// What no server would take is refused to who asked for it, and the others go on together.
+// An oversized key fails only its own lookup, and the others are still batched.
 func TestBatching_KeyIsFarTooLong_OthersGoTogether(t *testing.T) {
 	batchingWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, calls func(string) int64) {
 		long := placement.Identity{Kind: "cart", Key: strings.Repeat("x", 5<<20)}
@@ -208,7 +214,8 @@ func TestBatching_KeyIsFarTooLong_OthersGoTogether(t *testing.T) {
 	})
 }
 
-// A batch is traced when the look-up is that began it, which is never: those go alone.
+// A batch inherits the sampling decision of its first lookup. Sampled lookups are not batched, so
+// no batch is traced.
 func TestBatching_CallersAreNotSampled_NothingIsTraced(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	traced := func(c *lookupclient.Config) {
@@ -232,7 +239,7 @@ func TestBatching_CallersAreNotSampled_NothingIsTraced(t *testing.T) {
 	})
 }
 
-// A program that traces its own work, and not its client's, is answered as fast as others.
+// Lookups are batched if the application is traced but the client is not.
 func TestBatching_ProgramIsTraced_ClientIsNot_GoTogether(t *testing.T) {
 	batchingWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, calls func(string) int64) {
 		ctx, span := sdktrace.NewTracerProvider().Tracer("program").Start(t.Context(), "request")
@@ -252,7 +259,7 @@ func TestBatching_ProgramIsTraced_ClientIsNot_GoTogether(t *testing.T) {
 	})
 }
 
-// What has to be waited for, is not there, or is refused, is so for those who ask for it alone.
+// An identity that is unsettled, not placed or invalid delays or fails only its own lookup.
 func TestBatching_SomeAreNotSettled_OthersDoNotWait(t *testing.T) {
 	batchingWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ func(string) int64) {
 		ready := make(chan struct{})
@@ -271,7 +278,7 @@ func TestBatching_SomeAreNotSettled_OthersDoNotWait(t *testing.T) {
 			tasks.Go(func() {
 				id, want, least, most := cart(n%100), error(nil), time.Duration(0), 5*time.Millisecond
 				switch {
-				case n%20 == 7: // it is on its way
+				case n%20 == 7: // it is still being activated
 					id, least, most = placement.Identity{Kind: "slow", Key: "1"}, time.Second, 3*time.Second
 				case n%20 == 8:
 					id, want, most = cart(1000+n), lookupclient.ErrNotPlaced, 20*time.Millisecond
@@ -292,7 +299,7 @@ func TestBatching_SomeAreNotSettled_OthersDoNotWait(t *testing.T) {
 	})
 }
 
-// A look-up ends with its own context, and nobody else's. What the error says is the same alone and in a batch.
+// A lookup is canceled only by its own context. The error is the same with and without batching.
 func TestBatching_ContextEnds_OnlyItsOwn(t *testing.T) {
 	batchingWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ func(string) int64) {
 		for _, s := range w.c.Servers {
@@ -340,7 +347,8 @@ func TestBatching_Closed_AllEnd(t *testing.T) {
 	})
 }
 
-// While a leader is elected, and the server that is asked hears from nobody, look-ups in batches are answered as soon as single ones.
+// During an election, while the chosen server is partitioned, batched lookups finish as quickly as
+// unbatched ones.
 func TestBatching_LeaderVanishes_LookupsGoOn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -373,7 +381,8 @@ func TestBatching_LeaderVanishes_LookupsGoOn(t *testing.T) {
 	})
 }
 
-// Hooks run where their program can recover from a panic, as a server does that answers HTTP.
+// Hooks run on a caller's goroutine, so the application can recover from their panics, as an HTTP
+// server does.
 func TestBatching_HookPanics_CallerMayRecover(t *testing.T) {
 	batchingWorld(t, func(t *testing.T, w *world, _ *lookupclient.Client, _ func(string) int64) {
 		c := w.clientWith("other", func(c *lookupclient.Config) {
@@ -404,7 +413,8 @@ func TestBatching_HookPanics_CallerMayRecover(t *testing.T) {
 	})
 }
 
-// When all calls have returned no hook is called any more, also when their callers gave up, or a hook has closed the client.
+// No hook runs after all calls have returned, even if the callers gave up or a hook closed the
+// client.
 func TestBatching_CallsHaveReturned_HooksAreSilent(t *testing.T) {
 	batchingWorld(t, func(t *testing.T, w *world, _ *lookupclient.Client, _ func(string) int64) {
 		for _, byHook := range []bool{false, true} {

@@ -18,8 +18,10 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// answeredElsewhere has a call go to a server that does not answer it, and be answered by another one. It waits in that server, which is cut off with it, or on its
-// way there. The result is what the call returned; heal has it go on.
+// answeredElsewhere sends a call to a server that does not respond, so that another server serves
+// it. The first attempt is held up in the network if onItsWay is true, and otherwise in the
+// partitioned server. It returns the call's error, and a function that lets the first attempt
+// continue.
 func (w *world) answeredElsewhere(onItsWay bool, call func(ctx context.Context, c *lookupclient.Client) error) (heal func(), err error) {
 	leader := w.c.Leader(nil)
 	first := w.c.Others(leader)[1].Host
@@ -39,7 +41,7 @@ func (w *world) answeredElsewhere(onItsWay bool, call func(ctx context.Context, 
 			return dial(ctx, a)
 		}
 	})
-	_, _ = c.LookupAll(context.Background(), []placement.Identity{cart(99)}) // it is connected, and has been shown a log index
+	_, _ = c.LookupAll(context.Background(), []placement.Identity{cart(99)}) // connect, and observe a log index
 	cut := func(yes bool) {
 		if onItsWay {
 			w.c.Network.Isolate("late", yes, first)
@@ -66,7 +68,8 @@ func (w *world) answeredElsewhere(onItsWay bool, call func(ctx context.Context, 
 	return func() { cut(false) }, <-done
 }
 
-// changeMuch has others be answered so often that what was answered before is remembered no more, as in a second of a busy cluster.
+// changeMuch makes enough writes to evict all retained request results, as a busy cluster does in a
+// second.
 func (w *world) changeMuch() {
 	w.t.Helper()
 	c := w.client("others")
@@ -82,20 +85,20 @@ func (w *world) changeMuch() {
 	}
 }
 
-// scene is one in which a call comes late.
+// scene is a scenario in which an attempt arrives late.
 type scene struct {
 	*world
 	onItsWay bool
-	// meanwhile is nothing, or changeMuch.
+	// meanwhile is a no-op, or changeMuch.
 	meanwhile func()
 }
 
-// elsewhere is answeredElsewhere.
+// elsewhere calls answeredElsewhere.
 func (s *scene) elsewhere(call func(ctx context.Context, c *lookupclient.Client) error) (heal func(), err error) {
 	return s.answeredElsewhere(s.onItsWay, call)
 }
 
-// late plays a scene in all ways.
+// late runs play in every variant of a scene.
 func late(t *testing.T, play func(t *testing.T, s *scene)) {
 	for _, onItsWay := range []bool{false, true} {
 		for _, busy := range []bool{false, true} {
@@ -113,8 +116,8 @@ func late(t *testing.T, play func(t *testing.T, s *scene)) {
 	}
 }
 
-// A Place is answered by another server than the one that it was sent to first. What it has found is removed later, and the first one comes to the leader: nobody asks for the
-// identity any more.
+// A retry of a Place is served by another server, and the placement is later removed. When the
+// first attempt finally reaches the leader, it must not place the identity again.
 func TestClient_PlaceWasAnsweredElsewhere_RemovedStaysRemoved(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -146,7 +149,7 @@ func TestClient_PlaceWasAnsweredElsewhere_RemovedStaysRemoved(t *testing.T) {
 	})
 }
 
-// The same with a Remove that found nothing to remove: what is placed later stays.
+// Likewise, a delayed attempt of a Remove that found nothing must not remove a later placement.
 func TestClient_RemoveWasAnsweredElsewhere_PlacedStaysPlaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -170,7 +173,8 @@ func TestClient_RemoveWasAnsweredElsewhere_PlacedStaysPlaced(t *testing.T) {
 	})
 }
 
-// A session gives its place in the queue of a lock up, as Acquire does whose context ends, by a call that is answered elsewhere. Then it asks again, and holds the lock.
+// A session cancels its claim to a lock, as Acquire does when its context is done, and then
+// acquires the lock again. A delayed attempt of the cancellation must not release it.
 func TestClient_ReleaseWasAnsweredElsewhere_LockHasOneHolder(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -194,7 +198,8 @@ func TestClient_ReleaseWasAnsweredElsewhere_LockHasOneHolder(t *testing.T) {
 	})
 }
 
-// A client asks for nothing for a while, and others for much. Then it asks a server that does not answer: the next one does.
+// A client is idle while others write a lot, so its known index is old. Its next write goes to an
+// unresponsive server, and must succeed on another.
 func TestClient_IdleWhileOthersAsk_SilentServer_ChangeIsMade(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -213,8 +218,8 @@ func TestClient_IdleWhileOthersAsk_SilentServer_ChangeIsMade(t *testing.T) {
 	})
 }
 
-// A caller without a request id asks a follower, which passes the call on. The leader does not get it, another one leads and answers, and the first one leads again
-// when it comes.
+// A follower forwards a call that has no request ID. The forwarded call is delayed, and a new
+// leader serves the retry. The first leader is the leader again when the delayed call arrives.
 func TestForward_AnsweredByTheNextLeader_RemovedStaysRemoved(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -264,7 +269,7 @@ func TestForward_AnsweredByTheNextLeader_RemovedStaysRemoved(t *testing.T) {
 	})
 }
 
-// A server was started again and is behind, and a client asks it to place some identities.
+// A client sends a PlaceAll to a server that has restarted and is lagging.
 func TestClient_PlaceAll_ByAServerThatIsBehind_ArePlaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -301,7 +306,8 @@ func TestClient_PlaceAll_ByAServerThatIsBehind_ArePlaced(t *testing.T) {
 	})
 }
 
-// One call places two identities. The first one takes some seconds to activate, and a removal of the second is just being completed.
+// One call places two identities. The first takes seconds to activate, and a removal of the second
+// is still completing.
 func TestClient_PlaceAll_WaitsWhileOthersAsk_ArePlaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -309,7 +315,7 @@ func TestClient_PlaceAll_WaitsWhileOthersAsk_ArePlaced(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", func(m *lookupclient.MemberConfig) { m.Kinds["file"] = lookupclient.Kind{} })
 		f := w.c.Others(w.c.Leader(nil))[0]
-		c := w.clientWith("c", func(c *lookupclient.Config) { // f is cut off later
+		c := w.clientWith("c", func(c *lookupclient.Config) { // f is partitioned later
 			c.Servers = slices.DeleteFunc(c.Servers, func(a string) bool { return a == f.Host+":7420" })
 			dial := c.Dial
 			c.Dial = func(ctx context.Context, a string) (net.Conn, error) {
@@ -329,7 +335,7 @@ func TestClient_PlaceAll_WaitsWhileOthersAsk_ArePlaced(t *testing.T) {
 		if _, err := apiv1.NewKindsClient(c.Conn()).SetKind(ctx, &apiv1.SetKindRequest{Name: "slow", ConfirmWithin: durationpb.New(30 * time.Second)}); err != nil {
 			t.Fatal(err)
 		}
-		for range 20 { // it has a read lease
+		for range 20 { // until f has a read lease
 			if _, err := apiv1.NewPlacementsClient(w.c.Dial("near", f)).Lookup(ctx, &apiv1.LookupRequest{Kind: "cart", Key: "1"}); err != nil {
 				t.Fatal(err)
 			}
@@ -337,7 +343,7 @@ func TestClient_PlaceAll_WaitsWhileOthersAsk_ArePlaced(t *testing.T) {
 		}
 		for _, s := range w.c.Servers {
 			if s != f {
-				w.c.Network.Isolate(f.Host, true, s.Host) // its read lease has to be over before the removal is complete
+				w.c.Network.Isolate(f.Host, true, s.Host) // the removal waits for f's read lease to expire
 			}
 		}
 		removed := make(chan error, 1)
@@ -369,7 +375,8 @@ func TestClient_PlaceAll_WaitsWhileOthersAsk_ArePlaced(t *testing.T) {
 	})
 }
 
-// Who could not join at first joins when the cluster can be reached, however much it has done by then, and also while a server is down.
+// A member whose first Join failed joins once the cluster is reachable, even after many writes and
+// with a server down.
 func TestMember_FirstJoinIsForgotten_AServerIsDown_Joins(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -390,7 +397,7 @@ func TestMember_FirstJoinIsForgotten_AServerIsDown_Joins(t *testing.T) {
 			joined <- err
 		}()
 		time.Sleep(10 * time.Second)
-		down := w.c.Servers[0] // the first by its address
+		down := w.c.Servers[0] // the first in address order
 		down.Kill()
 		w.c.Leader(down)
 		w.isolate("late", false)

@@ -23,13 +23,14 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// replace has a new server take the place of an old one, whose process is gone then.
+// replace replaces an old server with a new one, and stops the old process.
 func (w *world) replace(old *raftnodetest.Server, name string) *raftnodetest.Server {
 	w.t.Helper()
 	return w.replaceWith(old, name)
 }
 
-// replaceWith has the machine vanish for some hosts: they hear nothing any more, also not that nobody is there.
+// replaceWith is like replace, but the old machine vanishes for the given hosts: they get no
+// response, not even a reset.
 func (w *world) replaceWith(old *raftnodetest.Server, name string, users ...string) *raftnodetest.Server {
 	w.t.Helper()
 	s := w.c.Add(name)
@@ -53,7 +54,7 @@ func (w *world) replaceWith(old *raftnodetest.Server, name string, users ...stri
 		w.c.Network.Isolate(old.Host, true, users...)
 	}
 	select {
-	case <-old.Node.Done(): // it is told that it was removed
+	case <-old.Node.Done(): // it learns that it was removed
 	case <-ctx.Done():
 		w.t.Fatalf("%s goes on", old.Name)
 	}
@@ -64,7 +65,7 @@ func (w *world) replaceWith(old *raftnodetest.Server, name string, users ...stri
 	return s
 }
 
-// order is one in which a server comes first, or last.
+// order returns the servers with s first or last.
 func (w *world) order(s *raftnodetest.Server, last bool) []*raftnodetest.Server {
 	list := append([]*raftnodetest.Server{s}, w.c.Others(s)...)
 	if last {
@@ -73,7 +74,7 @@ func (w *world) order(s *raftnodetest.Server, last bool) []*raftnodetest.Server 
 	return list
 }
 
-// Whoever was given three servers goes on when none of them is left.
+// Clients keep working after all three configured servers have been replaced.
 func TestClient_EveryServerIsReplaced_AllGoOn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -101,11 +102,11 @@ func TestClient_EveryServerIsReplaced_AllGoOn(t *testing.T) {
 				}
 				incarnation := m.State().Incarnation
 				var tasks sync.WaitGroup
-				var told atomic.Uint64 // the newest index that the watch told
+				var told atomic.Uint64 // the newest index that the watch delivered
 				order := w.order(w.c.Leader(nil), tt.last)
 				given := order[0]
 				if tt.after > 30*time.Second {
-					given = order[2] // who is connected to that alone learns of the others now and then
+					given = order[2] // a client that is connected only to this one relies on periodic discovery
 				}
 				watcher := w.clientWith("watcher", func(c *lookupclient.Config) { c.Servers = []string{given.Host + ":7420"} })
 				tasks.Go(func() {
@@ -132,13 +133,14 @@ func TestClient_EveryServerIsReplaced_AllGoOn(t *testing.T) {
 						}
 					})
 				}
-				time.Sleep(5 * time.Second) // servers that have just formed a cluster have not said yet where they are
+				// the servers of a new cluster have not advertised their addresses yet
+				time.Sleep(5 * time.Second)
 				for i, s := range order {
 					w.replace(s, fmt.Sprint("s", 4+i))
 					time.Sleep(tt.after)
 				}
 				time.Sleep(10 * time.Second)
-				w.replace(w.c.Leader(nil), "s7") // one that nobody was given
+				w.replace(w.c.Leader(nil), "s7") // a server that no client was configured with
 				time.Sleep(10 * time.Second)
 				got, _, err := c.Place(context.Background(), cart(1))
 				if err != nil {
@@ -161,8 +163,9 @@ func TestClient_EveryServerIsReplaced_AllGoOn(t *testing.T) {
 	}
 }
 
-// Machines that vanish are waited for. A member asks them all at once, so its lease outlasts that; a lease of 20 s is given up after 10, and the
-// first one is asked for 3 more.
+// Vanished machines cause timeouts. A member dials all servers concurrently, so its lease outlasts
+// those. With a lease of 20s, it abandons the stream after 10s, and an attempt on one server takes
+// up to 3s more.
 func TestMember_MachinesOfAllServersVanish_KeepsItsIncarnation(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -176,7 +179,7 @@ func TestMember_MachinesOfAllServersVanish_KeepsItsIncarnation(t *testing.T) {
 				w.replaceWith(s, fmt.Sprint("s", 4+i), "m")
 				time.Sleep(40 * time.Second)
 			}
-			w.replaceWith(w.c.Leader(nil), "s7", "m") // one that nobody was given
+			w.replaceWith(w.c.Leader(nil), "s7", "m") // a server that no client was configured with
 			time.Sleep(40 * time.Second)
 			if s := m.State(); s.Incarnation != incarnation || s.LeaseLeft <= 0 || s.Server == "" {
 				t.Errorf("the member: %+v, it was %d", s, incarnation)
@@ -185,7 +188,7 @@ func TestMember_MachinesOfAllServersVanish_KeepsItsIncarnation(t *testing.T) {
 	}
 }
 
-// There is always another server that a look-up is asked of when the first one says nothing.
+// If the first server is unresponsive, there is always another one to hedge a lookup to.
 func TestClient_MachinesOfAllServersVanish_GoesOn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -217,7 +220,7 @@ func TestClient_MachinesOfAllServersVanish_GoesOn(t *testing.T) {
 				w.replaceWith(s, fmt.Sprint("s", 4+i), "client")
 				time.Sleep(20 * time.Second)
 			}
-			w.replaceWith(w.c.Leader(nil), "s7", "client") // one that nobody was given
+			w.replaceWith(w.c.Leader(nil), "s7", "client") // a server that no client was configured with
 			time.Sleep(20 * time.Second)
 			cancel()
 			tasks.Wait()
@@ -225,7 +228,7 @@ func TestClient_MachinesOfAllServersVanish_GoesOn(t *testing.T) {
 	}
 }
 
-// dialling counts whom a client dials.
+// dialling counts a client's dials by address.
 type dialling struct {
 	mu    sync.Mutex
 	count map[string]int
@@ -241,7 +244,7 @@ func (d *dialling) dial(dial func(context.Context, string) (net.Conn, error)) fu
 	}
 }
 
-// to is how often servers were dialled, since it was asked before.
+// to returns the number of dials to the given servers since the last call.
 func (d *dialling) to(servers ...string) (n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -252,12 +255,12 @@ func (d *dialling) to(servers ...string) (n int) {
 	return n
 }
 
-// seconds is how long something is looked at: all of that, or few under the race detector.
+// seconds returns a test duration: all seconds, or few under the race detector.
 func seconds(all, few int) time.Duration {
 	return time.Duration(underrace.Rounds(all, few)) * time.Second
 }
 
-// askOften looks something up, again and again, that is not placed.
+// askOften repeatedly looks up an identity that is not placed.
 func askOften(t *testing.T, c *lookupclient.Client, lasts time.Duration) {
 	t.Helper()
 	for end := time.Now().Add(lasts); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
@@ -267,7 +270,7 @@ func askOften(t *testing.T, c *lookupclient.Client, lasts time.Duration) {
 	}
 }
 
-// unreachable is the error of a look-up that nobody answers.
+// unreachable returns the error of a lookup that reaches no server.
 func unreachable(t *testing.T, c *lookupclient.Client) *lookupclient.Error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Second)
@@ -280,8 +283,8 @@ func unreachable(t *testing.T, c *lookupclient.Client) *lookupclient.Error {
 	return e
 }
 
-// What the cluster announces may be out of a client's reach: it is not dialled while a configured server is there, also one that
-// comes back.
+// Advertised addresses may be unreachable from a client. They are not dialed while a configured
+// server is available, including after it recovers.
 func TestClient_ServersOutOfReach_AreNotDialled(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -313,7 +316,7 @@ func TestClient_ServersOutOfReach_AreNotDialled(t *testing.T) {
 	})
 }
 
-// Servers that were not given answer while those that were are away, and no longer.
+// Discovered servers are used only while the configured ones are down.
 func TestClient_GivenServerIsBack_IsUsedAgain(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -342,7 +345,7 @@ func TestClient_GivenServerIsBack_IsUsedAgain(t *testing.T) {
 			t.Errorf("served by %v, with s1 there", s)
 		}
 		w.c.Servers[0].Kill()
-		// Each is tried in that time, the farther one too: of 64 look-ups one goes to a server whatever its distance.
+		// Both are used in that time, because one in 64 lookups ignores latency.
 		if s := by(15 * time.Second); !s["s2"] || !s["s3"] {
 			t.Errorf("served by %v, with s1 away", s)
 		}
@@ -355,7 +358,7 @@ func TestClient_GivenServerIsBack_IsUsedAgain(t *testing.T) {
 	})
 }
 
-// Who wants the given servers alone gets those alone, and they are asked nothing besides.
+// With ServersOnly, the client uses only the configured servers, and sends no discovery requests.
 func TestClient_ServersOnly_NobodyElseIsAsked(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var d dialling
@@ -373,7 +376,8 @@ func TestClient_ServersOnly_NobodyElseIsAsked(t *testing.T) {
 	})
 }
 
-// Who did not ask anything for a minute, while all servers but one were replaced, goes on when that one is, too.
+// A client is idle for a minute while all servers but one are replaced. It keeps working when that
+// one is replaced too.
 func TestClient_IdleDuringReplacements_GoesOn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -391,12 +395,12 @@ func TestClient_IdleDuringReplacements_GoesOn(t *testing.T) {
 	})
 }
 
-// gRPC gives connections up that nobody uses for half an hour. What was learned before that does not help any more when all those servers were
-// replaced; one that is left says what is so.
+// gRPC closes connections that are idle for 30 minutes. If all discovered servers were replaced in
+// that time, the client gets the current list from a server that remains.
 func TestClient_IdleForHalfAnHourDuringReplacements_GoesOn(t *testing.T) {
 	var answers []answer
 	for i := range 6 {
-		answers = append(answers, searchResult(fmt.Sprint("s", i+1), 0))
+		answers = append(answers, found(fmt.Sprint("s", i+1), 0))
 	}
 	given := func(c *lookupclient.Config) { c.Cluster, c.Servers = "c", c.Servers[:3] }
 	toldWith(t, nil, given, answers, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
@@ -432,8 +436,8 @@ func TestClient_IdleForHalfAnHourDuringReplacements_GoesOn(t *testing.T) {
 	})
 }
 
-// An address that was learned may lead elsewhere by now, or from where a client is: what answers there for another cluster is passed over, and
-// ends nobody.
+// A discovered address may lead to another cluster, because it was reused or resolves differently
+// for the client. The client skips it, and no member stops.
 func TestClient_LearnedServerIsOfAnotherCluster_IsPassedOver(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -455,7 +459,8 @@ func TestClient_LearnedServerIsOfAnotherCluster_IsPassedOver(t *testing.T) {
 		}
 		c := w.clientWith("client", elsewhere)
 		var leader *raftnodetest.Server
-		for leader = w.c.Leader(nil); leader != w.c.Servers[0]; leader = w.c.Leader(nil) { // a redirect would lead the member elsewhere
+		// a redirect would lead the member to another server
+		for leader = w.c.Leader(nil); leader != w.c.Servers[0]; leader = w.c.Leader(nil) {
 			if _, err := apiv1.NewClusterClient(w.only("operator", leader).Conn()).TransferLeadership(context.Background(), &apiv1.TransferLeadershipRequest{To: "s1"}); err != nil {
 				t.Fatal(err)
 			}
@@ -489,14 +494,15 @@ func TestClient_LearnedServerIsOfAnotherCluster_IsPassedOver(t *testing.T) {
 	})
 }
 
-// A program was given one server, and where the cluster says that the others are another cluster answers. That ends no member when the one that was
-// given is away for a moment.
+// A member has one configured server, and the discovered addresses lead to another cluster. It must
+// not stop when the configured server is briefly down.
 func TestMember_LearnedServersAreOfAnotherCluster_GivenOneRestarts_GoesOn(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		other := raftnodetest.NewCluster(t, 1, nil)
 		defer other.Close()
 		other.Leader(nil)
-		for leader := w.c.Leader(nil); leader.Name != "s3"; leader = w.c.Leader(nil) { // a redirect would lead the member elsewhere
+		// a redirect would lead the member to another server
+		for leader := w.c.Leader(nil); leader.Name != "s3"; leader = w.c.Leader(nil) {
 			if _, err := apiv1.NewClusterClient(w.only("operator", leader).Conn()).TransferLeadership(context.Background(), &apiv1.TransferLeadershipRequest{To: "s3"}); err != nil {
 				t.Fatal(err)
 			}
@@ -524,7 +530,7 @@ func TestMember_LearnedServersAreOfAnotherCluster_GivenOneRestarts_GoesOn(t *tes
 	})
 }
 
-// All servers that a program was given were replaced, and another cluster has servers at their addresses by now.
+// All configured servers were replaced, and another cluster now uses their addresses.
 func TestClient_AnotherClusterIsWhereServersWereReplaced_AllGoOn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -581,22 +587,22 @@ func TestClient_AnotherClusterIsWhereServersWereReplaced_AllGoOn(t *testing.T) {
 	}
 }
 
-// Asking where servers are is seldom, and no program is told of it.
+// Discovery calls are infrequent, and invisible to the application.
 func TestClient_AsksWhereServersAre_SeldomAndSilently(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	recorder := tracetest.NewSpanRecorder()
 	var methods sync.Map
-	var requestedAt atomic.Int64
+	var asked atomic.Int64
 	toldWith(t, nil, func(c *lookupclient.Config) {
 		c.Cluster = "c"
 		c.Hooks.Call = func(x lookupclient.Call) { methods.Store(x.Method, true) }
 		c.TracerProvider = sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(recorder))
-	}, []answer{searchResult("s1", 0), searchResult("s2", 0), searchResult("s3", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+	}, []answer{found("s1", 0), found("s2", 0), found("s3", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
 		for _, s := range servers {
 			s.servers = func() *apiv1.Servers {
-				requestedAt.Add(1)
+				asked.Add(1)
 				return &apiv1.Servers{Addresses: []string{"s1:7420", "s2:7420", "s3:7420", "s4:7420"}, Index: 7}
 			}
 		}
@@ -608,17 +614,17 @@ func TestClient_AsksWhereServersAre_SeldomAndSilently(t *testing.T) {
 			}
 		}
 		look(time.Second)
-		if n := requestedAt.Load(); n != 1 {
+		if n := asked.Load(); n != 1 {
 			t.Errorf("asked %d times in the beginning, want once", n)
 		}
 		minutes := int64(underrace.Rounds(10, 2))
 		look(time.Duration(minutes) * time.Minute)
-		if n := requestedAt.Load() - 1; n < 19*minutes/10 || n > 31*minutes/10+1 {
+		if n := asked.Load() - 1; n < 19*minutes/10 || n > 31*minutes/10+1 {
 			t.Errorf("asked %d times in %d minutes", n, minutes)
 		}
-		before := requestedAt.Load()
+		before := asked.Load()
 		time.Sleep(time.Duration(2*minutes) * time.Minute)
-		if n := requestedAt.Load(); n != before {
+		if n := asked.Load(); n != before {
 			t.Errorf("asked %d times while nobody used it", n-before)
 		}
 		if _, ok := methods.Load(apiv1.Cluster_Discover_FullMethodName); ok {

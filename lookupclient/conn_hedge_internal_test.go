@@ -25,7 +25,8 @@ func TestHedges_AreFew(t *testing.T) {
 	}
 }
 
-// What may be asked for twice at once changes nothing: it carries no request id, and says itself what it may be answered from.
+// Hedged methods are read-only: they have no request ID, and their requests state their consistency
+// requirements.
 func TestLooking_ChangesNothing(t *testing.T) {
 	services := apiv1.File_lookupclient_apiv1_berth_proto.Services()
 	found := 0
@@ -60,7 +61,8 @@ func TestPlain_OptionsThatTellTheCaller_AreNot(t *testing.T) {
 	}
 }
 
-// A call that waits in the queue of a lock does not leave its server, which would take it for given up.
+// A call that waits in a lock's queue must not fail over, because the server would cancel its
+// claim.
 func TestMayLeave(t *testing.T) {
 	for _, tt := range []struct {
 		method string

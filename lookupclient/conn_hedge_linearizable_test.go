@@ -15,15 +15,15 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// placed is one placement of an identity that one writer places and removes: when each was begun, and when it was known to be done;
-// zero before. Without its first two it is nothing yet.
-type activationKey struct {
+// placed is one placement of an identity that a single writer places and removes. It records when
+// the Place and the Remove started and finished; later times are zero until then.
+type placed struct {
 	epoch                     placement.Epoch
 	placing, is, removing, no time.Time
 }
 
-// Look-ups are asked of two servers nearly always, most of them in batches, on links whose delays change, while one server after the other is cut
-// off: each answer was so at a moment between the call and the answer.
+// Nearly all lookups are hedged and most are batched, while link delays vary and the servers are
+// partitioned in turn. Every result must be linearizable.
 func TestClient_Hedge_Turmoil_LookUpsAreLinearizable(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -34,17 +34,17 @@ func TestClient_Hedge_Turmoil_LookUpsAreLinearizable(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 		defer cancel()
 		var mu sync.Mutex
-		var history []*activationKey
+		var history []*placed
 		over := make(chan struct{})
 		var tasks sync.WaitGroup
 		tasks.Go(func() {
-			for x := (*activationKey)(nil); ; {
+			for x := (*placed)(nil); ; {
 				select {
 				case <-over:
 					return
 				case <-time.After(30 * time.Millisecond):
 				}
-				x = &activationKey{placing: time.Now()}
+				x = &placed{placing: time.Now()}
 				mu.Lock()
 				history = append(history, x)
 				mu.Unlock()
@@ -71,7 +71,7 @@ func TestClient_Hedge_Turmoil_LookUpsAreLinearizable(t *testing.T) {
 		})
 		type answer struct {
 			begin, end time.Time
-			epoch      placement.Epoch // zero: nobody owns it
+			epoch      placement.Epoch // zero if not placed
 			by         string
 		}
 		readers := []string{"a", "b", "c", "d", "e", "f"}

@@ -19,8 +19,8 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// When all is well, few look-ups are asked for twice: of those that take one to two milliseconds none but what a pause of a server holds up,
-// and in a cluster that is slow altogether no more than one in ten.
+// In a healthy cluster, few lookups are hedged. With latencies of 1-2 ms, only those that hit a
+// pause are. In a uniformly slow cluster, at most one in ten is.
 func TestClient_AllIsWell_FewAreAskedForTwice(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -28,11 +28,11 @@ func TestClient_AllIsWell_FewAreAskedForTwice(t *testing.T) {
 	for _, x := range []struct {
 		name string
 		late func(rng *rand.Rand) time.Duration
-		most float64 // of a hundred look-ups
+		most float64 // percentage of lookups
 	}{
 		{"near", func(rng *rand.Rand) time.Duration { return time.Duration(rng.Int64N(int64(time.Millisecond))) }, 0},
 		{"one in a hundred is late by 80 ms", func(rng *rand.Rand) time.Duration {
-			if rng.IntN(200) == 0 { // either way
+			if rng.IntN(200) == 0 { // per direction
 				return 80 * time.Millisecond
 			}
 			return time.Duration(rng.Int64N(int64(time.Millisecond)))
@@ -74,7 +74,7 @@ func TestClient_AllIsWell_FewAreAskedForTwice(t *testing.T) {
 				t.Fatal(err)
 			}
 			time.Sleep(2 * time.Second)
-			for n := range 100 { // every server is known
+			for n := range 100 { // until every server has been measured
 				lookup(t, c, cart(n%10))
 			}
 			mu.Lock()
@@ -87,7 +87,7 @@ func TestClient_AllIsWell_FewAreAskedForTwice(t *testing.T) {
 			mu.Lock()
 			on = false
 			mu.Unlock()
-			time.Sleep(time.Second) // what is still late has left
+			time.Sleep(time.Second) // let delayed writes drain
 			mu.Lock()
 			defer mu.Unlock()
 			extra := 100 * float64(hedges) / float64(lookups)
@@ -99,7 +99,7 @@ func TestClient_AllIsWell_FewAreAskedForTwice(t *testing.T) {
 	}
 }
 
-// slowConn is a connection whose bytes leave late.
+// slowConn delays its writes.
 type slowConn struct {
 	net.Conn
 	late func() time.Duration
@@ -110,28 +110,29 @@ func (c *slowConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// Of two servers the first answer counts, when it is one; the other one is not waited for. Both are asked the same.
+// Both servers get the same request. The first definitive response wins, and the client does not
+// wait for the other.
 func TestClient_Hedge_FirstAnswerCounts(t *testing.T) {
 	const never = time.Minute
 	for name, x := range map[string]struct {
 		slow, quick answer
-		want        string // who served it
+		want        string // the server that must serve it
 		err         error
 		most        time.Duration
 	}{
-		"found by the second":             {searchResult("s1", never), searchResult("s2", 0), "s2", nil, 60 * time.Millisecond},
-		"not placed, says the second":     {searchResult("s1", never), reportRefused(apiv1.ReasonNotPlaced, 0), "", lookupclient.ErrNotPlaced, 60 * time.Millisecond},
-		"invalid, says the second":        {searchResult("s1", never), reportRefused(apiv1.ReasonInvalidArgument, 0), "", lookupclient.ErrInvalid, 60 * time.Millisecond},
-		"the first is late":               {searchResult("s1", 300*time.Millisecond), searchResult("s2", never), "s1", nil, 310 * time.Millisecond},
-		"the second is unavailable":       {searchResult("s1", 300*time.Millisecond), reportRefused(apiv1.ReasonNoLeader, 0), "s1", nil, 310 * time.Millisecond},
-		"the second is broken":            {searchResult("s1", 300*time.Millisecond), reportRefused(apiv1.ReasonInternal, 0), "s1", nil, 310 * time.Millisecond},
-		"the second is of another":        {searchResult("s1", 300*time.Millisecond), reportRefused(apiv1.ReasonClusterMismatch, 0), "s1", nil, 310 * time.Millisecond},
-		"the first becomes unavailable":   {reportRefused(apiv1.ReasonNoLeader, 100*time.Millisecond), searchResult("s2", 200*time.Millisecond), "s2", nil, 260 * time.Millisecond},
-		"the first says it is not placed": {reportRefused(apiv1.ReasonNotPlaced, 100*time.Millisecond), searchResult("s2", 200*time.Millisecond), "", lookupclient.ErrNotPlaced, 110 * time.Millisecond},
+		"found by the second":             {found("s1", never), found("s2", 0), "s2", nil, 60 * time.Millisecond},
+		"not placed, says the second":     {found("s1", never), refused(apiv1.ReasonNotPlaced, 0), "", lookupclient.ErrNotPlaced, 60 * time.Millisecond},
+		"invalid, says the second":        {found("s1", never), refused(apiv1.ReasonInvalidArgument, 0), "", lookupclient.ErrInvalid, 60 * time.Millisecond},
+		"the first is late":               {found("s1", 300*time.Millisecond), found("s2", never), "s1", nil, 310 * time.Millisecond},
+		"the second is unavailable":       {found("s1", 300*time.Millisecond), refused(apiv1.ReasonNoLeader, 0), "s1", nil, 310 * time.Millisecond},
+		"the second is broken":            {found("s1", 300*time.Millisecond), refused(apiv1.ReasonInternal, 0), "s1", nil, 310 * time.Millisecond},
+		"the second is of another":        {found("s1", 300*time.Millisecond), refused(apiv1.ReasonClusterMismatch, 0), "s1", nil, 310 * time.Millisecond},
+		"the first becomes unavailable":   {refused(apiv1.ReasonNoLeader, 100*time.Millisecond), found("s2", 200*time.Millisecond), "s2", nil, 260 * time.Millisecond},
+		"the first says it is not placed": {refused(apiv1.ReasonNotPlaced, 100*time.Millisecond), found("s2", 200*time.Millisecond), "", lookupclient.ErrNotPlaced, 110 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
-			near := []answer{searchResult("s1", time.Millisecond), searchResult("s2", 20*time.Millisecond)}
-			for again := true; again; { // until s1 is asked first; now and then it is the other one
+			near := []answer{found("s1", time.Millisecond), found("s2", 20*time.Millisecond)}
+			for again := true; again; { // repeat until s1 is picked first
 				told(t, nil, near, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
 					connectAll(t, c, servers)
 					servers[0].forget(x.slow)
@@ -156,9 +157,9 @@ func TestClient_Hedge_FirstAnswerCounts(t *testing.T) {
 	}
 }
 
-// A change is never asked of two servers at once, however long it takes; nor is a look-up by a client that does not want it.
+// A write is never hedged, however slow it is. Neither is a lookup if hedging is disabled.
 func TestClient_Hedge_LookUpsAlone(t *testing.T) {
-	slow := []answer{searchResult("s1", 0), searchResult("s2", 0)}
+	slow := []answer{found("s1", 0), found("s2", 0)}
 	hedges := 0
 	for _, after := range []time.Duration{0, -1} {
 		told(t, func(c *lookupclient.Config) {
@@ -172,7 +173,7 @@ func TestClient_Hedge_LookUpsAlone(t *testing.T) {
 				t.Errorf("placed %d times, %v", placed, err)
 			}
 			for _, s := range servers {
-				s.forget(searchResult("", 300*time.Millisecond))
+				s.forget(found("", 300*time.Millisecond))
 			}
 			if _, err := c.Lookup(context.Background(), cart(1)); err != nil {
 				t.Error(err)
@@ -181,9 +182,9 @@ func TestClient_Hedge_LookUpsAlone(t *testing.T) {
 				t.Errorf("HedgeAfter %v: asked %d times", after, n)
 			}
 			for _, s := range servers {
-				s.forget(searchResult("", 300*time.Millisecond))
+				s.forget(found("", 300*time.Millisecond))
 			}
-			var header metadata.MD // of which answer?
+			var header metadata.MD // would be ambiguous with two responses
 			if _, err := apiv1.NewPlacementsClient(c.Conn()).Lookup(context.Background(), &apiv1.LookupRequest{Kind: "cart", Key: "1"}, grpc.Header(&header)); err != nil {
 				t.Error(err)
 			}

@@ -8,7 +8,8 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// Changes go to the server that leads, also when another one does: any other server would pass them on.
+// Writes go directly to the leader, also after a leader change, so that followers need not forward
+// them.
 func TestClient_Changes_GoToTheLeader(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)

@@ -7,11 +7,12 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// Pauses grow up to a limit, are longer for a cluster that is overloaded, keep to what a server asks for, and are drawn.
+// The backoff grows up to a limit, is longer for an overloaded cluster, honors retry hints, and has
+// jitter.
 func TestPauses_GrowAndAreDrawn(t *testing.T) {
 	for _, x := range []struct {
 		e           *Error
-		first, last time.Duration // in the middle
+		first, last time.Duration // mean delays
 		least       time.Duration
 	}{
 		{&Error{Reason: apiv1.ReasonUnreachable}, backoffFirst, backoffMax, backoffFirst / 2},

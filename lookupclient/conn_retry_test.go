@@ -13,14 +13,14 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// A call is made as often as Config.Attempts says, and without it as often as its deadline allows. The error says how often that
-// was, and why the last one failed.
+// A call is attempted Config.Attempts times or, by default, until its deadline. The error reports
+// the number of attempts and the last reason.
 func TestClient_Attempts_AreAtMostSoMany(t *testing.T) {
 	for _, x := range []struct {
 		attempts int
 		reasons  []apiv1.Reason
 		want     error
-		made     int // 0: many
+		made     int // 0 means many
 		last     apiv1.Reason
 	}{
 		{1, []apiv1.Reason{apiv1.ReasonNoLeader}, lookupclient.ErrUnavailable, 1, apiv1.ReasonNoLeader},
@@ -52,28 +52,28 @@ func TestClient_Attempts_AreAtMostSoMany(t *testing.T) {
 	}
 }
 
-// A look-up is bounded by Config.Attempts too, and so is one that the cache does not answer.
+// Config.Attempts also limits lookups, including cache misses.
 func TestClient_Attempts_OfLookups(t *testing.T) {
 	for _, cache := range []int{0, 10} {
 		for _, why := range []apiv1.Reason{apiv1.ReasonUnsettled, apiv1.ReasonNoQuorum} {
-			told(t, func(c *lookupclient.Config) { c.Attempts, c.Cache = 2, cache }, []answer{reportRefused(why, 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+			told(t, func(c *lookupclient.Config) { c.Attempts, c.Cache = 2, cache }, []answer{refused(why, 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
 				_, err := c.Lookup(context.Background(), cart(1))
 				var e *lookupclient.Error
-				if requestedAt, _ := times(servers); !errors.As(err, &e) || e.Reason != why || e.Attempts != 2 || requestedAt != 2 {
-					t.Errorf("cache %d: %v after %d calls", cache, err, requestedAt)
+				if asked, _ := times(servers); !errors.As(err, &e) || e.Reason != why || e.Attempts != 2 || asked != 2 {
+					t.Errorf("cache %d: %v after %d calls", cache, err, asked)
 				}
 			})
 		}
 	}
 }
 
-// A look-up whose time runs out during an attempt says what a server told it before. When no server told it anything, or none is there any
-// more, it says that.
+// A lookup that times out during an attempt returns the previous attempt's error. If no server
+// responded, or none is reachable any more, it reports that instead.
 func TestClient_EndsInAnAttempt_SaysWhatItWasToldBefore(t *testing.T) {
 	patient := func(c *lookupclient.Config) { c.Timeout, c.HedgeAfter = time.Second, -1 }
 	for _, x := range []struct {
 		takes time.Duration
-		gone  bool // the server, after its first answer
+		gone  bool // the server stops after its first response
 		want  apiv1.Reason
 		made  int
 	}{
@@ -109,7 +109,8 @@ func TestClient_EndsInAnAttempt_SaysWhatItWasToldBefore(t *testing.T) {
 	}
 }
 
-// A request that is given to two calls is two changes: what a call adds to it is not the caller's.
+// Passing one request to two calls makes two writes, because a call does not modify the caller's
+// request.
 func TestConn_RequestIsUsedAgain_IsAnotherChange(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.member("m", nil)
@@ -139,7 +140,7 @@ func TestConn_RequestIsUsedAgain_IsAnotherChange(t *testing.T) {
 	})
 }
 
-// An outcome that is unknown stays so when the client is closed in the pause before the next attempt.
+// An unknown outcome stays unknown if the client is closed during the backoff.
 func TestClient_Close_InAPause_UnknownStaysUnknown(t *testing.T) {
 	for why, want := range map[apiv1.Reason]error{apiv1.ReasonOutcomeUnknown: lookupclient.ErrUnknown, apiv1.ReasonOverloaded: lookupclient.ErrClosed} {
 		serve(t, &scripted{reasons: []apiv1.Reason{why}}, nil, func(t *testing.T, c *lookupclient.Client, s *scripted) {
@@ -153,7 +154,8 @@ func TestClient_Close_InAPause_UnknownStaysUnknown(t *testing.T) {
 	}
 }
 
-// A change that waits for a connection when the client is closed was not sent, so its outcome is known.
+// A write that is waiting for a connection when the client is closed was never sent, so its outcome
+// is known.
 func TestClient_Close_NothingWasSent_SaysSo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		silent := func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
@@ -168,7 +170,7 @@ func TestClient_Close_NothingWasSent_SaysSo(t *testing.T) {
 	})
 }
 
-// A Join that no server answers ends with the client, as all calls do.
+// Closing the client ends a Join that gets no response, like any other call.
 func TestClient_Close_WhileItJoins_JoinEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		silent := func(ctx context.Context, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
@@ -187,7 +189,7 @@ func TestClient_Close_WhileItJoins_JoinEnds(t *testing.T) {
 	})
 }
 
-// Nothing is done by what was closed: a client, and a member.
+// A closed client or member rejects all calls.
 func TestClient_Closed_RefusesEverything(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		m := w.member("m", nil)

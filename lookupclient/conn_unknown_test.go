@@ -17,7 +17,8 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// scripted is a server whose calls of Place end with one reason after the other; the last one is repeated.
+// scripted is a fake server whose Place calls fail with each of reasons in turn. The last one
+// repeats.
 type scripted struct {
 	apiv1.UnimplementedPlacementsServer
 	reasons []apiv1.Reason
@@ -33,7 +34,7 @@ func (s *scripted) Lookup(context.Context, *apiv1.LookupRequest) (*apiv1.LookupR
 	return nil, apiv1.Status(apiv1.ReasonNotPlaced, "x", nil, 0).Err()
 }
 
-// serve runs a client of one scripted server.
+// serve runs f with a client of one scripted server.
 func serve(t *testing.T, s *scripted, change func(*lookupclient.Config), f func(t *testing.T, c *lookupclient.Client, s *scripted)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -59,7 +60,7 @@ func serve(t *testing.T, s *scripted, change func(*lookupclient.Config), f func(
 	})
 }
 
-// An outcome that became unknown stays so, whatever the attempts after it come to, unless one of them was decided.
+// An unknown outcome stays unknown unless a later attempt is conclusive.
 func TestClient_UnknownOutcome_StaysUnknown(t *testing.T) {
 	for _, tt := range []struct {
 		reasons []apiv1.Reason
@@ -85,7 +86,8 @@ func TestClient_UnknownOutcome_StaysUnknown(t *testing.T) {
 	}
 }
 
-// Somebody removes what a call has placed before the call is over. Place says so; who needs the owner now has it placed again.
+// If a placement is removed before Place returns, Place reports that. Methods that need an owner
+// place the identity again.
 func TestClient_PlacedAndRemovedMeanwhile_IsPlacedAgainWhenItIsNeeded(t *testing.T) {
 	ctx := context.Background()
 	for _, tt := range []struct {
@@ -110,9 +112,9 @@ func TestClient_PlacedAndRemovedMeanwhile_IsPlacedAgainWhenItIsNeeded(t *testing
 	}
 }
 
-// A change whose context has ended before it begins is not sent, so nothing was changed.
+// A write whose context is already done is not sent, and reports that nothing was changed.
 func TestClient_ContextHasEnded_NothingWasChanged(t *testing.T) {
-	told(t, nil, []answer{searchResult("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+	told(t, nil, []answer{found("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
 		connectAll(t, c, servers)
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
@@ -123,7 +125,7 @@ func TestClient_ContextHasEnded_NothingWasChanged(t *testing.T) {
 	})
 }
 
-// ending is a server whose calls of Place end with their connection.
+// ending is a fake server whose Place calls block until their connection closes.
 type ending struct {
 	apiv1.UnimplementedPlacementsServer
 	began chan struct{}
@@ -135,8 +137,8 @@ func (b *ending) Place(ctx context.Context, _ *apiv1.PlaceRequest) (*apiv1.Place
 	return nil, ctx.Err()
 }
 
-// The outcome of a call that a server had when it ended is unknown, also when the server had said before that it would end, and
-// nobody listens there any more.
+// If a server stops while it has a call, the outcome is unknown. That holds even if the server
+// announced its shutdown and its port is closed.
 func TestClient_ServerEndsWhileItHasTheCall_OutcomeIsUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := raftnodetest.NewNetwork()
@@ -156,7 +158,7 @@ func TestClient_ServerEndsWhileItHasTheCall_OutcomeIsUnknown(t *testing.T) {
 		go func() {
 			<-b.began
 			go server.GracefulStop()
-			synctest.Wait() // the client has been told
+			synctest.Wait() // the client has received the GOAWAY
 			network.Reset("s1")
 		}()
 		if _, _, err := c.Place(context.Background(), cart(1)); !errors.Is(err, lookupclient.ErrUnknown) {

@@ -21,18 +21,18 @@ import (
 
 var errFound = errors.New("it was found")
 
-// pause is how long a client that calls without end waits between two calls.
+// pause is the delay between the calls of a client that calls continuously.
 var pause = time.Duration(underrace.Rounds(20, 50)) * time.Millisecond
 
-// longestGap makes calls, with a pause behind each, for a while, and returns the longest time that one took.
+// longestGap makes calls for the given duration, and returns how long the slowest one took.
 func longestGap(t *testing.T, lasts time.Duration, call func(n int) error) (longest time.Duration) {
 	t.Helper()
 	for begin, n := time.Now(), 0; time.Since(begin) < lasts; n++ {
-		requestedAt := time.Now()
+		asked := time.Now()
 		if err := call(n); err != nil {
 			t.Errorf("call %d: %v", n, err)
 		}
-		longest = max(longest, time.Since(requestedAt))
+		longest = max(longest, time.Since(asked))
 		time.Sleep(pause)
 	}
 	return longest
@@ -43,8 +43,8 @@ func lookupPlaced(c *lookupclient.Client, n int) error {
 	return err
 }
 
-// A server vanishes without a word. Look-ups are asked of another one too, and changes go to another one when it does not say that
-// it is there; gRPC would take over ten seconds to notice.
+// A server vanishes silently, which gRPC would take over ten seconds to notice. Lookups are hedged,
+// and writes fail over after an unanswered probe.
 func TestClient_ServerVanishes_CallsGoOn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -97,7 +97,8 @@ func TestClient_ServerVanishes_CallsGoOn(t *testing.T) {
 	}
 }
 
-// A server vanishes while a call waits there for long: it is noticed at whatever moment that is, in about two seconds.
+// If a server vanishes at any point during a long call, the client notices within about two
+// seconds.
 func TestClient_ServerVanishesUnderAWaitingCall_IsNoticed(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		holder := w.session("holder", time.Minute)
@@ -146,7 +147,8 @@ func TestClient_ServerVanishesUnderAWaitingCall_IsNoticed(t *testing.T) {
 	})
 }
 
-// A server is there, but cut off from the others: calls go to the others as soon as its lease is over.
+// If a reachable server is partitioned from its peers, calls go to the other servers as soon as its
+// read lease has expired.
 func TestClient_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -182,7 +184,7 @@ func TestClient_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 			}
 			served := func() (by map[string]int) {
 				by = map[string]int{}
-				for n := range 500 { // by their number it is tried again
+				for n := range 500 { // exploration depends on the number of lookups
 					p, err := c.Lookup(context.Background(), cart(n%10))
 					if err != nil {
 						t.Errorf("look-up %d: %v", n, err)
@@ -198,7 +200,7 @@ func TestClient_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 			follower.Isolate(false)
 			time.Sleep(2 * time.Second)
 			for range 2 {
-				served() // it is tried
+				served() // it serves its probation
 			}
 			if by := served(); by[follower.Name] < 100 {
 				t.Errorf("%s: %s is well again: look-ups were served by %v", x.name, follower.Name, by)
@@ -207,7 +209,8 @@ func TestClient_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 	}
 }
 
-// A watch does not begin at a server that is known to be cut off from the others: it would wait there for ten seconds.
+// A watch does not start on a server that is known to be partitioned from its peers, where it would
+// wait for ten seconds.
 func TestWatch_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
@@ -229,7 +232,8 @@ func TestWatch_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 	})
 }
 
-// Look-ups go to the server that is near, and now and then to the others, so that it is noticed when another one is.
+// Lookups go to the nearest server, and occasionally to the others, so that the client notices when
+// another one becomes nearer.
 func TestClient_Lookup_AsksWhoIsNear(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -241,7 +245,7 @@ func TestClient_Lookup_AsksWhoIsNear(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Second) // it connects to all, for which time has to pass: look-ups at a server that is near take none
+		time.Sleep(time.Second) // let it connect to all servers: lookups on a near server take no virtual time
 		for _, near := range w.c.Servers {
 			for _, s := range w.c.Servers {
 				d := 15 * time.Millisecond
@@ -251,7 +255,7 @@ func TestClient_Lookup_AsksWhoIsNear(t *testing.T) {
 				w.c.Network.Delay("client", s.Host, d)
 				w.c.Network.Delay(s.Host, "client", d)
 			}
-			for range 1000 { // it finds out
+			for range 1000 { // let it measure the new latencies
 				if _, err := c.Lookup(context.Background(), cart(1)); err != nil {
 					t.Fatal(err)
 				}
@@ -272,7 +276,7 @@ func TestClient_Lookup_AsksWhoIsNear(t *testing.T) {
 	})
 }
 
-// busy is a server that has no time to say how it is.
+// busy is a health service that never responds.
 type busy struct {
 	healthpb.UnimplementedHealthServer
 }
@@ -282,10 +286,11 @@ func (busy) Check(ctx context.Context, _ *healthpb.HealthCheckRequest) (*healthp
 	return nil, ctx.Err()
 }
 
-// A server that does not say in time whether it is there keeps its connections as long as it says anything else.
+// A server that does not respond to probes keeps its connection as long as it sends other
+// responses.
 func TestClient_ServerIsBusy_IsNotLeft(t *testing.T) {
 	for _, silent := range []bool{false, true} {
-		toldWith(t, busy{}, func(c *lookupclient.Config) { c.Timeout = 20 * time.Second }, []answer{searchResult("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+		toldWith(t, busy{}, func(c *lookupclient.Config) { c.Timeout = 20 * time.Second }, []answer{found("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
 			connectAll(t, c, servers)
 			servers[0].takes = 8 * time.Second
 			done := make(chan error, 1)
@@ -306,12 +311,12 @@ func TestClient_ServerIsBusy_IsNotLeft(t *testing.T) {
 			if _, placed := times(servers); (placed > 1) != silent || err != nil && !silent {
 				t.Errorf("silent: %t: %v, it was asked %d times", silent, err, placed)
 			}
-			time.Sleep(9 * time.Second) // its calls are over
+			time.Sleep(9 * time.Second) // let its calls finish
 		})
 	}
 }
 
-// unready are servers of which one is not ready: the one that is asked first.
+// unready is a health service that reports the first probed server as not ready.
 type unready struct {
 	healthpb.UnimplementedHealthServer
 	asked atomic.Int64
@@ -324,10 +329,10 @@ func (u *unready) Check(context.Context, *healthpb.HealthCheckRequest) (*healthp
 	return &healthpb.HealthCheckResponse{Status: healthpb.HealthCheckResponse_SERVING}, nil
 }
 
-// A call leaves a server that is not ready for one that is, when it may be made again. Otherwise it waits for its answer.
+// A call fails over from a server that is not ready, unless this is its last attempt.
 func TestClient_ServerIsNotReady_LastAttemptWaitsThere(t *testing.T) {
 	for attempts, want := range map[int]int{1: 1, 2: 2} {
-		toldWith(t, &unready{}, func(c *lookupclient.Config) { c.Attempts = attempts }, []answer{searchResult("s1", 0), searchResult("s2", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+		toldWith(t, &unready{}, func(c *lookupclient.Config) { c.Attempts = attempts }, []answer{found("s1", 0), found("s2", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
 			connectAll(t, c, servers)
 			for _, s := range servers {
 				s.takes = 3 * time.Second
@@ -336,12 +341,12 @@ func TestClient_ServerIsNotReady_LastAttemptWaitsThere(t *testing.T) {
 			if _, placed := times(servers); err != nil || placed != want {
 				t.Errorf("%d attempts: %v, servers were asked %d times, want %d", attempts, err, placed, want)
 			}
-			time.Sleep(3 * time.Second) // their calls are over
+			time.Sleep(3 * time.Second) // let their calls finish
 		})
 	}
 }
 
-// Everything is far for a while: calls take longer than the answer to whether a server is there may, and are answered all the same.
+// If all links are temporarily slower than the probe timeout, calls still succeed.
 func TestClient_LinksAreSlow_CallsAreAnswered(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
@@ -353,7 +358,7 @@ func TestClient_LinksAreSlow_CallsAreAnswered(t *testing.T) {
 		if _, err := c.PlaceAll(context.Background(), carts(10)); err != nil {
 			t.Fatal(err)
 		}
-		for n := range 30 { // every server is connected
+		for n := range 30 { // until every server is connected
 			if err := lookupPlaced(c, n); err != nil {
 				t.Fatal(err)
 			}
@@ -376,7 +381,7 @@ func TestClient_LinksAreSlow_CallsAreAnswered(t *testing.T) {
 	})
 }
 
-// Close ends what is on its way at once, also over connections that are cut, and leaves nothing behind.
+// Close cancels calls in flight immediately, even on partitioned connections, and leaks nothing.
 func TestClient_Close_CutOff_IsAtOnce(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
@@ -427,7 +432,8 @@ func TestClient_Close_CutOff_IsAtOnce(t *testing.T) {
 	})
 }
 
-// stuck is a network connection that takes nothing any more, as one to a machine that vanished when its buffer is full.
+// stuck is a connection whose writes block, like one to a vanished machine once the send buffer is
+// full.
 type stuck struct {
 	net.Conn
 	stuck  *atomic.Bool
@@ -448,7 +454,8 @@ func (c *stuck) Close() error {
 	return c.Conn.Close()
 }
 
-// gRPC takes a call that it could not send to another server by itself. That one is asked, too, whether it is there.
+// gRPC transparently moves a call that it could not send to another server. That server must be
+// probed too.
 func TestClient_CallMovesToAServerThatVanished_IsNoticed(t *testing.T) {
 	var vanished atomic.Bool
 	change := func(c *lookupclient.Config) {
@@ -457,15 +464,15 @@ func TestClient_CallMovesToAServerThatVanished_IsNoticed(t *testing.T) {
 		c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := dial(ctx, address)
 			if err != nil || vanished.Load() {
-				return conn, err // which is there again
+				return conn, err // the server is back
 			}
 			return &stuck{Conn: conn, stuck: &vanished, closed: make(chan struct{})}, nil
 		}
 	}
-	told(t, change, []answer{searchResult("s1", 0), searchResult("s2", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+	told(t, change, []answer{found("s1", 0), found("s2", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
 		connectAll(t, c, servers)
 		vanished.Store(true)
-		for range 10 { // what is sent to a server that takes nothing is not sent, from the second call on
+		for range 10 { // from the second call on, nothing can be written to the stuck connection
 			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 			_, _ = c.Lookup(ctx, cart(1))
 			cancel()

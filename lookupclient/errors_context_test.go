@@ -10,7 +10,8 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// Whatever a call was doing when its context ended, its error says that it did, beside what became of the call. An answer stays one.
+// Whatever a call was doing when its context ended, its error matches both the context's error and
+// the call's outcome. A definitive response is returned unchanged.
 func TestClient_ContextEnds_ErrorSaysSo(t *testing.T) {
 	lookup := func(ctx context.Context, c *lookupclient.Client) error {
 		_, err := c.Lookup(ctx, cart(1))
@@ -23,7 +24,7 @@ func TestClient_ContextEnds_ErrorSaysSo(t *testing.T) {
 	shared := func(ctx context.Context, c *lookupclient.Client) error {
 		go func() { _, _ = c.Lookup(context.Background(), cart(1)) }()
 		time.Sleep(time.Millisecond)
-		return lookup(ctx, c) // waits for that one
+		return lookup(ctx, c) // joins the lookup in flight
 	}
 	stream := func(ctx context.Context, c *lookupclient.Client) error {
 		s, err := apiv1.NewPlacementsClient(c.Conn()).Watch(ctx, &apiv1.WatchRequest{})
@@ -36,7 +37,7 @@ func TestClient_ContextEnds_ErrorSaysSo(t *testing.T) {
 		_, err := apiv1.NewLocksClient(c.Conn()).AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "a"})
 		return err
 	}
-	long := searchResult("s1", 10*time.Second)
+	long := found("s1", 10*time.Second)
 	for _, tt := range []struct {
 		name   string
 		answer answer
@@ -49,16 +50,16 @@ func TestClient_ContextEnds_ErrorSaysSo(t *testing.T) {
 		{"nor another one that this one waits for", long, 10, shared, lookupclient.ErrUnavailable, true},
 		{"nor a change", long, 0, place, lookupclient.ErrUnknown, true},
 		{"a stream says nothing", long, 0, stream, lookupclient.ErrUnavailable, true},
-		{"between two attempts", reportRefused(apiv1.ReasonNoLeader, 0), 0, lookup, lookupclient.ErrUnavailable, true},
-		{"it is not settled", reportRefused(apiv1.ReasonUnsettled, 0), 0, lookup, lookupclient.ErrUnsettled, true},
-		{"it is not placed", reportRefused(apiv1.ReasonNotPlaced, 0), 0, lookup, lookupclient.ErrNotPlaced, false},
+		{"between two attempts", refused(apiv1.ReasonNoLeader, 0), 0, lookup, lookupclient.ErrUnavailable, true},
+		{"it is not settled", refused(apiv1.ReasonUnsettled, 0), 0, lookup, lookupclient.ErrUnsettled, true},
+		{"it is not placed", refused(apiv1.ReasonNotPlaced, 0), 0, lookup, lookupclient.ErrNotPlaced, false},
 		{"the server does not know the call", long, 0, acquire, nil, false},
 	} {
 		for _, cancelled := range []bool{true, false} {
 			change := func(c *lookupclient.Config) { c.Cache, c.HedgeAfter = tt.cache, -1 }
 			told(t, change, []answer{tt.answer}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
 				servers[0].takes = 2 * time.Second
-				defer time.Sleep(servers[0].takes) // it goes on
+				defer time.Sleep(servers[0].takes) // let the server finish
 				ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 				want := context.DeadlineExceeded
 				if cancelled {
@@ -76,9 +77,9 @@ func TestClient_ContextEnds_ErrorSaysSo(t *testing.T) {
 	}
 }
 
-// The time that a method gives one of its calls is not its caller's.
+// The timeout of one of a method's calls is not reported as the expiry of the caller's context.
 func TestClient_TimeOfOneCallIsOver_CallersIsNot(t *testing.T) {
-	told(t, nil, []answer{searchResult("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
+	told(t, nil, []answer{found("s1", 0)}, func(t *testing.T, c *lookupclient.Client, servers []*teller) {
 		servers[0].stop()
 		err := c.Remove(context.Background(), cart(1), 0, nil)
 		if _, moved := c.Move(context.Background(), lookupclient.MoveRequest{Identity: cart(1), To: "b"}); !errors.Is(err, lookupclient.ErrUnavailable) ||

@@ -16,7 +16,7 @@ import (
 	"github.com/berth/berth/raftnode"
 )
 
-// A process owns carts, and requests for one find it.
+// A process hosts carts, and a request is routed to the owner of one.
 func Example() {
 	servers, stop := exampleCluster()
 	defer stop()
@@ -65,7 +65,7 @@ func Example() {
 	}
 	fmt.Println(found.Member, "at", found.Address, "owns", id)
 
-	if err := member.Leave(ctx); err != nil { // nobody has to wait for its lease
+	if err := member.Leave(ctx); err != nil { // releases its carts without waiting for the lease
 		log.Fatal(err)
 	}
 	_, err = client.Lookup(ctx, id)
@@ -92,7 +92,8 @@ func (c *basket) add(item string) {
 	fmt.Println(c.id, "has", c.items)
 }
 
-// An activation that writes to a resource shows its epoch, and checks its lease right before.
+// An activation checks its lease right before it writes to a resource, and sends its epoch with the
+// write.
 func ExampleActivation_Check() {
 	servers, stop := exampleCluster()
 	defer stop()
@@ -107,8 +108,8 @@ func ExampleActivation_Check() {
 	member, err := client.Join(context.Background(), lookupclient.MemberConfig{
 		Name: "shop-1", Address: "10.0.0.7:8080",
 		Kinds: map[string]lookupclient.Kind{"cart": {Run: func(a *lookupclient.Activation) {
-			if a.Check() == nil { // the process may have been stopped for a while
-				write(a.Epoch, "three apples") // the resource refuses smaller epochs than it has seen
+			if a.Check() == nil { // the process may have been paused
+				write(a.Epoch, "three apples") // the resource rejects epochs smaller than one it has seen
 			}
 			close(wrote)
 			<-a.Context().Done()
@@ -126,7 +127,8 @@ func ExampleActivation_Check() {
 	// writes with an epoch: true three apples
 }
 
-// One process at a time writes the report. The resource that it writes to refuses tokens that are smaller than one it has seen.
+// Only one process at a time writes the report. The resource rejects tokens that are smaller than
+// one it has seen.
 func ExampleSession_Acquire() {
 	servers, stop := exampleCluster()
 	defer stop()
@@ -141,11 +143,11 @@ func ExampleSession_Acquire() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	lock, err := session.Acquire(ctx, "nightly", lookupclient.LockOptions{}) // waits in the order of asking
+	lock, err := session.Acquire(ctx, "nightly", lookupclient.LockOptions{}) // waits in FIFO order
 	if err != nil {
 		log.Fatal(err)
 	}
-	newest := lock.Token // what the resource has seen
+	newest := lock.Token // the highest token that the resource has seen
 	work := func(ctx context.Context, token placement.Epoch) bool { return ctx.Err() == nil && token >= newest }
 	fmt.Println("done:", work(lock.Context(), lock.Token))
 
@@ -157,7 +159,7 @@ func ExampleSession_Acquire() {
 		log.Fatal(err)
 	}
 	fmt.Println("larger:", again.Token > newest)
-	if err := session.Close(ctx); err != nil { // gives up whatever it holds
+	if err := session.Close(ctx); err != nil { // releases all its locks
 		log.Fatal(err)
 	}
 	fmt.Println("held:", again.Check() == nil)
@@ -167,7 +169,7 @@ func ExampleSession_Acquire() {
 	// held: false
 }
 
-// A program that must know who owns what follows everything that happens, behind a snapshot of what there is.
+// A program tracks all owners by reading a snapshot and then following the events.
 func ExampleClient_Watch() {
 	servers, stop := exampleCluster()
 	defer stop()
@@ -185,7 +187,7 @@ func ExampleClient_Watch() {
 		log.Fatal(err)
 	}
 
-	var position lookupclient.Position // keep it, to go on from there in another process
+	var position lookupclient.Position // save it to resume, even in another process
 	for u, err := range client.Watch(ctx, lookupclient.WatchConfig{Kind: "cart", Snapshot: true, Types: []apiv1.Event_Type{apiv1.Event_SETTLED, apiv1.Event_REMOVED}}) {
 		if err != nil {
 			log.Fatal(err)
@@ -217,7 +219,8 @@ func ExampleClient_Watch() {
 	// from here on: true
 }
 
-// exampleCluster is a cluster of one server in this process; real ones are processes of their own: berth serve.
+// exampleCluster starts a single-server cluster in this process. In production, each server is its
+// own "berth serve" process.
 func exampleCluster() (servers []string, stop func()) {
 	dir, err := os.MkdirTemp("", "berth-example-")
 	if err != nil {
@@ -236,7 +239,8 @@ func exampleCluster() (servers []string, stop func()) {
 	}
 }
 
-// A program that asks owners all the time remembers who they are. What it remembers is a hint; the owner refuses a wrong epoch.
+// A program that calls owners frequently caches them. A cached placement is only a hint; the owner
+// rejects a wrong epoch.
 func ExampleClient_Forget() {
 	servers, stop := exampleCluster()
 	defer stop()
@@ -259,7 +263,7 @@ func ExampleClient_Forget() {
 	}
 
 	ask := func(address string, epoch placement.Epoch) error { return errors.New("connection refused") }
-	p, err := client.Lookup(ctx, cart) // from memory, when it is there
+	p, err := client.Lookup(ctx, cart) // from the cache, if present
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -274,7 +278,7 @@ func ExampleClient_Forget() {
 	// Output: shop-1 cached: false
 }
 
-// What a client does is told to functions, for whatever library of metrics the program has.
+// Hooks feed any metrics library.
 func ExampleHooks() {
 	servers, stop := exampleCluster()
 	defer stop()
@@ -285,7 +289,8 @@ func ExampleHooks() {
 				activations.Add(1)
 			}
 		},
-		Lookup: func(p lookupclient.Placement, err error, took time.Duration) { // p.Cached, p.Level: from where; took: for a histogram
+		// p.Cached and p.Level give the source; took suits a histogram
+		Lookup: func(p lookupclient.Placement, err error, took time.Duration) {
 			if err != nil {
 				failed.Add(1)
 			}
@@ -310,7 +315,8 @@ func ExampleHooks() {
 	// Output: activations: 2 look-ups that failed: 1
 }
 
-// A message is delivered to whoever owns the cart. The first delivery goes nowhere: the owner has died, say, or its process was started anew.
+// A message is delivered to the owner of a cart. The first attempt fails, for example because the
+// owner has died or restarted.
 func ExampleClient_Reach() {
 	servers, stop := exampleCluster()
 	defer stop()
@@ -336,7 +342,8 @@ func ExampleClient_Reach() {
 	cart := placement.Identity{Kind: "cart", Key: "42"}
 	err = client.Reach(ctx, cart, func(_ context.Context, p lookupclient.Placement) error {
 		if err := deliver(p.Address, p.Epoch); err != nil {
-			return fmt.Errorf("%w: %w", lookupclient.ErrGone, err) // it was not done, so it may be asked for again
+			// it was not delivered, so it is safe to retry
+			return fmt.Errorf("%w: %w", lookupclient.ErrGone, err)
 		}
 		fmt.Println("delivered to", p.Member)
 		return nil

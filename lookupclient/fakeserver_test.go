@@ -20,28 +20,28 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// answer is how a server answers a look-up.
+// answer is a fake server's Lookup handler.
 type answer func(context.Context, *apiv1.LookupRequest) (*apiv1.LookupResponse, error)
 
-// teller is a server that answers look-ups as a test says, and notes what it was asked.
+// teller is a fake server that serves lookups with a test's handler, and records its calls.
 type teller struct {
 	apiv1.UnimplementedPlacementsServer
 	answer answer
 
 	mu     sync.Mutex
 	asked  []*apiv1.LookupRequest
-	at     time.Time // when it was asked first
+	at     time.Time // time of the first lookup
 	placed int
-	takes  time.Duration // Place
+	takes  time.Duration // duration of Place
 
 	apiv1.UnimplementedClusterServer
-	servers func() *apiv1.Servers // where it says that the servers are; nil: it does not say
-	stop    func()                // ends it
+	servers func() *apiv1.Servers // the result of Discover; nil if unimplemented
+	stop    func()                // stops the server
 
-	tell func(*apiv1.WatchRequest, grpc.ServerStreamingServer[apiv1.WatchResponse]) error // is Watch; nil: it tells nothing
+	tell func(*apiv1.WatchRequest, grpc.ServerStreamingServer[apiv1.WatchResponse]) error // the Watch handler; nil sends nothing
 }
 
-// Discover says where the servers are, as one of the cluster "c".
+// Discover returns the server list as a server of cluster "c".
 func (s *teller) Discover(ctx context.Context, _ *apiv1.DiscoverRequest) (*apiv1.DiscoverResponse, error) {
 	if s.servers == nil {
 		return nil, status.Error(codes.Unimplemented, "it does not say")
@@ -50,7 +50,7 @@ func (s *teller) Discover(ctx context.Context, _ *apiv1.DiscoverRequest) (*apiv1
 	return &apiv1.DiscoverResponse{Servers: s.servers()}, nil
 }
 
-// forget has the server answer otherwise from now on, and know of no call.
+// forget replaces the handler and clears the recorded calls.
 func (s *teller) forget(a answer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -68,23 +68,23 @@ func (s *teller) Lookup(ctx context.Context, req *apiv1.LookupRequest) (*apiv1.L
 	return a(ctx, req)
 }
 
-// times is how often the server was asked to look up, and to place.
-func (s *teller) times() (requestedAt, placed int) {
+// times returns the numbers of Lookup and Place calls.
+func (s *teller) times() (asked, placed int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.asked), s.placed
 }
 
-// times is the sum of what servers were asked.
-func times(servers []*teller) (requestedAt, placed int) {
+// times sums the calls of all servers.
+func times(servers []*teller) (asked, placed int) {
 	for _, s := range servers {
 		a, p := s.times()
-		requestedAt, placed = requestedAt+a, placed+p
+		asked, placed = asked+a, placed+p
 	}
-	return requestedAt, placed
+	return asked, placed
 }
 
-// Place takes its time, whatever becomes of its caller.
+// Place takes a fixed time, even if the call is canceled.
 func (s *teller) Place(context.Context, *apiv1.PlaceRequest) (*apiv1.PlaceResponse, error) {
 	s.mu.Lock()
 	s.placed++
@@ -94,7 +94,7 @@ func (s *teller) Place(context.Context, *apiv1.PlaceRequest) (*apiv1.PlaceRespon
 	return &apiv1.PlaceResponse{Placement: &apiv1.Placement{Kind: "cart", Key: "1", Epoch: 1}, Read: &apiv1.Read{}}, nil
 }
 
-func searchResult(by string, after time.Duration) answer {
+func found(by string, after time.Duration) answer {
 	return func(ctx context.Context, req *apiv1.LookupRequest) (*apiv1.LookupResponse, error) {
 		select {
 		case <-time.After(after):
@@ -105,20 +105,20 @@ func searchResult(by string, after time.Duration) answer {
 	}
 }
 
-func reportRefused(why apiv1.Reason, after time.Duration) answer {
+func refused(why apiv1.Reason, after time.Duration) answer {
 	return func(context.Context, *apiv1.LookupRequest) (*apiv1.LookupResponse, error) {
 		time.Sleep(after)
 		return nil, apiv1.Status(why, "x", nil, 0).Err()
 	}
 }
 
-// told runs a client of servers that answer as the test says.
+// told runs f with a client of fake servers, one for each of answers.
 func told(t *testing.T, change func(*lookupclient.Config), answers []answer, f func(t *testing.T, c *lookupclient.Client, servers []*teller)) {
 	t.Helper()
 	toldWith(t, nil, change, answers, f)
 }
 
-// toldWith is told of servers that say how they are, unless health is nil.
+// toldWith is like told, but the servers also serve health, unless it is nil.
 func toldWith(t *testing.T, health healthpb.HealthServer, change func(*lookupclient.Config), answers []answer, f func(t *testing.T, c *lookupclient.Client, servers []*teller)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -154,25 +154,25 @@ func toldWith(t *testing.T, health healthpb.HealthServer, change func(*lookupcli
 	})
 }
 
-// connectAll has a client connect to all its servers: it does when it is first used, and they are asked in turn.
+// connectAll makes lookups until each server has received one. A client connects on first use.
 func connectAll(t *testing.T, c *lookupclient.Client, servers []*teller) {
 	t.Helper()
 	for range 100 {
 		_, _ = c.Lookup(context.Background(), cart(0))
 		all := true
 		for _, s := range servers {
-			requestedAt, _ := s.times()
-			all = all && requestedAt > 0
+			asked, _ := s.times()
+			all = all && asked > 0
 		}
 		if all {
 			return
 		}
-		time.Sleep(time.Millisecond) // a connection may be on its way
+		time.Sleep(time.Millisecond) // a connection may still be being established
 	}
 	t.Fatal("a server was never asked")
 }
 
-// Watch tells what the test says, or nothing.
+// Watch runs the test's handler, if there is one.
 func (s *teller) Watch(req *apiv1.WatchRequest, stream grpc.ServerStreamingServer[apiv1.WatchResponse]) error {
 	if s.tell != nil {
 		return s.tell(req, stream)

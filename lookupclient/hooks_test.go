@@ -17,7 +17,8 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// A program is told what its client does, and warned of what does not work: once at first, and then every ten seconds.
+// Hooks report what the client does. A warning is logged immediately, and then once every ten
+// seconds.
 func TestClient_Hooks_AreToldAndWarningsAreFew(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -51,7 +52,7 @@ func TestClient_Hooks_AreToldAndWarningsAreFew(t *testing.T) {
 			t.Fatal(err)
 		}
 		lookup(t, c, cart(1))
-		time.Sleep(2 * time.Second) // every server has applied it
+		time.Sleep(2 * time.Second) // until every server has applied it
 		until(t, "a server answers under its lease", func() bool {
 			p, err := c.LookupAt(ctx, cart(1), lookupclient.Read{})
 			return err == nil && p.Level == lookupclient.Leased
@@ -85,7 +86,8 @@ func TestClient_Hooks_AreToldAndWarningsAreFew(t *testing.T) {
 	})
 }
 
-// Every identity that was looked up or placed is told of, one by one, with its outcome; and every call, with how often it was made.
+// Hooks report each identity that is looked up or placed, with its outcome, and each call, with its
+// number of attempts.
 func TestClient_Hooks_CountWhatIsResolved(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("m", nil)
@@ -153,7 +155,7 @@ func reasonOf(err error) apiv1.Reason {
 	return e.Reason
 }
 
-// A member that finds no session says so at once, and then now and then.
+// A member that cannot connect logs a warning immediately, and then periodically.
 func TestMember_NoSession_WarningsAreFew(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// parent counts the contexts that end with it.
+// parent is a context that counts its live children.
 type parent struct {
 	context.Context
 	done     chan struct{}
@@ -16,7 +16,7 @@ type parent struct {
 
 func (p *parent) Done() <-chan struct{} { return p.done }
 
-// AfterFunc is what package context calls for a child, and stop when that has ended.
+// AfterFunc is called by package context for each child, which calls stop when it is canceled.
 func (p *parent) AfterFunc(func()) (stop func() bool) {
 	p.children++
 	return func() bool {
@@ -25,13 +25,13 @@ func (p *parent) AfterFunc(func()) (stop func() bool) {
 	}
 }
 
-// A session that is refused a lock, since it has it already, keeps nothing of that in mind.
+// An acquire that fails because the session already holds the lock leaks no context.
 func TestSession_TryAcquire_HeldBySession_LeavesNothing(t *testing.T) {
 	now := func() time.Duration { return time.Second }
 	p := &parent{Context: context.Background(), done: make(chan struct{})}
 	s := &Session{now: now, lease: newIncarnation(p, 1, now, time.Second, time.Minute), claims: map[string]*Lock{"x": {}}}
 	s.lease.ctx = p
-	p.children = 0 // but for those of locks
+	p.children = 0 // count only the contexts of locks
 	for range 3 {
 		if _, err := s.TryAcquire(t.Context(), "x", LockOptions{}); !errors.Is(err, ErrLockHeld) {
 			t.Fatalf("%v, want %v", err, ErrLockHeld)

@@ -18,19 +18,20 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// scriptLocks is a server that says of locks what a test tells it to say: also what a real one says only when messages cross.
+// scriptLocks is a fake lock server. Tests script its responses, including those that a real server
+// sends only in races.
 type scriptLocks struct {
 	apiv1.UnimplementedSessionsServer
 	apiv1.UnimplementedLocksServer
 	opens    time.Duration // how long OpenSession takes
 	keep     func(n int64) *apiv1.KeepSessionResponse
 	acquire  func(n int64) (*apiv1.AcquireLockResponse, error)
-	waits    func(ctx context.Context) // before it answers who asks for a lock
+	waits    func(ctx context.Context) // called before AcquireLock responds
 	release  time.Duration             // how long ReleaseLock takes
 	kept     atomic.Int64
 	asked    atomic.Int64
 	released atomic.Int64
-	open     sync.Map // requests for locks that no release has cancelled
+	open     sync.Map // acquire requests that no release has canceled
 }
 
 const lockTTL = 4 * time.Second
@@ -68,11 +69,11 @@ func (l *scriptLocks) ReleaseLock(ctx context.Context, req *apiv1.ReleaseLockReq
 	case <-time.After(l.release):
 		return &apiv1.ReleaseLockResponse{}, nil
 	case <-ctx.Done():
-		return nil, ctx.Err() // at the very moment when the caller's time is over, too
+		return nil, ctx.Err() // also if the delay ends exactly at the caller's deadline
 	}
 }
 
-// rehearseClient runs a client against a script.
+// rehearseClient runs f with a client of the fake server.
 func rehearseClient(t *testing.T, l *scriptLocks, f func(t *testing.T, c *lookupclient.Client)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -95,7 +96,7 @@ func rehearseClient(t *testing.T, l *scriptLocks, f func(t *testing.T, c *lookup
 	})
 }
 
-// rehearseLocks runs a session against a script.
+// rehearseLocks runs f with a session on the fake server.
 func rehearseLocks(t *testing.T, l *scriptLocks, now func() time.Duration, f func(t *testing.T, s *lookupclient.Session)) {
 	t.Helper()
 	rehearseClient(t, l, func(t *testing.T, c *lookupclient.Client) {
@@ -112,7 +113,8 @@ func granted(token uint64) (*apiv1.AcquireLockResponse, error) {
 	return &apiv1.AcquireLockResponse{Name: "nightly", Token: token, Session: 7, Held: true}, nil
 }
 
-// A server answers shortly before the deadline, so that the answer arrives. What is left then is no time for another call, and yet another.
+// A server responds shortly before the deadline, so that the response arrives in time. The client
+// must not spend the remaining time on a burst of further calls.
 func TestSession_Acquire_DeadlineComes_IsNotAskedAgainAndAgain(t *testing.T) {
 	l := &scriptLocks{
 		acquire: func(int64) (*apiv1.AcquireLockResponse, error) {
@@ -137,8 +139,8 @@ func TestSession_Acquire_DeadlineComes_IsNotAskedAgainAndAgain(t *testing.T) {
 	})
 }
 
-// An answer that took longer than the TTL says nothing of now: the lock may have been broken, and be free again. It is asked
-// for once more.
+// A grant that took longer than the TTL is outdated: the lock may have been broken and freed since.
+// The client requests it again.
 func TestSession_GrantComesLate_IsAskedForAgain(t *testing.T) {
 	l := &scriptLocks{acquire: func(n int64) (*apiv1.AcquireLockResponse, error) {
 		if n == 1 {
@@ -155,7 +157,7 @@ func TestSession_GrantComesLate_IsAskedForAgain(t *testing.T) {
 	})
 }
 
-// A loss that is known counts also when the grant comes after it; what was lost is given up.
+// A known loss applies even if the grant arrives after it. The lost claim is released.
 func TestSession_LossComesBeforeTheGrant_IsLost(t *testing.T) {
 	l := &scriptLocks{
 		keep: func(int64) *apiv1.KeepSessionResponse {
@@ -173,14 +175,15 @@ func TestSession_LossComesBeforeTheGrant_IsLost(t *testing.T) {
 	})
 }
 
-// A keepalive that is answered when the lease is over comes too late, also when nobody has noticed the end yet: it may be of a
-// time at which a broken lock had become free again.
+// A keepalive response that arrives after the lease has expired is ignored, even if the expiry has
+// not been noticed yet. By then, a broken lock may have become free again.
 func TestSession_KeepaliveAnsweredAfterTheEnd_DoesNotReviveIt(t *testing.T) {
 	var jump atomic.Int64
 	l := &scriptLocks{
 		keep: func(n int64) *apiv1.KeepSessionResponse {
 			if n == 3 {
-				jump.Store(int64(lockTTL - lockTTL/8)) // the process was stopped; more than a TTL has passed since the second
+				// the process was paused; over a TTL has passed since the second keepalive
+				jump.Store(int64(lockTTL - lockTTL/8))
 			}
 			return &apiv1.KeepSessionResponse{}
 		},
@@ -204,12 +207,12 @@ func TestSession_KeepaliveAnsweredAfterTheEnd_DoesNotReviveIt(t *testing.T) {
 	})
 }
 
-// Who gives up without knowing that it was carried out does not ask again in the same session: the release names no token, and one
-// that comes late would free what was granted since, and nobody would know.
+// If the outcome of canceling a claim is unknown, the session cannot request that lock again. The
+// release has no token, so a late one would silently free a newer grant.
 func TestSession_GivingUpIsUnknown_SameLockIsNotAskedForAgain(t *testing.T) {
 	l := &scriptLocks{release: 3 * time.Second, acquire: func(n int64) (*apiv1.AcquireLockResponse, error) {
 		if n == 1 {
-			time.Sleep(time.Second) // longer than its caller waits
+			time.Sleep(time.Second) // longer than the caller waits
 		}
 		return granted(uint64(4 + n))
 	}}
@@ -228,7 +231,7 @@ func TestSession_GivingUpIsUnknown_SameLockIsNotAskedForAgain(t *testing.T) {
 	})
 }
 
-// Who gives up before anybody was asked has no place in the queue to give up, and may ask later.
+// An acquire that gives up before it has sent anything has no claim to cancel, and may be repeated.
 func TestSession_NobodyWasAsked_SameLockIsAskedFor(t *testing.T) {
 	l := &scriptLocks{release: 3 * time.Second, acquire: func(int64) (*apiv1.AcquireLockResponse, error) { return granted(5) }}
 	rehearseLocks(t, l, memberNow, func(t *testing.T, s *lookupclient.Session) {
@@ -243,8 +246,9 @@ func TestSession_NobodyWasAsked_SameLockIsAskedFor(t *testing.T) {
 	})
 }
 
-// A server that fell silent may carry a call for a lock out at any later time, also when another server has answered that call. So whoever
-// has done with the lock has each of its calls cancelled: otherwise the session would have a lock that it does not know of.
+// An unresponsive server may apply an acquire call at any later time, even after another server has
+// responded to it. A session that is done with a lock therefore cancels all its calls. Otherwise it
+// could hold a lock without knowing.
 func TestSession_HasDoneWithALock_NoCallForItIsLeft(t *testing.T) {
 	waits := func() (*apiv1.AcquireLockResponse, error) {
 		time.Sleep(lockTTL / 2)
@@ -261,7 +265,7 @@ func TestSession_HasDoneWithALock_NoCallForItIsLeft(t *testing.T) {
 	}
 	has := func() (*apiv1.AcquireLockResponse, error) { return granted(5) }
 	for name, tt := range map[string]struct {
-		answers []func() (*apiv1.AcquireLockResponse, error) // the last one again and again
+		answers []func() (*apiv1.AcquireLockResponse, error) // the last one repeats
 		within  time.Duration
 		want    error
 	}{
@@ -286,7 +290,7 @@ func TestSession_HasDoneWithALock_NoCallForItIsLeft(t *testing.T) {
 					err = lock.Release(t.Context())
 				}
 				t.Logf("asked %d times: %v", l.asked.Load(), err)
-				time.Sleep(lockTTL) // the server ends what nobody waits for
+				time.Sleep(lockTTL) // the server finishes abandoned calls
 				l.open.Range(func(request, _ any) bool {
 					t.Errorf("request %v may be carried out yet", request)
 					return true
@@ -296,7 +300,7 @@ func TestSession_HasDoneWithALock_NoCallForItIsLeft(t *testing.T) {
 	}
 }
 
-// An answer that took longer than the TTL opens nothing.
+// OpenSession fails if the response takes longer than the TTL.
 func TestClient_OpenSession_AnswerComesLate_IsLost(t *testing.T) {
 	l := &scriptLocks{opens: lockTTL}
 	rehearseClient(t, l, func(t *testing.T, c *lookupclient.Client) {

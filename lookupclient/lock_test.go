@@ -18,7 +18,7 @@ import (
 	"github.com/berth/berth/raftnode/lease"
 )
 
-// session opens a session on a host of its own.
+// session opens a session on its own host.
 func (w *world) session(host string, ttl time.Duration) *lookupclient.Session {
 	w.t.Helper()
 	return w.sessionBy(host, ttl, memberNow)
@@ -47,7 +47,8 @@ func acquire(t *testing.T, s *lookupclient.Session, name string, o lookupclient.
 	return l
 }
 
-// Ten sessions want one lock: one at a time has it, in the order of asking, and the tokens grow.
+// Ten sessions contend for one lock. They hold it one at a time, in FIFO order, with increasing
+// tokens.
 func TestSession_Acquire_OneAtATimeInTheirOrder(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var mu sync.Mutex
@@ -67,7 +68,7 @@ func TestSession_Acquire_OneAtATimeInTheirOrder(t *testing.T) {
 					t.Errorf("%d hold it at once", holding)
 				}
 				mu.Unlock()
-				time.Sleep(3 * time.Second) // longer than a turn
+				time.Sleep(3 * time.Second) // longer than one AcquireLock call waits
 				if err := l.Check(); err != nil {
 					t.Errorf("while it is held: %v", err)
 				}
@@ -93,7 +94,7 @@ func TestSession_Acquire_OneAtATimeInTheirOrder(t *testing.T) {
 	})
 }
 
-// Who waits for a lock waits through an outage that the session survives, and keeps the place in the queue.
+// A waiter keeps its place in the queue through any outage that its session survives.
 func TestSession_Acquire_NoMajorityForAWhile_KeepsItsPlace(t *testing.T) {
 	outageWhileItWaits(t, func(w *world) {
 		for _, s := range w.c.Servers[:2] {
@@ -107,7 +108,7 @@ func TestSession_Acquire_NoMajorityForAWhile_KeepsItsPlace(t *testing.T) {
 	})
 }
 
-// So does who is cut off alone, while everybody else goes on.
+// The same holds if only the waiter is partitioned.
 func TestSession_Acquire_CutOffForAWhile_KeepsItsPlace(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -154,7 +155,8 @@ func outageWhileItWaits(t *testing.T, outage func(w *world)) {
 	})
 }
 
-// Shared claims share, a semaphore has its permits, and a session has one claim to a lock.
+// Shared claims coexist, a semaphore admits as many as it has permits, and a session has at most
+// one claim per lock.
 func TestSession_Modes(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a, b, c := w.session("a", 0), w.session("b", 0), w.session("c", 0)
@@ -202,12 +204,12 @@ func TestSession_Modes(t *testing.T) {
 	})
 }
 
-// Who stops waiting gives its place up; who waits behind gets on.
+// A canceled waiter leaves the queue, and the next one advances.
 func TestSession_AcquireIsCancelled_PlaceIsGivenUp(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a, b, c := w.session("a", 0), w.session("b", 0), w.session("c", 0)
 		acquire(t, a, "rw", lookupclient.LockOptions{Mode: placement.LockShared})
-		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second) // longer than a turn
+		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second) // longer than one AcquireLock call waits
 		defer cancel()
 		cancelled, behind := make(chan error, 1), make(chan error, 1)
 		go func() {
@@ -234,8 +236,8 @@ func TestSession_AcquireIsCancelled_PlaceIsGivenUp(t *testing.T) {
 	})
 }
 
-// The call that asked for a lock may be on its way to one server while the release goes by another: what was given up is held by nobody,
-// whichever comes first.
+// An acquire call may be in flight to one server while its cancellation goes through another. The
+// lock ends up free, whichever arrives first.
 func TestSession_AcquireIsCancelledOnItsWay_NobodyHoldsTheLock(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a, b := w.session("a", 0), w.session("b", 0)
@@ -269,12 +271,12 @@ func TestSession_AcquireIsCancelledOnItsWay_NobodyHoldsTheLock(t *testing.T) {
 			if err := l.Release(t.Context()); err != nil {
 				t.Error(err)
 			}
-			acquire(t, a, name, lookupclient.LockOptions{Mode: placement.LockShared}) // who gave it up may ask again
+			acquire(t, a, name, lookupclient.LockOptions{Mode: placement.LockShared}) // the session may request it again
 		}
 	})
 }
 
-// A Close that failed may be called again, and says that it is done only when the locks are free.
+// A failed Close may be retried, and succeeds only when the locks are free.
 func TestSession_CloseFails_NextOneTellsTheCluster(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a, b := w.session("a", time.Minute), w.session("b", time.Minute)
@@ -299,7 +301,8 @@ func TestSession_CloseFails_NextOneTellsTheCluster(t *testing.T) {
 	})
 }
 
-// A release whose answer was lost may be made again. The lock was not lost before it, whichever of the two was carried out.
+// A Release whose response was lost may be retried. The retry does not report the lock as lost,
+// whichever call was applied.
 func TestLock_Release_AnswerIsLost_MayBeCalledAgain(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		a := w.session("a", 0)
@@ -322,7 +325,8 @@ func TestLock_Release_AnswerIsLost_MayBeCalledAgain(t *testing.T) {
 	})
 }
 
-// What a session has given up is free for others, also when nobody heard of it at first, and the session lasts.
+// A released lock becomes free while the session continues, even if the first release never reached
+// the cluster.
 func TestSession_GivesUpUnheard_OthersGetTheLock(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a, b := w.session("a", 0), w.session("b", 0)
@@ -377,8 +381,8 @@ func TestSession_GivesUpUnheard_OthersGetTheLock(t *testing.T) {
 	})
 }
 
-// A holder that is cut off stops by its own clock before another one is granted the lock, also when clocks run at different
-// rates.
+// A partitioned holder stops by its own clock before the lock is granted to another session, even
+// if the clocks run at different rates.
 func TestSession_CutOff_EndsBeforeAnotherHoldsTheLock(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -420,7 +424,7 @@ func TestSession_CutOff_EndsBeforeAnotherHoldsTheLock(t *testing.T) {
 	}
 }
 
-// A lock-delay keeps the lock from the next one after its holder died, and not after it closed its session.
+// The lock-delay applies after a holder dies, but not after it closes its session.
 func TestSession_Dies_LockDelayPasses(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		const ttl, delay = 4 * time.Second, 10 * time.Second
@@ -443,7 +447,8 @@ func TestSession_Dies_LockDelayPasses(t *testing.T) {
 	})
 }
 
-// Who was not told stops when its lease is over, and has its lock-delay for that, as when its session expires.
+// A holder that never learns that its lock was broken stops when its lease expires. The lock-delay
+// then applies, as after a session expiry.
 func TestSession_LockIsBroken_LockDelayPasses(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		const ttl, delay = 8 * time.Second, 10 * time.Second
@@ -462,8 +467,8 @@ func TestSession_LockIsBroken_LockDelayPasses(t *testing.T) {
 	})
 }
 
-// The holder of a broken lock learns of it with its next keepalive, at the latest a quarter of its TTL later; the lock is
-// free as soon as it gives it up, and otherwise when no lease can be relied on any more.
+// The holder of a broken lock finds out with its next keepalive, within a quarter of its TTL. The
+// lock becomes free when the holder releases it, or else when its lease has certainly expired.
 func TestSession_LockIsBroken_HolderIsToldFirst(t *testing.T) {
 	for _, cut := range []bool{false, true} {
 		bubble(t, 3, func(t *testing.T, w *world) {
@@ -508,8 +513,9 @@ func TestSession_LockIsBroken_HolderIsToldFirst(t *testing.T) {
 	}
 }
 
-// Twenty forced elections in a minute, half of them by a leader that is cut off, cost nobody a lease of 30 s who keeps it:
-// neither sessions nor members. Dead ones end when the longest lease, stretched, is over since the last change of tenure.
+// Twenty forced elections in a minute, half of them caused by a partitioned leader, cost no live
+// session or member its 30s lease. Dead ones expire when the longest lease, plus the clock-drift
+// margin, has passed since the last change of tenure.
 func TestSession_TwentyElections_LivingOnesLast(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -582,8 +588,9 @@ func TestSession_TwentyElections_LivingOnesLast(t *testing.T) {
 	})
 }
 
-// A session whose clock jumps by an hour, in either direction, has ended at once, and so have its locks: also before any
-// timer has run. Another one is granted them when the lease is over, and no session of others is touched.
+// If a session's clock jumps an hour in either direction, the session and its locks end
+// immediately, before any timer fires. Another session gets the locks when the lease has expired.
+// Other sessions are unaffected.
 func TestSession_ClockJumpsAnHour_EndsAtOnce(t *testing.T) {
 	for _, jump := range []time.Duration{time.Hour, -time.Hour} {
 		bubble(t, 3, func(t *testing.T, w *world) {
@@ -609,7 +616,7 @@ func TestSession_ClockJumpsAnHour_EndsAtOnce(t *testing.T) {
 	}
 }
 
-// Sessions of a cluster that was restored mean nothing to the new one.
+// Sessions from before a restore are not valid in the restored cluster.
 func TestSession_OfAnotherCluster_IsRefused(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -626,12 +633,12 @@ func TestSession_OfAnotherCluster_IsRefused(t *testing.T) {
 		if _, err := s.Acquire(context.Background(), "nightly", lookupclient.LockOptions{}); err == nil {
 			t.Error("it was given a lock of the new one")
 		}
-		time.Sleep(7 * time.Minute) // for as long as others in its place might rely on theirs
+		time.Sleep(7 * time.Minute) // until no old holder can still rely on its lock
 		acquire(t, w.session("b", 4*time.Second), "nightly", lookupclient.LockOptions{})
 	})
 }
 
-// A lock that was given up in order was not lost, and nobody who releases it once more is to think so.
+// Releasing a lock a second time reports that it was already released, not that it was lost.
 func TestLock_Release_GivenUpBefore_SaysSo(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		a := w.session("a", 0)
@@ -647,8 +654,8 @@ func TestLock_Release_GivenUpBefore_SaysSo(t *testing.T) {
 	})
 }
 
-// A release that gives a place in the queue up may be on its way twice, when the connection broke under it. The one that comes late must not
-// free what the same session was granted since.
+// The cancellation of a claim can be in flight twice if its connection broke. The late copy must
+// not free a newer grant to the same session.
 func TestSession_GivenUpAndAskedForAgain_LateReleaseFreesNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -665,17 +672,17 @@ func TestSession_GivenUpAndAskedForAgain_LateReleaseFreesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		l := w.c.Leader(nil)
-		for _, far := range w.c.Others(l)[:2] { // from the leader, and near to who asks
+		for _, far := range w.c.Others(l)[:2] { // far from the leader, and near the client
 			w.c.Network.Delay(far.Host, l.Host, 100*time.Millisecond)
 			w.c.Network.Delay(l.Host, far.Host, 100*time.Millisecond)
 		}
-		w.c.Network.Isolate("a", true, l.Host) // so that others pass on what is asked for
+		w.c.Network.Isolate("a", true, l.Host) // so that followers forward the calls
 		time.Sleep(10 * time.Second)
 		again := 0
 		for i := range 300 {
 			name := fmt.Sprint("lock-", i)
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
-			time.AfterFunc(5*time.Millisecond, func() { // servers take turns, and the client has other business
+			time.AfterFunc(5*time.Millisecond, func() { // other calls shift the round-robin order
 				for range i % 5 {
 					go func() { _, _ = client.Lookup(ctx, cart(1)) }()
 				}
@@ -685,7 +692,7 @@ func TestSession_GivenUpAndAskedForAgain_LateReleaseFreesNothing(t *testing.T) {
 			_, err := a.Acquire(ctx, name, lookupclient.LockOptions{})
 			cancel()
 			if err == nil || errors.Is(err, lookupclient.ErrUnknown) || time.Since(begin) < 15*time.Millisecond {
-				continue // it was not given up, or by a call that was made once
+				continue // the claim was not canceled, or needed only one attempt
 			}
 			again++
 			held := acquire(t, a, name, lookupclient.LockOptions{})

@@ -7,8 +7,8 @@ import (
 	"github.com/berth/berth/internal/scratch"
 )
 
-// TestMain makes this binary a member in a process of its own when a test, which stops and kills it, has started it as one. Servers keep their
-// files in memory where that can be.
+// TestMain runs this binary as a member process if a test has started it as one, in order to stop
+// and kill it. Servers keep their files in memory if possible.
 func TestMain(m *testing.M) {
 	if given := os.Getenv(probeEnv); given != "" {
 		os.Exit(probeProcess(given))

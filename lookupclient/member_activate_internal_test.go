@@ -16,27 +16,28 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// hosting is a member's loop and the cluster that it talks to, without a network between them: whatever is on its way arrives, is
-// carried out and is answered when the test says so, in any order that servers and connections allow. There is one identity.
+// hosting connects a member's loop to a model of the cluster, without a network. The test decides
+// when each message is delivered, applied and answered, in any order that real servers and
+// connections allow. There is one identity.
 type hosting struct {
 	t   *testing.T
 	rng *rand.Rand
 	l   *memberLoop
 	log []string
 
-	// The cluster. This member is incarnation 1; incarnation 2 does at once what it is asked to.
+	// The cluster. This member is incarnation 1; incarnation 2 follows orders immediately.
 	entry    placement.Entry
 	former   placement.Entry // before the last change
 	index    uint64
 	onPlace  bool
-	orders   []hostingOrder // arrive in their order
+	orders   []hostingOrder // delivered in order
 	requests []hostingRequest
 	answers  []*apiv1.HeldOutcome
 
-	// The member's program.
-	activating chan chan error // what Kind.Activate returns
+	// The member's application.
+	activating chan chan error // supplies the results of Kind.Activate
 	running    map[placement.Epoch]chan error
-	found      []Placement // by Member.Activate, which has not told the loop yet
+	found      []Placement // found by Member.Activate, but not yet posted to the loop
 	waits      []chan activationResult
 }
 
@@ -48,7 +49,7 @@ type hostingOrder struct {
 type hostingRequest struct {
 	kind    reportKind
 	held    *apiv1.Held
-	session *memberStream // is answered there
+	session *memberStream // the stream that gets the response
 }
 
 var hosted = placement.Identity{Kind: "cart", Key: "1"}
@@ -87,7 +88,8 @@ func (h *hosting) logf(format string, args ...any) {
 	h.log = append(h.log, fmt.Sprintf(format, args...))
 }
 
-// connect gives the member a new session: what was on its way there and back is lost, but for what servers have taken in.
+// connect gives the member a new stream. Messages in flight are lost, except those that a server
+// has already received.
 func (h *hosting) connect() {
 	h.turn()
 	h.orders, h.answers = nil, nil
@@ -105,7 +107,8 @@ func (h *hosting) connect() {
 	h.turn()
 }
 
-// turn is the end of a turn of the loop: everything that was posted is done, and what it says is on its way.
+// turn finishes one iteration of the loop: it runs all posted events, and collects the outgoing
+// messages.
 func (h *hosting) turn() {
 	for {
 		synctest.Wait()
@@ -139,7 +142,7 @@ func (h *hosting) turn() {
 	h.l.stream.outbox = nil
 }
 
-// change makes the next entry of the log, and orders what it asks for.
+// change applies the next log entry, and issues the resulting orders.
 func (h *hosting) change(what string, step func(placement.Entry) (placement.Entry, placement.Verdict)) placement.Verdict {
 	h.index++
 	next, verdict := step(h.entry)
@@ -177,7 +180,7 @@ func (h *hosting) place() {
 	})
 }
 
-// carryOut does what the member reported, as the API does, and perhaps answers.
+// carryOut applies a report as the API does, and optionally responds.
 func (h *hosting) carryOut(r hostingRequest, answer bool) {
 	epoch := placement.Epoch(r.held.Epoch)
 	verdict := h.change(fmt.Sprintf("report %d of %d, nonce %d", r.kind, epoch, r.held.Nonce), func(e placement.Entry) (placement.Entry, placement.Verdict) {
@@ -198,7 +201,7 @@ func (h *hosting) carryOut(r hostingRequest, answer bool) {
 	}
 }
 
-// take removes an item, the first one when it has to be.
+// take removes the first item from list, or a random one if first is false.
 func take[T any](h *hosting, list *[]T, first bool) (x T) {
 	i := 0
 	if !first {
@@ -209,7 +212,7 @@ func take[T any](h *hosting, list *[]T, first bool) (x T) {
 	return x
 }
 
-// arrive has something arrive that is on its way. It says whether there was anything.
+// arrive delivers one message in flight, and reports whether there was one.
 func (h *hosting) arrive(inOrder bool) bool {
 	var can []func()
 	if len(h.orders) > 0 {
@@ -259,7 +262,7 @@ func (h *hosting) arrive(inOrder bool) bool {
 	return true
 }
 
-// step does one thing of what may happen next.
+// step performs one random action.
 func (h *hosting) step() {
 	switch x := h.rng.IntN(20); {
 	case x < 10:
@@ -269,7 +272,7 @@ func (h *hosting) step() {
 	case x < 13:
 		h.change("remove", func(e placement.Entry) (placement.Entry, placement.Verdict) { return e.Evict(0) })
 	case x < 14:
-		if h.entry.Phase == placement.Tombstone { // everybody has seen the removal
+		if h.entry.Phase == placement.Tombstone { // all servers have seen the removal
 			h.entry = placement.Entry{}
 		}
 	case x < 15:
@@ -295,7 +298,7 @@ func (h *hosting) step() {
 	h.turn()
 }
 
-// close has everything return that runs.
+// close makes all running callbacks return.
 func (h *hosting) close() {
 	h.l.m.cancel(ErrClosed)
 	synctest.Wait()
@@ -308,11 +311,12 @@ func (h *hosting) close() {
 	h.l.m.tasks.Wait()
 }
 
-// endRuns has Kind.Run return: by itself, or only where it has been asked to.
-func (h *hosting) endRuns(requestedAt bool) {
+// endRuns makes Kind.Run return. If asked is true, it does so only for activations that were asked
+// to stop.
+func (h *hosting) endRuns(asked bool) {
 	for epoch, end := range h.running {
 		a := h.l.activations[hosted]
-		if requestedAt && (a == nil || a.Epoch != epoch || a.ctx.Err() == nil) {
+		if asked && (a == nil || a.Epoch != epoch || a.ctx.Err() == nil) {
 			continue
 		}
 		h.logf("Run of %d returns", epoch)
@@ -321,7 +325,7 @@ func (h *hosting) endRuns(requestedAt bool) {
 	}
 }
 
-// check looks whether what runs is owned.
+// check verifies that the member owns everything that it runs.
 func (h *hosting) check() {
 	for epoch := range h.running {
 		if e := h.entry; e.Phase != placement.Settled || e.Owner != 1 || e.Epoch != epoch {
@@ -330,7 +334,7 @@ func (h *hosting) check() {
 	}
 }
 
-// settle lets everything arrive, and then everybody has to know what is so.
+// settle delivers all messages, and then verifies that the member and the cluster agree.
 func (h *hosting) settle() {
 	h.logf("all is well from now on")
 	h.connect()
@@ -369,8 +373,9 @@ func (h *hosting) settle() {
 	}
 }
 
-// In whatever order orders, confirmations, releases, failures, their answers and those who want an activation meet, over
-// connections that break: what runs is owned under that very epoch, and in the end the member and the cluster agree.
+// Orders, confirmations, releases, failures, their responses and Activate calls interleave
+// randomly, over streams that break. The member runs only what it owns under that exact epoch, and
+// in the end agrees with the cluster.
 func TestHosting_MessagesCross_ActsOnlyOnWhatItOwns(t *testing.T) {
 	for seed := range uint64(underrace.Rounds(20_000, 1000)) {
 		synctest.Test(t, func(t *testing.T) {

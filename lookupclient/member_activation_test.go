@@ -12,7 +12,8 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// An owner finds the activation that it is asked something of, with what the program has made ready, as long as it may act and under its epoch alone.
+// Member.Activation returns the activation, with the value that Kind.Activate set, only while it
+// may act and only for its epoch.
 func TestMember_Activation_IsTheOneThatMayAct(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		ready := make(chan struct{})
@@ -29,7 +30,7 @@ func TestMember_Activation_IsTheOneThatMayAct(t *testing.T) {
 				t.Errorf("%s: %+v, %v", when, a, err)
 			}
 		}
-		for _, s := range w.c.Servers { // who has it placed hears of the cluster's consent before the member does
+		for _, s := range w.c.Servers { // the caller of Place sees the confirmation before the member does
 			w.c.Network.Delay(s.Host, "m", 50*time.Millisecond)
 		}
 		gone("before it is placed", 0)
@@ -63,7 +64,8 @@ func TestMember_Activation_IsTheOneThatMayAct(t *testing.T) {
 	})
 }
 
-// Requests find the owner by Reach, and the owner finds the activation, while members come and go in order.
+// Every request reaches an activation through Reach and Member.Activation, while members join and
+// leave gracefully.
 func TestMember_Activation_BehindReach_EveryRequestIsAnswered(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var mu sync.Mutex

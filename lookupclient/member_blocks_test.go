@@ -15,7 +15,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// hostOn starts a member with a client of its own, whose log goes to the buffer.
+// hostOn starts a member with its own client, which logs to the buffer.
 func (w *world) hostOn(name string, log *lockedBuffer, kind lookupclient.Kind) *lookupclient.Member {
 	w.t.Helper()
 	c := w.clientWith(name, func(c *lookupclient.Config) { c.Logger = slog.New(slog.NewTextHandler(log, nil)) })
@@ -38,8 +38,9 @@ func unblock(t *testing.T, c *lookupclient.Client, member string) *apiv1.Unblock
 	return resp
 }
 
-// A blocked member lets go of what it owns, long before its lease is over, and ends. It is refused, with who wants it and why, and
-// says so now and then; unblocked, it joins as a new incarnation and is given placements again.
+// A blocked member releases its placements long before its lease expires, and its incarnation ends.
+// Its Joins are rejected with the block's author and reason, which it logs periodically. Once
+// unblocked, it joins as a new incarnation and gets placements again.
 func TestBlock_Member_ReleasesAndEnds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -70,7 +71,7 @@ func TestBlock_Member_ReleasesAndEnds(t *testing.T) {
 				t.Fatalf("placed anew: %+v", r)
 			}
 		}
-		time.Sleep(2 * time.Second) // b has confirmed them all
+		time.Sleep(2 * time.Second) // until b has confirmed them all
 		time.Sleep(30 * time.Second)
 		if s := a.State(); s.Incarnation != 0 || s.Held != 0 || members(t, c)["a"] != nil {
 			t.Errorf("blocked: %+v, %v", s, members(t, c)["a"])
@@ -97,8 +98,9 @@ func TestBlock_Member_ReleasesAndEnds(t *testing.T) {
 	})
 }
 
-// A blocked member that does not let go ends with its lease: by its own clock, and only then somebody else may act; when its
-// block is over before, and when the leader is another one meanwhile, too.
+// A blocked member that does not release its placements stops when its lease expires by its own
+// clock, and no other member acts before then. That holds even if the block ends earlier or the
+// leader changes.
 func TestBlock_MemberThatDoesNotLetGo_EndsWithItsLease(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -119,7 +121,7 @@ func TestBlock_MemberThatDoesNotLetGo_EndsWithItsLease(t *testing.T) {
 				m.Kinds["cart"] = lookupclient.Kind{Run: func(x *lookupclient.Activation) {
 					w.run("a")(x)
 					if errors.Is(context.Cause(x.Context()), lookupclient.ErrStopRequested) {
-						for x.LeaseLeft() > 0 { // it does not listen
+						for x.LeaseLeft() > 0 { // ignore the stop request
 							time.Sleep(x.LeaseLeft())
 						}
 						time.Sleep(5 * time.Second)
@@ -142,7 +144,7 @@ func TestBlock_MemberThatDoesNotLetGo_EndsWithItsLease(t *testing.T) {
 			}
 			most := 8 * time.Second
 			if strings.Contains(name, "leader") {
-				most += 5 * time.Second // the next tenure grants every lease its whole time
+				most += 5 * time.Second // the new tenure grants every lease its full TTL
 			}
 			until(t, "it is placed anew", func() bool {
 				_, err := c.Lookup(ctx, cart(1))
@@ -165,7 +167,7 @@ func TestBlock_MemberThatDoesNotLetGo_EndsWithItsLease(t *testing.T) {
 	}
 }
 
-// A block ends by its time also where nothing else happens: the member that waits for that is let in.
+// A block expires even in an idle cluster, and the waiting member then joins.
 func TestBlock_EndsByItsTime_InAClusterThatIsIdle(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		a := w.member("a", nil)
@@ -179,8 +181,8 @@ func TestBlock_EndsByItsTime_InAClusterThatIsIdle(t *testing.T) {
 	})
 }
 
-// A block is about the name: the life that another one superseded is given no time either, and is not revived with the block's
-// end. Both processes join again, one after the other.
+// A block applies to the name, so a superseded incarnation is not renewed either, and is not
+// revived when the block ends. Both processes rejoin, one after the other.
 func TestBlock_FormerLife_EndsToo(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		first := w.member("a", nil)

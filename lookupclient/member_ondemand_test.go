@@ -14,7 +14,8 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// settledByPlacing has carts settled as soon as they are placed: their owner activates them when they are used.
+// settledByPlacing makes carts settle on placement, so that their owner activates them on first
+// use.
 func settledByPlacing(t *testing.T, c *lookupclient.Client) {
 	t.Helper()
 	if _, err := apiv1.NewKindsClient(c.Conn()).SetKind(t.Context(), &apiv1.SetKindRequest{Name: "cart", Settle: "on-place", Strategy: "random-by-index"}); err != nil {
@@ -22,7 +23,8 @@ func settledByPlacing(t *testing.T, c *lookupclient.Client) {
 	}
 }
 
-// An identity is removed at the moment when its owner begins to use it: whichever comes first, nobody acts on what was released.
+// A removal races with the owner's first use of an identity. In either order, no member acts on a
+// released placement.
 func TestActivate_MeetsARemoval_NobodyActsOnWhatWasReleased(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		members := map[placement.MemberID]*lookupclient.Member{"a": w.member("a", nil), "b": w.member("b", nil)}
@@ -54,7 +56,7 @@ func TestActivate_MeetsARemoval_NobodyActsOnWhatWasReleased(t *testing.T) {
 			if a := <-used; a != nil && a.Epoch == p.Epoch && a.Check() == nil {
 				t.Fatalf("%v was removed after %v, and %s acts on it", cart(i), wait, p.Member)
 			}
-			q, _, err := c.Place(t.Context(), cart(i)) // and the next owner acts alone
+			q, _, err := c.Place(t.Context(), cart(i)) // the next owner must be the only one that acts
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -65,7 +67,8 @@ func TestActivate_MeetsARemoval_NobodyActsOnWhatWasReleased(t *testing.T) {
 	})
 }
 
-// A member leaves while it activates what somebody wants, who is told that, and not what became of it.
+// If a member leaves during Activate, the caller gets ErrLeaving, not the error of the interrupted
+// callback.
 func TestActivate_MemberLeaves_SaysSo(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		a := w.member("a", func(c *lookupclient.MemberConfig) {
@@ -86,7 +89,8 @@ func TestActivate_MemberLeaves_SaysSo(t *testing.T) {
 	})
 }
 
-// An identity that could not be activated, and is wanted again before the cluster has heard of that: it is placed anew.
+// An identity whose activation failed is requested again before the cluster has the failure report.
+// It is placed again.
 func TestActivate_FailedJustBefore_IsPlacedAnew(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -121,14 +125,15 @@ func TestActivate_FailedJustBefore_IsPlacedAnew(t *testing.T) {
 	})
 }
 
-// Somebody wants an activation that stops at the moment, since it was asked to: it is placed again when that has ended.
+// If Activate is called while the activation is stopping, the identity is placed again after it has
+// stopped.
 func TestActivate_WhileItStops_IsPlacedAnew(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a := w.member("a", func(c *lookupclient.MemberConfig) {
 			run := w.run("a")
 			c.Kinds["cart"] = lookupclient.Kind{Run: func(a *lookupclient.Activation) {
 				run(a)
-				time.Sleep(time.Second) // it writes its state down
+				time.Sleep(time.Second) // save the state
 			}}
 		})
 		c := w.client("client")
@@ -152,7 +157,7 @@ func TestActivate_WhileItStops_IsPlacedAnew(t *testing.T) {
 	})
 }
 
-// Somebody wants an activation that has ended by itself, and whose release is on its way.
+// Activate is called after the activation has ended on its own, while its release is in flight.
 func TestActivate_WhileItIsReleased_IsPlacedAnew(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		idle := make(chan struct{})
@@ -169,7 +174,7 @@ func TestActivate_WhileItIsReleased_IsPlacedAnew(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, s := range w.c.Servers { // in another place
+		for _, s := range w.c.Servers { // the member is in another region
 			w.c.Network.Delay("a", s.Host, 20*time.Millisecond)
 			w.c.Network.Delay(s.Host, "a", 20*time.Millisecond)
 		}
@@ -186,8 +191,8 @@ func TestActivate_WhileItIsReleased_IsPlacedAnew(t *testing.T) {
 	})
 }
 
-// A member is cut off while it makes an activation ready, and another one is chosen: the checks of both never say at once that they may act. What
-// was given back has nothing left of its lease.
+// A member is partitioned while it prepares an activation, and another member is chosen. Check
+// never succeeds on both concurrently. A released activation has no lease left.
 func TestActivation_Check_NotBeforeTheClusterHasAgreed(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		begun, acts := make(chan *lookupclient.Activation, 2), make(chan *lookupclient.Activation, 2)

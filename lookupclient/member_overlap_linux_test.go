@@ -28,17 +28,17 @@ import (
 
 var overlapRounds = flag.Int("overlap.rounds", 24, "how often TestOverlap stops or kills a member's process")
 
-// The tests in this file run in real time: members are processes that are stopped and killed, and the servers are on TCP
-// and on disk. A round is one stop or one kill of a member that owns something.
+// The tests in this file run in real time. Members are processes that are stopped and killed, and
+// the servers use TCP and disk. A round stops or kills one member that owns an identity.
 
 const (
 	overlapMembers    = 9
-	overlapAtOnce     = 3 // members that are stopped or dead at one time
+	overlapAtOnce     = 3 // members that are stopped or dead at the same time
 	overlapIdentities = 36
 	overlapTTL        = time.Second
 )
 
-// site is the cluster of such a test and the processes of its members.
+// site holds the cluster and the member processes of one test.
 type site struct {
 	t       *testing.T
 	nodes   []*raftnode.Node
@@ -55,7 +55,7 @@ type site struct {
 	procs  map[string]*child
 }
 
-// child is one life of a member's process.
+// child is one run of a member process.
 type child struct {
 	cmd   *exec.Cmd
 	stdin io.Closer
@@ -91,7 +91,7 @@ func newSite(t *testing.T, blind bool) *site {
 	return s
 }
 
-// close ends the processes that are left, and the servers.
+// close stops the remaining processes and the servers.
 func (s *site) close() {
 	for _, c := range s.procs {
 		_ = c.cmd.Process.Kill()
@@ -135,7 +135,7 @@ func (s *site) start(name string) error {
 	return nil
 }
 
-// place keeps all identities placed, and notes who owns them, until ctx ends.
+// place keeps all identities placed and records their owners, until ctx is done.
 func (s *site) place(ctx context.Context, ids []placement.Identity) {
 	for ctx.Err() == nil {
 		call, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -155,7 +155,8 @@ func (s *site) place(ctx context.Context, ids []placement.Identity) {
 	}
 }
 
-// victim takes a member that owns something and is not being stopped or killed; empty when there is none.
+// victim picks a member that owns an identity and is not in another round. It returns "" if there
+// is none.
 func (s *site) victim(rng *rand.Rand) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -180,12 +181,12 @@ func (s *site) free(name string) {
 	s.busy[name] = false
 	for id, owner := range s.owners {
 		if owner == placement.MemberID(name) {
-			delete(s.owners, id) // whether it owns that still, the next placement says
+			delete(s.owners, id) // the next Place shows whether it is still the owner
 		}
 	}
 }
 
-// round stops a member's process for some time, or kills it and starts it again.
+// round stops a member process for a while, or kills and restarts it.
 func (s *site) round(n int, rng *rand.Rand) error {
 	name := s.victim(rng)
 	for name == "" {
@@ -221,15 +222,15 @@ func (s *site) round(n int, rng *rand.Rand) error {
 	return nil
 }
 
-// transfer has another server lead.
+// transfer moves the leadership to another server.
 func (s *site) transfer() {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 	defer cancel()
 	_, _ = apiv1.NewClusterClient(s.client.Conn()).TransferLeadership(ctx, &apiv1.TransferLeadershipRequest{})
 }
 
-// rounds makes so many rounds, and returns all that the members did.
-func (s *site) rounds(n int) []stateActive {
+// rounds runs n rounds, and returns the activity of all members.
+func (s *site) rounds(n int) []acting {
 	s.t.Helper()
 	for i := range overlapMembers {
 		if err := s.start(fmt.Sprint("m", i)); err != nil {
@@ -265,10 +266,10 @@ func (s *site) rounds(n int) []stateActive {
 		})
 	}
 	work.Wait()
-	time.Sleep(2 * overlapTTL) // whoever was stopped last has been replaced, and acts no more
+	time.Sleep(2 * overlapTTL) // until the last stopped member has been replaced
 	cancel()
 	placing.Wait()
-	var all []stateActive
+	var all []acting
 	for _, file := range s.traces {
 		list, err := readTrace(file)
 		if err != nil {
@@ -279,19 +280,19 @@ func (s *site) rounds(n int) []stateActive {
 	return all
 }
 
-// overlap is how long two activations of one identity could act at once.
+// overlap is a period in which two activations of one identity could both act.
 type overlap struct {
 	identity, older, newer uint64
 	long                   time.Duration
 }
 
-// overlaps finds the activations that were allowed to act after one with a larger epoch was. last says until when an
-// activation was. handed is how many activations of all followed another one of their identity.
-func overlaps(all []stateActive, last func(stateActive) uint64) (found []overlap, handed int) {
-	slices.SortFunc(all, func(a, b stateActive) int {
+// overlaps finds the activations that could still act after one with a larger epoch had started.
+// last returns the last time at which an activation could act. handed is the number of handovers.
+func overlaps(all []acting, last func(acting) uint64) (found []overlap, handed int) {
+	slices.SortFunc(all, func(a, b acting) int {
 		return cmp.Or(cmp.Compare(a.Identity, b.Identity), cmp.Compare(a.Epoch, b.Epoch))
 	})
-	var until stateActive // the one of the same identity that could act the longest until now
+	var until acting // of this identity's activations so far, the one that could act last
 	for _, a := range all {
 		if a.First == 0 {
 			continue // it never acted
@@ -311,19 +312,19 @@ func overlaps(all []stateActive, last func(stateActive) uint64) (found []overlap
 	return found, handed
 }
 
-func byCheck(a stateActive) uint64   { return a.Last }
-func byContext(a stateActive) uint64 { return a.Open }
+func byCheck(a acting) uint64   { return a.Last }
+func byContext(a acting) uint64 { return a.Open }
 
-// report says what rounds have shown.
-func (s *site) report(rounds int, all []stateActive) (found []overlap, handed int) {
+// report logs the results of the rounds.
+func (s *site) report(rounds int, all []acting) (found []overlap, handed int) {
 	found, handed = overlaps(all, byCheck)
 	open, _ := overlaps(all, byContext)
 	s.t.Logf("%d rounds, %d activations, %d hand-overs: %d overlaps by Check, %d by the context", rounds, len(all), handed, len(found), len(open))
 	return append(found, open...), handed
 }
 
-// Members' processes are stopped and killed while they own something: whoever acted before does not act again once another
-// one has, by one clock for all.
+// Member processes are stopped and killed while they own identities. By a clock shared by all
+// processes, a previous owner never acts after the next one has started.
 func TestOverlap_StoppedAndKilledMembers_OneActsAtATime(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -338,7 +339,8 @@ func TestOverlap_StoppedAndKilledMembers_OneActsAtATime(t *testing.T) {
 	}
 }
 
-// The same finds overlaps when a member's clock does not count the time for which it was stopped.
+// The same check does find overlaps if a member's clock does not advance while the process is
+// stopped.
 func TestOverlap_ClocksThatDoNotCountAStop_AreFound(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -350,18 +352,18 @@ func TestOverlap_ClocksThatDoNotCountAStop_AreFound(t *testing.T) {
 	}
 }
 
-// What overlaps are, by example.
+// Examples of what counts as an overlap.
 func TestOverlaps_AreFound(t *testing.T) {
 	for name, tt := range map[string]struct {
-		all  []stateActive
+		all  []acting
 		want int
 	}{
-		"one after the other":           {[]stateActive{{1, 10, 100, 200, 0}, {1, 11, 201, 300, 0}}, 0},
-		"at once":                       {[]stateActive{{1, 10, 100, 202, 0}, {1, 11, 201, 300, 0}}, 1},
-		"of two identities":             {[]stateActive{{1, 10, 100, 202, 0}, {2, 11, 201, 300, 0}}, 0},
-		"one that never acted":          {[]stateActive{{1, 10, 100, 200, 0}, {1, 11, 0, 0, 0}, {1, 12, 201, 300, 0}}, 0},
-		"one beside two that follow":    {[]stateActive{{1, 10, 100, 500, 0}, {1, 11, 201, 300, 0}, {1, 12, 301, 600, 0}}, 2},
-		"the older file is read second": {[]stateActive{{1, 11, 201, 300, 0}, {1, 10, 100, 202, 0}}, 1},
+		"one after the other":           {[]acting{{1, 10, 100, 200, 0}, {1, 11, 201, 300, 0}}, 0},
+		"at once":                       {[]acting{{1, 10, 100, 202, 0}, {1, 11, 201, 300, 0}}, 1},
+		"of two identities":             {[]acting{{1, 10, 100, 202, 0}, {2, 11, 201, 300, 0}}, 0},
+		"one that never acted":          {[]acting{{1, 10, 100, 200, 0}, {1, 11, 0, 0, 0}, {1, 12, 201, 300, 0}}, 0},
+		"one beside two that follow":    {[]acting{{1, 10, 100, 500, 0}, {1, 11, 201, 300, 0}, {1, 12, 301, 600, 0}}, 2},
+		"the older file is read second": {[]acting{{1, 11, 201, 300, 0}, {1, 10, 100, 202, 0}}, 1},
 	} {
 		if got, _ := overlaps(tt.all, byCheck); len(got) != tt.want {
 			t.Errorf("%s: %+v, want %d", name, got, tt.want)

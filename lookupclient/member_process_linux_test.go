@@ -19,22 +19,24 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// probeEnv makes a process of this binary a member that writes down when it acts.
+// probeEnv is the environment variable that makes this binary run as a member that records when it
+// acts.
 const probeEnv = "BERTH_TEST_PROBE"
 
-// probe is what such a member is started with.
+// probe is the configuration of such a member.
 type probe struct {
 	Name    string
 	Servers []string
-	File    string // where it writes, of traceBytes zeros
-	// Blind gives it a clock that does not count the time for which the process is stopped: the self-fence is off.
+	File    string // the trace file, initially traceBytes of zeros
+	// Blind selects a clock that does not advance while the process is stopped, which defeats
+	// self-fencing.
 	Blind bool
 }
 
-// acting is what one activation did: from when to when it was allowed to act, by CLOCK_BOOTTIME in nanoseconds, which is
-// one clock for all processes. It was allowed at some moment until First, and at some moment after Last. Open is the same
-// as Last, for an activation that looks at its Context alone.
-type stateActive struct{ Identity, Epoch, First, Last, Open uint64 }
+// acting records when one activation was allowed to act, in nanoseconds of CLOCK_BOOTTIME, which
+// all processes share. It was allowed at some moment before First, and at some moment after Last.
+// Open is like Last, but for an activation that checks only its Context.
+type acting struct{ Identity, Epoch, First, Last, Open uint64 }
 
 const (
 	actingWords = 5
@@ -50,7 +52,8 @@ func bootTime() uint64 {
 	return uint64(ts.Nano())
 }
 
-// trace is the file of a process, in memory that outlives it: a number of actings, and the actings.
+// trace is a process's memory-mapped file, which survives a kill. It holds a count, followed by
+// acting records.
 type trace struct {
 	words []uint64
 	mu    sync.Mutex
@@ -69,7 +72,7 @@ func openTrace(file string) (*trace, error) {
 	return &trace{words: unsafe.Slice((*uint64)(unsafe.Pointer(&b[0])), traceBytes/8)}, nil
 }
 
-// begin returns the words of another acting.
+// begin appends a record, and returns its words.
 func (t *trace) begin(identity, epoch uint64) []uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -84,8 +87,8 @@ func (t *trace) begin(identity, epoch uint64) []uint64 {
 	return w
 }
 
-// readTrace reads what a process wrote, also one that was killed.
-func readTrace(file string) (list []stateActive, err error) {
+// readTrace reads the trace of a process, even one that was killed.
+func readTrace(file string) (list []acting, err error) {
 	b, err := os.ReadFile(file)
 	if err != nil || len(b) != traceBytes {
 		return nil, fmt.Errorf("%s: %d bytes, %v", file, len(b), err)
@@ -93,12 +96,12 @@ func readTrace(file string) (list []stateActive, err error) {
 	word := func(i uint64) uint64 { return binary.NativeEndian.Uint64(b[8*i:]) }
 	for n := range word(0) {
 		at := 1 + actingWords*n
-		list = append(list, stateActive{word(at), word(at + 1), word(at + 2), word(at + 3), word(at + 4)})
+		list = append(list, acting{word(at), word(at + 1), word(at + 2), word(at + 3), word(at + 4)})
 	}
 	return list, nil
 }
 
-// blindClock does not see that the process was stopped.
+// blindClock does not advance while the process is stopped.
 type blindClock struct {
 	mu          sync.Mutex
 	last, shown uint64
@@ -115,7 +118,7 @@ func (c *blindClock) now() time.Duration {
 	return time.Duration(c.shown)
 }
 
-// probeProcess is a member until the end of standard input.
+// probeProcess runs a member until standard input is closed.
 func probeProcess(given string) int {
 	var p probe
 	if err := json.Unmarshal([]byte(given), &p); err != nil {
@@ -146,10 +149,11 @@ func probeProcess(given string) int {
 		return 1
 	}
 	_, _ = io.Copy(io.Discard, os.Stdin)
-	return 0 // without leaving: what it owns waits for its lease
+	return 0 // no Leave: its identities become free when the lease expires
 }
 
-// act asks as often as a busy activation would whether it may act, and writes down from when to when it could have.
+// act calls Check as often as a busy activation would, and records the period in which it
+// succeeded.
 func act(t *trace, a *lookupclient.Activation) {
 	n, err := strconv.ParseUint(a.Identity.Key, 10, 64)
 	if err != nil {
@@ -157,7 +161,8 @@ func act(t *trace, a *lookupclient.Activation) {
 	}
 	w := t.begin(n, uint64(a.Epoch))
 	for checked := true; ; {
-		// The clock is read on both sides of the check, so that a stop between the two makes no overlap that is none.
+		// Read the clock before and after the check, so that a stop in between cannot produce a
+		// false overlap.
 		before := bootTime()
 		if a.Context().Err() != nil {
 			return

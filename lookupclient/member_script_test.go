@@ -19,28 +19,28 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// scriptLeader is a server that says to a member what a test tells it to say: also what a real one says only when messages
-// cross.
+// scriptLeader is a fake leader. Tests script its messages, including those that a real leader
+// sends only in races.
 type scriptLeader struct {
 	apiv1.UnimplementedMembersServer
 	t        *testing.T
 	sessions chan *script
 }
 
-// script is one session with the member.
+// script is one stream to the member.
 type script struct {
 	t      *testing.T
 	stream grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]
 	heard  chan *apiv1.FromMember
-	late   atomic.Int64 // by how much a keepalive is answered late; never when it is negative
-	none   atomic.Bool  // keepalives are answered with no more time
-	asked  atomic.Int64 // how many keepalives came
-	refuse chan error   // ends the session
+	late   atomic.Int64 // delay of keepalive responses; negative for no response
+	none   atomic.Bool  // keepalive responses grant no time
+	asked  atomic.Int64 // number of keepalives received
+	refuse chan error   // ends the stream with an error
 }
 
 const scriptTTL = 4 * time.Second
 
-// Session hands the session to the test, and answers keepalives for it.
+// Session passes the stream to the test, and responds to keepalives.
 func (l *scriptLeader) Session(stream grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]) error {
 	s := &script{t: l.t, stream: stream, heard: make(chan *apiv1.FromMember, 100), refuse: make(chan error, 1)}
 	select {
@@ -58,7 +58,7 @@ func (l *scriptLeader) Session(stream grpc.BidiStreamingServer[apiv1.FromMember,
 	}
 }
 
-// receive takes what the member says, until it ends the session.
+// receive reads the member's messages until the stream ends.
 func (s *script) receive() error {
 	for {
 		m, err := s.stream.Recv()
@@ -88,7 +88,7 @@ func (s *script) say(m *apiv1.ToMember) {
 	}
 }
 
-// hear returns what the member says next, other than keepalives.
+// hear returns the member's next message, ignoring keepalives.
 func (s *script) hear() *apiv1.FromMember {
 	s.t.Helper()
 	select {
@@ -100,7 +100,7 @@ func (s *script) hear() *apiv1.FromMember {
 	}
 }
 
-// silent checks that the member has said nothing.
+// silent checks that the member has sent nothing.
 func (s *script) silent() {
 	s.t.Helper()
 	synctest.Wait()
@@ -127,7 +127,8 @@ func outcome(h *apiv1.Held, ok bool) *apiv1.ToMember {
 	return &apiv1.ToMember{Message: &apiv1.ToMember_Outcome{Outcome: &apiv1.Outcome{Outcomes: []*apiv1.HeldOutcome{{Held: h, Ok: ok}}}}}
 }
 
-// rehearse runs a member that hosts carts against a script. The member has not been welcomed yet.
+// rehearse runs f with a member that hosts carts and a fake leader. The member has not received its
+// Welcome yet.
 func rehearse(t *testing.T, kind lookupclient.Kind, f func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -167,7 +168,7 @@ func rehearse(t *testing.T, kind lookupclient.Kind, f func(t *testing.T, l *scri
 	})
 }
 
-// A member acts on what was confirmed, under the epoch that it was given, and on nothing else.
+// A member acts only after a confirmation for the exact epoch that it was given.
 func TestMember_ConfirmationRefused_DoesNotAct(t *testing.T) {
 	ready, acts := make(chan *lookupclient.Activation, 10), make(chan placement.Epoch, 10)
 	kind := lookupclient.Kind{
@@ -195,7 +196,7 @@ func TestMember_ConfirmationRefused_DoesNotAct(t *testing.T) {
 		}
 		h, other.Nonce = c.Held[0], c.Held[0].Nonce
 		a := <-ready
-		s.say(outcome(other, true)) // of a former epoch
+		s.say(outcome(other, true)) // for an earlier epoch
 		synctest.Wait()
 		if len(acts) != 0 || a.Context().Err() != nil || a.Check() == nil || a.LeaseLeft() != 0 {
 			t.Fatalf("after an answer about another epoch %d act, the context says %v, the check %v, and %v are left", len(acts), a.Context().Err(), a.Check(), a.LeaseLeft())
@@ -218,8 +219,9 @@ func TestMember_ConfirmationRefused_DoesNotAct(t *testing.T) {
 	})
 }
 
-// A confirmation is made twice when its answer is late. The second consent, which comes when the activation has ended, is no answer to
-// its release: that is made until it is answered itself.
+// A confirmation is resent if its response is late. The second response arrives after the
+// activation has ended, and must not be mistaken for the response to the release, which is resent
+// until it is acknowledged.
 func TestMember_SecondConsentComesLate_ReleaseIsStillDue(t *testing.T) {
 	rehearse(t, lookupclient.Kind{Run: func(*lookupclient.Activation) {}}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
@@ -246,7 +248,8 @@ func TestMember_SecondConsentComesLate_ReleaseIsStillDue(t *testing.T) {
 	})
 }
 
-// A function of Kind may end its goroutine, as t.FailNow does, and not return. What did not begin fails then, and what has run is over.
+// A Kind callback may exit its goroutine, as t.FailNow does. That is reported as a failure for
+// Activate, and as a release for Run.
 func TestMember_FunctionEndsItsGoroutine_IsReported(t *testing.T) {
 	kind := lookupclient.Kind{
 		Activate: func(_ context.Context, a *lookupclient.Activation) error {
@@ -293,8 +296,8 @@ func TestMember_FunctionEndsItsGoroutine_IsReported(t *testing.T) {
 	})
 }
 
-// Activations fail with errors of the program, whose texts may have any bytes, and any length. The cluster is told of them all the same,
-// and of everything else.
+// An application's error text may have any bytes and any length. The failure is still reported, and
+// does not block other reports.
 func TestMember_FailsWithAnyText_IsReported(t *testing.T) {
 	for name, text := range map[string]string{"not UTF-8": "no key \xff", "5 MiB": strings.Repeat("x", 5<<20)} {
 		kind := lookupclient.Kind{
@@ -324,13 +327,14 @@ func TestMember_FailsWithAnyText_IsReported(t *testing.T) {
 	}
 }
 
-// However long an answer travels, the lease runs from when it was asked for, by each kind of question.
+// However late a response is, the lease runs from the time of the request, for Join, Keepalive and
+// Resume.
 func TestMember_LateAnswer_LeaseRunsFromTheAsking(t *testing.T) {
 	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 		left := func(m *lookupclient.Member, when string, want time.Duration) {
 			t.Helper()
 			synctest.Wait()
-			time.Sleep(50 * time.Millisecond) // the state is shown with the loop's tick
+			time.Sleep(50 * time.Millisecond) // the loop publishes its state on each tick
 			synctest.Wait()
 			if got := m.State().LeaseLeft; got > want || got < want-200*time.Millisecond {
 				t.Errorf("%s %v of the lease are left, want %v", when, got, want)
@@ -344,7 +348,7 @@ func TestMember_LateAnswer_LeaseRunsFromTheAsking(t *testing.T) {
 		m := joined()
 		left(m, "after a Join that took a second", scriptTTL-time.Second)
 
-		// It asks at once. What comes first is no answer to that.
+		// The member sends a keepalive immediately. This response has the wrong nonce.
 		s.say(alive(1))
 		left(m, "after an answer to no question", scriptTTL-time.Second)
 		began := m.State().Incarnation
@@ -354,7 +358,7 @@ func TestMember_LateAnswer_LeaseRunsFromTheAsking(t *testing.T) {
 		}
 		left(m, "after a keepalive that took 1.5s", scriptTTL-1500*time.Millisecond)
 
-		// The session breaks, and the next one's answer is late too.
+		// The stream breaks, and the response on the next one is late too.
 		s.late.Store(-1)
 		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Redirect{Redirect: &apiv1.Redirect{}}})
 		s = <-l.sessions
@@ -362,21 +366,22 @@ func TestMember_LateAnswer_LeaseRunsFromTheAsking(t *testing.T) {
 		if r := s.hear().GetResume(); r == nil || r.Incarnation != uint64(began) {
 			t.Fatalf("the member resumes with %v", r)
 		}
-		requestedAt := time.Now()
+		asked := time.Now()
 		time.Sleep(1500 * time.Millisecond)
 		s.say(welcome(uint64(began)))
 		left(m, "after a Resume that took 1.5s", scriptTTL-1500*time.Millisecond)
-		for m.State().Incarnation == began && time.Since(requestedAt) < time.Minute {
+		for m.State().Incarnation == began && time.Since(asked) < time.Minute {
 			time.Sleep(time.Millisecond)
 		}
-		if took := time.Since(requestedAt); took > scriptTTL+100*time.Millisecond {
+		if took := time.Since(asked); took > scriptTTL+100*time.Millisecond {
 			t.Errorf("without another answer the lease ended %v after it was asked for", took)
 		}
 	})
 }
 
-// A member that asked to go on, and is answered when its lease is over, does not go on: what it held has stopped, and would stay
-// placed on an incarnation that is alive and does not act on it.
+// If the response to a Resume arrives after the lease has expired, the member joins as a new
+// incarnation. Its activations have stopped, and would otherwise stay placed on a live incarnation
+// that does not serve them.
 func TestMember_ResumedWhenItsLeaseIsOver_JoinsAgain(t *testing.T) {
 	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
@@ -387,7 +392,7 @@ func TestMember_ResumedWhenItsLeaseIsOver_JoinsAgain(t *testing.T) {
 		h := &apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}
 		s.say(activate(h))
 		s.say(outcome(s.hear().GetConfirm().Held[0], true))
-		s = <-l.sessions // no keepalive was answered
+		s = <-l.sessions // no keepalive got a response
 		if r := s.hear().GetResume(); r == nil || r.Incarnation != 1 {
 			t.Fatalf("the member resumes with %v", r)
 		}
@@ -411,7 +416,7 @@ func TestMember_ResumedWhenItsLeaseIsOver_JoinsAgain(t *testing.T) {
 	})
 }
 
-// A member that leaves takes nothing any more, and says so.
+// A leaving member rejects new activation orders.
 func TestMember_OrderWhileLeaving_Fails(t *testing.T) {
 	var activated atomic.Int64
 	kind := lookupclient.Kind{Activate: func(context.Context, *lookupclient.Activation) error {
@@ -428,7 +433,7 @@ func TestMember_OrderWhileLeaving_Fails(t *testing.T) {
 		if s.hear().GetDrain() == nil {
 			t.Error("the member does not drain")
 		}
-		s.say(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7})) // sent before the leader knew
+		s.say(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7})) // sent before the leader saw the Drain
 		f := s.hear().GetFailed()
 		if f == nil || len(f.Failures) != 1 || f.Failures[0].Held.Epoch != 7 || !strings.Contains(f.Failures[0].Reason, "leaves") {
 			t.Fatalf("it answers %v, want that it failed", f)
@@ -448,7 +453,8 @@ func TestMember_OrderWhileLeaving_Fails(t *testing.T) {
 	})
 }
 
-// A leader whose queue is full carries nothing out that a member says, and does not answer. The member says that it leaves until it is answered.
+// A leader with a full queue drops a member's messages without a response. The member resends its
+// Leave until it is acknowledged.
 func TestMember_LeaveIsNotAnswered_SaysItAgain(t *testing.T) {
 	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
@@ -475,8 +481,9 @@ func TestMember_LeaveIsNotAnswered_SaysItAgain(t *testing.T) {
 	})
 }
 
-// A member that is about to join again when it is to leave does not leave an incarnation behind that nobody acts for: it waits for the answer.
-// When none comes it has left all the same: it holds nothing.
+// If Leave is called while a rejoin is in flight, the member waits for the response, so that it
+// leaves no unattended incarnation behind. Without a response Leave still succeeds, because the
+// member holds nothing.
 func TestMember_LeavesWhileItJoinsAgain_LeavesThatLifeToo(t *testing.T) {
 	for _, patience := range []time.Duration{time.Minute, 3 * time.Second, time.Second} {
 		answered := patience == time.Minute
@@ -513,7 +520,8 @@ func TestMember_LeavesWhileItJoinsAgain_LeavesThatLifeToo(t *testing.T) {
 	}
 }
 
-// A member that leaves has what it is making ready end. That is no fault of the activation: others are to try it, and it is no crash.
+// Leave cancels activations that are starting. They are reported as not attempted, so they go to
+// other members and do not count as crashes.
 func TestMember_LeavesWhileItActivates_HasNotTried(t *testing.T) {
 	kind := lookupclient.Kind{Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
 		<-ctx.Done()
@@ -545,7 +553,8 @@ func TestMember_LeavesWhileItActivates_HasNotTried(t *testing.T) {
 	})
 }
 
-// An order for a kind that the member does not host is answered, or its identity would wait for nothing.
+// An order for a kind that the member does not host is rejected, or the identity would wait in
+// vain.
 func TestMember_OrderForAnotherKind_Fails(t *testing.T) {
 	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
@@ -564,8 +573,8 @@ func TestMember_OrderForAnotherKind_Fails(t *testing.T) {
 	})
 }
 
-// A member that is given no more time keeps its session, asks no more often than before, stops what it is asked to, and
-// ends when its lease does.
+// A member whose keepalives grant no time keeps its stream and its keepalive rate, follows stop
+// orders, and stops when its lease expires.
 func TestMember_NoMoreTime_EndsWithItsLease(t *testing.T) {
 	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
@@ -594,7 +603,8 @@ func TestMember_NoMoreTime_EndsWithItsLease(t *testing.T) {
 	})
 }
 
-// A Join that was carried out long ago, whose incarnation has ended since, is not asked for again for ever.
+// If a Join was applied long ago and its incarnation has ended, the member uses a new request ID
+// instead of retrying forever.
 func TestMember_JoinOfAnEndedLife_IsMadeAnew(t *testing.T) {
 	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions
@@ -610,7 +620,7 @@ func TestMember_JoinOfAnEndedLife_IsMadeAnew(t *testing.T) {
 	})
 }
 
-// A cluster that has as many members as it takes has room again when some of them have ended: who joins meanwhile goes on asking.
+// A cluster at its member limit has room again when members end, so Join keeps retrying.
 func TestMember_TableOfMembersIsFull_JoinsWhenThereIsRoom(t *testing.T) {
 	rehearse(t, lookupclient.Kind{}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 		for range 3 {

@@ -9,7 +9,8 @@ import (
 	"github.com/berth/berth/lookupclient"
 )
 
-// A member that is given more than it can make ready in time has not tried the last of them, and that is no fault of theirs.
+// If a member gets more orders than it can activate in time, those that it never attempted do not
+// count as crashes.
 func TestMember_MoreThanItCanActivateInTime_IsNoCrash(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.member("a", func(c *lookupclient.MemberConfig) {

@@ -14,7 +14,7 @@ import (
 	"github.com/berth/berth/raftnode"
 )
 
-// gate holds whatever passes it while it is shut.
+// gate blocks callers of pass while it is closed.
 type gate struct {
 	mu   sync.Mutex
 	shut chan struct{}
@@ -44,7 +44,7 @@ func (g *gate) pass() {
 	}
 }
 
-// endsInTime waits for the end of contexts, which must come when the lease of 5 s is over at the latest.
+// endsInTime checks that the contexts are canceled no later than the expiry of a 5s lease.
 func endsInTime(t *testing.T, what string, begin time.Time, list ...context.Context) {
 	t.Helper()
 	for _, ctx := range list {
@@ -58,7 +58,8 @@ func endsInTime(t *testing.T, what string, begin time.Time, list ...context.Cont
 	}
 }
 
-// When the servers' disks stall, nothing is proved any more, whatever still answers: activations and locks end in time.
+// If the servers' disks stall, the leader cannot confirm its leadership, although it still
+// responds. Activations and locks must end in time.
 func TestMember_ServersDisksStall_ContextsEndInTime(t *testing.T) {
 	var disks gate
 	change := func(c *raftnode.Config) {
@@ -83,7 +84,7 @@ func TestMember_ServersDisksStall_ContextsEndInTime(t *testing.T) {
 	})
 }
 
-// stalledLog is a log on a disk that stalls.
+// stalledLog is a log handler whose disk stalls.
 type stalledLog struct {
 	slog.Handler
 	disk *gate
@@ -91,8 +92,8 @@ type stalledLog struct {
 
 func (l stalledLog) Handle(context.Context, slog.Record) error { l.disk.pass(); return nil }
 
-// What the member's own process is held up by does not hold up the end of its contexts: a log on a stalled disk, and a
-// program that is told of changes and does not come back.
+// Contexts are canceled in time even if the member's process is blocked by a stalled logger or an
+// OnChange that does not return.
 func TestMember_OwnDiskStalls_ContextsEndInTime(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var disk gate

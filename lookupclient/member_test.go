@@ -22,8 +22,8 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// A member that is cut off stops by its own clock before another one is chosen, comes back as a new incarnation, and its
-// identities are placed elsewhere meanwhile.
+// A partitioned member stops by its own clock before another one is chosen. Its identities are
+// placed elsewhere, and it rejoins as a new incarnation.
 func TestMember_CutOff_FencesItself(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var mu sync.Mutex
@@ -44,7 +44,8 @@ func TestMember_CutOff_FencesItself(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		until(t, "the member holds everything", func() bool { return a.State().Held == 20 }) // it is told a moment after its client
+		// the member learns of it slightly after the client
+		until(t, "the member holds everything", func() bool { return a.State().Held == 20 })
 		w.member("b", nil)
 		inc := a.State().Incarnation
 		w.isolate("a", true)
@@ -55,8 +56,8 @@ func TestMember_CutOff_FencesItself(t *testing.T) {
 		if took := time.Since(begin); took < 3*time.Second || took > 5*time.Second+100*time.Millisecond {
 			t.Errorf("the member stopped after %v, its lease is 5s", took)
 		}
-		// The cluster waits a quarter of the lease longer; then its placements are removals, and are placed anew on whoever
-		// is there.
+		// The cluster waits a quarter of the lease longer. It then removes the placements, and they
+		// can be placed on the remaining members.
 		for {
 			if p, err := c.Lookup(ctx, cart(0)); err != nil || p.Member != "a" {
 				break
@@ -87,8 +88,9 @@ func TestMember_CutOff_FencesItself(t *testing.T) {
 	})
 }
 
-// However long ago the last keepalive was when the network is cut, the context ends when the lease does: not later, and at
-// most the time between two keepalives, and the one that an answer may take, earlier than a lease after the cut.
+// Wherever in the keepalive cycle a partition starts, the context is canceled when the lease
+// expires. That is at most one TTL after the partition, and earlier by at most one keepalive
+// interval plus one response timeout.
 func TestMember_CutOff_ContextEndsWithTheLease(t *testing.T) {
 	const ttl = 5 * time.Second
 	bubble(t, 3, func(t *testing.T, w *world) {
@@ -118,7 +120,8 @@ func TestMember_CutOff_ContextEndsWithTheLease(t *testing.T) {
 	})
 }
 
-// A member's lease is counted from when it asked (M2): with slow links it is shorter by a round trip, and more, when the answer comes.
+// A member counts its lease from the request (M2). On a slow link, at least a round trip of it is
+// used up when the response arrives.
 func TestMember_SlowLinks_LeaseIsCountedFromTheRequest(t *testing.T) {
 	const ttl, late = 5 * time.Second, 150 * time.Millisecond
 	bubble(t, 3, func(t *testing.T, w *world) {
@@ -140,7 +143,8 @@ func TestMember_SlowLinks_LeaseIsCountedFromTheRequest(t *testing.T) {
 	})
 }
 
-// A leader that falls silent, wherever it stands in the member's list, costs the member less than its lease.
+// A member replaces an unresponsive leader within its lease, wherever that leader is in its server
+// list.
 func TestMember_LeaderFallsSilent_KeepsItsIncarnation(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -171,7 +175,8 @@ func TestMember_LeaderFallsSilent_KeepsItsIncarnation(t *testing.T) {
 	}
 }
 
-// Two servers of five are stopped at once, the leader and the one that members ask first. Both go on accepting connections. Another leads soon.
+// Two of five servers are paused together: the leader, and the one that members try first. Both
+// still accept connections. A new leader is elected soon.
 func TestMember_TwoOfFiveServersFallSilent_KeepsItsIncarnation(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -199,7 +204,7 @@ func TestMember_TwoOfFiveServersFallSilent_KeepsItsIncarnation(t *testing.T) {
 					t.Fatal(err)
 				}
 				members, w.members = append(members, m), append(w.members, m)
-				time.Sleep(130 * time.Millisecond) // their keepalives go at different moments
+				time.Sleep(130 * time.Millisecond) // stagger their keepalives
 			}
 			for w.c.Leader(nil) != leader {
 				_, _ = apiv1.NewClusterClient(w.clients[0].Conn()).TransferLeadership(t.Context(), &apiv1.TransferLeadershipRequest{To: leader.Name})
@@ -223,7 +228,8 @@ func TestMember_TwoOfFiveServersFallSilent_KeepsItsIncarnation(t *testing.T) {
 	}
 }
 
-// A leader that the member was not given, but told of, is asked again when its session has ended: all others say that it leads.
+// After its stream breaks, a member reconnects to a leader that it knows only from discovery,
+// because all other servers redirect to it.
 func TestMember_LeaderWasLearned_HasASessionAgain(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -255,7 +261,7 @@ func TestMember_LeaderWasLearned_HasASessionAgain(t *testing.T) {
 	})
 }
 
-// Two clocks may run at different rates, up to the bound: a member that is cut off has stopped before another one begins.
+// With clock drift up to the bound, a partitioned member still stops before another one starts.
 func TestMember_CutOff_ClocksOfDifferentRates_OneOwner(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -302,8 +308,8 @@ func TestMember_CutOff_ClocksOfDifferentRates_OneOwner(t *testing.T) {
 	}
 }
 
-// A new leader knows nothing of what the former one granted. A member that it has not heard yet is not replaced before its
-// lease has run out, also when the new leader grants less.
+// A new leader does not know which leases the previous one granted. It must not replace a member
+// before that member's lease has expired, even if its own TTL is shorter.
 func TestMember_LeaderKilled_NewTenureGrantsTheFullTime(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -331,7 +337,7 @@ func TestMember_LeaderKilled_NewTenureGrantsTheFullTime(t *testing.T) {
 			if !l.Node.Leads() {
 				t.Fatal("the leader has changed")
 			}
-			for before, n := a.State().LeaseLeft, 0; a.State().LeaseLeft <= before && n < 3000; n++ { // until it was renewed
+			for before, n := a.State().LeaseLeft, 0; a.State().LeaseLeft <= before && n < 3000; n++ { // until the lease is renewed
 				before = a.State().LeaseLeft
 				time.Sleep(time.Millisecond)
 			}
@@ -340,7 +346,7 @@ func TestMember_LeaderKilled_NewTenureGrantsTheFullTime(t *testing.T) {
 			}
 			begin := time.Now()
 			var killed sync.WaitGroup
-			killed.Go(l.Kill) // it takes a while to end, which nobody waits for
+			killed.Go(l.Kill) // do not wait for the shutdown
 			defer killed.Wait()
 			for ; ; time.Sleep(50 * time.Millisecond) {
 				p, _, err := c.Place(ctx, cart(0))
@@ -360,8 +366,8 @@ func TestMember_LeaderKilled_NewTenureGrantsTheFullTime(t *testing.T) {
 	}
 }
 
-// Check, and the context's Err, know that time has passed while the process was stopped, before any timer does. A clock that
-// jumped back proves nothing, and ends the member too.
+// After a process pause, Check and the context's Err notice the expiry before any timer fires. A
+// clock that jumps back ends the incarnation too.
 func TestMember_ProcessStopped_CheckSaysNo(t *testing.T) {
 	check := func(a *lookupclient.Activation) error { return a.Check() }
 	for name, tt := range map[string]struct {
@@ -388,14 +394,14 @@ func TestMember_ProcessStopped_CheckSaysNo(t *testing.T) {
 			if _, _, err := w.client("client").Place(context.Background(), cart(1)); err != nil {
 				t.Fatal(err)
 			}
-			for got.Load() == nil { // the client may hear of it before the member does
+			for got.Load() == nil { // the client may see the placement before the member does
 				time.Sleep(time.Millisecond)
 			}
 			a := got.Load()
 			if err := tt.ask(a); err != nil || a.LeaseLeft() <= 0 {
 				t.Fatalf("%s: while it holds: %v, %v left", name, err, a.LeaseLeft())
 			}
-			skip.Store(int64(tt.jump)) // the clock went on, and nothing of the process did
+			skip.Store(int64(tt.jump)) // simulate a pause: only the clock advances
 			if s := m.State(); s.Held != 0 {
 				t.Errorf("%s: after %v the member says %+v", name, tt.jump, s)
 			}
@@ -415,7 +421,7 @@ func TestMember_ProcessStopped_CheckSaysNo(t *testing.T) {
 	}
 }
 
-// A member that is looking for the leader when its clock jumps back goes on looking.
+// A member keeps searching for the leader after its clock jumps back.
 func TestMember_ClockJumpsBackWhileNobodyIsThere_JoinsAgain(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var skip atomic.Int64
@@ -423,7 +429,7 @@ func TestMember_ClockJumpsBackWhileNobodyIsThere_JoinsAgain(t *testing.T) {
 			c.Now = func() time.Duration { return memberNow() + time.Duration(skip.Load()) }
 		})
 		for _, s := range w.c.Servers {
-			s.Kill() // nobody listens, so that it waits between two tries most of the time
+			s.Kill() // dials fail fast, so the member is mostly in backoff
 		}
 		until(t, "the lease is lost", func() bool { return m.State().Lost == 1 })
 		time.Sleep(10 * time.Second)
@@ -461,7 +467,7 @@ func TestMember_ActivateFails_NextCandidateAndAllReasons(t *testing.T) {
 	})
 }
 
-// A member that is chosen and says nothing is passed over when its time is up.
+// A chosen member that does not respond is skipped after the activation timeout.
 func TestMember_ActivateHangs_NextCandidate(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("a", func(c *lookupclient.MemberConfig) {
@@ -492,7 +498,8 @@ func TestMember_ActivateHangs_NextCandidate(t *testing.T) {
 	})
 }
 
-// Calls of Activate that hang are told to end when the member is passed over: it activates others as soon as it can.
+// When a member is skipped, its hung Activate calls are canceled, so that it can activate other
+// identities.
 func TestMember_PassedOver_ActivateIsToldToEnd(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var down atomic.Bool
@@ -501,7 +508,7 @@ func TestMember_PassedOver_ActivateIsToldToEnd(t *testing.T) {
 		w.member("a", func(c *lookupclient.MemberConfig) {
 			c.Weight = 1000
 			c.Kinds["cart"] = lookupclient.Kind{Run: w.run("a"), Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
-				if down.Load() { // what it needs does not answer
+				if down.Load() { // a dependency hangs
 					hang.Add(1)
 					defer hang.Add(-1)
 					<-ctx.Done()
@@ -529,7 +536,8 @@ func TestMember_PassedOver_ActivateIsToldToEnd(t *testing.T) {
 	})
 }
 
-// So they are when the member had no session at that moment, also when another server leads by then.
+// The same holds if the member was disconnected at that moment, even if the leader has changed
+// since.
 func TestMember_PassedOverWithoutASession_ActivateIsToldToEnd(t *testing.T) {
 	for name, elect := range map[string]bool{"the same leader": false, "the next leader": true} {
 		t.Run(name, func(t *testing.T) {
@@ -570,8 +578,8 @@ func TestMember_PassedOverWithoutASession_ActivateIsToldToEnd(t *testing.T) {
 	}
 }
 
-// A member that is chosen dies before it confirms, when it had refused the same identity shortly before. That is no reason to refuse the
-// call: another member may take it.
+// A chosen member dies before it confirms, shortly after it failed to activate the same identity.
+// The call must not fail for that, because another member can take the identity.
 func TestMember_DiesBeforeItConfirms_FormerFailuresAreOver(t *testing.T) {
 	patient := func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }
 	bubbleWith(t, 3, patient, func(t *testing.T, w *world) {
@@ -602,7 +610,8 @@ func TestMember_DiesBeforeItConfirms_FormerFailuresAreOver(t *testing.T) {
 	})
 }
 
-// Two clients wait for the same placement, whose owner dies before it confirms: what takes its place was made by one of them.
+// Two clients wait for one placement, whose owner dies before it confirms. Exactly one of them
+// reports that it created the replacement.
 func TestMember_DiesBeforeItConfirms_OneCallHasMadeThePlacement(t *testing.T) {
 	patient := func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }
 	bubbleWith(t, 3, patient, func(t *testing.T, w *world) {
@@ -649,8 +658,8 @@ func TestMember_DiesBeforeItConfirms_OneCallHasMadeThePlacement(t *testing.T) {
 	})
 }
 
-// A Place that is asked for again waits for what the first try made, and goes on as that would have when the owner dies before it
-// confirms. Once that has ended otherwise, it is not carried out a second time.
+// A retried Place waits for the placement of its first attempt, and replaces it if the owner dies
+// before it confirms. If that placement ended in any other way, the request is not applied again.
 func TestMember_DiesBeforeItConfirms_SecondTryGoesOn(t *testing.T) {
 	patient := func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }
 	bubbleWith(t, 3, patient, func(t *testing.T, w *world) {
@@ -687,8 +696,8 @@ func TestMember_DiesBeforeItConfirms_SecondTryGoesOn(t *testing.T) {
 	})
 }
 
-// What a request made was removed, and another one's is there when it is asked for again. That the first candidate for that one fails
-// does not make it the first one's.
+// A request's placement was removed, and its retry finds the placement of another request. If the
+// first candidate for that one fails, only one of the two calls may report that it created it.
 func TestMember_ActivateFails_OneCallHasMadeThePlacement(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		fail := make(chan struct{})
@@ -725,7 +734,7 @@ func TestMember_ActivateFails_OneCallHasMadeThePlacement(t *testing.T) {
 				}
 				made <- resp
 			}()
-			time.Sleep(100 * time.Millisecond) // both wait for a, one behind the other
+			time.Sleep(100 * time.Millisecond) // both wait for a, in this order
 		}
 		close(fail)
 		if first, second := <-made, <-made; first.GetCreated() == second.GetCreated() {
@@ -753,7 +762,8 @@ func TestMember_RunReturns_IdentityIsFree(t *testing.T) {
 	})
 }
 
-// Leaving has no overlap and no wait for a lease: everything is released, and placed elsewhere at once.
+// Leave releases everything without overlap, and the identities can be placed elsewhere without
+// waiting for the lease.
 func TestMember_Leave_ReleasesEverything(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a := w.member("a", nil)
@@ -820,7 +830,7 @@ func TestMember_LeaveWithDeadline_SaysWhatIsLeft(t *testing.T) {
 	})
 }
 
-// What still runs of a life that has ended is waited for as well, and no longer than the context lasts.
+// Leave also waits for callbacks of an ended incarnation, until its context is done.
 func TestMember_LeaveWithoutALease_SaysWhatIsLeft(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		release := make(chan struct{})
@@ -830,7 +840,8 @@ func TestMember_LeaveWithoutALease_SaysWhatIsLeft(t *testing.T) {
 		if _, err := w.client("client").PlaceAll(t.Context(), carts(3)); err != nil {
 			t.Fatal(err)
 		}
-		until(t, "it holds everything", func() bool { return a.State().Held == 3 }) // it is told a moment after its client
+		// the member learns of it slightly after the client
+		until(t, "it holds everything", func() bool { return a.State().Held == 3 })
 		w.isolate("a", true)
 		time.Sleep(10 * time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
@@ -861,7 +872,7 @@ func TestMember_Join_BadDescription_IsRefused(t *testing.T) {
 	})
 }
 
-// A member that was closed holds nothing, and says so to whoever counts.
+// A closed member holds nothing, and reports that to OnChange.
 func TestMember_Closed_HoldsNothing(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		var held atomic.Int64
@@ -877,7 +888,8 @@ func TestMember_Closed_HoldsNothing(t *testing.T) {
 	})
 }
 
-// Two call Leave, as a signal handler and a defer do: both wait for the same end, and who gives up breaks nothing off.
+// Leave is called twice, as by a signal handler and a defer. Both calls wait for the same
+// operation, and the second one giving up does not interrupt it.
 func TestMember_LeaveTwice_SecondWaitsForTheFirst(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		a := w.member("a", func(c *lookupclient.MemberConfig) {
@@ -897,7 +909,7 @@ func TestMember_LeaveTwice_SecondWaitsForTheFirst(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
-		for range 5 { // the first of them waits for a while, the others have no time left
+		for range 5 { // the first call waits a while; the others have no time left
 			if err := a.Leave(short); !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("the second, which gives up: %v", err)
 			}
@@ -916,15 +928,15 @@ func TestMember_LeaveTwice_SecondWaitsForTheFirst(t *testing.T) {
 	})
 }
 
-// What ends without a fault may say so: Fail(nil) does nothing.
+// Fail(nil) does nothing.
 func TestActivation_FailNil_IsNoFault(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		w.member("m", func(c *lookupclient.MemberConfig) {
 			c.Kinds["cart"] = lookupclient.Kind{Run: func(a *lookupclient.Activation) { a.Fail(nil) }}
 		})
 		c := w.client("client")
-		for range 10 { // so many crashes would block it
-			// It may have ended before the call was over.
+		for range 10 { // this many crashes would block the identity
+			// The activation may end before Place returns.
 			if _, _, err := c.Place(t.Context(), cart(1)); err != nil && !errors.Is(err, lookupclient.ErrFenced) {
 				t.Fatal(err)
 			}
@@ -960,7 +972,7 @@ func TestMember_Join_Blocked_SaysSo(t *testing.T) {
 	})
 }
 
-// Join is given up, or the member closed, at the moment when its session is there: no connection stays.
+// If Join is canceled or the member is closed just as its stream opens, no connection leaks.
 func TestMember_Join_GivenUpAsItIsAnswered_LeavesNoConnection(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		var open atomic.Int64
@@ -998,7 +1010,7 @@ func TestMember_Join_GivenUpAsItIsAnswered_LeavesNoConnection(t *testing.T) {
 	})
 }
 
-// countedConn says when it is closed.
+// countedConn reports when it is closed.
 type countedConn struct {
 	net.Conn
 	closed func()
@@ -1058,8 +1070,9 @@ func TestMember_Turmoil_OneOwner(t *testing.T) {
 		}
 		close(stop)
 		tasks.Wait()
-		// A removal goes on when its caller has given up, and one that a cut connection held back comes up to a minute
-		// later, when TCP sends it again. Then all comes to rest.
+		// A removal continues after its caller has given up. One that a partition delayed can
+		// arrive up to a minute later, when TCP retransmits it. After that, the state must
+		// converge.
 		var faults []error
 		for range 120 {
 			if faults = w.atRest(ctx, c, 12); faults == nil {
@@ -1106,7 +1119,7 @@ func (w *world) runnerOf(id placement.Identity) string {
 	return w.owner[id]
 }
 
-// atRest says what keeps the carts from being placed, each on the member that acts on it.
+// atRest returns an error for each cart that is not placed on the member that runs it.
 func (w *world) atRest(ctx context.Context, c *lookupclient.Client, n int) (faults []error) {
 	results, err := c.PlaceAll(ctx, carts(n))
 	if err != nil {
@@ -1132,8 +1145,9 @@ func (w *world) atRest(ctx context.Context, c *lookupclient.Client, n int) (faul
 	return faults
 }
 
-// What crashes again and again is kept from being placed, for longer each time, on whichever member and over a change of the
-// leader. Before it is active and after that count alike; the reason is said; taking the block away forgives.
+// An identity that crashes repeatedly is blocked for longer each time, across members and leader
+// changes. Failures before and after the confirmation count alike. The error gives the reason, and
+// removing the block resets the count.
 func TestMember_CrashLoop_IdentityIsBlockedWithBackoff(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -1154,7 +1168,8 @@ func TestMember_CrashLoop_IdentityIsBlockedWithBackoff(t *testing.T) {
 					},
 					Run: func(a *lookupclient.Activation) {
 						if broken.Load() {
-							time.Sleep(time.Millisecond) // who placed it knows of that, and does not place it once more
+							// let Place return first, so that it does not place again
+							time.Sleep(time.Millisecond)
 							a.Fail(boom)
 							a.Fail(errors.New("another"))
 							return
@@ -1167,7 +1182,8 @@ func TestMember_CrashLoop_IdentityIsBlockedWithBackoff(t *testing.T) {
 		c := w.client("client")
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
-		// crash has it placed until it has crashed once more, and says how long that was refused before.
+		// crash places the identity until it crashes once more, and returns how long it was
+		// blocked.
 		crash := func() (blocked time.Duration) {
 			begin := time.Now()
 			for {
@@ -1189,14 +1205,14 @@ func TestMember_CrashLoop_IdentityIsBlockedWithBackoff(t *testing.T) {
 		}
 		watching := w.watch(w.client("watcher"), lookupclient.WatchConfig{Types: []apiv1.Event_Type{apiv1.Event_BLOCK_ADDED, apiv1.Event_RETRY_THROTTLED}})
 		for n, want := range []time.Duration{0, 0, 0, 1, 2, 4} {
-			if n == 4 { // the count is the state's, and no leader's
+			if n == 4 { // the count is replicated, so it survives a failover
 				w.c.Leader(nil).Kill()
 				w.c.Leader(nil)
-				time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault)) // until then no removal is complete
+				time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault)) // no removal completes before then
 			}
 			starts.Store(n%2 == 0)
 			want *= time.Second
-			if blocked := crash(); blocked > want+100*time.Millisecond || blocked < want/2 && n != 4 { // the election may last as long
+			if blocked := crash(); blocked > want+100*time.Millisecond || blocked < want/2 && n != 4 { // the election may outlast the block
 				t.Errorf("before crash %d it was refused for %v, want %v at the most", n+1, blocked, want)
 			}
 		}
@@ -1204,7 +1220,7 @@ func TestMember_CrashLoop_IdentityIsBlockedWithBackoff(t *testing.T) {
 		if x := resp.GetExplanation(); err != nil || x.GetCrashes() != 6 || x.LastCrash == nil || !strings.Contains(x.Blocked, "crash 6 in a row") {
 			t.Errorf("explain: %v, %v", x, err)
 		}
-		// Each pause was told, and how long it is.
+		// The watch reported each backoff with its duration.
 		var told, want []string
 		for _, e := range watching.reach(t, w.index()).told() {
 			line := fmt.Sprint(e.Index, " ", e.Type, " ", e.Kind, "/", e.Key)
@@ -1235,14 +1251,15 @@ func TestMember_CrashLoop_IdentityIsBlockedWithBackoff(t *testing.T) {
 	})
 }
 
-// A process that is started beside the one that it is to take the place of, and fails, leaves that one as it was.
+// If a replacement process starts alongside the old one and fails, the old one carries on as
+// before.
 func TestMember_SuccessorFails_FormerOneIsGivenPlacementsAgain(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	bubble(t, 3, func(t *testing.T, w *world) {
 		old := w.member("m", nil)
-		next := w.member("m", nil) // the new version, which does not come up
+		next := w.member("m", nil) // the new version, which fails to start
 		next.Close()
 		time.Sleep(time.Minute)
 		state := old.State()

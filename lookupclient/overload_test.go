@@ -26,9 +26,9 @@ func (w *world) slowLog(delay time.Duration) {
 // idleCarts makes a member host carts that need no goroutine.
 func idleCarts(c *lookupclient.MemberConfig) { c.Kinds["cart"] = lookupclient.Kind{} }
 
-// A member that can activate 64 identities a second is asked for ten times as many. It keeps serving
-// at least 70% of what it can, another kind is not affected, and a call that follows the load is
-// served once the short backlog is gone.
+// A member that can activate 64 identities a second is asked for ten times as many. It keeps
+// serving at least 70% of what it can, another kind is not affected, and a call that follows the
+// load is served once the short backlog is gone.
 func TestOverload_SlowMember(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -90,7 +90,7 @@ func TestOverload_NoisyClient(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		members := []*lookupclient.Member{w.member("a", idleCarts), w.member("b", idleCarts)}
 		leader := w.c.Leader(nil)
-		through := func(c *lookupclient.Config) { // one follower must tell its clients apart
+		through := func(c *lookupclient.Config) { // one follower must distinguish its clients
 			c.Servers, c.ServersOnly = []string{w.c.Others(leader)[0].Host + ":7420"}, true
 		}
 		noisy, quiet := w.clientWith("noisy", through), w.clientWith("quiet", through)

@@ -17,9 +17,10 @@ import (
 	"github.com/berth/berth/raftnode"
 )
 
-// A member and a client that live through a restore at the same addresses: the member stops everything as soon as a
-// server of the new cluster answers, and stays out; the client's calls are refused. Started anew, both are at home. A
-// member that nobody in the new cluster knows, and that is cut off, is not overtaken: the world notes two who act at once.
+// A member and a client survive a restore at the same addresses. The member stops permanently as
+// soon as a server of the new cluster responds, and the client's calls are rejected. New clients
+// and members work. A partitioned member that the new cluster does not know must not overlap with a
+// new owner, which the world checks.
 func TestRestore_MemberAndClientLiveThroughIt(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -33,7 +34,7 @@ func TestRestore_MemberAndClientLiveThroughIt(t *testing.T) {
 			t.Fatal(err)
 		}
 		file := w.c.Save()
-		b := w.member("b", nil) // the file does not know it, nor what it owns
+		b := w.member("b", nil) // neither b nor its placements are in the snapshot
 		later, err := c.PlaceAll(ctx, carts(60)[20:])
 		if err != nil {
 			t.Fatal(err)
@@ -71,9 +72,9 @@ func TestRestore_MemberAndClientLiveThroughIt(t *testing.T) {
 		}
 		w.mu.Unlock()
 
-		// New ones, while b may still act.
+		// Start a new client and member while b may still act.
 		fresh := w.client("fresh")
-		go func() { // as eagerly as can be: what b owns must not be given away
+		go func() { // as early as possible: b's identities must not be reassigned yet
 			_, _ = fresh.PlaceAll(ctx, carts(60))
 		}()
 		again := w.member("a2", nil)
@@ -90,14 +91,14 @@ func TestRestore_MemberAndClientLiveThroughIt(t *testing.T) {
 				if err == nil && (i >= 20 || p.Epoch != before[i].Placement.Epoch) {
 					t.Fatalf("%d is placed under epoch %#x, the old cluster had made %#x", i, p.Epoch, highest)
 				}
-				time.Sleep(50 * time.Millisecond) // the former a's lease is not over yet
+				time.Sleep(50 * time.Millisecond) // the old a's lease has not expired yet
 			}
 		}
 		if got := fresh.Conn().Cluster(); got == cluster || got == "" {
 			t.Errorf("the new client is of cluster %q", got)
 		}
 
-		// The old client is told, whatever it asks, and nothing is done.
+		// Every call of the old client is rejected without effect.
 		_, lookupErr := c.Lookup(ctx, cart(1))
 		_, _, placeErr := c.Place(ctx, cart(100))
 		_, statusErr := apiv1.NewClusterClient(c.Conn()).Status(ctx, &apiv1.StatusRequest{})
@@ -113,12 +114,12 @@ func TestRestore_MemberAndClientLiveThroughIt(t *testing.T) {
 		if _, err := fresh.Lookup(ctx, cart(100)); !errors.Is(err, lookupclient.ErrNotPlaced) {
 			t.Errorf("what the old client wanted: %v", err)
 		}
-		// Nor does a member join by it: the program has to begin anew.
+		// It cannot join a member either: the application needs a new client.
 		_, err = c.Join(ctx, lookupclient.MemberConfig{Name: "c", Address: "c:1", Kinds: map[string]lookupclient.Kind{"cart": {}}, Now: memberNow})
 		if !errors.Is(err, lookupclient.ErrClusterMismatch) {
 			t.Errorf("join by the old client: %v", err)
 		}
-		// b was cut off all the time: it lost its lease long ago, and is told when it is back.
+		// b was partitioned throughout. It lost its lease long ago, and stops when it reconnects.
 		w.isolate("b", false)
 		<-b.Done()
 		if err := b.Err(); !errors.Is(err, lookupclient.ErrClusterMismatch) {
@@ -150,17 +151,18 @@ func TestClient_Cluster_IsExpected(t *testing.T) {
 	})
 }
 
-// stranger is a server of another cluster.
+// stranger is a fake server of another cluster.
 type stranger struct {
 	apiv1.UnimplementedMembersServer
 }
 
-// Session refuses the member.
+// Session rejects the member.
 func (stranger) Session(grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]) error {
 	return apiv1.Status(apiv1.ReasonClusterMismatch, "this is another cluster", nil, 0).Err()
 }
 
-// An address that is wrong does not end a member while servers of its own cluster answer, even with no leader among them.
+// One wrong address does not stop a member while servers of its own cluster respond, even without a
+// leader.
 func TestMember_OneAddressIsAnotherClusters_GoesOn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -206,8 +208,9 @@ func TestMember_OneAddressIsAnotherClusters_GoesOn(t *testing.T) {
 	})
 }
 
-// Two servers of three come back with older states: one was stopped meanwhile, and the disk of the other is put back from a copy. What was
-// acknowledged since is lost, and may be given to somebody else. The member that has it lives on, and stops it; what the state has goes on.
+// Two of three servers restart with older states: one was down in the meantime, and the other's
+// disk is restored from a copy. Acknowledged placements are lost, and may be given to another
+// member. The original owner keeps running, but stops the activations that the state no longer has.
 func TestMember_ServersComeBackWithAnOlderState_StopsWhatTheyDoNotHave(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -239,7 +242,7 @@ func TestMember_ServersComeBackWithAnOlderState_StopsWhatTheyDoNotHave(t *testin
 		copied.Start()
 		w.c.Leader(whole)
 		whole.Start()
-		place(carts(10)) // which goes on
+		place(carts(10)) // these survive
 		until(t, "it has stopped what the state does not have", func() bool { return m.State().Held <= 50 })
 		time.Sleep(time.Minute)
 		if s := m.State(); s.Held != 50 || s.Incarnation != incarnation {

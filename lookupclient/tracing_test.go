@@ -17,7 +17,7 @@ import (
 	"github.com/berth/berth/raftnode"
 )
 
-// spansNamed are the spans of a name that have ended.
+// spansNamed returns the finished spans with the given name.
 func spansNamed(r *tracetest.SpanRecorder, name string) (list []sdktrace.ReadOnlySpan) {
 	for _, s := range r.Ended() {
 		if s.Name() == name {
@@ -36,7 +36,7 @@ func attributeOf(s sdktrace.ReadOnlySpan, key string) string {
 	return ""
 }
 
-// recordingClient is a client that is traced.
+// recordingClient returns a traced client and its span recorder.
 func (w *world) recordingClient(host string, change func(*lookupclient.Config)) (*lookupclient.Client, *tracetest.SpanRecorder) {
 	w.t.Helper()
 	r := tracetest.NewSpanRecorder()
@@ -48,7 +48,7 @@ func (w *world) recordingClient(host string, change func(*lookupclient.Config)) 
 	}), r
 }
 
-// Each attempt of a call has a span below that of the call, which ends with what came of it.
+// Each attempt has a child span of the call's span, which records the outcome.
 func TestClient_Attempts_AreTraced(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("a", nil)
@@ -92,7 +92,7 @@ func TestClient_Attempts_AreTraced(t *testing.T) {
 	})
 }
 
-// What the cache answers is no call.
+// A cache hit has no span.
 func TestCache_Hit_IsNotTraced(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		w.member("a", nil)
@@ -116,7 +116,8 @@ func TestCache_Hit_IsNotTraced(t *testing.T) {
 	})
 }
 
-// An activation has a span until the cluster has agreed to it, within which Activate runs, and which says what it failed with.
+// An activation has a span that lasts until the confirmation. Activate runs inside it, and it
+// records any failure.
 func TestMember_Activations_AreTraced(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		c, r := w.recordingClient("a", nil)
@@ -189,7 +190,7 @@ func TestMember_Activations_AreTraced(t *testing.T) {
 		if _, _, err := other.Place(ctx, placement.Identity{Kind: "slow", Key: "1"}); !errors.Is(err, lookupclient.ErrUnsettled) {
 			t.Fatal(err)
 		}
-		w.isolate("a", true) // so that nobody hears its confirmation
+		w.isolate("a", true) // so that the confirmation is lost
 		time.Sleep(10 * time.Second)
 		if list := spansNamed(r, "activate"); len(list) != 1 || list[0].Status().Description != lookupclient.ErrLeaseLost.Error() {
 			t.Errorf("its lease ran out meanwhile: %v", list)

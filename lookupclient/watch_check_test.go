@@ -15,37 +15,37 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// The promises of a stream of events, and what is looked at for each:
+// This file checks the guarantees of an event stream:
 //
-//   - filter: only what is wanted comes;
-//   - ordered: log indexes never go back, and none is behind a mark that came before;
-//   - unique: nothing comes twice;
-//   - atomic: an update has all of its log indexes that is wanted, or nothing of them;
-//   - bookmarkable: every update that is not partial has a position, and positions never go back;
-//   - resumable: what comes behind a position is what follows it, whoever tells it;
-//   - reliable: nothing that is wanted is missing up to the last position.
+//   - filter: only matching events are delivered.
+//   - ordered: log indexes never decrease, and no event precedes an earlier mark.
+//   - unique: no event is delivered twice.
+//   - atomic: an update has either all or none of the matching events of a log index.
+//   - bookmarkable: every complete update has a position, and positions never decrease.
+//   - resumable: a watch that resumes from a position gets the events after it, on any server.
+//   - reliable: no matching event is missing up to the last position.
 //
-// reference is everything that happened from the first index on.
+// The reference is the list of all events since the first index.
 
-// observed is what somebody who watches was told.
+// observed holds the updates that one watcher received.
 type observed struct {
 	config  lookupclient.WatchConfig
 	updates []lookupclient.Update
 }
 
-// wanted says whether an event is wanted, by other code than that of the servers.
+// wanted reports whether e matches the filter. It is independent of the server's implementation.
 func wanted(c *lookupclient.WatchConfig, e *apiv1.Event) bool {
 	return (c.Kind == "" || e.Kind == c.Kind) && (c.Prefix == "" || strings.HasPrefix(e.Key, c.Prefix)) &&
 		(c.Member == "" || e.Member == string(c.Member)) && (len(c.Types) == 0 || slices.Contains(c.Types, e.Type))
 }
 
-// eventKey is what tells an event from others.
+// eventKey returns a string that identifies an event.
 func eventKey(e *apiv1.Event) string {
 	return fmt.Sprintf("%d %v %s/%s %s %d %s %d %s%s", e.Index, e.Type, e.Kind, e.Key, e.Member, e.Epoch, e.Lock, e.Session, e.Server, e.RequestId)
 }
 
-// sorted are events in the order of their indexes; the order within one that servers may tell differently, that of what a member
-// owned when it ended, is made one.
+// sorted returns the events in index order. It also normalizes the order of an ended member's
+// placements within one index, which can differ between servers.
 func sorted(events []*apiv1.Event) []*apiv1.Event {
 	out := slices.Clone(events)
 	slices.SortStableFunc(out, func(a, b *apiv1.Event) int {
@@ -54,7 +54,7 @@ func sorted(events []*apiv1.Event) []*apiv1.Event {
 	return out
 }
 
-// violations says which promises were broken, one line for each way.
+// violations returns one line for each way in which a guarantee was violated.
 func (o *observed) violations(reference []*apiv1.Event) (list []string) {
 	broken := map[string]bool{}
 	report := func(promise, format string, args ...any) {
@@ -64,13 +64,13 @@ func (o *observed) violations(reference []*apiv1.Event) (list []string) {
 		}
 	}
 	seen := map[string]bool{}
-	var at *lookupclient.Position // where what is to come begins; nil while that is not known
+	var at *lookupclient.Position // the current position; nil while unknown
 	if o.config.Since != nil {
 		at = o.config.Since
 	}
 	for n, u := range o.updates {
 		if u.Reset != 0 || len(u.Records) > 0 {
-			at = nil // what is to come begins at the next position
+			at = nil // the events start at the next position
 		}
 		last := uint64(0)
 		for _, e := range u.Events {
@@ -106,7 +106,8 @@ func (o *observed) violations(reference []*apiv1.Event) (list []string) {
 	return list
 }
 
-// between compares what one update tells with what happened behind an index and up to its position.
+// between compares update n with the reference events after the given index, up to the update's
+// position.
 func (o *observed) between(reference []*apiv1.Event, n int, after uint64, report func(promise, format string, args ...any)) {
 	u := &o.updates[n]
 	var want []*apiv1.Event
@@ -138,7 +139,7 @@ func (o *observed) between(reference []*apiv1.Event, n int, after uint64, report
 	report("resumable", "update %d, behind %d and up to %d, tells %d events, and %d happened, or others", n, after, u.Position.Index, len(got), len(want))
 }
 
-// check reports every promise that was broken.
+// check reports every violation as a test error.
 func (o *observed) check(t *testing.T, who string, reference []*apiv1.Event) {
 	t.Helper()
 	for _, v := range o.violations(reference) {
@@ -146,7 +147,7 @@ func (o *observed) check(t *testing.T, who string, reference []*apiv1.Event) {
 	}
 }
 
-// told are all events that were told.
+// told returns all received events.
 func (o *observed) told() (list []*apiv1.Event) {
 	for _, u := range o.updates {
 		list = append(list, u.Events...)
@@ -154,10 +155,10 @@ func (o *observed) told() (list []*apiv1.Event) {
 	return list
 }
 
-// picture is the placements as somebody knows them who was told of them.
+// picture is the set of placements that a watcher reconstructs from its updates.
 type picture map[placement.Identity]string
 
-// take takes an update in, and says what cannot be.
+// take applies an update, and returns any inconsistencies.
 func (p picture) take(u *lookupclient.Update) (faults []string) {
 	if u.Reset != 0 {
 		clear(p)
@@ -212,7 +213,7 @@ func pictured(x *apiv1.Placement) string {
 	return fmt.Sprintf("%s %s %d", word, x.Member, x.Epoch)
 }
 
-// A history that is broken on purpose is told to be, with the promise that it breaks.
+// The checker detects deliberately broken histories, and names the violated guarantee.
 func TestWatchCheck_BrokenHistories_AreCaught(t *testing.T) {
 	event := func(index uint64, key string) *apiv1.Event {
 		return &apiv1.Event{Index: index, Type: apiv1.Event_PLACED, Kind: "cart", Key: key, Member: "m", Epoch: index, Time: timestamppb.New(timestamppb.Now().AsTime())}

@@ -23,7 +23,7 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// watching is somebody who watches in the background.
+// watching is a watch that runs in the background.
 type watching struct {
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -33,7 +33,7 @@ type watching struct {
 	err error
 }
 
-// watch begins to watch, until the test ends it.
+// watch starts a watch that runs until the test stops it.
 func (w *world) watch(c *lookupclient.Client, config lookupclient.WatchConfig) *watching {
 	ctx, cancel := context.WithCancel(context.Background())
 	x := &watching{cancel: cancel, done: make(chan struct{}), o: observed{config: config}}
@@ -50,7 +50,7 @@ func (w *world) watch(c *lookupclient.Client, config lookupclient.WatchConfig) *
 	return x
 }
 
-// at is the newest position.
+// at returns the latest position.
 func (x *watching) at() lookupclient.Position {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -62,7 +62,7 @@ func (x *watching) at() lookupclient.Position {
 	return lookupclient.Position{}
 }
 
-// reach waits until it has heard of an index, and ends it.
+// reach waits until the watch has reached index, and stops it.
 func (x *watching) reach(t *testing.T, index uint64) *observed {
 	t.Helper()
 	for range 6000 {
@@ -79,7 +79,7 @@ func (x *watching) reach(t *testing.T, index uint64) *observed {
 	return &x.o
 }
 
-// index is the newest index of all servers.
+// index returns the highest index of any server.
 func (w *world) index() (index uint64) {
 	w.t.Helper()
 	for _, s := range w.c.Servers {
@@ -92,7 +92,7 @@ func (w *world) index() (index uint64) {
 	return index
 }
 
-// only returns a client that knows one server.
+// only returns a client that is configured with one server.
 func (w *world) only(host string, s *raftnodetest.Server) *lookupclient.Client {
 	w.t.Helper()
 	h := w.c.Network.Host(host)
@@ -107,17 +107,17 @@ func (w *world) only(host string, s *raftnodetest.Server) *lookupclient.Client {
 	return c
 }
 
-// all is everything that happened from the first index on, as one server tells it.
+// all returns all events since the first index, as delivered by s.
 func (w *world) all(s *raftnodetest.Server) []*apiv1.Event {
 	w.t.Helper()
 	o := w.watch(w.only("reader", s), lookupclient.WatchConfig{Since: &lookupclient.Position{}}).reach(w.t, w.index())
-	for _, v := range o.violations(o.told()) { // against itself: order, uniqueness and positions
+	for _, v := range o.violations(o.told()) { // check it against itself for order, uniqueness and positions
 		w.t.Errorf("%s: %s", s.Name, v)
 	}
 	return o.told()
 }
 
-// turmoil has everything happen for a while, with servers that are killed and cut off.
+// turmoil runs a mixed workload for a while, and kills and partitions servers.
 func (w *world) turmoil(ctx context.Context, c *lookupclient.Client) {
 	t := w.t
 	sometimes := func(err error) {
@@ -165,7 +165,7 @@ func (w *world) turmoil(ctx context.Context, c *lookupclient.Client) {
 			lead.Kill()
 			w.c.Leader(lead)
 			lead.Start()
-		case 3: // so that a log index, and the end of a member, have more events than a message
+		case 3: // so that one index, and a member's end, have more events than fit in a message
 			_, err := c.PlaceAll(ctx, carts(1000))
 			sometimes(err)
 		case 4:
@@ -184,11 +184,12 @@ func (w *world) turmoil(ctx context.Context, c *lookupclient.Client) {
 			s.Start()
 		}
 	}
-	_, _ = blocks.Unblock(ctx, &apiv1.UnblockRequest{Kind: "broken", Key: "1"}) // nothing ends by time later; it may be over
+	// so that no block expires later; it may already have expired
+	_, _ = blocks.Unblock(ctx, &apiv1.UnblockRequest{Kind: "broken", Key: "1"})
 }
 
-// Whatever happens to the servers that tell it, everybody who watches is told all that is wanted, once, in order, whole, and can
-// go on anywhere; all servers tell the same.
+// Whatever happens to the servers, every watcher gets all matching events once, in order and
+// atomically, and can resume on any server. All servers deliver the same events.
 func TestWatch_Turmoil_EveryPromiseHolds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -262,7 +263,8 @@ func TestWatch_Turmoil_EveryPromiseHolds(t *testing.T) {
 				t.Errorf("%s was told %d events", name, n)
 			}
 		}
-		// All servers tell the same, and what they tell makes of nothing, or of a snapshot, the state that they have.
+		// All servers deliver the same events. Replaying them, from the start or from a snapshot,
+		// yields the servers' state.
 		for _, s := range w.c.Servers {
 			if other := sorted(w.all(s)); len(other) < len(reference) {
 				t.Errorf("%s tells %d events, %s %d", s.Name, len(other), w.c.Servers[0].Name, len(reference))
@@ -291,7 +293,7 @@ func TestWatch_Turmoil_EveryPromiseHolds(t *testing.T) {
 				t.Errorf("%s: it knows %d placements, want %d:\n%v\n%v", name, len(p), len(want), p, want)
 			}
 		}
-		// Behind every position, at any server, comes what follows it.
+		// Resuming from any position, on any server, yields the events after it.
 		marks := watchers["from the beginning"].o.updates
 		for i := 0; i < len(marks); i += 1 + len(marks)/12 {
 			at := marks[i].Position
@@ -307,7 +309,7 @@ func ownerOf(m *placement.Member) string {
 	return string(m.ID)
 }
 
-// Every type of event is told when that happens which it says.
+// Each event type is delivered when the corresponding change happens.
 func TestWatch_EveryType_IsTold(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
@@ -340,7 +342,7 @@ func TestWatch_EveryType_IsTold(t *testing.T) {
 		members, blocks := apiv1.NewMembersClient(c.Conn()), apiv1.NewBlocksClient(c.Conn())
 		_, err = members.DrainMember(ctx, &apiv1.DrainMemberRequest{Name: "a"})
 		must(err)
-		time.Sleep(time.Second) // a releases what it owns
+		time.Sleep(time.Second) // a releases its placements
 		_, err = members.DrainMember(ctx, &apiv1.DrainMemberRequest{Name: "a", Off: true})
 		must(err)
 		// The block must count the three placements of a, and not the one of b.
@@ -359,7 +361,8 @@ func TestWatch_EveryType_IsTold(t *testing.T) {
 		_, err = apiv1.NewKindsClient(c.Conn()).SetKind(ctx, &apiv1.SetKindRequest{Name: "cart", Attempts: 2})
 		must(err)
 		w.isolate("b", true)
-		again, err := w.client("b2").Join(ctx, lookupclient.MemberConfig{ // its former life is superseded, and expires
+		// b's previous incarnation is superseded, and expires
+		again, err := w.client("b2").Join(ctx, lookupclient.MemberConfig{
 			Name: "b", Address: "b2:9000", Kinds: map[string]lookupclient.Kind{"cart": {Run: w.run("b2")}}, Now: memberNow,
 		})
 		must(err)
@@ -414,7 +417,7 @@ func TestWatch_EveryType_IsTold(t *testing.T) {
 		}
 		for _, tt := range []struct {
 			t    apiv1.Event_Type
-			want string // what it says
+			want string // the expected details
 			got  func(*apiv1.Event) string
 		}{
 			{apiv1.Event_PLACED, "place only-eligible bad", func(e *apiv1.Event) string { return e.Cause + " " + e.Reason + " " + e.Member }},
@@ -444,7 +447,7 @@ func TestWatch_EveryType_IsTold(t *testing.T) {
 		if e := seen[apiv1.Event_BLOCK_ADDED]; e.Placements != 3 {
 			t.Errorf("the block counts %d placements, want 3: %v", e.Placements, e)
 		}
-		// What is held back stands behind its block, and that one behind the failure, all of one log index.
+		// The failure, the block and the throttling event appear in this order, at one log index.
 		list := o.told()
 		i := slices.IndexFunc(list, func(e *apiv1.Event) bool { return e.Type == apiv1.Event_RETRY_THROTTLED })
 		crash, block, e := list[i-2], list[i-1], list[i]
@@ -456,12 +459,12 @@ func TestWatch_EveryType_IsTold(t *testing.T) {
 	})
 }
 
-// long is an identity with a name so long that few thousand of them are more than servers remember.
+// long returns an identity so long that a few thousand of them overflow a server's event buffer.
 func long(i int) placement.Identity {
 	return placement.Identity{Kind: "cart", Key: fmt.Sprintf("%d-%s", i, strings.Repeat("x", 490))}
 }
 
-// Who does not read slows nobody, and is given a snapshot when he reads again.
+// A watcher that does not read slows no other client, and gets a snapshot when it reads again.
 func TestWatch_SlowReader_IsGivenASnapshot(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -527,7 +530,7 @@ func TestWatch_SlowReader_IsGivenASnapshot(t *testing.T) {
 		}
 		end <- w.index()
 		close(goOn)
-		if _, _, err := c.Place(ctx, cart(1)); err != nil { // so that there is something to hear of
+		if _, _, err := c.Place(ctx, cart(1)); err != nil { // so that there is an event to deliver
 			t.Fatal(err)
 		}
 		p := <-done
@@ -543,7 +546,8 @@ func TestWatch_SlowReader_IsGivenASnapshot(t *testing.T) {
 	})
 }
 
-// Those who never read hold no turn and no state: others are given their snapshots, and the memory that they take is little.
+// Watchers that never read hold no snapshot slot and pin no state. Other watchers still get
+// snapshots, and memory use stays low.
 func TestWatch_NeverRead_TakesLittle(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -571,8 +575,8 @@ func TestWatch_NeverRead_TakesLittle(t *testing.T) {
 			runtime.ReadMemStats(&m)
 			return m.HeapAlloc
 		}
-		place(4000) // what servers remember is full
-		// What the other end takes in is its own: not more than HTTP/2 has as the least.
+		place(4000) // fill the event buffer
+		// Use the minimum HTTP/2 window, so that little is buffered on the client side.
 		conn, err := grpc.NewClient("passthrough:///s1:7420", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithInitialWindowSize(64<<10),
 			grpc.WithInitialConnWindowSize(1<<20), grpc.WithContextDialer(w.c.Network.Host("never").Dial))
 		if err != nil {
@@ -599,15 +603,15 @@ func TestWatch_NeverRead_TakesLittle(t *testing.T) {
 		if took := time.Since(begin); took > 90*time.Second {
 			t.Errorf("while others do not read, a snapshot takes %v", took)
 		}
-		place(8000)                 // they do not read that either
-		time.Sleep(2 * time.Minute) // whatever was kept for them is let go of
+		place(8000)                 // they do not read these either
+		time.Sleep(2 * time.Minute) // let the server release what it held for them
 		with := heap()
 		if err := conn.Close(); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		// Both ends are in this process, and what a client has not read takes more room there than on the wire. A queue of what
-		// has happened meanwhile, or a state that is kept, would be some 5 MiB for each.
+		// Both ends are in this process, and unread data takes more memory in the client than on
+		// the wire. A queue of events or a pinned state would take about 5 MiB per watcher.
 		without := heap()
 		t.Logf("with them the heap is %d bytes, without them %d", with, without)
 		if with > without && with-without > all<<19 {
@@ -616,7 +620,7 @@ func TestWatch_NeverRead_TakesLittle(t *testing.T) {
 	})
 }
 
-// While the log moves, a mark comes every second; and when it does not, every five seconds.
+// Marks arrive every second while the log advances, and every five seconds otherwise.
 func TestWatch_Marks_ComeWithoutEvents(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -675,7 +679,7 @@ func TestWatch_Marks_ComeWithoutEvents(t *testing.T) {
 	})
 }
 
-// Who watches for what has a name that nothing can have would wait for ever.
+// A filter with an invalid name is rejected, because it could never match.
 func TestWatch_NothingCanBeCalledSo_IsInvalid(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		c := w.client("client")
@@ -690,7 +694,7 @@ func TestWatch_NothingCanBeCalledSo_IsInvalid(t *testing.T) {
 	})
 }
 
-// A server that is cut off from the others does not keep those who watch for long: another one goes on.
+// If a server is partitioned from its peers, its watchers soon resume on another one.
 func TestWatch_ServerIsCutOff_AnotherGoesOn(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
@@ -733,7 +737,8 @@ func TestWatch_ServerIsCutOff_AnotherGoesOn(t *testing.T) {
 	})
 }
 
-// A cluster that was restored is another one: who watches it is told so, and a position of the former one is none of its own.
+// A restored cluster is a different cluster. Existing watchers get an error, and old positions are
+// not valid in it.
 func TestWatch_Restored_IsAReset(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -750,7 +755,7 @@ func TestWatch_Restored_IsAReset(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		positions := []lookupclient.Position{x.at()}
 		file := w.c.Save()
-		for i := range 200 { // each in an entry of its own, which the file does not have
+		for i := range 200 { // each in its own log entry, which the snapshot does not have
 			if _, _, err := c.Place(ctx, cart(100+i)); err != nil {
 				t.Fatal(err)
 			}
@@ -796,7 +801,7 @@ func TestWatch_Restored_IsAReset(t *testing.T) {
 				t.Errorf("after %v it knows %d placements", time.Since(begin), len(p))
 			}
 		}
-		// An index that no server has is no mistake of the cluster's.
+		// A position that no server can have is the caller's error.
 		far := lookupclient.Position{Index: 1 << 40, Generation: positions[0].Generation + 1}
 		for _, err := range fresh.Watch(ctx, lookupclient.WatchConfig{Since: &far}) {
 			if !errors.Is(err, lookupclient.ErrInvalid) {

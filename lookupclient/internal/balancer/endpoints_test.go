@@ -8,7 +8,8 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// What is learned is bounded, without what was given and what leads nowhere, and as of the newest index.
+// The discovered list is bounded, excludes configured and undialable addresses, and follows the
+// newest index.
 func TestFollowed_Take_NewestAndFew(t *testing.T) {
 	told := 0
 	f := NewEndpointSet(EndpointConfig{Servers: []string{"s1:7420"}})
@@ -52,7 +53,8 @@ func TestFollowed_Take_NewestAndFew(t *testing.T) {
 	}
 }
 
-// Another cluster at an address that was given is passed over as long as the cluster has said that its own server there was replaced.
+// Another cluster at a configured address is skipped only while the cluster reports its own server
+// there as replaced.
 func TestFollowed_Leave_GivenServerWasReplaced_IsPassedOver(t *testing.T) {
 	told := 0
 	f := NewEndpointSet(EndpointConfig{Servers: []string{"s1:7420", "outside:7420"}})
@@ -60,12 +62,12 @@ func TestFollowed_Leave_GivenServerWasReplaced_IsPassedOver(t *testing.T) {
 	for i, step := range []struct {
 		servers []string
 		passed  bool
-		told    int // by the list, and when the address is left
+		told    int // OnChange calls from Update and SkipForeign
 	}{
-		{[]string{"s2:7420"}, false, 1},            // the cluster has never said that it has the first
+		{[]string{"s2:7420"}, false, 1},            // the cluster has never listed s1
 		{[]string{"s1:7420", "s2:7420"}, false, 0}, // now it has
 		{[]string{"s2:7420"}, true, 2},
-		{[]string{"s2:7420", "s3:7420"}, true, 1}, // it is left still
+		{[]string{"s2:7420", "s3:7420"}, true, 1}, // s1 is still skipped
 		{[]string{"s1:7420", "s2:7420", "s3:7420"}, false, 1},
 	} {
 		before := told

@@ -12,12 +12,13 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// A call that failed was sent as soon as a connection has taken one attempt, or one attempt is not over: gRPC tells of each that is.
+// A failed call counts as sent if any pick has sent bytes, or if gRPC has not yet reported a pick
+// as finished.
 func TestRoute_Failed_IsUnsentWhenNoConnectionHasTakenIt(t *testing.T) {
 	failed := status.Error(codes.Unavailable, "it broke")
 	for name, test := range map[string]struct {
-		ends []bool // of each attempt that is over, whether a connection has taken it
-		open int    // attempts that are not
+		ends []bool // for each finished pick, whether it sent bytes
+		open int    // unfinished picks
 		sent bool
 	}{
 		"no connection was chosen":                    {},
@@ -54,7 +55,7 @@ func TestRoute_Failed_IsUnsentWhenNoConnectionHasTakenIt(t *testing.T) {
 	}
 }
 
-// chosen counts the servers that look-ups go to.
+// chosen counts how many of n lookups go to each server.
 func chosen(p *picker, d *ServerStats, n int) map[string]int {
 	list := map[string]int{}
 	for turn := range uint32(n) {
@@ -71,7 +72,8 @@ func servers(n int) *picker {
 	return p
 }
 
-// However many servers there are, each is met now and then, so that its distance is known; the near ones share the rest.
+// With any number of servers, each gets an occasional lookup to measure its latency. The near ones
+// share the rest.
 func TestPicker_Choose_NearOnesAndNowAndThenEach(t *testing.T) {
 	for n := 1; n <= 9; n++ {
 		p, d := servers(n), NewServerStats()
@@ -96,7 +98,8 @@ func TestPicker_Choose_NearOnesAndNowAndThenEach(t *testing.T) {
 		}
 	}
 	p, d := servers(4), NewServerStats()
-	for i, took := range []time.Duration{1000, 1100, 2400, 2600} { // the last is farther than twice the nearest and the slack
+	// the last exceeds twice the lowest plus nearSlack
+	for i, took := range []time.Duration{1000, 1100, 2400, 2600} {
 		d.ObserveLookup(p.servers[i].address, took*time.Microsecond)
 	}
 	list := chosen(p, d, 6400)
@@ -107,8 +110,8 @@ func TestPicker_Choose_NearOnesAndNowAndThenEach(t *testing.T) {
 	}
 }
 
-// A server that let somebody wait is not asked until it has said something, and is not near until it has answered a few; when
-// all are late all are asked.
+// An unhealthy server is avoided until it reports ready, and is not near until it has served its
+// probation. If all servers are unhealthy, all are used.
 func TestPicker_Choose_LateOnesAreAvoided(t *testing.T) {
 	p, d := servers(3), NewServerStats()
 	for _, s := range p.servers {
@@ -125,7 +128,7 @@ func TestPicker_Choose_LateOnesAreAvoided(t *testing.T) {
 	if got := d.dueForProbe(); len(got) != 1 || got[0] != "s1" || len(d.dueForProbe()) != 0 {
 		t.Errorf("who is to be asked again: %v", got)
 	}
-	d.ObserveResponse("s1", false) // it is there, and not ready
+	d.ObserveResponse("s1", false) // it responds, but is not ready
 	if list := chosen(p, d, 1000); list["s1"] != 0 {
 		t.Errorf("s1 is not ready: %v", list)
 	}
@@ -146,7 +149,7 @@ func TestPicker_Choose_LateOnesAreAvoided(t *testing.T) {
 		t.Errorf("all are late: %v", list)
 	}
 	d.ObserveLookup("s2", time.Millisecond)
-	for turn := range uint32(300) { // a change goes to whoever is well
+	for turn := range uint32(300) { // writes go to healthy servers
 		if s := p.choose(&Route{Stats: d}, turn); s.address != "s2" {
 			t.Fatalf("%s is late", s.address)
 		}

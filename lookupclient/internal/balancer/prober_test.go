@@ -8,20 +8,21 @@ import (
 	grpcbalancer "google.golang.org/grpc/balancer"
 )
 
-// Waiting calls are counted, and none is left.
+// A waiting call is registered with its current server, and unregistered when it finishes.
 func TestProbes_Waits_AsLongAsTheCallLasts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := NewProber(nil, NewServerStats(), NewConnTracker())
 		ctx, cancel := context.WithCancel(t.Context())
 		w := &WatchedCall{ctx: ctx}
 		r := &Route{}
-		p.followCall(w, r)                        // for a connection to any
+		p.followCall(w, r)                        // no server is picked yet
 		for _, to := range []string{"s1", "s2"} { // gRPC moves a call that it could not send
 			r.only = to
 			if _, err := servers(2).Pick(grpcbalancer.PickInfo{Ctx: r.Context(ctx)}); err != nil {
 				t.Fatal(err)
 			}
-			if !p.hasWaiters(to) || len(p.waiting) != 1 || len(p.probing) != 0 { // none was ever connected: nobody can be asked
+			// no server was ever connected, so none is probed
+			if !p.hasWaiters(to) || len(p.waiting) != 1 || len(p.probing) != 0 {
 				t.Errorf("it went to %s, and %v wait", to, p.waiting)
 			}
 		}

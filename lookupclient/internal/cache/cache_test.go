@@ -55,11 +55,11 @@ func TestCache_OlderAnswers_DoNotCount(t *testing.T) {
 	c.Remove(cached(1, 0, 0).Identity, 7)
 	want("forgotten", 1, 0)
 	c.Put(cached(1, 7, 15))
-	c.Put(cached(2, 8, 15)) // of the member m1
+	c.Put(cached(2, 8, 15)) // owned by m1
 	c.InvalidateMember("m0", 16)
 	want("of a member that ended", 1, 0)
 	want("of another member", 2, 8)
-	c.Put(cached(3, 14, 15)) // m0, looked up before it ended
+	c.Put(cached(3, 14, 15)) // owned by m0, and read before m0 ended
 	want("of a member that ended, late", 3, 0)
 	p, _ := c.Get(cached(2, 0, 0).Identity)
 	if want := (Entry{
@@ -69,7 +69,7 @@ func TestCache_OlderAnswers_DoNotCount(t *testing.T) {
 	}
 }
 
-// A cache never has more than its limit, and keeps what is asked for.
+// A cache never exceeds its limit, and keeps entries that are in use.
 func TestCache_Full_KeepsWhatIsAskedFor(t *testing.T) {
 	for _, limit := range []int{1, 7, shardThreshold, 5000} {
 		c := New(limit)
@@ -92,7 +92,8 @@ func TestCache_Full_KeepsWhatIsAskedFor(t *testing.T) {
 	}
 }
 
-// Whatever comes in whatever order, what is remembered was put, has not ended since, and is not older than what was seen before.
+// After any sequence of operations, each cached entry was put at some point, and has not been
+// invalidated since.
 func TestCache_AgreesWithTheModel(t *testing.T) {
 	seed := testseed.Get(t)
 	t.Logf("seed %d", seed)

@@ -7,20 +7,20 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// remembers is what the test below looks at.
+// remembers is the part of a cache that makesRoom uses.
 type remembers interface {
 	Put(Entry)
 	Get(placement.Identity) (Entry, bool)
 }
 
-// makesRoom says whether a cache that is full makes room when something new comes, and only then, and not always with what came
-// first.
+// makesRoom checks that a full cache evicts only for a new identity, and does not simply evict the
+// oldest entry.
 func makesRoom(open func() remembers, limit int) error {
 	c := open()
 	for i := range limit {
 		c.Put(cached(i, 1, 1))
 	}
-	for i := range limit { // each of them is known as of a later index
+	for i := range limit { // replace each entry with a newer one
 		c.Put(cached(i, 2, 2))
 	}
 	for i := range limit {
@@ -42,10 +42,10 @@ func makesRoom(open func() remembers, limit int) error {
 	return nil
 }
 
-// firstGoes is a cache that drops what came first, also when it only replaces something.
+// firstGoes is a deliberately wrong cache that evicts in FIFO order.
 type firstGoes struct {
 	limit int
-	also  bool // also when it replaces
+	also  bool // evict even when replacing an entry
 	order []placement.Identity
 	all   map[placement.Identity]Entry
 }
@@ -67,8 +67,8 @@ func (f *firstGoes) Get(id placement.Identity) (Entry, bool) {
 	return p, ok
 }
 
-// A placement that is replaced costs no other one its place, and what came first is not the first to go. Caches that do
-// otherwise are seen.
+// Replacing an entry evicts no other, and eviction is not FIFO. The check must detect caches that
+// get this wrong.
 func TestCache_Replaced_NobodyElseGoes(t *testing.T) {
 	for _, limit := range []int{2, 7, 100} {
 		open := func() remembers {

@@ -20,7 +20,7 @@ type result struct {
 	shared   bool
 }
 
-// asked is a look-up that takes a second, and fails as often as it is told to.
+// asked is a fake lookup that takes one second. Its first fail fetches return an error.
 type asked struct {
 	flights FlightGroup[result]
 	mu      sync.Mutex
@@ -90,7 +90,7 @@ func TestFlights_Error_IsSharedByThoseBeforeIt(t *testing.T) {
 		})
 		for range 10 {
 			tasks.Go(func() {
-				time.Sleep(500 * time.Millisecond) // it is placed by now
+				time.Sleep(500 * time.Millisecond) // the identity is placed by now
 				if p, err := a.lookup(t.Context(), id); err != nil || p.Epoch != 2 {
 					t.Errorf("who came after it was asked for: %+v, %v", p, err)
 				}
@@ -143,7 +143,8 @@ func TestFlights_WhoAskedGivesUp_AnotherAsks(t *testing.T) {
 	})
 }
 
-// A program's hook is called on the way, and may panic, which a server of HTTP survives, or end the goroutine. Others ask then.
+// A hook runs inside the fetch, and may exit the goroutine or panic, which an HTTP server survives.
+// Another caller then fetches.
 func TestFlights_WhoAskedDoesNotComeBack_AnotherAsks(t *testing.T) {
 	for name, end := range map[string]func(){"panic": func() { panic("a hook") }, "Goexit": runtime.Goexit} {
 		synctest.Test(t, func(t *testing.T) {
@@ -169,7 +170,7 @@ func TestFlights_WhoAskedDoesNotComeBack_AnotherAsks(t *testing.T) {
 	}
 }
 
-// Who has said that an answer is wrong is not given the answer of a look-up that was on its way then.
+// After Forget, a caller does not get the result of a fetch that was already in flight.
 func TestFlights_Forgotten_AsksAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAsked(0)
