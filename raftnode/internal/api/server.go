@@ -16,7 +16,7 @@ import (
 // Request limits.
 const (
 	// BatchMax is the maximum number of identities in one batch.
-	BatchMax = 1000
+	BatchMax = apiv1.BatchMax
 	// budgetDefault is the timeout of a call without a deadline, not counting the request's wait
 	// time. budgetMax caps the timeout of every call.
 	budgetDefault = 10 * time.Second
