@@ -38,11 +38,12 @@ var mayImport = map[string][]string{
 	"raftnode/internal/gateway": {
 		"lookupclient/apiv1",
 	},
-	"raftnode/internal/port":    nil,
-	"raftnode/internal/storage": {"snapshot"},
-	"raftnode/internal/events":  {"placement", "snapshot", "fsm"},
-	"raftnode/internal/group":   {"placement", "snapshot", "fsm", "fsm/commandpb", "raftnode/lease", "raftnode/internal/events", "raftnode/internal/storage"},
-	"raftnode/internal/leader":  {"placement", "snapshot", "fsm", "raftnode/lease", "raftnode/internal/group"},
+	"raftnode/internal/port":          nil,
+	"raftnode/internal/storage":       {"snapshot"},
+	"raftnode/internal/events":        {"placement", "snapshot", "fsm"},
+	"raftnode/internal/group":         {"placement", "snapshot", "fsm", "fsm/commandpb", "raftnode/lease", "raftnode/internal/events", "raftnode/internal/rafttransport", "raftnode/internal/storage"},
+	"raftnode/internal/rafttransport": nil,
+	"raftnode/internal/leader":        {"placement", "snapshot", "fsm", "raftnode/lease", "raftnode/internal/group"},
 	"raftnode/internal/api": {
 		"placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/events", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/peerv1",
 		"raftnode/lease", "internal/safetext", "internal/typed",

@@ -4,11 +4,12 @@ import (
 	"testing"
 
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/rafttransport"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// A voter whose disk was lost, and that does not know it yet, has no part in what is committed: when it ends, its former disk may come back, which
-// lacks that.
+// A voter whose disk was lost, and that does not know it yet, has no part in what is committed:
+// when it ends, its former disk may come back, which lacks that.
 func TestGroup_VoterLostItsDisk_DoesNotCount(t *testing.T) {
 	wiped := ""
 	bubble(t, 3, func(t *testing.T, c *cluster) {
@@ -20,7 +21,7 @@ func TestGroup_VoterLostItsDisk_DoesNotCount(t *testing.T) {
 		wiped, n.dir, n.disk, n.began = n.name, t.TempDir(), raftnodetest.NewDisk(), false
 		n.start()
 		l.mustPropose(place("whole"))
-		c.rules.add(&rule{from: l.name, to: whole.name, kinds: []group.Message{group.Append}, drop: true})
+		c.rules.add(&rule{from: l.name, to: whole.name, kinds: []group.Message{rafttransport.Append}, drop: true})
 		if r, err := l.propose(place("lost")); err == nil {
 			t.Errorf("committed by the leader and an empty disk: %v", r.Verdict)
 		}

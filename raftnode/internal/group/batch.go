@@ -11,15 +11,15 @@ import (
 
 // batch is one log entry in flight.
 type batch struct {
-	tenure *Tenure
-	items  []*item
-	pulses []*pulseWait
-	pulse  Pulse
-	data   []byte
-	taken  time.Time // off the queue; zero when nothing is traced
+	tenure     *Tenure
+	items      []*item
+	pulses     []*pulseWaiter
+	pulse      Pulse
+	data       []byte
+	dequeuedAt time.Time // zero if tracing is off
 }
 
-// seal fixes the batch's data: the barrier and the instant are those of this moment.
+// seal encodes the batch with the current barrier and time, and records the start of its pulse.
 func (b *batcher) seal(next *batch) {
 	commands := make([][]byte, len(next.items))
 	for i, it := range next.items {
@@ -31,8 +31,8 @@ func (b *batcher) seal(next *batch) {
 	next.data = fsm.AppendEntry(nil, fsm.Batch{Term: next.tenure.Term, Barrier: barrier, Time: next.tenure.Time(v)}, commands)
 }
 
-// carry proposes a batch and tells everybody what became of it.
-func (b *batcher) carry(next *batch) {
+// proposeBatch proposes a batch and delivers the outcome to all of its callers.
+func (b *batcher) proposeBatch(next *batch) {
 	future := b.propose(next.data)
 	err := future.Error()
 	var out *fsm.Output
@@ -40,25 +40,25 @@ func (b *batcher) carry(next *batch) {
 		out, err = outputOf(future.Response())
 	}
 	if b.tracer != nil {
-		next.note(future, err)
+		next.recordTraces(future, err)
 	}
 	switch {
 	case err != nil:
-		b.failed(next, err)
+		b.handleFailure(next, err)
 	case out.WrongTerm:
-		b.refused(next, ErrNotLeader)
-		b.lost(next.tenure)
+		b.reject(next, ErrNotLeader)
+		b.onTenureLost(next.tenure)
 	default:
-		b.proved(next.pulse)
+		b.onConfirmed(next.pulse)
 		for i, it := range next.items {
-			it.call.finish(it.at, Outcome{Result: out.Results[i]})
+			it.call.finish(it.position, Outcome{Result: out.Results[i]})
 		}
 		for _, w := range next.pulses {
 			w.ch <- pulseResult{pulse: next.pulse}
 		}
 	}
-	b.landed()
-	b.carried.Done()
+	b.endInFlight()
+	b.proposing.Done()
 }
 
 func outputOf(response any) (*fsm.Output, error) {
@@ -70,31 +70,33 @@ func outputOf(response any) (*fsm.Output, error) {
 	case error:
 		return nil, r
 	}
-	return nil, errors.New("the state machine gave no answer")
+	return nil, errors.New("the state machine returned no result")
 }
 
-// failed tells the fate of a batch whose future failed. Some errors come only from before an entry is made.
-func (b *batcher) failed(next *batch, err error) {
+// handleFailure delivers the outcome of a batch whose future failed. hashicorp/raft returns some
+// errors only before it appends an entry, so those are rejections. All others leave the outcome
+// unknown.
+func (b *batcher) handleFailure(next *batch, err error) {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader):
-		b.refused(next, ErrNotLeader)
+		b.reject(next, ErrNotLeader)
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress), errors.Is(err, raft.ErrEnqueueTimeout):
-		b.refused(next, ErrNotLeader)
+		b.reject(next, ErrNotLeader)
 	default:
 		unknown := &UnknownError{Term: next.tenure.Term, Err: err}
 		for _, it := range next.items {
-			it.call.finish(it.at, Outcome{Err: unknown})
+			it.call.finish(it.position, Outcome{Err: unknown})
 		}
 		for _, w := range next.pulses {
-			w.ch <- pulseResult{err: ErrNotLeader} // a pulse that proved nothing did nothing either
+			w.ch <- pulseResult{err: ErrNotLeader} // a failed pulse has no effect, so its outcome is known
 		}
 	}
-	b.lost(next.tenure)
+	b.onTenureLost(next.tenure)
 }
 
-func (b *batcher) refused(next *batch, cause error) {
+func (b *batcher) reject(next *batch, cause error) {
 	for _, it := range next.items {
-		it.call.finish(it.at, Outcome{Err: cause})
+		it.call.finish(it.position, Outcome{Err: cause})
 	}
 	for _, w := range next.pulses {
 		w.ch <- pulseResult{err: cause}

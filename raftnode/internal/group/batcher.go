@@ -17,67 +17,76 @@ import (
 )
 
 const (
-	// batchesInFlight: with two, one is written while the other is replicated. More only make each smaller.
+	// batchesInFlight is two, so that one batch is written while the other is replicated. More
+	// would only make each batch smaller.
 	batchesInFlight = 2
-	// batchBytes is where a batch stops to take more. Not larger: entries of 64 KiB make two to four times as many
-	// writes. A single command may be larger.
+	// batchBytes is the size limit of a batch, though a single command may exceed it. Entries of 64
+	// KiB would cause two to four times as many disk writes.
 	batchBytes = 32 << 10
-	// queueCommandsMax and queueBytesMax are where one class of the queue takes no more calls. The last one may have more commands than there was room for: those
-	// with many are taken as often as others. There are so few that the answers to all of them are remembered, or the last ones would be too late: the
-	// release of a lock has two, for it renews that to the request it was granted under.
+	// queueCommandsMax and queueBytesMax are the sizes at which a queue class rejects new calls.
+	// The last accepted call may overshoot them, so large calls are accepted as often as small
+	// ones.
+	//
+	// The state machine must be able to retain the results of a whole queue, or it would reject the
+	// last commands as too late to deduplicate. A lock release uses two results, because it also
+	// refreshes the result of the request that acquired the lock.
 	queueCommandsMax = snapshot.ResultsMax * 3 / 8
 	queueBytesMax    = 32 << 20
 )
 
-// Pulse is the proof of a tenure at a moment: a batch that was proposed at T0 committed in its term.
+// Pulse is a leadership confirmation: a batch that was proposed at T0 has committed in the tenure's
+// term.
 type Pulse struct {
-	// T0 is the instant just before the proposal.
+	// T0 is the time just before the proposal.
 	T0 lease.Instant
-	// Index is what this server knew to be committed just before the proposal. It covers every command that was acknowledged by then, in this or an
-	// earlier tenure, and whatever any server had published: followers may do so before the leader does. So whoever has applied it may answer a read
-	// that began before.
+	// Index is this server's commit index just before the proposal. It covers every command
+	// acknowledged by then, in this or an earlier tenure. It also covers everything that any server
+	// had published, which a follower may do before the leader. So a server that has applied Index
+	// may serve a read that started before T0.
 	Index uint64
-	// Tenure is the tenure that it proves.
+	// Tenure is the tenure that was confirmed.
 	Tenure *Tenure
 }
 
-// batcher turns commands into log entries. Whatever waits when a batch can go goes with it; nothing waits for company,
-// except pulses that may. Whoever gives up leaves the others alone: thousands may do so at one moment, when a disk has hung for a while.
+// batcher packs commands into log entries. A batch takes whatever is queued when a worker becomes
+// free. Commands never wait for a batch to fill; only a pulse with a delay waits to share one.
+// Canceling a call does not touch the other queued calls, because thousands may time out together
+// after a disk stall.
 type batcher struct {
-	propose   func(data []byte) raft.ApplyFuture
-	view      func() *snapshot.View
-	committed func() uint64 // the newest log index that the library knows to be committed
-	now       func() lease.Instant
-	lost      func(*Tenure) // told when a tenure turns out to be over
-	proved    func(Pulse)   // told of each proof
-	tracer    trace.Tracer  // nil: nothing is traced
+	propose      func(data []byte) raft.ApplyFuture
+	view         func() *snapshot.View
+	committed    func() uint64 // returns Raft's commit index
+	now          func() lease.Instant
+	onTenureLost func(*Tenure) // called when a batch shows that its tenure has ended
+	onConfirmed  func(Pulse)   // called for each committed batch
+	tracer       trace.Tracer  // nil if tracing is off
 
-	mu       sync.Mutex
-	work     chan struct{} // holds one token for each worker that should look
-	tenure   *Tenure       // nil: nothing is taken
-	paused   bool          // commands are taken, but not proposed
-	queue    commandQueue
-	pulses   list.List // of *pulseWait
-	inFlight int
-	idle     chan struct{}  // closed when nothing is in flight; nil when nobody waits for that
-	carried  sync.WaitGroup // batches in flight; a transfer that hangs is none
-	closed   bool
+	mu        sync.Mutex
+	work      chan struct{} // one token for each worker that should check the queue
+	tenure    *Tenure       // if nil, calls are rejected
+	paused    bool          // commands are queued but not proposed
+	queue     commandQueue
+	pulses    list.List // of *pulseWaiter
+	inFlight  int
+	idle      chan struct{}  // closed when inFlight reaches zero; nil if there is no waiter
+	proposing sync.WaitGroup // counts batches only, unlike inFlight, so a stuck transfer does not block it
+	closed    bool
 
-	batches, pulsesEmpty atomic.Uint64
+	batches, emptyBatches atomic.Uint64
 }
 
-// item is one command that waits or is in flight.
+// item is one command that is queued or in flight.
 type item struct {
-	command []byte
-	call    *call
-	at      int           // its place in the call
-	place   *list.Element // in the queue; nil if it is not waiting
+	command  []byte
+	call     *call
+	position int           // in the call
+	element  *list.Element // in the queue; nil if it is not queued
 }
 
-// pulseWait is one caller that waits for a pulse.
-type pulseWait struct {
+// pulseWaiter is one caller that waits for a pulse.
+type pulseWaiter struct {
 	urgent bool
-	ch     chan pulseResult // of size one
+	ch     chan pulseResult // buffered, size one
 }
 
 type pulseResult struct {
@@ -85,13 +94,14 @@ type pulseResult struct {
 	err   error
 }
 
-// submit queues commands, all or none, in the class of the first. j records their trace and may be nil.
-func (b *batcher) submit(ctx context.Context, commands [][]byte, j *journey) (*call, error) {
+// submit queues commands, all or none, in the class of the first. j records their trace and may be
+// nil.
+func (b *batcher) submit(ctx context.Context, commands [][]byte, j *proposalTrace) (*call, error) {
 	c := newCall(len(commands))
-	c.journey, c.priority = j, priorityOf(commands[0])
+	c.trace, c.priority = j, priorityOf(commands[0])
 	c.items = make([]item, len(commands))
 	for i, cmd := range commands {
-		c.items[i] = item{command: cmd, call: c, at: i}
+		c.items[i] = item{command: cmd, call: c, position: i}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -101,7 +111,8 @@ func (b *batcher) submit(ctx context.Context, commands [][]byte, j *journey) (*c
 	case b.tenure == nil:
 		return nil, ErrNotLeader
 	case ctx.Err() != nil:
-		// Invariant: what a tenure decided is proposed in that tenure alone (F1). Its context has ended before the next one is here.
+		// Invariant: a tenure's decisions are proposed only in that tenure (F1). Its context is
+		// canceled before the next tenure begins.
 		return nil, context.Cause(ctx)
 	case b.queue.full(c.priority):
 		return nil, ErrQueueFull
@@ -113,13 +124,13 @@ func (b *batcher) submit(ctx context.Context, commands [][]byte, j *journey) (*c
 	return c, nil
 }
 
-// proposeAll proposes commands and waits for their outcomes. Those that were not proposed yet when ctx ends are refused
-// with its error; the fate of the others is unknown.
+// proposeAll proposes commands and waits for their outcomes. If ctx ends first, commands that are
+// still queued are rejected with its error, and the outcome of those in flight is unknown.
 func (b *batcher) proposeAll(ctx context.Context, commands [][]byte) ([]Outcome, error) {
 	if len(commands) == 0 {
 		return nil, nil
 	}
-	j := begin(ctx, b.tracer, len(commands))
+	j := startProposalTrace(ctx, b.tracer, len(commands))
 	c, err := b.submit(ctx, commands, j)
 	if err != nil {
 		j.end(nil, err)
@@ -131,13 +142,14 @@ func (b *batcher) proposeAll(ctx context.Context, commands [][]byte) ([]Outcome,
 		outcomes = c.outcomes
 	case <-ctx.Done():
 		term := b.withdraw(c, context.Cause(ctx))
-		outcomes = c.sofar(&UnknownError{Term: term, Err: context.Cause(ctx)})
+		outcomes = c.partialOutcomes(&UnknownError{Term: term, Err: context.Cause(ctx)})
 	}
 	j.end(outcomes, nil)
 	return outcomes, nil
 }
 
-// withdraw refuses what still waits of a call. It returns the term in which the rest is in flight.
+// withdraw rejects the commands of c that are still queued. It returns the term in which the others
+// are in flight.
 func (b *batcher) withdraw(c *call, cause error) (term uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -152,13 +164,14 @@ func (b *batcher) withdraw(c *call, cause error) (term uint64) {
 	return term
 }
 
-// pulse waits for a batch that is proposed after the call and commits. When delay is not zero it may wait that long for
-// company, and not for more than half of the time that ctx has; then, or at once, an empty batch is proposed if there is none.
+// pulse waits until a batch that was proposed after this call commits. It waits up to delay, but at
+// most half of the time left in ctx, to share a batch with commands. After that it causes an empty
+// batch.
 func (b *batcher) pulse(ctx context.Context, delay time.Duration) (Pulse, error) {
 	if at, ok := ctx.Deadline(); ok {
 		delay = max(0, min(delay, time.Until(at)/2))
 	}
-	w := &pulseWait{urgent: delay == 0, ch: make(chan pulseResult, 1)}
+	w := &pulseWaiter{urgent: delay == 0, ch: make(chan pulseResult, 1)}
 	b.mu.Lock()
 	if err := b.pulseErrorLocked(); err != nil {
 		b.mu.Unlock()
@@ -182,7 +195,7 @@ func (b *batcher) pulse(ctx context.Context, delay time.Duration) (Pulse, error)
 	case <-ctx.Done():
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		b.pulses.Remove(place) // unless it is on its way
+		b.pulses.Remove(place) // a no-op if the pulse is in flight
 		return Pulse{}, context.Cause(ctx)
 	}
 }
@@ -197,7 +210,7 @@ func (b *batcher) pulseErrorLocked() error {
 	return nil
 }
 
-// wakeLocked gives a token to a worker that may have something to do.
+// wakeLocked wakes one worker.
 func (b *batcher) wakeLocked() {
 	select {
 	case b.work <- struct{}{}:
@@ -205,43 +218,43 @@ func (b *batcher) wakeLocked() {
 	}
 }
 
-// begin lets a tenure's commands in.
-func (b *batcher) begin(t *Tenure) {
+// beginTenure starts accepting commands for t.
+func (b *batcher) beginTenure(t *Tenure) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.tenure, b.paused = t, false
 }
 
-// end refuses everything that waits, when it waits for this tenure.
-func (b *batcher) end(t *Tenure, cause error) {
+// endTenure stops accepting commands and rejects those that are queued, if t is the current tenure.
+func (b *batcher) endTenure(t *Tenure, cause error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.tenure != t {
 		return
 	}
 	b.tenure = nil
-	b.refuseLocked(cause)
+	b.rejectQueuedLocked(cause)
 }
 
-// close refuses everything that waits and whatever comes.
+// close rejects all queued and future calls.
 func (b *batcher) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.closed, b.tenure = true, nil
-	b.refuseLocked(ErrClosed)
+	b.rejectQueuedLocked(ErrClosed)
 }
 
-func (b *batcher) refuseLocked(cause error) {
+func (b *batcher) rejectQueuedLocked(cause error) {
 	for it := b.queue.front(); it != nil; it = b.queue.front() {
 		b.queue.remove(it)
-		it.call.finish(it.at, Outcome{Err: cause})
+		it.call.finish(it.position, Outcome{Err: cause})
 	}
-	for _, w := range takeAll[*pulseWait](&b.pulses) {
+	for _, w := range takeAll[*pulseWaiter](&b.pulses) {
 		w.ch <- pulseResult{err: cause}
 	}
 }
 
-// takeAll empties a list.
+// takeAll removes and returns all elements of l.
 func takeAll[T any](l *list.List) []T {
 	all := make([]T, 0, l.Len())
 	for e := l.Front(); e != nil; e = l.Front() {
@@ -250,8 +263,9 @@ func takeAll[T any](l *list.List) []T {
 	return all
 }
 
-// drained pauses the batcher and waits until nothing is in flight. resume must follow.
-func (b *batcher) drained(ctx context.Context) error {
+// pauseAndDrain pauses the batcher and waits until nothing is in flight. The caller must call
+// resume afterwards.
+func (b *batcher) pauseAndDrain(ctx context.Context) error {
 	b.mu.Lock()
 	b.paused = true
 	if b.inFlight == 0 {
@@ -279,12 +293,13 @@ func (b *batcher) resume() {
 	b.wakeLocked()
 }
 
-// run makes batches until ctx ends.
+// run proposes batches until ctx ends.
 func (b *batcher) run(ctx context.Context) {
 	for {
-		if next := b.take(); next != nil {
-			b.carry(next)
-			// Whoever was waiting for it goes first: what they propose next makes the next batch fuller.
+		if next := b.nextBatch(); next != nil {
+			b.proposeBatch(next)
+			// Let the callers of that batch run first, so that their next commands fill the next
+			// batch.
 			runtime.Gosched()
 			continue
 		}
@@ -296,14 +311,14 @@ func (b *batcher) run(ctx context.Context) {
 	}
 }
 
-// take cuts the next batch off the queue; nil when there is no reason for one.
-func (b *batcher) take() *batch {
+// nextBatch dequeues the next batch. It returns nil if there is nothing to propose.
+func (b *batcher) nextBatch() *batch {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.tenure == nil || b.paused || b.queue.front() == nil && !b.urgentLocked() {
 		return nil
 	}
-	next, size := &batch{tenure: b.tenure, pulses: takeAll[*pulseWait](&b.pulses)}, 0
+	next, size := &batch{tenure: b.tenure, pulses: takeAll[*pulseWaiter](&b.pulses)}, 0
 	for it := b.queue.front(); it != nil && len(next.items) < placement.BatchCommandsMax; it = b.queue.front() {
 		if len(next.items) > 0 && size+len(it.command) > batchBytes {
 			break
@@ -312,16 +327,16 @@ func (b *batcher) take() *batch {
 		next.items, size = append(next.items, it), size+len(it.command)
 	}
 	b.inFlight++
-	b.carried.Add(1)
+	b.proposing.Add(1)
 	b.batches.Add(1)
 	if len(next.items) == 0 {
-		b.pulsesEmpty.Add(1)
+		b.emptyBatches.Add(1)
 	}
 	if b.queue.front() != nil {
-		b.wakeLocked() // there is enough for the other worker
+		b.wakeLocked() // there is more for the other worker
 	}
 	if b.tracer != nil {
-		next.taken = time.Now()
+		next.dequeuedAt = time.Now()
 	}
 	b.seal(next)
 	return next
@@ -329,15 +344,16 @@ func (b *batcher) take() *batch {
 
 func (b *batcher) urgentLocked() bool {
 	for e := b.pulses.Front(); e != nil; e = e.Next() {
-		if e.Value.(*pulseWait).urgent {
+		if e.Value.(*pulseWaiter).urgent {
 			return true
 		}
 	}
 	return false
 }
 
-// takeOff counts something that is in flight and is no batch; landed must follow. It says no when the batcher is closed.
-func (b *batcher) takeOff() bool {
+// beginInFlight counts a Raft operation other than a batch as in flight. It returns false if the
+// batcher is closed. Otherwise the caller must call endInFlight.
+func (b *batcher) beginInFlight() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
@@ -347,7 +363,7 @@ func (b *batcher) takeOff() bool {
 	return true
 }
 
-func (b *batcher) landed() {
+func (b *batcher) endInFlight() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.inFlight--

@@ -22,7 +22,8 @@ import (
 // floorBytes is the size of a log of the floor, which is written over and over.
 const floorBytes = 16 << 20
 
-// floorLog is a file that is whole before it is measured, so that a write changes nothing but its contents.
+// floorLog is a file that is whole before it is measured, so that a write changes nothing but its
+// contents.
 type floorLog struct {
 	f  *os.File
 	at int64
@@ -54,8 +55,9 @@ func (l *floorLog) append(data []byte) error {
 	return datasync(l.f)
 }
 
-// benchFloor has a leader write batches of as many commands as there would be callers to its file and to two followers,
-// which write them to theirs and answer. A batch is done when the leader's write is, and one of the followers'.
+// benchFloor has a leader write batches of as many commands as there would be callers to its file
+// and to two followers, which write them to theirs and answer. A batch is done when the leader's
+// write is, and one of the followers'.
 func benchFloor(b *testing.B, callers int) {
 	logs := []*floorLog{newFloorLog(b, "0"), newFloorLog(b, "1"), newFloorLog(b, "2")}
 	answers := make(chan uint64, 1024)
@@ -155,8 +157,9 @@ func floorAnswers(c net.Conn, answers chan<- uint64) {
 	}
 }
 
-// library is hashicorp/raft as it is mostly used: raft-boltdb, one entry for each command. What makes it fast with many
-// callers is set: 512 entries in one message, and a buffer of as many before the leader.
+// library is hashicorp/raft as it is mostly used: raft-boltdb, one entry for each command. What
+// makes it fast with many callers is set: 512 entries in one message, and a buffer of as many
+// before the leader.
 type library struct {
 	nodes  []*raft.Raft
 	close_ []func()

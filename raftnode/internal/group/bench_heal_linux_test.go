@@ -16,10 +16,11 @@ import (
 	"github.com/berth/berth/raftnode/internal/port"
 )
 
-// BenchmarkHeal cuts a follower off from the others for as long as the name says, and reports how long it takes, from the
-// moment at which packets pass again, until it has everything that was committed meanwhile. The three servers are in one
-// process and in three network namespaces that a bridge connects, so packets are lost as they are when a cable is pulled.
-// That needs root, and ip of iproute2.
+// BenchmarkHeal cuts a follower off from the others for as long as the name says, and reports how
+// long it takes, from the moment at which packets pass again, until it has everything that was
+// committed meanwhile. The three servers are in one process and in three network namespaces that a
+// bridge connects, so packets are lost as they are when a cable is pulled. That needs root, and ip
+// of iproute2.
 func BenchmarkHeal(b *testing.B) {
 	for _, x := range []struct {
 		outage time.Duration
@@ -38,7 +39,8 @@ func BenchmarkHeal(b *testing.B) {
 					victim = (victim + 1) % 3
 				}
 				lan.plug(victim, false)
-				// TCP sends again what was lost at times that double: where between two of them the outage ends is luck.
+				// TCP sends again what was lost at times that double: where between two of them the
+				// outage ends is luck.
 				outage := x.outage + rand.N(time.Second)
 				time.Sleep(outage / 2)
 				must(b, func() error {
@@ -98,7 +100,8 @@ func newLAN(b *testing.B, n int) *lan {
 		l.ip(h.namespace, "link", "set", "eth0", "up")
 		l.plug(i, true)
 	}
-	// Hosts know each other's hardware address, as a router would: to ask for it again takes the kernel up to a second.
+	// Hosts know each other's hardware address, as a router would: to ask for it again takes the
+	// kernel up to a second.
 	for i, h := range l.hosts {
 		for j, o := range l.hosts {
 			if i != j {

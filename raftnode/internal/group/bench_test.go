@@ -21,12 +21,13 @@ import (
 	"github.com/berth/berth/raftnode/lease"
 )
 
-// The benchmarks run in real time, over TCP, on the disk of the temporary directory. What they report is only good for
-// comparison within one run: DESIGN.md, "Measured", has the ratios.
+// The benchmarks run in real time, over TCP, on the disk of the temporary directory. What they
+// report is only good for comparison within one run: DESIGN.md, "Measured", has the ratios.
 
-// BenchmarkCommands is the throughput of a group of three in one process, with a growing number of callers that each
-// place an identity, confirm it, and take the next. Beside it are the library alone, given each command as an entry of its
-// own, and the floor: what three disks and two connections allow to a program that does nothing else.
+// BenchmarkCommands is the throughput of a group of three in one process, with a growing number of
+// callers that each place an identity, confirm it, and take the next. Beside it are the library
+// alone, given each command as an entry of its own, and the floor: what three disks and two
+// connections allow to a program that does nothing else.
 func BenchmarkCommands(b *testing.B) {
 	var batcher *cluster3
 	var library *library
@@ -103,7 +104,8 @@ func loadCommands(b *testing.B, callers int, propose func(context.Context, []byt
 	})
 }
 
-// load has callers do something b.N times between them, each one thing at a time, and reports how that went.
+// load has callers do something b.N times between them, each one thing at a time, and reports how
+// that went.
 func load(b *testing.B, callers int, unit string, do func(caller int) error) {
 	took := make([][]time.Duration, callers)
 	var next atomic.Int64
@@ -156,8 +158,8 @@ type server struct {
 	group  *group.Group
 }
 
-// newCluster3 starts three groups, each on a network of its own; nil stands for TCP on the loopback interface. They are
-// to be closed.
+// newCluster3 starts three groups, each on a network of its own; nil stands for TCP on the loopback
+// interface. They are to be closed.
 func newCluster3(b *testing.B, networks []port.Network) *cluster3 {
 	b.Helper()
 	c := &cluster3{address: map[string]string{}}

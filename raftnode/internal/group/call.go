@@ -6,24 +6,24 @@ import (
 	"github.com/berth/berth/fsm"
 )
 
-// call is what one caller proposed together.
+// call holds the commands that one caller proposed together.
 type call struct {
-	done     chan struct{} // closed when every outcome is there
-	journey  *journey      // nil when it is not traced
-	items    []item        // its commands
+	done     chan struct{}  // closed when all commands have an outcome
+	trace    *proposalTrace // nil if the call is not traced
+	items    []item         // one for each command
 	priority priority
 
-	mu       sync.Mutex
-	left     int
-	outcomes []Outcome
-	there    []bool
+	mu        sync.Mutex
+	remaining int
+	outcomes  []Outcome
+	finished  []bool
 }
 
 func newCall(n int) *call {
-	return &call{done: make(chan struct{}), left: n, outcomes: make([]Outcome, n), there: make([]bool, n)}
+	return &call{done: make(chan struct{}), remaining: n, outcomes: make([]Outcome, n), finished: make([]bool, n)}
 }
 
-// Outcome is what became of one command: a result, or an error (see ErrNotLeader).
+// Outcome is the result of one command, or an error. See [ErrNotLeader] for the kinds of errors.
 type Outcome struct {
 	Result fsm.Result
 	Err    error
@@ -32,19 +32,20 @@ type Outcome struct {
 func (c *call) finish(at int, o Outcome) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.outcomes[at], c.there[at] = o, true
-	if c.left--; c.left == 0 {
+	c.outcomes[at], c.finished[at] = o, true
+	if c.remaining--; c.remaining == 0 {
 		close(c.done)
 	}
 }
 
-// sofar returns the outcomes that are there; the others are unknown for the given reason.
-func (c *call) sofar(unknown error) []Outcome {
+// partialOutcomes returns the outcomes so far, with the error unknown for commands that have none
+// yet.
+func (c *call) partialOutcomes(unknown error) []Outcome {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	outcomes := append([]Outcome(nil), c.outcomes...)
 	for i := range outcomes {
-		if !c.there[i] {
+		if !c.finished[i] {
 			outcomes[i] = Outcome{Err: unknown}
 		}
 	}

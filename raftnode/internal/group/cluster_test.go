@@ -18,6 +18,7 @@ import (
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/port"
+	"github.com/berth/berth/raftnode/internal/rafttransport"
 	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/raftnode/raftnodetest"
@@ -127,7 +128,8 @@ func hostOf(address string) string {
 	return host
 }
 
-// close shuts a server down in order; kill breaks its connections first, as the end of its process does.
+// close shuts a server down in order; kill breaks its connections first, as the end of its process
+// does.
 func (n *node) close() {
 	if n.group == nil {
 		return
@@ -299,7 +301,7 @@ func (r *rules) sentTo(server string) int {
 }
 
 func (r *rules) pass(from, to string, m group.Message, answered bool) error {
-	if m == group.Snapshot && !answered {
+	if m == rafttransport.Snapshot && !answered {
 		r.snapshots.Add(1)
 	}
 	if !answered {

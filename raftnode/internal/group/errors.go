@@ -5,30 +5,32 @@ import (
 	"fmt"
 )
 
-// The outcomes of a proposal are three and are never mixed. Done: an fsm.Result, and no error. Refused: an error that is
-// ErrNotLeader, ErrQueueFull, ErrClosed, or the context's; nothing happened and nothing will. Unknown: an *UnknownError;
-// it may have happened, or may yet.
+// A proposal has exactly one of three outcomes:
+//   - Done: an [fsm.Result] and no error.
+//   - Rejected: ErrNotLeader, ErrQueueFull, ErrClosed or the context's error. The command was not
+//     applied and never will be.
+//   - Unknown: an [*UnknownError]. The command may have been applied, or may be applied later.
 var (
-	// ErrNotLeader: this server has no tenure. Ask the leader.
+	// ErrNotLeader means that this server has no tenure. Retry on the leader.
 	ErrNotLeader = errors.New("not the leader")
-	// ErrQueueFull: too many commands wait already. Ask again later.
+	// ErrQueueFull means that too many commands are queued. Retry later.
 	ErrQueueFull = errors.New("too many commands are waiting")
-	// ErrClosed: the group was closed.
+	// ErrClosed means that the group was closed.
 	ErrClosed = errors.New("server is stopping")
 )
 
-// UnknownError says that a command was proposed and that its fate is not known.
+// UnknownError reports that a command was proposed, but its outcome is unknown.
 type UnknownError struct {
 	// Term is the term of the tenure that proposed it.
 	Term uint64
-	// Err is why its answer did not come.
+	// Err is why no result arrived.
 	Err error
 }
 
-// Error says that the outcome is unknown, and why.
+// Error implements the error interface.
 func (e *UnknownError) Error() string {
 	return fmt.Sprintf("outcome unknown: proposed in term %d: %v", e.Term, e.Err)
 }
 
-// Unwrap returns why the answer did not come.
+// Unwrap returns e.Err.
 func (e *UnknownError) Unwrap() error { return e.Err }

@@ -21,7 +21,8 @@ func (g *Group) PreVote(server string) error {
 	return g.trans.RequestPreVote(raft.ServerID(server), raft.ServerAddress(server), &raft.RequestPreVoteRequest{RPCHeader: header}, &raft.RequestPreVoteResponse{})
 }
 
-// BeginSnapshot sends a server the beginning of a snapshot, as a leader does whose machine vanishes then. It returns when the server has given it up.
+// BeginSnapshot sends a server the beginning of a snapshot, as a leader does whose machine vanishes
+// then. It returns when the server has given it up.
 func (g *Group) BeginSnapshot(server string) error {
 	return g.trans.NetworkTransport.InstallSnapshot(raft.ServerID(server), raft.ServerAddress(server), &raft.InstallSnapshotRequest{
 		RPCHeader:       raft.RPCHeader{ProtocolVersion: 3, ID: []byte(g.config.Server), Addr: []byte(g.config.Server)},
@@ -30,7 +31,8 @@ func (g *Group) BeginSnapshot(server string) error {
 	}, &raft.InstallSnapshotResponse{}, strings.NewReader("it begins"))
 }
 
-// Pipeline asks the transport for a pipeline to a server, as the library does when the server keeps up, and closes it.
+// Pipeline asks the transport for a pipeline to a server, as the library does when the server keeps
+// up, and closes it.
 func (g *Group) Pipeline(server string) error {
 	p, err := raft.Transport(g.trans).AppendEntriesPipeline(raft.ServerID(server), raft.ServerAddress(server))
 	if err != nil {
@@ -45,7 +47,8 @@ func (g *Group) ApplyRaw(data []byte) { _ = g.raft.Apply(data, 0) }
 // NewMachine returns the library's FSM of a group.
 func NewMachine(stop func(error)) raft.BatchingFSM { return newMachine(stop, fsm.FeatureLevel) }
 
-// HoldNext has the next entry that the batcher makes wait before the library is given it. made is closed when it waits.
+// HoldNext has the next entry that the batcher makes wait before the library is given it. made is
+// closed when it waits.
 func (g *Group) HoldNext() (made <-chan struct{}, release func()) {
 	b, waits, free := g.batcher, make(chan struct{}), make(chan struct{})
 	b.mu.Lock()
@@ -62,8 +65,9 @@ func (g *Group) HoldNext() (made <-chan struct{}, release func()) {
 	return waits, func() { close(free) }
 }
 
-// Refused ends the tenure as an entry does that the library refuses while it transfers the leadership.
-func (g *Group) Refused() { g.leader.lost(g.Tenure()) }
+// Refused ends the tenure as an entry does that the library refuses while it transfers the
+// leadership.
+func (g *Group) Refused() { g.leader.reportLost(g.Tenure()) }
 
 // PulsesWaiting is how many callers wait for a pulse that is not proposed yet.
 func (g *Group) PulsesWaiting() int { return g.batcher.waiting() }

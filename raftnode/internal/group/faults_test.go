@@ -17,21 +17,24 @@ import (
 
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/rafttransport"
 	"github.com/berth/berth/raftnode/internal/storage"
 )
 
-// The known faults of the library, each reproduced against our wrappers, which it must not hurt, and, where that is
-// cheap, against the library as it comes, so that the test is known to be able to fail.
+// The known faults of the library, each reproduced against our wrappers, which it must not hurt,
+// and, where that is cheap, against the library as it comes, so that the test is known to be able
+// to fail.
 
-// deposeQuietly makes another server leader while old does not learn it by anything but heartbeats: its own messages
-// get no answers, and only heartbeats of the new leader reach it.
+// deposeQuietly makes another server leader while old does not learn it by anything but heartbeats:
+// its own messages get no answers, and only heartbeats of the new leader reach it.
 func deposeQuietly(r *rules, old string, to string) {
-	r.add(&rule{from: old, kinds: []group.Message{group.Append}})
-	r.add(&rule{from: to, to: old, kinds: []group.Message{group.Vote, group.PreVote, group.Append}})
+	r.add(&rule{from: old, kinds: []group.Message{rafttransport.Append}})
+	r.add(&rule{from: to, to: old, kinds: []group.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append}})
 }
 
-// hashicorp/raft#695: a heartbeat of a newer term, handled beside a leader that is about to write, gives its next entry
-// the newer term. Two logs hold different entries at one index and term, and the replicas differ for good.
+// hashicorp/raft#695: a heartbeat of a newer term, handled beside a leader that is about to write,
+// gives its next entry the newer term. Two logs hold different entries at one index and term, and
+// the replicas differ for good.
 func TestFault695_HeartbeatFastPath(t *testing.T) {
 	differ := false
 	for range 10 { // the old leader's lease check may come first
@@ -47,14 +50,15 @@ func TestFault695_HeartbeatFastPath(t *testing.T) {
 	}
 }
 
-// deposedByAHeartbeat has a leader learn by a heartbeat that it is deposed, and write before it has learned anything else.
+// deposedByAHeartbeat has a leader learn by a heartbeat that it is deposed, and write before it has
+// learned anything else.
 func deposedByAHeartbeat(t *testing.T, c *cluster) {
 	old := c.leader(nil)
 	old.mustPropose(join("m1"))
 	time.Sleep(100 * time.Millisecond)
 	next, third := c.others(old)[0], c.others(old)[1]
 	deposeQuietly(&c.rules, old.name, next.name)
-	hold := c.rules.add(&rule{from: next.name, to: old.name, kinds: []group.Message{group.Heartbeat}})
+	hold := c.rules.add(&rule{from: next.name, to: old.name, kinds: []group.Message{rafttransport.Heartbeat}})
 	if err := third.group.TimeoutNow(next.name); err != nil {
 		t.Fatal(err)
 	}
@@ -85,12 +89,13 @@ func deposedByAHeartbeat(t *testing.T, c *cluster) {
 	if e, _ := c.agree().Lookup(placement.Identity{Kind: "cart", Key: "BOGUS"}); e.Phase != placement.Absent {
 		t.Errorf("a refused command left %+v", e)
 	}
-	// The state machine refuses what was written in the wrong term, so the replicas' states say little: their logs do.
+	// The state machine refuses what was written in the wrong term, so the replicas' states say
+	// little: their logs do.
 	c.sameLogs()
 }
 
-// sameLogs compares the logs of the servers, entry by entry, as far as all have them: what has one index and one term is
-// one entry.
+// sameLogs compares the logs of the servers, entry by entry, as far as all have them: what has one
+// index and one term is one entry.
 func (c *cluster) sameLogs() {
 	c.t.Helper()
 	for _, n := range c.nodes[1:] {
@@ -133,7 +138,7 @@ func TestFault695_HeartbeatsWaitForTheDisk(t *testing.T) {
 	}, withConfig(func(c *group.Config) {
 		inner := c.Intercept
 		c.Intercept = func(name string, m group.Message, answered bool) error {
-			if busy := to.Load(); busy != nil && name == *busy && m == group.Heartbeat && answered {
+			if busy := to.Load(); busy != nil && name == *busy && m == rafttransport.Heartbeat && answered {
 				answers.Add(1)
 			}
 			return inner(name, m, answered)
@@ -153,7 +158,7 @@ func stockDiffers695(t *testing.T) (differ bool) {
 		next := s.others(old)[0]
 		deposeQuietly(&s.rules, old.name, next.name)
 		// Ask the next leader to stand at once, so that the old one's lease has not run out.
-		hold := s.rules.add(&rule{from: next.name, to: old.name, kinds: []group.Message{group.Heartbeat}})
+		hold := s.rules.add(&rule{from: next.name, to: old.name, kinds: []group.Message{rafttransport.Heartbeat}})
 		third := s.others(old, next)[0]
 		if err := third.trans.TimeoutNow(raft.ServerID(next.name), raft.ServerAddress(next.name+":1"), &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte(third.name), Addr: []byte(third.name + ":1")}}, &raft.TimeoutNowResponse{}); err != nil {
 			t.Fatal(err)
@@ -180,14 +185,15 @@ func stockDiffers695(t *testing.T) (differ bool) {
 	return differ
 }
 
-// hashicorp/raft#612: with the pipeline, one append that is not accepted ends replication to the follower for good, and
-// Shutdown with it.
+// hashicorp/raft#612: with the pipeline, one append that is not accepted ends replication to the
+// follower for good, and Shutdown with it.
 func TestFault612_RefusedAppend(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
 		hurt := c.others(l)[0]
-		// What hangs does so now and then; whether the library is given a pipeline can be told each time.
+		// What hangs does so now and then; whether the library is given a pipeline can be told each
+		// time.
 		if err := l.group.Pipeline(hurt.name); !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
 			t.Fatalf("asked for a pipeline, the transport says %v", err)
 		}
@@ -199,7 +205,8 @@ func TestFault612_RefusedAppend(t *testing.T) {
 					l.mustPropose(place(fmt.Sprintf("%d-%d", round, i)))
 				}
 			}()
-			// The disk's error would end the server; here it goes on, so that replication to it can be watched.
+			// The disk's error would end the server; here it goes on, so that replication to it can
+			// be watched.
 			hurt.disk.Fail(1)
 			<-done
 			c.agree()
@@ -210,8 +217,8 @@ func TestFault612_RefusedAppend(t *testing.T) {
 	})
 }
 
-// hashicorp/raft#696: two leadership transfers to a server that does not answer leave the leader refusing every write,
-// even when it is elected again.
+// hashicorp/raft#696: two leadership transfers to a server that does not answer leave the leader
+// refusing every write, even when it is elected again.
 func TestFault696_TransferToAStuckServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -220,7 +227,7 @@ func TestFault696_TransferToAStuckServer(t *testing.T) {
 		s := newStock(t, func(*raft.Config) {})
 		l := s.leader(nil)
 		stuck := s.others(l)[0]
-		s.rules.add(&rule{from: l.name, to: stuck.name, kinds: []group.Message{group.Append}})
+		s.rules.add(&rule{from: l.name, to: stuck.name, kinds: []group.Message{rafttransport.Append}})
 		_ = l.raft.Apply([]byte("x"), 0).Error()
 		for range 2 {
 			_ = l.raft.LeadershipTransferToServer(raft.ServerID(stuck.name), raft.ServerAddress(stuck.name+":1")).Error()
@@ -240,7 +247,7 @@ func TestFault696_TransferToAStuckServer(t *testing.T) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
 		stuck := c.others(l)[0]
-		c.rules.add(&rule{from: l.name, to: stuck.name, kinds: []group.Message{group.Append}})
+		c.rules.add(&rule{from: l.name, to: stuck.name, kinds: []group.Message{rafttransport.Append}})
 		l.mustPropose(place("0")) // never reaches it
 		for range 3 {
 			err := l.group.Transfer(context.Background(), stuck.name, stuck.progress)
@@ -251,20 +258,22 @@ func TestFault696_TransferToAStuckServer(t *testing.T) {
 		if r, err := l.propose(place("1")); err != nil || r.Verdict != placement.Done {
 			t.Errorf("after the refused transfers: %v, %v", r.Verdict, err)
 		}
-		// A server that has everything, but does not hear that it is to lead: one try, then none in this term.
+		// A server that has everything, but does not hear that it is to lead: one try, then none in
+		// this term.
 		deaf := c.others(l)[1]
-		c.rules.add(&rule{to: deaf.name, kinds: []group.Message{group.TimeoutNow}, drop: true})
+		c.rules.add(&rule{to: deaf.name, kinds: []group.Message{rafttransport.TimeoutNow}, drop: true})
 		term := l.group.Tenure().Term
 		for i := range 3 {
 			err := l.group.Transfer(context.Background(), deaf.name, deaf.progress)
-			if err == nil || strings.Contains(err.Error(), "in this term before") != (i > 0) {
+			if err == nil || strings.Contains(err.Error(), "already attempted in this term") != (i > 0) {
 				t.Errorf("transfer %d to a deaf server: %v", i, err)
 			}
 		}
 		if now := l.group.Tenure(); now == nil || now.Term != term || asked.of(l, deaf) != 1 {
 			t.Errorf("in the tenure %+v the deaf server was asked %d times to lead, want once in the term %d", now, asked.of(l, deaf), term)
 		}
-		// Another server can still be tried, and in a later term the same one. Now nothing says that it does not hear.
+		// Another server can still be tried, and in a later term the same one. Now nothing says
+		// that it does not hear.
 		c.rules.clear()
 		c.agree()
 		if err := l.group.Transfer(context.Background(), stuck.name, stuck.progress); err != nil {
@@ -275,7 +284,7 @@ func TestFault696_TransferToAStuckServer(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.leader(stuck)
-		c.rules.add(&rule{to: deaf.name, kinds: []group.Message{group.TimeoutNow}})
+		c.rules.add(&rule{to: deaf.name, kinds: []group.Message{rafttransport.TimeoutNow}})
 		for i := range 3 {
 			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 			if err := l.group.Transfer(ctx, deaf.name, deaf.progress); err == nil {
@@ -302,7 +311,7 @@ type asked struct {
 func (a *asked) change(c *group.Config) {
 	from, inner := c.Server, c.Intercept
 	c.Intercept = func(to string, m group.Message, answered bool) error {
-		if m == group.TimeoutNow && !answered {
+		if m == rafttransport.TimeoutNow && !answered {
 			a.mu.Lock()
 			a.n[[2]string{from, to}]++
 			a.mu.Unlock()
@@ -317,8 +326,9 @@ func (a *asked) of(from, to *node) int {
 	return a.n[[2]string{from.name, to.name}]
 }
 
-// hashicorp/raft#697: a follower whose log reaches, with entries that will never commit, beyond the snapshot that it is
-// sent, or as far, refuses every entry and is sent the snapshot again, without end.
+// hashicorp/raft#697: a follower whose log reaches, with entries that will never commit, beyond the
+// snapshot that it is sent, or as far, refuses every entry and is sent the snapshot again, without
+// end.
 func TestFault697_SnapshotOverALongerLog(t *testing.T) {
 	for _, beyond := range []uint64{15, 0} {
 		t.Run(fmt.Sprint(beyond), func(t *testing.T) { snapshotOverALongerLog(t, beyond) })
@@ -331,7 +341,8 @@ func snapshotOverALongerLog(t *testing.T, beyond uint64) {
 		old.mustPropose(join("m1"))
 		c.agree()
 		c.isolate(old, true)
-		// Entries that cannot commit. Our batcher has two in flight at most, so the library's log is filled directly.
+		// Entries that cannot commit. Our batcher has two in flight at most, so the library's log
+		// is filled directly.
 		for range 40 {
 			old.group.ApplyRaw([]byte{})
 		}
@@ -341,8 +352,9 @@ func snapshotOverALongerLog(t *testing.T, beyond uint64) {
 		for next.group.View().Index < last-beyond {
 			next.mustPropose(place(fmt.Sprint(next.group.View().Index)))
 		}
-		// The first message to the old leader waits for it with the entries that conflict, and would mend it. Another
-		// leader, whose log begins behind them, has none; and the first one is gone when the old one is back.
+		// The first message to the old leader waits for it with the entries that conflict, and
+		// would mend it. Another leader, whose log begins behind them, has none; and the first one
+		// is gone when the old one is back.
 		third := c.others(old, next)[0]
 		c.await(third, next.group.View().Index)
 		for _, n := range []*node{next, third} {
@@ -385,8 +397,9 @@ func snapshotOverALongerLog(t *testing.T, beyond uint64) {
 	}, withConfig(func(c *group.Config) { c.TrailingLogs = 1 }))
 }
 
-// A follower takes its whole log for committed as far as the leader's is, also what lies behind the entries of the message and is another leader's.
-// A message that a new leader makes when it was to be sent nothing yet, and sends when its first entries are committed, is enough for that.
+// A follower takes its whole log for committed as far as the leader's is, also what lies behind the
+// entries of the message and is another leader's. A message that a new leader makes when it was to
+// be sent nothing yet, and sends when its first entries are committed, is enough for that.
 func TestFaultCommitBehindTheMessage(t *testing.T) {
 	for range 5 { // the library draws when it sends
 		bubble(t, 3, commitBehindTheMessage)
@@ -399,7 +412,7 @@ func commitBehindTheMessage(t *testing.T, c *cluster) {
 	c.agree()
 	// Its last entry reaches nobody, and it hears of the next leader by heartbeats alone.
 	c.rules.add(&rule{from: old.name, drop: true})
-	c.rules.add(&rule{to: old.name, kinds: []group.Message{group.Vote, group.PreVote, group.Append}, drop: true})
+	c.rules.add(&rule{to: old.name, kinds: []group.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append}, drop: true})
 	done := make(chan error)
 	go func() {
 		_, err := old.propose(place("BOGUS"))
@@ -446,8 +459,9 @@ func (s *slowReads) GetLog(index uint64, l *raft.Log) error {
 	return err
 }
 
-// A leader that is deposed while it puts a message together has the next leader's entries behind its own in it. Who does not know of the next
-// leader yet takes them, and later leaders find that its log ends as theirs.
+// A leader that is deposed while it puts a message together has the next leader's entries behind
+// its own in it. Who does not know of the next leader yet takes them, and later leaders find that
+// its log ends as theirs.
 func TestFaultMessageOfTwoLeaders(t *testing.T) {
 	logs := map[string]*slowReads{}
 	bubble(t, 5, func(t *testing.T, c *cluster) {
@@ -496,8 +510,8 @@ func TestFaultMessageOfTwoLeaders(t *testing.T) {
 	}))
 }
 
-// VerifyLeader counts answers to messages that were sent before it was called: it verifies a leader that was deposed,
-// while another one has acknowledged newer writes. A pulse does not.
+// VerifyLeader counts answers to messages that were sent before it was called: it verifies a leader
+// that was deposed, while another one has acknowledged newer writes. A pulse does not.
 func TestFaultStaleVerifyLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		verified := false
@@ -505,12 +519,13 @@ func TestFaultStaleVerifyLeader(t *testing.T) {
 			s := newStock(t, func(c *raft.Config) { c.LeaderLeaseTimeout = time.Second })
 			old := s.leader(nil)
 			time.Sleep(time.Second)
-			// Answers to the old leader's messages are late from now on; what it sends from then on is lost.
-			late := s.rules.add(&rule{from: old.name, kinds: []group.Message{group.Append, group.Heartbeat}, answers: true})
+			// Answers to the old leader's messages are late from now on; what it sends from then on
+			// is lost.
+			late := s.rules.add(&rule{from: old.name, kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, answers: true})
 			time.Sleep(300 * time.Millisecond)
-			s.rules.add(&rule{from: old.name, kinds: []group.Message{group.Append, group.Heartbeat}, drop: true})
+			s.rules.add(&rule{from: old.name, kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, drop: true})
 			next := s.others(old)[0]
-			s.rules.add(&rule{to: old.name, kinds: []group.Message{group.Vote, group.PreVote, group.Append, group.Heartbeat}})
+			s.rules.add(&rule{to: old.name, kinds: []group.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append, rafttransport.Heartbeat}})
 			third := s.others(old, next)[0]
 			_ = third.trans.TimeoutNow(raft.ServerID(next.name), raft.ServerAddress(next.name+":1"), &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte(third.name), Addr: []byte(third.name + ":1")}}, &raft.TimeoutNowResponse{})
 			for next.raft.State() != raft.Leader {
@@ -541,11 +556,11 @@ func TestFaultStaleVerifyLeader(t *testing.T) {
 		old := c.leader(nil)
 		old.mustPropose(join("m1"))
 		time.Sleep(time.Second)
-		late := c.rules.add(&rule{from: old.name, kinds: []group.Message{group.Append, group.Heartbeat}, answers: true})
+		late := c.rules.add(&rule{from: old.name, kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, answers: true})
 		time.Sleep(100 * time.Millisecond)
-		c.rules.add(&rule{from: old.name, kinds: []group.Message{group.Append, group.Heartbeat}, drop: true})
+		c.rules.add(&rule{from: old.name, kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, drop: true})
 		next, third := c.others(old)[0], c.others(old)[1]
-		c.rules.add(&rule{to: old.name, kinds: []group.Message{group.Vote, group.PreVote, group.Append, group.Heartbeat}})
+		c.rules.add(&rule{to: old.name, kinds: []group.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append, rafttransport.Heartbeat}})
 		if err := third.group.TimeoutNow(next.name); err != nil {
 			t.Fatal(err)
 		}
@@ -568,8 +583,9 @@ func TestFaultStaleVerifyLeader(t *testing.T) {
 	})
 }
 
-// What the library must not do (Raft, figure 8): a new leader does not commit an entry of a former term because enough servers
-// have it. Another leader could still replace it there; it is committed with the first entry of the new leader's own term.
+// What the library must not do (Raft, figure 8): a new leader does not commit an entry of a former
+// term because enough servers have it. Another leader could still replace it there; it is committed
+// with the first entry of the new leader's own term.
 func TestRaft_EntryOfAFormerTerm_IsNotCommittedByItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStock(t, func(c *raft.Config) { c.MaxAppendEntries = 1 })
@@ -578,8 +594,8 @@ func TestRaft_EntryOfAFormerTerm_IsNotCommittedByItself(t *testing.T) {
 		next, third := s.others(old)[0], s.others(old)[1]
 		time.Sleep(time.Second)
 		// The entry reaches one other server, and its leader does not hear of that.
-		s.rules.add(&rule{from: old.name, to: third.name, kinds: []group.Message{group.Append}, drop: true})
-		s.rules.add(&rule{from: old.name, to: next.name, kinds: []group.Message{group.Append}, answers: true, drop: true})
+		s.rules.add(&rule{from: old.name, to: third.name, kinds: []group.Message{rafttransport.Append}, drop: true})
+		s.rules.add(&rule{from: old.name, to: next.name, kinds: []group.Message{rafttransport.Append}, answers: true, drop: true})
 		begun, _ := next.log.LastIndex()
 		_ = old.raft.Apply([]byte("former"), 0)
 		time.Sleep(100 * time.Millisecond)
@@ -593,11 +609,12 @@ func TestRaft_EntryOfAFormerTerm_IsNotCommittedByItself(t *testing.T) {
 		if got := s.leader(old); got != next {
 			t.Fatalf("%s leads, whose log is shorter", got.name)
 		}
-		// The third server gets the former term's entry, and what comes behind that does not come yet.
+		// The third server gets the former term's entry, and what comes behind that does not come
+		// yet.
 		for last := uint64(0); last != begun+1; last, _ = third.log.LastIndex() {
 			time.Sleep(time.Millisecond)
 		}
-		rest := s.rules.add(&rule{from: next.name, to: third.name, kinds: []group.Message{group.Append}})
+		rest := s.rules.add(&rule{from: next.name, to: third.name, kinds: []group.Message{rafttransport.Append}})
 		time.Sleep(200 * time.Millisecond)
 		if last, _ := third.log.LastIndex(); last != begun+1 || next.raft.State() != raft.Leader {
 			t.Fatalf("%s is %v, and the log of %s ends at %d", next.name, next.raft.State(), third.name, last)

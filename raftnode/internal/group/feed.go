@@ -9,42 +9,45 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// feedMax is the number of changes that wait for a reader at most. Not smaller: so many come while it looks at tens of millions of placements,
-// and if they were lost it would have to look again, for as long as the load lasts. Not larger: they take some 100 MB, and the view has it all.
+// feedMax is how many changes may be buffered for the reader. About that many arrive while it scans
+// tens of millions of placements; with a smaller buffer it would lose them and rescan for as long
+// as the load lasts. A full buffer takes about 100 MB, and beyond that the view is the cheaper
+// source.
 const feedMax = 1 << 19
 
-// Feed carries what changes in the state from the library's goroutine to one reader, which it never waits for. A reader
-// that begins, falls behind, or whose server is sent a snapshot, lacks changes and is told so.
+// Feed carries state changes from Raft's FSM goroutine to one reader, without ever blocking the
+// sender. The reader is notified of a gap on its first read, if it falls behind, and if the server
+// installs a snapshot.
 type Feed struct {
 	mu      sync.Mutex
-	changes [][]fsm.Change // of each log entry: many in one slice would be copied again and again as it grows
-	waiting int            // how many they are
-	view    *snapshot.View // that the changes lead to; nil when there is nothing to read
-	at      uint64         // index of the newest view that the reader has, or that waits for it
+	changes [][]fsm.Change // one slice per log entry, to avoid copying as the buffer grows
+	count   int            // total number of buffered changes
+	view    *snapshot.View // the state after changes; nil if there is nothing to read
+	index   uint64         // of the newest view that was read or is buffered
 	gap     bool
 	signal  chan struct{}
 }
 
-// newFeed returns a feed that begins with a whole view.
+// newFeed returns a feed whose first read is a gap with the view v.
 func newFeed(v *snapshot.View) *Feed {
-	return &Feed{view: v, at: v.Index, gap: true, signal: make(chan struct{}, 1)}
+	return &Feed{view: v, index: v.Index, gap: true, signal: make(chan struct{}, 1)}
 }
 
-// add takes what led from the view of index prev to v.
+// add buffers the changes that led from the view at index prev to v.
 func (f *Feed) add(prev uint64, v *snapshot.View, outputs []*fsm.Output) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, out := range outputs {
-		f.waiting += len(out.Changes)
+		f.count += len(out.Changes)
 	}
-	f.gap = f.gap || f.at != prev || f.waiting > feedMax
+	f.gap = f.gap || f.index != prev || f.count > feedMax
 	if f.gap {
-		f.changes, outputs = nil, nil // the reader has to look at the whole view
+		f.changes, outputs = nil, nil // the reader must resynchronize from the view
 	}
 	for _, out := range outputs {
 		f.changes = append(f.changes, slices.Clone(out.Changes))
 	}
-	f.view, f.at = v, v.Index
+	f.view, f.index = v, v.Index
 	f.notify()
 }
 
@@ -55,13 +58,14 @@ func (f *Feed) notify() {
 	}
 }
 
-// Next waits for changes and returns those of each log entry, in their order, with the view that they lead to. gap says that changes were
-// lost, and there are none: the view has what they made. The slices belong to the caller. The error is the context's.
+// Next waits for changes and returns them in order, grouped by log entry, with the resulting view.
+// If gap is set, changes were lost: none are returned, and the caller must resynchronize from view.
+// The caller owns the slices. The only error is the context's.
 func (f *Feed) Next(ctx context.Context) (changes [][]fsm.Change, view *snapshot.View, gap bool, err error) {
 	for {
 		f.mu.Lock()
 		changes, view, gap = f.changes, f.view, f.gap
-		f.changes, f.waiting, f.view, f.gap = nil, 0, nil, false
+		f.changes, f.count, f.view, f.gap = nil, 0, nil, false
 		f.mu.Unlock()
 		if view != nil {
 			return changes, view, gap, nil

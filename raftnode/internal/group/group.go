@@ -15,101 +15,120 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/raftnode/internal/events"
+	"github.com/berth/berth/raftnode/internal/rafttransport"
 	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )
 
-// Config says what a Group is to be. All fields are needed unless they say otherwise.
+// Config configures a [Group]. Fields are required unless they state a default.
 type Config struct {
-	// Server is this server's name; it is also its address, as far as the library knows.
+	// Server is this server's name. hashicorp/raft uses it as both ID and address.
 	Server string
-	// Cluster is the cluster's id, and Seed what spreads identities over the index, for the first Start of all.
+	// Cluster is the cluster ID, and Seed is the hash seed of the placement index. Only the
+	// cluster's first Start entry sets them.
 	Cluster string
 	Seed    uint64
-	// Founders, when not empty, are the servers that the group is formed of, this one among them; they are not looked
-	// at when the log has anything.
+	// Founders, if not empty, are the bootstrap servers, including this one. They are ignored if
+	// the log is not empty.
 	Founders []string
-	// Abstains says that this server is to give no vote, and not to stand for election. Nil: never.
+	// Abstains reports whether this server must neither vote nor become a candidate. Nil means
+	// never.
 	Abstains func() bool
-	// Timing is how patient the group is.
+	// Timing holds the timeouts.
 	Timing Timing
-	// ReadLease and MemberTTL are the longest that a tenure of this server grants. Zero for ReadLease: none.
+	// ReadLease and MemberTTL are the longest leases that this server grants as the leader. A zero
+	// ReadLease disables read leases.
 	ReadLease, MemberTTL time.Duration
-	// Stores are the open stores of the data directory. They stay the caller's, to be closed after Close, and are good for one Group.
+	// Stores are the open stores of the data directory. They can serve only one Group. The caller
+	// closes them after [Group.Close].
 	Stores *storage.Stores
-	// Stream carries Raft's messages; the caller closes it after Close. CloseStreams breaks its connections.
+	// Stream carries Raft's messages. The caller closes it after [Group.Close]. CloseStreams closes
+	// its open connections.
 	Stream       raft.StreamLayer
 	CloseStreams func()
-	// Now reads the clock of leases.
+	// Now reads the lease clock.
 	Now func() lease.Instant
-	// OnTenure is called when a tenure begins, with the state that it begins with and what changes from then on. It must not wait. Open may not have
-	// returned yet.
+	// OnTenure is called when a tenure begins, with a feed of its initial state and later changes.
+	// It must not block. It may be called before Open returns.
 	OnTenure func(*Group, *Tenure, *Feed)
 	// OnMember is called for each member event, except for those that a starting server replays. It
 	// runs on the state machine's goroutine and must not block. It may be nil.
 	OnMember func(MemberEvent)
-	// Stop ends the server: something is broken that going on would make worse. It is called on any goroutine.
+	// Stop is called to stop the server after a failure that continuing would make worse. It may be
+	// called on any goroutine.
 	Stop func(error)
-	// Reopen asks for the group to be closed and opened again: the library is stuck, the disk is fine.
+	// Reopen is called to request that the group be closed and opened again, because hashicorp/raft
+	// is stuck although the disk is healthy.
 	Reopen func(error)
-	// SnapshotBytes and SnapshotEntries are how much log makes a snapshot due. Zero stands for 64 MiB and 65,536.
+	// SnapshotBytes and SnapshotEntries are how much log growth triggers a snapshot. The defaults
+	// are 64 MiB and 65,536.
 	SnapshotBytes, SnapshotEntries uint64
-	// TrailingLogs is how many entries are kept behind a snapshot, for followers that are a little behind. Zero stands
-	// for 4096.
+	// TrailingLogs is how many entries are retained before a snapshot, for followers that lag
+	// slightly. The default is 4096.
 	TrailingLogs uint64
-	// FeatureLevel is the newest feature level that this server understands. Zero stands for fsm.FeatureLevel.
+	// FeatureLevel is the highest feature level that this server supports. The default is
+	// [fsm.FeatureLevel].
 	FeatureLevel uint32
-	// Tracer makes the spans of commands that are proposed within one. Nil: none.
+	// Tracer creates spans for commands that are proposed within a recording span. It may be nil.
 	Tracer trace.Tracer
-	// Intercept is for tests; nil otherwise.
+	// Intercept is a test hook. It may be nil.
 	Intercept Intercept
-	// Logger gets the library's log.
+	// Logger receives hashicorp/raft's log output.
 	Logger hclog.Logger
 }
 
-// Group is one server's part in the Raft group.
+// The types of [Config.Intercept].
+type (
+	// Intercept is a test hook for outgoing RPCs.
+	Intercept = rafttransport.Intercept
+	// Message is a kind of Raft RPC.
+	Message = rafttransport.Message
+)
+
+// Group is one server's instance of the Raft group.
 type Group struct {
 	config  Config
 	raft    *raft.Raft
-	trans   *transport
+	trans   *rafttransport.Transport
 	machine *machine
 	batcher *batcher
-	leader  *leader
+	leader  *leadershipMonitor
 
-	ctx    context.Context
-	cancel context.CancelFunc
-	tasks  sync.WaitGroup
-	once   sync.Once
-	closed error
+	ctx      context.Context
+	cancel   context.CancelFunc
+	tasks    sync.WaitGroup
+	once     sync.Once
+	closeErr error
 
-	transfers transfers
+	transfers transferGuard
 
 	lease         atomic.Pointer[ReadLease]
-	fresh         fresh
+	staleness     stalenessTracker
 	newestRemoval atomic.Uint64
 	removals      chan struct{}
 }
 
-// Open forms the group, when its servers are given and the log is empty, or takes part in it again.
+// Open starts Raft. It bootstraps the group if c.Founders is set and the log is empty, and
+// otherwise continues from the stored state.
 func Open(c Config) (*Group, error) {
 	g := &Group{config: c, machine: newMachine(c.Stop, cmp.Or(c.FeatureLevel, fsm.FeatureLevel)), removals: make(chan struct{}, 1)}
-	g.leader = &leader{group: g, over: make(chan *Tenure, 1)}
-	g.transfers.turn = make(chan struct{}, 1)
-	g.machine.removed, g.machine.timed = g.removed, c.Tracer != nil
+	g.leader = &leadershipMonitor{group: g, ended: make(chan *Tenure, 1)}
+	g.transfers.sem = make(chan struct{}, 1)
+	g.machine.onRemoval, g.machine.timed = g.handleRemoval, c.Tracer != nil
 	g.machine.onMember = c.OnMember
 	cache, err := raft.NewLogCache(512, c.Stores.Log)
 	if err != nil {
 		return nil, err
 	}
-	r := new(atomic.Pointer[raft.Raft])
-	logs := logs{cache, c.Stores.Snapshots, r, &behind{raft: r}}
-	if c.Abstains == nil {
-		c.Abstains = func() bool { return false }
-	}
-	g.trans = newTransport(&c, logs, &g.machine.horizon)
+	g.trans = rafttransport.New(rafttransport.Config{
+		Server: c.Server, Stream: c.Stream, Log: cache, Snapshots: c.Stores.Snapshots,
+		ElectionTimeout: c.Timing.Election, Timeout: c.Timing.Transport,
+		Abstains: c.Abstains, OnAppend: g.machine.horizon.observe, Intercept: c.Intercept, Logger: c.Logger,
+	})
+	logs, votes := g.trans.LogStore(), g.trans.VoteStore(c.Stores.Vote)
 	conf := g.raftConfig()
-	if err := g.form(conf, logs); err != nil {
+	if err := g.bootstrap(conf, logs); err != nil {
 		return nil, errors.Join(err, g.closeTransport())
 	}
 	// The transport must run before this first read, which can be slow: it times incoming messages.
@@ -117,24 +136,24 @@ func Open(c Config) (*Group, error) {
 		return nil, errors.Join(fmt.Errorf("read the end of the log: %w", err), g.closeTransport())
 	}
 	c.Stores.Log.OnTail(c.Stores.Snapshots.Newest(), func() {
-		c.Reopen(errors.New("a snapshot was installed over a log that reached as far"))
+		c.Reopen(errors.New("a snapshot was installed over a log that already reached its index"))
 	})
-	if g.raft, err = raft.NewRaft(conf, g.machine, logs, ballots{c.Stores.Vote, c.Abstains}, c.Stores.Snapshots, g.trans); err != nil {
+	if g.raft, err = raft.NewRaft(conf, g.machine, logs, votes, c.Stores.Snapshots, g.trans); err != nil {
 		return nil, errors.Join(fmt.Errorf("start raft: %w", err), g.closeTransport())
 	}
-	g.trans.raft.Store(g.raft)
+	g.trans.SetRaft(g.raft)
 	g.batcher = &batcher{
 		propose: func(data []byte) raft.ApplyFuture { return g.raft.Apply(data, 0) },
 		view:    g.View, committed: g.raft.CommitIndex, now: c.Now, work: make(chan struct{}, batchesInFlight), tracer: c.Tracer,
 	}
-	g.batcher.lost, g.batcher.proved = g.leader.lost, g.proved
+	g.batcher.onTenureLost, g.batcher.onConfirmed = g.leader.reportLost, g.handleConfirmation
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	for range batchesInFlight {
 		g.tasks.Go(func() { g.batcher.run(g.ctx) })
 	}
 	g.tasks.Go(func() { g.snapshotWhenDue(g.ctx) })
 	g.tasks.Go(func() { g.machine.events.Announce(g.ctx) })
-	g.tasks.Go(func() { g.leader.run(g.ctx) }) // last: who is told of a tenure has the whole group
+	g.tasks.Go(func() { g.leader.run(g.ctx) }) // last, so that OnTenure sees a fully initialized group
 	return g, nil
 }
 
@@ -142,26 +161,27 @@ func (g *Group) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(g.config.Server)
 	t := g.config.Timing
-	// With heartbeats on Raft's own goroutine, a shorter lease would depose a leader whenever a follower's disk is
-	// busy for as long.
+	// Heartbeats are handled on Raft's main goroutine, so a shorter leader lease would depose the
+	// leader whenever a follower's disk is busy for that long.
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = t.Election, t.Election, t.Election
 	c.CommitTimeout = t.Commit
-	c.MaxAppendEntries = appendMost
-	c.BatchApplyCh = false // it loses futures at shutdown
+	c.MaxAppendEntries = rafttransport.AppendEntriesMax
+	c.BatchApplyCh = false // batching there loses futures at shutdown
 	c.ShutdownOnRemove = false
 	c.TrailingLogs = g.config.TrailingLogs
 	if c.TrailingLogs == 0 {
 		c.TrailingLogs = 4096
 	}
-	// Snapshots are asked for by snapshotWhenDue, which thinks in bytes.
+	// Disable Raft's own trigger: snapshotWhenDue also counts bytes.
 	c.SnapshotThreshold, c.SnapshotInterval = 1<<62, 24*time.Hour
 	c.NoLegacyTelemetry = true
 	c.Logger = g.config.Logger
 	return c
 }
 
-// form writes the first configuration of a new group. All founders write the same.
-func (g *Group) form(conf *raft.Config, logs raft.LogStore) error {
+// bootstrap writes the initial configuration of a new group. All bootstrap servers write the same
+// one.
+func (g *Group) bootstrap(conf *raft.Config, logs raft.LogStore) error {
 	if len(g.config.Founders) == 0 {
 		return nil
 	}
@@ -171,17 +191,19 @@ func (g *Group) form(conf *raft.Config, logs raft.LogStore) error {
 	}
 	err := raft.BootstrapCluster(conf, logs, g.config.Stores.Vote, g.config.Stores.Snapshots, g.trans, first)
 	if errors.Is(err, raft.ErrCantBootstrap) {
-		err = g.finishForming(logs, first)
+		err = g.finishBootstrap(logs, first)
 	}
 	if err != nil {
-		return fmt.Errorf("form the group: %w", err)
+		return fmt.Errorf("bootstrap raft: %w", err)
 	}
 	return nil
 }
 
-// finishForming writes the first configuration when the server was killed before it could. The library stores the first term before, and
-// then takes the group for one that was formed. Leaders have later terms, so a server that took part in anything has one of those.
-func (g *Group) finishForming(logs raft.LogStore, first raft.Configuration) error {
+// finishBootstrap completes a bootstrap that a crash interrupted. hashicorp/raft stores term 1
+// before the configuration, and afterwards considers the group bootstrapped even if the
+// configuration is missing. Every leader has a higher term, so a server still in term 1 has never
+// participated.
+func (g *Group) finishBootstrap(logs raft.LogStore, first raft.Configuration) error {
 	const firstTerm = 1
 	last, err := logs.LastIndex()
 	if err != nil || last != 0 || g.config.Stores.Snapshots.Newest().Load() != 0 {
@@ -194,43 +216,45 @@ func (g *Group) finishForming(logs raft.LogStore, first raft.Configuration) erro
 	return logs.StoreLog(&raft.Log{Index: 1, Term: firstTerm, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(first)})
 }
 
-// View is the newest published state of this server.
+// View returns this server's newest published state.
 func (g *Group) View() *snapshot.View { return g.machine.view.Load() }
 
-// Events are what happened lately on this server: all that led to the view, back to where they begin.
+// Events returns the ring of recent events. It has every event that led to the published view, as
+// far back as it reaches.
 func (g *Group) Events() *events.Ring { return &g.machine.events }
 
-// Tenure is the current tenure of this server, nil when it has none.
+// Tenure returns this server's current tenure, or nil if it has none.
 func (g *Group) Tenure() *Tenure { return g.leader.tenure() }
 
-// Leader is the name of the server that leads as far as this one knows, and the newest term that it knows. The name is
-// a hint; it is empty when none is known.
+// Leader returns the leader's name and the newest term, as far as this server knows them. The name
+// is only a hint, and is empty if no leader is known.
 func (g *Group) Leader() (server string, term uint64) {
 	_, id := g.raft.LeaderWithID()
 	return string(id), g.raft.CurrentTerm()
 }
 
-// leaderCheck is how soon a call that waits for a leader notices that there is another.
-const leaderCheck = 100 * time.Millisecond
+// leaderCheckInterval is how often WhileLeads checks for a new leader.
+const leaderCheckInterval = 100 * time.Millisecond
 
-// errOtherLeader ends what waits for a leader that is none any more.
-var errOtherLeader = errors.New("another server leads")
+// errLeaderChanged cancels a wait for a server that is no longer the leader.
+var errLeaderChanged = errors.New("the leader has changed")
 
-// WhileLeads returns a context that ends when this server learns that another than the one of that name leads. A leader
-// whose machine is gone closes no connection: who waits for its answer would wait until the deadline.
+// WhileLeads returns a context that is canceled when this server learns of a leader other than
+// name. A leader whose machine has died closes no connection, so a call to it would otherwise wait
+// until its deadline.
 func (g *Group) WhileLeads(ctx context.Context, name string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var timer *time.Timer
 	var mu sync.Mutex
 	mu.Lock()
 	defer mu.Unlock()
-	timer = time.AfterFunc(leaderCheck, func() {
+	timer = time.AfterFunc(leaderCheckInterval, func() {
 		mu.Lock()
 		defer mu.Unlock()
 		if other, _ := g.Leader(); other != "" && other != name {
-			cancel(errOtherLeader)
+			cancel(errLeaderChanged)
 		} else if ctx.Err() == nil {
-			timer.Reset(leaderCheck)
+			timer.Reset(leaderCheckInterval)
 		}
 	})
 	return ctx, func() {
@@ -239,7 +263,8 @@ func (g *Group) WhileLeads(ctx context.Context, name string) (context.Context, c
 	}
 }
 
-// Propose proposes one command, as fsm.Encode made it. See ErrNotLeader for the outcomes.
+// Propose proposes one command encoded by [fsm.Encode] and waits for its result. See [ErrNotLeader]
+// for the possible outcomes.
 func (g *Group) Propose(ctx context.Context, command []byte) (fsm.Result, error) {
 	outcomes, err := g.batcher.proposeAll(ctx, [][]byte{command})
 	if err != nil {
@@ -248,27 +273,27 @@ func (g *Group) Propose(ctx context.Context, command []byte) (fsm.Result, error)
 	return outcomes[0].Result, outcomes[0].Err
 }
 
-// ProposeAll proposes commands, which may share log entries with others, in their order. Either all are refused with
-// the error, or each has its outcome.
+// ProposeAll proposes commands in order. They may share log entries with other calls. It returns
+// either an error that rejects all of them, or an outcome for each.
 func (g *Group) ProposeAll(ctx context.Context, commands [][]byte) ([]Outcome, error) {
 	return g.batcher.proposeAll(ctx, commands)
 }
 
-// Pulse proves this server's tenure at a moment after the call. When delay is not zero, the proof may wait that long for
-// a batch that goes anyway.
+// Pulse confirms that this server was the leader at some time after the call started. It waits up
+// to delay to share a batch with commands before it proposes an empty one.
 func (g *Group) Pulse(ctx context.Context, delay time.Duration) (Pulse, error) {
 	return g.batcher.pulse(ctx, delay)
 }
 
-// Await waits until the published view is what the caller wants, and returns it. want is called under a lock and must be
-// quick. The error is the context's, or ErrClosed.
+// Await waits until want returns true for the published view, and returns the newest view. want is
+// called under a lock and must be fast. The error is the context's or [ErrClosed].
 func (g *Group) Await(ctx context.Context, want func(*snapshot.View) bool) (*snapshot.View, error) {
 	if v := g.View(); want(v) {
 		return v, nil
 	}
 	w := g.machine.waiters.add(want)
 	defer g.machine.waiters.remove(w)
-	if v := g.View(); want(v) { // published before the waiter was there
+	if v := g.View(); want(v) { // published before the waiter was added
 		return v, nil
 	}
 	select {
@@ -281,12 +306,13 @@ func (g *Group) Await(ctx context.Context, want func(*snapshot.View) bool) (*sna
 	}
 }
 
-// AwaitIndex waits until the published view has the index.
+// AwaitIndex waits until the published view has reached index.
 func (g *Group) AwaitIndex(ctx context.Context, index uint64) (*snapshot.View, error) {
 	return g.Await(ctx, func(v *snapshot.View) bool { return v.Index >= index })
 }
 
-// CompleteIndex is the log index up to which removals are visible to everybody, for good.
+// CompleteIndex returns the log index up to which removals are complete: permanently visible on all
+// servers.
 func CompleteIndex(v *snapshot.View) uint64 {
 	oldest := v.OldestRemoval()
 	if oldest == 0 {
@@ -295,12 +321,12 @@ func CompleteIndex(v *snapshot.View) uint64 {
 	return max(v.Barrier, oldest-1)
 }
 
-// Complete says whether a removal at an index is visible to everybody, for good.
+// Complete reports whether a removal at index is complete.
 func Complete(v *snapshot.View, index uint64) bool {
-	return index <= CompleteIndex(v) || v.OldestRemoval() == 0 // the index may be of a later state
+	return index <= CompleteIndex(v) || v.OldestRemoval() == 0 // index may be newer than v
 }
 
-// AwaitComplete waits until a removal at an index is complete.
+// AwaitComplete waits until a removal at index is complete.
 func (g *Group) AwaitComplete(ctx context.Context, index uint64) error {
 	_, err := g.Await(ctx, func(v *snapshot.View) bool { return Complete(v, index) })
 	return err
@@ -309,11 +335,13 @@ func (g *Group) AwaitComplete(ctx context.Context, index uint64) error {
 const (
 	snapshotBytesDefault   = 64 << 20
 	snapshotEntriesDefault = 1 << 16
-	snapshotLook           = time.Second
+	snapshotCheckInterval  = time.Second
 )
 
-// snapshotWhenDue asks for a snapshot when the log has grown enough since the last one, in bytes or in entries: what it
-// costs to keep and to replay. When the last one is damaged another is due at once: the state in memory is whole, and who needs a snapshot waits for it.
+// snapshotWhenDue takes a snapshot whenever the log has grown enough since the last one, in bytes
+// (the cost of storing it) or in entries (the cost of replaying it). If the last snapshot is
+// corrupt, it takes another immediately: the state in memory is intact, and a follower may be
+// waiting for a snapshot.
 func (g *Group) snapshotWhenDue(ctx context.Context) {
 	bytes, entries := g.config.SnapshotBytes, g.config.SnapshotEntries
 	if bytes == 0 {
@@ -323,16 +351,16 @@ func (g *Group) snapshotWhenDue(ctx context.Context) {
 		entries = snapshotEntriesDefault
 	}
 	stores := g.config.Stores
-	since := uint64(0) // what the log had at the start counts: a server may be restarted often
+	since := uint64(0) // the log found at startup counts, because a server may restart often
 	for {
 		select {
-		case <-time.After(snapshotLook):
+		case <-time.After(snapshotCheckInterval):
 		case <-ctx.Done():
 			return
 		}
 		applied, newest := g.raft.AppliedIndex(), stores.Snapshots.Newest().Load()
 		if damage := stores.Snapshots.Damaged(); damage != nil && applied >= newest {
-			g.config.Logger.Warn("the newest snapshot is damaged, and another one is made", "error", damage)
+			g.config.Logger.Warn("the newest snapshot is corrupt; taking a new one", "error", damage)
 		} else if applied <= newest || stores.Log.AppendedBytes()-since < bytes && applied-newest < entries {
 			continue
 		}
@@ -343,8 +371,8 @@ func (g *Group) snapshotWhenDue(ctx context.Context) {
 	}
 }
 
-// TakeSnapshot writes a snapshot of this server's state to its disk and shortens its log. It waits until that is done;
-// it is no error when there is nothing new, or when the leader has sent a newer one meanwhile.
+// TakeSnapshot writes a snapshot to disk, compacts the log, and waits for both. It is not an error
+// if there is nothing new, or if the leader has installed a newer snapshot in the meantime.
 func (g *Group) TakeSnapshot() error {
 	applied := g.raft.AppliedIndex()
 	err := g.raft.Snapshot().Error()
@@ -355,53 +383,57 @@ func (g *Group) TakeSnapshot() error {
 	return nil
 }
 
-// Close takes the server out of the group's work, in order: no new commands; what is in flight comes down, while ctx
-// lets it; Raft; its connections; every goroutine. It may be called twice.
+// Close shuts the group down. In this order, it rejects new commands, waits for those in flight
+// until ctx ends, stops Raft, closes its connections, and waits for all goroutines. It is
+// idempotent.
 func (g *Group) Close(ctx context.Context) error {
-	g.once.Do(func() { g.closed = g.close(ctx) })
-	return g.closed
+	g.once.Do(func() { g.closeErr = g.close(ctx) })
+	return g.closeErr
 }
 
 func (g *Group) close(ctx context.Context) error {
 	g.batcher.close()
-	g.config.Stores.StopLongWrites() // Raft ends when they have
-	// The library strands futures of entries that are committed but not applied when it shuts down, so nothing may be
-	// in flight then. A leader that has lost its majority steps down by itself within its lease, which ends them.
-	_ = g.batcher.drained(ctx)
+	g.config.Stores.StopLongWrites() // Raft's shutdown waits for them
+	// At shutdown, hashicorp/raft never completes the futures of entries that are committed but not
+	// applied, so nothing may be in flight. A leader without a majority steps down within its
+	// leader lease, which fails its futures.
+	_ = g.batcher.pauseAndDrain(ctx)
 	g.cancel()
 	done := g.raft.Shutdown()
 	err := g.closeTransport()
 	if e := done.Error(); e != nil {
 		err = errors.Join(err, fmt.Errorf("shut down raft: %w", e))
 	}
-	g.trans.tasks.Wait()
+	g.trans.Wait()
 	g.tasks.Wait()
 	return err
 }
 
-// closeTransport closes the transport and breaks every connection, so that nothing of the library waits for one.
+// closeTransport closes the transport and all its connections, so that no Raft goroutine stays
+// blocked on one.
 func (g *Group) closeTransport() error {
-	g.trans.stop()
+	g.trans.Stop()
 	g.trans.CloseStreams()
 	err := g.trans.Close()
 	g.config.CloseStreams()
 	return err
 }
 
-// Counters are what a group counts since it was opened, and what waits now.
+// Counters holds a group's statistics since it was opened.
 type Counters struct {
 	// Applied is the number of commands that were applied.
 	Applied uint64
-	// Batches are the log entries that were proposed here, Pulses those of them without commands.
+	// Batches is the number of log entries proposed by this server. Pulses is how many of them had
+	// no commands.
 	Batches, Pulses uint64
-	// Waiting is the number of commands that wait to be proposed.
+	// Waiting is the number of commands that are currently queued.
 	Waiting int
 }
 
-// Counters returns the counters.
+// Counters returns the current statistics.
 func (g *Group) Counters() Counters {
 	g.batcher.mu.Lock()
 	waiting := g.batcher.queue.len()
 	g.batcher.mu.Unlock()
-	return Counters{Applied: g.machine.applied.Load(), Batches: g.batcher.batches.Load(), Pulses: g.batcher.pulsesEmpty.Load(), Waiting: waiting}
+	return Counters{Applied: g.machine.applied.Load(), Batches: g.batcher.batches.Load(), Pulses: g.batcher.emptyBatches.Load(), Waiting: waiting}
 }

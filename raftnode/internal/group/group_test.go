@@ -21,13 +21,14 @@ import (
 	"github.com/berth/berth/internal/underrace"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/rafttransport"
 	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/raftnode/raftnodetest"
 	"github.com/berth/berth/snapshot"
 )
 
-// bubble runs a test with a cluster in virtual time. That the bubble ends shows that Close leaves no goroutine and no
-// future behind.
+// bubble runs a test with a cluster in virtual time. That the bubble ends shows that Close leaves
+// no goroutine and no future behind.
 func bubble(t *testing.T, n int, f func(*testing.T, *cluster), options ...option) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -97,8 +98,8 @@ func TestGroup_Failover_LAN(t *testing.T) {
 				c.agree()
 			}
 		})
-		p50, p90, most := percentile(took, 50), percentile(took, 90), took[len(took)-1]
-		t.Logf("%s: failover p50 %v, p90 %v, max %v", name, p50, p90, most)
+		p50, p90, limit := percentile(took, 50), percentile(took, 90), took[len(took)-1]
+		t.Logf("%s: failover p50 %v, p90 %v, max %v", name, p50, p90, limit)
 		judged := p90
 		if underrace.On {
 			judged = p50 // ten say little of p90
@@ -109,7 +110,8 @@ func TestGroup_Failover_LAN(t *testing.T) {
 	}
 }
 
-// A server that was cut off for however long has everything within a second of healing, the former leader included.
+// A server that was cut off for however long has everything within a second of healing, the former
+// leader included.
 func TestGroup_Heal_CaughtUpWithinASecond(t *testing.T) {
 	rounds := map[time.Duration]int{time.Second: 8, 5 * time.Second: 8, 30 * time.Second: 6, 240 * time.Second: 3, 15 * time.Minute: 1}
 	if underrace.On {
@@ -135,8 +137,8 @@ func TestGroup_Heal_CaughtUpWithinASecond(t *testing.T) {
 					took = append(took, time.Since(begin))
 				}
 			})
-			if most := percentile(took, 100); most > time.Second {
-				t.Errorf("outage %v, leader %t: caught up after %v, want under 1s", outage, leader, most)
+			if limit := percentile(took, 100); limit > time.Second {
+				t.Errorf("outage %v, leader %t: caught up after %v, want under 1s", outage, leader, limit)
 			}
 		}
 	}
@@ -190,10 +192,10 @@ func TestGroup_Heal_AnyOutage_CaughtUpWithinASecond(t *testing.T) {
 				took = append(took, time.Since(begin))
 			}
 		}, withConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 }))
-		p50, most := percentile(took, 50), percentile(took, 100)
-		t.Logf("%s: caught up after %v, at most %v", name, p50, most)
-		if most > time.Second {
-			t.Errorf("%s: caught up after %v, want under 1s", name, most)
+		p50, limit := percentile(took, 50), percentile(took, 100)
+		t.Logf("%s: caught up after %v, at most %v", name, p50, limit)
+		if limit > time.Second {
+			t.Errorf("%s: caught up after %v, want under 1s", name, limit)
 		}
 	}
 }
@@ -203,23 +205,24 @@ func TestGroup_Heal_WithoutTheGate_IsSlow(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	var most time.Duration
+	var limit time.Duration
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		for range 6 {
 			l := c.leader(nil)
 			victim := c.others(l)[0]
-			// Heartbeats pass, so the gate is open, and appends are refused: the library counts failures.
-			r := c.rules.add(&rule{to: victim.name, kinds: []group.Message{group.Append}, drop: true})
+			// Heartbeats pass, so the gate is open, and appends are refused: the library counts
+			// failures.
+			r := c.rules.add(&rule{to: victim.name, kinds: []group.Message{rafttransport.Append}, drop: true})
 			time.Sleep(65 * time.Second)
 			l.mustPropose(join("m"))
 			c.rules.remove(r)
 			begin := time.Now()
 			c.agree()
-			most = max(most, time.Since(begin))
+			limit = max(limit, time.Since(begin))
 		}
 	})
-	if most < 2*time.Second {
-		t.Errorf("the slowest took %v: the library's backoff is not what the gate is for", most)
+	if limit < 2*time.Second {
+		t.Errorf("the slowest took %v: the library's backoff is not what the gate is for", limit)
 	}
 }
 
@@ -244,7 +247,8 @@ func TestGroup_Restart_KeepsEverything(t *testing.T) {
 	})
 }
 
-// The library writes the first term before it writes the first configuration. What a server that was killed in between has is a term.
+// The library writes the first term before it writes the first configuration. What a server that
+// was killed in between has is a term.
 func TestGroup_KilledWhileItWasFormed_IsFormed(t *testing.T) {
 	for _, n := range []int{1, 3} {
 		bubble(t, n, func(t *testing.T, c *cluster) {
@@ -254,7 +258,8 @@ func TestGroup_KilledWhileItWasFormed_IsFormed(t *testing.T) {
 	}
 }
 
-// A later term with nothing else is that of a server that has lost what it had. It must not begin anew.
+// A later term with nothing else is that of a server that has lost what it had. It must not begin
+// anew.
 func TestGroup_LaterTermAndNothingElse_IsNotFormedAgain(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		time.Sleep(time.Minute)
@@ -379,7 +384,8 @@ func TestGroup_BrokenEntry_EndsTheServer(t *testing.T) {
 	})
 }
 
-// Who has many commands finds a queue that is nearly full as open as who has one: the driver proposes the ends of thousands of members at once.
+// Who has many commands finds a queue that is nearly full as open as who has one: the driver
+// proposes the ends of thousands of members at once.
 func TestGroup_FullQueue_Refuses(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -485,7 +491,8 @@ func TestGroup_Pulse_CoversWhatWasAcknowledged(t *testing.T) {
 	})
 }
 
-// A follower may show an entry before the leader has applied it. Who read that there, and asks another server then, is not to be told of an older state.
+// A follower may show an entry before the leader has applied it. Who read that there, and asks
+// another server then, is not to be told of an older state.
 func TestGroup_Pulse_CoversWhatFollowersShow(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -527,8 +534,9 @@ func TestGroup_Pulse_CoversWhatFollowersShow(t *testing.T) {
 	})
 }
 
-// One entry whose leader's time of day was a minute ahead does not make blocks last longer, by much, neither in the same tenure nor
-// in the next one. In the end the replicated clock is the time of day again.
+// One entry whose leader's time of day was a minute ahead does not make blocks last longer, by
+// much, neither in the same tenure nor in the next one. In the end the replicated clock is the time
+// of day again.
 func TestGroup_TimeOfDayWasAhead_BlocksEndAllTheSame(t *testing.T) {
 	for _, nextTenure := range []bool{false, true} {
 		bubble(t, 1, func(t *testing.T, c *cluster) {
@@ -621,8 +629,8 @@ func TestGroup_Transfer_HandsOverWithoutSilence(t *testing.T) {
 	})
 }
 
-// A transfer to a server that vanishes as it is told to lead fails. Commands wait until the library takes them again, also when the caller has
-// given up before.
+// A transfer to a server that vanishes as it is told to lead fails. Commands wait until the library
+// takes them again, also when the caller has given up before.
 func TestGroup_TransferFails_TenureGoesOn(t *testing.T) {
 	for _, patience := range []time.Duration{time.Minute, 100 * time.Millisecond} {
 		var vanish func()
@@ -649,7 +657,7 @@ func TestGroup_TransferFails_TenureGoesOn(t *testing.T) {
 		}, withConfig(func(c *group.Config) {
 			inner := c.Intercept
 			c.Intercept = func(to string, m group.Message, answered bool) error {
-				if m == group.TimeoutNow && !answered {
+				if m == rafttransport.TimeoutNow && !answered {
 					vanish()
 				}
 				return inner(to, m, answered)
@@ -658,13 +666,14 @@ func TestGroup_TransferFails_TenureGoesOn(t *testing.T) {
 	}
 }
 
-// The second of two transfers that are asked for at once finds that the first one is under way. That one fails, and all goes on as before.
+// The second of two transfers that are asked for at once finds that the first one is under way.
+// That one fails, and all goes on as before.
 func TestGroup_TwoTransfersAtOnce_TenureGoesOn(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
 		to := c.others(l)[0]
-		c.rules.add(&rule{to: to.name, kinds: []group.Message{group.TimeoutNow}, drop: true})
+		c.rules.add(&rule{to: to.name, kinds: []group.Message{rafttransport.TimeoutNow}, drop: true})
 		var tasks sync.WaitGroup
 		for range 2 {
 			tasks.Go(func() {
@@ -720,8 +729,9 @@ func TestGroup_ClosedWhileItWritesASnapshot_EndsInTime(t *testing.T) {
 	})
 }
 
-// S1: leadership that was lost and won again, while nobody looked at the library's hints, is another tenure. The library
-// keeps the newest hint alone, which is that this server leads, as it did.
+// S1: leadership that was lost and won again, while nobody looked at the library's hints, is
+// another tenure. The library keeps the newest hint alone, which is that this server leads, as it
+// did.
 func TestGroup_LostAndWonAtOnce_IsAnotherTenure(t *testing.T) {
 	for _, proposes := range []bool{false, true} {
 		var first atomic.Pointer[group.Tenure]
@@ -796,7 +806,8 @@ func TestGroup_LostAndWonAtOnce_IsAnotherTenure(t *testing.T) {
 	}
 }
 
-// A tenure may last for months, and by then nearly everything differs from the state that it began with.
+// A tenure may last for months, and by then nearly everything differs from the state that it began
+// with.
 func TestGroup_TenureGoesOn_FirstStateIsNotKept(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -811,8 +822,8 @@ func TestGroup_TenureGoesOn_FirstStateIsNotKept(t *testing.T) {
 	})
 }
 
-// The end of a member that one tenure decides on, and proposes late, when the server has lost its leadership and won it again: the member may have
-// been kept meanwhile.
+// The end of a member that one tenure decides on, and proposes late, when the server has lost its
+// leadership and won it again: the member may have been kept meanwhile.
 func TestGroup_DecidedInAFormerTenure_IsNotProposed(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -864,8 +875,9 @@ func TestGroup_DecidedInAFormerTenure_ServersStayAsTheyAre(t *testing.T) {
 	})
 }
 
-// A transfer that fails leaves the leadership, and its term, where they were, but may end the tenure. What that one has decided and made into an entry
-// comes before the next one, or not at all.
+// A transfer that fails leaves the leadership, and its term, where they were, but may end the
+// tenure. What that one has decided and made into an entry comes before the next one, or not at
+// all.
 func TestGroup_TwoTenuresInOneTerm_DoNotMix(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -922,8 +934,8 @@ func (n *node) fill(identities int) {
 	}
 }
 
-// snapshotOnItsWay brings about that the leader sends a follower a snapshot, which has begun and has a while to go, and
-// returns the two.
+// snapshotOnItsWay brings about that the leader sends a follower a snapshot, which has begun and
+// has a while to go, and returns the two.
 func (c *cluster) snapshotOnItsWay() (l, victim *node) {
 	c.t.Helper()
 	l = c.leader(nil)
@@ -950,8 +962,9 @@ func (c *cluster) snapshotOnItsWay() (l, victim *node) {
 // slowSnapshots are small logs, so that a follower that was away is sent a snapshot.
 var slowSnapshots = withConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 })
 
-// Raft's goroutine reads a snapshot from its connection, and the leader's writes it: neither must wait for what TCP sends
-// again when the network is long back. After 4.1 s the first heartbeat comes as late as it can.
+// Raft's goroutine reads a snapshot from its connection, and the leader's writes it: neither must
+// wait for what TCP sends again when the network is long back. After 4.1 s the first heartbeat
+// comes as late as it can.
 func TestGroup_Heal_SnapshotOnItsWay_CaughtUpWithinASecond(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -971,14 +984,15 @@ func TestGroup_Heal_SnapshotOnItsWay_CaughtUpWithinASecond(t *testing.T) {
 				took = append(took, time.Since(begin))
 			}
 			t.Logf("outage %v: caught up after %v", outage, took)
-			if most := percentile(took, 100); most > time.Second {
-				t.Errorf("outage %v: caught up after %v, want under 1s", outage, most)
+			if limit := percentile(took, 100); limit > time.Second {
+				t.Errorf("outage %v: caught up after %v, want under 1s", outage, limit)
 			}
 		}
 	}, slowSnapshots)
 }
 
-// A follower that is sent a snapshot by a leader whose machine is gone is needed for the next election.
+// A follower that is sent a snapshot by a leader whose machine is gone is needed for the next
+// election.
 func TestGroup_Failover_SnapshotOnItsWay_FollowerVotes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -998,18 +1012,19 @@ func TestGroup_Failover_SnapshotOnItsWay_FollowerVotes(t *testing.T) {
 		}
 	}, slowSnapshots)
 	t.Logf("failover: %v", took)
-	if most := percentile(took, 100); most > 3*time.Second {
-		t.Errorf("another leader after %v, want under 3s", most)
+	if limit := percentile(took, 100); limit > 3*time.Second {
+		t.Errorf("another leader after %v, want under 3s", limit)
 	}
 }
 
-// A follower that stands for election when the beginning of a snapshot comes is needed for the next one as well: to the library the sender leads from
-// then on, for ever, and as long as somebody leads no vote is given.
+// A follower that stands for election when the beginning of a snapshot comes is needed for the next
+// one as well: to the library the sender leads from then on, for ever, and as long as somebody
+// leads no vote is given.
 func TestGroup_Failover_SnapshotForACandidate_Votes(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		victim := c.others(l)[0]
-		c.rules.add(&rule{from: l.name, to: victim.name, kinds: []group.Message{group.Heartbeat, group.Append}, drop: true})
+		c.rules.add(&rule{from: l.name, to: victim.name, kinds: []group.Message{rafttransport.Heartbeat, rafttransport.Append}, drop: true})
 		l.mustPropose(join("m1"))
 		time.Sleep(2 * c.timing.Election) // it has not heard of that, and the other two have
 		if err := l.group.BeginSnapshot(victim.name); err == nil {
@@ -1024,7 +1039,8 @@ func TestGroup_Failover_SnapshotForACandidate_Votes(t *testing.T) {
 	})
 }
 
-// A transfer that goes on, however slowly, is left alone: heartbeats fail all the while, and the library's own time for it would long be over.
+// A transfer that goes on, however slowly, is left alone: heartbeats fail all the while, and the
+// library's own time for it would long be over.
 func TestGroup_SlowSnapshot_ArrivesOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -1045,7 +1061,8 @@ func TestGroup_SlowSnapshot_ArrivesOnce(t *testing.T) {
 	}, slowSnapshots)
 }
 
-// bottleneck lets some bytes a second go to a server from all others, over whichever connection: what comes meanwhile waits for its turn.
+// bottleneck lets some bytes a second go to a server from all others, over whichever connection:
+// what comes meanwhile waits for its turn.
 type bottleneck struct {
 	mu   sync.Mutex
 	to   string
@@ -1077,7 +1094,8 @@ func (b *bottleneck) late(_, to string, bytes int) time.Duration {
 	return b.free.Sub(now)
 }
 
-// A follower that is behind by more than its link carries in the time that a message has, or a heartbeat, catches up all the same.
+// A follower that is behind by more than its link carries in the time that a message has, or a
+// heartbeat, catches up all the same.
 func TestGroup_FarBehindASlowLink_CatchesUp(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -1107,7 +1125,8 @@ func TestGroup_FarBehindASlowLink_CatchesUp(t *testing.T) {
 	}
 }
 
-// deadEnds is a stream layer of which a connection dies, and nobody is told, when a snapshot is sent on it.
+// deadEnds is a stream layer of which a connection dies, and nobody is told, when a snapshot is
+// sent on it.
 type deadEnds struct {
 	raft.StreamLayer
 	left *atomic.Int64 // of them
@@ -1187,8 +1206,8 @@ func TestGroup_PeerIsRemoved_SnapshotOnItsWay_IsLeftAlone(t *testing.T) {
 	}, slowSnapshots)
 }
 
-// A snapshot that went into a cut link and was given up comes all the same, once TCP sends it again. The follower has newer
-// entries by then, and a majority may need it for them.
+// A snapshot that went into a cut link and was given up comes all the same, once TCP sends it
+// again. The follower has newer entries by then, and a majority may need it for them.
 func TestGroup_SnapshotThatWasGivenUp_ComesLate_TakesNothingBack(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -1226,8 +1245,8 @@ func TestGroup_SnapshotThatWasGivenUp_ComesLate_TakesNothingBack(t *testing.T) {
 	}, withConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 }))
 }
 
-// A server whose log begins behind a snapshot that it was sent led, alone with its first entry. The next leader has another one at that
-// place, and finds where the two logs agree: at the snapshot.
+// A server whose log begins behind a snapshot that it was sent led, alone with its first entry. The
+// next leader has another one at that place, and finds where the two logs agree: at the snapshot.
 func TestGroup_ConflictRightBehindAnInstalledSnapshot_IsMended(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -1249,7 +1268,7 @@ func TestGroup_ConflictRightBehindAnInstalledSnapshot_IsMended(t *testing.T) {
 			t.Fatalf("its log reaches %d: nothing is shown", last)
 		}
 
-		alone := c.rules.add(&rule{from: healed.name, kinds: []group.Message{group.Append, group.Heartbeat}, drop: true})
+		alone := c.rules.add(&rule{from: healed.name, kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, drop: true})
 		if err := third.group.TimeoutNow(healed.name); err != nil {
 			t.Fatal(err)
 		}
@@ -1276,7 +1295,8 @@ func TestGroup_ConflictRightBehindAnInstalledSnapshot_IsMended(t *testing.T) {
 	}, withConfig(func(c *group.Config) { c.TrailingLogs = 1 }))
 }
 
-// A server of an older version is sent a snapshot that it must not go on with. Until it has ended it takes nothing that lies behind.
+// A server of an older version is sent a snapshot that it must not go on with. Until it has ended
+// it takes nothing that lies behind.
 func TestGroup_SnapshotCannotBeRestored_NothingBehindItIsTaken(t *testing.T) {
 	const later = fsm.FeatureLevel + 1
 	var old string
@@ -1315,7 +1335,8 @@ func TestGroup_SnapshotCannotBeRestored_NothingBehindItIsTaken(t *testing.T) {
 	}))
 }
 
-// The connections that a server has to another one break when that is started again. An election must not be lost to each of them.
+// The connections that a server has to another one break when that is started again. An election
+// must not be lost to each of them.
 func TestGroup_PeerWasRestarted_IsAskedForItsVote(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// A group that nobody asks for anything costs next to nothing: each follower hears that its leader is there, and not again and again what it knows.
+// A group that nobody asks for anything costs next to nothing: each follower hears that its leader
+// is there, and not again and again what it knows.
 func TestGroup_Idle_SaysLittle(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -13,26 +14,27 @@ func TestGroup_Idle_SaysLittle(t *testing.T) {
 		c.agree()
 		time.Sleep(time.Second)
 		for _, n := range c.others(l) {
-			const seconds, most = 10, 30
+			const seconds, limit = 10, 30
 			before := c.rules.sentTo(n.name)
 			time.Sleep(seconds * time.Second)
-			if sent := c.rules.sentTo(n.name) - before; sent > seconds*most {
-				t.Errorf("%s was sent %d messages a second, want %d at most", n.name, sent/seconds, most)
+			if sent := c.rules.sentTo(n.name) - before; sent > seconds*limit {
+				t.Errorf("%s was sent %d messages a second, want %d at most", n.name, sent/seconds, limit)
 			}
 		}
 	})
 }
 
-// What is committed is known everywhere soon, though nothing follows it; also to who was started again and does not know it any more.
+// What is committed is known everywhere soon, though nothing follows it; also to who was started
+// again and does not know it any more.
 func TestGroup_Idle_FollowersKnowWhatIsCommitted(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
-		soon := func(n *node, index uint64, most time.Duration) {
+		soon := func(n *node, index uint64, limit time.Duration) {
 			t.Helper()
 			begin := time.Now()
 			c.await(n, index)
-			if d := time.Since(begin); d > most {
-				t.Errorf("%s learns after %v what is committed, want %v at most", n.name, d, most)
+			if d := time.Since(begin); d > limit {
+				t.Errorf("%s learns after %v what is committed, want %v at most", n.name, d, limit)
 			}
 		}
 		for range 20 {

@@ -8,17 +8,19 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/rafttransport"
 )
 
-// The first entries of all were on their way to a new server when it was cut off. They come when it has been sent a snapshot instead: behind that
-// they would leave a gap in its log, and the next start would refuse the data directory.
+// The first entries of all were on their way to a new server when it was cut off. They come when it
+// has been sent a snapshot instead: behind that they would leave a gap in its log, and the next
+// start would refuse the data directory.
 func TestGroup_EntriesThatWereGivenUp_ComeBehindASnapshot_LeaveNoGap(t *testing.T) {
 	bubble(t, 4, func(t *testing.T, c *cluster) {
 		l, late := c.leader(nil), c.nodes[3]
 		for range 20 {
 			l.mustPropose(join("m"))
 		}
-		hold := c.rules.add(&rule{from: l.name, to: late.name, kinds: []group.Message{group.Append}, answers: true})
+		hold := c.rules.add(&rule{from: l.name, to: late.name, kinds: []group.Message{rafttransport.Append}, answers: true})
 		if err := l.group.AddServer(context.Background(), late.name); err != nil {
 			t.Fatal(err)
 		}

@@ -7,11 +7,13 @@ import (
 	"time"
 
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/rafttransport"
 	"github.com/berth/berth/raftnode/internal/storage"
 )
 
-// A transfer of the leadership was given up, since the other server was cut off as it began. When the network is back, and all have gone on for a while, the
-// message that asks that server to stand for election must not end the tenure of a leader that is well.
+// A transfer of the leadership was given up, since the other server was cut off as it began. When
+// the network is back, and all have gone on for a while, the message that asks that server to stand
+// for election must not end the tenure of a leader that is well.
 func TestGroup_TransferThatWasGivenUp_ComesLate_TenureGoesOn(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -44,7 +46,8 @@ func TestGroup_TransferThatWasGivenUp_ComesLate_TenureGoesOn(t *testing.T) {
 	})
 }
 
-// A server that is being started, and reads its log, is asked to stand for election. When it has read it, that has been given up.
+// A server that is being started, and reads its log, is asked to stand for election. When it has
+// read it, that has been given up.
 func TestGroup_AskedToStandWhileItOpens_TenureGoesOn(t *testing.T) {
 	var log *slowReads
 	bubble(t, 3, func(t *testing.T, c *cluster) {
@@ -53,7 +56,7 @@ func TestGroup_AskedToStandWhileItOpens_TenureGoesOn(t *testing.T) {
 		c.agree()
 		tenure := l.group.Tenure()
 		victim.kill()
-		c.rules.add(&rule{to: victim.name, kinds: []group.Message{group.Heartbeat, group.Append}, drop: true}) // nothing is to come before
+		c.rules.add(&rule{to: victim.name, kinds: []group.Message{rafttransport.Heartbeat, rafttransport.Append}, drop: true}) // nothing is to come before
 		go func() {
 			time.Sleep(time.Millisecond)
 			for range 4 { // three connections may have been kept, and are broken

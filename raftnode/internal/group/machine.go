@@ -17,21 +17,21 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// machine is the library's FSM: it applies entries to an fsm.Machine and publishes a view before the library learns that
-// they are applied.
+// machine implements [raft.FSM]. It applies entries to an [fsm.Machine], and publishes the
+// resulting view before Raft completes their futures.
 type machine struct {
-	fsm    *fsm.Machine // belongs to the library's FSM goroutine
-	broken bool         // an entry could not be applied: nothing is, from then on
+	fsm    *fsm.Machine // used only on Raft's FSM goroutine
+	broken bool         // an entry could not be applied, so no later one is
 	stop   func(error)
-	level  uint32 // the newest feature level that this server understands
-	timed  bool   // responses say when they came about
+	level  uint32 // the highest feature level that this server supports
+	timed  bool   // responses carry timestamps for tracing
 
-	view    atomic.Pointer[snapshot.View]
-	waiters waiters
-	feed    atomic.Pointer[Feed]
-	removed func(index uint64) // told of the newest removal of a state that is published
-	events  events.Ring
-	applied atomic.Uint64 // commands
+	view      atomic.Pointer[snapshot.View]
+	waiters   waiters
+	feed      atomic.Pointer[Feed]
+	onRemoval func(index uint64) // called with the newest removal of each published view
+	events    events.Ring
+	applied   atomic.Uint64 // number of commands
 
 	horizon  replayHorizon
 	onMember func(MemberEvent) // may be nil
@@ -40,17 +40,17 @@ type machine struct {
 var errBroken = errors.New("the state machine is stopped")
 
 func newMachine(stop func(error), level uint32) *machine {
-	m := &machine{fsm: fsm.New(snapshot.Empty()), stop: stop, level: level, removed: func(uint64) {}}
-	m.fsm.Level, m.fsm.Observed = level, true // for the events
+	m := &machine{fsm: fsm.New(snapshot.Empty()), stop: stop, level: level, onRemoval: func(uint64) {}}
+	m.fsm.Level, m.fsm.Observed = level, true // record changes for the event ring
 	m.view.Store(snapshot.Empty())
 	return m
 }
 
-// Apply applies one entry.
+// Apply implements [raft.FSM].
 func (m *machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch applies entries and publishes one view. A command's response is an *fsm.Output, a *timedOutput when the machine
-// is timed, or an error when it is stopped.
+// ApplyBatch applies entries and publishes the resulting view. The response to an entry is an
+// *fsm.Output, a *timedOutput if m.timed is set, or an error if the machine has stopped.
 func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 	if !m.timed {
 		return m.applyBatch(logs, nil)
@@ -66,7 +66,8 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 	return responses
 }
 
-// applyBatch notes, unless began is nil, when it began with each entry.
+// applyBatch implements ApplyBatch. If began is not nil, it records there when each entry was
+// started.
 func (m *machine) applyBatch(logs []*raft.Log, began []time.Time) []any {
 	responses := make([]any, len(logs))
 	feed := m.feed.Load()
@@ -103,18 +104,19 @@ func (m *machine) applyBatch(logs []*raft.Log, began []time.Time) []any {
 	return responses
 }
 
-// endsMember says that a member ended with an entry. What it owned is known as of the view right behind that.
+// endsMember reports whether a member ended in an entry. Only the view right after that entry shows
+// what the member owned, so that view must be published.
 func endsMember(out *fsm.Output) bool {
 	return slices.ContainsFunc(out.Changes, func(c fsm.Change) bool { return c.Type == fsm.MemberEnded })
 }
 
-// publish makes a view everybody's, and only then tells who waits for it. Whoever has the view finds the events that led
-// to it.
+// publish makes v the current view and then wakes its waiters. It adds the events first, so a
+// reader that has the view also finds the events that led to it.
 func (m *machine) publish(v *snapshot.View, outputs []*fsm.Output, feed *Feed) {
 	m.events.Add(outputs, v)
 	prev := m.view.Swap(v)
 	if r := removalIn(v, outputs); r != 0 {
-		m.removed(r)
+		m.onRemoval(r)
 	}
 	if feed != nil {
 		feed.add(prev.Index, v, outputs)
@@ -123,15 +125,16 @@ func (m *machine) publish(v *snapshot.View, outputs []*fsm.Output, feed *Feed) {
 		if m.onMember != nil && m.horizon.isNew(out.Index, out.Term) {
 			reportMembers(out, v, m.onMember)
 		}
-		m.fsm.Reuse(out) // events and feed have copies, and who proposed looks at the results alone
+		m.fsm.Reuse(out) // the ring and the feed have copies, and proposers read only the results
 	}
 	m.waiters.wake(v)
 }
 
-// StoreConfiguration is told of the servers; it makes the library's snapshots reach over such entries.
+// StoreConfiguration implements [raft.ConfigurationStore], so that Raft's snapshots also cover
+// configuration entries.
 func (m *machine) StoreConfiguration(uint64, raft.Configuration) {}
 
-// Snapshot takes the view: a pointer.
+// Snapshot implements [raft.FSM]. Views are immutable, so it only copies a pointer.
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	if m.broken {
 		return nil, errBroken
@@ -141,7 +144,7 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 
 type persister struct{ view *snapshot.View }
 
-// Persist writes the view. After an error the library cancels the sink.
+// Persist writes the view. After an error, Raft cancels the sink.
 func (p persister) Persist(sink raft.SnapshotSink) error {
 	if err := p.view.Encode(sink); err != nil {
 		return err
@@ -149,10 +152,10 @@ func (p persister) Persist(sink raft.SnapshotSink) error {
 	return sink.Close()
 }
 
-// Release does nothing: the memory is the garbage collector's.
+// Release does nothing: the garbage collector frees the view.
 func (p persister) Release() {}
 
-// Restore replaces the state by that of a snapshot. One of a newer version ends the server.
+// Restore replaces the state with a snapshot. A snapshot from a newer version stops the server.
 func (m *machine) Restore(rc io.ReadCloser) error {
 	v, err := viewOf(rc)
 	if err == nil {
@@ -172,11 +175,11 @@ func (m *machine) Restore(rc io.ReadCloser) error {
 	m.fsm.Level, m.fsm.Observed = m.level, true
 	m.broken = false
 	m.events.Begin(v)
-	m.publish(v, nil, nil) // a feed finds out by the index that follows
+	m.publish(v, nil, nil) // a feed detects the gap at the next index
 	return nil
 }
 
-// viewOf decodes a snapshot, unless package storage has done so already.
+// viewOf decodes a snapshot, unless package storage has already decoded it.
 func viewOf(rc io.ReadCloser) (*snapshot.View, error) {
 	inner := rc
 	if w, ok := rc.(raft.ReadCloserWrapper); ok {
@@ -197,7 +200,7 @@ var (
 	_ raft.ConfigurationStore = (*machine)(nil)
 )
 
-// waiters are calls that wait for a view.
+// waiters holds the calls that wait for a view.
 type waiters struct {
 	mu   sync.Mutex
 	list map[*waiter]struct{}
@@ -208,7 +211,7 @@ type waiter struct {
 	ch   chan struct{}
 }
 
-// add makes a waiter whose channel is closed when a view is what it wants.
+// add registers a waiter whose channel is closed when want returns true for a published view.
 func (w *waiters) add(want func(*snapshot.View) bool) *waiter {
 	x := &waiter{want: want, ch: make(chan struct{})}
 	w.mu.Lock()

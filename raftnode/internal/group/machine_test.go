@@ -17,8 +17,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// What a member owned when it ended can be found, also when the entry was applied together with others that take it out of
-// memory and give it to somebody else.
+// What a member owned when it ended can be found, also when the entry was applied together with
+// others that take it out of memory and give it to somebody else.
 func TestMachine_MemberEndsAmongOthers_WhatItOwnedIsKnown(t *testing.T) {
 	m := newMachine(func(err error) { t.Fatal(err) }, fsm.FeatureLevel)
 	index := uint64(0)
@@ -68,7 +68,8 @@ func TestMachine_MemberEndsAmongOthers_WhatItOwnedIsKnown(t *testing.T) {
 	}
 }
 
-// A timed machine says of each entry when it was begun with and when all had it, and answers as any other.
+// A timed machine says of each entry when it was begun with and when all had it, and answers as any
+// other.
 func TestMachine_Timed_SaysWhen(t *testing.T) {
 	m := newMachine(func(err error) { t.Fatal(err) }, fsm.FeatureLevel)
 	m.timed = true
@@ -100,7 +101,8 @@ func TestMachine_Timed_SaysWhen(t *testing.T) {
 	}
 }
 
-// A snapshot that only a newer version can read ends the server, and is not damaged: the leader would send it again, without end.
+// A snapshot that only a newer version can read ends the server, and is not damaged: the leader
+// would send it again, without end.
 func TestMachine_SnapshotOfANewerVersion_StopsTheServer(t *testing.T) {
 	var stopped error
 	m := newMachine(func(err error) { stopped = err }, fsm.FeatureLevel)

@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// When a disk has hung for a while the callers that wait for it give up, thousands of them at one moment. What they need of the batcher, everybody needs
-// who wants to keep a lease, so nobody may look through all the others.
+// When a disk has hung for a while the callers that wait for it give up, thousands of them at one
+// moment. What they need of the batcher, everybody needs who wants to keep a lease, so nobody may
+// look through all the others.
 func TestBatcher_GivenUp_TakesNoLongerForOthersThatWait(t *testing.T) {
 	took := func(others int) time.Duration {
 		b := &batcher{work: make(chan struct{}, batchesInFlight), tenure: &Tenure{Term: 1}, paused: true}

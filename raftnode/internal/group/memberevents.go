@@ -22,12 +22,13 @@ const (
 	MemberBlocked MemberEventType = "blocked"
 )
 
-// MemberEvent is a change of the cluster's members that an operator wants to know of.
+// MemberEvent is a membership change that is of interest to operators.
 type MemberEvent struct {
 	Type  MemberEventType
 	Index uint64 // of the log entry
 	Name  placement.MemberID
-	// Member is the incarnation, or nil for a block, which is of a name. It must not be changed.
+	// Member is the incarnation, or nil for a block, which applies to a name. It must not be
+	// modified.
 	Member *placement.Member
 	// Placements is how many the member owned when it ended, or must release because of a block.
 	Placements uint32
@@ -78,10 +79,11 @@ func (h *replayHorizon) begin(logs raft.LogStore) (err error) {
 	return err
 }
 
-// observe reads the commit index from a leader's request. The leader caps that index at the last
-// entry of the request, so only a smaller index, or a request without entries, shows the real one.
+// observe reads the commit index from a leader's request, which must not be a heartbeat. The leader
+// caps that index at the last entry of the request, so only a smaller index, or a request without
+// entries, shows the real one.
 func (h *replayHorizon) observe(req *raft.AppendEntriesRequest) {
-	if h.caughtUp.Load() || isHeartbeat(req) {
+	if h.caughtUp.Load() {
 		return
 	}
 	h.mu.Lock()

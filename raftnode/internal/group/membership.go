@@ -10,69 +10,69 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Server is one server of the group's configuration.
+// Server is one server in the Raft configuration.
 type Server struct {
 	Name  string
 	Voter bool
 }
 
-// Servers are the servers of the newest configuration that this server knows.
-func (g *Group) Servers() []Server { return servers(g.raft) }
-
-func servers(r *raft.Raft) []Server {
+// Servers returns the servers of the latest configuration that this server knows.
+func (g *Group) Servers() []Server {
 	var out []Server
-	f := r.GetConfiguration() // from memory: its future is done
+	f := g.raft.GetConfiguration() // from memory: the future is already complete
 	for _, s := range f.Configuration().Servers {
 		out = append(out, Server{Name: string(s.ID), Voter: s.Suffrage == raft.Voter})
 	}
 	return out
 }
 
-// AddServer adds a server that takes part without a vote. Promote gives it one when it has caught up; a blank server
-// with a vote could stall the group.
+// AddServer adds a nonvoter. Call [Group.Promote] once it has caught up, because a voter with an
+// empty log could stall the group.
 func (g *Group) AddServer(ctx context.Context, name string) error {
-	return g.change(ctx, func(d time.Duration) raft.IndexFuture {
+	return g.changeConfiguration(ctx, func(d time.Duration) raft.IndexFuture {
 		return g.raft.AddNonvoter(raft.ServerID(name), raft.ServerAddress(name), 0, d)
 	})
 }
 
-// Promote gives a server a vote.
+// Promote makes a server a voter.
 func (g *Group) Promote(ctx context.Context, name string) error {
-	return g.change(ctx, func(d time.Duration) raft.IndexFuture {
+	return g.changeConfiguration(ctx, func(d time.Duration) raft.IndexFuture {
 		return g.raft.AddVoter(raft.ServerID(name), raft.ServerAddress(name), 0, d)
 	})
 }
 
-// RemoveServer takes a server out of the group. The leader must not remove itself: it transfers its leadership first.
+// RemoveServer removes a server from the group. The leader cannot remove itself and must transfer
+// leadership first.
 func (g *Group) RemoveServer(ctx context.Context, name string) error {
 	if name == g.config.Server {
-		return errors.New("the leader does not remove itself")
+		return errors.New("the leader cannot remove itself")
 	}
-	return g.change(ctx, func(d time.Duration) raft.IndexFuture {
+	return g.changeConfiguration(ctx, func(d time.Duration) raft.IndexFuture {
 		return g.raft.RemoveServer(raft.ServerID(name), 0, d)
 	})
 }
 
-// change makes one change of the configuration in the current tenure.
-func (g *Group) change(ctx context.Context, f func(time.Duration) raft.IndexFuture) error {
+// changeConfiguration makes one configuration change in the current tenure.
+func (g *Group) changeConfiguration(ctx context.Context, f func(time.Duration) raft.IndexFuture) error {
 	t := g.Tenure()
-	if t == nil || !g.batcher.takeOff() {
+	if t == nil || !g.batcher.beginInFlight() {
 		return ErrNotLeader
 	}
-	defer g.batcher.landed()
+	defer g.batcher.endInFlight()
 	if ctx.Err() != nil {
-		return context.Cause(ctx) // decided in a former tenure, whose context has ended before this one began, or given up
+		// the caller gave up, or decided this in an earlier tenure, whose context is canceled
+		return context.Cause(ctx)
 	}
 	d := g.config.Timing.Transport
 	if at, ok := ctx.Deadline(); ok {
 		d = min(d, time.Until(at))
 	}
-	return t.outcome(f(max(d, time.Millisecond)).Error())
+	return t.classifyError(f(max(d, time.Millisecond)).Error())
 }
 
-// outcome says what an error of the library means that ended a change of the servers, or a transfer: nothing was begun, or nobody
-// knows.
-func (t *Tenure) outcome(err error) error {
+// classifyError converts Raft's error from a configuration change or a transfer to ErrNotLeader if
+// the operation never started, and otherwise to an *UnknownError.
+func (t *Tenure) classifyError(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrEnqueueTimeout), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return fmt.Errorf("%w: %w", ErrNotLeader, err)
@@ -82,17 +82,18 @@ func (t *Tenure) outcome(err error) error {
 	return nil
 }
 
-// transfers remembers which transfers were tried: two to a server that does not answer leave the library refusing all
-// writes for good, even when it is elected again (hashicorp/raft#696).
-type transfers struct {
-	turn  chan struct{} // of size one: held by a transfer until commands are let in again
+// transferGuard serializes leadership transfers and records their targets. After two transfers to
+// an unresponsive server, hashicorp/raft rejects all writes forever, even after a new election
+// (hashicorp/raft#696).
+type transferGuard struct {
+	sem   chan struct{} // size one; a transfer holds it until the batcher resumes
 	mu    sync.Mutex
 	term  uint64
 	tried map[string]bool
 }
 
-// first says whether it is the first transfer to the server in the term.
-func (t *transfers) first(term uint64, server string) bool {
+// firstAttempt records a transfer to server and reports whether it is the first in term.
+func (t *transferGuard) firstAttempt(term uint64, server string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.term != term || t.tried == nil {
@@ -105,39 +106,41 @@ func (t *transfers) first(term uint64, server string) bool {
 	return true
 }
 
-// Transfer hands leadership to a voter. progress asks that server how far it has come: nothing is begun unless it has
-// every entry. While the transfer lasts, commands wait, and so does another transfer. It fails with ErrNotLeader when this server does not lead, and with an
-// *UnknownError when the server may lead yet.
+// Transfer transfers leadership to a voter. progress returns that server's log index, and the
+// transfer starts only once it has every entry. Commands and other transfers wait until it
+// finishes. Transfer returns [ErrNotLeader] if this server is not the leader, and an
+// [*UnknownError] if the target may still become the leader.
 func (g *Group) Transfer(ctx context.Context, server string, progress func(context.Context) (uint64, error)) error {
 	select {
-	case g.transfers.turn <- struct{}{}:
+	case g.transfers.sem <- struct{}{}:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	t, err := g.prepare(ctx, server, progress)
+	t, err := g.prepareTransfer(ctx, server, progress)
 	if err != nil {
-		<-g.transfers.turn
+		<-g.transfers.sem
 		return err
 	}
 	return g.transfer(ctx, t, server)
 }
 
-// prepare has commands wait until a transfer to the server is over, which is about to begin: it has every entry. When it fails they do not wait.
-func (g *Group) prepare(ctx context.Context, server string, progress func(context.Context) (uint64, error)) (*Tenure, error) {
+// prepareTransfer pauses the batcher and waits until server has every entry. If it fails, the
+// batcher is not left paused.
+func (g *Group) prepareTransfer(ctx context.Context, server string, progress func(context.Context) (uint64, error)) (*Tenure, error) {
 	t := g.Tenure()
 	if t == nil {
 		return nil, ErrNotLeader
 	}
-	pulse, err := g.Pulse(ctx, 0) // an entry that the server must get
+	pulse, err := g.Pulse(ctx, 0) // commit an entry that the target must receive
 	if err != nil {
 		return nil, err
 	}
-	err = g.batcher.drained(ctx)
+	err = g.batcher.pauseAndDrain(ctx)
 	if err == nil {
-		if err = g.caughtUp(ctx, max(pulse.Index, g.View().Index), progress); err != nil {
+		if err = g.awaitCatchUp(ctx, max(pulse.Index, g.View().Index), progress); err != nil {
 			err = fmt.Errorf("%s is not ready to lead: %w", server, err)
-		} else if !g.transfers.first(t.Term, server) {
-			err = fmt.Errorf("leadership was to be transferred to %s in this term before", server)
+		} else if !g.transfers.firstAttempt(t.Term, server) {
+			err = fmt.Errorf("a leadership transfer to %s was already attempted in this term", server)
 		}
 	}
 	if err != nil {
@@ -147,8 +150,8 @@ func (g *Group) prepare(ctx context.Context, server string, progress func(contex
 	return t, nil
 }
 
-func (g *Group) caughtUp(ctx context.Context, index uint64, progress func(context.Context) (uint64, error)) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, g.config.Timing.Election, errors.New("it does not keep up"))
+func (g *Group) awaitCatchUp(ctx context.Context, index uint64, progress func(context.Context) (uint64, error)) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, g.config.Timing.Election, errors.New("it has not caught up with the log"))
 	defer cancel()
 	for {
 		at, err := progress(ctx)
@@ -166,12 +169,12 @@ func (g *Group) caughtUp(ctx context.Context, index uint64, progress func(contex
 	}
 }
 
-// untilTaken waits until the library takes entries again after a transfer that failed. It says that it failed before it does, and a command
-// that it refuses would end the tenure.
-func (g *Group) untilTaken(ctx context.Context) {
-	for g.batcher.takeOff() {
+// awaitWritable waits until Raft accepts entries again after a failed transfer. hashicorp/raft
+// reports the failure before that, and a rejected batch would end the tenure.
+func (g *Group) awaitWritable(ctx context.Context) {
+	for g.batcher.beginInFlight() {
 		err := g.raft.Barrier(g.config.Timing.Election).Error()
-		g.batcher.landed()
+		g.batcher.endInFlight()
 		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 			return
 		}
@@ -183,37 +186,38 @@ func (g *Group) untilTaken(ctx context.Context) {
 	}
 }
 
-// transfer waits for the library's transfer, which bounds itself by the election timeout and one message, and opens the
-// group again when it is stuck. The batcher resumes when the transfer is over, also when the caller does not wait for that.
+// transfer runs Raft's leadership transfer. That should take at most an election timeout and one
+// message, so if it is stuck, transfer has the group reopened. The batcher resumes when the
+// transfer finishes, even if the caller no longer waits.
 func (g *Group) transfer(ctx context.Context, t *Tenure, server string) error {
-	if !g.batcher.takeOff() {
-		<-g.transfers.turn
+	if !g.batcher.beginInFlight() {
+		<-g.transfers.sem
 		return ErrClosed
 	}
 	done := make(chan error, 1)
 	stuck := 2 * (g.config.Timing.Election + g.config.Timing.Transport)
-	late := fmt.Errorf("a leadership transfer is stuck for %v", stuck)
+	errStuck := fmt.Errorf("a leadership transfer has been stuck for %v", stuck)
 	future := g.raft.LeadershipTransferToServer(raft.ServerID(server), raft.ServerAddress(server))
 	g.tasks.Go(func() {
-		timer := time.AfterFunc(stuck, func() { g.config.Reopen(late) })
+		timer := time.AfterFunc(stuck, func() { g.config.Reopen(errStuck) })
 		err := future.Error()
-		g.batcher.landed()
+		g.batcher.endInFlight()
 		if err != nil {
-			g.untilTaken(t.ctx)
+			g.awaitWritable(t.ctx)
 		}
 		timer.Stop()
 		g.batcher.resume()
-		<-g.transfers.turn
+		<-g.transfers.sem
 		done <- err
 	})
 	select {
 	case err := <-done:
-		return t.outcome(err)
-	case <-t.ctx.Done(): // it leads no more, to whomever the leadership went
+		return t.classifyError(err)
+	case <-t.ctx.Done(): // leadership has moved, though perhaps not to the target
 		return nil
 	case <-ctx.Done():
-		return t.outcome(context.Cause(ctx))
+		return t.classifyError(context.Cause(ctx))
 	case <-time.After(stuck):
-		return t.outcome(late)
+		return t.classifyError(errStuck)
 	}
 }

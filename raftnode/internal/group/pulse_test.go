@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// Nothing else is proposed, so a pulse that waits for company has none. Its caller has less time than it may wait.
+// Nothing else is proposed, so a pulse that waits for company has none. Its caller has less time
+// than it may wait.
 func TestGroup_Pulse_CallerHasLittleTime_IsInTime(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)

@@ -74,19 +74,19 @@ func (q *commandQueue) len() (n int) {
 
 func (q *commandQueue) push(it *item) {
 	class := &q[it.call.priority]
-	it.place = class.items.PushBack(it)
+	it.element = class.items.PushBack(it)
 	class.bytes += len(it.command)
 }
 
-// remove removes it and reports whether it was still waiting.
+// remove removes an item and reports whether it was still queued.
 func (q *commandQueue) remove(it *item) bool {
-	if it.place == nil {
+	if it.element == nil {
 		return false
 	}
 	class := &q[it.call.priority]
-	class.items.Remove(it.place)
+	class.items.Remove(it.element)
 	class.bytes -= len(it.command)
-	it.place = nil
+	it.element = nil
 	return true
 }
 

@@ -10,17 +10,19 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// ReadLease is this server's right to answer settled reads by itself. It is never changed.
+// ReadLease permits this server to serve lookups of settled placements locally. It is immutable.
 type ReadLease struct {
 	lease.Lease
-	// By is the server that granted it, this one for a leader's own, and Term its tenure's.
+	// By is the leader that granted the lease, possibly this server, and Term is that leader's
+	// term.
 	By   string
 	Term uint64
-	// Asked is when it is counted from. A clock that shows less has gone back, and may not count it.
+	// Asked is when the lease was requested, which is when it starts. An earlier clock reading
+	// means that the clock went backward, and the lease is then invalid.
 	Asked lease.Instant
 }
 
-// Left is how long the lease still lasts; nil has ended.
+// Left returns the remaining time of the lease. It returns zero for a nil lease.
 func (l *ReadLease) Left(now lease.Instant) time.Duration {
 	if l == nil || now < l.Asked {
 		return 0
@@ -28,8 +30,9 @@ func (l *ReadLease) Left(now lease.Instant) time.Duration {
 	return l.Lease.Left(now)
 }
 
-// Leased returns the newest published state, and the read lease under which what is settled in it may be answered now;
-// the lease is nil when there is none that serves it. now is when the clock was read. The caller's request has arrived before the call (H3).
+// Leased returns the newest published view, the read lease under which its settled placements may
+// be served, and the time at which that lease was checked. The lease is nil if none is valid for
+// the view. The request to be served must have arrived before this call (H3).
 func (g *Group) Leased() (v *snapshot.View, l *ReadLease, now lease.Instant) {
 	v, l = g.View(), g.lease.Load()
 	now = g.config.Now()
@@ -39,40 +42,43 @@ func (g *Group) Leased() (v *snapshot.View, l *ReadLease, now lease.Instant) {
 	return v, l, now
 }
 
-// ReadLease is the newest read lease of this server, which may be over; nil when it never had one.
+// ReadLease returns this server's newest read lease, which may have expired, or nil if it has none.
 func (g *Group) ReadLease() *ReadLease { return g.lease.Load() }
 
-// LeaseLeft is how long this server's read lease still lasts; zero when it has none.
+// LeaseLeft returns the remaining time of this server's read lease, or zero if it has none.
 func (g *Group) LeaseLeft() time.Duration { return g.lease.Load().Left(g.config.Now()) }
 
-// Awaited says whether a removal may wait for this server: a leader counts a read lease by a quarter longer than its holder does, and from later on.
+// Awaited reports whether a removal may still wait for this server's read lease. The leader starts
+// counting a lease later than its holder, and extends it by a quarter for clock drift.
 func (g *Group) Awaited() bool {
 	l := g.lease.Load()
 	return l != nil && g.config.Now() < l.Expiry.Add(l.Expiry.Sub(l.Asked)/2)
 }
 
-// Drop ends this server's read lease: its clock cannot be believed.
+// Drop discards this server's read lease. Call it if the clock cannot be trusted.
 func (g *Group) Drop() { g.lease.Store(nil) }
 
-// Hold takes in what this server was granted (H2). What was removed while the grant was on its way is still to be acknowledged.
+// Hold installs a lease that this server was granted (H2). Removals published while the grant was
+// in flight must still be acknowledged, so it signals [Group.Removals] for them.
 func (g *Group) Hold(l *ReadLease) {
 	g.lease.Store(l)
 	if g.NewestRemoval() > l.Floor {
-		g.tellOfRemoval()
+		g.signalRemoval()
 	}
 }
 
-// proved takes in that a tenure of this server was proved: it renews the leader's own lease (S8).
-func (g *Group) proved(p Pulse) {
-	g.fresh.prove(p.Index, p.T0)
-	own, ok := p.Tenure.own(p.T0)
+// handleConfirmation renews the leader's own read lease after a pulse (S8).
+func (g *Group) handleConfirmation(p Pulse) {
+	g.staleness.record(p.Index, p.T0)
+	own, ok := p.Tenure.ownLease(p.T0)
 	if !ok {
 		return
 	}
 	next := &ReadLease{Lease: own, By: g.config.Server, Term: p.Tenure.Term, Asked: p.T0}
 	for {
 		old := g.lease.Load()
-		if old != nil && old.Asked >= p.T0 && old.Left(g.config.Now()) > 0 { // pulses overlap, so their instants may come out of order
+		// pulses overlap, so they may finish out of order
+		if old != nil && old.Asked >= p.T0 && old.Left(g.config.Now()) > 0 {
 			return
 		}
 		if g.lease.CompareAndSwap(old, next) {
@@ -81,32 +87,34 @@ func (g *Group) proved(p Pulse) {
 	}
 }
 
-// removed notes the newest removal of a state that is being published; a holder acknowledges it, and a leader remembers
-// since when it waits.
-func (g *Group) removed(index uint64) {
+// handleRemoval records the newest removal of a view that is being published. A lease holder then
+// acknowledges it, and a leader records when it started to wait.
+func (g *Group) handleRemoval(index uint64) {
 	g.newestRemoval.Store(index)
-	g.tellOfRemoval()
+	g.signalRemoval()
 	if t := g.leader.tenure(); t != nil {
-		t.removed(index)
+		t.recordRemoval(index)
 	}
 }
 
-func (g *Group) tellOfRemoval() {
+func (g *Group) signalRemoval() {
 	select {
 	case g.removals <- struct{}{}:
 	default:
 	}
 }
 
-// NewestRemoval is the log index of the newest removal that this server has published; zero when there was none since the
-// group was opened.
+// NewestRemoval returns the log index of the newest removal that this server has published since
+// Open, or zero.
 func (g *Group) NewestRemoval() uint64 { return g.newestRemoval.Load() }
 
-// Removals has a token when there may be a removal to acknowledge. There is one reader.
+// Removals returns a channel that is ready if there may be a removal to acknowledge. It supports
+// one reader.
 func (g *Group) Removals() <-chan struct{} { return g.removals }
 
-// removalIn is the index of the newest removal that entries led to and that the barrier has not passed; zero when there is
-// none. Without outputs the state came from a snapshot, and may hold removals up to its own index.
+// removalIn returns the index of the newest removal in outputs, or zero if there is none or the
+// barrier has passed all removals. Without outputs, v came from a snapshot and may contain removals
+// up to its own index.
 func removalIn(v *snapshot.View, outputs []*fsm.Output) uint64 {
 	if v.OldestRemoval() == 0 {
 		return 0
@@ -126,12 +134,12 @@ func removes(c fsm.Change) bool {
 	return c.Type == fsm.MemberEnded || c.Type == fsm.PlacementChanged && c.Entry.Phase == placement.Tombstone
 }
 
-// Age is how old the newest published state may be at most: it had everything that was acknowledged so long ago. ok is
-// false when that is not known.
+// Age returns an upper bound on the staleness of v: it includes every write that was acknowledged
+// at least age ago. ok is false if no bound is known.
 func (g *Group) Age(v *snapshot.View) (age time.Duration, ok bool) {
-	return g.fresh.age(v.Index, g.config.Now())
+	return g.staleness.age(v.Index, g.config.Now())
 }
 
-// Prove notes that whoever has published the index has everything that was acknowledged before an instant of this
-// server's clock.
-func (g *Group) Prove(index uint64, at lease.Instant) { g.fresh.prove(index, at) }
+// Prove records that a view at index includes every write acknowledged before at, by this server's
+// clock.
+func (g *Group) Prove(index uint64, at lease.Instant) { g.staleness.record(index, at) }

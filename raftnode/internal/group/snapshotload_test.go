@@ -8,10 +8,12 @@ import (
 	"time"
 
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/rafttransport"
 )
 
-// A follower that is sent a snapshot while others go on writing has to catch up, when its link carries several times what is written: what lies behind
-// the snapshot must still be there when it has arrived. The leader's own snapshots take a while as well, in which a hundred entries come.
+// A follower that is sent a snapshot while others go on writing has to catch up, when its link
+// carries several times what is written: what lies behind the snapshot must still be there when it
+// has arrived. The leader's own snapshots take a while as well, in which a hundred entries come.
 func TestGroup_SnapshotTakesLongerThanUntilTheNextOne_FollowerCatchesUp(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -67,7 +69,8 @@ func TestGroup_SnapshotTakesLongerThanUntilTheNextOne_FollowerCatchesUp(t *testi
 	}))
 }
 
-// A follower is sent a snapshot, and is gone then. The log is kept for it while it may come back, and not for ever.
+// A follower is sent a snapshot, and is gone then. The log is kept for it while it may come back,
+// and not for ever.
 func TestGroup_FollowerIsGoneBehindASnapshot_LogIsShortened(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -82,7 +85,7 @@ func TestGroup_FollowerIsGoneBehindASnapshot_LogIsShortened(t *testing.T) {
 		}
 		c.isolate(victim, true)
 		begins(5)
-		c.rules.add(&rule{to: victim.name, kinds: []group.Message{group.Snapshot}})
+		c.rules.add(&rule{to: victim.name, kinds: []group.Message{rafttransport.Snapshot}})
 		c.isolate(victim, false)
 		for c.rules.snapshots.Load() == 0 {
 			time.Sleep(time.Millisecond)
@@ -97,8 +100,8 @@ func TestGroup_FollowerIsGoneBehindASnapshot_LogIsShortened(t *testing.T) {
 	}, withConfig(func(c *group.Config) { c.SnapshotBytes, c.TrailingLogs = 1, 10 }))
 }
 
-// The newest snapshot of a leader is damaged while it runs, and nothing more is written that would make another one due. A server that needs one gets it
-// all the same: the state in memory is whole.
+// The newest snapshot of a leader is damaged while it runs, and nothing more is written that would
+// make another one due. A server that needs one gets it all the same: the state in memory is whole.
 func TestGroup_LeadersSnapshotIsDamaged_FollowerCatchesUp(t *testing.T) {
 	for _, name := range []string{"state.bin", "meta.json"} {
 		t.Run(name, func(t *testing.T) {

@@ -13,11 +13,12 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/rafttransport"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// stock is the library as it comes, on the same network and under the same rules: what it does wrong there shows that
-// the tests of our own wrappers can fail.
+// stock is the library as it comes, on the same network and under the same rules: what it does
+// wrong there shows that the tests of our own wrappers can fail.
 type stock struct {
 	t     *testing.T
 	net   *raftnodetest.Network
@@ -86,9 +87,9 @@ func (t *stockTransport) call(id raft.ServerID, m group.Message, f func() error)
 }
 
 func (t *stockTransport) AppendEntries(id raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
-	m := group.Append
+	m := rafttransport.Append
 	if q.PrevLogEntry == 0 && q.LeaderCommitIndex == 0 && len(q.Entries) == 0 {
-		m = group.Heartbeat
+		m = rafttransport.Heartbeat
 	}
 	return t.call(id, m, func() error { return t.NetworkTransport.AppendEntries(id, a, q, r) })
 }
@@ -98,15 +99,15 @@ func (t *stockTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress
 }
 
 func (t *stockTransport) RequestVote(id raft.ServerID, a raft.ServerAddress, q *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
-	return t.call(id, group.Vote, func() error { return t.NetworkTransport.RequestVote(id, a, q, r) })
+	return t.call(id, rafttransport.Vote, func() error { return t.NetworkTransport.RequestVote(id, a, q, r) })
 }
 
 func (t *stockTransport) RequestPreVote(id raft.ServerID, a raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
-	return t.call(id, group.PreVote, func() error { return t.NetworkTransport.RequestPreVote(id, a, q, r) })
+	return t.call(id, rafttransport.PreVote, func() error { return t.NetworkTransport.RequestPreVote(id, a, q, r) })
 }
 
 func (t *stockTransport) TimeoutNow(id raft.ServerID, a raft.ServerAddress, q *raft.TimeoutNowRequest, r *raft.TimeoutNowResponse) error {
-	return t.call(id, group.TimeoutNow, func() error { return t.NetworkTransport.TimeoutNow(id, a, q, r) })
+	return t.call(id, rafttransport.TimeoutNow, func() error { return t.NetworkTransport.TimeoutNow(id, a, q, r) })
 }
 
 func newStock(t *testing.T, change func(*raft.Config)) *stock {

@@ -15,65 +15,68 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Tenure is one leadership of this server, from its committed Start on. It may be over without knowing it: whatever is
-// promised in it follows a Pulse.
+// Tenure is one uninterrupted period of this server's leadership, from its committed Start entry.
+// It may have ended without the server knowing, so every promise made in it must follow a [Pulse].
 type Tenure struct {
-	// Term names the tenure, Start is the log index of its beginning.
+	// Term is the tenure's Raft term, and Start is the log index of its Start entry.
 	Term, Start uint64
 
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	now    func() lease.Instant
 
-	mu    sync.Mutex
-	last  lease.Instant // when the clock was read last
-	lease *lease.Tenure
-	pace  *lease.Pace
-	day   replicatedTime
+	mu        sync.Mutex
+	last      lease.Instant // the latest clock reading
+	lease     *lease.Tenure
+	pace      *lease.Pace
+	wallClock replicatedTime
 
-	newestRemoval uint64 // that was published
+	newestRemoval uint64 // index of the newest published removal
 }
 
-// clockLocked reads the clock. One that went back, which it never should, must not make anybody wait for as long.
+// clockLocked reads the lease clock. The clock should never go backward. If it does, all deadlines
+// move with it, so that no wait gets longer.
 func (t *Tenure) clockLocked() lease.Instant {
 	now := t.now()
 	if now < t.last {
 		t.lease.Back(t.last.Sub(now))
 		t.pace.Back(t.last.Sub(now))
-		t.day.at = t.day.at.Add(now.Sub(t.last))
+		t.wallClock.at = t.wallClock.at.Add(now.Sub(t.last))
 	}
 	t.last = now
 	return now
 }
 
-// replicatedTime is what the replicated clock was at an instant, in milliseconds since 1970.
+// replicatedTime is a reading of the replicated clock, in Unix milliseconds, and when it was taken.
 type replicatedTime struct {
 	ms uint64
 	at lease.Instant
 }
 
-// Time is the replicated clock for an entry that is made now, in milliseconds since 1970, given what this server has published. It is the
-// time of day. When the state is ahead of that, since a leader's time of day was wrong, the clock goes on at half its speed until the time
-// of day has caught up: what is counted by it takes twice as long at most.
+// Time returns the replicated clock for a new entry, in Unix milliseconds, given this server's
+// published view. That is normally the wall clock. If the state is ahead because an earlier
+// leader's wall clock was wrong, the replicated clock runs at half speed until the wall clock
+// catches up. A duration measured by it therefore takes at most twice as long.
 func (t *Tenure) Time(v *snapshot.View) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.clockLocked()
-	slow := t.day.ms + uint64(max(0, now.Sub(t.day.at)).Milliseconds()/2)
-	if ms := max(timeOfDay(), v.Time); ms > slow {
-		t.day = replicatedTime{ms, now}
+	slow := t.wallClock.ms + uint64(max(0, now.Sub(t.wallClock.at)).Milliseconds()/2)
+	if ms := max(wallClockMillis(), v.Time); ms > slow {
+		t.wallClock = replicatedTime{ms, now}
 		return ms
 	}
 	return slow
 }
 
-// timeOfDay is in milliseconds since 1970.
-func timeOfDay() uint64 { return uint64(max(0, time.Now().UnixMilli())) }
+// wallClockMillis returns the wall clock in Unix milliseconds.
+func wallClockMillis() uint64 { return uint64(max(0, time.Now().UnixMilli())) }
 
-// Context ends when the tenure is known to be over.
+// Context returns a context that is canceled once the tenure is known to have ended.
 func (t *Tenure) Context() context.Context { return t.ctx }
 
-// Barrier is the log index up to which removals are visible to everybody, given what this server has published.
+// Barrier returns the log index up to which removals are visible on all servers, given this
+// server's published view.
 func (t *Tenure) Barrier(v *snapshot.View) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -82,8 +85,9 @@ func (t *Tenure) Barrier(v *snapshot.View) uint64 {
 	return t.lease.Barrier(now, v.Index, v.Term)
 }
 
-// Grant gives a holder a read lease, after a pulse of this tenure that was asked for behind the request (S4). One that is
-// behind gets none, before a removal has to wait for it.
+// Grant grants a read lease. p must be a pulse of this tenure that started after the request
+// arrived (S4). A holder that has not published due gets no lease, so that removals do not have to
+// wait for a lagging server.
 func (t *Tenure) Grant(r lease.Request, p Pulse, v *snapshot.View, due uint64) (lease.Grant, lease.Refusal) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -93,46 +97,47 @@ func (t *Tenure) Grant(r lease.Request, p Pulse, v *snapshot.View, due uint64) (
 		t.lease.Ack(r.Holder, r.Index, now)
 		return lease.Grant{}, lease.Behind
 	}
-	return t.lease.Grant(r, min(p.T0, now), v.Index, now) // the clock may have gone back since
+	return t.lease.Grant(r, min(p.T0, now), v.Index, now) // the clock may have gone backward since T0
 }
 
-// Due is what a holder has to have published whose request comes now.
+// Due returns the index that a holder must have published if its request arrives now.
 func (t *Tenure) Due() uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.pace.Due(t.clockLocked())
 }
 
-// Ack notes what a holder has published (S5).
+// Ack records the index that a holder has published (S5).
 func (t *Tenure) Ack(holder, index uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.lease.Ack(holder, index, t.clockLocked())
 }
 
-// Holds says whether a holder may have a lease of this tenure.
+// Holds reports whether a holder may have a valid lease from this tenure.
 func (t *Tenure) Holds(holder uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.ContainsFunc(t.lease.Holders(t.clockLocked()), func(r lease.Record) bool { return r.Holder == holder })
 }
 
-// Hold is what keeps the barrier back.
+// Hold describes what holds the barrier back.
 type Hold struct {
-	// Server is the holder whose read lease does, Index what it has published as far as is known, and Left how long its lease
-	// may still last. The server is empty when nobody's does, or when those of former leaders do.
+	// Server is the holder whose read lease holds the barrier back, Index is the last index that it
+	// acknowledged, and Left bounds its remaining lease. Server is empty if no lease does, or if
+	// only the leases of previous leaders do.
 	Server string
 	Index  uint64
 	Left   time.Duration
-	// Waited is how long the oldest removal has waited that the barrier has not passed; zero when none does.
+	// Waited is how long the oldest incomplete removal has waited, or zero if there is none.
 	Waited time.Duration
-	// Former is how long the read leases that former leaders granted may still last.
+	// Former bounds the remaining time of read leases granted by previous leaders.
 	Former time.Duration
-	// Holders is how many read leases there may be.
+	// Holders is the number of read leases that may be valid.
 	Holders int
 }
 
-// Hold says what keeps the barrier back, given what this server has published.
+// Hold returns what holds the barrier back, given this server's published view.
 func (t *Tenure) Hold(v *snapshot.View) Hold {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -144,63 +149,65 @@ func (t *Tenure) Hold(v *snapshot.View) Hold {
 	return h
 }
 
-// own is the leader's own read lease after a pulse (S8).
-func (t *Tenure) own(t0 lease.Instant) (lease.Lease, bool) {
+// ownLease returns the leader's own read lease after a pulse that started at t0 (S8).
+func (t *Tenure) ownLease(t0 lease.Instant) (lease.Lease, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.lease.Own(t0)
 }
 
-func (t *Tenure) removed(index uint64) {
+func (t *Tenure) recordRemoval(index uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.lease.Removed(index, t.clockLocked())
 	t.newestRemoval = max(t.newestRemoval, index)
 }
 
-// NewestRemoval is the log index of the newest removal that was published in this tenure; zero when there was none.
+// NewestRemoval returns the log index of the newest removal published in this tenure, or zero.
 func (t *Tenure) NewestRemoval() uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.newestRemoval
 }
 
-var errTenureOver = errors.New("the tenure is over")
+var errTenureEnded = errors.New("the tenure has ended")
 
-// leader is the watcher of leadership: it begins tenures and ends them.
-type leader struct {
+// leadershipMonitor begins and ends tenures as Raft gains and loses leadership.
+type leadershipMonitor struct {
 	group *Group
 
-	over  chan *Tenure // tenures that turned out to be over
-	stuck time.Time    // since when Starts are refused for the sake of a transfer; zero when they are not
+	ended      chan *Tenure // tenures that a batch found to have ended
+	stuckSince time.Time    // since when Raft has rejected Start entries because of a transfer, or zero
 
 	mu      sync.Mutex
 	current *Tenure
 }
 
-// startRetry is how long a leader waits before it proposes its Start again.
-const startRetry = 20 * time.Millisecond
+// startRetryInterval is how long a leader waits before it proposes its Start entry again.
+const startRetryInterval = 20 * time.Millisecond
 
-// run watches until ctx ends. Leadership is a hint: the library's channel keeps only its newest value, so that one who
-// lost and won it again may see nothing, and a tenure that a batch found to be over is begun anew.
-func (l *leader) run(ctx context.Context) {
+// run follows leadership until ctx ends. Raft's notifications are only hints: LeaderCh keeps just
+// its newest value, so a loss followed by a win may go unnoticed. If a batch finds that the tenure
+// has ended while Raft still leads, run begins a new one.
+func (l *leadershipMonitor) run(ctx context.Context) {
 	defer func() { l.end(l.tenure(), ErrClosed) }()
 	leading := false
 	for {
 		var retry <-chan time.Time
 		if leading && l.tenure() == nil {
-			retry = time.After(startRetry)
+			retry = time.After(startRetryInterval)
 		}
 		select {
 		case leading = <-l.group.raft.LeaderCh():
-			// Also when it was true already: leadership was lost in between, and another tenure has to begin.
-			l.end(l.tenure(), errTenureOver)
+			// End the tenure even if leading was already true, because leadership was lost in
+			// between.
+			l.end(l.tenure(), errTenureEnded)
 			if leading {
 				l.begin(ctx)
 			}
-		case t := <-l.over:
+		case t := <-l.ended:
 			if l.tenure() == t {
-				l.end(t, errTenureOver)
+				l.end(t, errTenureEnded)
 			}
 		case <-retry:
 			if leading = l.group.raft.State() == raft.Leader; leading {
@@ -212,40 +219,40 @@ func (l *leader) run(ctx context.Context) {
 	}
 }
 
-func (l *leader) tenure() *Tenure {
+func (l *leadershipMonitor) tenure() *Tenure {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.current
 }
 
-// lost is told that a tenure is over; it does not wait.
-func (l *leader) lost(t *Tenure) {
+// reportLost reports that a tenure has ended. It does not block.
+func (l *leadershipMonitor) reportLost(t *Tenure) {
 	select {
-	case l.over <- t:
-	default: // one is on its way, and the hint of the library will come too
+	case l.ended <- t:
+	default: // a report is pending, and LeaderCh will also signal
 	}
 }
 
-// begin commits a Start and makes its tenure. When it fails nothing is begun; run tries again while there is leadership.
-func (l *leader) begin(ctx context.Context) {
+// begin commits a Start entry and creates its tenure. If that fails, run retries while Raft leads.
+func (l *leadershipMonitor) begin(ctx context.Context) {
 	g := l.group
 	data := fsm.EncodeStart(fsm.Start{
 		Server: g.config.Server, ReadLease: uint64(g.config.ReadLease), MemberTTL: uint64(g.config.MemberTTL),
-		ClusterID: g.config.Cluster, Seed: g.config.Seed, Time: timeOfDay(),
+		ClusterID: g.config.Cluster, Seed: g.config.Seed, Time: wallClockMillis(),
 	})
-	// Invariant: what the former tenure made into an entry comes before the Start, or not at all. The two may have one term, after a transfer that
-	// failed, and F1 does not tell them apart then.
-	g.batcher.carried.Wait()
-	if !g.batcher.takeOff() {
+	// Invariant: every entry of the previous tenure precedes the Start entry or is never appended.
+	// After a failed transfer both tenures may have the same term, and F1 cannot distinguish them.
+	g.batcher.proposing.Wait()
+	if !g.batcher.beginInFlight() {
 		return
 	}
-	defer g.batcher.landed()
+	defer g.batcher.endInFlight()
 	future := g.raft.Apply(data, g.config.Timing.Election)
 	if err := future.Error(); err != nil {
-		l.refused(err)
+		l.handleStartError(err)
 		return
 	}
-	l.stuck = time.Time{}
+	l.stuckSince = time.Time{}
 	out, err := outputOf(future.Response())
 	if err != nil || !out.Started {
 		return
@@ -254,7 +261,7 @@ func (l *leader) begin(ctx context.Context) {
 	now := g.config.Now()
 	t := &Tenure{
 		pace: lease.NewPace(lease.Grace), Term: out.Term, Start: out.Index, last: now, now: g.config.Now,
-		day: replicatedTime{v.Time, now},
+		wallClock: replicatedTime{v.Time, now},
 		lease: lease.Begin(lease.Started{
 			Term: out.Term, Index: out.Index, Barrier: v.Barrier,
 			FormerReadLease: time.Duration(out.FormerReadLease), MaxReadLease: time.Duration(v.Cluster.MaxReadLease), ReadLease: g.config.ReadLease,
@@ -265,32 +272,33 @@ func (l *leader) begin(ctx context.Context) {
 	l.current = t
 	l.mu.Unlock()
 	if v := g.View(); v.OldestRemoval() != 0 {
-		t.removed(v.Index)
+		t.recordRemoval(v.Index)
 	}
 	feed := newFeed(v)
 	g.machine.feed.Store(feed)
-	g.batcher.begin(t)
+	g.batcher.beginTenure(t)
 	g.config.OnTenure(g, t, feed)
 }
 
-// refused opens the group again when the library believes for too long that it transfers its leadership: then it refuses
-// everything for good, even when it is elected again (hashicorp/raft#696).
-func (l *leader) refused(err error) {
+// handleStartError has the group reopened if Raft reports a transfer in progress for too long. In
+// that state hashicorp/raft rejects all writes forever, even after a new election
+// (hashicorp/raft#696).
+func (l *leadershipMonitor) handleStartError(err error) {
 	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		l.stuck = time.Time{}
+		l.stuckSince = time.Time{}
 		return
 	}
-	if l.stuck.IsZero() {
-		l.stuck = time.Now()
+	if l.stuckSince.IsZero() {
+		l.stuckSince = time.Now()
 	}
-	if c := &l.group.config; time.Since(l.stuck) > 2*(c.Timing.Election+c.Timing.Transport) {
-		c.Reopen(fmt.Errorf("a leadership transfer does not end: %w", err))
-		l.stuck = time.Now()
+	if c := &l.group.config; time.Since(l.stuckSince) > 2*(c.Timing.Election+c.Timing.Transport) {
+		c.Reopen(fmt.Errorf("a leadership transfer is stuck: %w", err))
+		l.stuckSince = time.Now()
 	}
 }
 
-// end ends a tenure that may be nil.
-func (l *leader) end(t *Tenure, cause error) {
+// end ends t, unless it is nil or no longer current.
+func (l *leadershipMonitor) end(t *Tenure, cause error) {
 	if t == nil {
 		return
 	}
@@ -301,11 +309,11 @@ func (l *leader) end(t *Tenure, cause error) {
 	}
 	l.current = nil
 	l.mu.Unlock()
-	refusal := cause
-	if errors.Is(cause, errTenureOver) {
-		refusal = ErrNotLeader
+	rejection := cause
+	if errors.Is(cause, errTenureEnded) {
+		rejection = ErrNotLeader
 	}
-	l.group.batcher.end(t, refusal)
+	l.group.batcher.endTenure(t, rejection)
 	l.group.machine.feed.Store(nil)
 	t.cancel(cause)
 }

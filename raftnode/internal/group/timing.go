@@ -5,23 +5,24 @@ import (
 	"time"
 )
 
-// Timing is how patient a group is. All servers of a cluster should have the same.
+// Timing holds a group's timeouts. All servers of a cluster should use the same values.
 type Timing struct {
-	// Election is how long a server hears nothing from its leader before it stands for election: between one and two
-	// times this long, as the library draws it. A leader that does not reach a majority for as long steps down. Not
-	// shorter than the longest write to the disk that is tolerated, since heartbeats wait behind it.
+	// Election is the election timeout. A follower that hears nothing from its leader becomes a
+	// candidate after a random time between one and two timeouts. A leader that cannot reach a
+	// majority for one timeout steps down. It must be at least the longest tolerated disk write,
+	// because heartbeats wait behind writes.
 	Election time.Duration
-	// Commit is how long an idle follower may be behind in knowing what is committed.
+	// Commit bounds how long an idle follower's commit index may lag.
 	Commit time.Duration
-	// Transport bounds each message and its answer; a heartbeat and its answer are bounded by Election, if that is shorter.
+	// Transport is the timeout of each RPC. Heartbeats use Election if that is shorter.
 	Transport time.Duration
-	// Stall is how long a write to the disk may take before the server ends itself.
+	// Stall is how long a disk write may take before the server stops itself.
 	Stall time.Duration
 }
 
-// The profiles.
+// The timing profiles.
 var (
-	// LAN is for servers in one building: a new leader is at work 1.0 s after the old one died, at the median.
+	// LAN is for servers in one data center. The median failover takes about a second.
 	LAN = Timing{Election: 500 * time.Millisecond, Commit: 10 * time.Millisecond, Transport: 3 * time.Second, Stall: 5 * time.Second}
 	// Local is for servers on one machine.
 	Local = Timing{Election: 300 * time.Millisecond, Commit: 5 * time.Millisecond, Transport: 2 * time.Second, Stall: 5 * time.Second}
@@ -39,5 +40,5 @@ func TimingNamed(name string) (Timing, error) {
 	case "wan":
 		return WAN, nil
 	}
-	return Timing{}, fmt.Errorf("timing %q: there are lan, local and wan", name)
+	return Timing{}, fmt.Errorf("timing %q: must be lan, local or wan", name)
 }

@@ -41,7 +41,8 @@ func value(s sdktrace.ReadOnlySpan, key attribute.Key) int64 {
 	return -1
 }
 
-// The stages of a commit follow each other without a gap, from when it was asked for until it is published.
+// The stages of a commit follow each other without a gap, from when it was asked for until it is
+// published.
 func TestTracing_Commit_HasItsStages(t *testing.T) {
 	recorded(t, func(t *testing.T, c *cluster, r *tracetest.SpanRecorder, tracer trace.Tracer) {
 		l := c.leader(nil)

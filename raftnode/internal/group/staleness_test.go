@@ -9,9 +9,9 @@ import (
 // A state is as old as it is, also when somebody has looked with a newer one meanwhile.
 func TestFresh_NewerStateWasLookedAt_OlderOneIsNoYounger(t *testing.T) {
 	const second = lease.Instant(1e9)
-	f := &fresh{}
-	f.prove(100, 10*second)
-	f.prove(200, 70*second)
+	f := &stalenessTracker{}
+	f.record(100, 10*second)
+	f.record(200, 70*second)
 	if age, ok := f.age(200, 71*second); !ok || age != 1e9 {
 		t.Fatalf("the newest state is %v old (%t), want 1s", age, ok)
 	}

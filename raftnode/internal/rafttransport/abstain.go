@@ -1,0 +1,66 @@
+package rafttransport
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/hashicorp/raft"
+)
+
+// A server that lost its disk no longer knows which entries it acknowledged or how it voted. Its
+// vote could elect a leader that lacks committed entries. Any server that joins with an empty disk
+// may be such a server, so it abstains until that is ruled out ([Config.Abstains]). It votes for no
+// candidate, including itself, and its copies of entries do not count toward a commit.
+
+// abstainingVoteStore is Raft's stable store, but rejects votes while the server abstains.
+// hashicorp/raft does not grant a vote that it could not persist.
+type abstainingVoteStore struct {
+	raft.StableStore
+	abstains func() bool
+}
+
+var errAbstains = errors.New("this server does not vote yet: it may have lost an earlier data directory")
+
+// lastVoteTerm is the key that hashicorp/raft writes first when it persists a vote.
+const lastVoteTerm = "LastVoteTerm"
+
+// SetUint64 implements [raft.StableStore].
+func (b abstainingVoteStore) SetUint64(key []byte, value uint64) error {
+	if string(key) == lastVoteTerm && b.abstains() {
+		return errAbstains
+	}
+	return b.StableStore.SetUint64(key, value)
+}
+
+// denyPreVote denies a pre-vote request while this server abstains, and reports whether it did.
+// Otherwise the candidate would repeatedly start elections that it cannot win.
+func (t *Transport) denyPreVote(rpc raft.RPC) (denied bool) {
+	req, ok := rpc.Command.(*raft.RequestPreVoteRequest)
+	if !ok || !t.config.Abstains() {
+		return false
+	}
+	rpc.Respond(&raft.RequestPreVoteResponse{Term: req.Term}, nil)
+	return true
+}
+
+// withholdAck replaces a successful AppendEntries response with an error if this server abstains
+// and is a voter. An abstaining server is never promoted, so such a voter has lost its disk. Its
+// acknowledgment could commit entries that the lost disk lacks, and that disk may still come back.
+func (t *Transport) withholdAck(rpc raft.RPC) raft.RPC {
+	if req, ok := rpc.Command.(*raft.AppendEntriesRequest); !ok || isHeartbeat(req) || !t.config.Abstains() {
+		return rpc
+	}
+	return t.interceptResponse(rpc, func(a *raft.RPCResponse) {
+		if resp, ok := a.Response.(*raft.AppendEntriesResponse); ok && resp.Success && t.isVoter() {
+			a.Response, a.Error = &raft.AppendEntriesResponse{Term: resp.Term}, errAbstains
+		}
+	})
+}
+
+// isVoter reports whether this server is a voter in its latest configuration.
+func (t *Transport) isVoter() bool {
+	r := t.raft.Load()
+	return r != nil && slices.ContainsFunc(servers(r), func(s raft.Server) bool {
+		return s.Suffrage == raft.Voter && s.ID == raft.ServerID(t.config.Server)
+	})
+}

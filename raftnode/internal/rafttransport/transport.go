@@ -1,0 +1,439 @@
+package rafttransport
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+)
+
+// Message is a kind of Raft RPC.
+type Message string
+
+// The kinds of Raft RPCs.
+const (
+	Heartbeat  Message = "heartbeat"
+	Append     Message = "append"
+	Vote       Message = "vote"
+	PreVote    Message = "prevote"
+	Snapshot   Message = "snapshot"
+	TimeoutNow Message = "timeoutnow"
+)
+
+// Intercept is a test hook for outgoing RPCs. It is called before a request is sent, and again with
+// answered set before Raft gets the response. It may block. If it returns an error, the RPC fails
+// with that error.
+type Intercept func(to string, m Message, answered bool) error
+
+// Config configures a [Transport].
+type Config struct {
+	// Server is this server's Raft ID.
+	Server string
+	// Stream carries the RPCs. [Transport.Close] closes it.
+	Stream raft.StreamLayer
+	// Log and Snapshots are this server's stores.
+	Log       *raft.LogCache
+	Snapshots SnapshotStore
+	// ElectionTimeout is Raft's election timeout, and Timeout is the timeout of each RPC.
+	ElectionTimeout, Timeout time.Duration
+	// Abstains reports whether this server must neither vote nor count toward a commit. Nil means
+	// never.
+	Abstains func() bool
+	// OnAppend is called with each incoming AppendEntries request other than a heartbeat, before
+	// Raft handles it. It must not block. It may be nil.
+	OnAppend func(*raft.AppendEntriesRequest)
+	// Intercept is a test hook. It may be nil.
+	Intercept Intercept
+	// Logger receives the log output of hashicorp/raft's transport.
+	Logger hclog.Logger
+}
+
+// Transport wraps [raft.NetworkTransport] and works around its defects:
+//   - Heartbeats go through Raft's main goroutine. On the fast path they can change the term and
+//     state while a leader is about to write, so two logs get different entries at the same index
+//     and term (hashicorp/raft#695).
+//   - There is no pipelining, because one rejected append deadlocks the pipeline and Shutdown with
+//     it (hashicorp/raft#612).
+//   - While a peer's heartbeats fail, appends for it block here, and the first successful heartbeat
+//     releases them. Raft's own backoff would leave a healed peer behind for up to 10 s.
+//   - Nothing waits long for lost packets. TCP retransmits with exponential backoff until the RPC
+//     times out. So heartbeats have a shorter timeout, and a failed heartbeat abandons the appends
+//     in flight to that peer. For snapshots, see snapshot.go.
+//   - The number of entries per request adapts to the link: see appendWindow.
+//   - Repeated requests without entries are served from a cache: see emptyAppendCache.
+//   - A request's commit index is capped at its last entry, because the follower treats its own log
+//     as committed up to that index.
+type Transport struct {
+	*raft.NetworkTransport
+	config       Config
+	listener     *trackingListener
+	consumer     chan raft.RPC
+	heartbeats   *raft.NetworkTransport // sends only heartbeats
+	raft         *atomic.Pointer[raft.Raft]
+	logs         raft.LogStore // as Raft sees it
+	window       appendWindow
+	emptyAppends emptyAppendCache
+	retention    *logRetention
+	tasks        sync.WaitGroup // RPCs in flight, including abandoned ones
+
+	mu sync.Mutex
+	// present while the peer's heartbeats fail; closed by the next success
+	gates map[raft.ServerID]chan struct{}
+	// for RPCs in flight to the peer; closed by the first failed heartbeat
+	failures map[raft.ServerID]chan struct{}
+	quit     chan struct{}
+	once     sync.Once
+}
+
+// connPoolSize is how many idle connections to a peer are kept.
+const connPoolSize = 3
+
+// New returns a transport that accepts connections immediately. Start Raft with it, with
+// [Transport.LogStore] and with [Transport.VoteStore], and then call [Transport.SetRaft].
+func New(c Config) *Transport {
+	if c.Abstains == nil {
+		c.Abstains = func() bool { return false }
+	}
+	listener := &trackingListener{StreamLayer: c.Stream}
+	config := raft.NetworkTransportConfig{
+		Stream: listener, MaxPool: connPoolSize, MaxRPCsInFlight: 1, Timeout: c.Timeout,
+		MsgpackUseNewTimeFormat: true, Logger: c.Logger,
+	}
+	// A slower heartbeat would be too late for the leader lease. A healed peer lags for at most
+	// this timeout plus Raft's heartbeat backoff of half an election timeout.
+	heartbeats := config
+	heartbeats.Stream = &dialOnlyLayer{StreamLayer: c.Stream, done: make(chan struct{})}
+	heartbeats.MaxPool, heartbeats.Timeout = 1, min(c.Timeout, c.ElectionTimeout)
+
+	r := new(atomic.Pointer[raft.Raft])
+	retention := &logRetention{raft: r}
+	t := &Transport{
+		NetworkTransport: raft.NewNetworkTransportWithConfig(&config),
+		heartbeats:       raft.NewNetworkTransportWithConfig(&heartbeats),
+		config:           c,
+		listener:         listener,
+		consumer:         make(chan raft.RPC),
+		raft:             r,
+		logs:             logStore{c.Log, c.Snapshots, r, retention},
+		retention:        retention,
+		gates:            map[raft.ServerID]chan struct{}{},
+		failures:         map[raft.ServerID]chan struct{}{},
+		quit:             make(chan struct{}),
+	}
+	t.TimeoutScale = snapshotScale
+	t.tasks.Go(t.consume)
+	return t
+}
+
+// SetRaft tells the transport which Raft instance uses it. Until then it sends no entries.
+func (t *Transport) SetRaft(r *raft.Raft) { t.raft.Store(r) }
+
+// LogStore returns the wrapper of [Config.Log] that Raft must use.
+func (t *Transport) LogStore() raft.LogStore { return t.logs }
+
+// VoteStore returns the wrapper of a stable store that Raft must use.
+func (t *Transport) VoteStore(s raft.StableStore) raft.StableStore {
+	return abstainingVoteStore{s, t.config.Abstains}
+}
+
+// Consumer implements [raft.Transport].
+func (t *Transport) Consumer() <-chan raft.RPC { return t.consumer }
+
+// dialOnlyLayer is a stream layer that accepts no connections and does not close the underlying
+// layer.
+type dialOnlyLayer struct {
+	raft.StreamLayer
+	once sync.Once
+	done chan struct{}
+}
+
+// Accept blocks until Close.
+func (d *dialOnlyLayer) Accept() (net.Conn, error) {
+	<-d.done
+	return nil, net.ErrClosed
+}
+
+// Close unblocks Accept.
+func (d *dialOnlyLayer) Close() error {
+	d.once.Do(func() { close(d.done) })
+	return nil
+}
+
+// SetHeartbeatHandler does nothing, which disables the heartbeat fast path.
+func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
+
+// AppendEntriesPipeline reports that pipelining is not supported.
+func (t *Transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return nil, raft.ErrPipelineReplicationNotSupported
+}
+
+// isHeartbeat uses the same test as hashicorp/raft (handleCommand in net_transport.go).
+func isHeartbeat(r *raft.AppendEntriesRequest) bool {
+	return r.PrevLogEntry == 0 && r.PrevLogTerm == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
+}
+
+// AppendEntries sends entries or a heartbeat.
+func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if isHeartbeat(req) {
+		err := t.call(id, Heartbeat, func() error { return t.heartbeats.AppendEntries(id, to, req, resp) })
+		t.recordHeartbeat(id, err == nil)
+		return err
+	}
+	// hashicorp/raft keeps replicating briefly after it steps down, and may read entries that the
+	// new leader wrote.
+	if !t.isLeader(req.Term) {
+		return errDeposed
+	}
+	t.window.limit(id, req)
+	// After the entries of this request, the peer's log may differ from the leader's.
+	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
+	if err := t.awaitReachable(id, req.Term); err != nil {
+		return err
+	}
+	defer func() {
+		if resp.Success {
+			t.retention.acknowledged(id, req.PrevLogEntry+uint64(len(req.Entries)))
+		}
+	}()
+	if t.emptyAppends.lookup(id, req, resp, t.config.ElectionTimeout/5) {
+		return nil
+	}
+	begin := time.Now()
+	err := t.call(id, Append, func() error { return t.sendEntries(id, to, req, resp) })
+	t.window.record(id, len(req.Entries), err)
+	if err == nil {
+		t.emptyAppends.record(id, begin, req, resp)
+	}
+	return err
+}
+
+// sendEntries sends entries and waits for the response, or until a heartbeat to the peer fails.
+// Abandoned entries may still arrive. That is safe, because Raft tolerates delayed and duplicated
+// messages.
+func (t *Transport) sendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	lost, err := t.watchFailure(id)
+	if err != nil {
+		return err
+	}
+	// Raft reuses req and resp after an early return
+	reqCopy, respCopy, done := *req, raft.AppendEntriesResponse{}, make(chan error, 1)
+	t.tasks.Go(func() { done <- t.NetworkTransport.AppendEntries(id, to, &reqCopy, &respCopy) })
+	select {
+	case err := <-done:
+		*resp = respCopy
+		return err
+	case <-lost:
+		return errAbandoned
+	}
+}
+
+var errAbandoned = errors.New("request abandoned: heartbeats to the peer are failing")
+
+// watchFailure returns a channel that is closed when a heartbeat to the peer fails. It returns
+// errAbandoned if heartbeats are already failing.
+func (t *Transport) watchFailure(id raft.ServerID) (<-chan struct{}, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.gates[id] != nil {
+		return nil, errAbandoned
+	}
+	if t.failures[id] == nil {
+		t.failures[id] = make(chan struct{})
+	}
+	return t.failures[id], nil
+}
+
+// failingCh returns a channel that is closed once heartbeats to the peer are failing.
+func (t *Transport) failingCh(id raft.ServerID) <-chan struct{} {
+	lost, err := t.watchFailure(id)
+	if err != nil {
+		return closedCh
+	}
+	return lost
+}
+
+// recoveredCh returns a channel that is closed once heartbeats to the peer succeed.
+func (t *Transport) recoveredCh(id raft.ServerID) <-chan struct{} {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if gate := t.gates[id]; gate != nil {
+		return gate
+	}
+	return closedCh
+}
+
+var closedCh = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
+
+// recordHeartbeat records whether a heartbeat to the peer succeeded.
+func (t *Transport) recordHeartbeat(id raft.ServerID, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	gate := t.gates[id]
+	switch {
+	case ok && gate != nil:
+		close(gate)
+		delete(t.gates, id)
+	case !ok && gate == nil:
+		t.gates[id] = make(chan struct{})
+	}
+	if lost := t.failures[id]; !ok && lost != nil {
+		close(lost)
+		delete(t.failures, id)
+	}
+}
+
+var errDeposed = errors.New("no longer leader of this term, or the peer was removed")
+
+// isServer reports whether the latest configuration includes the server.
+func isServer(r *raft.Raft, id raft.ServerID) bool {
+	return slices.ContainsFunc(servers(r), func(s raft.Server) bool { return s.ID == id })
+}
+
+// servers returns the latest configuration. Raft serves it from memory, so this does not block.
+func servers(r *raft.Raft) []raft.Server { return r.GetConfiguration().Configuration().Servers }
+
+// pollInterval is how often a blocked RPC checks whether it is still needed. It is short because
+// Raft stops replication and heartbeats to a peer only after the RPC returns.
+const pollInterval = 50 * time.Millisecond
+
+// isLeader reports whether this server is the leader of term.
+func (t *Transport) isLeader(term uint64) bool {
+	r := t.raft.Load()
+	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
+}
+
+// deposed reports whether this server is no longer the leader of term, or the peer was removed.
+func (t *Transport) deposed(id raft.ServerID, term uint64) bool {
+	return !t.isLeader(term) || !isServer(t.raft.Load(), id)
+}
+
+// awaitReachable blocks while the peer's heartbeats fail.
+func (t *Transport) awaitReachable(id raft.ServerID, term uint64) error {
+	for {
+		t.mu.Lock()
+		gate := t.gates[id]
+		t.mu.Unlock()
+		if gate == nil {
+			return nil
+		}
+		select {
+		case <-gate:
+		case <-t.quit:
+			return raft.ErrTransportShutdown
+		case <-time.After(pollInterval):
+			if t.deposed(id, term) {
+				return errDeposed
+			}
+		}
+	}
+}
+
+// call runs the RPC f between the calls of the test hook, if there is one.
+func (t *Transport) call(id raft.ServerID, kind Message, f func() error) error {
+	if t.config.Intercept == nil {
+		return f()
+	}
+	if err := t.config.Intercept(string(id), kind, false); err != nil {
+		return err
+	}
+	if err := f(); err != nil {
+		return err
+	}
+	return t.config.Intercept(string(id), kind, true)
+}
+
+// retryVote sends a vote request and retries it if it fails quickly. If the peer has restarted, its
+// pooled connections are broken, and each of them would otherwise cost an election.
+func (t *Transport) retryVote(f func() error) error {
+	begin := time.Now()
+	err := f()
+	for n := 0; n < connPoolSize && err != nil && time.Since(begin) < t.config.ElectionTimeout/4; n++ {
+		err = f()
+	}
+	return err
+}
+
+// RequestVote implements [raft.Transport].
+func (t *Transport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	return t.call(id, Vote, func() error {
+		return t.retryVote(func() error { return t.NetworkTransport.RequestVote(id, to, req, resp) })
+	})
+}
+
+// RequestPreVote implements [raft.WithPreVote].
+func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	return t.call(id, PreVote, func() error {
+		return t.retryVote(func() error { return t.NetworkTransport.RequestPreVote(id, to, req, resp) })
+	})
+}
+
+// InstallSnapshot implements [raft.Transport].
+func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	t.retention.snapshotSent(id, req.LastLogIndex)
+	err := t.call(id, Snapshot, func() error { return t.sendSnapshot(id, to, req, resp, data) })
+	if err == nil && resp.Success {
+		t.retention.acknowledged(id, req.LastLogIndex)
+	}
+	return err
+}
+
+// TimeoutNow tells a server to start an election. The timeout is short, because a live server
+// responds immediately and Raft rejects all entries until this call returns.
+func (t *Transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	reqCopy := *req // carries the current last index: see isStaleTimeoutNow
+	reqCopy.Addr = fmt.Appendf(nil, "%s %d", req.Addr, t.raft.Load().LastIndex())
+	return t.call(id, TimeoutNow, func() error {
+		respCopy, done := raft.TimeoutNowResponse{}, make(chan error, 1)
+		t.tasks.Go(func() { done <- t.NetworkTransport.TimeoutNow(id, to, &reqCopy, &respCopy) })
+		select {
+		case err := <-done:
+			*resp = respCopy
+			return err
+		case <-time.After(t.config.ElectionTimeout / 2):
+			return errNoResponse
+		case <-t.quit:
+			return raft.ErrTransportShutdown
+		}
+	})
+}
+
+// isStaleTimeoutNow reports whether a TimeoutNow request belongs to an abandoned transfer. The
+// sender appends its last log index to its address, so the request is stale if this server has
+// later entries. hashicorp/raft would start an election however late the request is, and the others
+// would vote although they have a leader. A request that arrives before Raft has started also
+// counts as stale, because it would be handled only after the log was read.
+func (t *Transport) isStaleTimeoutNow(req *raft.TimeoutNowRequest) bool {
+	_, text, _ := strings.Cut(string(req.Addr), " ")
+	index, err := strconv.ParseUint(text, 10, 64)
+	r := t.raft.Load()
+	return r == nil || err == nil && r.LastIndex() > index
+}
+
+var errNoResponse = errors.New("request abandoned: the peer does not respond")
+
+// Close closes both underlying transports.
+func (t *Transport) Close() error {
+	return errors.Join(t.NetworkTransport.Close(), t.heartbeats.Close())
+}
+
+// Stop unblocks everything that waits in the transport. It is idempotent.
+func (t *Transport) Stop() { t.once.Do(func() { close(t.quit) }) }
+
+// Wait waits for the transport's goroutines to exit. Call it after [Transport.Stop], once all
+// connections are closed and Raft has shut down.
+func (t *Transport) Wait() { t.tasks.Wait() }
+
+var (
+	_ raft.Transport   = (*Transport)(nil)
+	_ raft.WithPreVote = (*Transport)(nil)
+	_ raft.WithClose   = (*Transport)(nil)
+)
