@@ -22,7 +22,7 @@ const (
 	benchMembers = 16
 )
 
-// shipment is the i-th of a row of identities that look random.
+// shipment returns the i-th identity of a pseudo-random sequence.
 func shipment(i int) placement.Identity {
 	var b [16]byte
 	binary.LittleEndian.PutUint64(b[:], uint64(i)*0x9e3779b97f4a7c15)
@@ -45,7 +45,7 @@ func placeEntry(b testing.TB, from, n int) []byte {
 // firstEntry is the index of the entry that places the first identities.
 const firstEntry = 3
 
-// placed is a state in which so many identities wait for their owners, by the thousand in each entry.
+// placed returns a state with the configured number of pending placements, 1,000 per log entry.
 var placed = sync.OnceValue(func() *snapshot.View {
 	m := benchMachine(nil, benchMembers)
 	for i := 0; i < *identities; i += benchBatch {
@@ -57,7 +57,8 @@ var placed = sync.OnceValue(func() *snapshot.View {
 	return m.Publish()
 })
 
-// confirmEntry confirms a batch of identities from all over the index, each once, without looking into it.
+// confirmEntry builds an entry that confirms distinct identities from all over the index. It does
+// not read the index, which would warm the cache.
 func confirmEntry(b testing.TB, v *snapshot.View, round int) (data []byte, ids []placement.Identity) {
 	var confirms [][]byte
 	for j := range benchBatch {
@@ -76,7 +77,7 @@ func confirmEntry(b testing.TB, v *snapshot.View, round int) (data []byte, ids [
 	return AppendEntry(nil, Batch{Term: 1}, confirms), ids
 }
 
-// peerEntry is what a map keeps of an identity.
+// peerEntry is the value type of the Go map that serves as a baseline.
 type peerEntry struct {
 	epoch  uint64
 	member uint32
@@ -91,7 +92,7 @@ var peers = sync.OnceValue(func() map[string]peerEntry {
 	return m
 })
 
-// cpuTime is what the process has had of its processors so far: what others do on a busy machine is not part of it.
+// cpuTime returns the process's CPU time so far, which excludes other load on the machine.
 func cpuTime(b *testing.B) time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -100,9 +101,9 @@ func cpuTime(b *testing.B) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkApply is the cost of one command in batches of a thousand over 16 members, decoding and publishing included:
-// placements that are added to the index, and confirmations all over it. Beside it stand as many writes of the same texts
-// to a Go map.
+// BenchmarkApply measures one command in batches of 1,000 over 16 members, including decoding and
+// publishing. It covers placements that grow the index, and confirmations all over it. The baseline
+// writes the same keys to a Go map.
 func BenchmarkApply(b *testing.B) {
 	run := func(name string, entry func(round int, v *snapshot.View) ([]byte, []placement.Identity), want placement.Verdict) {
 		b.Run(name, func(b *testing.B) {
@@ -152,9 +153,9 @@ func BenchmarkApply(b *testing.B) {
 	}, placement.Done)
 }
 
-// BenchmarkAlone is what BenchmarkApply's commands cost where nothing else is in the process that the garbage collector has
-// work with: the entries are made before, and there is no map. It is all that the process did meanwhile, by the clock of the
-// processor. It must be asked for by itself.
+// BenchmarkAlone measures the total CPU time of BenchmarkApply's commands, with no other work for
+// the garbage collector: the entries are built in advance and there is no baseline map. Run it by
+// itself.
 func BenchmarkAlone(b *testing.B) {
 	run := func(name string, entry func(round int, v *snapshot.View) []byte) {
 		b.Run(name, func(b *testing.B) {
@@ -189,8 +190,9 @@ func BenchmarkAlone(b *testing.B) {
 	})
 }
 
-// BenchmarkTopology is a cluster of a thousand members, of which one drains or comes back before every ten placements: the
-// change, the first placement behind it, which must look at all members anew, and the others.
+// BenchmarkTopology drains or undrains one of 1,000 members before every ten placements. It
+// measures the change, the first placement after it, which must update the plan, and the other
+// placements.
 func BenchmarkTopology(b *testing.B) {
 	m := benchMachine(b, 1000)
 	index, place := uint64(2), 0
@@ -231,7 +233,8 @@ func BenchmarkTopology(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// BenchmarkMemberDeath is the end of a member that owns everything there is, and the moment at which it is complete.
+// BenchmarkMemberDeath measures the end of a member that owns every placement, and the barrier that
+// completes it.
 func BenchmarkMemberDeath(b *testing.B) {
 	m := benchMachine(b, 1)
 	index := uint64(2)

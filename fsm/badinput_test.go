@@ -14,8 +14,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Epochs, incarnations and indexes at the ends of their ranges are refused like any other that is wrong, and log positions
-// there are taken.
+// Extreme epochs and incarnations are rejected like any other wrong value, and extreme log
+// positions are accepted.
 func TestMachine_NumbersAtTheEnds_AreRefusals(t *testing.T) {
 	const most = math.MaxUint64
 	a := newApplier(t)
@@ -85,7 +85,8 @@ func TestMachine_HostileKeys_AreKeptOrRefused(t *testing.T) {
 	}
 }
 
-// A million members join and leave: memory holds what is alive, and each costs the same.
+// A million members join and leave. Memory is bounded by the live members, and the cost per member
+// is constant.
 func TestMachine_AMillionMembersComeAndGo_MemoryIsBounded(t *testing.T) {
 	a := newApplier(t)
 	lives, perEntry := underrace.Rounds(1_000_000, 100_000), 64
@@ -105,7 +106,7 @@ func TestMachine_AMillionMembersComeAndGo_MemoryIsBounded(t *testing.T) {
 	var begun uint64
 	for n := 0; n < lives; n += perEntry {
 		a.index++
-		// The incarnation that a Join makes is known before it is applied: it is the epoch of its place.
+		// A Join's incarnation can be computed in advance: it is the epoch of its log position.
 		var commands [][]byte
 		for i := range perEntry {
 			leave, err := Encode(Command{Body: &Leave{placement.Incarnation(placement.MakeEpoch(0, a.index, 2*i))}})
@@ -132,12 +133,13 @@ func TestMachine_AMillionMembersComeAndGo_MemoryIsBounded(t *testing.T) {
 		t.Errorf("the heap grew from %d to %d bytes over %d members", begun, end, lives)
 	}
 	v := a.m.Publish()
-	if n := v.Roster.Len(); n != 0 || a.m.members != 0 {
-		t.Errorf("%d members are in the roster, %d counted", n, a.m.members)
+	if n := v.Roster.Len(); n != 0 || a.m.aliveCount != 0 {
+		t.Errorf("%d members are in the roster, %d counted", n, a.m.aliveCount)
 	}
 }
 
-// Whoever may place may save the state too, and has the seed of the index with it. Identities that are chosen by their hashes end no server.
+// A client that may place identities may also save a snapshot, which reveals the hash seed.
+// Identities chosen to collide in one bucket must not crash a server.
 func TestMachine_IdentitiesOfOneBucket_AreTaken(t *testing.T) {
 	m := New(snapshot.Empty())
 	if _, err := m.Apply(1, 1, EncodeStart(Start{ClusterID: "C", Seed: 0x1234567890abcdef})); err != nil {
@@ -145,11 +147,11 @@ func TestMachine_IdentitiesOfOneBucket_AreTaken(t *testing.T) {
 	}
 	a := &applier{t: t, m: m, index: 1}
 	a.one(Command{Body: &Join{placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"cart"}}}})
-	seed := recode(t, m.Publish()).Cluster.Seed // what berth snapshot save gives
+	seed := recode(t, m.Publish()).Cluster.Seed // as in the output of berth snapshot save
 	var ids []placement.Identity
 	for i := 0; len(ids) < 200; i++ {
 		key := fmt.Sprintf("%08d", i) + strings.Repeat("x", placement.KeyBytesMax-8)
-		if xxh3.HashStringSeed(key, seed)&(1<<10-1) == 0 { // of the first kind
+		if xxh3.HashStringSeed(key, seed)&(1<<10-1) == 0 { // the hash for the first kind
 			ids = append(ids, placement.Identity{Kind: "cart", Key: key})
 			a.one(Command{Body: &Place{Identity: ids[len(ids)-1]}})
 		}

@@ -27,8 +27,8 @@ func benchMachine(b testing.TB, members int) *Machine {
 	return m
 }
 
-// BenchmarkStrategies is the cost of a Place over 16 members by each strategy, in batches of 500, decoding and publishing
-// included.
+// BenchmarkStrategies measures a Place over 16 members for each strategy, in batches of 500,
+// including decoding and publishing.
 func BenchmarkStrategies(b *testing.B) {
 	const batch, entries = 500, 200
 	for _, strategy := range placement.StrategyNames() {

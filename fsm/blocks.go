@@ -9,52 +9,54 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Block puts a member or an identity on the block list, or changes what the list says of it.
+// Block adds a member or an identity to the block list, or updates its entry.
 //
-// A blocked member is given nothing, and no incarnation of it may join; the one that is there keeps what it owns until it
-// releases that or its lease ends, and does not live on, not even when the block is over. A blocked identity is given no owner;
-// the one that it has is asked to release it.
+// A blocked member receives no placements and may not join. Its existing incarnations keep their
+// placements until they release them or their leases expire. They stay blocked even after the block
+// ends. A blocked identity cannot be placed, and its current owner is asked to release it.
 //
-// Verdicts: Done, Already, LimitReached; about an identity with the entry that follows.
+// Verdicts: Done, Already, LimitReached. For an identity, Done comes with the resulting entry.
 type Block struct {
 	snapshot.Subject
-	// Reason and By say for people why, and who wants it: at most placement.ReasonBytesMax and
-	// snapshot.BlockByBytesMax bytes.
+	// Reason and By are human-readable and record why the block was added and by whom. Their limits
+	// are placement.ReasonBytesMax and snapshot.BlockByBytesMax.
 	Reason, By string
-	// Until is when the block ends, by the replicated clock, in milliseconds since 1970; zero for when it is taken away.
+	// Until is when the block expires on the replicated clock, in Unix milliseconds. Zero means
+	// that it lasts until it is removed.
 	Until uint64
-	// Lasts, when it is not zero, takes the place of Until: how long the block lasts from when it is carried out, in
-	// milliseconds. A request that is sent again says the same.
+	// Lasts is an alternative to Until: the duration of the block from when it is applied, in
+	// milliseconds. A relative duration keeps the command identical across retries.
 	Lasts uint64
 }
 
-// Unblock takes a member or an identity off the block list: an incarnation of the member may join. What was asked back
-// meanwhile stays so, and the incarnation that was blocked ends. The crashes of the identity are forgotten.
+// Unblock removes a member or an identity from the block list. The member may then join as a new
+// incarnation; the blocked incarnation still ends. Evictions that the block caused are not undone.
+// An identity's crash count is reset.
 //
 // Verdicts: Done, NotBlocked.
 type Unblock struct{ snapshot.Subject }
 
-// Validate wants a member or an identity, and texts for people.
+// Validate checks the subject and the texts, and that at most one of Until and Lasts is set.
 func (c *Block) Validate() error {
 	if c.Until != 0 && c.Lasts != 0 {
-		return errors.New("both an end and a time to last are given")
+		return errors.New("a block cannot have both an end time and a duration")
 	}
 	b := snapshot.Block{Subject: c.Subject, Reason: c.Reason, By: c.By, Until: c.Until}
 	return b.Validate()
 }
 
-// timeMax is the last moment of the replicated clock.
+// timeMax is the maximum value of the replicated clock.
 const timeMax = 1<<64 - 1
 
-// blocksEndedMax is the number of blocks that end by their time with one log entry. When more are due, the others end with
-// the entries that follow.
+// blocksEndedMax is the maximum number of blocks that expire per log entry. If more are due, the
+// rest expire with the following entries.
 const blocksEndedMax = 256
 
-// advanceTime takes the clock of an entry in, forgets crashes, and ends the blocks whose time has come. A block is in force while it is in
-// the list, and nothing else decides that.
+// advanceTime advances the replicated clock, and expires crash counts and blocks. A block is in
+// force exactly as long as it is in the list; readers never compare its end with a clock.
 func (m *Machine) advanceTime(ms uint64) {
 	m.edit.AdvanceTime(ms)
-	m.edit.ForgetCrashes(crashesForgottenMax)
+	m.edit.ForgetCrashes(crashesExpiredMax)
 	for range blocksEndedMax {
 		b, ok := m.edit.BlockOver()
 		if !ok {
@@ -84,11 +86,11 @@ func (m *Machine) applyBlock(b []byte) (Result, error) {
 	}
 	m.blockChanged(BlockAdded, next)
 	if c.Member != "" {
-		m.bar(c.Member)
+		m.blockIncarnations(c.Member)
 		return Result{Verdict: placement.Done}, nil
 	}
 	r := m.transition(c.Identity, func(e placement.Entry) (placement.Entry, placement.Verdict) { return e.Evict(0) })
-	r.Verdict = placement.Done // what there was to evict is another question
+	r.Verdict = placement.Done // whether or not there was anything to evict
 	return r, nil
 }
 
@@ -101,7 +103,7 @@ func (m *Machine) applyUnblock(b []byte) (Result, error) {
 		return Result{Verdict: placement.NotBlocked}, nil
 	}
 	m.unblock(c.Subject)
-	m.edit.DropCrash(c.Identity) // whoever says that it may be tried again knows better
+	m.edit.DropCrash(c.Identity) // an explicit unblock resets the backoff
 	return Result{Verdict: placement.Done}, nil
 }
 
@@ -111,9 +113,9 @@ func (m *Machine) unblock(s snapshot.Subject) {
 	m.blockChanged(BlockRemoved, old)
 }
 
-// bar gives the incarnations of a name that are alive the state that they have until they end: the one that stands for it, and
-// those that it superseded.
-func (m *Machine) bar(id placement.MemberID) {
+// blockIncarnations permanently blocks the live incarnations of a member. The current one becomes
+// Blocked, and superseded ones become Barred.
+func (m *Machine) blockIncarnations(id placement.MemberID) {
 	v := m.edit.View()
 	if member := v.Roster.Find(id); member != nil && member.State != placement.MemberBlocked {
 		next := *member
@@ -121,17 +123,17 @@ func (m *Machine) bar(id placement.MemberID) {
 		m.edit.SetMember(&next)
 		m.rosterChanged(MemberChanged, &next)
 	}
-	if m.members == v.Roster.Len() {
-		return // nobody is superseded
+	if m.aliveCount == v.Roster.Len() {
+		return // no incarnation is superseded
 	}
-	var former []*placement.Member
+	var superseded []*placement.Member
 	for member := range v.Members() {
 		if member.ID == id && member.State == placement.MemberSuperseded {
-			former = append(former, member)
+			superseded = append(superseded, member)
 		}
 	}
-	slices.SortFunc(former, func(a, b *placement.Member) int { return cmp.Compare(a.Incarnation, b.Incarnation) })
-	for _, member := range former {
+	slices.SortFunc(superseded, func(a, b *placement.Member) int { return cmp.Compare(a.Incarnation, b.Incarnation) })
+	for _, member := range superseded {
 		next := *member
 		next.State, next.Drained, next.DrainRate = placement.MemberBarred, false, 0
 		m.edit.SetMember(&next)
@@ -139,7 +141,7 @@ func (m *Machine) bar(id placement.MemberID) {
 	}
 }
 
-// blockChanged tells of an entry of the block list, which has its own texts.
+// blockChanged records a change to the block list. b's strings must not alias the log entry.
 func (m *Machine) blockChanged(t ChangeType, b snapshot.Block) {
 	if !m.Observed {
 		return
@@ -157,5 +159,5 @@ func (m *Machine) blockChanged(t ChangeType, b snapshot.Block) {
 			change.Placements = load.Settled + load.Pending
 		}
 	}
-	m.changed(Change{Type: t, Block: change})
+	m.recordChange(Change{Type: t, Block: change})
 }

@@ -2,10 +2,10 @@ package fsm
 
 import "fmt"
 
-// Cause is the command that made a change, by its number in the log.
+// Cause identifies the type of command that made a change, by its field number in the log.
 type Cause uint16
 
-// NoCause is that of a change that no command made.
+// NoCause is the cause of a change that no command made.
 const NoCause Cause = 0
 
 // The causes of changes.
@@ -38,7 +38,7 @@ var causes = map[Cause]string{
 	CauseReleaseLock: "release lock", CauseBreakLock: "break lock", CauseEndLockDelay: "end lock-delay",
 }
 
-// String is the command in words, lower case.
+// String returns the command's name in lower-case words.
 func (c Cause) String() string {
 	if s, ok := causes[c]; ok {
 		return s

@@ -11,10 +11,10 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// The wire form is protobuf, commandpb/command.proto. It is written and read here by hand: reading allocates nothing,
-// texts point into the entry.
+// The wire format is the protobuf of commandpb/command.proto. It is encoded and decoded by hand, so
+// that decoding does not allocate: decoded strings alias the log entry.
 
-// op is the number of a command's field in the message Command.
+// op is the field number of a command's body in the Command message.
 type op = protowire.Number
 
 const (
@@ -63,30 +63,31 @@ func (*SetFeatureLevel) op() op { return opSetFeatureLevel }
 func (*Move) op() op            { return opMove }
 func (*LowerLeases) op() op     { return opLowerLeases }
 
-// Batch is what a log entry holds beside its commands.
+// Batch is the header of a log entry that holds commands.
 type Batch struct {
-	// Term is the Raft term of the tenure that makes the batch.
+	// Term is the Raft term of the tenure that proposes the batch.
 	Term uint64
-	// Barrier is the log index up to which removals are visible to everybody.
+	// Barrier is the log index up to which removals are visible to all readers.
 	Barrier uint64
-	// Time is the replicated clock as the leader moves it forward, in milliseconds since 1970.
+	// Time is the leader's new value for the replicated clock, in Unix milliseconds.
 	Time uint64
 }
 
-// Start begins a tenure.
+// Start is the first log entry of a tenure, which is one uninterrupted period of leadership.
 type Start struct {
-	// Server is the name of the server whose tenure it is.
+	// Server is the name of the leader.
 	Server string
-	// ReadLease and MemberTTL are the longest that the tenure will grant, in nanoseconds.
+	// ReadLease and MemberTTL are the longest leases that the tenure will grant, in nanoseconds.
 	ReadLease, MemberTTL uint64
-	// ClusterID and Seed are what the cluster has for its life. The first Start decides.
+	// ClusterID and Seed, the hash seed of the index, are fixed by the cluster's first Start.
 	ClusterID string
 	Seed      uint64
-	// Time is the leader's clock, in milliseconds since 1970.
+	// Time is the leader's clock, in Unix milliseconds.
 	Time uint64
 }
 
-// Encode validates a command and returns its bytes. Errors are those of Body.Validate and ErrCommandTooLarge.
+// Encode validates and encodes a command. It returns the error of [Body.Validate], or
+// [ErrCommandTooLarge].
 func Encode(c Command) ([]byte, error) {
 	if err := c.Body.Validate(); err != nil {
 		return nil, err
@@ -109,8 +110,8 @@ func Encode(c Command) ([]byte, error) {
 	return b, nil
 }
 
-// AppendEntry appends the data of a log entry that holds the encoded commands, at most placement.BatchCommandsMax of
-// them, in their order.
+// AppendEntry appends to b a log entry that holds the encoded commands, in order. There may be at
+// most [placement.BatchCommandsMax] of them.
 func AppendEntry(b []byte, batch Batch, commands [][]byte) []byte {
 	b = appendUint(b, 1, batch.Term)
 	b = appendUint(b, 2, batch.Barrier)
@@ -122,7 +123,7 @@ func AppendEntry(b []byte, batch Batch, commands [][]byte) []byte {
 	return b
 }
 
-// EncodeStart returns the data of a log entry that begins a tenure.
+// EncodeStart returns the log entry that starts a tenure.
 func EncodeStart(s Start) []byte {
 	var m []byte
 	m = appendText(m, 1, s.Server)
@@ -258,10 +259,10 @@ func (c *Move) append(b []byte) []byte {
 	return appendText(appendFixed(appendIdentity(b, c.Identity), 3, uint64(c.Epoch)), 4, string(c.To))
 }
 
-// errTruncated is the cause when a field ends before it should.
-var errTruncated = errors.New("a field is cut short or malformed")
+// errTruncated is returned for a field that cannot be parsed.
+var errTruncated = errors.New("truncated or malformed field")
 
-// field is one field of a message: the number, and the value by its wire type.
+// field is one decoded protobuf field. The wire type determines whether value or bytes is set.
 type field struct {
 	number protowire.Number
 	kind   protowire.Type
@@ -269,10 +270,10 @@ type field struct {
 	bytes  []byte
 }
 
-// text points into the entry.
+// text returns the field as a string that aliases the log entry.
 func (f *field) text() string { return unsafe.String(unsafe.SliceData(f.bytes), len(f.bytes)) }
 
-// nextField cuts the first field off b.
+// nextField decodes the first field of b and returns the remaining bytes.
 func nextField(b []byte) (f field, rest []byte, err error) {
 	number, kind, n := protowire.ConsumeTag(b)
 	if n < 0 {
@@ -296,28 +297,28 @@ func nextField(b []byte) (f field, rest []byte, err error) {
 	return f, b[n:], nil
 }
 
-// is checks number and type of a field.
+// is reports whether f has the given number and wire type.
 func (f *field) is(number protowire.Number, kind protowire.Type) bool {
 	return f.number == number && f.kind == kind
 }
 
-// fields calls take with every field of a message.
-func fields(b []byte, take func(*field) error) error {
+// forEachField calls visit for each field of a message.
+func forEachField(b []byte, visit func(*field) error) error {
 	for len(b) > 0 {
 		f, rest, err := nextField(b)
 		if err != nil {
 			return err
 		}
 		b = rest
-		if err := take(&f); err != nil {
+		if err := visit(&f); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// unknown is the error for a field that this version does not know: it was written by a newer one, and skipping it
-// would make another state than the newer version makes.
+// unknown returns the error for a field that this version does not know. A newer version wrote it,
+// and skipping it would make this replica diverge.
 func (f *field) unknown(message string) error {
 	return fmt.Errorf("%s has field %d of wire type %d: %w", message, f.number, f.kind, ErrUnknownCommand)
 }

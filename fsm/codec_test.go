@@ -17,7 +17,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// message is the command as the generated code has it.
+// message converts c to the generated type.
 func message(c Command) *commandpb.Command {
 	m := &commandpb.Command{FirstSince: c.Since}
 	if c.Again {
@@ -101,12 +101,12 @@ func oneOfEach() []Command {
 	}
 }
 
-// oneOfEachFirst are first attempts that say what was known before them.
+// oneOfEachFirst returns first attempts that set Since.
 func oneOfEachFirst() []Command {
 	return []Command{{Request: snapshot.RequestID{1}, Since: 7, Body: &Place{Identity: placement.Identity{Kind: "cart", Key: "42/ü"}}}}
 }
 
-// oneOfEachLater are the commands and fields that came after those.
+// oneOfEachLater returns the commands and fields of commands-blocks.hex.
 func oneOfEachLater() []Command {
 	id := placement.Identity{Kind: "cart", Key: "42/ü"}
 	labels := [placement.RequireMax]placement.Label{{Name: "disk"}, {Name: "zone", Value: "a"}}
@@ -121,12 +121,12 @@ func oneOfEachLater() []Command {
 	}
 }
 
-// oneOfEachRate are the commands that say how fast, which came after those.
+// oneOfEachRate returns drains with a rate.
 func oneOfEachRate() []Command {
 	return []Command{{Body: &Drain{Incarnation: 7, Rate: 200}}, {Body: &Drain{Incarnation: 7, Rate: 1<<32 - 1}}}
 }
 
-// oneOfEachCrash are the commands that say that something crashed, which came after those.
+// oneOfEachCrash returns commands that report a crash.
 func oneOfEachCrash() []Command {
 	id := placement.Identity{Kind: "cart", Key: "42/ü"}
 	return []Command{
@@ -135,22 +135,22 @@ func oneOfEachCrash() []Command {
 	}
 }
 
-// oneOfEachMove are the commands that go on with a move, which came after those.
+// oneOfEachMove returns commands that complete a move.
 func oneOfEachMove() []Command {
 	return []Command{{Body: &Place{Identity: placement.Identity{Kind: "cart", Key: "42/ü"}, Moving: "m1"}}}
 }
 
-// oneOfEachDrain are the commands that a drain makes, as they came after those.
+// oneOfEachDrain returns evictions that belong to a drain.
 func oneOfEachDrain() []Command {
 	return []Command{{Body: &Evict{Identity: placement.Identity{Kind: "cart", Key: "42/ü"}, Epoch: 9, Drain: true}}}
 }
 
-// oneOfEachLease are the commands about how long leases may last, which came after those.
+// oneOfEachLease returns LowerLeases commands.
 func oneOfEachLease() []Command {
 	return []Command{{Body: &LowerLeases{ReadLease: 3e9, MemberTTL: 5e9}}, {Body: &LowerLeases{MemberTTL: 5e9}}}
 }
 
-// The bytes are those that the generated code writes for the same message.
+// Encode produces the same bytes as the generated code.
 func TestEncode_IsProtobuf(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	commands := append(oneOfEach(), oneOfEachLater()...)
@@ -189,7 +189,7 @@ func TestEncode_IsProtobuf(t *testing.T) {
 	}
 }
 
-// The golden bytes keep this version's log readable for every later one.
+// The golden bytes ensure that later versions can read this version's log.
 func TestEncode_Golden(t *testing.T) {
 	var b strings.Builder
 	for _, c := range oneOfEach() {
@@ -234,7 +234,7 @@ func checkGolden(t *testing.T, file, got string) {
 	}
 }
 
-// What was written before there were blocks is read and written as then.
+// The commands of the golden files survive a round trip.
 func TestDecode_GoldenReadsBack(t *testing.T) {
 	for _, c := range slices.Concat(oneOfEach(), oneOfEachLater(), oneOfEachCrash(), oneOfEachRate(), oneOfEachDrain(), oneOfEachMove(), oneOfEachLease()) {
 		b, err := Encode(c)

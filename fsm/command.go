@@ -8,90 +8,100 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Limits of what is proposed.
+// Limits on proposals.
 const (
-	// CommandBytesMax is the size of the largest encoded command. A member that hosts a thousand kinds of the
-	// longest names fits.
+	// CommandBytesMax is the maximum size of an encoded command. It fits the Join of a member with
+	// the maximum number of kinds, each of the maximum length.
 	CommandBytesMax = 128 << 10
-	// ServerTextBytesMax is the length of the longest text in a server's registration.
+	// ServerTextBytesMax is the maximum length of each string in a server's registration.
 	ServerTextBytesMax = 255
 )
 
-// ErrCommandTooLarge is returned by Encode for a command over CommandBytesMax.
+// ErrCommandTooLarge is returned by [Encode] for a command larger than [CommandBytesMax].
 var ErrCommandTooLarge = errors.New("command is too large")
 
-// Command is one command with what makes its retries safe.
+// Command is a command body with the metadata that deduplicates its retries.
 type Command struct {
-	// Request names the request, so that a retry is not carried out twice. The zero value is for commands that
-	// nobody retries.
+	// Request is the request ID, which prevents a retry from being applied twice. It is zero for
+	// commands that are never retried.
 	Request snapshot.RequestID
-	// Since is one more than the newest log index that the client had seen before its first attempt; zero when that is not known. When
-	// results after that index are no longer remembered, nothing is done: the request may have been answered, and its answer forgotten.
+	// Since is one more than the highest log index that the client had seen before its first
+	// attempt, or zero if unknown. If any result from that index on has been discarded, the command
+	// is not applied, because the discarded result may have been its own.
 	Since uint64
-	// Again says that it is not the first attempt: one before it may have been carried out, so the verdict is Forgotten where it is Late
-	// otherwise. Since is not zero then.
+	// Again indicates a retry, for which Since must not be zero. An earlier attempt may have been
+	// applied, so a retry that is too old gets the verdict Forgotten instead of Late.
 	Again bool
-	// Body says what is to be done.
+	// Body is the operation.
 	Body Body
 }
 
-// Body is what a command does: one of the types Join, Leave, Expire, Drain, Place, Confirm, Fail, Release, Evict,
-// RegisterServer, RemoveServer, SetKind, Block, Unblock, SetFeatureLevel, Move, LowerLeases, OpenSession, CloseSession,
-// ExpireSession, AcquireLock, ReleaseLock, BreakLock and EndLockDelay.
+// Body is the operation of a command: [Join], [Leave], [Expire], [Drain], [Place], [Confirm],
+// [Fail], [Release], [Evict], [RegisterServer], [RemoveServer], [SetKind], [Block], [Unblock],
+// [SetFeatureLevel], [Move], [LowerLeases], [OpenSession], [CloseSession], [ExpireSession],
+// [AcquireLock], [ReleaseLock], [BreakLock] or [EndLockDelay].
 type Body interface {
-	// Validate reports what is wrong with the body, nil when nothing is.
+	// Validate returns an error if the body is invalid.
 	Validate() error
 	op() op
 	append(b []byte) []byte
 }
 
-// Join makes a new incarnation of a member, whose number is the epoch of the command. An older incarnation of the same
-// name that is still alive stays so, with what it owns, and gets nothing new. A member on the block list is refused.
+// Join creates a new incarnation of a member, identified by the command's epoch. If an older
+// incarnation is still alive, it is superseded: it keeps its placements but receives no new ones. A
+// member on the block list is rejected.
 //
 // Verdicts: Done with Result.Incarnation, Barred, LimitReached.
 type Join struct {
-	// Member is the description. Incarnation, State and Ended are not looked at.
+	// Member describes the member. Incarnation, State and Ended are ignored.
 	Member placement.Member
 }
 
-// Leave ends an incarnation that says itself that it stopped everything.
+// Leave ends an incarnation that has reported stopping all its activations.
 //
 // Verdicts: Done, MemberGone.
 type Leave struct{ Incarnation placement.Incarnation }
 
-// Expire ends an incarnation that did not prove its lease. The leader decides it by the rules of package lease.
+// Expire ends an incarnation that did not renew its lease. The leader proposes it according to the
+// rules of package lease.
 //
 // Verdicts: Done, MemberGone.
 type Expire struct{ Incarnation placement.Incarnation }
 
-// Drain keeps new placements away from an incarnation, and says how fast the leader is to ask for what it owns; with Off it
-// lets them come again. An incarnation that is superseded is gone for Off, as long as another one stands for its name; when none does, Off has it
-// stand for it again. It drains then if it did before it was superseded, or was told to since. One that was blocked is given nothing as it is,
-// and stays so.
+// Drain stops new placements on an incarnation, and sets the rate at which the leader evicts its
+// existing ones. With Off, it makes the incarnation eligible again.
+//
+// For a superseded incarnation, Off returns MemberGone if the member has a current incarnation.
+// Otherwise it reinstates the superseded one as current, in the Draining state if a drain was
+// requested before or after it was superseded. Drain has no effect on a blocked incarnation.
 //
 // Verdicts: Done, Already, MemberGone, Barred.
 type Drain struct {
 	Incarnation placement.Incarnation
 	Off         bool
-	// Rate is the most placements a second that it is asked for; zero is no bound. There is none with Off.
+	// Rate is the maximum number of evictions per second; zero means no limit. It must be zero with
+	// Off.
 	Rate uint32
 }
 
-// Place gives an identity an owner, or finds the one that it has. One that is on its way to a member goes there, if that
-// member may be given it then.
+// Place assigns an owner to an identity, or returns its current owner. If a [Move] is in progress
+// and its target is still eligible, the target becomes the owner.
 //
-// Verdicts: Done with the new entry, which is Pending, or Settled when its kind settles so; Already with the Pending or
-// Settled entry that was there; Unsettled; Blocked; NoEligibleMember; NotPlaced when Moving is not so any more.
+// Verdicts:
+//   - Done with the new entry, which is Pending, or Settled if the kind settles on placement.
+//   - Already with the existing Pending or Settled entry.
+//   - NotPlaced if Moving is set and that move is no longer in progress.
+//   - Unsettled, Blocked, NoEligibleMember.
 type Place struct {
 	Identity placement.Identity
-	// Near says where the request comes from, for strategies that look at it.
+	// Near is the locality hint for strategies that use one.
 	Near placement.Near
-	// Moving is the member to which the identity has to be on its way; empty when that does not matter. Whoever goes on with a move does not bring
-	// back what somebody has removed.
+	// Moving, if set, makes the command conditional on a move to that member being in progress. It
+	// keeps a client that completes a move from recreating an identity that another client removed.
 	Moving placement.MemberID
 }
 
-// Confirm settles what an incarnation was given under an epoch.
+// Confirm settles the placement that an incarnation was given under an epoch.
 //
 // Verdicts: Done, Already, Unsettled, NotPlaced, EpochMismatch, NotOwner, Barred.
 type Confirm struct {
@@ -100,51 +110,57 @@ type Confirm struct {
 	Epoch       placement.Epoch
 }
 
-// Fail says that the activation of an epoch did not come about. The next candidate is asked under a new epoch, up to the
-// number of attempts; then the identity is absent again. Why it failed is in the change that it makes, and in nothing that
-// is kept.
+// Fail reports that the activation under an epoch failed. The identity is offered to the next
+// candidate under a new epoch, or becomes absent if the kind's attempts are exhausted. The failure
+// is reported in the resulting [Change]. It is stored only if it causes a crash-loop block.
 //
-// Verdicts: Done with the entry that follows, Already when it is settled, Unsettled, NotPlaced, EpochMismatch.
+// Verdicts: Done with the resulting entry, Already if the entry is settled, Unsettled, NotPlaced,
+// EpochMismatch.
 type Fail struct {
 	Identity placement.Identity
 	Epoch    placement.Epoch
 	Failure  placement.Failure
 }
 
-// Release ends what its owner stopped. The epoch is never used again, whatever the answer.
+// Release removes a placement whose owner has stopped the activation. The epoch is never used
+// again, whatever the verdict.
 //
 // Verdicts: Done with the Tombstone, Unsettled, NotPlaced, EpochMismatch, NotOwner.
 type Release struct {
 	Identity    placement.Identity
 	Incarnation placement.Incarnation
 	Epoch       placement.Epoch
-	// Failure says why, when it ended by a fault; zero when nothing is wrong.
+	// Failure is set if the activation ended with an error.
 	Failure placement.Failure
 }
 
-// Evict asks the owner of an identity to stop and release it. An Epoch of zero means whatever is there. A Move of the identity
-// is forgotten, also when its owner has released it already, unless the verdict is EpochMismatch.
+// Evict asks the owner of an identity to stop and release it. A zero Epoch matches any placement.
+// Unless the verdict is EpochMismatch, it also cancels a [Move] of the identity, even if the owner
+// has already released it.
 //
-// Verdicts: Done and Already with the entry, Unsettled, NotPlaced, EpochMismatch.
+// Verdicts: Done or Already with the entry, Unsettled, NotPlaced, EpochMismatch.
 type Evict struct {
 	Identity placement.Identity
 	Epoch    placement.Epoch
-	// Drain says that the owner is to own nothing any more, and that nobody wants the identity removed: a Move stays.
+	// Drain marks an eviction whose purpose is to empty the owner, not to remove the identity. It
+	// does not cancel a Move.
 	Drain bool
 }
 
-// RegisterServer makes a server of the Raft group known, or changes where it is reached. Server.Removed is not looked at.
+// RegisterServer registers a server of the Raft group, or updates its addresses. Server.Removed is
+// ignored. A name is bound to the first disk that registers it, because another disk would not know
+// that server's votes and acknowledgments.
 //
 // Verdicts: Done, Already, ServerMismatch, LimitReached.
 type RegisterServer struct{ Server snapshot.Server }
 
-// RemoveServer bars a server's name for good, also one that was never registered.
+// RemoveServer permanently bars a server name, even one that was never registered.
 //
 // Verdicts: Done, Already, LimitReached.
 type RemoveServer struct{ Name string }
 
-// SetKind says how the identities of a kind are placed from now on, and makes the kind known. What is placed stays where
-// it is. A setting that is zero stays as it is, unless it is to be unset.
+// SetKind changes the settings of a kind, and registers the kind if it is new. Existing placements
+// do not move. A setting that is zero keeps its value, unless it is listed in Unset.
 //
 // Verdicts: Done, Already, UnknownStrategy, LimitReached.
 type SetKind struct {
@@ -153,10 +169,10 @@ type SetKind struct {
 	Unset    KindUnset
 }
 
-// KindUnset names settings of a kind that are to be zero. Settings that are given must not be unset.
+// KindUnset selects settings of a kind to reset to zero. A setting cannot be both set and unset.
 type KindUnset struct{ Require, MemberCapacity, ConfirmMs bool }
 
-// Validate reports what is wrong with the member's description. It normalizes it first.
+// Validate normalizes the member's description and then checks it.
 func (c *Join) Validate() error {
 	c.Member.Normalize()
 	return c.Member.Validate()
@@ -169,7 +185,7 @@ func validateIncarnation(inc placement.Incarnation) error {
 	return nil
 }
 
-func validateHeld(id placement.Identity, inc placement.Incarnation, e placement.Epoch) error {
+func validatePlacementRef(id placement.Identity, inc placement.Incarnation, e placement.Epoch) error {
 	if err := id.Validate(); err != nil {
 		return err
 	}
@@ -179,21 +195,21 @@ func validateHeld(id placement.Identity, inc placement.Incarnation, e placement.
 	return validateIncarnation(inc)
 }
 
-// Validate wants an incarnation.
+// Validate checks that the incarnation is set.
 func (c *Leave) Validate() error { return validateIncarnation(c.Incarnation) }
 
-// Validate wants an incarnation.
+// Validate checks that the incarnation is set.
 func (c *Expire) Validate() error { return validateIncarnation(c.Incarnation) }
 
-// Validate wants an incarnation, and no rate with Off.
+// Validate checks that the incarnation is set, and that Rate is zero with Off.
 func (c *Drain) Validate() error {
 	if c.Off && c.Rate != 0 {
-		return errors.New("a rate is given for a member that is not to drain")
+		return errors.New("a drain rate cannot be set when turning the drain off")
 	}
 	return validateIncarnation(c.Incarnation)
 }
 
-// Validate wants a valid identity, and a valid name and label near by.
+// Validate checks the identity, Moving and Near.
 func (c *Place) Validate() error {
 	if err := c.Identity.Validate(); err != nil {
 		return err
@@ -206,37 +222,38 @@ func (c *Place) Validate() error {
 	return c.Near.Validate()
 }
 
-// Validate wants a valid identity, an incarnation and an epoch.
-func (c *Confirm) Validate() error { return validateHeld(c.Identity, c.Incarnation, c.Epoch) }
+// Validate checks the identity, and that the incarnation and the epoch are set.
+func (c *Confirm) Validate() error { return validatePlacementRef(c.Identity, c.Incarnation, c.Epoch) }
 
-// Validate wants a valid identity, an epoch, a code of the list and a text that placement.ValidateText takes.
+// Validate checks the identity and the failure, and that the epoch is set.
 func (c *Fail) Validate() error {
-	if err := validateHeld(c.Identity, 1, c.Epoch); err != nil {
+	if err := validatePlacementRef(c.Identity, 1, c.Epoch); err != nil {
 		return err
 	}
 	return validateFailure(&c.Failure)
 }
 
-// validateFailure wants a code of the list, and a text for people.
+// validateFailure checks that the code is defined and the text is valid.
 func validateFailure(f *placement.Failure) error {
 	if !f.Code.Known() {
-		return fmt.Errorf("there is no code %d of a failure", f.Code)
+		return fmt.Errorf("unknown failure code %d", f.Code)
 	}
 	return placement.ValidateText(f.Text, placement.ReasonBytesMax)
 }
 
-// Validate wants a valid identity, an incarnation, an epoch, and a failure as Fail does.
+// Validate checks the identity and the failure, and that the incarnation and the epoch are set.
 func (c *Release) Validate() error {
-	if err := validateHeld(c.Identity, c.Incarnation, c.Epoch); err != nil {
+	if err := validatePlacementRef(c.Identity, c.Incarnation, c.Epoch); err != nil {
 		return err
 	}
 	return validateFailure(&c.Failure)
 }
 
-// Validate wants a valid identity.
+// Validate checks the identity.
 func (c *Evict) Validate() error { return c.Identity.Validate() }
 
-// Validate wants a name, the identity of a disk, and texts that placement.ValidateText takes, of at most ServerTextBytesMax bytes.
+// Validate checks the name, that the disk's incarnation is set, and that each string passes
+// [placement.ValidateText] with [ServerTextBytesMax].
 func (c *RegisterServer) Validate() error {
 	s := &c.Server
 	if err := ValidateServerName(s.Name); err != nil {
@@ -247,16 +264,16 @@ func (c *RegisterServer) Validate() error {
 	}
 	for _, t := range []string{s.Incarnation, s.RaftAddress, s.GRPCAddress, s.HTTPAddress, s.Version} {
 		if err := placement.ValidateText(t, ServerTextBytesMax); err != nil {
-			return fmt.Errorf("server %s: a text: %w", s.Name, err)
+			return fmt.Errorf("server %s: invalid registration field: %w", s.Name, err)
 		}
 	}
 	return nil
 }
 
-// Validate wants a valid name.
+// Validate checks the name.
 func (c *RemoveServer) Validate() error { return ValidateServerName(c.Name) }
 
-// Validate wants a valid kind, and valid settings, at least one of them.
+// Validate checks the kind and the settings, and that at least one setting is set or unset.
 func (c *SetKind) Validate() error {
 	if err := placement.ValidateKind(c.Kind); err != nil {
 		return err
@@ -272,7 +289,8 @@ func (c *SetKind) Validate() error {
 	return s.Validate()
 }
 
-// ValidateServerName reports the rule that a server's name breaks; the rules are those of a member's name.
+// ValidateServerName returns an error if name is invalid. The rules are the same as for a
+// [placement.MemberID].
 func ValidateServerName(name string) error {
 	var me *placement.MemberError
 	if err := placement.MemberID(name).Validate(); errors.As(err, &me) {

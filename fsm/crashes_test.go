@@ -9,8 +9,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// A crash for which the block list has no room holds nothing back, and is told as nothing but the failure that it is. The next
-// one, when there is room, holds back for as long as their number says. The last places of the list are not for crashes.
+// If the block list is too long, a crash adds no block and is reported only as a failure. Once
+// there is space, the next crash adds a block whose backoff reflects the full count.
 func TestMachine_CrashWithAFullBlockList_NextOneHoldsBack(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
 	for i := range crashBlocksMax {
@@ -55,7 +55,7 @@ func TestMachine_CrashWithAFullBlockList_NextOneHoldsBack(t *testing.T) {
 			t.Errorf("with crash %d came %v", n+1, types(changes))
 		}
 	}
-	// There is room for people, who may have to block the member that makes the crashes.
+	// Operators can still add blocks, for example for the member that causes the crashes.
 	other := snapshot.Subject{Member: "other"}
 	do(&Block{Subject: other})
 	do(&Unblock{other})
@@ -66,11 +66,11 @@ func TestMachine_CrashWithAFullBlockList_NextOneHoldsBack(t *testing.T) {
 	}
 	b, c := changes[1], changes[2]
 	if b.Block.Crashes != 5 || b.Block.By != BlockedByCrashes || b.Block.Identity != cart || b.Block.Placements != 0 || b.Cause != CauseFail {
-		t.Errorf("the block is told as %+v by %v", b.Block, b.Cause)
+		t.Errorf("the block is reported as %+v by %v", b.Block, b.Cause)
 	}
 	if c.Identity != cart || c.Before != placed || c.Former == nil || c.Former.ID != "m" || *c.Failed != boom || c.Cause != CauseFail ||
 		c.Block.Crashes != 5 || c.Block.Until != 1000+placement.CrashBackoffMs(5) {
-		t.Errorf("the pause is told as %+v with %+v", c, c.Block)
+		t.Errorf("the pause is reported as %+v with %+v", c, c.Block)
 	}
 	if listed, ok := m.Publish().Block(snapshot.Subject{Identity: cart}); !ok || listed != c.Block.Block {
 		t.Errorf("the block list has %+v, and told is %+v", listed, c.Block.Block)

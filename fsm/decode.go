@@ -11,14 +11,15 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// entry is a decoded log entry. Its slices point into the data.
+// entry is a decoded log entry. Its slices alias the entry's data.
 type entry struct {
 	batch    Batch
 	start    *Start
 	commands [][]byte
 }
 
-// decodeEntry cuts a log entry into its commands, which are still encoded. into is reused.
+// decodeEntry splits a log entry into its header and its still encoded commands. It reuses into's
+// memory.
 func decodeEntry(data []byte, into *entry) error {
 	*into = entry{commands: into.commands[:0]}
 	var start []byte
@@ -50,7 +51,7 @@ func decodeEntry(data []byte, into *entry) error {
 		return nil
 	}
 	if len(into.commands) > 0 || into.batch.Term != 0 || into.batch.Barrier != 0 {
-		return fmt.Errorf("a Start does not stand alone")
+		return fmt.Errorf("a Start shares its entry with a batch")
 	}
 	var err error
 	into.start, err = decodeStart(start, into.batch.Time)
@@ -59,7 +60,7 @@ func decodeEntry(data []byte, into *entry) error {
 
 func decodeStart(b []byte, time uint64) (*Start, error) {
 	s := &Start{Time: time}
-	err := fields(b, func(f *field) error {
+	err := forEachField(b, func(f *field) error {
 		switch {
 		case f.is(1, protowire.BytesType):
 			s.Server = string(f.bytes)
@@ -79,7 +80,7 @@ func decodeStart(b []byte, time uint64) (*Start, error) {
 	return s, err
 }
 
-// command is a command whose body is still encoded.
+// command is a decoded command whose body is still encoded.
 type command struct {
 	request snapshot.RequestID
 	since   uint64
@@ -88,10 +89,10 @@ type command struct {
 	body    []byte
 }
 
-// request reads the identifier of a request.
+// request decodes a request ID.
 func (f *field) request(into *snapshot.RequestID) error {
 	if len(f.bytes) != len(into) {
-		return fmt.Errorf("a request's identifier has %d bytes", len(f.bytes))
+		return fmt.Errorf("request ID has %d bytes, want 16", len(f.bytes))
 	}
 	*into = snapshot.RequestID(f.bytes)
 	return nil
@@ -128,8 +129,8 @@ func decodeCommand(b []byte) (c command, err error) {
 	return c, nil
 }
 
-// identity is what a command about a placement speaks of, as far as the first two fields of its body say. It is a hint, and
-// is not checked; its texts point into the entry.
+// identity returns the identity in the first two fields of a placement command. It is only a
+// prefetch hint and is not validated. Its strings alias the log entry.
 func (c *command) identity() (id placement.Identity, ok bool) {
 	if c.op < opPlace || c.op > opEvict {
 		return id, false
@@ -145,9 +146,9 @@ func (c *command) identity() (id placement.Identity, ok bool) {
 	return placement.Identity{Kind: kind.text(), Key: key.text()}, true
 }
 
-// decodeIncarnation reads the bodies of Leave and Expire.
+// decodeIncarnation decodes the body of Leave or Expire.
 func decodeIncarnation(b []byte) (inc placement.Incarnation, err error) {
-	err = fields(b, func(f *field) error {
+	err = forEachField(b, func(f *field) error {
 		if !f.is(1, protowire.Fixed64Type) {
 			return f.unknown("a command about an incarnation")
 		}
@@ -158,7 +159,7 @@ func decodeIncarnation(b []byte) (inc placement.Incarnation, err error) {
 }
 
 func decodeDrain(b []byte) (c Drain, err error) {
-	err = fields(b, func(f *field) error {
+	err = forEachField(b, func(f *field) error {
 		switch {
 		case f.is(1, protowire.Fixed64Type):
 			c.Incarnation = placement.Incarnation(f.value)
@@ -176,7 +177,7 @@ func decodeDrain(b []byte) (c Drain, err error) {
 
 func decodeJoin(b []byte) (*placement.Member, error) {
 	m := &placement.Member{}
-	err := fields(b, func(f *field) error {
+	err := forEachField(b, func(f *field) error {
 		switch {
 		case f.is(1, protowire.BytesType):
 			m.ID = placement.MemberID(f.bytes)
@@ -202,7 +203,7 @@ func decodeJoin(b []byte) (*placement.Member, error) {
 }
 
 func decodeLabel(b []byte) (l placement.Label, err error) {
-	err = fields(b, func(f *field) error {
+	err = forEachField(b, func(f *field) error {
 		switch {
 		case f.is(1, protowire.BytesType):
 			l.Name = string(f.bytes)
@@ -217,7 +218,7 @@ func decodeLabel(b []byte) (l placement.Label, err error) {
 }
 
 func decodeServer(b []byte) (s snapshot.Server, err error) {
-	err = fields(b, func(f *field) error {
+	err = forEachField(b, func(f *field) error {
 		switch {
 		case f.is(1, protowire.BytesType):
 			s.Name = string(f.bytes)
@@ -242,7 +243,7 @@ func decodeServer(b []byte) (s snapshot.Server, err error) {
 }
 
 func decodeName(b []byte) (name string, err error) {
-	err = fields(b, func(f *field) error {
+	err = forEachField(b, func(f *field) error {
 		if !f.is(1, protowire.BytesType) {
 			return f.unknown("a RemoveServer")
 		}
@@ -252,21 +253,22 @@ func decodeName(b []byte) (name string, err error) {
 	return name, err
 }
 
-// errTooManyLabels stops the server: no version writes more, and leaving some out would make another state.
-var errTooManyLabels = errors.New("a kind requires more labels than there may be")
+// errTooManyLabels stops the server. No version writes that many labels, and dropping some would
+// make this replica diverge.
+var errTooManyLabels = errors.New("a SetKind has too many required labels")
 
 func decodeSetKind(b []byte) (c SetKind, err error) {
 	labels := 0
-	err = fields(b, func(f *field) error {
+	err = forEachField(b, func(f *field) error {
 		switch {
 		case f.is(1, protowire.BytesType):
 			c.Kind = string(f.bytes)
 		case f.is(2, protowire.BytesType):
 			c.Settings.Strategy = string(f.bytes)
 		case f.is(3, protowire.VarintType):
-			c.Settings.Attempts = uint8(min(f.value, 255)) // over AttemptsMax, so it is refused
+			c.Settings.Attempts = uint8(min(f.value, 255)) // clamped, but still invalid
 		case f.is(4, protowire.VarintType):
-			c.Settings.Settle = placement.SettleMode(min(f.value, 255)) // there is no such mode, so it is refused
+			c.Settings.Settle = placement.SettleMode(min(f.value, 255)) // clamped, but still invalid
 		case f.is(5, protowire.BytesType):
 			l, err := decodeLabel(f.bytes)
 			if err != nil || labels == placement.RequireMax {
@@ -281,7 +283,7 @@ func decodeSetKind(b []byte) (c SetKind, err error) {
 		case f.is(8, protowire.VarintType):
 			c.Unset.MemberCapacity = f.value != 0
 		case f.is(9, protowire.VarintType):
-			c.Settings.ConfirmMs = uint32(min(f.value, 1<<32-1)) // over ConfirmMsMax, so it is refused
+			c.Settings.ConfirmMs = uint32(min(f.value, 1<<32-1)) // clamped, but still invalid
 		case f.is(10, protowire.VarintType):
 			c.Unset.ConfirmMs = f.value != 0
 		default:
@@ -292,9 +294,9 @@ func decodeSetKind(b []byte) (c SetKind, err error) {
 	return c, err
 }
 
-// decodeBlock reads the bodies of Block and Unblock.
+// decodeBlock decodes the body of Block or Unblock.
 func decodeBlock(b []byte, op op) (c Block, err error) {
-	err = fields(b, func(f *field) error {
+	err = forEachField(b, func(f *field) error {
 		switch {
 		case f.is(1, protowire.BytesType):
 			c.Member = placement.MemberID(f.bytes)
@@ -319,7 +321,7 @@ func decodeBlock(b []byte, op op) (c Block, err error) {
 }
 
 func decodeSetFeatureLevel(b []byte) (c SetFeatureLevel, err error) {
-	err = fields(b, func(f *field) error {
+	err = forEachField(b, func(f *field) error {
 		if !f.is(1, protowire.VarintType) {
 			return f.unknown("a SetFeatureLevel")
 		}
@@ -330,7 +332,7 @@ func decodeSetFeatureLevel(b []byte) (c SetFeatureLevel, err error) {
 }
 
 func decodeLowerLeases(b []byte) (c LowerLeases, err error) {
-	err = fields(b, func(f *field) error {
+	err = forEachField(b, func(f *field) error {
 		switch {
 		case f.is(1, protowire.VarintType):
 			c.ReadLease = f.value

@@ -6,15 +6,15 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// held is the body of the commands that speak of one placement. Its texts point into the entry.
-type held struct {
+// placementRef is the body of Confirm or Evict. Its strings alias the log entry.
+type placementRef struct {
 	identity    placement.Identity
 	incarnation placement.Incarnation
 	epoch       placement.Epoch
-	drain       bool // of an Evict
+	drain       bool // Evict only
 }
 
-// decodePlace reads the body of Place. Its texts point into the entry.
+// decodePlace decodes the body of Place. Its strings alias the log entry.
 func decodePlace(b []byte) (c Place, err error) {
 	for len(b) > 0 {
 		f, rest, err := nextField(b)
@@ -42,9 +42,9 @@ func decodePlace(b []byte) (c Place, err error) {
 	return c, nil
 }
 
-// decodeHeld reads the bodies of Confirm and Evict: kind 1 and key 2, then what the command has
-// of incarnation and epoch, at the numbers given; zero for none.
-func decodeHeld(b []byte, incarnation, epoch protowire.Number) (h held, err error) {
+// decodePlacementRef decodes the body of Confirm or Evict. incarnation and epoch are the field
+// numbers of those values, or zero if the command has no such field.
+func decodePlacementRef(b []byte, incarnation, epoch protowire.Number) (h placementRef, err error) {
 	for len(b) > 0 {
 		f, rest, err := nextField(b)
 		if err != nil {
@@ -69,7 +69,7 @@ func decodeHeld(b []byte, incarnation, epoch protowire.Number) (h held, err erro
 	return h, nil
 }
 
-// decodeFail reads the body of Fail. Its texts point into the entry, but for the failure's.
+// decodeFail decodes the body of Fail. Its strings alias the log entry, except the failure's text.
 func decodeFail(b []byte) (c Fail, err error) {
 	for len(b) > 0 {
 		f, rest, err := nextField(b)
@@ -85,7 +85,7 @@ func decodeFail(b []byte) (c Fail, err error) {
 		case f.is(3, protowire.Fixed64Type):
 			c.Epoch = placement.Epoch(f.value)
 		case f.is(4, protowire.VarintType):
-			c.Failure.Code = placement.FailureCode(min(f.value, 255)) // there is no such code, so it is refused
+			c.Failure.Code = placement.FailureCode(min(f.value, 255)) // clamped, but still invalid
 		case f.is(5, protowire.BytesType):
 			c.Failure.Text = string(f.bytes)
 		default:
@@ -95,7 +95,8 @@ func decodeFail(b []byte) (c Fail, err error) {
 	return c, nil
 }
 
-// decodeRelease reads the body of Release. Its texts point into the entry, but for the failure's.
+// decodeRelease decodes the body of Release. Its strings alias the log entry, except the failure's
+// text.
 func decodeRelease(b []byte) (c Release, err error) {
 	for len(b) > 0 {
 		f, rest, err := nextField(b)
@@ -113,7 +114,7 @@ func decodeRelease(b []byte) (c Release, err error) {
 		case f.is(4, protowire.Fixed64Type):
 			c.Epoch = placement.Epoch(f.value)
 		case f.is(5, protowire.VarintType):
-			c.Failure.Code = placement.FailureCode(min(f.value, 255)) // there is no such code, so it is refused
+			c.Failure.Code = placement.FailureCode(min(f.value, 255)) // clamped, but still invalid
 		case f.is(6, protowire.BytesType):
 			c.Failure.Text = string(f.bytes)
 		default:
@@ -123,9 +124,9 @@ func decodeRelease(b []byte) (c Release, err error) {
 	return c, nil
 }
 
-// decodeMove reads the body of Move.
+// decodeMove decodes the body of Move.
 func decodeMove(b []byte) (c Move, err error) {
-	err = fields(b, func(f *field) error {
+	err = forEachField(b, func(f *field) error {
 		switch {
 		case f.is(1, protowire.BytesType):
 			c.Identity.Kind = string(f.bytes)

@@ -5,22 +5,24 @@ import (
 	"fmt"
 )
 
-// ErrUnknownCommand means that a log entry holds a command or a field that this version does not know.
+// ErrUnknownCommand means that a log entry holds a command or a field that this version does not
+// support.
 var ErrUnknownCommand = errors.New("unknown to this version of berth")
 
-// EntryError says why a log entry cannot be applied. The machine's state is undefined after it: the server must stop,
-// and start again from its last snapshot with a version, or a log, that is whole.
+// EntryError reports that a log entry cannot be applied. The machine's state is undefined
+// afterwards. The server must stop, and restart from its last snapshot with a version that supports
+// the entry, or with an intact log.
 type EntryError struct {
 	// Index and Term are the entry's position in the log.
 	Index, Term uint64
-	// Err is what is wrong with it.
+	// Err is the cause.
 	Err error
 }
 
-// Error names the entry and what is wrong with it.
+// Error returns the entry's position and the cause.
 func (e *EntryError) Error() string {
 	return fmt.Sprintf("log entry %d of term %d cannot be applied: %v", e.Index, e.Term, e.Err)
 }
 
-// Unwrap returns what is wrong.
+// Unwrap returns the cause.
 func (e *EntryError) Unwrap() error { return e.Err }

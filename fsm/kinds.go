@@ -12,11 +12,11 @@ func (m *Machine) applySetKind(b []byte) (Result, error) {
 		return Result{Verdict: placement.Invalid}, err
 	}
 	v := m.edit.View()
-	if c.Settings.Strategy != "" && !knows(v.Cluster.FeatureLevel, c.Settings.Strategy) {
+	if c.Settings.Strategy != "" && !strategySupported(v.Cluster.FeatureLevel, c.Settings.Strategy) {
 		return Result{Verdict: placement.UnknownStrategy}, nil
 	}
 	old := v.KindSettings(c.Kind)
-	next := c.Unset.from(c.Settings.Over(old))
+	next := c.Unset.apply(c.Settings.Over(old))
 	if next == old && v.HasKind(c.Kind) {
 		return Result{Verdict: placement.Already}, nil
 	}
@@ -24,12 +24,12 @@ func (m *Machine) applySetKind(b []byte) (Result, error) {
 		return Result{Verdict: placement.LimitReached}, nil
 	}
 	m.plans.settingsChanged(c.Kind)
-	m.changed(Change{Type: KindChanged, Identity: placement.Identity{Kind: strings.Clone(c.Kind)}})
+	m.recordChange(Change{Type: KindChanged, Identity: placement.Identity{Kind: strings.Clone(c.Kind)}})
 	return Result{Verdict: placement.Done}, nil
 }
 
-// from returns the settings without those that are to be unset.
-func (u KindUnset) from(s placement.KindSettings) placement.KindSettings {
+// apply returns s with the selected settings reset to zero.
+func (u KindUnset) apply(s placement.KindSettings) placement.KindSettings {
 	if u.Require {
 		s.Require = [placement.RequireMax]placement.Label{}
 	}
@@ -42,10 +42,10 @@ func (u KindUnset) from(s placement.KindSettings) placement.KindSettings {
 	return s
 }
 
-// knows says whether every server of a cluster of the feature level has the strategy. Whether this one has it would be
-// another answer on another version, and replicas would part: a strategy that comes later is refused everywhere until
-// the level of the cluster is its own.
-func knows(level uint32, strategy string) bool {
-	const first = 1 // the level of all strategies that there are
+// strategySupported reports whether the strategy exists at the given feature level. The result must
+// not depend on which strategies this binary has, or replicas would diverge during an upgrade. A
+// strategy that is added later must be rejected until the cluster reaches its level.
+func strategySupported(level uint32, strategy string) bool {
+	const first = 1 // the level of all existing strategies
 	return level >= first && placement.StrategyNamed(strategy) != nil
 }

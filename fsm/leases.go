@@ -6,17 +6,20 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// LowerLeases says that whatever former leaders granted is over, so that no lease is longer than what the tenure announced in its Start: later
-// ones need not wait for more. The leader decides it, by the rules of package lease. That of a former tenure does nothing (F1), and a Start of a later one
-// comes behind it, so what a later leader announces stays.
+// LowerLeases records that all leases granted by previous leaders have expired. No outstanding
+// lease is then longer than the current tenure's Start announced, so later leaders need not wait
+// longer than that. The leader proposes it according to the rules of package lease.
+//
+// It cannot undo a later leader's announcement: either it is committed before that leader's Start,
+// or F1 rejects it.
 //
 // Verdicts: Done.
 type LowerLeases struct {
-	// ReadLease and MemberTTL are those of the tenure's Start, in nanoseconds.
+	// ReadLease and MemberTTL are the values in the tenure's Start, in nanoseconds.
 	ReadLease, MemberTTL uint64
 }
 
-// Validate wants a member TTL.
+// Validate checks that MemberTTL is set.
 func (c *LowerLeases) Validate() error {
 	if c.MemberTTL == 0 {
 		return errors.New("the member TTL is zero")

@@ -7,24 +7,24 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// FeatureLevel is the newest set of commands and fields that this version understands.
+// FeatureLevel is the highest feature level that this version supports. A level is a set of
+// commands and fields.
 const FeatureLevel = 1
 
-// firstLevel is the level with which every cluster begins, whatever its servers understand: it is decided by the log, and
-// servers of different versions must decide alike.
+// firstLevel is the initial level of every cluster. It must not depend on the binary, because
+// servers of different versions apply the same first Start.
 const firstLevel = 1
 
-// levels are the commands that not every version has: the feature level from which each may be proposed. Those that are
-// not here are of the first level.
-var levels = map[op]uint32{}
+// minLevels holds the minimum feature level of each command that was added after firstLevel.
+var minLevels = map[op]uint32{}
 
-// SetFeatureLevel raises the feature level of the cluster. The leader proposes it once every server has announced that it
-// understands it. A level is never taken back.
+// SetFeatureLevel raises the cluster's feature level. The leader proposes it once all servers have
+// announced support for it. The level is never lowered.
 //
-// Verdicts: Done, Already, LevelNotReached when a registered server did not announce it.
+// Verdicts: Done, Already, or LevelNotReached if a registered server has not announced the level.
 type SetFeatureLevel struct{ Level uint32 }
 
-// Validate wants a level.
+// Validate checks that the level is set.
 func (c *SetFeatureLevel) Validate() error {
 	if c.Level == 0 {
 		return fmt.Errorf("the level is zero")
@@ -32,8 +32,9 @@ func (c *SetFeatureLevel) Validate() error {
 	return nil
 }
 
-// CheckLevel returns ErrFeatureLevel when a state is of a cluster whose commands and fields are not all known at the level
-// that a version understands. That version must not go on with it: it would make another state than the rest.
+// CheckLevel returns [ErrFeatureLevel] if v's feature level is higher than understood, the level
+// that the caller supports. The caller must not apply entries to such a state, because it would
+// diverge from the other replicas.
 func CheckLevel(v *snapshot.View, understood uint32) error {
 	if level := v.Cluster.FeatureLevel; level > understood {
 		return levelError(level, understood)
@@ -45,8 +46,8 @@ func levelError(level, understood uint32) error {
 	return fmt.Errorf("%w: it needs feature level %d, this version has %d", ErrFeatureLevel, level, understood)
 }
 
-// reached says whether a command may be carried out at the level of the cluster.
-func (m *Machine) reached(op op) bool { return levels[op] <= m.edit.View().Cluster.FeatureLevel }
+// levelAllows reports whether the cluster's feature level allows the command.
+func (m *Machine) levelAllows(op op) bool { return minLevels[op] <= m.edit.View().Cluster.FeatureLevel }
 
 func (m *Machine) applySetFeatureLevel(b []byte) (Result, error) {
 	c, err := decodeSetFeatureLevel(b)
@@ -57,7 +58,7 @@ func (m *Machine) applySetFeatureLevel(b []byte) (Result, error) {
 	if c.Level <= cluster.FeatureLevel {
 		return Result{Verdict: placement.Already}, nil
 	}
-	if !announced(m.edit.View(), c.Level) {
+	if !allServersSupport(m.edit.View(), c.Level) {
 		return Result{Verdict: placement.LevelNotReached}, nil
 	}
 	if c.Level > m.Level {
@@ -68,9 +69,10 @@ func (m *Machine) applySetFeatureLevel(b []byte) (Result, error) {
 	return Result{Verdict: placement.Done}, nil
 }
 
-// announced says whether every server that is registered understands a level, and there is one.
-func announced(v *snapshot.View, level uint32) bool {
-	any := false
+// allServersSupport reports whether at least one server is registered and all of them support
+// level.
+func allServersSupport(v *snapshot.View, level uint32) bool {
+	found := false
 	for s := range v.Servers() {
 		if s.Removed {
 			continue
@@ -78,7 +80,7 @@ func announced(v *snapshot.View, level uint32) bool {
 		if s.FeatureLevel < level {
 			return false
 		}
-		any = true
+		found = true
 	}
-	return any
+	return found
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// later stands for a version that comes after this one.
+// later is the feature level of a future version.
 const later = FeatureLevel + 1
 
 func (a *applier) announce(name string, level uint32) {
@@ -17,7 +17,7 @@ func (a *applier) announce(name string, level uint32) {
 	a.one(Command{Body: &RegisterServer{snapshot.Server{Name: name, Incarnation: "x", FeatureLevel: level}}})
 }
 
-// A cluster begins with the first level, whichever version applies its first Start.
+// A cluster starts at the first level, whichever version applies its first Start.
 func TestSetFeatureLevel_FirstStart_IsTheSameOnEveryVersion(t *testing.T) {
 	var digests []snapshot.Digest
 	for _, level := range []uint32{FeatureLevel, later} {
@@ -48,7 +48,7 @@ func TestSetFeatureLevel_Announced_IsRaisedAndStays(t *testing.T) {
 		{func() {}, placement.LevelNotReached},
 		{func() { a.announce("s1", later); a.announce("s2", later-1) }, placement.LevelNotReached},
 		{func() { a.announce("s2", later) }, placement.Done},
-		{func() { a.announce("s3", 1) }, placement.Already}, // too late: that server stops
+		{func() { a.announce("s3", 1) }, placement.Already}, // too late: that server will stop
 	} {
 		step.what()
 		if got := set(later); got != step.want {
@@ -67,7 +67,7 @@ func TestSetFeatureLevel_Announced_IsRaisedAndStays(t *testing.T) {
 	}
 }
 
-// A server that does not understand the level that its cluster has reached must not go on.
+// A server must stop if it does not support the level that its cluster has reached.
 func TestSetFeatureLevel_NotUnderstood_StopsTheServer(t *testing.T) {
 	a := newApplier(t)
 	a.announce("s1", later)
@@ -82,10 +82,10 @@ func TestSetFeatureLevel_NotUnderstood_StopsTheServer(t *testing.T) {
 	}
 }
 
-// A command of a later level is refused by the state until that level is reached, by the versions that know it.
+// Even a version that supports a command rejects it until the cluster reaches the command's level.
 func TestMachine_CommandOfALaterLevel_IsRefusedUntilItIsReached(t *testing.T) {
-	levels[opMove] = later
-	t.Cleanup(func() { delete(levels, opMove) })
+	minLevels[opMove] = later
+	t.Cleanup(func() { delete(minLevels, opMove) })
 	a := newApplier(t)
 	a.m.Level = later
 	move := Command{Body: &Move{Identity: cart1, To: "m1"}}
@@ -99,7 +99,7 @@ func TestMachine_CommandOfALaterLevel_IsRefusedUntilItIsReached(t *testing.T) {
 	}
 }
 
-// Blocks that end together end a few with each entry, in one order on all replicas.
+// Blocks with the same expiry end in bounded numbers per entry, in the same order on all replicas.
 func TestMachine_ManyBlocksEnd_WorkIsBounded(t *testing.T) {
 	a := newApplier(t)
 	const blocks = 3*blocksEndedMax + 5
@@ -156,12 +156,12 @@ func TestMachine_BlocksAndMovesRunOut_AreRefused(t *testing.T) {
 			}
 		}
 	}
-	// What is refused changes nothing: the placement is as it was.
+	// The rejected move leaves the placement unchanged.
 	last := id(snapshot.MovesMax)
 	if e, _ := a.m.Publish().Lookup(last); e.Phase != placement.Pending {
 		t.Errorf("the placement whose move was refused is %+v", e)
 	}
-	// A place in the table is free again when the identity is placed.
+	// Placing a moved identity frees its slot in the table.
 	a.one(Command{Body: &Place{Identity: id(0)}})
 	if r := a.one(moves[len(moves)-1]); r.Verdict != placement.Done {
 		t.Errorf("with a place free: %v", r.Verdict)

@@ -10,77 +10,85 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// The commands about sessions and locks, and their wire form.
+// This file defines the session and lock commands and their encoding.
 
-// OpenSession opens a session, whose number is the epoch of the command.
+// OpenSession opens a session, whose ID is the command's epoch.
 //
 // Verdicts: Done with Result.Session, LimitReached.
 type OpenSession struct {
-	// Session is the description. ID is not looked at.
+	// Session describes the session. ID is ignored.
 	Session placement.Session
 }
 
-// CloseSession ends a session whose holder says itself that it stopped everything that its locks protect: they are free at
-// once.
+// CloseSession ends a session whose holder has reported stopping all work that its locks protect.
+// The locks are released immediately.
 //
 // Verdicts: Done, SessionGone.
 type CloseSession struct{ Session placement.SessionID }
 
-// ExpireSession ends a session that did not prove its lease. The leader decides it by the rules of package lease. Locks that
-// it held keep their places for their lock-delay.
+// ExpireSession ends a session that did not renew its lease. The leader proposes it according to
+// the rules of package lease. The locks that it held stay unavailable for their lock-delay.
 //
 // Verdicts: Done, SessionGone.
 type ExpireSession struct{ Session placement.SessionID }
 
-// AcquireLock claims a lock for a session. The claim's token is the epoch of the command; it holds the lock at once, or
-// waits for it behind all others. A session has one claim to a lock: asking again gives the one that it has.
+// AcquireLock requests a lock for a session. The claim is granted immediately or joins the end of
+// the queue. A session has at most one claim per lock, and a repeated request returns that claim.
 //
-// Verdicts: Done with Result.Token, and Result.Queued when it waits; Already with those of the claim that there is;
-// LockHeld, SessionGone, LockMismatch, LockLost, LimitReached.
+// The claim's token is the epoch of this command, not of the one that grants it, because one
+// release may grant more claims than an entry has epochs. Claims are granted in token order, so the
+// tokens of successive holders still increase.
+//
+// Verdicts:
+//   - Done with Result.Token, and Result.Queued if the claim is waiting.
+//   - Already with the same fields for the existing claim.
+//   - LockHeld, SessionGone, LockMismatch, LockLost, LimitReached.
 type AcquireLock struct {
 	Name    string
 	Session placement.SessionID
 	Mode    placement.LockMode
-	// Permits is the size of the semaphore, when Mode is LockPermit. All claims to it say the same.
+	// Permits is the size of the semaphore, if Mode is LockPermit. All its claims must agree on it.
 	Permits uint32
-	// Wait says that the claim waits when the lock is not free. Otherwise the command changes nothing then.
+	// Wait queues the claim if the lock is not available. Without it, the verdict is then LockHeld.
 	Wait bool
-	// Delay and Patience are those of placement.Claim.
+	// Delay and Patience set the fields of the same names in [placement.Claim].
 	Delay, Patience time.Duration
 }
 
-// ReleaseLock gives a claim up, whether it holds the lock, waits for it or was broken. A Token of zero means whatever the
-// session has. With WaitingAlone it gives up only a claim that waits.
+// ReleaseLock removes a session's claim, whether it is held, queued or broken. A zero Token matches
+// any claim of the session. With WaitingAlone, only a queued claim is removed.
 //
-// Verdicts: Done, LockNotFound, NotHolder, LockGranted when it holds the lock and WaitingAlone is set.
+// Verdicts: Done, LockNotFound, NotHolder, or LockGranted if WaitingAlone is set and the claim
+// holds the lock.
 type ReleaseLock struct {
 	Name         string
 	Session      placement.SessionID
 	Token        placement.Epoch
 	WaitingAlone bool
-	// Cancels is the request of an AcquireLock that may still be on its way; zero for none. Whatever the verdict is, it is not carried
-	// out after this.
+	// Cancels is the request ID of an AcquireLock that may still be in flight, or zero. That
+	// request is not applied after this command, whatever this command's verdict.
 	Cancels snapshot.RequestID
 }
 
-// BreakLock takes a lock away from a session that holds it, or a claim out of the queue. A Token of zero means all claims
-// that hold it. What was held keeps its place until the session has given it up, or every lease that it may rely on is over.
+// BreakLock force-releases a holder's claim, or removes a queued claim. A zero Token selects all
+// holders. A broken holder continues to block other claims until its session releases the lock, or
+// until every lease that it may rely on has expired and its lock-delay has elapsed.
 //
-// Verdicts: Done, Already when it was lost before, LockNotFound, NotHolder.
+// Verdicts: Done, Already if the claim was already lost, LockNotFound, NotHolder.
 type BreakLock struct {
 	Name  string
 	Token placement.Epoch
 }
 
-// EndLockDelay ends a claim that was lost and keeps its place. The leader proposes it when the claim's delay is over.
+// EndLockDelay removes a lost claim. The leader proposes it when the claim's delay has elapsed.
 //
-// Verdicts: Done, LockNotFound, NotHolder, LockGranted when the claim is not lost.
+// Verdicts: Done, LockNotFound, NotHolder, or LockGranted if the claim is not lost.
 type EndLockDelay struct {
 	Name  string
 	Token placement.Epoch
 }
 
-// Validate reports what is wrong with the session's description.
+// Validate checks the session's description.
 func (c *OpenSession) Validate() error { return c.Session.Validate() }
 
 func validateSession(id placement.SessionID) error {
@@ -90,13 +98,13 @@ func validateSession(id placement.SessionID) error {
 	return nil
 }
 
-// Validate wants a session.
+// Validate checks that the session is set.
 func (c *CloseSession) Validate() error { return validateSession(c.Session) }
 
-// Validate wants a session.
+// Validate checks that the session is set.
 func (c *ExpireSession) Validate() error { return validateSession(c.Session) }
 
-// Validate wants a valid name, a session, and a claim that is valid.
+// Validate checks the name and the claim's parameters, and that the session is set.
 func (c *AcquireLock) Validate() error {
 	if err := placement.ValidateLockName(c.Name); err != nil {
 		return err
@@ -108,7 +116,7 @@ func (c *AcquireLock) Validate() error {
 	return validateSession(c.Session)
 }
 
-// Validate wants a valid name and a session.
+// Validate checks the name, and that the session is set.
 func (c *ReleaseLock) Validate() error {
 	if err := placement.ValidateLockName(c.Name); err != nil {
 		return err
@@ -116,10 +124,10 @@ func (c *ReleaseLock) Validate() error {
 	return validateSession(c.Session)
 }
 
-// Validate wants a valid name.
+// Validate checks the name.
 func (c *BreakLock) Validate() error { return placement.ValidateLockName(c.Name) }
 
-// Validate wants a valid name and a token.
+// Validate checks the name, and that the token is set.
 func (c *EndLockDelay) Validate() error {
 	if c.Token == 0 {
 		return errors.New("the token is zero")
@@ -167,11 +175,11 @@ func (c *EndLockDelay) append(b []byte) []byte {
 	return appendFixed(appendText(b, 1, c.Name), 2, uint64(c.Token))
 }
 
-// duration reads nanoseconds; what is too long for any rule stays so.
+// duration decodes nanoseconds. It clamps on overflow, so a value that is too large stays invalid.
 func (f *field) duration() time.Duration { return time.Duration(min(f.value, 1<<63-1)) }
 
 func decodeOpenSession(b []byte) (c OpenSession, err error) {
-	err = fields(b, func(f *field) error {
+	err = forEachField(b, func(f *field) error {
 		switch {
 		case f.is(1, protowire.VarintType):
 			c.Session.TTL = f.duration()
@@ -187,9 +195,9 @@ func decodeOpenSession(b []byte) (c OpenSession, err error) {
 	return c, err
 }
 
-// decodeSession reads the bodies of CloseSession and ExpireSession.
+// decodeSession decodes the body of CloseSession or ExpireSession.
 func decodeSession(b []byte) (id placement.SessionID, err error) {
-	err = fields(b, func(f *field) error {
+	err = forEachField(b, func(f *field) error {
 		if !f.is(1, protowire.Fixed64Type) {
 			return f.unknown("a command about a session")
 		}
@@ -199,16 +207,16 @@ func decodeSession(b []byte) (id placement.SessionID, err error) {
 	return id, err
 }
 
-// decodeAcquireLock reads the body of AcquireLock. Its name points into the entry.
+// decodeAcquireLock decodes the body of AcquireLock. The name aliases the log entry.
 func decodeAcquireLock(b []byte) (c AcquireLock, err error) {
-	err = fields(b, func(f *field) error {
+	err = forEachField(b, func(f *field) error {
 		switch {
 		case f.is(1, protowire.BytesType):
 			c.Name = f.text()
 		case f.is(2, protowire.Fixed64Type):
 			c.Session = placement.SessionID(f.value)
 		case f.is(3, protowire.VarintType):
-			c.Mode = placement.LockMode(min(f.value, 255)) // no mode, so it is refused
+			c.Mode = placement.LockMode(min(f.value, 255)) // clamped, but still invalid
 		case f.is(4, protowire.VarintType):
 			c.Permits = uint32(min(f.value, 1<<32-1))
 		case f.is(5, protowire.VarintType):
@@ -225,9 +233,9 @@ func decodeAcquireLock(b []byte) (c AcquireLock, err error) {
 	return c, err
 }
 
-// decodeReleaseLock reads the body of ReleaseLock. Its name points into the entry.
+// decodeReleaseLock decodes the body of ReleaseLock. The name aliases the log entry.
 func decodeReleaseLock(b []byte) (c ReleaseLock, err error) {
-	err = fields(b, func(f *field) error {
+	err = forEachField(b, func(f *field) error {
 		switch {
 		case f.is(1, protowire.BytesType):
 			c.Name = f.text()
@@ -247,9 +255,9 @@ func decodeReleaseLock(b []byte) (c ReleaseLock, err error) {
 	return c, err
 }
 
-// decodeLockToken reads the bodies of BreakLock and EndLockDelay. The name points into the entry.
+// decodeLockToken decodes the body of BreakLock or EndLockDelay. The name aliases the log entry.
 func decodeLockToken(b []byte) (name string, token placement.Epoch, err error) {
-	err = fields(b, func(f *field) error {
+	err = forEachField(b, func(f *field) error {
 		switch {
 		case f.is(1, protowire.BytesType):
 			name = f.text()

@@ -16,17 +16,17 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// The commands of scripts about sessions and locks:
+// lockNames holds a script's names for sessions and tokens. The session and lock commands are:
 //
-//	open NAME [ttl=SECONDS]                                       the session is called NAME from then on
-//	close NAME · lapse NAME                                       it expires
-//	lock LOCK NAME [shared|permits=N] [wait] [delay=SECONDS]      exclusive unless told otherwise
-//	unlock LOCK NAME [now|old] [waiting]                          "now" is the token of the session's newest claim to the lock
-//	break LOCK [NAME|old] · enddelay LOCK NAME                    the newest claim of NAME
+//	open NAME [ttl=SECONDS]                                   opens a session called NAME
+//	close NAME · lapse NAME                                   closes or expires it
+//	lock LOCK NAME [shared|permits=N] [wait] [delay=SECONDS]  exclusive by default
+//	unlock LOCK NAME [now|old] [waiting]                      "now" is the session's latest token
+//	break LOCK [NAME|old] · enddelay LOCK NAME                uses NAME's latest claim
 type lockNames struct {
 	sessions map[string]placement.SessionID
 	names    map[placement.SessionID]string
-	tokens   map[string]placement.Epoch // by lock and name of the session
+	tokens   map[string]placement.Epoch // by lock and session name
 
 	lives  []placement.SessionID // for random commands
 	claims []madeClaim
@@ -42,7 +42,7 @@ func newLockNames() lockNames {
 	return lockNames{sessions: map[string]placement.SessionID{}, names: map[placement.SessionID]string{}, tokens: map[string]placement.Epoch{}}
 }
 
-// note takes in what a command made.
+// note records the session or token that a command created.
 func (l *lockNames) note(words []string, r Result) {
 	if r.Session != 0 && !r.Remembered {
 		l.sessions[words[1]], l.names[r.Session] = r.Session, words[1]
@@ -115,7 +115,7 @@ func (s *script) lockResult(r Result) (line string) {
 func (s *script) lockChange(c Change) string {
 	name := s.locks.names[c.Session]
 	word := map[ChangeType]string{
-		SessionOpened: "is open", SessionEnded: "is over", LockQueued: "waits for", LockGranted: "holds", LockReleased: "has no claim any more to", LockLost: "lost",
+		SessionOpened: "is open", SessionEnded: "has ended", LockQueued: "waits for", LockGranted: "holds", LockReleased: "no longer has a claim to", LockLost: "lost",
 	}[c.Type]
 	if c.Lock == nil {
 		return fmt.Sprintf("session %s %s", name, word)
@@ -131,7 +131,7 @@ func claimText(c placement.Claim) string {
 	return text
 }
 
-// lockState checks the digest and prints sessions and locks.
+// lockState checks the digest and prints the sessions and locks.
 func (s *script) lockState() (lines []string) {
 	v := s.m.Publish()
 	if v.Digest() != v.RecomputeDigest() {
@@ -152,7 +152,7 @@ func (s *script) lockState() (lines []string) {
 	return lines
 }
 
-// random is a command about a session or a lock.
+// random returns a random session or lock command.
 func (l *lockNames) random(rng *rand.Rand) Body {
 	id := placement.SessionID(7)
 	if n := len(l.lives); n > 0 {
@@ -185,7 +185,7 @@ func (l *lockNames) random(rng *rand.Rand) Body {
 	return a
 }
 
-// made takes in what a random command made.
+// made records the session or claim that a random command created.
 func (l *lockNames) made(body Body, r Result) {
 	if r.Session != 0 {
 		l.lives = append(l.lives, r.Session)
@@ -195,7 +195,7 @@ func (l *lockNames) made(body Body, r Result) {
 	}
 }
 
-// lockMessage gives a message the body that the generated code has for a command about a session or a lock.
+// lockMessage sets m's body to the generated form of a session or lock command.
 func lockMessage(m *commandpb.Command, body Body) {
 	switch b := body.(type) {
 	case *OpenSession:
@@ -234,7 +234,7 @@ func oneOfEachLock() []Command {
 	}
 }
 
-// The golden bytes keep this version's log readable for every later one.
+// The golden bytes ensure that later versions can read this version's log.
 func TestEncode_GoldenLocks(t *testing.T) {
 	var b strings.Builder
 	for _, c := range oneOfEachLock() {
@@ -280,7 +280,7 @@ func TestEncode_LocksThatAreNotValid_AreRefused(t *testing.T) {
 	}
 }
 
-// What reached the log by a mistake of the proposer is refused alike by all replicas.
+// All replicas reject an invalid command that reached the log through a bug in the proposer.
 func TestMachine_InvalidLockCommands_AreRefused(t *testing.T) {
 	a := newApplier(t)
 	for _, b := range badLockBodies() {

@@ -19,32 +19,33 @@ func (m *Machine) applyAcquireLock(b []byte) (Result, error) {
 	}
 	lock, _ := v.Lock(c.Name)
 	if claim, held, ok := v.ClaimOf(c.Session, c.Name); ok {
-		return reacquired(&c, lock, claim, held), nil
+		return existingClaimResult(&c, lock, claim, held), nil
 	}
-	atOnce := lock.Use.AdmitsAtOnce(c.Mode)
+	immediate := lock.Use.AdmitsAtOnce(c.Mode)
 	switch {
 	case !lock.Use.Fits(c.Mode, c.Permits):
 		return Result{Verdict: placement.LockMismatch}, nil
-	case !atOnce && !c.Wait:
+	case !immediate && !c.Wait:
 		return Result{Verdict: placement.LockHeld}, nil
 	case v.ClaimCount() >= snapshot.ClaimsMax, lock.Use.Held+lock.Use.Waiting >= snapshot.LockClaimsMax,
 		v.SessionClaimCount(c.Session) >= snapshot.SessionClaimsMax:
 		return Result{Verdict: placement.LimitReached}, nil
 	}
-	name := strings.Clone(c.Name) // it points into the entry
+	name := strings.Clone(c.Name) // c.Name aliases the log entry
 	claim := placement.Claim{Token: m.epoch(), Session: c.Session, Mode: c.Mode, Delay: c.Delay, Patience: c.Patience}
 	m.edit.AddClaim(name, c.Permits, claim)
-	if atOnce {
+	if immediate {
 		m.edit.Grant(name)
 		m.lockChanged(LockGranted, name, claim)
 	} else {
 		m.lockChanged(LockQueued, name, claim)
 	}
-	return Result{Verdict: placement.Done, Token: claim.Token, Queued: !atOnce}, nil
+	return Result{Verdict: placement.Done, Token: claim.Token, Queued: !immediate}, nil
 }
 
-// reacquired is the answer to a session that asks for a lock to which it has a claim.
-func reacquired(c *AcquireLock, lock snapshot.Lock, claim placement.Claim, held bool) Result {
+// existingClaimResult returns the result of AcquireLock for a session that already has a claim on
+// the lock.
+func existingClaimResult(c *AcquireLock, lock snapshot.Lock, claim placement.Claim, held bool) Result {
 	switch {
 	case claim.Lost != placement.LockKept:
 		return Result{Verdict: placement.LockLost, Token: claim.Token}
@@ -59,7 +60,7 @@ func (m *Machine) applyReleaseLock(b []byte) (Result, error) {
 	if err != nil || c.Validate() != nil {
 		return Result{Verdict: placement.Invalid}, err
 	}
-	m.cancel(c.Cancels)
+	m.cancelRequest(c.Cancels)
 	v := m.edit.View()
 	if _, ok := v.Lock(c.Name); !ok {
 		return Result{Verdict: placement.LockNotFound}, nil
@@ -75,13 +76,15 @@ func (m *Machine) applyReleaseLock(b []byte) (Result, error) {
 	return Result{Verdict: placement.Done, Token: claim.Token}, nil
 }
 
-// cancel has a request refused when it comes later. One that was carried out before stays remembered, and as long as if it were new: whoever waits for a lock asks
-// again under one request, and a call of that may name a newer index than that of the first answer.
-func (m *Machine) cancel(r snapshot.RequestID) {
+// cancelRequest ensures that request r is not applied if it arrives later. If r was already
+// applied, its result is retained again at the current index. A waiting client retries under one
+// request ID with an increasing Since, so a retry could otherwise arrive after the result was
+// discarded and be applied as new.
+func (m *Machine) cancelRequest(r snapshot.RequestID) {
 	if r == (snapshot.RequestID{}) || r == m.request {
-		return // nor is the command at hand its own: its result would stand beside this one
+		return // a command that canceled itself would have two results
 	}
-	// It is remembered without a body's hash, so whatever comes under that name is something else.
+	// The placeholder has no body hash, so any command with this ID gets RequestReused.
 	next := snapshot.Result{Request: r, Verdict: placement.RequestReused}
 	if old := m.edit.Recall(r); old != nil {
 		next = *old
@@ -159,7 +162,8 @@ func (m *Machine) applyEndLockDelay(b []byte) (Result, error) {
 	return Result{Verdict: placement.Done, Token: token}, nil
 }
 
-// loseClaim takes a lock away from a claim that holds it. ttl is that of its session.
+// loseClaim marks a holding claim as lost, or removes it if it has no delay. ttl is its session's
+// TTL.
 func (m *Machine) loseClaim(name string, c placement.Claim, how placement.LockLoss, ttl time.Duration) {
 	lost, keeps := c.Lose(how, ttl)
 	switch {
@@ -171,7 +175,7 @@ func (m *Machine) loseClaim(name string, c placement.Claim, how placement.LockLo
 	}
 }
 
-// removeClaim takes a claim out of its lock, and lets in who may hold it then.
+// removeClaim removes a claim, then grants the lock to the waiters that have become admissible.
 func (m *Machine) removeClaim(name string, c placement.Claim, t ChangeType) {
 	m.edit.RemoveClaim(name, c.Token)
 	m.lockChanged(t, name, c)
@@ -188,6 +192,6 @@ func (m *Machine) removeClaim(name string, c placement.Claim, t ChangeType) {
 
 func (m *Machine) lockChanged(t ChangeType, name string, c placement.Claim) {
 	if m.Observed {
-		m.changed(Change{Type: t, Session: c.Session, Lock: &LockClaim{Name: name, Claim: c}})
+		m.recordChange(Change{Type: t, Session: c.Session, Lock: &LockClaim{Name: name, Claim: c}})
 	}
 }

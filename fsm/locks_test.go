@@ -12,8 +12,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// lockTable is a lock in one state, and three sessions: a has the claim that the commands speak of, b is another, and gone
-// is none.
+// lockTable is a lock in one state, and three sessions. The commands refer to a's claim, b is
+// another session, and gone does not exist.
 type lockTable struct {
 	*applier
 	a, b, gone placement.SessionID
@@ -22,7 +22,7 @@ type lockTable struct {
 
 const tableLock = "nightly"
 
-// lockStates are the states of a lock as session a sees them.
+// lockStates lists the states of a lock from session a's point of view.
 var lockStates = []string{"free", "held", "held, b waits", "held by b", "waits", "waits behind a shared one", "broken", "expired"}
 
 func newLockTable(t *testing.T, state string) *lockTable {
@@ -60,7 +60,7 @@ func (l *lockTable) claim(id placement.SessionID, mode placement.LockMode) {
 	l.tokens[id] = l.one(Command{Body: &AcquireLock{Name: tableLock, Session: id, Mode: mode, Wait: true, Delay: time.Second}}).Token
 }
 
-// text is the lock in words: its claims in their order, those that hold it before the bar.
+// text describes the lock: its claims in order, with a bar between holders and waiters.
 func (l *lockTable) text() string {
 	v := l.m.Publish()
 	if v.Digest() != v.RecomputeDigest() {
@@ -82,7 +82,7 @@ func (l *lockTable) text() string {
 	return strings.Join(words, " ")
 }
 
-// Every state of a lock with every command about it: the verdict, and the claims that follow.
+// Checks the verdict and the resulting claims for every lock state and command.
 func TestLocks_EveryStateAndCommand(t *testing.T) {
 	const x, s, p = placement.LockExclusive, placement.LockShared, placement.LockPermit
 	commands := []struct {
@@ -107,7 +107,7 @@ func TestLocks_EveryStateAndCommand(t *testing.T) {
 		{"expire", func(l *lockTable) Body { return &ExpireSession{l.a} }},
 		{"open", func(*lockTable) Body { return &OpenSession{placement.Session{TTL: time.Second, Holder: "h"}} }},
 	}
-	// In the order of lockStates: the verdict, then the claims.
+	// For each element of lockStates: the verdict, then the claims.
 	want := map[string][]string{
 		"acquire": {"done: a", "already: a", "already: a | b", "lock held: b", "already: b | a", "already: b | a", "lock lost: a:broken", "session gone: a:expired"},
 		"acquire, wait": {
@@ -168,17 +168,17 @@ func TestLocks_EveryStateAndCommand(t *testing.T) {
 	}
 }
 
-// token is that of a's claim; one that never was when it has none.
+// token returns the token of a's claim, or an unused token if it has none.
 func (l *lockTable) token() placement.Epoch { return max(1, l.tokens[l.a]) }
 
-// isCommand says whether the machine knows a command.
+// isCommand reports whether the machine knows the op.
 func isCommand(o op) bool {
 	_, err := New(snapshot.Empty()).dispatch(&command{op: o})
 	return err == nil
 }
 
-// Over random logs: the claims that hold a lock go together, nobody waits who could hold it, nobody overtakes, and each
-// lock's tokens grow with each claim that is let in.
+// In random logs, the holders of a lock are compatible, no admissible claim is left waiting, and
+// claims are granted in FIFO order with increasing tokens.
 func TestLocks_RandomLogs_HoldersGoTogetherAndTokensGrow(t *testing.T) {
 	grants, losses := 0, 0
 	for seed := range uint64(8) {
@@ -225,7 +225,7 @@ func checkLock(t *testing.T, v *snapshot.View, lock snapshot.Lock) {
 			modes = append(modes, c.Mode)
 		}
 		if _, open := v.Session(c.Session); !open && c.Lost == placement.LockKept {
-			t.Fatalf("%s: claim %+v is of a session that is over", lock.Name, c)
+			t.Fatalf("%s: claim %+v belongs to an ended session", lock.Name, c)
 		}
 	}
 	switch {
@@ -239,7 +239,8 @@ func checkLock(t *testing.T, v *snapshot.View, lock snapshot.Lock) {
 	}
 }
 
-// Ten thousand claims wait for one lock: each is granted by the entry that frees it, in the order in which they came.
+// Ten thousand claims wait for one lock. Each is granted in arrival order, by the entry that
+// releases the previous one.
 func TestLocks_TenThousandWaiters_FirstComeFirstServed(t *testing.T) {
 	const n = 10_000
 	a := newApplier(t)
@@ -270,8 +271,8 @@ func TestLocks_TenThousandWaiters_FirstComeFirstServed(t *testing.T) {
 	}
 }
 
-// A release may come before the AcquireLock whose claim it gives up. That is not carried out then, nor is its retry; one that was carried
-// out stays remembered as it was.
+// A release may arrive before the AcquireLock that it cancels. Neither that request nor its retry
+// is then applied. A request that was already applied keeps its result.
 func TestLocks_ReleaseCancelsARequest_ItIsNotCarriedOutLater(t *testing.T) {
 	a := newApplier(t)
 	id := a.one(Command{Body: &OpenSession{placement.Session{TTL: time.Second, Holder: "h"}}}).Session
@@ -292,7 +293,7 @@ func TestLocks_ReleaseCancelsARequest_ItIsNotCarriedOutLater(t *testing.T) {
 		{gives(2), placement.Done},
 		{gives(2), placement.LockNotFound},
 		{asks(3, 0), placement.Done},
-		{Command{Request: snapshot.RequestID{4}, Body: gives(4).Body}, placement.Done}, // its own
+		{Command{Request: snapshot.RequestID{4}, Body: gives(4).Body}, placement.Done}, // cancels its own request ID
 	} {
 		if r := a.one(step.c); r.Verdict != step.want {
 			t.Errorf("step %d: %v, want %v", i, r.Verdict, step.want)
@@ -300,15 +301,16 @@ func TestLocks_ReleaseCancelsARequest_ItIsNotCarriedOutLater(t *testing.T) {
 		a.m = New(recode(t, a.m.Publish()))
 	}
 	if r := a.one(asks(2, 0)); r.Verdict != placement.Done || !r.Remembered {
-		t.Errorf("what was carried out, and given up: %+v", r)
+		t.Errorf("applied, then released: %+v", r)
 	}
 	if v := a.m.Publish(); v.ClaimCount() != 0 || v.Digest() != v.RecomputeDigest() {
 		t.Errorf("%d claims are left", v.ClaimCount())
 	}
 }
 
-// Who waits asks again under the same request, and names what is known by then: newer than the first answer. Such a call may come when that answer is forgotten,
-// and the lock was given up.
+// A waiter retries under the same request ID, with a Since that is newer than the first result.
+// Such a retry may arrive after the lock was released and the first result would have been
+// discarded.
 func TestLocks_LaterCallOfACancelledRequest_IsNotCarriedOut(t *testing.T) {
 	a := newApplier(t)
 	id := a.one(Command{Body: &OpenSession{placement.Session{TTL: time.Second, Holder: "h"}}}).Session
@@ -342,7 +344,7 @@ func TestLocks_LaterCallOfACancelledRequest_IsNotCarriedOut(t *testing.T) {
 	}
 }
 
-// The limits of one session and of one lock.
+// Checks the per-session and per-lock limits.
 func TestLocks_LimitsAreReached_ClaimsAreRefused(t *testing.T) {
 	a := newApplier(t)
 	open := Command{Body: &OpenSession{placement.Session{TTL: time.Second, Holder: "h"}}}
@@ -386,7 +388,7 @@ func TestLocks_LimitsAreReached_ClaimsAreRefused(t *testing.T) {
 	}
 }
 
-// The limits of the whole tables.
+// Checks the cluster-wide limits.
 func TestLocks_TablesAreFull_AreRefused(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(1, 1)
@@ -420,8 +422,8 @@ func TestLocks_TablesAreFull_AreRefused(t *testing.T) {
 	}
 }
 
-// A restored cluster has no locks, unless told otherwise; then sessions and claims are as they were, and every token that
-// it gives is larger.
+// A restored cluster has no locks unless keepLocks is set. With it, sessions and claims are
+// unchanged, and all new tokens are larger.
 func TestRestore_Locks_AreClearedOrKept(t *testing.T) {
 	for seed := range uint64(4) {
 		log := randomLog(t, seed, 1200)
@@ -484,7 +486,7 @@ func TestRestore_Locks_AreClearedOrKept(t *testing.T) {
 	}
 }
 
-// What a published view says of locks stays so, also when the bytes of the entries are used again.
+// The locks in a published view do not change, even if the entries' buffers are reused.
 func TestMachine_PublishedViews_KeepTheirLocks(t *testing.T) {
 	m := New(snapshot.Empty())
 	type kept struct {
@@ -510,8 +512,8 @@ func TestMachine_PublishedViews_KeepTheirLocks(t *testing.T) {
 	}
 }
 
-// Behind as many releases as may wait in a leader's queue, with two batches under way, the answers of before them are remembered still: what is asked for again is
-// carried out.
+// Results survive as many releases as fit in a leader's queue plus two batches in flight, so a
+// retry that was queued after them is still applied.
 func TestLocks_ManyReleases_OthersAreNotForgotten(t *testing.T) {
 	const queue = snapshot.ResultsMax*3/8 + 1200
 	a := newApplier(t)

@@ -10,9 +10,10 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// BenchmarkLocks takes and gives up locks, by 1,000 sessions, in batches of 500 commands with a view published after each.
-// `free` takes a lock that nobody has and gives it up, beside a hundred thousand that are held; `queue` gives up a lock for
-// which ten thousand wait, and waits for it again. One operation is both commands.
+// BenchmarkLocks acquires and releases locks for 1,000 sessions, in batches of 500 commands, and
+// publishes a view after each batch. "free" acquires and releases an uncontended lock while 100,000
+// others are held. "queue" releases a lock with 10,000 waiters and queues for it again. One
+// operation is both commands.
 func BenchmarkLocks(b *testing.B) {
 	b.Run("free", func(b *testing.B) {
 		m, ids, index := lockMachine(b, 100_000)
@@ -41,7 +42,7 @@ func BenchmarkLocks(b *testing.B) {
 	})
 }
 
-// lockMachine is a machine with 1,000 sessions that hold so many locks.
+// lockMachine returns a machine in which 1,000 sessions hold the given number of locks.
 func lockMachine(b *testing.B, held int) (m *Machine, ids []placement.SessionID, index uint64) {
 	m, index = New(snapshot.Empty()), 1
 	if _, err := m.Apply(1, 1, EncodeStart(Start{ClusterID: "C", Seed: 1})); err != nil {

@@ -10,44 +10,47 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// MembersMax is the number of incarnations that may be alive at once.
+// MembersMax is the maximum number of incarnations that may be alive at the same time.
 const MembersMax = 100_000
 
-// Machine is the state machine. It belongs to one goroutine; the views that it publishes belong to all.
+// Machine is the state machine. It is not safe for concurrent use, but the views that it publishes
+// are.
 type Machine struct {
-	// Observed says whether Output.Changes are wanted. It may be set between two entries.
+	// Observed enables Output.Changes. It may be changed between entries.
 	Observed bool
-	// Level is the newest feature level that the machine understands: FeatureLevel, unless a test says otherwise. An
-	// entry that raises the cluster's above it is an error.
+	// Level is the highest feature level that the machine supports. It is [FeatureLevel] except in
+	// tests. Apply returns an error for an entry that raises the cluster's level above it.
 	Level uint32
 
-	edit    *snapshot.Editor
-	entry   entry // reused
-	out     *Output
-	place   int // of the command at hand within its entry
-	cause   Cause
-	request snapshot.RequestID // of the command at hand
-	stopped bool               // the command at hand has ended a move
-	spares  [][]Change         // see Reuse
-	members int                // alive
+	edit         *snapshot.Editor
+	entry        entry // reused across calls to Apply
+	out          *Output
+	position     int // of the current command in its entry
+	cause        Cause
+	request      snapshot.RequestID // of the current command
+	canceledMove bool               // the current command canceled a move
+	spares       [][]Change         // see Reuse
+	aliveCount   int                // number of live incarnations
 
-	// ahead are commands that are read and not carried out yet, and what some of them speak of; it points into the entry.
+	// ahead holds the commands that are decoded but not yet applied, and the identities that they
+	// refer to. Both alias the log entry.
 	ahead struct {
 		commands [commandsAhead]command
 		ids      [commandsAhead]placement.Identity
 	}
 
-	plans plans
-	query placement.Query // reused: what is given to a strategy is given to the heap
+	plans planCache
+	query placement.Query // reused, because an argument to a Strategy escapes to the heap
 }
 
-// New returns a machine whose state is the view's, which stays as it is. It costs one pass over the view.
+// New returns a machine that starts from the state in v, which it does not modify. It makes one
+// pass over the view.
 func New(v *snapshot.View) *Machine {
-	m := &Machine{Level: FeatureLevel, edit: snapshot.NewEditor(v), plans: newPlans()}
+	m := &Machine{Level: FeatureLevel, edit: snapshot.NewEditor(v), plans: newPlanCache()}
 	m.query.Load, m.query.KindLoad = m.load, m.kindLoad
 	for member := range v.Members() {
 		if member.State.Alive() {
-			m.members++
+			m.aliveCount++
 		}
 	}
 	return m
@@ -56,18 +59,21 @@ func New(v *snapshot.View) *Machine {
 // Publish returns the state as an immutable view.
 func (m *Machine) Publish() *snapshot.View { return m.edit.Publish() }
 
-// Apply carries out one committed log entry. Indexes must grow from call to call; data is not kept. The error is an
-// *EntryError; after it the machine must not be used any more and the server must stop.
+// Apply applies one committed log entry. index must increase from call to call. data is not
+// retained.
+//
+// The error is an [*EntryError]. After an error the machine must not be used, and the server must
+// stop.
 func (m *Machine) Apply(index, term uint64, data []byte) (*Output, error) {
 	fail := func(err error) (*Output, error) { return nil, &EntryError{index, term, err} }
 	if at := m.edit.View().Index; index <= at {
-		return fail(fmt.Errorf("the state is at index %d already", at))
+		return fail(fmt.Errorf("the state is already at index %d", at))
 	}
 	if err := decodeEntry(data, &m.entry); err != nil {
 		return fail(err)
 	}
 	m.out = &Output{Index: index, Term: term}
-	m.place, m.cause, m.request = 0, NoCause, snapshot.RequestID{}
+	m.position, m.cause, m.request = 0, NoCause, snapshot.RequestID{}
 	m.edit.SetPosition(index, term)
 	if err := m.startGeneration(index); err != nil {
 		return fail(err)
@@ -82,12 +88,12 @@ func (m *Machine) Apply(index, term uint64, data []byte) (*Output, error) {
 		return fail(err)
 	}
 	m.out.Time, m.out.Barrier = m.edit.View().Time, m.edit.View().Barrier
-	// More than the batch can have left behind, so that garbage never piles up.
+	// Collect more than the batch can have created, so that garbage never accumulates.
 	m.edit.Collect(4 + 2*len(m.entry.commands))
 	return m.out, nil
 }
 
-// startGeneration begins the next generation of epochs when the indexes of this one run out.
+// startGeneration starts the next generation of epochs if the current one's indexes are exhausted.
 func (m *Machine) startGeneration(index uint64) error {
 	c := m.edit.View().Cluster
 	if index-c.EpochBase < placement.GenerationIndexes {
@@ -102,21 +108,21 @@ func (m *Machine) startGeneration(index uint64) error {
 	return nil
 }
 
-// epoch is the epoch that the command at hand makes.
+// epoch returns the epoch of the current command.
 func (m *Machine) epoch() placement.Epoch {
 	v := m.edit.View()
-	return placement.MakeEpoch(v.Cluster.Generation, v.Index-v.Cluster.EpochBase, m.place)
+	return placement.MakeEpoch(v.Cluster.Generation, v.Index-v.Cluster.EpochBase, m.position)
 }
 
 func (m *Machine) applyStart(s *Start) error {
 	c := m.edit.View().Cluster
 	if s.ClusterID == "" {
-		return errors.New("a tenure of no cluster starts")
+		return errors.New("a Start has no cluster ID")
 	}
 	if c.ID == "" {
 		c.ID, c.Seed, c.FeatureLevel = s.ClusterID, s.Seed, firstLevel
 	} else if c.ID != s.ClusterID {
-		return fmt.Errorf("a tenure of cluster %q starts in the log of cluster %q", s.ClusterID, c.ID)
+		return fmt.Errorf("a Start for cluster %q is in the log of cluster %q", s.ClusterID, c.ID)
 	}
 	m.out.FormerReadLease = c.MaxReadLease
 	c.MaxReadLease = max(c.MaxReadLease, s.ReadLease)
@@ -129,7 +135,7 @@ func (m *Machine) applyStart(s *Start) error {
 
 func (m *Machine) applyBatch(term uint64) error {
 	if m.edit.View().Cluster.ID == "" {
-		return errors.New("no tenure has started before it")
+		return errors.New("the entry precedes the cluster's first Start")
 	}
 	if m.entry.batch.Term != term { // F1
 		m.out.WrongTerm = true
@@ -140,10 +146,10 @@ func (m *Machine) applyBatch(term uint64) error {
 		return nil
 	}
 	if m.entry.batch.Barrier >= m.out.Index {
-		return fmt.Errorf("its barrier %d is not below it", m.entry.batch.Barrier)
+		return fmt.Errorf("barrier %d is not below the entry's index", m.entry.batch.Barrier)
 	}
 	if m.edit.SetBarrier(m.entry.batch.Barrier) { // F2
-		m.changed(Change{Type: RemovalsCompleted})
+		m.recordChange(Change{Type: RemovalsCompleted})
 	}
 	m.advanceTime(m.entry.batch.Time)
 	if n := len(m.entry.commands); n > 0 {
@@ -157,17 +163,17 @@ func (m *Machine) applyBatch(term uint64) error {
 	return nil
 }
 
-// commandsAhead is how many commands are read before the first of them is carried out, so that what they need of the index
-// is brought near by for all of them at once.
+// commandsAhead is the number of commands that are decoded before the first is applied. Cache
+// misses dominate the cost of updating a large index, so their index pages are prefetched together.
 const commandsAhead = 64
 
-// applyGroup carries out the next commands of the entry, of which the first has the place at.
-func (m *Machine) applyGroup(at int, commands [][]byte) error {
+// applyGroup applies consecutive commands of the entry, starting at position first.
+func (m *Machine) applyGroup(first int, commands [][]byte) error {
 	ids := m.ahead.ids[:0]
 	for i, b := range commands {
 		c, err := decodeCommand(b)
 		if err != nil {
-			return fmt.Errorf("command %d: %w", at+i, err)
+			return fmt.Errorf("command %d: %w", first+i, err)
 		}
 		m.ahead.commands[i] = c
 		if id, ok := c.identity(); ok {
@@ -176,25 +182,25 @@ func (m *Machine) applyGroup(at int, commands [][]byte) error {
 	}
 	m.edit.Expect(ids)
 	for i := range commands {
-		m.place = at + i
+		m.position = first + i
 		r, err := m.applyCommand(&m.ahead.commands[i])
 		if err != nil {
-			return fmt.Errorf("command %d: %w", m.place, err)
+			return fmt.Errorf("command %d: %w", m.position, err)
 		}
 		m.out.Results = append(m.out.Results, r)
 	}
 	return nil
 }
 
-// applyCommand carries out one command, unless its request was carried out before.
+// applyCommand applies one command, unless it is a duplicate of a request that was already applied.
 func (m *Machine) applyCommand(c *command) (Result, error) {
 	m.cause, m.request = Cause(c.op), c.request
 	if c.request == (snapshot.RequestID{}) {
-		return m.carryOut(c)
+		return m.execute(c)
 	}
 	hash := xxh3.HashSeed(c.body, uint64(c.op))
 	if old := m.edit.Recall(c.request); old != nil {
-		return m.remembered(old, hash), nil
+		return m.retainedResult(old, hash), nil
 	}
 	if c.since != 0 && m.edit.View().ForgottenIndex() >= c.since {
 		r := Result{Verdict: placement.Late, Index: m.out.Index}
@@ -203,11 +209,11 @@ func (m *Machine) applyCommand(c *command) (Result, error) {
 		}
 		return r, nil
 	}
-	m.stopped = false
-	r, err := m.carryOut(c)
-	// An attempt that is not the first is remembered whatever came of it: its answer counts, and one that was made before it may be on its way still, and is
-	// to change nothing when it comes.
-	if err == nil && (r.Verdict == placement.Done || m.stopped || c.again) {
+	m.canceledMove = false
+	r, err := m.execute(c)
+	// Retain the result of a retry even if it changed nothing. The client acts on this result, so
+	// an earlier attempt that is still in flight must have no effect when it arrives.
+	if err == nil && (r.Verdict == placement.Done || m.canceledMove || c.again) {
 		m.edit.Remember(snapshot.Result{
 			Request: c.request, Body: hash, Index: r.Index, Verdict: r.Verdict, Entry: r.Entry, Incarnation: r.Incarnation,
 			Session: r.Session, Token: r.Token, Queued: r.Queued,
@@ -216,8 +222,8 @@ func (m *Machine) applyCommand(c *command) (Result, error) {
 	return r, err
 }
 
-// remembered is the answer to a request that was carried out before.
-func (m *Machine) remembered(old *snapshot.Result, hash uint64) Result {
+// retainedResult returns the result for a duplicate request.
+func (m *Machine) retainedResult(old *snapshot.Result, hash uint64) Result {
 	if old.Body != hash {
 		return Result{Verdict: placement.RequestReused, Index: m.out.Index}
 	}
@@ -228,7 +234,7 @@ func (m *Machine) remembered(old *snapshot.Result, hash uint64) Result {
 	}
 }
 
-func (m *Machine) carryOut(c *command) (Result, error) {
+func (m *Machine) execute(c *command) (Result, error) {
 	r, err := m.dispatch(c)
 	if r.Index == 0 {
 		r.Index = m.out.Index
@@ -237,7 +243,7 @@ func (m *Machine) carryOut(c *command) (Result, error) {
 }
 
 func (m *Machine) dispatch(c *command) (Result, error) {
-	if !m.reached(c.op) {
+	if !m.levelAllows(c.op) {
 		return Result{Verdict: placement.LevelNotReached}, nil
 	}
 	switch c.op {
@@ -293,20 +299,20 @@ func (m *Machine) dispatch(c *command) (Result, error) {
 	return Result{}, fmt.Errorf("command %d: %w", c.op, ErrUnknownCommand)
 }
 
-// sparesMax and spareChangesMax bound the memory that is kept for changes to come: so many slices of so many.
+// sparesMax and spareChangesMax bound the number and the capacity of the slices that Reuse keeps.
 const sparesMax, spareChangesMax = 64, 1024
 
-// Reuse takes the changes of an output back, whose receiver is done with them: their memory is used for later ones. What they
-// point to stays as it is.
+// Reuse recycles out.Changes for later outputs. The caller must no longer use the slice. The values
+// that its elements point to remain valid.
 func (m *Machine) Reuse(out *Output) {
 	if cap(out.Changes) > 0 && cap(out.Changes) <= spareChangesMax && len(m.spares) < sparesMax {
-		clear(out.Changes) // they must not keep what they point to
+		clear(out.Changes) // drop the references
 		m.spares = append(m.spares, out.Changes[:0])
 	}
 	out.Changes = nil
 }
 
-// spareChanges returns an empty slice with room for n changes, or for some of them.
+// spareChanges returns an empty slice: a recycled one of any capacity, or a new one for n changes.
 func (m *Machine) spareChanges(n int) []Change {
 	if last := len(m.spares) - 1; last >= 0 {
 		s := m.spares[last]
@@ -316,13 +322,13 @@ func (m *Machine) spareChanges(n int) []Change {
 	return make([]Change, 0, max(1, n))
 }
 
-func (m *Machine) changed(c Change) {
+func (m *Machine) recordChange(c Change) {
 	if !m.Observed {
 		return
 	}
 	if m.out.Changes == nil {
 		m.out.Changes = m.spareChanges(len(m.entry.commands))
 	}
-	c.Cause, c.Position, c.Request = m.cause, m.place, m.request
+	c.Cause, c.Position, c.Request = m.cause, m.position, m.request
 	m.out.Changes = append(m.out.Changes, c)
 }

@@ -33,8 +33,8 @@ func recode(t testing.TB, v *snapshot.View) *snapshot.View {
 	return got
 }
 
-// randomLog makes a log that a cluster could have written, with leaders that change, batches of deposed ones, retries
-// and members that come and go.
+// randomLog returns a log that a cluster could have written, with leader changes, batches from
+// deposed leaders, retries and membership changes.
 func randomLog(t testing.TB, seed uint64, entries int) []logged {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	m := New(snapshot.Empty())
@@ -72,7 +72,7 @@ func randomLog(t testing.TB, seed uint64, entries int) []logged {
 			c, id := randomCommand(rng, lives, last)
 			if rng.IntN(3) == 0 {
 				c.Body, id = claims.random(rng), placement.Identity{}
-				if rng.IntN(4) > 0 { // most others would be told that the request was another's
+				if rng.IntN(4) > 0 { // otherwise most would get RequestReused
 					c.Request, c.Again = snapshot.RequestID{}, false
 				}
 			}
@@ -173,14 +173,15 @@ func randomCommand(rng *rand.Rand, lives []placement.Incarnation, last map[place
 	case 18:
 		c.Body = &Move{id, e.Epoch * placement.Epoch(rng.IntN(2)), name}
 	case 19:
-		c.Body = &SetFeatureLevel{uint32(1 + rng.IntN(2))} // no server announces the second
+		c.Body = &SetFeatureLevel{uint32(1 + rng.IntN(2))} // no server announces level 2
 	case 20:
 		c.Body = &LowerLeases{rng.Uint64N(5), 1 + rng.Uint64N(5)}
 	}
 	return c, id
 }
 
-// One log, applied twice, and from a snapshot at every tenth of its entries, gives one digest at each of them.
+// A log gives the same digests when it is applied twice, and when it is resumed from a snapshot at
+// each tenth of its length.
 func TestMachine_OneLogGivesOneState(t *testing.T) {
 	for seed := range uint64(underrace.Rounds(6, 2)) {
 		log := randomLog(t, seed, 800)
@@ -218,7 +219,7 @@ func TestMachine_OneLogGivesOneState(t *testing.T) {
 	}
 }
 
-// Epochs only grow, are never used twice, and an identity's owner changes only with its epoch.
+// Epochs increase and are never reused, and an identity's owner changes only with its epoch.
 func TestMachine_EpochsOnlyGrow(t *testing.T) {
 	for seed := range uint64(6) {
 		m := New(snapshot.Empty())
@@ -246,7 +247,7 @@ func TestMachine_EpochsOnlyGrow(t *testing.T) {
 	}
 }
 
-// F4 and F5 over random logs: what is settled is removed by its owner's release or end alone.
+// Checks F4 and F5 on random logs: only its owner's release or end removes a settled entry.
 func TestMachine_SettledEndsOnlyByItsOwner(t *testing.T) {
 	removals := 0
 	for seed := range uint64(6) {
@@ -295,7 +296,7 @@ func releasedBy(t *testing.T, l logged, p snapshot.Placement) bool {
 		if c.op != opRelease {
 			continue
 		}
-		h, _ := decodeHeld(c.body, 3, 4)
+		h, _ := decodePlacementRef(c.body, 3, 4)
 		if h.identity == p.Identity && h.incarnation == p.Entry.Owner && h.epoch == p.Entry.Epoch {
 			return true
 		}
@@ -384,7 +385,7 @@ func TestMachine_BadEntries_StopTheServer(t *testing.T) {
 	}
 }
 
-// The first Start says which cluster it is and how its index is spread: nothing comes before that.
+// The first Start sets the cluster ID and the hash seed, so no entry may precede it.
 func TestMachine_LogWithoutItsFirstStart_StopsTheServer(t *testing.T) {
 	join, err := Encode(Command{Body: &Join{placement.Member{ID: "m", Address: "a:1", Kinds: []string{"cart"}}}})
 	if err != nil {
@@ -410,14 +411,13 @@ func TestMachine_LogWithoutItsFirstStart_StopsTheServer(t *testing.T) {
 	}
 }
 
-// A command that breaks a rule of its content reached the log by a mistake of the proposer. All replicas refuse it alike,
-// and go on.
+// If a bug in the proposer puts an invalid command in the log, all replicas reject it and continue.
 func TestMachine_InvalidCommands_AreRefused(t *testing.T) {
 	m := New(snapshot.Empty())
 	if _, err := m.Apply(1, 1, EncodeStart(Start{ClusterID: "C"})); err != nil {
 		t.Fatal(err)
 	}
-	raw := func(b Body) []byte { // what Encode would refuse
+	raw := func(b Body) []byte { // bypasses Encode's validation
 		return protowire.AppendBytes(protowire.AppendTag(nil, b.op(), protowire.BytesType), b.append(nil))
 	}
 	bad := placement.Identity{Kind: "ca/rt", Key: "\x00"}
@@ -477,7 +477,7 @@ func TestMachine_KindsRunOut_JoinIsRefusedWhole(t *testing.T) {
 	}
 }
 
-// applier applies commands in entries of their own, or many in one.
+// applier applies commands, one or many per entry.
 type applier struct {
 	t     *testing.T
 	m     *Machine
@@ -517,8 +517,8 @@ func (a *applier) all(commands []Command) []Result {
 
 func (a *applier) one(c Command) Result { a.t.Helper(); return a.all([]Command{c})[0] }
 
-// A member that begins to drain refuses what it was given. Whoever else hosts the kind is asked then, each once, when they fail as well, as
-// many as the kind allows.
+// A member that starts draining refuses its pending placement. The other hosts of the kind are then
+// tried once each, up to the kind's number of attempts.
 func TestFail_CandidateLeaves_OtherMemberIsAsked(t *testing.T) {
 	for _, strategy := range placement.StrategyNames() {
 		for _, attempts := range []uint8{1, 2, 3} {
@@ -544,7 +544,8 @@ func TestFail_CandidateLeaves_OtherMemberIsAsked(t *testing.T) {
 	}
 }
 
-// A candidate whose process ends and starts again has failed: what ends every process that tries it is not offered for ever.
+// A candidate that restarts counts as a failed attempt, so an identity that crashes every process
+// is not retried forever.
 func TestFail_CandidateRestarts_AttemptsAreUsedUp(t *testing.T) {
 	a := newApplier(t)
 	join := Command{Body: &Join{placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"cart"}}}}
@@ -559,7 +560,7 @@ func TestFail_CandidateRestarts_AttemptsAreUsedUp(t *testing.T) {
 	}
 }
 
-// An attempt of a request whose answer may have been dropped is told so, and is not carried out; no other is.
+// An attempt is rejected, and not applied, exactly if its request's result may have been discarded.
 func TestMachine_RequestForgotten_AttemptIsNotCarriedOut(t *testing.T) {
 	a := newApplier(t)
 	place := func(request, key int, since uint64) Command {
@@ -585,7 +586,7 @@ func TestMachine_RequestForgotten_AttemptIsNotCarriedOut(t *testing.T) {
 	last := len(many) - 1
 	for _, again := range []bool{false, true} {
 		if again {
-			a.m = New(recode(t, a.m.Publish())) // what is forgotten is in a snapshot too
+			a.m = New(recode(t, a.m.Publish())) // the discard point survives a snapshot
 		}
 		forgotten := a.m.Publish().ForgottenIndex()
 		if forgotten < first || forgotten >= a.index {
@@ -600,7 +601,7 @@ func TestMachine_RequestForgotten_AttemptIsNotCarriedOut(t *testing.T) {
 		}{
 			{"the oldest, from the beginning", place(0, 0, 1), placement.Forgotten},
 			{"the oldest, from where it was", place(0, 0, first), placement.Forgotten},
-			{"one that was never carried out, from there", place(-2, last+1, forgotten), placement.Forgotten},
+			{"one that was never applied, from there", place(-2, last+1, forgotten), placement.Forgotten},
 			{"one that is remembered", place(last, last, 1), placement.Done},
 			{"the first attempt of the oldest, which comes late", firstAttempt(place(0, 0, first)), placement.Late},
 		} {
@@ -609,7 +610,7 @@ func TestMachine_RequestForgotten_AttemptIsNotCarriedOut(t *testing.T) {
 			}
 		}
 		if s, p := a.m.Publish().Count(); s != before || p != pending {
-			t.Errorf("%d and %d placements, were %d and %d: a retry was carried out", s, p, before, pending)
+			t.Errorf("%d and %d placements, were %d and %d: a retry was applied", s, p, before, pending)
 		}
 		n := 0
 		if again {
@@ -617,13 +618,14 @@ func TestMachine_RequestForgotten_AttemptIsNotCarriedOut(t *testing.T) {
 		}
 		for _, c := range []Command{place(-10-n, last+10+n, 0), place(-11-n, last+11+n, forgotten+1)} {
 			if r := a.one(c); r.Verdict != placement.Done || r.Remembered {
-				t.Errorf("one that cannot have been carried out before: %v, remembered %t", r.Verdict, r.Remembered)
+				t.Errorf("one that cannot have been applied before: %v, remembered %t", r.Verdict, r.Remembered)
 			}
 		}
 	}
 }
 
-// The table of members is full when so many are alive, and has room again when one has ended, also behind a snapshot.
+// Join is rejected at MembersMax live incarnations and accepted once one has ended, also after a
+// snapshot.
 func TestMachine_MembersRunOut_JoinIsRefused(t *testing.T) {
 	a := newApplier(t)
 	join := func(n int) Command {
@@ -634,12 +636,12 @@ func TestMachine_MembersRunOut_JoinIsRefused(t *testing.T) {
 		leaves = a.one(join(n)).Incarnation
 	}
 	for round := range 2 {
-		// The table itself is small: as many as the limit take a minute.
-		if a.m.members != 3 {
-			t.Fatalf("%d members are counted, want 3", a.m.members)
+		// Use few real members: reaching the limit would take a minute.
+		if a.m.aliveCount != 3 {
+			t.Fatalf("%d members are counted, want 3", a.m.aliveCount)
 		}
-		others := MembersMax - a.m.members
-		a.m.members += others
+		others := MembersMax - a.m.aliveCount
+		a.m.aliveCount += others
 		late := join(10 + round)
 		if r := a.one(late); r.Verdict != placement.LimitReached || a.m.Publish().Roster.Find(late.Body.(*Join).Member.ID) != nil {
 			t.Errorf("one more: %v", r.Verdict)
@@ -658,7 +660,7 @@ func TestMachine_MembersRunOut_JoinIsRefused(t *testing.T) {
 	}
 }
 
-// A strategy that comes with a later feature level is refused alike on servers that have it and on those that have not.
+// Whether a strategy is accepted depends on the cluster's feature level, not on the binary.
 func TestKnows_GoesByTheFeatureLevelOfTheCluster(t *testing.T) {
 	for _, tt := range []struct {
 		level    uint32
@@ -667,12 +669,12 @@ func TestKnows_GoesByTheFeatureLevelOfTheCluster(t *testing.T) {
 	}{
 		{0, "rendezvous", false}, {1, "rendezvous", true}, {1, "protoactor-go/1", true}, {1, "protoactor-go/2", false}, {2, "least-loaded", true}, {1, "", false},
 	} {
-		if got := knows(tt.level, tt.strategy); got != tt.want {
+		if got := strategySupported(tt.level, tt.strategy); got != tt.want {
 			t.Errorf("at level %d, %q is known: %t", tt.level, tt.strategy, got)
 		}
 	}
 	for _, name := range placement.StrategyNames() {
-		if !knows(FeatureLevel, name) {
+		if !strategySupported(FeatureLevel, name) {
 			t.Errorf("%s is not known at level %d", name, FeatureLevel)
 		}
 	}
@@ -703,7 +705,7 @@ func TestMachine_KindsRunOut_SetKindIsRefused(t *testing.T) {
 	}
 }
 
-// Nothing of a choice may be kept: strategies get texts that point into the entry.
+// The machine must not retain a query, because its strings alias the log entry.
 func TestMachine_ChoicesKeepNothing(t *testing.T) {
 	m := New(snapshot.Empty())
 	for _, l := range randomLog(t, 5, 300) {
@@ -745,7 +747,8 @@ func FuzzApply(f *testing.F) {
 	})
 }
 
-// An Evict that only ends a move has done something: the same request, made again, must not remove what was placed since.
+// An Evict that only cancels a move has changed the state, so its retry must not remove a later
+// placement.
 func TestEvict_EndedAMove_RetryRemovesNothingElse(t *testing.T) {
 	a := newApplier(t)
 	join := func(id placement.MemberID) placement.Incarnation {
@@ -761,12 +764,12 @@ func TestEvict_EndedAMove_RetryRemovesNothingElse(t *testing.T) {
 	known := a.m.Publish().Index
 	first := a.one(remove)
 	if _, moves := a.m.Publish().Move(cart1); moves {
-		t.Fatalf("%v, and the move goes on", first.Verdict)
+		t.Fatalf("%v, and the move continues", first.Verdict)
 	}
-	// The answer is lost. Who moved it is told that it was removed, and places it anew.
+	// The response is lost. The mover learns that the identity was removed, and places it again.
 	a.one(Command{Body: &Release{Identity: cart1, Incarnation: m1, Epoch: e.Epoch}})
 	if r := a.one(Command{Body: &Place{Identity: cart1, Moving: "m2"}}); r.Verdict != placement.NotPlaced && r.Verdict != placement.Unsettled {
-		t.Fatalf("the move goes on: %v", r.Verdict)
+		t.Fatalf("the move continues: %v", r.Verdict)
 	}
 	a.index++
 	if _, err := a.m.Apply(a.index, 1, AppendEntry(nil, Batch{Term: 1, Barrier: a.index - 1}, nil)); err != nil {

@@ -13,19 +13,19 @@ func (m *Machine) applyJoin(b []byte) (Result, error) {
 	if _, blocked := m.edit.View().Block(snapshot.Subject{Member: member.ID}); blocked {
 		return Result{Verdict: placement.Barred}, nil
 	}
-	if m.members >= MembersMax || !m.roomForKinds(member.Kinds) {
+	if m.aliveCount >= MembersMax || !m.kindsFit(member.Kinds) {
 		return Result{Verdict: placement.LimitReached}, nil
 	}
 	for _, kind := range member.Kinds {
 		if err := m.edit.AddKind(kind); err != nil {
-			return Result{}, err // there was room: the machine is broken
+			return Result{}, err // unreachable: kindsFit checked the limit
 		}
 	}
 	member.Incarnation = placement.Incarnation(m.epoch())
 	member.State = placement.MemberLive
 	old := m.edit.View().Roster.Find(member.ID)
 	m.edit.Join(member)
-	m.members++
+	m.aliveCount++
 	if old != nil {
 		m.rosterChanged(MemberChanged, m.edit.View().Incarnation(old.Incarnation))
 	}
@@ -33,8 +33,8 @@ func (m *Machine) applyJoin(b []byte) (Result, error) {
 	return Result{Verdict: placement.Done, Incarnation: member.Incarnation}, nil
 }
 
-// roomForKinds says whether the kinds that are new still fit.
-func (m *Machine) roomForKinds(kinds []string) bool {
+// kindsFit reports whether the kind table can hold those of kinds that are new.
+func (m *Machine) kindsFit(kinds []string) bool {
 	v := m.edit.View()
 	n := v.KindCount()
 	for _, kind := range kinds {
@@ -50,11 +50,11 @@ func (m *Machine) applyEnd(b []byte, state placement.MemberState) (Result, error
 	if err != nil {
 		return Result{}, err
 	}
-	if m.alive(inc) == nil {
+	if m.aliveMember(inc) == nil {
 		return Result{Verdict: placement.MemberGone}, nil
 	}
 	member := m.edit.End(inc, state)
-	m.members--
+	m.aliveCount--
 	m.rosterChanged(MemberEnded, member)
 	return Result{Verdict: placement.Done}, nil
 }
@@ -67,7 +67,7 @@ func (m *Machine) applyDrain(b []byte) (Result, error) {
 	if c.Off && c.Rate != 0 {
 		return Result{Verdict: placement.Invalid}, nil
 	}
-	member := m.alive(c.Incarnation)
+	member := m.aliveMember(c.Incarnation)
 	if member == nil {
 		return Result{Verdict: placement.MemberGone}, nil
 	}
@@ -81,7 +81,7 @@ func (m *Machine) applyDrain(b []byte) (Result, error) {
 		next.Drained, next.DrainRate = true, c.Rate
 	case superseded && m.edit.View().Roster.Find(member.ID) != nil:
 		return Result{Verdict: placement.MemberGone}, nil
-	case superseded && member.Drained: // it has outlived who superseded it, and goes on draining
+	case superseded && member.Drained: // it outlived its successor and resumes draining
 		next.State, next.Drained = placement.MemberDraining, false
 	case c.Off:
 		next.State, next.DrainRate = placement.MemberLive, 0
@@ -96,8 +96,8 @@ func (m *Machine) applyDrain(b []byte) (Result, error) {
 	return Result{Verdict: placement.Done}, nil
 }
 
-// alive returns the member of an incarnation that is alive, nil for all others.
-func (m *Machine) alive(inc placement.Incarnation) *placement.Member {
+// aliveMember returns the member with the given incarnation, or nil if it is not alive.
+func (m *Machine) aliveMember(inc placement.Incarnation) *placement.Member {
 	member := m.edit.View().Incarnation(inc)
 	if member == nil || !member.State.Alive() {
 		return nil
@@ -107,7 +107,7 @@ func (m *Machine) alive(inc placement.Incarnation) *placement.Member {
 
 func (m *Machine) rosterChanged(t ChangeType, member *placement.Member) {
 	m.plans.rosterChanged(member.ID)
-	m.changed(Change{Type: t, Member: member})
+	m.recordChange(Change{Type: t, Member: member})
 }
 
 func (m *Machine) applyRegisterServer(b []byte) (Result, error) {

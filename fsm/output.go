@@ -5,133 +5,144 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Output is what one log entry did.
+// Output is the outcome of applying one log entry.
 type Output struct {
 	// Index and Term are the entry's position in the log.
 	Index, Term uint64
-	// Time is the replicated clock after the entry, in milliseconds since 1970.
+	// Time is the replicated clock after the entry, in Unix milliseconds.
 	Time uint64
 	// Barrier is the barrier after the entry.
 	Barrier uint64
-	// Started says that the entry was a Start: the tenure of Term begins, which is that of Server.
+	// Started indicates that the entry was a [Start]: Server's tenure in Term begins.
 	Started bool
-	// FormerReadLease is, of a Start, the longest read lease that a former leader may have granted, in nanoseconds.
+	// FormerReadLease is set for a Start. It is the longest read lease that a previous leader may
+	// have granted, in nanoseconds.
 	FormerReadLease uint64
 	Server          string
-	// WrongTerm says that the batch was made for another term and did nothing. Results are WrongTerm all.
+	// WrongTerm indicates that the batch was proposed for a different term and had no effect. Every
+	// result then has the verdict WrongTerm.
 	WrongTerm bool
-	// Results are the answers to the commands, in their order. They belong to the receiver.
+	// Results holds the result of each command, in order. The caller owns the slice.
 	Results []Result
-	// Changes are what became different, in the order in which it did. They belong to the receiver, who
-	// may give them back (Machine.Reuse). They are made only when Machine.Observed was set.
+	// Changes lists the state changes in order, if Machine.Observed is set. The caller owns the
+	// slice, and may recycle it with [Machine.Reuse].
 	Changes []Change
 }
 
-// Result is the answer to one command.
+// Result is the result of one command.
 type Result struct {
-	// Verdict says whether the state is as asked.
+	// Verdict is the result code.
 	Verdict placement.Verdict
-	// Entry is the placement after a command about an identity.
+	// Entry is the resulting placement, for a command on an identity.
 	Entry placement.Entry
-	// Owner is the member that owns the entry, nil when nobody does, and nil for a remembered answer whose owner is
-	// gone. It must not be changed.
+	// Owner is the member that owns Entry. It is nil if there is none, or if the result is a
+	// retained one whose owner is gone. It must not be modified.
 	Owner *placement.Member
-	// Incarnation is what a Join made.
+	// Incarnation is the incarnation that a Join created.
 	Incarnation placement.Incarnation
-	// Session is what an OpenSession made.
+	// Session is the session that an OpenSession created.
 	Session placement.SessionID
-	// Token is that of the claim that a command about a lock is about, and Queued says that an AcquireLock waits. A
-	// remembered answer says what was so then: the claim may hold the lock by now, or be gone.
+	// Token is the token of the claim that a lock command affected. Queued indicates that an
+	// AcquireLock is waiting. A retained result describes the time of the first attempt: the claim
+	// may have been granted or removed since.
 	Token  placement.Epoch
 	Queued bool
-	// Index is the log index at which the command was carried out: the entry's own, or an earlier one when
-	// Remembered is set.
+	// Index is the log index at which the command was applied. If Remembered is set, it is the
+	// index of the original attempt.
 	Index uint64
-	// Remembered says that the request had been carried out before, and that this is the answer of then.
+	// Remembered indicates that the request was a duplicate, and this is its retained result.
 	Remembered bool
 }
 
-// ChangeType says what became different.
+// ChangeType is the type of a [Change].
 type ChangeType uint8
 
-// The types of changes.
+// The change types. Their comments refer to the fields of [Change].
 const (
-	// PlacementChanged: Identity has Entry now.
+	// PlacementChanged means that Identity now has Entry.
 	PlacementChanged ChangeType = iota + 1
-	// MemberJoined: Member is a new incarnation.
+	// MemberJoined means that Member is a new incarnation.
 	MemberJoined
-	// MemberChanged: Member drains or is blocked, or is so no longer, or is superseded.
+	// MemberChanged means that Member's state or drain settings changed.
 	MemberChanged
-	// MemberEnded: Member is no longer alive, and all that it owned counts as removed at this index.
+	// MemberEnded means that Member is no longer alive. All its placements count as removed at this
+	// index.
 	MemberEnded
-	// RemovalsCompleted: the barrier passed removals, which are complete from now on: those up to the view's barrier.
+	// RemovalsCompleted means that the barrier passed at least one removal. All removals up to the
+	// view's barrier are now complete.
 	RemovalsCompleted
 
-	// SessionOpened: Session is open.
+	// SessionOpened means that Session was opened.
 	SessionOpened
-	// SessionEnded: Session is closed or expired. What became of its locks stands before this change.
+	// SessionEnded means that Session was closed or expired. The changes to its locks precede this
+	// one.
 	SessionEnded
-	// LockQueued: the claim waits for the lock.
+	// LockQueued means that the claim is waiting for the lock.
 	LockQueued
-	// LockGranted: the claim holds the lock.
+	// LockGranted means that the claim holds the lock.
 	LockGranted
-	// LockReleased: the claim is gone. It was given up, or its lock-delay is over.
+	// LockReleased means that the claim was removed, because it was released or its lock-delay
+	// elapsed.
 	LockReleased
-	// LockLost: the claim was taken from its session. When it held the lock and has a delay, it keeps its place: Claim.Lost
-	// says so. Otherwise it is gone.
+	// LockLost means that the claim was taken from its session. If it held the lock and has a
+	// delay, it remains with Claim.Lost set. Otherwise it was removed.
 	LockLost
 
-	// KindChanged: the kind of Identity has other settings, or is known from now on since they were set.
+	// KindChanged means that a SetKind changed or registered the kind in Identity.Kind.
 	KindChanged
-	// BlockAdded: Block is in the block list, or the list says something else of it.
+	// BlockAdded means that Block was added to the block list, or updated.
 	BlockAdded
-	// BlockRemoved: Block is in the block list no longer. NoCause says that its time was over.
+	// BlockRemoved means that Block was removed from the block list. The cause is NoCause if it
+	// expired.
 	BlockRemoved
-	// RetryThrottled: Identity is not placed again until Block ends, since it crashed Block.Crashes times in a row. The BlockAdded
-	// of that block stands right before it, and the PlacementChanged that ended what crashed before that.
+	// RetryThrottled means that Identity crashed Block.Crashes times in a row and cannot be placed
+	// until Block expires. It directly follows the BlockAdded of that block, which follows the
+	// PlacementChanged that ended the crashed placement.
 	RetryThrottled
 )
 
-// Change is one thing that became different.
+// Change is one change to the state. The values that its pointers refer to must not be modified.
 type Change struct {
 	Type ChangeType
-	// Cause is the command that made it; NoCause for RemovalsCompleted. Position is the command's place in its entry, and
-	// Request the one that it belongs to, zero for none.
+	// Cause is the type of the command that made the change, or NoCause for RemovalsCompleted.
+	// Position is the command's position in its entry, and Request is its request ID, if any.
 	Cause    Cause
 	Position int
 	Request  snapshot.RequestID
-	// Identity and Entry are set for PlacementChanged. Before is the entry that everybody had to see until now. KindChanged
-	// sets the kind of Identity alone. RetryThrottled sets Identity, and Before to the entry that crashed.
+	// For PlacementChanged, Before and Entry are the effective entries of Identity before and
+	// after. KindChanged sets only Identity.Kind. RetryThrottled sets Identity, and sets Before to
+	// the entry that crashed.
 	Identity      placement.Identity
 	Before, Entry placement.Entry
-	// Cut is the Pending entry that ended with its owner, Former, earlier in the same log entry, when the change gives the
-	// identity another one; nil otherwise. Behind the log entry nothing tells of it any more. It must not be changed.
+	// Cut is set if the change replaces a Pending entry whose owner, Former, ended earlier in the
+	// same log entry. It is that Pending entry, of which the published view has no trace.
 	Cut *placement.Entry
-	// Failed is why the owner of Before did not become the owner for good, when it was a Fail that ended it, or how that one
-	// crashed, when its Release said so; nil otherwise. It must not be changed.
+	// Failed is the failure that ended Before, if a Fail or a Release reported one.
 	Failed *placement.Failure
-	// Member is set for the changes of members, and for PlacementChanged when the entry has an owner. Former is who owned
-	// it before, when that was another placement, and of RetryThrottled who owned what crashed. They must not be changed.
+	// Member is set for member changes, and for PlacementChanged if Entry has an owner. Former is
+	// the owner of the previous placement, if the change ended one. For RetryThrottled it is the
+	// owner of the placement that crashed.
 	Member, Former *placement.Member
-	// Session is set for the changes of sessions and locks, and Lock for those of locks. It must not be changed.
+	// Session is set for session and lock changes. Lock is set for lock changes.
 	Session placement.SessionID
 	Lock    *LockClaim
-	// Block is set for the changes of the block list, and for RetryThrottled. It must not be changed.
+	// Block is set for block list changes and for RetryThrottled.
 	Block *BlockChange
 }
 
-// BlockChange is an entry of the block list that came, or went.
+// BlockChange is a block list entry that was added or removed.
 type BlockChange struct {
 	snapshot.Block
-	// Placements is how many are asked back because of a block that came: what the incarnation owns that stands for a
-	// member's name, or the identity's placement. A block ends no lock: those hang on sessions, which are not in the list.
+	// Placements is the number of placements that an added block evicts: those of the member's
+	// current incarnation, or the identity's own. A block releases no locks, because sessions are
+	// not tied to members.
 	Placements uint32
-	// Crashes is how often in a row the identity crashed that is in the list for that; zero for any other block, and for one that
-	// went.
+	// Crashes is the number of consecutive crashes that caused an added crash-loop block. It is
+	// zero for other blocks and for removals.
 	Crashes uint32
 }
 
-// LockClaim is a claim and the lock to which it is.
+// LockClaim is a claim and the name of its lock.
 type LockClaim struct {
 	Name  string
 	Claim placement.Claim

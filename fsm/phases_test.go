@@ -11,11 +11,15 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// The whole of what commands do to an identity. A column is the phase that a command meets: m1 owns cart/1 or owned it, m2
-// hosts it too, m3 does not. "ended" is settled on an owner that expired, "undone" was pending on one; neither is behind the
-// barrier. "blocked" is absent and on the block list; "settled, blocked" drains since it is. A command that ends in "blocked",
-// and unblock m1, meets an m1 that is blocked too. A cell is the verdict and what the
-// identity is then: +m2 when the command gave it to m2. A dot is what the phase was before.
+// phaseTable specifies the effect of every command (row) on an identity in every phase (column). m1
+// owns or owned cart/1, m2 also hosts the kind, and m3 does not.
+//
+// "ended" is settled on an expired owner, and "undone" was pending on one; the barrier has passed
+// neither. "blocked" is absent and on the block list. "settled, blocked" is draining because it is
+// blocked. For commands that end in "blocked", and for "unblock m1", m1 is blocked too.
+//
+// A cell gives the verdict and the resulting phase. "+m2" means that the command assigned the
+// identity to m2, and a dot means no change.
 const phaseTable = `
                 | absent            | pending           | settled           | draining          | tombstone      | ended          | undone            | blocked       | settled, blocked
 place           | done: pending +m1 | already: .        | already: .        | already: .        | unsettled: .   | unsettled: .   | done: pending +m2 | blocked: .    | already: .
@@ -51,11 +55,11 @@ unblock m1      | done: .           | done: .           | done: .           | do
 kind attempts=1 | done: .           | done: .           | done: .           | done: .           | done: .        | done: .        | done: .           | done: .       | done: .
 `
 
-// phase is a machine in which cart/1 is in one of the phases of the table.
+// phase is a machine with cart/1 in one of the table's phases.
 type phase struct {
 	*applier
 	m1, m2 placement.Incarnation
-	epoch  placement.Epoch // the newest of cart/1
+	epoch  placement.Epoch // latest epoch of cart/1
 }
 
 var cart1 = placement.Identity{Kind: "cart", Key: "1"}
@@ -93,7 +97,7 @@ func newPhase(t *testing.T, name string, first ...Body) *phase {
 	return p
 }
 
-// say is the phase of cart/1 in the words of the table.
+// say returns the phase of cart/1 as the table writes it.
 func (p *phase) say() string {
 	e, owner := p.m.Publish().Lookup(cart1)
 	word := e.Phase.String()
@@ -106,9 +110,9 @@ func (p *phase) say() string {
 	return word
 }
 
-// command is a command of the table, and what has to be so before it.
+// command returns the command for a row of the table.
 func (p *phase) command(name string) Body {
-	const old = 2 // an epoch that nobody ever had
+	const old = 2 // an epoch that was never issued
 	subject := snapshot.Subject{Identity: cart1}
 	switch name {
 	case "place", "place on-place":
@@ -168,7 +172,7 @@ func (p *phase) command(name string) Body {
 	return nil
 }
 
-// before is what has to be done before a command of the table.
+// before returns the setup commands for a row of the table.
 func before(name string) []Body {
 	switch name {
 	case "place on-place":
@@ -209,16 +213,16 @@ func TestPhases_EveryCommandInEveryPhase(t *testing.T) {
 			}
 		}
 	}
-	// Commands that no identity can tell.
+	// These commands do not affect identities.
 	elsewhere := []op{
 		opRegisterServer, opRemoveServer, opSetFeatureLevel, opLowerLeases,
-		// TestLocks_EveryStateAndCommand has these.
+		// TestLocks_EveryStateAndCommand covers these.
 		opOpenSession, opCloseSession, opExpireSession, opAcquireLock, opReleaseLock, opBreakLock, opEndLockDelay,
 	}
 	for number := op(1); number < 200; number++ {
 		_, err := newApplier(t).m.dispatch(&command{op: number})
 		if known := !errors.Is(err, ErrUnknownCommand); known && !tested[number] && !slices.Contains(elsewhere, number) {
-			t.Errorf("the table says nothing of command %d, and it is not one that is about no identity", number)
+			t.Errorf("command %d is neither in the table nor listed as unrelated to identities", number)
 		}
 	}
 }

@@ -22,7 +22,7 @@ func (m *Machine) applyPlace(b []byte) (Result, error) {
 		}
 		p := m.plan(c.Identity.Kind)
 		return e.Place(m.epoch(), p.settings.Settle == placement.SettleOnPlace, func() placement.Choice {
-			if choice, ok := m.moved(c.Identity); ok {
+			if choice, ok := m.moveTarget(c.Identity); ok {
 				return choice
 			}
 			return m.choose(p, placement.Query{Identity: c.Identity, Near: c.Near})
@@ -35,14 +35,14 @@ func (m *Machine) applyPlace(b []byte) (Result, error) {
 }
 
 func (m *Machine) applyConfirm(b []byte) (Result, error) {
-	h, err := decodeHeld(b, 3, 4)
+	h, err := decodePlacementRef(b, 3, 4)
 	if err != nil || h.identity.Validate() != nil {
 		return Result{Verdict: placement.Invalid}, err
 	}
 	return m.transition(h.identity, func(e placement.Entry) (placement.Entry, placement.Verdict) {
 		next, verdict := e.Confirm(h.incarnation, h.epoch)
 		if owner := m.edit.Incarnation(h.incarnation); verdict == placement.Done && owner.State.Barred() {
-			return e, placement.Barred // it owns what it had, and nothing more
+			return e, placement.Barred // a blocked member gains no settled placements
 		}
 		return next, verdict
 	}), nil
@@ -58,16 +58,16 @@ func (m *Machine) applyFail(b []byte) (Result, error) {
 	r := m.transition(c.Identity, func(e placement.Entry) (placement.Entry, placement.Verdict) {
 		before = e
 		p := m.plan(c.Identity.Kind)
-		left := c.Failure.Code == placement.FailureRefused && !p.has(e.Owner)
-		return e.Fail(c.Epoch, m.epoch(), int(p.settings.Attempts), left, func(attempt uint8) placement.Choice {
+		ineligible := c.Failure.Code == placement.FailureRefused && !p.has(e.Owner)
+		return e.Fail(c.Epoch, m.epoch(), int(p.settings.Attempts), ineligible, func(attempt uint8) placement.Choice {
 			return m.choose(p, placement.Query{Identity: c.Identity, Attempt: attempt, Failed: e.Owner})
 		})
 	})
 	if len(m.out.Changes) > n {
 		m.out.Changes[n].Failed = &c.Failure
 	}
-	if r.Verdict == placement.Done && r.Entry.Phase == placement.Absent { // that was the last candidate
-		m.crashed(c.Identity, before, c.Failure)
+	if r.Verdict == placement.Done && r.Entry.Phase == placement.Absent { // the last candidate failed
+		m.recordCrash(c.Identity, before, c.Failure)
 	}
 	return r, nil
 }
@@ -87,13 +87,13 @@ func (m *Machine) applyRelease(b []byte) (Result, error) {
 		if len(m.out.Changes) > n {
 			m.out.Changes[n].Failed = &f
 		}
-		m.crashed(c.Identity, before, f)
+		m.recordCrash(c.Identity, before, f)
 	}
 	return r, nil
 }
 
 func (m *Machine) applyEvict(b []byte) (Result, error) {
-	h, err := decodeHeld(b, 0, 3)
+	h, err := decodePlacementRef(b, 0, 3)
 	if err != nil || h.identity.Validate() != nil {
 		return Result{Verdict: placement.Invalid}, err
 	}
@@ -101,12 +101,13 @@ func (m *Machine) applyEvict(b []byte) (Result, error) {
 		return e.Evict(h.epoch)
 	})
 	if !h.drain && r.Verdict != placement.EpochMismatch {
-		m.stopped = m.edit.DropMove(h.identity) // or whoever goes on with the move would place it again
+		m.canceledMove = m.edit.DropMove(h.identity) // otherwise completing the move would place it again
 	}
 	return r, nil
 }
 
-// transition takes the entry of an identity through one step.
+// transition applies step to the effective entry of id, and stores the result if the verdict is
+// Done.
 func (m *Machine) transition(id placement.Identity, step func(placement.Entry) (placement.Entry, placement.Verdict)) Result {
 	before := m.edit.Seek(id)
 	after, verdict := step(before)
@@ -120,43 +121,43 @@ func (m *Machine) transition(id placement.Identity, step func(placement.Entry) (
 	c := Change{Type: PlacementChanged, Before: before, Entry: after, Member: r.Owner}
 	if m.Observed && before.Phase == placement.Absent {
 		if cut, owner := m.edit.Cut(); owner != nil {
-			kept := cut // no other Place is to have it on the heap
+			kept := cut // copy, so that cut escapes to the heap only on this path
 			c.Cut, c.Former = &kept, owner
 		}
 	}
 	m.edit.Put(after)
 	if m.Observed {
-		c.Identity = cloned(id)
+		c.Identity = cloneIdentity(id)
 		if before.Owner != 0 && before.Epoch != after.Epoch {
 			c.Former = m.edit.Incarnation(before.Owner)
 		}
-		m.changed(c)
+		m.recordChange(c)
 	}
 	return r
 }
 
-// cloned copies the texts of an identity that points into the entry, in one piece.
-func cloned(id placement.Identity) placement.Identity {
+// cloneIdentity copies an identity whose strings alias the log entry, in one allocation.
+func cloneIdentity(id placement.Identity) placement.Identity {
 	text := id.Kind + id.Key
 	return placement.Identity{Kind: text[:len(id.Kind)], Key: text[len(id.Kind):]}
 }
 
-// choose asks the kind's strategy for an owner. The texts of the query point into the entry.
+// choose calls the kind's strategy to choose an owner. q's strings may alias the log entry.
 func (m *Machine) choose(p *plan, q placement.Query) placement.Choice {
-	c := p.strategy.Choose(m.question(p, q), p.candidates)
-	m.answered()
+	c := p.strategy.Choose(m.prepareQuery(p, q), p.candidates)
+	m.clearQuery()
 	return c
 }
 
-// question completes a query, in the place that is reused for all of them.
-func (m *Machine) question(p *plan, q placement.Query) *placement.Query {
+// prepareQuery completes q and stores it in m.query, which all queries reuse.
+func (m *Machine) prepareQuery(p *plan, q placement.Query) *placement.Query {
 	q.Epoch, q.Load, q.KindLoad, q.KindCapacity = m.epoch(), m.query.Load, m.query.KindLoad, p.settings.MemberCapacity
 	m.query = q
 	return &m.query
 }
 
-// answered lets go of the texts of the query.
-func (m *Machine) answered() {
+// clearQuery drops m.query's references to the log entry.
+func (m *Machine) clearQuery() {
 	m.query = placement.Query{Load: m.query.Load, KindLoad: m.query.KindLoad}
 }
 
@@ -165,7 +166,7 @@ func (m *Machine) load(member *placement.Member) uint32 {
 	return l.Settled + l.Pending
 }
 
-// kindLoad is what a member owns of the kind that is being placed.
+// kindLoad returns the number of placements that member owns of the current query's kind.
 func (m *Machine) kindLoad(member *placement.Member) uint32 {
 	return m.edit.View().MemberKindLoad(member.Incarnation, m.query.Identity.Kind)
 }

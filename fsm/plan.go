@@ -7,93 +7,94 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// plan is what a choice for a kind needs.
+// plan holds what is needed to choose owners for one kind.
 type plan struct {
-	candidates []*placement.Member // that may be given the kind, ascending by name; they belong to the plan
+	candidates []*placement.Member // eligible members, sorted by name; owned by the plan
 	strategy   placement.Strategy
 	settings   placement.KindSettings
-	followed   int // how many of plans.changed the candidates are up to date with
+	applied    int // length of the prefix of planCache.changed that candidates reflects
 }
 
-// plans are kept by kind. What changes in the roster is noted, and a plan follows it when it is asked for next: one member
-// that comes or goes is one step, however many others there are.
-type plans struct {
-	of      map[string]*plan
-	changed []placement.MemberID // names of the roster that changed since all plans were dropped last
+// planCache caches a plan per kind. It logs roster changes, and each plan applies them lazily on
+// its next use. A change to one member therefore updates one candidate instead of rebuilding the
+// list.
+type planCache struct {
+	byKind  map[string]*plan
+	changed []placement.MemberID // members that changed since the cache was last cleared
 }
 
 const (
-	// plansMax bounds the memory of the plans that are kept; a cluster with more kinds in use makes them again.
+	// plansMax is the maximum number of cached plans. The cache is cleared when it is full.
 	plansMax = 4096
-	// changesMax is how many changes are followed one by one. When there are more, all plans are dropped and made again.
+	// changesMax is the maximum number of logged roster changes. One more clears the cache.
 	changesMax = 64
 )
 
-func newPlans() plans { return plans{of: map[string]*plan{}} }
+func newPlanCache() planCache { return planCache{byKind: map[string]*plan{}} }
 
-// rosterChanged says that who stands for the name, or the state of it, is another one.
-func (p *plans) rosterChanged(name placement.MemberID) {
+// rosterChanged records that the named member's current incarnation or its state changed.
+func (p *planCache) rosterChanged(name placement.MemberID) {
 	if len(p.changed) == changesMax {
 		p.drop()
 	}
-	if len(p.of) > 0 {
+	if len(p.byKind) > 0 {
 		p.changed = append(p.changed, name)
 	}
 }
 
-// settingsChanged says that a kind has other settings.
-func (p *plans) settingsChanged(kind string) { delete(p.of, kind) }
+// settingsChanged invalidates the plan of a kind.
+func (p *planCache) settingsChanged(kind string) { delete(p.byKind, kind) }
 
-func (p *plans) drop() {
-	clear(p.of)
+func (p *planCache) drop() {
+	clear(p.byKind)
 	p.changed = p.changed[:0]
 }
 
-// plan returns what a choice for the kind needs, up to date. kind points into the entry.
+// plan returns the up-to-date plan for kind, which may alias the log entry.
 func (m *Machine) plan(kind string) *plan {
 	v := m.edit.View()
-	if p, ok := m.plans.of[kind]; ok {
-		for _, name := range m.plans.changed[p.followed:] {
-			p.follow(kind, name, v.Roster.Find(name))
+	if p, ok := m.plans.byKind[kind]; ok {
+		for _, name := range m.plans.changed[p.applied:] {
+			p.updateMember(kind, name, v.Roster.Find(name))
 		}
-		p.followed = len(m.plans.changed)
+		p.applied = len(m.plans.changed)
 		return p
 	}
 	s := v.KindSettings(kind)
 	p := &plan{strategy: placement.StrategyNamed(s.Strategy), settings: s}
 	if !v.HasKind(kind) {
-		return p // not kept: strangers could fill the memory with kinds that nobody hosts
+		return p // not cached: clients could fill the cache with unknown kinds
 	}
-	if len(m.plans.of) >= plansMax {
+	if len(m.plans.byKind) >= plansMax {
 		m.plans.drop()
 	}
-	p.candidates, p.followed = v.Eligible(nil, kind), len(m.plans.changed)
-	m.plans.of[strings.Clone(kind)] = p
+	p.candidates, p.applied = v.Eligible(nil, kind), len(m.plans.changed)
+	m.plans.byKind[strings.Clone(kind)] = p
 	return p
 }
 
-// has says whether an incarnation is a candidate.
+// has reports whether inc is a candidate.
 func (p *plan) has(inc placement.Incarnation) bool {
 	return slices.ContainsFunc(p.candidates, func(m *placement.Member) bool { return m.Incarnation == inc })
 }
 
-// follow brings the candidates up to date with what became of one name, which member stands for, nil for nobody: they are
-// those of View.Eligible.
-func (p *plan) follow(kind string, name placement.MemberID, member *placement.Member) {
-	i, is := slices.BinarySearchFunc(p.candidates, name, func(m *placement.Member, name placement.MemberID) int {
+// updateMember applies a roster change to the candidates, so that they match View.Eligible. member
+// is the current incarnation of name, or nil.
+func (p *plan) updateMember(kind string, name placement.MemberID, member *placement.Member) {
+	i, found := slices.BinarySearchFunc(p.candidates, name, func(m *placement.Member, name placement.MemberID) int {
 		return strings.Compare(string(m.ID), string(name))
 	})
-	may := member != nil && member.State == placement.MemberLive && member.Hosts(kind)
-	if may {
+	eligible := member != nil && member.State == placement.MemberLive && member.Hosts(kind)
+	if eligible {
 		_, missing := p.settings.Missing(member)
-		may = !missing
+		eligible = !missing
 	}
 	switch {
-	case may && is:
+	case eligible && found:
 		p.candidates[i] = member
-	case may:
+	case eligible:
 		p.candidates = slices.Insert(p.candidates, i, member)
-	case is:
+	case found:
 		p.candidates = slices.Delete(p.candidates, i, i+1)
 	}
 }

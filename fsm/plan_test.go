@@ -10,8 +10,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Members join, drain, come back, are blocked, join again, end, and kinds ask for other labels; the candidates of every kind
-// that is asked for now and then are those that the view would say.
+// Members join, drain, undrain, get blocked, rejoin and end, and kinds change their required
+// labels. Each time a plan is used, its candidates match the view's.
 func TestPlan_FollowsTheRoster(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	m := New(snapshot.Empty())
@@ -44,7 +44,7 @@ func TestPlan_FollowsTheRoster(t *testing.T) {
 			inc = member.Incarnation
 		}
 		switch act := rng.IntN(8); {
-		case inc == 0 && act > 1 && act < 5: // there is nobody
+		case inc == 0 && act > 1 && act < 5: // no such member
 		case act < 2:
 			apply(&Join{placement.Member{ID: name, Address: "h:1", Kinds: kinds[rng.IntN(2) : 2+rng.IntN(2)], Labels: []placement.Label{zone(rng.IntN(2))}}})
 		case act == 2:
@@ -68,8 +68,8 @@ func TestPlan_FollowsTheRoster(t *testing.T) {
 			if rng.IntN(1+i*i*50) > 0 {
 				continue
 			}
-			if p := m.plans.of[kind]; p != nil {
-				longest = max(longest, len(m.plans.changed)-p.followed)
+			if p := m.plans.byKind[kind]; p != nil {
+				longest = max(longest, len(m.plans.changed)-p.applied)
 				followed++
 			}
 			v := m.edit.View()

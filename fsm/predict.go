@@ -11,28 +11,32 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Prediction is what a WhatIf leads to.
+// Prediction is the predicted outcome of a [WhatIf].
 type Prediction struct {
-	// Before is the view that it began with. After is the view in which all of Ended was placed anew; whoever was
-	// chosen has not confirmed there.
+	// Before is the initial view. After is the view once all of Ended have been placed again. The
+	// new owners have not confirmed in it.
 	Before, After *snapshot.View
-	// Ended are the identities that lost their owner, ascending; with WhatIf.ReplaceAll all that have one.
+	// Ended lists the identities that lost their owner, sorted. With WhatIf.ReplaceAll it lists all
+	// identities that had an owner.
 	Ended []placement.Identity
-	// Kinds are those of Ended, ascending.
+	// Kinds lists the kinds in Ended, sorted.
 	Kinds []string
 }
 
-// ErrChangeRefused says that the cluster would refuse a change of the members.
-var ErrChangeRefused = errors.New("the cluster refuses the change")
+// ErrChangeRefused means that the cluster would reject the membership change.
+var ErrChangeRefused = errors.New("the cluster would reject the change")
 
-// Predict says what a change of the members leads to: which identities lose their owner by it, and who owns them when
-// they are placed anew, one after the other, ascending. It carries the change out, on a machine of its own that begins
-// with the view, so what decides is the code that decides in the cluster. The view stays as it is.
+// Predict computes the effect of a membership change: which identities lose their owner, and which
+// members own them once they are placed again. It applies the change to a private [Machine] that
+// starts from v, so it runs the same code as the cluster. v is not modified. Identities are placed
+// in sorted order, because the order of the index differs between replicas.
 //
-// How sure a prediction is depends on the kind; see Certainty. All of them take it that nothing else changes meanwhile.
+// A prediction assumes that nothing else changes in the meantime. How exact it is depends on the
+// kind; see [Prediction.Certainty]. It costs one pass over the view and one command per identity in
+// Ended.
 //
-// Errors are ErrNoState, ErrFeatureLevel, ErrGenerations, ErrPredictionTooLarge, ErrChangeRefused, a *WhatIfError, and those
-// of a member's description. It costs a pass over the view and a command for each identity in Ended.
+// It returns [ErrNoState], [ErrFeatureLevel], [ErrGenerations], [ErrPredictionTooLarge],
+// [ErrChangeRefused], a [*WhatIfError], or the error for an invalid member description.
 func Predict(v *snapshot.View, w WhatIf) (*Prediction, error) {
 	switch {
 	case v.Cluster.ID == "" || v.Index == 0:
@@ -44,7 +48,7 @@ func Predict(v *snapshot.View, w WhatIf) (*Prediction, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := rehearsal{machine: New(v), batch: Batch{Term: v.Term, Barrier: v.Barrier, Time: v.Time}, index: v.Index}
+	r := dryRun{machine: New(v), batch: Batch{Term: v.Term, Barrier: v.Barrier, Time: v.Time}, index: v.Index}
 	for _, c := range change {
 		if err := r.add(c); err != nil {
 			return nil, err
@@ -54,7 +58,7 @@ func Predict(v *snapshot.View, w WhatIf) (*Prediction, error) {
 		return nil, err
 	}
 	p := &Prediction{Before: v}
-	if p.Ended, err = r.end(v, w.ReplaceAll); err != nil {
+	if p.Ended, err = r.collectEnded(v, w.ReplaceAll); err != nil {
 		return nil, err
 	}
 	slices.SortFunc(p.Ended, placement.Identity.Compare)
@@ -73,16 +77,16 @@ func Predict(v *snapshot.View, w WhatIf) (*Prediction, error) {
 	return p, nil
 }
 
-// rehearsal is a log that nobody writes, applied to a machine of its own.
-type rehearsal struct {
+// dryRun applies commands to a private machine, without a real log.
+type dryRun struct {
 	machine  *Machine
 	batch    Batch
 	index    uint64
 	commands [][]byte
 }
 
-// add puts a command into the next entry, and applies it when it is full.
-func (r *rehearsal) add(body Body) error {
+// add appends a command to the next entry, and applies the entry if it is full.
+func (r *dryRun) add(body Body) error {
 	b, err := Encode(Command{Body: body})
 	if err != nil {
 		return err
@@ -94,8 +98,8 @@ func (r *rehearsal) add(body Body) error {
 	return r.commit()
 }
 
-// commit applies the entry that was gathered.
-func (r *rehearsal) commit() error {
+// commit applies the buffered commands as one entry.
+func (r *dryRun) commit() error {
 	r.index++
 	out, err := r.machine.Apply(r.index, r.batch.Term, AppendEntry(nil, r.batch, r.commands))
 	if err != nil {
@@ -104,7 +108,7 @@ func (r *rehearsal) commit() error {
 	r.commands = r.commands[:0]
 	for _, x := range out.Results {
 		switch x.Verdict {
-		case placement.Done, placement.NoEligibleMember, placement.Blocked: // a Place may find nobody
+		case placement.Done, placement.NoEligibleMember, placement.Blocked: // a Place may find no owner
 		default:
 			return fmt.Errorf("%w: %v", ErrChangeRefused, x.Verdict)
 		}
@@ -112,19 +116,19 @@ func (r *rehearsal) commit() error {
 	return nil
 }
 
-// end finds the identities of a view that have lost their owner by now; with all it has the owners of the others release
-// them first. It returns when every removal is complete.
-func (r *rehearsal) end(v *snapshot.View, all bool) (ended []placement.Identity, err error) {
+// collectEnded returns the identities in v whose owner has ended. If all is true, it also releases
+// and returns all other owned identities. It then advances the barrier to complete the removals.
+func (r *dryRun) collectEnded(v *snapshot.View, all bool) (ended []placement.Identity, err error) {
 	for p := range v.Placements() {
 		if p.Owner == nil {
 			continue
 		}
-		alive := r.machine.alive(p.Entry.Owner) != nil
+		alive := r.machine.aliveMember(p.Entry.Owner) != nil
 		if alive && !all {
 			continue
 		}
 		if len(ended) == PredictionMax {
-			return nil, fmt.Errorf("%w: at most %d are placed anew", ErrPredictionTooLarge, PredictionMax)
+			return nil, fmt.Errorf("%w: at most %d can be placed again", ErrPredictionTooLarge, PredictionMax)
 		}
 		ended = append(ended, p.Identity)
 		if !alive {
@@ -141,8 +145,8 @@ func (r *rehearsal) end(v *snapshot.View, all bool) (ended []placement.Identity,
 	return ended, r.commit()
 }
 
-// lives are the members of a view that are alive, ascending by incarnation.
-func lives(v *snapshot.View) []*placement.Member {
+// aliveMembers returns the incarnations in v that are alive, sorted by incarnation.
+func aliveMembers(v *snapshot.View) []*placement.Member {
 	var list []*placement.Member
 	for m := range v.Members() {
 		if m.State.Alive() {
@@ -153,17 +157,19 @@ func lives(v *snapshot.View) []*placement.Member {
 	return list
 }
 
-// PredictedMove is an identity that has another owner after a prediction: another member, or another life of it.
+// PredictedMove is an identity whose predicted owner is a different member, or a different
+// incarnation of the same member.
 type PredictedMove struct {
 	Identity placement.Identity
-	// From owned it, and To owns it; nil when no member may. They must not be changed.
+	// From is the previous owner. To is the new owner, or nil if no member is eligible. They must
+	// not be modified.
 	From, To *placement.Member
-	// Reason says why it is To.
+	// Reason records why To was chosen.
 	Reason placement.Reason
 }
 
-// Moves yields the identities of Ended whose owner is another one, ascending. Those that came back to the owner that
-// they had are left out.
+// Moves yields the identities in Ended whose owner changed, in sorted order. It skips those that
+// returned to the same incarnation.
 func (p *Prediction) Moves() iter.Seq[PredictedMove] {
 	return func(yield func(PredictedMove) bool) {
 		for _, id := range p.Ended {
@@ -179,22 +185,23 @@ func (p *Prediction) Moves() iter.Seq[PredictedMove] {
 	}
 }
 
-// Certainty says what a prediction of a kind depends on, beside the members.
+// Certainty describes what a prediction for a kind depends on, besides the members.
 type Certainty uint8
 
-// The certainties, the surest first.
+// The certainties, from most to least certain.
 const (
-	// CertainAlways: the owners are the same in whatever order the identities are placed.
+	// CertainAlways means that the owners do not depend on the order of placement.
 	CertainAlways Certainty = iota + 1
-	// CertainInOrder: the owners depend on what others own by then, so they are those that are predicted when the
-	// identities of all kinds are placed in ascending order. In another order they are others, in about the same numbers.
+	// CertainInOrder means that the owners depend on the members' loads. The prediction is exact if
+	// the identities of all kinds are placed in sorted order. In another order the owners differ,
+	// but each member gets about the same number.
 	CertainInOrder
-	// Drawn: the owners depend on draws by the position in the log, which nobody knows beforehand. The prediction is one
-	// that may come true as well as any other.
+	// Drawn means that the owners are random: they depend on log positions, which cannot be known
+	// in advance. The prediction is one sample.
 	Drawn
 )
 
-// String is the certainty in one word.
+// String returns the certainty as one word.
 func (c Certainty) String() string {
 	switch c {
 	case CertainAlways:
@@ -207,26 +214,26 @@ func (c Certainty) String() string {
 	return "unknown"
 }
 
-// Certainty says what the prediction of a kind depends on.
+// Certainty returns the certainty of the prediction for kind.
 func (p *Prediction) Certainty(kind string) Certainty {
 	switch {
-	case p.draws(kind):
+	case p.isRandom(kind):
 		return Drawn
-	case !p.looksAtLoads(kind):
+	case !p.dependsOnLoad(kind):
 		return CertainAlways
-	case slices.ContainsFunc(p.Kinds, p.draws):
-		return Drawn // what its members own by then is drawn
+	case slices.ContainsFunc(p.Kinds, p.isRandom):
+		return Drawn // the loads depend on another kind's random choices
 	}
 	return CertainInOrder
 }
 
-// draws says that the owners of the kind are drawn.
-func (p *Prediction) draws(kind string) bool {
+// isRandom reports whether the kind's owners are chosen randomly.
+func (p *Prediction) isRandom(kind string) bool {
 	return p.After.KindSettings(kind).Strategy == placement.RandomByIndex{}.Name() && len(p.After.Eligible(nil, kind)) > 1
 }
 
-// looksAtLoads says that the owners of the kind depend on what the members own.
-func (p *Prediction) looksAtLoads(kind string) bool {
+// dependsOnLoad reports whether the kind's owners depend on the members' loads.
+func (p *Prediction) dependsOnLoad(kind string) bool {
 	candidates, settings := p.After.Eligible(nil, kind), p.After.KindSettings(kind)
 	return settings.MemberCapacity != 0 || slices.ContainsFunc(candidates, func(m *placement.Member) bool { return m.Capacity != 0 }) ||
 		settings.Strategy == placement.LeastLoaded{}.Name() && len(candidates) > 1

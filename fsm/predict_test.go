@@ -11,7 +11,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// workshop is a machine that a test carries commands out on, one entry after the other.
+// workshop applies a test's commands to a machine, entry by entry.
 type workshop struct {
 	t     *testing.T
 	m     *Machine
@@ -27,7 +27,7 @@ func newWorkshop(t *testing.T) *workshop {
 	return w
 }
 
-// do carries commands out in one entry.
+// do applies commands in one entry.
 func (w *workshop) do(bodies ...Body) []Result {
 	w.t.Helper()
 	var commands [][]byte
@@ -46,7 +46,7 @@ func (w *workshop) do(bodies ...Body) []Result {
 	return out.Results
 }
 
-// complete completes every removal.
+// complete advances the barrier past all removals.
 func (w *workshop) complete() {
 	w.batch.Barrier = w.index
 	w.do()
@@ -57,7 +57,7 @@ var predictionKinds = placement.StrategyNames()
 
 func kindOf(strategy string) string { return "k-" + strategy[:4] }
 
-// randomMember describes a member. With capacities, some members have few.
+// randomMember returns a random member. If capacities is true, some members get a small capacity.
 func randomMember(rng *rand.Rand, name string, capacities bool) placement.Member {
 	m := placement.Member{
 		ID: placement.MemberID(name), Address: fmt.Sprintf("10.0.0.%d:9000", rng.IntN(250)), Weight: 1 + rng.Uint32N(300),
@@ -87,7 +87,7 @@ func randomNear(rng *rand.Rand) (n placement.Near) {
 	return n
 }
 
-// randomCluster is a state with members in every phase of their lives, and placements in every phase of theirs.
+// randomCluster returns a state with members in every state and placements in every phase.
 func randomCluster(t *testing.T, rng *rand.Rand, capacities bool) *snapshot.View {
 	w := newWorkshop(t)
 	for _, s := range predictionKinds {
@@ -103,7 +103,7 @@ func randomCluster(t *testing.T, rng *rand.Rand, capacities bool) *snapshot.View
 	var lives []placement.Incarnation
 	join := func(name string) {
 		m := randomMember(rng, name, capacities)
-		if r := w.do(&Join{m})[0]; r.Verdict == placement.Done { // or it is blocked
+		if r := w.do(&Join{m})[0]; r.Verdict == placement.Done { // otherwise it is blocked
 			lives = append(lives, r.Incarnation)
 		}
 	}
@@ -178,9 +178,10 @@ func randomWhatIf(rng *rand.Rand, v *snapshot.View, capacities bool) (w WhatIf) 
 	return w
 }
 
-// carryOut does to a real cluster what a prediction is about, as its members and clients would, and returns what came of
-// it: the identities that were free in between, ascending, and the state after they were placed again. With other
-// positions every command has another place in the log, and with another order the identities are placed in another one.
+// carryOut performs a WhatIf as real members and clients would. It returns the identities that lost
+// their owner, sorted, and the state after they were placed again. If positions is true, the
+// commands have different log positions than in the prediction. If order is true, the identities
+// are placed in a different order.
 func carryOut(t *testing.T, rng *rand.Rand, v *snapshot.View, what WhatIf, positions, order bool) (free []placement.Identity, after *snapshot.View) {
 	w := &workshop{t: t, m: New(v), index: v.Index, batch: Batch{Term: v.Term, Barrier: v.Barrier}}
 	if positions {
@@ -214,7 +215,7 @@ func carryOut(t *testing.T, rng *rand.Rand, v *snapshot.View, what WhatIf, posit
 			w.do(b)
 		}
 	} else {
-		w.do(append(joins, ends...)...) // one entry, as the prediction has it
+		w.do(append(joins, ends...)...) // one entry, as in the prediction
 	}
 	var releases []Body
 	now := w.m.Publish()
@@ -250,7 +251,8 @@ func carryOut(t *testing.T, rng *rand.Rand, v *snapshot.View, what WhatIf, posit
 	return free, w.m.Publish()
 }
 
-// ownerOf is who owns an identity, in words that do not depend on positions in the log: the life of then, or a later one.
+// ownerOf describes an identity's owner independently of log positions: by name, and by whether it
+// is the original incarnation or a later one.
 func ownerOf(before, v *snapshot.View, id placement.Identity) string {
 	e, m := v.Lookup(id)
 	if m == nil {
@@ -262,7 +264,7 @@ func ownerOf(before, v *snapshot.View, id placement.Identity) string {
 	return fmt.Sprintf("%s of a new life (%v)", m.ID, e.Reason)
 }
 
-// What is predicted comes true, to the last identity, in clusters of all kinds and for changes of all kinds.
+// Predictions are exact for every identity, across random clusters and changes.
 func TestPredict_ComesTrue(t *testing.T) {
 	type counter struct{ checked, moved int }
 	sure := map[string]*counter{}
@@ -286,7 +288,7 @@ func TestPredict_ComesTrue(t *testing.T) {
 		for _, how := range []struct {
 			name             string
 			positions, order bool
-			holds            Certainty // the least sure that must hold
+			holds            Certainty // the weakest certainty that must hold
 		}{{"as predicted", false, false, Drawn}, {"elsewhere in the log", true, false, CertainInOrder}, {"in another order", true, true, CertainAlways}} {
 			free, after := carryOut(t, rng, v, what, how.positions, how.order)
 			if !slices.Equal(free, p.Ended) {
@@ -316,7 +318,7 @@ func TestPredict_ComesTrue(t *testing.T) {
 					sure[name].moved++
 				}
 			}
-			// Nothing else that is live moves.
+			// No other placement moves.
 			for x := range v.Placements() {
 				if _, found := slices.BinarySearchFunc(free, x.Identity, placement.Identity.Compare); found || x.Owner == nil {
 					continue
@@ -331,7 +333,7 @@ func TestPredict_ComesTrue(t *testing.T) {
 		for _, how := range []string{"as predicted", "elsewhere in the log", "in another order"} {
 			n := sure[kindOf(s)+" "+how]
 			if n == nil && (s == "random-by-index" || s == "least-loaded" && how == "in another order") {
-				continue // the only candidate is not drawn, but that may not come up
+				continue // needs a single candidate, which may not occur
 			}
 			if n == nil || n.checked < 100 || n.moved < 50 {
 				t.Errorf("%s %s: %+v were checked: the test shows nothing", s, how, n)
@@ -340,7 +342,7 @@ func TestPredict_ComesTrue(t *testing.T) {
 	}
 }
 
-// Servers number slots and buckets by themselves: what is predicted must not depend on it.
+// A prediction must not depend on slot and bucket numbers, which differ between replicas.
 func TestPredict_AnotherReplica_SaysTheSame(t *testing.T) {
 	for seed := range uint64(50) {
 		rng := rand.New(rand.NewPCG(seed, 8))
@@ -369,7 +371,7 @@ func TestPredict_WhatCannotBe_IsRefused(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		what   WhatIf
-		member string // of the *WhatIfError; empty for another error
+		member string // in the *WhatIfError; empty for other errors
 	}{
 		{"removes a stranger", WhatIf{Remove: []placement.MemberID{"m2"}}, "m2"},
 		{"removes twice", WhatIf{Remove: []placement.MemberID{"m1", "m1"}}, "m1"},
@@ -399,7 +401,7 @@ func TestPredict_WhatCannotBe_IsRefused(t *testing.T) {
 	if _, err := Predict(e.Publish(), WhatIf{}); !errors.Is(err, ErrFeatureLevel) {
 		t.Errorf("a newer cluster: %v", err)
 	}
-	// A restart of the only member: it gives up what it owns, and gets it again in its next life.
+	// The only member restarts: it loses its placements, and its new incarnation gets them.
 	if p, err := Predict(v, WhatIf{Remove: []placement.MemberID{"m1"}, Weigh: []Weighed{{"m1", 7}}}); err != nil || p.After.Roster.Find("m1").Weight != 7 {
 		t.Errorf("a restart: %v", err)
 	}

@@ -9,69 +9,76 @@ import (
 )
 
 const (
-	// RebalanceWithinMax is the largest Rebalancing.Within: a member may then own twice its share, or nothing.
+	// RebalanceWithinMax is the maximum Rebalancing.Within. It allows a member to own anything from
+	// zero to twice its share.
 	RebalanceWithinMax = 100
-	// RebalanceMovesMax is the largest Rebalancing.Most: moves are kept in memory.
+	// RebalanceMovesMax is the maximum Rebalancing.Most. The moves are held in memory.
 	RebalanceMovesMax = 1 << 24
 )
 
-// Rebalancing says what is to be evened out, and how far.
+// Rebalancing holds the options of [Rebalance].
 type Rebalancing struct {
-	// Kind is the only kind that is looked at. Empty for all, but for those of the strategy prefer-local: their identities lie
-	// where they are asked for, and are evened out only when their kind is named.
+	// Kind restricts the rebalancing to one kind. If it is empty, all kinds are rebalanced except
+	// those that use prefer-local, whose identities are deliberately placed near their callers.
 	Kind string
-	// Within is how far from its share a member may be without anything being moved, in percent, 0 to RebalanceWithinMax; see
-	// placement.Spread.
+	// Within is how far a member may deviate from its share without causing a move, in percent, 0
+	// to [RebalanceWithinMax]. See [placement.Spread].
 	Within uint32
-	// Most is the number of moves at most, those that are on their way already among them, 1 to RebalanceMovesMax.
+	// Most is the maximum number of moves, including those already in progress, 1 to
+	// [RebalanceMovesMax].
 	Most int
 }
 
-// Rebalanced is what a Rebalancing leads to.
+// Rebalanced is the plan that [Rebalance] returns.
 type Rebalanced struct {
-	// Kinds are those that were looked at, ascending.
+	// Kinds describes the kinds that were considered, sorted by name.
 	Kinds []KindSpread
-	// Begun are moves of these kinds that are on their way already, whoever wanted them, in the order of their identities' texts.
+	// Begun lists the moves of these kinds that are already in progress, whichever client started
+	// them, sorted by the identity's string form.
 	Begun []snapshot.Move
-	// Moves are those that are to be made, in any order and many at once: each member has room for all that it is given before it
-	// lets go of anything.
+	// Moves lists the new moves. They may run concurrently and in any order: each member has
+	// capacity for all that it receives even before it releases anything.
 	Moves []RebalancedMove
 }
 
-// KindSpread is how the identities of one kind lie.
+// KindSpread is the distribution of one kind's identities.
 type KindSpread struct {
 	Kind, Strategy string
-	// Members are those that may be given the kind, ascending by name.
+	// Members lists the members that are eligible for the kind, sorted by name.
 	Members []MemberSpread
-	// Uneven is how many of them are too far from their share even after the moves: there were to be more of them, or what would
-	// have to move cannot.
+	// Uneven is the number of members that are still outside the tolerance after the moves, because
+	// the limit on moves was reached or the remaining identities cannot move.
 	Uneven int
 }
 
-// MemberSpread is what a member owns of a kind, what it should, and what it will after the moves. Where an identity is on its way
-// to a member it counts there.
+// MemberSpread is a member's current count, target share and resulting count for one kind. An
+// identity that is being moved counts toward its target.
 type MemberSpread struct {
 	Member               *placement.Member
 	Before, Share, After uint32
 }
 
-// RebalancedMove is one identity that is to be moved, while it has that epoch.
+// RebalancedMove is a planned move of one identity, conditional on its epoch.
 type RebalancedMove struct {
 	Identity placement.Identity
 	Epoch    placement.Epoch
-	// From owns it, and To is to own it. They must not be changed.
+	// From is the current owner and To is the target. They must not be modified.
 	From, To *placement.Member
-	// Reason says why it is To.
+	// Reason records why To was chosen.
 	Reason placement.Reason
 }
 
-// Rebalance says which settled placements would have to move so that what each member owns of each kind comes close to its
-// share, by weight and by capacity. Only members that may be given the kind take part: what others own goes by other ways,
-// with the end of a drain or a block. What is pending, or asked to stop already, as what is blocked is, is not moved.
+// Rebalance plans the moves that bring each member close to its share of each kind, by weight and
+// capacity. Only members that are eligible for a kind take part; drains and blocks empty the
+// others. Pending placements are not moved, nor are those that are already being evicted, which
+// includes blocked identities.
 //
-// It is carried out by a Move for each, and nothing is taken from an owner that may still act. Whoever asks again when all are
-// done is given none, unless there are capacities: what one kind has left free another one may take then. It costs a pass over
-// the view. Errors are ErrNoState, ErrFeatureLevel and a *RebalanceError.
+// The caller executes the plan with one [Move] per identity, so nothing is taken from an owner that
+// may still be active. Once all moves have completed, a second call plans none, unless capacities
+// are set: one kind may then use the capacity that another has freed.
+//
+// It makes one pass over the view. It returns [ErrNoState], [ErrFeatureLevel] or a
+// [*RebalanceError].
 func Rebalance(v *snapshot.View, r Rebalancing) (*Rebalanced, error) {
 	switch {
 	case v.Cluster.ID == "" || v.Index == 0:
@@ -79,44 +86,44 @@ func Rebalance(v *snapshot.View, r Rebalancing) (*Rebalanced, error) {
 	case v.Cluster.FeatureLevel > FeatureLevel:
 		return nil, fmt.Errorf("%w: it needs feature level %d, this version has %d", ErrFeatureLevel, v.Cluster.FeatureLevel, FeatureLevel)
 	case r.Within > RebalanceWithinMax:
-		return nil, &RebalanceError{fmt.Sprintf("within %d percent: at most %d is allowed", r.Within, RebalanceWithinMax)}
+		return nil, &RebalanceError{fmt.Sprintf("invalid tolerance of %d percent: must be at most %d", r.Within, RebalanceWithinMax)}
 	case r.Most < 1 || r.Most > RebalanceMovesMax:
-		return nil, &RebalanceError{fmt.Sprintf("%d moves: 1 to %d are allowed", r.Most, RebalanceMovesMax)}
+		return nil, &RebalanceError{fmt.Sprintf("invalid limit of %d moves: must be 1 to %d", r.Most, RebalanceMovesMax)}
 	case r.Kind != "" && !v.HasKind(r.Kind):
 		return nil, &RebalanceError{fmt.Sprintf("there is no kind %.80q", r.Kind)}
 	}
-	b := &rebalancing{Rebalancing: r, view: v, of: map[string]*kindBalance{}, loads: map[placement.Incarnation]uint32{}}
+	b := &rebalancePlanner{Rebalancing: r, view: v, byKind: map[string]*kindBalance{}, loads: map[placement.Incarnation]uint32{}}
 	return b.run(), nil
 }
 
-// RebalanceError says which rule a Rebalancing breaks.
+// RebalanceError reports an invalid [Rebalancing].
 type RebalanceError struct{ Rule string }
 
-// Error is the rule.
+// Error returns the violated rule.
 func (e *RebalanceError) Error() string { return "rebalance: " + e.Rule }
 
-// rebalancing is one run of Rebalance.
-type rebalancing struct {
+// rebalancePlanner holds the state of one call to Rebalance.
+type rebalancePlanner struct {
 	Rebalancing
-	view  *snapshot.View
-	kinds []*kindBalance // ascending by name
-	of    map[string]*kindBalance
-	// loads are what each member owns, of all kinds, with all that it is to be given. What it is to give away is among them: it needs
-	// its room until then.
+	view   *snapshot.View
+	kinds  []*kindBalance // sorted by name
+	byKind map[string]*kindBalance
+	// loads holds each member's load over all kinds. It includes incoming moves, and also outgoing
+	// ones, which use capacity until they complete.
 	loads map[placement.Incarnation]uint32
 }
 
-// kindBalance is one kind on its way.
+// kindBalance is the planning state of one kind.
 type kindBalance struct {
 	name     string
 	settings placement.KindSettings
 	spread   placement.Spread
-	at       map[placement.Incarnation]int // place in spread.Members
+	indexOf  map[placement.Incarnation]int // index in spread.Members
 	before   []uint32
-	may      []placement.OwnedIdentity // be moved
+	movable  []placement.OwnedIdentity
 }
 
-func (b *rebalancing) run() *Rebalanced {
+func (b *rebalancePlanner) run() *Rebalanced {
 	for _, m := range b.view.Roster.All() {
 		load := b.view.MemberLoad(m.Incarnation)
 		b.loads[m.Incarnation] = load.Settled + load.Pending
@@ -124,47 +131,48 @@ func (b *rebalancing) run() *Rebalanced {
 	for kind := range b.view.Kinds() {
 		s := b.view.KindSettings(kind)
 		if b.Kind == kind || b.Kind == "" && s.Strategy != (placement.PreferLocal{}).Name() {
-			b.kinds = append(b.kinds, b.kind(kind, s))
+			b.kinds = append(b.kinds, b.newKindBalance(kind, s))
 		}
 	}
 	for _, k := range b.kinds {
-		b.of[k.name] = k
+		b.byKind[k.name] = k
 	}
-	out := &Rebalanced{Begun: b.begun()}
-	gathers := false
+	out := &Rebalanced{Begun: b.countInFlightMoves()}
+	uneven := false
 	for _, k := range b.kinds {
 		k.spread.SetShares()
-		gathers = gathers || k.spread.Uneven() > 0
+		uneven = uneven || k.spread.Uneven() > 0
 	}
-	if gathers {
-		b.gather()
+	if uneven {
+		b.collectMovable()
 	}
 	for _, k := range b.kinds {
-		out.Moves = append(out.Moves, b.even(k, b.Most-len(out.Begun)-len(out.Moves))...)
+		out.Moves = append(out.Moves, b.planKind(k, b.Most-len(out.Begun)-len(out.Moves))...)
 		out.Kinds = append(out.Kinds, k.summary())
 	}
 	return out
 }
 
-// kind is what members own of a kind that may be given it.
-func (b *rebalancing) kind(name string, s placement.KindSettings) *kindBalance {
-	k := &kindBalance{name: name, settings: s, at: map[placement.Incarnation]int{}}
+// newKindBalance returns the current distribution of a kind over its eligible members.
+func (b *rebalancePlanner) newKindBalance(name string, s placement.KindSettings) *kindBalance {
+	k := &kindBalance{name: name, settings: s, indexOf: map[placement.Incarnation]int{}}
 	k.spread = placement.Spread{Strategy: placement.StrategyNamed(s.Strategy), KindCapacity: s.MemberCapacity, Within: b.Within}
 	for i, m := range b.view.Eligible(nil, name) {
-		k.at[m.Incarnation] = i
+		k.indexOf[m.Incarnation] = i
 		k.spread.Members = append(k.spread.Members, placement.SpreadMember{Member: m, Owned: b.view.MemberKindLoad(m.Incarnation, name), Load: b.loads[m.Incarnation]})
 	}
 	return k
 }
 
-// begun finds the moves that are on their way, and counts their identities where they go. Those of kinds that are not looked at
-// need their room there all the same. What was blocked meanwhile goes nowhere.
-func (b *rebalancing) begun() (list []snapshot.Move) {
+// countInFlightMoves returns the moves in progress and counts each identity toward its target.
+// Moves of kinds that are not being rebalanced also use capacity there. Moves of blocked identities
+// are skipped, because they cannot complete.
+func (b *rebalancePlanner) countInFlightMoves() (list []snapshot.Move) {
 	for m := range b.view.Moves() {
 		if _, blocked := b.view.Block(snapshot.Subject{Identity: m.Identity}); blocked {
 			continue
 		}
-		k := b.of[m.Identity.Kind]
+		k := b.byKind[m.Identity.Kind]
 		if k != nil && len(list) < b.Most {
 			list = append(list, m)
 		}
@@ -192,21 +200,23 @@ func (b *rebalancing) begun() (list []snapshot.Move) {
 	return list
 }
 
-// member is a member among those that may own the kind; nil for none, and for a kind that is not looked at.
+// member returns the eligible member with the given incarnation. It returns nil if there is none,
+// or if k is nil because the kind is not being rebalanced.
 func (k *kindBalance) member(inc placement.Incarnation) *placement.SpreadMember {
 	if k == nil {
 		return nil
 	}
-	i, ok := k.at[inc]
+	i, ok := k.indexOf[inc]
 	if !ok {
 		return nil
 	}
 	return &k.spread.Members[i]
 }
 
-// gather finds the identities that may be moved: of kinds that are not even, on members that have more than their share.
-func (b *rebalancing) gather() {
-	gives := map[placement.Incarnation]bool{}
+// collectMovable finds the identities that may be moved: those of unbalanced kinds on members above
+// their share.
+func (b *rebalancePlanner) collectMovable() {
+	aboveShare := map[placement.Incarnation]bool{}
 	uneven := map[string]*kindBalance{}
 	for _, k := range b.kinds {
 		if k.spread.Uneven() == 0 {
@@ -215,33 +225,33 @@ func (b *rebalancing) gather() {
 		uneven[k.name] = k
 		for i := range k.spread.Members {
 			if m := &k.spread.Members[i]; m.Owned > m.Share {
-				gives[m.Incarnation] = true
+				aboveShare[m.Incarnation] = true
 			}
 		}
 	}
 	for p := range b.view.Placements() {
 		k := uneven[p.Identity.Kind]
-		if k == nil || p.Entry.Phase != placement.Settled || p.Entry.Draining || !gives[p.Entry.Owner] {
+		if k == nil || p.Entry.Phase != placement.Settled || p.Entry.Draining || !aboveShare[p.Entry.Owner] {
 			continue
 		}
-		k.may = append(k.may, placement.OwnedIdentity{Identity: p.Identity, Owner: p.Entry.Owner, Epoch: p.Entry.Epoch})
+		k.movable = append(k.movable, placement.OwnedIdentity{Identity: p.Identity, Owner: p.Entry.Owner, Epoch: p.Entry.Epoch})
 	}
 	for _, k := range b.kinds {
-		slices.SortFunc(k.may, func(a, b placement.OwnedIdentity) int { return a.Identity.Compare(b.Identity) })
+		slices.SortFunc(k.movable, func(a, b placement.OwnedIdentity) int { return a.Identity.Compare(b.Identity) })
 	}
 }
 
-// even evens one kind out, with what the kinds before it have moved.
-func (b *rebalancing) even(k *kindBalance, most int) (moves []RebalancedMove) {
+// planKind plans the moves of one kind, taking into account the moves planned for earlier kinds.
+func (b *rebalancePlanner) planKind(k *kindBalance, maxMoves int) (moves []RebalancedMove) {
 	for i := range k.spread.Members {
 		m := &k.spread.Members[i]
 		m.Load = b.loads[m.Incarnation]
 	}
 	if k.spread.Strategy == nil {
-		return nil // of a later version
+		return nil // a newer version's strategy
 	}
 	k.spread.SetShares()
-	for _, m := range k.spread.Even(k.may, max(0, most)) {
+	for _, m := range k.spread.Even(k.movable, max(0, maxMoves)) {
 		moves = append(moves, RebalancedMove{m.Identity, m.Epoch, b.view.Incarnation(m.Owner), m.To, m.Reason})
 		b.loads[m.To.Incarnation]++
 	}

@@ -12,12 +12,12 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// workshopAt goes on with a view.
+// workshopAt returns a workshop that starts from v.
 func workshopAt(t *testing.T, v *snapshot.View) *workshop {
 	return &workshop{t: t, m: New(v), index: v.Index, batch: Batch{Term: v.Term, Barrier: v.Barrier, Time: v.Time}}
 }
 
-// move has an identity go where it is to go: its owner is asked to stop, releases it, and it is placed anew and confirmed.
+// move performs a complete move: eviction, release, placement and confirmation.
 func (w *workshop) move(id placement.Identity, epoch placement.Epoch, to placement.MemberID) (placement.Verdict, *placement.Member) {
 	r := w.do(&Move{Identity: id, Epoch: epoch, To: to})[0]
 	if r.Entry.Phase == placement.Settled && r.Entry.Draining {
@@ -33,8 +33,8 @@ func (w *workshop) move(id placement.Identity, epoch placement.Epoch, to placeme
 	return r.Verdict, owner
 }
 
-// What is planned is what comes: every move is taken, ends where it was said to, and then everybody owns what was said. Whoever
-// asks again is told to move nothing more, unless something was left for want of moves.
+// Every planned move is accepted and reaches its target, and the final counts match the plan. A
+// second plan is empty, unless the first reached its limit on moves.
 func TestRebalance_ComesTrue(t *testing.T) {
 	made, done := 0, 0
 	for seed := range uint64(underrace.Rounds(1600, 800)) {
@@ -78,7 +78,7 @@ func TestRebalance_ComesTrue(t *testing.T) {
 			t.Fatalf("seed %d: the digest is another", seed)
 		}
 		if astray {
-			continue // a move of before could not go where it was to go
+			continue // an earlier move could not reach its target
 		}
 		for _, k := range p.Kinds {
 			for _, m := range k.Members {
@@ -105,8 +105,8 @@ func TestRebalance_ComesTrue(t *testing.T) {
 	}
 }
 
-// limited says that capacities have a part in a plan: what one kind leaves free another one may take next time. And what was
-// asked to stop is free then.
+// limited reports whether a second plan may have moves: capacities let one kind use what another
+// freed, and evicted identities become free.
 func limited(v *snapshot.View, p *Rebalanced) bool {
 	for p := range v.Placements() {
 		if p.Entry.Draining || p.Entry.Phase == placement.Pending {
@@ -126,7 +126,7 @@ func limited(v *snapshot.View, p *Rebalanced) bool {
 	return false
 }
 
-// spreadOf places identities of a kind on three members, of which each confirms.
+// spreadOf places and confirms n identities of a kind.
 func spreadOf(t *testing.T, w *workshop, kind string, n int) {
 	t.Helper()
 	for i := range n {
@@ -139,7 +139,8 @@ func spreadOf(t *testing.T, w *workshop, kind string, n int) {
 	}
 }
 
-// A join alone moves nothing; asked for, a quarter goes to the fourth member, and the rest stays.
+// A join moves nothing. A rebalance moves a quarter of the identities to the fourth member, and no
+// others.
 func TestRebalance_FourthMember_GetsItsShare(t *testing.T) {
 	w := newWorkshop(t)
 	w.do(&SetKind{Kind: "cart", Settings: placement.KindSettings{Strategy: placement.LeastLoaded{}.Name()}})
@@ -161,7 +162,7 @@ func TestRebalance_FourthMember_GetsItsShare(t *testing.T) {
 			t.Errorf("%v goes to %s", m.Identity, m.To.ID)
 		}
 	}
-	// Two were begun and given up for the time being: the next one goes on with them, and makes no more than were left.
+	// Two moves are left in progress. The next plan reports them and adds only the remainder.
 	first, second := p.Moves[0], p.Moves[1]
 	w.do(&Move{Identity: first.Identity, Epoch: first.Epoch, To: "m3"}, &Move{Identity: second.Identity, Epoch: second.Epoch, To: "m3"})
 	w.do(&Release{second.Identity, second.From.Incarnation, second.Epoch, placement.Failure{}})
@@ -174,8 +175,8 @@ func TestRebalance_FourthMember_GetsItsShare(t *testing.T) {
 	}
 }
 
-// Who drains, is blocked or does not host the kind takes no part; neither does what is blocked or asked to stop, nor a kind that
-// lies near to those that ask for it, unless it is named.
+// Members that are draining, blocked or do not host the kind are skipped. So are blocked and
+// evicted identities, and prefer-local kinds unless they are named.
 func TestRebalance_WhoTakesNoPart(t *testing.T) {
 	w := newWorkshop(t)
 	near := placement.PreferLocal{}.Name()
@@ -208,8 +209,7 @@ func TestRebalance_WhoTakesNoPart(t *testing.T) {
 	}
 }
 
-// Whoever removes an identity that is on its way to a member wants it to be gone: nothing is left of the move that would bring
-// it back, however far it had come.
+// Removing an identity cancels its move at every stage, so the move cannot recreate it.
 func TestRebalance_RemovedOnItsWay_IsNotPlacedAnew(t *testing.T) {
 	for _, when := range []string{"the owner stops", "the owner has released it", "the removal is complete"} {
 		t.Run(when, func(t *testing.T) {
@@ -244,7 +244,7 @@ func TestRebalance_RemovedOnItsWay_IsNotPlacedAnew(t *testing.T) {
 	}
 }
 
-// A move of an identity that was blocked meanwhile cannot be gone on with, and is none until the block is over.
+// The move of a blocked identity cannot complete, and is ignored until the block ends.
 func TestRebalance_BlockedOnItsWay_IsLeftAlone(t *testing.T) {
 	w := newWorkshop(t)
 	for _, name := range []placement.MemberID{"m1", "m2"} {
@@ -271,7 +271,7 @@ func TestRebalance_BlockedOnItsWay_IsLeftAlone(t *testing.T) {
 	}
 }
 
-// What is on its way to a member has its room there, of whatever kind it is.
+// A move in progress reserves capacity on its target, whatever its kind.
 func TestRebalance_AnotherKindIsOnItsWay_ItsRoomIsLeft(t *testing.T) {
 	w := newWorkshop(t)
 	w.do(&Join{placement.Member{ID: "m1", Address: "a:1", Kinds: []string{"cart", "job"}}})
@@ -291,18 +291,18 @@ func TestRebalance_AnotherKindIsOnItsWay_ItsRoomIsLeft(t *testing.T) {
 	}
 	for _, id := range jobs {
 		if _, owner := w.move(id, 0, "m2"); owner == nil || owner.ID != "m2" {
-			t.Errorf("%d carts were moved to m2, which has room for 6, and %v, which was on its way there, came to %+v", len(p.Moves), id, owner)
+			t.Errorf("%d carts were moved to m2, which has room for 6, and %v, which was moving there, ended at %+v", len(p.Moves), id, owner)
 		}
 	}
 }
 
-// Many moves are under way at once: each is taken while nobody has let go of anything yet, and ends where it was said to,
-// whichever is done first.
+// All moves can start before any owner has released anything, and each reaches its target in any
+// order of completion.
 func TestRebalance_ManyAtOnce_EachHasRoom(t *testing.T) {
 	for _, begun := range []int{0, 10} {
 		w := newWorkshop(t)
 		w.do(&Join{placement.Member{ID: "m1", Address: "a:1", Kinds: []string{"cart", "job"}, Capacity: 20}})
-		spreadOf(t, w, "cart", 20) // it is full
+		spreadOf(t, w, "cart", 20) // fills the member
 		w.do(&Join{placement.Member{ID: "m2", Address: "a:1", Kinds: []string{"cart", "job"}}})
 		spreadOf(t, w, "job", 20)
 		w.do(&Join{placement.Member{ID: "m3", Address: "a:1", Kinds: []string{"cart", "job"}}})
@@ -343,7 +343,7 @@ func TestRebalance_BadRequests_AreRefused(t *testing.T) {
 	}
 }
 
-// What leaves a member needs its room there until it has gone, also when the kind limits what one member may own.
+// An outgoing identity counts toward the kind's per-member capacity until it is gone.
 func TestRebalance_KindIsFullWhereSomeLeave_MovesAreTaken(t *testing.T) {
 	w := newWorkshop(t)
 	w.do(&SetKind{Kind: "cart", Settings: placement.KindSettings{MemberCapacity: 10}})
@@ -365,7 +365,7 @@ func TestRebalance_KindIsFullWhereSomeLeave_MovesAreTaken(t *testing.T) {
 	join("m3", 10)
 	place(15, 20)
 	w.do(&Drain{Incarnation: m2, Off: true})
-	for i := range 4 { // somebody moves them, and they are on their way
+	for i := range 4 { // start moves without completing them
 		w.do(&Move{Identity: placement.Identity{Kind: "cart", Key: fmt.Sprint(i)}, To: "m2"})
 	}
 	p, err := Rebalance(w.m.Publish(), Rebalancing{Most: 1000})

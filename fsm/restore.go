@@ -8,35 +8,43 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// GenerationMax is the last recovery generation: an epoch has 16 bits for it.
+// GenerationMax is the last recovery generation. An epoch has 16 bits for the generation.
 const GenerationMax = 1<<16 - 1
 
-// ErrGenerations says that there is no further recovery generation, so that no epoch could be made that is new.
-var ErrGenerations = errors.New("the last generation of epochs is used up")
+// ErrGenerations means that the recovery generations are exhausted, so no new epoch can be created.
+var ErrGenerations = errors.New("epoch generations are exhausted")
 
-// ErrNoState says that a snapshot is of no cluster: no command was applied before it.
-var ErrNoState = errors.New("the snapshot holds the state of no cluster")
+// ErrNoState means that a snapshot was taken before any entry was applied, and belongs to no
+// cluster.
+var ErrNoState = errors.New("the snapshot holds no cluster state")
 
-// ErrFeatureLevel says that a state is of a cluster whose commands and fields this version does not all know.
-var ErrFeatureLevel = errors.New("the state is of a newer version")
+// ErrFeatureLevel means that a state has a higher feature level than this version supports.
+var ErrFeatureLevel = errors.New("the state was written by a newer version")
 
-// ErrTokens says that a lock or a session of a snapshot has a number that its cluster cannot have made.
-var ErrTokens = errors.New("a lock or a session has a number that the cluster cannot have given it")
+// ErrTokens means that a snapshot holds a lock token or session ID that its cluster cannot have
+// issued.
+var ErrTokens = errors.New("a lock token or session ID is larger than any that the cluster can have issued")
 
-// Restore returns the state that a new cluster begins with, made of the snapshot of another one, which stays as it is.
-// Every epoch that the new cluster makes is larger than all of the snapshot's, and than all that the old cluster can make
-// within the next GenerationIndexes/2 entries of its log, should it still run.
+// Restore returns the initial state of a new cluster, built from the snapshot v of an old one. v is
+// not modified. Every epoch of the new cluster is larger than all epochs in v. It is also larger
+// than all that the old cluster, if it is still running, can create in its next GenerationIndexes/2
+// log entries.
 //
-// above is zero, or a generation that the new cluster's must be larger than: two clusters that are restored from files of one cluster
-// may begin with the same generation otherwise, and the second with smaller epochs.
+// The new generation is larger than above, which may be zero. Without it, two clusters that are
+// restored from the same cluster may start in the same generation, the second with smaller epochs.
 //
-// The new cluster has another id, a larger recovery generation, and no servers. Sessions and locks go too, unless keepLocks is
-// set: then those who hold them have the full TTL from the new cluster's first tenure on. Everything else stays: what members own,
-// the members themselves, who are alive until their leases must be over by the rules, and the remembered answers to
-// requests. What those requests did is in the state, so asking again must find the answer, and must not do it twice. How long leases could last in
-// the old cluster is forgotten: they must be over before the new one has a leader.
+// The new cluster has the given ID, a larger recovery generation and no servers. Sessions and locks
+// are dropped unless keepLocks is set; kept sessions get their full TTL from the new cluster's
+// first tenure. Everything else is kept:
+//   - Members stay alive and keep their placements until their leases expire by the usual rules.
+//   - Retained request results are kept. The effects of those requests are in the state, so a retry
+//     must not be applied again.
 //
-// Errors are ErrGenerations, ErrNoState, ErrFeatureLevel and, with keepLocks, ErrTokens. It costs one pass over the view.
+// The old cluster's maximum lease durations are reset. The caller must ensure that its leases have
+// expired before the new cluster elects a leader.
+//
+// Restore makes one pass over the view. It returns [ErrGenerations], [ErrNoState],
+// [ErrFeatureLevel] or, with keepLocks, [ErrTokens].
 func Restore(v *snapshot.View, cluster string, above uint16, keepLocks bool) (*snapshot.View, error) {
 	c := v.Cluster
 	if c.ID == "" || v.Index == 0 {
@@ -45,17 +53,17 @@ func Restore(v *snapshot.View, cluster string, above uint16, keepLocks bool) (*s
 	if err := CheckLevel(v, FeatureLevel); err != nil {
 		return nil, err
 	}
-	// The old cluster begins the next generation by itself when the indexes of this one run out.
+	// Skip a generation if the old cluster could soon start the next one by itself.
 	generation := uint32(c.Generation) + 1
 	if v.Index-c.EpochBase >= placement.GenerationIndexes/2 {
 		generation++
 	}
 	generation = max(generation, uint32(above)+1)
 	if generation > GenerationMax {
-		return nil, fmt.Errorf("the snapshot is of generation %d: %w", c.Generation, ErrGenerations)
+		return nil, fmt.Errorf("the snapshot has generation %d: %w", c.Generation, ErrGenerations)
 	}
 	c.ID, c.Generation, c.EpochBase = cluster, uint16(generation), v.Index
-	c.MaxReadLease, c.MaxMemberTTL = 0, 0 // who restores it waits until what was granted is over
+	c.MaxReadLease, c.MaxMemberTTL = 0, 0 // the caller waits for the old leases to expire
 	e := snapshot.NewEditor(v)
 	e.SetCluster(c)
 	e.DropServers()
@@ -67,7 +75,7 @@ func Restore(v *snapshot.View, cluster string, above uint16, keepLocks bool) (*s
 	return e.Publish(), nil
 }
 
-// lastToken is the largest number of a session or a claim to a lock.
+// lastToken returns the largest session ID or lock token in v.
 func lastToken(v *snapshot.View) (last placement.Epoch) {
 	for s := range v.Sessions(0) {
 		last = max(last, placement.Epoch(s.ID))
@@ -80,33 +88,43 @@ func lastToken(v *snapshot.View) (last placement.Epoch) {
 	return last
 }
 
-// AwaitHolders returns the state of a restored cluster that is to grant no lock yet: whoever held one in the former cluster may rely on it still, also on one
-// that was granted after the file was made. A claim to a lock of its own stands for all of them. Its session has the longest TTL that there is, and it
-// has the longest lock-delay in the file: so the leaders end it as every other claim, over restarts and changes of leaders.
+// AwaitHolders returns a restored state in which no lock may be granted yet. Holders in the old
+// cluster may still rely on their locks, including locks granted after the file was saved.
+//
+// One placeholder claim on a special lock represents all of them. Its session has the maximum TTL,
+// and the claim has the longest lock-delay in file. Leaders expire it like any other claim, so the
+// wait survives restarts and leader changes.
 func AwaitHolders(restored, file *snapshot.View) *snapshot.View {
-	name, token := formerHolders(restored)
+	name, token := formerHoldersLock(restored)
 	c := placement.Claim{Token: token, Session: placement.SessionID(token), Mode: placement.LockExclusive}
 	for l := range file.Locks("") {
 		for x := range l.Claims() {
-			c.Delay = max(c.Delay, min(x.Delay, placement.LockDelayMax)) // of a broken one the rest is a lease, which the session stands for
+			// a broken claim's excess is a TTL, which the session covers
+			c.Delay = max(c.Delay, min(x.Delay, placement.LockDelayMax))
 		}
 	}
 	e := snapshot.NewEditor(restored)
-	e.OpenSession(placement.Session{ID: c.Session, TTL: placement.SessionTTLMax, Holder: "whoever held locks in the former cluster", Owner: "berth snapshot restore"})
+	// Holder and Owner are stored in the snapshot and enter its digest. Do not reword them.
+	e.OpenSession(placement.Session{
+		ID: c.Session, TTL: placement.SessionTTLMax,
+		Holder: "whoever held locks in the former cluster", Owner: "berth snapshot restore",
+	})
 	e.AddClaim(name, 0, c)
 	e.Grant(name)
 	return e.Publish()
 }
 
-// FormerHolders is the claim of AwaitHolders, and the name of its lock. While it is held, no lock may be granted.
+// FormerHolders returns the placeholder claim of [AwaitHolders] and the name of its lock. While it
+// is held, the leader must grant no lock.
 func FormerHolders(v *snapshot.View) (name string, c placement.Claim, held bool) {
-	name, token := formerHolders(v)
+	name, token := formerHoldersLock(v)
 	l, _ := v.Lock(name)
 	c, held, _ = l.Claim(token)
 	return name, c, held
 }
 
-// formerHolders names that lock, and its claim by an epoch that no command makes.
-func formerHolders(v *snapshot.View) (string, placement.Epoch) {
+// formerHoldersLock returns the placeholder lock's name, and a token that no command can create.
+// The name is stored in snapshots and looked up by every version, so it must not change.
+func formerHoldersLock(v *snapshot.View) (string, placement.Epoch) {
 	return "all locks from before " + v.Cluster.ID, placement.MakeEpoch(v.Cluster.Generation, 0, 0)
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// epochsOf applies a log to a machine, as another cluster's, and returns the smallest and the largest epoch that it made.
+// epochsOf applies a log to m under the given cluster ID, and returns the smallest and largest
+// epoch created.
 func epochsOf(t *testing.T, m *Machine, cluster string, log []logged) (least, most placement.Epoch) {
 	t.Helper()
 	m.Observed = true
@@ -49,7 +50,7 @@ func epochsOf(t *testing.T, m *Machine, cluster string, log []logged) (least, mo
 	return least, most
 }
 
-// largest is the largest epoch that a state names.
+// largest returns the largest epoch in v.
 func largest(v *snapshot.View) (e placement.Epoch) {
 	for p := range v.Placements() {
 		e = max(e, p.Entry.Epoch)
@@ -60,8 +61,8 @@ func largest(v *snapshot.View) (e placement.Epoch) {
 	return e
 }
 
-// What a restored cluster makes is larger than all that the file names, and than all that the old cluster makes later;
-// and so it is with a cluster that is restored from the restored one.
+// A restored cluster's epochs are larger than all in the file, and than all that the old cluster
+// creates later. The same holds for a second restore.
 func TestRestore_EpochsOnlyGrow(t *testing.T) {
 	for seed := range uint64(6) {
 		log := randomLog(t, seed, 1500)
@@ -94,7 +95,7 @@ func TestRestore_EpochsOnlyGrow(t *testing.T) {
 	}
 }
 
-// Everything but the cluster's id, its generation and its servers is as it was, and the file's view is untouched.
+// Restore changes only the cluster's ID, generation and servers, and does not modify its input.
 func TestRestore_KeepsEverythingElse(t *testing.T) {
 	for seed := range uint64(6) {
 		m := New(snapshot.Empty())
@@ -141,7 +142,7 @@ func TestRestore_KeepsEverythingElse(t *testing.T) {
 	}
 }
 
-// A request that was carried out before the file was made gets its answer, and is not carried out again.
+// A retry of a request that was applied before the snapshot gets the retained result.
 func TestRestore_RequestsAreRemembered(t *testing.T) {
 	m := New(snapshot.Empty())
 	join := Command{Request: snapshot.RequestID{7}, Body: &Join{placement.Member{ID: "m", Address: "h:1", Kinds: []string{"cart"}}}}
@@ -204,7 +205,8 @@ func TestRestore_Generations(t *testing.T) {
 	}
 }
 
-// A file may be whole, and not berth's: the next claim to such a lock would have a smaller token than its holder, and end every server.
+// A file can be intact but forged. The next claim on such a lock would have a smaller token than
+// its holder, and crash every server.
 func TestRestore_TokenOfTheFuture_IsRefused(t *testing.T) {
 	for name, forge := range map[string]func(*snapshot.Editor, placement.SessionID){
 		"lock": func(e *snapshot.Editor, id placement.SessionID) {

@@ -7,7 +7,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// What is given back is used again, and what it said before is not in it.
+// A recycled slice is reused and holds no stale changes.
 func TestMachine_Reuse_ChangesAreMadeAnew(t *testing.T) {
 	m := New(snapshot.Empty())
 	m.Observed = true
@@ -35,7 +35,7 @@ func TestMachine_Reuse_ChangesAreMadeAnew(t *testing.T) {
 	}
 }
 
-// words are changes without pointers.
+// words formats changes without their pointers.
 func words(changes []Change) (list []string) {
 	for _, c := range changes {
 		list = append(list, fmt.Sprint(c.Type, c.Cause, c.Position, c.Request, c.Identity, c.Before, c.Entry, c.Member != nil, c.Former != nil, c.Failed != nil, c.Session))

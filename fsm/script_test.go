@@ -15,30 +15,35 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the expected results of the scripts")
 
-// The scripts in testdata are logs to read: each line is one log entry, and below it, indented, stands what it did.
+// TestScripts runs the scripts in testdata. Each line is one log entry, followed by its expected
+// output, indented:
 //
-//	[t=TERM] [lease=S] [ttl=S] start                      a Start, t=1 unless told otherwise, that announces leases of so many seconds
-//	[t=TERM] [for=TERM] [b=BARRIER] [at=MS] COMMAND; COMMAND …    a batch committed in TERM, made for TERM, with a barrier, at a time
-//	state                                                 no entry: prints what everybody must see
-//	kinds                                                 no entry: prints the kinds and their settings
-//	locks                                                 no entry: prints the open sessions, and the locks with their claims
-//	restart                                               no entry: goes on with a machine made from the bytes of a snapshot
+//	[t=TERM] [lease=S] [ttl=S] start                        a Start; t=1 by default
+//	[t=TERM] [for=TERM] [b=BARRIER] [at=MS] COMMAND; …      a batch, committed in t
 //
-// Commands: join NAME KIND,… [weight=N] [capacity=N] [zone=Z] · leave INC · expire INC · drain INC · undrain INC · place ID [near=NAME|zone=Z] ·
-// confirm ID INC EPOCH · fail ID EPOCH · release ID INC EPOCH · evict ID [EPOCH] · server NAME INC · unserver NAME ·
-// kind NAME [strategy=NAME] [attempts=N]. Any of them may end in req=TEXT and retry=INDEX. INC is a member's name for its newest incarnation, NAME#n for its n-th;
-// See lockcommands_test.go for those about sessions and locks.
+// These lines are not log entries:
 //
-//	blocks                                                no entry: prints the blocks and the moves
-//	crashes                                               no entry: prints whose crashes are remembered
-//	leases                                                no entry: prints how long leases may last
-//	restart                                               no entry: goes on with a machine made from the bytes of a snapshot
+//	state      prints the effective state
+//	kinds      prints the kinds and their settings
+//	locks      prints the sessions, and the locks with their claims
+//	blocks     prints the blocks and the moves
+//	crashes    prints the crash counts
+//	leases     prints the maximum lease durations
+//	restart    continues on a machine that is restored from an encoded snapshot
 //
-// Commands: join NAME KIND,… [weight=N] [capacity=N] [zone=Z] · leave INC · expire INC · drain INC [rate=N] · undrain INC · place ID [near=NAME|zone=Z] ·
-// confirm ID INC EPOCH · fail ID EPOCH [WHY] · release ID INC EPOCH [crash=WHY] · evict ID [EPOCH [drain]] · server NAME INC [level=N] · unserver NAME ·
-// kind NAME [strategy=NAME] [attempts=N] [settle=MODE] [zone=Z] [most=N] [confirm=MS] [unset] · block NAME|ID [why=TEXT] [until=MS|lasts=MS] ·
-// unblock NAME|ID · move ID NAME [EPOCH] · level N · lower LEASE TTL. Any of them may end in req=TEXT and retry=INDEX. INC is a member's name for its newest incarnation, NAME#n for its n-th;
-// EPOCH is "now" for the identity's newest, or "old" for one that never was.
+// The commands are below; see lockNames for those on sessions and locks.
+//
+//	join NAME KIND,… [weight=N] [capacity=N] [zone=Z]
+//	leave INC · expire INC · drain INC [rate=N] · undrain INC
+//	place ID [near=NAME|zone=Z] · confirm ID INC EPOCH · fail ID EPOCH [WHY]
+//	release ID INC EPOCH [crash=WHY] · evict ID [EPOCH [drain]] · move ID NAME [EPOCH]
+//	server NAME INC [level=N] · unserver NAME · level N · lower LEASE TTL
+//	kind NAME [strategy=NAME] [attempts=N] [settle=MODE] [zone=Z] [most=N] [confirm=MS] [unset]
+//	block NAME|ID [why=TEXT] [until=MS|lasts=MS] · unblock NAME|ID
+//
+// Any command may end in req=TEXT and retry=INDEX. INC is NAME for a member's latest incarnation,
+// or NAME#n for its n-th. EPOCH is "now" for the identity's latest epoch, or "old" for one that was
+// never issued.
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
@@ -91,7 +96,7 @@ func (s *script) run(text string) string {
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, "\n")
 		if strings.HasPrefix(line, "  ") {
-			continue // what was expected
+			continue // expected output
 		}
 		out.WriteString(line + "\n")
 		if line == "" || line[0] == '#' {
@@ -318,7 +323,7 @@ func (s *script) command(words []string) (c Command) {
 	return c
 }
 
-// subject reads what a block is about: an identity has a slash.
+// subject parses a block's subject. An identity contains a slash.
 func subject(text string) snapshot.Subject {
 	if id, err := placement.ParseIdentity(text); err == nil {
 		return snapshot.Subject{Identity: id}
@@ -326,7 +331,7 @@ func subject(text string) snapshot.Subject {
 	return snapshot.Subject{Member: placement.MemberID(text)}
 }
 
-// life finds NAME or NAME#n.
+// life resolves NAME or NAME#n to an incarnation.
 func (s *script) life(name string) placement.Incarnation {
 	name, nth, numbered := strings.Cut(name, "#")
 	lives := s.lives[name]
@@ -334,7 +339,7 @@ func (s *script) life(name string) placement.Incarnation {
 		return lives[s.number(nth)-1]
 	}
 	if len(lives) == 0 {
-		return 7 // nobody's
+		return 7 // an unknown incarnation
 	}
 	return lives[len(lives)-1]
 }
@@ -464,7 +469,7 @@ func (s *script) blocks() (lines []string) {
 		lines = append(lines, strings.TrimSpace(line+" "+b.Reason))
 	}
 	for m := range v.Moves() {
-		lines = append(lines, fmt.Sprintf("%v is on its way to %s", m.Identity, m.To))
+		lines = append(lines, fmt.Sprintf("%v is moving to %s", m.Identity, m.To))
 	}
 	return append(lines, fmt.Sprintf("%d blocks, %d moves", v.BlockCount(), v.MoveCount()))
 }
@@ -475,7 +480,7 @@ func (s *script) crashes() (lines []string) {
 		s.t.Errorf("at index %d the digest is off", v.Index)
 	}
 	for c := range v.Crashes() {
-		lines = append(lines, fmt.Sprintf("%v crashed %d times in a row, last at %d ms, and is well at %d ms", c.Identity, c.Count, c.Last, c.Forgotten()))
+		lines = append(lines, fmt.Sprintf("%v crashed %d times in a row, last at %d ms, count expires at %d ms", c.Identity, c.Count, c.Last, c.Forgotten()))
 	}
 	return append(lines, fmt.Sprintf("%d remembered", v.CrashCount()))
 }

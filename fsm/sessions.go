@@ -15,14 +15,15 @@ func (m *Machine) applyOpenSession(b []byte) (Result, error) {
 	}
 	c.Session.ID = placement.SessionID(m.epoch())
 	m.edit.OpenSession(c.Session)
-	m.changed(Change{Type: SessionOpened, Session: c.Session.ID})
+	m.recordChange(Change{Type: SessionOpened, Session: c.Session.ID})
 	return Result{Verdict: placement.Done, Session: c.Session.ID}, nil
 }
 
-// applyEndSession ends a session. how says how the locks that it held are lost; LockKept when it gave them up itself.
+// applyEndSession ends a session. how is the way in which its held locks are lost, or LockKept if
+// it released them.
 //
-// Its work is bounded by snapshot.SessionClaimsMax claims that go, and by the claims that they let in: each of those
-// was queued by a command of its own, and is let in once.
+// It removes at most snapshot.SessionClaimsMax claims. It may grant more, but each of those was
+// queued by its own command and is granted once, so the amortized work per command is bounded.
 func (m *Machine) applyEndSession(b []byte, how placement.LockLoss) (Result, error) {
 	id, err := decodeSession(b)
 	if err != nil {
@@ -46,6 +47,6 @@ func (m *Machine) applyEndSession(b []byte, how placement.LockLoss) (Result, err
 		}
 	}
 	m.edit.CloseSession(id)
-	m.changed(Change{Type: SessionEnded, Session: id})
+	m.recordChange(Change{Type: SessionEnded, Session: id})
 	return Result{Verdict: placement.Done}, nil
 }

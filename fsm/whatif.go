@@ -8,47 +8,48 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// PredictionMax is the number of identities that one prediction places anew at most: they are kept in memory and sorted.
+// PredictionMax is the maximum number of identities that one prediction places. They are held in
+// memory and sorted.
 const PredictionMax = 1 << 24
 
-// ErrPredictionTooLarge says that a prediction would place more than PredictionMax identities anew.
+// ErrPredictionTooLarge means that a prediction would place more than [PredictionMax] identities.
 var ErrPredictionTooLarge = errors.New("too many identities for one prediction")
 
-// WhatIfError says why a WhatIf cannot be.
+// WhatIfError reports an invalid [WhatIf].
 type WhatIfError struct {
-	// Member is the name that it is about, untrusted.
+	// Member is the name of the member concerned. It is untrusted.
 	Member string
-	// Rule is the rule that is broken, a clause without a capital or a stop.
+	// Rule describes the violated rule, in lower case and without a final period.
 	Rule string
 }
 
-// Error names the member and the rule.
+// Error returns the member and the rule.
 func (e *WhatIfError) Error() string { return fmt.Sprintf("member %.80q: %s", e.Member, e.Rule) }
 
-// WhatIf is a change of the members, and of nothing else.
+// WhatIf is a hypothetical membership change.
 type WhatIf struct {
-	// Remove are the names of members that leave, with all their lives.
+	// Remove lists members that leave, with all their incarnations.
 	Remove []placement.MemberID
-	// Weigh are members that join again with another weight and are otherwise as they are. What they own they keep; a
-	// member that is in Remove as well gives it up, as a process does that is started anew.
+	// Weigh lists members that join again with a new weight. They keep their placements, unless
+	// they are also in Remove, which models a restart of the process.
 	Weigh []Weighed
-	// Add are members that join. A name that is there must be in Remove as well.
+	// Add lists members that join. An existing name must also be in Remove.
 	Add []placement.Member
-	// ReplaceAll looks at every identity that has an owner, as if all of them released it. Otherwise only those are
-	// looked at that lose their owner by the change.
+	// ReplaceAll places every owned identity again, as if all had been released. By default only
+	// the identities that lose their owner are placed again.
 	ReplaceAll bool
-	// Near is where the requests come from that place anew.
+	// Near is the locality hint for the new placements.
 	Near placement.Near
 }
 
-// Weighed is a member with another weight, 1 to placement.WeightMax.
+// Weighed is a member name with a new weight, 1 to [placement.WeightMax].
 type Weighed struct {
 	Member placement.MemberID
 	Weight uint32
 }
 
-// commands are the commands that make the change: first all Joins, then a Leave for each life that ends. The error is a
-// *WhatIfError, or that of a member's description.
+// commands returns the commands that make the change: all Joins, then a Leave for each incarnation
+// that ends. The error is a *WhatIfError, or the error for an invalid member description.
 func (w *WhatIf) commands(v *snapshot.View) ([]Body, error) {
 	if err := w.Near.Validate(); err != nil {
 		return nil, err
@@ -57,20 +58,20 @@ func (w *WhatIf) commands(v *snapshot.View) ([]Body, error) {
 	var list []Body
 	for _, name := range w.Remove {
 		if leaves[name] {
-			return nil, &WhatIfError{string(name), "it is removed twice"}
+			return nil, &WhatIfError{string(name), "cannot be removed twice"}
 		}
 		if v.Roster.Find(name) == nil {
-			return nil, &WhatIfError{string(name), "there is no such member to remove"}
+			return nil, &WhatIfError{string(name), "cannot be removed: no such member"}
 		}
 		leaves[name] = true
 	}
 	joins := map[placement.MemberID]bool{}
 	join := func(m placement.Member) error {
 		if joins[m.ID] {
-			return &WhatIfError{string(m.ID), "it joins twice"}
+			return &WhatIfError{string(m.ID), "cannot join twice"}
 		}
 		if _, blocked := v.Block(snapshot.Subject{Member: m.ID}); blocked {
-			return &WhatIfError{string(m.ID), "it is blocked, and may not join"}
+			return &WhatIfError{string(m.ID), "cannot join: it is blocked"}
 		}
 		joins[m.ID] = true
 		c := &Join{m}
@@ -80,10 +81,10 @@ func (w *WhatIf) commands(v *snapshot.View) ([]Body, error) {
 	for _, x := range w.Weigh {
 		old := v.Roster.Find(x.Member)
 		if old == nil {
-			return nil, &WhatIfError{string(x.Member), "there is no such member to give a weight"}
+			return nil, &WhatIfError{string(x.Member), "cannot change the weight: no such member"}
 		}
 		if x.Weight == 0 || x.Weight > placement.WeightMax {
-			return nil, &WhatIfError{string(x.Member), fmt.Sprintf("weight %d: 1 to %d is allowed", x.Weight, placement.WeightMax)}
+			return nil, &WhatIfError{string(x.Member), fmt.Sprintf("invalid weight %d: must be 1 to %d", x.Weight, placement.WeightMax)}
 		}
 		m := *old
 		m.Weight = x.Weight
@@ -93,13 +94,13 @@ func (w *WhatIf) commands(v *snapshot.View) ([]Body, error) {
 	}
 	for _, m := range w.Add {
 		if v.Roster.Find(m.ID) != nil && !leaves[m.ID] {
-			return nil, &WhatIfError{string(m.ID), "it is there already: give it a weight, or remove it as well"}
+			return nil, &WhatIfError{string(m.ID), "already exists: change its weight, or also remove it"}
 		}
 		if err := join(m); err != nil {
 			return nil, err
 		}
 	}
-	for _, m := range lives(v) {
+	for _, m := range aliveMembers(v) {
 		if leaves[m.ID] {
 			list = append(list, &Leave{m.Incarnation})
 		}

@@ -4,12 +4,12 @@
 // 	protoc        (unknown)
 // source: fsm/commandpb/command.proto
 
-// What the log of a cluster holds: the contract between every version of berth that will ever read it. Fields are
-// added and never renumbered; a field or a command that is new is written only when every server understands it
-// (feature level).
+// The format of a cluster's log entries. Every later version of berth must be able to read it.
+// Fields may be added but are never renumbered. A new field or command is written only once all
+// servers support it (see SetFeatureLevel).
 //
-// Package fsm reads and writes these bytes by hand, since they are on the hot path; the code generated from this file
-// checks it in the tests and serves tools.
+// Package fsm encodes and decodes these messages by hand, because they are on the hot path. The
+// generated code is for tools, and for the tests that check the hand-written codec.
 
 package commandpb
 
@@ -28,16 +28,18 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Entry is the data of one log entry: a batch of commands, or a Start alone.
+// Entry is the data of one log entry: either a batch of commands or a single Start.
 type Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The Raft term of the tenure that made the batch. It acts only when it is committed in that term.
+	// The Raft term of the tenure that proposed the batch. The batch takes effect only if it is
+	// committed in that term.
 	Term uint64 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
-	// Every removal up to this log index is visible to everybody for good.
+	// All removals up to this log index are permanently visible to all readers.
 	Barrier uint64 `protobuf:"varint,2,opt,name=barrier,proto3" json:"barrier,omitempty"`
-	// The replicated clock as the leader moves it forward, in milliseconds since 1970. Blocks end and crashes are forgotten by it.
+	// The leader's new value for the replicated clock, in Unix milliseconds. Blocks and crash counts
+	// expire by this clock.
 	TimeMs uint64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
-	// At most 4096. A batch without commands is a pulse: it proves the tenure.
+	// At most 4096. An empty batch is a leadership check: committing it confirms the tenure.
 	Commands      []*Command `protobuf:"bytes,4,rep,name=commands,proto3" json:"commands,omitempty"`
 	Start         *Start     `protobuf:"bytes,5,opt,name=start,proto3" json:"start,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -109,16 +111,16 @@ func (x *Entry) GetStart() *Start {
 	return nil
 }
 
-// Start begins a tenure: the first thing that a leader commits.
+// Start is the first entry that a leader commits in a tenure.
 type Start struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The name of the server whose tenure it is.
+	// The name of the leader.
 	Server string `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
 	// The longest read lease and member TTL that the tenure will grant, in nanoseconds.
 	ReadLeaseNs uint64 `protobuf:"varint,2,opt,name=read_lease_ns,json=readLeaseNs,proto3" json:"read_lease_ns,omitempty"`
 	MemberTtlNs uint64 `protobuf:"varint,3,opt,name=member_ttl_ns,json=memberTtlNs,proto3" json:"member_ttl_ns,omitempty"`
-	// What the cluster is called and how it spreads identities over its index. The first Start decides; all others
-	// carry the same.
+	// The cluster's ID and the hash seed of its index. The first Start sets them, and later ones
+	// repeat them.
 	ClusterId     string `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Seed          uint64 `protobuf:"fixed64,5,opt,name=seed,proto3" json:"seed,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -192,10 +194,11 @@ func (x *Start) GetSeed() uint64 {
 
 type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 16 bytes, or nothing for commands that nobody retries.
+	// 16 bytes, or empty for commands that are never retried.
 	RequestId []byte `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// One more than the newest log index that the client had seen before its first attempt: of a retry after an unknown outcome the former,
-	// of a first attempt the latter. Zero when it is not known.
+	// One more than the highest log index that the client had seen before its first attempt, or zero
+	// if unknown. A retry after an unknown outcome sets retry_since, and a first attempt sets
+	// first_since.
 	RetrySince uint64 `protobuf:"varint,2,opt,name=retry_since,json=retrySince,proto3" json:"retry_since,omitempty"`
 	FirstSince uint64 `protobuf:"varint,3,opt,name=first_since,json=firstSince,proto3" json:"first_since,omitempty"`
 	// Types that are valid to be assigned to Body:
@@ -651,7 +654,7 @@ func (*Command_Move) isCommand_Body() {}
 
 func (*Command_LowerLeases) isCommand_Body() {}
 
-// Join makes a new incarnation of a member.
+// Join creates a new incarnation of a member.
 type Join struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Member        string                 `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
@@ -788,7 +791,7 @@ func (x *Label) GetValue() string {
 	return ""
 }
 
-// Leave ends an incarnation that says itself that it stopped everything.
+// Leave ends an incarnation that has reported stopping all its activations.
 type Leave struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Incarnation   uint64                 `protobuf:"fixed64,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
@@ -833,7 +836,7 @@ func (x *Leave) GetIncarnation() uint64 {
 	return 0
 }
 
-// Expire ends an incarnation that did not prove its lease.
+// Expire ends an incarnation that did not renew its lease.
 type Expire struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Incarnation   uint64                 `protobuf:"fixed64,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
@@ -878,12 +881,12 @@ func (x *Expire) GetIncarnation() uint64 {
 	return 0
 }
 
-// Drain keeps new placements away from an incarnation, or lets them come again.
+// Drain stops new placements on an incarnation or, with off, allows them again.
 type Drain struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Incarnation uint64                 `protobuf:"fixed64,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Off         bool                   `protobuf:"varint,2,opt,name=off,proto3" json:"off,omitempty"`
-	// The most placements a second that it is asked for; zero for no bound.
+	// The maximum number of evictions per second. Zero means no limit.
 	Rate          uint32 `protobuf:"varint,3,opt,name=rate,proto3" json:"rate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -940,16 +943,16 @@ func (x *Drain) GetRate() uint32 {
 	return 0
 }
 
-// Place gives an identity an owner, or finds the one that it has.
+// Place assigns an owner to an identity, or returns its current owner.
 type Place struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// Where the request comes from: a member, and a label that members near by carry.
+	// The locality hint: the nearest member, and a label that nearby members have.
 	NearMember string `protobuf:"bytes,3,opt,name=near_member,json=nearMember,proto3" json:"near_member,omitempty"`
 	NearLabel  string `protobuf:"bytes,4,opt,name=near_label,json=nearLabel,proto3" json:"near_label,omitempty"`
 	NearValue  string `protobuf:"bytes,5,opt,name=near_value,json=nearValue,proto3" json:"near_value,omitempty"`
-	// Nothing is done unless the identity is on its way to this member; empty for whatever it is.
+	// If set, the command takes effect only if a move to this member is in progress.
 	Moving        string `protobuf:"bytes,6,opt,name=moving,proto3" json:"moving,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1027,7 +1030,7 @@ func (x *Place) GetMoving() string {
 	return ""
 }
 
-// Confirm settles what an incarnation was given.
+// Confirm settles a placement that was assigned to an incarnation.
 type Confirm struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -1096,13 +1099,13 @@ func (x *Confirm) GetEpoch() uint64 {
 	return 0
 }
 
-// Fail says that an activation did not come about; the next candidate is asked.
+// Fail reports that an activation failed. The next candidate is tried.
 type Fail struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Epoch uint64                 `protobuf:"fixed64,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Why: a code of the closed list, and more words for people, at most 255 bytes.
+	// The reason: a placement.FailureCode, and human-readable detail of at most 255 bytes.
 	Code          uint32 `protobuf:"varint,4,opt,name=code,proto3" json:"code,omitempty"`
 	Text          string `protobuf:"bytes,5,opt,name=text,proto3" json:"text,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1174,14 +1177,14 @@ func (x *Fail) GetText() string {
 	return ""
 }
 
-// Release ends what its owner stopped.
+// Release removes a placement whose owner has stopped the activation.
 type Release struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Kind        string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key         string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Incarnation uint64                 `protobuf:"fixed64,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Epoch       uint64                 `protobuf:"fixed64,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Why, when it ended by a fault: as in Fail.
+	// The reason, as in Fail, if the activation ended with an error.
 	Code          uint32 `protobuf:"varint,5,opt,name=code,proto3" json:"code,omitempty"`
 	Text          string `protobuf:"bytes,6,opt,name=text,proto3" json:"text,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1260,13 +1263,13 @@ func (x *Release) GetText() string {
 	return ""
 }
 
-// Evict asks the owner to stop and release. An epoch of zero means whatever is there.
+// Evict asks the owner to stop and release an identity. A zero epoch matches any placement.
 type Evict struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Epoch uint64                 `protobuf:"fixed64,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The owner is to own nothing any more: a Move of the identity stays. Without it the Move is forgotten.
+	// Set if the eviction is part of a drain. Any other eviction cancels a Move of the identity.
 	Drain         bool `protobuf:"varint,4,opt,name=drain,proto3" json:"drain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1330,7 +1333,7 @@ func (x *Evict) GetDrain() bool {
 	return false
 }
 
-// RegisterServer makes a server of the Raft group known, or changes where it is reached.
+// RegisterServer registers a server of the Raft group, or updates its addresses.
 type RegisterServer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1423,7 +1426,7 @@ func (x *RegisterServer) GetVersion() string {
 	return ""
 }
 
-// RemoveServer bars a server's name for good.
+// RemoveServer permanently bars a server name.
 type RemoveServer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1468,21 +1471,21 @@ func (x *RemoveServer) GetName() string {
 	return ""
 }
 
-// SetKind says how the identities of a kind are placed from now on. What is not set stays as it is.
+// SetKind changes the settings of a kind for future placements. Unset fields keep their values.
 type SetKind struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Kind     string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Strategy string                 `protobuf:"bytes,2,opt,name=strategy,proto3" json:"strategy,omitempty"`
 	Attempts uint32                 `protobuf:"varint,3,opt,name=attempts,proto3" json:"attempts,omitempty"`
-	// 1 when the owner has to confirm, 2 when it need not.
+	// 1 if the owner must confirm, 2 if a placement settles immediately.
 	Settle uint32 `protobuf:"varint,4,opt,name=settle,proto3" json:"settle,omitempty"`
-	// The labels that a member must carry, at most 4; or that none are required any more.
+	// The labels that a member must have, at most 4. no_require clears them.
 	Require   []*Label `protobuf:"bytes,5,rep,name=require,proto3" json:"require,omitempty"`
 	NoRequire bool     `protobuf:"varint,6,opt,name=no_require,json=noRequire,proto3" json:"no_require,omitempty"`
-	// The most identities of the kind that one member may own; or that there is no limit any more.
+	// The maximum number of identities of the kind per member. no_member_capacity removes the limit.
 	MemberCapacity   uint32 `protobuf:"varint,7,opt,name=member_capacity,json=memberCapacity,proto3" json:"member_capacity,omitempty"`
 	NoMemberCapacity bool   `protobuf:"varint,8,opt,name=no_member_capacity,json=noMemberCapacity,proto3" json:"no_member_capacity,omitempty"`
-	// How long an owner may take to confirm, in milliseconds; or that it is what the servers are told.
+	// The confirmation timeout in milliseconds. no_confirm_ms restores the servers' default.
 	ConfirmMs     uint32 `protobuf:"varint,9,opt,name=confirm_ms,json=confirmMs,proto3" json:"confirm_ms,omitempty"`
 	NoConfirmMs   bool   `protobuf:"varint,10,opt,name=no_confirm_ms,json=noConfirmMs,proto3" json:"no_confirm_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1589,18 +1592,18 @@ func (x *SetKind) GetNoConfirmMs() bool {
 	return false
 }
 
-// Block puts a member, by its name, or an identity on the block list.
+// Block adds a member name or an identity to the block list.
 type Block struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Either the member, or kind and key.
+	// Either member, or kind and key.
 	Member string `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	Kind   string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key    string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
-	// Why, and who wants it, for people: at most 255 and 128 bytes.
+	// Why the block was added and by whom, human-readable: at most 255 and 128 bytes.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	By     string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
-	// When it ends by the replicated clock, in milliseconds since 1970; or how long it lasts from when it is carried out.
-	// Neither for when it is taken away.
+	// The expiry on the replicated clock in Unix milliseconds, or the duration from when the command
+	// is applied. If neither is set, the block lasts until it is removed.
 	UntilMs       uint64 `protobuf:"varint,6,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
 	LastsMs       uint64 `protobuf:"varint,7,opt,name=lasts_ms,json=lastsMs,proto3" json:"lasts_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1686,7 +1689,7 @@ func (x *Block) GetLastsMs() uint64 {
 	return 0
 }
 
-// Unblock takes a member or an identity off the block list.
+// Unblock removes a member or an identity from the block list.
 type Unblock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Member        string                 `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
@@ -1792,7 +1795,8 @@ func (x *SetFeatureLevel) GetLevel() uint32 {
 	return 0
 }
 
-// Move asks the owner to stop and release, and says who is next. An epoch of zero means whatever is there.
+// Move asks the owner to stop and release an identity, and names the next owner. A zero epoch
+// matches any placement.
 type Move struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -1861,7 +1865,8 @@ func (x *Move) GetTo() string {
 	return ""
 }
 
-// LowerLeases says that what former leaders granted is over, and that no lease is longer than what the tenure's Start announced.
+// LowerLeases records that all leases of previous leaders have expired, so no outstanding lease is
+// longer than the tenure's Start announced.
 type LowerLeases struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ReadLeaseNs   uint64                 `protobuf:"varint,1,opt,name=read_lease_ns,json=readLeaseNs,proto3" json:"read_lease_ns,omitempty"`
@@ -1914,7 +1919,7 @@ func (x *LowerLeases) GetMemberTtlNs() uint64 {
 	return 0
 }
 
-// OpenSession opens a session, on which locks hang.
+// OpenSession opens a lock session.
 type OpenSession struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TtlNs         uint64                 `protobuf:"varint,1,opt,name=ttl_ns,json=ttlNs,proto3" json:"ttl_ns,omitempty"`
@@ -1975,7 +1980,7 @@ func (x *OpenSession) GetOwner() string {
 	return ""
 }
 
-// CloseSession ends a session that says itself that it stopped everything.
+// CloseSession ends a session whose holder has reported that it no longer uses its locks.
 type CloseSession struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"fixed64,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -2020,7 +2025,7 @@ func (x *CloseSession) GetSession() uint64 {
 	return 0
 }
 
-// ExpireSession ends a session that did not prove its lease.
+// ExpireSession ends a session that did not renew its lease.
 type ExpireSession struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"fixed64,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -2065,7 +2070,7 @@ func (x *ExpireSession) GetSession() uint64 {
 	return 0
 }
 
-// AcquireLock claims a lock for a session.
+// AcquireLock requests a lock for a session.
 type AcquireLock struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2074,11 +2079,12 @@ type AcquireLock struct {
 	Mode uint32 `protobuf:"varint,3,opt,name=mode,proto3" json:"mode,omitempty"`
 	// The size of the semaphore; zero for other modes.
 	Permits uint32 `protobuf:"varint,4,opt,name=permits,proto3" json:"permits,omitempty"`
-	// Wait behind others, if there are any.
+	// Whether to queue if the lock is not available.
 	Wait bool `protobuf:"varint,5,opt,name=wait,proto3" json:"wait,omitempty"`
-	// How long the claim keeps its place when it is lost uncleanly.
+	// The lock-delay: how long the claim blocks others after it is lost without a release.
 	DelayNs uint64 `protobuf:"varint,6,opt,name=delay_ns,json=delayNs,proto3" json:"delay_ns,omitempty"`
-	// How long the claim waits when nobody asks for it any more; zero for as long as its session lasts.
+	// How long the claim stays queued while no call is waiting for it. Zero means as long as its
+	// session lasts.
 	PatienceNs    uint64 `protobuf:"varint,7,opt,name=patience_ns,json=patienceNs,proto3" json:"patience_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2163,15 +2169,15 @@ func (x *AcquireLock) GetPatienceNs() uint64 {
 	return 0
 }
 
-// ReleaseLock gives a claim up. A token of zero means whatever the session has.
+// ReleaseLock releases a claim. A zero token matches the session's claim, whatever its token.
 type ReleaseLock struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Session uint64                 `protobuf:"fixed64,2,opt,name=session,proto3" json:"session,omitempty"`
 	Token   uint64                 `protobuf:"fixed64,3,opt,name=token,proto3" json:"token,omitempty"`
-	// Only when it waits.
+	// Release the claim only if it is still queued.
 	WaitingAlone bool `protobuf:"varint,4,opt,name=waiting_alone,json=waitingAlone,proto3" json:"waiting_alone,omitempty"`
-	// The request of an AcquireLock that is not carried out after this.
+	// The request ID of an AcquireLock that must not be applied after this command.
 	Cancels       []byte `protobuf:"bytes,5,opt,name=cancels,proto3" json:"cancels,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2242,7 +2248,7 @@ func (x *ReleaseLock) GetCancels() []byte {
 	return nil
 }
 
-// BreakLock takes a lock away from the claim of a token, or from all that hold it.
+// BreakLock force-releases the claim with the given token or, if it is zero, all holders.
 type BreakLock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2295,7 +2301,7 @@ func (x *BreakLock) GetToken() uint64 {
 	return 0
 }
 
-// EndLockDelay ends a lost claim that keeps its place.
+// EndLockDelay removes a lost claim whose lock-delay has elapsed.
 type EndLockDelay struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`

@@ -1,4 +1,5 @@
-// Package commandpb has the messages in the log of a cluster, generated from command.proto. Tools may read a log with it. Package
-// fsm has its own, faster code for the same bytes, and its tests compare the two. An [Entry] is a batch of commands for one term, or a
-// Start alone. Fields are added and never renumbered.
+// Package commandpb holds the messages of a cluster's log, generated from command.proto. Tools can
+// use it to read a log. Package fsm has its own faster codec for the same format, and its tests
+// compare the two. An [Entry] is either a batch of commands for one term or a single Start. Fields
+// may be added but are never renumbered.
 package commandpb

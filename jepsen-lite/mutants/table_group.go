@@ -32,7 +32,7 @@ func groupMutants() []Mutant {
 			Name: "epochs-by-the-clock", About: "epochs come from the leader's clock instead of the log index", Checkers: []string{"owner", "lock", "fence"},
 			patches: []patch{
 				{"raftnode/internal/group/batch.go", "Time: next.tenure.Time(v)}", "Time: uint64(b.now() / 1e6)}"},
-				{"fsm/machine.go", "v.Index-v.Cluster.EpochBase, m.place", "m.entry.batch.Time%placement.GenerationIndexes, m.place"},
+				{"fsm/machine.go", "v.Index-v.Cluster.EpochBase, m.position", "m.entry.batch.Time%placement.GenerationIndexes, m.position"},
 			},
 		},
 		{
