@@ -17,30 +17,31 @@ import (
 	"github.com/berth/berth/jepsen-lite/nemesis"
 )
 
-// skew builds the berth whose clocks can be skewed, when the scenario needs it, and has the run take it.
-func (r *run) skew(ctx context.Context) error {
+// buildSkewed builds a berth whose clocks can be skewed and makes the run use it, if the scenario
+// has clock faults.
+func (r *run) buildSkewed(ctx context.Context) error {
 	c := r.config
 	if !c.Scenario.Clocks() {
 		return nil
 	}
 	if c.Source == "" {
-		return &UnavailableError{errors.New("clocks that can be skewed need a berth that is built for it, and Go and berth's source are not here: run it in the source's directory")}
+		return &UnavailableError{errors.New("clock faults need Go and berth's source to build a special binary: run this in the source directory")}
 	}
 	binary := filepath.Join(r.tmp, "berth-skewed")
-	c.Note("building a berth whose clocks can be skewed: a minute or two at the first time")
+	c.Note("building berth with skewable clocks; the first build takes a minute or two")
 	if err := clockskew.Build(ctx, clockskew.Config{Root: c.Source, Package: "cmd/berth", Output: binary}); err != nil {
-		return &UnavailableError{fmt.Errorf("a berth whose clocks can be skewed: %w", err)}
+		return &UnavailableError{fmt.Errorf("build berth with skewable clocks: %w", err)}
 	}
 	c.Binary = binary
 	return nil
 }
 
-// clockSocket is where the clock of a process is told how to go.
+// clockSocket returns the path of the socket on which a process accepts clock changes.
 func (k *cluster) clockSocket(name string) string {
-	return filepath.Join(filepath.Dir(k.guarded), name+".clock")
+	return filepath.Join(filepath.Dir(k.resourceSocket), name+".clock")
 }
 
-// clockEnv is what a process whose clock can be skewed needs in its environment.
+// clockEnv returns the environment variables that enable clock skew in a process.
 func (k *cluster) clockEnv(name string) []string {
 	if !k.config.Scenario.Clocks() {
 		return nil
@@ -48,55 +49,57 @@ func (k *cluster) clockEnv(name string) []string {
 	return clockskew.Env(k.clockSocket(name), k.startClock(name))
 }
 
-// aheadMax is how far a process's monotonic clock is ahead of the machine's when it starts, at most.
-const aheadMax = 10 * 365 * 24 * time.Hour
+// maxClockOffset limits how far ahead of the machine's clock a process's monotonic clock starts.
+const maxClockOffset = 10 * 365 * 24 * time.Hour
 
-// startClock is the clock that a process starts with, each time: it is ahead by a time of its own, drawn from the run's seed, for the clocks of two machines
-// have nothing to do with each other.
+// startClock returns the clock with which the named process starts, on every restart too. Each
+// process gets its own offset, derived from the seed, because the monotonic clocks of different
+// machines are unrelated.
 func (k *cluster) startClock(name string) clockskew.Clock {
 	if !k.config.Scenario.Clocks() {
 		return clockskew.Clock{}
 	}
 	h := fnv.New64a()
-	_, _ = h.Write([]byte(name)) // there is no error
-	return clockskew.Clock{Step: time.Duration(rand.New(rand.NewPCG(k.config.Seed, h.Sum64())).Int64N(int64(aheadMax)))}
+	_, _ = h.Write([]byte(name)) // never fails
+	return clockskew.Clock{Step: time.Duration(rand.New(rand.NewPCG(k.config.Seed, h.Sum64())).Int64N(int64(maxClockOffset)))}
 }
 
-// listenTimeout is how long a process may take from its start until it can be told how its clock is to go.
+// listenTimeout is how long a new process may take to listen on its clock socket.
 const listenTimeout = 5 * time.Second
 
-// Clock has a process's clock jump, and go at another rate until undo is called.
+// Clock applies the jumps in f to a process's clock, and changes its rate until undo is called.
 func (k *cluster) Clock(name string, f nemesis.ClockFault) (undo func() error, err error) {
 	w := k.find(name)
 	if w == nil {
 		return func() error { return nil }, nil
 	}
 	w.mu.Lock()
-	w.clocks = append(w.clocks, &f)
+	w.clockFaults = append(w.clockFaults, &f)
 	w.mu.Unlock()
 	return func() error {
 		w.mu.Lock()
-		w.clocks = slices.DeleteFunc(w.clocks, func(x *nemesis.ClockFault) bool { return x == &f })
+		w.clockFaults = slices.DeleteFunc(w.clockFaults, func(x *nemesis.ClockFault) bool { return x == &f })
 		w.mu.Unlock()
-		return k.tellClock(name, nemesis.ClockFault{})
-	}, k.tellClock(name, f)
+		return k.applyClock(name, nemesis.ClockFault{})
+	}, k.applyClock(name, f)
 }
 
-// tellClock has a process's clock jump as f says, and go at the newest rate of all faults that there are; one that does not run, or is stopped, keeps the clock
-// that it has, and one that starts again has a clock that is right until it is told otherwise. A process that does not answer, though nobody stops or kills it, is
-// an error.
-func (k *cluster) tellClock(name string, f nemesis.ClockFault) error {
+// applyClock applies the jumps in f to a process's clock, and sets its rate to that of the newest
+// active fault. It skips a process that is paused or not running. A restarted process runs at the
+// real rate until the next call. If the process does not respond although it was neither paused nor
+// killed, applyClock returns an error.
+func (k *cluster) applyClock(name string, f nemesis.ClockFault) error {
 	w := k.find(name)
 	if !k.config.Scenario.Clocks() || w == nil {
 		return nil
 	}
 	w.mu.Lock()
 	f.RatePPM = 0
-	for _, x := range w.clocks {
+	for _, x := range w.clockFaults {
 		f.RatePPM = cmp.Or(x.RatePPM, f.RatePPM)
 	}
 	w.mu.Unlock()
-	signals := w.Signals() // before it is looked at: one that comes in between counts
+	signals := w.Signals() // read first, so that a signal after the check below is noticed
 	if !w.Runs() || w.Stopped() {
 		return nil
 	}
@@ -109,7 +112,7 @@ func (k *cluster) tellClock(name string, f nemesis.ClockFault) error {
 		return !early || !w.Runs() || w.Stopped()
 	})
 	if err != nil && (!w.Runs() || w.Signals() != signals) {
-		return nil // it was killed or stopped meanwhile
+		return nil // it was killed or paused in the meantime
 	}
 	return err
 }

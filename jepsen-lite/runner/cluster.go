@@ -19,75 +19,85 @@ import (
 	"github.com/berth/berth/jepsen-lite/workload"
 )
 
-// cluster is the processes of a run. It is the nemesis.World, in world.go. It is safe for concurrent use.
+// cluster holds the processes of a run and implements nemesis.World (see world.go). It is safe for
+// concurrent use.
 type cluster struct {
 	*hosts
 	config *Config
 	dir    rundir.Dir
 	rec    *history.Recorder
-	start  int64 // the run's beginning, of history.Now
-	// guarded is the path of the socket of the guarded resource.
-	guarded string
-	// identities are some that clients ask about. It is set before faults begin.
+	start  int64 // start of the run, from history.Now
+	// resourceSocket is the path of the fenced resource's socket.
+	resourceSocket string
+	// identities returns some of the identities that clients are using. It is set before faults
+	// start.
 	identities func() []string
 
 	mu struct {
 		sync.Mutex
-		servers []*server // of the cluster; those that were taken out are in gone
-		gone    []*server
-		spare   int // the number of the next one
-		disks   []*lossyfs.Disk
-		leader  string
-		most    history.Usage // the most that a server had in use before there were clients
-		// restored are the processes of the new cluster that is made of what was saved.
+		servers    []*server // current servers
+		removed    []*server
+		nextServer int // index of the next server
+		disks      []*lossyfs.Disk
+		leader     string
+		baseline   history.Usage // highest usage of any server before clients started
+		// restored holds the processes of the cluster that is restored from a snapshot.
 		restored []*worker
 	}
 	members, lockers, askers []*worker
-	// changing is held as a server is replaced, or damaged: two at a time would leave no majority.
-	changing sync.Mutex
-	// power is held as disks lose what was not synced: nobody who was killed for that begins before.
-	power    sync.RWMutex
-	watchers sync.WaitGroup // of the lives of processes
+	// membershipMu is held while a server is replaced or corrupted. Two such faults at the same
+	// time could leave no majority.
+	membershipMu sync.Mutex
+	// powerMu is locked while disks discard unsynced data, so that a server that was killed for a
+	// power loss cannot restart too early.
+	powerMu      sync.RWMutex
+	exitWatchers sync.WaitGroup // goroutines that wait for processes to exit
 }
 
-// worker is a process and what the run knows of it.
+// worker is a process and the run's bookkeeping for it.
 type worker struct {
 	*procs.Process
-	kind string // server, member, client
-	// polite says that it ends without an error when it is told to: a server always, the others when there is always somebody to take leave of.
-	polite bool
+	kind string // server, member or client
+	// mustExitCleanly requires exit status 0 after SIGTERM. It is always set for servers. For other
+	// processes it is set only in scenarios in which the cluster stays reachable, so that they can
+	// leave.
+	mustExitCleanly bool
 
 	mu sync.Mutex
-	// excused says that the life that runs may end: it is being killed, its disk fails, it was taken out.
-	excused bool
-	// ordered says that the life that runs was told to end in order: who is polite must not end with an error then.
-	ordered bool
-	// leaving says that it is being taken out of the cluster: every life from then on may end.
+	// exitExpected allows the running process to exit, because it is being killed, its disk is
+	// failing, or it was removed.
+	exitExpected bool
+	// stopRequested indicates that the running process was sent SIGTERM.
+	stopRequested bool
+	// leaving indicates that the server is being removed from the cluster. It may then exit after
+	// every restart too.
 	leaving bool
-	// faults are what its disk does wrong, and blamed what it did wrong while the life that runs did, in the system's words: it may end
-	// of that when it says so.
-	faults []*nemesis.DiskFault
-	blamed []string
-	// done is how many faults have it stopped or killed, by history.ProcessStop and history.ProcessKill, and clocks what they make of its clock.
-	done   map[string]int
-	clocks []*nemesis.ClockFault
-	// noted is closed when it is recorded how the last life ended; nil before the first.
-	noted chan struct{}
+	// diskFaults are the active disk faults. diskErrors are the error strings of all disk faults
+	// since the process started. The process may exit if its log names one of them.
+	diskFaults []*nemesis.DiskFault
+	diskErrors []string
+	// activeFaults counts the faults that keep the process paused (history.ProcessStop) or down
+	// (history.ProcessKill). clockFaults are the active clock faults.
+	activeFaults map[string]int
+	clockFaults  []*nemesis.ClockFault
+	// exitRecorded is closed once the latest exit is in the history. It is nil before the first
+	// start.
+	exitRecorded chan struct{}
 }
 
-// server is a server and where it is.
+// server is a server process with its addresses and storage.
 type server struct {
 	*worker
 	grpc, raft, http string
-	data             string        // its data directory
-	keeps            bool          // its whole log, also where others make snapshots
-	disk             *lossyfs.Disk // under the data directory; nil for one of this machine's own
+	data             string        // data directory
+	keepsLog         bool          // never compacts its log, even if the other servers do
+	disk             *lossyfs.Disk // holds the data directory; nil if that is on the machine's disk
 }
 
-// newCluster plans the processes; none runs.
+// newCluster configures the processes of a run without starting them.
 func newCluster(r *run) (*cluster, error) {
 	c, h := r.config, r.hosts
-	k := &cluster{hosts: h, config: c, dir: r.dir, rec: r.rec, start: r.start, guarded: r.resourcePath()}
+	k := &cluster{hosts: h, config: c, dir: r.dir, rec: r.rec, start: r.start, resourceSocket: r.resourcePath()}
 	var joined []string
 	for i := range c.Scenario.Servers {
 		_, raft, _ := h.addresses(fmt.Sprintf("s%d", i+1), i)
@@ -101,7 +111,7 @@ func newCluster(r *run) (*cluster, error) {
 		}
 		k.mu.servers = append(k.mu.servers, s)
 	}
-	var first []string // those that are added later are learned
+	var first []string // clients discover the servers that are added later
 	for _, x := range k.mu.servers {
 		first = append(first, x.grpc)
 	}
@@ -126,7 +136,7 @@ func newCluster(r *run) (*cluster, error) {
 		k.lockers = append(k.lockers, l)
 	}
 	for i := range c.Askers {
-		a, err := k.newWorker(fmt.Sprintf("a%d", i+1), "asker", "--kind", identityKind, "--members", strings.Join(k.Members(), ","), "--every", askersRest.String(),
+		a, err := k.newWorker(fmt.Sprintf("a%d", i+1), "asker", "--kind", identityKind, "--members", strings.Join(k.Members(), ","), "--every", askerInterval.String(),
 			"--seed", fmt.Sprint(c.Seed+uint64(i)), "--servers", strings.Join(first, ","))
 		if err != nil {
 			return k, err
@@ -137,35 +147,38 @@ func newCluster(r *run) (*cluster, error) {
 	return k, nil
 }
 
-// askersRest is how long clients in processes of their own rest between two operations, at the mean: each identity that they ask about, for a
-// while, is to have some hundred operations.
-const askersRest = 60 * time.Millisecond
+// askerInterval is the mean delay between operations in a client process. It gives each identity a
+// few hundred operations while it is in use.
+const askerInterval = 60 * time.Millisecond
 
-// users are the processes that are no servers.
-func (k *cluster) users() []*worker { return slices.Concat(k.members, k.lockers, k.askers) }
+// nonServers returns the members, lock holders and client processes.
+func (k *cluster) nonServers() []*worker { return slices.Concat(k.members, k.lockers, k.askers) }
 
 const identityKind = "room"
 
-// summonedKind is that of the identities that members activate by themselves.
+// summonedKind is the kind of the identities that members activate on their own initiative.
 const summonedKind = "note"
 
 var lockNames = []string{"nightly", "gate", "printer"}
 
-// keepsAll is after how many log entries a server makes a snapshot that is to keep its whole log, of which it keeps a quarter of that behind one.
-const keepsAll = 1 << 30
+// neverSnapshot is a --snapshot-entries value that no run reaches, so the server keeps its whole
+// log. Even after a snapshot it would retain a quarter of that many entries.
+const neverSnapshot = 1 << 30
 
-// newServerLocked plans the next server. expect is how many form the cluster; zero has it join one. One that keeps its whole log does so in every scenario.
-func (k *cluster) newServerLocked(joined []string, expect int, keeps bool) (*server, error) {
-	i := k.mu.spare
-	k.mu.spare++
+// newServerLocked configures the next server. expect is the size of the cluster to bootstrap, or
+// zero to join an existing one. If keepsLog is set, the server keeps its whole log even in a
+// scenario with compaction.
+func (k *cluster) newServerLocked(joined []string, expect int, keepsLog bool) (*server, error) {
+	i := k.mu.nextServer
+	k.mu.nextServer++
 	name := fmt.Sprintf("s%d", i+1)
-	folder, err := k.dir.Server(name)
+	dir, err := k.dir.Server(name)
 	if err != nil {
 		return nil, err
 	}
-	s := &server{data: filepath.Join(folder, "data"), keeps: keeps || !k.config.Scenario.Compact}
+	s := &server{data: filepath.Join(dir, "data"), keepsLog: keepsLog || !k.config.Scenario.Compact}
 	s.grpc, s.raft, s.http = k.addresses(name, i)
-	if k.config.Scenario.disks() {
+	if k.config.Scenario.needsLossyDisks() {
 		if s.disk, err = lossyfs.Start(append([]string{k.config.Binary}, append(k.config.Command, "disk")...)); err != nil {
 			if errors.Is(err, lossyfs.ErrUnavailable) {
 				err = &UnavailableError{err}
@@ -174,7 +187,7 @@ func (k *cluster) newServerLocked(joined []string, expect int, keeps bool) (*ser
 		}
 		k.mu.disks = append(k.mu.disks, s.disk)
 		s.data = filepath.Join(s.disk.Dir(), "data")
-		if err := s.disk.SetFaults(well); err != nil {
+		if err := s.disk.SetFaults(healthyDisk); err != nil {
 			return nil, errors.Join(err, s.disk.Close())
 		}
 	}
@@ -184,138 +197,140 @@ func (k *cluster) newServerLocked(joined []string, expect int, keeps bool) (*ser
 	if expect > 0 {
 		args = append(args, "--expect", fmt.Sprint(expect))
 	}
-	entries := keepsAll
-	if !s.keeps {
+	entries := neverSnapshot
+	if !s.keepsLog {
 		entries = 300
 	}
 	args = append(args, "--snapshot-entries", fmt.Sprint(entries))
-	s.worker = &worker{kind: "server", polite: true, Process: &procs.Process{Config: procs.Config{Name: name, Args: args, Log: filepath.Join(folder, "stdout.log"), Site: k.site(name), Env: k.clockEnv(name)}}}
+	s.worker = &worker{kind: "server", mustExitCleanly: true, Process: &procs.Process{Config: procs.Config{Name: name, Args: args, Log: filepath.Join(dir, "stdout.log"), Site: k.site(name), Env: k.clockEnv(name)}}}
 	return s, nil
 }
 
-// newWorker plans a member, a lock holder or a process of clients.
+// newWorker configures a member, lock holder or client process.
 func (k *cluster) newWorker(name, what string, args ...string) (*worker, error) {
-	folder, err := k.dir.Member(name)
+	dir, err := k.dir.Member(name)
 	if err != nil {
 		return nil, err
 	}
 	line := append([]string{k.config.Binary}, k.config.Command...)
-	line = append(line, what, "--name", name, "--resource", k.guarded, "--dir", folder, "--start", fmt.Sprint(k.start))
-	return &worker{kind: what, polite: k.config.Scenario.orderly(), Process: &procs.Process{Config: procs.Config{Name: name, Args: append(line, args...), Log: filepath.Join(folder, "stdout.log"), Site: k.site(name), Env: k.clockEnv(name)}}}, nil
+	line = append(line, what, "--name", name, "--resource", k.resourceSocket, "--dir", dir, "--start", fmt.Sprint(k.start))
+	return &worker{kind: what, mustExitCleanly: k.config.Scenario.orderly(), Process: &procs.Process{Config: procs.Config{Name: name, Args: append(line, args...), Log: filepath.Join(dir, "stdout.log"), Site: k.site(name), Env: k.clockEnv(name)}}}, nil
 }
 
-// launch starts a process, says so, and watches that its life ends only when it may.
+// launch starts a process and records the start. When the process exits, launch records a crash
+// unless the exit was allowed.
 func (k *cluster) launch(w *worker) error {
 	w.mu.Lock()
-	noted := w.noted
+	noted := w.exitRecorded
 	w.mu.Unlock()
 	if noted != nil && !w.Runs() {
-		<-noted // or the last life, which was excused, would be taken for the next
+		<-noted // otherwise the previous exit would be judged by the flags reset below
 	}
 	w.mu.Lock()
-	w.excused, w.ordered, w.blamed = w.leaving, false, nil
-	for _, f := range w.faults {
-		w.blamed = append(w.blamed, wordsOf(*f)...)
+	w.exitExpected, w.stopRequested, w.diskErrors = w.leaving, false, nil
+	for _, f := range w.diskFaults {
+		w.diskErrors = append(w.diskErrors, diskErrorStrings(*f)...)
 	}
 	w.mu.Unlock()
-	k.direct(w)
+	k.updateServerList(w)
 	if err := w.Process.Start(); err != nil {
 		return err
 	}
-	begins := history.Process{Name: w.Name, Kind: w.kind, What: history.ProcessStart, PID: w.PID()}
+	started := history.Process{Name: w.Name, Kind: w.kind, What: history.ProcessStart, PID: w.PID()}
 	if ahead := k.startClock(w.Name).Step; ahead > 0 {
-		begins.Status = fmt.Sprintf("its clock is %v ahead", ahead.Round(time.Second))
+		started.Status = fmt.Sprintf("its clock is %v ahead", ahead.Round(time.Second))
 	}
-	k.rec.Record(history.Event{Process: &begins})
+	k.rec.Record(history.Event{Process: &started})
 	done, noted := w.Done(), make(chan struct{})
 	w.mu.Lock()
-	w.noted = noted
+	w.exitRecorded = noted
 	w.mu.Unlock()
-	k.watchers.Go(func() {
+	k.exitWatchers.Go(func() {
 		defer close(noted)
 		<-done
 		what := history.ProcessExit
-		if !w.mayEnd() {
+		if !w.exitAllowed() {
 			what = history.ProcessCrash
 		}
 		k.rec.Record(history.Event{Process: &history.Process{Name: w.Name, Kind: w.kind, What: what, Status: w.How()}})
 		if what == history.ProcessCrash {
-			k.config.Note("%s ended by itself (%s): %s", w.Name, w.How(), w.Tail(400))
+			k.config.Note("%s exited unexpectedly (%s): %s", w.Name, w.How(), w.Tail(400))
 		}
 	})
 	return nil
 }
 
-// direct tells a member, a holder of locks or a client that begins where the servers are now: whoever is given none but such as were taken out
-// finds nobody.
-func (k *cluster) direct(w *worker) {
-	if !slices.Contains(k.users(), w) {
+// updateServerList puts the current servers on the command line of a member, lock holder or client.
+// A process that knows only removed servers could not find the cluster.
+func (k *cluster) updateServerList(w *worker) {
+	if !slices.Contains(k.nonServers(), w) {
 		return
 	}
 	var servers []string
-	for _, s := range k.list() {
+	for _, s := range k.currentServers() {
 		servers = append(servers, s.grpc)
 	}
 	w.Args[slices.Index(w.Args, "--servers")+1] = strings.Join(servers, ",")
 }
 
-// excuse says that the life that runs may end.
-func (w *worker) excuse() {
+// expectExit allows the running process to exit.
+func (w *worker) expectExit() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.excused = true
+	w.exitExpected = true
 }
 
-// order says that the life that runs is told to end in order.
-func (w *worker) order() {
+// markStopRequested records that the running process is about to get SIGTERM.
+func (w *worker) markStopRequested() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.excused, w.ordered = true, w.Runs()
+	w.exitExpected, w.stopRequested = true, w.Runs()
 }
 
-// leaves says that it is being taken out of the cluster, or that it could not be.
-func (w *worker) leaves(yes bool) {
+// setLeaving records that the server is being removed, or that its removal failed.
+func (w *worker) setLeaving(yes bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.leaving, w.excused = yes, w.excused || yes
+	w.leaving, w.exitExpected = yes, w.exitExpected || yes
 }
 
-// isLeaving says whether it is being taken out of the cluster.
+// isLeaving reports whether the server is being removed from the cluster.
 func (w *worker) isLeaving() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.leaving
 }
 
-// mayEnd says whether the life that has ended may have: it was made to, or it names what its disk did.
-func (w *worker) mayEnd() bool {
+// exitAllowed reports whether the latest exit was allowed: the test caused it, or the process
+// logged an injected disk error.
+func (w *worker) exitAllowed() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	how := w.How()
-	badly := w.polite && w.ordered && !w.leaving && how != "exit status 0" && strings.HasPrefix(how, "exit status ")
-	if excused := w.excused && !badly; excused || len(w.blamed) == 0 {
+	failedExit := w.mustExitCleanly && w.stopRequested && !w.leaving && how != "exit status 0" && strings.HasPrefix(how, "exit status ")
+	if excused := w.exitExpected && !failedExit; excused || len(w.diskErrors) == 0 {
 		return excused
 	}
-	last := w.Tail(lastWords)
-	return slices.ContainsFunc(w.blamed, func(word string) bool { return strings.Contains(last, word) })
+	last := w.Tail(logTailBytes)
+	return slices.ContainsFunc(w.diskErrors, func(word string) bool { return strings.Contains(last, word) })
 }
 
-// lastWords is how much of a log is looked at for why its process ended.
-const lastWords = 2000
+// logTailBytes is how much of the end of a log is searched for the reason of an exit.
+const logTailBytes = 2000
 
-// say records what happens to a process.
-func (k *cluster) say(w *worker, what string) {
+// recordProcess records a process event in the history.
+func (k *cluster) recordProcess(w *worker, what string) {
 	k.rec.Record(history.Event{Process: &history.Process{Name: w.Name, Kind: w.kind, What: what, PID: w.PID()}})
 }
 
-// launchAll starts all.
+// launchAll starts all processes.
 func (k *cluster) launchAll() error {
-	for _, s := range k.list() {
+	for _, s := range k.currentServers() {
 		if err := k.launch(s.worker); err != nil {
 			return err
 		}
 	}
-	for _, w := range k.users() {
+	for _, w := range k.nonServers() {
 		if err := k.launch(w); err != nil {
 			return err
 		}
@@ -323,21 +338,21 @@ func (k *cluster) launchAll() error {
 	return nil
 }
 
-// list is the servers of the cluster.
-func (k *cluster) list() []*server {
+// currentServers returns the servers that have not been removed.
+func (k *cluster) currentServers() []*server {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return slices.Clone(k.mu.servers)
 }
 
-// find is the process of a name; nil when there is none, or when it was taken out.
+// find returns the named process, or nil if it is unknown or was removed.
 func (k *cluster) find(name string) *worker {
-	for _, s := range k.list() {
+	for _, s := range k.currentServers() {
 		if s.Name == name {
 			return s.worker
 		}
 	}
-	for _, w := range k.users() {
+	for _, w := range k.nonServers() {
 		if w.Name == name {
 			return w
 		}
@@ -345,9 +360,9 @@ func (k *cluster) find(name string) *worker {
 	return nil
 }
 
-// server is the server of a name; nil when there is none, or when it was taken out.
+// server returns the named server, or nil if it is unknown or was removed.
 func (k *cluster) server(name string) *server {
-	for _, s := range k.list() {
+	for _, s := range k.currentServers() {
 		if s.Name == name {
 			return s
 		}
@@ -355,15 +370,16 @@ func (k *cluster) server(name string) *server {
 	return nil
 }
 
-// stopPatience is how long a process may take to end in order.
-const stopPatience = 10 * time.Second
+// stopTimeout is how long a graceful shutdown may take.
+const stopTimeout = 10 * time.Second
 
-// stop ends some processes in order, all at once, and says which do not.
-func stop(list []*worker) error {
+// stopAll shuts the processes down gracefully and concurrently. The error names those that did not
+// exit in time.
+func stopAll(list []*worker) error {
 	errs := make(chan error, len(list))
 	for _, w := range list {
-		w.order()
-		go func() { errs <- w.Process.Stop(stopPatience) }()
+		w.markStopRequested()
+		go func() { errs <- w.Process.Stop(stopTimeout) }()
 	}
 	var all []error
 	for range list {
@@ -372,21 +388,21 @@ func stop(list []*worker) error {
 	return errors.Join(all...)
 }
 
-// everyone is all processes that there ever were.
-func (k *cluster) everyone() []*worker {
+// allProcesses returns every process of the run, including removed servers.
+func (k *cluster) allProcesses() []*worker {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	var list []*worker
-	for _, s := range slices.Concat(k.mu.servers, k.mu.gone) {
+	for _, s := range slices.Concat(k.mu.servers, k.mu.removed) {
 		list = append(list, s.worker)
 	}
-	return slices.Concat(list, k.users(), k.mu.restored)
+	return slices.Concat(list, k.nonServers(), k.mu.restored)
 }
 
-// crashes looks for crashes in the logs, and records them.
-func (k *cluster) crashes() error {
+// recordCrashes searches the logs for crashes and records them in the history.
+func (k *cluster) recordCrashes() error {
 	var errs []error
-	for _, w := range k.everyone() {
+	for _, w := range k.allProcesses() {
 		lines, err := w.Crashes()
 		errs = append(errs, err)
 		for _, line := range lines {
@@ -397,35 +413,36 @@ func (k *cluster) crashes() error {
 	return errors.Join(errs...)
 }
 
-// whole looks whether members, lock holders and clients, which have ended, wrote all that they saw.
-func (k *cluster) whole() error {
+// checkHistoriesComplete returns an error if a member, lock holder or client exited without writing
+// its complete history.
+func (k *cluster) checkHistoriesComplete() error {
 	var errs []error
-	for _, w := range k.users() {
+	for _, w := range k.nonServers() {
 		if w.PID() == 0 || strings.HasPrefix(w.How(), "signal: ") {
-			continue // it never ran, or nobody expects more
+			continue // it never ran or was killed
 		}
 		dir := filepath.Dir(w.Log)
 		whole, err := workload.Whole(dir)
 		if err == nil && !whole {
-			err = fmt.Errorf("the history of %s in %s was cut: it could not be written", w.Name, dir)
+			err = fmt.Errorf("the history of %s in %s is truncated: it could not be written", w.Name, dir)
 		}
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
 }
 
-// takeDown ends everything that runs, members first.
-func (k *cluster) takeDown() error {
+// shutdown stops all processes, servers last, then copies the Raft logs and closes the disks.
+func (k *cluster) shutdown() error {
 	k.mu.Lock()
-	all, restored := slices.Concat(k.mu.servers, k.mu.gone), slices.Clone(k.mu.restored)
+	all, restored := slices.Concat(k.mu.servers, k.mu.removed), slices.Clone(k.mu.restored)
 	k.mu.Unlock()
-	err := errors.Join(stop(k.users()), stop(restored), k.whole())
+	err := errors.Join(stopAll(k.nonServers()), stopAll(restored), k.checkHistoriesComplete())
 	var servers []*worker
 	for _, s := range all {
 		servers = append(servers, s.worker)
 	}
-	err = errors.Join(err, stop(servers))
-	k.watchers.Wait()
+	err = errors.Join(err, stopAll(servers))
+	k.exitWatchers.Wait()
 	err = errors.Join(err, k.copyLogs())
 	for _, s := range all {
 		if s.disk != nil {

@@ -26,7 +26,8 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// What was told to end, and begins again at once, has not crashed, and how it ended is told.
+// A process that is stopped and immediately restarted is not recorded as crashed, and its exit
+// status is recorded.
 func TestCluster_Launch_RightAfterStop_IsNoCrash(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
@@ -41,11 +42,11 @@ func TestCluster_Launch_RightAfterStop_IsNoCrash(t *testing.T) {
 		if err := k.launch(w); err != nil {
 			t.Fatal(err)
 		}
-		if err := stop([]*worker{w}); err != nil {
+		if err := stopAll([]*worker{w}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	k.watchers.Wait()
+	k.exitWatchers.Wait()
 	if err := rec.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -54,8 +55,8 @@ func TestCluster_Launch_RightAfterStop_IsNoCrash(t *testing.T) {
 	}
 }
 
-// A server that was told to end in order, and ends with an error, is one that crashed. So is a member where nothing else goes wrong; elsewhere it may not be able
-// to leave.
+// A server that exits with an error after SIGTERM has crashed. So has a member, if the scenario has
+// only graceful faults. In other scenarios the member may be unable to leave.
 func TestCluster_Stop_PoliteOneEndsWithAnError_IsACrash(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
@@ -63,7 +64,7 @@ func TestCluster_Stop_PoliteOneEndsWithAnError_IsACrash(t *testing.T) {
 	rec := history.NewRecorder(&b, func() int64 { return 0 })
 	k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
 	for _, kind := range []string{"server", "member"} {
-		w := &worker{kind: kind, polite: kind == "server", Process: &procs.Process{Config: procs.Config{
+		w := &worker{kind: kind, mustExitCleanly: kind == "server", Process: &procs.Process{Config: procs.Config{
 			Name: kind, Args: []string{"sh", "-c", "trap 'exit 3' TERM; echo ready; while :; do sleep 0.01; done"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site,
 		}}}
 		if err := k.launch(w); err != nil {
@@ -72,11 +73,11 @@ func TestCluster_Stop_PoliteOneEndsWithAnError_IsACrash(t *testing.T) {
 		if !k.await(t.Context(), func() bool { return w.Tail(100) == "ready" }) {
 			t.Fatal("it does not begin")
 		}
-		if err := stop([]*worker{w}); err != nil {
+		if err := stopAll([]*worker{w}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	k.watchers.Wait()
+	k.exitWatchers.Wait()
 	if err := rec.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +88,7 @@ func TestCluster_Stop_PoliteOneEndsWithAnError_IsACrash(t *testing.T) {
 	}
 }
 
-// A member that begins anew when each server that it was first told of has been replaced is told of those that there are.
+// A member that restarts after all its original servers were replaced gets the current servers.
 func TestCluster_Launch_MemberAfterChanges_IsToldWhereServersAre(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
@@ -95,7 +96,7 @@ func TestCluster_Launch_MemberAfterChanges_IsToldWhereServersAre(t *testing.T) {
 	k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
 	log := filepath.Join(t.TempDir(), "stdout.log")
 	w := &worker{kind: "member", Process: &procs.Process{Config: procs.Config{Name: "m1", Args: []string{"echo", "--servers", "first:1", "--kinds", "room"}, Log: log, Site: site}}}
-	w.excuse()
+	w.expectExit()
 	k.members = []*worker{w}
 	for _, servers := range [][]string{{"a:1", "b:1"}, {"c:1"}} {
 		k.mu.servers = nil
@@ -107,7 +108,7 @@ func TestCluster_Launch_MemberAfterChanges_IsToldWhereServersAre(t *testing.T) {
 		}
 		<-w.Done()
 	}
-	k.watchers.Wait()
+	k.exitWatchers.Wait()
 	if err := rec.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +117,7 @@ func TestCluster_Launch_MemberAfterChanges_IsToldWhereServersAre(t *testing.T) {
 	}
 }
 
-// Two faults that have one process stopped are two: it goes on when both are over.
+// A process that two faults have paused resumes only after both have ended.
 func TestCluster_PausedTwice_GoesOnWhenBothAreOver(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
@@ -139,7 +140,8 @@ func TestCluster_PausedTwice_GoesOnWhenBothAreOver(t *testing.T) {
 	}
 }
 
-// A process that is paused while another fault has it killed stands still when that one is over, and goes on when both are.
+// A process that is paused while it is down restarts paused, and resumes after both faults have
+// ended.
 func TestCluster_PausedWhileItDoesNotRun_BeginsStopped(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
@@ -163,13 +165,14 @@ func TestCluster_PausedWhileItDoesNotRun_BeginsStopped(t *testing.T) {
 		}
 	}
 	err := w.Process.Kill()
-	k.watchers.Wait()
+	k.exitWatchers.Wait()
 	if err := errors.Join(err, rec.Close()); err != nil {
 		t.Error(err)
 	}
 }
 
-// Two faults that have one process killed are two: it begins when both are over. That a disk is well again ends neither.
+// A process that two faults have killed restarts only after both have ended. Healing its disk ends
+// neither.
 func TestCluster_KilledTwice_BeginsWhenBothAreOver(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
@@ -187,7 +190,7 @@ func TestCluster_KilledTwice_BeginsWhenBothAreOver(t *testing.T) {
 	}{
 		{k.Kill, false}, {lose, false}, {k.Revive, false}, {k.Start, false}, {k.Start, true},
 		{k.Stop, false}, {k.Kill, false}, {k.Start, false}, {k.Start, true},
-		{func(string) error { return w.Process.Kill() }, false}, {k.Revive, true}, {k.Kill, false}, {k.begin, true},
+		{func(string) error { return w.Process.Kill() }, false}, {k.Revive, true}, {k.Kill, false}, {k.ensureRunning, true},
 	} {
 		if err := step.do("s1"); err != nil || w.Runs() != step.runs {
 			t.Errorf("step %d: it runs is %t, want %t (%v)", i, w.Runs(), step.runs, err)
@@ -196,33 +199,34 @@ func TestCluster_KilledTwice_BeginsWhenBothAreOver(t *testing.T) {
 	if err := k.Kill("s1"); err != nil {
 		t.Error(err)
 	}
-	k.watchers.Wait()
+	k.exitWatchers.Wait()
 	if err := rec.Close(); err != nil {
 		t.Error(err)
 	}
 }
 
-// Machines were not all started at one moment: the clock of each process begins elsewhere, and at the same place when it starts again. That is written down.
+// Machines boot at different times, so each process has its own clock offset. The offset survives a
+// restart and is recorded.
 func TestCluster_StartClock_IsTheProcessesOwn(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	var b bytes.Buffer
-	k := &cluster{config: &Config{Scenario: Scenario{Faults: clocks}, Note: t.Logf}, rec: history.NewRecorder(&b, func() int64 { return 0 }), guarded: "/run/resource"}
-	begins := map[time.Duration]string{}
+	k := &cluster{config: &Config{Scenario: Scenario{Faults: clocks}, Note: t.Logf}, rec: history.NewRecorder(&b, func() int64 { return 0 }), resourceSocket: "/run/resource"}
+	started := map[time.Duration]string{}
 	for _, life := range []string{"1 s1", "1 s2", "1 m1", "2 s1"} {
 		var name string
 		if _, err := fmt.Sscan(life, &k.config.Seed, &name); err != nil {
 			t.Fatal(err)
 		}
 		ahead := k.startClock(name).Step
-		if ahead <= 0 || begins[ahead] != "" || k.startClock(name).Step != ahead {
-			t.Errorf("seed and process %s: the clock begins %v ahead, then %v; others: %v", life, ahead, k.startClock(name).Step, begins)
+		if ahead <= 0 || started[ahead] != "" || k.startClock(name).Step != ahead {
+			t.Errorf("seed and process %s: the clock begins %v ahead, then %v; others: %v", life, ahead, k.startClock(name).Step, started)
 		}
-		begins[ahead] = life
+		started[ahead] = life
 	}
 	w := &worker{kind: "server", leaving: true, Process: &procs.Process{Config: procs.Config{Name: "s1", Args: []string{"true"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site}}}
 	err := k.launch(w)
-	k.watchers.Wait()
+	k.exitWatchers.Wait()
 	if err := errors.Join(err, k.rec.Close()); err != nil {
 		t.Fatal(err)
 	}
@@ -231,12 +235,12 @@ func TestCluster_StartClock_IsTheProcessesOwn(t *testing.T) {
 	}
 }
 
-// A process that has just been started cannot be told at once how its clock is to go.
+// A process that has just started does not listen on its clock socket yet.
 func TestCluster_Clock_JustStarted(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	dir := t.TempDir()
-	k := &cluster{config: &Config{Scenario: Scenario{Faults: clocks}}, guarded: filepath.Join(dir, "resource")}
+	k := &cluster{config: &Config{Scenario: Scenario{Faults: clocks}}, resourceSocket: filepath.Join(dir, "resource")}
 	k.members = []*worker{{kind: "member", Process: &procs.Process{Config: procs.Config{Name: "m1", Args: []string{"sleep", "60"}, Log: filepath.Join(dir, "stdout.log"), Site: site}}}}
 	if err := k.members[0].Process.Start(); err != nil {
 		t.Fatal(err)
@@ -264,20 +268,20 @@ func TestCluster_Clock_JustStarted(t *testing.T) {
 	}
 }
 
-// A clock that can't be set is no fault that was done, unless the process was stopped or killed meanwhile.
+// Failing to set a clock is an error, unless the process was paused or killed in the meantime.
 func TestCluster_Clock_ProcessDoesNotAnswer_IsAnError(t *testing.T) {
 	for name, stops := range map[string]bool{"it runs": false, "it is stopped meanwhile": true} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel() // as long as a process may take to answer
+			t.Parallel() // waits for the response timeout
 			site := procs.OpenMachine()
 			defer site.Close()
-			dir, err := shortFolder(t.TempDir())
+			dir, err := shortDir(t.TempDir())
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer func() { _ = os.RemoveAll(dir) }()
 			m := procs.Process{Config: procs.Config{Name: "m1", Args: []string{"sleep", "60"}, Log: filepath.Join(dir, "stdout.log"), Site: site}}
-			k := &cluster{config: &Config{Scenario: Scenario{Faults: []nemesis.Fault{{Kind: nemesis.Drift}}}}, guarded: filepath.Join(dir, "guarded"), members: []*worker{{kind: "member", Process: &m}}}
+			k := &cluster{config: &Config{Scenario: Scenario{Faults: []nemesis.Fault{{Kind: nemesis.Drift}}}}, resourceSocket: filepath.Join(dir, "guarded"), members: []*worker{{kind: "member", Process: &m}}}
 			if err := m.Start(); err != nil {
 				t.Fatal(err)
 			}
@@ -300,7 +304,7 @@ func TestCluster_Clock_ProcessDoesNotAnswer_IsAnError(t *testing.T) {
 	}
 }
 
-// A server that is being taken out may end by itself, also when another fault has just started it anew.
+// A server that is being removed may exit on its own, even if another fault has just restarted it.
 func TestCluster_Launch_ServerIsTakenOutMeanwhile_IsNoCrash(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
@@ -310,12 +314,12 @@ func TestCluster_Launch_ServerIsTakenOutMeanwhile_IsNoCrash(t *testing.T) {
 		k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
 		w := &worker{kind: "server", Process: &procs.Process{Config: procs.Config{Name: "s1", Args: []string{"false"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site}}}
 		for _, yes := range leaving {
-			w.leaves(yes)
+			w.setLeaving(yes)
 		}
 		if err := k.launch(w); err != nil {
 			t.Fatal(err)
 		}
-		k.watchers.Wait()
+		k.exitWatchers.Wait()
 		if err := rec.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -331,7 +335,8 @@ func TestCluster_Launch_ServerIsTakenOutMeanwhile_IsNoCrash(t *testing.T) {
 	}
 }
 
-// fakeCluster has a vote, once only when it is told so. It removes a server and answers nobody, until it is told that it can.
+// fakeCluster reports itself as a voter, only once if once is set. It removes a server without
+// responding until answers is set.
 type fakeCluster struct {
 	apiv1.UnimplementedClusterServer
 	answers atomic.Bool
@@ -354,7 +359,7 @@ func (f *fakeCluster) RemoveServer(ctx context.Context, _ *apiv1.RemoveServerReq
 	return nil, apiv1.Status(apiv1.ReasonInvalidArgument, `there is no server "s1"`, nil, 0).Err()
 }
 
-// serve answers at an address until the test ends, and returns the address.
+// serve listens on address until the test ends, and returns the actual address.
 func (f *fakeCluster) serve(t *testing.T, address string) string {
 	t.Helper()
 	l, err := net.Listen("tcp", address)
@@ -368,7 +373,8 @@ func (f *fakeCluster) serve(t *testing.T, address string) string {
 	return l.Addr().String()
 }
 
-// A server whose removal came about when nobody waited for it any more has not crashed when it is refused, and is gone in the end.
+// If a removal takes effect after its request timed out, the server's exit is not a crash, and the
+// server ends up removed.
 func TestCluster_Remove_NobodyHeardOfIt_IsDoneInTheEnd(t *testing.T) {
 	api := &fakeCluster{}
 	site := procs.OpenMachine()
@@ -377,21 +383,21 @@ func TestCluster_Remove_NobodyHeardOfIt_IsDoneInTheEnd(t *testing.T) {
 	rec := history.NewRecorder(&b, func() int64 { return 0 })
 	k := &cluster{hosts: &hosts{machine: site}, config: &Config{Note: t.Logf}, rec: rec}
 	process := func(name string) *worker {
-		return &worker{kind: "server", polite: true, Process: &procs.Process{Config: procs.Config{Name: name, Args: []string{"false"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site}}}
+		return &worker{kind: "server", mustExitCleanly: true, Process: &procs.Process{Config: procs.Config{Name: name, Args: []string{"false"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site}}}
 	}
 	removed, stays := &server{worker: process("s1")}, &server{worker: process("s2"), grpc: api.serve(t, "127.0.0.1:0")}
 	k.mu.servers = []*server{removed, stays}
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	if k.remove(ctx, removed) {
-		t.Fatal("it was removed, and nobody said so")
+		t.Fatal("the removal was reported as confirmed")
 	}
-	if err := k.begin("s1"); err != nil { // as it is when all faults are over
+	if err := k.ensureRunning("s1"); err != nil { // as heal does
 		t.Fatal(err)
 	}
-	k.watchers.Wait()
+	k.exitWatchers.Wait()
 	api.answers.Store(true)
-	k.removeAgain(t.Context())
+	k.retryRemovals(t.Context())
 	if got := k.Servers(); !slices.Equal(got, []string{"s2"}) {
 		t.Errorf("the cluster has %v", got)
 	}
@@ -403,9 +409,10 @@ func TestCluster_Remove_NobodyHeardOfIt_IsDoneInTheEnd(t *testing.T) {
 	}
 }
 
-// A damaged server that refuses to start has not crashed, also when it does so again since nobody could take its place in time.
+// A corrupt server that refuses to start has not crashed, even if it refuses again after its
+// replacement timed out.
 func TestCluster_Damage_NobodyTakesItsPlace_IsNoCrash(t *testing.T) {
-	binary := filepath.Join(t.TempDir(), "berth") // whose first server refuses to start, and whose second one never has a vote
+	binary := filepath.Join(t.TempDir(), "berth") // s1 refuses to start, and s2 never becomes a voter
 	if err := os.WriteFile(binary, []byte("#!/bin/sh\n[ $3 = s1 ] || exec sleep 60\nexit 1\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -430,16 +437,16 @@ func TestCluster_Damage_NobodyTakesItsPlace_IsNoCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	k.mu.servers = []*server{s1}
-	(&fakeCluster{once: true}).serve(t, s1.grpc) // before it is damaged
+	(&fakeCluster{once: true}).serve(t, s1.grpc) // until it is corrupted
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	if what, _, err := k.Damage(ctx, "s1", 1); err != nil || !strings.Contains(what, "refused to start: s2 was added, has no vote so far") {
+	if what, _, err := k.Damage(ctx, "s1", 1); err != nil || !strings.Contains(what, "refused to start: s2 was added but is not a voter yet") {
 		t.Fatalf("%s (%v)", what, err)
 	}
-	if err := errors.Join(k.begin("s1"), stop([]*worker{k.find("s2")})); err != nil { // as it is when all faults are over
+	if err := errors.Join(k.ensureRunning("s1"), stopAll([]*worker{k.find("s2")})); err != nil { // as heal does
 		t.Fatal(err)
 	}
-	k.watchers.Wait()
+	k.exitWatchers.Wait()
 	if err := k.rec.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -448,7 +455,8 @@ func TestCluster_Damage_NobodyTakesItsPlace_IsNoCrash(t *testing.T) {
 	}
 }
 
-// Where servers throw their logs away there is one left to hold the history against, and each server has to do so in some run.
+// With compaction, one server keeps its log for checking the history, and every server compacts
+// with some seed.
 func TestCluster_Compact_OneServerKeepsItsLog(t *testing.T) {
 	keepers := map[string]bool{}
 	for seed := range uint64(12) {
@@ -463,8 +471,8 @@ func TestCluster_Compact_OneServerKeepsItsLog(t *testing.T) {
 				t.Fatal(err)
 			}
 			var keep []string
-			for _, s := range k.list() {
-				if s.Args[slices.Index(s.Args, "--snapshot-entries")+1] == fmt.Sprint(keepsAll) {
+			for _, s := range k.currentServers() {
+				if s.Args[slices.Index(s.Args, "--snapshot-entries")+1] == fmt.Sprint(neverSnapshot) {
 					keep = append(keep, s.Name)
 				}
 			}

@@ -12,47 +12,51 @@ import (
 // Limits of a run.
 const (
 	DurationMin = 2 * time.Second
-	DurationMax = 30 * time.Minute // its history is judged in memory
-	// memberTTL, sessionTTL and readLease are short, so that leases run out within a fault.
+	DurationMax = 30 * time.Minute // the history is checked in memory
+	// memberTTL, sessionTTL and readLease are short, so that leases expire during a fault.
 	memberTTL  = 2 * time.Second
 	sessionTTL = 2 * time.Second
 	readLease  = 2 * time.Second
-	// clientsMax bounds the clients; identities are shared by few of them.
+	// clientsMax limits the number of clients, so that only a few share each identity.
 	clientsMax = 64
 )
 
-// Config says what is to be run. The zero value of a field is its default.
+// Config describes a run. A zero field selects its default.
 type Config struct {
 	Scenario Scenario
-	// Seed is where all choices come from.
+	// Seed determines all random choices.
 	Seed uint64
-	// Duration is how long faults come and go. Default 15 s.
+	// Duration is the length of the fault phase. The default is 15s.
 	Duration time.Duration
-	// Tier is 2 or 3. Default: the least in which the scenario can be run.
+	// Tier is 2 (processes on the loopback interface) or 3 (a network namespace for each process).
+	// The default is the lowest tier that supports the scenario.
 	Tier int
-	// Network is how hosts are joined in tier 3. Default: by TAP devices where there are any, and otherwise by pairs of veth devices.
+	// Network selects how hosts are connected in tier 3. The default is TAP devices if they are
+	// available, and veth pairs otherwise.
 	Network switchnet.Kind
-	// Root is the folder that gets the run's folder. Needed.
+	// Root is the directory in which the run directory is created. It is required.
 	Root string
-	// Binary is the berth that runs, and Command how it is told to be a member, a lock holder, a client or a disk of the test: the words
-	// between the binary and "member", "locker", "asker" and "disk". Needed; a scenario about clocks builds a berth of its own, of Source, instead.
+	// Binary is the path of the berth binary, and is required. A scenario with clock faults builds
+	// its own from Source instead. Command holds the arguments between the binary and the test
+	// subcommands "member", "locker", "asker" and "disk".
 	Binary  string
 	Command []string
-	// Source is the directory of berth's source, from which a berth is built whose clocks can be skewed, when a scenario is about
-	// clocks; empty where there is none.
+	// Source is the directory of berth's source, or empty if it is unavailable. Only scenarios with
+	// clock faults need it.
 	Source string
-	// Members, Lockers and Clients are how many there are; clients within the process of the test. Askers are processes in which clients ask as well.
-	// Defaults 3, 2, 8 and 1.
+	// Members, Lockers and Askers are the numbers of member, lock holder and client processes; the
+	// defaults are 3, 2 and 1. Clients is the number of clients inside the test process; the
+	// default is 8.
 	Members, Lockers, Clients, Askers int
-	// Rest is how long a client rests between two operations, at the mean. Default 15 ms.
+	// Rest is the mean delay between a client's operations. The default is 15ms.
 	Rest time.Duration
-	// Mutant is the name of the fault that was put into the binary on purpose; empty for none.
+	// Mutant names the deliberate bug in Binary, if there is one.
 	Mutant string
 	// Again is the command that repeats the run.
 	Again string
-	// Version and Commit are those of the binary.
+	// Version and Commit identify the binary.
 	Version, Commit string
-	// Note gets what people should know while it runs. May be nil.
+	// Note receives progress messages. It may be nil.
 	Note func(format string, args ...any)
 }
 
@@ -78,7 +82,7 @@ func (c *Config) withDefaults() {
 	}
 }
 
-// Validate reports every fault of the Config at once.
+// Validate returns an error that lists every invalid field.
 func (c Config) Validate() error {
 	c.withDefaults()
 	var errs []error
@@ -87,28 +91,28 @@ func (c Config) Validate() error {
 			errs = append(errs, fmt.Errorf(format, args...))
 		}
 	}
-	fault(c.Scenario.Name == "" || c.Scenario.Servers < 1 || c.Scenario.Servers > 9, "scenario %q has %d servers: 1 to 9 are allowed", c.Scenario.Name, c.Scenario.Servers)
-	fault(c.Duration < DurationMin || c.Duration > DurationMax, "duration %v: %v to %v is allowed", c.Duration, DurationMin, DurationMax)
+	fault(c.Scenario.Name == "" || c.Scenario.Servers < 1 || c.Scenario.Servers > 9, "scenario %q has %d servers: must be between 1 and 9", c.Scenario.Name, c.Scenario.Servers)
+	fault(c.Duration < DurationMin || c.Duration > DurationMax, "duration %v: must be between %v and %v", c.Duration, DurationMin, DurationMax)
 	if least := nemesis.Certain(c.Scenario.Faults); len(c.Scenario.Faults) > 0 {
-		fault(c.Duration < least, "duration %v: %s needs %v, or there may be no fault at all", c.Duration, c.Scenario.Name, least)
+		fault(c.Duration < least, "duration %v: %s needs %v to be sure of at least one fault", c.Duration, c.Scenario.Name, least)
 	}
-	fault(c.Tier != 2 && c.Tier != 3, "tier %d: 2 and 3 can be run here", c.Tier)
-	fault(c.Tier < c.Scenario.Tier(), "scenario %s needs tier %d: its faults are of the network", c.Scenario.Name, c.Scenario.Tier())
-	fault(c.Network != "" && c.Network != switchnet.TAP && c.Network != switchnet.Veth, "network %q: %s and %s are there", c.Network, switchnet.TAP, switchnet.Veth)
-	fault(c.Root == "", "the folder for the run is missing")
-	fault(c.Binary == "", "the binary is missing")
-	fault(c.Members < 1 || c.Members > 9, "%d members: 1 to 9 are allowed", c.Members)
-	fault(c.Lockers < 0 || c.Lockers > 9, "%d lock holders: at most 9 are allowed", c.Lockers)
-	fault(c.Scenario.Unfenced && c.Lockers < 2, "%d lock holders: %s needs two, one that loses a lock and one that gets it", c.Lockers, c.Scenario.Name)
-	fault(c.Askers < 1 || c.Askers > 3, "%d processes of clients: 1 to 3 are allowed", c.Askers)
-	fault(c.Clients < 1 || c.Clients > clientsMax, "%d clients: 1 to %d are allowed", c.Clients, clientsMax)
+	fault(c.Tier != 2 && c.Tier != 3, "tier %d: must be 2 or 3", c.Tier)
+	fault(c.Tier < c.Scenario.Tier(), "scenario %s needs tier %d because it has network faults", c.Scenario.Name, c.Scenario.Tier())
+	fault(c.Network != "" && c.Network != switchnet.TAP && c.Network != switchnet.Veth, "network %q: must be %s or %s", c.Network, switchnet.TAP, switchnet.Veth)
+	fault(c.Root == "", "the root directory for runs is required")
+	fault(c.Binary == "", "the binary is required")
+	fault(c.Members < 1 || c.Members > 9, "%d members: must be between 1 and 9", c.Members)
+	fault(c.Lockers < 0 || c.Lockers > 9, "%d lock holders: must be at most 9", c.Lockers)
+	fault(c.Scenario.Unfenced && c.Lockers < 2, "%d lock holders: %s needs two, one that loses a lock and one that acquires it", c.Lockers, c.Scenario.Name)
+	fault(c.Askers < 1 || c.Askers > 3, "%d client processes: must be between 1 and 3", c.Askers)
+	fault(c.Clients < 1 || c.Clients > clientsMax, "%d clients: must be between 1 and %d", c.Clients, clientsMax)
 	return errors.Join(errs...)
 }
 
-// UnavailableError: the run needs something that this machine, or this user, has not.
+// UnavailableError indicates that the machine or the user does not meet a requirement of the run.
 type UnavailableError struct{ Err error }
 
-// Error says what.
+// Error names the requirement.
 func (e *UnavailableError) Error() string { return "it cannot be run here: " + e.Err.Error() }
 
 // Unwrap returns the reason.

@@ -8,9 +8,10 @@ import (
 	"path/filepath"
 )
 
-// damage flips a bit of one file below a directory, or cuts the file off, and says what it did. The file is drawn first, however large
-// it is, or no snapshot would ever be hit beside a log, and then the byte.
-func damage(dir string, rng *rand.Rand) (string, error) {
+// corruptFile flips one bit of a file under dir, or truncates the file, and describes what it did.
+// It first picks the file, regardless of size, and then the offset. Otherwise it would almost never
+// hit a small snapshot next to a large log.
+func corruptFile(dir string, rng *rand.Rand) (string, error) {
 	type file struct {
 		path string
 		size int64
@@ -36,12 +37,12 @@ func damage(dir string, rng *rand.Rand) (string, error) {
 		return "", err
 	}
 	if rng.IntN(3) == 0 {
-		return fmt.Sprintf("%s cut off after %d of %d bytes", short, at, f.size), os.Truncate(f.path, at)
+		return fmt.Sprintf("%s truncated to %d of %d bytes", short, at, f.size), os.Truncate(f.path, at)
 	}
 	b, err := os.ReadFile(f.path)
 	if err != nil {
 		return "", err
 	}
 	b[at] ^= 1 << rng.IntN(8)
-	return fmt.Sprintf("%s: a bit of byte %d of %d flipped", short, at, f.size), os.WriteFile(f.path, b, 0o600)
+	return fmt.Sprintf("%s: flipped a bit in byte %d of %d", short, at, f.size), os.WriteFile(f.path, b, 0o600)
 }

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// A small file beside a large one is damaged as often, each time in one place, and nothing else is.
+// A small file is corrupted as often as a large one, in one place each time, and no other file
+// changes.
 func TestDamage_LargeAndSmallFile_BothAreHit(t *testing.T) {
 	dir := t.TempDir()
 	files := map[string][]byte{"log.db": bytes.Repeat([]byte{7}, 1<<20), "snapshots/1": bytes.Repeat([]byte{7}, 100), "empty": nil}
@@ -23,7 +24,7 @@ func TestDamage_LargeAndSmallFile_BothAreHit(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		what, err := damage(dir, rand.New(rand.NewPCG(seed, 1)))
+		what, err := corruptFile(dir, rand.New(rand.NewPCG(seed, 1)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -55,12 +56,12 @@ func TestDamage_LargeAndSmallFile_BothAreHit(t *testing.T) {
 }
 
 func TestDamage_NoFiles_IsSaid(t *testing.T) {
-	if what, err := damage(t.TempDir(), rand.New(rand.NewPCG(1, 1))); err != nil || !strings.HasPrefix(what, "nothing") {
+	if what, err := corruptFile(t.TempDir(), rand.New(rand.NewPCG(1, 1))); err != nil || !strings.HasPrefix(what, "nothing") {
 		t.Errorf("%q, %v", what, err)
 	}
 }
 
-// What a scenario is there to damage has to be there: a server has snapshots when it makes them.
+// The damage scenario must produce snapshots, or there would be none to corrupt.
 func TestScenarios_Damage_ServersMakeSnapshots(t *testing.T) {
 	if s, ok := Find("damage"); !ok || !s.Compact {
 		t.Errorf("damage: %t, compact is %t", ok, s.Compact)

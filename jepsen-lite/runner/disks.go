@@ -10,28 +10,28 @@ import (
 	"github.com/berth/berth/jepsen-lite/nemesis"
 )
 
-// PowerLoss takes power from servers, from all of them at once, and in the middle of whatever they sync.
+// PowerLoss cuts the power of the named servers simultaneously, even in the middle of a sync.
 func (k *cluster) PowerLoss(names []string, keepPercent int, draw uint64) error {
-	k.power.Lock()
-	defer k.power.Unlock()
-	each := func(does func(i int, name string) error) error {
+	k.powerMu.Lock()
+	defer k.powerMu.Unlock()
+	each := func(do func(i int, name string) error) error {
 		errs := make([]error, len(names))
 		var all sync.WaitGroup
 		for i, name := range names {
-			all.Go(func() { errs[i] = does(i, name) })
+			all.Go(func() { errs[i] = do(i, name) })
 		}
 		all.Wait()
 		return errors.Join(errs...)
 	}
-	disk := func(name string, does func(*lossyfs.Disk) error) error {
+	disk := func(name string, do func(*lossyfs.Disk) error) error {
 		if s := k.server(name); s != nil && s.disk != nil {
-			return does(s.disk)
+			return do(s.disk)
 		}
 		return nil
 	}
 	for _, name := range names {
 		if s := k.server(name); s != nil {
-			s.excuse() // what it syncs may fail before it is killed
+			s.expectExit() // a sync may fail before the kill arrives
 		}
 	}
 	return errors.Join(
@@ -44,7 +44,8 @@ func (k *cluster) PowerLoss(names []string, keepPercent int, draw uint64) error 
 		}))
 }
 
-// Disk has a server's disk be so as well, until undo is called. A server whose disk fails may end, when it says of what.
+// Disk adds fault f to a server's disk until undo is called. The server may then exit, provided
+// that it logs the disk error.
 func (k *cluster) Disk(name string, f nemesis.DiskFault) (undo func() error, err error) {
 	s := k.server(name)
 	if s == nil || s.disk == nil {
@@ -52,41 +53,42 @@ func (k *cluster) Disk(name string, f nemesis.DiskFault) (undo func() error, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.faults = append(s.faults, &f)
-	s.blamed = append(s.blamed, wordsOf(f)...)
+	s.diskFaults = append(s.diskFaults, &f)
+	s.diskErrors = append(s.diskErrors, diskErrorStrings(f)...)
 	undo = func() error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.faults = slices.DeleteFunc(s.faults, func(x *nemesis.DiskFault) bool { return x == &f })
+		s.diskFaults = slices.DeleteFunc(s.diskFaults, func(x *nemesis.DiskFault) bool { return x == &f })
 		return s.setDiskLocked()
 	}
 	return undo, s.setDiskLocked()
 }
 
-// mendDisk takes all faults of a server's disk back.
-func (s *server) mendDisk() error {
+// healDisk removes all faults from the server's disk.
+func (s *server) healDisk() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.disk == nil {
 		return nil
 	}
-	s.faults = nil
+	s.diskFaults = nil
 	return s.setDiskLocked()
 }
 
-// setDiskLocked has the disk be as all faults together make it.
-func (s *server) setDiskLocked() error { return s.disk.SetFaults(faultsOf(s.faults)) }
+// setDiskLocked applies the combination of the active disk faults.
+func (s *server) setDiskLocked() error { return s.disk.SetFaults(combineDiskFaults(s.diskFaults)) }
 
-// well is a disk that is well, and takes POSIX by its word about directories: what was made in one is there after a loss of power
-// when that directory was synced, and not when something else was.
-var well = lossyfs.Faults{StrictDirectories: true}
+// healthyDisk injects no errors, and gives only the POSIX guarantee for directories: a new entry
+// survives a power loss only if its own directory was synced.
+var healthyDisk = lossyfs.Faults{StrictDirectories: true}
 
-// fullBytes is less than what a server has on its disk from the beginning.
+// fullBytes is a capacity that even a new server's files exceed.
 const fullBytes = 1
 
-// faultsOf is what faults together make of a disk, in its own words. They are of all files unless each is of the same ones.
-func faultsOf(list []*nemesis.DiskFault) lossyfs.Faults {
-	all := well
+// combineDiskFaults translates disk faults into one lossyfs configuration. The result applies to
+// all files unless every fault has the same file pattern.
+func combineDiskFaults(list []*nemesis.DiskFault) lossyfs.Faults {
+	all := healthyDisk
 	for i, f := range list {
 		all.SyncDelay = max(all.SyncDelay, f.Sync)
 		if f.BadSyncs {
@@ -113,8 +115,8 @@ func faultsOf(list []*nemesis.DiskFault) lossyfs.Faults {
 	return all
 }
 
-// wordsOf are the errors of a disk's fault, as a server names them.
-func wordsOf(f nemesis.DiskFault) (words []string) {
+// diskErrorStrings returns the error messages that fault f can cause in a server's log.
+func diskErrorStrings(f nemesis.DiskFault) (words []string) {
 	if f.Full || f.Copies {
 		words = append(words, syscall.ENOSPC.Error())
 	}

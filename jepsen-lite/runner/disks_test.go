@@ -11,14 +11,14 @@ import (
 	"github.com/berth/berth/jepsen-lite/procs"
 )
 
-// Each fault of a disk is one of the file system below it, and two at a time are both.
+// Each disk fault maps to a file system fault, and two faults combine.
 func TestFaultsOf_Faults_AreTheFileSystems(t *testing.T) {
 	type faults = nemesis.DiskFault
 	for _, x := range []struct {
 		faults []faults
 		want   lossyfs.Faults
 	}{
-		{nil, well},
+		{nil, healthyDisk},
 		{[]faults{{Full: true}}, lossyfs.Faults{StrictDirectories: true, Capacity: fullBytes}},
 		{[]faults{{Full: true, Copies: true}}, lossyfs.Faults{StrictDirectories: true, Capacity: fullBytes, Write: syscall.ENOSPC}},
 		{[]faults{{BadSyncs: true}}, lossyfs.Faults{StrictDirectories: true, Sync: syscall.EIO}},
@@ -33,15 +33,15 @@ func TestFaultsOf_Faults_AreTheFileSystems(t *testing.T) {
 		for _, f := range x.faults {
 			list = append(list, &f)
 		}
-		if got := faultsOf(list); got != x.want {
+		if got := combineDiskFaults(list); got != x.want {
 			t.Errorf("%+v: %+v, want %+v", x.faults, got, x.want)
 		}
 	}
 }
 
-// A server whose disk fails may end, when it names what the disk did; one that says nothing of it has crashed.
+// A server with a failing disk may exit if it logs the disk error. Otherwise it has crashed.
 func TestWorker_EndedByItself_NamesWhatItsDiskDid(t *testing.T) {
-	eio, enospc := wordsOf(nemesis.DiskFault{BadReads: true}), wordsOf(nemesis.DiskFault{Full: true})
+	eio, enospc := diskErrorStrings(nemesis.DiskFault{BadReads: true}), diskErrorStrings(nemesis.DiskFault{Full: true})
 	for _, x := range []struct {
 		log     string
 		blamed  []string
@@ -60,14 +60,14 @@ func TestWorker_EndedByItself_NamesWhatItsDiskDid(t *testing.T) {
 		if err := os.WriteFile(path, []byte(x.log), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		w := &worker{Process: &procs.Process{Config: procs.Config{Log: path}}, blamed: x.blamed, excused: x.excused}
-		if got := w.mayEnd(); got != x.want {
+		w := &worker{Process: &procs.Process{Config: procs.Config{Log: path}}, diskErrors: x.blamed, exitExpected: x.excused}
+		if got := w.exitAllowed(); got != x.want {
 			t.Errorf("it says %q, its disk did %q, excused %t: %t", x.log, x.blamed, x.excused, got)
 		}
 	}
 }
 
-// As many faults of disks at a time as there can be leave a majority of disks whole.
+// Concurrent disk faults always leave a majority of the disks healthy.
 func TestScenarios_DisksThatFail_AreAMinority(t *testing.T) {
 	for _, s := range Scenarios() {
 		lanes := 1

@@ -1,14 +1,20 @@
-// Package runner runs one scenario of faults against a cluster of real processes, and leaves a folder that says what was
-// seen.
+// Package runner runs a fault scenario against a cluster of real processes and writes the results
+// to a run directory.
 //
-// A run has phases: the cluster starts and is loaded; faults come and go, as package nemesis has planned from the seed; they
-// end, and everything must work again; everything is read once more, from each server; everything is taken down, and what
-// is left behind is counted. Its history is one file, in the form of package history, on one clock.
+// A run has five phases:
+//   - Steady: the cluster starts and the workload begins.
+//   - Faults: the runner injects the faults that package nemesis planned from the seed.
+//   - Healed: all faults end, and every kind of operation must work again.
+//   - Final: the runner reads the whole state from every server.
+//   - Teardown: all processes stop, and the runner counts leaked resources.
 //
-// In tier 2 the processes share this machine's loopback interface. In tier 3 each has a host of its own, and the hosts are
-// joined by a switch (package switchnet) whose links can be changed. The clients dial from a host, too. The questions that
-// the test itself asks, who leads and what the digests are, are put to each server from its own host: no fault of the
-// network reaches them.
+// The history of a run is a single file in the format of package history, with timestamps from one
+// clock.
 //
-// Goroutines: those of Run are its own, and have ended when it returns.
+// In tier 2 all processes share the loopback interface. In tier 3 each process has its own host,
+// and a switch (package switchnet) with controllable links connects the hosts. The clients dial
+// from a host too. The runner sends its own queries, such as those for the leader and the state
+// digests, from each server's own host, so network faults do not affect them.
+//
+// All goroutines that [Run] starts have exited when it returns.
 package runner

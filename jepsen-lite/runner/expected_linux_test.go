@@ -7,7 +7,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/nemesis"
 )
 
-// expected is the shortest run of a scenario that breaks a promise on purpose.
+// expected returns the shortest run of a scenario that violates a guarantee on purpose.
 func expected(t *testing.T, name string) Config {
 	t.Helper()
 	c := short(t)

@@ -11,7 +11,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/nemesis"
 )
 
-// The first step takes three seconds, and the plan has given it one.
+// The first step takes three seconds, although the plan allows it one.
 func TestFollow_StepIsLate_NextOneWaitsWhenItIsToComeInTurn(t *testing.T) {
 	const s = time.Second
 	steps := []nemesis.Step{{At: 0}, {At: 1 * s}, {At: 5 * s}}
@@ -29,7 +29,7 @@ func TestFollow_StepIsLate_NextOneWaitsWhenItIsToComeInTurn(t *testing.T) {
 			begin := time.Now()
 			var mu sync.Mutex
 			var began []time.Duration
-			err := follow(t.Context(), steps, 6*s, tt.inTurn, func(number uint64, _ nemesis.Step) error {
+			err := runSteps(t.Context(), steps, 6*s, tt.inTurn, func(number uint64, _ nemesis.Step) error {
 				mu.Lock()
 				began = append(began, time.Since(begin))
 				mu.Unlock()

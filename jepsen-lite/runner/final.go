@@ -13,9 +13,9 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// probe asks every server once, also those that were added, which no client asks alone.
+// probe reads once from every server. That includes added servers, to which no client is pinned.
 func (r *run) probe(ctx context.Context) error {
-	for _, s := range r.list() {
+	for _, s := range r.currentServers() {
 		c, err := r.client(s)
 		if err != nil {
 			return err
@@ -28,13 +28,16 @@ func (r *run) probe(ctx context.Context) error {
 	return nil
 }
 
-// final reads everything once more: every identity and the whole state from every server, and the digests of all at one index. The first server is asked
-// for the identities again, in the end: that the last one has some no more is only seen to be wrong when another one has them later. It is asked for those
-// that are on their way until they are there, now that nobody wants anything else of them.
-func (r *run) final(ctx context.Context) error {
+// finalReads reads every identity and the whole state from every server, and records all digests at
+// one index.
+//
+// It reads from the first server again at the end, because an identity that the last server lacks
+// is only shown to be lost if a later read returns it. It then waits for the unsettled identities,
+// which no client is changing at this point.
+func (r *run) finalReads(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, finalTimeout)
 	defer cancel()
-	servers := r.list()
+	servers := r.currentServers()
 	var unsettled []string
 	for _, s := range append(servers, servers[0]) {
 		var err error
@@ -42,18 +45,19 @@ func (r *run) final(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := r.settle(ctx, servers[0], unsettled); err != nil {
+	if err := r.awaitSettled(ctx, servers[0], unsettled); err != nil {
 		return err
 	}
 	for range exportRounds {
-		if err := r.exports(ctx); err != nil {
+		if err := r.exportAll(ctx); err != nil {
 			return err
 		}
 	}
-	return r.digests(ctx)
+	return r.recordFinalDigests(ctx)
 }
 
-// readAll reads identities from a server, and returns the keys of those that are on their way to an owner, or from one.
+// readAll reads identities from a server and returns the keys of those that are being activated or
+// released.
 func (r *run) readAll(ctx context.Context, s *server, keys []string) (unsettled []string, err error) {
 	c, err := r.client(s)
 	if err != nil {
@@ -61,13 +65,13 @@ func (r *run) readAll(ctx context.Context, s *server, keys []string) (unsettled 
 	}
 	unsettled, err = workload.ReadAll(ctx, r.rec, apiv1.NewPlacementsClient(c.Conn()), s.Name, identityKind, keys)
 	if err = errors.Join(err, c.Close()); err != nil {
-		return nil, fmt.Errorf("read everything from %s: %w", s.Name, err)
+		return nil, fmt.Errorf("read all identities from %s: %w", s.Name, err)
 	}
 	return unsettled, nil
 }
 
-// settle asks a server for identities that are on their way until they are there.
-func (r *run) settle(ctx context.Context, s *server, unsettled []string) error {
+// awaitSettled polls a server until the given identities are settled or absent.
+func (r *run) awaitSettled(ctx context.Context, s *server, unsettled []string) error {
 	if len(unsettled) == 0 {
 		return nil
 	}
@@ -80,18 +84,18 @@ func (r *run) settle(ctx context.Context, s *server, unsettled []string) error {
 		}
 		return err == nil && len(left) == 0
 	}) {
-		return fmt.Errorf("%v after the last request these are still on their way to an owner, or from one: %s", healTimeout, strings.Join(unsettled, ", "))
+		return fmt.Errorf("%v after the last request, these identities are still being activated or released: %s", healTimeout, strings.Join(unsettled, ", "))
 	}
 	return nil
 }
 
-// exportRounds is how often the state of all servers is saved in the end. Each asks for an index that nobody has seen, so it takes
-// several until two of them are of one.
+// exportRounds is how many times the final phase exports the state of all servers. Each export
+// requests a fresh index, so it takes several rounds for two exports to share one.
 const exportRounds = 5
 
-// exports saves the state of all servers at one moment.
-func (r *run) exports(ctx context.Context) error {
-	servers := r.list()
+// exportAll exports the state of all servers concurrently.
+func (r *run) exportAll(ctx context.Context) error {
+	servers := r.currentServers()
 	errs := make([]error, len(servers))
 	var group sync.WaitGroup
 	for i, s := range servers {
@@ -108,12 +112,12 @@ func (r *run) exports(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// digests waits until all servers show the same index, and records their digests there.
-func (r *run) digests(ctx context.Context) error {
+// recordFinalDigests waits until all servers report the same index, and records their digests.
+func (r *run) recordFinalDigests(ctx context.Context) error {
 	var last []*apiv1.ServerStatusResponse
 	same := r.await(ctx, func() bool {
 		last = nil
-		for _, s := range r.list() {
+		for _, s := range r.currentServers() {
 			status, err := r.status(ctx, s)
 			if err != nil || status.Digest == "" {
 				return false
@@ -123,7 +127,7 @@ func (r *run) digests(ctx context.Context) error {
 		return !slices.ContainsFunc(last, func(x *apiv1.ServerStatusResponse) bool { return x.Index != last[0].Index })
 	})
 	if !same {
-		return fmt.Errorf("the servers did not come to one index within %v", finalTimeout)
+		return fmt.Errorf("the servers did not reach the same index within %v", finalTimeout)
 	}
 	for _, x := range last {
 		r.rec.Record(history.Event{Digest: &history.Digest{Server: x.Name, Index: x.Index, Digest: x.Digest, Final: true}})

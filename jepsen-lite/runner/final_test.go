@@ -19,7 +19,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// leaving has an identity on its way until it was asked for it some times.
+// leaving reports an identity as unsettled for a given number of lookups.
 type leaving struct {
 	apiv1.UnimplementedPlacementsServer
 	left atomic.Int64
@@ -37,7 +37,7 @@ func (l *leaving) BatchLookup(_ context.Context, r *apiv1.BatchLookupRequest) (*
 	return resp, nil
 }
 
-// An identity that is on its way in the end has to come to its owner, or to be free: one that never does is named.
+// At the end every identity must become settled or absent. The error names one that does not.
 func TestRun_Settle_IdentityIsStuck_FailsAndNamesIt(t *testing.T) {
 	api := &leaving{}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -58,7 +58,7 @@ func TestRun_Settle_IdentityIsStuck_FailsAndNamesIt(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		unsettled, err := r.readAll(ctx, s, []string{"g1-7"})
 		if err == nil {
-			err = r.settle(ctx, s, unsettled)
+			err = r.awaitSettled(ctx, s, unsettled)
 		}
 		cancel()
 		if (err != nil) != stuck || stuck && !strings.Contains(err.Error(), "g1-7") {
@@ -67,7 +67,8 @@ func TestRun_Settle_IdentityIsStuck_FailsAndNamesIt(t *testing.T) {
 	}
 }
 
-// When everything has healed each lock has to change hands, not one of them often, and members have to activate something by themselves.
+// After recovery every lock must change owner, not just one lock many times, and members must
+// activate identities by themselves.
 func TestRun_Owed_OneLockIsStuck_IsNamed(t *testing.T) {
 	rec := history.NewRecorder(io.Discard, func() int64 { return 0 })
 	path := filepath.Join(t.TempDir(), "resource")
@@ -89,19 +90,19 @@ func TestRun_Owed_OneLockIsStuck_IsNamed(t *testing.T) {
 		}
 	}
 	for _, name := range lockNames {
-		writes(name, turns)
+		writes(name, minHandovers)
 	}
-	before := r.turns()
+	before := r.handovers()
 	for _, name := range lockNames[1:] {
-		writes(name, 3*turns)
+		writes(name, 3*minHandovers)
 	}
-	owed := fmt.Sprint(r.owed(before))
+	owed := fmt.Sprint(r.missingProgress(before))
 	if !strings.Contains(owed, lockNames[0]) || strings.Contains(owed, lockNames[1]) || !strings.Contains(owed, "by themselves") {
 		t.Errorf("it waits for %s", owed)
 	}
-	writes(lockNames[0], turns)
+	writes(lockNames[0], minHandovers)
 	writes(workload.Summoned(summonedKind)[1].String(), 1)
-	if owed := r.owed(before); len(owed) > 0 {
+	if owed := r.missingProgress(before); len(owed) > 0 {
 		t.Errorf("it still waits for %s", owed)
 	}
 }

@@ -16,29 +16,31 @@ import (
 	"github.com/berth/berth/jepsen-lite/switchnet"
 )
 
-// hosts is where the processes of a run are: on this machine, or on hosts of their own.
+// hosts provides the sites of a run's processes: the local machine in tier 2, or a host for each in
+// tier 3.
 type hosts struct {
-	machine *procs.Machine     // in tier 2
-	network *switchnet.Network // in tier 3
-	ports   *freeport.Ports    // in tier 2
-	spaces  map[string]string  // the namespaces, in the kernel's words, and whose they are
+	machine    *procs.Machine     // tier 2 only
+	network    *switchnet.Network // tier 3 only
+	ports      *freeport.Ports    // tier 2 only
+	namespaces map[string]string  // host name by namespace ID, as shown in /proc
 
-	mu      sync.Mutex
-	changes []*change // what makes links worse, the oldest first
+	mu         sync.Mutex
+	linkFaults []*linkFault // active faults, oldest first
 }
 
-// change makes links worse until it is taken back.
-type change struct {
+// linkFault degrades links until it is undone.
+type linkFault struct {
 	do func(from, to string, l *switchnet.Link)
 }
 
-// Ports of a server: in tier 3 the same on every host, in tier 2 these after the first one.
+// A server's ports in tier 3, where every server has its own address. In tier 2 each server gets
+// portsEach consecutive free ports.
 const (
 	grpcPort, raftPort, httpPort = 7420, 7421, 7422
 	portsEach                    = 3
 )
 
-// openHosts makes a host for each name that a run needs, whose first so many are servers.
+// openHosts creates a host for each name. The first servers names are those of servers.
 func openHosts(c *Config, names []string, servers int) (*hosts, error) {
 	h := &hosts{}
 	var err error
@@ -46,11 +48,11 @@ func openHosts(c *Config, names []string, servers int) (*hosts, error) {
 		if h.network, err = switchnet.Open(c.Network, names, c.Seed); err != nil {
 			return nil, &UnavailableError{err}
 		}
-		if c.Scenario.shapes() && !h.network.Shapes() {
-			err := fmt.Errorf("%s needs links that lose, delay, double and slow frames, and a network of veth pairs can but cut them: it needs /dev/net/tun (modprobe tun)", c.Scenario.Name)
+		if c.Scenario.needsShaping() && !h.network.Shapes() {
+			err := fmt.Errorf("%s needs links that drop, delay, duplicate and throttle frames, but a veth network can only cut links: it needs /dev/net/tun (modprobe tun)", c.Scenario.Name)
 			return nil, errors.Join(&UnavailableError{err}, h.network.Close())
 		}
-		return h, h.noteNamespaces(names)
+		return h, h.recordNamespaces(names)
 	}
 	if h.ports, err = freeport.Take(portsEach * servers); err != nil {
 		return nil, &UnavailableError{err}
@@ -59,7 +61,7 @@ func openHosts(c *Config, names []string, servers int) (*hosts, error) {
 	return h, nil
 }
 
-// site is where the processes of a name run.
+// site returns the site of the named process.
 func (h *hosts) site(name string) procs.Site {
 	if h.network != nil {
 		return h.network.Host(name)
@@ -67,12 +69,12 @@ func (h *hosts) site(name string) procs.Site {
 	return h.machine
 }
 
-// dial connects from the host of a name.
+// dial returns a function that dials from the named host.
 func (h *hosts) dial(name string) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return h.site(name).Dial
 }
 
-// addresses are those of server number i on its host.
+// addresses returns the listen addresses of server i.
 func (h *hosts) addresses(name string, i int) (grpc, raft, http string) {
 	ports := [portsEach]int{grpcPort, raftPort, httpPort}
 	if h.network == nil {
@@ -84,52 +86,52 @@ func (h *hosts) addresses(name string, i int) (grpc, raft, http string) {
 	return at(ports[0]), at(ports[1]), at(ports[2])
 }
 
-// Degrade makes links worse until undo is called.
+// Degrade applies do to every link until undo is called.
 func (h *hosts) Degrade(do func(from, to string, l *switchnet.Link)) (undo func() error, err error) {
 	if h.network == nil {
-		return func() error { return nil }, errors.New("the links of this machine cannot be changed")
+		return func() error { return nil }, errors.New("link faults are not supported in tier 2")
 	}
-	c := &change{do}
+	c := &linkFault{do}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.changes = append(h.changes, c)
-	return func() error { return h.undo(c) }, h.linkLocked()
+	h.linkFaults = append(h.linkFaults, c)
+	return func() error { return h.undo(c) }, h.applyLinksLocked()
 }
 
-func (h *hosts) undo(c *change) error {
+func (h *hosts) undo(c *linkFault) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for i, x := range h.changes {
+	for i, x := range h.linkFaults {
 		if x == c {
-			h.changes = append(h.changes[:i], h.changes[i+1:]...)
-			return h.linkLocked()
+			h.linkFaults = append(h.linkFaults[:i], h.linkFaults[i+1:]...)
+			return h.applyLinksLocked()
 		}
 	}
 	return nil
 }
 
-// linkLocked gives the links what all changes make of them.
-func (h *hosts) linkLocked() error {
+// applyLinksLocked sets every link to the combination of the active faults.
+func (h *hosts) applyLinksLocked() error {
 	return h.network.Change(func(from, to string, l *switchnet.Link) {
 		*l = switchnet.Link{}
-		for _, c := range h.changes {
+		for _, c := range h.linkFaults {
 			c.do(from, to, l)
 		}
 	})
 }
 
-// mend takes all changes back.
-func (h *hosts) mend() error {
+// healLinks removes all link faults.
+func (h *hosts) healLinks() error {
 	if h.network == nil {
 		return nil
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.changes = nil
-	return h.linkLocked()
+	h.linkFaults = nil
+	return h.applyLinksLocked()
 }
 
-// close ends what still runs on the hosts, and removes them.
+// close kills the remaining processes and destroys the hosts.
 func (h *hosts) close() error {
 	if h.network != nil {
 		return h.network.Close()
@@ -139,13 +141,13 @@ func (h *hosts) close() error {
 	return nil
 }
 
-// noteNamespaces notes how the kernel calls the namespaces of the hosts.
-func (h *hosts) noteNamespaces(names []string) error {
-	h.spaces = map[string]string{}
+// recordNamespaces records the kernel's ID of each host's namespace.
+func (h *hosts) recordNamespaces(names []string) error {
+	h.namespaces = map[string]string{}
 	for _, name := range names {
 		err := h.network.Host(name).Do(func() error {
 			space, err := os.Readlink("/proc/thread-self/ns/net")
-			h.spaces[space] = name
+			h.namespaces[space] = name
 			return err
 		})
 		if err != nil {
@@ -155,21 +157,21 @@ func (h *hosts) noteNamespaces(names []string) error {
 	return nil
 }
 
-// left are the processes and threads that are in a namespace of the run.
-func (h *hosts) left() []string {
+// leakedNamespaces lists the processes and threads that are still in a namespace of the run.
+func (h *hosts) leakedNamespaces() []string {
 	var list []string
 	for _, pattern := range []string{"/proc/[0-9]*/ns/net", "/proc/self/task/*/ns/net"} {
-		paths, _ := filepath.Glob(pattern) // the pattern is right
+		paths, _ := filepath.Glob(pattern) // the pattern is valid
 		for _, path := range paths {
-			if space, err := os.Readlink(path); err == nil && h.spaces[space] != "" {
-				list = append(list, fmt.Sprintf("the namespace of %s: %s", h.spaces[space], path))
+			if space, err := os.Readlink(path); err == nil && h.namespaces[space] != "" {
+				list = append(list, fmt.Sprintf("the namespace of %s: %s", h.namespaces[space], path))
 			}
 		}
 	}
 	return list
 }
 
-// hostNames are the names of a run.
+// hostNames returns the names of all hosts of a run.
 func hostNames(servers, members, lockers, askers int) []string {
 	var list []string
 	for _, of := range []struct {

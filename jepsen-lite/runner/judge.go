@@ -10,8 +10,9 @@ import (
 	"github.com/berth/berth/jepsen-lite/rundir"
 )
 
-// Judge has a run checked, and writes the verdicts and a page to look at into its folder. When there is no room for them it fails
-// with a SpaceError; the history is whole then, and can be judged again.
+// Judge runs the checkers on a run, and writes their results and an HTML report to the run
+// directory. It returns a [*SpaceError] if the disk is full. The history is then intact and can be
+// checked again.
 func Judge(dir rundir.Dir) (*check.Results, error) {
 	judged, err := judge.Dir(dir, check.Options{})
 	if space := fullDisk(err, dir.Path()); space != nil {
@@ -23,7 +24,7 @@ func Judge(dir rundir.Dir) (*check.Results, error) {
 	return judged.Results, nil
 }
 
-// Tidy removes what only a run that failed is worth keeping: the data of its servers.
+// Tidy removes the servers' data directories, which are worth keeping only for a failed run.
 func Tidy(dir rundir.Dir) error {
 	list, err := dir.Glob("servers/*/data")
 	for _, path := range list {
@@ -32,7 +33,8 @@ func Tidy(dir rundir.Dir) error {
 	return err
 }
 
-// Verdict says in a line what the checkers found wrong, or that they did not find what was to be found; empty when nothing is wrong.
+// Verdict summarizes a failed run in one line: the violations found, or that an expected violation
+// was not found. It returns "" for a run that passed.
 func Verdict(r *check.Results) string {
 	line := ""
 	for _, c := range r.Checkers {
@@ -49,7 +51,7 @@ func Verdict(r *check.Results) string {
 		line += ": " + c.Why
 	}
 	if line == "" && !r.Passed {
-		return "what the run breaks on purpose was not found"
+		return "the violation that the scenario causes on purpose was not found"
 	}
 	return line
 }

@@ -2,7 +2,7 @@ package runner
 
 import "golang.org/x/sys/unix"
 
-// kernel is the kernel's name and version.
+// kernel returns the kernel's name and version.
 func kernel() string {
 	var u unix.Utsname
 	if err := unix.Uname(&u); err != nil {

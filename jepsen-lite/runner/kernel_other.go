@@ -4,5 +4,5 @@ package runner
 
 import "runtime"
 
-// kernel is the system's name.
+// kernel returns the name of the operating system.
 func kernel() string { return runtime.GOOS }

@@ -10,32 +10,34 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// leaks are what there was before a run.
-type leaks struct{ goroutines int }
+// leakBaseline is the resource usage before a run.
+type leakBaseline struct{ goroutines int }
 
-func leaksBefore() leaks { return leaks{runtime.NumGoroutine()} }
+func newLeakBaseline() leakBaseline { return leakBaseline{runtime.NumGoroutine()} }
 
-// settle is how long what is ending may take.
-const settle = 3 * time.Second
+// leakGracePeriod is how long resources may take to be released after a run.
+const leakGracePeriod = 3 * time.Second
 
-// since is what there is more after the run, when what is ending has ended: the kernel takes a moment for a thread, too.
-func (b leaks) since(r *run) *history.Leaks {
-	for deadline := time.Now().Add(settle); ; time.Sleep(20 * time.Millisecond) {
-		if l := b.now(r); len(l.What) == 0 || time.Now().After(deadline) {
+// awaitLeaks returns the resources that are still in use after the grace period. It polls, because
+// goroutines and threads exit asynchronously.
+func (b leakBaseline) awaitLeaks(r *run) *history.Leaks {
+	for deadline := time.Now().Add(leakGracePeriod); ; time.Sleep(20 * time.Millisecond) {
+		if l := b.currentLeaks(r); len(l.What) == 0 || time.Now().After(deadline) {
 			return l
 		}
 	}
 }
 
-// now is what there is more at the moment. The recorder, which goes on, is none.
-func (b leaks) now(r *run) *history.Leaks {
+// currentLeaks returns the resources in use beyond the baseline. It excludes the recorder's
+// goroutine, which is still running.
+func (b leakBaseline) currentLeaks(r *run) *history.Leaks {
 	const recorder = 1
 	l := &history.Leaks{Goroutines: max(0, runtime.NumGoroutine()-b.goroutines-recorder)}
 	if l.Goroutines > 0 {
 		l.What = append(l.What, stacks())
 	}
 	if r.cluster != nil {
-		for _, w := range r.everyone() {
+		for _, w := range r.allProcesses() {
 			if w.Runs() {
 				l.Processes++
 				l.What = append(l.What, fmt.Sprintf("%s, process %d", w.Name, w.PID()))
@@ -51,7 +53,7 @@ func (b leaks) now(r *run) *history.Leaks {
 		r.cluster.mu.Unlock()
 	}
 	if r.hosts != nil {
-		left := r.hosts.left()
+		left := r.hosts.leakedNamespaces()
 		l.Namespaces = len(left)
 		l.What = append(l.What, left...)
 	}
@@ -62,7 +64,7 @@ func (b leaks) now(r *run) *history.Leaks {
 	return l
 }
 
-// stacksMax is how much of the goroutines' stacks is said.
+// stacksMax limits the bytes of goroutine stacks in a leak report.
 const stacksMax = 4000
 
 func stacks() string {

@@ -8,29 +8,30 @@ import (
 	"github.com/berth/berth/jepsen-lite/replay"
 )
 
-// copyLogs copies the logs of the servers, which have ended, into the folder of the run. Those of servers that were taken out have what others may have
-// thrown away; where the disk is damaged there may be none.
+// copyLogs copies the Raft logs of the stopped servers into the run directory. It includes removed
+// servers, which may hold entries that the others have compacted, but ignores their errors because
+// their disks may be corrupt.
 func (k *cluster) copyLogs() error {
 	var errs []error
-	for _, s := range k.list() {
+	for _, s := range k.currentServers() {
 		errs = append(errs, k.copyLog(s))
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, s := range k.mu.gone {
+	for _, s := range k.mu.removed {
 		_ = k.copyLog(s)
 	}
 	return errors.Join(errs...)
 }
 
-// copyLog copies the log of a server that does not run.
+// copyLog copies the Raft log of a stopped server.
 func (k *cluster) copyLog(s *server) error {
 	entries, err := replay.FromDataDir(s.data)
 	if err == nil {
 		err = writeLog(k.dir.Log(s.Name), entries)
 	}
 	if err != nil {
-		return fmt.Errorf("the log of %s: %w", s.Name, err)
+		return fmt.Errorf("copy the log of %s: %w", s.Name, err)
 	}
 	return nil
 }

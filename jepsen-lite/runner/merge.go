@@ -10,7 +10,8 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// merge makes the run's history of those of all processes, and the schedule of it.
+// merge combines the histories of all processes into the run's history, and writes the fault
+// schedule.
 func (r *run) merge() (err error) {
 	others, err := r.dir.Glob("members/*/history-*.jsonl")
 	if err != nil {
@@ -28,7 +29,7 @@ func (r *run) merge() (err error) {
 			return err
 		}
 		if info.Size() == 0 {
-			continue // it was killed before its first line
+			continue // the process was killed before it wrote anything
 		}
 		f, err := os.Open(path)
 		if err != nil {
@@ -44,11 +45,11 @@ func (r *run) merge() (err error) {
 	if err := errors.Join(history.Merge(out, history.Limits{}, own, readers...), out.Close()); err != nil {
 		return err
 	}
-	return r.schedule()
+	return r.writeSchedule()
 }
 
-// schedule writes the faults alone, as they are in the history.
-func (r *run) schedule() error {
+// writeSchedule copies the fault events of the history into a separate file.
+func (r *run) writeSchedule() error {
 	in, err := os.Open(r.dir.History())
 	if err != nil {
 		return err

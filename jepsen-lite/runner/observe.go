@@ -12,8 +12,9 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// ask puts questions to one server, from its own host: no fault of the network reaches them.
-func (k *cluster) ask(s *server, do func(apiv1.ClusterClient) error) error {
+// callServer calls do with a client of s that dials from the server's own host, so network faults
+// do not affect it.
+func (k *cluster) callServer(s *server, do func(apiv1.ClusterClient) error) error {
 	c, err := k.client(s)
 	if err != nil {
 		return err
@@ -21,7 +22,7 @@ func (k *cluster) ask(s *server, do func(apiv1.ClusterClient) error) error {
 	return errors.Join(do(apiv1.NewClusterClient(c.Conn())), c.Close())
 }
 
-// client is a client of one server alone, on its own host.
+// client returns a client that is pinned to s and dials from its host.
 func (k *cluster) client(s *server) (*lookupclient.Client, error) {
 	dial := k.dial(s.Name)
 	return lookupclient.Open(lookupclient.Config{
@@ -31,16 +32,16 @@ func (k *cluster) client(s *server) (*lookupclient.Client, error) {
 }
 
 const (
-	// askTimeout bounds a question to a server: one that is stopped does not answer.
-	askTimeout = 300 * time.Millisecond
-	// observeEvery is how often a server is asked.
-	observeEvery = 100 * time.Millisecond
+	// statusTimeout limits a status request, because a paused server does not respond.
+	statusTimeout = 300 * time.Millisecond
+	// observeInterval is how often each server's status is polled.
+	observeInterval = 100 * time.Millisecond
 )
 
-// status is how a server is, as it says itself.
+// status returns the status that s reports.
 func (k *cluster) status(ctx context.Context, s *server) (status *apiv1.ServerStatusResponse, err error) {
-	err = k.ask(s, func(api apiv1.ClusterClient) error {
-		ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	err = k.callServer(s, func(api apiv1.ClusterClient) error {
+		ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 		defer cancel()
 		status, err = api.ServerStatus(ctx, &apiv1.ServerStatusRequest{})
 		return err
@@ -48,24 +49,24 @@ func (k *cluster) status(ctx context.Context, s *server) (status *apiv1.ServerSt
 	return status, err
 }
 
-// observe asks a server how it is, again and again, and records it, until ctx ends.
+// observe polls and records the status of s until ctx is done.
 func (k *cluster) observe(ctx context.Context, s *server) {
 	c, err := k.client(s)
 	if err != nil {
-		k.config.Note("%s cannot be observed: %v", s.Name, err)
+		k.config.Note("cannot observe %s: %v", s.Name, err)
 		return
 	}
 	defer func() { _ = c.Close() }()
 	api := apiv1.NewClusterClient(c.Conn())
-	t := time.NewTicker(observeEvery)
+	t := time.NewTicker(observeInterval)
 	defer t.Stop()
-	var seen seen
+	var seen lastStatus
 	for {
-		asking, cancel := context.WithTimeout(ctx, askTimeout)
-		status, err := api.ServerStatus(asking, &apiv1.ServerStatusRequest{})
+		callCtx, cancel := context.WithTimeout(ctx, statusTimeout)
+		status, err := api.ServerStatus(callCtx, &apiv1.ServerStatusRequest{})
 		cancel()
 		if err == nil {
-			k.record(s, status, &seen)
+			k.recordStatus(s, status, &seen)
 		}
 		select {
 		case <-t.C:
@@ -75,22 +76,24 @@ func (k *cluster) observe(ctx context.Context, s *server) {
 	}
 }
 
-// seen is what was recorded last of a server; zero for nothing.
-type seen struct {
+// lastStatus is the status that was last recorded for a server, or zero if there is none.
+type lastStatus struct {
 	at     int64
 	server history.Server
 }
 
 const (
-	// sayAgain is after how long a server is recorded that is as it was: shorter than the silence that a page takes for one.
-	sayAgain = 300 * time.Millisecond
-	// leaseMoves is by how much the end of one read lease may seem to move, between one answer and the next.
-	leaseMoves = 100 * time.Millisecond
+	// repeatInterval is how often an unchanged status is recorded again. It is shorter than the gap
+	// that the report shows as an unresponsive server.
+	repeatInterval = 300 * time.Millisecond
+	// leaseTolerance is how far the computed expiry of one read lease may vary between two
+	// responses.
+	leaseTolerance = 100 * time.Millisecond
 )
 
-// next is what a server says of itself at a moment, and whether there is something in it to be recorded. The lease is taken to end
-// when it does by a clock that is right: it is for people, who are to see about how long it lasts.
-func (l *seen) next(now int64, status *apiv1.ServerStatusResponse) (history.Server, bool) {
+// next converts a status received at time now, and reports whether it should be recorded. The lease
+// expiry assumes an accurate clock. That is good enough, because it is only displayed.
+func (l *lastStatus) next(now int64, status *apiv1.ServerStatusResponse) (history.Server, bool) {
 	s := history.Server{
 		Name: status.Name, Role: strings.ToLower(status.Role.String()), Term: status.Term, Leader: status.Leader, Applied: status.Index, Barrier: status.Barrier,
 	}
@@ -100,15 +103,15 @@ func (l *seen) next(now int64, status *apiv1.ServerStatusResponse) (history.Serv
 	moved := s.LeaseUntil - l.server.LeaseUntil
 	old := l.server
 	isNew := s.Role != old.Role || s.Term != old.Term || s.Leader != old.Leader || s.Applied != old.Applied ||
-		max(moved, -moved) > int64(leaseMoves) || now-l.at >= int64(sayAgain)
+		max(moved, -moved) > int64(leaseTolerance) || now-l.at >= int64(repeatInterval)
 	if isNew {
-		*l = seen{now, s}
+		*l = lastStatus{now, s}
 	}
 	return s, isNew
 }
 
-// record records what is new of a server, and who leads.
-func (k *cluster) record(s *server, status *apiv1.ServerStatusResponse, last *seen) {
+// recordStatus records the status of s if it has changed, and tracks the leader.
+func (k *cluster) recordStatus(s *server, status *apiv1.ServerStatusResponse, last *lastStatus) {
 	if now, isNew := last.next(history.Clock(k.start)(), status); isNew {
 		now.Name = s.Name
 		k.rec.Record(history.Event{Server: &now})
@@ -126,15 +129,15 @@ func (k *cluster) record(s *server, status *apiv1.ServerStatusResponse, last *se
 	}
 }
 
-// observeAll observes all servers, also those that are added, until ctx ends.
+// observeAll observes all servers, including those added later, until ctx is done.
 func (k *cluster) observeAll(ctx context.Context) {
 	seen := map[*server]bool{}
 	done := make(chan struct{})
 	running := 0
-	t := time.NewTicker(observeEvery)
+	t := time.NewTicker(observeInterval)
 	defer t.Stop()
 	for {
-		for _, s := range k.list() {
+		for _, s := range k.currentServers() {
 			if !seen[s] {
 				seen[s] = true
 				running++
@@ -155,17 +158,19 @@ func (k *cluster) observeAll(ctx context.Context) {
 	}
 }
 
-// ready waits until every server votes, the leader knows of all members, and every lock holder runs. A server that ended of its disk, as
-// late as that was well again, is started. For one that ended by itself nobody waits.
+// ready waits until every server is a voter and the leader counts all members as live, and reports
+// whether that happened before ctx was done. It restarts a server that exited because of a disk
+// fault, which can happen even after the fault has ended. It returns false immediately if a server
+// has crashed.
 func (k *cluster) ready(ctx context.Context) bool {
 	crashed := false
 	return k.await(ctx, func() bool {
-		for _, s := range k.list() {
-			if s.How() != "" && !s.mayEnd() {
+		for _, s := range k.currentServers() {
+			if s.How() != "" && !s.exitAllowed() {
 				crashed = true
 				return true
 			}
-			if err := k.begin(s.Name); err != nil || !k.votes(ctx, s) {
+			if err := k.ensureRunning(s.Name); err != nil || !k.isVoter(ctx, s) {
 				return false
 			}
 		}
@@ -174,7 +179,7 @@ func (k *cluster) ready(ctx context.Context) bool {
 			return false
 		}
 		live := 0
-		err := k.ask(s, func(api apiv1.ClusterClient) error {
+		err := k.callServer(s, func(api apiv1.ClusterClient) error {
 			ctx, cancel := context.WithTimeout(ctx, operateTimeout)
 			defer cancel()
 			status, err := api.Status(ctx, &apiv1.StatusRequest{})

@@ -18,7 +18,7 @@ func TestSeen_Next_WhatIsNewIsRecorded(t *testing.T) {
 		}
 		return r
 	}
-	var last seen
+	var last lastStatus
 	for i, x := range []struct {
 		now        int64
 		status     *apiv1.ServerStatusResponse
@@ -27,15 +27,15 @@ func TestSeen_Next_WhatIsNewIsRecorded(t *testing.T) {
 	}{
 		{second, status(7, 0), true, 0},
 		{second + 100e6, status(7, 0), false, 0},
-		{second + 200e6, status(7, 3*time.Second), true, 4*second + 200e6},               // a lease
-		{second + 300e6, status(7, 2910*time.Millisecond), false, 4*second + 210e6},      // the same one
-		{second + 400e6, status(7, 3*time.Second), true, 4*second + 400e6},               // the next
-		{second + 500e6, status(8, 2900*time.Millisecond), true, 4*second + 400e6},       // an entry
-		{second + 600e6, status(8, 2800*time.Millisecond), false, 4*second + 400e6},      // nothing
-		{second + 800e6, status(8, 2600*time.Millisecond), true, 4*second + 400e6},       // nothing, for long
-		{second + 900e6, status(8, 0), true, 0},                                          // it is over
-		{second + 900e6 + int64(sayAgain), status(8, 0), true, 0},                        // nothing, for long
-		{second + 900e6 + int64(sayAgain) + int64(sayAgain) - 1, status(8, 0), false, 0}, // shorter
+		{second + 200e6, status(7, 3*time.Second), true, 4*second + 200e6},                           // a new lease
+		{second + 300e6, status(7, 2910*time.Millisecond), false, 4*second + 210e6},                  // the same lease
+		{second + 400e6, status(7, 3*time.Second), true, 4*second + 400e6},                           // the next lease
+		{second + 500e6, status(8, 2900*time.Millisecond), true, 4*second + 400e6},                   // a new entry
+		{second + 600e6, status(8, 2800*time.Millisecond), false, 4*second + 400e6},                  // unchanged
+		{second + 800e6, status(8, 2600*time.Millisecond), true, 4*second + 400e6},                   // unchanged, but due again
+		{second + 900e6, status(8, 0), true, 0},                                                      // the lease expired
+		{second + 900e6 + int64(repeatInterval), status(8, 0), true, 0},                              // unchanged, but due again
+		{second + 900e6 + int64(repeatInterval) + int64(repeatInterval) - 1, status(8, 0), false, 0}, // not due yet
 	} {
 		s, isNew := last.next(x.now, x.status)
 		if isNew != x.isNew || s.LeaseUntil != x.leaseUntil || s.Name != "s1" || s.Role != "follower" || s.Term != 3 || s.Leader != "s2" {

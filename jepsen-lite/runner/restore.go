@@ -18,27 +18,29 @@ import (
 )
 
 const (
-	// restoreTimeout bounds making the new cluster, and what is asked of it: its server waits first until the leases of the old
-	// servers must be over.
+	// restoreTimeout limits the restore and the checks of the new cluster, whose server first waits
+	// for the old servers' leases to expire.
 	restoreTimeout = 30 * time.Second
-	// restoredTTL is the members' TTL in the new cluster. Not shorter: those of the old one, which never come, must be in its state
-	// while it is compared. Not longer: it is waited for first.
+	// restoredTTL is the member TTL of the new cluster. It must be long enough that the old
+	// members, which never reconnect, are still in the state when it is compared. It should be no
+	// longer, because the server first waits for that long.
 	restoredTTL = "5s"
-	// restoredMember is who joins the new cluster. restoredPlaced is how many placements that is asked for at a time: the members
-	// of the old one, who do not answer, are chosen too. differsMax is how many differences are named.
+	// restoredMember is the member that joins the new cluster. restoredBatch is the number of
+	// placements requested at a time; it is large because some go to old members, which do not
+	// respond. maxDifferences limits the differences reported.
 	restoredMember = "m-restored"
-	restoredPlaced = 30
-	differsMax     = 50
+	restoredBatch  = 30
+	maxDifferences = 50
 )
 
-// restore ends the cluster, makes a new one of the newest state that was saved, with the command that is there for it, and records
-// what that one has.
+// restore stops the cluster, restores the newest exported snapshot into a new cluster with berth
+// snapshot restore, and records how the new state compares.
 func (r *run) restore(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 	file := r.clients.Saved()
 	if file == nil {
-		return errors.New("no state was saved that could be restored")
+		return errors.New("restore: no snapshot was exported")
 	}
 	old, err := snapshot.Decode(bytes.NewReader(file))
 	if err != nil {
@@ -47,12 +49,12 @@ func (r *run) restore(ctx context.Context) error {
 	if err := os.WriteFile(r.dir.Export(), file, 0o644); err != nil {
 		return err
 	}
-	if err := r.endCluster(); err != nil {
+	if err := r.stopCluster(); err != nil {
 		return err
 	}
-	s, err := r.beginRestored(ctx)
+	s, err := r.startRestored(ctx)
 	if err != nil {
-		return fmt.Errorf("a new cluster of what was saved: %w", err)
+		return fmt.Errorf("start the restored cluster: %w", err)
 	}
 	x := &history.Restored{Index: old.Index, Digest: old.Digest().String(), From: old.Cluster.Generation}
 	defer func() { r.rec.Record(history.Event{Restored: x}) }()
@@ -62,21 +64,22 @@ func (r *run) restore(ctx context.Context) error {
 	return r.placeRestored(ctx, s, x)
 }
 
-// endCluster ends all processes in order, as who restores has to.
-func (r *run) endCluster() error {
+// stopCluster stops the members and servers gracefully, as an operator must before a restore.
+func (r *run) stopCluster() error {
 	var servers []*worker
-	for _, s := range r.list() {
+	for _, s := range r.currentServers() {
 		servers = append(servers, s.worker)
 	}
-	return errors.Join(stop(r.members), stop(servers))
+	return errors.Join(stopAll(r.members), stopAll(servers))
 }
 
-// beginRestored makes a data directory of the saved state, starts a server with it, and waits until that leads.
-func (r *run) beginRestored(ctx context.Context) (*server, error) {
+// startRestored creates a data directory from the snapshot, starts a server on it, and waits until
+// that server is the leader.
+func (r *run) startRestored(ctx context.Context) (*server, error) {
 	r.mu.Lock()
 	s, err := r.newServerLocked(nil, 0, false)
 	if err == nil {
-		s.kind = "restored" // it is no server of the cluster that is judged
+		s.kind = "restored" // the checkers must not treat it as a server of the old cluster
 		r.mu.restored = append(r.mu.restored, s.worker)
 	}
 	r.mu.Unlock()
@@ -96,7 +99,7 @@ func (r *run) beginRestored(ctx context.Context) (*server, error) {
 	select {
 	case <-command.Done():
 	case <-ctx.Done():
-		return nil, errors.Join(ctx.Err(), command.Stop(stopPatience))
+		return nil, errors.Join(ctx.Err(), command.Stop(stopTimeout))
 	}
 	if command.How() != "exit status 0" {
 		return nil, fmt.Errorf("berth snapshot restore: %s: %s", command.How(), command.Tail(600))
@@ -104,13 +107,14 @@ func (r *run) beginRestored(ctx context.Context) (*server, error) {
 	if err := r.launch(s.worker); err != nil {
 		return nil, err
 	}
-	if !r.await(ctx, func() bool { return !s.Runs() || r.leads(ctx, s) }) || !s.Runs() {
-		return nil, fmt.Errorf("%s does not lead: %s: %s", s.Name, s.How(), s.Tail(600))
+	if !r.await(ctx, func() bool { return !s.Runs() || r.isLeader(ctx, s) }) || !s.Runs() {
+		return nil, fmt.Errorf("%s did not become the leader: %s: %s", s.Name, s.How(), s.Tail(600))
 	}
 	return s, nil
 }
 
-// compareRestored holds what the new cluster has settled, who its members are, the settings of kinds and the block list against the saved state.
+// compareRestored compares the new cluster's settled placements, members, kind settings and block
+// list with the snapshot.
 func (r *run) compareRestored(ctx context.Context, s *server, old *snapshot.View, x *history.Restored) error {
 	c, err := r.client(s)
 	if err != nil {
@@ -118,27 +122,28 @@ func (r *run) compareRestored(ctx context.Context, s *server, old *snapshot.View
 	}
 	file, err := workload.Save(ctx, c.Conn())
 	if err := errors.Join(err, c.Close()); err != nil {
-		return fmt.Errorf("the new cluster's state: %w", err)
+		return fmt.Errorf("read the restored state: %w", err)
 	}
 	v, err := snapshot.Decode(bytes.NewReader(file))
 	if err != nil {
-		return fmt.Errorf("the new cluster's state: %w", err)
+		return fmt.Errorf("read the restored state: %w", err)
 	}
 	x.To = v.Cluster.Generation
 	x.Settled, x.Differs = differences(old, v)
 	return nil
 }
 
-// differences names what a new cluster has otherwise than the state that it was made of, and counts what is settled there. What
-// was not settled, nor what had been removed and was still shown, is no promise.
+// differences lists how the restored state v differs from the snapshot old, and counts the
+// snapshot's settled placements. It ignores unsettled placements and those being removed, which a
+// restore need not preserve.
 func differences(old, v *snapshot.View) (settled int, differs []string) {
-	say := func(format string, args ...any) {
-		if len(differs) < differsMax {
+	record := func(format string, args ...any) {
+		if len(differs) < maxDifferences {
 			differs = append(differs, fmt.Sprintf(format, args...))
 		}
 	}
 	if v.Cluster.ID == old.Cluster.ID {
-		say("the cluster's id is that of the old one, %s", v.Cluster.ID)
+		record("the cluster kept its old ID %s", v.Cluster.ID)
 	}
 	for p := range old.Placements() {
 		if p.Entry.Phase != placement.Settled {
@@ -147,36 +152,36 @@ func differences(old, v *snapshot.View) (settled int, differs []string) {
 		settled++
 		e, owner := v.Lookup(p.Identity)
 		if owner == nil || e.Phase != placement.Settled || e.Epoch != p.Entry.Epoch || owner.ID != p.Owner.ID || e.Owner != p.Entry.Owner {
-			say("%v was settled on %s under %d, and is %v under %d", p.Identity, p.Owner.ID, p.Entry.Epoch, e.Phase, e.Epoch)
+			record("%v was settled on %s at epoch %d, and is %v at epoch %d", p.Identity, p.Owner.ID, p.Entry.Epoch, e.Phase, e.Epoch)
 		}
 	}
 	for p := range v.Placements() {
 		if before, _ := old.Lookup(p.Identity); p.Entry.Phase == placement.Settled && before.Epoch != p.Entry.Epoch {
-			say("%v is settled under %d, and was %v under %d", p.Identity, p.Entry.Epoch, before.Phase, before.Epoch)
+			record("%v is settled at epoch %d, and was %v at epoch %d", p.Identity, p.Entry.Epoch, before.Phase, before.Epoch)
 		}
 	}
 	for m := range old.Members() {
 		if now := v.Incarnation(m.Incarnation); now == nil || now.ID != m.ID {
-			say("the member %s, %d, is not there", m.ID, m.Incarnation)
+			record("member %s (incarnation %d) is missing", m.ID, m.Incarnation)
 		}
 	}
 	for kind := range old.Kinds() {
 		if before, now := old.KindSettings(kind), v.KindSettings(kind); now != before {
-			say("the kind %s has the settings %+v, and had %+v", kind, now, before)
+			record("kind %s has settings %+v, and had %+v", kind, now, before)
 		}
 	}
 	for b := range old.Blocks() {
 		if _, there := v.Block(b.Subject); !there && b.Until == 0 {
-			say("%+v is not on the block list", b.Subject)
+			record("%+v is missing from the block list", b.Subject)
 		}
 	}
 	if n := v.SessionCount(); n > 0 {
-		say("there are %d sessions", n)
+		record("%d sessions survived the restore", n)
 	}
 	return settled, differs
 }
 
-// placeRestored has a member join the new cluster and own what nobody owned before.
+// placeRestored joins a member to the new cluster, places new identities, and records their epochs.
 func (r *run) placeRestored(ctx context.Context, s *server, x *history.Restored) error {
 	m, err := r.newWorker(restoredMember, "member", "--kinds", identityKind, "--servers", s.grpc)
 	if err != nil {
@@ -196,11 +201,11 @@ func (r *run) placeRestored(ctx context.Context, s *server, x *history.Restored)
 	defer func() { _ = c.Close() }()
 	for round := 1; len(x.Epochs) == 0; round++ {
 		var ids []placement.Identity
-		for i := range restoredPlaced {
+		for i := range restoredBatch {
 			ids = append(ids, placement.Identity{Kind: identityKind, Key: fmt.Sprintf("restored-%d-%d", round, i+1)})
 		}
-		asking, cancel := context.WithTimeout(ctx, operateTimeout)
-		results, err := c.PlaceAll(asking, ids)
+		callCtx, cancel := context.WithTimeout(ctx, operateTimeout)
+		results, err := c.PlaceAll(callCtx, ids)
 		cancel()
 		for _, p := range results {
 			if p.Err == nil {
@@ -208,7 +213,7 @@ func (r *run) placeRestored(ctx context.Context, s *server, x *history.Restored)
 			}
 		}
 		if ctx.Err() != nil {
-			return fmt.Errorf("the new cluster places nothing: %w", errors.Join(err, ctx.Err()))
+			return fmt.Errorf("no placement succeeded in the restored cluster: %w", errors.Join(err, ctx.Err()))
 		}
 	}
 	return nil

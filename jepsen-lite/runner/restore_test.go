@@ -8,7 +8,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// What is neither a placement nor a member is missed as well when a restored cluster has it no more.
+// Kind settings and blocks that a restore loses are reported too.
 func TestDifferences_KindsAndBlocks_AreCompared(t *testing.T) {
 	with := func(id string, change func(*snapshot.Editor) error) *snapshot.View {
 		e := snapshot.NewEditor(snapshot.Empty())

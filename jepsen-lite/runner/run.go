@@ -20,12 +20,12 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Report is what Run says of a run. The verdict is the checkers'.
+// Report summarizes a run. [Judge] decides whether the run passed.
 type Report struct {
-	// Dir is the run's folder.
+	// Dir is the run directory.
 	Dir rundir.Dir
-	// Steps are the faults that were planned, Done and Asked the operations that ended ok and that were begun, and SteadyRate
-	// the operations a second before the first fault.
+	// Steps are the planned faults. Asked and Done count the operations that started and that
+	// succeeded. SteadyRate is the rate of operations per second before the first fault.
 	Steps       []nemesis.Step
 	Done, Asked int64
 	SteadyRate  float64
@@ -34,40 +34,47 @@ type Report struct {
 const (
 	// readyTimeout is how long the processes may take to form a cluster.
 	readyTimeout = 30 * time.Second
-	// steady is how long the load runs before the first fault, and steadyTries how often it is given so long to come up to
-	// steadyRateMin, and to have each member own what is kept there, on a machine that has much else to do.
-	steady      = 1500 * time.Millisecond
-	steadyTries = 8
-	// steadyRateMin is how many operations a second there must be then: a run without load proves nothing.
+	// steadyWindow is how long the workload runs before the first fault. On a busy machine it gets
+	// up to steadyTries windows to reach steadyRateMin and to give every member its pinned
+	// identity.
+	steadyWindow = 1500 * time.Millisecond
+	steadyTries  = 8
+	// steadyRateMin is the minimum rate in operations per second. A run without load tests nothing.
 	steadyRateMin = 20
-	// healTimeout is how long the cluster may take to be whole again after the last fault: a restarted server has to catch up, a
-	// dead member's lease to run out. It is also the bound that the history is held to.
+	// healTimeout is how long the cluster may take to recover from the last fault: a restarted
+	// server must catch up, and a dead member's lease must expire. It is also the progress bound
+	// that the checkers apply.
 	healTimeout = 15 * time.Second
-	// healed is how long the load goes on then, at least: removals and moves wait for the read leases of the former leader, for
-	// three seconds. It also waits, for healTimeout, until each kind of operation was done again, each member owns what is kept there, one has activated
-	// something by itself, and each lock has changed hands turns times: the lease of a holder that was killed last has to run out first.
-	healed = 6 * time.Second
-	turns  = 2
-	// gapMax is how long nothing may be acknowledged in a run in which everything is in order: longer than a new leader takes to be chosen and to wait for
-	// the read leases of the former one, if a machine that has much else to do makes one necessary.
+	// healedDuration is the minimum time that the workload continues after recovery. Removals and
+	// moves first wait three seconds for the previous leader's read leases.
+	//
+	// The run then waits up to healTimeout more for the progress that missingProgress lists, which
+	// includes minHandovers handovers of each lock. The lease of the last killed holder must expire
+	// before the first of them.
+	healedDuration = 6 * time.Second
+	minHandovers   = 2
+	// gapMax is the longest allowed time without an acknowledged operation in a scenario with only
+	// graceful faults. It leaves time for an election, which a busy machine may cause, and for the
+	// new leader to wait out the previous read leases.
 	gapMax = 10 * time.Second
-	// finalTimeout bounds reading everything once more.
+	// finalTimeout limits the final reads.
 	finalTimeout = 20 * time.Second
 )
 
-// ErrNoLoad: there was too little load for the run to prove anything, or not every member had something to own.
+// ErrNoLoad indicates that the run would test nothing, because the workload was too slow or a
+// member owned no identity.
 var ErrNoLoad = errors.New("there was too little load before the first fault")
 
-// run is one run.
+// run is the state of one call to Run.
 type run struct {
-	config *Config
-	dir    rundir.Dir
-	tmp    string // what is needed meanwhile
-	short  string // for sockets; tmp, or a folder with a shorter path
-	start  int64
-	rec    *history.Recorder
-	file   *os.File
-	hosts  *hosts
+	config    *Config
+	dir       rundir.Dir
+	tmp       string // temporary files
+	socketDir string // tmp, or a directory with a shorter path
+	start     int64
+	rec       *history.Recorder
+	file      *os.File
+	hosts     *hosts
 	*cluster
 	resource *workload.Resource
 	clients  *workload.Clients
@@ -75,63 +82,70 @@ type run struct {
 	started  bool // the set-up has succeeded, and ROOT/latest points to the run
 }
 
-// Run runs a scenario and returns its folder, in which the history is, also when there is an error. The error is one of the test:
-// what the cluster did wrong is for the checkers to find. It fails with an UnavailableError when the machine has not what it
-// takes, with a SpaceError when there is no room for what it writes, with ErrNoLoad, and with ctx's error when it is broken off.
-// Nothing runs when it returns, and nothing is left but the folder; after a SpaceError or an UnavailableError not even that.
+// Run runs a scenario. The report names the run directory, which holds the history even if Run
+// returns an error. An error means that the test could not be completed; bugs in the cluster are
+// for [Judge] to find. Errors include:
+//   - an [*UnavailableError] if the machine lacks a requirement.
+//   - a [*SpaceError] if a disk is too full.
+//   - [ErrNoLoad] if there was too little load.
+//   - the error of ctx if it is canceled.
+//
+// When Run returns, all its processes have exited and only the run directory remains. After an
+// UnavailableError or a SpaceError, that directory is removed too.
 func Run(ctx context.Context, c Config) (_ *Report, err error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
 	c.withDefaults()
 	r := &run{config: &c, report: &Report{}}
-	if err := r.rooms(spaceMin); err != nil {
+	if err := r.checkDirs(spaceMin); err != nil {
 		return nil, err
 	}
-	before := leaksBefore()
+	before := newLeakBaseline()
 	if r.dir, err = rundir.Prepare(c.Root, c.Scenario.Name, c.Seed, time.Now()); err != nil {
-		return nil, r.broken(&UnavailableError{fmt.Errorf("the folder for its results: %w", err)})
+		return nil, r.finishError(&UnavailableError{fmt.Errorf("create the run directory: %w", err)})
 	}
 	r.report.Dir = r.dir
 	if r.tmp, err = scratch.New("", "berth-fault"); err != nil {
-		return r.report, r.broken(&UnavailableError{fmt.Errorf("a folder for what is needed meanwhile: %w", err)})
+		return r.report, r.finishError(&UnavailableError{fmt.Errorf("create a temporary directory: %w", err)})
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(r.tmp)) }()
-	if r.short, err = shortFolder(r.tmp); err != nil {
-		return r.report, r.broken(&UnavailableError{err})
+	if r.socketDir, err = shortDir(r.tmp); err != nil {
+		return r.report, r.finishError(&UnavailableError{err})
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(r.short)) }()
+	defer func() { err = errors.Join(err, os.RemoveAll(r.socketDir)) }()
 	if r.file, err = os.OpenFile(r.ownHistory(), os.O_CREATE|os.O_EXCL|os.O_WRONLY|os.O_APPEND, 0o600); err != nil {
-		return r.report, r.broken(err)
+		return r.report, r.finishError(err)
 	}
-	if err := r.skew(ctx); err != nil {
-		return r.report, r.broken(errors.Join(err, r.file.Close()))
+	if err := r.buildSkewed(ctx); err != nil {
+		return r.report, r.finishError(errors.Join(err, r.file.Close()))
 	}
-	r.start = history.Now() // of the run: what is built takes longer than all of it
+	r.start = history.Now() // after the build, which can take longer than the run
 	r.rec = history.NewRecorder(r.file, history.Clock(r.start))
-	running, breakOff := context.WithCancelCause(ctx)
-	defer breakOff(nil)
-	stop := r.watchRoom(breakOff)
-	err = r.body(running)
+	running, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	stop := r.startWatchdog(abort)
+	err = r.execute(running)
 	stop()
 	if ctx.Err() == nil && running.Err() != nil {
 		err = errors.Join(context.Cause(running), err)
 	}
-	r.rec.Record(history.Event{Leaks: before.since(r)})
+	r.rec.Record(history.Event{Leaks: before.awaitLeaks(r)})
 	end := &history.End{}
 	if err != nil {
-		end.Error = shorten(err.Error())
+		end.Error = truncateError(err.Error())
 	}
 	r.rec.Record(history.Event{End: end})
 	err = errors.Join(err, r.rec.Close(), r.file.Close())
-	return r.report, r.broken(errors.Join(err, r.merge()))
+	return r.report, r.finishError(errors.Join(err, r.merge()))
 }
 
-// broken is the error of a run that came to no good end. For want of room it is a SpaceError alone. The folder of such a run, whose
-// history is cut, is removed, and so is that of one that cannot be run here, in which nothing happened.
-func (r *run) broken(err error) error {
+// finishError returns the error that Run should report for err. If a disk is full, that is only the
+// SpaceError. It removes the run directory after a SpaceError, because the history is truncated,
+// and after an UnavailableError, because nothing ran.
+func (r *run) finishError(err error) error {
 	var missing *UnavailableError
-	if space := r.noRoom(err); space != nil {
+	if space := r.spaceError(err); space != nil {
 		err = space
 	} else if !errors.As(err, &missing) {
 		if err != nil && !r.started { // the folder stays, with the history of the failed set-up
@@ -146,39 +160,42 @@ func (r *run) broken(err error) error {
 	return err
 }
 
-// errorBytesMax is how much of an error a history has.
+// errorBytesMax limits the length of an error in the history.
 const errorBytesMax = 4000
 
-func shorten(s string) string { return strings.ToValidUTF8(s[:min(len(s), errorBytesMax)], "?") }
+func truncateError(s string) string { return strings.ToValidUTF8(s[:min(len(s), errorBytesMax)], "?") }
 
-// ownHistory is what this process saw; the folder's history is that of all processes.
+// ownHistory returns the path of this process's history. merge later combines it with those of the
+// other processes.
 func (r *run) ownHistory() string { return filepath.Join(r.tmp, "history.jsonl") }
 
-func (r *run) resourcePath() string { return filepath.Join(r.short, "resource") }
+func (r *run) resourcePath() string { return filepath.Join(r.socketDir, "resource") }
 
-// socketFolderBytesMax is how long the path of a folder with sockets may be: that of a socket has 103 bytes at most, on macOS, and the longest
-// name is that of a process with ".clock".
-const socketFolderBytesMax = 80
+// maxSocketDirBytes limits the path of a directory that holds sockets. On macOS a socket's path can
+// have at most 103 bytes, and the longest file name is a process name plus ".clock".
+const maxSocketDirBytes = 80
 
-// shortFolder returns a folder for sockets: the given one, unless its path is too long for that, as below a TMPDIR deep down.
-func shortFolder(folder string) (string, error) {
-	if len(folder) <= socketFolderBytesMax {
-		return folder, nil
+// shortDir returns a directory for sockets. That is dir, unless its path is too long, as under a
+// deeply nested TMPDIR.
+func shortDir(dir string) (string, error) {
+	if len(dir) <= maxSocketDirBytes {
+		return dir, nil
 	}
 	short, err := scratch.New("/tmp", "berth-fault")
 	if err != nil {
-		return "", fmt.Errorf("a folder for sockets, for which the path of %s is too long: %w", folder, err)
+		return "", fmt.Errorf("create a directory for sockets, because the path %s is too long: %w", dir, err)
 	}
 	return short, nil
 }
 
-// phase says that a part of the run begins.
+// phase records the start of a phase.
 func (r *run) phase(name string) {
 	r.rec.Record(history.Event{Phase: &history.Phase{Name: name}})
 }
 
-// body is the run between the first line of the history and the last ones.
-func (r *run) body(ctx context.Context) (err error) {
+// execute writes the history's header, sets up the hosts and the cluster, runs the scenario, and
+// tears everything down.
+func (r *run) execute(ctx context.Context) (err error) {
 	c := r.config
 	r.report.Steps = nemesis.Plan(c.Scenario.Faults, c.Scenario.Together, c.Seed, c.Duration)
 	header := r.header()
@@ -198,20 +215,20 @@ func (r *run) body(ctx context.Context) (err error) {
 	r.cluster, err = newCluster(r)
 	defer func() {
 		r.phase(history.PhaseTeardown)
-		err = errors.Join(err, r.takeDown(), r.crashes())
+		err = errors.Join(err, r.shutdown(), r.recordCrashes())
 	}()
 	if err != nil {
 		return err
 	}
 	if err := r.dir.MarkLatest(); err != nil {
-		return &UnavailableError{fmt.Errorf("the link to its results: %w", err)}
+		return &UnavailableError{fmt.Errorf("link to the run directory: %w", err)}
 	}
 	r.started = true
-	return r.live(ctx)
+	return r.runCluster(ctx)
 }
 
-// live is the life of the cluster.
-func (r *run) live(ctx context.Context) (err error) {
+// runCluster starts the processes and the workload, and runs every phase before teardown.
+func (r *run) runCluster(ctx context.Context) (err error) {
 	c := r.config
 	if err := r.launchAll(); err != nil {
 		return err
@@ -233,7 +250,7 @@ func (r *run) live(ctx context.Context) (err error) {
 		return err
 	}
 	servers := func() (at []workload.Server) {
-		for _, s := range r.list() {
+		for _, s := range r.currentServers() {
 			at = append(at, workload.Server{Name: s.Name, Address: s.grpc})
 		}
 		return at
@@ -248,27 +265,27 @@ func (r *run) live(ctx context.Context) (err error) {
 		}
 		return list
 	}
-	if err := r.noteUsage(ctx); err != nil {
+	if err := r.recordBaselineUsage(ctx); err != nil {
 		return err
 	}
-	asking, stopAsking := context.WithCancel(ctx)
-	asked := make(chan error, 1)
-	go func() { asked <- r.clients.Run(asking) }()
-	err = r.phases(ctx)
-	stopAsking()
-	err = errors.Join(err, <-asked)
+	callCtx, stopClients := context.WithCancel(ctx)
+	clientsDone := make(chan error, 1)
+	go func() { clientsDone <- r.clients.Run(callCtx) }()
+	err = r.runPhases(ctx)
+	stopClients()
+	err = errors.Join(err, <-clientsDone)
 	r.report.Asked, r.report.Done = r.clients.Counts()
 	if err != nil {
 		return err
 	}
-	if err := stop(slices.Concat(r.lockers, r.askers)); err != nil {
+	if err := stopAll(slices.Concat(r.lockers, r.askers)); err != nil {
 		return err
 	}
 	r.phase(history.PhaseFinal)
-	if err := r.final(ctx); err != nil {
+	if err := r.finalReads(ctx); err != nil {
 		return err
 	}
-	if err := r.noteFinalUsage(ctx); err != nil {
+	if err := r.recordFinalUsage(ctx); err != nil {
 		return err
 	}
 	if !c.Scenario.Restore {
@@ -277,61 +294,61 @@ func (r *run) live(ctx context.Context) (err error) {
 	return r.restore(ctx)
 }
 
-// phases are those in which there is load.
-func (r *run) phases(ctx context.Context) error {
+// runPhases runs the phases in which the workload is active: steady, faults and healed.
+func (r *run) runPhases(ctx context.Context) error {
 	r.phase(history.PhaseSteady)
 	for n := 0; n < steadyTries && (r.report.SteadyRate < steadyRateMin || !r.clients.Kept()); n++ {
 		_, before := r.clients.Counts()
-		if err := sleep(ctx, steady); err != nil {
+		if err := sleep(ctx, steadyWindow); err != nil {
 			return err
 		}
 		_, done := r.clients.Counts()
-		r.report.SteadyRate = float64(done-before) / steady.Seconds()
+		r.report.SteadyRate = float64(done-before) / steadyWindow.Seconds()
 	}
-	r.config.Note("steady: %.0f operations a second", r.report.SteadyRate)
+	r.config.Note("steady: %.0f operations per second", r.report.SteadyRate)
 	if r.report.SteadyRate < steadyRateMin {
-		return fmt.Errorf("%w: %.0f operations a second, at least %d are needed", ErrNoLoad, r.report.SteadyRate, steadyRateMin)
+		return fmt.Errorf("%w: %.0f operations per second, need at least %d", ErrNoLoad, r.report.SteadyRate, steadyRateMin)
 	}
 	if !r.clients.Kept() {
-		return fmt.Errorf("%w: not every member owns what is kept there, after %v", ErrNoLoad, steadyTries*steady)
+		return fmt.Errorf("%w: not every member owns its pinned identity after %v", ErrNoLoad, steadyTries*steadyWindow)
 	}
 	if out := nemesis.LeftOut(r.config.Scenario.Faults, r.report.Steps); len(out) > 0 {
 		names := make([]string, len(out))
 		for i, f := range out {
 			names[i] = f.String()
 		}
-		r.config.Note("%v leave no time for: %s", r.config.Duration, strings.Join(names, ", "))
+		r.config.Note("%v is too short for: %s", r.config.Duration, strings.Join(names, ", "))
 	}
 	r.phase(history.PhaseFaults)
-	err := r.faults(ctx)
+	err := r.injectFaults(ctx)
 	if err = errors.Join(err, r.heal()); err != nil {
 		return err
 	}
 	r.phase(history.PhaseHealed)
 	begin := time.Now()
-	r.removeAgain(ctx)
-	if err := r.awaitReady(ctx, healTimeout, "the cluster did not become whole again"); err != nil {
+	r.retryRemovals(ctx)
+	if err := r.awaitReady(ctx, healTimeout, "the cluster did not recover"); err != nil {
 		return err
 	}
-	r.config.Note("whole again after %.2fs", time.Since(begin).Seconds())
+	r.config.Note("recovered after %.2fs", time.Since(begin).Seconds())
 	if err := r.probe(ctx); err != nil {
 		return err
 	}
 	r.clients.Again()
-	before := r.turns()
-	if err := sleep(ctx, healed); err != nil {
+	before := r.handovers()
+	if err := sleep(ctx, healedDuration); err != nil {
 		return err
 	}
 	waiting, cancel := context.WithTimeout(ctx, healTimeout)
 	defer cancel()
-	if !r.await(waiting, func() bool { return len(r.owed(before)) == 0 }) && ctx.Err() == nil {
-		return fmt.Errorf("%v after everything had healed it is not so that %s", healed+healTimeout, strings.Join(r.owed(before), ", and that "))
+	if !r.await(waiting, func() bool { return len(r.missingProgress(before)) == 0 }) && ctx.Err() == nil {
+		return fmt.Errorf("%v after all faults ended, still waiting until %s", healedDuration+healTimeout, strings.Join(r.missingProgress(before), ", and until "))
 	}
 	return ctx.Err()
 }
 
-// turns is how often each lock, and each identity that members activate by themselves, has changed hands so far.
-func (r *run) turns() map[string]int {
+// handovers returns how often each lock and each self-activated identity has changed owner so far.
+func (r *run) handovers() map[string]int {
 	n := map[string]int{}
 	for _, name := range lockNames {
 		n[name] = r.resource.Turns(name)
@@ -342,29 +359,31 @@ func (r *run) turns() map[string]int {
 	return n
 }
 
-// owed is what is still to be seen to work when everything has healed, since there were so many turns.
-func (r *run) owed(before map[string]int) (list []string) {
-	now := r.turns()
+// missingProgress lists what has not yet worked since the faults ended. before is the result of
+// handovers at that time.
+func (r *run) missingProgress(before map[string]int) (list []string) {
+	now := r.handovers()
 	for _, name := range lockNames {
-		if r.config.Lockers > 0 && now[name] < before[name]+turns {
-			list = append(list, "the lock "+name+" changes hands")
+		if r.config.Lockers > 0 && now[name] < before[name]+minHandovers {
+			list = append(list, "lock "+name+" changes owner")
 		}
 	}
 	if !slices.ContainsFunc(workload.Summoned(summonedKind), func(id placement.Identity) bool { return now[id.String()] > before[id.String()] }) {
-		list = append(list, "members activate something by themselves")
+		list = append(list, "members activate identities by themselves")
 	}
 	if !r.clients.Covered() {
-		list = append(list, "each kind of operation works")
+		list = append(list, "every kind of operation succeeds")
 	}
 	if !r.clients.Kept() {
-		list = append(list, "each member owns what is kept there")
+		list = append(list, "every member owns its pinned identity")
 	}
 	return list
 }
 
-// awaitReady waits until the cluster is ready, and otherwise says what does not run.
-func (r *run) awaitReady(ctx context.Context, patience time.Duration, what string) error {
-	waiting, cancel := context.WithTimeout(ctx, patience)
+// awaitReady waits until the cluster is ready. On timeout, the error starts with what and lists the
+// servers that are not running.
+func (r *run) awaitReady(ctx context.Context, timeout time.Duration, what string) error {
+	waiting, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if r.ready(waiting) {
 		return nil
@@ -372,34 +391,34 @@ func (r *run) awaitReady(ctx context.Context, patience time.Duration, what strin
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	err := fmt.Errorf("%s within %v", what, patience)
-	for _, s := range r.list() {
+	err := fmt.Errorf("%s within %v", what, timeout)
+	for _, s := range r.currentServers() {
 		if !s.Runs() {
-			err = fmt.Errorf("%w; %s ended (%s): %s", err, s.Name, s.How(), s.Tail(600))
+			err = fmt.Errorf("%w; %s exited (%s): %s", err, s.Name, s.How(), s.Tail(600))
 		}
 	}
 	return err
 }
 
-// heal has everything go on and run that does not, on links and disks that are well.
+// heal ends all link, disk and clock faults, resumes paused processes, and restarts stopped ones.
 func (r *run) heal() error {
-	errs := []error{r.mend()}
-	for _, s := range r.list() {
-		errs = append(errs, s.mendDisk())
+	errs := []error{r.healLinks()}
+	for _, s := range r.currentServers() {
+		errs = append(errs, s.healDisk())
 	}
-	for _, name := range slices.Concat(r.Servers(), namesOf(r.users())) {
-		errs = append(errs, r.resume(name), r.begin(name), r.tellClock(name, nemesis.ClockFault{}))
+	for _, name := range slices.Concat(r.Servers(), namesOf(r.nonServers())) {
+		errs = append(errs, r.resume(name), r.ensureRunning(name), r.applyClock(name, nemesis.ClockFault{}))
 	}
 	return errors.Join(errs...)
 }
 
-// header is the first line of the history.
+// header returns the first record of the history.
 func (r *run) header() *history.Run {
 	c := r.config
 	h := &history.Run{
 		Format: history.Format, Scenario: c.Scenario.Name, Workload: []string{check.WorkLookup, check.WorkActivation, check.WorkLock, check.WorkWatch, check.WorkExport, check.WorkSummon}, Seed: c.Seed, Tier: c.Tier,
 		Started: time.Now().UTC(), Version: c.Version, Commit: c.Commit, Go: runtime.Version(), Kernel: kernel(), Mutant: c.Mutant, Command: c.Again,
-		Bounds: history.Bounds{Progress: int64(healTimeout), Goroutines: goroutinesMore, Descriptors: descriptorsMore}, ExpectedToFail: len(c.Scenario.Breaks) > 0, Breaks: c.Scenario.Breaks,
+		Bounds: history.Bounds{Progress: int64(healTimeout), Goroutines: goroutineSlack, Descriptors: descriptorSlack}, ExpectedToFail: len(c.Scenario.Breaks) > 0, Breaks: c.Scenario.Breaks,
 	}
 	if c.Scenario.orderly() {
 		h.Bounds.Gap = int64(gapMax)
@@ -414,7 +433,7 @@ func (r *run) header() *history.Run {
 		h.Workload = append(h.Workload, check.WorkBlock)
 	}
 	if c.Scenario.orderly() && slices.ContainsFunc(r.report.Steps, func(s nemesis.Step) bool { return s.Kind == nemesis.Drain }) {
-		h.Workload = append(h.Workload, check.WorkDrain) // where more goes wrong there may be nobody to drain
+		h.Workload = append(h.Workload, check.WorkDrain) // with other faults there may be no member to drain
 	}
 	for _, f := range c.Scenario.Faults {
 		h.Faults = append(h.Faults, f.String())
@@ -424,7 +443,7 @@ func (r *run) header() *history.Run {
 	return h
 }
 
-// sleep waits.
+// sleep waits for d, or until ctx is done.
 func sleep(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()

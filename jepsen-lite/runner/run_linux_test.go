@@ -37,7 +37,7 @@ var berth = sync.OnceValues(func() (string, error) {
 	return path, nil
 })
 
-// built is removed at the end.
+// built is a directory that is removed after the tests.
 var built string
 
 func TestMain(m *testing.M) {
@@ -47,11 +47,11 @@ func TestMain(m *testing.M) {
 			panic(err)
 		}
 		defer func() { _ = os.RemoveAll(built) }()
-		return scratch.Tests(m) // a disk that stalls is not what they are about
+		return scratch.Tests(m) // these tests are not about a slow disk
 	}())
 }
 
-// short is a run of some faults, short enough for every test run.
+// short returns a run with the given faults that is short enough for a regular test.
 func short(t *testing.T, faults ...nemesis.Fault) Config {
 	t.Helper()
 	binary, err := berth()
@@ -60,7 +60,7 @@ func short(t *testing.T, faults ...nemesis.Fault) Config {
 	}
 	root := t.TempDir()
 	t.Cleanup(func() {
-		if t.Failed() { // what it leaves is kept
+		if t.Failed() { // keep the run directory
 			if err := os.CopyFS(t.ArtifactDir(), os.DirFS(root)); err != nil {
 				t.Log(err)
 			}
@@ -72,7 +72,7 @@ func short(t *testing.T, faults ...nemesis.Fault) Config {
 	}
 }
 
-// passes runs and judges, also by what may be missing in a history without a word.
+// passes runs and checks c. It also fails if the history silently lacks data that a checker needs.
 func passes(t *testing.T, c Config) *Report {
 	t.Helper()
 	t.Logf("seed %d", c.Seed)
@@ -99,7 +99,7 @@ func passes(t *testing.T, c Config) *Report {
 func TestRun_Processes_KilledAndStopped_Passes(t *testing.T) {
 	c := short(t,
 		fault(nemesis.Kill, nemesis.Leader, 300*ms, 800*ms), fault(nemesis.Pause, nemesis.Follower, 300*ms, 800*ms), fault(nemesis.Kill, nemesis.Member, 300*ms, 800*ms))
-	c.Duration = 5500 * ms // time for two, however long it rests between them
+	c.Duration = 5500 * ms // enough for two faults, whatever the gap between them
 	report := passes(t, c)
 	if len(report.Steps) < 2 {
 		t.Errorf("there were the faults %v", report.Steps)
@@ -108,13 +108,14 @@ func TestRun_Processes_KilledAndStopped_Passes(t *testing.T) {
 	observed(t, report)
 }
 
-// Processes of clients are stopped for longer than every lease, and killed. They ask about what those ask about that are not.
+// Client processes are paused for longer than every lease, and killed. They use the same identities
+// as the other clients.
 func TestRun_Clients_StoppedAndKilled_Passes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	c := short(t, fault(nemesis.Pause, nemesis.Client, 2700*ms, 2800*ms), fault(nemesis.Kill, nemesis.Client, 300*ms, 800*ms))
-	c.Duration = 7500 * ms // time for both, however long it rests between them
+	c.Duration = 7500 * ms // enough for both faults, whatever the gap between them
 	for seed := range uint64(1000) {
 		if steps := nemesis.Plan(c.Scenario.Faults, false, seed, c.Duration); len(steps) < 2 || steps[0].Kind == steps[1].Kind {
 			t.Fatalf("seed %d: %v", seed, steps)
@@ -125,7 +126,7 @@ func TestRun_Clients_StoppedAndKilled_Passes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := map[string]int64{} // when what was done to it first
+	at := map[string]int64{} // time of the first event of each kind
 	for _, p := range h.Processes {
 		if p.V.Name == "a1" && at[p.V.What] == 0 {
 			at[p.V.What] = p.At
@@ -146,7 +147,7 @@ func TestRun_Clients_StoppedAndKilled_Passes(t *testing.T) {
 			both[op.Identity] |= 2
 		}
 		switch {
-		case !ofA1 || op.Begin <= stopped: // the signal came before it was written down
+		case !ofA1 || op.Begin <= stopped: // the signal was sent before it was recorded
 		case op.Begin < goesOn-int64(100*ms):
 			meanwhile++
 		case op.Begin > goesOn && op.Outcome == history.OutcomeOK:
@@ -158,34 +159,35 @@ func TestRun_Clients_StoppedAndKilled_Passes(t *testing.T) {
 	}
 }
 
-// observed looks whether each server was seen with a read lease that it had then, and with a state whose digest was computed anew, and whether what each
-// said in the end was held against what another one said later.
+// observed checks that each server was seen with a valid read lease and with a recomputed digest,
+// and that its final reads were followed by reads from another server.
 func observed(t *testing.T, report *Report) {
 	t.Helper()
 	h, err := history.Open(report.Dir.History())
 	if err != nil {
 		t.Fatal(err)
 	}
-	var last []string // who was asked in the end, one after the other
+	var last []string // the servers of the final reads, in order
 	for _, op := range h.Ops {
 		if op.Final && (len(last) == 0 || last[len(last)-1] != op.Server) {
 			last = append(last, op.Server)
 		}
 	}
 	if len(last) != len(h.Run.Servers)+1 || last[0] != last[len(last)-1] {
-		t.Errorf("in the end %v were asked: nobody after the last one", last)
+		t.Errorf("final reads went to %v: none follows the last server", last)
 	}
 	for _, name := range h.Run.Servers {
 		if !slices.ContainsFunc(h.Servers, func(s history.Timed[history.Server]) bool { return s.V.Name == name && s.V.LeaseUntil > s.At }) {
-			t.Errorf("nobody saw a read lease of %s", name)
+			t.Errorf("no read lease of %s was observed", name)
 		}
 		if !slices.ContainsFunc(h.Digests, func(d history.Timed[history.Digest]) bool { return d.V.Server == name && d.V.Recomputed }) {
-			t.Errorf("nobody computed the digest of %s", name)
+			t.Errorf("no recomputed digest of %s", name)
 		}
 	}
 }
 
-// kept looks whether each member owned its kept identity when the faults began: whoever is cut off then has something to own.
+// kept checks that each member owned its pinned identity when the faults began, so that a
+// partitioned member has something to lose.
 func kept(t *testing.T, report *Report) {
 	t.Helper()
 	h, err := history.Open(report.Dir.History())
@@ -194,7 +196,7 @@ func kept(t *testing.T, report *Report) {
 	}
 	i := slices.IndexFunc(h.Phases, func(p history.Timed[history.Phase]) bool { return p.V.Name == history.PhaseFaults })
 	owner := map[string]string{}
-	for _, op := range h.Ops { // by Begin
+	for _, op := range h.Ops { // sorted by Begin
 		if op.F == history.Place && op.Outcome == history.OutcomeOK && op.End < h.Phases[i].At {
 			owner[op.Identity] = op.Answer.Member
 		}
@@ -210,7 +212,7 @@ func TestRun_ClocksWithoutTheSource_CannotBeRun(t *testing.T) {
 	cannot(t, short(t, fault(nemesis.Drift, nemesis.Everyone, 800*ms, 1200*ms)), "source")
 }
 
-// cannot is a run that needs something that is not here: it says what, and leaves nothing.
+// cannot checks that a run with an unmet requirement names it and leaves nothing behind.
 func cannot(t *testing.T, c Config, word string) {
 	t.Helper()
 	report, err := Run(t.Context(), c)
@@ -246,14 +248,14 @@ func TestRun_BrokenOff_LeavesNothingButItsFolder(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	c.Note = func(format string, args ...any) {
-		if strings.Contains(format, "whole") {
-			t.Error("it was not broken off")
+		if strings.Contains(format, "recovered") {
+			t.Error("the run was not canceled")
 		}
 		if strings.HasPrefix(fmt.Sprintf(format, args...), " ") {
 			if ctx.Err() == nil && len(processesOf(t, c.Binary)) == 0 {
 				t.Error("no process is found during the run")
 			}
-			cancel() // with the leader stopped
+			cancel() // while the leader is paused
 		}
 	}
 	report, err := Run(ctx, c)
@@ -296,7 +298,7 @@ func processesOf(t *testing.T, binary string) (found []string) {
 	return found
 }
 
-// Sockets have short paths, whatever TMPDIR is.
+// Socket paths stay short regardless of TMPDIR.
 func TestRun_LongTMPDIR_Passes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -321,7 +323,7 @@ func TestRun_NoBinary_SaysSo(t *testing.T) {
 
 func TestConfig_Validate_NamesEveryFault(t *testing.T) {
 	err := Config{Duration: time.Second, Tier: 4, Members: 10, Lockers: 10, Clients: 100}.Validate()
-	for _, word := range []string{"scenario", "duration", "tier", "folder", "binary", "members", "lock holders", "clients"} {
+	for _, word := range []string{"scenario", "duration", "tier", "directory", "binary", "members", "lock holders", "clients"} {
 		if err == nil || !strings.Contains(err.Error(), word) {
 			t.Errorf("%s is not named in %v", word, err)
 		}
@@ -342,8 +344,8 @@ func TestConfig_Validate_NamesEveryFault(t *testing.T) {
 	}
 }
 
-// What breaks a promise on purpose lasts until another one can have what was promised, also when the leader changes: the next one takes each
-// lease to begin with itself.
+// A deliberately unsafe fault lasts until another holder can get the lease, even if a new leader
+// restarts the wait for it.
 func TestScenarios_Beyond_OutlastANewLeadersWait(t *testing.T) {
 	const election = time.Second
 	for _, s := range Scenarios() {
@@ -355,7 +357,8 @@ func TestScenarios_Beyond_OutlastANewLeadersWait(t *testing.T) {
 	}
 }
 
-// Servers that are stopped go on when the others take their read leases to be over: before that nothing can be seen that they must not answer.
+// A paused server resumes only after the others consider its read lease expired. Before that it
+// could not serve a stale read.
 func TestScenarios_Pauses_OutlastReadLeases(t *testing.T) {
 	k := &cluster{config: &Config{Tier: 2}}
 	var err error

@@ -12,14 +12,14 @@ import (
 	"github.com/berth/berth/jepsen-lite/switchnet"
 )
 
-// It needs root and /dev/net/tun, and fails without them.
+// This test needs root and /dev/net/tun.
 func TestRun_Hosts_CutOff_Passes(t *testing.T) {
 	c := short(t, fault(nemesis.Cut, nemesis.Leader, 800*ms, 1200*ms), fault(nemesis.Cut, nemesis.Member, 2700*ms, 2800*ms))
 	c.Tier = 3
 	passes(t, c)
 }
 
-// It needs root, and a kernel with bridge, veth and nf_tables.
+// This test needs root and a kernel with bridge, veth and nf_tables.
 func TestRun_HostsJoinedByVethPairs_CutOff_Passes(t *testing.T) {
 	c := short(t, fault(nemesis.Mute, nemesis.Leader, 800*ms, 1200*ms), fault(nemesis.Cut, nemesis.Member, 2700*ms, 2800*ms))
 	c.Tier, c.Network = 3, switchnet.Veth
@@ -62,12 +62,12 @@ func TestRun_MembersThatDoNotFence_AreFound(t *testing.T) {
 	t.Error("two owners at one time were not found")
 }
 
-// It needs root, and what joins hosts.
+// This test needs root and either kind of network.
 func TestRun_StaleLookups_AreFound(t *testing.T) {
 	passes(t, expected(t, "stale-lookups"))
 }
 
-// They build a berth whose clocks can be skewed.
+// These scenarios build a berth with skewable clocks.
 func TestRun_ClocksBeyond_AreFound(t *testing.T) {
 	for _, name := range []string{"clocks-beyond", "server-clocks-beyond"} {
 		t.Run(name, func(t *testing.T) {

@@ -7,33 +7,36 @@ import (
 	"github.com/berth/berth/jepsen-lite/nemesis"
 )
 
-// Scenario is a kind of run.
+// Scenario describes the cluster and the faults of a run.
 type Scenario struct {
-	// Name is what it is asked for by, and About what it does, for people.
+	// Name selects the scenario on the command line. About is a one-line description.
 	Name, About string
-	// Servers is how many there are.
+	// Servers is the number of servers.
 	Servers int
-	// Faults is the menu, and Together has two of them at a time.
+	// Faults are the faults to choose from. If Together is set, two are active at a time.
 	Faults   []nemesis.Fault
 	Together bool
-	// Breaks are the checkers of what the faults break on purpose: a run in which none of them finds anything is one that failed, and so is
-	// one in which another one does. None when all promises are to be kept.
+	// Breaks names the checkers whose guarantee the scenario violates on purpose. The run fails if
+	// none of them reports a violation, or if any other checker does. It is empty if all guarantees
+	// must hold.
 	Breaks []string
-	// Unfenced has the guarded resource accept every write, and lock holders write without a look at whether they still hold the lock.
+	// Unfenced makes the fenced resource accept every write, and makes lock holders write without
+	// checking that they still hold the lock.
 	Unfenced bool
-	// Stale has clients take what the asked server has, however old, for the newest.
+	// Stale makes clients use stale reads and treat the results as current.
 	Stale bool
-	// Readers has one more client for each server, which asks that one alone, looks up, and does nothing else.
+	// Readers adds one client for each server that only sends lookups to that server.
 	Readers bool
-	// ReadLease is how long read leases last. Zero: readLease.
+	// ReadLease is the duration of read leases. The default is 2s.
 	ReadLease time.Duration
-	// Restore has a new cluster be made, in the end, of the newest state that was saved.
+	// Restore ends the run by restoring the newest exported snapshot into a new cluster.
 	Restore bool
-	// Compact has the servers make a snapshot every few hundred entries, and throw their logs away. One keeps its log, to be replayed.
+	// Compact makes the servers take a snapshot and truncate their logs every few hundred entries.
+	// One server keeps its whole log for replay.
 	Compact bool
 }
 
-// Tier is the least tier in which the scenario can be run: 3 when the network has to fail, otherwise 2.
+// Tier returns the lowest tier that supports the scenario: 3 if it has network faults, otherwise 2.
 func (s *Scenario) Tier() int {
 	for _, f := range s.Faults {
 		if f.Network() {
@@ -43,16 +46,17 @@ func (s *Scenario) Tier() int {
 	return 2
 }
 
-// shapes says whether the scenario needs links that can be more than cut.
-func (s *Scenario) shapes() bool { return slices.ContainsFunc(s.Faults, nemesis.Fault.Shapes) }
+// needsShaping reports whether the scenario has link faults other than cuts.
+func (s *Scenario) needsShaping() bool { return slices.ContainsFunc(s.Faults, nemesis.Fault.Shapes) }
 
-// orderly says whether nobody is to be held up at any time.
+// orderly reports whether all faults are graceful and sequential, so the cluster must stay
+// available throughout.
 func (s *Scenario) orderly() bool {
 	return !s.Together && !slices.ContainsFunc(s.Faults, func(f nemesis.Fault) bool { return !f.Orderly() })
 }
 
-// disks says whether the scenario needs disks that fail on demand.
-func (s *Scenario) disks() bool {
+// needsLossyDisks reports whether the scenario has disk faults.
+func (s *Scenario) needsLossyDisks() bool {
 	for _, f := range s.Faults {
 		if f.Disk() {
 			return true
@@ -61,7 +65,8 @@ func (s *Scenario) disks() bool {
 	return false
 }
 
-// Clocks says whether the scenario needs clocks that can be skewed: a berth is built for it then, and the Binary is not run.
+// Clocks reports whether the scenario has clock faults. Such a run builds its own binary and
+// ignores [Config.Binary].
 func (s *Scenario) Clocks() bool {
 	for _, f := range s.Faults {
 		if f.Clock() {
@@ -71,16 +76,16 @@ func (s *Scenario) Clocks() bool {
 	return false
 }
 
-// spares is how many servers may be added in a run, or begin a new cluster.
+// spares returns the number of extra servers that a run may need, as replacements or for a restore.
 func (s *Scenario) spares() int {
 	if s.Restore {
-		return 1 + s.added()
+		return 1 + s.maxAdded()
 	}
-	return s.added()
+	return s.maxAdded()
 }
 
-// added is how many servers may be added to the cluster.
-func (s *Scenario) added() int {
+// maxAdded returns the number of servers that may be added to the cluster.
+func (s *Scenario) maxAdded() int {
 	for _, f := range s.Faults {
 		if f.Adds() {
 			return sparesMax
@@ -89,13 +94,14 @@ func (s *Scenario) added() int {
 	return 0
 }
 
-// sparesMax bounds the servers that are added. What is due beyond that is left out, and said.
+// sparesMax limits the number of added servers. Further replacements are skipped and reported.
 const sparesMax = 12
 
 const (
 	ms = time.Millisecond
-	// longest is longer than every lease of a run: a member's, a session's and a server's are 2 s, and a quarter more each.
-	longest = 3500 * ms
+	// pastLeases outlasts every lease of a run. Member, session and read leases last 2s, plus a 25%
+	// drift margin.
+	pastLeases = 3500 * ms
 )
 
 func fault(kind nemesis.Kind, target nemesis.Target, least, most time.Duration) nemesis.Fault {
@@ -104,56 +110,56 @@ func fault(kind nemesis.Kind, target nemesis.Target, least, most time.Duration) 
 
 var (
 	partitions = []nemesis.Fault{
-		fault(nemesis.Halve, nemesis.None, 800*ms, longest),
-		fault(nemesis.Cut, nemesis.Leader, 800*ms, longest),
-		fault(nemesis.CutPeers, nemesis.Leader, 800*ms, longest),
-		fault(nemesis.Cut, nemesis.Member, 800*ms, longest),
-		fault(nemesis.Cut, nemesis.Locker, 800*ms, longest),
-		fault(nemesis.Cut, nemesis.Client, 800*ms, longest),
-		fault(nemesis.Cut, nemesis.Minority, 800*ms, longest),
+		fault(nemesis.Halve, nemesis.None, 800*ms, pastLeases),
+		fault(nemesis.Cut, nemesis.Leader, 800*ms, pastLeases),
+		fault(nemesis.CutPeers, nemesis.Leader, 800*ms, pastLeases),
+		fault(nemesis.Cut, nemesis.Member, 800*ms, pastLeases),
+		fault(nemesis.Cut, nemesis.Locker, 800*ms, pastLeases),
+		fault(nemesis.Cut, nemesis.Client, 800*ms, pastLeases),
+		fault(nemesis.Cut, nemesis.Minority, 800*ms, pastLeases),
 	}
 	oneWay = []nemesis.Fault{
-		fault(nemesis.Mute, nemesis.Leader, 800*ms, longest),
-		fault(nemesis.Deaf, nemesis.Leader, 800*ms, longest),
-		fault(nemesis.Mute, nemesis.Follower, 800*ms, longest),
-		fault(nemesis.Deaf, nemesis.Member, 800*ms, longest),
-		fault(nemesis.Mute, nemesis.Member, 800*ms, longest),
+		fault(nemesis.Mute, nemesis.Leader, 800*ms, pastLeases),
+		fault(nemesis.Deaf, nemesis.Leader, 800*ms, pastLeases),
+		fault(nemesis.Mute, nemesis.Follower, 800*ms, pastLeases),
+		fault(nemesis.Deaf, nemesis.Member, 800*ms, pastLeases),
+		fault(nemesis.Mute, nemesis.Member, 800*ms, pastLeases),
 		fault(nemesis.Deaf, nemesis.Clients, 1000*ms, 2000*ms),
 	}
-	bridges  = []nemesis.Fault{fault(nemesis.Bridge, nemesis.None, 2*time.Second, longest), fault(nemesis.CutPeers, nemesis.Minority, 2*time.Second, longest)}
+	bridges  = []nemesis.Fault{fault(nemesis.Bridge, nemesis.None, 2*time.Second, pastLeases), fault(nemesis.CutPeers, nemesis.Minority, 2*time.Second, pastLeases)}
 	badLinks = []nemesis.Fault{
-		fault(nemesis.Flap, nemesis.Leader, 800*ms, longest),
-		fault(nemesis.Flap, nemesis.Member, 800*ms, longest),
-		fault(nemesis.Lose, nemesis.Everyone, 800*ms, longest),
-		fault(nemesis.Lose, nemesis.Leader, 800*ms, longest),
-		fault(nemesis.Slow, nemesis.Everyone, 800*ms, longest),
-		fault(nemesis.Slow, nemesis.Leader, 800*ms, longest),
-		fault(nemesis.Throttle, nemesis.Follower, 800*ms, longest),
+		fault(nemesis.Flap, nemesis.Leader, 800*ms, pastLeases),
+		fault(nemesis.Flap, nemesis.Member, 800*ms, pastLeases),
+		fault(nemesis.Lose, nemesis.Everyone, 800*ms, pastLeases),
+		fault(nemesis.Lose, nemesis.Leader, 800*ms, pastLeases),
+		fault(nemesis.Slow, nemesis.Everyone, 800*ms, pastLeases),
+		fault(nemesis.Slow, nemesis.Leader, 800*ms, pastLeases),
+		fault(nemesis.Throttle, nemesis.Follower, 800*ms, pastLeases),
 	}
 	crashes = []nemesis.Fault{
 		fault(nemesis.Kill, nemesis.Leader, 200*ms, 2500*ms),
 		fault(nemesis.Kill, nemesis.Follower, 200*ms, 2500*ms),
 		fault(nemesis.Kill, nemesis.Servers, 100*ms, 1000*ms),
-		fault(nemesis.Kill, nemesis.Member, 100*ms, longest),
+		fault(nemesis.Kill, nemesis.Member, 100*ms, pastLeases),
 		fault(nemesis.Kill, nemesis.Locker, 100*ms, 1000*ms),
 		fault(nemesis.Kill, nemesis.Client, 100*ms, 1000*ms),
 	}
 	pausesOfOwners = []nemesis.Fault{
-		fault(nemesis.Pause, nemesis.Member, 2700*ms, longest),
-		fault(nemesis.Pause, nemesis.Locker, 2700*ms, longest),
+		fault(nemesis.Pause, nemesis.Member, 2700*ms, pastLeases),
+		fault(nemesis.Pause, nemesis.Locker, 2700*ms, pastLeases),
 	}
 	pauses = append([]nemesis.Fault{
-		fault(nemesis.Pause, nemesis.Leader, 500*ms, longest),
-		fault(nemesis.Pause, nemesis.Follower, 500*ms, longest),
-		fault(nemesis.Pause, nemesis.Client, 2700*ms, longest),
+		fault(nemesis.Pause, nemesis.Leader, 500*ms, pastLeases),
+		fault(nemesis.Pause, nemesis.Follower, 500*ms, pastLeases),
+		fault(nemesis.Pause, nemesis.Client, 2700*ms, pastLeases),
 	}, pausesOfOwners...)
-	changes = []nemesis.Fault{
+	membershipChanges = []nemesis.Fault{
 		fault(nemesis.Replace, nemesis.Follower, 500*ms, 1000*ms),
 		fault(nemesis.Replace, nemesis.Leader, 500*ms, 1000*ms),
 		fault(nemesis.Transfer, nemesis.None, 1500*ms, 2500*ms),
 		fault(nemesis.Restart, nemesis.Server, 100*ms, 500*ms),
 	}
-	updates = []nemesis.Fault{
+	rollingUpdates = []nemesis.Fault{
 		fault(nemesis.Restart, nemesis.Member, 100*ms, 1000*ms),
 		fault(nemesis.Drain, nemesis.Member, 1000*ms, 2500*ms),
 		fault(nemesis.Restart, nemesis.Leader, 100*ms, 500*ms),
@@ -162,21 +168,22 @@ var (
 		fault(nemesis.Restart, nemesis.Client, 100*ms, 500*ms),
 	}
 	blocks = []nemesis.Fault{
-		fault(nemesis.Block, nemesis.Member, 800*ms, longest),
+		fault(nemesis.Block, nemesis.Member, 800*ms, pastLeases),
 		fault(nemesis.BlockIdentity, nemesis.None, 500*ms, 2500*ms),
 		fault(nemesis.Kill, nemesis.Leader, 200*ms, 1000*ms),
 	}
-	damages = []nemesis.Fault{fault(nemesis.Damage, nemesis.Follower, 500*ms, 1000*ms), fault(nemesis.Kill, nemesis.Leader, 200*ms, 1000*ms)}
-	powers  = []nemesis.Fault{
+	damages     = []nemesis.Fault{fault(nemesis.Damage, nemesis.Follower, 500*ms, 1000*ms), fault(nemesis.Kill, nemesis.Leader, 200*ms, 1000*ms)}
+	powerLosses = []nemesis.Fault{
 		fault(nemesis.PowerLoss, nemesis.Servers, 100*ms, 500*ms),
 		fault(nemesis.PowerLoss, nemesis.Leader, 100*ms, 1500*ms),
 		fault(nemesis.TornLoss, nemesis.Servers, 100*ms, 500*ms),
 		fault(nemesis.PowerLoss, nemesis.Follower, 100*ms, 1500*ms),
 	}
-	// No server's clock jumps ahead: a leader would take to be over what it has granted, and the run learns too late who leads, so that a follower
-	// may do so by the time that its clock jumps. In the simulation, which knows, followers' clocks do.
+	// No server's clock jumps forward here. A leader would consider the leases that it granted
+	// expired, and the runner learns of elections too late to be sure that its target is still a
+	// follower. The simulation always knows the leader, so it does make followers' clocks jump.
 	clocks = []nemesis.Fault{
-		fault(nemesis.Drift, nemesis.Everyone, 2*time.Second, longest),
+		fault(nemesis.Drift, nemesis.Everyone, 2*time.Second, pastLeases),
 		fault(nemesis.WallJump, nemesis.Everyone, 500*ms, 1000*ms),
 		fault(nemesis.Forward, nemesis.Member, 500*ms, 1000*ms),
 		fault(nemesis.Forward, nemesis.Locker, 500*ms, 1000*ms),
@@ -184,24 +191,25 @@ var (
 	badDisks = []nemesis.Fault{
 		fault(nemesis.FullDisk, nemesis.Leader, 1000*ms, 2500*ms),
 		fault(nemesis.BadDisk, nemesis.Leader, 1000*ms, 2500*ms),
-		fault(nemesis.SlowDisk, nemesis.Leader, 800*ms, longest),
+		fault(nemesis.SlowDisk, nemesis.Leader, 800*ms, pastLeases),
 		fault(nemesis.FullDisk, nemesis.Follower, 1000*ms, 2500*ms),
-		fault(nemesis.SlowDisk, nemesis.Servers, 800*ms, longest),
+		fault(nemesis.SlowDisk, nemesis.Servers, 800*ms, pastLeases),
 		fault(nemesis.BadReads, nemesis.Follower, 1000*ms, 2500*ms),
 		fault(nemesis.BadReads, nemesis.Leader, 1000*ms, 2500*ms),
 	}
 )
 
-// beyond is a fault that breaks a promise, and so has to be found: it outlasts what the servers wait for until somebody's lease is over, also when
-// they elect another leader meanwhile, which waits anew.
-func beyond(kind nemesis.Kind, target nemesis.Target) nemesis.Fault {
+// unsafeFault returns a fault that violates a guarantee, which the checkers must detect. It
+// outlasts the servers' wait for a lease to expire, even if a new leader is elected and restarts
+// that wait.
+func unsafeFault(kind nemesis.Kind, target nemesis.Target) nemesis.Fault {
 	return fault(kind, target, 6500*ms, 7*time.Second)
 }
 
-// stale are the checkers that look whether answers go back in time.
-var stale = []string{"order", "linearizable"}
+// staleReadCheckers are the checkers that detect stale reads.
+var staleReadCheckers = []string{"order", "linearizable"}
 
-func menu(lists ...[]nemesis.Fault) []nemesis.Fault {
+func concatFaults(lists ...[]nemesis.Fault) []nemesis.Fault {
 	var all []nemesis.Fault
 	for _, l := range lists {
 		all = append(all, l...)
@@ -209,48 +217,48 @@ func menu(lists ...[]nemesis.Fault) []nemesis.Fault {
 	return all
 }
 
-// Scenarios are all there are, the quiet one first.
+// Scenarios returns all scenarios, starting with the one that has no faults.
 func Scenarios() []Scenario {
 	return []Scenario{
-		{Name: "steady", About: "no fault at all: what every other run begins with", Servers: 3},
-		{Name: "crashes", About: "SIGKILL for the leader, followers, all servers at once, members, lock holders, clients", Servers: 3, Faults: crashes},
-		{Name: "pauses", About: "SIGSTOP for the leader, followers, members, lock holders and clients, longer than every lease", Servers: 3, Faults: pauses},
-		{Name: "pauses-of-owners", About: "SIGSTOP for members and lock holders alone, longer than every lease", Servers: 3, Faults: pausesOfOwners},
-		{Name: "changes", About: "servers are added, removed and restarted in order, the leadership is handed over", Servers: 3, Faults: changes},
-		{Name: "rolling-update", About: "one process after the other ends in order and starts again: members, some drained before, servers, lock holders, clients; nobody is held up", Servers: 3, Faults: updates},
-		{Name: "blocks", About: "members and identities are put on the block list and taken off it, and the leader is killed", Servers: 3, Faults: blocks},
-		{Name: "restores", About: "crashes, and in the end a new cluster is made of the newest state that was saved meanwhile", Servers: 3, Faults: crashes, Restore: true},
-		{Name: "damage", About: "bits of a log or a snapshot are flipped, files are cut off; who refuses to start is replaced", Servers: 3, Faults: damages, Compact: true},
-		{Name: "compaction", About: "a snapshot every few hundred entries, and crashes", Servers: 3, Faults: menu(crashes, changes), Compact: true},
-		{Name: "power-loss", About: "servers lose power, one or all, with all or some of what was not synced", Servers: 3, Faults: powers},
-		{Name: "bad-disks", About: "disks are full, slow, or fail what is written, synced or read", Servers: 3, Faults: badDisks, Compact: true},
-		{Name: "partitions", About: "the network is divided: halves, the leader alone, members, lock holders and clients alone", Servers: 3, Faults: partitions},
-		{Name: "one-way", About: "links carry frames in one direction", Servers: 3, Faults: oneWay},
-		{Name: "bridges", About: "two halves that see each other through one server alone", Servers: 5, Faults: bridges},
-		{Name: "bad-links", About: "links flap, lose, delay, double and reorder frames, or are slow", Servers: 3, Faults: badLinks},
-		{Name: "split-brain", About: "the leader is cut off, or stopped, and comes back", Servers: 3, Faults: []nemesis.Fault{
-			fault(nemesis.CutPeers, nemesis.Leader, 2*time.Second, longest), fault(nemesis.Cut, nemesis.Leader, 2*time.Second, longest),
-			fault(nemesis.Pause, nemesis.Leader, 2*time.Second, longest),
+		{Name: "steady", About: "no faults; every other scenario starts like this", Servers: 3},
+		{Name: "crashes", About: "SIGKILL for the leader, followers, all servers together, members, lock holders and clients", Servers: 3, Faults: crashes},
+		{Name: "pauses", About: "SIGSTOP for the leader, followers, members, lock holders and clients, for longer than every lease", Servers: 3, Faults: pauses},
+		{Name: "pauses-of-owners", About: "SIGSTOP for members and lock holders only, for longer than every lease", Servers: 3, Faults: pausesOfOwners},
+		{Name: "changes", About: "servers are added, removed and gracefully restarted, and leadership is transferred", Servers: 3, Faults: membershipChanges},
+		{Name: "rolling-update", About: "members (some drained first), servers, lock holders and clients restart gracefully, one at a time; the cluster must stay available", Servers: 3, Faults: rollingUpdates},
+		{Name: "blocks", About: "members and identities are blocked and unblocked, and the leader is killed", Servers: 3, Faults: blocks},
+		{Name: "restores", About: "crashes, followed by a restore of the newest exported snapshot into a new cluster", Servers: 3, Faults: crashes, Restore: true},
+		{Name: "damage", About: "logs and snapshots get flipped bits or are truncated; a server that cannot start is replaced", Servers: 3, Faults: damages, Compact: true},
+		{Name: "compaction", About: "crashes and membership changes, with a snapshot every few hundred entries", Servers: 3, Faults: concatFaults(crashes, membershipChanges), Compact: true},
+		{Name: "power-loss", About: "one or all servers lose power, and with it some or all unsynced data", Servers: 3, Faults: powerLosses},
+		{Name: "bad-disks", About: "disks are full or slow, or fail writes, syncs or reads", Servers: 3, Faults: badDisks, Compact: true},
+		{Name: "partitions", About: "the network splits in halves, or isolates the leader, members, lock holders or clients", Servers: 3, Faults: partitions},
+		{Name: "one-way", About: "links work in only one direction", Servers: 3, Faults: oneWay},
+		{Name: "bridges", About: "two halves of the cluster are connected only through one server", Servers: 5, Faults: bridges},
+		{Name: "bad-links", About: "links flap, are throttled, or drop, delay, duplicate and reorder frames", Servers: 3, Faults: badLinks},
+		{Name: "split-brain", About: "the leader is partitioned or paused, and then returns", Servers: 3, Faults: []nemesis.Fault{
+			fault(nemesis.CutPeers, nemesis.Leader, 2*time.Second, pastLeases), fault(nemesis.Cut, nemesis.Leader, 2*time.Second, pastLeases),
+			fault(nemesis.Pause, nemesis.Leader, 2*time.Second, pastLeases),
 		}},
-		{Name: "everything", About: "all faults of the network and of processes, two at a time", Servers: 5, Together: true,
-			Faults: menu(partitions, oneWay, bridges, badLinks, crashes, pauses, changes, updates)},
-		{Name: "storm", About: "all faults of the network, of processes, of the cluster's servers and of disks, two at a time, with a snapshot every few hundred entries",
-			Servers: 5, Together: true, Compact: true, Faults: menu(partitions, oneWay, bridges, badLinks, crashes, pauses, changes, updates, powers, badDisks)},
-		{Name: "clocks", About: "clocks go up to a tenth fast or slow, jump ahead, the time of day jumps; members and leaders are stopped meanwhile", Servers: 3,
-			Together: true, Faults: menu(clocks, pauses)},
-		{Name: "clocks-beyond", About: "clocks of members go at a tenth of their rate while they are cut off: two owners, which has to be found", Servers: 3,
-			Breaks: []string{"owner"}, Faults: []nemesis.Fault{beyond(nemesis.Crawl, nemesis.Member)}},
-		{Name: "server-clocks-beyond", About: "the clock of a server goes at a tenth of its rate while it is cut off: answers that are not true any more, which have to be found", Servers: 3,
-			Readers: true, ReadLease: time.Second, Breaks: stale, Faults: []nemesis.Fault{beyond(nemesis.Crawl, nemesis.Follower)}},
-		{Name: "locks-unfenced", About: "lock holders are stopped for longer than their lease, and write to what looks at no token: which has to be found", Servers: 3,
-			Unfenced: true, Breaks: []string{"fence"}, Faults: []nemesis.Fault{beyond(nemesis.Pause, nemesis.Locker)}},
-		{Name: "stale-lookups", About: "servers are cut off, and clients take what they have, however old, for the newest: which has to be found", Servers: 3,
-			Readers: true, Stale: true, Breaks: stale, Faults: []nemesis.Fault{beyond(nemesis.CutPeers, nemesis.Follower), beyond(nemesis.CutPeers, nemesis.Leader)}},
-		{Name: "turmoil", About: "crashes and pauses, two at a time", Servers: 3, Together: true, Faults: menu(crashes, pauses)},
+		{Name: "everything", About: "all network and process faults, two at a time", Servers: 5, Together: true,
+			Faults: concatFaults(partitions, oneWay, bridges, badLinks, crashes, pauses, membershipChanges, rollingUpdates)},
+		{Name: "storm", About: "all network, process, membership and disk faults, two at a time, with a snapshot every few hundred entries",
+			Servers: 5, Together: true, Compact: true, Faults: concatFaults(partitions, oneWay, bridges, badLinks, crashes, pauses, membershipChanges, rollingUpdates, powerLosses, badDisks)},
+		{Name: "clocks", About: "clocks drift by up to 10% or jump forward, and wall clocks jump, while members and leaders are paused", Servers: 3,
+			Together: true, Faults: concatFaults(clocks, pauses)},
+		{Name: "clocks-beyond", About: "a partitioned member's clock runs at a tenth of its rate; the checkers must find two owners", Servers: 3,
+			Breaks: []string{"owner"}, Faults: []nemesis.Fault{unsafeFault(nemesis.Crawl, nemesis.Member)}},
+		{Name: "server-clocks-beyond", About: "a partitioned server's clock runs at a tenth of its rate; the checkers must find stale reads", Servers: 3,
+			Readers: true, ReadLease: time.Second, Breaks: staleReadCheckers, Faults: []nemesis.Fault{unsafeFault(nemesis.Crawl, nemesis.Follower)}},
+		{Name: "locks-unfenced", About: "lock holders are paused past their lease and write without fencing; the checkers must find the stale writes", Servers: 3,
+			Unfenced: true, Breaks: []string{"fence"}, Faults: []nemesis.Fault{unsafeFault(nemesis.Pause, nemesis.Locker)}},
+		{Name: "stale-lookups", About: "servers are partitioned and clients treat stale reads as current; the checkers must find them", Servers: 3,
+			Readers: true, Stale: true, Breaks: staleReadCheckers, Faults: []nemesis.Fault{unsafeFault(nemesis.CutPeers, nemesis.Follower), unsafeFault(nemesis.CutPeers, nemesis.Leader)}},
+		{Name: "turmoil", About: "crashes and pauses, two at a time", Servers: 3, Together: true, Faults: concatFaults(crashes, pauses)},
 	}
 }
 
-// Find returns the scenario of a name.
+// Find returns the scenario with the given name.
 func Find(name string) (Scenario, bool) {
 	for _, s := range Scenarios() {
 		if s.Name == name {

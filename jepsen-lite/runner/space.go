@@ -15,47 +15,50 @@ import (
 )
 
 const (
-	// spaceMin is the room that a folder must have for a run to begin. A run of 8 s of three servers writes some 7 MB, and a
-	// berth whose clocks can be skewed has 60 MB.
+	// spaceMin is the free space needed to start a run. An 8s run with three servers writes about 7
+	// MB, and a binary with skewable clocks takes 60 MB.
 	spaceMin = 128 << 20
-	// spaceFloor is the room at which a run is broken off. Not smaller: the processes of a run that write a second or two more
-	// must not be cut off in the middle, each in its own way.
+	// spaceFloor is the free space at which a run is aborted. It leaves the processes enough to
+	// write for another second or two, so that they do not each fail in a different way.
 	spaceFloor = 32 << 20
-	// filesMin is how many files there must be room for.
+	// filesMin is the number of free inodes needed.
 	filesMin = 1000
-	// spaceEvery is how often the room is looked at.
-	spaceEvery = 200 * time.Millisecond
-	// standstillMax is how long this process may stand still: what clients waited for meanwhile would be taken for the cluster's fault.
-	standstillMax = 5 * time.Second
+	// spaceInterval is how often free space is checked.
+	spaceInterval = 200 * time.Millisecond
+	// maxStall is how long the test process itself may stall. After a longer stall the checkers
+	// would blame the cluster for the clients' delays.
+	maxStall = 5 * time.Second
 )
 
-// SpaceError: a folder that a run writes to has no room, so the run did not begin, or is worth nothing, and has been removed.
+// SpaceError indicates that a directory that the run writes to is too full. The run either did not
+// start, or was aborted and its directory removed.
 type SpaceError struct {
-	// Path is the folder, and Use what it is to the run.
+	// Path is the directory, and Use describes its purpose.
 	Path, Use string
-	// Err is what failed, or how little room there is.
+	// Err is the failed operation or the shortfall.
 	Err error
 }
 
-// Error names the folder and says what to do.
+// Error names the directory and suggests a remedy.
 func (e *SpaceError) Error() string {
-	next := "or name another one by --store"
+	next := "or choose another directory with --store"
 	if e.Use == scratchUse {
-		next = "or name another one by the environment variable TMPDIR"
+		next = "or choose another directory with the environment variable TMPDIR"
 	}
-	return fmt.Sprintf("no room in %s, %s: %v; make room there, %s", e.Path, e.Use, e.Err, next)
+	return fmt.Sprintf("not enough space in %s, %s: %v; free some space, %s", e.Path, e.Use, e.Err, next)
 }
 
-// Unwrap returns what failed.
+// Unwrap returns the underlying error.
 func (e *SpaceError) Unwrap() error { return e.Err }
 
 const (
-	storeUse   = "the folder for runs"
-	scratchUse = "the folder for temporary files"
+	storeUse   = "the directory for runs"
+	scratchUse = "the directory for temporary files"
 )
 
-// room fails with a SpaceError when a folder, which need not be there yet, has less room than that.
-func room(path, use string, bytes uint64) error {
+// checkSpace returns a SpaceError if path, which need not exist yet, has fewer than the given
+// number of bytes free.
+func checkSpace(path, use string, bytes uint64) error {
 	at, err := filepath.Abs(path)
 	if err != nil {
 		return err
@@ -68,58 +71,60 @@ func room(path, use string, bytes uint64) error {
 		at = filepath.Dir(at)
 	}
 	if err != nil {
-		return &UnavailableError{fmt.Errorf("look how much room there is in %s, %s: %w", path, use, err)}
+		return &UnavailableError{fmt.Errorf("check free space in %s, %s: %w", path, use, err)}
 	}
 	if free := uint64(s.Bavail) * uint64(s.Bsize); free < bytes {
-		return &SpaceError{path, use, fmt.Errorf("%s are free, and %s are needed", humanize.IBytes(free), humanize.IBytes(bytes))}
+		return &SpaceError{path, use, fmt.Errorf("%s free, need %s", humanize.IBytes(free), humanize.IBytes(bytes))}
 	}
 	if s.Files > 0 && uint64(s.Ffree) < filesMin {
-		return &SpaceError{path, use, fmt.Errorf("there is room for %d files, and %d are needed", s.Ffree, filesMin)}
+		return &SpaceError{path, use, fmt.Errorf("%d inodes free, need %d", s.Ffree, filesMin)}
 	}
 	return nil
 }
 
-// HasRoom says whether a folder for runs has so much room, or nobody can tell.
+// HasRoom reports whether path has at least the given number of bytes free. It also returns true if
+// the free space cannot be determined.
 func HasRoom(path string, bytes uint64) bool {
 	var space *SpaceError
-	return !errors.As(room(path, storeUse, bytes), &space)
+	return !errors.As(checkSpace(path, storeUse, bytes), &space)
 }
 
-// rooms looks at both folders that a run writes to.
-func (r *run) rooms(bytes uint64) error {
-	return errors.Join(room(r.config.Root, storeUse, bytes), room(os.TempDir(), scratchUse, bytes))
+// checkDirs checks the free space in both directories that a run writes to.
+func (r *run) checkDirs(bytes uint64) error {
+	return errors.Join(checkSpace(r.config.Root, storeUse, bytes), checkSpace(os.TempDir(), scratchUse, bytes))
 }
 
-// ErrStandstill: this process was stopped, or given no processor, for so long that its run shows nothing.
-var ErrStandstill = errors.New("the test itself stood still")
+// ErrStandstill indicates that the test process was paused or descheduled for so long that the run
+// is invalid.
+var ErrStandstill = errors.New("the test process stalled")
 
-// standstill is an ErrStandstill when it is too long since somebody looked.
-func standstill(since time.Duration) error {
-	if since <= standstillMax {
+// checkStall returns ErrStandstill if the time since the watchdog's last tick exceeds maxStall.
+func checkStall(since time.Duration) error {
+	if since <= maxStall {
 		return nil
 	}
-	return fmt.Errorf("%w, for %v", ErrStandstill, since.Round(time.Millisecond))
+	return fmt.Errorf("%w for %v", ErrStandstill, since.Round(time.Millisecond))
 }
 
-// watchRoom has the run broken off when there is little room left, when its history cannot be written, or when this process stood still. The
-// function that it returns ends that.
-func (r *run) watchRoom(breakOff context.CancelCauseFunc) (stop func()) {
+// startWatchdog aborts the run if disk space runs low, the history cannot be written, or the test
+// process stalls. The returned function stops the watchdog.
+func (r *run) startWatchdog(abort context.CancelCauseFunc) (stop func()) {
 	quit, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
-		t := time.NewTicker(spaceEvery)
+		t := time.NewTicker(spaceInterval)
 		defer t.Stop()
-		for looked := time.Now(); ; looked = time.Now() {
+		for lastTick := time.Now(); ; lastTick = time.Now() {
 			select {
 			case <-quit:
 				return
 			case <-r.rec.Failed():
-				breakOff(r.rec.Err())
+				abort(r.rec.Err())
 				return
 			case <-t.C:
 			}
-			if err := errors.Join(standstill(time.Since(looked)), r.rooms(spaceFloor)); err != nil {
-				breakOff(err)
+			if err := errors.Join(checkStall(time.Since(lastTick)), r.checkDirs(spaceFloor)); err != nil {
+				abort(err)
 				return
 			}
 		}
@@ -130,17 +135,18 @@ func (r *run) watchRoom(breakOff context.CancelCauseFunc) (stop func()) {
 	}
 }
 
-// noRoom is the SpaceError behind the errors of a run, nil when there is none.
-func (r *run) noRoom(errs ...error) *SpaceError {
+// spaceError returns the SpaceError that explains errs, or nil if there is none.
+func (r *run) spaceError(errs ...error) *SpaceError {
 	err := errors.Join(errs...)
 	var space *SpaceError
-	if errors.As(err, &space) || err != nil && errors.As(r.rooms(spaceFloor), &space) {
+	if errors.As(err, &space) || err != nil && errors.As(r.checkDirs(spaceFloor), &space) {
 		return space
 	}
 	return fullDisk(err, r.config.Root)
 }
 
-// fullDisk is the SpaceError for an error of a system that has no room, nil for others. store is the folder for runs.
+// fullDisk converts ENOSPC or EDQUOT into a SpaceError, and returns nil for other errors. store is
+// the directory for runs.
 func fullDisk(err error, store string) *SpaceError {
 	if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
 		return nil

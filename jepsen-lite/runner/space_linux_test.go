@@ -13,7 +13,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/workload"
 )
 
-// names are the names in some folders, which need not be there.
+// names lists the entries of the given directories, which need not exist.
 func names(t *testing.T, dirs ...string) (all []string) {
 	t.Helper()
 	slices.Sort(dirs)
@@ -29,7 +29,7 @@ func names(t *testing.T, dirs ...string) (all []string) {
 	return all
 }
 
-// A folder that cannot be made is told as what the machine has not.
+// A directory that cannot be created causes an UnavailableError.
 func TestRun_FolderCannotBeMade_CannotBeRun(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
@@ -55,7 +55,7 @@ func TestRun_FolderCannotBeMade_CannotBeRun(t *testing.T) {
 	}
 }
 
-// A process that ended in order without the end of its history is an error of the run; one that was killed is none.
+// An incomplete history is an error if the process exited normally, but not if it was killed.
 func TestCluster_HistoryWithoutEnd_IsSaid(t *testing.T) {
 	m := procs.OpenMachine()
 	defer m.Close()
@@ -70,11 +70,11 @@ func TestCluster_HistoryWithoutEnd_IsSaid(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := f.Recorder.Close(); err != nil { // without an end
+		if err := f.Recorder.Close(); err != nil { // without an end record
 			t.Fatal(err)
 		}
 		k := &cluster{members: []*worker{{Process: p, kind: "member"}}}
-		if err := k.whole(); (err != nil) != cut || cut && !strings.Contains(err.Error(), dir) {
+		if err := k.checkHistoriesComplete(); (err != nil) != cut || cut && !strings.Contains(err.Error(), dir) {
 			t.Errorf("%s: %v", script, err)
 		}
 	}

@@ -24,8 +24,8 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// disk is a file system in memory of that size, mounted in the namespace of a process that ends with the test's: then it is gone, however that ends. It
-// needs root, and fails without.
+// disk mounts a tmpfs of the given size in the namespace of a process that dies with the test, so
+// the mount cannot leak. It needs root.
 func disk(t *testing.T, size string) string {
 	t.Helper()
 	c := exec.Command("unshare", "--mount", "sh", "-c", "mount -t tmpfs -o size="+size+" berth-test /mnt && echo ready && read end")
@@ -41,10 +41,10 @@ func disk(t *testing.T, size string) string {
 	if _, err := out.Read(make([]byte, 8)); err != nil {
 		t.Fatalf("this test mounts a file system: %v", err)
 	}
-	return fmt.Sprintf("/proc/%d/root/mnt", c.Process.Pid) // short: there will be sockets
+	return fmt.Sprintf("/proc/%d/root/mnt", c.Process.Pid) // short enough for sockets
 }
 
-// onDisk has one of a run's two folders be on a disk of that size.
+// onDisk puts one of a run's two directories on a disk of the given size.
 func onDisk(t *testing.T, c *Config, use, size string) (dir string) {
 	t.Helper()
 	dir = disk(t, size)
@@ -57,7 +57,7 @@ func onDisk(t *testing.T, c *Config, use, size string) (dir string) {
 	return dir
 }
 
-// says looks at the error of a run without room.
+// says checks the error of a run that ran out of space.
 func says(t *testing.T, err error, dir, use, next string) {
 	t.Helper()
 	var space *SpaceError
@@ -96,7 +96,7 @@ func TestRun_RoomRunsOut_IsBrokenOffAndRemoved(t *testing.T) {
 			report, err := Run(t.Context(), c)
 			says(t, err, dir, use, next)
 			if took := time.Since(begin); took > 40*time.Second {
-				t.Errorf("it was broken off after %v", took)
+				t.Errorf("aborted after %v", took)
 			}
 			if left := names(t, dir, c.Root); len(left) != 1 || left[0] != "filler" || report == nil || report.Dir.Path() != "" {
 				t.Errorf("it left %v, and says %+v", left, report)
@@ -122,7 +122,8 @@ func fill(t *testing.T, path string) {
 	}
 }
 
-// A member that cannot write what it sees ends at once, in a way that is seen: its history has no end.
+// A member that cannot write its history exits immediately, and the missing end record reveals
+// that.
 func TestMember_HistoryCannotBeWritten_EndsAndItIsSeen(t *testing.T) {
 	binary, err := berth()
 	if err != nil {
@@ -142,7 +143,7 @@ func TestMember_HistoryCannotBeWritten_EndsAndItIsSeen(t *testing.T) {
 		if err := p.Start(); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = p.Stop(stopPatience) })
+		t.Cleanup(func() { _ = p.Stop(stopTimeout) })
 		return p
 	}
 	process("s1", "serve", "--name", "s1", "--data-dir", t.TempDir(), "--grpc-addr", at(0), "--raft-addr", at(1), "--http-addr", at(2), "--expect", "1", "--insecure")

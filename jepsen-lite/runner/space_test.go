@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// What clients waited for while the test itself was stopped is no fault of the cluster's.
+// Delays while the test process itself was paused must not be blamed on the cluster.
 func TestStandstill_LongerThanAllowed_IsAnError(t *testing.T) {
-	if err := standstill(standstillMax); err != nil {
+	if err := checkStall(maxStall); err != nil {
 		t.Error(err)
 	}
-	if err := standstill(standstillMax + time.Second); !errors.Is(err, ErrStandstill) {
+	if err := checkStall(maxStall + time.Second); !errors.Is(err, ErrStandstill) {
 		t.Errorf("%v, want ErrStandstill", err)
 	}
 }

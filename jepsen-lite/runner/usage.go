@@ -19,7 +19,7 @@ const (
 	descriptorsMetric = "process_open_fds"
 )
 
-// usage is what a server has in use, as its metrics say.
+// usage reads a server's resource usage from its metrics.
 func (k *cluster) usage(ctx context.Context, s *server) (*history.Usage, error) {
 	ctx, cancel := context.WithTimeout(ctx, operateTimeout)
 	defer cancel()
@@ -31,18 +31,18 @@ func (k *cluster) usage(ctx context.Context, s *server) (*history.Usage, error) 
 	}
 	response, err := transport.RoundTrip(request)
 	if err != nil {
-		return nil, fmt.Errorf("the metrics of %s: %w", s.Name, err)
+		return nil, fmt.Errorf("get the metrics of %s: %w", s.Name, err)
 	}
 	defer func() { _ = response.Body.Close() }()
 	u, err := readUsage(response.Body)
 	if err != nil {
-		return nil, fmt.Errorf("the metrics of %s, %s: %w", s.Name, response.Status, err)
+		return nil, fmt.Errorf("parse the metrics of %s (%s): %w", s.Name, response.Status, err)
 	}
 	u.Server = s.Name
 	return u, nil
 }
 
-// readUsage reads what is in use out of metrics in Prometheus' text format.
+// readUsage extracts the resource usage from metrics in the Prometheus text format.
 func readUsage(r io.Reader) (*history.Usage, error) {
 	u := &history.Usage{}
 	fields := map[string]*int{goroutinesMetric: &u.Goroutines, descriptorsMetric: &u.Descriptors}
@@ -59,50 +59,52 @@ func readUsage(r io.Reader) (*history.Usage, error) {
 	}
 	for name, field := range fields {
 		if *field <= 0 {
-			return nil, fmt.Errorf("there is no %s: %w", name, lines.Err())
+			return nil, fmt.Errorf("metric %s is missing: %w", name, lines.Err())
 		}
 	}
 	return u, lines.Err()
 }
 
 const (
-	// goroutinesMore and descriptorsMore are how many a server may have more in the end than the one that had most before there were
-	// clients, which led. Members are connected both times, and clients neither time. Room for what comes and goes: a snapshot, a call, spare
-	// connections between servers, which are kept after faults (7 more were seen).
-	goroutinesMore, descriptorsMore = 20, 20
-	// usageSettles is how long what clients and faults left may take to end: a server notices after seconds that a machine vanished.
-	usageSettles = 20 * time.Second
+	// goroutineSlack and descriptorSlack are how far a server's final usage may exceed the
+	// baseline, which is the leader's usage before clients started. Members are connected at both
+	// times, and clients at neither. The slack allows for a snapshot or a call in progress, and for
+	// the idle connections that servers keep to each other after faults.
+	goroutineSlack, descriptorSlack = 20, 20
+	// usageTimeout is how long a server may take to release the resources of clients and faults. It
+	// takes seconds to notice that a peer has vanished.
+	usageTimeout = 20 * time.Second
 )
 
-// noteUsage records what each server has in use before there are clients.
-func (k *cluster) noteUsage(ctx context.Context) error {
-	for _, s := range k.list() {
+// recordBaselineUsage records each server's usage before clients start.
+func (k *cluster) recordBaselineUsage(ctx context.Context) error {
+	for _, s := range k.currentServers() {
 		u, err := k.usage(ctx, s)
 		if err != nil {
 			return err
 		}
 		k.mu.Lock()
-		k.mu.most.Goroutines, k.mu.most.Descriptors = max(k.mu.most.Goroutines, u.Goroutines), max(k.mu.most.Descriptors, u.Descriptors)
+		k.mu.baseline.Goroutines, k.mu.baseline.Descriptors = max(k.mu.baseline.Goroutines, u.Goroutines), max(k.mu.baseline.Descriptors, u.Descriptors)
 		k.mu.Unlock()
 		k.rec.Record(history.Event{Usage: u})
 	}
 	return nil
 }
 
-// noteFinalUsage records what each server has in use when the clients have left, as soon as that is within the bounds. Whether it is too
-// much otherwise is for the checkers to say.
-func (k *cluster) noteFinalUsage(ctx context.Context) error {
-	settling, cancel := context.WithTimeout(ctx, usageSettles)
+// recordFinalUsage records each server's usage after the clients have left, as soon as it is within
+// the slack or usageTimeout has passed. The checkers decide whether it is too high.
+func (k *cluster) recordFinalUsage(ctx context.Context) error {
+	settling, cancel := context.WithTimeout(ctx, usageTimeout)
 	defer cancel()
 	k.mu.Lock()
-	most := k.mu.most
+	most := k.mu.baseline
 	k.mu.Unlock()
-	for _, s := range k.list() {
+	for _, s := range k.currentServers() {
 		var u *history.Usage
 		var err error
 		k.await(settling, func() bool {
 			u, err = k.usage(ctx, s)
-			return err == nil && u.Goroutines <= most.Goroutines+goroutinesMore && u.Descriptors <= most.Descriptors+descriptorsMore
+			return err == nil && u.Goroutines <= most.Goroutines+goroutineSlack && u.Descriptors <= most.Descriptors+descriptorSlack
 		})
 		if err != nil {
 			return err

@@ -18,10 +18,10 @@ import (
 
 var _ nemesis.World = (*cluster)(nil)
 
-// Servers are the names of the servers of the cluster.
+// Servers returns the names of the current servers.
 func (k *cluster) Servers() []string {
 	var list []string
-	for _, s := range k.list() {
+	for _, s := range k.currentServers() {
 		list = append(list, s.Name)
 	}
 	return list
@@ -35,24 +35,25 @@ func namesOf(list []*worker) []string {
 	return names
 }
 
-// Members are the names of the members.
+// Members returns the names of the members.
 func (k *cluster) Members() []string { return namesOf(k.members) }
 
-// Lockers are the names of the lock holders.
+// Lockers returns the names of the lock holders.
 func (k *cluster) Lockers() []string { return namesOf(k.lockers) }
 
-// Askers are the names of the processes in which clients ask.
+// Askers returns the names of the client processes.
 func (k *cluster) Askers() []string { return namesOf(k.askers) }
 
-// Leader is the server that led when they were last asked.
+// Leader returns the server that was the leader at the last status poll, or "".
 func (k *cluster) Leader() string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.mu.leader
 }
 
-// act does something to a process; one that does not run, or is gone, is left alone.
-func (k *cluster) act(name, what string, do func(*worker) error) error {
+// withProcess calls do with the named process and records the event what, if it is not empty. It is
+// not an error if the process was removed, or is already running or stopped.
+func (k *cluster) withProcess(name, what string, do func(*worker) error) error {
 	w := k.find(name)
 	if w == nil {
 		return nil
@@ -62,109 +63,112 @@ func (k *cluster) act(name, what string, do func(*worker) error) error {
 		return nil
 	}
 	if err == nil && what != "" {
-		k.say(w, what)
+		k.recordProcess(w, what)
 	}
 	return err
 }
 
-// Kill kills a process.
+// Kill kills a process and keeps it down until Start is called.
 func (k *cluster) Kill(name string) error {
-	k.count(name, history.ProcessKill, 1)
+	k.adjustFaultCount(name, history.ProcessKill, 1)
 	return k.kill(name)
 }
 
-// kill kills a process that its caller starts again.
+// kill kills a process without counting a fault. The caller restarts it.
 func (k *cluster) kill(name string) error {
-	return k.act(name, history.ProcessKill, func(w *worker) error {
-		w.excuse()
+	return k.withProcess(name, history.ProcessKill, func(w *worker) error {
+		w.expectExit()
 		return w.Process.Kill()
 	})
 }
 
-// count counts the faults that have a process stopped or killed, and returns how many there are now. One that is ended in order counts as killed.
-func (k *cluster) count(name, what string, more int) int {
+// adjustFaultCount adds more to the number of faults that keep a process paused or down, and
+// returns the new number. A graceful stop counts as a kill.
+func (k *cluster) adjustFaultCount(name, what string, more int) int {
 	w := k.find(name)
 	if w == nil {
 		return 0
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.done == nil {
-		w.done = map[string]int{}
+	if w.activeFaults == nil {
+		w.activeFaults = map[string]int{}
 	}
-	w.done[what] = max(0, w.done[what]+more)
-	return w.done[what]
+	w.activeFaults[what] = max(0, w.activeFaults[what]+more)
+	return w.activeFaults[what]
 }
 
-// Pause stops a process with SIGSTOP, one that does not run when it begins.
+// Pause pauses a process with SIGSTOP. If the process is not running, it is paused when it
+// restarts.
 func (k *cluster) Pause(name string) error {
-	k.count(name, history.ProcessStop, 1)
-	return k.act(name, history.ProcessStop, func(w *worker) error { return w.Process.Pause() })
+	k.adjustFaultCount(name, history.ProcessStop, 1)
+	return k.withProcess(name, history.ProcessStop, func(w *worker) error { return w.Process.Pause() })
 }
 
-// Resume has a process that was stopped go on, unless another fault has it stopped as well.
+// Resume resumes a process, unless another fault also keeps it paused.
 func (k *cluster) Resume(name string) error {
-	if k.count(name, history.ProcessStop, -1) > 0 {
+	if k.adjustFaultCount(name, history.ProcessStop, -1) > 0 {
 		return nil
 	}
 	return k.resume(name)
 }
 
-// resume has a process that was stopped go on.
+// resume resumes a process if it is paused.
 func (k *cluster) resume(name string) error {
 	if w := k.find(name); w == nil || !w.Stopped() {
 		return nil
 	}
-	return k.act(name, history.ProcessGoOn, func(w *worker) error { return w.Process.Resume() })
+	return k.withProcess(name, history.ProcessGoOn, func(w *worker) error { return w.Process.Resume() })
 }
 
-// Stop ends a process in order.
+// Stop shuts a process down gracefully.
 func (k *cluster) Stop(name string) error {
-	k.count(name, history.ProcessKill, 1)
-	return k.act(name, "", func(w *worker) error {
-		w.order()
-		return w.Process.Stop(stopPatience)
+	k.adjustFaultCount(name, history.ProcessKill, 1)
+	return k.withProcess(name, "", func(w *worker) error {
+		w.markStopRequested()
+		return w.Process.Stop(stopTimeout)
 	})
 }
 
-// Start starts a process that was killed, or ended in order, unless another fault has it so as well.
+// Start restarts a process after Kill or Stop, unless another fault also keeps it down.
 func (k *cluster) Start(name string) error { return k.revive(name, -1) }
 
-// Revive starts a process that ended by itself, unless a fault has it killed.
+// Revive restarts a process that exited on its own, unless a fault keeps it down.
 func (k *cluster) Revive(name string) error { return k.revive(name, 0) }
 
-// revive starts a process that does not run, unless a fault has it killed; more is added to how many there are.
+// revive adds more to the number of faults that keep a process down, and starts the process if none
+// remain.
 func (k *cluster) revive(name string, more int) error {
-	k.power.RLock()
-	defer k.power.RUnlock()
-	if k.count(name, history.ProcessKill, more) > 0 {
+	k.powerMu.RLock()
+	defer k.powerMu.RUnlock()
+	if k.adjustFaultCount(name, history.ProcessKill, more) > 0 {
 		return nil
 	}
-	return errors.Join(k.beginLocked(name), k.pauseAgain(name))
+	return errors.Join(k.ensureRunningLocked(name), k.reapplyPause(name))
 }
 
-// pauseAgain stops a process that has begun while a fault has it stopped: that one did, or would have, when the process did not run.
-func (k *cluster) pauseAgain(name string) error {
-	if w := k.find(name); w == nil || w.Stopped() || k.count(name, history.ProcessStop, 0) == 0 {
+// reapplyPause pauses a process that was started during a pause fault.
+func (k *cluster) reapplyPause(name string) error {
+	if w := k.find(name); w == nil || w.Stopped() || k.adjustFaultCount(name, history.ProcessStop, 0) == 0 {
 		return nil
 	}
-	err := k.act(name, history.ProcessStop, func(w *worker) error { return w.Process.Pause() })
-	if k.count(name, history.ProcessStop, 0) == 0 { // that fault was over meanwhile
+	err := k.withProcess(name, history.ProcessStop, func(w *worker) error { return w.Process.Pause() })
+	if k.adjustFaultCount(name, history.ProcessStop, 0) == 0 { // the fault ended in the meantime
 		err = errors.Join(err, k.resume(name))
 	}
 	return err
 }
 
-// begin starts a process that does not run.
-func (k *cluster) begin(name string) error {
-	k.power.RLock()
-	defer k.power.RUnlock()
-	return k.beginLocked(name)
+// ensureRunning starts a process unless it is running.
+func (k *cluster) ensureRunning(name string) error {
+	k.powerMu.RLock()
+	defer k.powerMu.RUnlock()
+	return k.ensureRunningLocked(name)
 }
 
-// beginLocked is begin for one who has power.
-func (k *cluster) beginLocked(name string) error {
-	return k.act(name, "", func(w *worker) error {
+// ensureRunningLocked is like ensureRunning. The caller must hold powerMu.
+func (k *cluster) ensureRunningLocked(name string) error {
+	return k.withProcess(name, "", func(w *worker) error {
 		if w.Runs() {
 			return nil
 		}
@@ -172,46 +176,47 @@ func (k *cluster) beginLocked(name string) error {
 	})
 }
 
-// operateTimeout bounds what an operator asks of the cluster.
+// operateTimeout limits an administrative request.
 const operateTimeout = 4 * time.Second
 
-// Transfer hands the leadership to somebody.
+// Transfer transfers leadership to another server.
 func (k *cluster) Transfer(ctx context.Context) error {
 	s := k.server(k.Leader())
 	if s == nil {
-		return errors.New("nobody leads")
+		return errors.New("there is no leader")
 	}
 	ctx, cancel := context.WithTimeout(ctx, operateTimeout)
 	defer cancel()
-	return k.ask(s, func(api apiv1.ClusterClient) error {
+	return k.callServer(s, func(api apiv1.ClusterClient) error {
 		_, err := api.TransferLeadership(ctx, &apiv1.TransferLeadershipRequest{})
 		return err
 	})
 }
 
-// Replace adds a server, waits until it has a vote, and takes another one out. What cannot be done in time, as when there is
-// no majority at the moment, is left as it is.
+// Replace adds a server, waits until it is a voter, and removes the named one. If a step times out,
+// for example because there is no majority, Replace leaves the cluster as it is and returns done =
+// false.
 func (k *cluster) Replace(ctx context.Context, name string) (what string, done bool, err error) {
-	k.changing.Lock()
-	defer k.changing.Unlock()
+	k.membershipMu.Lock()
+	defer k.membershipMu.Unlock()
 	return k.replace(ctx, name)
 }
 
-// spares is how many servers may still be added.
+// spares returns the number of servers that can still be added.
 func (k *cluster) spares() int {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.config.Scenario.Servers + k.config.Scenario.added() - k.mu.spare
+	return k.config.Scenario.Servers + k.config.Scenario.maxAdded() - k.mu.nextServer
 }
 
-// replace is Replace for one who has changing.
+// replace is like Replace. The caller must hold membershipMu.
 func (k *cluster) replace(ctx context.Context, name string) (what string, done bool, err error) {
 	old := k.server(name)
 	if old == nil {
-		return "nothing: it is gone", false, nil
+		return "nothing: the server was already removed", false, nil
 	}
 	if k.spares() <= 0 {
-		return "nothing: there is no spare server left", false, nil
+		return "nothing: no spare server is left", false, nil
 	}
 	k.mu.Lock()
 	var joined []string
@@ -220,7 +225,7 @@ func (k *cluster) replace(ctx context.Context, name string) (what string, done b
 			joined = append(joined, s.raft)
 		}
 	}
-	s, err := k.newServerLocked(joined, 0, old.keeps)
+	s, err := k.newServerLocked(joined, 0, old.keepsLog)
 	if err == nil {
 		k.mu.servers = append(k.mu.servers, s)
 	}
@@ -233,40 +238,41 @@ func (k *cluster) replace(ctx context.Context, name string) (what string, done b
 	}
 	ctx, cancel := context.WithTimeout(ctx, replaceTimeout)
 	defer cancel()
-	if !k.await(ctx, func() bool { return k.votes(ctx, s) }) {
-		return fmt.Sprintf("%s was added, has no vote so far, and %s stays", s.Name, name), false, nil
+	if !k.await(ctx, func() bool { return k.isVoter(ctx, s) }) {
+		return fmt.Sprintf("%s was added but is not a voter yet, so %s stays", s.Name, name), false, nil
 	}
 	if !k.remove(ctx, old) {
-		return fmt.Sprintf("%s was added, and %s, which could not be taken out, stays for now", s.Name, name), false, nil
+		return fmt.Sprintf("%s was added, but %s could not be removed yet", s.Name, name), false, nil
 	}
-	return s.Name + " takes its place", true, nil
+	return s.Name + " replaces it", true, nil
 }
 
-// replaceTimeout bounds the replacing of a server.
+// replaceTimeout limits the replacement of a server.
 const replaceTimeout = 10 * time.Second
 
-// votes says whether a server has a vote, as it says itself.
-func (k *cluster) votes(ctx context.Context, s *server) bool {
+// isVoter reports whether s considers itself a voter.
+func (k *cluster) isVoter(ctx context.Context, s *server) bool {
 	status, err := k.status(ctx, s)
 	return err == nil && (status.Role == apiv1.Role_FOLLOWER || status.Role == apiv1.Role_LEADER)
 }
 
-// leads says whether a server leads, as it says itself.
-func (k *cluster) leads(ctx context.Context, s *server) bool {
+// isLeader reports whether s considers itself the leader.
+func (k *cluster) isLeader(ctx context.Context, s *server) bool {
 	status, err := k.status(ctx, s)
 	return err == nil && status.Role == apiv1.Role_LEADER
 }
 
-// remove takes a server out of the cluster, and reports whether it could be; it ends by itself. When nobody said so in time it may be taken out
-// later: it is leaving until removeAgain has asked once more.
+// remove removes a server from the cluster and reports whether that was confirmed. A removed server
+// exits on its own. An unconfirmed removal may still take effect, so the server stays marked as
+// leaving until retryRemovals resolves it.
 func (k *cluster) remove(ctx context.Context, old *server) bool {
-	old.leaves(true)
+	old.setLeaving(true)
 	removed := k.await(ctx, func() bool {
-		for _, s := range k.list() {
+		for _, s := range k.currentServers() {
 			if s == old {
 				continue
 			}
-			err := k.ask(s, func(api apiv1.ClusterClient) error {
+			err := k.callServer(s, func(api apiv1.ClusterClient) error {
 				ctx, cancel := context.WithTimeout(ctx, operateTimeout)
 				defer cancel()
 				_, err := api.RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: old.Name})
@@ -284,80 +290,82 @@ func (k *cluster) remove(ctx context.Context, old *server) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.mu.servers = slices.DeleteFunc(k.mu.servers, func(s *server) bool { return s == old })
-	k.mu.gone = append(k.mu.gone, old)
-	k.say(old.worker, history.ProcessRemoved)
+	k.mu.removed = append(k.mu.removed, old)
+	k.recordProcess(old.worker, history.ProcessRemoved)
 	return true
 }
 
-// removeAgain takes out the servers of which nobody knows whether they were, now that nothing is in the way.
-func (k *cluster) removeAgain(ctx context.Context) {
+// retryRemovals repeats the removals whose outcome is unknown. It is called after all faults have
+// ended.
+func (k *cluster) retryRemovals(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, replaceTimeout)
 	defer cancel()
-	for _, s := range k.list() {
+	for _, s := range k.currentServers() {
 		if s.isLeaving() && !k.remove(ctx, s) {
-			s.leaves(false)
+			s.setLeaving(false)
 		}
 	}
 }
 
-// unknownServer says whether a cluster refused to remove a server since there is none of that name. That no server could be reached
-// says nothing of the kind.
+// unknownServer reports whether the cluster rejected a removal because it has no server of that
+// name. It returns false if no server could be reached.
 func unknownServer(err error) bool {
 	var e *lookupclient.Error
 	return errors.As(err, &e) && e.Reason == apiv1.ReasonInvalidArgument && strings.Contains(e.Message, "there is no server")
 }
 
-// Damage kills a server, damages a file of its disk, and starts it; one that refuses to start is replaced. Where not all servers have a vote, or none could take
-// its place, nothing is damaged: there may be no other copy.
+// Damage kills a server, corrupts one of its files, and restarts it. If the server cannot start,
+// Damage replaces it. Damage does nothing unless all servers are voters and a spare is left,
+// because the file might hold the only copy of some data.
 func (k *cluster) Damage(ctx context.Context, name string, draw uint64) (what string, done bool, err error) {
-	k.changing.Lock()
-	defer k.changing.Unlock()
+	k.membershipMu.Lock()
+	defer k.membershipMu.Unlock()
 	s := k.server(name)
 	if s == nil {
-		return "nothing: it is gone", false, nil
+		return "nothing: the server was already removed", false, nil
 	}
 	if k.spares() <= 0 {
-		return "nothing: there is no spare server left", false, nil
+		return "nothing: no spare server is left", false, nil
 	}
 	whole, stop := context.WithTimeout(ctx, operateTimeout)
 	defer stop()
 	if !k.await(whole, func() bool {
-		return !slices.ContainsFunc(k.list(), func(x *server) bool { return !k.votes(whole, x) })
+		return !slices.ContainsFunc(k.currentServers(), func(x *server) bool { return !k.isVoter(whole, x) })
 	}) {
-		return "nothing: not every server has a vote", false, nil
+		return "nothing: not every server is a voter", false, nil
 	}
 	if err := k.kill(name); err != nil {
 		return "", false, err
 	}
-	if s.keeps {
-		_ = k.copyLog(s) // nobody may be able to read it afterwards
+	if s.keepsLog {
+		_ = k.copyLog(s) // the log may be unreadable afterwards
 	}
-	if what, err = damage(s.data, rand.New(rand.NewPCG(draw, 6))); err != nil {
+	if what, err = corruptFile(s.data, rand.New(rand.NewPCG(draw, 6))); err != nil {
 		return what, false, err
 	}
 	if err := k.launch(s.worker); err != nil {
 		return what, false, err
 	}
-	s.excuse() // it may refuse
+	s.expectExit() // it may refuse to start
 	starting, cancel := context.WithTimeout(ctx, replaceTimeout)
 	defer cancel()
-	up := k.await(starting, func() bool { return !s.Runs() || k.votes(starting, s) })
+	up := k.await(starting, func() bool { return !s.Runs() || k.isVoter(starting, s) })
 	if up && s.Runs() {
 		s.mu.Lock()
-		s.excused = false
+		s.exitExpected = false
 		s.mu.Unlock()
 		return what, true, nil
 	}
-	s.leaves(true) // also when nobody can take its place in time
+	s.setLeaving(true) // even if its replacement times out
 	replaced, _, err := k.replace(ctx, name)
 	return what + "; it refused to start: " + replaced, true, err
 }
 
-// await asks until it is so, or ctx ends.
-func (k *cluster) await(ctx context.Context, so func() bool) bool {
+// await polls cond until it returns true or ctx is done, and reports whether it returned true.
+func (k *cluster) await(ctx context.Context, cond func() bool) bool {
 	t := time.NewTicker(50 * time.Millisecond)
 	defer t.Stop()
-	for !so() {
+	for !cond() {
 		select {
 		case <-t.C:
 		case <-ctx.Done():
