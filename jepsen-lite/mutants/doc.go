@@ -1,11 +1,13 @@
-// Package mutants is berths with one fault in them each, put there on purpose: a promise that is taken out. A fault test that
-// does not find them is no good.
+// Package mutants defines variants of berth that each contain one deliberate bug, such as a removed
+// safety rule. They show that the fault tests can detect such bugs. Command jepsen-lite/cmd/mutants
+// runs them, and seeds.json records the simulation seed that last detected each.
 //
 //	for _, m := range mutants.All() {
 //		err := m.Build(ctx, ".", "berth-mutant")
-//		… // run m.Scenario with it: one of m.Checkers must say false
+//		… // run m.Scenario: one of m.Checkers must report a violation
 //	}
 //
-// They are built from the tree by go build -overlay, which leaves the tree as it is. Each names the text that it replaces: when
-// that has changed the build fails, instead of testing nothing.
+// Mutants are built with go build -overlay, which does not modify the source tree. Each patch
+// matches source text exactly. If that text changes, the build fails instead of silently testing
+// nothing.
 package mutants

@@ -10,59 +10,64 @@ import (
 	"github.com/berth/berth/jepsen-lite/sim"
 )
 
-// Mutant is one fault.
+// Mutant is berth with one deliberate bug.
 type Mutant struct {
-	// Name is what it is called, and About what is taken out.
+	// Name identifies the mutant, and About describes its bug.
 	Name, About string
-	// Scenario is the one of package runner that must find it, by one of the Checkers: "run" stands for a run that does not come to
-	// its end, as when servers refuse their disks. Empty: the simulation must, or the Test.
+	// Scenario names the scenario of package runner that must detect the bug. If it is empty, Test
+	// or else the simulation must. Checkers lists the checkers that count as a detection. The
+	// checker "run" stands for an aborted run, as when servers reject their data directories.
 	Scenario string
 	Checkers []string
-	// Refusal is what a server must say as it ends for "run" to have found the fault: then it is the server that finds what it cannot go
-	// on with, and a run that ends for another reason is none. Empty: any end counts.
+	// Refusal is text that a server must print when it exits, for "run" to count as a detection. It
+	// shows that the server itself noticed the problem, and rules out unrelated failures. If it is
+	// empty, any aborted run counts.
 	Refusal string
-	// Package is where the Test is that must fail, by its path in the module. Both are empty for what whole clusters must find.
+	// Test names a test that must fail, and Package is its directory in the module. Both are empty
+	// if a whole cluster must reveal the bug.
 	Package, Test string
-	// Seeds is how many seeds of the simulation it may survive. Zero: SeedsDefault.
+	// Seeds is the maximum number of simulation seeds to try. Zero means [SeedsDefault].
 	Seeds uint64
-	// Gap says why whole clusters do not find it, which without a Test it may survive. Empty: it must be found.
+	// Gap explains why tests of whole clusters miss the bug. A mutant with a Gap and no Test is
+	// allowed to survive.
 	Gap string
 
 	patches []patch
-	raft    []patch // of hashicorp/raft
+	raft    []patch // patches to hashicorp/raft
 }
 
-// SeedsDefault is how many seeds of the simulation a mutant may survive that does not say. One that is found at all is found by
-// far fewer.
+// SeedsDefault is the default for [Mutant.Seeds]. Most mutants are detected with far fewer seeds.
 const SeedsDefault = 72
 
-// patch is a change of a file, by its path in its module.
+// patch replaces text in a file, whose path is relative to its module.
 type patch struct{ file, text, with string }
 
-// Build builds a berth with the fault, of the module in root, into a file. It fails with a *overlay.PatternError when the tree
-// has changed where the fault is. ctx ends it.
+// Build builds the berth binary with the mutant's bug from the module in root, and writes it to
+// output. It returns an [*overlay.PatternError] if a patch no longer applies. Canceling ctx stops
+// the build.
 func (m *Mutant) Build(ctx context.Context, root, output string) error {
-	return m.with(root, output, func(files overlay.Files, args []string) error {
+	return m.buildWith(root, output, func(files overlay.Files, args []string) error {
 		return files.Build(ctx, root, output, nil, "build", append(args, "./cmd/berth")...)
 	})
 }
 
-// BuildTest builds the tests of its Package with the fault. It fails as Build does.
+// BuildTest is like Build, but builds the test binary of m.Package.
 func (m *Mutant) BuildTest(ctx context.Context, root, output string) error {
-	return m.with(root, output, func(files overlay.Files, args []string) error {
+	return m.buildWith(root, output, func(files overlay.Files, args []string) error {
 		return files.Build(ctx, root, output, nil, "test", append(args, "-c", "./"+m.Package)...)
 	})
 }
 
-// BuildSim builds the simulation of a berth with the fault: see package sim. It fails as Build does.
+// BuildSim is like Build, but builds the deterministic simulation of package sim.
 func (m *Mutant) BuildSim(ctx context.Context, root, output string) error {
-	return m.with(root, output, func(files overlay.Files, args []string) error {
+	return m.buildWith(root, output, func(files overlay.Files, args []string) error {
 		return sim.BuildWith(ctx, root, output, files, args...)
 	})
 }
 
-// with has f build output from what the fault makes of the module in root. args are for the go command.
-func (m *Mutant) with(root, output string, f func(files overlay.Files, args []string) error) error {
+// buildWith applies the mutant's patches to the module in root, and calls f with the overlay and
+// the extra arguments for the go command.
+func (m *Mutant) buildWith(root, output string, f func(files overlay.Files, args []string) error) error {
 	var files overlay.Files
 	for _, p := range m.patches {
 		if err := files.Patch(filepath.Join(root, p.file), p.text, p.with); err != nil {

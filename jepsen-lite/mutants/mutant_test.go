@@ -7,7 +7,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/overlay"
 )
 
-// What is patched must be there: who changes it changes the mutant with it.
+// Every patch must apply. A change to the patched code must update the mutant too.
 func TestAll_Patches_FitTheTree(t *testing.T) {
 	names := map[string]bool{}
 	for _, m := range All() {

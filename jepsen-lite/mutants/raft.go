@@ -12,7 +12,7 @@ import (
 
 const raftModule = "github.com/hashicorp/raft"
 
-// raftDir is where the go command keeps the source of hashicorp/raft.
+// raftDir returns the source directory of hashicorp/raft.
 func raftDir(root string) (string, error) {
 	c := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", raftModule)
 	c.Dir = root
@@ -23,8 +23,8 @@ func raftDir(root string) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-// raftFiles are the files of hashicorp/raft that the fault changes. They cannot be built from an overlay: Go refuses that for files
-// of other modules.
+// raftFiles returns the patched files of hashicorp/raft. They cannot be used as an overlay, because
+// the go command does not allow that for other modules.
 func (m *Mutant) raftFiles(source string) (overlay.Files, error) {
 	var files overlay.Files
 	for _, p := range m.raft {
@@ -35,8 +35,8 @@ func (m *Mutant) raftFiles(source string) (overlay.Files, error) {
 	return files, nil
 }
 
-// replaceRaft puts a copy of hashicorp/raft that has the fault into dir, and beside it a go.mod of the module in root that takes
-// the copy. It returns the path of that go.mod, for -modfile; the module's own stays as it is.
+// replaceRaft writes to dir a patched copy of hashicorp/raft, and a copy of root's go.mod that uses
+// it. It returns the path of that go.mod, for -modfile.
 func (m *Mutant) replaceRaft(root, dir string) (string, error) {
 	source, err := raftDir(root)
 	if err != nil {
@@ -52,7 +52,7 @@ func (m *Mutant) replaceRaft(root, dir string) (string, error) {
 	}
 	for _, p := range m.raft {
 		path := filepath.Join(to, p.file)
-		if err := os.Remove(path); err != nil { // the copy may not be written to, as the source
+		if err := os.Remove(path); err != nil { // the copy is read-only, like the source
 			return "", err
 		}
 		if err := os.WriteFile(path, []byte(files.Contents(filepath.Join(source, p.file))), 0o600); err != nil {

@@ -9,12 +9,13 @@ import (
 	"github.com/berth/berth/jepsen-lite/replay"
 )
 
-// Members and identities are on the block list for a while, over a change of the leader: watchers are told, and everything goes on afterwards.
+// Members and identities are blocked across a leader change. Watchers get the events, and
+// everything works afterwards.
 func TestRun_MembersAndIdentitiesAreBlocked_WatchersAreTold(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	p := PlanOf(1) // for its clocks
+	p := PlanOf(1) // for its clock rates
 	p.Servers, p.Spares, p.Members, p.Length = 3, 0, 2, 20*time.Second
 	p.Faults = []Fault{
 		{Kind: Block, At: 4 * time.Second, For: 3 * time.Second, Hosts: []string{"m1"}},
@@ -33,12 +34,12 @@ func TestRun_MembersAndIdentitiesAreBlocked_WatchersAreTold(t *testing.T) {
 	}
 	for _, subject := range []string{"m1", "m2", ""} {
 		if !told(replay.BlockAdded, subject) || !told(replay.BlockRemoved, subject) {
-			t.Errorf("no watcher was told that %q was on the block list and is not any more", subject)
+			t.Errorf("no watcher saw %q blocked and unblocked", subject)
 		}
 	}
 	if placed := slices.ContainsFunc(out.History.Holds, func(h history.Timed[history.Hold]) bool {
 		return h.V.Member == "m1" && h.V.From > int64(8*time.Second)
 	}); !placed {
-		t.Error("m1 was given nothing any more")
+		t.Error("m1 got no placement after its block")
 	}
 }

@@ -8,12 +8,13 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// Servers are replaced while there is work, two at a time: those that take their place have everything, and answer.
+// Two servers are replaced concurrently under load. Their replacements have the whole state and
+// serve requests.
 func TestRun_ServersAreReplaced_OthersTakeTheirPlace(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	p := PlanOf(1) // for its clocks
+	p := PlanOf(1) // for its clock rates
 	p.Servers, p.Length, p.SnapshotEntries, p.Patient = 3, 25*time.Second, 100, "s3"
 	for _, s := range []string{"s1", "s2", "s3", "s4", "s5", "locker-s1", "locker-s2", "locker-s3"} {
 		p.Rates[s] = p.Rates["s1"]
@@ -33,10 +34,10 @@ func TestRun_ServersAreReplaced_OthersTakeTheirPlace(t *testing.T) {
 	}
 	for _, s := range final {
 		if !slices.ContainsFunc(out.History.Digests, func(d history.Timed[history.Digest]) bool { return d.V.Server == s && d.V.Final }) {
-			t.Errorf("nobody knows the digest of %s in the end", s)
+			t.Errorf("no final digest of %s", s)
 		}
 	}
 	if !slices.ContainsFunc(out.History.Ops, func(op history.Op) bool { return op.Client == "reader-s5" && op.Outcome == history.OutcomeOK }) {
-		t.Error("s5 has answered nobody who asks it alone")
+		t.Error("s5 served no read to its pinned client")
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// A clock jumps with its host, and goes on at its rate; other hosts' clocks do not.
+// A clock jumps with its host and keeps its rate. The clocks of other hosts are unaffected.
 func TestClock_HostJumps_OthersDoNot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{
@@ -22,7 +22,7 @@ func TestClock_HostJumps_OthersDoNot(t *testing.T) {
 		for name, clock := range clocks {
 			before[name] = clock()
 		}
-		w.fault(Fault{Kind: Jump, Hosts: []string{"s1"}, Delay: 7 * time.Second})
+		w.inject(Fault{Kind: Jump, Hosts: []string{"s1"}, Delay: 7 * time.Second})
 		time.Sleep(10 * time.Second)
 		for name, want := range map[string]time.Duration{"s1": 15 * time.Second, "locker-s1": 16 * time.Second, "reader-s1": 15 * time.Second, "m1": 10 * time.Second} {
 			if got := clocks[name]() - before[name]; got != want {
@@ -35,17 +35,19 @@ func TestClock_HostJumps_OthersDoNot(t *testing.T) {
 	})
 }
 
-// A member and a server are cut off for longer than their leases last. While all clocks keep within the bound, as they do in the plan of every seed, each promise is
-// kept; when one does not, the checkers find what that breaks.
+// A member and a server are partitioned for longer than their leases. If all clocks stay within the
+// drift bound, as in every seed's plan, all guarantees hold. Otherwise the checkers find the
+// violation.
 func TestRun_ClocksBeyond_AreFound(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	for _, x := range []struct {
 		name  string
-		rates map[string]int64 // of those whose clocks do not go at the true rate
-		jumps time.Duration    // ahead, the clock of the leader
-		// breaks are the checkers of what is broken: the first one has to find it, others may, and the rest may not. None: every promise is kept.
+		rates map[string]int64 // clocks that do not run at the real rate
+		jumps time.Duration    // forward jump of the leader's clock
+		// breaks lists the only checkers that may report a violation, and the first of them must.
+		// If it is empty, all guarantees must hold.
 		breaks []string
 	}{
 		{"within", map[string]int64{"m1": 81, "s3": 81}, 0, nil},
@@ -55,7 +57,7 @@ func TestRun_ClocksBeyond_AreFound(t *testing.T) {
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			p := Plan{Seed: 1, Servers: 3, Members: 2, Clients: 1, Length: 13 * time.Second, Latency: time.Millisecond, Tail: 1, Rates: map[string]int64{}}
-			for _, h := range p.all() {
+			for _, h := range p.allHosts() {
 				p.Rates[h] = 100
 			}
 			maps.Copy(p.Rates, x.rates)
@@ -71,7 +73,7 @@ func TestRun_ClocksBeyond_AreFound(t *testing.T) {
 				switch {
 				case says && slices.Contains(x.breaks, checker):
 					by = append(by, checker)
-				case x.breaks == nil || !strings.Contains(line, " writes for "): // such writes the resource refuses
+				case x.breaks == nil || !strings.Contains(line, " wrote to "): // the resource rejects such writes
 					t.Error(line)
 				}
 			}

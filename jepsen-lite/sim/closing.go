@@ -6,25 +6,27 @@ import (
 	"time"
 )
 
-// closings are the scenes that runs end with, each for as many seeds as there are openings: in 48 seeds that follow each other each meets each.
-var closings = []func(p *Plan, r *rand.Rand, at time.Duration) []Fault{
-	(*Plan).handedOver, (*Plan).estranged, (*Plan).contested, (*Plan).answeredLate, (*Plan).listed, (*Plan).outdated, (*Plan).chosenAnew, (*Plan).leftBehind,
+// closingScenes are the scenes that end a run. Each is used for numOpenings consecutive seeds, so
+// any 48 consecutive seeds combine every opening with every closing.
+var closingScenes = []func(p *Plan, r *rand.Rand, at time.Duration) []Fault{
+	(*Plan).transferDuringIsolation, (*Plan).staleLeaderServes, (*Plan).contestedElections, (*Plan).lateSessionResponse, (*Plan).blockScene, (*Plan).outdatedCandidate, (*Plan).staleMemberReports, (*Plan).delayedForwarding,
 }
 
-// closes adds a scene at the end, when everything else is over: some promises are broken in sight only where nothing else happens for long enough, for
-// a new leader completes no removal at first. Everything before is as it is without.
-func (p *Plan) closes(r *rand.Rand) {
-	scene := closings[p.Seed/uint64(openings)%uint64(len(closings))](p, r, (max(p.Length, over(p.Faults)) + 3*time.Second).Round(time.Millisecond))
+// addClosingScene appends a scene after all other faults have ended, and leaves those unchanged.
+// Some violations are visible only after a quiet period, because a new leader completes no removals
+// at first.
+func (p *Plan) addClosingScene(r *rand.Rand) {
+	scene := closingScenes[p.Seed/uint64(numOpenings)%uint64(len(closingScenes))](p, r, (max(p.Length, endOf(p.Faults)) + 3*time.Second).Round(time.Millisecond))
 	for i := range scene {
 		scene[i].Closing = true
 	}
 	p.Faults = append(p.Faults, scene...)
-	p.Length = over(p.Faults)
+	p.Length = endOf(p.Faults)
 }
 
-// handedOver has a member, or a holder of locks, be cut off for longer than its lease lasts, just before the leadership is handed over: the new
-// leader does not know what the former one promised.
-func (p *Plan) handedOver(r *rand.Rand, at time.Duration) (list []Fault) {
+// transferDuringIsolation isolates a member or lock holder for longer than its lease, and transfers
+// leadership just afterwards. The new leader does not know which leases the previous one granted.
+func (p *Plan) transferDuringIsolation(r *rand.Rand, at time.Duration) (list []Fault) {
 	host := fmt.Sprint("m", r.IntN(p.Members)+1)
 	if r.IntN(2) == 0 {
 		host = fmt.Sprint("l", r.IntN(p.Lockers)+1)
@@ -32,95 +34,103 @@ func (p *Plan) handedOver(r *rand.Rand, at time.Duration) (list []Fault) {
 		list = append(list, Fault{Kind: Gather, At: at, For: 2 * time.Second, Hosts: []string{host}})
 		at += 2 * time.Second
 	}
-	away := Fault{Kind: Isolate, At: at, For: p.lasts(host) + within(r, time.Second, 3*time.Second), Hosts: []string{host}}
-	over := Fault{Kind: Transfer, At: away.At + within(r, 20*time.Millisecond, 300*time.Millisecond)}
-	return append(list, away, over)
+	away := Fault{Kind: Isolate, At: at, For: p.realTTL(host) + between(r, time.Second, 3*time.Second), Hosts: []string{host}}
+	end := Fault{Kind: Transfer, At: away.At + between(r, 20*time.Millisecond, 300*time.Millisecond)}
+	return append(list, away, end)
 }
 
-// estranged has a leader that believes in itself for long be cut off from the other servers, and from nobody else, until what it promised last is over
-// for its successor: members and holders of locks go on with it meanwhile.
-func (p *Plan) estranged(r *rand.Rand, at time.Duration) []Fault {
+// staleLeaderServes makes the patient server the leader and partitions it from the other servers
+// only, until its successor considers its last leases expired. Members and lock holders can still
+// reach it.
+func (p *Plan) staleLeaderServes(r *rand.Rand, at time.Duration) []Fault {
 	return []Fault{
 		{Kind: Transfer, At: at, Hosts: []string{p.Patient}},
-		{Kind: Strand, At: at + within(r, time.Second, 2*time.Second), For: within(r, 11*time.Second, 15*time.Second), Hosts: []string{leaderNow}},
+		{Kind: Strand, At: at + between(r, time.Second, 2*time.Second), For: between(r, 11*time.Second, 15*time.Second), Hosts: []string{leaderNow}},
 	}
 }
 
-// contested has servers hear late from each other, so late that two of them may stand for election at once, when the leader is killed, and killed
-// again.
-func (p *Plan) contested(r *rand.Rand, at time.Duration) (list []Fault) {
+// contestedElections kills the leader three times while the links between servers are so slow that
+// two servers can become candidates concurrently.
+func (p *Plan) contestedElections(r *rand.Rand, at time.Duration) (list []Fault) {
 	for _, s := range p.hosts("s", p.Servers) {
-		list = append(list, Fault{Kind: Slow, At: at, For: 12 * time.Second, Hosts: []string{s}, Delay: within(r, 80*time.Millisecond, 200*time.Millisecond)})
+		list = append(list, Fault{Kind: Slow, At: at, For: 12 * time.Second, Hosts: []string{s}, Delay: between(r, 80*time.Millisecond, 200*time.Millisecond)})
 	}
 	for n := range 3 {
-		list = append(list, Fault{Kind: Kill, At: at + time.Duration(1+4*n)*time.Second, For: within(r, 100*time.Millisecond, time.Second), Hosts: []string{leaderNow}})
+		list = append(list, Fault{Kind: Kill, At: at + time.Duration(1+4*n)*time.Second, For: between(r, 100*time.Millisecond, time.Second), Hosts: []string{leaderNow}})
 	}
 	return list
 }
 
-// answeredLate has a holder of locks, who keeps the one that it has since its links are slow, hear late from everybody, and be heard at once, until
-// nothing that it says is heard: the answer to what it said last still comes, and from then on it hears nothing, for longer than its lease lasts.
-// All of that has the time of one name of the locks, for nobody waits for the former ones.
-func (p *Plan) answeredLate(r *rand.Rand, at time.Duration) []Fault {
+// lateSessionResponse tests a session's lease against a late keepalive response. It takes a lock
+// holder through four stages:
+//   - Slow links, which make it keep its lock.
+//   - Delayed incoming messages.
+//   - No outgoing messages, while the response to its last keepalive still arrives.
+//   - Isolation, for longer than its lease.
+//
+// The scene is aligned to fit within the lifetime of one set of lock names, because no client waits
+// for older locks.
+func (p *Plan) lateSessionResponse(r *rand.Rand, at time.Duration) []Fault {
 	host := []string{fmt.Sprint("l", r.IntN(p.Lockers)+1)}
-	slow := Fault{Kind: Slow, At: (at + useFor - 1).Truncate(useFor) + 1200*time.Millisecond, Delay: within(r, 10*time.Millisecond, 50*time.Millisecond), Hosts: host}
-	lag := Fault{Kind: Lag, At: slow.At + within(r, 2500*time.Millisecond, 3500*time.Millisecond), Delay: within(r, 700*time.Millisecond, 900*time.Millisecond), Hosts: host}
-	mute := Fault{Kind: OneWay, At: lag.At + within(r, 2200*time.Millisecond, 3*time.Second), Hosts: host}
-	away := Fault{Kind: Isolate, At: mute.At + 2*lag.Delay + 4*p.Latency, For: p.lasts(host[0]) + within(r, time.Second, 3*time.Second), Hosts: host}
+	slow := Fault{Kind: Slow, At: (at + identityLifetime - 1).Truncate(identityLifetime) + 1200*time.Millisecond, Delay: between(r, 10*time.Millisecond, 50*time.Millisecond), Hosts: host}
+	lag := Fault{Kind: Lag, At: slow.At + between(r, 2500*time.Millisecond, 3500*time.Millisecond), Delay: between(r, 700*time.Millisecond, 900*time.Millisecond), Hosts: host}
+	mute := Fault{Kind: OneWay, At: lag.At + between(r, 2200*time.Millisecond, 3*time.Second), Hosts: host}
+	away := Fault{Kind: Isolate, At: mute.At + 2*lag.Delay + 4*p.Latency, For: p.realTTL(host[0]) + between(r, time.Second, 3*time.Second), Hosts: host}
 	slow.For, lag.For, mute.For = away.At-slow.At, away.At-lag.At, away.At+away.For-mute.At
 	return []Fault{slow, lag, mute, away}
 }
 
-// listed has a member be on the block list for a while, and then some identities: a block is short, and where other faults go on little is placed
-// meanwhile that ought not to be.
-func (p *Plan) listed(r *rand.Rand, at time.Duration) []Fault {
-	list := []Fault{{Kind: Block, At: at, For: within(r, 2*time.Second, 4*time.Second), Hosts: []string{fmt.Sprint("m", r.IntN(p.Members)+1)}}}
-	at = over(list) + 500*time.Millisecond
+// blockScene blocks a member and then some identities. Blocks are short, and while other faults are
+// active few placements are attempted that could violate one.
+func (p *Plan) blockScene(r *rand.Rand, at time.Duration) []Fault {
+	list := []Fault{{Kind: Block, At: at, For: between(r, 2*time.Second, 4*time.Second), Hosts: []string{fmt.Sprint("m", r.IntN(p.Members)+1)}}}
+	at = endOf(list) + 500*time.Millisecond
 	for range 3 {
-		list = append(list, Fault{Kind: BlockIdentity, At: at, For: within(r, 2*time.Second, 4*time.Second)})
+		list = append(list, Fault{Kind: BlockIdentity, At: at, For: between(r, 2*time.Second, 4*time.Second)})
 		at += 100 * time.Millisecond
 	}
 	return list
 }
 
-// outdated has a server miss what the others are told, and hear them again when the leader has just been killed: it stands for election, as the others
-// do, and must not win.
-func (p *Plan) outdated(r *rand.Rand, at time.Duration) []Fault {
-	behind := Fault{Kind: Strand, At: at, For: within(r, 4*time.Second, 6*time.Second), Hosts: []string{followerNow}}
-	ended := Fault{Kind: Kill, At: over([]Fault{behind}) - within(r, 500*time.Millisecond, 1500*time.Millisecond), For: within(r, 3*time.Second, 4*time.Second), Hosts: []string{leaderNow}}
+// outdatedCandidate partitions a follower so that it falls behind, and reconnects it just after the
+// leader is killed. It becomes a candidate like the others, and must not win.
+func (p *Plan) outdatedCandidate(r *rand.Rand, at time.Duration) []Fault {
+	behind := Fault{Kind: Strand, At: at, For: between(r, 4*time.Second, 6*time.Second), Hosts: []string{followerNow}}
+	ended := Fault{Kind: Kill, At: endOf([]Fault{behind}) - between(r, 500*time.Millisecond, 1500*time.Millisecond), For: between(r, 3*time.Second, 4*time.Second), Hosts: []string{leaderNow}}
 	return []Fault{behind, ended}
 }
 
-// chosenAnew has a member say nothing for a while, and hear everything, while some identities go to it and away from it: what it confirms then and
-// releases comes when it has been chosen anew.
-func (p *Plan) chosenAnew(r *rand.Rand, at time.Duration) (list []Fault) {
+// staleMemberReports repeatedly delays a member's outgoing messages while identities move to and
+// from it. Its confirmations and releases arrive after it has been chosen again.
+func (p *Plan) staleMemberReports(r *rand.Rand, at time.Duration) (list []Fault) {
 	for range 3 {
-		late := p.memberLate(r, at)
+		late := p.muteMember(r, at)
 		list = append(list, append(late, late[1], late[1])...)
-		at = over(list) + 500*time.Millisecond
+		at = endOf(list) + 500*time.Millisecond
 	}
 	return list
 }
 
-// leftBehind has a server be cut off from the others, and soon from everybody: who had asked it for something in between is answered by another one, and goes
-// on, before what it was asked for comes to the leader.
-func (p *Plan) leftBehind(r *rand.Rand, at time.Duration) []Fault {
+// delayedForwarding partitions a follower from the other servers, and soon afterwards from all
+// hosts. A client that called it in between gets a response from another server and continues,
+// before the original request reaches the leader.
+func (p *Plan) delayedForwarding(r *rand.Rand, at time.Duration) []Fault {
 	list := []Fault{{Kind: Transfer, At: at, Hosts: []string{p.Patient}}}
 	for range 2 {
 		for _, s := range p.hosts("s", p.Servers) {
 			if s == p.Patient {
 				continue
 			}
-			alone := Fault{Kind: Strand, At: over(list) + within(r, time.Second, 1500*time.Millisecond), For: within(r, 3*time.Second, 5*time.Second), Hosts: []string{s}}
-			away := Fault{Kind: Isolate, At: alone.At + within(r, 300*time.Millisecond, 800*time.Millisecond), Hosts: alone.Hosts}
-			away.For = alone.At + alone.For - away.At
-			list = append(list, alone, away)
+			exclusive := Fault{Kind: Strand, At: endOf(list) + between(r, time.Second, 1500*time.Millisecond), For: between(r, 3*time.Second, 5*time.Second), Hosts: []string{s}}
+			away := Fault{Kind: Isolate, At: exclusive.At + between(r, 300*time.Millisecond, 800*time.Millisecond), Hosts: exclusive.Hosts}
+			away.For = exclusive.At + exclusive.For - away.At
+			list = append(list, exclusive, away)
 		}
 	}
 	return list
 }
 
-// lasts is how long a lease lasts at most, by the true clock, of somebody on a host.
-func (p *Plan) lasts(host string) time.Duration {
+// realTTL returns the real duration of a lease that is measured by the clock of host.
+func (p *Plan) realTTL(host string) time.Duration {
 	return ttl * 100 / time.Duration(p.Rates[host])
 }

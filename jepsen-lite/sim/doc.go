@@ -1,30 +1,34 @@
-// Package sim runs whole clusters in virtual time: real servers, with Raft and their files, real members, clients and holders of
-// locks, on a network in memory, with everything that goes wrong decided by a seed. A minute of a cluster's life takes a second or
-// so. What everybody saw is written down as a history, and judged by package check.
+// Package sim runs whole clusters in virtual time. It uses real servers, with Raft and their files,
+// and real members, clients and lock holders, on an in-memory network. A seed determines all
+// faults. One simulated minute takes about a second. Every observation is recorded in a history,
+// which package check verifies.
 //
-//	go test ./jepsen-lite/sim                 a seed that was not run before, and says which
-//	make sim SEEDS=100 FIRST=1                many, so that a seed decides everything; what fails is made smaller
+//	go test ./jepsen-lite/sim     # one seed, which it prints
+//	make sim SEEDS=100 FIRST=1    # many seeds, deterministically; failures are shrunk
 //
-// A Plan is what the seed decides beforehand: how many there are, how fast each one's clock runs, within the bound of the lease
-// protocol, how long messages take, and the faults: partitions, cuts in one direction, hosts cut off, servers cut off from the other
-// servers alone, killed servers, one or all, members that crash, hosts whose messages are held while their clocks go on, broken
-// connections, slow links and slow disks, clocks that jump ahead, leadership that is handed over, servers that are replaced,
-// identities that are moved to and fro, members and identities on the block list, goroutines that stall. Most come together, as
-// scenes that leases are there for, and each run begins and ends with a scene of its own. When all is over everything must work
-// again, on every server, and the servers must agree.
+// # Plans
 //
-// With plain go test the seed decides what is done and when; in which order goroutines run that can run is left to chance, so a
-// seed that failed may pass. Build makes the same tests with a Go whose runtime has no chance left in it, by go build -overlay
-// of a few lines: then one seed gives one trace, to each message and its moment and to each time that chance was asked, whatever
-// else the machine does. One process runs one seed. make determinism shows it, by runs of a seed in several processes.
+// A [Plan] holds what the seed decides in advance: the number of hosts, their clock rates (within
+// the drift bound of the lease protocol), message latencies, and the faults. The [Kind] constants
+// list the faults. Most are grouped into scenes, which are short sequences of faults aimed at one
+// rule of the lease protocol. Every run has an opening and a closing scene. After the last fault,
+// every kind of operation must work again on every server, and the servers must agree.
 //
-// What such a program must not do is what brings chance back: collect garbage, lock a goroutine to its thread, or wait for what is
-// outside of the bubble. An object that is one place further on the heap is enough for another trace, since maps of pointers are in
-// the order of where these point.
+// # Determinism
 //
-// # What it does not show
+// Under plain go test the seed determines what happens and when, but not the order of runnable
+// goroutines, so a seed that failed may pass. [Build] compiles the same tests against a patched
+// runtime, using go build -overlay. One seed then produces one trace, down to the time of every
+// message and every random number, regardless of the machine's load. Each process runs one seed.
+// make determinism verifies this by running a seed in several processes.
 //
-// Data races, the kernel's TCP and its disks, and real speed: the other fault tests are for those. A killed server is closed behind
-// a network that is cut; what its disk had not synced is not lost here (package lossyfs). Messages of one connection wait for each
-// other, as TCP has them.
+// Code in such a binary must not collect garbage, lock a goroutine to its thread, or wait for
+// anything outside the synctest bubble. Moving a single heap object is enough to change the trace,
+// because the iteration order of a map with pointer keys depends on addresses.
+//
+// # Limits
+//
+// The simulation does not cover data races, the kernel's TCP stack and disks, or real speed; the
+// other fault tests do. It kills a server by isolating and then closing it, so unsynced data is not
+// lost (see package lossyfs). The messages of a connection are delivered in order, as with TCP.
 package sim

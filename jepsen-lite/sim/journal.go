@@ -12,25 +12,25 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// journal is the history of a run, and the hash of everything that happened in it.
+// journal records the history of a run, and hashes its events and messages into a trace.
 type journal struct {
 	begin time.Time
 
-	mu     sync.Mutex
-	events []history.Event
-	ops    uint64
-	faults uint64
-	passes uint64
-	trace  hash.Hash
-	line   []byte // of the trace, used again
-	err    error  // of the test itself
+	mu       sync.Mutex
+	events   []history.Event
+	ops      uint64
+	faults   uint64
+	messages uint64
+	trace    hash.Hash
+	line     []byte // reusable buffer for the trace
+	err      error  // first error in encoding an event
 }
 
 func newJournal() *journal {
 	return &journal{begin: time.Now(), trace: sha256.New()}
 }
 
-// now is the moment of the run.
+// now returns the virtual time since the start of the run, in nanoseconds.
 func (j *journal) now() int64 { return int64(time.Since(j.begin)) }
 
 // Record adds an event.
@@ -46,7 +46,7 @@ func (j *journal) Record(e history.Event) {
 	j.trace.Write(j.line)
 }
 
-// Invoke begins an operation.
+// Invoke records the start of an operation and returns its ID.
 func (j *journal) Invoke(c history.Call) uint64 {
 	j.mu.Lock()
 	j.ops++
@@ -56,15 +56,16 @@ func (j *journal) Invoke(c history.Call) uint64 {
 	return c.Op
 }
 
-// passesMax bounds what goes over the network in one run: five times as much as in any that is well.
-const passesMax = 1_000_000
+// maxMessages limits the network messages of a run to five times what a healthy run sends.
+const maxMessages = 1_000_000
 
-// passed notes what went over the network. What is broken may talk without end: that ends the process.
-func (j *journal) passed(from, to string, bytes int) {
+// recordMessage adds a network message to the trace. It panics after maxMessages, because a buggy
+// cluster may send messages forever.
+func (j *journal) recordMessage(from, to string, bytes int) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.passes++; j.passes > passesMax {
-		panic(fmt.Sprintf("%v: after %d messages they still talk", time.Duration(j.now()), passesMax))
+	if j.messages++; j.messages > maxMessages {
+		panic(fmt.Sprintf("%v: the run exceeded %d messages", time.Duration(j.now()), maxMessages))
 	}
 	j.line = strconv.AppendInt(j.line[:0], j.now(), 10)
 	j.line = append(append(append(append(j.line, ' '), from...), ' '), to...)
@@ -72,8 +73,8 @@ func (j *journal) passed(from, to string, bytes int) {
 	j.trace.Write(j.line)
 }
 
-// fault notes the beginning of a fault, and returns what notes its end.
-func (j *journal) fault(f Fault) (over func()) {
+// fault records the start of a fault, and returns a function that records its end.
+func (j *journal) fault(f Fault) (end func()) {
 	j.mu.Lock()
 	j.faults++
 	x := history.Fault{Fault: j.faults, Kind: string(f.Kind), Targets: f.Hosts, Detail: f.String()}
@@ -86,7 +87,8 @@ func (j *journal) fault(f Fault) (over func()) {
 	}
 }
 
-// hash is that of everything so far, of the state of what is random, and of where files are mapped.
+// hash returns the hash of the trace so far, the state of the random generator, and the next mmap
+// address.
 func (j *journal) hash(chance uint64, mapped uintptr) string {
 	j.mu.Lock()
 	defer j.mu.Unlock()

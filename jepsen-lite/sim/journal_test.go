@@ -6,15 +6,15 @@ import (
 	"testing"
 )
 
-// What is so broken that it talks without end is ended, at the message behind the last that is allowed.
+// A run that sends messages forever panics at the first message over the limit.
 func TestJournal_MessagesWithoutEnd_AreEnded(t *testing.T) {
 	j := newJournal()
-	j.passes = passesMax - 1
-	j.passed("s1", "s2", 10)
+	j.messages = maxMessages - 1
+	j.recordMessage("s1", "s2", 10)
 	defer func() {
-		if why := recover(); why == nil || !strings.Contains(fmt.Sprint(why), "they still talk") {
-			t.Errorf("after one message more than %d: %v", passesMax, why)
+		if why := recover(); why == nil || !strings.Contains(fmt.Sprint(why), "exceeded") {
+			t.Errorf("after one message more than %d: %v", maxMessages, why)
 		}
 	}()
-	j.passed("s1", "s2", 10)
+	j.recordMessage("s1", "s2", 10)
 }

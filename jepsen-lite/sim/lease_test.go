@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// What is left of a lease is told by a clock of the server's own.
+// A server reports the remaining time of its lease by its own clock.
 func TestLeaseUntil_ClockIsSlow_LastsLonger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{Plan: Plan{Rates: map[string]int64{"s1": 80, "s2": 100}}, journal: newJournal()}

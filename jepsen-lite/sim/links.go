@@ -6,7 +6,7 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// links are the cuts of all faults at once: a link is cut as long as one of them cuts it.
+// links counts the faults that cut each link. A link stays cut until all of them have ended.
 type links struct {
 	network *raftnodetest.Network
 
@@ -14,7 +14,7 @@ type links struct {
 	cuts map[[2]string]int
 }
 
-// cut cuts a link, in one direction, or takes one cut away.
+// cut adds or removes one cut of the link from one host to another.
 func (l *links) cut(from, to string, cut bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -27,7 +27,7 @@ func (l *links) cut(from, to string, cut bool) {
 	l.network.Cut(from, to, l.cuts[k] > 0)
 }
 
-// isolate cuts a host off from others, both ways, or takes that away.
+// isolate adds or removes cuts in both directions between host and each of the others.
 func (l *links) isolate(host string, others []string, cut bool) {
 	for _, o := range others {
 		if o != host {
@@ -37,8 +37,9 @@ func (l *links) isolate(host string, others []string, cut bool) {
 	}
 }
 
-// alone says whether a host is cut off from most of the others, in one direction at least.
-func (l *links) alone(host string, others []string) bool {
+// cutFromMajority reports whether host is cut off from most of the others in at least one
+// direction.
+func (l *links) cutFromMajority(host string, others []string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	cut := 0

@@ -8,56 +8,63 @@ import (
 	"time"
 )
 
-// Plan is everything that a seed decides about a run before it begins.
+// Plan is everything that a seed determines before the run starts.
 type Plan struct {
 	Seed uint64
-	// Servers, Members, Clients and Lockers are how many there are; the hosts are called s1, m1, c1 and l1.
+	// Servers, Members, Clients and Lockers are the numbers of hosts, which are named s1, m1, c1,
+	// l1 and so on.
 	Servers, Members, Clients, Lockers int
-	// Spares is how many servers are added at most, each for another one that is taken out; they are called on from the last one.
+	// Spares is the maximum number of replacement servers. Their names continue the servers'
+	// numbering.
 	Spares int
-	// Length is how long there is work and there are faults.
+	// Length is the duration of the fault phase.
 	Length time.Duration
-	// Rates are the rates of the clocks of servers, members and holders of locks, in percent of the true one: by host, and by
-	// name of those beside a server. Any two differ by less than the bound of the lease protocol.
+	// Rates holds the clock rates of servers, members and lock holders, in percent of real time.
+	// The key is the host, or the caller's name for a lock holder on a server's host. Any two rates
+	// differ by less than the drift bound of the lease protocol.
 	Rates map[string]int64
-	// Patient is a server that waits four times as long for the others as they do before it stands for election, or steps down: as
-	// a leader it goes on believing in itself when there is another one already.
+	// Patient names a server whose Raft timeouts are four times as long as the others'. As a
+	// leader, it still considers itself the leader after a successor has been elected.
 	Patient string
-	// SnapshotEntries is after how many entries of the log a server keeps a snapshot in their place; zero for as many as servers
-	// do, which is more than a run has.
+	// SnapshotEntries is the number of log entries between snapshots. Zero selects the servers'
+	// default, which no run reaches.
 	SnapshotEntries uint64
-	// Keeper is a server that keeps its whole log all the same, as does who takes its place: there is one to hold the history against, unless a
-	// leader sends it a snapshot.
+	// Keeper names a server that keeps its whole log regardless of SnapshotEntries, as does its
+	// replacement. The history can then be checked against that log, unless a leader sends the
+	// server a snapshot.
 	Keeper string
-	// ReadLease is how long read leases last; zero for as long as servers have them. A short one is over, and granted anew, each
-	// time that a holder is late.
+	// ReadLease is the duration of read leases, or zero for the default. A short lease expires and
+	// is granted again whenever its holder is late.
 	ReadLease time.Duration
-	// Latency is how long a message takes at most, most of the time, and Tail how many times longer one of twenty takes.
+	// Latency is the usual maximum delay of a message. One message in twenty takes Tail times as
+	// long.
 	Latency time.Duration
 	Tail    int
 	Faults  []Fault
 }
 
-// Fault is something that goes wrong for a while.
+// Fault is a fault of the given Kind that starts at time At and lasts for For.
 type Fault struct {
 	Kind Kind
 	At   time.Duration
 	For  time.Duration
-	// Hosts are those it is about; leaderNow stands for the server that leads when it begins, followerNow for one that does not, and
-	// impatientNow for the one that leads, or another if that is the patient one.
+	// Hosts are the targets. Three placeholders are resolved when the fault starts: "leader" is the
+	// current leader, "follower" is any other server, and "impatient" is the leader unless that is
+	// [Plan.Patient], in which case it is another server.
 	Hosts []string
-	// Side is on which side of a partition each host of the run is: 0, 1, or 2 for both.
+	// Side assigns each host to a side of a partition: 0, 1, or 2 for both.
 	Side map[string]int
-	// Delay is that of a slow link or a slow disk, or how far a clock jumps. Before a host is cut off it is that of its links, for slowFor: what it was
-	// promised last came late. Zero for none.
+	// Delay is the extra latency of a slow link or disk, or the size of a clock jump. For a fault
+	// that isolates a host, a nonzero Delay slows the host's links for three seconds first, so that
+	// its last lease arrives late.
 	Delay time.Duration
-	// Read has some read from the host all the time that the fault lasts.
+	// Read starts clients that read from the host for as long as the fault lasts.
 	Read bool
-	// Closing says that the fault is of the scene at the end of the run.
+	// Closing indicates that the fault belongs to the closing scene.
 	Closing bool
 }
 
-// These stand for a server.
+// Placeholders for servers in Fault.Hosts.
 const (
 	leaderNow    = "leader"
 	followerNow  = "follower"
@@ -67,60 +74,61 @@ const (
 // Kind is a kind of fault.
 type Kind string
 
-// The kinds of faults.
+// The kinds of fault.
 const (
-	// Partition cuts all links between the hosts of two sides; some hosts are on both.
+	// Partition cuts all links between two sides. A host can be on both.
 	Partition Kind = "partition"
-	// OneWay cuts the links from one host to the servers, and not back.
+	// OneWay cuts the links from a host to the servers, but not the reverse.
 	OneWay Kind = "one-way"
-	// Deaf cuts the links from the other servers to a server, and not back.
+	// Deaf cuts the links from the other servers to a server, but not the reverse.
 	Deaf Kind = "deaf"
-	// Isolate cuts a host off from all others.
+	// Isolate partitions a host from all others.
 	Isolate Kind = "isolate"
-	// Strand cuts a server off from the other servers, and from nobody else.
+	// Strand partitions a server from the other servers only.
 	Strand Kind = "strand"
-	// Kill ends a server without a word, and starts it again on its disk.
+	// Kill stops a server abruptly, and restarts it with its data.
 	Kill Kind = "kill"
-	// KillAll does that to all servers.
+	// KillAll is Kill for all servers.
 	KillAll Kind = "kill-all"
-	// Hold keeps everything that a host sends and is sent until the end, as when its process is stopped: its clock goes on.
+	// Hold delays all messages to and from a host until the fault ends, as if its process were
+	// paused. Its clock keeps running.
 	Hold Kind = "hold"
 	// Reset breaks all connections of a host.
 	Reset Kind = "reset"
-	// Slow makes everything from and to a host take longer.
+	// Slow delays messages to and from a host.
 	Slow Kind = "slow"
-	// Lag makes everything to a host take longer, and nothing from it.
+	// Lag delays only the messages to a host.
 	Lag Kind = "lag"
-	// SlowDisk makes each write of a server take longer.
+	// SlowDisk delays each disk write of a server.
 	SlowDisk Kind = "slow-disk"
-	// Transfer hands the leadership over, to a server or to any.
+	// Transfer transfers leadership to the given server, or to any if there is none.
 	Transfer Kind = "transfer"
-	// Replace adds a server, and takes another one out.
+	// Replace adds a server and removes another.
 	Replace Kind = "replace"
-	// Crash ends a member without a word, and starts it again.
+	// Crash stops a member abruptly, and restarts it.
 	Crash Kind = "crash"
-	// Restart ends a member or a server in order, and starts it again. Drain takes everything from a member in order, and gives it nothing new
-	// until the end.
+	// Restart restarts a member or server gracefully. Drain drains a member until the fault ends.
 	Restart Kind = "restart"
 	Drain   Kind = "drain"
-	// Shuffle has identities go to a member and away from it, again and again.
+	// Shuffle repeatedly moves an identity to and from a member.
 	Shuffle Kind = "shuffle"
-	// Gather has the identities that are kept go to a member.
+	// Gather moves the pinned identities to a member.
 	Gather Kind = "gather"
-	// Block puts a member on the block list, and BlockIdentity one of the identities in use, until the end.
+	// Block blocks a member until the fault ends. BlockIdentity blocks an identity that is in use.
 	Block         Kind = "block"
 	BlockIdentity Kind = "block-identity"
-	// Jump has the clock of a host jump ahead by Delay, as if its machine had been suspended, and others' not. A leader's does not: what
-	// it granted it would take to be over.
+	// Jump advances the clock of a host by Delay, as if only that machine had been suspended. It
+	// never targets the leader, which would consider the leases that it granted expired.
 	Jump Kind = "jump"
-	// Stall has goroutines of berth stop now and then between two steps, as threads do that get no processor, until there is no more work.
+	// Stall makes berth's goroutines pause at random, like descheduled threads, until the fault
+	// phase ends.
 	Stall Kind = "stall"
 )
 
-// slowFor is how long the links of a host are slow before it is cut off.
+// slowFor is how long a host's links are slow before it is isolated.
 const slowFor = 3 * time.Second
 
-// String is the fault in a line.
+// String describes the fault in one line.
 func (f Fault) String() string {
 	s := fmt.Sprintf("%v +%v %s", f.At, f.For, f.Kind)
 	if len(f.Hosts) > 0 {
@@ -144,21 +152,23 @@ func (f Fault) String() string {
 	return s
 }
 
-// lasts is how long a fault lasts from its beginning on.
-func (f *Fault) lasts() time.Duration {
-	if f.cutsOff() && f.Delay > 0 {
+// duration returns the total length of the fault, including any initial period of slow links.
+func (f *Fault) duration() time.Duration {
+	if f.isolatesHost() && f.Delay > 0 {
 		return slowFor + f.For
 	}
 	return f.For
 }
 
-// cutsOff says whether the fault cuts one host off, in one direction at least. Its links may be slow before.
-func (f *Fault) cutsOff() bool { return slices.Contains([]Kind{Isolate, Strand, Deaf, OneWay}, f.Kind) }
+// isolatesHost reports whether the fault cuts the links of one host in at least one direction.
+func (f *Fault) isolatesHost() bool {
+	return slices.Contains([]Kind{Isolate, Strand, Deaf, OneWay}, f.Kind)
+}
 
-// LengthDefault is the length of a run.
+// LengthDefault is the length of a plan before its closing scene is added.
 const LengthDefault = time.Minute
 
-// PlanOf makes the plan of a seed. It depends on the seed alone.
+// PlanOf returns the plan for a seed. The plan depends only on the seed.
 func PlanOf(seed uint64) Plan {
 	r := rand.New(rand.NewPCG(seed, 1))
 	p := Plan{Seed: seed, Servers: 3, Members: 2 + r.IntN(2), Clients: 3, Lockers: 2, Length: LengthDefault, Rates: map[string]int64{}}
@@ -166,91 +176,95 @@ func PlanOf(seed uint64) Plan {
 		p.Servers = 5
 	}
 	p.Patient = fmt.Sprint("s", r.IntN(p.Servers)+1)
-	begins := opening(seed) % openings
-	p.rates(r, begins)
-	if r.IntN(3) == 0 && begins != deaf { // what was told then is held against the whole log
+	start := opening(seed) % numOpenings
+	p.drawRates(r, start)
+	if r.IntN(3) == 0 && start != openDeafLeader { // this opening is checked against the whole log
 		p.SnapshotEntries = 100 + r.Uint64N(400)
 	}
 	p.Latency = []time.Duration{100 * time.Microsecond, 2 * time.Millisecond, 10 * time.Millisecond, 40 * time.Millisecond}[r.IntN(4)]
 	p.Tail = []int{1, 10, 30}[r.IntN(3)]
-	if begins == behind || begins == lagging {
-		p.ReadLease = within(r, 250*time.Millisecond, 500*time.Millisecond)
-		p.Latency = min(p.Latency, 10*time.Millisecond) // or nobody has a lease that is so short
+	if start == openSlowHolder || start == openLaggingHolder {
+		p.ReadLease = between(r, 250*time.Millisecond, 500*time.Millisecond)
+		p.Latency = min(p.Latency, 10*time.Millisecond) // otherwise such a short lease could never be held
 	}
-	if begins == followed {
-		p.Latency = min(p.Latency, 2*time.Millisecond) // what the one leader still answers and what the other one begins is not far apart
+	if start == openLeaderPartition {
+		// the old leader's last responses come close to the new leader's first
+		p.Latency = min(p.Latency, 2*time.Millisecond)
 	}
-	// A run has a few kinds of faults, so that each has time to meet what it goes with, and quiet moments.
+	// Use only a few kinds of fault, so that they coincide often and quiet periods remain.
 	all := []Kind{Partition, OneWay, Isolate, Strand, Kill, KillAll, Hold, Reset, Slow, SlowDisk, Transfer, Crash}
 	r.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	kinds := all[:2+r.IntN(4)]
-	p.Faults = p.opens(r, begins, 2*time.Second)
-	begun := over(p.Faults)
-	for at := begun + within(r, 0, 3*time.Second); at < p.Length; {
+	p.Faults = p.openingScene(r, start, 2*time.Second)
+	begun := endOf(p.Faults)
+	for at := begun + between(r, 0, 3*time.Second); at < p.Length; {
 		if r.IntN(3) == 0 {
-			p.Faults = append(p.Faults, p.fault(r, kinds[r.IntN(len(kinds))], at))
+			p.Faults = append(p.Faults, p.randomFault(r, kinds[r.IntN(len(kinds))], at))
 		} else {
-			scene := p.scene(r, at)
+			scene := p.randomScene(r, at)
 			p.Faults = append(p.Faults, scene...)
-			if r.IntN(3) > 0 { // nothing else begins while it lasts
-				at = over(scene)
+			if r.IntN(3) > 0 { // no other fault starts during the scene
+				at = endOf(scene)
 			}
 		}
 		at += time.Duration(r.Int64N(int64(6 * time.Second)))
 	}
-	p.jumps(p.random("jumps"), begun)
-	p.changes(p.random("changes"), begun)
-	p.blocks(p.random("blocks"), begun)
-	p.updates(p.random("updates"), begun)
-	p.stalls(p.random("stalls"))
-	p.closes(p.random("end"))
-	others := slices.DeleteFunc(p.hosts("s", p.Servers), func(s string) bool { return s == p.Patient }) // which is cut off more often
+	p.addClockJumps(p.random("jumps"), begun)
+	p.addReplacements(p.random("changes"), begun)
+	p.addBlocks(p.random("blocks"), begun)
+	p.addRollingUpdate(p.random("updates"), begun)
+	p.addStalls(p.random("stalls"))
+	p.addClosingScene(p.random("end"))
+	others := slices.DeleteFunc(p.hosts("s", p.Servers), func(s string) bool { return s == p.Patient }) // it is partitioned more often
 	p.Keeper = others[p.random("keeper").IntN(len(others))]
 	return p
 }
 
-// jumps adds what clocks do beside going at their rates, in one run of three, from some moment on. Everything else is
-// as it is without.
-func (p *Plan) jumps(r *rand.Rand, from time.Duration) {
+// addClockJumps adds forward clock jumps after time from, in one plan out of three. It leaves the
+// rest of the plan unchanged.
+func (p *Plan) addClockJumps(r *rand.Rand, from time.Duration) {
 	if r.IntN(3) > 0 {
 		return
 	}
 	hosts := append(slices.Concat(p.hosts("m", p.Members), p.hosts("l", p.Lockers)), followerNow, followerNow)
 	for range 1 + r.IntN(3) {
 		p.Faults = append(p.Faults, Fault{
-			Kind: Jump, At: within(r, from, p.Length), Hosts: []string{hosts[r.IntN(len(hosts))]}, Delay: within(r, 100*time.Millisecond, 20*time.Second),
+			Kind: Jump, At: between(r, from, p.Length), Hosts: []string{hosts[r.IntN(len(hosts))]}, Delay: between(r, 100*time.Millisecond, 20*time.Second),
 		})
 	}
 }
 
-// Until is the plan of a run that is over sooner, without the faults that begin later; the scene at its end comes sooner as well. Zero changes nothing.
+// Until returns a shorter plan, without the faults that start at or after length and with the
+// closing scene moved forward. A length of zero returns p unchanged.
 func (p Plan) Until(length time.Duration) Plan {
 	if length <= 0 || length >= p.Length {
 		return p
 	}
 	p.Faults = slices.DeleteFunc(slices.Clone(p.Faults), func(f Fault) bool { return f.At >= length || f.Closing })
 	p.Length = length
-	p.closes(p.random("end"))
+	p.addClosingScene(p.random("end"))
 	return p
 }
 
-// over is when the last of some faults ends.
-func over(faults []Fault) (at time.Duration) {
+// endOf returns the time at which the last of the faults ends.
+func endOf(faults []Fault) (at time.Duration) {
 	for _, f := range faults {
-		at = max(at, f.At+f.lasts())
+		at = max(at, f.At+f.duration())
 	}
 	return at
 }
 
-// rates draws the clocks' rates. Many are at one end of what is allowed: there leases are the longest for one who holds them, or
-// the shortest for one who waits for them. In two runs of three the servers' are fast and the others' slow, which is the worst
-// for members and holders of locks, and in most of those the patient server's is slow, which is the worst for read leases; in all
-// runs with an opening that is about that.
-func (p *Plan) rates(r *rand.Rand, o opening) {
-	all := o == lagging || o == memberProvedLate || o == followed
+// drawRates draws the clock rates. It favors the ends of the allowed range, where a lease is
+// longest for its holder or shortest for the server that waits for it.
+//
+// In two plans out of three the servers are fast and the other hosts slow, which is the worst case
+// for member and session leases. In most of those the patient server is slow too, which is the
+// worst case for read leases. The openings that target these cases always get both.
+func (p *Plan) drawRates(r *rand.Rand, o opening) {
+	all := o == openLaggingHolder || o == openLateConfirmation || o == openLeaderPartition
 	slowest := r.Int64N(80) + 60 // in percent
-	if o == followed {
-		slowest = max(slowest, 120) // members ask often
+	if o == openLeaderPartition {
+		slowest = max(slowest, 120) // members send keepalives often
 	}
 	most := slowest/4 - 1
 	worst, slow := r.IntN(3) > 0 || all, r.IntN(3) > 0 || all
@@ -271,12 +285,12 @@ func (p *Plan) hosts(letter string, n int) (out []string) {
 	return out
 }
 
-// all are all hosts of the run.
-func (p *Plan) all() []string {
+// allHosts returns the names of all hosts, including spares.
+func (p *Plan) allHosts() []string {
 	return slices.Concat(p.hosts("s", p.Servers+p.Spares), p.hosts("m", p.Members), p.hosts("c", p.Clients), p.hosts("l", p.Lockers))
 }
 
-func (p *Plan) fault(r *rand.Rand, k Kind, at time.Duration) Fault {
+func (p *Plan) randomFault(r *rand.Rand, k Kind, at time.Duration) Fault {
 	f := Fault{Kind: k, At: at.Round(time.Millisecond), For: (200*time.Millisecond + time.Duration(r.Int64N(int64(12*time.Second)))).Round(time.Millisecond)}
 	server := func() string {
 		if r.IntN(2) == 0 {
@@ -293,7 +307,7 @@ func (p *Plan) fault(r *rand.Rand, k Kind, at time.Duration) Fault {
 	switch k {
 	case Partition:
 		f.Side = map[string]int{}
-		for _, h := range p.all() {
+		for _, h := range p.allHosts() {
 			f.Side[h] = r.IntN(2)
 			if r.IntN(6) == 0 {
 				f.Side[h] = 2

@@ -13,8 +13,8 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Where nothing happens, nothing changes: two minutes later the same server leads, in the same term. The log says what the
-// life of servers alone costs, without anybody who asks them for anything.
+// An idle cluster keeps its leader and term for two minutes. The test logs the cost of simulating
+// idle servers.
 func TestServers_NobodyAsks_OneLeads(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -24,11 +24,11 @@ func TestServers_NobodyAsks_OneLeads(t *testing.T) {
 	for _, s := range p.hosts("s", p.Servers) {
 		p.Rates[s] = 100
 	}
-	status := func(w *world) map[string]uint64 { // the term of each server, by who leads for it
+	status := func(w *world) map[string]uint64 { // terms by reported leader
 		leaders := map[string]uint64{}
 		for _, s := range w.hosts("s", w.Servers) {
 			c := w.client("operator", s)
-			w.until(time.Now(), s+" has a leader", func(ctx context.Context) error {
+			w.eventually(time.Now(), s+" has a leader", func(ctx context.Context) error {
 				r, err := apiv1.NewClusterClient(c.Conn()).ServerStatus(ctx, &apiv1.ServerStatusRequest{})
 				if err == nil && r.Leader == "" {
 					err = errors.New("it has none")
@@ -42,32 +42,32 @@ func TestServers_NobodyAsks_OneLeads(t *testing.T) {
 		}
 		return leaders
 	}
-	begin := time.Now() // outside of the bubble
+	begin := time.Now() // real time, outside the bubble
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, p)
 		w.setKinds()
 		before := status(w)
 		time.Sleep(lives)
-		if after := status(w); len(before) != 1 || !maps.Equal(before, after) || w.found != nil {
-			t.Errorf("who leads, in which term: %v, and %v later %v; %q", before, lives, after, w.found)
+		if after := status(w); len(before) != 1 || !maps.Equal(before, after) || w.violations != nil {
+			t.Errorf("who leads, in which term: %v, and %v later %v; %q", before, lives, after, w.violations)
 		}
 		w.close()
 	})
 	t.Logf("%v of the life of %d servers in %v", lives, p.Servers, time.Since(begin).Round(time.Millisecond))
 }
 
-// What is used and never disturbed goes on as it is: two minutes of servers, members that act under their leases, and clients who look up
-// what they own. The log says what that costs.
+// Without faults, owners do not change during two minutes of lookups. The test logs the cost of the
+// simulation.
 func TestCluster_NothingFails_OwnersStay(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	const lives = 2 * time.Minute
 	p := Plan{Seed: 1, Servers: 3, Members: 2, Clients: 2, Length: lives, Latency: time.Millisecond, Tail: 1, Rates: map[string]int64{}}
-	for _, h := range p.all() {
+	for _, h := range p.allHosts() {
 		p.Rates[h] = 100
 	}
-	begin, asked := time.Now(), 0 // outside of the bubble
+	begin, asked := time.Now(), 0 // real time, outside the bubble
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, p)
 		w.setKinds()
@@ -105,8 +105,8 @@ func TestCluster_NothingFails_OwnersStay(t *testing.T) {
 			_ = c.Close()
 		}
 		w.close()
-		if w.found != nil {
-			t.Errorf("%q", w.found)
+		if w.violations != nil {
+			t.Errorf("%q", w.violations)
 		}
 	})
 	t.Logf("%v of the life of %d servers, %d members with %d identities, and %d clients with %d look-ups in %v",

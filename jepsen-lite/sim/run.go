@@ -26,43 +26,46 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Outcome is what became of a run.
+// Outcome is the result of a run.
 type Outcome struct {
-	// Found is what breaks a promise, a line each.
+	// Found has one line for each violation.
 	Found []string
-	// Replayed says that the servers had the whole log between them: the history was held against it.
+	// Replayed indicates that the servers' logs together were complete, and the history was checked
+	// against them.
 	Replayed bool
-	// Trace is the hash of all that happened: each operation, each belief, each of the network's messages with its moment, how
-	// often chance was asked, and where files were mapped.
+	// Trace is a hash of the whole run: every operation and hold, every message with its time, the
+	// count of random numbers drawn, and the addresses of mapped files.
 	Trace string
-	// History is what was noted.
+	// History is the recorded history.
 	History *history.History
-	// Lived is how long the run lasted in virtual time, and Slowest what it waited for longest that had to work.
+	// Lived is the length of the run in virtual time. Slowest is the longest wait for a required
+	// condition.
 	Lived   time.Duration
 	Slowest Wait
 
 	events  []history.Event
-	err     error                     // of the test itself
-	logs    map[string][]replay.Entry // of the servers, by name
-	logsErr error                     // why they cannot be read
+	err     error                     // an error in the test itself
+	logs    map[string][]replay.Entry // Raft logs by server name
+	logsErr error                     // why the logs could not be read
 }
 
-// Wait is how long it took until something was so.
+// Wait is how long it took for a condition to hold.
 type Wait struct {
 	For  string
 	Took time.Duration
 }
 
-// realLimit is how long a run may take by the true clock: where goroutines keep each other busy, virtual time stands still.
-const realLimit = 5 * time.Minute
+// realTimeLimit limits a run in real time, because virtual time does not advance while goroutines
+// keep each other busy.
+const realTimeLimit = 5 * time.Minute
 
-// closing is how long servers and members may take to end, by virtual time.
-const closing = 30 * time.Second
+// shutdownTimeout is how long servers and members may take to shut down, in virtual time.
+const shutdownTimeout = 30 * time.Second
 
-// Run runs a plan in a bubble of its own.
+// Run executes a plan in its own synctest bubble and checks the history.
 func Run(t *testing.T, p Plan) *Outcome {
 	t.Helper()
-	watchdog := time.AfterFunc(realLimit, func() { panic(fmt.Sprintf("seed %d goes on after %v", p.Seed, realLimit)) })
+	watchdog := time.AfterFunc(realTimeLimit, func() { panic(fmt.Sprintf("seed %d is still running after %v", p.Seed, realTimeLimit)) })
 	defer watchdog.Stop()
 	if seeded != nil {
 		seeded(true, p.Seed)
@@ -81,21 +84,21 @@ func Run(t *testing.T, p Plan) *Outcome {
 		}
 		w.journal.Record(history.Event{Run: &history.Run{
 			Format: history.Format, Scenario: "sim", Seed: p.Seed, Tier: 1, Workload: work,
-			Servers: p.hosts("s", p.Servers), Members: p.hosts("m", p.Members), Bounds: history.Bounds{Progress: int64(2 * progress)},
+			Servers: p.hosts("s", p.Servers), Members: p.hosts("m", p.Members), Bounds: history.Bounds{Progress: int64(2 * progressTimeout)},
 		}})
 		w.run()
 		out.Lived = time.Duration(w.journal.now())
 		w.phase(history.PhaseTeardown)
-		// What is broken may not come to its end: then this is all that is known of it.
-		stuck := time.AfterFunc(closing, func() {
-			panic(fmt.Sprintf("seed %d: %v after they were told to, not all servers have ended; before that: %q", p.Seed, closing, w.found))
+		// A buggy cluster may never shut down. The panic is then the only report of its violations.
+		stuck := time.AfterFunc(shutdownTimeout, func() {
+			panic(fmt.Sprintf("seed %d: the servers did not shut down within %v; earlier violations: %q", p.Seed, shutdownTimeout, w.violations))
 		})
 		w.close()
 		stuck.Stop()
-		// A goroutine that is left behind has no bubble to go on in: the run fails, and not by its history.
+		// synctest fails the run if a goroutine leaks, so the history needs no leak counts.
 		w.journal.Record(history.Event{Leaks: &history.Leaks{}})
 		w.journal.Record(history.Event{End: &history.End{}})
-		out.Found, out.Slowest, out.events, out.err = w.found, w.slowest, w.journal.events, w.journal.err
+		out.Found, out.Slowest, out.events, out.err = w.violations, w.slowest, w.journal.events, w.journal.err
 		out.logs, out.logsErr = w.logs()
 		trace = w.journal.hash
 	})
@@ -108,7 +111,8 @@ func Run(t *testing.T, p Plan) *Outcome {
 	return out
 }
 
-// nextMapping is the address at which the next file would be mapped. Where those are changes few runs, and these seldom: in the trace it shows each time.
+// nextMapping returns the address at which the next file would be mapped. A difference in these
+// addresses rarely changes a run, so the trace includes them to expose it every time.
 func nextMapping(t *testing.T) uintptr {
 	t.Helper()
 	b, err := unix.Mmap(-1, 0, 1, unix.PROT_READ, unix.MAP_ANON|unix.MAP_PRIVATE)
@@ -119,7 +123,8 @@ func nextMapping(t *testing.T) uintptr {
 	return reflect.ValueOf(b).Pointer()
 }
 
-// Keep writes all that the run of a seed is judged by into a directory: the history as HistoryFile, and the log of each server as LogFile.
+// Keep writes the checkers' inputs to dir: the history as [HistoryFile], and each server's log as
+// [LogFile].
 func (o *Outcome) Keep(dir string, seed uint64) error {
 	var b []byte
 	for i := range o.events {
@@ -136,7 +141,7 @@ func (o *Outcome) Keep(dir string, seed uint64) error {
 	return errors.Join(errs...)
 }
 
-// check judges the history.
+// check runs the checkers on the history and adds their violations to o.Found.
 func (o *Outcome) check(t *testing.T) {
 	t.Helper()
 	h, err := history.FromEvents(o.events)
@@ -158,13 +163,14 @@ func (o *Outcome) check(t *testing.T) {
 			o.Found = append(o.Found, fmt.Sprintf("%s: %s: %s %s (operations %v)", r.Checker, r.Valid, r.Subject, r.Why, r.Ops))
 		case check.Idle:
 			if r.Checker == "positions" || o.Replayed && (r.Checker == "log" || r.Checker == "requests") {
-				o.Found = append(o.Found, r.Checker+": it has nothing to look at")
+				o.Found = append(o.Found, r.Checker+": it had nothing to check")
 			}
 		}
 	}
 }
 
-// run is the life of the world: it comes to be, there are work and faults, everything heals, and everything is read again.
+// run starts the members and the workload, injects the faults, waits for recovery, and makes the
+// final checks.
 func (w *world) run() {
 	w.phase(history.PhaseSteady)
 	w.setKinds()
@@ -174,82 +180,85 @@ func (w *world) run() {
 	begin := time.Now()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	w.crew = &crew{ctx: ctx}
-	begins, all := w.crew.begins, &w.crew.all
+	w.callers = &callerGroup{ctx: ctx}
+	start, all := w.callers.start, &w.callers.wg
 	for _, name := range w.hosts("c", w.Clients) {
-		begins(w.caller(name, name, ""), (*caller).work)
+		start(w.caller(name, name, ""), (*caller).work)
 	}
 	for _, name := range w.hosts("l", w.Lockers) {
-		begins(w.caller(name, name, ""), (*caller).contend)
+		start(w.caller(name, name, ""), (*caller).contend)
 	}
-	begins(w.caller("watching", "c1", ""), (*caller).watching)
+	start(w.caller("watching", "c1", ""), (*caller).watchEvents)
 	for _, name := range w.hosts("m", w.Members) {
-		begins(w.caller("summoning-"+name, name, ""), (*caller).summon)
+		start(w.caller("summoning-"+name, name, ""), (*caller).summon)
 	}
-	begins(w.caller("dismissing", "c1", ""), (*caller).dismiss)
-	begins(w.caller("breaking", "c1", ""), (*caller).breaks)
+	start(w.caller("dismissing", "c1", ""), (*caller).dismiss)
+	start(w.caller("breaking", "c1", ""), (*caller).breakLocks)
 	for _, s := range w.hosts("s", w.Servers) {
-		// Beside each server there are some who ask it alone, whoever is cut off from whom: what it answers by itself is seen, and
-		// where there is a majority things go on at once. One of them reads and does nothing else, since changes have to wait.
-		begins(w.caller("beside-"+s, s, s), (*caller).work)
-		begins(w.caller("reader-"+s, s, s), (*caller).read)
-		begins(w.caller("locker-"+s, s, s), (*caller).contend)
-		all.Go(func() { w.watch(ctx, s) })
-		all.Go(func() { w.save(ctx, s) })
+		// Each server has callers on its own host that use only that server. They see what it
+		// serves locally during any partition, and on the majority side they make progress
+		// immediately. One of them only reads, because writes can block.
+		start(w.caller("beside-"+s, s, s), (*caller).work)
+		start(w.caller("reader-"+s, s, s), (*caller).read)
+		start(w.caller("locker-"+s, s, s), (*caller).contend)
+		all.Go(func() { w.pollStatus(ctx, s) })
+		all.Go(func() { w.exportLoop(ctx, s) })
 	}
 	w.phase(history.PhaseFaults)
-	w.faults(begin)
+	w.injectFaults(begin)
 	time.Sleep(time.Until(begin.Add(w.Length)))
 	w.phase(history.PhaseHealed)
 	w.healed.Store(true)
 	healed := time.Now()
 	w.coverage.Anew()
-	time.Sleep(afterwards)
-	w.until(healed, "members activate by themselves", func(context.Context) error {
+	time.Sleep(healedDuration)
+	w.eventually(healed, "members activate identities by themselves", func(context.Context) error {
 		if !w.summoned.Load() {
-			return errors.New("none has")
+			return errors.New("no member has done so")
 		}
 		return nil
 	})
-	// A session that was cut off before holds the lock until its lease is over, and what is drawn seldom may not have been. This comes last: a kind may be
-	// asked for the first time as long as there is work.
-	w.until(healed, "each kind of operation works", func(context.Context) error {
+	// A session that was partitioned holds its lock until its lease expires, and a rare operation
+	// may not have been drawn yet. This check comes last, because a kind of operation can be
+	// attempted for the first time as long as the workload runs.
+	w.eventually(healed, "every kind of operation succeeds", func(context.Context) error {
 		if owed := w.coverage.Owed(); len(owed) > 0 {
-			return fmt.Errorf("no %v has", owed)
+			return fmt.Errorf("no success yet for %v", owed)
 		}
 		return nil
 	})
 	cancel()
 	all.Wait()
-	w.settle(w.crew.callers[0])
-	for _, c := range w.crew.callers {
+	w.finalChecks(w.callers.callers[0])
+	for _, c := range w.callers.callers {
 		_ = c.client.Close()
 	}
 }
 
-// crew is everybody at work.
-type crew struct {
-	ctx context.Context // as long as there is work
-	all sync.WaitGroup
+// callerGroup runs the callers of the workload.
+type callerGroup struct {
+	ctx context.Context // canceled when the workload ends
+	wg  sync.WaitGroup
 
 	mu      sync.Mutex
 	callers []*caller
 }
 
-// begins has a caller work until the context ends.
-func (x *crew) begins(c *caller, does func(*caller, context.Context)) {
+// start runs work with c in a new goroutine.
+func (x *callerGroup) start(c *caller, work func(*caller, context.Context)) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.callers = append(x.callers, c)
-	x.all.Go(func() { does(c, x.ctx) })
+	x.wg.Go(func() { work(c, x.ctx) })
 }
 
-// afterwards is how long there is work when everything has healed, at least: a lock whose holder died last is free when the lease of its
-// session is over, which the newest leader counts from its own beginning, and that is waited for besides.
-const afterwards = 12 * time.Second
+// healedDuration is the minimum time that the workload continues after the faults. The lock of the
+// last killed holder is free only after its session expires, which the newest leader counts from
+// its own election. run waits for that separately.
+const healedDuration = 12 * time.Second
 
-// watch asks a server now and then what it takes itself for.
-func (w *world) watch(ctx context.Context, server string) {
+// pollStatus records a server's status every second.
+func (w *world) pollStatus(ctx context.Context, server string) {
 	client := w.client("watcher", server)
 	defer func() { _ = client.Close() }()
 	for ctx.Err() == nil {
@@ -267,29 +276,30 @@ func (w *world) watch(ctx context.Context, server string) {
 	}
 }
 
-// digest records the state that a server says it has at a log index, if it has any.
+// digest records the state digest that a server reports at a log index, if it has one.
 func (w *world) digest(server string, index uint64, digest string, final bool) {
 	if digest != "" && index > 0 {
 		w.journal.Record(history.Event{Digest: &history.Digest{Server: server, Index: index, Digest: digest, Final: final}})
 	}
 }
 
-// saveEvery is how long it takes at most until the state of a server is saved again.
-const saveEvery = 8 * time.Second
+// maxExportInterval is the longest time between two exports of a server's state.
+const maxExportInterval = 8 * time.Second
 
-// save saves the state of a server now and then.
-func (w *world) save(ctx context.Context, server string) {
+// exportLoop exports a server's state at random intervals.
+func (w *world) exportLoop(ctx context.Context, server string) {
 	c := w.caller("saver-"+server, "saver", server)
 	defer func() { _ = c.client.Close() }()
 	for ctx.Err() == nil {
 		if _, _, err := workload.Export(ctx, w.coverage, server, c.client.Conn()); err != nil {
 			w.violation("%v", err)
 		}
-		time.Sleep(c.below(saveEvery))
+		time.Sleep(c.drawDuration(maxExportInterval))
 	}
 }
 
-// leaseUntil is when a server's read lease ends, by the true clock, of which so much is left by its own; zero for none.
+// leaseUntil converts the remaining time of a read lease, by the server's clock, to an expiry in
+// the run's time. It returns zero if there is no lease.
 func (w *world) leaseUntil(server string, left time.Duration) int64 {
 	if left <= 0 {
 		return 0
@@ -301,22 +311,23 @@ func (w *world) phase(name string) {
 	w.journal.Record(history.Event{Phase: &history.Phase{Name: name}})
 }
 
-// progress is how long after all faults are over everything must work again. TCP sends again what was lost at times that
-// double, so what waits for it may come two minutes late.
-const progress = 150 * time.Second
+// progressTimeout is how long recovery may take after the last fault. TCP doubles its
+// retransmission timeout, so a lost message can be two minutes late.
+const progressTimeout = 150 * time.Second
 
-// settle waits until everything can be placed, each server answers for everything, and all have one state.
-func (w *world) settle(c *caller) {
+// finalChecks waits until every identity is placed and active, every server serves lookups, and all
+// servers have the same state.
+func (w *world) finalChecks(c *caller) {
 	healed := time.Now()
-	w.until(healed, "the servers are those that there should be", func(ctx context.Context) error { return w.counted(ctx, c) })
-	for at := time.Duration(0); at < w.Length; at += useFor {
+	w.eventually(healed, "the cluster has the expected servers", func(ctx context.Context) error { return w.checkMembership(ctx, c) })
+	for at := time.Duration(0); at < w.Length; at += identityLifetime {
 		for n := range identities {
 			id := identity(at, n)
-			w.until(healed, fmt.Sprint(id, " is placed"), func(ctx context.Context) error { return placed(ctx, c, id) })
-			w.until(healed, fmt.Sprint(id, " is acted on by its owner"), func(ctx context.Context) error {
-				err := w.actedOn(ctx, c, id)
-				if errors.Is(err, lookupclient.ErrNotPlaced) { // its owner has ended since
-					return errors.Join(err, placed(ctx, c, id))
+			w.eventually(healed, fmt.Sprint(id, " is placed"), func(ctx context.Context) error { return place(ctx, c, id) })
+			w.eventually(healed, fmt.Sprint(id, " is active on its owner"), func(ctx context.Context) error {
+				err := w.checkActive(ctx, c, id)
+				if errors.Is(err, lookupclient.ErrNotPlaced) { // its owner has stopped in the meantime
+					return errors.Join(err, place(ctx, c, id))
 				}
 				return err
 			})
@@ -325,57 +336,58 @@ func (w *world) settle(c *caller) {
 	w.phase(history.PhaseFinal)
 	for _, s := range w.servers() {
 		one := w.caller("final-"+s, "c1", s)
-		for at := time.Duration(0); at < w.Length; at += useFor {
+		for at := time.Duration(0); at < w.Length; at += identityLifetime {
 			for n := range identities {
-				w.until(healed, fmt.Sprint(s, " answers"), func(ctx context.Context) error { return one.LookupFinal(ctx, identity(at, n)) })
+				w.eventually(healed, fmt.Sprint(s, " serves lookups"), func(ctx context.Context) error { return one.LookupFinal(ctx, identity(at, n)) })
 			}
 		}
 		_ = one.client.Close()
 	}
-	w.until(healed, "the servers agree", func(ctx context.Context) error { return w.agree(ctx, c) })
+	w.eventually(healed, "the servers agree", func(ctx context.Context) error { return w.checkDigests(ctx, c) })
 }
 
-// placed has somebody own an identity.
-func placed(ctx context.Context, c *caller, id placement.Identity) error {
+// place places an identity and returns only the error.
+func place(ctx context.Context, c *caller, id placement.Identity) error {
 	_, err := c.Place(ctx, id)
 	return err
 }
 
-// actedOn says why nobody acts on an identity under the epoch of its placement.
-func (w *world) actedOn(ctx context.Context, c *caller, id placement.Identity) error {
+// checkActive returns an error unless id has a running activation with the epoch of its placement.
+func (w *world) checkActive(ctx context.Context, c *caller, id placement.Identity) error {
 	p, err := c.client.Lookup(ctx, id)
 	if err != nil {
 		return err
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if epoch := w.acting[id]; epoch != p.Epoch {
-		return fmt.Errorf("it is settled on %s under epoch %d, and acted on under %d", p.Member, p.Epoch, epoch)
+	if epoch := w.active[id]; epoch != p.Epoch {
+		return fmt.Errorf("it is settled on %s with epoch %d, but active with epoch %d", p.Member, p.Epoch, epoch)
 	}
 	return nil
 }
 
-// until tries something again until it works; when it does not in time, a promise is broken.
-func (w *world) until(healed time.Time, what string, try func(context.Context) error) {
+// eventually retries try until it succeeds. It records a violation if that takes until
+// progressTimeout after healed.
+func (w *world) eventually(healed time.Time, what string, try func(context.Context) error) {
 	begin := time.Now()
 	for {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		err := try(ctx)
 		cancel()
 		if err == nil {
-			w.waited(Wait{what, time.Since(begin)})
+			w.recordWait(Wait{what, time.Since(begin)})
 			return
 		}
-		if since := time.Since(healed); since > progress {
-			w.violation("%v after everything healed it is not so that %s: %v", since, what, err)
+		if since := time.Since(healed); since > progressTimeout {
+			w.violation("%v after all faults ended, still waiting until %s: %v", since, what, err)
 			return
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
 }
 
-// waited notes what was waited for.
-func (w *world) waited(x Wait) {
+// recordWait keeps track of the longest wait.
+func (w *world) recordWait(x Wait) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if x.Took > w.slowest.Took {
@@ -383,8 +395,10 @@ func (w *world) waited(x Wait) {
 	}
 }
 
-// agree says why the servers do not have one digest at one index. What each of them says is recorded: two digests at one index are no reason to wait.
-func (w *world) agree(ctx context.Context, c *caller) error {
+// checkDigests returns an error unless all servers report the same digest at the same index. It
+// records every digest, so the checkers see different digests at one index even if a later attempt
+// succeeds.
+func (w *world) checkDigests(ctx context.Context, c *caller) error {
 	resp, err := apiv1.NewClusterClient(c.client.Conn()).Status(ctx, &apiv1.StatusRequest{})
 	if err != nil {
 		return err

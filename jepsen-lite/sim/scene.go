@@ -6,223 +6,235 @@ import (
 	"time"
 )
 
-// scene is some faults, at a moment and shortly after, that a promise of the lease protocol is there for: somebody who holds a
-// lease is cut off, for shorter or longer than it lasts, from those who wait for its end, and can be reached by those who ask it;
-// and meanwhile the leader changes, or does not.
-func (p *Plan) scene(r *rand.Rand, at time.Duration) []Fault {
+// randomScene returns a short sequence of faults that starts at time at and tests a rule of the
+// lease protocol. Typically a lease holder is partitioned, for less or more than its lease, from
+// the servers that wait for the lease to expire, while its clients can still reach it. The leader
+// may change in the meantime.
+func (p *Plan) randomScene(r *rand.Rand, at time.Duration) []Fault {
 	switch r.IntN(16) {
 	case 0, 1:
-		return p.holderAlone(r, at)
+		return p.isolateLeaseHolder(r, at)
 	case 2, 3, 4:
-		return p.leaderAlone(r, at)
+		return p.isolateLeader(r, at)
 	case 5, 6:
-		return p.alone(r, at, fmt.Sprint("m", r.IntN(p.Members)+1))
+		return p.isolateOwner(r, at, fmt.Sprint("m", r.IntN(p.Members)+1))
 	case 7, 8:
-		return p.alone(r, at, fmt.Sprint("l", r.IntN(p.Lockers)+1))
+		return p.isolateOwner(r, at, fmt.Sprint("l", r.IntN(p.Lockers)+1))
 	case 9:
-		return p.holderBehind(r, at)
+		return p.slowLeaseHolder(r, at)
 	case 10, 11:
-		return p.memberLate(r, at)
+		return p.muteMember(r, at)
 	case 12:
-		return p.leaderDeaf(r, at)
+		return p.deafLeader(r, at)
 	case 13:
-		return p.leaderMute(r, at, r.IntN(2) == 0)
+		return p.muteLeader(r, at, r.IntN(2) == 0)
 	case 14:
-		return p.provedLate(r, at, fmt.Sprint("m", r.IntN(p.Members)+1))
+		return p.lateConfirmation(r, at, fmt.Sprint("m", r.IntN(p.Members)+1))
 	}
-	return p.provedLate(r, at, fmt.Sprint("l", r.IntN(p.Lockers)+1))
+	return p.lateConfirmation(r, at, fmt.Sprint("l", r.IntN(p.Lockers)+1))
 }
 
-// opening is what a run begins with, while everything is well: the scenes that need that the most, one after the other by the seed.
+// opening selects the first scene of a run. These are the scenes that most need a healthy cluster
+// to start from. Consecutive seeds cycle through them.
 type opening uint64
 
 const (
-	deaf opening = iota
-	lagging
-	memberProvedLate
-	behind
-	mute
-	followed
-	openings
+	openDeafLeader opening = iota
+	openLaggingHolder
+	openLateConfirmation
+	openSlowHolder
+	openMuteLeader
+	openLeaderPartition
+	numOpenings
 )
 
-// opens are the faults of an opening.
-func (p *Plan) opens(r *rand.Rand, o opening, at time.Duration) []Fault {
+// openingScene returns the faults of opening o.
+func (p *Plan) openingScene(r *rand.Rand, o opening, at time.Duration) []Fault {
 	switch o {
-	case lagging:
-		return p.holderLags(r, at)
-	case memberProvedLate:
+	case openLaggingHolder:
+		return p.laggingLeaseHolder(r, at)
+	case openLateConfirmation:
 		host := fmt.Sprint("m", r.IntN(p.Members)+1)
 		gather := Fault{Kind: Gather, At: at, For: 2 * time.Second, Hosts: []string{host}}
-		return append([]Fault{gather}, p.provedLate(r, at+gather.For, host)...)
-	case behind:
-		return p.holderBehind(r, at)
-	case mute:
-		once := p.leaderMute(r, at, false)
-		return append(once, p.leaderMute(r, over(once)+2*time.Second, true)...)
-	case followed:
-		return p.leaderFollowed(r, at)
+		return append([]Fault{gather}, p.lateConfirmation(r, at+gather.For, host)...)
+	case openSlowHolder:
+		return p.slowLeaseHolder(r, at)
+	case openMuteLeader:
+		once := p.muteLeader(r, at, false)
+		return append(once, p.muteLeader(r, endOf(once)+2*time.Second, true)...)
+	case openLeaderPartition:
+		return p.partitionLeaderWithOwners(r, at)
 	}
-	deposed := p.leaderDeposed(r, at)
-	return append(deposed, p.leaderDeaf(r, over(deposed)+time.Second)...)
+	deposed := p.deposedLeader(r, at)
+	return append(deposed, p.deafLeader(r, endOf(deposed)+time.Second)...)
 }
 
-// within draws a time, to the millisecond.
-func within(r *rand.Rand, from, to time.Duration) time.Duration {
+// between returns a random duration between from and to, rounded to a millisecond.
+func between(r *rand.Rand, from, to time.Duration) time.Duration {
 	return (from + time.Duration(r.Int64N(int64(to-from)))).Round(time.Millisecond)
 }
 
-// holderAlone cuts a server off that has a read lease. Often it is the patient one, whose clock may be the slow one.
-func (p *Plan) holderAlone(r *rand.Rand, at time.Duration) []Fault {
-	one := Fault{Kind: Strand, At: at.Round(time.Millisecond), For: within(r, time.Second, 9*time.Second), Hosts: []string{followerNow}, Delay: late(r, 150*time.Millisecond)}
+// isolateLeaseHolder partitions a server that holds a read lease. It usually picks the patient
+// server, whose clock may be the slow one.
+func (p *Plan) isolateLeaseHolder(r *rand.Rand, at time.Duration) []Fault {
+	one := Fault{Kind: Strand, At: at.Round(time.Millisecond), For: between(r, time.Second, 9*time.Second), Hosts: []string{followerNow}, Delay: linkDelay(r, 150*time.Millisecond)}
 	if r.IntN(4) == 0 {
-		return p.andTheLeader(r, one)
+		return p.withLeaderChange(r, one)
 	}
 	away := Fault{Kind: Transfer, At: one.At, Hosts: []string{impatientNow}}
-	one.At += within(r, 500*time.Millisecond, 4*time.Second)
+	one.At += between(r, 500*time.Millisecond, 4*time.Second)
 	one.Hosts = []string{p.Patient}
-	return append([]Fault{away}, p.andTheLeader(r, one)...)
+	return append([]Fault{away}, p.withLeaderChange(r, one)...)
 }
 
-// holderBehind has a server with a read lease learn late of what is committed, about as late as a holder may: where leases are
-// short it has none, now and then, and is granted one for what it does not have yet.
-func (p *Plan) holderBehind(r *rand.Rand, at time.Duration) []Fault {
+// slowLeaseHolder slows a follower's disk, so that it applies entries about as late as a read lease
+// holder may. With short leases it sometimes has none, and is granted one for an index that it has
+// not reached.
+func (p *Plan) slowLeaseHolder(r *rand.Rand, at time.Duration) []Fault {
 	one := Fault{
-		Kind: SlowDisk, At: at.Round(time.Millisecond), For: within(r, 6*time.Second, 14*time.Second), Hosts: []string{followerNow},
-		Delay: within(r, 80*time.Millisecond, 240*time.Millisecond),
+		Kind: SlowDisk, At: at.Round(time.Millisecond), For: between(r, 6*time.Second, 14*time.Second), Hosts: []string{followerNow},
+		Delay: between(r, 80*time.Millisecond, 240*time.Millisecond),
 	}
 	if p.ReadLease > 0 {
-		one.Delay, one.Read = within(r, 130*time.Millisecond, 200*time.Millisecond), true
+		one.Delay, one.Read = between(r, 130*time.Millisecond, 200*time.Millisecond), true
 	}
 	return []Fault{one}
 }
 
-// holderLags has a server hear late from the others, about as late as a holder may, and be heard at once: a short lease comes late
-// then, and now and then it is over before there is another one. It is the patient server, whose clock may be the slow one.
-func (p *Plan) holderLags(r *rand.Rand, at time.Duration) []Fault {
+// laggingLeaseHolder delays the messages to a follower, about as much as a read lease holder may
+// lag. Short leases then arrive late, and sometimes expire before the next one. It picks the
+// patient server, whose clock may be the slow one.
+func (p *Plan) laggingLeaseHolder(r *rand.Rand, at time.Duration) []Fault {
 	return []Fault{
 		{Kind: Transfer, At: at.Round(time.Millisecond), Hosts: []string{impatientNow}},
 		{
-			Kind: Lag, At: at.Round(time.Millisecond) + time.Second, For: within(r, 6*time.Second, 12*time.Second), Hosts: []string{p.Patient},
-			Delay: within(r, 60*time.Millisecond, 100*time.Millisecond), Read: true,
+			Kind: Lag, At: at.Round(time.Millisecond) + time.Second, For: between(r, 6*time.Second, 12*time.Second), Hosts: []string{p.Patient},
+			Delay: between(r, 60*time.Millisecond, 100*time.Millisecond), Read: true,
 		},
 	}
 }
 
-// ttl is how long the leases of members and of sessions last here.
+// ttl is the lease duration of members and sessions.
 const ttl = 5 * time.Second
 
-// provedLate has a leader prove late that it leads, since its disk is slow, so that the answer to a member or a session comes long
-// after the proof that its time is counted from. Then nothing that its host says is heard, the answer to what it said last still
-// comes, and from then on it hears nothing, for longer than its lease lasts.
-func (p *Plan) provedLate(r *rand.Rand, at time.Duration, host string) []Fault {
-	slow := Fault{Kind: SlowDisk, At: at.Round(time.Millisecond), Hosts: []string{leaderNow}, Delay: within(r, 250*time.Millisecond, 480*time.Millisecond)}
-	mute := Fault{Kind: OneWay, At: slow.At + within(r, 2500*time.Millisecond, 3500*time.Millisecond), Hosts: []string{host}}
-	slow.For = mute.At + 2*slow.Delay - slow.At // until what is under way is proved
+// lateConfirmation slows the leader's disk, so that a keepalive response arrives long after the
+// leadership check from which the lease is counted. It then cuts the host's outgoing links, lets
+// the response to its last keepalive arrive, and isolates it for longer than its lease.
+func (p *Plan) lateConfirmation(r *rand.Rand, at time.Duration, host string) []Fault {
+	slow := Fault{Kind: SlowDisk, At: at.Round(time.Millisecond), Hosts: []string{leaderNow}, Delay: between(r, 250*time.Millisecond, 480*time.Millisecond)}
+	mute := Fault{Kind: OneWay, At: slow.At + between(r, 2500*time.Millisecond, 3500*time.Millisecond), Hosts: []string{host}}
+	slow.For = mute.At + 2*slow.Delay - slow.At // until the keepalives in flight are confirmed
 	away := Fault{Kind: Isolate, At: mute.At + 2*slow.Delay + 4*p.Latency, Hosts: []string{host}}
-	away.For = p.lasts(host) + within(r, 500*time.Millisecond, 3*time.Second)
+	away.For = p.realTTL(host) + between(r, 500*time.Millisecond, 3*time.Second)
 	mute.For = away.At + away.For - mute.At
 	return []Fault{slow, mute, away}
 }
 
-// leaderDeposed has the patient server lead, and cuts it off from the others, which soon have another leader, while some read from it:
-// it answers as long as its read lease lasts.
-func (p *Plan) leaderDeposed(r *rand.Rand, at time.Duration) []Fault {
+// deposedLeader makes the patient server the leader and partitions it from the other servers, which
+// soon elect a successor. Clients keep reading from it, and it serves them until its read lease
+// expires.
+func (p *Plan) deposedLeader(r *rand.Rand, at time.Duration) []Fault {
 	return []Fault{
 		{Kind: Transfer, At: at.Round(time.Millisecond), Hosts: []string{p.Patient}},
 		{
-			Kind: Strand, At: at.Round(time.Millisecond) + within(r, time.Second, 2*time.Second), For: within(r, 4*time.Second, 6*time.Second),
+			Kind: Strand, At: at.Round(time.Millisecond) + between(r, time.Second, 2*time.Second), For: between(r, 4*time.Second, 6*time.Second),
 			Hosts: []string{leaderNow}, Read: true,
 		},
 	}
 }
 
-// leaderFollowed has the patient server lead, and cuts it off together with a member and a holder of locks, for longer than what it promises
-// them lasts: it goes on answering them for a while when there is another leader already, which they do not hear of. Those who wait for
-// what they have are with that one.
-func (p *Plan) leaderFollowed(r *rand.Rand, at time.Duration) []Fault {
+// partitionLeaderWithOwners makes the patient server the leader and partitions it, together with a
+// member and a lock holder, for longer than their leases. It keeps responding to them for a while
+// after a successor has been elected. The clients that wait for their identities and locks are on
+// the successor's side.
+func (p *Plan) partitionLeaderWithOwners(r *rand.Rand, at time.Duration) []Fault {
 	member, locker := fmt.Sprint("m", r.IntN(p.Members)+1), fmt.Sprint("l", r.IntN(p.Lockers)+1)
 	away := Fault{Kind: Transfer, At: at.Round(time.Millisecond), Hosts: []string{p.Patient}}
 	gather := Fault{Kind: Gather, At: away.At + time.Second, For: 2 * time.Second, Hosts: []string{member}}
-	cut := Fault{Kind: Partition, At: gather.At + gather.For + within(r, 0, time.Second), Side: map[string]int{}}
-	cut.For = max(p.lasts(member), p.lasts(locker)) + within(r, 2*time.Second, 4*time.Second)
-	for _, h := range p.all() {
+	cut := Fault{Kind: Partition, At: gather.At + gather.For + between(r, 0, time.Second), Side: map[string]int{}}
+	cut.For = max(p.realTTL(member), p.realTTL(locker)) + between(r, 2*time.Second, 4*time.Second)
+	for _, h := range p.allHosts() {
 		cut.Side[h] = 1
 	}
 	cut.Side[member], cut.Side[locker], cut.Side[leaderNow] = 0, 0, 0
 	return []Fault{away, gather, cut}
 }
 
-// leaderDeaf has a leader hear nothing any more from the other servers, which hear it: they have what was on its way to them, and it
-// never learns that they do. Another one is elected, and carries that out. Some ask it for changes just before.
-func (p *Plan) leaderDeaf(r *rand.Rand, at time.Duration) []Fault {
+// deafLeader cuts the links to the leader but not from it. The followers receive its entries, but
+// it never gets their acknowledgments. A successor is elected and commits those entries. Clients
+// send writes to the leader just before the cut.
+func (p *Plan) deafLeader(r *rand.Rand, at time.Duration) []Fault {
 	return []Fault{{
-		Kind: Deaf, At: at.Round(time.Millisecond), For: within(r, 5*time.Second, 9*time.Second), Hosts: []string{leaderNow},
-		Delay: within(r, 30*time.Millisecond, 120*time.Millisecond),
+		Kind: Deaf, At: at.Round(time.Millisecond), For: between(r, 5*time.Second, 9*time.Second), Hosts: []string{leaderNow},
+		Delay: between(r, 30*time.Millisecond, 120*time.Millisecond),
 	}}
 }
 
-// leaderAlone cuts a leader off, who goes on believing in itself for a while: from the other servers alone, or from all but some
-// who keep their leases with it while a new leader waits for their end.
-func (p *Plan) leaderAlone(r *rand.Rand, at time.Duration) (list []Fault) {
-	one := Fault{Kind: Strand, At: at.Round(time.Millisecond), For: within(r, time.Second, 9*time.Second), Hosts: []string{leaderNow}}
+// isolateLeader partitions the leader, which still considers itself the leader for a while. It is
+// cut off either from the other servers only, or from all but a few hosts that renew their leases
+// with it while a new leader waits for those to expire.
+func (p *Plan) isolateLeader(r *rand.Rand, at time.Duration) (list []Fault) {
+	one := Fault{Kind: Strand, At: at.Round(time.Millisecond), For: between(r, time.Second, 9*time.Second), Hosts: []string{leaderNow}}
 	if r.IntN(3) > 0 {
-		one = Fault{Kind: Partition, At: one.At, For: within(r, 5*time.Second, 14*time.Second), Side: p.withLeader(r)}
-	} else if one.Delay = late(r, 150*time.Millisecond); r.IntN(2) == 0 {
-		one.For = within(r, 700*time.Millisecond, 2*time.Second) // it comes back before it knows
+		one = Fault{Kind: Partition, At: one.At, For: between(r, 5*time.Second, 14*time.Second), Side: p.leaderSide(r)}
+	} else if one.Delay = linkDelay(r, 150*time.Millisecond); r.IntN(2) == 0 {
+		one.For = between(r, 700*time.Millisecond, 2*time.Second) // it reconnects before it notices
 	}
 	if r.IntN(4) == 0 {
-		return p.andTheLeader(r, one)
+		return p.withLeaderChange(r, one)
 	}
-	// It leads only when it is made to: the others stand for election before it does.
+	// The patient server leads only after a transfer, because the others become candidates first.
 	list = append(list, Fault{Kind: Transfer, At: one.At, Hosts: []string{p.Patient}})
-	one.At += within(r, time.Second, 3*time.Second)
+	one.At += between(r, time.Second, 3*time.Second)
 	return append(list, one)
 }
 
-// alone cuts a member or a holder of locks off. Often the leader stays who it is: a new one completes no removal until the read
-// leases of the former one are over, and by then so is what a member was promised, nearly.
-func (p *Plan) alone(r *rand.Rand, at time.Duration, host string) []Fault {
-	one := Fault{Kind: Isolate, At: at.Round(time.Millisecond), For: within(r, 4*time.Second, 14*time.Second), Hosts: []string{host}, Delay: late(r, 300*time.Millisecond)}
-	return p.andTheLeader(r, one)
+// isolateOwner isolates a member or lock holder. The leader often stays the same, because a new
+// leader completes no removal until the previous read leases expire, and by then the member's lease
+// has almost expired too.
+func (p *Plan) isolateOwner(r *rand.Rand, at time.Duration, host string) []Fault {
+	one := Fault{Kind: Isolate, At: at.Round(time.Millisecond), For: between(r, 4*time.Second, 14*time.Second), Hosts: []string{host}, Delay: linkDelay(r, 300*time.Millisecond)}
+	return p.withLeaderChange(r, one)
 }
 
-// memberLate has a member say nothing for a while, and hear everything, while identities go to it and away from it: what it
-// confirms then and releases comes when it has been chosen anew.
-func (p *Plan) memberLate(r *rand.Rand, at time.Duration) []Fault {
-	one := Fault{Kind: OneWay, At: at.Round(time.Millisecond), For: within(r, time.Second, 4*time.Second), Hosts: []string{fmt.Sprint("m", r.IntN(p.Members)+1)}}
+// muteMember delays a member's outgoing messages while an identity moves to and from it. Its
+// confirmations and releases arrive after it has been chosen again.
+func (p *Plan) muteMember(r *rand.Rand, at time.Duration) []Fault {
+	one := Fault{Kind: OneWay, At: at.Round(time.Millisecond), For: between(r, time.Second, 4*time.Second), Hosts: []string{fmt.Sprint("m", r.IntN(p.Members)+1)}}
 	return []Fault{one, {Kind: Shuffle, At: one.At, For: one.For + time.Second, Hosts: one.Hosts}}
 }
 
-// late is how slow the links of somebody are who is cut off then: about as much as given, or three times as much; zero for no
-// slower than others.
-func late(r *rand.Rand, least time.Duration) time.Duration {
+// linkDelay draws the extra latency of a host that is about to be isolated: between least and three
+// times least, or zero in one case out of three.
+func linkDelay(r *rand.Rand, least time.Duration) time.Duration {
 	if r.IntN(3) == 0 {
 		return 0
 	}
-	return within(r, least, 3*least)
+	return between(r, least, 3*least)
 }
 
-// andTheLeader is a fault, and in one of two cases what ends a leadership shortly after somebody is cut off.
-func (p *Plan) andTheLeader(r *rand.Rand, one Fault) []Fault {
-	after := Fault{At: one.At + one.lasts() - one.For + within(r, 0, time.Second), Hosts: []string{leaderNow}}
+// withLeaderChange returns the fault one. In half of the cases it adds a fault that ends the
+// leader's tenure shortly after the isolation starts.
+func (p *Plan) withLeaderChange(r *rand.Rand, one Fault) []Fault {
+	after := Fault{At: one.At + one.duration() - one.For + between(r, 0, time.Second), Hosts: []string{leaderNow}}
 	switch r.IntN(8) {
 	case 0, 1:
 		after.Kind, after.Hosts = Transfer, nil
 	case 2:
-		after.Kind, after.For = Kill, within(r, 50*time.Millisecond, 600*time.Millisecond)
+		after.Kind, after.For = Kill, between(r, 50*time.Millisecond, 600*time.Millisecond)
 	case 3:
-		after.Kind, after.For = Strand, within(r, 500*time.Millisecond, 4*time.Second)
+		after.Kind, after.For = Strand, between(r, 500*time.Millisecond, 4*time.Second)
 	default:
 		return []Fault{one}
 	}
 	return []Fault{one, after}
 }
 
-// withLeader puts the leader, a member, and some others who are no servers, on one side, and everybody else on the other.
-func (p *Plan) withLeader(r *rand.Rand) map[string]int {
+// leaderSide returns a partition with the leader, a member and some random hosts on side 0, and the
+// other servers on side 1.
+func (p *Plan) leaderSide(r *rand.Rand) map[string]int {
 	side := map[string]int{}
-	for _, h := range p.all() {
+	for _, h := range p.allHosts() {
 		side[h] = 1
 		if h[0] != 's' {
 			side[h] = r.IntN(3)
@@ -230,22 +242,22 @@ func (p *Plan) withLeader(r *rand.Rand) map[string]int {
 	}
 	here := r.IntN(p.Members)
 	side[fmt.Sprint("m", here+1)] = 0
-	side[fmt.Sprint("m", (here+1)%p.Members+1)] = 1 // who takes over what the first has
-	side[fmt.Sprint("c", r.IntN(p.Clients)+1)] = 1  // who asks for it
+	side[fmt.Sprint("m", (here+1)%p.Members+1)] = 1 // takes over the first member's identities
+	side[fmt.Sprint("c", r.IntN(p.Clients)+1)] = 1  // requests those identities
 	side[leaderNow] = 0
 	return side
 }
 
-// leaderMute has the other servers hear nothing any more from a leader: what is on its way to them comes when they have another one.
-// A deaf one hears nothing from them either, and from the other one later still.
-func (p *Plan) leaderMute(r *rand.Rand, at time.Duration, deaf bool) []Fault {
+// muteLeader cuts the links from the leader to the other servers, so that its messages arrive after
+// they have elected a successor. If deaf is set, the links to it are cut too, and heal later.
+func (p *Plan) muteLeader(r *rand.Rand, at time.Duration, deaf bool) []Fault {
 	mute := Fault{
-		Kind: OneWay, At: at.Round(time.Millisecond), For: within(r, 1300*time.Millisecond, 2900*time.Millisecond), Hosts: []string{leaderNow},
-		Delay: within(r, 30*time.Millisecond, 80*time.Millisecond),
+		Kind: OneWay, At: at.Round(time.Millisecond), For: between(r, 1300*time.Millisecond, 2900*time.Millisecond), Hosts: []string{leaderNow},
+		Delay: between(r, 30*time.Millisecond, 80*time.Millisecond),
 	}
 	if !deaf {
 		return []Fault{mute}
 	}
-	mute.For = within(r, 4500*time.Millisecond, 6*time.Second)
+	mute.For = between(r, 4500*time.Millisecond, 6*time.Second)
 	return []Fault{mute, {Kind: Deaf, At: mute.At + slowFor + 400*time.Millisecond, For: mute.For + 2*time.Second, Hosts: []string{leaderNow}}}
 }

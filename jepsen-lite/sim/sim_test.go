@@ -17,25 +17,25 @@ import (
 )
 
 var (
-	seeds = flag.Int("seeds", 1, "how many seeds are run")
-	first = flag.Uint64("first", 0, "the first of them; 0 for TEST_SEED, or a random one")
-	keep  = flag.String("keep", "", "a directory for the histories and logs of seeds that fail")
-	until = flag.Duration("until", 0, "how long a run lasts, without what comes afterwards; 0 for as long as its plan")
-	drop  = flag.String("drop", "", "numbers of the faults that are left out, from 0 on, with commas between them")
+	seeds = flag.Int("seeds", 1, "number of seeds to run")
+	first = flag.Uint64("first", 0, "first seed; 0 uses TEST_SEED, or a random seed")
+	keep  = flag.String("keep", "", "directory for the histories and logs of failing seeds")
+	until = flag.Duration("until", 0, "length of the fault phase before the closing scene; 0 runs the whole plan")
+	drop  = flag.String("drop", "", "comma-separated indexes of the faults to omit, starting at 0")
 )
 
-// TestMain has servers keep their files in memory where that can be.
+// TestMain keeps the servers' files in memory if possible.
 func TestMain(m *testing.M) {
 	code := scratch.Tests(m)
 	if seeded != nil {
 		if dir, err := os.Getwd(); err == nil {
-			_ = os.Remove(dir) // its own, and empty
+			_ = os.Remove(dir) // created by restart, and empty by now
 		}
 	}
 	os.Exit(code)
 }
 
-// without is a plan without some of its faults.
+// without returns p without the faults at the given comma-separated indexes.
 func without(t *testing.T, p Plan, numbers string) Plan {
 	t.Helper()
 	var left []Fault
@@ -49,7 +49,7 @@ func without(t *testing.T, p Plan, numbers string) Plan {
 	return p
 }
 
-// TestSeeds runs seeds. What failed is run again, faults left out, by make sim.
+// TestSeeds runs seeds. make sim reruns a failing seed with fewer faults.
 func TestSeeds(t *testing.T) {
 	from := *first
 	if from == 0 {
@@ -72,7 +72,7 @@ func TestSeeds(t *testing.T) {
 			more = fmt.Sprintf(", %v until %s", out.Slowest.Took.Round(time.Second), out.Slowest.For)
 		}
 		if !out.Replayed {
-			more += ", no whole log"
+			more += ", incomplete log"
 		}
 		t.Logf("seed %d: %v of %d servers in %v, %d faults, %d operations, trace %s%s", seed, out.Lived.Round(time.Second), p.Servers,
 			time.Since(begin).Round(time.Millisecond), len(p.Faults), len(out.History.Ops), out.Trace, more)
@@ -91,7 +91,7 @@ func TestSeeds(t *testing.T) {
 			}
 			t.Log(filepath.Join(*keep, HistoryFile(seed)))
 		}
-		t.Logf("again: make sim SEEDS=1 FIRST=%d DROP=%s UNTIL=%v", seed, *drop, lasts)
+		t.Logf("to repeat: make sim SEEDS=1 FIRST=%d DROP=%s UNTIL=%v", seed, *drop, lasts)
 	}
 }
 
@@ -142,7 +142,7 @@ func TestPlanOf_IsTheSeedsAlone(t *testing.T) {
 	}
 }
 
-// A run that is cut short has the scene at its end all the same, behind the other faults.
+// A shortened plan still has its closing scene, after all other faults.
 func TestUntil_ClosingScene_ComesSooner(t *testing.T) {
 	for seed := range uint64(200) {
 		whole, short := PlanOf(seed), PlanOf(seed).Until(20*time.Second)
@@ -151,7 +151,7 @@ func TestUntil_ClosingScene_ComesSooner(t *testing.T) {
 			rest := time.Duration(0)
 			for _, f := range p.Faults {
 				if !f.Closing {
-					rest = max(rest, f.At+f.lasts())
+					rest = max(rest, f.At+f.duration())
 				} else if of[i] = append(of[i], f.Kind); f.At < rest {
 					t.Errorf("seed %d: %v begins before %v", seed, f, rest)
 				}
@@ -164,19 +164,19 @@ func TestUntil_ClosingScene_ComesSooner(t *testing.T) {
 }
 
 func TestPlanOf_Opening_IsTheSeedsAndComesFirst(t *testing.T) {
-	want := [openings][]Kind{
-		deaf: {Transfer, Strand, Deaf}, lagging: {Transfer, Lag}, memberProvedLate: {Gather, SlowDisk, OneWay, Isolate}, behind: {SlowDisk}, mute: {OneWay, OneWay, Deaf},
-		followed: {Transfer, Gather, Partition},
+	want := [numOpenings][]Kind{
+		openDeafLeader: {Transfer, Strand, Deaf}, openLaggingHolder: {Transfer, Lag}, openLateConfirmation: {Gather, SlowDisk, OneWay, Isolate}, openSlowHolder: {SlowDisk}, openMuteLeader: {OneWay, OneWay, Deaf},
+		openLeaderPartition: {Transfer, Gather, Partition},
 	}
 	for seed := range uint64(50) {
-		p, kinds := PlanOf(seed), want[opening(seed)%openings]
+		p, kinds := PlanOf(seed), want[opening(seed)%numOpenings]
 		for i, k := range kinds {
 			if p.Faults[i].Kind != k {
 				t.Errorf("seed %d: fault %d is %v, want a %v", seed, i, p.Faults[i], k)
 			}
 		}
 		for _, f := range p.Faults[len(kinds):] {
-			if f.At < over(p.Faults[:len(kinds)]) && f.Kind != Stall {
+			if f.At < endOf(p.Faults[:len(kinds)]) && f.Kind != Stall {
 				t.Errorf("seed %d: %v begins before the opening is over", seed, f)
 			}
 		}

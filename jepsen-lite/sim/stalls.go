@@ -7,23 +7,24 @@ import (
 	"time"
 )
 
-// stalls has berth stall in one run of three. Everything else is as it is without.
-func (p *Plan) stalls(r *rand.Rand) {
+// addStalls adds a Stall fault to one plan out of three. It leaves the rest of the plan unchanged.
+func (p *Plan) addStalls(r *rand.Rand) {
 	if r.IntN(3) == 0 {
 		p.Faults = append(p.Faults, Fault{Kind: Stall})
 	}
 }
 
-// beginStalls has it so from now on if it is in the plan: servers form their cluster so. It takes a build by Build.
+// beginStalls enables stalls if the plan has them. It is called before the run, so they also affect
+// bootstrap. It requires a binary from Build.
 func (p *Plan) beginStalls() {
 	if slices.ContainsFunc(p.Faults, func(f Fault) bool { return f.Kind == Stall }) {
-		setPauses(stalled)
+		setPauses(stallDuration)
 	} else {
 		setPauses(nil)
 	}
 }
 
-// endStalls ends it when there is no more work.
+// endStalls disables stalls at the end of the fault phase.
 func (w *world) endStalls() {
 	time.Sleep(w.Length)
 	if setPauses != nil {
@@ -31,28 +32,31 @@ func (w *world) endStalls() {
 	}
 }
 
-// Most pauses are short, as when others are to run first; one of stalledRarely is long, as when a machine is overloaded.
+// Most stalls are short, as when other threads run first. One in longStallOdds is long, as on an
+// overloaded machine.
 const (
-	stalledShort  = 3 * time.Millisecond
-	stalledLong   = time.Second
-	stalledRarely = 64
+	shortStall    = 3 * time.Millisecond
+	longStall     = time.Second
+	longStallOdds = 64
 )
 
-// stalled is how long a goroutine stops that is about to take a mutex in a function, in nanoseconds.
-func stalled(function string) int64 {
-	if !isOurs(function) {
+// stallDuration returns how many nanoseconds a goroutine pauses before it locks a mutex in the
+// named function.
+func stallDuration(function string) int64 {
+	if !isProductCode(function) {
 		return 0
 	}
-	most := stalledShort
-	if rand.IntN(stalledRarely) == 0 {
-		most = stalledLong
+	most := shortStall
+	if rand.IntN(longStallOdds) == 0 {
+		most = longStall
 	}
 	return rand.Int64N(int64(most))
 }
 
-// isOurs says whether a function is berth's own, and not one of its tests. Libraries do not stall: a call of gRPC on a connection that has ended is
-// tried again and again, without a pause, until another goroutine has noted that end.
-func isOurs(function string) bool {
+// isProductCode reports whether a function belongs to berth, excluding its test support.
+// Dependencies must not stall: gRPC retries a call on a closed connection in a busy loop until
+// another goroutine notices the close.
+func isProductCode(function string) bool {
 	name, ours := strings.CutPrefix(function, "github.com/berth/berth/")
 	return ours && !strings.HasPrefix(name, "jepsen-lite/") && !strings.HasPrefix(name, "raftnode/raftnodetest.")
 }

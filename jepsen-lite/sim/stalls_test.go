@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// One seed of three or so has servers that stall, from its beginning on, however short it is.
+// About one seed in three has stalls, from the start of the run, however short the run is.
 func TestPlanOf_Stalls_InOneOfThree(t *testing.T) {
 	stalls := 0
 	for seed := range uint64(300) {
@@ -22,7 +22,7 @@ func TestPlanOf_Stalls_InOneOfThree(t *testing.T) {
 	}
 }
 
-// What stalls is berth's own code, and not that of libraries or of tests.
+// Only berth's own code stalls, not its dependencies or test support.
 func TestStalled_Function_IsOurs(t *testing.T) {
 	for function, want := range map[string]bool{
 		"github.com/berth/berth/raftnode.(*Node).group":                            true,
@@ -36,7 +36,7 @@ func TestStalled_Function_IsOurs(t *testing.T) {
 	} {
 		pauses := false
 		for range 100 {
-			pauses = pauses || stalled(function) > 0
+			pauses = pauses || stallDuration(function) > 0
 		}
 		if pauses != want {
 			t.Errorf("%q: %v, want %v", function, pauses, want)

@@ -6,7 +6,8 @@ import (
 	"github.com/berth/berth/jepsen-lite/workload"
 )
 
-// summon has a member activate identities until the context ends, whichever life of it there is.
+// summon makes the current incarnation of the caller's member activate identities by itself, until
+// ctx is done.
 func (c *caller) summon(ctx context.Context) {
 	for ctx.Err() == nil {
 		c.w.mu.Lock()
@@ -19,7 +20,7 @@ func (c *caller) summon(ctx context.Context) {
 	}
 }
 
-// dismiss takes them from their owners until the context ends.
+// dismiss takes the self-activated identities away from their owners, until ctx is done.
 func (c *caller) dismiss(ctx context.Context) {
 	for ctx.Err() == nil {
 		workload.Dismiss(ctx, c.Random, c.client, kinds[1], c.w.hosts("m", c.w.Members))

@@ -14,32 +14,34 @@ import (
 )
 
 const (
-	// identities are in use at once, and for so long; then there are others. Few, so that clients meet at them. Some are kept: for twice
-	// as long, and nobody asks to remove them or, but for Gather, to move them. What ends them is the end of their owner's lease alone,
-	// and while a new leader completes no removal they are what members have.
-	identities, kept = 6, 3
-	useFor           = 15 * time.Second
-	// thinking is how long a client waits between two calls, at most; when everything has healed, so many times as long: then it is to
-	// be seen that all goes on, and no more.
-	thinking = 200 * time.Millisecond
-	calm     = 8
+	// identities is the number of identities in use at a time; it is small so that clients contend
+	// for them. They are replaced every identityLifetime. Of these, pinned last twice as long, are
+	// never removed, and are moved only by Gather. They change owner only if their owner's lease
+	// expires, and they keep members busy while a new leader cannot yet complete removals.
+	identities, pinned = 6, 3
+	identityLifetime   = 15 * time.Second
+	// maxThinkTime is the longest delay between two calls of a client. After the faults it is
+	// multiplied by healedSlowdown, because the run then only needs to show progress.
+	maxThinkTime   = 200 * time.Millisecond
+	healedSlowdown = 8
 )
 
-// identity is one of those in use at a moment. All are of the kind that members activate.
+// identity returns identity n of those in use at the given time. Its kind requires the member's
+// confirmation.
 func identity(at time.Duration, n int) placement.Identity {
-	if n < kept {
-		return placement.Identity{Kind: kinds[0], Key: fmt.Sprintf("kept-%d-%d", at/(2*useFor), n)}
+	if n < pinned {
+		return placement.Identity{Kind: kinds[0], Key: fmt.Sprintf("kept-%d-%d", at/(2*identityLifetime), n)}
 	}
-	return placement.Identity{Kind: kinds[0], Key: fmt.Sprintf("%d-%d", at/useFor, n)}
+	return placement.Identity{Kind: kinds[0], Key: fmt.Sprintf("%d-%d", at/identityLifetime, n)}
 }
 
-// fleeting is an identity that is in use for a second, and settled when it is placed: whenever two servers believe to lead, one of
-// them is asked to place what nobody has placed before.
-func fleeting(at time.Duration) placement.Identity {
+// shortLived returns an identity that is in use for one second and settles on place. Whenever two
+// servers consider themselves the leader, one of them gets a request to place a new identity.
+func shortLived(at time.Duration) placement.Identity {
 	return placement.Identity{Kind: kinds[1], Key: fmt.Sprint("second-", int(at/time.Second))}
 }
 
-// caller is a client at work, on a host.
+// caller is a workload client on a host.
 type caller struct {
 	*workload.Caller
 	w      *world
@@ -47,7 +49,7 @@ type caller struct {
 	client *lookupclient.Client
 }
 
-// caller makes a client on a host, of all servers or of one.
+// caller returns a new client on host. It uses only the given server, or all if server is empty.
 func (w *world) caller(name, host, server string) *caller {
 	c := &caller{w: w, host: host}
 	if server == "" {
@@ -59,82 +61,84 @@ func (w *world) caller(name, host, server string) *caller {
 	return c
 }
 
-// below draws a time.
-func (c *caller) below(d time.Duration) time.Duration {
+// drawDuration returns a random duration less than d.
+func (c *caller) drawDuration(d time.Duration) time.Duration {
 	return time.Duration(c.Random.Int64N(int64(d)))
 }
 
-// current draws one of the identities that are in use.
+// current returns a random identity that is in use.
 func (c *caller) current() placement.Identity { return c.draw(0) }
 
-// changing draws one that is not kept.
-func (c *caller) changing() placement.Identity { return c.draw(kept) }
+// unpinned is like current, but never returns a pinned identity.
+func (c *caller) unpinned() placement.Identity { return c.draw(pinned) }
 
 func (c *caller) draw(from int) placement.Identity {
 	at := min(time.Duration(c.w.journal.now()), c.w.Length-1)
 	if c.Random.IntN(4) == 0 {
-		return fleeting(at)
+		return shortLived(at)
 	}
 	return identity(at, from+c.Random.IntN(identities-from))
 }
 
-// work places, looks up, moves and removes until the context ends.
+// work places, looks up, moves and removes identities until ctx is done.
 func (c *caller) work(ctx context.Context) {
 	for ctx.Err() == nil {
-		call, cancel := context.WithTimeout(ctx, c.within())
+		call, cancel := context.WithTimeout(ctx, c.drawTimeout())
 		switch workload.DrawOperation(c.Random) {
 		case history.Lookup:
-			_ = c.Lookup(call, c.current()) // what came of it is in the history
+			_ = c.Lookup(call, c.current()) // the result is in the history
 		case history.Place:
 			_, _ = c.Place(call, c.current())
 		case history.Move:
-			c.Move(call, c.changing(), fmt.Sprint("m", c.Random.IntN(c.w.Members)+1))
+			c.Move(call, c.unpinned(), fmt.Sprint("m", c.Random.IntN(c.w.Members)+1))
 		default:
-			c.Remove(call, c.changing())
+			c.Remove(call, c.unpinned())
 		}
 		cancel()
 		c.think(ctx)
 	}
 }
 
-// within is how long a call may take. Some may take long: what a server that is cut off was asked then comes when it is not any more, and its caller has long been answered by another.
-func (c *caller) within() time.Duration {
+// drawTimeout returns the timeout of a call. Some timeouts are long, so that a request held by a
+// partitioned server is still live when the partition heals, long after another server has
+// responded to the caller.
+func (c *caller) drawTimeout() time.Duration {
 	if c.Random.IntN(3) == 0 {
 		return 30 * time.Second
 	}
-	return time.Second + c.below(5*time.Second)
+	return time.Second + c.drawDuration(5*time.Second)
 }
 
-// think waits until the caller's next call.
+// think sleeps until the caller's next call.
 func (c *caller) think(context.Context) {
-	most := thinking
+	most := maxThinkTime
 	if c.w.healed.Load() {
-		most *= calm
+		most *= healedSlowdown
 	}
-	time.Sleep(c.below(most))
+	time.Sleep(c.drawDuration(most))
 }
 
-// patience is how long a reader waits for an answer, at most. Not longer: a server that is cut off answers at once what it may
-// answer by itself, and the rest not at all.
-const patience = 200 * time.Millisecond
+// readTimeout is the longest that a reader waits. It can be short, because a partitioned server
+// either serves a read locally and immediately, or not at all.
+const readTimeout = 200 * time.Millisecond
 
-// read looks up until the context ends.
+// read looks up identities until ctx is done.
 func (c *caller) read(ctx context.Context) {
 	for ctx.Err() == nil {
-		call, cancel := context.WithTimeout(ctx, 10*time.Millisecond+c.below(patience))
-		_ = c.LookupLeased(call, c.current()) // what came of it is in the history
+		call, cancel := context.WithTimeout(ctx, 10*time.Millisecond+c.drawDuration(readTimeout))
+		_ = c.LookupLeased(call, c.current()) // the result is in the history
 		cancel()
 		c.think(ctx)
 	}
 }
 
-// watching watches all that happens until the context ends.
-func (c *caller) watching(ctx context.Context) {
-	watcher := workload.Watcher{Client: c.client, Journal: c.w.journal, Random: c.Random, For: 2 * useFor, Streams: &c.w.streams}
+// watchEvents watches all events until ctx is done.
+func (c *caller) watchEvents(ctx context.Context) {
+	watcher := workload.Watcher{Client: c.client, Journal: c.w.journal, Random: c.Random, For: 2 * identityLifetime, Streams: &c.w.streams}
 	watcher.Run(ctx)
 }
 
-// transfer hands the leadership over, to the server that is named first, or to any.
+// transfer transfers leadership to the named server, or to any if none is named.
 func (c *caller) transfer(to ...string) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()

@@ -24,53 +24,53 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// world is a run: the cluster, those who use it, and what is noted of it.
+// world is the state of a run: the cluster, its clients and members, and the recorded history.
 type world struct {
 	Plan
 	t       *testing.T
 	cluster *raftnodetest.Cluster
 	links   *links
 	journal *journal
-	// coverage is the journal of what clients ask for, and knows which kinds of operations work.
+	// coverage wraps the journal, and tracks which kinds of operation have succeeded.
 	coverage *workload.Coverage
-	guard    *guard
-	healed   atomic.Bool // all faults are over
-	summoned atomic.Bool // since then a member has activated something by itself
-	crew     *crew
+	resource *fencedResource
+	healed   atomic.Bool // all faults have ended
+	summoned atomic.Bool // a member has activated an identity by itself since then
+	callers  *callerGroup
 	streams  atomic.Uint64
 
-	mu      sync.Mutex
-	late    *rand.Rand
-	drawn   *rand.Rand
-	held    map[string]time.Time     // when a host's messages go on
-	slow    map[string]time.Duration // how much longer it takes from and to a host
-	lag     map[string]time.Duration // and to one alone
-	disks   map[string]*atomic.Int64
-	jumped  map[string]*atomic.Int64 // how far a host's clock has jumped ahead
-	members map[string]*member
-	roster  roster
-	up      map[string]*raftnode.Node              // by the server's name
-	acting  map[placement.Identity]placement.Epoch // of the newest activation that acts, by identity
-	found   []string                               // what breaks a promise
-	slowest Wait
+	mu          sync.Mutex
+	networkRand *rand.Rand
+	faultRand   *rand.Rand
+	held        map[string]time.Time     // when a host's held messages are released
+	slow        map[string]time.Duration // extra latency to and from a host
+	lag         map[string]time.Duration // extra latency to a host only
+	disks       map[string]*atomic.Int64
+	jumped      map[string]*atomic.Int64 // total forward jump of a host's clock
+	members     map[string]*member
+	roster      roster
+	up          map[string]*raftnode.Node              // running servers by name
+	active      map[placement.Identity]placement.Epoch // epoch of the newest running activation
+	violations  []string
+	slowest     Wait
 }
 
-// member is a member that comes back.
+// member is a running member and its client.
 type member struct {
 	client *lookupclient.Client
 	*lookupclient.Member
 }
 
-// violation notes that a promise is broken.
+// violation records that a guarantee was violated.
 func (w *world) violation(format string, args ...any) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	what := fmt.Sprintf("%v: ", time.Duration(w.journal.now())) + fmt.Sprintf(format, args...)
-	w.t.Logf("seed %d: %s", w.Seed, what) // a run that is so broken that it makes no end has said it
-	w.found = append(w.found, what)
+	w.t.Logf("seed %d: %s", w.Seed, what) // log now, in case the run never finishes
+	w.violations = append(w.violations, what)
 }
 
-// random is the source of one part of a run.
+// random returns an independent random source for the named part of a run.
 func (p *Plan) random(part string) *rand.Rand {
 	n := uint64(2)
 	for _, c := range part {
@@ -81,21 +81,21 @@ func (p *Plan) random(part string) *rand.Rand {
 
 func newWorld(t *testing.T, p Plan) *world {
 	w := &world{
-		Plan: p, t: t, journal: newJournal(), guard: &guard{}, late: p.random("network"), drawn: p.random("faults"),
+		Plan: p, t: t, journal: newJournal(), resource: &fencedResource{}, networkRand: p.random("network"), faultRand: p.random("faults"),
 		held: map[string]time.Time{}, slow: map[string]time.Duration{}, lag: map[string]time.Duration{}, disks: map[string]*atomic.Int64{}, jumped: map[string]*atomic.Int64{}, members: map[string]*member{},
-		up: map[string]*raftnode.Node{}, acting: map[placement.Identity]placement.Epoch{},
-		roster: roster{keepers: []string{p.Keeper}, leaving: map[string]bool{}, gone: map[string]bool{}},
+		up: map[string]*raftnode.Node{}, active: map[placement.Identity]placement.Epoch{},
+		roster: roster{logKeepers: []string{p.Keeper}, leaving: map[string]bool{}, removed: map[string]bool{}},
 	}
 	w.coverage = workload.NewCoverage(w.journal)
 	for _, s := range p.hosts("s", p.Servers+p.Spares) {
 		w.disks[s] = &atomic.Int64{}
 	}
-	for _, h := range p.all() {
+	for _, h := range p.allHosts() {
 		w.jumped[h] = &atomic.Int64{}
 	}
 	w.cluster = raftnodetest.NewCluster(t, 0, w.config)
 	w.links = &links{network: w.cluster.Network, cuts: map[[2]string]int{}}
-	w.cluster.Network.Late = w.takes
+	w.cluster.Network.Late = w.messageDelay
 	for _, s := range p.hosts("s", p.Servers+p.Spares) {
 		w.cluster.Add(s)
 	}
@@ -105,9 +105,9 @@ func newWorld(t *testing.T, p Plan) *world {
 	return w
 }
 
-// start starts a server. One that was taken out meanwhile may refuse.
+// start starts a server. A server that may have been removed is allowed to fail.
 func (w *world) start(s *raftnodetest.Server) {
-	if !w.leaves(s.Name) {
+	if !w.isLeaving(s.Name) {
 		s.Start()
 	} else if err := s.TryStart(); err != nil {
 		return
@@ -117,8 +117,8 @@ func (w *world) start(s *raftnodetest.Server) {
 	w.up[s.Name] = s.Node
 }
 
-// down notes that a server is about to end, and reports whether it ran.
-func (w *world) down(s *raftnodetest.Server) bool {
+// markDown records that a server is about to stop, and reports whether it was running.
+func (w *world) markDown(s *raftnodetest.Server) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	_, ran := w.up[s.Name]
@@ -126,40 +126,40 @@ func (w *world) down(s *raftnodetest.Server) bool {
 	return ran
 }
 
-// end ends a server in order, and reports whether it ran.
-func (w *world) end(s *raftnodetest.Server) bool {
-	ran := w.down(s)
+// stopServer shuts a server down gracefully, and reports whether it was running.
+func (w *world) stopServer(s *raftnodetest.Server) bool {
+	ran := w.markDown(s)
 	if ran {
 		s.Stop()
 	}
 	return ran
 }
 
-// kill ends a server as the end of its process would, and reports whether it ran.
+// kill stops a server as if its process had died, and reports whether it was running.
 func (w *world) kill(s *raftnodetest.Server) bool {
-	ran := w.down(s)
+	ran := w.markDown(s)
 	if ran {
-		w.links.isolate(s.Name, w.all(), true)
+		w.links.isolate(s.Name, w.allHosts(), true)
 		w.cluster.Network.Reset(s.Name)
 		s.Stop()
-		w.links.isolate(s.Name, w.all(), false)
+		w.links.isolate(s.Name, w.allHosts(), false)
 	}
 	return ran
 }
 
-// server is a server by its name.
+// server returns the named server.
 func (w *world) server(name string) *raftnodetest.Server {
 	i := slices.IndexFunc(w.cluster.Servers, func(s *raftnodetest.Server) bool { return s.Name == name })
 	return w.cluster.Servers[i]
 }
 
-// config gives a server its clock and its disk.
+// config sets a server's timing, join addresses, clock and disk delay.
 func (w *world) config(c *raftnode.Config) {
 	disk, clock := w.disks[c.Name], w.clock(c.Name, c.Name)
 	if c.Name == w.Patient {
 		c.Timing = "wan"
 	}
-	// A server that is added joins those that there are.
+	// An added server joins the current servers.
 	first := w.hosts("s", w.Servers)
 	if c.Join = nil; !slices.Contains(first, c.Name) {
 		c.Expect, first = 0, w.servers()
@@ -170,7 +170,7 @@ func (w *world) config(c *raftnode.Config) {
 		c.Join = append(c.Join, s+":7421")
 	}
 	c.ReadLease = w.ReadLease
-	if !w.keeps(c.Name) {
+	if !w.keepsLog(c.Name) {
 		c.Seams.SnapshotEntries = w.SnapshotEntries
 	}
 	c.Seams.Now = func() lease.Instant { return lease.Instant(clock()) }
@@ -180,8 +180,8 @@ func (w *world) config(c *raftnode.Config) {
 	}
 }
 
-// clock is the clock of somebody on a host, at the rate of that name, or of the host when the name has none. It counts from 1970 on, so
-// that two clocks of different rates are years apart.
+// clock returns a clock on host that runs at the rate of name, or of host if name has none. It
+// counts from 1970, so clocks with different rates are years apart.
 func (w *world) clock(name, host string) func() time.Duration {
 	rate, ok := w.Rates[name]
 	if !ok {
@@ -193,13 +193,13 @@ func (w *world) clock(name, host string) func() time.Duration {
 	}
 }
 
-// takes is how long a message takes; see raftnodetest.Network.Late.
-func (w *world) takes(from, to string, bytes int) time.Duration {
-	w.journal.passed(from, to, bytes)
+// messageDelay records a message and returns its latency. See raftnodetest.Network.Late.
+func (w *world) messageDelay(from, to string, bytes int) time.Duration {
+	w.journal.recordMessage(from, to, bytes)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	d := time.Duration(w.late.Int64N(int64(w.Latency)))
-	if w.late.IntN(20) == 0 {
+	d := time.Duration(w.networkRand.Int64N(int64(w.Latency)))
+	if w.networkRand.IntN(20) == 0 {
 		d *= time.Duration(w.Tail)
 	}
 	if from != to {
@@ -211,12 +211,12 @@ func (w *world) takes(from, to string, bytes int) time.Duration {
 	return d
 }
 
-// client opens a client on a host, of all servers, or of those given alone.
+// client opens a client on host. It uses only the given servers, or all if none are given.
 func (w *world) client(host string, servers ...string) *lookupclient.Client {
 	only := servers != nil
 	if !only {
 		servers = w.hosts("s", w.Servers)
-		if strings.HasPrefix(host, "l") { // it asks the leader itself unless it was not told of it: then others pass on what it asks for
+		if strings.HasPrefix(host, "l") { // not given s1, so that some requests are forwarded
 			servers = servers[1:]
 		}
 	}
@@ -226,12 +226,12 @@ func (w *world) client(host string, servers ...string) *lookupclient.Client {
 	}
 	c, err := lookupclient.Open(lookupclient.Config{Servers: addresses, ServersOnly: only, Timeout: 10 * time.Second, Dial: w.cluster.Network.Host(host).Dial})
 	if err != nil {
-		panic(err) // the addresses are right
+		panic(err) // the addresses are valid
 	}
 	return c
 }
 
-// join has a member join, as long as that takes.
+// join joins a member to the cluster, retrying until it succeeds.
 func (w *world) join(name string) *member {
 	m := &member{client: w.client(name)}
 	config := lookupclient.MemberConfig{
@@ -239,7 +239,7 @@ func (w *world) join(name string) *member {
 		Now: w.clock(name, name),
 	}
 	for _, kind := range kinds {
-		config.Kinds[kind] = lookupclient.Kind{Run: func(a *lookupclient.Activation) { w.act(name, a) }}
+		config.Kinds[kind] = lookupclient.Kind{Run: func(a *lookupclient.Activation) { w.runActivation(name, a) }}
 	}
 	for {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
@@ -253,10 +253,11 @@ func (w *world) join(name string) *member {
 	}
 }
 
-// kinds are what the members host. The second is settled as soon as it is placed, and nobody activates it but members by themselves.
+// kinds are the kinds that members host. The second settles on place, and only members activate it,
+// on their own initiative.
 var kinds = [...]string{"cart", "note"}
 
-// setKinds sets what kinds are, as long as that takes.
+// setKinds configures the kinds, retrying until it succeeds.
 func (w *world) setKinds() {
 	client := w.client("operator")
 	defer func() { _ = client.Close() }()
@@ -271,16 +272,17 @@ func (w *world) setKinds() {
 	}
 }
 
-// act is the life of an activation: it believes, and acts on its belief. Told to stop it takes its time, as one does who has to save
-// what it has: it goes on meanwhile, as long as its lease lasts.
-func (w *world) act(name string, a *lookupclient.Activation) {
-	over := w.believes(history.Hold{Identity: a.Identity.String(), Member: name, Epoch: uint64(a.Epoch)})
-	w.acts(a, true)
+// runActivation records the hold of an activation and writes to the resource periodically. After it
+// is told to stop, it keeps writing briefly while its lease is valid, like an actor that saves its
+// state.
+func (w *world) runActivation(name string, a *lookupclient.Activation) {
+	end := w.beginHold(history.Hold{Identity: a.Identity.String(), Member: name, Epoch: uint64(a.Epoch)})
+	w.setActive(a, true)
 	defer func() {
-		w.acts(a, false)
-		over(a.Context())
+		w.setActive(a, false)
+		end(a.Context())
 	}()
-	write := func() { w.guard.write(w, a.Identity.String(), name, uint64(a.Epoch)) }
+	write := func() { w.resource.write(w, a.Identity.String(), name, uint64(a.Epoch)) }
 	for a.Context().Err() == nil {
 		write()
 		select {
@@ -288,7 +290,7 @@ func (w *world) act(name string, a *lookupclient.Activation) {
 		case <-a.Context().Done():
 		}
 	}
-	for range w.below(10) {
+	for range w.drawInt(10) {
 		time.Sleep(20 * time.Millisecond)
 		if a.LeaseLeft() <= 0 {
 			return
@@ -297,23 +299,24 @@ func (w *world) act(name string, a *lookupclient.Activation) {
 	}
 }
 
-// acts notes that an activation begins, or that it has ended.
-func (w *world) acts(a *lookupclient.Activation, begins bool) {
+// setActive records the start or end of an activation.
+func (w *world) setActive(a *lookupclient.Activation, start bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
-	case begins:
-		w.acting[a.Identity] = a.Epoch
+	case start:
+		w.active[a.Identity] = a.Epoch
 		if a.Identity.Kind == kinds[1] && w.healed.Load() {
 			w.summoned.Store(true)
 		}
-	case w.acting[a.Identity] == a.Epoch:
-		delete(w.acting, a.Identity)
+	case w.active[a.Identity] == a.Epoch:
+		delete(w.active, a.Identity)
 	}
 }
 
-// take is a member that is about to end; nil when it does not run.
-func (w *world) take(name string) *member {
+// detachMember removes and returns a member that is about to stop. It returns nil if the member is
+// not running.
+func (w *world) detachMember(name string) *member {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	m := w.members[name]
@@ -321,21 +324,21 @@ func (w *world) take(name string) *member {
 	return m
 }
 
-// crash ends a member as the end of its process would, and reports whether it ran.
+// crash stops a member as if its process had died, and reports whether it was running.
 func (w *world) crash(name string) bool {
-	m := w.take(name)
+	m := w.detachMember(name)
 	if m == nil {
 		return false
 	}
-	w.links.isolate(name, w.all(), true)
+	w.links.isolate(name, w.allHosts(), true)
 	w.cluster.Network.Break(name)
 	m.Close()
 	_ = m.client.Close()
-	w.links.isolate(name, w.all(), false)
+	w.links.isolate(name, w.allHosts(), false)
 	return true
 }
 
-// revive has a member join again.
+// revive joins a member that is not running.
 func (w *world) revive(name string) {
 	m := w.join(name)
 	w.mu.Lock()
@@ -343,7 +346,7 @@ func (w *world) revive(name string) {
 	w.members[name] = m
 }
 
-// close ends everything.
+// close stops all members and servers.
 func (w *world) close() {
 	w.mu.Lock()
 	members := w.members
@@ -356,19 +359,19 @@ func (w *world) close() {
 	w.cluster.Close()
 }
 
-// logs are the logs of the servers, which have ended, also of those that were taken out.
+// logs reads the Raft logs of all stopped servers, including removed ones.
 func (w *world) logs() (logs map[string][]replay.Entry, err error) {
 	logs = map[string][]replay.Entry{}
 	for _, s := range append(w.hosts("s", w.Servers), w.roster.added...) {
 		if logs[s], err = replay.FromDataDir(w.server(s).Dir); err != nil {
-			return nil, fmt.Errorf("the log of %s: %w", s, err)
+			return nil, fmt.Errorf("read the log of %s: %w", s, err)
 		}
 	}
 	return logs, nil
 }
 
-// leads is the name of a server that leads, empty for none.
-func (w *world) leads() string {
+// leader returns the name of a server that considers itself the leader, or "".
+func (w *world) leader() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, s := range w.serversLocked() {
@@ -379,22 +382,22 @@ func (w *world) leads() string {
 	return ""
 }
 
-// name is the host that a fault is about.
-func (w *world) name(host string) string {
-	leader := cmp.Or(w.leads(), "s1")
+// resolveHost resolves a placeholder in Fault.Hosts. It replaces a removed server with a follower.
+func (w *world) resolveHost(host string) string {
+	leader := cmp.Or(w.leader(), "s1")
 	switch {
 	case host == leaderNow, host == impatientNow && leader != w.Patient:
 		return leader
-	case host == followerNow, host == impatientNow, w.isGone(host):
+	case host == followerNow, host == impatientNow, w.isRemoved(host):
 		others := slices.DeleteFunc(w.servers(), func(s string) bool { return s == leader })
-		return others[w.below(len(others))]
+		return others[w.drawInt(len(others))]
 	}
 	return host
 }
 
-// below draws a number for a fault.
-func (w *world) below(n int) int {
+// drawInt returns a random number less than n from the faults' random source.
+func (w *world) drawInt(n int) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.drawn.IntN(n)
+	return w.faultRand.IntN(n)
 }

@@ -1,6 +1,8 @@
-// Command mutants shows that the fault tests find faults: it builds each berth of package jepsen-lite/mutants, runs seeds of the
-// simulation or of its scenario until one of its checkers says false, and prints how long that took. It is run in the module's
-// directory, and fails when a mutant survives that has no reason to, and when one without a fault is found.
+// Command mutants checks that the fault tests detect bugs. It builds each mutant in package
+// jepsen-lite/mutants and runs the simulation, a scenario or a test until one of the mutant's
+// checkers reports a violation. It then prints how each mutant was detected. It fails if a mutant
+// survives without a documented reason, or if a checker reports a violation in the unmodified code.
+// Run it in the module's root directory.
 package main
 
 import (
@@ -22,26 +24,26 @@ import (
 )
 
 func main() {
-	var h hunt
-	flag.StringVar(&h.store, "store", "berth-faults", "the folder that gets the runs' folders")
-	flag.Uint64Var(&h.seeds, "seeds", 3, "how many seeds of a scenario with real processes a mutant may survive")
-	flag.Uint64Var(&h.simulated, "simulated", 0, "how many seeds of the simulation; 0 for each one's own number")
-	flag.IntVar(&h.sample, "sample", 0, "how many to try at most of those that must be found, and can be on this machine, in turn: see turnsADay; 0 for all")
+	var h search
+	flag.StringVar(&h.store, "store", "berth-faults", "directory in which to create the run directories")
+	flag.Uint64Var(&h.seeds, "seeds", 3, "maximum number of seeds for a scenario on real processes")
+	flag.Uint64Var(&h.simulated, "simulated", 0, "maximum number of simulation seeds; 0 uses each mutant's own limit")
+	flag.IntVar(&h.sample, "sample", 0, "test at most this many mutants, chosen by the time of day from those that this machine must detect; 0 tests all")
 	table := flag.String("table", "", "seed file to read; each mutant starts with its recorded seed")
-	only := flag.String("only", "", "the mutants to try, with commas between them; none is the berth without a fault")
-	scenario := flag.String("scenario", "", "the scenario to try them with, or sim; empty for each one's own")
+	only := flag.String("only", "", "comma-separated mutants to test; none is the unmodified code")
+	scenario := flag.String("scenario", "", "scenario to run, or sim; empty uses each mutant's own")
 	write := flag.String("write", "", "seed file to update with the seeds that detect the mutants")
 	flag.Parse()
-	h.processes = runsProcesses()
+	h.processes = canRunScenarios()
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, cancel) // a second signal ends the process at once
+	context.AfterFunc(ctx, cancel) // a second signal kills the process immediately
 	var err error
 	if *table != "" {
-		h.known, err = readSeeds(*table)
+		h.recordedSeeds, err = readSeeds(*table)
 	}
-	var rows []row
+	var rows []result
 	if err == nil {
-		rows, err = h.all(ctx, *only, *scenario)
+		rows, err = h.runAll(ctx, *only, *scenario)
 		err = errors.Join(err, printTable(rows))
 	}
 	if *write != "" && rows != nil {
@@ -53,48 +55,48 @@ func main() {
 	}
 }
 
-// simulation is what stands for package sim where a scenario is named.
+// simulation is the scenario name that selects package sim.
 const simulation = "sim"
 
-// row is what became of a mutant.
-type row struct {
+// result is the outcome of testing one mutant.
+type result struct {
 	mutants.Mutant
-	found
-	budget uint64 // how many seeds it may survive
+	detection
+	budget uint64 // maximum number of seeds
 	took   time.Duration
 }
 
-// found is how a mutant was found; the checker is empty when it was not.
-type found struct {
+// detection describes how a mutant was detected. checker is empty if it survived.
+type detection struct {
 	checker, why string
-	// seed is the seed that found it, or the last that was tried.
+	// seed is the seed that detected the mutant, or else the number of seeds tried.
 	seed uint64
 }
 
-// hunt is how mutants are looked for.
-type hunt struct {
+// search holds the settings and directories for testing mutants.
+type search struct {
 	store            string
 	seeds, simulated uint64
-	known            map[string]uint64 // the seeds of the simulation that begin, by the mutant's name; others begin with the first
-	sample           int               // how many are tried of those that must be found; 0 for all mutants
-	processes        bool              // some of these may need real processes
-	dir              string            // of what is built
-	files            string            // of what the seeds of the simulation have on their disks
+	recordedSeeds    map[string]uint64 // simulation seed to try first, by mutant name
+	sample           int               // maximum number of mutants to test; 0 for all
+	processes        bool              // scenarios on real processes can run here
+	buildDir         string            // for binaries
+	dataDir          string            // for the simulated servers' files
 }
 
-// unbroken is the berth without a fault: what is found in it would be found in every mutant.
-var unbroken = mutants.Mutant{Name: "none", About: "nothing: what is found here would be found in each", Seeds: 48}
+// control is the unmodified code. A violation found in it would also be found in every mutant.
+var control = mutants.Mutant{Name: "none", About: "no change; must pass every checker", Seeds: 48}
 
-func (h *hunt) all(ctx context.Context, only, scenario string) (rows []row, err error) {
-	if h.dir, err = scratch.New("", "berth-mutants"); err != nil {
+func (h *search) runAll(ctx context.Context, only, scenario string) (rows []result, err error) {
+	if h.buildDir, err = scratch.New("", "berth-mutants"); err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(h.dir)) }()
-	if h.files, err = scratch.New(scratch.InMemory(), "berth-mutants"); err != nil {
+	defer func() { err = errors.Join(err, os.RemoveAll(h.buildDir)) }()
+	if h.dataDir, err = scratch.New(scratch.InMemory(), "berth-mutants"); err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(h.files)) }()
-	candidates, err := named(h.inTurn(everyone(), time.Now()), only)
+	defer func() { err = errors.Join(err, os.RemoveAll(h.dataDir)) }()
+	candidates, err := selectByName(h.sampleFor(allMutants(), time.Now()), only)
 	if err != nil {
 		return nil, err
 	}
@@ -103,9 +105,9 @@ func (h *hunt) all(ctx context.Context, only, scenario string) (rows []row, err 
 		for i, m := range candidates {
 			names[i] = m.Name
 		}
-		fmt.Fprintf(os.Stderr, "it is the turn of %s\n", strings.Join(names, ","))
+		fmt.Fprintf(os.Stderr, "current sample: %s\n", strings.Join(names, ","))
 	}
-	var wrong []error
+	var failures []error
 	for _, m := range candidates {
 		switch {
 		case m.Test != "" && scenario == "":
@@ -115,24 +117,25 @@ func (h *hunt) all(ctx context.Context, only, scenario string) (rows []row, err 
 		case scenario != "":
 			m.Scenario = scenario
 		}
-		r, err := h.one(ctx, m)
+		r, err := h.runOne(ctx, m)
 		if err != nil {
-			return rows, errors.Join(append(wrong, err)...)
+			return rows, errors.Join(append(failures, err)...)
 		}
 		rows = append(rows, r)
 		fmt.Fprintf(os.Stderr, "%s: %s\n", m.Name, r.verdict())
-		switch sound := m.Name == unbroken.Name; {
-		case sound && r.checker != "":
-			wrong = append(wrong, fmt.Errorf("%s says false of a berth without a fault: %s", r.checker, r.why))
-		case !sound && r.checker == "" && (m.Gap == "" || m.Test != ""):
-			wrong = append(wrong, fmt.Errorf("%s survived", m.Name))
+		switch isControl := m.Name == control.Name; {
+		case isControl && r.checker != "":
+			failures = append(failures, fmt.Errorf("checker %s reports a violation in the unmodified code: %s", r.checker, r.why))
+		case !isControl && r.checker == "" && (m.Gap == "" || m.Test != ""):
+			failures = append(failures, fmt.Errorf("%s survived", m.Name))
 		}
 	}
-	return rows, errors.Join(wrong...)
+	return rows, errors.Join(failures...)
 }
 
-// named are those of the mutants that are named, with commas between them, or all. A name that none of them has is an error.
-func named(all []mutants.Mutant, names string) ([]mutants.Mutant, error) {
+// selectByName returns the mutants in the comma-separated list names, or all if names is empty. An
+// unknown name is an error.
+func selectByName(all []mutants.Mutant, names string) ([]mutants.Mutant, error) {
 	if names == "" {
 		return all, nil
 	}
@@ -140,45 +143,46 @@ func named(all []mutants.Mutant, names string) ([]mutants.Mutant, error) {
 	for name := range strings.SplitSeq(names, ",") {
 		i := slices.IndexFunc(all, func(m mutants.Mutant) bool { return m.Name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("there is no mutant %q to try", name)
+			return nil, fmt.Errorf("unknown mutant %q", name)
 		}
 		list = append(list, all[i])
 	}
 	return list, nil
 }
 
-// runsProcesses says whether this machine can run every scenario that mutants name: some need disks that lose power.
-func runsProcesses() bool {
+// canRunScenarios reports whether this machine can run every scenario that mutants use. Some need
+// root and FUSE to simulate power loss.
+func canRunScenarios() bool {
 	_, err := os.Stat("/dev/fuse")
 	return err == nil && os.Geteuid() == 0
 }
 
-// turnsADay is how often another part of the mutants has its turn. Nobody knows which ones were tried before: a clone of the repository
-// does not say when others were tested. The number of parts is no multiple of this one, so that who comes at the same time each day finds
-// each part in turn.
-const turnsADay = 17
+// rotationsPerDay is how often the sample changes. The sample depends on the time, because a clone
+// of the repository does not know which mutants were tested before. The number of samples is not a
+// multiple of this value, so a run at the same time every day still covers all of them.
+const rotationsPerDay = 17
 
-// inTurn is the part of the mutants whose turn it is, or all when no sample is asked for. It is every so many of them: those that take
-// long stand together.
-func (h *hunt) inTurn(all []mutants.Mutant, now time.Time) []mutants.Mutant {
+// sampleFor returns the mutants to test at time now, or all if sampling is off. It takes every nth
+// mutant, because the slow ones are adjacent in the list.
+func (h *search) sampleFor(all []mutants.Mutant, now time.Time) []mutants.Mutant {
 	if h.sample == 0 {
 		return all
 	}
 	all = slices.DeleteFunc(all, func(m mutants.Mutant) bool {
-		return m.Name == unbroken.Name || m.Test == "" && (m.Scenario != "" && !h.processes || m.Gap != "")
+		return m.Name == control.Name || m.Test == "" && (m.Scenario != "" && !h.processes || m.Gap != "")
 	})
 	parts := (len(all) + h.sample - 1) / h.sample
 	var some []mutants.Mutant
-	for i := int(now.Unix() * turnsADay / (24 * 60 * 60) % int64(parts)); i < len(all); i += parts {
+	for i := int(now.Unix() * rotationsPerDay / (24 * 60 * 60) % int64(parts)); i < len(all); i += parts {
 		some = append(some, all[i])
 	}
 	return some
 }
 
-// one builds a mutant and looks for it.
-func (h *hunt) one(ctx context.Context, m mutants.Mutant) (r row, err error) {
+// runOne builds a mutant and tries to detect it.
+func (h *search) runOne(ctx context.Context, m mutants.Mutant) (r result, err error) {
 	r.Mutant = m
-	binary := filepath.Join(h.dir, m.Name)
+	binary := filepath.Join(h.buildDir, m.Name)
 	build, tested := m.Build, strings.HasPrefix(m.Scenario, "test ")
 	switch {
 	case tested:
@@ -189,18 +193,18 @@ func (h *hunt) one(ctx context.Context, m mutants.Mutant) (r row, err error) {
 	if err := build(ctx, ".", binary); err != nil {
 		return r, err
 	}
-	defer func() { _ = os.Remove(binary) }() // they are large
+	defer func() { _ = os.Remove(binary) }() // binaries are large
 	begin := time.Now()
 	switch {
 	case tested:
 		r.budget = 1
-		r.found, err = test(ctx, &m, binary)
+		r.detection, err = runTest(ctx, &m, binary)
 	case m.Scenario == simulation:
 		r.budget = cmp.Or(h.simulated, m.Seeds, mutants.SeedsDefault)
-		r.found, err = h.simulate(ctx, &m, binary, r.budget)
+		r.detection, err = h.simulate(ctx, &m, binary, r.budget)
 	default:
 		r.budget = h.seeds
-		r.found, err = h.run(ctx, &m, binary)
+		r.detection, err = h.runScenario(ctx, &m, binary)
 	}
 	r.took = time.Since(begin)
 	return r, err

@@ -23,19 +23,19 @@ func readSeeds(path string) (map[string]uint64, error) {
 
 // updateSeeds records in an existing seed file the simulation seeds that detected the mutants in
 // rows. It keeps the seeds of the other mutants, and drops those of mutants that no longer exist.
-func updateSeeds(path string, rows []row) error {
+func updateSeeds(path string, rows []result) error {
 	previous, err := readSeeds(path)
 	if err != nil {
 		return err
 	}
 	seeds := map[string]uint64{}
-	for _, m := range everyone() {
+	for _, m := range allMutants() {
 		if seed, ok := previous[m.Name]; ok {
 			seeds[m.Name] = seed
 		}
 	}
 	for i := range rows {
-		if r := &rows[i]; r.Scenario == simulation && r.checker != "" && r.Name != unbroken.Name {
+		if r := &rows[i]; r.Scenario == simulation && r.checker != "" && r.Name != control.Name {
 			seeds[r.Name] = r.seed
 		}
 	}

@@ -32,14 +32,14 @@ func TestUpdateSeeds(t *testing.T) {
 	if err := os.WriteFile(path, []byte(`{"stale-reads": 1, "removed": 1, "no-wait": 6, "no-stretch": 4}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	result := func(name, scenario, checker string, seed uint64) row {
-		return row{Mutant: mutants.Mutant{Name: name, Scenario: scenario}, found: found{checker: checker, seed: seed}}
+	outcome := func(name, scenario, checker string, seed uint64) result {
+		return result{Mutant: mutants.Mutant{Name: name, Scenario: scenario}, detection: detection{checker: checker, seed: seed}}
 	}
-	if err := updateSeeds(path, []row{
-		result("stale-reads", simulation, "order", 2),
-		result("no-stretch", simulation, "", 72),
-		result("no-sync", "power-loss", "run", 1),
-		result(unbroken.Name, simulation, "order", 3),
+	if err := updateSeeds(path, []result{
+		outcome("stale-reads", simulation, "order", 2),
+		outcome("no-stretch", simulation, "", 72),
+		outcome("no-sync", "power-loss", "run", 1),
+		outcome(control.Name, simulation, "order", 3),
 	}); err != nil {
 		t.Fatal(err)
 	}

@@ -18,34 +18,38 @@ import (
 )
 
 const (
-	// seedTimeout bounds a seed by the true clock: a cluster that is broken may never come to an end.
+	// seedTimeout limits a seed in real time, because a buggy cluster may never finish.
 	seedTimeout = 3 * time.Minute
-	// seedLasts is how long the plan of a seed is followed before its last scene. What is longer finds more, but not more in the time that it takes.
-	seedLasts = 20 * time.Second
-	// seedMemory is how many KiB of addresses a seed may have: the search for an order may want more than the machine has.
+	// seedLength is how much of a seed's plan runs before its closing scene. Longer runs detect
+	// more per seed, but not more per second.
+	seedLength = 20 * time.Second
+	// seedMemory limits a seed's address space, in KiB. The linearizability search can otherwise
+	// exhaust the machine's memory.
 	seedMemory = 12 << 20
 )
 
-// refusal is what a checker says false of, in what a seed prints.
-var refusal = regexp.MustCompile(`seed \d+: (\w+): false: (.*)`)
+// checkerViolation matches a checker's violation in a seed's output.
+var checkerViolation = regexp.MustCompile(`seed \d+: (\w+): false: (.*)`)
 
-// differ is what a seed prints when servers have different states at one index.
-var differ = regexp.MustCompile(`not so that the servers agree: \S+ is at (\d+) with \w+, \S+ at (\d+) with \w+`)
+// digestMismatch matches the output of a seed whose servers never agreed. It captures the two
+// indexes.
+var digestMismatch = regexp.MustCompile(`waiting until the servers agree: \S+ is at (\d+) with \w+, \S+ at (\d+) with \w+`)
 
-// signs are what a seed prints of what it saw itself, and the checker that it stands for.
-var signs = []struct {
+// simViolations match the violations that the simulation reports directly, and map each to the
+// equivalent checker.
+var simViolations = []struct {
 	checker string
 	pattern *regexp.Regexp
 }{
-	{"fence", regexp.MustCompile(`\S+ writes for \S+ under \d+, after it was written under \d+`)},
-	{"progress", regexp.MustCompile(`after everything healed it is not so that .*`)},
+	{"fence", regexp.MustCompile(`\S+ wrote to \S+ with epoch \d+ after a write with epoch \d+`)},
+	{"progress", regexp.MustCompile(`after all faults ended, still waiting until .*`)},
 }
 
-// atOnce is how many seeds run at once: one has one processor.
-const atOnce = 2
+// parallelSeeds is the number of seeds that run concurrently. Each uses one processor.
+const parallelSeeds = 2
 
-// order is the seeds of a budget, from 1 on. One that is known is the first of them.
-func order(budget, known uint64) []uint64 {
+// seedOrder returns the seeds 1 to budget, with known first if it is among them.
+func seedOrder(budget, known uint64) []uint64 {
 	seeds := make([]uint64, 0, budget)
 	if known != 0 && known <= budget {
 		seeds = append(seeds, known)
@@ -58,9 +62,9 @@ func order(budget, known uint64) []uint64 {
 	return seeds
 }
 
-// simulate runs seeds of the simulation, as many as the budget has, until a mutant is found.
-func (h *hunt) simulate(ctx context.Context, m *mutants.Mutant, binary string, budget uint64) (f found, err error) {
-	for seeds := range slices.Chunk(order(budget, h.known[m.Name]), atOnce) {
+// simulate runs up to budget seeds of the simulation, and stops when the mutant is detected.
+func (h *search) simulate(ctx context.Context, m *mutants.Mutant, binary string, budget uint64) (f detection, err error) {
+	for seeds := range slices.Chunk(seedOrder(budget, h.recordedSeeds[m.Name]), parallelSeeds) {
 		var all sync.WaitGroup
 		outs, errs := make([]string, len(seeds)), make([]error, len(seeds))
 		for i, seed := range seeds {
@@ -72,7 +76,7 @@ func (h *hunt) simulate(ctx context.Context, m *mutants.Mutant, binary string, b
 		}
 		for i, out := range outs {
 			f.seed = seeds[i]
-			if f.checker, f.why = sees(m, out); f.checker != "" {
+			if f.checker, f.why = detect(m, out); f.checker != "" {
 				return f, nil
 			}
 			if errs[i] != nil {
@@ -84,59 +88,61 @@ func (h *hunt) simulate(ctx context.Context, m *mutants.Mutant, binary string, b
 	return f, nil
 }
 
-// sees is the checker that finds a mutant in what a seed prints, and why; empty for none.
-func sees(m *mutants.Mutant, out string) (checker, why string) {
-	meant := func(checker string) bool { return m.Name == unbroken.Name || slices.Contains(m.Checkers, checker) }
-	for _, line := range refusal.FindAllStringSubmatch(out, -1) {
-		if meant(line[1]) {
+// detect returns the checker that detects m in a seed's output, and its message. Both are empty if
+// there is none.
+func detect(m *mutants.Mutant, out string) (checker, why string) {
+	expected := func(checker string) bool { return m.Name == control.Name || slices.Contains(m.Checkers, checker) }
+	for _, line := range checkerViolation.FindAllStringSubmatch(out, -1) {
+		if expected(line[1]) {
 			return line[1], line[2]
 		}
 	}
-	if x := differ.FindStringSubmatch(out); x != nil && x[1] == x[2] && meant("replicas") {
+	if x := digestMismatch.FindStringSubmatch(out); x != nil && x[1] == x[2] && expected("replicas") {
 		return "replicas", x[0]
 	}
-	for _, sign := range signs {
-		if x := sign.pattern.FindString(out); x != "" && meant(sign.checker) {
+	for _, sign := range simViolations {
+		if x := sign.pattern.FindString(out); x != "" && expected(sign.checker) {
 			return sign.checker, x
 		}
 	}
-	if why := refused(m, crash(out)); why != "" {
+	if why := matchRunError(m, panicLine(out)); why != "" {
 		return "run", why
 	}
-	if x := wrong.FindString(out); x != "" && m.Name == unbroken.Name {
+	if x := anyFailure.FindString(out); x != "" && m.Name == control.Name {
 		return "run", x
 	}
 	return "", ""
 }
 
-// wrong is what a seed prints that did not pass, whatever the reason.
-var wrong = regexp.MustCompile(`(?m)^(panic: |fatal error: |\s*--- FAIL).*`)
+// anyFailure matches the output of a seed that failed for any reason.
+var anyFailure = regexp.MustCompile(`(?m)^(panic: |fatal error: |\s*--- FAIL).*`)
 
-// runSeed runs one seed in a process of its own.
-func (h *hunt) runSeed(ctx context.Context, binary string, seed uint64) (string, error) {
+// runSeed runs one seed in its own process.
+func (h *search) runSeed(ctx context.Context, binary string, seed uint64) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, seedTimeout)
 	defer cancel()
 	limited := fmt.Sprintf(`ulimit -v %d && exec "$0" "$@"`, seedMemory)
-	c := exec.CommandContext(ctx, "sh", append([]string{"-c", limited, binary}, sim.Arguments(seed, "", seedLasts)...)...)
-	c.Env = append(os.Environ(), "TMPDIR="+h.files)
+	c := exec.CommandContext(ctx, "sh", append([]string{"-c", limited, binary}, sim.Arguments(seed, "", seedLength)...)...)
+	c.Env = append(os.Environ(), "TMPDIR="+h.dataDir)
 	out, err := procs.CombinedOutput(c)
 	if ctx.Err() != nil {
-		err = errors.Join(err, fmt.Errorf("it did not end within %v", seedTimeout))
+		err = errors.Join(err, fmt.Errorf("the seed did not finish within %v", seedTimeout))
 	}
 	return string(out), err
 }
 
-// crash is why a process panicked, other than for want of memory or by its own watchdog.
-func crash(out string) string {
+// panicLine returns the panic message in out. It ignores the simulation's watchdog, and running out
+// of memory is not a panic.
+func panicLine(out string) string {
 	for line := range strings.Lines(out) {
-		if strings.HasPrefix(line, "panic: ") && !strings.Contains(line, "goes on after") {
+		if strings.HasPrefix(line, "panic: ") && !strings.Contains(line, "is still running after") {
 			return strings.TrimSpace(line)
 		}
 	}
 	return ""
 }
 
-// firstFailure is the first thing that a seed's process says went wrong.
+// firstFailure returns the first failure in a seed's output, or else the text of err.
 func firstFailure(out string, err error) string {
 	for line := range strings.Lines(out) {
 		if strings.Contains(line, ".go:") && strings.Contains(line, "seed ") && !strings.Contains(line, "operations, trace") ||

@@ -8,21 +8,21 @@ import (
 	"github.com/berth/berth/jepsen-lite/mutants"
 )
 
-// verdict is how the mutant was found, in words.
-func (r *row) verdict() string {
+// verdict describes how the mutant was detected.
+func (r *result) verdict() string {
 	if r.checker == "" {
-		return fmt.Sprintf("not by %d seeds", r.seed)
+		return fmt.Sprintf("survived %d seeds", r.seed)
 	}
 	if r.checker == r.Test {
 		return r.Test
 	}
 	if r.checker == "run" && r.Refusal != "" {
-		return fmt.Sprintf("run, seed %d: a server ends, and says %q", r.seed, r.Refusal)
+		return fmt.Sprintf("run, seed %d: a server exited with %q", r.seed, r.Refusal)
 	}
 	return fmt.Sprintf("%s, seed %d", r.checker, r.seed)
 }
 
-func printTable(rows []row) error {
+func printTable(rows []result) error {
 	table := tabwriter.NewWriter(os.Stdout, 0, 8, 2, ' ', 0)
 	_, _ = fmt.Fprintln(table, "MUTANT\tSCENARIO\tFOUND BY\tSECONDS\tWHY")
 	for i := range rows {
@@ -32,5 +32,5 @@ func printTable(rows []row) error {
 	return table.Flush()
 }
 
-// everyone is the berth without a fault, and all mutants.
-func everyone() []mutants.Mutant { return append([]mutants.Mutant{unbroken}, mutants.All()...) }
+// allMutants returns the control, followed by every mutant.
+func allMutants() []mutants.Mutant { return append([]mutants.Mutant{control}, mutants.All()...) }

@@ -13,11 +13,12 @@ import (
 	"github.com/berth/berth/jepsen-lite/procs"
 )
 
-// testTimeout bounds the test of a mutant.
+// testTimeout limits a mutant's test.
 const testTimeout = 5 * time.Minute
 
-// test runs a mutant's test, which finds it by failing. binary has the tests of its package.
-func test(ctx context.Context, m *mutants.Mutant, binary string) (f found, err error) {
+// runTest runs a mutant's test, which detects the mutant by failing. binary is the test binary of
+// its package.
+func runTest(ctx context.Context, m *mutants.Mutant, binary string) (f detection, err error) {
 	f.seed = 1
 	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()
@@ -27,20 +28,20 @@ func test(ctx context.Context, m *mutants.Mutant, binary string) (f found, err e
 	var exit *exec.ExitError
 	switch {
 	case ctx.Err() != nil:
-		return f, fmt.Errorf("%s of %s did not end within %v", m.Test, m.Package, testTimeout)
+		return f, fmt.Errorf("%s of %s did not finish within %v", m.Test, m.Package, testTimeout)
 	case err != nil && !errors.As(err, &exit):
 		return f, err
 	case strings.Contains(string(out), "no tests to run"):
-		return f, fmt.Errorf("%s has no %s", m.Package, m.Test)
+		return f, fmt.Errorf("package %s has no test %s", m.Package, m.Test)
 	}
 	if err != nil {
-		f.checker, f.why = m.Test, failed(string(out))
+		f.checker, f.why = m.Test, firstTestFailure(string(out))
 	}
 	return f, nil
 }
 
-// failed is the first thing that a test says went wrong.
-func failed(out string) string {
+// firstTestFailure returns the first failure in a test's output.
+func firstTestFailure(out string) string {
 	for line := range strings.Lines(out) {
 		if strings.Contains(line, "_test.go:") || strings.HasPrefix(line, "panic: ") {
 			return strings.TrimSpace(line)

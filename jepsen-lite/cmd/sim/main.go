@@ -1,6 +1,7 @@
-// Command sim runs seeds of package jepsen-lite/sim, each in a process of its own, built so that a seed decides everything. A seed
-// that fails is run again with fewer and fewer faults, as long as it goes on failing, and what is left is printed with
-// the command that repeats it. It must be run in the directory of the module.
+// Command sim runs seeds of package jepsen-lite/sim deterministically, each in its own process. It
+// shrinks a failing seed by rerunning it with fewer faults for as long as it still fails, and
+// prints the remaining faults and the command that reproduces the failure. Run it in the module's
+// root directory.
 package main
 
 import (
@@ -26,96 +27,97 @@ import (
 )
 
 func main() {
-	seeds := flag.Uint64("seeds", 20, "how many seeds are run")
-	first := flag.Uint64("first", 0, "the first of them; 0 for one that was not run yet, which is said")
-	jobs := flag.Int("jobs", 2, "how many at once")
-	drop := flag.String("drop", "", "numbers of the faults that are left out, with commas between them")
-	until := flag.Duration("until", 0, "how long a run lasts at most; 0 for as long as its plan")
-	lasts := flag.Duration("for", 0, "how long seeds are begun: those that are left then are not run; 0 for as long as it takes")
-	mutant := flag.String("mutant", "", "a berth of package mutants that is run in the place of this one")
-	store := flag.String("store", ".ci/faults", "the folder that gets a folder of each seed that fails, with its history and its page")
+	seeds := flag.Uint64("seeds", 20, "number of seeds to run")
+	first := flag.Uint64("first", 0, "first seed; 0 picks a new one and prints it")
+	jobs := flag.Int("jobs", 2, "number of seeds to run concurrently")
+	drop := flag.String("drop", "", "comma-separated indexes of the faults to omit")
+	until := flag.Duration("until", 0, "length of the fault phase before the closing scene; 0 runs the whole plan")
+	lasts := flag.Duration("for", 0, "stop starting seeds after this long; 0 means no limit")
+	mutant := flag.String("mutant", "", "run this mutant from package mutants instead of the unmodified code")
+	store := flag.String("store", ".ci/faults", "directory in which to save the history and report of each failing seed")
 	flag.Parse()
 	if *first == 0 {
 		*first = uint64(time.Now().UnixMicro())
 	}
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, cancel) // a second signal ends the process at once
-	switch err := (&runs{drop: *drop, mutant: *mutant, until: *until, lasts: *lasts, store: *store, build: build}).all(ctx, *first, *seeds, *jobs); {
+	context.AfterFunc(ctx, cancel) // a second signal kills the process immediately
+	switch err := (&seedRunner{drop: *drop, mutant: *mutant, until: *until, timeBudget: *lasts, store: *store, build: build}).runAll(ctx, *first, *seeds, *jobs); {
 	case ctx.Err() != nil:
 		fmt.Fprintln(os.Stderr, "sim: interrupted")
-		os.Exit(interrupted)
+		os.Exit(exitInterrupted)
 	case err != nil:
 		fmt.Fprintln(os.Stderr, "sim:", err)
 		os.Exit(1)
 	}
 }
 
-// interrupted is the exit status after Ctrl-C.
-const interrupted = 130
+// exitInterrupted is the exit status after Ctrl-C.
+const exitInterrupted = 130
 
 var (
-	// errFailed: some seeds did.
-	errFailed = errors.New("promises are broken")
-	// errLacked: the machine lacked something.
-	errLacked = errors.New("cannot be run here")
+	// errFailed indicates that at least one seed failed.
+	errFailed = errors.New("a guarantee was violated")
+	// errCannotRun indicates that the machine lacked a resource.
+	errCannotRun = errors.New("cannot be run here")
 )
 
-// runs are runs of seeds.
-type runs struct {
-	drop, mutant string
-	until, lasts time.Duration
-	build        func(ctx context.Context, mutant, output string) error
-	program      string // the path of what runs a seed
-	files        string // the folder of what seeds have on their disks
-	store        string // gets the folders of those that fail; empty for none
+// seedRunner builds the simulation and runs seeds.
+type seedRunner struct {
+	drop, mutant      string
+	until, timeBudget time.Duration
+	build             func(ctx context.Context, mutant, output string) error
+	program           string // path of the simulation binary
+	dataDir           string // for the simulated servers' files
+	store             string // for the run directories of failing seeds; empty to keep none
 }
 
-// all runs seeds, and makes those smaller that fail. A seed that the machine could not run did not fail: what was missing is said, and is an
-// error. What it made is gone when it returns, also when ctx ends it.
-func (r *runs) all(ctx context.Context, first, seeds uint64, jobs int) (err error) {
+// runAll runs seeds and shrinks those that fail. A seed that the machine could not run does not
+// count as failed, but causes an error. runAll removes its temporary files, even if ctx is
+// canceled.
+func (r *seedRunner) runAll(ctx context.Context, first, seeds uint64, jobs int) (err error) {
 	dir, err := scratch.New("", "berth-sim")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	if r.files, err = scratch.New(scratch.InMemory(), "berth-sim"); err != nil {
+	if r.dataDir, err = scratch.New(scratch.InMemory(), "berth-sim"); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(r.files)) }()
+	defer func() { err = errors.Join(err, os.RemoveAll(r.dataDir)) }()
 	r.program = filepath.Join(dir, "sim.test")
-	fmt.Printf("%d seeds from %d on; building: some minutes the first time\n", seeds, first)
+	fmt.Printf("running %d seeds starting at %d; the first build takes a few minutes\n", seeds, first)
 	if err := r.build(ctx, r.mutant, r.program); err != nil {
 		return err
 	}
 	var (
-		all    sync.WaitGroup
-		mu     sync.Mutex
-		failed []uint64
-		lacked int // seeds that could not be run
-		total  = totals{begin: time.Now()}
-		turn   = make(chan struct{}, max(1, jobs))
-		begun  uint64
-		ran    int // those that were not broken off
+		all     sync.WaitGroup
+		mu      sync.Mutex
+		failed  []uint64
+		skipped int // seeds that could not run
+		total   = totals{begin: time.Now()}
+		slots   = make(chan struct{}, max(1, jobs))
+		started uint64
+		ran     int // seeds that were not interrupted
 	)
-	for ; begun < seeds && ctx.Err() == nil; begun++ {
-		turn <- struct{}{}
-		if r.lasts > 0 && begun > 0 && time.Since(total.begin) >= r.lasts {
-			fmt.Printf("%d seeds are not run: the time is over\n", seeds-begun)
+	for ; started < seeds && ctx.Err() == nil; started++ {
+		slots <- struct{}{}
+		if r.timeBudget > 0 && started > 0 && time.Since(total.begin) >= r.timeBudget {
+			fmt.Printf("skipping %d seeds: the time limit has passed\n", seeds-started)
 			break
 		}
-		seed := first + begun
+		seed := first + started
 		all.Go(func() {
-			defer func() { <-turn }()
-			out, ok, err := r.one(ctx, seed, r.drop)
+			defer func() { <-slots }()
+			out, ok, err := r.runSeed(ctx, seed, r.drop)
 			if ctx.Err() != nil {
-				return // it was broken off
+				return // interrupted
 			}
 			mu.Lock()
 			defer mu.Unlock()
 			ran++
 			if err != nil {
 				fmt.Printf("seed %d cannot be run here: %v\n", seed, err)
-				lacked++
+				skipped++
 				return
 			}
 			fmt.Print(summary(out, ok))
@@ -134,8 +136,8 @@ func (r *runs) all(ctx context.Context, first, seeds uint64, jobs int) (err erro
 	if failed != nil {
 		errs = append(errs, errFailed)
 	}
-	if lacked > 0 {
-		errs = append(errs, fmt.Errorf("%d of %d seeds %w", lacked, ran, errLacked))
+	if skipped > 0 {
+		errs = append(errs, fmt.Errorf("%d of %d seeds %w", skipped, ran, errCannotRun))
 	}
 	for _, seed := range failed {
 		if err := r.shrink(ctx, seed); err != nil {
@@ -146,7 +148,7 @@ func (r *runs) all(ctx context.Context, first, seeds uint64, jobs int) (err erro
 	return errors.Join(errs...)
 }
 
-// build builds what runs seeds, with the fault of a mutant unless that is empty.
+// build builds the simulation binary, with the named mutant unless the name is empty.
 func build(ctx context.Context, mutant, output string) error {
 	if mutant == "" {
 		return sim.Build(ctx, ".", output)
@@ -156,10 +158,10 @@ func build(ctx context.Context, mutant, output string) error {
 			return m.BuildSim(ctx, ".", output)
 		}
 	}
-	return fmt.Errorf("there is no mutant %s", mutant)
+	return fmt.Errorf("unknown mutant %s", mutant)
 }
 
-// summary is the line of a seed that passed, and all that one that failed says.
+// summary returns the summary line of a seed that passed, or the whole output of one that failed.
 func summary(out string, ok bool) string {
 	if !ok {
 		return out
@@ -167,42 +169,43 @@ func summary(out string, ok bool) string {
 	return regexp.MustCompile(`seed .*\n`).FindString(out)
 }
 
-// one runs a seed without some of its faults. The error is what the machine lacked, or that no seed was run: then the seed neither passed nor failed.
-func (r *runs) one(ctx context.Context, seed uint64, drop string) (out string, ok bool, err error) {
-	if err := r.room(); err != nil {
+// runSeed runs a seed without the faults in drop. An error means that the seed neither passed nor
+// failed, because the machine lacked a resource or the binary ran no seed.
+func (r *seedRunner) runSeed(ctx context.Context, seed uint64, drop string) (out string, ok bool, err error) {
+	if err := r.checkSpace(); err != nil {
 		return "", false, err
 	}
-	files, err := os.MkdirTemp(r.files, "seed-")
+	files, err := os.MkdirTemp(r.dataDir, "seed-")
 	if err != nil {
 		return "", false, err
 	}
-	defer func() { _ = os.RemoveAll(files) }() // one that was killed leaves its own
+	defer func() { _ = os.RemoveAll(files) }() // a killed seed does not clean up
 	c := exec.CommandContext(ctx, r.program, sim.Arguments(seed, drop, r.until)...)
 	c.Env = append(os.Environ(), "TMPDIR="+files)
 	b, failed := procs.CombinedOutput(c)
 	if err = sim.Lacking(string(b), failed); err == nil && failed != nil {
-		err = r.room() // servers without a disk may say nothing of it
-	} else if err == nil && !counted.Match(b) {
-		err = errors.New("its process ended well and ran no seed")
+		err = r.checkSpace() // servers may not report a full disk
+	} else if err == nil && !summaryLine.Match(b) {
+		err = errors.New("the process exited successfully without running a seed")
 	}
 	out = string(b)
-	if err == nil && failed != nil && drop == r.drop && r.store != "" { // and not those that are tried to make it smaller
-		out += r.leave(seed, files, out)
+	if err == nil && failed != nil && drop == r.drop && r.store != "" { // not while shrinking
+		out += r.saveFailure(seed, files, out)
 	}
 	return out, failed == nil, err
 }
 
-// roomMin is how much room there must be for the files of seeds, which write a few MB each.
-const roomMin = 64 << 20
+// minFreeBytes is the free space required for the seeds' files. Each seed writes a few MB.
+const minFreeBytes = 64 << 20
 
-// room fails when there is less, or when the folder is gone.
-func (r *runs) room() error {
+// checkSpace returns an error if the data directory is missing or has less than minFreeBytes free.
+func (r *seedRunner) checkSpace() error {
 	var fs unix.Statfs_t
-	if err := unix.Statfs(r.files, &fs); err != nil {
-		return &os.PathError{Op: "statfs", Path: r.files, Err: err}
+	if err := unix.Statfs(r.dataDir, &fs); err != nil {
+		return &os.PathError{Op: "statfs", Path: r.dataDir, Err: err}
 	}
-	if free := uint64(fs.Bavail) * uint64(fs.Bsize); free < roomMin {
-		return fmt.Errorf("%d MiB are free in %s, and %d are needed", free>>20, r.files, roomMin>>20)
+	if free := uint64(fs.Bavail) * uint64(fs.Bsize); free < minFreeBytes {
+		return fmt.Errorf("%d MiB free in %s, need %d", free>>20, r.dataDir, minFreeBytes>>20)
 	}
 	return nil
 }

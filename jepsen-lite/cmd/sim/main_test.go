@@ -16,28 +16,29 @@ import (
 	"github.com/berth/berth/jepsen-lite/sim"
 )
 
-// A seed whose process the machine ended, or gave no room, did not fail: nothing is left out of its faults, and what was missing is said.
+// A seed that is killed or runs out of space has not failed. It is not shrunk, and the error names
+// the missing resource.
 func TestAll_MachineLacksSomething_NoSeedFailed(t *testing.T) {
 	for name, c := range map[string]struct {
 		does string
 		want error
-		runs int // two, or more when seeds are made smaller
+		runs int // two, or more if seeds are shrunk
 	}{
-		"killed":                 {"kill -KILL $$", errLacked, 2},
-		"no room":                {"echo 'start s1: write LOCK: no space left on device'; exit 1", errLacked, 2},
-		"no memory":              {"echo 'fatal error: out of memory'; exit 2", errLacked, 2},
-		"no folder":              {"echo 'sim: no seed can be run here'; exit 3", errLacked, 2},
-		"its folder is gone":     {`test -e "$TMPDIR" && rm -r "$(dirname "$TMPDIR")"; echo FAIL; exit 1`, errLacked, 1},
-		"no seed in the program": {"echo 'testing: warning: no tests to run'", errLacked, 2},
+		"killed":                 {"kill -KILL $$", errCannotRun, 2},
+		"no room":                {"echo 'start s1: write LOCK: no space left on device'; exit 1", errCannotRun, 2},
+		"no memory":              {"echo 'fatal error: out of memory'; exit 2", errCannotRun, 2},
+		"no folder":              {"echo 'sim: no seed can be run here'; exit 3", errCannotRun, 2},
+		"its folder is gone":     {`test -e "$TMPDIR" && rm -r "$(dirname "$TMPDIR")"; echo FAIL; exit 1`, errCannotRun, 1},
+		"no seed in the program": {"echo 'testing: warning: no tests to run'", errCannotRun, 2},
 		"nothing, and it failed": {"echo FAIL; exit 1", errFailed, 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv("TMPDIR", t.TempDir())
 			ran := filepath.Join(t.TempDir(), "ran")
-			r := &runs{build: func(_ context.Context, _, output string) error {
+			r := &seedRunner{build: func(_ context.Context, _, output string) error {
 				return os.WriteFile(output, fmt.Appendf(nil, "#!/bin/sh\necho >> %s\n%s\n", ran, c.does), 0o700)
 			}}
-			err := r.all(t.Context(), 1, 2, 1)
+			err := r.runAll(t.Context(), 1, 2, 1)
 			if !errors.Is(err, c.want) || errors.Is(err, errFailed) != (c.want == errFailed) {
 				t.Errorf("all: %v, want %v", err, c.want)
 			}
@@ -48,7 +49,7 @@ func TestAll_MachineLacksSomething_NoSeedFailed(t *testing.T) {
 	}
 }
 
-// A seed that fails leaves what every other run leaves, once: not each time that it is made smaller.
+// A failing seed leaves one run directory, not one for each shrinking attempt.
 func TestAll_SeedFails_LeavesAFolder(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	golden, err := filepath.Abs(filepath.Join("..", "..", "history", "testdata", fmt.Sprintf("history-%d.jsonl", history.Format)))
@@ -60,10 +61,10 @@ func TestAll_SeedFails_LeavesAFolder(t *testing.T) {
 	if err := errors.Join(replay.Write(&entries, []replay.Entry{{Index: 1, Term: 1}}), os.WriteFile(log, entries.Bytes(), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	r := &runs{store: t.TempDir(), build: func(_ context.Context, _, output string) error {
+	r := &seedRunner{store: t.TempDir(), build: func(_ context.Context, _, output string) error {
 		return os.WriteFile(output, fmt.Appendf(nil, "#!/bin/sh\nmkdir $TMPDIR/sim-1 && cp %s $TMPDIR/sim-1/seed-7.jsonl\ncp %s $TMPDIR/sim-1/%s\necho no promise is kept\nexit 1\n", golden, log, sim.LogFile(7, "s2")), 0o700)
 	}}
-	if err := r.all(t.Context(), 7, 1, 1); !errors.Is(err, errFailed) {
+	if err := r.runAll(t.Context(), 7, 1, 1); !errors.Is(err, errFailed) {
 		t.Errorf("all: %v", err)
 	}
 	dirs, err := filepath.Glob(filepath.Join(r.store, "sim", "*-seed7"))
@@ -80,10 +81,10 @@ func TestAll_SeedFails_LeavesAFolder(t *testing.T) {
 func TestAll_TimeIsOver_BeginsNoOther(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	ran := filepath.Join(t.TempDir(), "ran")
-	r := &runs{lasts: 1, build: func(_ context.Context, _, output string) error {
+	r := &seedRunner{timeBudget: 1, build: func(_ context.Context, _, output string) error {
 		return os.WriteFile(output, fmt.Appendf(nil, "#!/bin/sh\necho >> %s\necho seed 1: 1s of 3 servers in 1s, 0 faults, 1 operations\n", ran), 0o700)
 	}}
-	if err := r.all(t.Context(), 1, 5, 1); err != nil {
+	if err := r.runAll(t.Context(), 1, 5, 1); err != nil {
 		t.Error(err)
 	}
 	if b, err := os.ReadFile(ran); err != nil || len(b) != 1 {
@@ -91,20 +92,20 @@ func TestAll_TimeIsOver_BeginsNoOther(t *testing.T) {
 	}
 }
 
-// What is interrupted ends at once, and what seeds had on their disks is gone.
+// An interrupted run stops promptly and removes the seeds' files.
 func TestAll_Interrupted_LeavesNothing(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
-	begun := filepath.Join(t.TempDir(), "begun")
+	started := filepath.Join(t.TempDir(), "begun")
 	ctx, cancel := context.WithCancel(t.Context())
-	r := &runs{build: func(_ context.Context, _, output string) error {
-		script := fmt.Sprintf("#!/bin/sh\nmkdir $TMPDIR/sim-$$ && touch %s && exec sleep 60\n", begun)
+	r := &seedRunner{build: func(_ context.Context, _, output string) error {
+		script := fmt.Sprintf("#!/bin/sh\nmkdir $TMPDIR/sim-$$ && touch %s && exec sleep 60\n", started)
 		return os.WriteFile(output, []byte(script), 0o700)
 	}}
 	go func() {
 		defer cancel()
 		for range 1000 {
-			if _, err := os.Stat(begun); err == nil {
+			if _, err := os.Stat(started); err == nil {
 				return
 			}
 			time.Sleep(10 * time.Millisecond)
@@ -112,7 +113,7 @@ func TestAll_Interrupted_LeavesNothing(t *testing.T) {
 		t.Error("no seed began")
 	}()
 	begin := time.Now()
-	if err := r.all(ctx, 1, 4, 2); !errors.Is(err, context.Canceled) {
+	if err := r.runAll(ctx, 1, 4, 2); !errors.Is(err, context.Canceled) {
 		t.Errorf("all: %v", err)
 	}
 	if took := time.Since(begin); took > 30*time.Second {

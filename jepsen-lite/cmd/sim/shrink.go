@@ -10,9 +10,10 @@ import (
 	"github.com/berth/berth/jepsen-lite/sim"
 )
 
-// smaller leaves out of n faults, beside those that are left out already, as many as it can while what is left fails: all of them,
-// halves, quarters, and at last one after the other. It returns the numbers of those that are left out, in order.
-func smaller(n int, out []int, fails func(out []int) bool) []int {
+// minimize omits as many of n faults as it can while the run still fails. out lists the faults that
+// are already omitted. It tries to omit all faults, then halves, quarters, and finally single
+// faults. It returns the sorted indexes of the omitted faults.
+func minimize(n int, out []int, fails func(out []int) bool) []int {
 	for size := n; size > 0; size /= 2 {
 		for from := 0; from < n; from += size {
 			try := slices.Clone(out)
@@ -30,27 +31,28 @@ func smaller(n int, out []int, fails func(out []int) bool) []int {
 	return out
 }
 
-// shrink makes a seed that fails smaller, and prints what is left with the command that repeats it. It leaves off when the machine lacks something.
-func (r *runs) shrink(ctx context.Context, seed uint64) error {
+// shrink minimizes a failing seed, and prints the remaining faults and the command that reproduces
+// the failure. It stops if the machine lacks a resource.
+func (r *seedRunner) shrink(ctx context.Context, seed uint64) error {
 	plan := sim.PlanOf(seed).Until(r.until)
-	out, err := numbers(r.drop)
+	out, err := parseIndexes(r.drop)
 	if err != nil {
 		return err
 	}
-	var lacked error
-	out = smaller(len(plan.Faults), out, func(out []int) bool {
-		if lacked != nil || ctx.Err() != nil {
+	var skipped error
+	out = minimize(len(plan.Faults), out, func(out []int) bool {
+		if skipped != nil || ctx.Err() != nil {
 			return false
 		}
-		_, ok, err := r.one(ctx, seed, list(out))
-		lacked = err
+		_, ok, err := r.runSeed(ctx, seed, formatIndexes(out))
+		skipped = err
 		return !ok && err == nil && ctx.Err() == nil
 	})
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if lacked != nil {
-		return fmt.Errorf("seed %d cannot be made smaller here: %w", seed, lacked)
+	if skipped != nil {
+		return fmt.Errorf("cannot shrink seed %d here: %w", seed, skipped)
 	}
 	fmt.Printf("seed %d fails with %d of its %d faults:\n", seed, len(plan.Faults)-len(out), len(plan.Faults))
 	for i, f := range plan.Faults {
@@ -58,7 +60,7 @@ func (r *runs) shrink(ctx context.Context, seed uint64) error {
 			fmt.Println(" ", f)
 		}
 	}
-	again := fmt.Sprintf("make sim SEEDS=1 FIRST=%d DROP=%s", seed, list(out))
+	again := fmt.Sprintf("make sim SEEDS=1 FIRST=%d DROP=%s", seed, formatIndexes(out))
 	if r.until > 0 {
 		again += fmt.Sprint(" UNTIL=", r.until)
 	}
@@ -69,8 +71,8 @@ func (r *runs) shrink(ctx context.Context, seed uint64) error {
 	return nil
 }
 
-// numbers reads numbers with commas between them, or nothing.
-func numbers(s string) (out []int, err error) {
+// parseIndexes parses a comma-separated list of integers, which may be empty.
+func parseIndexes(s string) (out []int, err error) {
 	for part := range strings.SplitSeq(s, ",") {
 		if s == "" {
 			break
@@ -84,8 +86,8 @@ func numbers(s string) (out []int, err error) {
 	return out, nil
 }
 
-// list is numbers with commas between them.
-func list(numbers []int) string {
+// formatIndexes is the inverse of parseIndexes.
+func formatIndexes(numbers []int) string {
 	var parts []string
 	for _, n := range numbers {
 		parts = append(parts, strconv.Itoa(n))

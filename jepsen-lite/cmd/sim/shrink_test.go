@@ -7,7 +7,7 @@ import (
 
 func TestSmaller_FailsWithSome_ThoseAreLeft(t *testing.T) {
 	for _, c := range []struct {
-		need, out, want []int // of ten
+		need, out, want []int // out of ten faults
 		tries           int
 	}{
 		{nil, nil, []int{0, 1, 2, 3, 4, 5, 6, 7, 8, 9}, 1},
@@ -15,7 +15,7 @@ func TestSmaller_FailsWithSome_ThoseAreLeft(t *testing.T) {
 		{[]int{0, 9}, []int{4}, []int{1, 2, 3, 4, 5, 6, 7, 8}, 16},
 	} {
 		tries := 0
-		got := smaller(10, c.out, func(out []int) bool {
+		got := minimize(10, c.out, func(out []int) bool {
 			tries++
 			return !slices.ContainsFunc(c.need, func(n int) bool { return slices.Contains(out, n) })
 		})
@@ -27,12 +27,12 @@ func TestSmaller_FailsWithSome_ThoseAreLeft(t *testing.T) {
 
 func TestNumbers_Lists_AreReadAndRefused(t *testing.T) {
 	for _, s := range []string{"", "3", "0,12,7"} {
-		if n, err := numbers(s); err != nil || list(n) != s {
+		if n, err := parseIndexes(s); err != nil || formatIndexes(n) != s {
 			t.Errorf("%q: %v, %v", s, n, err)
 		}
 	}
 	for _, s := range []string{"x", "1,", "1 2"} {
-		if n, err := numbers(s); err == nil {
+		if n, err := parseIndexes(s); err == nil {
 			t.Errorf("%q: %v", s, n)
 		}
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/berth/berth/lookupclient"
 )
 
-// believes notes that somebody believes from now on, until the returned function is called with the context that has ended, to
-// hold what h says. In virtual time nobody's belief is seen late.
-func (w *world) believes(h history.Hold) (over func(ctx context.Context)) {
+// beginHold records that an owner considers itself the holder of h from now until end is called
+// with the hold's context. In virtual time these timestamps are exact.
+func (w *world) beginHold(h history.Hold) (end func(ctx context.Context)) {
 	h.From = w.journal.now()
 	return func(ctx context.Context) {
 		h.To, h.Ended, h.Why = w.journal.now(), true, "released"
@@ -22,15 +22,16 @@ func (w *world) believes(h history.Hold) (over func(ctx context.Context)) {
 	}
 }
 
-// guard is a resource behind each identity that refuses epochs smaller than it has seen.
-type guard struct {
+// fencedResource is the storage behind each identity and lock. It rejects a write whose epoch is
+// lower than one that it has seen.
+type fencedResource struct {
 	mu   sync.Mutex
 	seen map[string]uint64
 }
 
-// write is a write by somebody who has just made sure to own the identity. One that is refused breaks a promise, since no time
-// passes here between the two.
-func (g *guard) write(w *world, identity, writer string, epoch uint64) {
+// write records a write by an owner that has just checked its lease. A rejected write is a
+// violation, because no virtual time passes between the check and the write.
+func (g *fencedResource) write(w *world, identity, writer string, epoch uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.seen == nil {
@@ -38,7 +39,7 @@ func (g *guard) write(w *world, identity, writer string, epoch uint64) {
 	}
 	accepted := epoch >= g.seen[identity]
 	if !accepted {
-		w.violation("%s writes for %s under %d, after it was written under %d", writer, identity, epoch, g.seen[identity])
+		w.violation("%s wrote to %s with epoch %d after a write with epoch %d", writer, identity, epoch, g.seen[identity])
 	}
 	g.seen[identity] = max(g.seen[identity], epoch)
 	w.journal.Record(history.Event{Write: &history.Write{Resource: identity, Writer: writer, Token: epoch, Accepted: accepted}})

@@ -13,21 +13,22 @@ import (
 	"github.com/berth/berth/jepsen-lite/sim"
 )
 
-// leave makes a folder of a seed that failed, as every other run leaves one, and returns the line that says where it is. files is where its process ran,
-// and out is what that printed. One that did not come to its end has no history, and no folder.
-func (r *runs) leave(seed uint64, files, out string) string {
+// saveFailure creates a run directory for a failed seed, and returns a line that names its report.
+// files is the seed's working directory and out is its output. A seed that did not finish has no
+// history, and gets no directory.
+func (r *seedRunner) saveFailure(seed uint64, files, out string) string {
 	left, err := filepath.Glob(filepath.Join(files, "*", sim.HistoryFile(seed)))
 	if err != nil || len(left) == 0 {
 		return ""
 	}
-	d, err := r.folder(seed, left[0], out)
+	d, err := r.writeRunDir(seed, left[0], out)
 	if err != nil {
-		return fmt.Sprintf("seed %d leaves no folder: %v\n", seed, err)
+		return fmt.Sprintf("seed %d: cannot create its run directory: %v\n", seed, err)
 	}
-	return fmt.Sprintf("seed %d: look at %s\n", seed, d.Report())
+	return fmt.Sprintf("seed %d: see %s\n", seed, d.Report())
 }
 
-func (r *runs) folder(seed uint64, history, out string) (d rundir.Dir, err error) {
+func (r *seedRunner) writeRunDir(seed uint64, history, out string) (d rundir.Dir, err error) {
 	b, err := os.ReadFile(history)
 	if err != nil {
 		return d, err
@@ -47,7 +48,7 @@ func (r *runs) folder(seed uint64, history, out string) (d rundir.Dir, err error
 	return d, err
 }
 
-// copyLogs copies the logs of servers into a folder. The path of each is prefix and the server's name.
+// copyLogs copies the servers' logs into d. The path of each log is prefix plus the server's name.
 func copyLogs(prefix string, d rundir.Dir) error {
 	paths, err := filepath.Glob(prefix + "*")
 	if err != nil {

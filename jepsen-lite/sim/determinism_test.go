@@ -20,8 +20,8 @@ var (
 	determinedTimes = flag.Int("determinism.times", 3, "in how many processes each is run")
 )
 
-// One seed gives one trace, in each process that runs it: wherever the program is, whatever its environment, and while others want
-// the processors; and another seed gives another one.
+// A seed produces the same trace in every process, regardless of the binary's path, its environment
+// and the machine's load. A different seed produces a different trace.
 func TestBuild_OneSeed_OneTrace(t *testing.T) {
 	binary := filepath.Join(t.TempDir(), "sim.test")
 	if err := Build(t.Context(), "../..", binary); err != nil {
@@ -56,8 +56,8 @@ func TestBuild_OneSeed_OneTrace(t *testing.T) {
 	}
 }
 
-// traceOf runs a seed in a process of its own, with so many more variables in its environment, and beside others when the machine
-// is to be busy.
+// traceOf runs a seed in a new process with the given number of extra environment variables. If
+// busy is set, it loads the processors meanwhile.
 func traceOf(t *testing.T, program string, seed uint64, variables int, busy bool) string {
 	t.Helper()
 	if busy {
