@@ -95,7 +95,7 @@ func TestBlock_Identity_IsRefusedAndAskedBack(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		again.Retry.Again = true
 		if resp := block(t, c, again); !resp.Changed || resp.Block != nil {
-			t.Errorf("the same again, when it is over: %v", resp)
+			t.Errorf("the same again, after it expired: %v", resp)
 		}
 		list, err := apiv1.NewBlocksClient(c.Conn()).ListBlocks(ctx, &apiv1.ListBlocksRequest{})
 		if err != nil || len(list.Blocks) != 0 {
@@ -235,7 +235,7 @@ func TestExpire_WaitsForTheLease(t *testing.T) {
 		}
 		other := &apiv1.ExpireMemberRequest{Name: "b", Incarnations: []uint64{uint64(a.State().Incarnation)}}
 		if _, err := api.ExpireMember(ctx, other); !errors.Is(err, lookupclient.ErrInvalid) || !strings.Contains(err.Error(), "belongs to a") {
-			t.Errorf("expire of an incarnation of somebody else: %v", err)
+			t.Errorf("expire of an incarnation of another member: %v", err)
 		}
 		if _, err := api.ExpireMember(ctx, &apiv1.ExpireMemberRequest{Name: "a", Wait: durationpb.New(time.Hour)}); !errors.Is(err, lookupclient.ErrInvalid) {
 			t.Errorf("expire with a long wait: %v", err)
@@ -304,9 +304,9 @@ func TestExpire_LeaderEnds_OneIncarnationEnds(t *testing.T) {
 			resp, err := apiv1.NewMembersClient(c.Conn()).ExpireMember(t.Context(), req)
 			switch {
 			case !named && !errors.Is(err, lookupclient.ErrUnknown):
-				t.Errorf("the outcome is not known, and is told as %v, %v", resp, err)
+				t.Errorf("the outcome is unknown, but was reported as %v, %v", resp, err)
 			case named && (err != nil || len(resp.Incarnations) != 1 || resp.Incarnations[0] != uint64(first)):
-				t.Errorf("the next leader is not asked to go on: %v, %v", resp, err)
+				t.Errorf("the next leader was not asked to continue: %v, %v", resp, err)
 			}
 			lives := map[placement.Incarnation]bool{}
 			for range 200 {

@@ -83,7 +83,7 @@ func TestClient_Reach_GivesUp(t *testing.T) {
 			t.Errorf("another error: %v", err)
 		}
 		if err := c.Reach(context.Background(), placement.Identity{Kind: "room", Key: "1"}, gone); !errors.Is(err, lookupclient.ErrNoMember) {
-			t.Errorf("a kind that nobody hosts: %v", err)
+			t.Errorf("a kind that no member hosts: %v", err)
 		}
 		c = w.client("patient")
 		begin := time.Now()

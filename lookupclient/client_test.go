@@ -219,7 +219,7 @@ func TestClient_Errors(t *testing.T) {
 		}
 		_, _, err = c.Place(ctx, placement.Identity{Kind: "room", Key: "1"})
 		if !errors.Is(err, lookupclient.ErrNoMember) || !strings.Contains(err.Error(), "none of the 1 members hosts the kind room") {
-			t.Errorf("place of a kind that nobody hosts: %v", err)
+			t.Errorf("place of a kind that no member hosts: %v", err)
 		}
 		_, _, err = c.Place(ctx, placement.Identity{Kind: "room", Key: strings.Repeat("x", 600)})
 		var e *lookupclient.Error
@@ -333,7 +333,7 @@ func TestClient_Close_EndsCallsAtOnce(t *testing.T) {
 		begin := time.Now()
 		time.AfterFunc(time.Second, func() { _ = c.Close() })
 		if _, _, err := c.Place(ctx, cart(1)); !errors.Is(err, lookupclient.ErrUnknown) { // it was already sent
-			t.Errorf("a placement on its way: %v", err)
+			t.Errorf("a placement in flight: %v", err)
 		}
 		if _, err := c.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrClosed) {
 			t.Errorf("a lookup after Close: %v", err)

@@ -78,10 +78,10 @@ func TestBatching_ManyAtOnce_GoTogether(t *testing.T) {
 		}
 		tasks.Wait()
 		if took := time.Since(begin); took > 10*time.Millisecond {
-			t.Errorf("5,000 look-ups took %v", took)
+			t.Errorf("5,000 lookups took %v", took)
 		}
 		if alone, together := calls("Lookup"), calls("BatchLookup"); alone > 10 || together > 10 {
-			t.Errorf("5,000 look-ups were %d calls alone and %d for several", alone, together)
+			t.Errorf("5,000 lookups were %d calls alone and %d for several", alone, together)
 		}
 	})
 }
@@ -99,7 +99,7 @@ func TestBatching_FewCallers_GoAlone(t *testing.T) {
 		}
 		tasks.Wait()
 		if alone, together := calls("Lookup"), calls("BatchLookup"); alone != 100 || together != 0 {
-			t.Errorf("100 look-ups were %d calls alone and %d for several", alone, together)
+			t.Errorf("100 lookups were %d calls alone and %d for several", alone, together)
 		}
 	})
 }
@@ -132,7 +132,7 @@ func TestBatching_TwoWait_ThirdIsAsFast(t *testing.T) {
 			}
 		}
 		if close(ready); slower > 10 {
-			t.Errorf("%d of 50 look-ups took longer than a server is away", slower)
+			t.Errorf("%d of 50 lookups took longer than a server is away", slower)
 		}
 		tasks.Wait()
 	})
@@ -188,7 +188,7 @@ func TestBatching_AnswersTakeLong_AreWaitedFor(t *testing.T) {
 		// About a fifth are unbatched, depending on the scheduler. If batches timed out, nearly all
 		// would be.
 		if alone, together := calls("Lookup"), calls("BatchLookup"); alone > 1000 {
-			t.Errorf("2,000 look-ups were %d calls alone and %d for several", alone, together)
+			t.Errorf("2,000 lookups were %d calls alone and %d for several", alone, together)
 		}
 	})
 }
@@ -209,7 +209,7 @@ func TestBatching_KeyIsFarTooLong_OthersGoTogether(t *testing.T) {
 		}
 		tasks.Wait()
 		if alone := calls("Lookup"); alone > 10 {
-			t.Errorf("%d look-ups went alone", alone)
+			t.Errorf("%d lookups went alone", alone)
 		}
 	})
 }
@@ -234,7 +234,7 @@ func TestBatching_CallersAreNotSampled_NothingIsTraced(t *testing.T) {
 		}
 		tasks.Wait()
 		if n := len(spans.Ended()); n > 0 || calls("BatchLookup") == 0 {
-			t.Errorf("%d spans, of %d batches and %d look-ups alone", n, calls("BatchLookup"), calls("Lookup"))
+			t.Errorf("%d spans, of %d batches and %d lookups alone", n, calls("BatchLookup"), calls("Lookup"))
 		}
 	})
 }
@@ -254,7 +254,7 @@ func TestBatching_ProgramIsTraced_ClientIsNot_GoTogether(t *testing.T) {
 		}
 		tasks.Wait()
 		if alone := calls("Lookup"); alone > 10 {
-			t.Errorf("%d of 1,000 look-ups went alone", alone)
+			t.Errorf("%d of 1,000 lookups went alone", alone)
 		}
 	})
 }
@@ -375,8 +375,8 @@ func TestBatching_LeaderVanishes_LookupsGoOn(t *testing.T) {
 		time.Sleep(time.Second)
 		w.c.Leader(nil).Isolate(true)
 		tasks.Wait()
-		if t.Logf("%d look-ups, the longest took %v", count, longest); longest > 300*time.Millisecond || count < 10_000 {
-			t.Error("a look-up was held up, or too few were made")
+		if t.Logf("%d lookups, the longest took %v", count, longest); longest > 300*time.Millisecond || count < 10_000 {
+			t.Error("a lookup was held up, or too few were made")
 		}
 	})
 }
@@ -408,7 +408,7 @@ func TestBatching_HookPanics_CallerMayRecover(t *testing.T) {
 		}
 		tasks.Wait()
 		if caught.Load() == 0 || answered.Load() < 90 || caught.Load()+answered.Load() != 100 {
-			t.Errorf("of 100 look-ups %d were answered, and %d had the hook's panic", answered.Load(), caught.Load())
+			t.Errorf("of 100 lookups %d were answered, and %d had the hook's panic", answered.Load(), caught.Load())
 		}
 	})
 }

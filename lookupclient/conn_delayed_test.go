@@ -144,7 +144,7 @@ func TestClient_PlaceWasAnsweredElsewhere_RemovedStaysRemoved(t *testing.T) {
 		heal()
 		time.Sleep(time.Minute)
 		if p, err := b.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("removed, and nobody has asked for it since: %+v, %v", p, err)
+			t.Errorf("removed, and not requested since: %+v, %v", p, err)
 		}
 	})
 }
@@ -168,7 +168,7 @@ func TestClient_RemoveWasAnsweredElsewhere_PlacedStaysPlaced(t *testing.T) {
 		heal()
 		time.Sleep(time.Minute)
 		if x, err := b.Lookup(ctx, cart(1)); err != nil || x.Epoch != p.Epoch {
-			t.Errorf("placed under epoch %d, and nobody has asked for its removal since: %+v, %v", p.Epoch, x, err)
+			t.Errorf("placed under epoch %d, and not removed since: %+v, %v", p.Epoch, x, err)
 		}
 	})
 }
@@ -212,7 +212,7 @@ func TestClient_IdleWhileOthersAsk_SilentServer_ChangeIsMade(t *testing.T) {
 			return err
 		})
 		if err != nil {
-			t.Errorf("two servers of three are well: %v", err)
+			t.Errorf("two servers of three are healthy: %v", err)
 		}
 		heal()
 	})
@@ -264,7 +264,7 @@ func TestForward_AnsweredByTheNextLeader_RemovedStaysRemoved(t *testing.T) {
 		w.c.Network.Cut(follower.Host, first.Host, false)
 		time.Sleep(time.Minute)
 		if p, err := b.Lookup(ctx, cart(1)); !errors.Is(err, lookupclient.ErrNotPlaced) {
-			t.Errorf("removed, and nobody has asked for it since: %+v, %v", p, err)
+			t.Errorf("removed, and not requested since: %+v, %v", p, err)
 		}
 	})
 }

@@ -122,7 +122,7 @@ func TestClient_EveryServerIsReplaced_AllGoOn(t *testing.T) {
 						for i := 1; ctx.Err() == nil; i++ {
 							got, err := client.Lookup(context.Background(), cart(0))
 							if err != nil || got.Epoch != p.Epoch {
-								t.Errorf("look-up: %+v, %v", got, err)
+								t.Errorf("lookup: %+v, %v", got, err)
 							}
 							if i%20 == 0 {
 								if _, _, err := client.Place(context.Background(), cart(10000*n+i)); err != nil {
@@ -207,10 +207,10 @@ func TestClient_MachinesOfAllServersVanish_GoesOn(t *testing.T) {
 				for ctx.Err() == nil {
 					begin := time.Now()
 					if _, err := c.Lookup(context.Background(), cart(0)); err != nil {
-						t.Errorf("look-up: %v", err)
+						t.Errorf("lookup: %v", err)
 					}
 					if took := time.Since(begin); took > 100*time.Millisecond {
-						t.Errorf("a look-up took %v", took)
+						t.Errorf("a lookup took %v", took)
 					}
 					time.Sleep(200 * time.Millisecond)
 				}
@@ -278,7 +278,7 @@ func unreachable(t *testing.T, c *lookupclient.Client) *lookupclient.Error {
 	_, err := c.Lookup(ctx, cart(1))
 	var e *lookupclient.Error
 	if !errors.As(err, &e) || e.Reason != apiv1.ReasonUnreachable {
-		t.Fatalf("nobody can be reached: %v", err)
+		t.Fatalf("no server is reachable: %v", err)
 	}
 	return e
 }
@@ -569,7 +569,7 @@ func TestClient_AnotherClusterIsWhereServersWereReplaced_AllGoOn(t *testing.T) {
 			moved.Store(true)
 			for range 200 {
 				if _, err := c.Lookup(t.Context(), cart(0)); err != nil {
-					t.Errorf("look-up: %v", err)
+					t.Errorf("lookup: %v", err)
 				}
 				time.Sleep(300 * time.Millisecond)
 			}
@@ -625,10 +625,10 @@ func TestClient_AsksWhereServersAre_SeldomAndSilently(t *testing.T) {
 		before := asked.Load()
 		time.Sleep(time.Duration(2*minutes) * time.Minute)
 		if n := asked.Load(); n != before {
-			t.Errorf("asked %d times while nobody used it", n-before)
+			t.Errorf("asked %d times while idle", n-before)
 		}
 		if _, ok := methods.Load(apiv1.Cluster_Discover_FullMethodName); ok {
-			t.Error("a hook is told of it")
+			t.Error("a hook was called")
 		}
 		for _, s := range recorder.Ended() {
 			if strings.Contains(s.Name(), "Discover") || s.Status().Code == codes.Error {

@@ -21,7 +21,7 @@ func TestHedges_AreFew(t *testing.T) {
 		}
 	}
 	if n < 100 || n > hedgeBurst+1000/hedgeEvery {
-		t.Errorf("%d of 1000 look-ups were asked for twice", n)
+		t.Errorf("%d of 1000 lookups were hedged", n)
 	}
 }
 

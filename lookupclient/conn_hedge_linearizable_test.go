@@ -141,7 +141,7 @@ func TestClient_Hedge_Turmoil_LookUpsAreLinearizable(t *testing.T) {
 				}
 			}
 		}
-		t.Logf("%d placements, %d look-ups, %d of them found nobody, %d calls were made twice, %d were for several", len(history), len(answers), absent, hedges.Load(), batches.Load())
+		t.Logf("%d placements, %d lookups, %d of them found no owner, %d calls were made twice, %d were for several", len(history), len(answers), absent, hedges.Load(), batches.Load())
 		if least := underrace.Rounds(50, 5); len(history) < least || absent < least || len(answers)-absent < least || min(hedges.Load(), batches.Load()) < int64(least)/3 {
 			t.Error("too little happened")
 		}

@@ -91,7 +91,7 @@ func TestClient_AllIsWell_FewAreAskedForTwice(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			extra := 100 * float64(hedges) / float64(lookups)
-			t.Logf("%s: %d of %d look-ups were asked for twice, %.1f %%", x.name, hedges, calls, extra)
+			t.Logf("%s: %d of %d lookups were hedged, %.1f %%", x.name, hedges, calls, extra)
 			if extra > x.most || calls != lookups {
 				t.Errorf("%s: %d calls, %.1f %% asked for twice, want at most %.0f %%", x.name, calls, extra, x.most)
 			}
@@ -120,15 +120,15 @@ func TestClient_Hedge_FirstAnswerCounts(t *testing.T) {
 		err         error
 		most        time.Duration
 	}{
-		"found by the second":             {found("s1", never), found("s2", 0), "s2", nil, 60 * time.Millisecond},
-		"not placed, says the second":     {found("s1", never), refused(apiv1.ReasonNotPlaced, 0), "", lookupclient.ErrNotPlaced, 60 * time.Millisecond},
-		"invalid, says the second":        {found("s1", never), refused(apiv1.ReasonInvalidArgument, 0), "", lookupclient.ErrInvalid, 60 * time.Millisecond},
-		"the first is late":               {found("s1", 300*time.Millisecond), found("s2", never), "s1", nil, 310 * time.Millisecond},
-		"the second is unavailable":       {found("s1", 300*time.Millisecond), refused(apiv1.ReasonNoLeader, 0), "s1", nil, 310 * time.Millisecond},
-		"the second is broken":            {found("s1", 300*time.Millisecond), refused(apiv1.ReasonInternal, 0), "s1", nil, 310 * time.Millisecond},
-		"the second is of another":        {found("s1", 300*time.Millisecond), refused(apiv1.ReasonClusterMismatch, 0), "s1", nil, 310 * time.Millisecond},
-		"the first becomes unavailable":   {refused(apiv1.ReasonNoLeader, 100*time.Millisecond), found("s2", 200*time.Millisecond), "s2", nil, 260 * time.Millisecond},
-		"the first says it is not placed": {refused(apiv1.ReasonNotPlaced, 100*time.Millisecond), found("s2", 200*time.Millisecond), "", lookupclient.ErrNotPlaced, 110 * time.Millisecond},
+		"found by the second":              {found("s1", never), found("s2", 0), "s2", nil, 60 * time.Millisecond},
+		"not placed, says the second":      {found("s1", never), refused(apiv1.ReasonNotPlaced, 0), "", lookupclient.ErrNotPlaced, 60 * time.Millisecond},
+		"invalid, says the second":         {found("s1", never), refused(apiv1.ReasonInvalidArgument, 0), "", lookupclient.ErrInvalid, 60 * time.Millisecond},
+		"the first is late":                {found("s1", 300*time.Millisecond), found("s2", never), "s1", nil, 310 * time.Millisecond},
+		"the second is unavailable":        {found("s1", 300*time.Millisecond), refused(apiv1.ReasonNoLeader, 0), "s1", nil, 310 * time.Millisecond},
+		"the second is broken":             {found("s1", 300*time.Millisecond), refused(apiv1.ReasonInternal, 0), "s1", nil, 310 * time.Millisecond},
+		"the second is in another cluster": {found("s1", 300*time.Millisecond), refused(apiv1.ReasonClusterMismatch, 0), "s1", nil, 310 * time.Millisecond},
+		"the first becomes unavailable":    {refused(apiv1.ReasonNoLeader, 100*time.Millisecond), found("s2", 200*time.Millisecond), "s2", nil, 260 * time.Millisecond},
+		"the first says it is not placed":  {refused(apiv1.ReasonNotPlaced, 100*time.Millisecond), found("s2", 200*time.Millisecond), "", lookupclient.ErrNotPlaced, 110 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			near := []answer{found("s1", time.Millisecond), found("s2", 20*time.Millisecond)}
@@ -194,6 +194,6 @@ func TestClient_Hedge_LookUpsAlone(t *testing.T) {
 		})
 	}
 	if hedges != 1 {
-		t.Errorf("%d look-ups were asked for twice", hedges)
+		t.Errorf("%d lookups were hedged", hedges)
 	}
 }

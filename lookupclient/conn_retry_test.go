@@ -68,7 +68,7 @@ func TestClient_Attempts_OfLookups(t *testing.T) {
 }
 
 // A lookup that times out during an attempt returns the previous attempt's error. If no server
-// responded, or none is reachable any more, it reports that instead.
+// responded, or none is still reachable, it reports that instead.
 func TestClient_EndsInAnAttempt_SaysWhatItWasToldBefore(t *testing.T) {
 	patient := func(c *lookupclient.Config) { c.Timeout, c.HedgeAfter = time.Second, -1 }
 	for _, x := range []struct {

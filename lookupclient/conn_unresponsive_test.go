@@ -163,8 +163,8 @@ func TestClient_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 		most  time.Duration
 		call  func(c *lookupclient.Client, n int) error
 	}{
-		{"look-ups", 0, 100 * time.Millisecond, lookupPlaced},
-		{"look-ups that are asked for once", -1, 3 * time.Second, lookupPlaced},
+		{"lookups", 0, 100 * time.Millisecond, lookupPlaced},
+		{"lookups that are not hedged", -1, 3 * time.Second, lookupPlaced},
 		{"placements", 0, 4 * time.Second, place},
 	}[:underrace.Rounds(3, 1)] {
 		bubble(t, 3, func(t *testing.T, w *world) {
@@ -187,7 +187,7 @@ func TestClient_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 				for n := range 500 { // exploration depends on the number of lookups
 					p, err := c.Lookup(context.Background(), cart(n%10))
 					if err != nil {
-						t.Errorf("look-up %d: %v", n, err)
+						t.Errorf("lookup %d: %v", n, err)
 					}
 					by[p.ServedBy]++
 					time.Sleep(20 * time.Millisecond)
@@ -195,7 +195,7 @@ func TestClient_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 				return by
 			}
 			if by := served(); by[follower.Name] > 0 || len(by) != 2 {
-				t.Errorf("%s: %s is cut off: look-ups were served by %v", x.name, follower.Name, by)
+				t.Errorf("%s: %s is cut off: lookups were served by %v", x.name, follower.Name, by)
 			}
 			follower.Isolate(false)
 			time.Sleep(2 * time.Second)
@@ -203,7 +203,7 @@ func TestClient_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 				served() // it serves its probation
 			}
 			if by := served(); by[follower.Name] < 100 {
-				t.Errorf("%s: %s is well again: look-ups were served by %v", x.name, follower.Name, by)
+				t.Errorf("%s: %s has recovered: lookups were served by %v", x.name, follower.Name, by)
 			}
 		})
 	}
@@ -270,7 +270,7 @@ func TestClient_Lookup_AsksWhoIsNear(t *testing.T) {
 			}
 			t.Logf("%s is near: %v", near.Name, served)
 			if served[near.Name] < 950 || len(served) != 3 {
-				t.Errorf("%s is near, and look-ups were served by %v", near.Name, served)
+				t.Errorf("%s is near, and lookups were served by %v", near.Name, served)
 			}
 		}
 	})

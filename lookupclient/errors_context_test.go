@@ -46,10 +46,10 @@ func TestClient_ContextEnds_ErrorSaysSo(t *testing.T) {
 		want   error
 		ended  bool
 	}{
-		{"a server has not answered a look-up", long, 0, lookup, lookupclient.ErrUnavailable, true},
+		{"a server has not answered a lookup", long, 0, lookup, lookupclient.ErrUnavailable, true},
 		{"nor another one that this one waits for", long, 10, shared, lookupclient.ErrUnavailable, true},
 		{"nor a change", long, 0, place, lookupclient.ErrUnknown, true},
-		{"a stream says nothing", long, 0, stream, lookupclient.ErrUnavailable, true},
+		{"a stream is idle", long, 0, stream, lookupclient.ErrUnavailable, true},
 		{"between two attempts", refused(apiv1.ReasonNoLeader, 0), 0, lookup, lookupclient.ErrUnavailable, true},
 		{"it is not settled", refused(apiv1.ReasonUnsettled, 0), 0, lookup, lookupclient.ErrUnsettled, true},
 		{"it is not placed", refused(apiv1.ReasonNotPlaced, 0), 0, lookup, lookupclient.ErrNotPlaced, false},
@@ -84,7 +84,7 @@ func TestClient_TimeOfOneCallIsOver_CallersIsNot(t *testing.T) {
 		err := c.Remove(context.Background(), cart(1), 0, nil)
 		if _, moved := c.Move(context.Background(), lookupclient.MoveRequest{Identity: cart(1), To: "b"}); !errors.Is(err, lookupclient.ErrUnavailable) ||
 			errors.Is(err, context.DeadlineExceeded) || errors.Is(moved, context.DeadlineExceeded) {
-			t.Errorf("%v and %v, want %v, and not that the caller's time is over", err, moved, lookupclient.ErrUnavailable)
+			t.Errorf("%v and %v, want %v, and not that the caller's deadline expired", err, moved, lookupclient.ErrUnavailable)
 		}
 	})
 }

@@ -311,8 +311,8 @@ func ExampleHooks() {
 	_, _ = client.PlaceAll(ctx, []placement.Identity{{Kind: "cart", Key: "1"}, {Kind: "cart", Key: "2"}})
 	_, _ = client.Lookup(ctx, placement.Identity{Kind: "cart", Key: "1"})
 	_, _ = client.Lookup(ctx, placement.Identity{Kind: "cart", Key: "3"})
-	fmt.Println("activations:", activations.Load(), "look-ups that failed:", failed.Load())
-	// Output: activations: 2 look-ups that failed: 1
+	fmt.Println("activations:", activations.Load(), "lookups that failed:", failed.Load())
+	// Output: activations: 2 lookups that failed: 1
 }
 
 // A message is delivered to the owner of a cart. The first attempt fails, for example because the

@@ -34,7 +34,7 @@ func TestClient_Hooks_AreToldAndWarningsAreFew(t *testing.T) {
 				defer mu.Unlock()
 				switch {
 				case took < 0 || took > time.Minute:
-					t.Errorf("a look-up took %v", took)
+					t.Errorf("a lookup took %v", took)
 				case err != nil:
 					paths["failed"]++
 				case p.Cached:
@@ -64,11 +64,11 @@ func TestClient_Hooks_AreToldAndWarningsAreFew(t *testing.T) {
 		}
 		for _, path := range []string{"failed", "cache", "lease", "leader", "stale"} {
 			if paths[path] == 0 {
-				t.Errorf("look-ups that were told of: %v", paths)
+				t.Errorf("lookups that were told of: %v", paths)
 			}
 		}
 		if paths["failed"] != 1 || paths["cache"] != 1 || paths["stale"] != 1 {
-			t.Errorf("look-ups that were told of: %v", paths)
+			t.Errorf("lookups that were told of: %v", paths)
 		}
 		if log.String() != "" || retries[apiv1.ReasonUnreachable] > 0 || hedges > 0 {
 			t.Errorf("nothing is wrong: %s, %v, %d", log.String(), retries, hedges)

@@ -292,7 +292,7 @@ func TestSession_HasDoneWithALock_NoCallForItIsLeft(t *testing.T) {
 				t.Logf("asked %d times: %v", l.asked.Load(), err)
 				time.Sleep(lockTTL) // the server finishes abandoned calls
 				l.open.Range(func(request, _ any) bool {
-					t.Errorf("request %v may be carried out yet", request)
+					t.Errorf("request %v may still be applied", request)
 					return true
 				})
 			})

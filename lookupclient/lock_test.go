@@ -335,7 +335,7 @@ func TestSession_GivesUpUnheard_OthersGetTheLock(t *testing.T) {
 		l := acquire(t, a, "deferred", lookupclient.LockOptions{})
 		<-soon.Done()
 		if err := l.Release(soon); err != nil {
-			t.Errorf("released when its caller's time is over: %v", err)
+			t.Errorf("released after the caller's deadline: %v", err)
 		}
 		if _, err := b.TryAcquire(t.Context(), "deferred", lookupclient.LockOptions{}); err != nil {
 			t.Errorf("then: %v", err)
@@ -361,7 +361,7 @@ func TestSession_GivesUpUnheard_OthersGetTheLock(t *testing.T) {
 			t.Errorf("given up by who is cut off: %v", err)
 		}
 		if _, err := a.TryAcquire(soon, "again", lookupclient.LockOptions{}); !errors.Is(err, lookupclient.ErrLockHeld) {
-			t.Errorf("asked for before anybody has heard that it was released: %v", err)
+			t.Errorf("requested before the release was acknowledged: %v", err)
 		}
 		w.isolate("a", false)
 		if next := acquire(t, a, "again", lookupclient.LockOptions{}); next.Token <= again.Token {
@@ -704,7 +704,7 @@ func TestSession_GivenUpAndAskedForAgain_LateReleaseFreesNothing(t *testing.T) {
 			_ = held.Release(t.Context())
 		}
 		if again == 0 {
-			t.Error("no release was made again")
+			t.Error("no release was retried")
 		}
 	})
 }

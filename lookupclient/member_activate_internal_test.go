@@ -336,7 +336,7 @@ func (h *hosting) check() {
 
 // settle delivers all messages, and then verifies that the member and the cluster agree.
 func (h *hosting) settle() {
-	h.logf("all is well from now on")
+	h.logf("no faults from now on")
 	h.connect()
 	for n := 0; ; n++ {
 		if n == 10_000 {
@@ -368,7 +368,7 @@ func (h *hosting) settle() {
 	}
 	for _, w := range h.waits {
 		if len(w) == 0 {
-			h.t.Fatalf("somebody who wants an activation is never told:\n%s", strings.Join(h.log, "\n"))
+			h.t.Fatalf("a caller of Activate was never notified:\n%s", strings.Join(h.log, "\n"))
 		}
 	}
 }

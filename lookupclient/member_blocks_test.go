@@ -146,7 +146,7 @@ func TestBlock_MemberThatDoesNotLetGo_EndsWithItsLease(t *testing.T) {
 			if strings.Contains(name, "leader") {
 				most += 5 * time.Second // the new tenure grants every lease its full TTL
 			}
-			until(t, "it is placed anew", func() bool {
+			until(t, "it is placed again", func() bool {
 				_, err := c.Lookup(ctx, cart(1))
 				return errors.Is(err, lookupclient.ErrNotPlaced)
 			})

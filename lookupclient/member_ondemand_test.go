@@ -74,7 +74,7 @@ func TestActivate_MemberLeaves_SaysSo(t *testing.T) {
 		a := w.member("a", func(c *lookupclient.MemberConfig) {
 			c.Kinds["cart"] = lookupclient.Kind{Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
 				<-ctx.Done()
-				return errors.New("the connection to the database was broken off")
+				return errors.New("the connection to the database was lost")
 			}}
 		})
 		settledByPlacing(t, w.client("client"))

@@ -95,7 +95,7 @@ func (s *script) hear() *apiv1.FromMember {
 	case m := <-s.heard:
 		return m
 	case <-time.After(time.Minute):
-		s.t.Fatal("the member says nothing")
+		s.t.Fatal("the member sent nothing")
 		return nil
 	}
 }
@@ -403,7 +403,7 @@ func TestMember_ResumedWhenItsLeaseIsOver_JoinsAgain(t *testing.T) {
 		select {
 		case s = <-l.sessions:
 		case <-time.After(scriptTTL):
-			t.Fatalf("the incarnation whose lease was over goes on: %+v", m.State())
+			t.Fatalf("the incarnation was resumed after its lease expired: %+v", m.State())
 		}
 		if first := s.hear(); first.GetJoin() == nil {
 			t.Errorf("the member comes back with %v", first)
@@ -525,7 +525,7 @@ func TestMember_LeavesWhileItJoinsAgain_LeavesThatLifeToo(t *testing.T) {
 func TestMember_LeavesWhileItActivates_HasNotTried(t *testing.T) {
 	kind := lookupclient.Kind{Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
 		<-ctx.Done()
-		return errors.New("the connection to the database was broken off")
+		return errors.New("the connection to the database was lost")
 	}}
 	rehearse(t, kind, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
 		s := <-l.sessions

@@ -487,7 +487,7 @@ func TestMember_ActivateHangs_NextCandidate(t *testing.T) {
 			t.Fatalf("place: %+v, %v", p, err)
 		}
 		if took := time.Since(begin); took < 5*time.Second || took > 6*time.Second {
-			t.Errorf("passed over after %v, the time to confirm is 5s", took)
+			t.Errorf("skipped after %v, the time to confirm is 5s", took)
 		}
 		short, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
@@ -526,7 +526,7 @@ func TestMember_PassedOver_ActivateIsToldToEnd(t *testing.T) {
 		down.Store(false)
 		time.Sleep(time.Second)
 		if n := hang.Load(); n != 0 {
-			t.Errorf("a second later %d calls of Activate go on", n)
+			t.Errorf("a second later %d calls of Activate are still running", n)
 		}
 		begin := time.Now()
 		p, _, err := c.Place(ctx, cart(1000))
@@ -561,7 +561,7 @@ func TestMember_PassedOverWithoutASession_ActivateIsToldToEnd(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
 				if p, _, err := c.Place(ctx, cart(1)); err != nil || p.Member != "b" || hang.Load() != 1 {
-					t.Fatalf("%+v, %v, %d calls of Activate go on", p, err, hang.Load())
+					t.Fatalf("%+v, %v, %d calls of Activate are still running", p, err, hang.Load())
 				}
 				if elect {
 					l := w.c.Leader(nil)
@@ -571,7 +571,7 @@ func TestMember_PassedOverWithoutASession_ActivateIsToldToEnd(t *testing.T) {
 				w.isolate("a", false)
 				time.Sleep(5 * time.Second)
 				if s := a.State(); hang.Load() != 0 || s.Lost != 0 || s.Server == "" {
-					t.Errorf("%d calls of Activate go on; the member: %+v", hang.Load(), s)
+					t.Errorf("%d calls of Activate are still running; the member: %+v", hang.Load(), s)
 				}
 			})
 		})
@@ -790,7 +790,7 @@ func TestMember_Leave_ReleasesEverything(t *testing.T) {
 			}
 		}
 		if took := time.Since(begin); took > time.Second {
-			t.Errorf("leaving and placing anew took %v", took)
+			t.Errorf("leaving and placing again took %v", took)
 		}
 		if err := a.Leave(ctx); err != nil {
 			t.Errorf("leaving again: %v", err)

@@ -83,7 +83,7 @@ func TestClient_Attempts_AreTraced(t *testing.T) {
 		ctx, cancel = context.WithTimeout(context.Background(), 3*time.Second)
 		defer cancel()
 		if _, err := c.Lookup(ctx, cart(1)); err == nil {
-			t.Fatal("nobody is there, and it was answered")
+			t.Fatal("the call succeeded without a server")
 		}
 		calls, attempts = spansNamed(r, "berth.Lookup"), spansNamed(r, "berth.v1.Placements/Lookup")
 		if len(calls) != 1 || calls[0].Status().Code != codes.Error || attributeOf(calls[0], string(apiv1.SpanReason)) != string(apiv1.ReasonUnreachable) || len(attempts) < 2 {
@@ -177,11 +177,11 @@ func TestMember_Activations_AreTraced(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		list = spansNamed(r, "activate")
 		if len(list) == 0 || len(list) != len(r.Started()) {
-			t.Errorf("its time is over: %d of %d ended", len(list), len(r.Started()))
+			t.Errorf("after the timeout: %d of %d ended", len(list), len(r.Started()))
 		}
 		for _, s := range list {
 			if s.Status().Description != lookupclient.ErrStopRequested.Error() {
-				t.Errorf("its time is over: %v", s.Status())
+				t.Errorf("after the timeout: %v", s.Status())
 			}
 		}
 		r.Reset()

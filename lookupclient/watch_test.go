@@ -526,7 +526,7 @@ func TestWatch_SlowReader_IsGivenASnapshot(t *testing.T) {
 			}
 		}
 		if took := time.Since(begin); took > 20*time.Second {
-			t.Errorf("while somebody does not read, placing takes %v", took)
+			t.Errorf("while a watcher does not read, placing takes %v", took)
 		}
 		end <- w.index()
 		close(goOn)
@@ -766,7 +766,7 @@ func TestWatch_Restored_IsAReset(t *testing.T) {
 		w.c.Leader(nil)
 		<-x.done
 		if !errors.Is(x.err, lookupclient.ErrClusterMismatch) {
-			t.Errorf("who watched is told %v", x.err)
+			t.Errorf("the watcher got %v", x.err)
 		}
 		fresh := w.client("fresh")
 		for _, at := range positions {

@@ -38,7 +38,7 @@ func TestFollowed_Take_NewestAndFew(t *testing.T) {
 	}
 	f.Update(&apiv1.Servers{Index: 10, Addresses: []string{"t3:7420"}})
 	if got := f.Discovered(); len(got) != 0 {
-		t.Errorf("%v is of another cluster still", got)
+		t.Errorf("%v should still be skipped", got)
 	}
 	f.Update(&apiv1.Servers{Index: 11, Addresses: []string{"t4:7420"}})
 	f.Update(&apiv1.Servers{Index: 12, Addresses: []string{"t3:7420"}})
@@ -77,7 +77,7 @@ func TestFollowed_Leave_GivenServerWasReplaced_IsPassedOver(t *testing.T) {
 			own = 1
 		}
 		if passed != step.passed || told-before != step.told || len(f.usableConfigured()) != own || f.SkipForeign("outside:7420") {
-			t.Errorf("step %d: passed over: %t, told %d times, of the given there are %v", i, passed, told-before, f.usableConfigured())
+			t.Errorf("step %d: skipped: %t, %d changes, usable configured servers: %v", i, passed, told-before, f.usableConfigured())
 		}
 	}
 }

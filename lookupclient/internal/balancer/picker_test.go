@@ -25,8 +25,8 @@ func TestRoute_Failed_IsUnsentWhenNoConnectionHasTakenIt(t *testing.T) {
 		"the one that was chosen has not taken it":    {ends: []bool{false}},
 		"none of several has":                         {ends: []bool{false, false, false}},
 		"it has":                                      {ends: []bool{true}, sent: true},
-		"it was asked for again, and nobody took it":  {ends: []bool{true, false}, sent: true},
-		"nobody took it, and it was asked for again":  {ends: []bool{false, true}, sent: true},
+		"sent, and the retry was not":                 {ends: []bool{true, false}, sent: true},
+		"not sent, but the retry was":                 {ends: []bool{false, true}, sent: true},
 		"the one that was chosen has not said so yet": {open: 1, sent: true},
 		"the second has not":                          {ends: []bool{false}, open: 1, sent: true},
 	} {
@@ -105,7 +105,7 @@ func TestPicker_Choose_NearOnesAndNowAndThenEach(t *testing.T) {
 	list := chosen(p, d, 6400)
 	for i, want := range []int{2125, 2125, 2125, 25} {
 		if got := list[p.servers[i].address]; got < want-25 || got > want+25 {
-			t.Errorf("look-ups that went to %s: %d, want %d: %v", p.servers[i].address, got, want, list)
+			t.Errorf("lookups that went to %s: %d, want %d: %v", p.servers[i].address, got, want, list)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func TestProbes_Waits_AsLongAsTheCallLasts(t *testing.T) {
 			t.Errorf("%v wait", p.waiting)
 		}
 		if p.addWaiter("s1", w); len(p.waiting) != 0 {
-			t.Error("a call that is over waits")
+			t.Error("a finished call is still registered")
 		}
 		p.Close()
 		if p.begin("s1") {

@@ -44,7 +44,7 @@ func TestCache_OlderAnswers_DoNotCount(t *testing.T) {
 	c.Put(cached(1, 6, 13))
 	want("a larger epoch", 1, 6)
 	c.Invalidate(cached(1, 0, 0).Identity, 13)
-	want("what is told later than it was looked up", 1, 6)
+	want("an invalidation that is not newer than the read", 1, 6)
 	c.Invalidate(cached(1, 0, 0).Identity, 14)
 	want("ended", 1, 0)
 	c.Put(cached(1, 6, 13))
