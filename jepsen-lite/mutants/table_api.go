@@ -1,6 +1,6 @@
 package mutants
 
-// apiMutants returns the mutants that patch the handlers, the leader's driver and the events.
+// apiMutants returns the mutants that patch the handlers, the leader's driver and the event streams.
 func apiMutants() []Mutant {
 	return []Mutant{
 		{
@@ -48,16 +48,16 @@ func apiMutants() []Mutant {
 			patches: []patch{
 				{"raftnode/internal/events/ring.go", "EventsMax = 1 << 16", "EventsMax = 1 << 4"},
 				{"raftnode/internal/events/read.go", "index >= there.after\n", "true\n"},
-				{"raftnode/internal/api/watcher.go", "	if !ok {\n		return 0, w.reset(ctx, apiv1.WatchReset_BEHIND)\n	}\n	for i",
+				{"raftnode/internal/watch/watcher.go", "	if !ok {\n		return 0, w.reset(ctx, apiv1.WatchReset_BEHIND)\n	}\n	for i",
 					"	if !ok {\n		after, _ := w.ring.Span()\n		w.at, _ = w.ring.After(after)\n		return 1, nil\n	}\n	for i"},
 			},
 		},
 		{
 			Name: "watch-reorders", About: "a resumed watch gets the events that it missed in reverse order", Checkers: wrongEvents,
 			patches: []patch{
-				{"raftnode/internal/api/watcher.go", "	lost     bool ", "	again  bool\n	lost     bool "},
-				{"raftnode/internal/api/watch.go", "		w.at, w.index = at, index\n", "		w.at, w.index, w.again = at, index, true\n"},
-				{"raftnode/internal/api/watcher.go", "	for i := range n {\n		if err := w.emit(w.at", "	again := w.again\n	w.again = again && n == 0\n	for i := range n {\n		if again {\n			i = n - 1 - i\n		}\n		if err := w.emit(w.at"},
+				{"raftnode/internal/watch/watcher.go", "	lost     bool ", "	again  bool\n	lost     bool "},
+				{"raftnode/internal/watch/service.go", "		w.at, w.index = at, index\n", "		w.at, w.index, w.again = at, index, true\n"},
+				{"raftnode/internal/watch/watcher.go", "	for i := range n {\n		if err := w.emit(w.at", "	again := w.again\n	w.again = again && n == 0\n	for i := range n {\n		if again {\n			i = n - 1 - i\n		}\n		if err := w.emit(w.at"},
 			},
 		},
 	}

@@ -44,7 +44,10 @@ var mayImport = map[string][]string{
 	"raftnode/internal/group":         {"placement", "snapshot", "fsm", "fsm/commandpb", "raftnode/lease", "raftnode/internal/events", "raftnode/internal/rafttransport", "raftnode/internal/storage"},
 	"raftnode/internal/rafttransport": nil,
 	"raftnode/internal/leader":        {"placement", "snapshot", "fsm", "raftnode/lease", "raftnode/internal/group"},
+	"raftnode/internal/apimsg":        {"placement", "snapshot", "lookupclient/apiv1"},
+	"raftnode/internal/watch":         {"placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/apimsg", "raftnode/internal/events"},
 	"raftnode/internal/api": {
+		"raftnode/internal/apimsg", "raftnode/internal/watch",
 		"placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/events", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/peerv1",
 		"raftnode/lease", "internal/safetext", "internal/typed",
 	},

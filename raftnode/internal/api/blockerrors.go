@@ -5,6 +5,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/snapshot"
 )
@@ -17,7 +18,7 @@ func describeBlock(b *snapshot.Block, data map[string]string) (text string) {
 		data["by"] = b.By
 	}
 	if b.Until != 0 {
-		data["until"] = timeOf(b.Until).Format(time.RFC3339)
+		data["until"] = apimsg.Time(b.Until).Format(time.RFC3339)
 		text += " until " + data["until"]
 	}
 	if b.Reason != "" {

@@ -5,29 +5,15 @@ import (
 	"encoding/base64"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/snapshot"
 )
 
 // blockDurationMax is the longest duration of a block: a hundred years.
 const blockDurationMax = 100 * 365 * 24 * time.Hour
-
-// timeOf converts a reading of the replicated clock, in Unix milliseconds.
-func timeOf(ms uint64) time.Time { return time.UnixMilli(int64(min(ms, 1<<53))).UTC() }
-
-func blockMessage(b *snapshot.Block) *apiv1.BlockEntry {
-	out := &apiv1.BlockEntry{
-		Member: string(b.Member), Kind: b.Identity.Kind, Key: b.Identity.Key, Reason: b.Reason, By: b.By, Since: timestamppb.New(timeOf(b.Since)),
-	}
-	if b.Until != 0 {
-		out.Until = timestamppb.New(timeOf(b.Until))
-	}
-	return out
-}
 
 // ListBlocks returns a page of the block list. The page token is the last subject of the previous
 // page, so any server can continue the list without keeping state.
@@ -48,7 +34,7 @@ func (s *Server) ListBlocks(ctx context.Context, req *apiv1.ListBlocksRequest) (
 			resp.NextPageToken = base64.RawURLEncoding.EncodeToString([]byte(last))
 			break
 		}
-		resp.Blocks, last = append(resp.Blocks, blockMessage(&b)), b.Key()
+		resp.Blocks, last = append(resp.Blocks, apimsg.Block(&b)), b.Key()
 	}
 	return resp, nil
 }
@@ -75,7 +61,7 @@ func (s *Server) Block(ctx context.Context, req *apiv1.BlockRequest) (*apiv1.Blo
 	v := t.group.View()
 	resp := &apiv1.BlockResponse{Changed: r.Verdict == placement.Done, Read: s.readInfo(ctx, v)}
 	if b, ok := v.Block(body.Subject); ok {
-		resp.Block = blockMessage(&b)
+		resp.Block = apimsg.Block(&b)
 	}
 	if r.Entry.Owner != 0 {
 		resp.Placement = placementMessage(body.Identity, r.Entry, r.Owner)

@@ -16,7 +16,6 @@ import (
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/snapshot"
 )
 
 // Whatever an error holds, it fits, and keeps what programs branch on.
@@ -64,39 +63,5 @@ func TestFitError_Property(t *testing.T) {
 	}
 	if shortened < 50 {
 		t.Errorf("only %d errors were too large", shortened)
-	}
-}
-
-// The claims of one lock can exceed a message.
-func TestWatch_LargestLock(t *testing.T) {
-	e := snapshot.NewEditor(snapshot.Empty())
-	want := map[string]int{"a": 150, "b": snapshot.LockClaimsMax, "c": 1}
-	n := 0
-	for _, name := range []string{"a", "b", "c"} {
-		for range want[name] {
-			n++
-			e.OpenSession(placement.Session{ID: placement.SessionID(n), TTL: time.Minute, Holder: strings.Repeat("h", placement.SessionHolderBytesMax)})
-			e.AddClaim(name, 0, placement.Claim{Token: placement.Epoch(n), Session: placement.SessionID(n), Mode: placement.LockExclusive})
-		}
-	}
-	v := e.Publish()
-	scan := &stateScan{classes: []func(*stateScan, *snapshot.View) bool{(*stateScan).locks}}
-	got, token := map[string]int{}, uint64(0)
-	for len(scan.classes) > 0 {
-		m := &apiv1.WatchResponse{Records: scan.page(v)}
-		if size := proto.Size(m); size > 2*messageBytesTarget {
-			t.Fatalf("a message of %d bytes", size)
-		}
-		for _, record := range m.Records {
-			for _, c := range record.Lock.Claims {
-				if token++; c.Token != token {
-					t.Fatalf("token %d, want %d", c.Token, token)
-				}
-				got[record.Lock.Name]++
-			}
-		}
-	}
-	if !maps.Equal(got, want) {
-		t.Errorf("claims: %v, want %v", got, want)
 	}
 }

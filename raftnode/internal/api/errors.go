@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strconv"
 	"strings"
 	"time"
@@ -14,26 +13,14 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/snapshot"
 )
 
-// Retry hints.
-const (
-	retrySoon     = 50 * time.Millisecond
-	retryElection = 200 * time.Millisecond
-)
-
+// fail returns an API error with the given reason and metadata.
 func fail(r apiv1.Reason, metadata map[string]string, format string, args ...any) error {
-	info, _ := r.Info()
-	retry := time.Duration(0)
-	if info.Retry {
-		retry = retrySoon
-	}
-	if r == apiv1.ReasonNoLeader || r == apiv1.ReasonNoQuorum {
-		retry = retryElection
-	}
-	return apiv1.Status(r, fmt.Sprintf(format, args...), metadata, retry).Err()
+	return apimsg.Errorf(r, metadata, format, args...)
 }
 
 // outcomeError converts the error of a proposal to an API error. It returns OUTCOME_UNKNOWN if and

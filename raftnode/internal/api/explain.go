@@ -6,6 +6,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/events"
 	"github.com/berth/berth/snapshot"
 )
@@ -17,7 +18,7 @@ const candidatesMax = 64
 func (s *Server) explain(v *snapshot.View, id placement.Identity) *apiv1.Explanation {
 	e, owner := v.Lookup(id)
 	q, settings := queryOf(v, id, e.Epoch)
-	x := &apiv1.Explanation{Now: timeMessage(v.Time), Barrier: v.Barrier, RemovedIndex: e.Removed, Strategy: settings.Strategy}
+	x := &apiv1.Explanation{Now: apimsg.Timestamp(v.Time), Barrier: v.Barrier, RemovedIndex: e.Removed, Strategy: settings.Strategy}
 	if g := s.backend.Group(); g != nil && e.Phase == placement.Tombstone {
 		x.Hold = holdMessage(g, v)
 	}
@@ -32,7 +33,7 @@ func (s *Server) explain(v *snapshot.View, id placement.Identity) *apiv1.Explana
 		x.MovingTo = string(m.To)
 	}
 	if c, ok := v.Crash(id); ok {
-		x.Crashes, x.LastCrash = c.Count, timeMessage(c.Last)
+		x.Crashes, x.LastCrash = c.Count, apimsg.Timestamp(c.Last)
 	}
 	// Rank all members as the kind's strategy would for a placement under this epoch.
 	candidates := placement.Explain(placement.StrategyNamed(settings.Strategy), q, settings, sortedMembers(v))
@@ -53,7 +54,7 @@ func (s *Server) explainTimes(v *snapshot.View, id placement.Identity, e *placem
 		return
 	}
 	from, to := v.When(index)
-	x.PlacedIndex, x.PlacedFrom, x.PlacedTo = index, timeMessage(from), timeMessage(to)
+	x.PlacedIndex, x.PlacedFrom, x.PlacedTo = index, apimsg.Timestamp(from), apimsg.Timestamp(to)
 	g := s.backend.Group()
 	if g == nil {
 		return
@@ -62,9 +63,9 @@ func (s *Server) explainTimes(v *snapshot.View, id placement.Identity, e *placem
 		switch {
 		case event.Epoch != e.Epoch:
 		case event.Type == events.Placed:
-			x.PlacedFrom, x.PlacedTo = timeMessage(event.Time), timeMessage(event.Time)
+			x.PlacedFrom, x.PlacedTo = apimsg.Timestamp(event.Time), apimsg.Timestamp(event.Time)
 		case event.Type == events.Settled:
-			x.SettledIndex, x.Settled = event.Index, timeMessage(event.Time)
+			x.SettledIndex, x.Settled = event.Index, apimsg.Timestamp(event.Time)
 		}
 	}
 }

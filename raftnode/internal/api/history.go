@@ -2,13 +2,12 @@ package api
 
 import (
 	"context"
-	"time"
 
 	"github.com/oklog/ulid/v2"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/events"
 	"github.com/berth/berth/snapshot"
 )
@@ -38,7 +37,7 @@ func (s *Server) History(ctx context.Context, req *apiv1.HistoryRequest) (*apiv1
 
 func eventMessage(e *events.Event) *apiv1.PlacementEvent {
 	out := &apiv1.PlacementEvent{
-		Index: e.Index, Time: timeMessage(e.Time), Type: eventType(e.Type), Kind: e.Identity.Kind, Key: e.Identity.Key,
+		Index: e.Index, Time: apimsg.Timestamp(e.Time), Type: eventType(e.Type), Kind: e.Identity.Kind, Key: e.Identity.Key,
 		Member: string(e.Member), Incarnation: uint64(e.Incarnation), Epoch: uint64(e.Epoch), Cause: e.Cause.String(),
 	}
 	if e.Request != (snapshot.RequestID{}) {
@@ -55,15 +54,6 @@ func eventMessage(e *events.Event) *apiv1.PlacementEvent {
 		}
 	}
 	return out
-}
-
-// timeMessage converts a reading of the replicated clock. It returns nil for zero, which means
-// unknown.
-func timeMessage(ms uint64) *timestamppb.Timestamp {
-	if ms == 0 {
-		return nil
-	}
-	return timestamppb.New(time.UnixMilli(int64(min(ms, 1<<53))))
 }
 
 func eventType(t events.Type) apiv1.PlacementEvent_Type {

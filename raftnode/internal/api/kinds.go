@@ -8,13 +8,11 @@ import (
 	"strconv"
 	"time"
 
-	"google.golang.org/protobuf/types/known/durationpb"
-
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/internal/typed"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
-	"github.com/berth/berth/snapshot"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 )
 
 // ListKinds returns a page of the kinds, sorted by name. The page token is the last name of the
@@ -29,7 +27,7 @@ func (s *Server) ListKinds(ctx context.Context, req *apiv1.ListKindsRequest) (*a
 		return nil, s.readError(ctx, err)
 	}
 	resp := &apiv1.ListKindsResponse{Read: s.readInfo(ctx, v)}
-	members := liveMembers(v)
+	members := apimsg.LiveMembers(v)
 	for name := range v.Kinds() {
 		if name <= req.PageToken {
 			continue
@@ -38,40 +36,9 @@ func (s *Server) ListKinds(ctx context.Context, req *apiv1.ListKindsRequest) (*a
 			resp.NextPageToken = resp.Kinds[size-1].Name
 			break
 		}
-		resp.Kinds = append(resp.Kinds, kindMessage(v, name, members[name]))
+		resp.Kinds = append(resp.Kinds, apimsg.Kind(v, name, members[name]))
 	}
 	return resp, nil
-}
-
-// liveMembers returns the number of live members that host each kind.
-func liveMembers(v *snapshot.View) map[string]uint32 {
-	count := map[string]uint32{}
-	for _, m := range v.Roster.All() {
-		if m.State != placement.MemberLive {
-			continue
-		}
-		for _, kind := range m.Kinds {
-			count[kind]++
-		}
-	}
-	return count
-}
-
-func kindMessage(v *snapshot.View, name string, members uint32) *apiv1.Kind {
-	k := v.KindSettings(name)
-	out := &apiv1.Kind{
-		Name: name, Strategy: k.Strategy, Attempts: uint32(k.Attempts), Members: members, Settle: k.Settle.String(), MemberCapacity: k.MemberCapacity,
-	}
-	for _, l := range k.Required() {
-		if out.Require == nil {
-			out.Require = map[string]string{}
-		}
-		out.Require[l.Name] = l.Value
-	}
-	if k.ConfirmMs != 0 {
-		out.ConfirmWithin = durationpb.New(time.Duration(k.ConfirmMs) * time.Millisecond)
-	}
-	return out
 }
 
 // kindOf converts a request to a SetKind command.
@@ -134,6 +101,6 @@ func (s *Server) SetKind(ctx context.Context, req *apiv1.SetKindRequest) (*apiv1
 	}
 	v := t.group.View()
 	return &apiv1.SetKindResponse{
-		Kind: kindMessage(v, req.Name, liveMembers(v)[req.Name]), Changed: r.Verdict == placement.Done, Read: s.readInfo(ctx, v),
+		Kind: apimsg.Kind(v, req.Name, apimsg.LiveMembers(v)[req.Name]), Changed: r.Verdict == placement.Done, Read: s.readInfo(ctx, v),
 	}, nil
 }

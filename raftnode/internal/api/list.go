@@ -9,6 +9,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -74,7 +75,7 @@ func placementTime(v *snapshot.View, e placement.Entry) *timestamppb.Timestamp {
 		}
 	}
 	_, to := v.When(index)
-	return timeMessage(to)
+	return apimsg.Timestamp(to)
 }
 
 // parseListRequest validates a request and returns its page size and filter.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -220,7 +221,7 @@ func (p *listPins) find(token string) (cursor, error) {
 		}
 		data["evicted"] = "true"
 		return cursor{}, apiv1.Status(apiv1.ReasonIndexCompacted, fmt.Sprintf("the list as of index %d was evicted, because other callers "+
-			"started too many lists; retry from the first page", index), data, retrySoon).Err()
+			"started too many lists; retry from the first page", index), data, apimsg.RetrySoon).Err()
 	}
 	x.state, x.expires = pinReading, time.Now().Add(pinTTL)
 	return cursor{pin: number, view: x.view, at: snapshot.Cursor(binary.BigEndian.Uint64(b[16:])), filter: binary.BigEndian.Uint32(b[24:])}, nil

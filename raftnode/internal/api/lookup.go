@@ -8,6 +8,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/events"
 	"github.com/berth/berth/snapshot"
 )
@@ -70,7 +71,7 @@ func (s *Server) chosenAt(v *snapshot.View, id placement.Identity, e placement.E
 	if g := s.backend.Group(); g != nil {
 		for _, event := range g.Events().History(id, 2, v.Index).Events {
 			if event.Type == events.Placed && event.Epoch == e.Epoch {
-				return timeOf(event.Time)
+				return apimsg.Time(event.Time)
 			}
 		}
 	}

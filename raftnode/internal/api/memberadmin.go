@@ -11,6 +11,7 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/snapshot"
 )
@@ -61,7 +62,7 @@ func (s *Server) DrainMember(ctx context.Context, req *apiv1.DrainMemberRequest)
 	v = t.group.View()
 	resp := &apiv1.DrainMemberResponse{Changed: r.Verdict == placement.Done, Read: s.readInfo(ctx, v)}
 	if m := v.Incarnation(m.Incarnation); m != nil {
-		resp.Member = memberMessage(m, v.MemberLoad(m.Incarnation))
+		resp.Member = apimsg.Member(m, v.MemberLoad(m.Incarnation))
 		resp.Member.LeaseLeft = durationpb.New(t.driver.LeaseLeft(m.Incarnation))
 	}
 	return resp, nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
 )
 
@@ -38,7 +39,7 @@ func (s *Server) ListMembers(ctx context.Context, req *apiv1.ListMembersRequest)
 	resp := &apiv1.ListMembersResponse{Read: s.readInfo(ctx, v), CompleteIndex: group.CompleteIndex(v)}
 	paged, size, bytes := req.PageSize != 0 || req.PageToken != "", pageSize(req.PageSize, pageMax), 0
 	for i, m := range members {
-		out := memberMessage(m, v.MemberLoad(m.Incarnation))
+		out := apimsg.Member(m, v.MemberLoad(m.Incarnation))
 		if !group.Complete(v, m.Ended) {
 			out.State = apiv1.Member_ENDING // a server with a read lease may still report it as an owner
 		}

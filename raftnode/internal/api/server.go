@@ -10,6 +10,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/watch"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -43,7 +44,7 @@ type Server struct {
 	backend   Backend
 	tracer    trace.Tracer // nil if tracing is off
 	pins      listPins
-	watching  *watching
+	watching  *watch.Service
 	exports   exportSlots
 	memory    requestMemory
 	admission *admissionControl
@@ -55,10 +56,12 @@ type Server struct {
 
 // New returns the API server for b. t creates spans for the waits within a call, and may be nil.
 func New(b Backend, t trace.Tracer) *Server {
-	return &Server{
-		backend: b, tracer: t, watching: newWatching(), exports: make(exportSlots, exportsMax),
+	s := &Server{
+		backend: b, tracer: t, exports: make(exportSlots, exportsMax),
 		admission: newAdmissionControl(), stopping: make(chan struct{}),
 	}
+	s.watching = s.newWatchService()
+	return s
 }
 
 // Stop ends member streams and watches, whose clients then reconnect to another server, and drops

@@ -1,157 +1,34 @@
 package api
 
 import (
-	"context"
-	"errors"
-	"fmt"
-	"sync/atomic"
-	"time"
-
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/mem"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/group"
-	"github.com/berth/berth/snapshot"
+	"github.com/berth/berth/raftnode/internal/watch"
 )
 
-const (
-	// watchersMax limits the watchers of one server. A stalled watcher holds up to 200 KiB: gRPC's
-	// send buffer and one pending message. A lower limit would not let every process of a large
-	// site watch.
-	watchersMax = 2048
-	// markInterval is the longest time between marks while the log advances, and idleMarkInterval
-	// while it does not.
-	markInterval     = time.Second
-	idleMarkInterval = 5 * time.Second
-	// leaderlessTimeout is how long a server without a known leader keeps its watchers. An election
-	// takes about a second.
-	leaderlessTimeout = 5 * time.Second
-)
-
-// watching is the state that all watchers of a server share.
-type watching struct {
-	count   atomic.Int64
-	sent    atomic.Uint64
-	resets  atomic.Uint64
-	views   watchViews
-	encoded encodedEventCache
-	ended   endedMemberCache
-}
-
-func newWatching() *watching { return &watching{} }
-
-// Watching holds a server's watch statistics.
-type Watching struct {
-	// Watchers is the number of open watches.
-	Watchers int64
-	// Sent counts the events sent to all watchers. Resets counts the snapshots sent to watchers
-	// that had lost events.
-	Sent, Resets uint64
-}
-
-// Watching returns the server's watch statistics.
-func (s *Server) Watching() Watching {
-	w := s.watching
-	return Watching{w.count.Load(), w.sent.Load(), w.resets.Load()}
+func (s *Server) newWatchService() *watch.Service {
+	return watch.New(watch.Config{
+		Name:     func() string { return s.backend.Self().Name },
+		Source:   func() (watch.Source, error) { return s.group() },
+		ReadView: s.boundedReadView,
+		Stopping: s.stopping,
+	})
 }
 
 // Watch streams the events that match a request, in log order.
 func (s *Server) Watch(req *apiv1.WatchRequest, stream grpc.ServerStreamingServer[apiv1.WatchResponse]) error {
-	filter, err := watchFilterOf(req)
-	if err != nil {
-		return err
-	}
-	if s.watching.count.Add(1) > watchersMax {
-		s.watching.count.Add(-1)
-		return fail(apiv1.ReasonOverloaded, nil, "cannot start a watch: this server already has the maximum of %d watchers", watchersMax)
-	}
-	defer s.watching.count.Add(-1)
-	g, err := s.group()
-	if err != nil {
-		return err
-	}
-	w := &watcher{server: s, stream: stream, filter: filter, group: g, ring: g.Events()}
-	if err := w.start(stream.Context(), req); err != nil {
-		return asStatus(err)
-	}
-	return asStatus(w.run(stream.Context()))
+	return asStatus(s.watching.Watch(req, stream))
 }
 
-// start determines the stream's start position, and sends the initial mark or snapshot.
-func (w *watcher) start(ctx context.Context, req *apiv1.WatchRequest) error {
-	if req.Since == nil {
-		v, err := w.server.boundedReadView(ctx)
-		if err != nil {
-			return err
-		}
-		if req.Snapshot {
-			return w.reset(ctx, apiv1.WatchReset_BEGIN)
-		}
-		return w.resumeAfter(ctx, v.Index, true)
-	}
-	if leader, _ := w.group.Leader(); leader == "" {
-		return leaderlessError() // a mark would wrongly imply that nothing has happened
-	}
-	if w.group.View().Index < *req.Since {
-		// Only an up-to-date view shows which indexes exist, and in which generation.
-		if _, err := w.server.boundedReadView(ctx); err != nil {
-			return err
-		}
-	}
-	// Check the generation first, to avoid waiting for an index of another generation.
-	if own := w.generation(); req.Generation != nil && *req.Generation != own {
-		if req.Snapshot {
-			return w.reset(ctx, apiv1.WatchReset_RESTORED)
-		}
-		data := map[string]string{"generation": fmt.Sprint(own)}
-		return fail(apiv1.ReasonIndexCompacted, data, "index %d belongs to recovery generation %d, but the cluster was restored and is in generation %d", *req.Since, *req.Generation, own)
-	}
-	if err := w.awaitIndex(ctx, *req.Since); err != nil {
-		return err
-	}
-	return w.resumeAfter(ctx, *req.Since, req.Snapshot)
-}
+// Watching returns the server's watch statistics.
+func (s *Server) Watching() watch.Stats { return s.watching.Stats() }
 
-// awaitIndex waits briefly for this server to reach index, because the client may have seen it on a
-// server that is slightly ahead of the leader. It returns INVALID_ARGUMENT if the index does not
-// arrive.
-func (w *watcher) awaitIndex(ctx context.Context, index uint64) error {
-	soon, end := context.WithTimeout(ctx, markInterval)
-	defer end()
-	_, err := w.group.AwaitIndex(soon, index)
-	if errors.Is(err, context.DeadlineExceeded) {
-		return invalid("index %d does not exist yet: the newest is %d", index, w.group.View().Index)
+// Marshal implements [encoding.CodecV2]. It passes a [watch.Encoded] message through unchanged.
+func (c *codec) Marshal(message any) (mem.BufferSlice, error) {
+	if b, ok := message.(watch.Encoded); ok {
+		return mem.BufferSlice{mem.SliceBuffer(b)}, nil
 	}
-	return err
-}
-
-// resumeAfter starts the stream after index. If those events are no longer retained, it sends a
-// snapshot if the request allows one, and otherwise returns INDEX_COMPACTED.
-func (w *watcher) resumeAfter(ctx context.Context, index uint64, snapshot bool) error {
-	at, ok := w.ring.After(index)
-	if ok {
-		w.at, w.index = at, index
-		return w.mark()
-	}
-	if snapshot {
-		return w.reset(ctx, apiv1.WatchReset_COMPACTED)
-	}
-	after, last := w.ring.Span()
-	data := map[string]string{"oldest": fmt.Sprint(after), "index": fmt.Sprint(last), "server": w.server.backend.Self().Name}
-	return fail(apiv1.ReasonIndexCompacted, data, "the events after index %d are no longer retained: this server has only those after index %d", index, after)
-}
-
-func (w *watcher) generation() uint32 { return uint32(w.group.View().Cluster.Generation) }
-
-// leaderlessError returns the error for a server that has lost contact with the leader.
-func leaderlessError() error {
-	return fail(apiv1.ReasonNoLeader, nil, "this server has no known leader and may be missing events")
-}
-
-// stoppingError returns the error for a server that is stopping.
-func stoppingError() error { return outcomeError(group.ErrClosed) }
-
-// markMessage returns a mark at index from a server whose newest view is v.
-func markMessage(v *snapshot.View, index uint64, server string) *apiv1.WatchMark {
-	return &apiv1.WatchMark{Index: index, Generation: uint32(v.Cluster.Generation), Time: timeMessage(v.Time), ServedBy: server, Newest: v.Index}
+	return c.CodecV2.Marshal(message)
 }

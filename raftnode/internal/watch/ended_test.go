@@ -1,4 +1,4 @@
-package api
+package watch
 
 import (
 	"fmt"
@@ -71,13 +71,13 @@ func endTogether(t *testing.T, members, each, others int) endedMembers {
 }
 
 // watch is somebody who wants everything, and is told of all ends. It returns what he is told of.
-func (x *endedMembers) watch(t *testing.T, s *Server, told func()) map[placement.Identity]placement.MemberID {
+func (x *endedMembers) watch(t *testing.T, s *Service, told func()) map[placement.Identity]placement.MemberID {
 	t.Helper()
 	filter, err := watchFilterOf(&apiv1.WatchRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	w, all := &watcher{server: s, ring: x.ring, filter: filter}, map[placement.Identity]placement.MemberID{}
+	w, all := &watcher{service: s, ring: x.ring, filter: filter}, map[placement.Identity]placement.MemberID{}
 	for i := range x.ends {
 		err := w.eachEnded(x.at+events.Reading(i), &x.ends[i], func(e *events.Event) error {
 			all[e.Identity] = e.Member
@@ -101,7 +101,7 @@ func TestWatcher_MembersEnd_ManyWatch_StateIsLookedThroughOnce(t *testing.T) {
 		x := endTogether(t, members, 2, 50_000)
 		least := time.Hour
 		for range 5 { // something else may want the processor
-			s, begin := &Server{watching: newWatching()}, time.Now()
+			s, begin := New(Config{}), time.Now()
 			for range watchers {
 				if told := x.watch(t, s, func() {}); len(told) != 2*members {
 					t.Fatalf("%d are told of %d", len(told), 2*members)
@@ -126,10 +126,10 @@ func TestWatcher_MembersEnd_EachPlacementIsToldOnce(t *testing.T) {
 		t.Skip("slow")
 	}
 	for _, n := range [][2]int{{1, 3*messageItemsMax + 1}, {3, 2 * messageItemsMax}, {2, endedPlacementsMax/2 + 1}} {
-		x, s, count := endTogether(t, n[0], n[1], 100), &Server{watching: newWatching()}, 0
+		x, s, count := endTogether(t, n[0], n[1], 100), New(Config{}), 0
 		told := x.watch(t, s, func() {
 			if count++; count%messageItemsMax == 0 {
-				s.watching.ended.list = nil
+				s.ended.list = nil
 			}
 		})
 		if len(told) != n[0]*n[1] || count != len(told) {
@@ -150,19 +150,19 @@ func TestWatcher_RackFails_EndsByMember_AreAllTold(t *testing.T) {
 		t.Skip("slow")
 	}
 	const members = events.ViewsMax + 1
-	x, s := endTogether(t, members, endedPlacementsMax/members+1, 0), &Server{watching: newWatching()}
+	x, s := endTogether(t, members, endedPlacementsMax/members+1, 0), New(Config{})
 	filter, err := watchFilterOf(&apiv1.WatchRequest{EndsByMember: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &watcher{server: s, ring: x.ring, filter: filter}
+	w := &watcher{service: s, ring: x.ring, filter: filter}
 	for i := range x.ends {
 		if err := w.emit(x.at+events.Reading(i), &x.ends[i]); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if w.lost || w.count != members || len(s.watching.ended.list) != 0 {
-		t.Errorf("of %d members that ended %d events are told; lost: %t; what %d log entries ended was looked for", members, w.count, w.lost, len(s.watching.ended.list))
+	if w.lost || w.count != members || len(s.ended.list) != 0 {
+		t.Errorf("of %d members that ended %d events are told; lost: %t; what %d log entries ended was looked for", members, w.count, w.lost, len(s.ended.list))
 	}
 }
 
@@ -228,7 +228,7 @@ func TestWatcher_EndsByMember_FilterLeavesMembersOut_PlacementsAreTold(t *testin
 		if err != nil {
 			t.Fatal(err)
 		}
-		w := &watcher{server: &Server{watching: newWatching()}, ring: e.ring, filter: filter}
+		w := &watcher{service: New(Config{}), ring: e.ring, filter: filter}
 		for i := range e.ends {
 			if err := w.emit(e.at+events.Reading(i), &e.ends[i]); err != nil {
 				t.Fatal(err)

@@ -1,4 +1,4 @@
-package api
+package watch
 
 import (
 	"fmt"
@@ -47,18 +47,15 @@ func TestWatcher_RetryThrottled_IsToldToWhoWantsIt(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w := &watcher{server: New(nil, nil), filter: filter, ring: &events.Ring{}}
+		w := &watcher{service: New(Config{}), filter: filter, ring: &events.Ring{}}
 		for i, e := range []*events.Event{e, &throttled} {
 			if err := w.emit(events.Reading(i), e); err != nil {
 				t.Fatal(err)
 			}
 		}
-		b, err := Codec().Marshal(encoded(appendPartial(w.out)))
-		if err != nil {
-			t.Fatal(err)
-		}
+		b := appendPartial(w.out)
 		said, got := &apiv1.WatchResponse{}, ""
-		if err := Codec().Unmarshal(b, said); err != nil {
+		if err := proto.Unmarshal(b, said); err != nil {
 			t.Fatal(err)
 		}
 		for _, x := range said.Events {

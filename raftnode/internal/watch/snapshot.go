@@ -1,4 +1,4 @@
-package api
+package watch
 
 import (
 	"context"
@@ -9,8 +9,12 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/snapshot"
 )
+
+// claimsPerRecord is how many claims one lock record holds. A lock with more takes several records.
+const claimsPerRecord = 100
 
 // reset sends a snapshot of the matching records and positions the stream after it. It starts over
 // if the client is so slow that the view is dropped or the following events are lost.
@@ -20,7 +24,7 @@ func (w *watcher) reset(ctx context.Context, why apiv1.WatchReset_Why) error {
 	for evict := true; ; evict = false {
 		w.out, w.count, w.lost = nil, 0, false
 		if why != apiv1.WatchReset_BEGIN {
-			w.server.watching.resets.Add(1)
+			w.service.resets.Add(1)
 		}
 		p, err := w.pin(ctx, evict)
 		if err != nil {
@@ -123,11 +127,11 @@ func (f *watchFilter) classes() (list []func(*stateScan, *snapshot.View) bool) {
 }
 
 func (s *stateScan) placements(v *snapshot.View) (complete bool) {
-	s.cursor, complete = v.Scan(snapshot.Filter{Kind: s.filter.kind, Prefix: s.filter.prefix, Member: s.filter.member}, s.cursor, listScanMax, func(p snapshot.Placement) bool {
+	s.cursor, complete = v.Scan(snapshot.Filter{Kind: s.filter.kind, Prefix: s.filter.prefix, Member: s.filter.member}, s.cursor, scanMax, func(p snapshot.Placement) bool {
 		if s.full() {
 			return false
 		}
-		s.add(&apiv1.WatchRecord{Placement: placementMessage(p.Identity, p.Entry, p.Owner)})
+		s.add(&apiv1.WatchRecord{Placement: apimsg.Placement(p.Identity, p.Entry, p.Owner)})
 		return true
 	})
 	return complete
@@ -144,14 +148,14 @@ func (s *stateScan) members(v *snapshot.View) (complete bool) {
 			return false
 		}
 		s.cursor = n
-		s.add(&apiv1.WatchRecord{Member: memberMessage(m, load)})
+		s.add(&apiv1.WatchRecord{Member: apimsg.Member(m, load)})
 	}
 	return true
 }
 
 func (s *stateScan) kinds(v *snapshot.View) (complete bool) {
 	if s.live == nil {
-		s.live = liveMembers(v)
+		s.live = apimsg.LiveMembers(v)
 	}
 	for name := range v.Kinds() {
 		if name <= s.name || s.filter.kind != "" && name != s.filter.kind {
@@ -161,7 +165,7 @@ func (s *stateScan) kinds(v *snapshot.View) (complete bool) {
 			return false
 		}
 		s.name = name
-		s.add(&apiv1.WatchRecord{Kind: kindMessage(v, name, s.live[name])})
+		s.add(&apiv1.WatchRecord{Kind: apimsg.Kind(v, name, s.live[name])})
 	}
 	return true
 }
@@ -176,7 +180,7 @@ func (s *stateScan) blocks(v *snapshot.View) (complete bool) {
 		s.name = b.Key()
 		if s.filter.wants(apiv1.Event_BLOCK_ADDED, b.Identity, b.Member) || s.filter.wants(apiv1.Event_BLOCK_REMOVED, b.Identity, b.Member) ||
 			b.By == fsm.BlockedByCrashes && b.Member == "" && s.filter.wants(apiv1.Event_RETRY_THROTTLED, b.Identity, "") {
-			s.add(&apiv1.WatchRecord{Block: blockMessage(&b)})
+			s.add(&apiv1.WatchRecord{Block: apimsg.Block(&b)})
 		}
 	}
 	return true
@@ -216,7 +220,7 @@ func (s *stateScan) locks(v *snapshot.View) (complete bool) {
 			claims = append(claims, &apiv1.LockClaim{
 				Token: uint64(c.Token), Session: uint64(c.Session), Holder: holder.Holder, Mode: apiv1.LockMode_Name(c.Mode), Held: held, Lost: apiv1.LockClaim_Loss(c.Lost),
 			})
-			if len(claims) == claimsPerLock {
+			if len(claims) == claimsPerRecord {
 				flush()
 			}
 		}

@@ -1,4 +1,4 @@
-package api
+package watch
 
 import (
 	"testing"
@@ -12,7 +12,7 @@ import (
 // fullViews returns a watcher whose server has no room for its view, and the pins that take it.
 func fullViews(t *testing.T) (*watcher, *restoring, []*watchPin) {
 	g := &restoring{}
-	w := &watcher{server: New(nil, nil), group: g, ring: &events.Ring{}}
+	w := &watcher{service: New(Config{}), source: g, ring: &events.Ring{}}
 	var pins []*watchPin
 	for range watchViewsMax {
 		g.view = &snapshot.View{Index: uint64(len(pins))}
@@ -43,7 +43,7 @@ func TestWatchViews_StalledReaders(t *testing.T) {
 			}
 		}
 		pinned := func() int {
-			views := &w.server.watching.views
+			views := &w.service.views
 			views.mu.Lock()
 			defer views.mu.Unlock()
 			return len(views.list)

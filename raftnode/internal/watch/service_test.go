@@ -1,4 +1,4 @@
-package api
+package watch
 
 import (
 	"context"
@@ -13,6 +13,11 @@ import (
 	"github.com/berth/berth/raftnode/internal/events"
 )
 
+func reasonOf(err error) apiv1.Reason {
+	r, _, _ := apiv1.ReasonOf(err)
+	return r
+}
+
 // noStream is a stream that nothing is sent on.
 type noStream struct {
 	grpc.ServerStreamingServer[apiv1.WatchResponse]
@@ -22,12 +27,12 @@ func (noStream) Context() context.Context { return context.Background() }
 
 // More than there is room for are refused with a reason, and leave the room as it is.
 func TestWatch_TooMany_AreRefused(t *testing.T) {
-	s := New(nil, nil)
-	s.watching.count.Store(watchersMax)
+	s := New(Config{})
+	s.count.Store(watchersMax)
 	if err := s.Watch(&apiv1.WatchRequest{}, noStream{}); reasonOf(err) != apiv1.ReasonOverloaded {
 		t.Errorf("one more: %v", err)
 	}
-	if got := s.Watching(); got.Watchers != watchersMax {
+	if got := s.Stats(); got.Watchers != watchersMax {
 		t.Errorf("then there are %d", got.Watchers)
 	}
 }
@@ -48,12 +53,9 @@ func TestWires_AreTheMessage(t *testing.T) {
 		t.Error("another event is taken for it")
 	}
 	mark := &apiv1.WatchMark{Index: 8, Generation: 1, ServedBy: "s1"}
-	b, err := Codec().Marshal(encoded(appendMessage(appendPartial(append(append([]byte{}, x.parts[0]...), x.parts[1]...)), fieldMark, mark)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := appendMessage(appendPartial(append(append([]byte{}, x.parts[0]...), x.parts[1]...)), fieldMark, mark)
 	got := &apiv1.WatchResponse{}
-	if err := Codec().Unmarshal(b, got); err != nil {
+	if err := proto.Unmarshal(b, got); err != nil {
 		t.Fatal(err)
 	}
 	want := &apiv1.WatchResponse{
@@ -133,16 +135,13 @@ func TestWatcher_PlacedAgainAsItsOwnerEnds_EndIsToldFirst(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w := &watcher{server: New(nil, nil), filter: filter, ring: &events.Ring{}}
+		w := &watcher{service: New(Config{}), filter: filter, ring: &events.Ring{}}
 		if err := w.emit(1, e); err != nil {
 			t.Fatal(err)
 		}
-		b, err := Codec().Marshal(encoded(appendPartial(w.out)))
-		if err != nil {
-			t.Fatal(err)
-		}
+		b := appendPartial(w.out)
 		said := &apiv1.WatchResponse{}
-		if err := Codec().Unmarshal(b, said); err != nil {
+		if err := proto.Unmarshal(b, said); err != nil {
 			t.Fatal(err)
 		}
 		got := ""

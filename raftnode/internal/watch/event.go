@@ -1,10 +1,11 @@
-package api
+package watch
 
 import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/events"
 	"github.com/berth/berth/snapshot"
 )
@@ -58,7 +59,7 @@ func subject(e *events.Event) (placement.Identity, placement.MemberID) {
 // watchMessage converts a ring event to an API event of type t.
 func watchMessage(e *events.Event, t apiv1.Event_Type) *apiv1.Event {
 	out := &apiv1.Event{
-		Index: e.Index, Time: timeMessage(e.Time), Type: t, Kind: e.Identity.Kind, Key: e.Identity.Key,
+		Index: e.Index, Time: apimsg.Timestamp(e.Time), Type: t, Kind: e.Identity.Kind, Key: e.Identity.Key,
 		Member: string(e.Member), Incarnation: uint64(e.Incarnation), Epoch: uint64(e.Epoch), Cause: e.Cause.String(),
 	}
 	if e.Request != (snapshot.RequestID{}) {
@@ -70,7 +71,7 @@ func watchMessage(e *events.Event, t apiv1.Event_Type) *apiv1.Event {
 	case apiv1.Event_FAILED:
 		out.Failure = e.Failure.String()
 	case apiv1.Event_MEMBER_JOINED:
-		out.Joined = memberMessage(e.Detail.Member, snapshot.Load{})
+		out.Joined = apimsg.Member(e.Detail.Member, snapshot.Load{})
 	case apiv1.Event_MEMBER_LEFT, apiv1.Event_MEMBER_EXPIRED:
 		out.Placements = e.Detail.Owned
 	case apiv1.Event_SESSION_OPENED, apiv1.Event_SESSION_ENDED:
@@ -78,10 +79,10 @@ func watchMessage(e *events.Event, t apiv1.Event_Type) *apiv1.Event {
 	case apiv1.Event_BLOCK_ADDED, apiv1.Event_BLOCK_REMOVED:
 		b := e.Detail.Block
 		out.Kind, out.Key, out.Member, out.Reason = b.Identity.Kind, b.Identity.Key, string(b.Member), b.Reason
-		out.Placements, out.Block = b.Placements, blockMessage(&b.Block)
+		out.Placements, out.Block = b.Placements, apimsg.Block(&b.Block)
 	case apiv1.Event_RETRY_THROTTLED:
 		b := e.Detail.Block
-		out.Reason, out.Failure, out.Crashes, out.Until = b.Reason, e.Failure.String(), b.Crashes, blockMessage(&b.Block).Until
+		out.Reason, out.Failure, out.Crashes, out.Until = b.Reason, e.Failure.String(), b.Crashes, apimsg.Block(&b.Block).Until
 	case apiv1.Event_LEADER_CHANGED:
 		out.Server, out.Term = e.Detail.Server, e.Detail.Term
 	case apiv1.Event_LOCK_QUEUED, apiv1.Event_LOCK_GRANTED, apiv1.Event_LOCK_RELEASED, apiv1.Event_LOCK_LOST:
@@ -105,6 +106,6 @@ func endOfPlacement(end *events.Event, id placement.Identity, owned placement.En
 // visible on all servers.
 func completedMessage(unsettled, completed *events.Event) *apiv1.Event {
 	out := watchMessage(unsettled, apiv1.Event_REMOVED)
-	out.Index, out.Time, out.UnsettledIndex = completed.Index, timeMessage(completed.Time), unsettled.Index
+	out.Index, out.Time, out.UnsettledIndex = completed.Index, apimsg.Timestamp(completed.Time), unsettled.Index
 	return out
 }

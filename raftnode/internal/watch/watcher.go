@@ -1,4 +1,4 @@
-package api
+package watch
 
 import (
 	"context"
@@ -21,21 +21,14 @@ const (
 	messageBytesTarget = 64 << 10
 )
 
-// stateSource is what a watcher needs from its server's Raft group.
-type stateSource interface {
-	View() *snapshot.View
-	AwaitIndex(ctx context.Context, index uint64) (*snapshot.View, error)
-	Leader() (server string, term uint64)
-}
-
 // watcher is one event stream. Only the goroutine of its call uses it. While that goroutine waits
 // for a slow client, it retains only a ring position and the message being sent.
 type watcher struct {
-	server *Server
-	stream grpc.ServerStreamingServer[apiv1.WatchResponse]
-	filter *watchFilter
-	group  stateSource
-	ring   *events.Ring
+	service *Service
+	stream  grpc.ServerStreamingServer[apiv1.WatchResponse]
+	filter  *watchFilter
+	source  Source
+	ring    *events.Ring
 
 	at       events.Reading
 	index    uint64    // all events up to this index were sent or are in out
@@ -64,10 +57,10 @@ func (w *watcher) run(ctx context.Context) error {
 			case <-changed:
 			case <-timer.C:
 			case <-ctx.Done():
-			case <-w.server.stopping:
+			case <-w.service.config.Stopping:
 			}
 		}
-		if leader, _ := w.group.Leader(); leader != "" {
+		if leader, _ := w.source.Leader(); leader != "" {
 			leaderlessSince = time.Time{}
 		} else if leaderlessSince.IsZero() {
 			leaderlessSince = time.Now()
@@ -77,7 +70,7 @@ func (w *watcher) run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-w.server.stopping:
+		case <-w.service.config.Stopping:
 			return stoppingError()
 		default:
 		}
@@ -134,7 +127,7 @@ func (w *watcher) emit(at events.Reading, e *events.Event) error {
 		if t == apiv1.Event_UNSPECIFIED || !w.filter.wants(t, id, member) {
 			continue
 		}
-		x := w.server.watching.encoded.get(w.ring, at, e, [2]apiv1.Event_Type{first, second})
+		x := w.service.encoded.get(w.ring, at, e, [2]apiv1.Event_Type{first, second})
 		if err := w.add(x.parts[i]); err != nil {
 			return err
 		}
@@ -163,7 +156,7 @@ func (w *watcher) eachEnded(at events.Reading, end *events.Event, f func(*events
 	var found []*events.Event
 	for next, complete, ok := snapshot.Cursor(0), false, false; !complete; {
 		found = found[:0]
-		next, complete, ok = w.server.watching.ended.scan(w.ring, at, end, next, func(id placement.Identity, e placement.Entry) bool {
+		next, complete, ok = w.service.ended.scan(w.ring, at, end, next, func(id placement.Identity, e placement.Entry) bool {
 			if len(found) == messageItemsMax {
 				return false
 			}
@@ -254,11 +247,11 @@ func (w *watcher) partial() bool { return w.markedAt.IsZero() }
 // w.index.
 func (w *watcher) mark() error {
 	w.markedAt, w.marked = time.Now(), w.index
-	return w.send(appendMessage(w.out, fieldMark, markMessage(w.group.View(), w.index, w.server.backend.Self().Name)))
+	return w.send(appendMessage(w.out, fieldMark, markMessage(w.source.View(), w.index, w.service.config.Name())))
 }
 
 func (w *watcher) send(b []byte) error {
-	w.server.watching.sent.Add(uint64(w.count))
+	w.service.sent.Add(uint64(w.count))
 	w.out, w.count = nil, 0
-	return w.stream.SendMsg(encoded(b))
+	return w.stream.SendMsg(Encoded(b))
 }

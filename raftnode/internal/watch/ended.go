@@ -1,4 +1,4 @@
-package api
+package watch
 
 import (
 	"slices"
@@ -60,7 +60,7 @@ func (e *endedMemberCache) scan(
 		if v == nil || x.members > events.ViewsMax { // a scan per member would take much longer than a snapshot
 			return from, false, false
 		}
-		next, complete = v.ScanEnded(end.Incarnation, from, listScanMax, take)
+		next, complete = v.ScanEnded(end.Incarnation, from, scanMax, take)
 		return next, complete, true
 	}
 	list := x.byOwner()[end.Incarnation]

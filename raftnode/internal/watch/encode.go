@@ -1,9 +1,8 @@
-package api
+package watch
 
 import (
 	"sync/atomic"
 
-	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
@@ -11,16 +10,8 @@ import (
 	"github.com/berth/berth/raftnode/internal/events"
 )
 
-// encoded is a message in wire format.
-type encoded []byte
-
-// Marshal implements [encoding.CodecV2].
-func (c *codec) Marshal(message any) (mem.BufferSlice, error) {
-	if b, ok := message.(encoded); ok {
-		return mem.BufferSlice{mem.SliceBuffer(b)}, nil
-	}
-	return c.CodecV2.Marshal(message)
-}
+// Encoded is a message in wire format. The gRPC codec must send it unchanged.
+type Encoded []byte
 
 // encodedEventsMax is the size of the cache. It covers watchers that keep up with the log.
 const encodedEventsMax = 4096

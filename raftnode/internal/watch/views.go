@@ -1,4 +1,4 @@
-package api
+package watch
 
 import (
 	"context"
@@ -18,6 +18,8 @@ const (
 	// stallTimeout is how long all readers of a view must have read nothing before it can be
 	// evicted. It is also the longest that any number of such readers can delay another watcher.
 	stallTimeout = time.Second
+	// pinTTL is how long a view stays pinned after a reader last took a page.
+	pinTTL = time.Minute
 )
 
 // watchViews pins the views of the snapshots that are being sent. Watchers share a view if it is
@@ -47,12 +49,12 @@ type watchPin struct {
 // cannot follow the previous view, so pin waits for the new one.
 func (w *watcher) pin(ctx context.Context, evict bool) (*watchPin, error) {
 	after, _ := w.ring.Span()
-	if _, err := w.group.AwaitIndex(ctx, after); err != nil {
+	if _, err := w.source.AwaitIndex(ctx, after); err != nil {
 		return nil, err
 	}
-	oldest := w.group.View().Index
+	oldest := w.source.View().Index
 	for {
-		p, changed, wait := w.server.watching.views.tryPin(w.ring, w.group.View(), oldest, evict)
+		p, changed, wait := w.service.views.tryPin(w.ring, w.source.View(), oldest, evict)
 		if p != nil {
 			return p, nil
 		}
@@ -61,7 +63,7 @@ func (w *watcher) pin(ctx context.Context, evict bool) (*watchPin, error) {
 		case <-time.After(wait):
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-w.server.stopping:
+		case <-w.service.config.Stopping:
 			return nil, stoppingError()
 		}
 	}

@@ -1,0 +1,12 @@
+// Package watch serves the Watch RPC: a stream of the cluster's events in log order, from any
+// server. docs/watch.md describes what a client sees.
+//
+// Each watcher reads the server's event ring at its own pace, on the goroutine of its call, so a
+// slow client never delays the cluster. A mark tells the client the log index up to which it has
+// all events. If the ring has overwritten events that a watcher still needs, the watcher is reset:
+// it gets a snapshot of the matching records and continues after it.
+//
+// The watchers of a [Service] share three caches, so that the cost of an event grows little with
+// their number: recent events in wire format, the placements of recently ended members, and the
+// views pinned for snapshots.
+package watch
