@@ -4,15 +4,28 @@
 // 	protoc        (unknown)
 // source: lookupclient/apiv1/berth.proto
 
-// The API of a berth cluster: gRPC, and JSON through the HTTP port of every server. Any server takes any call; what
-// only the leader can answer is forwarded to it once, and the answer says so.
+// The API of a berth cluster. Every server serves it over gRPC, and as JSON on its HTTP port. Any
+// server accepts any call. A call that needs the leader is forwarded at most once, and the response
+// names the forwarding server.
 //
-// In JSON, 64-bit numbers are strings and fields that are not set are left out. Errors carry a google.rpc.ErrorInfo
-// whose reason is one of a closed list (`berth explain`), with domain "berth". If a write fails without a reason, treat
-// its outcome as unknown, unless the code is UNIMPLEMENTED, UNAUTHENTICATED or PERMISSION_DENIED.
+// Terms:
+//   - An identity is the name of a virtual actor: a kind and a key.
+//   - A member is a process that hosts activations. Each time it joins, it is a new incarnation.
+//   - A placement assigns an identity to one member, its owner. The placement is settled once the
+//     owner has confirmed it. Its epoch only grows and serves as a fencing token.
+//   - An activation is the running instance of an identity on its owner.
+//   - The barrier is the log index up to which removals are complete: no server can still return a
+//     removed placement from a linearizable read.
+//   - The replicated clock is the leaders' wall clock as recorded in the Raft log.
 //
-// Errors and responses fit gRPC's default limits, 8 KiB of metadata and 4 MiB a message; the server shortens long error
-// messages for that. The one exception is ListMembers without a page size. A page size above 1,000 counts as 1,000.
+// In JSON, 64-bit numbers are strings and unset fields are omitted. Errors carry a
+// google.rpc.ErrorInfo with the domain "berth" and a reason from a fixed list (see
+// `berth explain`). If a write fails without a reason, treat its outcome as unknown, unless the
+// code is UNIMPLEMENTED, UNAUTHENTICATED or PERMISSION_DENIED.
+//
+// Errors and responses fit gRPC's default limits of 8 KiB of metadata and 4 MiB per message; the
+// server truncates long error messages to fit. The one exception is ListMembers without a page
+// size. A page size above 1,000 is treated as 1,000.
 
 package apiv1
 
@@ -38,13 +51,13 @@ type Placement_Phase int32
 
 const (
 	Placement_UNSPECIFIED Placement_Phase = 0
-	// Nobody owns it.
+	// The identity has no owner.
 	Placement_ABSENT Placement_Phase = 1
-	// An owner is chosen and has not confirmed yet.
+	// An owner was chosen and has not confirmed yet.
 	Placement_PENDING Placement_Phase = 2
-	// The owner confirmed.
+	// The owner has confirmed the placement.
 	Placement_SETTLED Placement_Phase = 3
-	// It was removed, and not everybody has seen that.
+	// The placement was removed, but the removal has not yet reached all servers.
 	Placement_TOMBSTONE Placement_Phase = 4
 )
 
@@ -99,9 +112,9 @@ const (
 	Role_UNSPECIFIED Role_Name = 0
 	Role_LEADER      Role_Name = 1
 	Role_FOLLOWER    Role_Name = 2
-	// Takes part without a vote.
+	// Replicates the log but does not vote.
 	Role_NONVOTER Role_Name = 3
-	// Belongs to no cluster yet.
+	// Has not joined or bootstrapped a cluster yet.
 	Role_FORMING Role_Name = 4
 )
 
@@ -154,11 +167,12 @@ type Level_Name int32
 
 const (
 	Level_UNSPECIFIED Level_Name = 0
-	// Linearizable: a server with a read lease answers by itself, any other asks the leader. The default.
+	// Linearizable, and the default. A server that holds a read lease responds locally; other
+	// servers contact the leader.
 	Level_LEASED Level_Name = 1
-	// Linearizable: by a proof of leadership that began after the request arrived.
+	// Linearizable. The leader confirms its leadership with a majority after the request arrives.
 	Level_LEADER Level_Name = 2
-	// What the server has published, however old: the answer says how old it may be.
+	// The server's local state, however old. The response reports its maximum age.
 	Level_STALE Level_Name = 3
 )
 
@@ -215,7 +229,8 @@ const (
 	Member_EXPIRED     Member_State = 4
 	Member_BLOCKED     Member_State = 5
 	Member_SUPERSEDED  Member_State = 6
-	// It is over, and not everybody has seen that: look-ups may still be answered that it owns something.
+	// The incarnation has ended, but that has not yet reached all servers. Lookups may still return
+	// it as an owner.
 	Member_ENDING Member_State = 7
 )
 
@@ -326,9 +341,9 @@ type LockClaim_Loss int32
 
 const (
 	LockClaim_KEPT LockClaim_Loss = 0
-	// Its session did not prove its lease.
+	// The session was not renewed in time.
 	LockClaim_EXPIRED LockClaim_Loss = 1
-	// It was broken.
+	// The claim was revoked by BreakLock.
 	LockClaim_BROKEN LockClaim_Loss = 2
 )
 
@@ -487,17 +502,17 @@ type RebalanceMove_Outcome int32
 
 const (
 	RebalanceMove_UNSPECIFIED RebalanceMove_Outcome = 0
-	// It was not tried.
+	// The move was not attempted.
 	RebalanceMove_PLANNED RebalanceMove_Outcome = 1
-	// The member owns it, under the epoch.
+	// The target member owns the identity.
 	RebalanceMove_MOVED RebalanceMove_Outcome = 2
-	// Another member owns it, under the epoch.
+	// Another member owns the identity, because the target was no longer eligible.
 	RebalanceMove_ELSEWHERE RebalanceMove_Outcome = 3
-	// It was released, or moved by somebody else, before its turn came.
+	// The identity was released, or moved by another client, before this move started.
 	RebalanceMove_OVERTAKEN RebalanceMove_Outcome = 4
-	// It is on its way: whoever asks for it next finds it at the member.
+	// The move is still in progress. The next request for the identity finds it on the target.
 	RebalanceMove_UNFINISHED RebalanceMove_Outcome = 5
-	// Nothing was changed, but for what the error says.
+	// The move was rejected. Nothing changed, except as the error states.
 	RebalanceMove_REFUSED RebalanceMove_Outcome = 6
 )
 
@@ -556,13 +571,13 @@ const (
 	PlacementEvent_UNSPECIFIED PlacementEvent_Type = 0
 	// The member was chosen as the owner.
 	PlacementEvent_PLACED PlacementEvent_Type = 1
-	// The owner confirmed.
+	// The owner has confirmed the placement.
 	PlacementEvent_SETTLED PlacementEvent_Type = 2
-	// The owner that was chosen did not activate it.
+	// The chosen owner did not activate the identity.
 	PlacementEvent_FAILED PlacementEvent_Type = 3
-	// The owner was asked to stop.
+	// The owner was asked to stop the activation.
 	PlacementEvent_STOPPING PlacementEvent_Type = 4
-	// The owner, or the one that was chosen, has it no longer.
+	// The settled or pending owner no longer has the identity.
 	PlacementEvent_REMOVED PlacementEvent_Type = 5
 )
 
@@ -617,13 +632,14 @@ type WatchReset_Why int32
 
 const (
 	WatchReset_UNSPECIFIED WatchReset_Why = 0
-	// It was asked for.
+	// The request asked for a snapshot.
 	WatchReset_BEGIN WatchReset_Why = 1
-	// The reader was too slow, or the server itself was sent a snapshot: events were lost.
+	// Events were lost, because the client read too slowly or the server itself installed a Raft
+	// snapshot.
 	WatchReset_BEHIND WatchReset_Why = 2
-	// What followed since was no longer kept.
+	// The events after since are no longer retained.
 	WatchReset_COMPACTED WatchReset_Why = 3
-	// The cluster was restored: since was an index of another log.
+	// The cluster was restored, so since refers to a different log.
 	WatchReset_RESTORED WatchReset_Why = 4
 )
 
@@ -678,47 +694,54 @@ const (
 	Event_UNSPECIFIED Event_Type = 0
 	// The member was chosen as the owner.
 	Event_PLACED Event_Type = 1
-	// The owner confirmed: the activation started.
+	// The owner confirmed, and the activation started.
 	Event_SETTLED Event_Type = 2
-	// The owner that was chosen did not activate it.
+	// The chosen owner did not activate the identity.
 	Event_FAILED Event_Type = 3
-	// The owner was asked to stop.
+	// The owner was asked to stop the activation.
 	Event_STOPPING Event_Type = 4
-	// The owner has it no longer: it stopped, or ended. Not everybody has seen that; it is placed again after REMOVED at the
-	// earliest.
+	// The owner stopped the activation or ended, but that has not yet reached all servers. The
+	// identity is not placed again before REMOVED.
 	Event_UNSETTLED Event_Type = 5
-	// The placement has ended: nobody can see it any more. The activation terminated, or had not started.
+	// The placement has ended, and no linearizable read returns it. The activation terminated or
+	// never started.
 	Event_REMOVED Event_Type = 6
-	// The member was chosen as the owner since the identity was moved to it. It stands in the place of PLACED.
+	// The member was chosen as the owner because the identity was moved to it. Sent instead of
+	// PLACED.
 	Event_MOVED           Event_Type = 7
 	Event_MEMBER_JOINED   Event_Type = 20
 	Event_MEMBER_DRAINING Event_Type = 21
 	Event_MEMBER_BLOCKED  Event_Type = 22
-	// Another incarnation stands for its name.
+	// Another incarnation is now the current one for the member's name.
 	Event_MEMBER_SUPERSEDED Event_Type = 23
-	// It drains no longer, or stands for its name again, since the incarnation that superseded it has ended.
+	// The member stopped draining, or is the current incarnation again because the one that
+	// superseded it has ended.
 	Event_MEMBER_LIVE Event_Type = 24
-	// It ended. UNSETTLED of what was settled on it follows, or REMOVED of what was not, in no particular order.
+	// The member ended. UNSETTLED events for its settled placements and REMOVED events for its
+	// pending ones follow, in no particular order.
 	Event_MEMBER_LEFT    Event_Type = 25
 	Event_MEMBER_EXPIRED Event_Type = 26
 	Event_SESSION_OPENED Event_Type = 40
 	Event_SESSION_ENDED  Event_Type = 41
 	Event_LOCK_QUEUED    Event_Type = 42
 	Event_LOCK_GRANTED   Event_Type = 43
-	// A claim was given up: that of who held the lock, or that of who waited for it and does no longer. It was held when LOCK_GRANTED of the same
-	// epoch came before.
+	// A holder released the lock or a waiter left the queue. It was a holder if a LOCK_GRANTED with
+	// the same epoch came earlier.
 	Event_LOCK_RELEASED Event_Type = 44
-	// It was taken from its session. It may keep its place for a while.
+	// The lock was revoked from its session. The claim may still occupy the lock for a while.
 	Event_LOCK_LOST    Event_Type = 45
 	Event_KIND_CHANGED Event_Type = 60
-	// The block list has the member or the identity, or says something else of it.
+	// A block list entry for the member or identity was added or updated.
 	Event_BLOCK_ADDED   Event_Type = 61
 	Event_BLOCK_REMOVED Event_Type = 62
-	// The identity crashed so often in a row, when it was activated or later, that it is not placed again for a while: until then,
-	// or until it is unblocked, a Place fails with IDENTITY_BLOCKED, which is no event. Each crash in a row that makes the time longer has an
-	// event of its own. In one log index come FAILED or UNSETTLED of what crashed, BLOCK_ADDED with by = "berth", and right
-	// behind that this; BLOCK_REMOVED is its end. In a snapshot the entry of the block list stands for it. A crash while the
-	// block list has the identity anyway, or is full, holds nothing back.
+	// The identity crashed too many times in a row, during or after activation, and is temporarily
+	// blocked. Until the block expires or is removed, Place fails with IDENTITY_BLOCKED and
+	// produces no event. Each further crash that extends the block has its own event.
+	//
+	// Three events share one log index: FAILED or UNSETTLED for the crash, BLOCK_ADDED with by =
+	// "berth", and immediately after it this one. BLOCK_REMOVED marks the end. In a snapshot, the
+	// block list entry represents the throttling. A crash does not throttle the identity if it is
+	// already blocked or the block list is full.
 	Event_RETRY_THROTTLED Event_Type = 63
 	Event_LEADER_CHANGED  Event_Type = 80
 )
@@ -862,27 +885,28 @@ func (x *Identity) GetKey() string {
 	return ""
 }
 
-// Placement is what is known of one identity.
+// Placement is the state of one identity.
 type Placement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Phase Placement_Phase        `protobuf:"varint,3,opt,name=phase,proto3,enum=berth.v1.Placement_Phase" json:"phase,omitempty"`
-	// The owner and where it is reached.
+	// The owner's name and address.
 	Member  string `protobuf:"bytes,4,opt,name=member,proto3" json:"member,omitempty"`
 	Address string `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
-	// The fencing token: a resource that the activation writes to refuses smaller ones.
+	// The fencing token. A resource that the activation writes to should reject epochs smaller than
+	// the largest it has seen.
 	Epoch uint64 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The owner was asked to stop.
+	// The owner was asked to stop the activation.
 	Draining bool `protobuf:"varint,7,opt,name=draining,proto3" json:"draining,omitempty"`
 	// The owner's incarnation.
 	Incarnation uint64 `protobuf:"varint,8,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// How the owner was chosen.
 	Reason string `protobuf:"bytes,9,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Candidates that failed before the owner.
+	// The number of candidates that failed before this owner.
 	Attempt uint32 `protobuf:"varint,10,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	// In lists of what is not settled: the owner was chosen, or the placement removed, at this moment of the replicated clock or
-	// a little before.
+	// Set in lists of unsettled placements. The owner was chosen, or the placement was removed, at or
+	// shortly before this time on the replicated clock.
 	Since         *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1031,7 +1055,7 @@ func (*Role) Descriptor() ([]byte, []int) {
 	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{2}
 }
 
-// Level is what a read promises.
+// Level is the consistency level of a read.
 type Level struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1068,26 +1092,27 @@ func (*Level) Descriptor() ([]byte, []int) {
 	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{3}
 }
 
-// Read is an answer's proof.
+// Read describes how a response was produced.
 type Read struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The server that answered, and its role.
+	// The responding server and its role.
 	ServedBy string    `protobuf:"bytes,1,opt,name=served_by,json=servedBy,proto3" json:"served_by,omitempty"`
 	Role     Role_Name `protobuf:"varint,2,opt,name=role,proto3,enum=berth.v1.Role_Name" json:"role,omitempty"`
-	// What the answer promises.
+	// The consistency level of the response.
 	Level Level_Name `protobuf:"varint,3,opt,name=level,proto3,enum=berth.v1.Level_Name" json:"level,omitempty"`
-	// The state that answered: term and log index.
+	// The term and log index of the state that was read.
 	Term  uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
 	Index uint64 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
-	// The server that passed the call on, when it was.
+	// The server that forwarded the call, if any.
 	ForwardedBy string `protobuf:"bytes,6,opt,name=forwarded_by,json=forwardedBy,proto3" json:"forwarded_by,omitempty"`
-	// Of an answer under a read lease: the log index that the state had to have, how long the lease still lasted, and the
-	// server and the term that granted it.
+	// Set for a read under a read lease: the lease's floor (the minimum log index that the state must
+	// have), its remaining time, and the server and term that granted it.
 	Floor       uint64               `protobuf:"varint,7,opt,name=floor,proto3" json:"floor,omitempty"`
 	LeaseLeft   *durationpb.Duration `protobuf:"bytes,8,opt,name=lease_left,json=leaseLeft,proto3" json:"lease_left,omitempty"`
 	GrantedBy   string               `protobuf:"bytes,9,opt,name=granted_by,json=grantedBy,proto3" json:"granted_by,omitempty"`
 	GrantedTerm uint64               `protobuf:"varint,10,opt,name=granted_term,json=grantedTerm,proto3" json:"granted_term,omitempty"`
-	// Of a stale answer: the state had everything that was acknowledged so long ago. Not set when the server does not know.
+	// Set for a stale read: the state includes every change acknowledged at least this long ago.
+	// Unset if the server does not know.
 	Age           *durationpb.Duration `protobuf:"bytes,11,opt,name=age,proto3" json:"age,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1200,13 +1225,13 @@ func (x *Read) GetAge() *durationpb.Duration {
 	return nil
 }
 
-// Error is the fate of one item of a batch that failed.
+// Error describes one failed item of a batch.
 type Error struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Reason   string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	Message  string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	Metadata map[string]string      `protobuf:"bytes,3,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// When the same may succeed; not set when nothing is known about that.
+	// How long to wait before a retry may succeed. Unset if unknown.
 	RetryAfter    *durationpb.Duration `protobuf:"bytes,4,opt,name=retry_after,json=retryAfter,proto3" json:"retry_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1275,12 +1300,13 @@ type LookupRequest struct {
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Level Level_Name             `protobuf:"varint,3,opt,name=level,proto3,enum=berth.v1.Level_Name" json:"level,omitempty"`
-	// Say why and since when. The answer is then given in every phase: one that is not settled is no error.
+	// Include an Explanation. The call then succeeds in every phase, even if the placement is not
+	// settled.
 	Explain bool `protobuf:"varint,4,opt,name=explain,proto3" json:"explain,omitempty"`
-	// Refuse to answer from a state that may be older. With STALE alone; zero for any age.
+	// Fail if the state may be older than this. Valid only with STALE; zero allows any age.
 	MaxStaleness *durationpb.Duration `protobuf:"bytes,5,opt,name=max_staleness,json=maxStaleness,proto3" json:"max_staleness,omitempty"`
-	// Wait for a state that has this log index, 300 ms at most, and refuse then: an index that somebody was shown is committed,
-	// and one that is not may never come.
+	// Wait up to 300 ms for the state to reach this log index, then fail. The wait is short because
+	// an index from a response is already committed, and any other index may never be reached.
 	MinIndex      uint64 `protobuf:"varint,6,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1362,7 +1388,7 @@ type LookupResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Placement *Placement             `protobuf:"bytes,1,opt,name=placement,proto3" json:"placement,omitempty"`
 	Read      *Read                  `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"`
-	// When the request asked to explain.
+	// Set if the request set explain.
 	Explanation   *Explanation `protobuf:"bytes,3,opt,name=explanation,proto3" json:"explanation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1419,36 +1445,38 @@ func (x *LookupResponse) GetExplanation() *Explanation {
 	return nil
 }
 
-// Explanation says why a placement is as it is, and since when.
+// Explanation describes why and since when a placement is in its current state.
 type Explanation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The replicated clock of the state that answers.
+	// The replicated clock of the state that was read.
 	Now *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=now,proto3" json:"now,omitempty"`
-	// When the owner was chosen: the log index, and the moment, which lies between these two. Not set when nobody was chosen;
-	// without the index it was in a former recovery generation.
+	// When the owner was chosen: the log index, and lower and upper bounds on the time. All are unset
+	// if no owner was chosen. The index alone is unset if the owner was chosen in an earlier recovery
+	// generation.
 	PlacedIndex uint64                 `protobuf:"varint,2,opt,name=placed_index,json=placedIndex,proto3" json:"placed_index,omitempty"`
 	PlacedFrom  *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=placed_from,json=placedFrom,proto3" json:"placed_from,omitempty"`
 	PlacedTo    *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=placed_to,json=placedTo,proto3" json:"placed_to,omitempty"`
-	// When the owner confirmed, when the answering server remembers it.
+	// When the owner confirmed, if that is still in the responding server's history.
 	SettledIndex uint64                 `protobuf:"varint,5,opt,name=settled_index,json=settledIndex,proto3" json:"settled_index,omitempty"`
 	Settled      *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=settled,proto3" json:"settled,omitempty"`
-	// Of a removal that is not complete: its log index. It is complete when the barrier is there.
+	// The log index of an incomplete removal. The removal completes when the barrier reaches it.
 	RemovedIndex uint64 `protobuf:"varint,7,opt,name=removed_index,json=removedIndex,proto3" json:"removed_index,omitempty"`
 	Barrier      uint64 `protobuf:"varint,8,opt,name=barrier,proto3" json:"barrier,omitempty"`
 	// The owner's state, in lower case.
 	OwnerState string `protobuf:"bytes,9,opt,name=owner_state,json=ownerState,proto3" json:"owner_state,omitempty"`
-	// How the kind is placed, and what the strategy makes of the members: not more than 64 of all.
+	// The kind's strategy, its evaluation of at most 64 members, and the total number of members.
 	Strategy   string                   `protobuf:"bytes,10,opt,name=strategy,proto3" json:"strategy,omitempty"`
 	Candidates []*Explanation_Candidate `protobuf:"bytes,11,rep,name=candidates,proto3" json:"candidates,omitempty"`
 	Members    uint32                   `protobuf:"varint,12,opt,name=members,proto3" json:"members,omitempty"`
-	// The reason of the identity's block, "-" for none given; empty when it is not blocked.
+	// The reason for blocking the identity, or "-" if none was given. Empty if it is not blocked.
 	Blocked string `protobuf:"bytes,13,opt,name=blocked,proto3" json:"blocked,omitempty"`
-	// The member that the identity is on its way to.
+	// The target member of a move in progress.
 	MovingTo string `protobuf:"bytes,14,opt,name=moving_to,json=movingTo,proto3" json:"moving_to,omitempty"`
-	// How often in a row it crashed, and when the last time: it is blocked for a while when that is often.
+	// The number of consecutive crashes and the time of the last. Repeated crashes block the identity
+	// temporarily.
 	Crashes   uint32                 `protobuf:"varint,40,opt,name=crashes,proto3" json:"crashes,omitempty"`
 	LastCrash *timestamppb.Timestamp `protobuf:"bytes,41,opt,name=last_crash,json=lastCrash,proto3" json:"last_crash,omitempty"`
-	// Of a removal that is not complete: what it waits for, when the leader answers.
+	// What an incomplete removal is waiting for. Set only if the leader responds.
 	Hold          *Hold `protobuf:"bytes,15,opt,name=hold,proto3" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1603,19 +1631,20 @@ func (x *Explanation) GetHold() *Hold {
 	return nil
 }
 
-// Hold is what keeps the barrier back, behind which removals are complete.
+// Hold describes what is holding back the barrier, and so delaying removals.
 type Hold struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The server whose read lease does, the log index that it is known to have published, and how long its lease may still
-	// last. Empty when nobody's does.
+	// The server whose read lease holds back the barrier, the last log index it is known to have
+	// published, and the maximum remaining time of its lease. Empty if there is no such server.
 	Server string               `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
 	Index  uint64               `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	Left   *durationpb.Duration `protobuf:"bytes,3,opt,name=left,proto3" json:"left,omitempty"`
 	// How long the oldest removal has waited.
 	Waited *durationpb.Duration `protobuf:"bytes,4,opt,name=waited,proto3" json:"waited,omitempty"`
-	// How long the read leases that former leaders granted may still last: until then the barrier stays where it is.
+	// The maximum remaining time of read leases granted by previous leaders. The barrier does not
+	// advance until then.
 	Former *durationpb.Duration `protobuf:"bytes,5,opt,name=former,proto3" json:"former,omitempty"`
-	// How many read leases there may be.
+	// The number of read leases that may be outstanding.
 	Holders       uint32 `protobuf:"varint,6,opt,name=holders,proto3" json:"holders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1697,11 +1726,11 @@ type BatchLookupRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Identities []*Identity            `protobuf:"bytes,1,rep,name=identities,proto3" json:"identities,omitempty"`
 	Level      Level_Name             `protobuf:"varint,2,opt,name=level,proto3,enum=berth.v1.Level_Name" json:"level,omitempty"`
-	// As of a Lookup.
+	// See LookupRequest.
 	MaxStaleness *durationpb.Duration `protobuf:"bytes,3,opt,name=max_staleness,json=maxStaleness,proto3" json:"max_staleness,omitempty"`
 	MinIndex     uint64               `protobuf:"varint,4,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`
-	// With LEASED, ask the leader about nothing while this server has a read lease. What is not settled here has the error UNSETTLED then, which says
-	// nothing of whether it is placed.
+	// With LEASED, never contact the leader while this server holds a read lease. An identity that is
+	// not settled locally then has the error UNSETTLED, whether or not it is placed.
 	SettledOnly   bool `protobuf:"varint,5,opt,name=settled_only,json=settledOnly,proto3" json:"settled_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1877,15 +1906,16 @@ func (x *LookupResult) GetError() *Error {
 	return nil
 }
 
-// Retry makes a change safe to ask for again after an unknown outcome.
+// Retry makes a write safe to retry after an unknown outcome.
 type Retry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Names the request: a ULID. A server makes one up when it is empty.
+	// A ULID that identifies the request across attempts. If empty, the server generates one.
 	RequestId string `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Set on every attempt but the first.
 	Again bool `protobuf:"varint,2,opt,name=again,proto3" json:"again,omitempty"`
-	// The newest log index that the caller had seen before its first attempt. An attempt that comes when answers after that index are no longer
-	// remembered changes nothing: another one may have been answered.
+	// The highest log index that the caller had seen before its first attempt. If the results after
+	// that index are no longer retained, a retry is not applied, because an earlier attempt may have
+	// been.
 	KnownIndex    uint64 `protobuf:"varint,3,opt,name=known_index,json=knownIndex,proto3" json:"known_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1942,12 +1972,12 @@ func (x *Retry) GetKnownIndex() uint64 {
 	return 0
 }
 
-// Near says where a request comes from. Kinds that are placed by prefer-local look at it.
+// Near describes the origin of a request, for kinds that use the prefer-local strategy.
 type Near struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The name of the nearest member; empty for none.
+	// The name of the nearest member, if any.
 	Member string `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
-	// A label that all members near by carry; an empty name stands for none.
+	// The name and value of a label that all nearby members have. An empty name means no label.
 	Label         string `protobuf:"bytes,2,opt,name=label,proto3" json:"label,omitempty"`
 	Value         string `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2076,7 +2106,7 @@ func (x *PlaceRequest) GetNear() *Near {
 type PlaceResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Placement *Placement             `protobuf:"bytes,1,opt,name=placement,proto3" json:"placement,omitempty"`
-	// This call made the placement.
+	// Whether this call made the placement.
 	Created       bool  `protobuf:"varint,2,opt,name=created,proto3" json:"created,omitempty"`
 	Read          *Read `protobuf:"bytes,3,opt,name=read,proto3" json:"read,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2252,7 +2282,8 @@ type PlaceResult struct {
 	Placement *Placement             `protobuf:"bytes,1,opt,name=placement,proto3" json:"placement,omitempty"`
 	Created   bool                   `protobuf:"varint,2,opt,name=created,proto3" json:"created,omitempty"`
 	Error     *Error                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
-	// The log index of the state that shows the placement. That of the answer may be newer, and the placement have ended by then.
+	// The log index of the state that has this placement. The response's index may be higher, and the
+	// placement may have ended by then.
 	Index         uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2320,10 +2351,10 @@ type RemoveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// Zero for whatever is there.
+	// The expected epoch of the placement. Zero matches any epoch.
 	Epoch uint64 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Retry *Retry `protobuf:"bytes,4,opt,name=retry,proto3" json:"retry,omitempty"`
-	// How long to wait for the owner, at most 10 s; 1 s when it is not set.
+	// How long to wait for the owner. The default is 1 s and the maximum 10 s.
 	Wait          *durationpb.Duration `protobuf:"bytes,5,opt,name=wait,proto3" json:"wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2396,11 +2427,11 @@ func (x *RemoveRequest) GetWait() *durationpb.Duration {
 
 type RemoveResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The removal is complete: nobody can see the placement any more.
+	// Whether the removal is complete: no linearizable read returns the placement any longer.
 	Done bool `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`
-	// What is waited for, in words; empty when done.
+	// A human-readable description of what the operation is waiting for. Empty if done.
 	WaitsFor string `protobuf:"bytes,2,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
-	// The placement that is being removed; not set when done.
+	// The placement being removed. Unset if done.
 	Placement     *Placement `protobuf:"bytes,3,opt,name=placement,proto3" json:"placement,omitempty"`
 	Read          *Read      `protobuf:"bytes,4,opt,name=read,proto3" json:"read,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2469,12 +2500,12 @@ type MoveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// The name of the member that is to own it.
+	// The name of the target member.
 	To string `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
-	// Zero for whatever is there.
+	// The expected epoch of the placement. Zero matches any epoch.
 	Epoch uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Retry *Retry `protobuf:"bytes,5,opt,name=retry,proto3" json:"retry,omitempty"`
-	// How long to wait, at most 10 s; 1 s when it is not set.
+	// How long to wait. The default is 1 s and the maximum 10 s.
 	Wait          *durationpb.Duration `protobuf:"bytes,6,opt,name=wait,proto3" json:"wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2554,11 +2585,11 @@ func (x *MoveRequest) GetWait() *durationpb.Duration {
 
 type MoveResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// It is settled, by another epoch or on that member.
+	// Whether the identity is settled on the target member or with a new epoch.
 	Done bool `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`
-	// What is waited for, in words; empty when done.
+	// A human-readable description of what the operation is waiting for. Empty if done.
 	WaitsFor string `protobuf:"bytes,2,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
-	// The placement as it is now. When the member could not be given it in the end, another one owns it.
+	// The current placement. If the target turned out to be ineligible, another member owns it.
 	Placement     *Placement `protobuf:"bytes,3,opt,name=placement,proto3" json:"placement,omitempty"`
 	Read          *Read      `protobuf:"bytes,4,opt,name=read,proto3" json:"read,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2625,19 +2656,19 @@ func (x *MoveResponse) GetRead() *Read {
 
 type ListRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty for all.
+	// A filter. Empty matches all.
 	Kind   string          `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Member string          `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
 	Phase  Placement_Phase `protobuf:"varint,3,opt,name=phase,proto3,enum=berth.v1.Placement_Phase" json:"phase,omitempty"`
-	// At most 1,000; 50 when it is not set.
+	// The default is 50 and the maximum 1,000.
 	PageSize uint32 `protobuf:"varint,4,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// From the answer before, with the same filters.
+	// The next_page_token of the previous response. The filters must be unchanged.
 	PageToken string `protobuf:"bytes,5,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// What the key begins with; empty for all.
+	// A key prefix. Empty matches all.
 	Prefix string `protobuf:"bytes,6,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// Only what is not settled.
+	// Return only unsettled placements.
 	Unsettled bool `protobuf:"varint,7,opt,name=unsettled,proto3" json:"unsettled,omitempty"`
-	// Count how many more there are, as far as one call looks.
+	// Count the matching placements after this page, up to the scan limit of one call.
 	CountMore     bool `protobuf:"varint,8,opt,name=count_more,json=countMore,proto3" json:"count_more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2735,10 +2766,11 @@ type ListResponse struct {
 	// Empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	Read          *Read  `protobuf:"bytes,3,opt,name=read,proto3" json:"read,omitempty"`
-	// How many follow on later pages, when count_more was set; with more_at_least perhaps more than that.
+	// If count_more was set, the number of placements on later pages. If more_at_least is true, it is
+	// a lower bound.
 	More        uint64 `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
 	MoreAtLeast bool   `protobuf:"varint,5,opt,name=more_at_least,json=moreAtLeast,proto3" json:"more_at_least,omitempty"`
-	// When only what is not settled was asked for, and the leader answers: what removals wait for.
+	// What removals are waiting for. Set only if the request set unsettled and the leader responds.
 	Hold          *Hold `protobuf:"bytes,6,opt,name=hold,proto3" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2825,15 +2857,15 @@ type Member struct {
 	Kinds       []string               `protobuf:"bytes,4,rep,name=kinds,proto3" json:"kinds,omitempty"`
 	Labels      map[string]string      `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Weight      uint32                 `protobuf:"varint,6,opt,name=weight,proto3" json:"weight,omitempty"`
-	// The most placements that it takes; zero for no limit.
+	// The maximum number of placements. Zero means no limit.
 	Capacity uint32       `protobuf:"varint,7,opt,name=capacity,proto3" json:"capacity,omitempty"`
 	State    Member_State `protobuf:"varint,8,opt,name=state,proto3,enum=berth.v1.Member_State" json:"state,omitempty"`
-	// What it owns.
+	// The number of placements that the member owns.
 	Settled uint32 `protobuf:"varint,9,opt,name=settled,proto3" json:"settled,omitempty"`
 	Pending uint32 `protobuf:"varint,10,opt,name=pending,proto3" json:"pending,omitempty"`
-	// How long its lease may still last at the longest.
+	// The maximum remaining time of the lease.
 	LeaseLeft *durationpb.Duration `protobuf:"bytes,11,opt,name=lease_left,json=leaseLeft,proto3" json:"lease_left,omitempty"`
-	// The most placements a second that it is asked for while it drains; zero for no bound.
+	// The maximum number of placements released per second while draining. Zero means no limit.
 	DrainRate     uint32 `protobuf:"varint,20,opt,name=drain_rate,json=drainRate,proto3" json:"drain_rate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2955,10 +2987,10 @@ func (x *Member) GetDrainRate() uint32 {
 
 type ListMembersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 1,000; a page also ends before it reaches 4 MiB. Without a page size and a token, the response has all
-	// members and can be larger than that.
+	// At most 1,000; a page also ends before it reaches 4 MiB. Without a page size and a token, the
+	// response has all members and can exceed 4 MiB.
 	PageSize uint32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// From the previous response. Each page is as of its own moment.
+	// The next_page_token of the previous response. Each page may come from a different state.
 	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3012,7 +3044,8 @@ type ListMembersResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Members []*Member              `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
 	Read    *Read                  `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"`
-	// Removals up to this log index are complete: no server answers any more that a member owns what it has released, or owned when it ended.
+	// Removals up to this log index are complete: no server still reports a member as the owner of a
+	// placement that it released, or that it owned when it ended.
 	CompleteIndex uint64 `protobuf:"varint,3,opt,name=complete_index,json=completeIndex,proto3" json:"complete_index,omitempty"`
 	// Empty on the last page.
 	NextPageToken string `protobuf:"bytes,4,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
@@ -3081,10 +3114,11 @@ func (x *ListMembersResponse) GetNextPageToken() string {
 type DrainMemberRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Let new placements come again.
+	// Stop draining and accept new placements again.
 	Off   bool   `protobuf:"varint,2,opt,name=off,proto3" json:"off,omitempty"`
 	Retry *Retry `protobuf:"bytes,3,opt,name=retry,proto3" json:"retry,omitempty"`
-	// The most placements a second that it is asked for; zero for as many as it can let go. It is that of the last call.
+	// The maximum number of placements released per second. Zero means as fast as the member can. The
+	// rate of the most recent call applies.
 	Rate          uint32 `protobuf:"varint,10,opt,name=rate,proto3" json:"rate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3151,7 +3185,7 @@ func (x *DrainMemberRequest) GetRate() uint32 {
 type DrainMemberResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Member *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
-	// This call changed it.
+	// Whether this call changed anything.
 	Changed       bool  `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"`
 	Read          *Read `protobuf:"bytes,3,opt,name=read,proto3" json:"read,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3212,9 +3246,10 @@ func (x *DrainMemberResponse) GetRead() *Read {
 type ExpireMemberRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// From the answer before, or from ListMembers; all that are alive when there are none.
+	// The incarnations to end, from the previous response or from ListMembers. Empty means all live
+	// incarnations.
 	Incarnations []uint64 `protobuf:"varint,2,rep,packed,name=incarnations,proto3" json:"incarnations,omitempty"`
-	// How long to wait, at most 10 s; 1 s when it is not set.
+	// How long to wait. The default is 1 s and the maximum 10 s.
 	Wait          *durationpb.Duration `protobuf:"bytes,3,opt,name=wait,proto3" json:"wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3273,9 +3308,9 @@ func (x *ExpireMemberRequest) GetWait() *durationpb.Duration {
 
 type ExpireMemberResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// They have ended.
+	// Whether the incarnations have ended.
 	Done bool `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`
-	// What is waited for, in words; empty when done.
+	// A human-readable description of what the operation is waiting for. Empty if done.
 	WaitsFor      string   `protobuf:"bytes,2,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
 	Incarnations  []uint64 `protobuf:"varint,3,rep,packed,name=incarnations,proto3" json:"incarnations,omitempty"`
 	Read          *Read    `protobuf:"bytes,4,opt,name=read,proto3" json:"read,omitempty"`
@@ -3341,17 +3376,17 @@ func (x *ExpireMemberResponse) GetRead() *Read {
 	return nil
 }
 
-// BlockEntry is one entry of the block list: of a member, or of an identity.
+// BlockEntry is an entry of the block list, for either a member or an identity.
 type BlockEntry struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Member string                 `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	Kind   string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key    string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
-	// Why, and who wants it.
+	// The reason for the block and the name of its author.
 	Reason string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	By     string                 `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
 	Since  *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=since,proto3" json:"since,omitempty"`
-	// Not set when there is no end.
+	// Unset if the block does not expire.
 	Until         *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=until,proto3" json:"until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3438,9 +3473,9 @@ func (x *BlockEntry) GetUntil() *timestamppb.Timestamp {
 
 type ListBlocksRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 1,000, which is also what stands for zero.
+	// The default and the maximum are 1,000.
 	PageSize uint32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// From the answer before. Each page is as of its own moment.
+	// The next_page_token of the previous response. Each page may come from a different state.
 	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3553,14 +3588,15 @@ func (x *ListBlocksResponse) GetRead() *Read {
 
 type BlockRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Either the member, or kind and key.
+	// Set either member, or kind and key.
 	Member string `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	Kind   string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key    string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
-	// Why, at most 255 bytes, and who wants it, at most 128.
+	// The reason for the block (at most 255 bytes) and the name of its author (at most 128 bytes).
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	By     string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
-	// For how long, by the clocks of the servers; not set for until it is taken off.
+	// The duration of the block, measured by the servers' clocks. If unset, the block lasts until it
+	// is removed.
 	Lasts         *durationpb.Duration `protobuf:"bytes,6,opt,name=lasts,proto3" json:"lasts,omitempty"`
 	Retry         *Retry               `protobuf:"bytes,7,opt,name=retry,proto3" json:"retry,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3649,9 +3685,9 @@ func (x *BlockRequest) GetRetry() *Retry {
 type BlockResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Block *BlockEntry            `protobuf:"bytes,1,opt,name=block,proto3" json:"block,omitempty"`
-	// This call changed the list.
+	// Whether this call changed the block list.
 	Changed bool `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"`
-	// The identity's placement, when it has an owner, who is asked to release it.
+	// The identity's placement, if it has an owner. The owner is asked to release it.
 	Placement     *Placement `protobuf:"bytes,3,opt,name=placement,proto3" json:"placement,omitempty"`
 	Read          *Read      `protobuf:"bytes,4,opt,name=read,proto3" json:"read,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3786,7 +3822,7 @@ func (x *UnblockRequest) GetRetry() *Retry {
 
 type UnblockResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// It was blocked until this call.
+	// Whether this call removed a block.
 	Changed       bool  `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"`
 	Read          *Read `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3837,23 +3873,24 @@ func (x *UnblockResponse) GetRead() *Read {
 	return nil
 }
 
-// Kind is a type of activations.
+// Kind is a type of activation and its placement settings.
 type Kind struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// How the owner is chosen: rendezvous, least-loaded, prefer-local, random-by-index or protoactor-go/1.
+	// How the owner is chosen: rendezvous, least-loaded, prefer-local, random-by-index or
+	// protoactor-go/1.
 	Strategy string `protobuf:"bytes,2,opt,name=strategy,proto3" json:"strategy,omitempty"`
-	// How many candidates are asked, one after the other, before a placement fails.
+	// The number of candidates tried in sequence before a placement fails.
 	Attempts uint32 `protobuf:"varint,3,opt,name=attempts,proto3" json:"attempts,omitempty"`
-	// The live members that host it, whatever their labels.
+	// The number of live members that host the kind, regardless of their labels.
 	Members uint32 `protobuf:"varint,4,opt,name=members,proto3" json:"members,omitempty"`
-	// When a placement is settled: on-confirm, or on-place.
+	// When a placement becomes settled: on-confirm or on-place.
 	Settle string `protobuf:"bytes,5,opt,name=settle,proto3" json:"settle,omitempty"`
-	// The labels that a member must carry.
+	// The labels that a member must have to be eligible.
 	Require map[string]string `protobuf:"bytes,6,rep,name=require,proto3" json:"require,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The most identities of the kind that one member may own; zero for no limit.
+	// The maximum number of identities of this kind per member. Zero means no limit.
 	MemberCapacity uint32 `protobuf:"varint,7,opt,name=member_capacity,json=memberCapacity,proto3" json:"member_capacity,omitempty"`
-	// How long an owner may take to confirm; not set for what the servers are told.
+	// How long an owner may take to confirm. If unset, the server's --activation-timeout applies.
 	ConfirmWithin *durationpb.Duration `protobuf:"bytes,8,opt,name=confirm_within,json=confirmWithin,proto3" json:"confirm_within,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3947,9 +3984,9 @@ func (x *Kind) GetConfirmWithin() *durationpb.Duration {
 
 type ListKindsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 1,000, which is also what stands for zero.
+	// The default and the maximum are 1,000.
 	PageSize uint32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// From the answer before. Each page is as of its own moment.
+	// The next_page_token of the previous response. Each page may come from a different state.
 	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4063,19 +4100,21 @@ func (x *ListKindsResponse) GetRead() *Read {
 type SetKindRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Empty to leave it as it is.
+	// Empty leaves the setting unchanged.
 	Strategy string `protobuf:"bytes,2,opt,name=strategy,proto3" json:"strategy,omitempty"`
-	// 1 to 16; zero to leave it as it is.
+	// 1 to 16. Zero leaves the setting unchanged.
 	Attempts uint32 `protobuf:"varint,3,opt,name=attempts,proto3" json:"attempts,omitempty"`
 	Retry    *Retry `protobuf:"bytes,4,opt,name=retry,proto3" json:"retry,omitempty"`
-	// Empty to leave it as it is.
+	// Empty leaves the setting unchanged.
 	Settle string `protobuf:"bytes,5,opt,name=settle,proto3" json:"settle,omitempty"`
-	// All labels that are required from now on, at most 4; none to leave it as it is, unless no_require says that none are.
+	// Replaces the required labels; at most 4. Empty leaves them unchanged. Set no_require to clear
+	// them.
 	Require   map[string]string `protobuf:"bytes,6,rep,name=require,proto3" json:"require,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	NoRequire bool              `protobuf:"varint,7,opt,name=no_require,json=noRequire,proto3" json:"no_require,omitempty"`
-	// Zero for no limit; not set to leave it as it is.
+	// Zero means no limit. Unset leaves the setting unchanged.
 	MemberCapacity *uint32 `protobuf:"varint,8,opt,name=member_capacity,json=memberCapacity,proto3,oneof" json:"member_capacity,omitempty"`
-	// 100 ms to 10 min; zero for what the servers are told; not set to leave it as it is.
+	// 100 ms to 10 min. Zero selects the server's --activation-timeout. Unset leaves the setting
+	// unchanged.
 	ConfirmWithin *durationpb.Duration `protobuf:"bytes,9,opt,name=confirm_within,json=confirmWithin,proto3" json:"confirm_within,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4177,7 +4216,7 @@ func (x *SetKindRequest) GetConfirmWithin() *durationpb.Duration {
 type SetKindResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  *Kind                  `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	// This call changed it.
+	// Whether this call changed anything.
 	Changed       bool  `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"`
 	Read          *Read `protobuf:"bytes,3,opt,name=read,proto3" json:"read,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4235,18 +4274,18 @@ func (x *SetKindResponse) GetRead() *Read {
 	return nil
 }
 
-// Session is a lease that locks hang on.
+// Session is a lease under which a client holds locks.
 type Session struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Ttl   *durationpb.Duration   `protobuf:"bytes,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// Who holds it, for people.
+	// A human-readable name of the holder.
 	Holder string `protobuf:"bytes,3,opt,name=holder,proto3" json:"holder,omitempty"`
-	// Who opened it; may be empty.
+	// The party that opened the session. May be empty.
 	Owner string `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
-	// How many locks it holds or waits for.
+	// The number of locks that the session holds or waits for.
 	Claims uint32 `protobuf:"varint,5,opt,name=claims,proto3" json:"claims,omitempty"`
-	// How long its lease may still last at the longest.
+	// The maximum remaining time of the lease.
 	LeaseLeft     *durationpb.Duration `protobuf:"bytes,6,opt,name=lease_left,json=leaseLeft,proto3" json:"lease_left,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4326,7 +4365,7 @@ func (x *Session) GetLeaseLeft() *durationpb.Duration {
 
 type OpenSessionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 1 s to 5 min; 15 s when it is not set. It stays so for the session's life.
+	// 1 s to 5 min; the default is 15 s. It cannot be changed later.
 	Ttl *durationpb.Duration `protobuf:"bytes,1,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	// 1 to 128 bytes.
 	Holder string `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
@@ -4494,7 +4533,7 @@ func (x *KeepSessionRequest) GetSession() uint64 {
 type KeepSessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Ttl   *durationpb.Duration   `protobuf:"bytes,1,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// What was broken and is not given up yet.
+	// Locks that were broken and that the session has not released yet.
 	Lost          []*LostLock `protobuf:"bytes,2,rep,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4544,7 +4583,7 @@ func (x *KeepSessionResponse) GetLost() []*LostLock {
 	return nil
 }
 
-// LostLock is a lock that was taken away from a session.
+// LostLock is a lock that was revoked from a session.
 type LostLock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -4695,9 +4734,9 @@ func (x *CloseSessionResponse) GetRead() *Read {
 
 type ListSessionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 1,000; 50 when it is not set.
+	// The default is 50 and the maximum 1,000.
 	PageSize uint32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// From the answer before. Each page is as of its own moment.
+	// The next_page_token of the previous response. Each page may come from a different state.
 	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4844,16 +4883,16 @@ func (*LockMode) Descriptor() ([]byte, []int) {
 	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{55}
 }
 
-// Lock is a lock that somebody holds or waits for.
+// Lock is a lock that has a holder or a waiter.
 type Lock struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The size of a semaphore.
 	Permits uint32 `protobuf:"varint,2,opt,name=permits,proto3" json:"permits,omitempty"`
-	// How many hold it, lost ones that keep their places included, and how many wait.
+	// The numbers of holders and waiters. Lost claims that still occupy the lock count as holders.
 	Held    uint32 `protobuf:"varint,3,opt,name=held,proto3" json:"held,omitempty"`
 	Waiting uint32 `protobuf:"varint,4,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// The claims in their order, first those that hold the lock. In lists at most 10 stand here, otherwise 100.
+	// The claims in queue order, holders first. At most 10 in lists, and 100 otherwise.
 	Claims        []*LockClaim `protobuf:"bytes,5,rep,name=claims,proto3" json:"claims,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4924,18 +4963,19 @@ func (x *Lock) GetClaims() []*LockClaim {
 	return nil
 }
 
-// LockClaim is a session's part in a lock.
+// LockClaim is a session's hold on a lock or its place in the queue.
 type LockClaim struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Token   uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
 	Session uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
-	// The session's; empty when the session is over.
+	// The session's holder. Empty if the session has ended.
 	Holder string        `protobuf:"bytes,3,opt,name=holder,proto3" json:"holder,omitempty"`
 	Mode   LockMode_Name `protobuf:"varint,4,opt,name=mode,proto3,enum=berth.v1.LockMode_Name" json:"mode,omitempty"`
-	// It holds the lock, or does so no more and keeps its place. Otherwise it waits.
+	// True if the claim holds the lock, or was lost and still occupies it. False if it is waiting.
 	Held bool           `protobuf:"varint,5,opt,name=held,proto3" json:"held,omitempty"`
 	Lost LockClaim_Loss `protobuf:"varint,6,opt,name=lost,proto3,enum=berth.v1.LockClaim_Loss" json:"lost,omitempty"`
-	// How long the session's lease may last at the longest; of a lost claim, how long it keeps its place.
+	// The maximum remaining time of the session's lease. For a lost claim, how much longer it
+	// occupies the lock.
 	Left          *durationpb.Duration `protobuf:"bytes,7,opt,name=left,proto3" json:"left,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5023,23 +5063,28 @@ func (x *LockClaim) GetLeft() *durationpb.Duration {
 type AcquireLockRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Zero to have a session opened for the lock; it is closed again when the call fails.
+	// If zero, the server opens a session for this lock, and closes it if the call fails.
 	Session uint64 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
-	// Exclusive when it is not set.
+	// The default is EXCLUSIVE.
 	Mode LockMode_Name `protobuf:"varint,3,opt,name=mode,proto3,enum=berth.v1.LockMode_Name" json:"mode,omitempty"`
-	// 1 to 32,768 for a semaphore: the same in every claim to it.
+	// The size of a semaphore, 1 to 32,768. All claims to it must use the same value.
 	Permits uint32 `protobuf:"varint,4,opt,name=permits,proto3" json:"permits,omitempty"`
-	// How long to wait for the lock, at most 60 s and as long as the call lasts. Zero: not at all. The place in the queue is kept for a
-	// second more when the call is broken off, so that the same call finds it, made again over another connection; a session that was opened
-	// for the lock is closed after it, and another one has what it was granted. As long as the call waits, that session is kept.
+	// How long to wait for the lock: at most 60 s, and no longer than the call's deadline. Zero means
+	// do not wait. The server keeps a session that it opened for this lock alive while the call
+	// waits.
+	//
+	// If the call is interrupted, the claim stays in the queue for one more second so that a retry on
+	// another connection finds it. After that, a session opened for this lock is closed. Any other
+	// session keeps the lock if it was granted.
 	Wait *durationpb.Duration `protobuf:"bytes,5,opt,name=wait,proto3" json:"wait,omitempty"`
-	// Keep the place in the queue when the wait is over, for as long as the session lasts, or until it is released: the answer says that the
-	// lock is not held yet, and the same call goes on waiting. It needs a session.
+	// Stay in the queue after the wait ends, until the claim is released or the session ends. The
+	// response then has held = false; repeat the call to keep waiting. Requires a session.
 	Stay bool `protobuf:"varint,6,opt,name=stay,proto3" json:"stay,omitempty"`
-	// How long the lock stays taken after its holder was lost uncleanly, at most 5 min.
+	// The lock-delay: how long the lock stays unavailable after its holder loses it without releasing
+	// it. At most 5 min.
 	Delay *durationpb.Duration `protobuf:"bytes,7,opt,name=delay,proto3" json:"delay,omitempty"`
 	Retry *Retry               `protobuf:"bytes,8,opt,name=retry,proto3" json:"retry,omitempty"`
-	// Of the session that is opened, as in OpenSessionRequest.
+	// Settings for the session that is opened if session is zero. See OpenSessionRequest.
 	Ttl           *durationpb.Duration `protobuf:"bytes,9,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	Holder        string               `protobuf:"bytes,10,opt,name=holder,proto3" json:"holder,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5151,10 +5196,10 @@ type AcquireLockResponse struct {
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Token   uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
 	Session uint64                 `protobuf:"varint,3,opt,name=session,proto3" json:"session,omitempty"`
-	// The lock is held. Otherwise the claim waits for it (stay).
+	// Whether the lock is held. If false, the claim is still waiting (see stay).
 	Held bool `protobuf:"varint,4,opt,name=held,proto3" json:"held,omitempty"`
-	// How long the session's lease lasts after each keepalive; the first is counted from the call that opened it. So after a wait, renew the
-	// lock before you rely on it.
+	// The duration of the session's lease after each renewal. The first lease starts with the call
+	// that opened the session, so after a wait, renew the lock before relying on it.
 	Ttl           *durationpb.Duration `protobuf:"bytes,5,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	Read          *Read                `protobuf:"bytes,6,opt,name=read,proto3" json:"read,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5237,7 +5282,7 @@ type RenewLockRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Session uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
-	// Zero for whatever the session has.
+	// The expected token of the session's claim. Zero matches any token.
 	Token         uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5298,7 +5343,8 @@ type RenewLockResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Token uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
 	Ttl   *durationpb.Duration   `protobuf:"bytes,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// Other locks of the session that were broken and are not given up yet: stop what they protect.
+	// Other locks of the session that were broken and not yet released. Stop the work that they
+	// protect.
 	Lost          []*LostLock `protobuf:"bytes,3,rep,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5359,15 +5405,17 @@ type ReleaseLockRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Session uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
-	// Zero for whatever the session has.
+	// The expected token of the session's claim. Zero matches any token.
 	Token uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
-	// Close the session, too, with all that it has. A release that is refused closes nothing.
+	// Also close the session and release all its claims. If the release fails, the session stays
+	// open.
 	Close bool `protobuf:"varint,4,opt,name=close,proto3" json:"close,omitempty"`
-	// Give up a place in the queue alone: a lock that is held meanwhile stays so, and the answer is LOCK_HELD.
+	// Only leave the queue. If the lock has been granted in the meantime, it stays held and the call
+	// fails with LOCK_HELD.
 	WaitingAlone bool   `protobuf:"varint,5,opt,name=waiting_alone,json=waitingAlone,proto3" json:"waiting_alone,omitempty"`
 	Retry        *Retry `protobuf:"bytes,6,opt,name=retry,proto3" json:"retry,omitempty"`
-	// The request id of an AcquireLock for a session that may still be on its way: it is refused when it comes after this. For who gives up
-	// waiting for the answer.
+	// The request ID of an AcquireLock for this session that may still be in flight. If it arrives
+	// after this release, it is rejected. Set this when abandoning an AcquireLock call.
 	Cancels       string `protobuf:"bytes,7,opt,name=cancels,proto3" json:"cancels,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5499,7 +5547,7 @@ func (x *ReleaseLockResponse) GetRead() *Read {
 type BreakLockRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Zero for all that hold it.
+	// The token of the claim to break. Zero breaks the claims of all holders.
 	Token         uint64 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
 	Retry         *Retry `protobuf:"bytes,3,opt,name=retry,proto3" json:"retry,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5559,11 +5607,11 @@ func (x *BreakLockRequest) GetRetry() *Retry {
 
 type BreakLockResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As it is then; not set when nobody has a claim to it any more.
+	// The lock after the call. Unset if no claims remain.
 	Lock *Lock `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
-	// This call broke something.
+	// Whether this call broke a claim.
 	Changed bool `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"`
-	// When the lock is free of what was broken, at the latest.
+	// The maximum time until the broken claims stop occupying the lock.
 	FreeIn        *durationpb.Duration `protobuf:"bytes,3,opt,name=free_in,json=freeIn,proto3" json:"free_in,omitempty"`
 	Read          *Read                `protobuf:"bytes,4,opt,name=read,proto3" json:"read,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5726,9 +5774,9 @@ func (x *GetLockResponse) GetRead() *Read {
 
 type ListLocksRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 1,000; 50 when it is not set.
+	// The default is 50 and the maximum 1,000.
 	PageSize uint32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// From the answer before. Each page is as of its own moment.
+	// The next_page_token of the previous response. Each page may come from a different state.
 	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5839,14 +5887,14 @@ func (x *ListLocksResponse) GetRead() *Read {
 	return nil
 }
 
-// Held names one activation.
+// Held identifies one activation.
 type Held struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Epoch uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// In what a member reports: a number of its own, larger each time, which the answer repeats. It may have to say the same
-	// thing twice, and another thing in between.
+	// In a member's reports, an increasing number chosen by the member and echoed in the response. It
+	// distinguishes two identical reports that have a different report between them.
 	Nonce         uint64 `protobuf:"varint,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5910,7 +5958,7 @@ func (x *Held) GetNonce() uint64 {
 	return 0
 }
 
-// FromMember is what a member says. The first message is a Join or a Resume.
+// FromMember is a message from a member to the leader. The first must be Join or Resume.
 type FromMember struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Message:
@@ -6105,10 +6153,10 @@ func (*FromMember_Leave) isFromMember_Message() {}
 
 func (*FromMember_Starting) isFromMember_Message() {}
 
-// Join makes a new incarnation.
+// Join creates a new incarnation.
 type Join struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// name, address, kinds, labels, weight and capacity are looked at.
+	// Only name, address, kinds, labels, weight and capacity are used.
 	Member        *Member `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	Retry         *Retry  `protobuf:"bytes,2,opt,name=retry,proto3" json:"retry,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -6159,13 +6207,13 @@ func (x *Join) GetRetry() *Retry {
 	return nil
 }
 
-// Resume goes on with an incarnation, after a lost connection or a new leader.
+// Resume continues an incarnation after a lost connection or a leader change.
 type Resume struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Incarnation uint64                 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Nonce       uint64                 `protobuf:"varint,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	// The cluster of the Welcome that began the incarnation. Another one's servers answer CLUSTER_MISMATCH, and whatever the
-	// member holds must stop.
+	// The cluster ID from the incarnation's first Welcome. Servers of another cluster respond with
+	// CLUSTER_MISMATCH, and the member must then stop all its activations.
 	Cluster       string `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6222,7 +6270,7 @@ func (x *Resume) GetCluster() string {
 	return ""
 }
 
-// Keepalive asks for more time. Only the answer with its nonce counts.
+// Keepalive requests a lease renewal. Only a response with the same nonce renews the lease.
 type Keepalive struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nonce         uint64                 `protobuf:"varint,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
@@ -6267,7 +6315,7 @@ func (x *Keepalive) GetNonce() uint64 {
 	return 0
 }
 
-// Confirm says that activations are ready. They must not act before the answer.
+// Confirm reports that activations are ready. They must not act until the response arrives.
 type Confirm struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Held          []*Held                `protobuf:"bytes,1,rep,name=held,proto3" json:"held,omitempty"`
@@ -6312,7 +6360,7 @@ func (x *Confirm) GetHeld() []*Held {
 	return nil
 }
 
-// Failed says that activations did not come about.
+// Failed reports that activations could not be started.
 type Failed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Failures      []*Failure             `protobuf:"bytes,1,rep,name=failures,proto3" json:"failures,omitempty"`
@@ -6360,9 +6408,9 @@ func (x *Failed) GetFailures() []*Failure {
 type Failure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Held  *Held                  `protobuf:"bytes,1,opt,name=held,proto3" json:"held,omitempty"`
-	// What the member's program said.
+	// The error text from the member's application.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The member did not try: it leaves, or does not host the kind.
+	// The member did not attempt the activation, because it is leaving or does not host the kind.
 	Refused       bool `protobuf:"varint,3,opt,name=refused,proto3" json:"refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6419,11 +6467,11 @@ func (x *Failure) GetRefused() bool {
 	return false
 }
 
-// Released says that activations have stopped for good.
+// Released reports that activations have stopped permanently.
 type Released struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Held  []*Held                `protobuf:"bytes,1,rep,name=held,proto3" json:"held,omitempty"`
-	// Those that ended by a fault of their own.
+	// The activations that stopped because of an error of their own.
 	Crashed       []*Failure `protobuf:"bytes,2,rep,name=crashed,proto3" json:"crashed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6473,10 +6521,10 @@ func (x *Released) GetCrashed() []*Failure {
 	return nil
 }
 
-// Drain asks for no new activations.
+// Drain asks the leader to send no new activations.
 type Drain struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The most activations a second that it stops; zero for all at once.
+	// The maximum number of activations stopped per second. Zero means no limit.
 	Rate          uint32 `protobuf:"varint,1,opt,name=rate,proto3" json:"rate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6519,7 +6567,7 @@ func (x *Drain) GetRate() uint32 {
 	return 0
 }
 
-// Leave says that everything has stopped.
+// Leave reports that all of the member's activations have stopped.
 type Leave struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -6556,8 +6604,10 @@ func (*Leave) Descriptor() ([]byte, []int) {
 	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{80}
 }
 
-// Starting says after a Resume what the member is making ready, and in the minute after it what acts. A Stop answers for what the cluster's state
-// does not have: the member was passed over meanwhile, or servers came back with older copies of their disks.
+// Starting follows a Resume. It lists the activations that the member is starting and, during the
+// next minute, those that are running. The leader responds with Stop for any that are not in the
+// cluster's state. That happens if the leader has skipped the member in the meantime, or if servers
+// restarted from older copies of their disks.
 type Starting struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Held          []*Held                `protobuf:"bytes,1,rep,name=held,proto3" json:"held,omitempty"`
@@ -6602,7 +6652,7 @@ func (x *Starting) GetHeld() []*Held {
 	return nil
 }
 
-// ToMember is what a member is told.
+// ToMember is a message from a server to a member.
 type ToMember struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Message:
@@ -6781,7 +6831,7 @@ func (*ToMember_Redirect) isToMember_Message() {}
 
 func (*ToMember_Left) isToMember_Message() {}
 
-// Welcome answers Join and Resume. The lease runs from when the member sent that message.
+// Welcome is the response to Join and Resume. The lease starts when the member sent the request.
 type Welcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Incarnation   uint64                 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
@@ -6858,13 +6908,14 @@ func (x *Welcome) GetNonce() uint64 {
 	return 0
 }
 
-// Alive answers a Keepalive. The lease runs from when the member sent it. A ttl of zero is no more time than there was: the
-// member is blocked, is asked to stop what it holds, and ends.
+// Alive is the response to Keepalive. The lease starts when the member sent the request. A ttl of
+// zero means that the lease is not extended: the member is blocked, will be asked to stop its
+// activations, and will end.
 type Alive struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Nonce uint64                 `protobuf:"varint,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	Ttl   *durationpb.Duration   `protobuf:"bytes,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// Set when they are others than this session was told last, and with its first Alive.
+	// Set in the first Alive of a stream and whenever the servers have changed.
 	Servers       *Servers `protobuf:"bytes,3,opt,name=servers,proto3" json:"servers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6921,7 +6972,8 @@ func (x *Alive) GetServers() *Servers {
 	return nil
 }
 
-// Gone says that the incarnation is over, or cannot be kept: whatever it holds must stop. Join again.
+// Gone reports that the incarnation has ended or cannot be renewed. The member must stop all its
+// activations and join again.
 type Gone struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -6966,7 +7018,7 @@ func (x *Gone) GetReason() string {
 	return ""
 }
 
-// Activate asks for activations.
+// Activate asks the member to start activations.
 type Activate struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Held          []*Held                `protobuf:"bytes,1,rep,name=held,proto3" json:"held,omitempty"`
@@ -7011,8 +7063,8 @@ func (x *Activate) GetHeld() []*Held {
 	return nil
 }
 
-// Stop asks for activations to be stopped and released. It also comes for one that is not confirmed yet, when the member was
-// passed over.
+// Stop asks the member to stop and release activations. It is also sent for an unconfirmed
+// activation if the leader has skipped the member.
 type Stop struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Held          []*Held                `protobuf:"bytes,1,rep,name=held,proto3" json:"held,omitempty"`
@@ -7057,8 +7109,9 @@ func (x *Stop) GetHeld() []*Held {
 	return nil
 }
 
-// Outcome answers Confirm, Failed and Released, each item by itself. An item that is not ok must not be acted on. What was
-// released, or failed, has ended when it is answered, ok or not; until then its epoch must not be confirmed again.
+// Outcome is the response to Confirm, Failed and Released, with one result per item. An activation
+// whose result is not ok must not act. A released or failed activation has ended once its result
+// arrives, ok or not. Until then, the member must not confirm its epoch again.
 type Outcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Outcomes      []*HeldOutcome         `protobuf:"bytes,1,rep,name=outcomes,proto3" json:"outcomes,omitempty"`
@@ -7107,7 +7160,7 @@ type HeldOutcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Held  *Held                  `protobuf:"bytes,1,opt,name=held,proto3" json:"held,omitempty"`
 	Ok    bool                   `protobuf:"varint,2,opt,name=ok,proto3" json:"ok,omitempty"`
-	// A reason of the closed list when it is not ok.
+	// The error reason, if ok is false.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7164,7 +7217,7 @@ func (x *HeldOutcome) GetReason() string {
 	return ""
 }
 
-// Redirect names the leader, when it is known, and where its gRPC port is.
+// Redirect has the name and gRPC address of the leader, if known.
 type Redirect struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Server        string                 `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
@@ -7217,7 +7270,8 @@ func (x *Redirect) GetAddress() string {
 	return ""
 }
 
-// Left answers Leave and Drain: nothing new comes, or all is over.
+// Left is the response to Leave and Drain. After Drain, no new activations are sent. After Leave,
+// the incarnation has ended.
 type Left struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Draining      bool                   `protobuf:"varint,1,opt,name=draining,proto3" json:"draining,omitempty"`
@@ -7308,15 +7362,15 @@ type StatusResponse struct {
 	MembersDraining uint32                 `protobuf:"varint,6,opt,name=members_draining,json=membersDraining,proto3" json:"members_draining,omitempty"`
 	Settled         uint64                 `protobuf:"varint,7,opt,name=settled,proto3" json:"settled,omitempty"`
 	Pending         uint64                 `protobuf:"varint,8,opt,name=pending,proto3" json:"pending,omitempty"`
-	// A majority of the voters answers.
+	// Whether a majority of the voters is reachable.
 	Healthy bool `protobuf:"varint,9,opt,name=healthy,proto3" json:"healthy,omitempty"`
-	// What is wrong, a sentence each.
+	// The detected problems, one sentence each.
 	Problems []string `protobuf:"bytes,10,rep,name=problems,proto3" json:"problems,omitempty"`
 	Read     *Read    `protobuf:"bytes,11,opt,name=read,proto3" json:"read,omitempty"`
-	// Open sessions, and locks that somebody holds or waits for.
+	// The numbers of open sessions and of locks that have a holder or a waiter.
 	Sessions uint64 `protobuf:"varint,30,opt,name=sessions,proto3" json:"sessions,omitempty"`
 	Locks    uint64 `protobuf:"varint,31,opt,name=locks,proto3" json:"locks,omitempty"`
-	// What keeps the barrier back, behind which removals are complete.
+	// What is holding back the barrier, and so delaying removals.
 	Hold          *Hold `protobuf:"bytes,32,opt,name=hold,proto3" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7450,7 +7504,7 @@ func (x *StatusResponse) GetHold() *Hold {
 	return nil
 }
 
-// ServerInfo is one server as the leader sees it.
+// ServerInfo describes one server as seen by the leader.
 type ServerInfo struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -7459,14 +7513,16 @@ type ServerInfo struct {
 	HttpAddress string                 `protobuf:"bytes,4,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
 	RaftAddress string                 `protobuf:"bytes,5,opt,name=raft_address,json=raftAddress,proto3" json:"raft_address,omitempty"`
 	Version     string                 `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
-	// It answers the leader.
+	// Whether the server responds to the leader.
 	Reachable bool `protobuf:"varint,7,opt,name=reachable,proto3" json:"reachable,omitempty"`
-	// The newest log index that it has published, and the digest of its state there.
+	// The highest log index that the server has published (made visible to reads), and the digest of
+	// its state at that index.
 	Index  uint64 `protobuf:"varint,8,opt,name=index,proto3" json:"index,omitempty"`
 	Digest string `protobuf:"bytes,9,opt,name=digest,proto3" json:"digest,omitempty"`
-	// How many log entries it is behind the leader.
+	// The server's lag behind the leader, in log entries.
 	Behind uint64 `protobuf:"varint,10,opt,name=behind,proto3" json:"behind,omitempty"`
-	// How long its read lease lasts. Not set when it has none: it asks for one with the first look-up.
+	// The remaining time of its read lease. Unset if it has none; a server requests one on its first
+	// lookup.
 	ReadLease     *durationpb.Duration `protobuf:"bytes,11,opt,name=read_lease,json=readLease,proto3" json:"read_lease,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7621,7 +7677,7 @@ type ServerStatusResponse struct {
 	Incarnation string                 `protobuf:"bytes,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Cluster     string                 `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	Role        Role_Name              `protobuf:"varint,4,opt,name=role,proto3,enum=berth.v1.Role_Name" json:"role,omitempty"`
-	// The leader, when this server knows one.
+	// The leader, if this server knows it.
 	Leader  string `protobuf:"bytes,5,opt,name=leader,proto3" json:"leader,omitempty"`
 	Term    uint64 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`
 	Index   uint64 `protobuf:"varint,7,opt,name=index,proto3" json:"index,omitempty"`
@@ -7633,12 +7689,14 @@ type ServerStatusResponse struct {
 	GrpcAddress string                 `protobuf:"bytes,12,opt,name=grpc_address,json=grpcAddress,proto3" json:"grpc_address,omitempty"`
 	HttpAddress string                 `protobuf:"bytes,13,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
 	RaftAddress string                 `protobuf:"bytes,14,opt,name=raft_address,json=raftAddress,proto3" json:"raft_address,omitempty"`
-	// The read lease that it has: how long it still lasts, its floor, and who granted it in which term.
+	// The server's read lease: its remaining time, its floor, and the server and term that granted
+	// it.
 	ReadLease   *durationpb.Duration `protobuf:"bytes,15,opt,name=read_lease,json=readLease,proto3" json:"read_lease,omitempty"`
 	Floor       uint64               `protobuf:"varint,16,opt,name=floor,proto3" json:"floor,omitempty"`
 	GrantedBy   string               `protobuf:"bytes,17,opt,name=granted_by,json=grantedBy,proto3" json:"granted_by,omitempty"`
 	GrantedTerm uint64               `protobuf:"varint,18,opt,name=granted_term,json=grantedTerm,proto3" json:"granted_term,omitempty"`
-	// The state has everything that was acknowledged so long ago. Not set when the server does not know.
+	// The state includes every change acknowledged at least this long ago. Unset if the server does
+	// not know.
 	Age           *durationpb.Duration `protobuf:"bytes,19,opt,name=age,proto3" json:"age,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7845,7 +7903,7 @@ func (*DiscoverRequest) Descriptor() ([]byte, []int) {
 
 type DiscoverResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Not set before the server takes part in the cluster.
+	// Unset until the server has joined the cluster.
 	Servers       *Servers `protobuf:"bytes,1,opt,name=servers,proto3" json:"servers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7888,12 +7946,12 @@ func (x *DiscoverResponse) GetServers() *Servers {
 	return nil
 }
 
-// Servers says where the servers of the cluster are reached, so that clients find those that took the place of others.
+// Servers lists the cluster's server addresses, so that clients can discover replacement servers.
 type Servers struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Their gRPC addresses, of those that vote first; 16 at most.
+	// At most 16 gRPC addresses, voters first.
 	Addresses []string `protobuf:"bytes,1,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	// The log index as of which it is so: what is said of a smaller one is older.
+	// The log index at which this list was current. A list with a smaller index is older.
 	Index         uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8033,7 +8091,7 @@ func (x *RemoveServerResponse) GetRead() *Read {
 
 type TransferLeadershipRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The voter that is to lead; empty for the one that is furthest.
+	// The voter that should become leader. Empty selects the most up-to-date one.
 	To            string `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8200,17 +8258,17 @@ func (x *SaveResponse) GetData() []byte {
 	return nil
 }
 
-// SnapshotInfo says what is in a snapshot file. No call returns it: the command line reads it off a file.
+// SnapshotInfo summarizes a snapshot file. It is output of the command line; no RPC returns it.
 type SnapshotInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	File  string                 `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`
-	// Of the file, in bytes.
+	// The file size in bytes.
 	Size uint64 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
-	// Of the file, in hexadecimal digits.
+	// The SHA-256 of the file, in hexadecimal.
 	Sha256  string `protobuf:"bytes,3,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	Format  uint32 `protobuf:"varint,4,opt,name=format,proto3" json:"format,omitempty"`
 	Cluster string `protobuf:"bytes,5,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	// The state is the one after this log entry.
+	// The index and term of the last log entry applied to the state.
 	Index      uint64                    `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
 	Term       uint64                    `protobuf:"varint,7,opt,name=term,proto3" json:"term,omitempty"`
 	Barrier    uint64                    `protobuf:"varint,8,opt,name=barrier,proto3" json:"barrier,omitempty"`
@@ -8223,15 +8281,15 @@ type SnapshotInfo struct {
 	Servers    []string                  `protobuf:"bytes,15,rep,name=servers,proto3" json:"servers,omitempty"`
 	// The largest epoch of a placement that has an owner.
 	HighestEpoch uint64 `protobuf:"varint,16,opt,name=highest_epoch,json=highestEpoch,proto3" json:"highest_epoch,omitempty"`
-	// The recovery generation, in which the cluster makes its epochs.
+	// The recovery generation, which is part of every epoch that the cluster issues.
 	Generation uint32 `protobuf:"varint,17,opt,name=generation,proto3" json:"generation,omitempty"`
-	// The kinds that have other settings than the defaults.
+	// The kinds that have non-default settings.
 	Settings []*Kind `protobuf:"bytes,18,rep,name=settings,proto3" json:"settings,omitempty"`
-	// Entries of the block list, and identities on their way to a member.
+	// The numbers of block list entries and of moves in progress.
 	Blocks       uint64 `protobuf:"varint,19,opt,name=blocks,proto3" json:"blocks,omitempty"`
 	Moves        uint64 `protobuf:"varint,20,opt,name=moves,proto3" json:"moves,omitempty"`
 	FeatureLevel uint32 `protobuf:"varint,21,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
-	// Open sessions, and locks that somebody holds or waits for.
+	// The numbers of open sessions and of locks that have a holder or a waiter.
 	Sessions      uint64 `protobuf:"varint,30,opt,name=sessions,proto3" json:"sessions,omitempty"`
 	Locks         uint64 `protobuf:"varint,31,opt,name=locks,proto3" json:"locks,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -8429,22 +8487,25 @@ func (x *SnapshotInfo) GetLocks() uint64 {
 	return 0
 }
 
-// SnapshotRestore says what a restore made, or would make, of a snapshot file. No call returns it: the command line does.
+// SnapshotRestore describes the result of a restore or of its dry run. It is output of the command
+// line; no RPC returns it.
 type SnapshotRestore struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What is in the file: the old cluster, its generation, the placements and the members, who all stay.
+	// The contents of the file: the old cluster, its generation, and the placements and members, all
+	// of which are kept.
 	From *SnapshotInfo `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
-	// Nothing was written.
+	// Whether this was a dry run, which writes nothing.
 	DryRun bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// The new cluster; empty in a dry run, since the id is made with the directory.
+	// The ID of the new cluster. Empty in a dry run, because the ID is generated with the data
+	// directory.
 	Cluster    string `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	Generation uint32 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
-	// The server that begins the new cluster, and its data directory.
+	// The first server of the new cluster and its data directory.
 	Server  string `protobuf:"bytes,5,opt,name=server,proto3" json:"server,omitempty"`
 	DataDir string `protobuf:"bytes,6,opt,name=data_dir,json=dataDir,proto3" json:"data_dir,omitempty"`
-	// The command line that starts it, but for its addresses.
+	// The command line that starts the server, without its addresses.
 	Start string `protobuf:"bytes,7,opt,name=start,proto3" json:"start,omitempty"`
-	// The sessions and locks of the file are kept.
+	// Whether the sessions and locks in the file are kept.
 	LocksKept     bool `protobuf:"varint,30,opt,name=locks_kept,json=locksKept,proto3" json:"locks_kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8536,25 +8597,26 @@ func (x *SnapshotRestore) GetLocksKept() bool {
 	return false
 }
 
-// SnapshotDiff says how the states in two snapshot files differ. No call returns it: the command line reads it off files.
+// SnapshotDiff describes the differences between two snapshot files. It is output of the command
+// line; no RPC returns it.
 type SnapshotDiff struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	From    *SnapshotInfo          `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
 	To      *SnapshotInfo          `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
 	Kinds   []*SnapshotDiff_Counts `protobuf:"bytes,3,rep,name=kinds,proto3" json:"kinds,omitempty"`
 	Members []*SnapshotDiff_Counts `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`
-	// Members that are alive in one of the two alone, by name.
+	// The names of members that are live in only one of the snapshots.
 	MembersJoined []string `protobuf:"bytes,5,rep,name=members_joined,json=membersJoined,proto3" json:"members_joined,omitempty"`
 	MembersGone   []string `protobuf:"bytes,6,rep,name=members_gone,json=membersGone,proto3" json:"members_gone,omitempty"`
-	// The states are those of different clusters, whose epochs and members have nothing to do with each other.
+	// Whether the snapshots belong to different clusters, whose epochs and members are unrelated.
 	OtherCluster bool                       `protobuf:"varint,7,opt,name=other_cluster,json=otherCluster,proto3" json:"other_cluster,omitempty"`
 	Settings     []*SnapshotDiff_KindChange `protobuf:"bytes,8,rep,name=settings,proto3" json:"settings,omitempty"`
 	Facts        []*SnapshotDiff_FactChange `protobuf:"bytes,9,rep,name=facts,proto3" json:"facts,omitempty"`
-	// Locks whose holders differ.
+	// The numbers of locks whose holders differ.
 	LocksGranted  uint64 `protobuf:"varint,30,opt,name=locks_granted,json=locksGranted,proto3" json:"locks_granted,omitempty"`
 	LocksReleased uint64 `protobuf:"varint,31,opt,name=locks_released,json=locksReleased,proto3" json:"locks_released,omitempty"`
 	LocksMoved    uint64 `protobuf:"varint,32,opt,name=locks_moved,json=locksMoved,proto3" json:"locks_moved,omitempty"`
-	// The first of them by name, at most 20.
+	// The first 20 of those locks, sorted by name.
 	Locks         []*LockChange `protobuf:"bytes,33,rep,name=locks,proto3" json:"locks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8681,12 +8743,13 @@ func (x *SnapshotDiff) GetLocks() []*LockChange {
 	return nil
 }
 
-// LockChange is a lock whose holders differ between two snapshots: nobody held it before, nobody does after, or others do.
+// LockChange is a lock whose holders differ between two snapshots: it was granted, released, or
+// moved to other holders.
 type LockChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Type  LockChange_Type        `protobuf:"varint,1,opt,name=type,proto3,enum=berth.v1.LockChange_Type" json:"type,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Tokens and holders, those that are not lost.
+	// The tokens and holders in each snapshot, excluding lost claims.
 	From          []*LockClaim `protobuf:"bytes,3,rep,name=from,proto3" json:"from,omitempty"`
 	To            []*LockClaim `protobuf:"bytes,4,rep,name=to,proto3" json:"to,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -8757,10 +8820,11 @@ type SnapshotChange struct {
 	Type  SnapshotChange_Type    `protobuf:"varint,1,opt,name=type,proto3,enum=berth.v1.SnapshotChange_Type" json:"type,omitempty"`
 	Kind  string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key   string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
-	// Not set when nobody owns it.
+	// Unset if the identity has no owner in that snapshot.
 	From *Placement `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`
 	To   *Placement `protobuf:"bytes,5,opt,name=to,proto3" json:"to,omitempty"`
-	// The change is one of a lock, of a kind's settings, of the members that are alive, or of another fact: nothing else is set.
+	// If one of these fields is set, the change concerns a lock, a kind's settings, the set of live
+	// members or a FactChange, and no other field is set.
 	Lock          *LockChange              `protobuf:"bytes,30,opt,name=lock,proto3" json:"lock,omitempty"`
 	Settings      *SnapshotDiff_KindChange `protobuf:"bytes,31,opt,name=settings,proto3" json:"settings,omitempty"`
 	MemberJoined  string                   `protobuf:"bytes,32,opt,name=member_joined,json=memberJoined,proto3" json:"member_joined,omitempty"`
@@ -8870,16 +8934,17 @@ func (x *SnapshotChange) GetFact() *SnapshotDiff_FactChange {
 	return nil
 }
 
-// Plan says what a change of the members would lead to. No call returns it: the command line works it out of a snapshot,
-// with the code that decides in the cluster.
+// Plan predicts the effect of adding or removing members. No RPC returns it: the command line
+// computes it from a snapshot, using the cluster's own placement code.
 type Plan struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Cluster string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	// The log index of the state that the plan begins with.
+	// The log index of the state that the plan is based on.
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	// Every identity was taken to be released and placed anew, and not only those that lose their owner.
+	// Whether the plan assumes that every identity is released and placed again, not only those that
+	// lose their owner.
 	ReplaceAll bool `protobuf:"varint,3,opt,name=replace_all,json=replaceAll,proto3" json:"replace_all,omitempty"`
-	// Identities that have an owner, and those of them that stay where they are.
+	// The number of identities that have an owner, and how many of them do not move.
 	Owned         uint64         `protobuf:"varint,4,opt,name=owned,proto3" json:"owned,omitempty"`
 	Stay          uint64         `protobuf:"varint,5,opt,name=stay,proto3" json:"stay,omitempty"`
 	Kinds         []*Plan_Kind   `protobuf:"bytes,6,rep,name=kinds,proto3" json:"kinds,omitempty"`
@@ -8975,17 +9040,17 @@ func (x *Plan) GetFlows() []*Plan_Flow {
 	return nil
 }
 
-// PlanMove is one identity that would have another owner.
+// PlanMove is one identity whose owner would change.
 type PlanMove struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	From  string                 `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
-	// Empty when no member may take it.
+	// Empty if no member is eligible.
 	To string `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`
 	// How the owner is chosen.
 	Reason string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
-	// As in Plan.Kind.
+	// See Plan.Kind.
 	Certain       string `protobuf:"bytes,6,opt,name=certain,proto3" json:"certain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9063,27 +9128,27 @@ func (x *PlanMove) GetCertain() string {
 	return ""
 }
 
-// Rebalance is what a rebalancing plans, and what became of it. No call returns it: berth rebalance works it out from a snapshot
-// and makes a call of Move for each move.
+// Rebalance is a rebalancing plan and its results. No RPC returns it: `berth rebalance` computes it
+// from a snapshot and calls Move for each move.
 type Rebalance struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Cluster string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	// The log index of the state that the plan begins with.
+	// The log index of the state that the plan is based on.
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	// How far from its share a member may be, in percent of the share; one identity is allowed in any case.
+	// The allowed deviation from a member's share, in percent of the share. A deviation of one
+	// identity is always allowed.
 	Within uint32            `protobuf:"varint,3,opt,name=within,proto3" json:"within,omitempty"`
 	Kinds  []*Rebalance_Kind `protobuf:"bytes,4,rep,name=kinds,proto3" json:"kinds,omitempty"`
-	// Moves that are planned, and those of them that had been begun before.
+	// The number of planned moves, and how many of them were already in progress.
 	Planned uint64 `protobuf:"varint,5,opt,name=planned,proto3" json:"planned,omitempty"`
 	Begun   uint64 `protobuf:"varint,6,opt,name=begun,proto3" json:"begun,omitempty"`
-	// What became of the moves: done; settled elsewhere, since the member could not be given it any more; not needed any more, since
-	// the placement ended or moved meanwhile; still on their way; refused. All are zero of a plan that is not carried out.
+	// The number of moves with each RebalanceMove.Outcome. All are zero if the plan was not executed.
 	Moved      uint64 `protobuf:"varint,7,opt,name=moved,proto3" json:"moved,omitempty"`
 	Elsewhere  uint64 `protobuf:"varint,8,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"`
 	Overtaken  uint64 `protobuf:"varint,9,opt,name=overtaken,proto3" json:"overtaken,omitempty"`
 	Unfinished uint64 `protobuf:"varint,10,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
 	Refused    uint64 `protobuf:"varint,11,opt,name=refused,proto3" json:"refused,omitempty"`
-	// The first 100 that were not moved to where they were to go.
+	// The first 100 moves that did not reach their target.
 	Failures      []*RebalanceMove `protobuf:"bytes,12,rep,name=failures,proto3" json:"failures,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9203,21 +9268,21 @@ func (x *Rebalance) GetFailures() []*RebalanceMove {
 	return nil
 }
 
-// RebalanceMove is one identity that is to be moved, or was.
+// RebalanceMove is one planned or executed move.
 type RebalanceMove struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// Who owns it; empty for a move that had been begun before.
+	// The current owner. Empty for a move that was already in progress.
 	From string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
 	To   string `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`
-	// Why it is that member; "begun" for a move that had been begun before.
+	// Why the target was chosen, or "begun" for a move that was already in progress.
 	Reason  string                `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	Outcome RebalanceMove_Outcome `protobuf:"varint,6,opt,name=outcome,proto3,enum=berth.v1.RebalanceMove_Outcome" json:"outcome,omitempty"`
-	// Who owns it now, and its epoch, of MOVED and ELSEWHERE.
+	// The new owner and epoch. Set for MOVED and ELSEWHERE.
 	Member string `protobuf:"bytes,7,opt,name=member,proto3" json:"member,omitempty"`
 	Epoch  uint64 `protobuf:"varint,8,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Of OVERTAKEN, UNFINISHED and REFUSED.
+	// Set for OVERTAKEN, UNFINISHED and REFUSED.
 	Error         *Error `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9320,7 +9385,7 @@ type HistoryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// How many events to return, the newest; at most 1,000, and 50 when it is not set.
+	// The number of most recent events to return. The default is 50 and the maximum 1,000.
 	Limit         uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9379,12 +9444,12 @@ func (x *HistoryRequest) GetLimit() uint32 {
 
 type HistoryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the order of the log.
+	// The events in log order.
 	Events []*PlacementEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
-	// What happened at or before this log index is not remembered. When an owner ends that was chosen before it, nothing says
-	// what it owned.
+	// Events at or before this log index are not retained. If the owner was chosen before this index,
+	// the history does not show that the placement ended with its member.
 	AfterIndex uint64 `protobuf:"varint,2,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`
-	// Older events are remembered that were not asked for.
+	// Whether older events are retained but were omitted because of the limit.
 	More          bool  `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
 	Read          *Read `protobuf:"bytes,4,opt,name=read,proto3" json:"read,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -9449,26 +9514,26 @@ func (x *HistoryResponse) GetRead() *Read {
 	return nil
 }
 
-// PlacementEvent is one thing that happened to a placement.
+// PlacementEvent is one event in the history of a placement.
 type PlacementEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The log index, and the leader's clock at that moment.
+	// The log index, and the leader's wall clock time for that entry.
 	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Time  *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
 	Type  PlacementEvent_Type    `protobuf:"varint,3,opt,name=type,proto3,enum=berth.v1.PlacementEvent_Type" json:"type,omitempty"`
 	Kind  string                 `protobuf:"bytes,4,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key   string                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
-	// Who owns it, or owned it until then, in which life, under which epoch.
+	// The current or previous owner, its incarnation, and the epoch.
 	Member      string `protobuf:"bytes,6,opt,name=member,proto3" json:"member,omitempty"`
 	Incarnation uint64 `protobuf:"varint,7,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Epoch       uint64 `protobuf:"varint,8,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The command that did it: place, confirm, fail, evict, release, leave, expire.
+	// The command that caused the event: place, confirm, fail, evict, release, leave or expire.
 	Cause string `protobuf:"bytes,9,opt,name=cause,proto3" json:"cause,omitempty"`
-	// The request that the command belongs to; empty for none.
+	// The request ID of the command, if any.
 	RequestId string `protobuf:"bytes,10,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// How the owner was chosen, in PLACED.
+	// For PLACED, how the owner was chosen.
 	Reason string `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Why, in FAILED.
+	// For FAILED, the reason for the failure.
 	Failure       string `protobuf:"bytes,12,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9590,20 +9655,24 @@ func (x *PlacementEvent) GetFailure() string {
 
 type WatchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What is wanted, and nothing when it has no such thing: a kind or the beginning of a key wants events of identities, a member
-	// those of that member and of what it owns. Empty for all.
+	// Filters; empty matches all. An event that lacks a filtered attribute does not match. So kind
+	// and prefix (of the key) select events of identities, and member selects the events of that
+	// member and of its placements.
 	Kind   string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Prefix string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	Member string `protobuf:"bytes,3,opt,name=member,proto3" json:"member,omitempty"`
-	// Empty for all.
+	// A filter. Empty matches all.
 	Types []Event_Type `protobuf:"varint,4,rep,packed,name=types,proto3,enum=berth.v1.Event_Type" json:"types,omitempty"`
-	// Begin behind this log index. Not set for now, or for the snapshot.
+	// Start after this log index. If unset, start at the current index or with the snapshot.
 	Since *uint64 `protobuf:"varint,5,opt,name=since,proto3,oneof" json:"since,omitempty"`
-	// The recovery generation that since is of; not set when that is not known. In another one since means nothing.
+	// The recovery generation that since belongs to, if known. An index is meaningless in another
+	// generation.
 	Generation *uint32 `protobuf:"varint,6,opt,name=generation,proto3,oneof" json:"generation,omitempty"`
-	// Begin with a snapshot of what the filters want: at once without since, and otherwise when what follows since is not known.
+	// Start with a snapshot of the state that matches the filters. If since is set, the snapshot is
+	// sent only if the events after since are unavailable.
 	Snapshot bool `protobuf:"varint,7,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
-	// The end of a member stands for the ends of all that it owned then: those are not told, where that is.
+	// When a member ends, omit the events for the end of each of its placements, provided that the
+	// stream includes the member's own event.
 	EndsByMember  bool `protobuf:"varint,8,opt,name=ends_by_member,json=endsByMember,proto3" json:"ends_by_member,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9695,18 +9764,19 @@ func (x *WatchRequest) GetEndsByMember() bool {
 	return false
 }
 
-// WatchResponse is a part of the stream. Its fields are in the order in which they are to be taken.
+// WatchResponse is one message of a watch stream. Process its fields in the order of declaration.
 type WatchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A snapshot begins: what was known before is void.
+	// A snapshot starts. Discard all state derived from earlier messages.
 	Reset_ *WatchReset `protobuf:"bytes,1,opt,name=reset,proto3" json:"reset,omitempty"`
-	// Of the snapshot: what there is.
+	// Records of the snapshot.
 	Records []*WatchRecord `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
-	// What happened, in the order of the log. Types that are not known are to be passed over.
+	// Events in log order. Skip events of unknown types.
 	Events []*Event `protobuf:"bytes,3,rep,name=events,proto3" json:"events,omitempty"`
-	// The log index of the last event has more of them, or the snapshot has more records: they follow.
+	// Whether more events with the last event's log index, or more records of the snapshot, follow.
 	Partial bool `protobuf:"varint,4,opt,name=partial,proto3" json:"partial,omitempty"`
-	// Everything up to here was sent. It comes at least once a second while the log moves, and every five seconds otherwise.
+	// All events up to this mark have been sent. A mark is sent at least once per second while the
+	// log advances, and every five seconds otherwise.
 	Mark          *WatchMark `protobuf:"bytes,5,opt,name=mark,proto3" json:"mark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9777,15 +9847,16 @@ func (x *WatchResponse) GetMark() *WatchMark {
 	return nil
 }
 
-// WatchMark is a place to go on from: since and generation of a request.
+// WatchMark is a resume point. Pass its index and generation as since and generation in a
+// WatchRequest.
 type WatchMark struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Index      uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Generation uint32                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
-	// The replicated clock of the state that the server had then.
+	// The replicated clock of the server's state when it sent the mark.
 	Time     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
 	ServedBy string                 `protobuf:"bytes,4,opt,name=served_by,json=servedBy,proto3" json:"served_by,omitempty"`
-	// The log index of that state: when it is larger than index, more may be on its way.
+	// The log index of that state. If it is larger than index, more events may follow.
 	Newest        uint64 `protobuf:"varint,5,opt,name=newest,proto3" json:"newest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9856,7 +9927,7 @@ func (x *WatchMark) GetNewest() uint64 {
 	return 0
 }
 
-// WatchReset says that a snapshot begins, and why.
+// WatchReset announces a snapshot and gives the reason for it.
 type WatchReset struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Why   WatchReset_Why         `protobuf:"varint,1,opt,name=why,proto3,enum=berth.v1.WatchReset_Why" json:"why,omitempty"`
@@ -9910,12 +9981,12 @@ func (x *WatchReset) GetIndex() uint64 {
 	return 0
 }
 
-// WatchRecord is one thing in a snapshot: one field is set.
+// WatchRecord is one item of a snapshot. Exactly one field is set.
 type WatchRecord struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Placement *Placement             `protobuf:"bytes,1,opt,name=placement,proto3" json:"placement,omitempty"`
 	Member    *Member                `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
-	// A lock of more than 100 claims comes in several records, and those possibly in several messages.
+	// A lock with more than 100 claims is split into several records, which may span messages.
 	Lock          *Lock       `protobuf:"bytes,3,opt,name=lock,proto3" json:"lock,omitempty"`
 	Session       *Session    `protobuf:"bytes,4,opt,name=session,proto3" json:"session,omitempty"`
 	Kind          *Kind       `protobuf:"bytes,5,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -9996,47 +10067,50 @@ func (x *WatchRecord) GetBlock() *BlockEntry {
 	return nil
 }
 
-// Event is one thing that happened.
+// Event is one change to the cluster's state.
 type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The log index, and the leader's clock at that moment.
+	// The log index, and the leader's wall clock time for that entry.
 	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Time  *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
 	Type  Event_Type             `protobuf:"varint,3,opt,name=type,proto3,enum=berth.v1.Event_Type" json:"type,omitempty"`
-	// The identity; of KIND_CHANGED the kind alone.
+	// The identity. For KIND_CHANGED, only kind is set.
 	Kind string `protobuf:"bytes,4,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key  string `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
-	// Who owns it, or owned it until then, in which life, under which epoch; or the member that it is about. Of a lock the epoch is
-	// the claim's token. Of RETRY_THROTTLED they are those of the last crash.
+	// The current or previous owner, its incarnation, and the epoch; or the member that the event
+	// concerns. For lock events, epoch is the claim's token. For RETRY_THROTTLED, the fields describe
+	// the last crash.
 	Member      string `protobuf:"bytes,6,opt,name=member,proto3" json:"member,omitempty"`
 	Incarnation uint64 `protobuf:"varint,7,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Epoch       uint64 `protobuf:"varint,8,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The command that did it: place, confirm, fail, evict, release, leave, expire …; "none" for what no command did.
+	// The command that caused the event, such as place, confirm, fail, evict, release, leave or
+	// expire. It is "none" if no command caused it.
 	Cause string `protobuf:"bytes,9,opt,name=cause,proto3" json:"cause,omitempty"`
-	// The request that the command belongs to; empty for none.
+	// The request ID of the command, if any.
 	RequestId string `protobuf:"bytes,10,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// How the owner was chosen, in PLACED and MOVED; why the block list has it, in BLOCK_ADDED and RETRY_THROTTLED; how the lock was lost, in
-	// LOCK_LOST.
+	// For PLACED and MOVED, how the owner was chosen. For BLOCK_ADDED and RETRY_THROTTLED, the reason
+	// for the block. For LOCK_LOST, how the lock was lost.
 	Reason string `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Why, in FAILED; of the last crash in RETRY_THROTTLED.
+	// For FAILED, the reason for the failure. For RETRY_THROTTLED, the reason for the last crash.
 	Failure string `protobuf:"bytes,12,opt,name=failure,proto3" json:"failure,omitempty"`
-	// Of REMOVED: the log index of its UNSETTLED; not set when there was none.
+	// For REMOVED, the log index of the corresponding UNSETTLED event, if there was one.
 	UnsettledIndex uint64 `protobuf:"varint,13,opt,name=unsettled_index,json=unsettledIndex,proto3" json:"unsettled_index,omitempty"`
-	// Of MEMBER_JOINED.
+	// Set for MEMBER_JOINED.
 	Joined *Member `protobuf:"bytes,14,opt,name=joined,proto3" json:"joined,omitempty"`
-	// How many placements a member owned that ended, or are asked back because of a block.
+	// The number of placements that an ended member owned, or that a block asks their owner to
+	// release.
 	Placements uint32 `protobuf:"varint,15,opt,name=placements,proto3" json:"placements,omitempty"`
-	// Of sessions and locks.
+	// Set for session and lock events.
 	Session uint64        `protobuf:"varint,16,opt,name=session,proto3" json:"session,omitempty"`
 	Lock    string        `protobuf:"bytes,17,opt,name=lock,proto3" json:"lock,omitempty"`
 	Mode    LockMode_Name `protobuf:"varint,18,opt,name=mode,proto3,enum=berth.v1.LockMode_Name" json:"mode,omitempty"`
-	// Of BLOCK_ADDED and BLOCK_REMOVED.
+	// Set for BLOCK_ADDED and BLOCK_REMOVED.
 	Block *BlockEntry `protobuf:"bytes,19,opt,name=block,proto3" json:"block,omitempty"`
-	// Of LEADER_CHANGED.
+	// Set for LEADER_CHANGED.
 	Server string `protobuf:"bytes,20,opt,name=server,proto3" json:"server,omitempty"`
 	Term   uint64 `protobuf:"varint,21,opt,name=term,proto3" json:"term,omitempty"`
-	// Of RETRY_THROTTLED: how often in a row it crashed, and until when it is not placed again, by the replicated clock, as the block
-	// list's entry says.
+	// For RETRY_THROTTLED, the number of consecutive crashes, and the expiry of the block list entry
+	// on the replicated clock.
 	Crashes       uint32                 `protobuf:"varint,22,opt,name=crashes,proto3" json:"crashes,omitempty"`
 	Until         *timestamppb.Timestamp `protobuf:"bytes,23,opt,name=until,proto3" json:"until,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -10234,22 +10308,24 @@ func (x *Event) GetUntil() *timestamppb.Timestamp {
 	return nil
 }
 
-// Candidate is what the strategy makes of one member, as of the state that answers.
+// Candidate is the strategy's evaluation of one member in the state that was read.
 type Explanation_Candidate struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Member      string                 `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	Incarnation uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Why it may not be given the identity; empty when it may.
+	// Why the member is not eligible for the identity. Empty if it is eligible.
 	Excluded string `protobuf:"bytes,3,opt,name=excluded,proto3" json:"excluded,omitempty"`
-	// 1 for the member that would be chosen, 2 for the one that would be without it, and so on; zero for those that are
-	// excluded or behind the 16 first.
+	// 1 for the member that would be chosen, 2 for the next choice, and so on. Zero if the member
+	// is excluded or not among the first 16.
 	Rank uint32 `protobuf:"varint,4,opt,name=rank,proto3" json:"rank,omitempty"`
-	// What it owns.
+	// The number of placements that the member owns.
 	Load   uint32 `protobuf:"varint,5,opt,name=load,proto3" json:"load,omitempty"`
 	Weight uint32 `protobuf:"varint,6,opt,name=weight,proto3" json:"weight,omitempty"`
-	// The number that the strategy compares: the smallest is first, by protoactor-go/1 the largest. Of one strategy only.
+	// The value that the strategy compares. The smallest wins, except with protoactor-go/1, where
+	// the largest wins. Scores of different strategies are not comparable.
 	Score uint64 `protobuf:"varint,7,opt,name=score,proto3" json:"score,omitempty"`
-	// 0 for the member that the request is from, 1 for those near by, 2 for all others; a look-up comes from nowhere.
+	// 0 for the member that the request came from, 1 for nearby members, 2 for all others. A lookup
+	// has no origin.
 	Distance      uint32 `protobuf:"varint,8,opt,name=distance,proto3" json:"distance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10401,19 +10477,19 @@ func (x *SnapshotInfo_KindCount) GetPending() uint64 {
 	return 0
 }
 
-// Counts are of the changes of one kind of identities, or of one member.
+// Counts has the numbers of changes for one kind or one member.
 type SnapshotDiff_Counts struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Placed  uint64                 `protobuf:"varint,2,opt,name=placed,proto3" json:"placed,omitempty"`
 	Removed uint64                 `protobuf:"varint,3,opt,name=removed,proto3" json:"removed,omitempty"`
-	// To another member; of a member, those that it got.
+	// Identities that moved to another member. For a member, those that moved to it.
 	Moved uint64 `protobuf:"varint,4,opt,name=moved,proto3" json:"moved,omitempty"`
-	// Of a member, those that another one got.
+	// For a member, the identities that moved away from it.
 	MovedAway uint64 `protobuf:"varint,5,opt,name=moved_away,json=movedAway,proto3" json:"moved_away,omitempty"`
-	// The same member, another epoch.
+	// Identities with the same member and a different epoch.
 	Renewed uint64 `protobuf:"varint,6,opt,name=renewed,proto3" json:"renewed,omitempty"`
-	// The owner that was chosen has confirmed.
+	// Identities whose pending placement was confirmed.
 	Confirmed     uint64 `protobuf:"varint,7,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10551,14 +10627,15 @@ func (x *SnapshotDiff_KindChange) GetTo() *Kind {
 	return nil
 }
 
-// FactChange is a block, a server, a move that is under way, or a member that is alive in both, of which the two say something else.
+// FactChange is a difference in a block, a server, a move in progress, or a member that is live
+// in both snapshots.
 type SnapshotDiff_FactChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "block", "member", "move" or "server".
 	What string `protobuf:"bytes,1,opt,name=what,proto3" json:"what,omitempty"`
-	// What is blocked, the member, the identity that is moved, or the server.
+	// The blocked member or identity, the member, the identity being moved, or the server.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// What is so in each, in words; empty when there is no such thing.
+	// A human-readable description of the item in each snapshot. Empty if it is absent there.
 	From          string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
 	To            string `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -10623,17 +10700,21 @@ func (x *SnapshotDiff_FactChange) GetTo() string {
 	return ""
 }
 
-// Kind is what becomes of the identities of one kind.
+// Kind is the effect on the identities of one kind.
 type Plan_Kind struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Strategy string                 `protobuf:"bytes,2,opt,name=strategy,proto3" json:"strategy,omitempty"`
-	// What the prediction depends on: "always" (on nothing else), "in-order" (on the order in which identities are placed,
-	// which is taken to be ascending), "drawn" (on draws that nobody knows beforehand: it is an example).
+	// How reliable the prediction is:
+	//   - "always": it depends on nothing else.
+	//   - "in-order": it depends on the order in which identities are placed, and assumes ascending
+	//     order.
+	//   - "drawn": it depends on random choices, so it is only an example.
 	Certain string `protobuf:"bytes,3,opt,name=certain,proto3" json:"certain,omitempty"`
-	// Identities that lose their owner; with replace_all those that have one.
+	// The number of identities that lose their owner. With replace_all, all that have an owner.
 	Ended uint64 `protobuf:"varint,4,opt,name=ended,proto3" json:"ended,omitempty"`
-	// Those of them that go to another member, or to another life of theirs, and those that no member may take.
+	// How many of those go to another member or to a new incarnation of the same member, and how
+	// many have no eligible member.
 	Moved         uint64 `protobuf:"varint,5,opt,name=moved,proto3" json:"moved,omitempty"`
 	Nobody        uint64 `protobuf:"varint,6,opt,name=nobody,proto3" json:"nobody,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -10712,18 +10793,18 @@ func (x *Plan_Kind) GetNobody() uint64 {
 	return 0
 }
 
-// Member is what becomes of a member: the numbers are of what it owns, in all of its lives.
+// Member is the effect on one member. The numbers count the placements of all its incarnations.
 type Plan_Member struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Before uint64                 `protobuf:"varint,2,opt,name=before,proto3" json:"before,omitempty"`
 	After  uint64                 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
-	// What it loses, and what it gets.
+	// The numbers of placements that it loses and gains.
 	Lost uint64 `protobuf:"varint,4,opt,name=lost,proto3" json:"lost,omitempty"`
 	Got  uint64 `protobuf:"varint,5,opt,name=got,proto3" json:"got,omitempty"`
-	// What happens to it: "leaves", "joins", "joins again"; empty for nothing.
+	// The change to the member: "leaves", "joins", "joins again", or empty for none.
 	Change string `protobuf:"bytes,6,opt,name=change,proto3" json:"change,omitempty"`
-	// After the change; zero for one that is gone.
+	// The weight after the change. Zero for a member that leaves.
 	Weight        uint32 `protobuf:"varint,7,opt,name=weight,proto3" json:"weight,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10808,7 +10889,8 @@ func (x *Plan_Member) GetWeight() uint32 {
 	return 0
 }
 
-// Flow is how many identities go from one member to another; to is empty for those that no member may take.
+// Flow is the number of identities that move from one member to another. For identities with no
+// eligible member, to is empty.
 type Plan_Flow struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	From          string                 `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
@@ -10869,15 +10951,15 @@ func (x *Plan_Flow) GetCount() uint64 {
 	return 0
 }
 
-// Kind is how the identities of one kind lie.
+// Kind is the distribution of the identities of one kind.
 type Rebalance_Kind struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Strategy string                 `protobuf:"bytes,2,opt,name=strategy,proto3" json:"strategy,omitempty"`
-	// The members that may be given the kind, ascending by name.
+	// The members that are eligible for the kind, sorted by name.
 	Members []*Rebalance_Member `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
-	// How many of them are too far from their share even after the moves: there were to be more moves, or what would have to
-	// move cannot.
+	// The number of members that remain too far from their share after the moves, because the
+	// number of moves was limited or the remaining identities cannot move.
 	Uneven        uint32 `protobuf:"varint,4,opt,name=uneven,proto3" json:"uneven,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10941,7 +11023,8 @@ func (x *Rebalance_Kind) GetUneven() uint32 {
 	return 0
 }
 
-// Member is what a member owns of the kind, or is on its way to it; what it should own; what it owns after the moves.
+// Member has a member's placement counts for the kind: before the moves (including moves to it in
+// progress), its fair share, and after the moves.
 type Rebalance_Member struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`

@@ -4,15 +4,28 @@
 // - protoc             (unknown)
 // source: lookupclient/apiv1/berth.proto
 
-// The API of a berth cluster: gRPC, and JSON through the HTTP port of every server. Any server takes any call; what
-// only the leader can answer is forwarded to it once, and the answer says so.
+// The API of a berth cluster. Every server serves it over gRPC, and as JSON on its HTTP port. Any
+// server accepts any call. A call that needs the leader is forwarded at most once, and the response
+// names the forwarding server.
 //
-// In JSON, 64-bit numbers are strings and fields that are not set are left out. Errors carry a google.rpc.ErrorInfo
-// whose reason is one of a closed list (`berth explain`), with domain "berth". If a write fails without a reason, treat
-// its outcome as unknown, unless the code is UNIMPLEMENTED, UNAUTHENTICATED or PERMISSION_DENIED.
+// Terms:
+//   - An identity is the name of a virtual actor: a kind and a key.
+//   - A member is a process that hosts activations. Each time it joins, it is a new incarnation.
+//   - A placement assigns an identity to one member, its owner. The placement is settled once the
+//     owner has confirmed it. Its epoch only grows and serves as a fencing token.
+//   - An activation is the running instance of an identity on its owner.
+//   - The barrier is the log index up to which removals are complete: no server can still return a
+//     removed placement from a linearizable read.
+//   - The replicated clock is the leaders' wall clock as recorded in the Raft log.
 //
-// Errors and responses fit gRPC's default limits, 8 KiB of metadata and 4 MiB a message; the server shortens long error
-// messages for that. The one exception is ListMembers without a page size. A page size above 1,000 counts as 1,000.
+// In JSON, 64-bit numbers are strings and unset fields are omitted. Errors carry a
+// google.rpc.ErrorInfo with the domain "berth" and a reason from a fixed list (see
+// `berth explain`). If a write fails without a reason, treat its outcome as unknown, unless the
+// code is UNIMPLEMENTED, UNAUTHENTICATED or PERMISSION_DENIED.
+//
+// Errors and responses fit gRPC's default limits of 8 KiB of metadata and 4 MiB per message; the
+// server truncates long error messages to fit. The one exception is ListMembers without a page
+// size. A page size above 1,000 is treated as 1,000.
 
 package apiv1
 
@@ -44,46 +57,72 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Placements says who owns an identity, and decides it.
+// Placements looks up and assigns the owners of identities.
 type PlacementsClient interface {
-	// Lookup returns the settled placement of an identity. Errors: NOT_PLACED, UNSETTLED, NO_LEADER.
+	// Lookup returns the settled placement of an identity.
+	//
+	// Errors: NOT_PLACED, UNSETTLED, NO_LEADER.
 	Lookup(ctx context.Context, in *LookupRequest, opts ...grpc.CallOption) (*LookupResponse, error)
-	// BatchLookup looks up to 1,000 identities up as of one moment.
+	// BatchLookup looks up at most 1,000 identities, all in the same state.
 	BatchLookup(ctx context.Context, in *BatchLookupRequest, opts ...grpc.CallOption) (*BatchLookupResponse, error)
-	// Place gives an identity an owner, or returns the one that it has, and waits until it is settled. Errors: UNSETTLED,
-	// NO_ELIGIBLE_MEMBER, IDENTITY_BLOCKED, EPOCH_MISMATCH (what the request placed was settled, and has ended since: it does not come back),
-	// LIMIT_REACHED, OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED.
+	// Place assigns an owner to an identity, or returns its current owner, and waits until the
+	// placement is settled.
+	//
+	// Errors: UNSETTLED, NO_ELIGIBLE_MEMBER, IDENTITY_BLOCKED, EPOCH_MISMATCH, LIMIT_REACHED,
+	// OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED. EPOCH_MISMATCH means that the placement made by this
+	// request was settled and has since ended; retrying the request does not recreate it.
 	Place(ctx context.Context, in *PlaceRequest, opts ...grpc.CallOption) (*PlaceResponse, error)
-	// BatchPlace places up to 1,000 identities, and waits for all of them. Each has its own outcome, unless the call as a whole fails with
-	// OUTCOME_UNKNOWN, since the leader was lost meanwhile: make the same call again.
+	// BatchPlace places at most 1,000 identities and waits for all of them. Each identity has its own
+	// result. If the leader is lost during the call, the whole call fails with OUTCOME_UNKNOWN: retry
+	// the same request.
 	BatchPlace(ctx context.Context, in *BatchPlaceRequest, opts ...grpc.CallOption) (*BatchPlaceResponse, error)
-	// Remove asks the owner of an identity to stop and to release it, and waits a moment for that. While it has not come
-	// about, the answer says what is waited for; call again to go on waiting. Errors: NOT_PLACED, EPOCH_MISMATCH,
-	// OUTCOME_UNKNOWN, NO_LEADER.
+	// Remove asks the owner of an identity to stop and release it, and waits briefly. If the removal
+	// is not complete by then, the response describes what it is waiting for. Call again to keep
+	// waiting.
+	//
+	// Errors: NOT_PLACED, EPOCH_MISMATCH, OUTCOME_UNKNOWN, NO_LEADER.
 	Remove(ctx context.Context, in *RemoveRequest, opts ...grpc.CallOption) (*RemoveResponse, error)
-	// Move has another member own an identity: the owner is asked to stop and to release it, and then it is placed on that
-	// member, if that one may be given it then. It waits a moment for all of that. While it has not come about, the answer
-	// says what is waited for; call again to go on waiting. Who places the identity meanwhile finds it there too. Errors:
-	// NOT_PLACED, EPOCH_MISMATCH, MEMBER_UNKNOWN, NO_ELIGIBLE_MEMBER, IDENTITY_BLOCKED, UNSETTLED, OUTCOME_UNKNOWN,
-	// LIMIT_REACHED, NO_LEADER.
+	// Move transfers an identity to another member. The current owner is asked to stop and release
+	// it. The identity is then placed on the target member, if that member is still eligible. A
+	// concurrent Place also uses the target.
+	//
+	// Move waits briefly. If the move is not complete by then, the response describes what it is
+	// waiting for. Call again to keep waiting.
+	//
+	// Errors: NOT_PLACED, EPOCH_MISMATCH, MEMBER_UNKNOWN, NO_ELIGIBLE_MEMBER, IDENTITY_BLOCKED,
+	// UNSETTLED, OUTCOME_UNKNOWN, LIMIT_REACHED, NO_LEADER.
 	Move(ctx context.Context, in *MoveRequest, opts ...grpc.CallOption) (*MoveResponse, error)
-	// List returns placements, page by page, all as of one log index and in one order. The server that gave the first page
-	// keeps that state for a minute after each page; any server passes the request for the next one on to it. A page may
-	// have fewer placements than were asked for, or none, and others follow all the same: one call looks at 100,000
-	// placements at most, however few of them are wanted. A server that runs out of room evicts lists whose second page
-	// has not been requested yet, and no list that is further. Errors: INDEX_COMPACTED if a page comes too late, or if the
-	// list was evicted (the metadata has "evicted"): retry from the first page; OVERLOADED if there is no room for a new list.
+	// List returns placements in pages. All pages come from the state at one log index, in a stable
+	// order. The server that returned the first page retains that state for one minute after each
+	// page, and other servers forward requests for later pages to it.
+	//
+	// One call scans at most 100,000 placements, however few match the filters. A page can therefore
+	// be short or empty without being the last. A server that runs out of space for lists evicts only
+	// those whose second page has not been requested yet.
+	//
+	// Errors:
+	//   - INDEX_COMPACTED if a page is requested too late, or if the list was evicted (the metadata
+	//     then has "evicted"). Retry from the first page.
+	//   - OVERLOADED if the server has no space for a new list.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
-	// History returns what became of an identity lately, as the server that is asked remembers it: in memory, bounded, from
-	// where its process began. It says where that is. An identity of which nothing is remembered has no events, and that is no
+	// History returns the recent events of an identity from the responding server's memory. The
+	// history is bounded and goes back no further than the start of that process; the response
+	// reports where it starts. An identity with no retained events yields an empty list, not an
 	// error.
 	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error)
-	// Watch streams what happens, in the order of the log, as the server that is asked applies it: from now on, from behind a log
-	// index (since), or behind a snapshot of the state. Every event that the filters want comes once, and those of one log index
-	// end with a mark; whoever goes on behind a mark, at any server, misses nothing and gets nothing twice. A reader that is too
-	// slow is told so (reset), and is given a snapshot before it goes on. It is as of an index, and not linearizable. Errors:
-	// INDEX_COMPACTED when what follows since is no longer kept and no snapshot was asked for, OVERLOADED, NO_LEADER when the
-	// server has lost the others.
+	// Watch streams events in log order as the responding server applies them. The stream starts at
+	// the current index, after a given log index (since), or with a snapshot of the state. It is
+	// consistent with a log index but is not linearizable.
+	//
+	// Each event that matches the filters is delivered once. A mark follows the last event of a log
+	// index. A client that resumes from a mark, on any server, sees no gaps and no duplicates. A
+	// client that reads too slowly receives a reset and a snapshot, and the stream then continues.
+	//
+	// Errors:
+	//   - INDEX_COMPACTED if the events after since are no longer retained and the request did not
+	//     ask for a snapshot.
+	//   - NO_LEADER if the server has lost contact with the other servers.
+	//   - OVERLOADED.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
 }
 
@@ -198,46 +237,72 @@ type Placements_WatchClient = grpc.ServerStreamingClient[WatchResponse]
 // All implementations must embed UnimplementedPlacementsServer
 // for forward compatibility.
 //
-// Placements says who owns an identity, and decides it.
+// Placements looks up and assigns the owners of identities.
 type PlacementsServer interface {
-	// Lookup returns the settled placement of an identity. Errors: NOT_PLACED, UNSETTLED, NO_LEADER.
+	// Lookup returns the settled placement of an identity.
+	//
+	// Errors: NOT_PLACED, UNSETTLED, NO_LEADER.
 	Lookup(context.Context, *LookupRequest) (*LookupResponse, error)
-	// BatchLookup looks up to 1,000 identities up as of one moment.
+	// BatchLookup looks up at most 1,000 identities, all in the same state.
 	BatchLookup(context.Context, *BatchLookupRequest) (*BatchLookupResponse, error)
-	// Place gives an identity an owner, or returns the one that it has, and waits until it is settled. Errors: UNSETTLED,
-	// NO_ELIGIBLE_MEMBER, IDENTITY_BLOCKED, EPOCH_MISMATCH (what the request placed was settled, and has ended since: it does not come back),
-	// LIMIT_REACHED, OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED.
+	// Place assigns an owner to an identity, or returns its current owner, and waits until the
+	// placement is settled.
+	//
+	// Errors: UNSETTLED, NO_ELIGIBLE_MEMBER, IDENTITY_BLOCKED, EPOCH_MISMATCH, LIMIT_REACHED,
+	// OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED. EPOCH_MISMATCH means that the placement made by this
+	// request was settled and has since ended; retrying the request does not recreate it.
 	Place(context.Context, *PlaceRequest) (*PlaceResponse, error)
-	// BatchPlace places up to 1,000 identities, and waits for all of them. Each has its own outcome, unless the call as a whole fails with
-	// OUTCOME_UNKNOWN, since the leader was lost meanwhile: make the same call again.
+	// BatchPlace places at most 1,000 identities and waits for all of them. Each identity has its own
+	// result. If the leader is lost during the call, the whole call fails with OUTCOME_UNKNOWN: retry
+	// the same request.
 	BatchPlace(context.Context, *BatchPlaceRequest) (*BatchPlaceResponse, error)
-	// Remove asks the owner of an identity to stop and to release it, and waits a moment for that. While it has not come
-	// about, the answer says what is waited for; call again to go on waiting. Errors: NOT_PLACED, EPOCH_MISMATCH,
-	// OUTCOME_UNKNOWN, NO_LEADER.
+	// Remove asks the owner of an identity to stop and release it, and waits briefly. If the removal
+	// is not complete by then, the response describes what it is waiting for. Call again to keep
+	// waiting.
+	//
+	// Errors: NOT_PLACED, EPOCH_MISMATCH, OUTCOME_UNKNOWN, NO_LEADER.
 	Remove(context.Context, *RemoveRequest) (*RemoveResponse, error)
-	// Move has another member own an identity: the owner is asked to stop and to release it, and then it is placed on that
-	// member, if that one may be given it then. It waits a moment for all of that. While it has not come about, the answer
-	// says what is waited for; call again to go on waiting. Who places the identity meanwhile finds it there too. Errors:
-	// NOT_PLACED, EPOCH_MISMATCH, MEMBER_UNKNOWN, NO_ELIGIBLE_MEMBER, IDENTITY_BLOCKED, UNSETTLED, OUTCOME_UNKNOWN,
-	// LIMIT_REACHED, NO_LEADER.
+	// Move transfers an identity to another member. The current owner is asked to stop and release
+	// it. The identity is then placed on the target member, if that member is still eligible. A
+	// concurrent Place also uses the target.
+	//
+	// Move waits briefly. If the move is not complete by then, the response describes what it is
+	// waiting for. Call again to keep waiting.
+	//
+	// Errors: NOT_PLACED, EPOCH_MISMATCH, MEMBER_UNKNOWN, NO_ELIGIBLE_MEMBER, IDENTITY_BLOCKED,
+	// UNSETTLED, OUTCOME_UNKNOWN, LIMIT_REACHED, NO_LEADER.
 	Move(context.Context, *MoveRequest) (*MoveResponse, error)
-	// List returns placements, page by page, all as of one log index and in one order. The server that gave the first page
-	// keeps that state for a minute after each page; any server passes the request for the next one on to it. A page may
-	// have fewer placements than were asked for, or none, and others follow all the same: one call looks at 100,000
-	// placements at most, however few of them are wanted. A server that runs out of room evicts lists whose second page
-	// has not been requested yet, and no list that is further. Errors: INDEX_COMPACTED if a page comes too late, or if the
-	// list was evicted (the metadata has "evicted"): retry from the first page; OVERLOADED if there is no room for a new list.
+	// List returns placements in pages. All pages come from the state at one log index, in a stable
+	// order. The server that returned the first page retains that state for one minute after each
+	// page, and other servers forward requests for later pages to it.
+	//
+	// One call scans at most 100,000 placements, however few match the filters. A page can therefore
+	// be short or empty without being the last. A server that runs out of space for lists evicts only
+	// those whose second page has not been requested yet.
+	//
+	// Errors:
+	//   - INDEX_COMPACTED if a page is requested too late, or if the list was evicted (the metadata
+	//     then has "evicted"). Retry from the first page.
+	//   - OVERLOADED if the server has no space for a new list.
 	List(context.Context, *ListRequest) (*ListResponse, error)
-	// History returns what became of an identity lately, as the server that is asked remembers it: in memory, bounded, from
-	// where its process began. It says where that is. An identity of which nothing is remembered has no events, and that is no
+	// History returns the recent events of an identity from the responding server's memory. The
+	// history is bounded and goes back no further than the start of that process; the response
+	// reports where it starts. An identity with no retained events yields an empty list, not an
 	// error.
 	History(context.Context, *HistoryRequest) (*HistoryResponse, error)
-	// Watch streams what happens, in the order of the log, as the server that is asked applies it: from now on, from behind a log
-	// index (since), or behind a snapshot of the state. Every event that the filters want comes once, and those of one log index
-	// end with a mark; whoever goes on behind a mark, at any server, misses nothing and gets nothing twice. A reader that is too
-	// slow is told so (reset), and is given a snapshot before it goes on. It is as of an index, and not linearizable. Errors:
-	// INDEX_COMPACTED when what follows since is no longer kept and no snapshot was asked for, OVERLOADED, NO_LEADER when the
-	// server has lost the others.
+	// Watch streams events in log order as the responding server applies them. The stream starts at
+	// the current index, after a given log index (since), or with a snapshot of the state. It is
+	// consistent with a log index but is not linearizable.
+	//
+	// Each event that matches the filters is delivered once. A mark follows the last event of a log
+	// index. A client that resumes from a mark, on any server, sees no gaps and no duplicates. A
+	// client that reads too slowly receives a reset and a snapshot, and the stream then continues.
+	//
+	// Errors:
+	//   - INDEX_COMPACTED if the events after since are no longer retained and the request did not
+	//     ask for a snapshot.
+	//   - NO_LEADER if the server has lost contact with the other servers.
+	//   - OVERLOADED.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
 	mustEmbedUnimplementedPlacementsServer()
 }
@@ -513,22 +578,31 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Members are the processes that host activations.
+// Members manages the processes that host activations.
 type MembersClient interface {
-	// ListMembers returns the members that are alive, and those whose end not everybody has seen.
+	// ListMembers returns the live members, and ended members whose end has not yet reached all
+	// servers.
 	ListMembers(ctx context.Context, in *ListMembersRequest, opts ...grpc.CallOption) (*ListMembersResponse, error)
-	// DrainMember keeps new placements away from a member and asks for those that it owns, a few at a time; or, with off,
-	// lets new ones come again. Errors: MEMBER_UNKNOWN, MEMBER_BLOCKED, OUTCOME_UNKNOWN, NO_LEADER.
+	// DrainMember stops new placements on a member and asks it to release its placements, a few at a
+	// time. With off set, the member accepts new placements again.
+	//
+	// Errors: MEMBER_UNKNOWN, MEMBER_BLOCKED, OUTCOME_UNKNOWN, NO_LEADER.
 	DrainMember(ctx context.Context, in *DrainMemberRequest, opts ...grpc.CallOption) (*DrainMemberResponse, error)
-	// ExpireMember ends a member's incarnations as soon as their leases must be over: they are told to stop, and are not
-	// kept any more. It waits a moment for that; call again with the answer's incarnations to go on waiting. The process may
-	// join again at once, as another incarnation; to keep it away, block it first. A call that names incarnations may be made
-	// again after an unknown outcome; one that names none could end the next incarnation as well. Errors: MEMBER_UNKNOWN,
-	// OUTCOME_UNKNOWN, NO_LEADER.
+	// ExpireMember tells a member's incarnations to stop, stops renewing their leases, and ends them
+	// once those leases have certainly expired. It waits briefly; to keep waiting, call again with
+	// the incarnations from the response. The process may rejoin immediately as a new incarnation. To
+	// prevent that, block it first.
+	//
+	// A request that lists incarnations is safe to retry after an unknown outcome. Retrying one that
+	// lists none could also end the next incarnation.
+	//
+	// Errors: MEMBER_UNKNOWN, OUTCOME_UNKNOWN, NO_LEADER.
 	ExpireMember(ctx context.Context, in *ExpireMemberRequest, opts ...grpc.CallOption) (*ExpireMemberResponse, error)
-	// Session is a member's connection to the leader: it joins, keeps its lease, is told what to activate and what to
-	// stop, and says what it did. Another server answers with Redirect. Errors: MEMBER_BLOCKED, INVALID_ARGUMENT, LIMIT_REACHED,
-	// CLUSTER_MISMATCH, OUTCOME_UNKNOWN.
+	// Session is a member's stream to the leader. The member uses it to join, renew its lease,
+	// receive requests to start and stop activations, and report the results. A server that is not
+	// the leader responds with Redirect.
+	//
+	// Errors: MEMBER_BLOCKED, INVALID_ARGUMENT, LIMIT_REACHED, CLUSTER_MISMATCH, OUTCOME_UNKNOWN.
 	Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[FromMember, ToMember], error)
 }
 
@@ -587,22 +661,31 @@ type Members_SessionClient = grpc.BidiStreamingClient[FromMember, ToMember]
 // All implementations must embed UnimplementedMembersServer
 // for forward compatibility.
 //
-// Members are the processes that host activations.
+// Members manages the processes that host activations.
 type MembersServer interface {
-	// ListMembers returns the members that are alive, and those whose end not everybody has seen.
+	// ListMembers returns the live members, and ended members whose end has not yet reached all
+	// servers.
 	ListMembers(context.Context, *ListMembersRequest) (*ListMembersResponse, error)
-	// DrainMember keeps new placements away from a member and asks for those that it owns, a few at a time; or, with off,
-	// lets new ones come again. Errors: MEMBER_UNKNOWN, MEMBER_BLOCKED, OUTCOME_UNKNOWN, NO_LEADER.
+	// DrainMember stops new placements on a member and asks it to release its placements, a few at a
+	// time. With off set, the member accepts new placements again.
+	//
+	// Errors: MEMBER_UNKNOWN, MEMBER_BLOCKED, OUTCOME_UNKNOWN, NO_LEADER.
 	DrainMember(context.Context, *DrainMemberRequest) (*DrainMemberResponse, error)
-	// ExpireMember ends a member's incarnations as soon as their leases must be over: they are told to stop, and are not
-	// kept any more. It waits a moment for that; call again with the answer's incarnations to go on waiting. The process may
-	// join again at once, as another incarnation; to keep it away, block it first. A call that names incarnations may be made
-	// again after an unknown outcome; one that names none could end the next incarnation as well. Errors: MEMBER_UNKNOWN,
-	// OUTCOME_UNKNOWN, NO_LEADER.
+	// ExpireMember tells a member's incarnations to stop, stops renewing their leases, and ends them
+	// once those leases have certainly expired. It waits briefly; to keep waiting, call again with
+	// the incarnations from the response. The process may rejoin immediately as a new incarnation. To
+	// prevent that, block it first.
+	//
+	// A request that lists incarnations is safe to retry after an unknown outcome. Retrying one that
+	// lists none could also end the next incarnation.
+	//
+	// Errors: MEMBER_UNKNOWN, OUTCOME_UNKNOWN, NO_LEADER.
 	ExpireMember(context.Context, *ExpireMemberRequest) (*ExpireMemberResponse, error)
-	// Session is a member's connection to the leader: it joins, keeps its lease, is told what to activate and what to
-	// stop, and says what it did. Another server answers with Redirect. Errors: MEMBER_BLOCKED, INVALID_ARGUMENT, LIMIT_REACHED,
-	// CLUSTER_MISMATCH, OUTCOME_UNKNOWN.
+	// Session is a member's stream to the leader. The member uses it to join, renew its lease,
+	// receive requests to start and stop activations, and report the results. A server that is not
+	// the leader responds with Redirect.
+	//
+	// Errors: MEMBER_BLOCKED, INVALID_ARGUMENT, LIMIT_REACHED, CLUSTER_MISMATCH, OUTCOME_UNKNOWN.
 	Session(grpc.BidiStreamingServer[FromMember, ToMember]) error
 	mustEmbedUnimplementedMembersServer()
 }
@@ -749,15 +832,18 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Blocks is the block list of the cluster: members that are given nothing, and identities that are given no owner.
+// Blocks manages the cluster's block list. A blocked member receives no placements, and a blocked
+// identity is not placed.
 type BlocksClient interface {
-	// ListBlocks returns the blocks, members first, page by page.
+	// ListBlocks returns the block list in pages, members first.
 	ListBlocks(ctx context.Context, in *ListBlocksRequest, opts ...grpc.CallOption) (*ListBlocksResponse, error)
-	// Block adds a member, by its name, or an identity, or changes what the list says of it. What a blocked member owns is asked
-	// back, it is given no more time, ends, and may not join until the block is over; a blocked identity is asked back from its
-	// owner. Errors: INVALID_ARGUMENT, LIMIT_REACHED, OUTCOME_UNKNOWN, NO_LEADER.
+	// Block adds a member (by name) or an identity to the block list, or updates its entry. A blocked
+	// member is asked to release its placements and its lease is not renewed, so it ends. It cannot
+	// rejoin while it is blocked. The owner of a blocked identity is asked to release it.
+	//
+	// Errors: INVALID_ARGUMENT, LIMIT_REACHED, OUTCOME_UNKNOWN, NO_LEADER.
 	Block(ctx context.Context, in *BlockRequest, opts ...grpc.CallOption) (*BlockResponse, error)
-	// Unblock takes a member or an identity off the list.
+	// Unblock removes a member or an identity from the block list.
 	Unblock(ctx context.Context, in *UnblockRequest, opts ...grpc.CallOption) (*UnblockResponse, error)
 }
 
@@ -803,15 +889,18 @@ func (c *blocksClient) Unblock(ctx context.Context, in *UnblockRequest, opts ...
 // All implementations must embed UnimplementedBlocksServer
 // for forward compatibility.
 //
-// Blocks is the block list of the cluster: members that are given nothing, and identities that are given no owner.
+// Blocks manages the cluster's block list. A blocked member receives no placements, and a blocked
+// identity is not placed.
 type BlocksServer interface {
-	// ListBlocks returns the blocks, members first, page by page.
+	// ListBlocks returns the block list in pages, members first.
 	ListBlocks(context.Context, *ListBlocksRequest) (*ListBlocksResponse, error)
-	// Block adds a member, by its name, or an identity, or changes what the list says of it. What a blocked member owns is asked
-	// back, it is given no more time, ends, and may not join until the block is over; a blocked identity is asked back from its
-	// owner. Errors: INVALID_ARGUMENT, LIMIT_REACHED, OUTCOME_UNKNOWN, NO_LEADER.
+	// Block adds a member (by name) or an identity to the block list, or updates its entry. A blocked
+	// member is asked to release its placements and its lease is not renewed, so it ends. It cannot
+	// rejoin while it is blocked. The owner of a blocked identity is asked to release it.
+	//
+	// Errors: INVALID_ARGUMENT, LIMIT_REACHED, OUTCOME_UNKNOWN, NO_LEADER.
 	Block(context.Context, *BlockRequest) (*BlockResponse, error)
-	// Unblock takes a member or an identity off the list.
+	// Unblock removes a member or an identity from the block list.
 	Unblock(context.Context, *UnblockRequest) (*UnblockResponse, error)
 	mustEmbedUnimplementedBlocksServer()
 }
@@ -940,13 +1029,16 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Kinds are the types of activations, and how the identities of each are placed.
+// Kinds manages the types of activations and their placement settings.
 type KindsClient interface {
-	// ListKinds returns the kinds that members host or hosted, or that were set, ascending by name, page by page.
+	// ListKinds returns every kind that a member hosts or has hosted, or that SetKind has configured.
+	// It returns them in pages, sorted by name.
 	ListKinds(ctx context.Context, in *ListKindsRequest, opts ...grpc.CallOption) (*ListKindsResponse, error)
-	// SetKind says how the identities of a kind are placed from now on, and makes the kind known. What is placed stays where
-	// it is. What is not set in the request stays as it is. Errors: INVALID_ARGUMENT for a strategy that not every server
-	// has, LIMIT_REACHED, OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED.
+	// SetKind changes the placement settings of a kind, and registers the kind if it is new. Existing
+	// placements do not move. Settings that are unset in the request are unchanged.
+	//
+	// Errors: INVALID_ARGUMENT if some server does not support the strategy, LIMIT_REACHED,
+	// OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED.
 	SetKind(ctx context.Context, in *SetKindRequest, opts ...grpc.CallOption) (*SetKindResponse, error)
 }
 
@@ -982,13 +1074,16 @@ func (c *kindsClient) SetKind(ctx context.Context, in *SetKindRequest, opts ...g
 // All implementations must embed UnimplementedKindsServer
 // for forward compatibility.
 //
-// Kinds are the types of activations, and how the identities of each are placed.
+// Kinds manages the types of activations and their placement settings.
 type KindsServer interface {
-	// ListKinds returns the kinds that members host or hosted, or that were set, ascending by name, page by page.
+	// ListKinds returns every kind that a member hosts or has hosted, or that SetKind has configured.
+	// It returns them in pages, sorted by name.
 	ListKinds(context.Context, *ListKindsRequest) (*ListKindsResponse, error)
-	// SetKind says how the identities of a kind are placed from now on, and makes the kind known. What is placed stays where
-	// it is. What is not set in the request stays as it is. Errors: INVALID_ARGUMENT for a strategy that not every server
-	// has, LIMIT_REACHED, OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED.
+	// SetKind changes the placement settings of a kind, and registers the kind if it is new. Existing
+	// placements do not move. Settings that are unset in the request are unchanged.
+	//
+	// Errors: INVALID_ARGUMENT if some server does not support the strategy, LIMIT_REACHED,
+	// OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED.
 	SetKind(context.Context, *SetKindRequest) (*SetKindResponse, error)
 	mustEmbedUnimplementedKindsServer()
 }
@@ -1094,18 +1189,26 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Sessions are leases that locks hang on. Who holds one keeps it by a call every quarter of its TTL, and counts its lease from
-// when it made the call that was answered; when that has run out, it holds nothing any more, whatever anybody says.
+// Sessions manages lock sessions. A session is a lease under which a client holds locks. The client
+// renews it every quarter of its TTL, and measures the lease from the time it sent the last
+// successful renewal. Once that lease expires, the client must treat all its locks as lost,
+// whatever a server reports.
 type SessionsClient interface {
-	// OpenSession opens a session. Errors: INVALID_ARGUMENT, LIMIT_REACHED, OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED.
+	// OpenSession opens a session.
+	//
+	// Errors: INVALID_ARGUMENT, LIMIT_REACHED, OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED.
 	OpenSession(ctx context.Context, in *OpenSessionRequest, opts ...grpc.CallOption) (*OpenSessionResponse, error)
-	// KeepSession keeps a session for its TTL more, counted from when the call was made, and says which of its locks were
-	// broken: those must not be relied on any more. Errors: LOCK_LOST when the session is over, NO_LEADER.
+	// KeepSession renews a session for one TTL, measured from when the request was sent. The response
+	// lists the session's broken locks, which the client must stop relying on.
+	//
+	// Errors: LOCK_LOST if the session has ended, NO_LEADER.
 	KeepSession(ctx context.Context, in *KeepSessionRequest, opts ...grpc.CallOption) (*KeepSessionResponse, error)
-	// CloseSession ends a session whose holder has stopped everything that its locks protect: they are free at once. Errors:
-	// LOCK_LOST when it was over already, OUTCOME_UNKNOWN, NO_LEADER.
+	// CloseSession ends a session and frees its locks immediately. The client must first stop all
+	// work that the locks protect.
+	//
+	// Errors: LOCK_LOST if the session had already ended, OUTCOME_UNKNOWN, NO_LEADER.
 	CloseSession(ctx context.Context, in *CloseSessionRequest, opts ...grpc.CallOption) (*CloseSessionResponse, error)
-	// ListSessions returns the open sessions in the order in which they were opened, page by page.
+	// ListSessions returns the open sessions in pages, oldest first.
 	ListSessions(ctx context.Context, in *ListSessionsRequest, opts ...grpc.CallOption) (*ListSessionsResponse, error)
 }
 
@@ -1161,18 +1264,26 @@ func (c *sessionsClient) ListSessions(ctx context.Context, in *ListSessionsReque
 // All implementations must embed UnimplementedSessionsServer
 // for forward compatibility.
 //
-// Sessions are leases that locks hang on. Who holds one keeps it by a call every quarter of its TTL, and counts its lease from
-// when it made the call that was answered; when that has run out, it holds nothing any more, whatever anybody says.
+// Sessions manages lock sessions. A session is a lease under which a client holds locks. The client
+// renews it every quarter of its TTL, and measures the lease from the time it sent the last
+// successful renewal. Once that lease expires, the client must treat all its locks as lost,
+// whatever a server reports.
 type SessionsServer interface {
-	// OpenSession opens a session. Errors: INVALID_ARGUMENT, LIMIT_REACHED, OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED.
+	// OpenSession opens a session.
+	//
+	// Errors: INVALID_ARGUMENT, LIMIT_REACHED, OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED.
 	OpenSession(context.Context, *OpenSessionRequest) (*OpenSessionResponse, error)
-	// KeepSession keeps a session for its TTL more, counted from when the call was made, and says which of its locks were
-	// broken: those must not be relied on any more. Errors: LOCK_LOST when the session is over, NO_LEADER.
+	// KeepSession renews a session for one TTL, measured from when the request was sent. The response
+	// lists the session's broken locks, which the client must stop relying on.
+	//
+	// Errors: LOCK_LOST if the session has ended, NO_LEADER.
 	KeepSession(context.Context, *KeepSessionRequest) (*KeepSessionResponse, error)
-	// CloseSession ends a session whose holder has stopped everything that its locks protect: they are free at once. Errors:
-	// LOCK_LOST when it was over already, OUTCOME_UNKNOWN, NO_LEADER.
+	// CloseSession ends a session and frees its locks immediately. The client must first stop all
+	// work that the locks protect.
+	//
+	// Errors: LOCK_LOST if the session had already ended, OUTCOME_UNKNOWN, NO_LEADER.
 	CloseSession(context.Context, *CloseSessionRequest) (*CloseSessionResponse, error)
-	// ListSessions returns the open sessions in the order in which they were opened, page by page.
+	// ListSessions returns the open sessions in pages, oldest first.
 	ListSessions(context.Context, *ListSessionsRequest) (*ListSessionsResponse, error)
 	mustEmbedUnimplementedSessionsServer()
 }
@@ -1330,28 +1441,44 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Locks are held by sessions. A lock is exclusive, shared or a semaphore; who waits for it gets it in the order of asking.
-// Each claim has a token, which is larger than those of all that asked for the lock before: a resource that an exclusive lock protects refuses
-// smaller ones.
+// Locks manages exclusive locks, shared locks and semaphores, which sessions hold. Waiters are
+// served first come, first served. A claim is one session's hold on a lock or its place in the
+// queue. Each claim has a fencing token that is larger than those of all earlier claims to that
+// lock. A resource protected by an exclusive lock should reject tokens smaller than the largest it
+// has seen.
 type LocksClient interface {
-	// AcquireLock gives a lock to a session, and waits for it when it is told to. A session that holds the lock already gets
-	// the token that it has. Errors: LOCK_HELD when it is not free, or not by the end of the wait; LOCK_LOST when the session
-	// is over or the claim was broken; LIMIT_REACHED, OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED.
+	// AcquireLock acquires a lock for a session, optionally waiting for it. If the session already
+	// holds the lock, it returns the existing token.
+	//
+	// Errors:
+	//   - LOCK_HELD if the lock is not free by the end of the wait.
+	//   - LOCK_LOST if the session has ended or the claim was broken.
+	//   - LIMIT_REACHED, OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED.
 	AcquireLock(ctx context.Context, in *AcquireLockRequest, opts ...grpc.CallOption) (*AcquireLockResponse, error)
-	// RenewLock keeps the session of a lock, as KeepSession does, and fails with LOCK_LOST when that session does not hold it.
+	// RenewLock renews a session like KeepSession, but fails with LOCK_LOST if the session does not
+	// hold the lock.
 	RenewLock(ctx context.Context, in *RenewLockRequest, opts ...grpc.CallOption) (*RenewLockResponse, error)
-	// ReleaseLock gives a lock up, or a place in its queue. Errors: LOCK_LOST when the session had none, or has it under another
-	// token than the one that is named, which is "ownToken" in the metadata then: nothing is lost; LOCK_NOT_FOUND,
-	// OUTCOME_UNKNOWN, NO_LEADER.
+	// ReleaseLock releases a lock or leaves its queue.
+	//
+	// Errors:
+	//   - LOCK_LOST if the session has no claim to the lock, or if its claim has a different token.
+	//     In the second case the claim is unaffected, and the metadata has its token as "ownToken".
+	//   - LOCK_NOT_FOUND, OUTCOME_UNKNOWN, NO_LEADER.
 	ReleaseLock(ctx context.Context, in *ReleaseLockRequest, opts ...grpc.CallOption) (*ReleaseLockResponse, error)
-	// BreakLock takes a lock away from its holder. The holder is told with its next keepalive; the lock is free when it has
-	// given up what it lost, or when every lease that it may rely on is over: never before, since there would be two holders.
-	// Errors: LOCK_NOT_FOUND, LOCK_LOST when the token is not there any more, OUTCOME_UNKNOWN, NO_LEADER.
+	// BreakLock revokes a lock from its holder, which is notified on its next renewal. The lock
+	// becomes free when the holder releases it, or when every lease that the holder may rely on has
+	// expired. Freeing it earlier would allow two holders.
+	//
+	// Errors: LOCK_NOT_FOUND, LOCK_LOST if no claim has the token, OUTCOME_UNKNOWN, NO_LEADER.
 	BreakLock(ctx context.Context, in *BreakLockRequest, opts ...grpc.CallOption) (*BreakLockResponse, error)
-	// GetLock returns who holds a lock, and who waits for it. Errors: LOCK_NOT_FOUND when nobody does either,
-	// and LOCK_HELD when it is not granted all the same, since the holders of a cluster that was restored may rely on theirs.
+	// GetLock returns the holders and waiters of a lock.
+	//
+	// Errors:
+	//   - LOCK_NOT_FOUND if the lock has no holder and no waiter.
+	//   - LOCK_HELD if it has neither but cannot be granted yet, because the cluster was restored and
+	//     holders from before the restore may still rely on their locks.
 	GetLock(ctx context.Context, in *GetLockRequest, opts ...grpc.CallOption) (*GetLockResponse, error)
-	// ListLocks returns the locks that somebody holds or waits for, ascending by name, page by page.
+	// ListLocks returns the locks that have a holder or a waiter, in pages, sorted by name.
 	ListLocks(ctx context.Context, in *ListLocksRequest, opts ...grpc.CallOption) (*ListLocksResponse, error)
 }
 
@@ -1427,28 +1554,44 @@ func (c *locksClient) ListLocks(ctx context.Context, in *ListLocksRequest, opts 
 // All implementations must embed UnimplementedLocksServer
 // for forward compatibility.
 //
-// Locks are held by sessions. A lock is exclusive, shared or a semaphore; who waits for it gets it in the order of asking.
-// Each claim has a token, which is larger than those of all that asked for the lock before: a resource that an exclusive lock protects refuses
-// smaller ones.
+// Locks manages exclusive locks, shared locks and semaphores, which sessions hold. Waiters are
+// served first come, first served. A claim is one session's hold on a lock or its place in the
+// queue. Each claim has a fencing token that is larger than those of all earlier claims to that
+// lock. A resource protected by an exclusive lock should reject tokens smaller than the largest it
+// has seen.
 type LocksServer interface {
-	// AcquireLock gives a lock to a session, and waits for it when it is told to. A session that holds the lock already gets
-	// the token that it has. Errors: LOCK_HELD when it is not free, or not by the end of the wait; LOCK_LOST when the session
-	// is over or the claim was broken; LIMIT_REACHED, OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED.
+	// AcquireLock acquires a lock for a session, optionally waiting for it. If the session already
+	// holds the lock, it returns the existing token.
+	//
+	// Errors:
+	//   - LOCK_HELD if the lock is not free by the end of the wait.
+	//   - LOCK_LOST if the session has ended or the claim was broken.
+	//   - LIMIT_REACHED, OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED.
 	AcquireLock(context.Context, *AcquireLockRequest) (*AcquireLockResponse, error)
-	// RenewLock keeps the session of a lock, as KeepSession does, and fails with LOCK_LOST when that session does not hold it.
+	// RenewLock renews a session like KeepSession, but fails with LOCK_LOST if the session does not
+	// hold the lock.
 	RenewLock(context.Context, *RenewLockRequest) (*RenewLockResponse, error)
-	// ReleaseLock gives a lock up, or a place in its queue. Errors: LOCK_LOST when the session had none, or has it under another
-	// token than the one that is named, which is "ownToken" in the metadata then: nothing is lost; LOCK_NOT_FOUND,
-	// OUTCOME_UNKNOWN, NO_LEADER.
+	// ReleaseLock releases a lock or leaves its queue.
+	//
+	// Errors:
+	//   - LOCK_LOST if the session has no claim to the lock, or if its claim has a different token.
+	//     In the second case the claim is unaffected, and the metadata has its token as "ownToken".
+	//   - LOCK_NOT_FOUND, OUTCOME_UNKNOWN, NO_LEADER.
 	ReleaseLock(context.Context, *ReleaseLockRequest) (*ReleaseLockResponse, error)
-	// BreakLock takes a lock away from its holder. The holder is told with its next keepalive; the lock is free when it has
-	// given up what it lost, or when every lease that it may rely on is over: never before, since there would be two holders.
-	// Errors: LOCK_NOT_FOUND, LOCK_LOST when the token is not there any more, OUTCOME_UNKNOWN, NO_LEADER.
+	// BreakLock revokes a lock from its holder, which is notified on its next renewal. The lock
+	// becomes free when the holder releases it, or when every lease that the holder may rely on has
+	// expired. Freeing it earlier would allow two holders.
+	//
+	// Errors: LOCK_NOT_FOUND, LOCK_LOST if no claim has the token, OUTCOME_UNKNOWN, NO_LEADER.
 	BreakLock(context.Context, *BreakLockRequest) (*BreakLockResponse, error)
-	// GetLock returns who holds a lock, and who waits for it. Errors: LOCK_NOT_FOUND when nobody does either,
-	// and LOCK_HELD when it is not granted all the same, since the holders of a cluster that was restored may rely on theirs.
+	// GetLock returns the holders and waiters of a lock.
+	//
+	// Errors:
+	//   - LOCK_NOT_FOUND if the lock has no holder and no waiter.
+	//   - LOCK_HELD if it has neither but cannot be granted yet, because the cluster was restored and
+	//     holders from before the restore may still rely on their locks.
 	GetLock(context.Context, *GetLockRequest) (*GetLockResponse, error)
-	// ListLocks returns the locks that somebody holds or waits for, ascending by name, page by page.
+	// ListLocks returns the locks that have a holder or a waiter, in pages, sorted by name.
 	ListLocks(context.Context, *ListLocksRequest) (*ListLocksResponse, error)
 	mustEmbedUnimplementedLocksServer()
 }
@@ -1655,18 +1798,18 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Cluster is the servers and their state.
+// Cluster reports on and manages the servers.
 type ClusterClient interface {
-	// Status says how the cluster is, as its leader sees it.
+	// Status returns the status of the cluster as seen by the leader.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
-	// ServerStatus says how the server is that is asked.
+	// ServerStatus returns the status of the responding server.
 	ServerStatus(ctx context.Context, in *ServerStatusRequest, opts ...grpc.CallOption) (*ServerStatusResponse, error)
-	// Discover says where the servers of the cluster are, as the one knows it that is asked: at once, without the leader. Clients ask it in the
-	// background, so nobody traces it.
+	// Discover returns the server addresses known to the responding server, immediately and without
+	// contacting the leader. Clients call it in the background, so it is not traced.
 	Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*DiscoverResponse, error)
-	// RemoveServer takes a server out of the cluster for good: its name is not used again.
+	// RemoveServer permanently removes a server from the cluster. Its name cannot be reused.
 	RemoveServer(ctx context.Context, in *RemoveServerRequest, opts ...grpc.CallOption) (*RemoveServerResponse, error)
-	// TransferLeadership hands the leadership to another voter.
+	// TransferLeadership transfers leadership to another voter.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
 }
 
@@ -1732,18 +1875,18 @@ func (c *clusterClient) TransferLeadership(ctx context.Context, in *TransferLead
 // All implementations must embed UnimplementedClusterServer
 // for forward compatibility.
 //
-// Cluster is the servers and their state.
+// Cluster reports on and manages the servers.
 type ClusterServer interface {
-	// Status says how the cluster is, as its leader sees it.
+	// Status returns the status of the cluster as seen by the leader.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
-	// ServerStatus says how the server is that is asked.
+	// ServerStatus returns the status of the responding server.
 	ServerStatus(context.Context, *ServerStatusRequest) (*ServerStatusResponse, error)
-	// Discover says where the servers of the cluster are, as the one knows it that is asked: at once, without the leader. Clients ask it in the
-	// background, so nobody traces it.
+	// Discover returns the server addresses known to the responding server, immediately and without
+	// contacting the leader. Clients call it in the background, so it is not traced.
 	Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error)
-	// RemoveServer takes a server out of the cluster for good: its name is not used again.
+	// RemoveServer permanently removes a server from the cluster. Its name cannot be reused.
 	RemoveServer(context.Context, *RemoveServerRequest) (*RemoveServerResponse, error)
-	// TransferLeadership hands the leadership to another voter.
+	// TransferLeadership transfers leadership to another voter.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
 	mustEmbedUnimplementedClusterServer()
 }
@@ -1921,9 +2064,10 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Snapshots are the whole state, in a file.
+// Snapshots exports the complete state as a file.
 type SnapshotsClient interface {
-	// Save returns the bytes of a snapshot of the answering server's state, which is at least as new as the call.
+	// Save streams a snapshot of the responding server's state. The snapshot includes every change
+	// acknowledged before the call.
 	Save(ctx context.Context, in *SaveRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SaveResponse], error)
 }
 
@@ -1958,9 +2102,10 @@ type Snapshots_SaveClient = grpc.ServerStreamingClient[SaveResponse]
 // All implementations must embed UnimplementedSnapshotsServer
 // for forward compatibility.
 //
-// Snapshots are the whole state, in a file.
+// Snapshots exports the complete state as a file.
 type SnapshotsServer interface {
-	// Save returns the bytes of a snapshot of the answering server's state, which is at least as new as the call.
+	// Save streams a snapshot of the responding server's state. The snapshot includes every change
+	// acknowledged before the call.
 	Save(*SaveRequest, grpc.ServerStreamingServer[SaveResponse]) error
 	mustEmbedUnimplementedSnapshotsServer()
 }
