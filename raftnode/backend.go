@@ -36,7 +36,9 @@ func (b backend) Group() *group.Group { return b.node.group() }
 func (b backend) Driver() *leader.Driver { return b.node.driver() }
 
 // ReadView returns a view that has everything that was acknowledged before the call.
-func (b backend) ReadView(ctx context.Context) (*snapshot.View, error) { return b.node.reads.view(ctx) }
+func (b backend) ReadView(ctx context.Context) (*snapshot.View, error) {
+	return b.node.readIndex.View(ctx)
+}
 
 // Leased is the newest state, and the lease that it may be read under.
 func (b backend) Leased() (*snapshot.View, *group.ReadLease, lease.Instant) {
@@ -45,9 +47,9 @@ func (b backend) Leased() (*snapshot.View, *group.ReadLease, lease.Instant) {
 		return snapshot.Empty(), nil, 0
 	}
 	v, l, now := g.Leased()
-	b.node.holding.want(now)
+	b.node.readLease.RecordRead(now)
 	if l == nil {
-		b.node.holding.miss()
+		b.node.readLease.RecordMiss()
 	}
 	return v, l, now
 }
@@ -57,28 +59,29 @@ func (b backend) Looked(p api.Path) { b.node.metrics.lookups[p].Inc() }
 
 // Peer is a connection to another server. Connections are kept, and clients may name any server, so there is none to one that is not known.
 func (b backend) Peer(name string) (grpc.ClientConnInterface, error) {
-	if _, err := b.node.resolve(name); err != nil {
-		return nil, err
-	}
-	conn, err := b.node.peers.get(name)
-	if err != nil {
-		return nil, err
-	}
-	return forwarder{conn, b.node.peers, name}, nil
+	return b.node.peers.ForwardingConn(name)
 }
 
 // Quorum asks every voter whether it is there.
 func (b backend) Quorum(ctx context.Context) bool {
 	g := b.node.group()
-	return g != nil && b.node.peers.majority(ctx, g)
+	return g != nil && b.node.peers.HasQuorum(ctx, g)
 }
 
 // RemoveServer takes a server out of the group.
 func (b backend) RemoveServer(ctx context.Context, name string) error {
-	return b.node.removeServer(ctx, name)
+	g := b.node.group()
+	if g == nil {
+		return group.ErrNotLeader
+	}
+	return b.node.membership.Remove(ctx, g, name)
 }
 
 // Transfer hands the leadership over.
 func (b backend) Transfer(ctx context.Context, to string) (string, error) {
-	return b.node.transfer(ctx, to)
+	g := b.node.group()
+	if g == nil {
+		return "", group.ErrNotLeader
+	}
+	return b.node.membership.Transfer(ctx, g, to)
 }

@@ -449,7 +449,7 @@ func TestBadInput_Requests_NameTheRule(t *testing.T) {
 			{"request id of zeros", place("file", "b", &apiv1.Retry{RequestId: strings.Repeat("0", 26)}), apiv1.ReasonInvalidArgument, "nonzero ULID"},
 			{"request id of something else", remove(&apiv1.RemoveRequest{Kind: "file", Key: "a", Retry: &apiv1.Retry{RequestId: id}}), apiv1.ReasonInvalidArgument, "already used"},
 			{"an index beyond all", place("file", "b", &apiv1.Retry{RequestId: "01JD3VXK5N8Y2T3B4C5D6E7F8H", Again: true, KnownIndex: math.MaxUint64}), apiv1.ReasonInvalidArgument, "known index"},
-			{"move to nobody", move(&apiv1.MoveRequest{Kind: "file", Key: "a", To: "nobody"}), apiv1.ReasonMemberUnknown, `no member "nobody"`},
+			{"move to nobody", move(&apiv1.MoveRequest{Kind: "file", Key: "a", To: "nobody"}), apiv1.ReasonMemberUnknown, `unknown member "nobody"`},
 			{"move to no name", move(&apiv1.MoveRequest{Kind: "file", Key: "a", To: "\x00"}), apiv1.ReasonInvalidArgument, "name: "},
 			{"move of nothing", move(&apiv1.MoveRequest{Kind: "file", Key: "none", To: "m1"}), apiv1.ReasonNotPlaced, "is not placed"},
 			{"move of another epoch", move(&apiv1.MoveRequest{Kind: "file", Key: "a", To: "m1", Epoch: math.MaxUint64}), apiv1.ReasonEpochMismatch, fmt.Sprint("under epoch ", placed.Placement.Epoch)},
@@ -458,11 +458,11 @@ func TestBadInput_Requests_NameTheRule(t *testing.T) {
 			{"drain of nobody", func() error {
 				_, err := members.DrainMember(ctx, &apiv1.DrainMemberRequest{Name: "nobody"})
 				return err
-			}, apiv1.ReasonMemberUnknown, `no member "nobody"`},
+			}, apiv1.ReasonMemberUnknown, `unknown member "nobody"`},
 			{"expiry of nobody", func() error {
 				_, err := members.ExpireMember(ctx, &apiv1.ExpireMemberRequest{Name: "nobody"})
 				return err
-			}, apiv1.ReasonMemberUnknown, `no member "nobody"`},
+			}, apiv1.ReasonMemberUnknown, `unknown member "nobody"`},
 			{"expiry of many", func() error {
 				_, err := members.ExpireMember(ctx, &apiv1.ExpireMemberRequest{Name: "m1", Incarnations: make([]uint64, 1001)})
 				return err
@@ -475,7 +475,7 @@ func TestBadInput_Requests_NameTheRule(t *testing.T) {
 			{"block for ever and longer", block(&apiv1.BlockRequest{Member: "m9", Lasts: &durationpb.Duration{Seconds: math.MaxInt64}}), apiv1.ReasonInvalidArgument, "lasts "},
 			{"unblock of nothing", func() error { _, err := blocks.Unblock(ctx, &apiv1.UnblockRequest{Kind: "file"}); return err }, apiv1.ReasonInvalidArgument, "the key is empty"},
 			{"page of blocks", func() error { _, err := blocks.ListBlocks(ctx, &apiv1.ListBlocksRequest{PageToken: "%"}); return err }, apiv1.ReasonInvalidArgument, "page token"},
-			{"kind with no such mode", kind(&apiv1.SetKindRequest{Name: "file", Settle: "\x00"}), apiv1.ReasonInvalidArgument, "on-confirm and on-place"},
+			{"kind with no such mode", kind(&apiv1.SetKindRequest{Name: "file", Settle: "\x00"}), apiv1.ReasonInvalidArgument, "on-confirm or on-place"},
 			{"kind with many labels", kind(&apiv1.SetKindRequest{Name: "file", Require: map[string]string{"a": "", "b": "", "c": "", "d": "", "e": ""}}), apiv1.ReasonInvalidArgument, "5 labels, at most 4"},
 			{"kind with a label and none", kind(&apiv1.SetKindRequest{Name: "file", Require: map[string]string{"a": ""}, NoRequire: true}), apiv1.ReasonInvalidArgument, "given and unset"},
 			{"kind with a short time", kind(&apiv1.SetKindRequest{Name: "file", ConfirmWithin: durationpb.New(time.Microsecond)}), apiv1.ReasonInvalidArgument, "whole milliseconds"},
@@ -487,7 +487,7 @@ func TestBadInput_Requests_NameTheRule(t *testing.T) {
 			{"no such voter", func() error {
 				_, err := cluster.TransferLeadership(ctx, &apiv1.TransferLeadershipRequest{To: "x"})
 				return err
-			}, apiv1.ReasonInvalidArgument, `"x" is no other voter`},
+			}, apiv1.ReasonInvalidArgument, `"x" must be another voter`},
 		} {
 			err := tt.call()
 			if r, _, _ := apiv1.ReasonOf(err); r != tt.reason || !strings.Contains(status.Convert(err).Message(), tt.text) {

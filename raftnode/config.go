@@ -14,6 +14,7 @@ import (
 	"github.com/berth/berth/internal/advertise"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/bootstrap"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/port"
 	"github.com/berth/berth/raftnode/lease"
@@ -35,7 +36,7 @@ const (
 )
 
 // ServersMax is the largest number of servers that a cluster is formed of.
-const ServersMax = 9
+const ServersMax = bootstrap.FoundersMax
 
 // Config says what a server is to be. The zero value of a field is its default.
 type Config struct {
@@ -202,7 +203,7 @@ func (c Config) Validate() error {
 			fault(a.field, a.address, "it can be reached from other machines: give certificates, which berth certs makes, with --tls-cert, --tls-key and --tls-ca, or do without encryption with --insecure")
 		}
 	}
-	errs = append(errs, tlsFaults(c.TLS.Validate())...)
+	errs = append(errs, tlsFieldErrors(c.TLS.Validate())...)
 	// With its port it has to fit into the server's registration.
 	if err := placement.ValidateText(c.Advertise, fsm.ServerTextBytesMax-len("[]:65535")); err != nil {
 		fault("Advertise", c.Advertise, "%v", err)

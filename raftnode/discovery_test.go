@@ -258,7 +258,7 @@ func TestNode_RemovedServer_NoHellos_EndsWhenItIsRefused(t *testing.T) {
 		}
 		out.Start()
 		refusal(t, out, raftnode.ErrRemoved, "under a new --name")
-		if err := out.Node.Wait(); !strings.Contains(fmt.Sprint(err), "says s") {
+		if err := out.Node.Wait(); !strings.Contains(fmt.Sprint(err), "according to s") {
 			t.Errorf("it does not say who told it: %v", err)
 		}
 		out.Stop()

@@ -26,7 +26,7 @@ const (
 
 // drain takes no new calls and lets those that are being answered finish, while ctx lasts. It does
 // not wait for a connection without a call, as net/http and gRPC would for five seconds.
-func (s *serving) drain(ctx context.Context) {
+func (s *servers) drain(ctx context.Context) {
 	if s == nil {
 		return
 	}

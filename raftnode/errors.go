@@ -3,21 +3,23 @@ package raftnode
 import (
 	"errors"
 	"fmt"
+
+	"github.com/berth/berth/raftnode/internal/bootstrap"
 )
 
 // The reasons why a server refuses to start, or ends by itself. Each comes in a *RefusedError that says what to do; the
 // errors of the data directory (in use, incomplete, corrupt) do too.
 var (
 	// ErrOtherDisk: the cluster knows a server of this name with another disk.
-	ErrOtherDisk = errors.New("the cluster knows this name with another disk")
+	ErrOtherDisk = bootstrap.ErrOtherDisk
 	// ErrForeignCluster: the data directory belongs to another cluster than the servers that were found.
-	ErrForeignCluster = errors.New("the data directory belongs to another cluster")
+	ErrForeignCluster = bootstrap.ErrForeignCluster
 	// ErrRemoved: the server was removed from the cluster.
-	ErrRemoved = errors.New("the server was removed from the cluster")
+	ErrRemoved = bootstrap.ErrRemoved
 	// ErrForming: the servers that were found cannot form a cluster.
-	ErrForming = errors.New("these servers cannot form a cluster")
+	ErrForming = bootstrap.ErrForming
 	// ErrDataDir: the data directory cannot be used.
-	ErrDataDir = errors.New("the data directory cannot be used")
+	ErrDataDir = bootstrap.ErrDataDir
 	// ErrNotEmpty: a restore was asked to use a data directory that has something in it.
 	ErrNotEmpty = errors.New("the data directory is not empty")
 	// ErrNotRestorable: no cluster can begin with the snapshot, although it is whole.

@@ -25,7 +25,7 @@ var EndedError = endedError
 func (n *Node) Group() *group.Group { return n.group() }
 
 // FreshView returns a view as a linearizable read gets it.
-func (n *Node) FreshView(ctx context.Context) (*snapshot.View, error) { return n.reads.view(ctx) }
+func (n *Node) FreshView(ctx context.Context) (*snapshot.View, error) { return n.readIndex.View(ctx) }
 
 // FounderAddresses are where the servers that formed the cluster were then.
 func (n *Node) FounderAddresses() (list []string) {
@@ -77,11 +77,7 @@ func (n *Node) HasSession(inc placement.Incarnation) bool {
 }
 
 // Acquaintances is how many servers this one keeps a connection to, or would.
-func (n *Node) Acquaintances() int {
-	n.peers.mu.Lock()
-	defer n.peers.mu.Unlock()
-	return len(n.peers.list)
-}
+func (n *Node) Acquaintances() int { return n.peers.Len() }
 
 // Gateway is the connection over which the server's HTTP port passes all calls on.
-func (n *Node) Gateway() grpc.ClientConnInterface { return n.serving.gateway }
+func (n *Node) Gateway() grpc.ClientConnInterface { return n.servers.gateway }

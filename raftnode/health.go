@@ -7,15 +7,17 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/api"
+	"github.com/berth/berth/raftnode/internal/bootstrap"
 )
 
 // livez answers as long as the process does. It never depends on other servers: a probe that restarts a server because
 // its cluster has no majority makes a bad day worse. A server whose disk fails ends by itself.
-func (s *serving) livez(w http.ResponseWriter) {
+func serveLivez(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	_, _ = w.Write([]byte("ok\n"))
 }
@@ -49,7 +51,7 @@ func (n *Node) checks(ctx context.Context, exclude func(string) bool) []check {
 		case g != nil:
 			return true, n.Cluster()
 		case n.Cluster() != "":
-			return false, "the server opens its state or, when it was restored, waits for the former cluster's leases to be over"
+			return false, "the server is loading its state or, after a restore, waiting for the previous cluster's leases to expire"
 		}
 		return false, "the server waits for the others to form a cluster"
 	})
@@ -64,7 +66,7 @@ func (n *Node) checks(ctx context.Context, exclude func(string) bool) []check {
 		return true, fmt.Sprintf("%s, term %d", name, term)
 	})
 	add("registered", func() (bool, string) {
-		if g == nil || !n.registered(g) {
+		if g == nil || !bootstrap.IsRegistered(g, n.record()) {
 			return false, "the cluster does not know where this server is yet"
 		}
 		return true, ""
@@ -81,7 +83,7 @@ func (n *Node) checks(ctx context.Context, exclude func(string) bool) []check {
 		begin := time.Now()
 		ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 		defer cancel()
-		if _, err := n.reads.view(ctx); err != nil {
+		if _, err := n.readIndex.View(ctx); err != nil {
 			return false, err.Error()
 		}
 		return true, time.Since(begin).Round(10 * time.Microsecond).String()
@@ -99,13 +101,13 @@ func allOK(list []check) bool {
 }
 
 // readyz says whether this server can serve clients; ?verbose names each check, ?exclude=NAME leaves one out.
-func (s *serving) readyz(w http.ResponseWriter, r *http.Request) {
+func (n *Node) serveReadyz(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	left := map[string]bool{}
 	for _, name := range q["exclude"] {
 		left[name] = true
 	}
-	list := s.node.checks(r.Context(), func(name string) bool { return left[name] })
+	list := n.checks(r.Context(), func(name string) bool { return left[name] })
 	var b strings.Builder
 	if q.Has("verbose") || !allOK(list) {
 		for _, c := range list {
@@ -132,15 +134,15 @@ func (s *serving) readyz(w http.ResponseWriter, r *http.Request) {
 
 // reportHealth keeps the gRPC health service: "" is the process, "ready" and the service's name what readyz says without its
 // look-up, which would cost an entry of the log each second.
-func (s *serving) reportHealth(ctx context.Context) {
+func (n *Node) reportHealth(ctx context.Context, service *health.Server) {
 	const look = time.Second
 	for {
 		state := healthpb.HealthCheckResponse_NOT_SERVING
-		if allOK(s.node.checks(ctx, func(name string) bool { return name == "lookup" })) {
+		if allOK(n.checks(ctx, func(name string) bool { return name == "lookup" })) {
 			state = healthpb.HealthCheckResponse_SERVING
 		}
 		for _, name := range []string{"ready", apiv1.Placements_ServiceDesc.ServiceName} {
-			s.health.SetServingStatus(name, state)
+			service.SetServingStatus(name, state)
 		}
 		select {
 		case <-time.After(look):

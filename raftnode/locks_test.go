@@ -291,7 +291,7 @@ func TestLocks_TwoCallsWaitForOneClaim_TheShorterGivesNothingUp(t *testing.T) {
 			long <- err
 		}()
 		time.Sleep(time.Second)
-		if _, err := locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "one", Session: ids[1], Wait: durationpb.New(3 * time.Second)}); status.Code(err) == codes.OK || !strings.Contains(err.Error(), "taken by") {
+		if _, err := locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "one", Session: ids[1], Wait: durationpb.New(3 * time.Second)}); status.Code(err) == codes.OK || !strings.Contains(err.Error(), "held by") {
 			t.Errorf("the shorter: %v", err)
 		}
 		time.Sleep(time.Second)
@@ -643,7 +643,7 @@ func TestLocks_BadInput_NamesTheRule(t *testing.T) {
 			{"release that cancels no request", func() error {
 				_, err := locks.ReleaseLock(ctx, &apiv1.ReleaseLockRequest{Name: "n", Session: 9, Cancels: "x"})
 				return err
-			}, apiv1.ReasonInvalidArgument, "no ULID"},
+			}, apiv1.ReasonInvalidArgument, "must be a nonzero ULID"},
 			{"break of nothing", func() error { _, err := locks.BreakLock(ctx, &apiv1.BreakLockRequest{Name: "n"}); return err }, apiv1.ReasonLockNotFound, `"n"`},
 			{"renewal of nothing", func() error {
 				_, err := locks.RenewLock(ctx, &apiv1.RenewLockRequest{Name: "n", Session: 9})

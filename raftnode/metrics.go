@@ -142,7 +142,7 @@ func (m *stateCollector) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(descSent, prometheus.CounterValue, float64(w.Sent))
 	ch <- prometheus.MustNewConstMetric(descResets, prometheus.CounterValue, float64(w.Resets))
 	leads := 0.0
-	if n.Leads() {
+	if n.IsLeader() {
 		leads = 1
 	}
 	gauge(descLeader, leads)

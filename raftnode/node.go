@@ -6,53 +6,53 @@ import (
 	"fmt"
 	"os"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/raftnode/internal/api"
+	"github.com/berth/berth/raftnode/internal/bootstrap"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
+	"github.com/berth/berth/raftnode/internal/membership"
+	"github.com/berth/berth/raftnode/internal/peer"
 	"github.com/berth/berth/raftnode/internal/port"
+	"github.com/berth/berth/raftnode/internal/read"
 	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/raftnode/lease"
+	"github.com/berth/berth/snapshot"
 )
 
-// Node is one running server.
+// Node is a running server. Its methods are safe for concurrent use.
 type Node struct {
 	config  Config
 	started time.Time
 	dir     *storage.Dir
-	port    *port.Port
+	keys    *mtls.Keys // nil without TLS
 	api     *api.Server
-	peers   *peers
-	reads   *reads
-	metrics *metrics
-	members *memberLog
-	holding *holding
-	tracing tracing
-	serving *serving
-	keys    *mtls.Keys // nil without encryption
+	servers *servers
 
-	raftAddress, grpcAddress, httpAddress string    // as others reach them
-	reachable                             time.Time // since when other servers reach it
+	metrics   *metrics
+	memberLog *memberLog
+	tracing   tracing
 
-	neighbours *neighbours
-	wanted     wanted
+	// openRaftPort sets these. If port is nil, so are the others, except possibly bootstrap.
+	port        *port.Port
+	bootstrap   *bootstrap.Agent
+	peers       *peer.Pool
+	membership  *membership.Manager
+	readIndex   *read.IndexBatcher
+	readLease   *read.LeaseRenewer
+	peerService *peer.Service
 
-	noted bool // where the others are was written down before this start
+	raftAddress, grpcAddress, httpAddress string // as advertised
 
-	membership chan struct{} // of size one: held while the members of the group change
-
-	ctx    context.Context // ends when the server is to end
-	cancel context.CancelCauseFunc
-	tasks  sync.WaitGroup
-	done   chan struct{} // closed when everything has ended
-	once   sync.Once
-	end    error
-
-	begun atomic.Bool // this process has formed a cluster alone
+	ctx       context.Context // canceled to begin the shutdown
+	cancel    context.CancelCauseFunc
+	tasks     sync.WaitGroup
+	closeOnce sync.Once
+	done      chan struct{} // closed when the shutdown has finished
+	err       error         // set before done is closed
 
 	mu struct {
 		sync.Mutex
@@ -69,20 +69,24 @@ func Open(c Config) (*Node, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	n := &Node{config: c.withDefaults(), started: time.Now(), neighbours: newNeighbours(), done: make(chan struct{}), membership: make(chan struct{}, 1)}
+	n := &Node{config: c.withDefaults(), started: time.Now(), done: make(chan struct{})}
 	n.config.Logger = safeLogger{n.config.Logger}
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
-	n.peers, n.reads, n.metrics, n.holding = newPeers(n), &reads{node: n}, newMetrics(n), newHolding(n)
-	n.members = newMemberLog(n.config.Logger, n.metrics.registry)
+	n.metrics = newMetrics(n)
+	n.memberLog = newMemberLog(n.config.Logger, n.metrics.registry)
 	n.tracing = newTracing(c.TracerProvider)
 	n.api = api.New(backend{n}, n.tracing.tracer)
 	if err := n.open(); err != nil {
 		n.cancel(err)
 		return nil, errors.Join(err, n.closeParts(context.Background()))
 	}
-	n.tasks.Go(n.discover)
-	n.tasks.Go(n.run)
-	n.tasks.Go(func() { n.members.run(n.ctx) })
+	n.tasks.Go(func() { n.bootstrap.Discover(n.ctx) })
+	n.tasks.Go(func() {
+		if err := n.run(); err != nil {
+			n.stop(err)
+		}
+	})
+	n.tasks.Go(func() { n.memberLog.run(n.ctx) })
 	go n.awaitEnd()
 	return n, nil
 }
@@ -91,16 +95,15 @@ func Open(c Config) (*Node, error) {
 func (n *Node) open() error {
 	var err error
 	if n.keys, err = mtls.Open(n.config.TLS); err != nil {
-		return errors.Join(tlsFaults(err)...)
+		return errors.Join(tlsFieldErrors(err)...)
 	}
 	isNew, err := n.openDir()
 	if err != nil {
 		return err
 	}
-	if n.port, err = port.Open(secured{n.config.Seams.Network, n.keys}, n.config.RaftAddress, host{n}); err != nil {
-		return listenError("Raft", n.config.RaftAddress, err)
+	if err := n.openRaftPort(); err != nil {
+		return err
 	}
-	n.raftAddress = n.config.advertisedFor(n.config.RaftAddress, n.port.Address())
 	if err := n.listen(); err != nil {
 		return err
 	}
@@ -110,7 +113,38 @@ func (n *Node) open() error {
 		}
 	}
 	n.port.Start()
-	n.reachable = time.Now()
+	return nil
+}
+
+// openRaftPort listens on the Raft port, without accepting connections yet, and creates the components that use it.
+func (n *Node) openRaftPort() (err error) {
+	c, local := &n.config, localServer{n}
+	election := c.timing().Election
+	n.bootstrap = bootstrap.New(local, bootstrap.Config{
+		Name: c.Name, DataDir: c.DataDir, Join: c.Join, Expect: c.Expect, SavedAddresses: n.dir.LoadAddresses(),
+		ElectionTimeout: election, Started: n.started, OnGarbage: n.metrics.garbage.Inc, Logger: c.Logger,
+	})
+	n.port, err = port.Open(peer.TLSNetwork{Network: c.Seams.Network, Keys: n.keys}, c.RaftAddress, n.bootstrap)
+	if err != nil {
+		return listenError("Raft", c.RaftAddress, err)
+	}
+	n.raftAddress = c.advertisedFor(c.RaftAddress, n.port.Address())
+	n.bootstrap.Bind(n.port, n.raftAddress)
+
+	n.peers = peer.NewPool(n.ctx, peer.PoolConfig{
+		Name: c.Name, Port: n.port, Resolve: n.bootstrap.Resolve, ElectionTimeout: election,
+		DialOptions: n.tracing.peer(),
+	})
+	n.membership = membership.New(membership.Config{
+		Name: c.Name, ElectionTimeout: election, Conn: n.peers.Conn, IsKnown: n.bootstrap.IsKnown, Logger: c.Logger,
+	})
+	reads := read.Config{Name: c.Name, Conn: n.peers.Conn, Now: c.Seams.Now, Logger: c.Logger}
+	n.readIndex = read.NewIndexBatcher(n.ctx, &n.tasks, n.group, reads)
+	n.readLease = read.NewLeaseRenewer(reads)
+	n.peerService = &peer.Service{
+		Server: local, Name: c.Name, Version: c.Version, Pool: n.peers, Membership: n.membership,
+		GrantLeases: !c.NoReadLeases, RenewalDelay: min(keepalivePatience, c.readLease()/8),
+	}
 	return nil
 }
 
@@ -119,7 +153,12 @@ func listenError(what, address string, err error) error {
 }
 
 // stop ends the server for a reason. It does not wait.
-func (n *Node) stop(err error) { n.cancel(err) }
+func (n *Node) stop(err error) {
+	if e, ok := errors.AsType[*bootstrap.Error](err); ok {
+		err = &RefusedError{Err: e.Err, Next: e.Hint}
+	}
+	n.cancel(err)
+}
 
 // failStop ends the server because its disk, or its memory, cannot be trusted any more. What Raft does after an error of
 // the disk must not be seen by anybody, so the connections go first. A real server's process ends here and now.
@@ -152,7 +191,7 @@ func (n *Node) awaitEnd() {
 	if errors.Is(err, errClosed) {
 		err = nil
 	}
-	n.end = errors.Join(err, n.closeParts(ctx))
+	n.err = errors.Join(err, n.closeParts(ctx))
 	close(n.done)
 }
 
@@ -164,18 +203,20 @@ const closeTimeout = 15 * time.Second
 func (n *Node) closeParts(ctx context.Context) error {
 	var errs []error
 	n.api.Stop()
-	n.serving.drain(ctx)
-	n.reads.close()
+	n.servers.drain(ctx)
+	if n.port != nil {
+		n.readIndex.Close()
+	}
 	if g := n.group(); g != nil {
 		errs = append(errs, g.Close(ctx))
 	}
-	n.serving.close()
-	n.peers.close()
+	n.servers.close()
 	if n.port != nil {
+		n.peers.Close()
 		errs = append(errs, n.port.Close())
 	}
 	n.tasks.Wait()
-	n.members.flush()
+	n.memberLog.flush()
 	n.mu.Lock()
 	stores := n.mu.stores // openGroup may have opened them meanwhile
 	n.mu.Unlock()
@@ -194,20 +235,20 @@ var errClosed = errors.New("closed")
 // finished, everything durable is on the disk. ctx bounds the handing over. It returns what Wait returns. It may be called
 // twice, and after the server has ended.
 func (n *Node) Close(ctx context.Context) error {
-	n.once.Do(func() {
+	n.closeOnce.Do(func() {
 		n.handOver(ctx)
 		n.cancel(errClosed)
 	})
 	<-n.done
-	return n.end
+	return n.err
 }
 
 // handOver gives the leadership to another server, so that nobody has to wait for an election.
 func (n *Node) handOver(ctx context.Context) {
-	if n.Leads() {
+	if n.IsLeader() {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
-		_, _ = n.transfer(ctx, "")
+		_, _ = n.membership.Transfer(ctx, n.group(), "")
 	}
 }
 
@@ -218,24 +259,29 @@ func (n *Node) Done() <-chan struct{} { return n.done }
 // *RefusedError when it cannot go on.
 func (n *Node) Wait() error {
 	<-n.done
-	return n.end
+	return n.err
 }
 
 // run finds the cluster, takes part in it, and keeps the server registered.
-func (n *Node) run() {
-	if err := n.findCluster(); err != nil {
-		n.stop(err)
-		return
+func (n *Node) run() error {
+	if err := n.bootstrap.FindCluster(n.ctx); err != nil {
+		return err
 	}
 	if err := n.outwait(); err != nil {
-		n.stop(err)
-		return
+		return err
 	}
 	if err := n.openGroup(); err != nil {
-		n.stop(err)
-		return
+		return err
 	}
-	n.keepRegistered()
+	return n.bootstrap.KeepRegistered(n.ctx, n.group(), bootstrap.Registration{Record: n.record(), Local: n.peerService, Conn: n.peers.Conn})
+}
+
+// record returns what the replicated state should hold for this server.
+func (n *Node) record() snapshot.Server {
+	return snapshot.Server{
+		Name: n.config.Name, Incarnation: n.identity().Incarnation, RaftAddress: n.raftAddress, GRPCAddress: n.grpcAddress,
+		HTTPAddress: n.httpAddress, FeatureLevel: n.config.Seams.FeatureLevel, Version: n.config.Version,
+	}
 }
 
 // outwait lets the leases of the cluster that this one was restored from run out, once. The file does not know who joined
@@ -253,7 +299,7 @@ func (n *Node) outwait() error {
 		return context.Cause(n.ctx)
 	}
 	id.FormerTTL = 0
-	return n.save(id)
+	return n.saveIdentity(id)
 }
 
 // onTenure begins the work of a tenure.
@@ -275,7 +321,7 @@ func (n *Node) lead(g *group.Group, t *group.Tenure, feed *group.Feed) {
 	n.mu.group, n.mu.driver = g, d // openGroup may not have noted the group yet, and who leads has one
 	n.mu.Unlock()
 	n.config.Logger.Info("leads", "term", t.Term)
-	n.tasks.Go(func() { n.keepMembership(t.Context(), g) })
+	n.tasks.Go(func() { n.membership.Reconcile(t.Context(), g) })
 	d.Run(feed)
 	n.mu.Lock()
 	if n.mu.driver == d {
@@ -311,9 +357,10 @@ func (n *Node) identity() storage.Identity {
 	return n.mu.identity
 }
 
+// saveIdentity durably replaces the server's identity. Its error is a *RefusedError.
 func (n *Node) saveIdentity(id storage.Identity) error {
 	if err := n.dir.SaveIdentity(id); err != nil {
-		return err
+		return n.dirError(err)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -321,8 +368,11 @@ func (n *Node) saveIdentity(id storage.Identity) error {
 	return nil
 }
 
-// Leads says whether this server has a tenure, as far as it knows.
-func (n *Node) Leads() bool { return n.driver() != nil }
+// IsLeader reports whether this server is the leader, as far as it knows.
+func (n *Node) IsLeader() bool { return n.driver() != nil }
+
+// Leads is the same as [Node.IsLeader].
+func (n *Node) Leads() bool { return n.IsLeader() }
 
 // Cluster is the id of the cluster that the server belongs to; empty while it has none.
 func (n *Node) Cluster() string { return n.identity().Cluster }

@@ -519,7 +519,7 @@ func TestNode_NamesOfServersRunOut_NewOneStaysOut(t *testing.T) {
 			t.Errorf("the group has %v", s)
 		}
 		out.Stop()
-		if n := strings.Count(log.String(), "1024 names of servers"); n != 1 {
+		if n := strings.Count(log.String(), "1024 server names"); n != 1 {
 			t.Errorf("it says so %d times in a minute:\n%.1000s", n, log.String())
 		}
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/bootstrap"
 	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/snapshot"
 )
@@ -66,7 +67,7 @@ func Restore(c RestoreConfig) (*snapshot.View, error) {
 	}
 	self := storage.Founder{Server: c.Name, Incarnation: ulid.Make().String()}
 	id := storage.Identity{
-		Server: self.Server, Incarnation: self.Incarnation, Founders: []storage.Founder{self}, Cluster: clusterID([]storage.Founder{self}),
+		Server: self.Server, Incarnation: self.Incarnation, Founders: []storage.Founder{self}, Cluster: bootstrap.ClusterID([]storage.Founder{self}),
 		FormerTTL: time.Duration(min(max(c.View.Cluster.MaxMemberTTL, c.View.Cluster.MaxReadLease, 1), math.MaxInt64/2)),
 	}
 	v, err := fsm.Restore(c.View, id.Cluster, c.AboveGeneration, c.KeepLocks)

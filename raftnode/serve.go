@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"context"
 	"errors"
 	"net"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
@@ -16,7 +18,10 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/api"
+	"github.com/berth/berth/raftnode/internal/httpapi"
+	"github.com/berth/berth/raftnode/internal/peer"
 	"github.com/berth/berth/raftnode/internal/peerv1"
 )
 
@@ -25,12 +30,10 @@ const (
 	headerBytesMax = 64 << 10
 	// streamsMax is how many calls one connection may have at once; more wait in the client until one of them ends. Not fewer: all calls by
 	// HTTP share a connection, and those for a lock may wait for the one that releases it.
-	streamsMax       = 100_000
-	handshakeWait    = 5 * time.Second
-	httpHeaderWait   = 5 * time.Second
-	httpBodyWait     = 30 * time.Second
-	httpIdle         = 2 * time.Minute
-	httpBodyBytesMax = 4 << 20
+	streamsMax     = 100_000
+	handshakeWait  = 5 * time.Second
+	httpHeaderWait = 5 * time.Second
+	httpIdle       = 2 * time.Minute
 	// innerWindow is how much of a stream waits in the gateway for a client that does not read: the least that there is. gRPC
 	// would let it grow to 16 MiB for each. innerConnWindow is for all streams together, which take turns.
 	innerWindow     = 64 << 10
@@ -38,8 +41,7 @@ const (
 )
 
 // serving is what listens for clients and for calls of other servers.
-type serving struct {
-	node   *Node
+type servers struct {
 	public *grpc.Server
 	// forGateway serves the same API on inner. It is separate from public so that each port can
 	// drain without waiting for the other.
@@ -77,24 +79,27 @@ func (n *Node) listen() error {
 	if err != nil {
 		return errors.Join(listenError("HTTP", n.config.HTTPAddress, err), grpcListener.Close())
 	}
-	grpcListener, webListener = n.noting(n.keys.Listener(grpcListener, mtls.Members, "h2")), n.keys.Listener(webListener, mtls.Anybody, "http/1.1")
+	grpcListener, webListener = n.keys.Listener(grpcListener, mtls.Members, "h2"), n.keys.Listener(webListener, mtls.Anybody, "http/1.1")
+	if n.keys != nil {
+		grpcListener = logTLSErrors(grpcListener, n.config.Logger)
+	}
 	n.grpcAddress = n.config.advertisedFor(n.config.GRPCAddress, grpcListener.Addr())
 	n.httpAddress = n.config.advertisedFor(n.config.HTTPAddress, webListener.Addr())
-	s := &serving{node: n, inner: bufconn.Listen(1 << 20), health: health.NewServer()}
+	s := &servers{inner: bufconn.Listen(1 << 20), health: health.NewServer()}
 	s.public = n.newAPIServer(s.unused.grpcOption(), grpc.ChainUnaryInterceptor(s.calls.unary), grpc.ChainStreamInterceptor(s.calls.stream))
 	s.forGateway = n.newAPIServer()
 	healthpb.RegisterHealthServer(s.public, s.health)
 	reflection.Register(s.public)
 	s.peer = grpc.NewServer(append(n.tracing.server(n.api.UnaryPeer),
 		grpc.ForceServerCodecV2(api.Codec()), grpc.MaxRecvMsgSize(api.ReceiveBytesMax), grpc.ConnectionTimeout(handshakeWait),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: peerKeepalive / 2}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: peer.KeepaliveTime / 2}),
 	)...)
 	n.api.Register(s.peer)
-	peerv1.RegisterPeerServer(s.peer, &peerService{node: n})
-	if err := s.openWeb(); err != nil {
+	peerv1.RegisterPeerServer(s.peer, n.peerService)
+	if err := n.initHTTP(s); err != nil {
 		return errors.Join(err, grpcListener.Close(), webListener.Close())
 	}
-	n.serving = s
+	n.servers = s
 	for _, serve := range []func() error{
 		func() error { return s.public.Serve(grpcListener) },
 		func() error { return s.forGateway.Serve(s.inner) },
@@ -107,12 +112,41 @@ func (n *Node) listen() error {
 			}
 		})
 	}
-	n.tasks.Go(func() { s.reportHealth(n.ctx) })
+	n.tasks.Go(func() { n.reportHealth(n.ctx, s.health) })
+	return nil
+}
+
+// initHTTP creates s.web, and s.gateway, the in-process gRPC connection over which it calls the API.
+func (n *Node) initHTTP(s *servers) (err error) {
+	s.gateway, err = grpc.NewClient("passthrough:///inner", grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithStaticStreamWindowSize(innerWindow), grpc.WithStaticConnWindowSize(innerConnWindow),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(apiv1.AnswerBytesMax)),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return s.inner.DialContext(ctx) }))
+	if err != nil {
+		return err
+	}
+	handler, err := httpapi.New(httpapi.Config{
+		Name: n.config.Name, Cluster: n.Cluster, API: n.api, Conn: s.gateway, MuxOptions: n.tracing.gateway(),
+		Livez: http.HandlerFunc(serveLivez), Readyz: http.HandlerFunc(n.serveReadyz), Metrics: n.metrics.handler(),
+	})
+	if err != nil {
+		return err
+	}
+	s.web = &http.Server{
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			markUsedByHTTP(r)
+			handler.ServeHTTP(w, r)
+		}),
+		ReadHeaderTimeout: httpHeaderWait, IdleTimeout: httpIdle, MaxHeaderBytes: headerBytesMax,
+		// net/http clears this deadline at the end of the body, so it does not limit the response.
+		ReadTimeout: httpapi.BodyTimeout,
+		ErrorLog:    n.config.Logger.Named("http").StandardLogger(nil), ConnContext: s.unused.httpContext,
+	}
 	return nil
 }
 
 // close ends what serves other servers, and the gateway.
-func (s *serving) close() {
+func (s *servers) close() {
 	if s == nil {
 		return
 	}

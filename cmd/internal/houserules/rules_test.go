@@ -38,6 +38,17 @@ var mayImport = map[string][]string{
 	"raftnode/internal/gateway": {
 		"lookupclient/apiv1",
 	},
+	"raftnode/internal/bootstrap": {
+		"snapshot", "fsm", "raftnode/internal/group", "raftnode/internal/membership", "raftnode/internal/peerv1", "raftnode/internal/port", "raftnode/internal/storage",
+		"internal/mtls", "internal/throttle",
+	},
+	"raftnode/internal/httpapi":    {"lookupclient/apiv1", "raftnode/internal/api", "raftnode/internal/gateway", "internal/safetext", "internal/typed"},
+	"raftnode/internal/membership": {"placement", "snapshot", "fsm", "raftnode/internal/api", "raftnode/internal/group", "raftnode/internal/peerv1"},
+	"raftnode/internal/peer": {
+		"snapshot", "lookupclient/apiv1", "raftnode/lease", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/membership", "raftnode/internal/peerv1",
+		"raftnode/internal/port", "raftnode/internal/storage", "internal/mtls",
+	},
+	"raftnode/internal/read":          {"snapshot", "raftnode/lease", "raftnode/internal/group", "raftnode/internal/peerv1"},
 	"raftnode/internal/port":          nil,
 	"raftnode/internal/storage":       {"snapshot"},
 	"raftnode/internal/events":        {"placement", "snapshot", "fsm"},
@@ -51,7 +62,7 @@ var mayImport = map[string][]string{
 		"placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/events", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/peerv1",
 		"raftnode/lease", "internal/safetext", "internal/typed",
 	},
-	"raftnode":                  {"placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/lease", "raftnode/internal/", "internal/advertise", "internal/mtls", "internal/safetext", "internal/typed"},
+	"raftnode":                  {"placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/lease", "raftnode/internal/", "internal/advertise", "internal/mtls", "internal/safetext", "internal/throttle"},
 	"raftnode/raftnodetest":     {"snapshot", "lookupclient/apiv1", "raftnode", "raftnode/lease"},
 	"cmd/internal/output":       {"internal/safetext"},
 	"cmd/internal/idlist":       {"placement"},

@@ -1,4 +1,4 @@
-package raftnode
+package httpapi
 
 import (
 	"bytes"
@@ -127,7 +127,8 @@ func canonicalJSON(raw []byte, m protoreflect.MessageDescriptor) ([]byte, error)
 	})
 }
 
-// hasTypedValue reports whether field is or contains an enum or a duration. No request is recursive.
+// hasTypedValue reports whether field is or contains an enum or a duration. No request is
+// recursive.
 func hasTypedValue(field protoreflect.FieldDescriptor) bool {
 	if m := field.Message(); m != nil && !isDuration(field) {
 		for i := range m.Fields().Len() {

@@ -1,4 +1,4 @@
-package raftnode
+package httpapi
 
 import (
 	"bytes"
@@ -21,14 +21,14 @@ const (
 	// bodyChunk is the first buffer for a body of unknown length. It is small enough to bypass the
 	// budget.
 	bodyChunk = 4 << 10
-	// discardWait is how long the server discards a body that it has rejected. Many clients read the
-	// response only after they have sent the whole body.
+	// discardWait is how long the server discards a body that it has rejected. Many clients read
+	// the response only after they have sent the whole body.
 	discardWait = 500 * time.Millisecond
 )
 
-// httpClientName returns the name under which a request gets its share of the byte budget. It is the
+// clientName returns the name under which a request gets its share of the byte budget. It is the
 // host, because an HTTP client opens a connection for each concurrent request.
-func httpClientName(r *http.Request) string {
+func clientName(r *http.Request) string {
 	host, _, err := net.SplitHostPort(r.RemoteAddr)
 	if err != nil {
 		host = r.RemoteAddr
@@ -59,11 +59,11 @@ func bufferBody(w http.ResponseWriter, r *http.Request, memory *api.Reservation)
 	memory.Release()
 	defer skipBody(w, r)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return httpError(http.StatusRequestTimeout, "the body did not come within %v", httpBodyWait)
+		return httpError(http.StatusRequestTimeout, "the body did not come within %v", BodyTimeout)
 	}
 	if r.Header.Get("Expect") == "" { // otherwise a read would ask the client for the body
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(discardWait))
-		_, _ = io.CopyN(io.Discard, r.Body, 2*httpBodyBytesMax)
+		_, _ = io.CopyN(io.Discard, r.Body, 2*bodyBytesMax)
 	}
 	return err
 }
@@ -75,7 +75,7 @@ func readBody(r *http.Request, memory *api.Reservation) ([]byte, error) {
 		size = r.ContentLength
 	}
 	var body []byte
-	for ; max(r.ContentLength, int64(len(body))) <= httpBodyBytesMax; size = min(2*size, httpBodyBytesMax) {
+	for ; max(r.ContentLength, int64(len(body))) <= bodyBytesMax; size = min(2*size, bodyBytesMax) {
 		if err := memory.GrowTo(bodyCostFactor * int(size)); err != nil {
 			return nil, err
 		}
@@ -94,7 +94,7 @@ func readBody(r *http.Request, memory *api.Reservation) ([]byte, error) {
 			}
 		}
 	}
-	return nil, httpError(http.StatusRequestEntityTooLarge, "the body has more than %d bytes", httpBodyBytesMax)
+	return nil, httpError(http.StatusRequestEntityTooLarge, "the body has more than %d bytes", bodyBytesMax)
 }
 
 // checkBodyItems rejects a JSON body for request type m if one of its lists or maps has too many

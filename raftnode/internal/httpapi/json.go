@@ -1,4 +1,4 @@
-package raftnode
+package httpapi
 
 import (
 	"bytes"
@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// compactJSON is JSON with the same bytes for the same message, a line each. protojson varies its spaces from build to
-// build on purpose.
+// compactJSON is JSON with the same bytes for the same message, a line each. protojson varies its
+// spaces from build to build on purpose.
 type compactJSON struct{ runtime.JSONPb }
 
 // Marshal gives one line.

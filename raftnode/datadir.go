@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -40,9 +39,6 @@ func (n *Node) openDir() (isNew bool, err error) {
 		return false, refused(fmt.Errorf("%w: %s is that of server %s, and this is %s", ErrDataDir, n.config.DataDir, id.Server, n.config.Name), "%s", next)
 	}
 	n.mu.identity = id
-	addresses := dir.LoadAddresses()
-	maps.Copy(n.neighbours.book, addresses)
-	n.noted = addresses != nil
 	return !ok, nil
 }
 
@@ -50,10 +46,7 @@ func (n *Node) openDir() (isNew bool, err error) {
 // from then on others may count it among those who form a cluster.
 func (n *Node) nameDir() error {
 	defer n.noteOpening()()
-	if err := n.saveIdentity(n.identity()); err != nil {
-		return n.dirError(err)
-	}
-	return nil
+	return n.saveIdentity(n.identity())
 }
 
 // openingPatience is how long a server opens its data directory before it says so; then it says it again, after twice as long each time.
@@ -110,7 +103,7 @@ func (n *Node) openGroup() error {
 	if !id.Stores {
 		id.Stores = true
 		if err := n.saveIdentity(id); err != nil {
-			return errors.Join(n.dirError(err), stores.Close())
+			return errors.Join(err, stores.Close())
 		}
 	}
 	if _, bad := stores.Snapshots.Restored(); len(bad) > 0 {
@@ -128,9 +121,9 @@ func (n *Node) openGroup() error {
 	g, err := group.Open(group.Config{
 		Server: n.config.Name, Cluster: id.Cluster, Seed: rand.Uint64(), Founders: founders, Abstains: func() bool { return n.identity().Joining }, Timing: n.config.timing(),
 		FeatureLevel: n.config.Seams.FeatureLevel, MemberTTL: n.config.MemberTTL, ReadLease: n.config.readLease(), Stores: stores, Stream: n.port.Raft(), CloseStreams: n.port.CloseStreams,
-		Now: n.config.Seams.Now, OnTenure: n.onTenure, OnMember: n.members.record, Stop: n.failStop,
+		Now: n.config.Seams.Now, OnTenure: n.onTenure, OnMember: n.memberLog.record, Stop: n.failStop,
 		Reopen:    func(err error) { n.stop(fmt.Errorf("%w: %w", ErrReopen, err)) },
-		Intercept: n.intercept(), Tracer: n.tracing.tracer, Logger: newSparseLog(n.config.Logger.Named("raft")),
+		Intercept: n.intercept(), Tracer: n.tracing.tracer, Logger: newThrottledLogger(n.config.Logger.Named("raft")),
 		SnapshotEntries: n.config.Seams.SnapshotEntries, TrailingLogs: n.config.Seams.SnapshotEntries / 4,
 	})
 	if err != nil {
@@ -140,8 +133,8 @@ func (n *Node) openGroup() error {
 	n.mu.stores, n.mu.group = stores, g
 	n.mu.Unlock()
 	if !n.config.NoReadLeases {
-		n.tasks.Go(func() { n.holding.run(n.ctx, g) })
-		n.tasks.Go(func() { n.holding.acknowledge(n.ctx, g) })
+		n.tasks.Go(func() { n.readLease.Run(n.ctx, g) })
+		n.tasks.Go(func() { n.readLease.AckRemovals(n.ctx, g) })
 	}
 	if n.ctx.Err() != nil { // closed meanwhile; closeParts may not have seen the group
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)

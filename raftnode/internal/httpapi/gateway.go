@@ -1,4 +1,4 @@
-package raftnode
+package httpapi
 
 import (
 	"context"
@@ -91,7 +91,7 @@ func httpBindings() (list []httpBinding) {
 
 // ServeHTTP implements [http.Handler].
 func (j *jsonAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if !j.slashKey(w, r) {
+	if !j.serveTrailingSlash(w, r) {
 		j.mux.ServeHTTP(w, r)
 	}
 }
@@ -142,8 +142,8 @@ func writeRoutingError(_ context.Context, mux *runtime.ServeMux, _ runtime.Marsh
 	writeRequestError(mux, w, r, routingError(r, code))
 }
 
-// writeError adds what HTTP clients look at to the gateway's own form of an error. What the gateway itself refuses, before
-// the API sees it, breaks a rule.
+// writeError adds what HTTP clients look at to the gateway's own form of an error. What the gateway
+// itself refuses, before the API sees it, breaks a rule.
 func writeError(ctx context.Context, mux *runtime.ServeMux, m runtime.Marshaler, w http.ResponseWriter, r *http.Request, err error) {
 	var form *runtime.HTTPStatusError
 	if errors.As(err, &form) {

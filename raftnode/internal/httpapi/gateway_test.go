@@ -1,4 +1,4 @@
-package raftnode
+package httpapi
 
 import (
 	"context"
@@ -174,7 +174,7 @@ func TestJSONAPI_EveryField(t *testing.T) {
 				name := variable.FindStringSubmatch(match)[1]
 				value := fmt.Sprint(fields[name])
 				delete(fields, name)
-				if strings.Contains(match, "**") && seed%2 == 1 { // takes another route: see slashKey
+				if strings.Contains(match, "**") && seed%2 == 1 { // takes another route: see serveTrailingSlash
 					value += "/"
 					want.Set(want.Descriptor().Fields().ByName(protoreflect.Name(name)), protoreflect.ValueOfString(value))
 				}

@@ -1,4 +1,4 @@
-package raftnode
+package httpapi
 
 import (
 	"context"
@@ -13,10 +13,10 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// slashKey answers POST /v1/placements/KIND/KEY:VERB and /v1/locks/NAME:VERB for a key or a name that ends in a slash, which
-// the gateway's patterns cannot express: to them the last part of such a path is a verb of nothing. It says whether the
-// request was one of these.
-func (j *jsonAPI) slashKey(w http.ResponseWriter, r *http.Request) bool {
+// serveTrailingSlash answers POST /v1/placements/KIND/KEY:VERB and /v1/locks/NAME:VERB for a key or
+// a name that ends in a slash, which the gateway's patterns cannot express: to them the last part
+// of such a path is a verb of nothing. It says whether the request was one of these.
+func (j *jsonAPI) serveTrailingSlash(w http.ResponseWriter, r *http.Request) bool {
 	at := strings.LastIndex(r.URL.Path, "/:")
 	if at < 0 || r.Method != http.MethodPost {
 		return false
@@ -29,9 +29,9 @@ func (j *jsonAPI) slashKey(w http.ResponseWriter, r *http.Request) bool {
 		if key == "" {
 			return false
 		}
-		req, call = j.slashPlacement(kind, key, verb)
+		req, call = j.placementCall(kind, key, verb)
 	} else if name, ok := strings.CutPrefix(path, "/v1/locks/"); ok && name != "" {
-		req, call = j.slashLock(name, verb)
+		req, call = j.lockCall(name, verb)
 	}
 	if req == nil {
 		return false
@@ -61,8 +61,9 @@ func (j *jsonAPI) slashKey(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// slashPlacement is the request of a verb on an identity, to be filled in from the body, and the call; nil for another verb.
-func (j *jsonAPI) slashPlacement(kind, key, verb string) (proto.Message, func(context.Context) (proto.Message, error)) {
+// placementCall is the request of a verb on an identity, to be filled in from the body, and the
+// call; nil for another verb.
+func (j *jsonAPI) placementCall(kind, key, verb string) (proto.Message, func(context.Context) (proto.Message, error)) {
 	client := apiv1.NewPlacementsClient(j.conn)
 	switch verb {
 	case "place":
@@ -87,8 +88,8 @@ func (j *jsonAPI) slashPlacement(kind, key, verb string) (proto.Message, func(co
 	return nil, nil
 }
 
-// slashLock is slashPlacement for the verbs on a lock.
-func (j *jsonAPI) slashLock(name, verb string) (proto.Message, func(context.Context) (proto.Message, error)) {
+// lockCall is placementCall for the verbs on a lock.
+func (j *jsonAPI) lockCall(name, verb string) (proto.Message, func(context.Context) (proto.Message, error)) {
 	client := apiv1.NewLocksClient(j.conn)
 	switch verb {
 	case "acquire":

@@ -1,0 +1,116 @@
+// Package bootstrap finds a server's peers and makes the server part of a cluster.
+//
+// Servers exchange hello messages on the Raft port for as long as they run. A server with an empty
+// data directory uses them to form a new cluster or to join an existing one. It then registers its
+// addresses in the replicated state. The same messages tell a server where its peers have moved.
+//
+// The package also detects when a server must not take part: it was removed, it lost its disk, its
+// data directory is a copy, or the directory belongs to another cluster. It then stops the server
+// with an [*Error].
+//
+// Two terms recur. A server's incarnation is the random ID of its data directory. The founders are
+// the servers that formed the cluster.
+package bootstrap
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/berth/berth/internal/throttle"
+	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/port"
+	"github.com/berth/berth/raftnode/internal/storage"
+)
+
+// FoundersMax is the largest number of servers that can form a cluster.
+const FoundersMax = 9
+
+// warnInterval is the minimum time between equal warnings about one address. An address is probed
+// up to ten times a second, and may stay wrong forever.
+const warnInterval = time.Minute
+
+// Server is the local server. Its methods must be safe for concurrent use.
+type Server interface {
+	// Identity returns the identity in the server's data directory.
+	Identity() storage.Identity
+	// SaveIdentity durably replaces the identity.
+	SaveIdentity(storage.Identity) error
+	// SaveAddresses stores the Raft addresses of the other servers, by name, for the next start.
+	SaveAddresses(map[string]string) error
+	// Group returns the Raft group, or nil if it is not open yet.
+	Group() *group.Group
+	// IsLeader reports whether the server has a tenure.
+	IsLeader() bool
+	// Stop begins to shut the server down because of err. It does not wait.
+	Stop(err error)
+}
+
+// Config configures an [Agent].
+type Config struct {
+	// Name is the server's name.
+	Name string
+	// DataDir is the path of the data directory. It is used only in error messages.
+	DataDir string
+	// Join lists the Raft addresses at which discovery starts.
+	Join []string
+	// Expect is the number of servers that form a new cluster. If it is zero, the server only
+	// joins.
+	Expect int
+	// SavedAddresses is what the last run passed to [Server.SaveAddresses], or nil.
+	SavedAddresses map[string]string
+	// ElectionTimeout is Raft's election timeout.
+	ElectionTimeout time.Duration
+	// Started is when the server started.
+	Started time.Time
+	// OnGarbage is called for each connection to the Raft port that does not come from a server.
+	OnGarbage func()
+	// Logger receives the log.
+	Logger hclog.Logger
+}
+
+// Agent runs discovery, bootstrap and registration for one server. It is also the [port.Host] of
+// the server's Raft port.
+type Agent struct {
+	config Config
+	server Server
+
+	port    *port.Port
+	address string // advertised Raft address
+
+	peers       *peerTable
+	probes      foreignProbes
+	warnings    *throttle.Limiter[string]
+	formedAlone atomic.Bool // this process formed a single-server cluster
+}
+
+// New returns an Agent for server. The caller must call [Agent.Bind] before any other method.
+func New(server Server, c Config) *Agent {
+	return &Agent{config: c, server: server, peers: newPeerTable(c.SavedAddresses), warnings: throttle.New[string](warnInterval)}
+}
+
+// Bind gives the Agent its Raft port and the address that it advertises. It is separate from [New]
+// because the port needs the Agent as its host. The port must not be started yet.
+func (a *Agent) Bind(p *port.Port, address string) { a.port, a.address = p, address }
+
+// cluster returns the ID of the server's cluster, or "" if it has none yet.
+func (a *Agent) cluster() string { return a.server.Identity().Cluster }
+
+// warn logs a warning about an address, at most once per warnInterval.
+func (a *Agent) warn(address, message string, args ...any) {
+	if a.warnings.Allow(address + " " + message) {
+		a.config.Logger.Warn(message, append([]any{"address", address}, args...)...)
+	}
+}
+
+// sleep waits for d. It returns false if ctx is canceled first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,222 @@
+package bootstrap
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/raftnode/internal/membership"
+	"github.com/berth/berth/raftnode/internal/port"
+)
+
+const (
+	// helloIntervalForming and helloInterval are the times between rounds of hellos, before and
+	// after the server has opened its Raft group.
+	helloIntervalForming = 100 * time.Millisecond
+	helloInterval        = 2 * time.Second
+	helloTimeout         = time.Second
+	// foreignClusterTimeout is how long a server must hear from another cluster, and not from its
+	// own, before it concludes that it is misconfigured. It spans several rounds of hellos.
+	foreignClusterTimeout = 10 * time.Second
+)
+
+// Discover exchanges hellos with every possible peer until ctx is canceled. It continues after the
+// cluster has formed: if all servers move, it is the only way for them to learn the new addresses.
+func (a *Agent) Discover(ctx context.Context) {
+	var foreign foreignClusterTimer
+	for {
+		var tasks sync.WaitGroup
+		for _, address := range a.candidateAddresses() {
+			tasks.Go(func() { a.probe(ctx, address) })
+		}
+		tasks.Wait()
+		a.checkForeignCluster(&foreign)
+		interval := helloIntervalForming
+		if a.server.Group() != nil {
+			interval = helloInterval
+		}
+		if !sleep(ctx, interval) {
+			return
+		}
+	}
+}
+
+// candidateAddresses returns every address at which a peer may be. It omits this server and removed
+// servers.
+//
+// A joining server uses only --join and the addresses that peers report for themselves. Its list of
+// founders includes removed ones, and its state may be very old until it finds itself in it.
+func (a *Agent) candidateAddresses() []string {
+	all := append([]string(nil), a.config.Join...)
+	id, removed := a.server.Identity(), map[string]bool{}
+	if g := a.server.Group(); g != nil {
+		for s := range g.View().Servers() {
+			if removed[s.Name] = membership.WasRemoved(g, s); !removed[s.Name] && !id.Joining {
+				all = append(all, s.RaftAddress)
+			}
+		}
+	}
+	// Saved addresses replace those of the founders, because they omit removed servers. The state
+	// does not show all removals until there is a leader.
+	if a.config.SavedAddresses == nil && !id.Joining {
+		for _, f := range id.Founders {
+			if !removed[f.Server] {
+				all = append(all, f.Address)
+			}
+		}
+	}
+	for name, address := range a.peers.addresses() {
+		if !removed[name] {
+			all = append(all, address)
+		}
+	}
+	// To form a cluster, all servers must see each other, but --join may name only one of them.
+	if id.Cluster == "" {
+		all = append(all, a.peers.indirectAddresses()...)
+	}
+	slices.Sort(all)
+	return slices.DeleteFunc(slices.Compact(all), func(address string) bool { return address == "" || address == a.address })
+}
+
+// probe exchanges hellos with the server at address.
+func (a *Agent) probe(ctx context.Context, address string) {
+	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
+	defer cancel()
+	reply, err := a.port.Hello(ctx, address, a.encodeHello(false))
+	inJoin := slices.Contains(a.config.Join, address)
+	if inJoin {
+		a.peers.recordJoinResult(address, err)
+	}
+	if err != nil {
+		var dns *net.DNSError
+		switch {
+		case errors.As(err, &dns) && !inJoin:
+			a.warn(address, "cannot resolve the host that a peer advertised; if the peer is still running, change its --advertise", "error", err)
+		case dns != nil, errors.Is(err, port.ErrNotBerth), errors.Is(err, port.ErrSilent):
+			a.warn(address, "cannot reach peer", "error", err)
+		}
+		if mtls.Failed(err) {
+			a.warn(address, "TLS handshake with peer failed", "error", err)
+		}
+		return
+	}
+	if a.isClone(reply) {
+		_, _ = a.port.Hello(ctx, address, a.encodeHello(true)) // the clone may not know this address
+	}
+	a.observe(reply, inJoin)
+	if own := a.cluster(); inJoin && own != "" && reply.Cluster != "" && reply.Cluster != own {
+		a.warn(address, "a --join address belongs to another cluster; to join that cluster, start with an empty --data-dir", "cluster", reply.Cluster)
+	}
+}
+
+// observe handles a handshake from another server, and stops this server if the handshake shows
+// that it must not run. inJoin indicates that the sender was reached at a --join address.
+func (a *Agent) observe(g *port.Greeting, inJoin bool) {
+	if a.isSelf(g) { // a clone, or this server under another address
+		var clone hello
+		if a.isClone(g) && json.Unmarshal(g.Hello, &clone) == nil && clone.Uptime > 0 && clone.Uptime+helloTimeout >= time.Since(a.config.Started) {
+			a.server.Stop(a.copiedDataDirError(g.Address))
+		}
+		return
+	}
+	o := observation{handshake: *g, at: time.Now(), inJoin: inJoin || slices.Contains(a.config.Join, g.Address)}
+	if fsm.ValidateServerName(g.Server) != nil || len(g.Incarnation) > fsm.ServerTextBytesMax || len(g.Address) > fsm.ServerTextBytesMax {
+		return // not a valid server
+	}
+	if len(g.Hello) > 0 && json.Unmarshal(g.Hello, &o.hello) != nil {
+		return
+	}
+	if id := a.server.Identity(); id.Cluster != "" && o.hello.Cluster == id.Cluster {
+		if slices.Contains(o.hello.Removed, a.config.Name) {
+			// The leader no longer replicates to a removed server, so the log would not tell it.
+			a.server.Stop(a.removedError(g.Server))
+			return
+		}
+		if incarnation, ok := o.hello.Servers[a.config.Name]; ok && incarnation != id.Incarnation {
+			// This server joined through a peer that did not know the other incarnation yet.
+			a.server.Stop(a.otherDiskError(g.Server))
+			return
+		}
+	}
+	if o.hello.Cluster != a.cluster() && a.probes.persistentFrom(g.Server) {
+		// The sender must be a leader. Otherwise it may be a leftover of an old cluster.
+		if o.hello.IsLeader && a.server.IsLeader() && a.formedAlone.Load() && a.mayBeAccidentalCluster() {
+			a.server.Stop(a.secondClusterError(g.Server, o.hello.Cluster))
+			return
+		}
+		a.warn(g.Address, "another cluster keeps looking for a server with this name, which it knows with another disk", "server", g.Server, "cluster", o.hello.Cluster)
+	}
+	a.peers.record(o, a.cluster(), a.IsKnown)
+}
+
+// isSelf reports whether a handshake carries this server's name and incarnation.
+func (a *Agent) isSelf(g *port.Greeting) bool {
+	return g.Server == a.config.Name && g.Incarnation == a.server.Identity().Incarnation
+}
+
+// isClone reports whether a handshake comes from another process with this server's name and
+// incarnation. One of the two then runs on a copy of the other's data directory.
+func (a *Agent) isClone(g *port.Greeting) bool { return a.isSelf(g) && g.Address != a.address }
+
+// foreignClusterTimer is the state that checkForeignCluster keeps between rounds of hellos.
+type foreignClusterTimer struct {
+	lastRound time.Time
+	// since is the first of the consecutive rounds in which --join pointed at another cluster and
+	// no peer of this server's cluster responded. It is zero if the last round was not one of them.
+	since time.Time
+}
+
+// checkForeignCluster stops the server if its data directory and --join belong to different
+// clusters. It waits for foreignClusterTimeout, because the server's real peers may still be
+// starting. It counts only rounds in which the other cluster responded, so time spent partitioned
+// or paused does not count.
+func (a *Agent) checkForeignCluster(t *foreignClusterTimer) {
+	heardOwn := a.peers.heardSince(t.lastRound)
+	o, found := a.foreignPeer()
+	now := time.Now()
+	t.lastRound = now
+	switch {
+	case !found || heardOwn:
+		t.since = time.Time{}
+	case t.since.IsZero():
+		t.since = now
+	case now.Sub(t.since) >= foreignClusterTimeout:
+		a.server.Stop(a.foreignClusterError(o.handshake.Server, o.handshake.Address, o.hello.Cluster))
+	}
+}
+
+// foreignPeer returns a server of another cluster if --join points at that cluster. That takes at
+// least two of its servers, at half or more of the --join addresses (one of which is usually this
+// server's own). Fewer matches may be addresses that were reassigned. So may all of them, if this
+// server leads a cluster that is not accidental.
+func (a *Agent) foreignPeer() (_ observation, found bool) {
+	own := a.cluster()
+	if own == "" || a.server.IsLeader() && !a.mayBeAccidentalCluster() {
+		return observation{}, false
+	}
+	servers := map[string]int{} // by cluster
+	for _, o := range a.peers.recent() {
+		c := o.hello.Cluster
+		if !o.inJoin || c == "" || c == own {
+			continue
+		}
+		if servers[c]++; servers[c] >= 2 && 2*servers[c] >= len(a.config.Join) {
+			return o, true
+		}
+	}
+	return observation{}, false
+}
+
+// mayBeAccidentalCluster reports whether no other server ever joined the cluster and it was not
+// restored. A server that is mistakenly started without its disk, or without --join, forms such a
+// cluster. The cluster may still be in use, because clients know the address.
+func (a *Agent) mayBeAccidentalCluster() bool {
+	v := a.server.Group().View()
+	return v.ServerCount() <= 1 && v.Cluster.Generation == 0
+}

@@ -1,0 +1,224 @@
+package bootstrap
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/base32"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/berth/berth/raftnode/internal/storage"
+)
+
+const (
+	// tooManyGrace is how long a server must see more servers than expected before it fails. It is
+	// not zero, because some of them may have just formed the cluster and will say so in their next
+	// hello. It is less than observationTTL, so that the others still see the server that fails
+	// first.
+	tooManyGrace = time.Second
+	// formDelayElections is how many election timeouts a server must be reachable before it forms a
+	// cluster. By then an existing cluster that has the server's name has tried to contact it: a
+	// leader tries twice per election timeout, and without a leader some server becomes a candidate
+	// within two.
+	formDelayElections = 3
+	// waitLogInterval is the time between log lines while the server has no cluster.
+	waitLogInterval = 10 * time.Second
+)
+
+// errTooManyServers indicates that more servers than expected are trying to form a cluster.
+var errTooManyServers = fmt.Errorf("%w: too many servers", ErrForming)
+
+// FindCluster blocks until the server's identity names a cluster. If the data directory does not
+// name one yet, FindCluster forms or joins one, based on what [Agent.Discover] finds. The Raft port
+// must already accept connections.
+func (a *Agent) FindCluster(ctx context.Context) error {
+	reachable := time.Now()
+	var logged, tooManySince time.Time
+	for a.cluster() == "" {
+		delayOver := time.Since(reachable) >= formDelayElections*a.config.ElectionTimeout
+		done, err := a.formOrJoin(delayOver)
+		switch {
+		case !errors.Is(err, errTooManyServers):
+			tooManySince = time.Time{}
+		case tooManySince.IsZero():
+			tooManySince = time.Now()
+			err = nil
+		case time.Since(tooManySince) < tooManyGrace:
+			err = nil
+		}
+		if done || err != nil {
+			return err
+		}
+		if logged.IsZero() || time.Since(logged) > waitLogInterval {
+			a.logWaiting()
+			logged = time.Now()
+		}
+		if !sleep(ctx, helloIntervalForming) {
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// logWaiting logs what the server is waiting for.
+func (a *Agent) logWaiting() {
+	seen := founderNames(a.formingServers())
+	args := []any{"join", a.config.Join}
+	if failures := a.peers.joinFailures(); len(failures) > 0 {
+		args = append(args, "silent", failures)
+	}
+	switch {
+	case a.config.Expect == 1:
+		a.config.Logger.Info("will form a single-server cluster unless an existing cluster contacts this server")
+	case a.config.Expect > 0:
+		a.config.Logger.Info("waiting for the other servers to form a cluster", append(args, "expected", a.config.Expect, "seen", seen)...)
+	default:
+		a.config.Logger.Info("waiting for a cluster to join", args...)
+	}
+}
+
+// formOrJoin forms or joins a cluster if the recent observations allow it. delayOver indicates that
+// the server has been reachable for formDelayElections.
+func (a *Agent) formOrJoin(delayOver bool) (done bool, err error) {
+	peers := a.peers.recent()
+	for _, o := range peers {
+		if o.handshake.Server == a.config.Name {
+			return false, newError(fmt.Errorf("%w: the server at %s is also named %s", ErrForming, o.handshake.Address, a.config.Name),
+				"give each server its own --name and an empty --data-dir")
+		}
+	}
+	undecided := false // a peer's cluster may turn out to have this server
+	for _, o := range peers {
+		if o.hello.Cluster == "" {
+			continue
+		}
+		// Join only a cluster that has this name or is at a --join address. Any other cluster may
+		// be looking for a server that used to have this address.
+		hasState := len(o.hello.Servers) > 0
+		if o.hello.hasServer(a.config.Name) || o.inJoin && (hasState || len(o.hello.Founders) > 0) {
+			return a.join(o, peers)
+		}
+		// A peer that has just joined does not know its cluster's servers yet, and Raft's
+		// configuration has no incarnations. This server may be one of them, so wait.
+		if !hasState && (len(o.hello.RaftServers) == 0 || slices.Contains(o.hello.RaftServers, a.config.Name)) {
+			undecided = true
+		}
+	}
+	switch {
+	case a.config.Expect == 1:
+		return a.formAlone(delayOver && !undecided)
+	case a.config.Expect == 0, undecided:
+		return false, nil
+	}
+	return a.formWithPeers(peers, delayOver)
+}
+
+// join makes the server part of the cluster that via belongs to, unless one of peers shows that it
+// must not join.
+func (a *Agent) join(via observation, peers []observation) (done bool, err error) {
+	id := a.server.Identity()
+	cluster := via.hello.Cluster
+	for _, o := range peers {
+		if o.hello.Cluster != "" && o.hello.Cluster != cluster {
+			if !o.inJoin {
+				continue
+			}
+			return false, newError(fmt.Errorf("%w: %s belongs to cluster %s, but %s belongs to cluster %s", ErrForming, via.handshake.Server, cluster, o.handshake.Server, o.hello.Cluster),
+				"--join must name servers of one cluster")
+		}
+		if slices.Contains(o.hello.Removed, a.config.Name) {
+			return false, a.removedError(o.handshake.Server)
+		}
+		if incarnation, ok := o.hello.Servers[a.config.Name]; ok && incarnation != id.Incarnation {
+			return false, a.otherDiskError(o.handshake.Server)
+		}
+	}
+	id.Founders, id.Joining = via.hello.Founders, true
+	for _, f := range id.Founders {
+		if f.Server != a.config.Name {
+			continue
+		}
+		if f.Incarnation != id.Incarnation {
+			return false, a.otherDiskError(via.handshake.Server)
+		}
+		// This server is a founder: the others formed the cluster from its hello before it saw that
+		// it could do so itself.
+		id.Joining = false
+	}
+	id.Cluster = cluster
+	a.config.Logger.Info("joining cluster", "cluster", cluster, "by", via.handshake.Server)
+	return true, a.server.SaveIdentity(id)
+}
+
+// formWithPeers forms a new cluster if exactly the expected number of servers see each other. It
+// returns errTooManyServers if there are more.
+func (a *Agent) formWithPeers(peers []observation, delayOver bool) (done bool, err error) {
+	founders := a.formingServers()
+	if len(founders) > a.config.Expect {
+		return false, newError(fmt.Errorf("%w: found %d with empty disks (%s), expected %d", errTooManyServers, len(founders), strings.Join(founderNames(founders), ", "), a.config.Expect),
+			"set --expect to the number of servers that form the cluster, the same on all; servers that start later join automatically")
+	}
+	if len(founders) < a.config.Expect {
+		return false, nil
+	}
+	// Wait while an existing cluster is, or may be, looking for this server. Its next hello shows
+	// whether this server is one of its founders or has lost its disk. All founders may have lost
+	// their disks together, while servers that joined later keep running.
+	if a.probes.active() || !delayOver {
+		return false, nil
+	}
+	for _, o := range peers {
+		if o.hello.isForming() && !sameServers(o.hello.Forming, founders) {
+			return false, nil
+		}
+	}
+	return true, a.form(founders)
+}
+
+// formAlone forms a single-server cluster, regardless of servers that wait to join it. mayForm is
+// false while an existing cluster may still claim this server. Without that wait, a server that has
+// lost its disk would start a second cluster at an address that clients know.
+func (a *Agent) formAlone(mayForm bool) (done bool, err error) {
+	if by := a.probes.lastSender(); by != "" {
+		return false, a.otherDiskError(by)
+	}
+	if !mayForm {
+		return false, nil
+	}
+	a.formedAlone.Store(true)
+	return true, a.form([]storage.Founder{a.asFounder()})
+}
+
+// form records a new cluster with these founders in the server's identity.
+func (a *Agent) form(founders []storage.Founder) error {
+	id := a.server.Identity()
+	id.Cluster, id.Founders = ClusterID(founders), founders
+	a.config.Logger.Info("forming cluster", "cluster", id.Cluster, "servers", len(founders))
+	return a.server.SaveIdentity(id)
+}
+
+// ClusterID derives a cluster's ID from the names and incarnations of its founders. All founders
+// compute the same ID, and no other cluster has it.
+func ClusterID(founders []storage.Founder) string {
+	h := sha256.New()
+	for _, f := range founders {
+		fmt.Fprintf(h, "%s\x00%s\x00", f.Server, f.Incarnation)
+	}
+	return strings.ToLower(base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString(h.Sum(nil)))[:20]
+}
+
+// sameServers reports whether two lists have the same names and incarnations. It ignores addresses,
+// because a server may be known by several.
+func sameServers(a, b []storage.Founder) bool {
+	return slices.EqualFunc(a, b, func(x, y storage.Founder) bool { return x.Server == y.Server && x.Incarnation == y.Incarnation })
+}
+
+func founderNames(founders []storage.Founder) (names []string) {
+	for _, f := range founders {
+		names = append(names, f.Server)
+	}
+	return names
+}

@@ -1,0 +1,92 @@
+package bootstrap
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/berth/berth/raftnode/internal/storage"
+)
+
+// hello is the discovery message that servers exchange in a handshake. It is a consistent snapshot
+// of the sender's state. Decisions about a cluster must use only the hello, because the enclosing
+// handshake is filled in at a different moment.
+type hello struct {
+	// Cluster is the ID of the sender's cluster, or "" if it has none.
+	Cluster string `json:"cluster,omitempty"`
+	// IsLeader is set if the sender leads that cluster.
+	IsLeader bool `json:"leads,omitempty"`
+	// Forming lists the servers that the sender currently sees forming a cluster, including itself.
+	Forming []storage.Founder `json:"sees,omitempty"`
+	// JoinOnly is set if the sender never forms a cluster, and waits for one to join.
+	JoinOnly bool `json:"joins,omitempty"`
+	// Founders lists the servers that formed the sender's cluster.
+	Founders []storage.Founder `json:"founders,omitempty"`
+	// Servers maps the name of each server in the sender's replicated state to its incarnation.
+	Servers map[string]string `json:"servers,omitempty"`
+	// Removed lists the names in Servers that were removed from the cluster.
+	Removed []string `json:"removed,omitempty"`
+	// RaftServers lists the names in Raft's configuration. It is set only if Servers is empty: a
+	// restarted server does not apply its log until there is a leader.
+	RaftServers []string `json:"group,omitempty"`
+	// Uptime is how long the sender has been running. It is sent only to a clone, which is a
+	// process with the same name and incarnation.
+	Uptime time.Duration `json:"running,omitempty"`
+}
+
+// hasServer reports whether the sender's cluster has, or had, a server with that name.
+func (h *hello) hasServer(name string) bool {
+	_, ok := h.Servers[name]
+	return ok || slices.ContainsFunc(h.Founders, func(f storage.Founder) bool { return f.Server == name })
+}
+
+// isForming reports whether the sender is trying to form a cluster.
+func (h *hello) isForming() bool { return h.Cluster == "" && !h.JoinOnly }
+
+// encodeHello returns this server's hello. toClone indicates that the receiver is a clone.
+func (a *Agent) encodeHello(toClone bool) []byte {
+	h := hello{Forming: a.formingServers(), JoinOnly: a.config.Expect == 0}
+	if id := a.server.Identity(); id.Cluster != "" {
+		h = hello{Cluster: id.Cluster, IsLeader: a.server.IsLeader(), Founders: id.Founders, Servers: map[string]string{}}
+		if g := a.server.Group(); g != nil {
+			for s := range g.View().Servers() {
+				h.Servers[s.Name] = s.Incarnation
+				if s.Removed {
+					h.Removed = append(h.Removed, s.Name)
+				}
+			}
+			if len(h.Servers) == 0 {
+				for _, s := range g.Servers() {
+					h.RaftServers = append(h.RaftServers, s.Name)
+				}
+			}
+		}
+	}
+	if toClone {
+		h.Uptime = time.Since(a.config.Started)
+	}
+	b, err := json.Marshal(h)
+	if err != nil {
+		return nil
+	}
+	return b
+}
+
+// formingServers returns this server and the peers that are currently forming a cluster, sorted by
+// name.
+func (a *Agent) formingServers() []storage.Founder {
+	list := []storage.Founder{a.asFounder()}
+	for _, o := range a.peers.recent() {
+		if o.hello.isForming() {
+			list = append(list, storage.Founder{Server: o.handshake.Server, Incarnation: o.handshake.Incarnation, Address: o.handshake.Address})
+		}
+	}
+	slices.SortFunc(list, func(x, y storage.Founder) int { return strings.Compare(x.Server+x.Incarnation, y.Server+y.Incarnation) })
+	return list
+}
+
+// asFounder describes this server as a founder.
+func (a *Agent) asFounder() storage.Founder {
+	return storage.Founder{Server: a.config.Name, Incarnation: a.server.Identity().Incarnation, Address: a.address}
+}

@@ -1,0 +1,264 @@
+// Package membership changes the set of servers in a cluster and transfers leadership. It runs on
+// the leader.
+//
+// A server is recorded in two places: Raft's configuration and the replicated state. Each change
+// therefore takes two log entries, and Raft's comes first. It follows that a server that is in the
+// state but not in the configuration has been removed, even if the state does not mark it yet.
+//
+// A new server starts as a non-voter and is promoted when it has caught up. The name of a removed
+// server is retired and can never be used again.
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"google.golang.org/grpc"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/api"
+	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/peerv1"
+	"github.com/berth/berth/snapshot"
+)
+
+const (
+	// reconcileInterval is how often the leader looks for servers to promote and removals to
+	// finish.
+	reconcileInterval = 200 * time.Millisecond
+	// promoteLagMax is how many entries a server may lag behind the leader and still be promoted.
+	// That many replicate almost immediately.
+	promoteLagMax = 100
+	// changeTimeout bounds a change that the leader starts by itself.
+	changeTimeout = 3 * time.Second
+	// progressTimeout bounds a request for a server's log index.
+	progressTimeout = time.Second
+)
+
+// Config configures a [Manager].
+type Config struct {
+	// Name is this server's name.
+	Name string
+	// ElectionTimeout is Raft's election timeout.
+	ElectionTimeout time.Duration
+	// Conn returns the connection to another server.
+	Conn func(server string) (*grpc.ClientConn, error)
+	// IsKnown reports whether a server formed the cluster or is in the replicated state.
+	IsKnown func(server string) bool
+	// Logger receives the log.
+	Logger hclog.Logger
+}
+
+// Manager admits, promotes and removes servers. It is safe for concurrent use.
+type Manager struct {
+	config   Config
+	changing chan struct{} // semaphore of size one, held during a change
+}
+
+// New returns a Manager.
+func New(c Config) *Manager { return &Manager{config: c, changing: make(chan struct{}, 1)} }
+
+// InConfiguration reports whether Raft's configuration includes a server.
+func InConfiguration(g *group.Group, name string) bool {
+	return slices.ContainsFunc(g.Servers(), func(s group.Server) bool { return s.Name == name })
+}
+
+// WasRemoved reports whether a server in the replicated state has been removed. It also checks
+// Raft's configuration, which may be newer: after a restart, the state is that of the last snapshot
+// until there is a leader.
+func WasRemoved(g *group.Group, s snapshot.Server) bool {
+	return s.Removed || !InConfiguration(g, s.Name)
+}
+
+// lock serializes changes. A change that ran between the two log entries of a removal could add the
+// removed server again.
+func (m *Manager) lock(ctx context.Context) (unlock func(), err error) {
+	select {
+	case m.changing <- struct{}{}:
+		return func() { <-m.changing }, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// Admit records a server in the replicated state. If the server is new, Admit first adds it to
+// Raft's configuration as a non-voter. The error wraps [snapshot.ErrLimit] if the cluster has no
+// room for another name.
+func (m *Manager) Admit(ctx context.Context, g *group.Group, s snapshot.Server) error {
+	unlock, err := m.lock(ctx)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if !InConfiguration(g, s.Name) {
+		if m.config.IsKnown(s.Name) {
+			return fmt.Errorf("server %s was removed", s.Name)
+		}
+		if g.View().ServerCount() >= snapshot.ServersMax {
+			return fmt.Errorf("add server %s: %w: the cluster already has %d server names, including removed servers; only a restore from a snapshot clears them",
+				s.Name, snapshot.ErrLimit, snapshot.ServersMax)
+		}
+		m.config.Logger.Info("adding server", "server", s.Name)
+		if err := g.AddServer(ctx, s.Name); err != nil {
+			return err
+		}
+	}
+	c, err := fsm.Encode(fsm.Command{Body: &fsm.RegisterServer{Server: s}})
+	if err != nil {
+		return err
+	}
+	r, err := g.Propose(ctx, c)
+	if err != nil {
+		return err
+	}
+	if !r.Verdict.OK() {
+		return fmt.Errorf("register server %s: %v", s.Name, r.Verdict)
+	}
+	return nil
+}
+
+// Reconcile promotes servers that have caught up and finishes interrupted removals, until ctx is
+// canceled. The leader runs it for each tenure.
+func (m *Manager) Reconcile(ctx context.Context, g *group.Group) {
+	for {
+		select {
+		case <-time.After(reconcileInterval):
+		case <-ctx.Done():
+			return
+		}
+		m.finishRemovals(ctx, g)
+		for _, s := range g.Servers() {
+			if s.Voter || !m.caughtUp(ctx, g, s.Name) {
+				continue
+			}
+			if err := m.promote(ctx, g, s.Name); err == nil {
+				m.config.Logger.Info("promoted server to voter", "server", s.Name)
+			}
+		}
+	}
+}
+
+// finishRemovals retires the names of servers that are in the state but not in Raft's
+// configuration.
+func (m *Manager) finishRemovals(ctx context.Context, g *group.Group) {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	for s := range g.View().Servers() {
+		if s.Removed || InConfiguration(g, s.Name) {
+			continue
+		}
+		if err := m.Remove(ctx, g, s.Name); err == nil {
+			m.config.Logger.Info("finished an interrupted server removal", "server", s.Name)
+		}
+	}
+}
+
+// promote makes a server a voter, unless it has been removed in the meantime.
+func (m *Manager) promote(ctx context.Context, g *group.Group, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	unlock, err := m.lock(ctx)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if !InConfiguration(g, name) {
+		return fmt.Errorf("server %s was removed", name)
+	}
+	return g.Promote(ctx, name)
+}
+
+func (m *Manager) caughtUp(ctx context.Context, g *group.Group, name string) bool {
+	index, err := m.publishedIndex(ctx, name)
+	return err == nil && index+promoteLagMax >= g.View().Index
+}
+
+// publishedIndex requests the log index of another server's published state.
+func (m *Manager) publishedIndex(ctx context.Context, name string) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, progressTimeout)
+	defer cancel()
+	conn, err := m.config.Conn(name)
+	if err != nil {
+		return 0, err
+	}
+	p, err := peerv1.NewPeerClient(conn).Progress(ctx, &peerv1.ProgressRequest{})
+	return p.GetIndex(), err
+}
+
+// Remove removes a server from Raft's configuration and then retires its name. In the opposite
+// order, the server would stop while it still counted as a voter.
+//
+// Remove returns [api.ErrNeeded] if the remaining servers would have no quorum. Once the server has
+// left the configuration, any error is a [*group.UnknownError].
+func (m *Manager) Remove(ctx context.Context, g *group.Group, name string) error {
+	unlock, err := m.lock(ctx)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if !InConfiguration(g, name) {
+		return retireName(ctx, g, name)
+	}
+	t := g.Tenure()
+	if t == nil {
+		return group.ErrNotLeader
+	}
+	if err := m.checkQuorumWithout(ctx, g, name); err != nil {
+		return err
+	}
+	if err := g.RemoveServer(ctx, name); err != nil {
+		return err
+	}
+	if err := retireName(ctx, g, name); err != nil {
+		return &group.UnknownError{Term: t.Term, Err: fmt.Errorf("%s has left the Raft configuration, but is not marked as removed yet: %w", name, err)}
+	}
+	return nil
+}
+
+// checkQuorumWithout returns [api.ErrNeeded] unless a majority of the other voters responds. Raft
+// uses a new configuration as soon as the leader has appended it. If too few of its voters are up,
+// no server can be elected again, under either configuration.
+func (m *Manager) checkQuorumWithout(ctx context.Context, g *group.Group, name string) error {
+	responsive, _ := m.responsiveVoters(ctx, g, "")
+	if ctx.Err() != nil {
+		// Some voters had no time to respond, and a removal that started now would still be
+		// applied.
+		return ctx.Err()
+	}
+	responsive = append(responsive, m.config.Name)
+	voters, up := 0, 0
+	for _, s := range g.Servers() {
+		if !s.Voter || s.Name == name {
+			continue
+		}
+		voters++
+		if slices.Contains(responsive, s.Name) {
+			up++
+		}
+	}
+	if up <= voters/2 {
+		return api.ErrNeeded
+	}
+	return nil
+}
+
+// retireName marks a server as removed in the replicated state, so that its name is never reused.
+func retireName(ctx context.Context, g *group.Group, name string) error {
+	c, err := fsm.Encode(fsm.Command{Body: &fsm.RemoveServer{Name: name}})
+	if err != nil {
+		return err
+	}
+	r, err := g.Propose(ctx, c)
+	if err != nil {
+		return err
+	}
+	if r.Verdict != placement.Done && r.Verdict != placement.Already {
+		return errors.New(r.Verdict.String())
+	}
+	return nil
+}
