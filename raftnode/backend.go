@@ -12,12 +12,12 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// backend is the Node as its API sees it.
+// backend adapts a Node to [api.Backend].
 type backend struct{ node *Node }
 
 var _ api.Backend = backend{}
 
-// Self is what is fixed about the server.
+// Self returns the server's static properties.
 func (b backend) Self() api.Self {
 	n := b.node
 	return api.Self{
@@ -26,21 +26,21 @@ func (b backend) Self() api.Self {
 	}
 }
 
-// Cluster is the cluster's id.
+// Cluster returns the cluster's ID, or "" if there is none yet.
 func (b backend) Cluster() string { return b.node.Cluster() }
 
-// Group is the server's part in the group.
+// Group returns the Raft group, or nil if it is not open yet.
 func (b backend) Group() *group.Group { return b.node.group() }
 
-// Driver does the work of the server's tenure.
+// Driver returns the driver of the current tenure, or nil.
 func (b backend) Driver() *leader.Driver { return b.node.driver() }
 
-// ReadView returns a view that has everything that was acknowledged before the call.
+// ReadView returns a view that includes every write acknowledged before the call.
 func (b backend) ReadView(ctx context.Context) (*snapshot.View, error) {
 	return b.node.readIndex.View(ctx)
 }
 
-// Leased is the newest state, and the lease that it may be read under.
+// Leased returns the latest state, the read lease that covers it (or nil), and the current time.
 func (b backend) Leased() (*snapshot.View, *group.ReadLease, lease.Instant) {
 	g := b.node.group()
 	if g == nil || b.node.config.NoReadLeases {
@@ -54,21 +54,21 @@ func (b backend) Leased() (*snapshot.View, *group.ReadLease, lease.Instant) {
 	return v, l, now
 }
 
-// Looked counts a look-up.
+// Looked counts a lookup.
 func (b backend) Looked(p api.Path) { b.node.metrics.lookups[p].Inc() }
 
-// Peer is a connection to another server. Connections are kept, and clients may name any server, so there is none to one that is not known.
+// Peer returns a connection for forwarding calls to another server.
 func (b backend) Peer(name string) (grpc.ClientConnInterface, error) {
 	return b.node.peers.ForwardingConn(name)
 }
 
-// Quorum asks every voter whether it is there.
+// Quorum reports whether a majority of the voters responds.
 func (b backend) Quorum(ctx context.Context) bool {
 	g := b.node.group()
 	return g != nil && b.node.peers.HasQuorum(ctx, g)
 }
 
-// RemoveServer takes a server out of the group.
+// RemoveServer removes a server from the cluster.
 func (b backend) RemoveServer(ctx context.Context, name string) error {
 	g := b.node.group()
 	if g == nil {
@@ -77,7 +77,7 @@ func (b backend) RemoveServer(ctx context.Context, name string) error {
 	return b.node.membership.Remove(ctx, g, name)
 }
 
-// Transfer hands the leadership over.
+// Transfer transfers leadership and returns the new leader's name.
 func (b backend) Transfer(ctx context.Context, to string) (string, error) {
 	g := b.node.group()
 	if g == nil {

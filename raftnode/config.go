@@ -20,111 +20,131 @@ import (
 	"github.com/berth/berth/raftnode/lease"
 )
 
-// Defaults of a Config.
+// Defaults for the fields of [Config].
 const (
-	// MemberTTLDefault is how long a member's lease lasts. A shorter one could run out during a failover, which takes up to
-	// two seconds and renews none. A longer one would keep a dead member's placements waiting: they wait for 1.25 times as long.
+	// MemberTTLDefault is the default duration of a member's lease. A shorter lease could expire
+	// during a failover, which takes up to two seconds and renews no leases. A longer one would
+	// delay the reassignment of a dead member's placements, which waits 1.25 times the lease.
 	MemberTTLDefault = 5 * time.Second
-	// ReadLeaseDefault is how long a read lease lasts. When a leader dies, a holder has more than half of it left, which has to last
-	// until there is another one, so it is not shorter. Removals wait 1.25 times as long for a server that died, so it is not longer.
+	// ReadLeaseDefault is the default duration of a read lease. When the leader dies, a holder has
+	// more than half of its lease left, and a shorter lease would not last until the next election.
+	// A longer one would slow down removals, which wait 1.25 times the lease for a dead server.
 	ReadLeaseDefault = 3 * time.Second
-	// ActivationTimeoutDefault is how long a member may take to confirm an activation.
+	// ActivationTimeoutDefault is the default time that a member has to confirm an activation.
 	ActivationTimeoutDefault = 5 * time.Second
-	// PlacementsMaxDefault is how many placements there may be. With UUIDs as keys they take 2 GB of memory in each server, and as much
-	// again while it works. The limit refuses a caller that places without end, before all servers run out of memory.
+	// PlacementsMaxDefault is the default limit on placements. With UUIDs as keys, that many take 2
+	// GB of memory on each server, and up to twice that under load. The limit stops a runaway
+	// caller before all servers run out of memory.
 	PlacementsMaxDefault = 50_000_000
 )
 
-// ServersMax is the largest number of servers that a cluster is formed of.
+// ServersMax is the largest number of servers that can form a cluster, which is 9.
 const ServersMax = bootstrap.FoundersMax
 
-// Config says what a server is to be. The zero value of a field is its default.
+// Config configures a server. The zero value of each optional field selects its default.
 type Config struct {
-	// Name is the server's name, which it keeps for ever: letters, digits, '.', '_' and '-'. Needed.
+	// Name is the server's permanent name. It may contain letters, digits, '.', '_' and '-'.
+	// Required.
 	Name string
-	// DataDir is where it keeps its part of the state; made when it is not there. Needed.
-	// If it exists, its parent may be read-only or unlistable.
+	// DataDir is the directory for the server's durable state. Open creates it if necessary. If it
+	// exists, its parent may be read-only or unlistable. Required.
 	DataDir string
-	// RaftAddress is where it listens for other servers, host:port. Default 127.0.0.1:7421.
+	// RaftAddress is the host:port on which the server listens for other servers. The default is
+	// 127.0.0.1:7421.
 	RaftAddress string
-	// GRPCAddress is where it listens for gRPC. Default 127.0.0.1:7420.
+	// GRPCAddress is the listen address for gRPC. The default is 127.0.0.1:7420.
 	GRPCAddress string
-	// HTTPAddress is where it listens for HTTP: JSON, health, metrics. Default 127.0.0.1:7422.
+	// HTTPAddress is the listen address for the JSON API, health checks and metrics. The default is
+	// 127.0.0.1:7422.
 	HTTPAddress string
-	// Advertise is the host by which others reach it; host names work, and are better than addresses. Default: the host
-	// that it listens on, or the machine's name when it listens on all.
+	// Advertise is the host at which others reach the server. Prefer a host name to an IP address.
+	// The default is the host of the listen address, or the machine's name if the server listens on
+	// all interfaces.
 	Advertise string
-	// Join are Raft addresses of servers of the cluster, this one may be among them. They are where the search for the
-	// others begins, at each start.
+	// Join lists Raft addresses of the cluster's servers, and may include this server's own.
+	// Discovery begins with them on every start.
 	Join []string
-	// Expect is how many servers form a new cluster, 1 to ServersMax; a server with an empty disk waits until it sees that
-	// many. With 1 it first waits for three election timeouts, in which a cluster that knows its name can say so. Default: 1 when Join
-	// is empty; otherwise none, and the server waits for a cluster to join.
+	// Expect is the number of servers that form a new cluster, from 1 to [ServersMax]. A server
+	// with an empty data directory waits until it sees that many. If Expect is 1, the server first
+	// waits three election timeouts, so that an existing cluster that knows its name can contact
+	// it.
+	//
+	// If Expect is zero, the server waits for a cluster to join. If Join is empty too, Expect
+	// defaults to 1.
 	Expect int
-	// Timing is lan (the default), local or wan: how patient the servers are with each other. The same on all.
+	// Timing selects the timeout profile: "lan" (the default), "local" or "wan". Use the same value
+	// on all servers.
 	Timing string
-	// MemberTTL is how long a member's lease lasts, 1 s to 1 h. Default MemberTTLDefault.
+	// MemberTTL is the duration of a member's lease, from 1s to 1h. The default is
+	// [MemberTTLDefault].
 	MemberTTL time.Duration
-	// ActivationTimeout is how long a member may take to confirm an activation that it has started, 100 ms to 1 h. Default
-	// ActivationTimeoutDefault.
+	// ActivationTimeout is how long a member may take to confirm an activation that it has started,
+	// from 100ms to 1h. The default is [ActivationTimeoutDefault].
 	ActivationTimeout time.Duration
-	// PlacementsMax is how many placements there may be while this server leads. When it is reached, new ones are refused, and those that
-	// exist go on. Calls that arrive at the same moment may exceed it by what they place. Default PlacementsMaxDefault.
+	// PlacementsMax limits the number of placements while this server is the leader. At the limit,
+	// new placements are rejected and existing ones are unaffected. Concurrent calls may exceed the
+	// limit by the number of identities that they place. The default is [PlacementsMaxDefault].
 	PlacementsMax int
-	// ReadLease is how long the read leases last that this server grants when it leads, 100 ms to one minute. A removal waits
-	// for up to 1.25 times as long when a server that has one does not answer, and after each change of the leader.
-	// Default ReadLeaseDefault.
+	// ReadLease is the duration of the read leases that this server grants as leader, from 100ms to
+	// 1m. A removal waits up to 1.25 times as long if a lease holder does not respond, and after
+	// each change of leader. The default is [ReadLeaseDefault].
 	ReadLease time.Duration
-	// NoReadLeases has this server grant none and ask for none: each look-up asks the leader. Needed where the clock of a
-	// whole machine may stop while it is paused, or goes back with a snapshot of its memory.
+	// NoReadLeases stops this server from granting and requesting read leases, so that each lookup
+	// contacts the leader. Set it if the machine's clock can stop while the machine is paused, or
+	// go backwards when a memory snapshot is resumed.
 	NoReadLeases bool
-	// TLS are the certificate, the key and the authorities for all three ports; the files are read again when they change. The certificate
-	// must name the host by which others reach the server, and be valid for servers and clients. The zero value is for ports without
-	// encryption.
+	// TLS enables mutual TLS on all three ports. The files are reloaded when they change. The
+	// certificate must name the advertised host, and be valid for both server and client
+	// authentication. The zero value disables TLS.
 	TLS TLSFiles
-	// Insecure allows to listen, without encryption, on other addresses than those of this machine alone.
+	// Insecure allows the server to listen on non-loopback addresses without TLS.
 	Insecure bool
-	// Version is what the server says of its binary. Default "devel".
+	// Version is the version that the server reports. The default is "devel".
 	Version string
-	// TracerProvider gets the spans of the API's calls, from the server that is asked to the state machine of the leader, as far
-	// as the client's trace is sampled. Default: nothing is traced, also where there is a global provider.
+	// TracerProvider receives the spans of API calls whose trace is sampled, from the server that
+	// accepts the call to the leader's state machine. If it is nil, nothing is traced, even if
+	// there is a global provider.
 	TracerProvider trace.TracerProvider
-	// Logger gets the log. Default: none.
+	// Logger receives the log. If it is nil, nothing is logged.
 	Logger hclog.Logger
 
-	// Seams are for tests and simulations; leave them alone otherwise.
+	// Seams holds hooks for tests and simulations. Leave it zero in production.
 	Seams Seams
 }
 
-// TLSFiles are the paths of PEM files: Cert and Key are the server's certificate and its private key, CA has the certificates of the
-// authorities that it trusts. berth certs makes them.
+// TLSFiles holds the paths of three PEM files: Cert is the server's certificate, Key its private
+// key, and CA the certificates of the certificate authorities that it trusts. The command "berth
+// certs" creates them.
 type TLSFiles = mtls.Files
 
-// Network is how a server listens and how it reaches others.
+// Network provides a server's listeners and outgoing connections.
 type Network = port.Network
 
-// Seams are where a test or a simulation puts something else in the place of the world. The zero value is the world.
+// Seams holds test hooks that replace parts of a server's environment. The zero value uses the real
+// network, clock and disk.
 type Seams struct {
-	// Network takes the place of TCP, on all three ports.
+	// Network replaces TCP on all three ports.
 	Network Network
-	// Now takes the place of the clock of leases.
+	// Now replaces the lease clock.
 	Now func() lease.Instant
-	// Intercept is called for each of Raft's messages to another server, and again before its answer is taken; it may
-	// wait, and an error takes the place of the message or of the answer.
+	// Intercept is called before each Raft message is sent to another server, and again, with
+	// answered set, before the response is processed. It may block. If it returns an error, the
+	// message or response fails with that error.
 	Intercept func(to, message string, answered bool) error
-	// Write is called before each write to the log, the vote and a snapshot; it may wait, as a disk that hangs does, and an error
-	// takes the write's place.
+	// Write is called before each write of the log, the vote or a snapshot. It may block, to
+	// simulate a stalled disk. If it returns an error, the write fails with that error.
 	Write func(what string) error
-	// FeatureLevel takes the place of what this version understands, as a later version would have it.
+	// FeatureLevel overrides the feature level that the server supports, to simulate a later
+	// version.
 	FeatureLevel uint32
-	// SnapshotEntries is after how many entries of the log a snapshot is due, of which a quarter stays behind it. Zero stands
-	// for what servers do.
+	// SnapshotEntries is the number of log entries between snapshots. A quarter as many are
+	// retained after a snapshot. Zero selects the production policy.
 	SnapshotEntries uint64
-	// KeepProcess has a broken disk end the Node alone, and not the process.
+	// KeepProcess makes a disk failure stop only the Node instead of exiting the process.
 	KeepProcess bool
 }
 
-// withDefaults fills in what is not set.
+// withDefaults returns c with defaults in its unset fields.
 func (c Config) withDefaults() Config {
 	set := func(s *string, v string) {
 		if *s == "" {
@@ -166,81 +186,81 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// FieldError is a field of a Config that breaks a rule.
+// FieldError describes an invalid field of a [Config] or [RestoreConfig].
 type FieldError struct {
-	// Field is the field's name in Config.
+	// Field is the name of the field, and Value its invalid value.
 	Field, Value string
-	// Rule is what it breaks, and where it helps, what to do.
+	// Rule is the rule that the value breaks. It may also suggest a fix.
 	Rule string
 }
 
-// Error has all three.
+// Error returns the field, the value and the rule.
 func (e *FieldError) Error() string {
 	return fmt.Sprintf("config: %s %.80q: %s", e.Field, e.Value, e.Rule)
 }
 
-// Validate reports every fault of the Config at once, each a *FieldError, joined. It does not touch the disk or the
-// network.
+// Validate checks c without accessing the disk or the network. It returns a [*FieldError] for each
+// problem, combined with [errors.Join].
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	var errs []error
-	fault := func(field string, value any, rule string, args ...any) {
+	invalid := func(field string, value any, rule string, args ...any) {
 		errs = append(errs, &FieldError{Field: field, Value: fmt.Sprint(value), Rule: fmt.Sprintf(rule, args...)})
 	}
 	var bad *placement.MemberError
-	if errors.As(placement.MemberID(c.Name).Validate(), &bad) { // the rules of servers' names are those of members'
-		fault("Name", c.Name, "%s", bad.Rule)
+	if errors.As(placement.MemberID(c.Name).Validate(), &bad) { // server names follow the rules for member names
+		invalid("Name", c.Name, "%s", bad.Rule)
 	}
 	if c.DataDir == "" {
-		fault("DataDir", c.DataDir, "it is needed")
+		invalid("DataDir", c.DataDir, "must be set")
 	}
 	for _, a := range []struct{ field, address string }{{"RaftAddress", c.RaftAddress}, {"GRPCAddress", c.GRPCAddress}, {"HTTPAddress", c.HTTPAddress}} {
 		host, _, err := net.SplitHostPort(a.address)
 		switch {
 		case err != nil:
-			fault(a.field, a.address, "want host:port")
-		case !c.Insecure && c.TLS == (TLSFiles{}) && !local(host):
-			fault(a.field, a.address, "it can be reached from other machines: give certificates, which berth certs makes, with --tls-cert, --tls-key and --tls-ca, or do without encryption with --insecure")
+			invalid(a.field, a.address, "must be host:port")
+		case !c.Insecure && c.TLS == (TLSFiles{}) && !isLoopback(host):
+			invalid(a.field, a.address, "a non-loopback address requires TLS: create certificates with berth certs and pass --tls-cert, --tls-key and --tls-ca, or disable encryption with --insecure")
 		}
 	}
 	errs = append(errs, tlsFieldErrors(c.TLS.Validate())...)
-	// With its port it has to fit into the server's registration.
+	// The host and a port must fit into the server's registration.
 	if err := placement.ValidateText(c.Advertise, fsm.ServerTextBytesMax-len("[]:65535")); err != nil {
-		fault("Advertise", c.Advertise, "%v", err)
+		invalid("Advertise", c.Advertise, "%v", err)
 	} else if err := advertise.Validate(c.Advertise); err != nil {
-		fault("Advertise", c.Advertise, "%v", err)
+		invalid("Advertise", c.Advertise, "%v", err)
 	}
 	for _, j := range c.Join {
 		if host, p, err := net.SplitHostPort(j); err != nil || host == "" || p == "" || advertise.Validate(host) != nil {
-			fault("Join", j, "want host:port, the Raft address of a server")
+			invalid("Join", j, "must be the Raft address of a server, as host:port")
 		}
 	}
 	if c.Expect < 0 || c.Expect > ServersMax {
-		fault("Expect", c.Expect, "1 to %d servers form a cluster", ServersMax)
+		invalid("Expect", c.Expect, "must be between 1 and %d", ServersMax)
 	}
 	if c.Expect > 1 && len(c.Join) == 0 {
-		fault("Expect", c.Expect, "without --join the others cannot be found")
+		invalid("Expect", c.Expect, "requires --join, to find the other servers")
 	}
 	if _, err := group.TimingNamed(c.Timing); err != nil {
-		fault("Timing", c.Timing, "there are lan, local and wan")
+		invalid("Timing", c.Timing, "must be lan, local or wan")
 	}
 	if c.MemberTTL < time.Second || c.MemberTTL > time.Hour {
-		fault("MemberTTL", c.MemberTTL, "1s to 1h is allowed: below, a failover costs every member its lease")
+		invalid("MemberTTL", c.MemberTTL, "must be between 1s and 1h; with a shorter lease, a failover would expire every member")
 	}
 	if c.ReadLease < 100*time.Millisecond || c.ReadLease > time.Minute {
-		fault("ReadLease", c.ReadLease, "100ms to 1m is allowed: a removal waits for so long when a server does not answer")
+		invalid("ReadLease", c.ReadLease, "must be between 100ms and 1m; a removal waits this long if a server does not respond")
 	}
 	if c.ActivationTimeout < 100*time.Millisecond || c.ActivationTimeout > time.Hour {
-		fault("ActivationTimeout", c.ActivationTimeout, "100ms to 1h is allowed")
+		invalid("ActivationTimeout", c.ActivationTimeout, "must be between 100ms and 1h")
 	}
 	if c.PlacementsMax < 0 {
-		fault("PlacementsMax", c.PlacementsMax, "want a number above zero")
+		invalid("PlacementsMax", c.PlacementsMax, "must be greater than 0")
 	}
 	return errors.Join(errs...)
 }
 
-// local says whether a host is this machine alone.
-func local(host string) bool {
+// isLoopback reports whether host is reachable only from this machine.
+func isLoopback(host string) bool {
 	if host == "localhost" {
 		return true
 	}
@@ -249,12 +269,13 @@ func local(host string) bool {
 }
 
 func (c *Config) timing() group.Timing {
-	t, _ := group.TimingNamed(c.Timing) // validated
+	t, _ := group.TimingNamed(c.Timing) // Validate has checked the name
 	return t
 }
 
-// advertisedFor is where others reach what listens on an address. It keeps the host as it was given: a name stays a name.
-func (c *Config) advertisedFor(given string, listening net.Addr) string {
+// advertisedAddress returns the address at which others reach a listener that was configured with
+// the address given. A host name stays a name; it is not resolved.
+func (c *Config) advertisedAddress(given string, listening net.Addr) string {
 	host, _, err := net.SplitHostPort(given)
 	if err != nil || c.Advertise != "" || host == "" || net.ParseIP(host) != nil {
 		return advertise.Address(c.Advertise, listening)
@@ -266,7 +287,8 @@ func (c *Config) advertisedFor(given string, listening net.Addr) string {
 	return net.JoinHostPort(strings.TrimSpace(host), p)
 }
 
-// readLease is how long the read leases of this server's tenures last; zero when it grants none.
+// readLease returns the duration of the read leases that this server grants, or zero if it grants
+// none.
 func (c *Config) readLease() time.Duration {
 	if c.NoReadLeases {
 		return 0

@@ -16,9 +16,10 @@ import (
 	"github.com/berth/berth/raftnode/internal/storage"
 )
 
-// openDir takes the data directory and reads the server's identity, or chooses one: isNew says that it has to be saved.
+// openDir locks the data directory and loads the server's identity. If there is none, it generates
+// one and returns isNew, and the caller must save it with claimDir.
 func (n *Node) openDir() (isNew bool, err error) {
-	defer n.noteOpening()()
+	defer n.warnIfSlowToOpen()()
 	dir, err := storage.OpenDir(n.config.DataDir)
 	if err != nil {
 		return false, n.dirError(err)
@@ -33,68 +34,72 @@ func (n *Node) openDir() (isNew bool, err error) {
 	}
 	if id.Server != n.config.Name {
 		next := fmt.Sprintf("give %s its own --data-dir, or start it as --name %s", n.config.Name, id.Server)
-		if id.Cluster == "" && !id.Stores { // others may have seen it, and count on it: it stays that server's, but who deletes it loses nothing
-			next += "; or delete " + n.config.DataDir + ": that server was never part of a cluster, and nothing else is in it"
+		// The directory stays that server's, because peers may have seen it and count on it. But
+		// deleting it loses no data.
+		if id.Cluster == "" && !id.Stores {
+			next += "; or delete " + n.config.DataDir + ": that server never joined a cluster, and the directory holds no other data"
 		}
-		return false, refused(fmt.Errorf("%w: %s is that of server %s, and this is %s", ErrDataDir, n.config.DataDir, id.Server, n.config.Name), "%s", next)
+		return false, refused(fmt.Errorf("%w: %s belongs to server %s, not %s", ErrDataDir, n.config.DataDir, id.Server, n.config.Name), "%s", next)
 	}
 	n.mu.identity = id
 	return !ok, nil
 }
 
-// nameDir makes a new data directory this server's for good. That comes when nothing else can keep the server from starting, and before anybody can have seen it:
-// from then on others may count it among those who form a cluster.
-func (n *Node) nameDir() error {
-	defer n.noteOpening()()
+// claimDir permanently assigns a new data directory to this server. Call it after everything else
+// that can fail the start, but before a peer can see the server: from then on, peers may count it
+// as a founder.
+func (n *Node) claimDir() error {
+	defer n.warnIfSlowToOpen()()
 	return n.saveIdentity(n.identity())
 }
 
-// openingPatience is how long a server opens its data directory before it says so; then it says it again, after twice as long each time.
-const openingPatience = 2 * time.Second
+// slowOpenThreshold is how long opening the data directory may take before the first warning. The
+// interval doubles after each warning.
+const slowOpenThreshold = 2 * time.Second
 
-// noteOpening tells the operator that the data directory is still being opened, until opened is called: all of it is read, and a disk that hangs would have
-// the server say nothing at all.
-func (n *Node) noteOpening() (opened func()) {
-	over, begun := make(chan struct{}), time.Now()
+// warnIfSlowToOpen logs warnings until opened is called. Opening reads the whole data directory,
+// and a server with a stalled disk would otherwise log nothing.
+func (n *Node) warnIfSlowToOpen() (opened func()) {
+	done, start := make(chan struct{}), time.Now()
 	go func() {
-		for wait := openingPatience; ; wait *= 2 {
+		for wait := slowOpenThreshold; ; wait *= 2 {
 			select {
 			case <-time.After(wait):
-				n.config.Logger.Warn("still opens its data directory: there is much in it, or the disk is slow or hangs", "path", n.config.DataDir, "for", time.Since(begun).Round(time.Second))
-			case <-over:
+				n.config.Logger.Warn("still opening the data directory: it is large, or the disk is slow or stalled", "path", n.config.DataDir, "for", time.Since(start).Round(time.Second))
+			case <-done:
 				return
 			}
 		}
 	}()
-	return func() { close(over) }
+	return func() { close(done) }
 }
 
-// dirError says what to do about a data directory that cannot be used.
+// dirError wraps an error from the data directory in a *RefusedError with a hint.
 func (n *Node) dirError(err error) error {
 	err = fmt.Errorf("%w: %w", ErrDataDir, err)
 	var corrupt *storage.CorruptError
 	switch {
 	case errors.Is(err, storage.ErrInUse):
-		return refused(err, "a server runs on %s already; stop it, or give this one its own --data-dir", n.config.DataDir)
+		return refused(err, "another server is using %s; stop it, or give this one its own --data-dir", n.config.DataDir)
 	case errors.Is(err, storage.ErrUnfinished):
 		return refused(err, "run berth snapshot restore with --data-dir %s again", safetext.Shell(n.config.DataDir))
 	case errors.Is(err, storage.ErrNewerVersion):
 		return refused(err, "start this server with the version of berth that wrote %s, or with a newer one", n.config.DataDir)
 	case errors.Is(err, storage.ErrIncomplete), errors.As(err, &corrupt):
-		return refused(err, "keep %s for inspection; as long as the other servers have a majority nothing is lost: start this server with an empty --data-dir under a new --name, then run: berth server remove %s",
+		return refused(err, "keep %s for inspection; no data is lost if the other servers have a majority: start this server with an empty --data-dir under a new --name, then run: berth server remove %s",
 			n.config.DataDir, n.config.Name)
 	case errors.Is(err, os.ErrPermission):
 		return refused(err, "let the user that runs berth write to %s, or choose another --data-dir", n.config.DataDir)
 	}
-	return refused(err, "check that %s is on a disk that is there, writable and not full, or choose another --data-dir", n.config.DataDir)
+	return refused(err, "check that %s is on a disk that is mounted, writable and not full, or choose another --data-dir", n.config.DataDir)
 }
 
-// openGroup opens the stores and Raft's part.
+// openGroup opens the stores and starts Raft.
 func (n *Node) openGroup() error {
 	id := n.identity()
 	guard := storage.NewGuard(n.config.timing().Stall, n.failStop)
-	guard.Before, guard.OnWrite = n.config.Seams.Write, n.metrics.wrote
-	opened := n.noteOpening()
+	guard.Before, guard.OnWrite = n.config.Seams.Write, n.metrics.observeWrite
+	opened := n.warnIfSlowToOpen()
 	stores, err := n.dir.OpenStores(id, guard, n.config.Logger.Named("snapshots"))
 	opened()
 	if err != nil {
@@ -108,7 +113,7 @@ func (n *Node) openGroup() error {
 	}
 	if _, bad := stores.Snapshots.Restored(); len(bad) > 0 {
 		for id, err := range bad {
-			n.config.Logger.Error("a snapshot is damaged; an older one and the log are used", "snapshot", id, "error", err)
+			n.config.Logger.Error("skipping a corrupt snapshot; using an older one and the log", "snapshot", id, "error", err)
 		}
 	}
 	var founders []string
@@ -116,7 +121,7 @@ func (n *Node) openGroup() error {
 		founders = append(founders, f.Server)
 	}
 	if !slices.Contains(founders, id.Server) {
-		founders = nil // it joined what they formed
+		founders = nil // only founders bootstrap Raft's configuration
 	}
 	g, err := group.Open(group.Config{
 		Server: n.config.Name, Cluster: id.Cluster, Seed: rand.Uint64(), Founders: founders, Abstains: func() bool { return n.identity().Joining }, Timing: n.config.timing(),
@@ -136,7 +141,7 @@ func (n *Node) openGroup() error {
 		n.tasks.Go(func() { n.readLease.Run(n.ctx, g) })
 		n.tasks.Go(func() { n.readLease.AckRemovals(n.ctx, g) })
 	}
-	if n.ctx.Err() != nil { // closed meanwhile; closeParts may not have seen the group
+	if n.ctx.Err() != nil { // closed concurrently: closeComponents may have missed the group
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
 		_ = g.Close(ctx)
@@ -144,7 +149,7 @@ func (n *Node) openGroup() error {
 	return nil
 }
 
-// intercept is the test's hand on Raft's messages, nil when there is none.
+// intercept adapts Seams.Intercept, and returns nil if that is not set.
 func (n *Node) intercept() group.Intercept {
 	f := n.config.Seams.Intercept
 	if f == nil {

@@ -32,7 +32,7 @@ func TestOpen_DiskHangs_SaysSo(t *testing.T) {
 	hangs := time.AfterFunc(time.Minute, func() { _ = said.Close() })
 	defer hangs.Stop()
 	b := make([]byte, 4096)
-	if n, err := said.Read(b); err != nil || !strings.Contains(string(b[:n]), "still opens its data directory") {
+	if n, err := said.Read(b); err != nil || !strings.Contains(string(b[:n]), "still opening the data directory") {
 		t.Errorf("it says %q, %v", b[:n], err)
 	}
 	go func() { _, _ = io.Copy(io.Discard, said) }()

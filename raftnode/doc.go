@@ -1,8 +1,23 @@
-// Package raftnode is one berth server, as a library: it replicates the cluster's state with the other servers, and answers the API.
+// Package raftnode runs one berth server as a library. The server replicates the cluster's state
+// with its peers and serves the API.
 //
-// Open starts a server from a Config and returns at once. In the background the server finds the others, forms a cluster with
-// them or takes its place in it again, and serves. Use the same Config at every start. Wait returns when the server has ended,
-// by Close or by itself; the error says why, and what to do.
+// [Open] starts a server and returns as soon as it listens. In the background the server discovers
+// its peers, forms or rejoins a cluster, and starts serving. Use the same [Config] on every start.
+// [Node.Wait] returns when the server has stopped, either through [Node.Close] or by itself. In the
+// second case the error says why, and what to do.
+//
+//	n, err := raftnode.Open(raftnode.Config{
+//		Name: "s1", DataDir: "/var/lib/berth", Join: peers, Expect: 3,
+//	})
+//	if err != nil {
+//		return err // a *RefusedError says what to do
+//	}
+//	defer n.Close(context.Background())
+//	return n.Wait() // on ErrReopen, call Open again with the same Config
+//
+// [Restore] creates the data directory for the first server of a new cluster from a snapshot.
+// [Config.TracerProvider] enables tracing of API calls, down to their log entries. [Node.Metrics]
+// returns the metrics.
 //
 // # Requirements
 //
@@ -14,49 +29,48 @@
 // v2.3.1 imports github.com/hashicorp/go-metrics/compat, which does not exist in the go-metrics
 // v0.7.0 that hashicorp/raft requires.
 //
-// # Parts
+// # Packages
 //
-//	Node            this package: finds the others, wires the parts, and ends them in order
-//	lease           the lease protocol, pure
-//	raftnodetest    a network and disks for tests, in virtual time
-//	internal/storage   the data directory
-//	internal/port      the port between servers
-//	internal/group     hashicorp/raft, hosted safely; commands and tenures
-//	internal/events    what happened lately on this server, in memory
-//	internal/leader    the work of a tenure: members' leases, activations, the barrier
-//	internal/api       the API's calls
-//	internal/gateway, internal/peerv1   generated: JSON for the API, and the calls between servers
+// This package wires the following ones together and shuts them down in order. docs/architecture.md
+// has an overview, and docs/raft.md explains how hashicorp/raft is hosted.
 //
-// A program that runs a server does little more than this:
-//
-//	n, err := raftnode.Open(raftnode.Config{Name: "s1", DataDir: "/var/lib/berth", Join: peers, Expect: 3})
-//	if err != nil {
-//		return err // a *RefusedError says what to do
-//	}
-//	defer n.Close(context.Background())
-//	return n.Wait() // ErrReopen: open it again with the same Config
-//
-// Restore makes the data directory of a new cluster's first server from a snapshot file.
-//
-// With Config.TracerProvider the API's calls are traced, down to the log entries that carry them. Node.Metrics has the metrics.
-//
-// DESIGN.md explains the decisions: how Raft is hosted, what a leader may promise, how servers find each other.
+//	lease                   the lease protocol, as pure functions
+//	raftnodetest            an in-memory network and disks, for tests in virtual time
+//	internal/storage        the data directory
+//	internal/port           the Raft port and its handshake
+//	internal/bootstrap      discovery, forming or joining a cluster, registration
+//	internal/group          the Raft group: proposals and tenures (periods of leadership)
+//	internal/rafttransport  the transport of Raft's messages
+//	internal/membership     adding, promoting and removing servers; leadership transfer
+//	internal/peer           gRPC between servers
+//	internal/read           linearizable reads: ReadIndex and read leases
+//	internal/events         an in-memory buffer of recent events
+//	internal/leader         the leader's work: member leases, activations, the barrier
+//	internal/api            the gRPC API
+//	internal/watch          event streams
+//	internal/httpapi        the JSON API
+//	internal/gateway        generated from berth.proto
+//	internal/peerv1         generated from peer.proto
 //
 // # Goroutines
 //
-//	accept        port: connections of other servers              ends with Close
-//	discover      asks the others who they are                    ends with Close
-//	run           forms or joins the cluster, then registers      ends with Close
-//	tenure        one per tenure: leader.Driver, promotions       ends with the tenure
-//	serve ×4      gRPC on its port and for the JSON gateway, gRPC between servers, HTTP; ends with Close
-//	health        keeps the gRPC health service                   ends with Close
-//	member log    logs joins, leaves, expiries and blocks         ends with Close
-//	read          one while reads of this server ask the leader   ends when none does
-//	holding ×2    keeps this server's read lease, and acknowledges removals; ends with Close
-//	end           closes the parts in order when the server ends  the last one
+// Unless noted otherwise, these run until the server stops.
+//
+//	accept      accepts connections on the Raft port
+//	discover    exchanges hellos with the other servers
+//	run         forms or joins the cluster, then keeps the server registered
+//	tenure      two per tenure, until it ends: leader.Driver and membership changes
+//	serve       four: gRPC for clients, for the JSON gateway and for peers; HTTP
+//	health      updates the gRPC health service
+//	member log  logs joins, leaves, expiries and blocks
+//	read index  runs ReadIndex rounds, only while reads are waiting
+//	read lease  two: one renews the read lease, one acknowledges removals
+//	shutdown    closes the components in order, and exits last
 //
 // # Locks
 //
-// Node.mu guards what changes as the cluster forms. It is never held while calling another package. The packages below have locks
-// of their own, and hold none while they call Node, but for the methods of port.Host, which take Node.mu alone.
+// Node.mu guards the fields that change as the cluster forms. It is never held while blocking on
+// another package. The internal packages have their own locks. They hold none while they call back
+// into the Node, except in the accessors for the identity, the group and the driver, which take
+// only Node.mu.
 package raftnode

@@ -17,15 +17,16 @@ import (
 )
 
 const (
-	// drainTimeout is how long calls that are being answered hold up a server that stops.
+	// drainTimeout is how long calls in flight may delay a shutdown.
 	drainTimeout = 3 * time.Second
 	// drainQuiet is how long the gRPC port stays up after its last call, for the response to leave.
 	// It matters only if a client does not close its connection when asked to.
 	drainQuiet = 250 * time.Millisecond
 )
 
-// drain takes no new calls and lets those that are being answered finish, while ctx lasts. It does
-// not wait for a connection without a call, as net/http and gRPC would for five seconds.
+// drain stops accepting calls and waits for those in flight, until ctx is done or drainTimeout has
+// passed. It does not wait for a connection without a call, as net/http and gRPC would for five
+// seconds.
 func (s *servers) drain(ctx context.Context) {
 	if s == nil {
 		return
@@ -45,9 +46,9 @@ func (s *servers) drain(ctx context.Context) {
 			s.calls.awaitQuiet(grpcDone)
 			s.public.Stop()
 		})
-		_ = s.web.Shutdown(ctx)
+		_ = s.http.Shutdown(ctx)
 		s.forGateway.Stop()
-		_ = s.web.Close()
+		_ = s.http.Close()
 		s.forGateway.GracefulStop() // waits for the handlers
 		tasks.Wait()
 	})
@@ -74,7 +75,7 @@ func (c *callCounter) stream(srv any, s grpc.ServerStream, info *grpc.StreamServ
 	return handler(srv, s)
 }
 
-// awaitQuiet waits until it has seen no call in flight for drainQuiet, or until ctx ends.
+// awaitQuiet waits until it has seen no call in flight for drainQuiet, or until ctx is done.
 func (c *callCounter) awaitQuiet(ctx context.Context) {
 	const poll = drainQuiet / 10
 	for quiet := time.Duration(0); quiet <= drainQuiet; quiet += poll {

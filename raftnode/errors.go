@@ -7,41 +7,46 @@ import (
 	"github.com/berth/berth/raftnode/internal/bootstrap"
 )
 
-// The reasons why a server refuses to start, or ends by itself. Each comes in a *RefusedError that says what to do; the
-// errors of the data directory (in use, incomplete, corrupt) do too.
+// The reasons why a server fails to start or stops by itself. All but ErrReopen are wrapped in a
+// [*RefusedError] that says what to do.
 var (
-	// ErrOtherDisk: the cluster knows a server of this name with another disk.
+	// ErrOtherDisk indicates that the cluster knows a server of this name with a different data
+	// directory, usually because this server's disk was wiped.
 	ErrOtherDisk = bootstrap.ErrOtherDisk
-	// ErrForeignCluster: the data directory belongs to another cluster than the servers that were found.
+	// ErrForeignCluster indicates that the data directory and the servers at [Config.Join] belong
+	// to different clusters.
 	ErrForeignCluster = bootstrap.ErrForeignCluster
-	// ErrRemoved: the server was removed from the cluster.
+	// ErrRemoved indicates that the server was removed from the cluster.
 	ErrRemoved = bootstrap.ErrRemoved
-	// ErrForming: the servers that were found cannot form a cluster.
+	// ErrForming indicates that the discovered servers cannot form a cluster, for example because
+	// there are too many or two have the same name.
 	ErrForming = bootstrap.ErrForming
-	// ErrDataDir: the data directory cannot be used.
+	// ErrDataDir indicates that the data directory cannot be used, for example because it is
+	// locked, incomplete or corrupt.
 	ErrDataDir = bootstrap.ErrDataDir
-	// ErrNotEmpty: a restore was asked to use a data directory that has something in it.
+	// ErrNotEmpty indicates that the data directory passed to [Restore] is not empty.
 	ErrNotEmpty = errors.New("the data directory is not empty")
-	// ErrNotRestorable: no cluster can begin with the snapshot, although it is whole.
+	// ErrNotRestorable indicates that a snapshot is intact, but no cluster can start from it.
 	ErrNotRestorable = errors.New("the snapshot cannot be restored")
-	// ErrVersion: this version is too old for the state of its cluster.
+	// ErrVersion indicates that this version of berth is too old for its cluster's state.
 	ErrVersion = errors.New("this version is too old for its cluster")
-	// ErrReopen: the server asks to be opened again, at once and with the same Config; nothing is wrong with its data.
-	ErrReopen = errors.New("the server has to be opened again")
+	// ErrReopen indicates that the caller should immediately call [Open] again with the same
+	// Config. The server's data is intact.
+	ErrReopen = errors.New("the server must be reopened")
 )
 
-// RefusedError says why a server does not go on, and what to do.
+// RefusedError explains why a server cannot run, and how to fix that.
 type RefusedError struct {
-	// Err is one of the errors above, with what was found.
+	// Err wraps one of this package's sentinel errors and adds details.
 	Err error
-	// Next is what to do, in sentences with command lines.
+	// Next is a hint for the operator: what to do next, with the commands to run.
 	Next string
 }
 
-// Error says why, and what to do.
+// Error returns the reason and the hint.
 func (e *RefusedError) Error() string { return fmt.Sprintf("%v\n  next: %s", e.Err, e.Next) }
 
-// Unwrap returns why.
+// Unwrap returns e.Err.
 func (e *RefusedError) Unwrap() error { return e.Err }
 
 func refused(err error, next string, args ...any) error {

@@ -19,7 +19,7 @@ func SetExit(f func(code int)) (reset func()) {
 }
 
 // EndedError is the error for the data directory of a server that has ended.
-var EndedError = endedError
+var EndedError = offlineReadError
 
 // Group is the server's part in the Raft group; nil while it has none.
 func (n *Node) Group() *group.Group { return n.group() }

@@ -15,33 +15,34 @@ import (
 	"github.com/berth/berth/raftnode/internal/bootstrap"
 )
 
-// livez answers as long as the process does. It never depends on other servers: a probe that restarts a server because
-// its cluster has no majority makes a bad day worse. A server whose disk fails ends by itself.
+// serveLivez succeeds as long as the process runs. It never depends on other servers, because
+// restarting servers when their cluster has lost its quorum would make the outage worse. A server
+// whose disk fails exits by itself.
 func serveLivez(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	_, _ = w.Write([]byte("ok\n"))
 }
 
-// check is one line of readyz.
-type check struct {
+// readinessCheck is the result of one check, and one line of /readyz.
+type readinessCheck struct {
 	name   string
 	ok     bool
 	detail string
 }
 
-// readyTimeout bounds the look-up that readyz does.
+// readyTimeout bounds the lookup that /readyz performs.
 const readyTimeout = time.Second
 
-// checks finds out whether this server can serve clients now. The last one is a real look-up, on the path that clients
-// use: a flag can say ready while every call hangs.
-func (n *Node) checks(ctx context.Context, exclude func(string) bool) []check {
-	var list []check
+// readinessChecks checks whether this server can serve clients now. The last check is a real
+// linearizable read, because status flags can look healthy while every call hangs.
+func (n *Node) readinessChecks(ctx context.Context, exclude func(string) bool) []readinessCheck {
+	var list []readinessCheck
 	add := func(name string, f func() (bool, string)) {
 		if exclude(name) {
 			return
 		}
 		ok, detail := f()
-		list = append(list, check{name, ok, detail})
+		list = append(list, readinessCheck{name, ok, detail})
 	}
 	g := n.group()
 	add("cluster", func() (bool, string) {
@@ -53,7 +54,7 @@ func (n *Node) checks(ctx context.Context, exclude func(string) bool) []check {
 		case n.Cluster() != "":
 			return false, "the server is loading its state or, after a restore, waiting for the previous cluster's leases to expire"
 		}
-		return false, "the server waits for the others to form a cluster"
+		return false, "the server is waiting for the others to form a cluster"
 	})
 	add("leader", func() (bool, string) {
 		if g == nil {
@@ -67,16 +68,16 @@ func (n *Node) checks(ctx context.Context, exclude func(string) bool) []check {
 	})
 	add("registered", func() (bool, string) {
 		if g == nil || !bootstrap.IsRegistered(g, n.record()) {
-			return false, "the cluster does not know where this server is yet"
+			return false, "the server has not registered its addresses with the cluster yet"
 		}
 		return true, ""
 	})
 	if end := n.keys.NotAfter(); !end.IsZero() {
 		add("certificate", func() (bool, string) {
-			if err := n.keys.Serves(n.raftAddress, n.grpcAddress); err != nil { // that is why nobody comes
+			if err := n.keys.Serves(n.raftAddress, n.grpcAddress); err != nil { // clients would reject the certificate
 				return false, strings.ReplaceAll(err.Error(), "\n", "; ")
 			}
-			return true, "ends at " + end.Format(time.RFC3339)
+			return true, "expires at " + end.Format(time.RFC3339)
 		})
 	}
 	add("lookup", func() (bool, string) {
@@ -91,7 +92,7 @@ func (n *Node) checks(ctx context.Context, exclude func(string) bool) []check {
 	return list
 }
 
-func allOK(list []check) bool {
+func allOK(list []readinessCheck) bool {
 	for _, c := range list {
 		if !c.ok {
 			return false
@@ -100,14 +101,15 @@ func allOK(list []check) bool {
 	return true
 }
 
-// readyz says whether this server can serve clients; ?verbose names each check, ?exclude=NAME leaves one out.
+// serveReadyz reports whether this server can serve clients. ?verbose lists each check, and
+// ?exclude=NAME skips one.
 func (n *Node) serveReadyz(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
-	left := map[string]bool{}
+	excluded := map[string]bool{}
 	for _, name := range q["exclude"] {
-		left[name] = true
+		excluded[name] = true
 	}
-	list := n.checks(r.Context(), func(name string) bool { return left[name] })
+	list := n.readinessChecks(r.Context(), func(name string) bool { return excluded[name] })
 	var b strings.Builder
 	if q.Has("verbose") || !allOK(list) {
 		for _, c := range list {
@@ -132,20 +134,21 @@ func (n *Node) serveReadyz(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write([]byte(b.String()))
 }
 
-// reportHealth keeps the gRPC health service: "" is the process, "ready" and the service's name what readyz says without its
-// look-up, which would cost an entry of the log each second.
+// reportHealth updates the gRPC health service until ctx is canceled. The service name "" reports
+// liveness. "ready" and the name of the Placements service report the checks of /readyz, except the
+// lookup, which would cost one log entry a second.
 func (n *Node) reportHealth(ctx context.Context, service *health.Server) {
-	const look = time.Second
+	const interval = time.Second
 	for {
 		state := healthpb.HealthCheckResponse_NOT_SERVING
-		if allOK(n.checks(ctx, func(name string) bool { return name == "lookup" })) {
+		if allOK(n.readinessChecks(ctx, func(name string) bool { return name == "lookup" })) {
 			state = healthpb.HealthCheckResponse_SERVING
 		}
 		for _, name := range []string{"ready", apiv1.Placements_ServiceDesc.ServiceName} {
 			service.SetServingStatus(name, state)
 		}
 		select {
-		case <-time.After(look):
+		case <-time.After(interval):
 		case <-ctx.Done():
 			return
 		}

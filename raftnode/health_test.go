@@ -121,7 +121,7 @@ func TestHealth_ServerWaitsForACluster_NotReadyButAlive(t *testing.T) {
 		if a := w.get("/livez"); a.status != 200 {
 			t.Errorf("livez: %d", a.status)
 		}
-		if a := w.get("/readyz"); a.status != 503 || !strings.Contains(string(a.body), "[-]cluster failed: the server waits for the others") {
+		if a := w.get("/readyz"); a.status != 503 || !strings.Contains(string(a.body), "[-]cluster failed: the server is waiting for the others") {
 			t.Errorf("readyz: %d, %s", a.status, a.body)
 		}
 		if a := w.get("/v1/server"); at(a.ok(), "role") != "FORMING" || at(a.json(), "cluster") != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/berth/berth/raftnode/internal/group"
 )
 
-// memberLogQueue is how many events wait for the log. More are counted but not logged, so that a
-// slow log never delays the state machine.
+// memberLogQueue is how many events may wait to be logged. Further events are counted but not
+// logged, so that a slow log never delays the state machine.
 const memberLogQueue = 4096
 
 // memberLog logs and counts the joins, leaves, expiries and blocks of members.
@@ -58,7 +58,7 @@ func (l *memberLog) record(e group.MemberEvent) {
 	}
 }
 
-// run writes the queued events until ctx ends.
+// run writes the queued events until ctx is canceled.
 func (l *memberLog) run(ctx context.Context) {
 	for {
 		select {

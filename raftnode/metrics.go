@@ -17,7 +17,8 @@ import (
 	"github.com/berth/berth/raftnode/internal/group"
 )
 
-// metrics is what a server measures, in a registry of its own. Names are in base units; no label has an identity in it.
+// metrics holds a server's metrics in a private registry. Metrics use base units, and no label
+// contains an identity.
 type metrics struct {
 	node     *Node
 	registry *prometheus.Registry
@@ -31,22 +32,22 @@ func newMetrics(n *Node) *metrics {
 	m := &metrics{
 		node: n, registry: prometheus.NewRegistry(),
 		calls: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "berth_call_duration_seconds", Help: "Time to answer a call of the API, by method and reason; the reason is OK when it succeeded.",
+			Name: "berth_call_duration_seconds", Help: "Duration of API calls, by method and error reason. The reason is OK on success.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 2, 18),
 		}, []string{"method", "reason"}),
 		writes: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "berth_disk_write_duration_seconds", Help: "Time of durable writes to the disk, by what was written.",
+			Name: "berth_disk_write_duration_seconds", Help: "Duration of durable disk writes, by type of write.",
 			Buckets: prometheus.ExponentialBuckets(0.00005, 2, 18),
 		}, []string{"what"}),
 		garbage: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "berth_raft_port_garbage_total", Help: "Connections to the Raft port that were no server's.",
+			Name: "berth_raft_port_garbage_total", Help: "Connections to the Raft port that did not come from a berth server.",
 		}),
 	}
 	lookups := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "berth_lookups_total", Help: "Look-ups, by what answered them: lease, leader or stale. A batch counts once.",
+		Name: "berth_lookups_total", Help: "Lookups, by read path: lease, leader or stale. A batch counts once.",
 	}, []string{"path"})
 	misses := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "berth_lease_misses_total", Help: "Look-ups that were not answered under a read lease, and why: no_lease or not_settled.",
+		Name: "berth_lease_misses_total", Help: "Lookups that could not be served under a read lease, by reason: no_lease or not_settled.",
 	}, []string{"reason"})
 	m.lookups = [...]prometheus.Counter{
 		api.ByLease: lookups.WithLabelValues("lease"), api.ByLeader: lookups.WithLabelValues("leader"), api.ByStale: lookups.WithLabelValues("stale"),
@@ -56,21 +57,21 @@ func newMetrics(n *Node) *metrics {
 	return m
 }
 
-// Metrics is what the server measures, by the names of its HTTP port. It can be gathered while the server runs, and after it
-// has ended.
+// Metrics returns the metrics that the server exports at /metrics. They can still be gathered after
+// the server has stopped.
 func (n *Node) Metrics() prometheus.Gatherer { return n.metrics.registry }
 
 func (m *metrics) handler() http.Handler {
 	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4, Timeout: 5 * time.Second})
 }
 
-// wrote notes a durable write.
-func (m *metrics) wrote(what string, took time.Duration) {
+// observeWrite records the duration of a durable write.
+func (m *metrics) observeWrite(what string, took time.Duration) {
 	m.writes.WithLabelValues(what).Observe(took.Seconds())
 }
 
-// unary notes each call of the API.
-func (m *metrics) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+// observeCall is a gRPC interceptor that records the duration of each unary API call.
+func (m *metrics) observeCall(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	begin := time.Now()
 	resp, err := handler(ctx, req)
 	reason := "OK"
@@ -85,7 +86,7 @@ func (m *metrics) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo
 	return resp, err
 }
 
-// stateCollector reads the state when it is asked.
+// stateCollector computes metrics from the server's state on each scrape.
 type stateCollector metrics
 
 func desc(name, help string, labels ...string) *prometheus.Desc {
@@ -93,37 +94,37 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 }
 
 var (
-	descInfo       = desc("build_info", "Always 1; the labels say who the server is.", "server", "version", "cluster")
-	descCertEnd    = desc("tls_certificate_end_timestamp_seconds", "When the server's certificate ends, in seconds since 1970; not there without encryption.")
-	descLeader     = desc("leads", "1 while the server has a tenure.")
-	descTerm       = desc("raft_term", "The newest term that the server knows.")
-	descIndex      = desc("published_index", "The log index of the newest state that the server has published.")
-	descBarrier    = desc("barrier_index", "The log index up to which removals are visible to everybody.")
-	descLease      = desc("read_lease_remaining_seconds", "How long this server's read lease still lasts; zero when it has none.")
-	descHolders    = desc("read_lease_holders", "Read leases that there may be, as the leader knows; zero on the others.")
-	descRemoval    = desc("removal_waiting_seconds", "How long the oldest removal has waited for the barrier, on the leader.")
+	descInfo       = desc("build_info", "Always 1. The labels identify the server, its version and its cluster.", "server", "version", "cluster")
+	descCertExpiry = desc("tls_certificate_end_timestamp_seconds", "Expiry time of the server's TLS certificate, in seconds since the Unix epoch. Absent without TLS.")
+	descLeader     = desc("leads", "1 if this server is the leader, otherwise 0.")
+	descTerm       = desc("raft_term", "The latest Raft term that this server knows.")
+	descIndex      = desc("published_index", "Log index of the latest state that this server has published to readers.")
+	descBarrier    = desc("barrier_index", "Log index up to which removals are visible on every server.")
+	descLease      = desc("read_lease_remaining_seconds", "Time left on this server's read lease, or 0 if it has none.")
+	descHolders    = desc("read_lease_holders", "Outstanding read leases (leader only).")
+	descRemoval    = desc("removal_waiting_seconds", "How long the oldest pending removal has waited for the barrier (leader only).")
 	descPlacements = desc("placements", "Placements, by phase.", "phase")
 	descMembers    = desc("members", "Members, by state.", "state")
 	descSessions   = desc("sessions", "Open sessions.")
-	descLocks      = desc("locks", "Locks that somebody holds or waits for.")
-	descClaims     = desc("lock_claims", "Claims to all locks, held and waiting.")
-	descServers    = desc("raft_servers", "Servers of the group, by whether they vote.", "voter")
+	descLocks      = desc("locks", "Locks that have a holder or a waiter.")
+	descClaims     = desc("lock_claims", "Claims on all locks, both held and waiting.")
+	descServers    = desc("raft_servers", "Servers in the Raft configuration, by whether they vote.", "voter")
 	descCommands   = desc("commands_applied_total", "Commands applied by this server since it started.")
-	descBatches    = desc("batches_proposed_total", "Log entries proposed by this server since it started, by whether they held commands.", "kind")
-	descWaiting    = desc("proposals_waiting", "Commands that wait to be proposed.")
-	descWatchers   = desc("watch_clients", "Streams of events that are open.")
-	descSent       = desc("watch_events_sent_total", "Events sent to all who watch, since the server started.")
-	descResets     = desc("watch_resets_total", "How often one who watches had lost events and was given a snapshot, since the server started.")
+	descBatches    = desc("batches_proposed_total", "Log entries proposed by this server since it started, by kind: commands, or pulse for a leadership check without commands.", "kind")
+	descWaiting    = desc("proposals_waiting", "Commands queued to be proposed.")
+	descWatchers   = desc("watch_clients", "Open watch streams.")
+	descSent       = desc("watch_events_sent_total", "Events sent on all watch streams since the server started.")
+	descResets     = desc("watch_resets_total", "Times a watcher missed events and was sent a snapshot, since the server started.")
 )
 
-// Describe implements prometheus.Collector.
+// Describe implements [prometheus.Collector].
 func (m *stateCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descInfo, descCertEnd, descLeader, descTerm, descIndex, descBarrier, descLease, descHolders, descRemoval, descPlacements, descMembers, descSessions, descLocks, descClaims, descServers, descCommands, descBatches, descWaiting, descWatchers, descSent, descResets} {
+	for _, d := range []*prometheus.Desc{descInfo, descCertExpiry, descLeader, descTerm, descIndex, descBarrier, descLease, descHolders, descRemoval, descPlacements, descMembers, descSessions, descLocks, descClaims, descServers, descCommands, descBatches, descWaiting, descWatchers, descSent, descResets} {
 		ch <- d
 	}
 }
 
-// Collect implements prometheus.Collector.
+// Collect implements [prometheus.Collector].
 func (m *stateCollector) Collect(ch chan<- prometheus.Metric) {
 	n := m.node
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
@@ -131,7 +132,7 @@ func (m *stateCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	gauge(descInfo, 1, n.config.Name, n.config.Version, n.Cluster())
 	if end := n.keys.NotAfter(); !end.IsZero() {
-		gauge(descCertEnd, float64(end.Unix()))
+		gauge(descCertExpiry, float64(end.Unix()))
 	}
 	g := n.group()
 	if g == nil {
@@ -168,7 +169,7 @@ func (m *stateCollector) Collect(ch chan<- prometheus.Metric) {
 	for member := range v.Members() {
 		states[member.State]++
 	}
-	for s := placement.MemberLive; s.Known(); s++ { // also those that nobody is in
+	for s := placement.MemberLive; s.Known(); s++ { // including states with no members
 		gauge(descMembers, states[s], s.String())
 	}
 	voters, others := 0.0, 0.0

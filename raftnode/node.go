@@ -63,8 +63,11 @@ type Node struct {
 	}
 }
 
-// Open starts a server. It returns when the server listens; the cluster may still have to form. Errors are those of
-// Config.Validate, of listening, and a *RefusedError for a data directory that cannot be used.
+// Open starts a server. It returns as soon as the server listens, which may be before the cluster
+// has formed.
+//
+// It returns the errors of [Config.Validate], an error if it cannot listen, or a [*RefusedError] if
+// the data directory cannot be used.
 func Open(c Config) (*Node, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
@@ -78,7 +81,7 @@ func Open(c Config) (*Node, error) {
 	n.api = api.New(backend{n}, n.tracing.tracer)
 	if err := n.open(); err != nil {
 		n.cancel(err)
-		return nil, errors.Join(err, n.closeParts(context.Background()))
+		return nil, errors.Join(err, n.closeComponents(context.Background()))
 	}
 	n.tasks.Go(func() { n.bootstrap.Discover(n.ctx) })
 	n.tasks.Go(func() {
@@ -87,11 +90,11 @@ func Open(c Config) (*Node, error) {
 		}
 	})
 	n.tasks.Go(func() { n.memberLog.run(n.ctx) })
-	go n.awaitEnd()
+	go n.awaitShutdown()
 	return n, nil
 }
 
-// open opens what a server has before it knows its cluster.
+// open opens the data directory and the ports, which do not depend on the cluster.
 func (n *Node) open() error {
 	var err error
 	if n.keys, err = mtls.Open(n.config.TLS); err != nil {
@@ -108,7 +111,7 @@ func (n *Node) open() error {
 		return err
 	}
 	if isNew {
-		if err := n.nameDir(); err != nil {
+		if err := n.claimDir(); err != nil {
 			return err
 		}
 	}
@@ -116,7 +119,8 @@ func (n *Node) open() error {
 	return nil
 }
 
-// openRaftPort listens on the Raft port, without accepting connections yet, and creates the components that use it.
+// openRaftPort listens on the Raft port, without accepting connections yet, and creates the
+// components that use it.
 func (n *Node) openRaftPort() (err error) {
 	c, local := &n.config, localServer{n}
 	election := c.timing().Election
@@ -128,12 +132,12 @@ func (n *Node) openRaftPort() (err error) {
 	if err != nil {
 		return listenError("Raft", c.RaftAddress, err)
 	}
-	n.raftAddress = c.advertisedFor(c.RaftAddress, n.port.Address())
+	n.raftAddress = c.advertisedAddress(c.RaftAddress, n.port.Address())
 	n.bootstrap.Bind(n.port, n.raftAddress)
 
 	n.peers = peer.NewPool(n.ctx, peer.PoolConfig{
 		Name: c.Name, Port: n.port, Resolve: n.bootstrap.Resolve, ElectionTimeout: election,
-		DialOptions: n.tracing.peer(),
+		DialOptions: n.tracing.dialOptions(),
 	})
 	n.membership = membership.New(membership.Config{
 		Name: c.Name, ElectionTimeout: election, Conn: n.peers.Conn, IsKnown: n.bootstrap.IsKnown, Logger: c.Logger,
@@ -143,7 +147,7 @@ func (n *Node) openRaftPort() (err error) {
 	n.readLease = read.NewLeaseRenewer(reads)
 	n.peerService = &peer.Service{
 		Server: local, Name: c.Name, Version: c.Version, Pool: n.peers, Membership: n.membership,
-		GrantLeases: !c.NoReadLeases, RenewalDelay: min(keepalivePatience, c.readLease()/8),
+		GrantLeases: !c.NoReadLeases, RenewalDelay: min(keepaliveBatchDelay, c.readLease()/8),
 	}
 	return nil
 }
@@ -152,7 +156,7 @@ func listenError(what, address string, err error) error {
 	return fmt.Errorf("listen for %s on %s: %w", what, address, err)
 }
 
-// stop ends the server for a reason. It does not wait.
+// stop begins to shut the server down because of err. It does not wait.
 func (n *Node) stop(err error) {
 	if e, ok := errors.AsType[*bootstrap.Error](err); ok {
 		err = &RefusedError{Err: e.Err, Next: e.Hint}
@@ -160,13 +164,14 @@ func (n *Node) stop(err error) {
 	n.cancel(err)
 }
 
-// failStop ends the server because its disk, or its memory, cannot be trusted any more. What Raft does after an error of
-// the disk must not be seen by anybody, so the connections go first. A real server's process ends here and now.
+// failStop stops the server because its disk or memory can no longer be trusted. It closes Raft's
+// connections first, so that no peer sees what Raft does after a disk error. It then exits the
+// process, unless the cause is an unsupported feature level or Seams.KeepProcess is set.
 func (n *Node) failStop(err error) {
 	if n.port != nil {
 		n.port.CloseStreams()
 	}
-	n.config.Logger.Error("this server cannot go on", "error", err)
+	n.config.Logger.Error("fatal error; stopping the server", "error", err)
 	if errors.Is(err, fsm.ErrFeatureLevel) {
 		n.stop(refused(fmt.Errorf("%w: %w", ErrVersion, err), "start this server with the version that the others run, and the same command line"))
 		return
@@ -177,13 +182,13 @@ func (n *Node) failStop(err error) {
 	n.stop(refused(fmt.Errorf("%w: %w", ErrDataDir, err), "check the disk of %s, then start the server again with the same command line", n.config.DataDir))
 }
 
-// failStopCode is the exit status of a server whose disk failed (EX_SOFTWARE of sysexits.h).
+// failStopCode is the exit status after a disk failure (EX_SOFTWARE in sysexits.h).
 const failStopCode = 70
 
 var exit = os.Exit
 
-// awaitEnd closes everything when the server is to end.
-func (n *Node) awaitEnd() {
+// awaitShutdown waits for the shutdown to begin, and then closes everything.
+func (n *Node) awaitShutdown() {
 	<-n.ctx.Done()
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
@@ -191,16 +196,16 @@ func (n *Node) awaitEnd() {
 	if errors.Is(err, errClosed) {
 		err = nil
 	}
-	n.err = errors.Join(err, n.closeParts(ctx))
+	n.err = errors.Join(err, n.closeComponents(ctx))
 	close(n.done)
 }
 
-// closeTimeout bounds how long a server waits for what is in flight.
+// closeTimeout bounds how long a shutdown waits for work in flight.
 const closeTimeout = 15 * time.Second
 
-// closeParts ends the parts in the order in which they depend on each other: no new calls, no new work, Raft, the
-// connections, the disk.
-func (n *Node) closeParts(ctx context.Context) error {
+// closeComponents closes the components in dependency order: API calls, background reads, Raft,
+// connections, and finally the disk. It also cleans up after a failed Open.
+func (n *Node) closeComponents(ctx context.Context) error {
 	var errs []error
 	n.api.Stop()
 	n.servers.drain(ctx)
@@ -218,7 +223,7 @@ func (n *Node) closeParts(ctx context.Context) error {
 	n.tasks.Wait()
 	n.memberLog.flush()
 	n.mu.Lock()
-	stores := n.mu.stores // openGroup may have opened them meanwhile
+	stores := n.mu.stores // openGroup may have opened them during the shutdown
 	n.mu.Unlock()
 	if stores != nil {
 		errs = append(errs, stores.Close())
@@ -231,20 +236,24 @@ func (n *Node) closeParts(ctx context.Context) error {
 
 var errClosed = errors.New("closed")
 
-// Close ends the server in order and waits: a leader hands its leadership over first, calls that are being answered are
-// finished, everything durable is on the disk. ctx bounds the handing over. It returns what Wait returns. It may be called
-// twice, and after the server has ended.
+// Close shuts the server down gracefully and waits for it. A leader first transfers leadership, for
+// which ctx sets a deadline. Calls in flight get time to finish, and all durable state is on disk
+// when Close returns.
+//
+// Close returns the same error as [Node.Wait]. It may be called more than once, and after the
+// server has stopped by itself.
 func (n *Node) Close(ctx context.Context) error {
 	n.closeOnce.Do(func() {
-		n.handOver(ctx)
+		n.transferLeadership(ctx)
 		n.cancel(errClosed)
 	})
 	<-n.done
 	return n.err
 }
 
-// handOver gives the leadership to another server, so that nobody has to wait for an election.
-func (n *Node) handOver(ctx context.Context) {
+// transferLeadership hands leadership to another server, so that clients need not wait for an
+// election timeout.
+func (n *Node) transferLeadership(ctx context.Context) {
 	if n.IsLeader() {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
@@ -252,22 +261,24 @@ func (n *Node) handOver(ctx context.Context) {
 	}
 }
 
-// Done is closed when the server has ended.
+// Done returns a channel that is closed when the server has stopped.
 func (n *Node) Done() <-chan struct{} { return n.done }
 
-// Wait waits until the server has ended and returns why: nil after Close, ErrReopen when it is to be opened again, a
-// *RefusedError when it cannot go on.
+// Wait blocks until the server has stopped. It returns:
+//   - nil after [Node.Close].
+//   - [ErrReopen] if the caller should open the server again.
+//   - a [*RefusedError] if the server cannot continue.
 func (n *Node) Wait() error {
 	<-n.done
 	return n.err
 }
 
-// run finds the cluster, takes part in it, and keeps the server registered.
+// run finds the cluster, opens the Raft group, and then keeps the server registered.
 func (n *Node) run() error {
 	if err := n.bootstrap.FindCluster(n.ctx); err != nil {
 		return err
 	}
-	if err := n.outwait(); err != nil {
+	if err := n.awaitPreviousLeases(); err != nil {
 		return err
 	}
 	if err := n.openGroup(); err != nil {
@@ -284,15 +295,16 @@ func (n *Node) record() snapshot.Server {
 	}
 }
 
-// outwait lets the leases of the cluster that this one was restored from run out, once. The file does not know who joined
-// and what was placed after it was made: before nobody can hold a lease of that cluster, nothing may be given away.
-func (n *Node) outwait() error {
+// awaitPreviousLeases waits, on the first start after a restore, until the previous cluster's
+// leases have expired. The snapshot lacks the joins and placements that happened after it was
+// saved, so no identity may be placed while a member could still hold such a lease.
+func (n *Node) awaitPreviousLeases() error {
 	id := n.identity()
 	if id.FormerTTL == 0 {
 		return nil
 	}
 	wait := lease.Stretch(max(id.FormerTTL, n.config.MemberTTL))
-	n.config.Logger.Info("was restored, and waits until every lease of the former cluster is over", "wait", wait)
+	n.config.Logger.Info("restored from a snapshot; waiting for the previous cluster's leases to expire", "wait", wait)
 	select {
 	case <-time.After(wait):
 	case <-n.ctx.Done():
@@ -302,15 +314,15 @@ func (n *Node) outwait() error {
 	return n.saveIdentity(id)
 }
 
-// onTenure begins the work of a tenure.
+// onTenure starts the leader's work for a new tenure.
 func (n *Node) onTenure(g *group.Group, t *group.Tenure, feed *group.Feed) {
-	n.tasks.Go(func() { n.lead(g, t, feed) })
+	n.tasks.Go(func() { n.runTenure(g, t, feed) })
 }
 
-// lead does the work of one tenure.
-func (n *Node) lead(g *group.Group, t *group.Tenure, feed *group.Feed) {
+// runTenure runs the leader's work until the tenure ends.
+func (n *Node) runTenure(g *group.Group, t *group.Tenure, feed *group.Feed) {
 	d := leader.New(t, g, leader.Config{
-		MemberTTL: n.config.MemberTTL, ReadLease: n.config.readLease(), Patience: min(keepalivePatience, n.config.MemberTTL/8), ActivationTimeout: n.config.ActivationTimeout,
+		MemberTTL: n.config.MemberTTL, ReadLease: n.config.readLease(), Patience: min(keepaliveBatchDelay, n.config.MemberTTL/8), ActivationTimeout: n.config.ActivationTimeout,
 		Level: n.config.Seams.FeatureLevel, Now: n.config.Seams.Now,
 	})
 	n.mu.Lock()
@@ -318,9 +330,9 @@ func (n *Node) lead(g *group.Group, t *group.Tenure, feed *group.Feed) {
 		n.mu.Unlock()
 		return
 	}
-	n.mu.group, n.mu.driver = g, d // openGroup may not have noted the group yet, and who leads has one
+	n.mu.group, n.mu.driver = g, d // openGroup may not have stored the group yet
 	n.mu.Unlock()
-	n.config.Logger.Info("leads", "term", t.Term)
+	n.config.Logger.Info("became leader", "term", t.Term)
 	n.tasks.Go(func() { n.membership.Reconcile(t.Context(), g) })
 	d.Run(feed)
 	n.mu.Lock()
@@ -328,12 +340,12 @@ func (n *Node) lead(g *group.Group, t *group.Tenure, feed *group.Feed) {
 		n.mu.driver = nil
 	}
 	n.mu.Unlock()
-	n.config.Logger.Info("leads no more", "term", t.Term)
+	n.config.Logger.Info("lost leadership", "term", t.Term)
 }
 
-// keepalivePatience is how long a keepalive waits for a batch that goes anyway before it makes one: with it, an idle
-// cluster writes two entries a second at most, however many members it has.
-const keepalivePatience = 500 * time.Millisecond
+// keepaliveBatchDelay is how long a keepalive waits to share another batch before it forces one. As
+// a result, an idle cluster writes at most two entries a second, however many members it has.
+const keepaliveBatchDelay = 500 * time.Millisecond
 
 func (n *Node) group() *group.Group {
 	n.mu.Lock()
@@ -341,7 +353,7 @@ func (n *Node) group() *group.Group {
 	return n.mu.group
 }
 
-// driver is the driver of the current tenure; nil when there is none, or when it is over already.
+// driver returns the driver of the current tenure, or nil if there is none or it has ended.
 func (n *Node) driver() *leader.Driver {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -374,14 +386,14 @@ func (n *Node) IsLeader() bool { return n.driver() != nil }
 // Leads is the same as [Node.IsLeader].
 func (n *Node) Leads() bool { return n.IsLeader() }
 
-// Cluster is the id of the cluster that the server belongs to; empty while it has none.
+// Cluster returns the ID of the server's cluster, or "" if it has none yet.
 func (n *Node) Cluster() string { return n.identity().Cluster }
 
-// RaftAddr is where other servers reach this one.
+// RaftAddr returns the advertised address of the Raft port.
 func (n *Node) RaftAddr() string { return n.raftAddress }
 
-// GRPCAddr is where others reach the server's gRPC port.
+// GRPCAddr returns the advertised address of the gRPC port.
 func (n *Node) GRPCAddr() string { return n.grpcAddress }
 
-// HTTPAddr is where others reach the server's HTTP port.
+// HTTPAddr returns the advertised address of the HTTP port.
 func (n *Node) HTTPAddr() string { return n.httpAddress }

@@ -14,34 +14,39 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// LogEntry is one entry of a server's log, as it is on the disk.
+// LogEntry is one entry of a server's Raft log, as stored on disk.
 type LogEntry struct {
 	Index, Term uint64
-	// Command is what the state machine is given; nil for an entry that Raft made for itself. It belongs to the receiver.
+	// Command is the input to the state machine, or nil for Raft's internal entries. The caller may
+	// retain it.
 	Command []byte
 }
 
-// ReadLog gives the entries of the log in the data directory of a server that has ended to f, in their order, and ends at f's
-// first error, which it returns. Each is proved to be the one that was written. The newest ones may not be committed, and the
-// oldest may have been compacted into a snapshot. Other errors are a *RefusedError with ErrDataDir.
+// ReadLog calls f for each log entry in the data directory of a stopped server, in order. It
+// verifies each entry's checksum. The newest entries may be uncommitted, and the oldest may have
+// been compacted into a snapshot.
+//
+// If f returns an error, ReadLog stops and returns it. Any other error is a [*RefusedError] that
+// wraps [ErrDataDir].
 func ReadLog(dataDir string, f func(LogEntry) error) error {
-	var own error // f's
+	var callbackErr error
 	err := storage.ReadLog(dataDir, func(e *raft.Log) error {
 		x := LogEntry{Index: e.Index, Term: e.Term}
 		if e.Type == raft.LogCommand {
 			x.Command = e.Data
 		}
-		own = f(x)
-		return own
+		callbackErr = f(x)
+		return callbackErr
 	})
-	if err == nil || own != nil {
-		return own
+	if err == nil || callbackErr != nil {
+		return callbackErr
 	}
-	return endedError(dataDir, err)
+	return offlineReadError(dataDir, err)
 }
 
-// endedError says what to do when the data directory of a server that has ended cannot be read.
-func endedError(dataDir string, err error) error {
+// offlineReadError wraps an error from reading a stopped server's data directory in a *RefusedError
+// with a hint.
+func offlineReadError(dataDir string, err error) error {
 	err = fmt.Errorf("%w: %w", ErrDataDir, err)
 	var corrupt *storage.CorruptError
 	switch {
@@ -49,21 +54,26 @@ func endedError(dataDir string, err error) error {
 		return refused(err, "stop the server, or read a copy of %s", dataDir)
 	case errors.Is(err, storage.ErrNewerVersion), errors.Is(err, fsm.ErrUnknownCommand), errors.Is(err, fsm.ErrFeatureLevel):
 		return refused(err, "use the version of berth that wrote %s, or a newer one", dataDir)
-	case errors.Is(err, os.ErrPermission), errors.Is(err, syscall.EROFS): // a disk that was saved may be mounted so
-		return refused(err, "read a copy of %s to which you may write: it is locked meanwhile", dataDir)
+	// a recovered disk may be mounted read-only
+	case errors.Is(err, os.ErrPermission), errors.Is(err, syscall.EROFS):
+		return refused(err, "read a copy of %s that you can write to: reading locks the directory", dataDir)
 	case errors.As(err, &corrupt):
-		return refused(err, "name the --data-dir of another server; when no other one is left, berth snapshot restore takes each state.bin below %s, which are older states",
+		return refused(err, "use the --data-dir of another server; if none is left, berth snapshot restore accepts any state.bin below %s, each of which holds an older state",
 			filepath.Join(dataDir, "snapshots"))
 	}
-	return refused(err, "name the --data-dir of a server that has ended")
+	return refused(err, "use the --data-dir of a stopped server")
 }
 
-// ReadState is the state that the data directory of a server that has ended holds: its newest snapshot, and every entry of its log behind
-// that. The newest of those may never have been committed, and newer ones may be on other disks. Index and Term of the view are those of the
-// log's last entry: of several servers, the one with the larger term has the newer state, and in the same term the one with the larger index.
+// ReadState returns the state in the data directory of a stopped server: its newest snapshot with
+// all later log entries applied. Pass the result to [Restore] if a majority of the disks is lost.
 //
-// It is what Restore needs when the majority of the disks is lost. onRead is told of the bytes of the snapshot as they are read; it may be nil.
-// Errors are a *RefusedError with ErrDataDir, or with ErrNotRestorable when the server has seen no state yet.
+// The newest entries may never have been committed, and other disks may hold newer ones. The view's
+// Index and Term are those of the last log entry. To pick the newest state of several servers,
+// compare Term first and then Index.
+//
+// If onRead is not nil, it is called with the number of snapshot bytes as they are read. Any error
+// is a [*RefusedError] that wraps [ErrDataDir], or [ErrNotRestorable] if the server has no state
+// yet.
 func ReadState(dataDir string, onRead func(bytes int)) (*snapshot.View, error) {
 	var (
 		m           *fsm.Machine
@@ -84,11 +94,11 @@ func ReadState(dataDir string, onRead func(bytes int)) (*snapshot.View, error) {
 		}
 	})
 	if err != nil {
-		return nil, endedError(dataDir, err)
+		return nil, offlineReadError(dataDir, err)
 	}
 	v := m.Publish()
 	if v.Cluster.ID == "" {
-		return nil, refused(fmt.Errorf("%s: %w: %w", dataDir, ErrNotRestorable, fsm.ErrNoState), "name the --data-dir of a server that was in use")
+		return nil, refused(fmt.Errorf("%s: %w: %w", dataDir, ErrNotRestorable, fsm.ErrNoState), "use the --data-dir of a server that has been part of a running cluster")
 	}
 	e := snapshot.NewEditor(v)
 	e.SetPosition(index, term)

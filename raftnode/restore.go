@@ -16,48 +16,58 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// RestoreConfig says what Restore is to make.
+// RestoreConfig configures [Restore].
 type RestoreConfig struct {
-	// Name is the name of the server, and DataDir its directory: not there, or empty. Both are needed.
+	// Name is the name of the new server. DataDir is its data directory, which must be empty or not
+	// exist. Both are required.
 	Name, DataDir string
-	// View is the state, as snapshot.Decode read it from a file. Needed.
+	// View is the state to restore, as returned by [snapshot.Decode]. Required.
 	View *snapshot.View
-	// AboveGeneration makes the recovery generation larger than that. It is needed when a cluster was made of any file of the same
-	// cluster before, and is the generation of the newest of those: they make the same epochs otherwise, or larger ones. Zero: it is larger than the file's.
+	// AboveGeneration makes the new recovery generation greater than this value. It is always
+	// greater than the snapshot's. If other clusters were already restored from any snapshot of the
+	// same cluster, set it to the generation of the newest one. Otherwise that cluster may have
+	// issued the same epochs as the new one, or larger ones.
 	AboveGeneration uint16
-	// KeepLocks keeps the sessions and their locks. Without it they are gone, and whoever held a lock has to ask anew.
+	// KeepLocks keeps the snapshot's sessions and locks. By default they are dropped, and holders
+	// must acquire their locks again.
 	KeepLocks bool
-	// HoldersEnded says that nobody relies on a lock of the former cluster any more. Without it no lock is granted before all of them must be over: for as long as the
-	// longest TTL that a session may have and the longest lock-delay in the file, both stretched.
+	// HoldersEnded asserts that no process still relies on a lock from the previous cluster.
+	// Without it, the new cluster grants no locks until all old ones must have expired. That takes
+	// the maximum session TTL plus the longest lock-delay in the snapshot, both extended by the
+	// clock-drift margin.
 	HoldersEnded bool
-	// OnWritten and OnRead are told of the bytes that were written, and then of those that were read back. Nil for nobody.
+	// OnWritten and OnRead, if not nil, report progress: first the bytes written, then the bytes
+	// read back for verification.
 	OnWritten, OnRead func(bytes int)
-	// DryRun checks everything and writes nothing.
+	// DryRun performs all checks but writes nothing.
 	DryRun bool
 }
 
-// Validate reports every fault of the RestoreConfig at once, each a *FieldError, joined.
+// Validate returns a [*FieldError] for each problem in c, combined with [errors.Join].
 func (c RestoreConfig) Validate() error {
 	var errs []error
 	var bad *placement.MemberError
-	if errors.As(placement.MemberID(c.Name).Validate(), &bad) { // the rules of servers' names are those of members'
+	if errors.As(placement.MemberID(c.Name).Validate(), &bad) { // server names follow the rules for member names
 		errs = append(errs, &FieldError{Field: "Name", Value: c.Name, Rule: bad.Rule})
 	}
 	if c.DataDir == "" {
-		errs = append(errs, &FieldError{Field: "DataDir", Rule: "it is needed"})
+		errs = append(errs, &FieldError{Field: "DataDir", Rule: "must be set"})
 	}
 	return errors.Join(errs...)
 }
 
-// Restore makes the data directory of the first server of a new cluster, whose state is that of a snapshot (see
-// fsm.Restore for what is changed in it), and returns that state. The server is then started with the Config that it
-// always has; servers with empty disks join it.
+// Restore creates the data directory for the first server of a new cluster from a snapshot, and
+// returns the restored state. [fsm.Restore] describes how that state differs from the snapshot's.
+// Afterwards, start the server with its usual [Config]. Servers with empty data directories then
+// join it.
 //
-// The servers of the old cluster must have ended before the new one is started: only epochs protect from a cluster that
-// goes on. The new server waits, at its first start, until the leases that members had from the old servers are over. For locks see HoldersEnded.
+// Stop all servers of the old cluster before starting the new one. If the old cluster keeps
+// running, only epochs protect your resources. On its first start, the new server waits until the
+// members' leases from the old cluster have expired. For locks, see [RestoreConfig.HoldersEnded].
 //
-// Errors are those of RestoreConfig.Validate, and a *RefusedError with ErrNotEmpty, ErrDataDir or ErrNotRestorable. When it
-// did not come to its end, the directory is refused by Open, and taken by Restore again.
+// Restore returns the errors of [RestoreConfig.Validate], or a [*RefusedError] that wraps
+// [ErrNotEmpty], [ErrDataDir] or [ErrNotRestorable]. If Restore is interrupted, [Open] rejects the
+// directory, and Restore can be run on it again.
 func Restore(c RestoreConfig) (*snapshot.View, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
@@ -86,15 +96,15 @@ func Restore(c RestoreConfig) (*snapshot.View, error) {
 	return v, nil
 }
 
-// dirError says what to do about a directory that cannot be filled.
+// dirError wraps an error from the target directory in a *RefusedError with a hint.
 func (c *RestoreConfig) dirError(err error) error {
 	switch {
 	case errors.Is(err, storage.ErrNotEmpty):
-		return refused(fmt.Errorf("%w: %w", ErrNotEmpty, err), "give --data-dir a directory that is empty or not there; a cluster that is restored shares no disk with the one before it")
+		return refused(fmt.Errorf("%w: %w", ErrNotEmpty, err), "use a --data-dir that is empty or does not exist; a restored cluster must not reuse a data directory of the previous one")
 	case errors.Is(err, storage.ErrInUse):
 		return refused(fmt.Errorf("%w: %w", ErrDataDir, err), "stop the process that uses %s, or choose another --data-dir", c.DataDir)
 	case errors.Is(err, fs.ErrPermission):
 		return refused(fmt.Errorf("%w: %w", ErrDataDir, err), "let the user that runs berth write to %s, or choose another --data-dir; then restore again", c.DataDir)
 	}
-	return refused(fmt.Errorf("%w: %w", ErrDataDir, err), "check that %s is on a disk that is there, writable and not full, or choose another --data-dir; then restore again", c.DataDir)
+	return refused(fmt.Errorf("%w: %w", ErrDataDir, err), "check that %s is on a disk that is mounted, writable and not full, or choose another --data-dir; then restore again", c.DataDir)
 }

@@ -28,38 +28,40 @@ import (
 // Limits of the public ports.
 const (
 	headerBytesMax = 64 << 10
-	// streamsMax is how many calls one connection may have at once; more wait in the client until one of them ends. Not fewer: all calls by
-	// HTTP share a connection, and those for a lock may wait for the one that releases it.
+	// streamsMax limits the concurrent calls on one connection. Further calls wait in the client.
+	// It is high because all HTTP requests share one connection, and calls that wait for a lock
+	// must not block the call that releases it.
 	streamsMax     = 100_000
 	handshakeWait  = 5 * time.Second
 	httpHeaderWait = 5 * time.Second
 	httpIdle       = 2 * time.Minute
-	// innerWindow is how much of a stream waits in the gateway for a client that does not read: the least that there is. gRPC
-	// would let it grow to 16 MiB for each. innerConnWindow is for all streams together, which take turns.
+	// innerWindow is how much of a stream the gateway buffers for an HTTP client that does not
+	// read. It is gRPC's minimum; by default gRPC would grow it to 16 MiB per stream.
+	// innerConnWindow is shared by all streams.
 	innerWindow     = 64 << 10
 	innerConnWindow = 1 << 20
 )
 
-// serving is what listens for clients and for calls of other servers.
+// servers holds the gRPC and HTTP servers for clients and peers.
 type servers struct {
 	public *grpc.Server
 	// forGateway serves the same API on inner. It is separate from public so that each port can
 	// drain without waiting for the other.
 	forGateway *grpc.Server
 	peer       *grpc.Server
-	web        *http.Server
+	http       *http.Server
 	inner      *bufconn.Listener
 	gateway    *grpc.ClientConn
 	health     *health.Server
-	calls      callCounter // of public
+	calls      callCounter // calls in flight on public
 	unused     unusedConns
 	drained    sync.Once
-	finished   sync.Once
+	closed     sync.Once
 }
 
 // newAPIServer returns a gRPC server for clients. The interceptors in options run first.
 func (n *Node) newAPIServer(options ...grpc.ServerOption) *grpc.Server {
-	server := grpc.NewServer(append(slices.Concat(options, n.tracing.server(n.metrics.unary, n.api.Unary)),
+	server := grpc.NewServer(append(slices.Concat(options, n.tracing.serverOptions(n.metrics.observeCall, n.api.Unary)),
 		grpc.ChainStreamInterceptor(n.api.Stream), grpc.ForceServerCodecV2(api.Codec()), grpc.MaxRecvMsgSize(api.ReceiveBytesMax), grpc.MaxHeaderListSize(headerBytesMax),
 		grpc.MaxConcurrentStreams(streamsMax), grpc.ConnectionTimeout(handshakeWait),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
@@ -69,7 +71,7 @@ func (n *Node) newAPIServer(options ...grpc.ServerOption) *grpc.Server {
 	return server
 }
 
-// listen opens the public ports and serves them.
+// listen opens the gRPC and HTTP ports and starts all servers.
 func (n *Node) listen() error {
 	grpcListener, err := n.config.Seams.Network.Listen(n.config.GRPCAddress)
 	if err != nil {
@@ -83,14 +85,14 @@ func (n *Node) listen() error {
 	if n.keys != nil {
 		grpcListener = logTLSErrors(grpcListener, n.config.Logger)
 	}
-	n.grpcAddress = n.config.advertisedFor(n.config.GRPCAddress, grpcListener.Addr())
-	n.httpAddress = n.config.advertisedFor(n.config.HTTPAddress, webListener.Addr())
+	n.grpcAddress = n.config.advertisedAddress(n.config.GRPCAddress, grpcListener.Addr())
+	n.httpAddress = n.config.advertisedAddress(n.config.HTTPAddress, webListener.Addr())
 	s := &servers{inner: bufconn.Listen(1 << 20), health: health.NewServer()}
 	s.public = n.newAPIServer(s.unused.grpcOption(), grpc.ChainUnaryInterceptor(s.calls.unary), grpc.ChainStreamInterceptor(s.calls.stream))
 	s.forGateway = n.newAPIServer()
 	healthpb.RegisterHealthServer(s.public, s.health)
 	reflection.Register(s.public)
-	s.peer = grpc.NewServer(append(n.tracing.server(n.api.UnaryPeer),
+	s.peer = grpc.NewServer(append(n.tracing.serverOptions(n.api.UnaryPeer),
 		grpc.ForceServerCodecV2(api.Codec()), grpc.MaxRecvMsgSize(api.ReceiveBytesMax), grpc.ConnectionTimeout(handshakeWait),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: peer.KeepaliveTime / 2}),
 	)...)
@@ -104,7 +106,7 @@ func (n *Node) listen() error {
 		func() error { return s.public.Serve(grpcListener) },
 		func() error { return s.forGateway.Serve(s.inner) },
 		func() error { return s.peer.Serve(n.port.Peer()) },
-		func() error { return s.web.Serve(webListener) },
+		func() error { return s.http.Serve(webListener) },
 	} {
 		n.tasks.Go(func() {
 			if err := serve(); err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) && n.ctx.Err() == nil {
@@ -116,7 +118,8 @@ func (n *Node) listen() error {
 	return nil
 }
 
-// initHTTP creates s.web, and s.gateway, the in-process gRPC connection over which it calls the API.
+// initHTTP creates s.web, and s.gateway, the in-process gRPC connection over which it calls the
+// API.
 func (n *Node) initHTTP(s *servers) (err error) {
 	s.gateway, err = grpc.NewClient("passthrough:///inner", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithStaticStreamWindowSize(innerWindow), grpc.WithStaticConnWindowSize(innerConnWindow),
@@ -126,13 +129,13 @@ func (n *Node) initHTTP(s *servers) (err error) {
 		return err
 	}
 	handler, err := httpapi.New(httpapi.Config{
-		Name: n.config.Name, Cluster: n.Cluster, API: n.api, Conn: s.gateway, MuxOptions: n.tracing.gateway(),
+		Name: n.config.Name, Cluster: n.Cluster, API: n.api, Conn: s.gateway, MuxOptions: n.tracing.gatewayOptions(),
 		Livez: http.HandlerFunc(serveLivez), Readyz: http.HandlerFunc(n.serveReadyz), Metrics: n.metrics.handler(),
 	})
 	if err != nil {
 		return err
 	}
-	s.web = &http.Server{
+	s.http = &http.Server{
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			markUsedByHTTP(r)
 			handler.ServeHTTP(w, r)
@@ -145,12 +148,12 @@ func (n *Node) initHTTP(s *servers) (err error) {
 	return nil
 }
 
-// close ends what serves other servers, and the gateway.
+// close stops the server for peers and closes the gateway's connection.
 func (s *servers) close() {
 	if s == nil {
 		return
 	}
-	s.finished.Do(func() {
+	s.closed.Do(func() {
 		s.peer.Stop()
 		_ = s.gateway.Close()
 		_ = s.inner.Close()

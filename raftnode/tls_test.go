@@ -145,7 +145,7 @@ func TestTLS_WrongCertificates_AreRefused(t *testing.T) {
 			}
 			body, _ := io.ReadAll(r.Body)
 			_ = r.Body.Close()
-			if strings.HasPrefix(tt.path, "/readyz") && !strings.Contains(string(body), "[+]certificate ok: ends at 2000-01-01T01:0") {
+			if strings.HasPrefix(tt.path, "/readyz") && !strings.Contains(string(body), "[+]certificate ok: expires at 2000-01-01T01:0") {
 				t.Errorf("readyz: %s", body)
 			}
 			if tt.path == "/metrics" && tt.want == 200 && !strings.Contains(string(body), "\nberth_tls_certificate_end_timestamp_seconds 9.4668") {

@@ -17,10 +17,10 @@ import (
 	"github.com/berth/berth/raftnode/internal/api"
 )
 
-// scope is the name under which a server makes spans.
-const scope = "github.com/berth/berth/raftnode"
+// tracerScope is the instrumentation scope of a server's spans.
+const tracerScope = "github.com/berth/berth/raftnode"
 
-// tracing makes the spans of a server. The zero value makes none, and puts nothing in the way of a call.
+// tracing holds a server's tracer. The zero value disables tracing and adds no overhead to calls.
 type tracing struct {
 	provider trace.TracerProvider
 	tracer   trace.Tracer
@@ -30,36 +30,36 @@ func newTracing(p trace.TracerProvider) tracing {
 	if p == nil {
 		return tracing{}
 	}
-	return tracing{provider: p, tracer: p.Tracer(scope)}
+	return tracing{provider: p, tracer: p.Tracer(tracerScope)}
 }
 
-// options are those of both handlers. Calls between servers that are not of the API are nobody's, and streams have no end: they
-// have no spans.
-func (t tracing) options() []otelgrpc.Option {
+// handlerOptions returns the options for the client and server stats handlers. Only unary API calls
+// get spans: internal calls between servers belong to no client's trace, and streams may never end.
+func (t tracing) handlerOptions() []otelgrpc.Option {
 	return []otelgrpc.Option{
 		otelgrpc.WithTracerProvider(t.provider), otelgrpc.WithPropagators(propagation.TraceContext{}), otelgrpc.WithMeterProvider(noop.NewMeterProvider()),
 		otelgrpc.WithFilter(func(i *stats.RPCTagInfo) bool { return apiv1.Traced(i.FullMethodName) }),
 	}
 }
 
-// server are the options of a gRPC server with these interceptors.
-func (t tracing) server(unary ...grpc.UnaryServerInterceptor) []grpc.ServerOption {
+// serverOptions returns the options for a gRPC server with the given interceptors.
+func (t tracing) serverOptions(unary ...grpc.UnaryServerInterceptor) []grpc.ServerOption {
 	if t.tracer == nil {
 		return []grpc.ServerOption{grpc.ChainUnaryInterceptor(unary...)}
 	}
-	return []grpc.ServerOption{grpc.StatsHandler(otelgrpc.NewServerHandler(t.options()...)), grpc.ChainUnaryInterceptor(api.Describe), grpc.ChainUnaryInterceptor(unary...)}
+	return []grpc.ServerOption{grpc.StatsHandler(otelgrpc.NewServerHandler(t.handlerOptions()...)), grpc.ChainUnaryInterceptor(api.Describe), grpc.ChainUnaryInterceptor(unary...)}
 }
 
-// peer are the options of a connection to another server.
-func (t tracing) peer() []grpc.DialOption {
+// dialOptions returns the options for a connection to another server.
+func (t tracing) dialOptions() []grpc.DialOption {
 	if t.tracer == nil {
 		return nil
 	}
-	return []grpc.DialOption{grpc.WithStatsHandler(otelgrpc.NewClientHandler(t.options()...))}
+	return []grpc.DialOption{grpc.WithStatsHandler(otelgrpc.NewClientHandler(t.handlerOptions()...))}
 }
 
-// gateway are the options of the JSON gateway: the call that it makes is of the trace that the request names.
-func (t tracing) gateway() []runtime.ServeMuxOption {
+// gatewayOptions returns options that make the JSON gateway propagate a request's trace context.
+func (t tracing) gatewayOptions() []runtime.ServeMuxOption {
 	if t.tracer == nil {
 		return nil
 	}

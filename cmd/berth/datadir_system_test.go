@@ -27,7 +27,7 @@ func TestDataDir_Parents(t *testing.T) {
 		"unlistable and new":     {"chmod 733 parent", "parent/new/data/", ""},
 		"symbolic link":          {"mv volume parent/data; chmod 711 parent; ln -s parent/data link", "link", ""},
 		"new without permission": {"chmod 755 parent", "parent/data", "let the user that runs berth write to parent/data"},
-		"new on read-only mount": {readOnly + "true", "parent/new", "is there, writable and not full"},
+		"new on read-only mount": {readOnly + "true", "parent/new", "is mounted, writable and not full"},
 	} {
 		for _, command := range []string{"serve", "restore"} {
 			t.Run(name+"/"+command, func(t *testing.T) {

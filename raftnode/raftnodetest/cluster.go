@@ -19,12 +19,13 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Cluster is some servers on a network in memory, for tests in virtual time: make it, and close it, within a bubble of
-// testing/synctest. Server number i is called s1, s2 …; its host has the same name.
+// Cluster is a set of servers on an in-memory network, for tests in virtual time. Create and close
+// it inside one [testing/synctest] bubble. The servers are named s1, s2 and so on, and each runs on
+// a host of the same name.
 type Cluster struct {
-	// Network is what the servers are on. Clients have hosts of their own on it.
+	// Network connects the servers. Clients use their own hosts on it.
 	Network *Network
-	// Servers are the servers; one that is not running has a nil Node.
+	// Servers lists all servers, including those that are not running.
 	Servers []*Server
 
 	t      testing.TB
@@ -32,19 +33,20 @@ type Cluster struct {
 	conns  []*grpc.ClientConn
 }
 
-// Server is one server: what survives a restart, and what runs.
+// Server is one server of a [Cluster]. Its name and data directory survive restarts. Node is nil
+// while it is not running.
 type Server struct {
 	Name string
 	Dir  string
-	// Host is where it is on the network.
+	// Host is the server's host name on the network.
 	Host string
 	Node *raftnode.Node
 
 	cluster *Cluster
 }
 
-// NewCluster starts n servers that form a cluster. change, unless it is nil, may change each server's Config before each
-// of its starts.
+// NewCluster starts n servers that form a cluster. If change is not nil, it may modify a server's
+// Config before each start.
 func NewCluster(t testing.TB, n int, change func(*raftnode.Config)) *Cluster {
 	t.Helper()
 	c := &Cluster{Network: NewNetwork(), t: t, change: change}
@@ -57,14 +59,14 @@ func NewCluster(t testing.TB, n int, change func(*raftnode.Config)) *Cluster {
 	return c
 }
 
-// Add adds a server that is not started.
+// Add adds a server without starting it.
 func (c *Cluster) Add(name string) *Server {
 	s := &Server{Name: name, Dir: c.t.TempDir(), Host: name, cluster: c}
 	c.Servers = append(c.Servers, s)
 	return s
 }
 
-// Config is what the server is started with.
+// Config returns the configuration with which the server is started.
 func (s *Server) Config() raftnode.Config {
 	config := raftnode.Config{
 		Name: s.Name, DataDir: s.Dir, RaftAddress: s.Host + ":7421", GRPCAddress: s.Host + ":7420", HTTPAddress: s.Host + ":7422",
@@ -80,13 +82,13 @@ func (s *Server) Config() raftnode.Config {
 	return config
 }
 
-// epoch makes instants small; it is before any bubble's beginning.
+// epoch is the origin of the lease clock. It precedes the start time of every bubble.
 var epoch = time.Unix(0, 0)
 
-// Now is the clock of leases in virtual time.
+// Now is the lease clock in virtual time.
 func Now() lease.Instant { return lease.Instant(time.Since(epoch)) }
 
-// TryStart starts the server.
+// TryStart starts the server and returns the error of [raftnode.Open].
 func (s *Server) TryStart() error {
 	n, err := raftnode.Open(s.Config())
 	if err != nil {
@@ -96,7 +98,7 @@ func (s *Server) TryStart() error {
 	return nil
 }
 
-// Start starts the server, which must work.
+// Start starts the server, and fails the test on an error.
 func (s *Server) Start() {
 	s.cluster.t.Helper()
 	if err := s.TryStart(); err != nil {
@@ -104,7 +106,7 @@ func (s *Server) Start() {
 	}
 }
 
-// Stop closes the server in order.
+// Stop shuts the server down gracefully, if it is running.
 func (s *Server) Stop() {
 	if s.Node == nil {
 		return
@@ -120,7 +122,7 @@ func (s *Server) Stop() {
 	s.Node = nil
 }
 
-// Kill ends the server as the end of its process would: its connections break at once, and nobody is told.
+// Kill simulates a crash: the server's connections break immediately, and it notifies no peer.
 func (s *Server) Kill() {
 	s.cluster.Network.Reset(s.Host)
 	for _, o := range s.cluster.Servers {
@@ -136,7 +138,8 @@ func (s *Server) Kill() {
 	}
 }
 
-// Isolate cuts the server off from the other servers, or heals it; clients reach it still.
+// Isolate partitions the server from the other servers, or heals the partition. Clients can still
+// reach it.
 func (s *Server) Isolate(cut bool) {
 	for _, o := range s.cluster.Servers {
 		if o != s {
@@ -146,7 +149,7 @@ func (s *Server) Isolate(cut bool) {
 	}
 }
 
-// Close heals the network and closes everything.
+// Close heals the partitions between servers, closes the client connections and stops all servers.
 func (c *Cluster) Close() {
 	for _, s := range c.Servers {
 		s.Isolate(false)
@@ -159,22 +162,23 @@ func (c *Cluster) Close() {
 	}
 }
 
-// Leader waits, a minute at most, for a server that leads, other than the given one.
+// Leader waits up to a minute for a server other than the given one to become leader, and returns
+// it. other may be nil.
 func (c *Cluster) Leader(other *Server) *Server {
 	c.t.Helper()
 	for range 60_000 {
 		for _, s := range c.Servers {
-			if s != other && s.Node != nil && s.Node.Leads() {
+			if s != other && s.Node != nil && s.Node.IsLeader() {
 				return s
 			}
 		}
 		time.Sleep(time.Millisecond)
 	}
-	c.t.Fatal("no server leads after a minute")
+	c.t.Fatal("no leader after one minute")
 	return nil
 }
 
-// Others are the servers that run, but for the given ones.
+// Others returns the running servers, except the given ones.
 func (c *Cluster) Others(not ...*Server) (out []*Server) {
 next:
 	for _, s := range c.Servers {
@@ -190,7 +194,7 @@ next:
 	return out
 }
 
-// Dial returns a gRPC connection from a client's host to a server. The cluster closes it.
+// Dial returns a gRPC connection from a client's host to a server. [Cluster.Close] closes it.
 func (c *Cluster) Dial(host string, s *Server) *grpc.ClientConn {
 	c.t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+s.Host+":7420", grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -202,7 +206,7 @@ func (c *Cluster) Dial(host string, s *Server) *grpc.ClientConn {
 	return conn
 }
 
-// Save returns the cluster's state as a file holds it.
+// Save downloads a snapshot from the leader and returns the decoded state.
 func (c *Cluster) Save() *snapshot.View {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -229,14 +233,15 @@ func (c *Cluster) Save() *snapshot.View {
 	return v
 }
 
-// Restore kills all servers and starts them, at the same addresses, as another cluster: the first with the state, the
-// others with empty disks. Sessions and locks are gone.
+// Restore kills all servers and starts them at the same addresses as a new cluster. The first
+// server is restored from v, and the others get empty data directories. Sessions and locks are
+// dropped.
 func (c *Cluster) Restore(v *snapshot.View) {
 	c.t.Helper()
 	c.restore(v, false)
 }
 
-// RestoreKeepingLocks is Restore that keeps sessions and locks.
+// RestoreKeepingLocks is like [Cluster.Restore], but keeps sessions and locks.
 func (c *Cluster) RestoreKeepingLocks(v *snapshot.View) {
 	c.t.Helper()
 	c.restore(v, true)

@@ -8,49 +8,50 @@ import (
 	"time"
 )
 
-// pieceBytes is how much is on its way in one direction of a connection, at most.
-const pieceBytes = 32 << 10
+// chunkBytes is the most data that can be in flight in one direction of a connection.
+const chunkBytes = 32 << 10
 
-// pair is a connection. Each direction carries one piece at a time, by a goroutine of its own: who writes waits until the piece before has been read.
+// connection is a pair of pipes, one for each direction. Each pipe has a goroutine that carries one
+// chunk at a time. A writer blocks until the previous chunk has been read.
 //
-//	a's end ─ Write ─▶ way ─ carry, as the link allows ─ Read ─▶ b's end
-type pair struct {
+//	a's endpoint ─ Write ─▶ pipe ─ carry, as the link allows ─ Read ─▶ b's endpoint
+type connection struct {
 	network *Network
 	number  uint64
 	a, b    string
-	done    chan struct{} // closed when over is set
+	done    chan struct{} // closed when closed is set
 
-	mu   sync.Mutex
-	over bool
-	ways [2]way
+	mu     sync.Mutex
+	closed bool
+	pipes  [2]pipe
 }
 
-// way is one direction of a connection. The pair's mutex guards it.
-type way struct {
+// pipe is one direction of a connection. The connection's mutex guards it.
+type pipe struct {
 	link
-	piece   []byte // what was written last
-	sent    bool   // it is on its way
-	unread  []byte // the part of it that has come, and is not read yet
-	writing bool   // a Write is under way: others wait for the whole of it
+	chunk   []byte // the last chunk written
+	sent    bool   // the chunk is in flight
+	unread  []byte // the part of the chunk that has arrived and is not read yet
+	writing bool   // a Write is in progress; others wait until it has finished
 	carrier sync.Cond
 
 	writer, reader side
 }
 
-// side is those who write to a way, or those who read from it.
+// side is the writing or the reading side of a pipe.
 type side struct {
 	changed  sync.Cond
 	closed   bool
 	deadline time.Time
-	timer    *time.Timer // wakes them at the deadline
+	timer    *time.Timer // wakes the waiters at the deadline
 }
 
-// connect makes a connection between two hosts, and returns their ends of it.
+// connect creates a connection between two hosts and returns their endpoints.
 func (n *Network) connect(a, b string) (net.Conn, net.Conn) {
-	p := &pair{network: n, a: a, b: b, done: make(chan struct{})}
-	there, back := &p.ways[0], &p.ways[1]
-	there.link, back.link = link{a, b}, link{b, a}
-	for _, w := range []*way{there, back} {
+	p := &connection{network: n, a: a, b: b, done: make(chan struct{})}
+	forward, back := &p.pipes[0], &p.pipes[1]
+	forward.link, back.link = link{a, b}, link{b, a}
+	for _, w := range []*pipe{forward, back} {
 		w.carrier.L, w.writer.changed.L, w.reader.changed.L = &p.mu, &p.mu, &p.mu
 	}
 	n.mu.Lock()
@@ -58,30 +59,31 @@ func (n *Network) connect(a, b string) (net.Conn, net.Conn) {
 	p.number = n.connected
 	n.conns[p] = struct{}{}
 	n.mu.Unlock()
-	go p.carry(there)
+	go p.carry(forward)
 	go p.carry(back)
-	return &end{pair: p, out: there, in: back}, &end{pair: p, out: back, in: there}
+	return &endpoint{conn: p, out: forward, in: back}, &endpoint{conn: p, out: back, in: forward}
 }
 
-// carry takes pieces over the link until the connection is over. News of a close is held up as they are.
-func (p *pair) carry(w *way) {
+// carry moves chunks over the link until the connection is closed. A close is delayed like a chunk.
+func (p *connection) carry(w *pipe) {
 	defer p.close()
 	s := &sleeper{done: p.done}
 	for {
 		bytes, ok := p.next(w)
-		if !ok || !p.network.late(s, w.link, bytes) || !p.network.pass(s, resendBytes, w.link) || bytes == 0 || !p.deliver(w) {
+		if !ok || !p.network.extraDelay(s, w.link, bytes) || !p.network.traverse(s, resendBytes, w.link) || bytes == 0 || !p.deliver(w) {
 			return
 		}
 	}
 }
 
-// next waits for a piece, and returns its length: zero for the news that the writer's end is closed. It reports false when the connection is over.
-func (p *pair) next(w *way) (bytes int, ok bool) {
+// next waits for a chunk and returns its length, or zero if the writer has closed its endpoint. It
+// returns false if the connection is closed.
+func (p *connection) next(w *pipe) (bytes int, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for ; !p.over; w.carrier.Wait() {
+	for ; !p.closed; w.carrier.Wait() {
 		if w.sent {
-			return len(w.piece), true
+			return len(w.chunk), true
 		}
 		if w.writer.closed && len(w.unread) == 0 {
 			return 0, true
@@ -90,26 +92,26 @@ func (p *pair) next(w *way) (bytes int, ok bool) {
 	return 0, false
 }
 
-// deliver gives the piece to who reads, and reports false when that end is closed.
-func (p *pair) deliver(w *way) bool {
+// deliver hands the chunk to the reader. It returns false if the reader has closed its endpoint.
+func (p *connection) deliver(w *pipe) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	w.sent, w.unread = false, w.piece
+	w.sent, w.unread = false, w.chunk
 	w.reader.changed.Broadcast()
 	return !w.reader.closed
 }
 
-// close ends the connection: who reads from either end finds that the other one is closed.
-func (p *pair) close() {
+// close closes the connection. Reads on both endpoints then return io.EOF.
+func (p *connection) close() {
 	p.mu.Lock()
-	before := p.over
-	p.over = true
-	for i := range p.ways {
-		p.ways[i].piece, p.ways[i].unread = nil, nil // the timer of a deadline keeps the pair until then
+	wasClosed := p.closed
+	p.closed = true
+	for i := range p.pipes {
+		p.pipes[i].chunk, p.pipes[i].unread = nil, nil // a deadline's timer may keep the connection alive
 	}
 	p.wake()
 	p.mu.Unlock()
-	if before {
+	if wasClosed {
 		return
 	}
 	close(p.done)
@@ -118,42 +120,43 @@ func (p *pair) close() {
 	delete(p.network.conns, p)
 }
 
-// wake has all who wait look again. The caller holds mu.
-func (p *pair) wake() {
-	for i := range p.ways {
-		w := &p.ways[i]
+// wake wakes all waiters. The caller holds mu.
+func (p *connection) wake() {
+	for i := range p.pipes {
+		w := &p.pipes[i]
 		w.carrier.Signal()
 		w.writer.changed.Broadcast()
 		w.reader.changed.Broadcast()
 	}
 }
 
-// end is one end of a connection. Its errors are those of net.Pipe.
-type end struct {
-	pair    *pair
-	in, out *way
+// endpoint is one end of a connection. It returns the same errors as [net.Pipe].
+type endpoint struct {
+	conn    *connection
+	in, out *pipe
 }
 
-// refusal is why a side cannot go on; over is the error for a connection that is over. The caller holds the pair's mutex.
-func (e *end) refusal(s *side, op string, over error) error {
+// sideError returns the error that stops a side from proceeding, or nil. If the connection is
+// closed, that is closedErr. The caller holds the connection's mutex.
+func (e *endpoint) sideError(s *side, op string, closedErr error) error {
 	switch {
 	case s.closed:
 		return io.ErrClosedPipe
-	case e.pair.over:
-		return over
+	case e.conn.closed:
+		return closedErr
 	case !s.deadline.IsZero() && time.Until(s.deadline) <= 0:
 		return &net.OpError{Op: op, Net: "memory", Err: os.ErrDeadlineExceeded}
 	}
 	return nil
 }
 
-// Read waits until something has come.
-func (e *end) Read(b []byte) (int, error) {
-	e.pair.mu.Lock()
-	defer e.pair.mu.Unlock()
+// Read blocks until data has arrived.
+func (e *endpoint) Read(b []byte) (int, error) {
+	e.conn.mu.Lock()
+	defer e.conn.mu.Unlock()
 	w := e.in
 	for {
-		if err := e.refusal(&w.reader, "read", io.EOF); err != nil {
+		if err := e.sideError(&w.reader, "read", io.EOF); err != nil {
 			return 0, err
 		}
 		if len(w.unread) > 0 {
@@ -171,10 +174,10 @@ func (e *end) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// Write returns when the last piece is on its way.
-func (e *end) Write(b []byte) (n int, err error) {
-	e.pair.mu.Lock()
-	defer e.pair.mu.Unlock()
+// Write returns when its last chunk is in flight.
+func (e *endpoint) Write(b []byte) (n int, err error) {
+	e.conn.mu.Lock()
+	defer e.conn.mu.Unlock()
 	w := e.out
 	for w.writing {
 		w.writer.changed.Wait()
@@ -183,12 +186,12 @@ func (e *end) Write(b []byte) (n int, err error) {
 	defer w.writer.changed.Broadcast()
 	defer func() { w.writing = false }()
 	for {
-		if err := e.refusal(&w.writer, "write", io.ErrClosedPipe); err != nil {
+		if err := e.sideError(&w.writer, "write", io.ErrClosedPipe); err != nil {
 			return n, err
 		}
 		if n < len(b) && !w.sent && len(w.unread) == 0 {
-			w.piece, w.sent = append(w.piece[:0], b[n:min(len(b), n+pieceBytes)]...), true
-			n += len(w.piece)
+			w.chunk, w.sent = append(w.chunk[:0], b[n:min(len(b), n+chunkBytes)]...), true
+			n += len(w.chunk)
 			w.carrier.Signal()
 		}
 		if n == len(b) {
@@ -198,35 +201,36 @@ func (e *end) Write(b []byte) (n int, err error) {
 	}
 }
 
-// Close closes the end. The other one learns of it when the link lets the news pass; at once when something has come that was not read.
-func (e *end) Close() error {
-	e.pair.mu.Lock()
+// Close closes the endpoint. The peer sees the close after the link's delay, or immediately if this
+// endpoint has unread data.
+func (e *endpoint) Close() error {
+	e.conn.mu.Lock()
 	e.in.reader.closed, e.out.writer.closed = true, true
-	over := e.in.writer.closed || len(e.in.unread) > 0
-	e.pair.wake()
-	e.pair.mu.Unlock()
-	if over {
-		e.pair.close()
+	closeNow := e.in.writer.closed || len(e.in.unread) > 0
+	e.conn.wake()
+	e.conn.mu.Unlock()
+	if closeNow {
+		e.conn.close()
 	}
 	return nil
 }
 
 // SetDeadline sets both deadlines.
-func (e *end) SetDeadline(t time.Time) error {
+func (e *endpoint) SetDeadline(t time.Time) error {
 	if err := e.SetReadDeadline(t); err != nil {
 		return err
 	}
 	return e.SetWriteDeadline(t)
 }
 
-func (e *end) SetReadDeadline(t time.Time) error  { return e.setDeadline(&e.in.reader, t) }
-func (e *end) SetWriteDeadline(t time.Time) error { return e.setDeadline(&e.out.writer, t) }
+func (e *endpoint) SetReadDeadline(t time.Time) error  { return e.setDeadline(&e.in.reader, t) }
+func (e *endpoint) SetWriteDeadline(t time.Time) error { return e.setDeadline(&e.out.writer, t) }
 
-func (e *end) setDeadline(s *side, t time.Time) error {
-	p := e.pair
+func (e *endpoint) setDeadline(s *side, t time.Time) error {
+	p := e.conn
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if s.closed || p.over {
+	if s.closed || p.closed {
 		return io.ErrClosedPipe
 	}
 	switch s.deadline = t; {
@@ -246,5 +250,5 @@ func (e *end) setDeadline(s *side, t time.Time) error {
 	return nil
 }
 
-func (e *end) LocalAddr() net.Addr  { return addr(e.out.from) }
-func (e *end) RemoteAddr() net.Addr { return addr(e.out.to) }
+func (e *endpoint) LocalAddr() net.Addr  { return addr(e.out.from) }
+func (e *endpoint) RemoteAddr() net.Addr { return addr(e.out.to) }

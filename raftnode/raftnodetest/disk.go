@@ -8,39 +8,39 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// ErrDisk is what a failing Disk returns.
+// ErrDisk is the error that a failing [Disk] returns.
 var ErrDisk = errors.New("input/output error")
 
-// Disk is a log in memory that takes time to write, fails and stalls on demand. It outlives the server that uses it, so
-// that a server can be started again over it.
+// Disk is an in-memory Raft log whose writes can be slowed, failed or stalled. It outlives the
+// server that uses it, so a server can restart on it.
 type Disk struct {
 	*raft.InmemStore
 
 	mu      sync.Mutex
 	delay   time.Duration
 	fail    int
-	stalled chan struct{} // there while writes stall; closed to let them go on
+	stalled chan struct{} // not nil while writes stall; closed to resume them
 	writes  int
 }
 
 // NewDisk returns an empty log whose writes take no time.
 func NewDisk() *Disk { return &Disk{InmemStore: raft.NewInmemStore()} }
 
-// Slow makes each write take that long.
+// Slow makes each write take delay.
 func (d *Disk) Slow(delay time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.delay = delay
 }
 
-// Fail makes the next n writes fail with ErrDisk, and do nothing.
+// Fail makes the next n writes fail with [ErrDisk] and store nothing.
 func (d *Disk) Fail(n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.fail = n
 }
 
-// Stall makes writes wait until it is called again with false.
+// Stall blocks all writes until it is called again with false.
 func (d *Disk) Stall(stall bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -52,7 +52,7 @@ func (d *Disk) Stall(stall bool) {
 	}
 }
 
-// Writes is the number of writes so far.
+// Writes returns the number of writes so far.
 func (d *Disk) Writes() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -11,72 +11,75 @@ import (
 	"time"
 )
 
-// Network is a network in memory. Hosts are names; an address is host:port. Each pair of hosts has a link in either
-// direction, which can be cut and delayed. Bytes that meet a cut link are sent again as TCP does it, at times that double,
-// and go on at the first that finds the link healed; a host that is reset loses its connections at once, as when its
-// process is killed.
+// Network is an in-memory network. A host is any name, and an address is host:port. Each pair of
+// hosts has one link in each direction, which can be cut or delayed. As in TCP, data sent over a
+// cut link is retransmitted with exponential backoff, and arrives with the first retransmission
+// after the link has healed.
 //
-// Every goroutine of the network ends when the connections that it serves are closed.
+// The network's goroutines exit when the connections that they serve are closed.
 type Network struct {
-	// Late, unless it is nil, is called for whatever goes from one host to another, as many bytes at once, or none for a
-	// connection that is opened. It returns how much longer that takes than the link says. Set it before the network is used.
+	// Late, if not nil, returns an extra delay on top of the link's own. It is called for each
+	// chunk of data, and with zero bytes when a connection is opened or closed. Set it before using
+	// the network.
 	Late func(from, to string, bytes int) time.Duration
 
 	mu        sync.Mutex
 	listeners map[string]*listener
-	links     map[link]*state
-	conns     map[*pair]struct{}
-	connected uint64 // connections so far
+	links     map[link]*linkState
+	conns     map[*connection]struct{}
+	connected uint64 // number of connections so far
 }
 
 type link struct{ from, to string }
 
-type state struct {
+type linkState struct {
 	cut   bool
 	delay time.Duration
 }
 
-// NewNetwork returns a network without hosts. A host comes to be by being named.
+// NewNetwork returns an empty network. Hosts need not be declared.
 func NewNetwork() *Network {
-	return &Network{listeners: map[string]*listener{}, links: map[link]*state{}, conns: map[*pair]struct{}{}}
+	return &Network{listeners: map[string]*listener{}, links: map[link]*linkState{}, conns: map[*connection]struct{}{}}
 }
 
-// Host is the network as one host sees it.
+// Host is one host's view of the network. It implements [raftnode.Network].
 type Host struct {
 	network *Network
 	name    string
 }
 
-// Host returns the network as seen from the host of that name.
+// Host returns the host with the given name.
 func (n *Network) Host(name string) *Host { return &Host{n, name} }
 
-// hostOf is the host part of an address.
+// hostOf returns the host part of an address.
 func hostOf(address string) string {
 	host, _, _ := strings.Cut(address, ":")
 	return host
 }
 
-// set changes links in both directions between the two hosts, or in one.
-func (n *Network) set(from, to string, change func(*state)) {
+// updateLink applies change to the link from one host to another.
+func (n *Network) updateLink(from, to string, change func(*linkState)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	s := n.links[link{from, to}]
 	if s == nil {
-		s = &state{}
+		s = &linkState{}
 		n.links[link{from, to}] = s
 	}
 	change(s)
 }
 
-// Cut cuts or heals the link from one host to another, in that direction alone.
-func (n *Network) Cut(from, to string, cut bool) { n.set(from, to, func(s *state) { s.cut = cut }) }
-
-// Delay makes whatever goes from one host to another take that much longer.
-func (n *Network) Delay(from, to string, d time.Duration) {
-	n.set(from, to, func(s *state) { s.delay = d })
+// Cut cuts or heals the link from one host to another, in that direction only.
+func (n *Network) Cut(from, to string, cut bool) {
+	n.updateLink(from, to, func(s *linkState) { s.cut = cut })
 }
 
-// Isolate cuts or heals all links between a host and the others.
+// Delay sets the latency of the link from one host to another.
+func (n *Network) Delay(from, to string, d time.Duration) {
+	n.updateLink(from, to, func(s *linkState) { s.delay = d })
+}
+
+// Isolate cuts or heals the links between a host and the others, in both directions.
 func (n *Network) Isolate(host string, cut bool, others ...string) {
 	for _, o := range others {
 		if o == host {
@@ -87,7 +90,7 @@ func (n *Network) Isolate(host string, cut bool, others ...string) {
 	}
 }
 
-// Reset closes every connection of a host at once and stops its listeners, as when its process is killed.
+// Reset immediately closes all connections and listeners of a host, as if its process was killed.
 func (n *Network) Reset(host string) {
 	n.mu.Lock()
 	var ls []*listener
@@ -98,30 +101,30 @@ func (n *Network) Reset(host string) {
 	}
 	n.mu.Unlock()
 	slices.SortFunc(ls, func(a, b *listener) int { return strings.Compare(a.address, b.address) })
-	for _, l := range ls { // first, so that nobody opens another connection meanwhile
+	for _, l := range ls { // first, so that no new connection is opened
 		_ = l.Close()
 	}
 	n.Break(host)
 }
 
-// Break closes every connection of a host at once; others can be opened.
+// Break immediately closes all connections of a host. New ones can still be opened.
 func (n *Network) Break(host string) {
 	n.mu.Lock()
-	var conns []*pair
+	var conns []*connection
 	for p := range n.conns {
 		if p.a == host || p.b == host {
 			conns = append(conns, p)
 		}
 	}
 	n.mu.Unlock()
-	slices.SortFunc(conns, func(a, b *pair) int { return cmp.Compare(a.number, b.number) })
+	slices.SortFunc(conns, func(a, b *connection) int { return cmp.Compare(a.number, b.number) })
 	for _, p := range conns {
 		p.close()
 	}
 }
 
-// state is how long it takes to go over all of the links, and whether one is cut.
-func (n *Network) state(links []link) (delay time.Duration, cut bool) {
+// pathState returns the total delay of the links, and whether any of them is cut.
+func (n *Network) pathState(links []link) (delay time.Duration, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, l := range links {
@@ -132,7 +135,7 @@ func (n *Network) state(links []link) (delay time.Duration, cut bool) {
 	return delay, cut
 }
 
-// Listen makes the host listen on an address, which must be its own.
+// Listen listens on an address, which must belong to the host.
 func (h *Host) Listen(address string) (net.Listener, error) {
 	if hostOf(address) != h.name {
 		return nil, fmt.Errorf("listen %s: not an address of %s", address, h.name)
@@ -147,12 +150,12 @@ func (h *Host) Listen(address string) (net.Listener, error) {
 	return l, nil
 }
 
-// Dial connects from the host to an address. It is refused when nobody listens there, and waits for ctx when a link is
-// cut.
+// Dial connects from the host to an address. It fails with "connection refused" if nothing listens
+// there. While a link is cut, it keeps retrying until ctx is done.
 func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	to := hostOf(address)
-	there, back, s := link{h.name, to}, link{to, h.name}, &sleeper{done: ctx.Done()}
-	if !h.network.late(s, there, 0) || !h.network.pass(s, resendOpen, there, back) {
+	forward, back, s := link{h.name, to}, link{to, h.name}, &sleeper{done: ctx.Done()}
+	if !h.network.extraDelay(s, forward, 0) || !h.network.traverse(s, resendOpen, forward, back) {
 		return nil, &net.OpError{Op: "dial", Net: "memory", Err: ctx.Err()}
 	}
 	h.network.mu.Lock()
@@ -165,7 +168,7 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	select {
 	case l.ch <- remote:
 		select {
-		case <-l.done: // it was closed meanwhile
+		case <-l.done: // the listener was closed concurrently
 		default:
 			return local, nil
 		}
@@ -177,18 +180,19 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return nil, &net.OpError{Op: "dial", Net: "memory", Err: fmt.Errorf("%s: connection refused", address)}
 }
 
-// After how long TCP sends again what was not answered, for the first time; each time is twice as long as the one before.
-// The values are those of Linux.
+// TCP's retransmission timeouts, as in Linux: the initial ones for opening a connection and for
+// data, and the maximum. The timeout doubles after each retransmission.
 const (
 	resendOpen  = time.Second
 	resendBytes = 200 * time.Millisecond
 	resendMax   = 2 * time.Minute
 )
 
-// pass waits until something has gone over all of the links, and reports false when the sleeper was woken before. resend is when it is sent again if it was lost.
-func (n *Network) pass(s *sleeper, resend time.Duration, links ...link) bool {
+// traverse waits until a packet has crossed all the links. It returns false if the sleeper is
+// canceled first. resend is the initial retransmission timeout.
+func (n *Network) traverse(s *sleeper, resend time.Duration, links ...link) bool {
 	for {
-		delay, cut := n.state(links)
+		delay, cut := n.pathState(links)
 		if cut {
 			delay = resend
 			resend = min(2*resend, resendMax)
@@ -199,18 +203,19 @@ func (n *Network) pass(s *sleeper, resend time.Duration, links ...link) bool {
 	}
 }
 
-// late waits as long as Late says, and reports false when the sleeper was woken before.
-func (n *Network) late(s *sleeper, l link, bytes int) bool {
+// extraDelay waits for the delay that Late returns. It returns false if the sleeper is canceled
+// first.
+func (n *Network) extraDelay(s *sleeper, l link, bytes int) bool {
 	return n.Late == nil || s.sleep(n.Late(l.from, l.to, bytes))
 }
 
-// sleeper sleeps again and again with one timer, until a channel is closed.
+// sleeper reuses one timer for many sleeps. Closing done cancels it.
 type sleeper struct {
 	done  <-chan struct{}
 	timer *time.Timer
 }
 
-// sleep reports whether the time has passed.
+// sleep waits for d. It returns false if the sleeper is canceled first.
 func (s *sleeper) sleep(d time.Duration) bool {
 	switch {
 	case d <= 0:
@@ -262,5 +267,5 @@ func (l *listener) Close() error {
 	return nil
 }
 
-// Addr is the address.
+// Addr returns the listener's address.
 func (l *listener) Addr() net.Addr { return addr(l.address) }

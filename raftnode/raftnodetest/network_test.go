@@ -14,7 +14,7 @@ import (
 	"golang.org/x/net/nettest"
 )
 
-// A process that is killed has no connection any more, also none that somebody was just opening.
+// Reset leaves no connection open, not even one that was being dialed concurrently.
 func TestNetwork_Reset_LeavesNoConnection(t *testing.T) {
 	for i := range 300 {
 		synctest.Test(t, func(t *testing.T) {
@@ -59,7 +59,8 @@ func TestNetwork_Reset_LeavesNoConnection(t *testing.T) {
 	}
 }
 
-// Whose other end is closed reads to the end of what came, as with TCP, whether it begins to read before or after.
+// As in TCP, a reader gets all data and then EOF after its peer closes, whether it starts reading
+// before or after the close.
 func TestNetwork_OtherEndCloses_ReadsEOF(t *testing.T) {
 	for name, breaks := range map[string]bool{"closes": false, "breaks": true} {
 		for range 50 {
@@ -108,7 +109,7 @@ func connected(n *Network) (near, far net.Conn, err error) {
 	}
 	accepted := make(chan net.Conn, 1)
 	go func() {
-		c, _ := l.Accept() // nil when nobody could dial
+		c, _ := l.Accept() // nil if the dial failed
 		accepted <- c
 	}()
 	near, err = n.Host("a").Dial(context.Background(), "b:1")
@@ -122,7 +123,7 @@ func TestConn_KeepsTheContractOfNetConn(t *testing.T) {
 	})
 }
 
-// One piece is on its way at a time, and the news of a close comes behind the last.
+// One chunk is in flight at a time, and the close arrives after the last one.
 func TestConn_SlowLink_CarriesPieceByPiece(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewNetwork()
@@ -131,7 +132,7 @@ func TestConn_SlowLink_CarriesPieceByPiece(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.Delay("a", "b", time.Second)
-		begin, sent := time.Now(), bytes.Repeat([]byte("abc"), pieceBytes)
+		begin, sent := time.Now(), bytes.Repeat([]byte("abc"), chunkBytes)
 		go func() {
 			if _, err := near.Write(sent); err != nil || time.Since(begin) != 2*time.Second {
 				t.Errorf("three pieces are written after %v: %v", time.Since(begin), err)

@@ -59,7 +59,7 @@ func bufferBody(w http.ResponseWriter, r *http.Request, memory *api.Reservation)
 	memory.Release()
 	defer skipBody(w, r)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return httpError(http.StatusRequestTimeout, "the body did not come within %v", BodyTimeout)
+		return httpError(http.StatusRequestTimeout, "the request body did not arrive within %v", BodyTimeout)
 	}
 	if r.Header.Get("Expect") == "" { // otherwise a read would ask the client for the body
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(discardWait))
@@ -94,11 +94,11 @@ func readBody(r *http.Request, memory *api.Reservation) ([]byte, error) {
 			}
 		}
 	}
-	return nil, httpError(http.StatusRequestEntityTooLarge, "the body has more than %d bytes", bodyBytesMax)
+	return nil, httpError(http.StatusRequestEntityTooLarge, "the request body has more than %d bytes", bodyBytesMax)
 }
 
 // checkBodyItems rejects a JSON body for request type m if one of its lists or maps has too many
-// items. It leaves all other faults to the decoder. No body has a nested list.
+// items. It leaves all other errors to the decoder. No body has a nested list.
 func checkBodyItems(r *http.Request, m protoreflect.MessageDescriptor) error {
 	hasList := false
 	for i := range m.Fields().Len() {

@@ -32,7 +32,7 @@ type jsonAPI struct {
 type httpBinding struct {
 	method     protoreflect.MethodDescriptor
 	verb, path string
-	hasBody    bool // the body has all fields that are not in the path; otherwise the query has
+	hasBody    bool // fields that are not in the path are in the body, not the query
 }
 
 func newJSONAPI(conn grpc.ClientConnInterface, options ...runtime.ServeMuxOption) (*jsonAPI, error) {
@@ -46,7 +46,7 @@ func newJSONAPI(conn grpc.ClientConnInterface, options ...runtime.ServeMuxOption
 		runtime.WithUnescapingMode(runtime.UnescapingModeAllCharacters),
 		runtime.WithErrorHandler(writeError),
 		runtime.WithRoutingErrorHandler(writeRoutingError),
-		runtime.WithDisablePathLengthFallback(), // a POST is never taken for another method
+		runtime.WithDisablePathLengthFallback(), // never treat a POST as another method
 		runtime.WithOutgoingHeaderMatcher(func(string) (string, bool) { return "", false }),
 		runtime.WithIncomingHeaderMatcher(func(string) (string, bool) { return "", false }),
 		runtime.WithMiddlewares(j.prepare),
@@ -142,8 +142,8 @@ func writeRoutingError(_ context.Context, mux *runtime.ServeMux, _ runtime.Marsh
 	writeRequestError(mux, w, r, routingError(r, code))
 }
 
-// writeError adds what HTTP clients look at to the gateway's own form of an error. What the gateway
-// itself refuses, before the API sees it, breaks a rule.
+// writeError writes the gateway's error response and adds the Berth-Reason and Retry-After headers.
+// If the gateway itself rejected the request, the reason is INVALID_ARGUMENT.
 func writeError(ctx context.Context, mux *runtime.ServeMux, m runtime.Marshaler, w http.ResponseWriter, r *http.Request, err error) {
 	var form *runtime.HTTPStatusError
 	if errors.As(err, &form) {
@@ -160,7 +160,7 @@ func writeError(ctx context.Context, mux *runtime.ServeMux, m runtime.Marshaler,
 	if reason != "" {
 		w.Header().Set("Berth-Reason", string(reason))
 		if retry > 0 {
-			w.Header().Set("Retry-After", "1") // whole seconds, as HTTP has it
+			w.Header().Set("Retry-After", "1") // HTTP allows only whole seconds
 		}
 	}
 	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)
@@ -172,7 +172,7 @@ type outcomeConn struct{ grpc.ClientConnInterface }
 
 // Invoke implements [grpc.ClientConnInterface].
 func (c outcomeConn) Invoke(ctx context.Context, method string, req, resp any, options ...grpc.CallOption) error {
-	var server grpcpeer.Peer // set if a connection took the call
+	var server grpcpeer.Peer // set if the call was sent on a connection
 	err := c.ClientConnInterface.Invoke(ctx, method, req, resp, append(options, grpc.Peer(&server))...)
 	if server.Addr == nil || !api.IsWrite(method) || !apiv1.HidesOutcome(err) {
 		return err

@@ -9,11 +9,11 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// compactJSON is JSON with the same bytes for the same message, a line each. protojson varies its
-// spaces from build to build on purpose.
+// compactJSON encodes each message deterministically, on one line. protojson deliberately varies
+// its whitespace from build to build.
 type compactJSON struct{ runtime.JSONPb }
 
-// Marshal gives one line.
+// Marshal encodes v as one line, including the line feed.
 func (c *compactJSON) Marshal(v any) ([]byte, error) {
 	b, err := c.JSONPb.Marshal(v)
 	if err != nil {
@@ -27,7 +27,7 @@ func (c *compactJSON) Marshal(v any) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// Delimiter is nothing: each message of a stream is a line already.
+// Delimiter returns nil, because Marshal already terminates each message of a stream.
 func (c *compactJSON) Delimiter() []byte { return nil }
 
 // NewDecoder returns a decoder that also accepts enums and durations as people type them.

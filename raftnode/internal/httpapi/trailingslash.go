@@ -13,9 +13,9 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// serveTrailingSlash answers POST /v1/placements/KIND/KEY:VERB and /v1/locks/NAME:VERB for a key or
-// a name that ends in a slash, which the gateway's patterns cannot express: to them the last part
-// of such a path is a verb of nothing. It says whether the request was one of these.
+// serveTrailingSlash serves POST /v1/placements/KIND/KEY:VERB and /v1/locks/NAME:VERB if the key or
+// name ends in a slash. The gateway's patterns cannot match such a path, because its last segment
+// is only a verb. serveTrailingSlash reports whether it handled the request.
 func (j *jsonAPI) serveTrailingSlash(w http.ResponseWriter, r *http.Request) bool {
 	at := strings.LastIndex(r.URL.Path, "/:")
 	if at < 0 || r.Method != http.MethodPost {
@@ -43,7 +43,7 @@ func (j *jsonAPI) serveTrailingSlash(w http.ResponseWriter, r *http.Request) boo
 			err = in.NewDecoder(r.Body).Decode(req)
 		}
 		if errors.Is(err, io.EOF) {
-			err = nil // no body is an empty one
+			err = nil // treat a missing body as an empty message
 		}
 		if err != nil {
 			err = httpError(http.StatusBadRequest, "%v", err)
@@ -61,8 +61,8 @@ func (j *jsonAPI) serveTrailingSlash(w http.ResponseWriter, r *http.Request) boo
 	return true
 }
 
-// placementCall is the request of a verb on an identity, to be filled in from the body, and the
-// call; nil for another verb.
+// placementCall returns an empty request for a verb on an identity, and a function that sends it
+// once the caller has decoded the body into it. It returns nil for an unknown verb.
 func (j *jsonAPI) placementCall(kind, key, verb string) (proto.Message, func(context.Context) (proto.Message, error)) {
 	client := apiv1.NewPlacementsClient(j.conn)
 	switch verb {
@@ -88,7 +88,7 @@ func (j *jsonAPI) placementCall(kind, key, verb string) (proto.Message, func(con
 	return nil, nil
 }
 
-// lockCall is placementCall for the verbs on a lock.
+// lockCall is like placementCall, for the verbs on a lock.
 func (j *jsonAPI) lockCall(name, verb string) (proto.Message, func(context.Context) (proto.Message, error)) {
 	client := apiv1.NewLocksClient(j.conn)
 	switch verb {

@@ -33,7 +33,7 @@ func canonicalQuery(raw string, request protoreflect.MessageDescriptor) (string,
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		field := fieldAt(request, name)
 		if field == nil {
-			return "", fmt.Errorf("there is no parameter %.80q", name)
+			return "", fmt.Errorf("unknown parameter %.80q", name)
 		}
 		values := query[name]
 		if field.IsList() && field.Enum() != nil {

@@ -1,4 +1,4 @@
-// Package peerv1 has the calls that the servers of a cluster make to each other over the Raft port, generated from peer.proto.
-// ReadIndex asks the leader to prove that it still leads, Progress asks a server how far it is, and Register makes a server known to the
-// cluster. The greeting of the connection (package port) says who is calling.
+// Package peerv1 is generated from peer.proto. It defines the calls that the servers of a cluster
+// make to each other over the Raft port: read indexes, read leases, progress and registration. The
+// connection's handshake (see package port) identifies the caller.
 package peerv1

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: raftnode/internal/peerv1/peer.proto
 
-// What servers of one cluster ask each other, over the Raft port.
+// Calls between the servers of one cluster, over the Raft port.
 
 package peerv1
 
@@ -113,7 +113,8 @@ func (x *ReadIndexResponse) GetTerm() uint64 {
 
 type ProgressRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Wait a moment (250 ms) for this index to be published; the answer says how far the server is either way.
+	// Wait up to 250 ms for this index to be published. The response has the current index either
+	// way.
 	AtLeast       uint64 `protobuf:"varint,1,opt,name=at_least,json=atLeast,proto3" json:"at_least,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -162,7 +163,7 @@ type ProgressResponse struct {
 	Term    uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
 	Digest  string                 `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	Version string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
-	// How long its read lease still lasts, in nanoseconds; zero when it has none.
+	// Time left on the server's read lease, in nanoseconds, or zero if it has none.
 	ReadLease     uint64 `protobuf:"varint,5,opt,name=read_lease,json=readLease,proto3" json:"read_lease,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -242,7 +243,7 @@ type RegisterRequest struct {
 	HttpAddress  string                 `protobuf:"bytes,5,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
 	FeatureLevel uint32                 `protobuf:"varint,6,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	Version      string                 `protobuf:"bytes,7,opt,name=version,proto3" json:"version,omitempty"`
-	// Another server passed the request on already.
+	// Set if another server has already forwarded the request.
 	Forwarded     bool `protobuf:"varint,8,opt,name=forwarded,proto3" json:"forwarded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -372,11 +373,11 @@ func (*RegisterResponse) Descriptor() ([]byte, []int) {
 
 type LeaseRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The incarnation of the asking process, and its server's name.
+	// The random ID of the requesting process, and the name of its server.
 	Holder uint64 `protobuf:"varint,1,opt,name=holder,proto3" json:"holder,omitempty"`
 	Name   string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Nonce  uint64 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	// The newest log index that it has published.
+	// The latest log index that the requester has published.
 	Index         uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -443,14 +444,14 @@ func (x *LeaseRequest) GetIndex() uint64 {
 type LeaseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Nonce uint64                 `protobuf:"varint,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	// How long the lease lasts, in nanoseconds, counted from when it was asked for. Zero: it is refused.
+	// Duration of the lease in nanoseconds, measured from the request. Zero if the lease is denied.
 	ReadLease uint64 `protobuf:"varint,2,opt,name=read_lease,json=readLease,proto3" json:"read_lease,omitempty"`
-	// What the holder has to have published to serve under it.
+	// The index that the holder must have published before it serves reads under the lease.
 	Floor uint64 `protobuf:"varint,3,opt,name=floor,proto3" json:"floor,omitempty"`
 	Term  uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
-	// Whoever has published it has everything that was acknowledged before the request.
+	// A read index: it covers every write that was acknowledged before the request.
 	Index uint64 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
-	// Why there is none.
+	// The reason, if the lease is denied.
 	Refusal       string `protobuf:"bytes,6,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

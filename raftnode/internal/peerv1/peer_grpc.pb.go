@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: raftnode/internal/peerv1/peer.proto
 
-// What servers of one cluster ask each other, over the Raft port.
+// Calls between the servers of one cluster, over the Raft port.
 
 package peerv1
 
@@ -32,16 +32,16 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type PeerClient interface {
-	// ReadIndex proves the leader's tenure and returns a log index: whoever has published it may answer a read that began
-	// before the call.
+	// ReadIndex confirms the leader's leadership and returns a log index. A server that has published
+	// that index may serve a read that began before the call.
 	ReadIndex(ctx context.Context, in *ReadIndexRequest, opts ...grpc.CallOption) (*ReadIndexResponse, error)
-	// Progress says how far a server is.
+	// Progress describes the state that a server has published.
 	Progress(ctx context.Context, in *ProgressRequest, opts ...grpc.CallOption) (*ProgressResponse, error)
-	// Lease asks the leader for a read lease.
+	// Lease requests a read lease from the leader.
 	Lease(ctx context.Context, in *LeaseRequest, opts ...grpc.CallOption) (*LeaseResponse, error)
-	// Ack tells the leader what a holder of a read lease has published: it came to a removal.
+	// Ack reports a lease holder's published index to the leader, after it has published a removal.
 	Ack(ctx context.Context, in *AckRequest, opts ...grpc.CallOption) (*AckResponse, error)
-	// Register makes the calling server known to the cluster, or a part of it when it is new.
+	// Register records the calling server's addresses, and adds it to the cluster if it is new.
 	Register(ctx context.Context, in *RegisterRequest, opts ...grpc.CallOption) (*RegisterResponse, error)
 }
 
@@ -107,16 +107,16 @@ func (c *peerClient) Register(ctx context.Context, in *RegisterRequest, opts ...
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
 type PeerServer interface {
-	// ReadIndex proves the leader's tenure and returns a log index: whoever has published it may answer a read that began
-	// before the call.
+	// ReadIndex confirms the leader's leadership and returns a log index. A server that has published
+	// that index may serve a read that began before the call.
 	ReadIndex(context.Context, *ReadIndexRequest) (*ReadIndexResponse, error)
-	// Progress says how far a server is.
+	// Progress describes the state that a server has published.
 	Progress(context.Context, *ProgressRequest) (*ProgressResponse, error)
-	// Lease asks the leader for a read lease.
+	// Lease requests a read lease from the leader.
 	Lease(context.Context, *LeaseRequest) (*LeaseResponse, error)
-	// Ack tells the leader what a holder of a read lease has published: it came to a removal.
+	// Ack reports a lease holder's published index to the leader, after it has published a removal.
 	Ack(context.Context, *AckRequest) (*AckResponse, error)
-	// Register makes the calling server known to the cluster, or a part of it when it is new.
+	// Register records the calling server's addresses, and adds it to the cluster if it is new.
 	Register(context.Context, *RegisterRequest) (*RegisterResponse, error)
 	mustEmbedUnimplementedPeerServer()
 }
