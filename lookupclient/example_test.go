@@ -28,7 +28,7 @@ func Example() {
 	defer client.Close()
 	ctx := context.Background()
 
-	// This process owns carts. The state of one is loaded before anybody is sent here for it.
+	// Host carts. Activate loads a cart's state before any request is routed here.
 	member, err := client.Join(ctx, lookupclient.MemberConfig{
 		Name: "shop-1", Address: "10.0.0.7:8080",
 		Kinds: map[string]lookupclient.Kind{"cart": {Activate: func(_ context.Context, a *lookupclient.Activation) error {
@@ -40,9 +40,9 @@ func Example() {
 		log.Fatal(err)
 	}
 
-	// What it does when it is asked for one.
+	// The owner's request handler.
 	add := func(ctx context.Context, id placement.Identity, epoch placement.Epoch, item string) error {
-		a, err := member.Activation(ctx, id, epoch) // the only one that may act
+		a, err := member.Activation(ctx, id, epoch) // checks that this member owns the cart
 		if err != nil {
 			return err // ErrGone: the owner has changed
 		}
@@ -50,16 +50,16 @@ func Example() {
 		return nil
 	}
 
-	// Any process reaches the owner of a cart. If it has none, one is chosen now.
+	// Any process can call a cart's owner. Reach places the cart if it has none.
 	id := placement.Identity{Kind: "cart", Key: "42"}
 	err = client.Reach(ctx, id, func(ctx context.Context, p lookupclient.Placement) error {
-		return add(ctx, p.Identity, p.Epoch, "apples") // by HTTP, gRPC or what you like, at p.Address
+		return add(ctx, p.Identity, p.Epoch, "apples") // in production, an RPC to p.Address
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
 
-	found, err := client.Lookup(ctx, id) // linearizable, by any server
+	found, err := client.Lookup(ctx, id) // linearizable, on any server
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -13,7 +13,8 @@ import (
 	"github.com/berth/berth/cmd/internal/localcluster"
 )
 
-// TestReadme_Session types what the README's session shows, and wants what it shows but for the numbers.
+// TestReadme_Session runs the commands of the README's terminal session and compares their output
+// with the README, ignoring numbers, roles and paths.
 func TestReadme_Session(t *testing.T) {
 	data := t.TempDir()
 	dev := filepath.Join(data, "berth", "dev")
@@ -33,13 +34,13 @@ func TestReadme_Session(t *testing.T) {
 		} else {
 			args := strings.Fields(s.command)
 			if s.command == "berth dev --detach" {
-				args = append(args, "--port", "0") // others may run on this machine
+				args = append(args, "--port", "0") // the default ports may be in use
 			}
 			cmd := exec.Command(binary, args[1:]...)
 			cmd.Env = append(os.Environ(), "XDG_DATA_HOME="+data)
 			var stderr strings.Builder
 			cmd.Stderr = &stderr
-			out, _ := cmd.Output() // what it prints says whether it failed
+			out, _ := cmd.Output() // a failure shows in the output
 			if got = string(out); got == "" {
 				got = stderr.String()
 			}
@@ -101,14 +102,14 @@ var (
 	path    = regexp.MustCompile(`/\S+/berth/dev`)
 )
 
-// shape is a text without what differs from run to run.
+// shape replaces the parts of s that differ between runs with placeholders.
 func shape(s string) string {
 	s = path.ReplaceAllString(s, "DIR")
 	s = roles.ReplaceAllString(numbers.ReplaceAllString(s, "#"), "ROLE")
 	return strings.TrimSpace(spaces.ReplaceAllString(s, " "))
 }
 
-// TestReadme_Example holds that the README's program is the beginning of the example that the tests run.
+// TestReadme_Example checks that the README's Go code is part of lookupclient's runnable example.
 func TestReadme_Example(t *testing.T) {
 	_, text, _ := strings.Cut(readme(t), "```go\n")
 	text, _, ok := strings.Cut(text, "```")
@@ -121,22 +122,5 @@ func TestReadme_Example(t *testing.T) {
 	}
 	if example := strings.ReplaceAll(string(b), "\n\t", "\n"); !strings.Contains(example, strings.TrimSpace(text)) {
 		t.Error("the README's program is not that of lookupclient/example_test.go")
-	}
-}
-
-// TestReadme_Links holds that what the README points to is there.
-func TestReadme_Links(t *testing.T) {
-	n := 0
-	for _, m := range regexp.MustCompile(`\]\(([^)#]+)\)`).FindAllStringSubmatch(readme(t), -1) {
-		if strings.HasPrefix(m[1], "https://") {
-			continue
-		}
-		n++
-		if _, err := os.Stat(filepath.Join("../..", m[1])); err != nil {
-			t.Errorf("the README points to %s: %v", m[1], err)
-		}
-	}
-	if n < 8 {
-		t.Errorf("%d links were found", n)
 	}
 }

@@ -2,7 +2,7 @@
 // berth.proto with grpc-gateway, streams snapshots, and routes health and metrics requests.
 //
 // On top of the gateway it limits the size of bodies, rejects unknown query parameters, accepts
-// enums and durations as people type them, and supports keys that end in a slash. docs/http.md
+// enums and durations as people type them, and supports keys that end in a slash. docs/api.md
 // describes the API.
 package httpapi
 
