@@ -12,6 +12,7 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/internal/advertise"
+	"github.com/berth/berth/internal/bootclock"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/bootstrap"
@@ -178,7 +179,7 @@ func (c Config) withDefaults() Config {
 		c.Seams.Network = port.TCP{}
 	}
 	if c.Seams.Now == nil {
-		c.Seams.Now = bootClock
+		c.Seams.Now = func() lease.Instant { return lease.Instant(bootclock.Now()) }
 	}
 	if c.Seams.FeatureLevel == 0 {
 		c.Seams.FeatureLevel = fsm.FeatureLevel

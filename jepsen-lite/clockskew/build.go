@@ -67,7 +67,7 @@ func time_now() (sec int64, nsec int32, mono int64) {
 const berthModule = "github.com/berth/berth"
 
 // bootClocks lists the files in which berth reads CLOCK_BOOTTIME, its lease clock.
-var bootClocks = []string{"raftnode/clock_linux.go", "lookupclient/clock_linux.go"}
+var bootClocks = []string{"internal/bootclock/kernel_linux.go"}
 
 // Build builds the program with a clock that can be skewed. The first build takes a minute or two;
 // ctx cancels it. Build returns:

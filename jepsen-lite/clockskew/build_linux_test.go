@@ -21,9 +21,7 @@ func TestPatch_MovedClockFile(t *testing.T) {
 		missing      string // the file that the error must name; empty if the patches must apply
 	}{
 		{"all files", berth, bootClocks, ""},
-		{"server clock moved", berth, bootClocks[1:], bootClocks[0]},
-		{"client clock moved", berth, bootClocks[:1], bootClocks[1]},
-		{"both moved", berth, nil, bootClocks[0]},
+		{"clock moved", berth, nil, bootClocks[0]},
 		{"another module", "example.com/other", nil, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

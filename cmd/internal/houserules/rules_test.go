@@ -20,6 +20,7 @@ const module = "github.com/berth/berth"
 // below. A package that is not here fails the test: it has to be given its place in the house.
 var mayImport = map[string][]string{
 	"lookupclient/internal/balancer": {"lookupclient/apiv1"},
+	"lookupclient/internal/pipeline": {"lookupclient/apiv1"},
 	"lookupclient/internal/cache":    {"placement"},
 
 	"placement":                nil,
@@ -30,7 +31,7 @@ var mayImport = map[string][]string{
 	"fsm/commandpb":            nil,
 	"raftnode/lease":           {"placement"},
 	"lookupclient/apiv1":       nil,
-	"lookupclient":             {"placement", "lookupclient/apiv1", "lookupclient/internal/", "raftnode/lease", "internal/mtls", "internal/safetext", "internal/typed"},
+	"lookupclient":             {"placement", "lookupclient/apiv1", "lookupclient/internal/", "raftnode/lease", "internal/bootclock", "internal/mtls", "internal/safetext", "internal/typed"},
 	"lookupclient/contract":    {"placement", "lookupclient", "lookupclient/apiv1"},
 	"lookupclient/fence":       {"placement"},
 	"lookupclient/lookuptest":  {"lookupclient", "lookupclient/apiv1", "raftnode", "raftnode/lease", "raftnode/raftnodetest"},
@@ -62,7 +63,7 @@ var mayImport = map[string][]string{
 		"placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/events", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/peerv1",
 		"raftnode/lease", "internal/safetext", "internal/typed",
 	},
-	"raftnode":                  {"placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/lease", "raftnode/internal/", "internal/advertise", "internal/mtls", "internal/safetext", "internal/throttle"},
+	"raftnode":                  {"placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/lease", "raftnode/internal/", "internal/advertise", "internal/bootclock", "internal/mtls", "internal/safetext", "internal/throttle"},
 	"raftnode/raftnodetest":     {"snapshot", "lookupclient/apiv1", "raftnode", "raftnode/lease"},
 	"cmd/internal/output":       {"internal/safetext"},
 	"cmd/internal/idlist":       {"placement"},
@@ -70,6 +71,7 @@ var mayImport = map[string][]string{
 	"cmd/internal/telemetry":    {"internal/typed"},
 	"internal/advertise":        nil,
 	"internal/freeport":         nil,
+	"internal/bootclock":        nil,
 	"internal/mtls":             nil,
 	"internal/safetext":         nil,
 	"internal/typed":            nil,
