@@ -70,10 +70,16 @@ func (m *metrics) observeWrite(what string, took time.Duration) {
 	m.writes.WithLabelValues(what).Observe(took.Seconds())
 }
 
-// observeCall is a gRPC interceptor that records the duration of each unary API call.
-func (m *metrics) observeCall(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+// observeUnary is a gRPC interceptor that records the duration of each unary API call.
+func (m *metrics) observeUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	begin := time.Now()
 	resp, err := handler(ctx, req)
+	m.observeCall(info.FullMethod, err, time.Since(begin))
+	return resp, err
+}
+
+// observeCall records a unary or pipelined call.
+func (m *metrics) observeCall(method string, err error, took time.Duration) {
 	reason := "OK"
 	if err != nil {
 		if r, _, _ := apiv1.ReasonOf(err); r != "" {
@@ -82,8 +88,7 @@ func (m *metrics) observeCall(ctx context.Context, req any, info *grpc.UnaryServ
 			reason = status.Code(err).String()
 		}
 	}
-	m.calls.WithLabelValues(info.FullMethod, reason).Observe(time.Since(begin).Seconds())
-	return resp, err
+	m.calls.WithLabelValues(method, reason).Observe(took.Seconds())
 }
 
 // stateCollector computes metrics from the server's state on each scrape.

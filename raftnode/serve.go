@@ -27,7 +27,10 @@ import (
 
 // Limits of the public ports.
 const (
-	headerBytesMax = 64 << 10
+	// streamWindow and connWindow are the HTTP/2 flow-control windows. They are fixed, because gRPC
+	// sizes a dynamic window with pings, which double the packets of a lone call.
+	streamWindow, connWindow = 1 << 20, 4 << 20
+	headerBytesMax           = 64 << 10
 	// streamsMax limits the concurrent calls on one connection. Further calls wait in the client.
 	// It is high because all HTTP requests share one connection, and calls that wait for a lock
 	// must not block the call that releases it.
@@ -61,8 +64,9 @@ type servers struct {
 
 // newAPIServer returns a gRPC server for clients. The interceptors in options run first.
 func (n *Node) newAPIServer(options ...grpc.ServerOption) *grpc.Server {
-	server := grpc.NewServer(append(slices.Concat(options, n.tracing.serverOptions(n.metrics.observeCall, n.api.Unary)),
+	server := grpc.NewServer(append(slices.Concat(options, n.tracing.serverOptions(n.metrics.observeUnary, n.api.Unary)),
 		grpc.ChainStreamInterceptor(n.api.Stream), grpc.ForceServerCodecV2(api.Codec()), grpc.MaxRecvMsgSize(api.ReceiveBytesMax), grpc.MaxHeaderListSize(headerBytesMax),
+		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connWindow),
 		grpc.MaxConcurrentStreams(streamsMax), grpc.ConnectionTimeout(handshakeWait),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
@@ -91,6 +95,7 @@ func (n *Node) listen() error {
 	s.public = n.newAPIServer(s.unused.grpcOption(), grpc.ChainUnaryInterceptor(s.calls.unary), grpc.ChainStreamInterceptor(s.calls.stream))
 	s.forGateway = n.newAPIServer()
 	healthpb.RegisterHealthServer(s.public, s.health)
+	n.api.RegisterPipeline(s.public, n.metrics.observeCall)
 	reflection.Register(s.public)
 	s.peer = grpc.NewServer(append(n.tracing.serverOptions(n.api.UnaryPeer),
 		grpc.ForceServerCodecV2(api.Codec()), grpc.MaxRecvMsgSize(api.ReceiveBytesMax), grpc.ConnectionTimeout(handshakeWait),

@@ -8,6 +8,10 @@ func apiMutants() []Mutant {
 			patches: []patch{{"raftnode/internal/api/read.go", "case !f(v):", "case !f(v) && false:"}},
 		},
 		{
+			Name: "pipeline-serves-pending", About: "a pipeline serves a lookup under the read lease although the owner has not confirmed (H3)", Checkers: append([]string{"owner"}, staleRead...),
+			patches: []patch{{"raftnode/internal/api/pipeline.go", "found[i].Entry.Phase != placement.Settled {", "found[i].Owner == nil {"}},
+		},
+		{
 			Name: "revealed-early", About: "a member's release is acknowledged before all servers see it (S7)", Checkers: staleRead,
 			Package: "raftnode", Test: "TestReadLease_Released_IsAnsweredWhenAllSeeIt",
 			patches: []patch{{"raftnode/internal/api/memberreports.go", "group.Complete(m.group.View(), removed)", "true"}},

@@ -2168,3 +2168,119 @@ var Snapshots_ServiceDesc = grpc.ServiceDesc{
 	},
 	Metadata: "lookupclient/apiv1/berth.proto",
 }
+
+const (
+	Pipeline_Exchange_FullMethodName = "/berth.v1.Pipeline/Exchange"
+)
+
+// PipelineClient is the client API for Pipeline service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Pipeline carries many lookups, placements and lock operations on one stream. A call has the same
+// meaning, errors and retry rules as its unary form, and costs much less. Using it is optional.
+type PipelineClient interface {
+	// Exchange runs calls concurrently and returns one result for each, in any order.
+	//
+	// The server first sends an empty message. A client should make unary calls until it has received
+	// that message: an older server, or a proxy, may not support the stream.
+	//
+	// If the stream ends with status OK, the server has not started any call that has no result. If it
+	// ends in any other way, the outcome of those calls is unknown.
+	Exchange(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[CallBatch, ResultBatch], error)
+}
+
+type pipelineClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewPipelineClient(cc grpc.ClientConnInterface) PipelineClient {
+	return &pipelineClient{cc}
+}
+
+func (c *pipelineClient) Exchange(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[CallBatch, ResultBatch], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Pipeline_ServiceDesc.Streams[0], Pipeline_Exchange_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[CallBatch, ResultBatch]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Pipeline_ExchangeClient = grpc.BidiStreamingClient[CallBatch, ResultBatch]
+
+// PipelineServer is the server API for Pipeline service.
+// All implementations must embed UnimplementedPipelineServer
+// for forward compatibility.
+//
+// Pipeline carries many lookups, placements and lock operations on one stream. A call has the same
+// meaning, errors and retry rules as its unary form, and costs much less. Using it is optional.
+type PipelineServer interface {
+	// Exchange runs calls concurrently and returns one result for each, in any order.
+	//
+	// The server first sends an empty message. A client should make unary calls until it has received
+	// that message: an older server, or a proxy, may not support the stream.
+	//
+	// If the stream ends with status OK, the server has not started any call that has no result. If it
+	// ends in any other way, the outcome of those calls is unknown.
+	Exchange(grpc.BidiStreamingServer[CallBatch, ResultBatch]) error
+	mustEmbedUnimplementedPipelineServer()
+}
+
+// UnimplementedPipelineServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedPipelineServer struct{}
+
+func (UnimplementedPipelineServer) Exchange(grpc.BidiStreamingServer[CallBatch, ResultBatch]) error {
+	return status.Error(codes.Unimplemented, "method Exchange not implemented")
+}
+func (UnimplementedPipelineServer) mustEmbedUnimplementedPipelineServer() {}
+func (UnimplementedPipelineServer) testEmbeddedByValue()                  {}
+
+// UnsafePipelineServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to PipelineServer will
+// result in compilation errors.
+type UnsafePipelineServer interface {
+	mustEmbedUnimplementedPipelineServer()
+}
+
+func RegisterPipelineServer(s grpc.ServiceRegistrar, srv PipelineServer) {
+	// If the following call panics, it indicates UnimplementedPipelineServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Pipeline_ServiceDesc, srv)
+}
+
+func _Pipeline_Exchange_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(PipelineServer).Exchange(&grpc.GenericServerStream[CallBatch, ResultBatch]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Pipeline_ExchangeServer = grpc.BidiStreamingServer[CallBatch, ResultBatch]
+
+// Pipeline_ServiceDesc is the grpc.ServiceDesc for Pipeline service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Pipeline_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "berth.v1.Pipeline",
+	HandlerType: (*PipelineServer)(nil),
+	Methods:     []grpc.MethodDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Exchange",
+			Handler:       _Pipeline_Exchange_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+	},
+	Metadata: "lookupclient/apiv1/berth.proto",
+}

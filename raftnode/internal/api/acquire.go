@@ -12,6 +12,7 @@ import (
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
+	"github.com/berth/berth/snapshot"
 )
 
 const (
@@ -48,6 +49,11 @@ func (s *Server) AcquireLock(ctx context.Context, req *apiv1.AcquireLockRequest)
 	} else if !free {
 		return s.acquireResponse(ctx, a, false), nil
 	}
+	leaveGate, err := s.admission.admitLocks(ctx, 1)
+	if err != nil {
+		return nil, err
+	}
+	defer leaveGate()
 	if req.Session == 0 {
 		session, remembered, err := a.openSession(ctx, open)
 		if err != nil {
@@ -56,16 +62,26 @@ func (s *Server) AcquireLock(ctx context.Context, req *apiv1.AcquireLockRequest)
 		a.body.Session, a.ownsSession, a.ttl, a.sessionReused, a.changed = session.ID, true, session.TTL, remembered, true
 		a.driver.JoinSession(session.ID)
 	}
-	held, err := a.run(ctx)
+	r, err := a.propose(ctx, a.command)
+	leaveGate()
+	return s.finishAcquire(ctx, a, &r, err)
+}
+
+// finishAcquire continues after the claim was proposed, with the result r or the error err.
+func (s *Server) finishAcquire(ctx context.Context, a *acquireOp, r *fsm.Result, err error) (*apiv1.AcquireLockResponse, error) {
+	held := false
+	if err == nil {
+		held, err = a.await(ctx, r)
+	}
 	if err != nil && a.changed {
 		err = partialFailureError(err)
 	}
 	if err != nil {
 		if a.ownsSession {
-			r, _, _ := apiv1.ReasonOf(err)
+			reason, _, _ := apiv1.ReasonOf(err)
 			ctx, cancel := a.cleanupContext()
 			defer cancel()
-			a.driver.LeaveSession(ctx, a.body.Session, a.lateRetry || r == apiv1.ReasonNoLeader || r == apiv1.ReasonOutcomeUnknown)
+			a.driver.LeaveSession(ctx, a.body.Session, a.lateRetry || reason == apiv1.ReasonNoLeader || reason == apiv1.ReasonOutcomeUnknown)
 		}
 		return nil, err
 	}
@@ -74,9 +90,16 @@ func (s *Server) AcquireLock(ctx context.Context, req *apiv1.AcquireLockRequest)
 
 func (s *Server) acquireResponse(ctx context.Context, a *acquireOp, held bool) *apiv1.AcquireLockResponse {
 	v := a.group.View()
+	resp := a.response(v, held)
+	resp.Read = s.readInfo(ctx, v)
+	return resp
+}
+
+// response returns the response without its Read.
+func (a *acquireOp) response(v *snapshot.View, held bool) *apiv1.AcquireLockResponse {
 	session, _ := v.Session(a.body.Session)
 	return &apiv1.AcquireLockResponse{
-		Name: a.body.Name, Token: uint64(a.token), Session: uint64(a.body.Session), Held: held, Ttl: durationpb.New(session.TTL), Read: s.readInfo(ctx, v),
+		Name: a.body.Name, Token: uint64(a.token), Session: uint64(a.body.Session), Held: held, Ttl: durationpb.New(session.TTL),
 	}
 }
 
@@ -164,13 +187,9 @@ func (a *acquireOp) awaitPreviousHolders(ctx context.Context) (free bool, err er
 	}
 }
 
-// run proposes the claim, waits for it, and reports whether the lock is held.
-func (a *acquireOp) run(ctx context.Context) (held bool, err error) {
-	r, err := a.propose(ctx, a.command)
-	if err != nil {
-		return false, err
-	}
-	if err := lockError(a.leaderHandle, a.body.Name, &r); err != nil {
+// await waits for the claim whose command had the result r, and reports whether the lock is held.
+func (a *acquireOp) await(ctx context.Context, r *fsm.Result) (held bool, err error) {
+	if err := lockError(a.leaderHandle, a.body.Name, r); err != nil {
 		return false, err
 	}
 	a.token, a.changed = r.Token, a.changed || r.Verdict == placement.Done && !r.Remembered

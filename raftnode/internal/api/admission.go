@@ -58,15 +58,19 @@ func clientOf(ctx context.Context) string {
 
 // admissionControl decides which placements the leader takes on.
 type admissionControl struct {
-	gate *fairGate
+	gate     *fairGate
+	lockGate *fairGate // separate, so that slow members do not delay locks
 
 	mu         sync.Mutex
 	unfinished map[string]int // by client: identities in calls that have not returned
 }
 
 func newAdmissionControl() *admissionControl {
-	gate := newFairGate(placementsInProgressMin, placementsInProgressMax, placementsWaitingMax)
-	return &admissionControl{gate: gate, unfinished: map[string]int{}}
+	return &admissionControl{
+		gate:       newFairGate(placementsInProgressMin, placementsInProgressMax, placementsWaitingMax),
+		lockGate:   newFairGate(placementsInProgressMin, placementsInProgressMax, placementsWaitingMax),
+		unfinished: map[string]int{},
+	}
 }
 
 // count adds n to a client's unfinished identities and returns their number.
@@ -103,35 +107,74 @@ func (a *admission) done() {
 	a.control.count(a.client, -a.size)
 }
 
+// finished records that n of the placements are finished before the rest.
+func (a *admission) finished(n int) {
+	if n > 0 {
+		a.size -= n
+		a.control.count(a.client, -n)
+	}
+}
+
 // admit waits until the leader can take on the placement of ids, or returns OVERLOADED. The caller
 // must call done on the result.
 func (c *admissionControl) admit(ctx context.Context, t leaderHandle, near placement.Near, ids ...placement.Identity) (*admission, error) {
-	a := &admission{control: c, client: clientOf(ctx), size: max(1, len(ids))}
-	limit := leader.Full
-	if c.count(a.client, a.size) > lightClientMax {
-		limit = leader.Busy
+	a, unfinished := c.begin(ctx, max(1, len(ids)))
+	err := checkOwners(t, saturationLimit(unfinished), near, ids...)
+	if err == nil {
+		err = a.enter(ctx)
 	}
-	if err := checkOwners(t, limit, near, ids); err != nil {
+	if err != nil {
 		a.done()
 		return nil, err
 	}
+	return a, nil
+}
+
+// begin counts n placements of the calling client, and returns how many it now has unfinished. The
+// caller must call done on the result.
+func (c *admissionControl) begin(ctx context.Context, n int) (a *admission, unfinished int) {
+	a = &admission{control: c, client: clientOf(ctx), size: n}
+	return a, c.count(a.client, n)
+}
+
+// saturationLimit returns the saturation of a member at which the leader sheds a placement, if its
+// client has so many unfinished.
+func saturationLimit(unfinished int) leader.Saturation {
+	if unfinished > lightClientMax {
+		return leader.Busy
+	}
+	return leader.Full
+}
+
+// enter waits for the client's turn, or returns OVERLOADED.
+func (a *admission) enter(ctx context.Context) (err error) {
+	a.release, err = enterGate(ctx, a.control.gate, a.client, a.size, "placements")
+	return err
+}
+
+// admitLocks waits until the leader can take on n lock requests, or returns OVERLOADED. The caller
+// must call release, at least once, after it has proposed them.
+func (c *admissionControl) admitLocks(ctx context.Context, n int) (release func(), err error) {
+	return enterGate(ctx, c.lockGate, clientOf(ctx), n, "lock requests")
+}
+
+func enterGate(ctx context.Context, gate *fairGate, client string, n int, what string) (release func(), err error) {
 	wait := admissionWait
 	if deadline, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(deadline)/2) // the rest is for the work itself
 	}
-	if a.release = c.gate.enter(ctx, a.client, a.size, wait); a.release != nil {
-		return a, nil
+	if release = gate.enter(ctx, client, n, wait); release != nil {
+		return release, nil
 	}
-	a.done()
 	if err := ctx.Err(); err != nil {
 		return nil, outcomeError(err)
 	}
-	return nil, overloaded(nil, "the leader has too many placements in progress")
+	return nil, overloaded(nil, "the leader has too many %s in progress", what)
 }
 
 // checkOwners returns OVERLOADED if the likely owner of a new identity among ids has reached the
 // given saturation.
-func checkOwners(t leaderHandle, limit leader.Saturation, near placement.Near, ids []placement.Identity) error {
+func checkOwners(t leaderHandle, limit leader.Saturation, near placement.Near, ids ...placement.Identity) error {
 	v, sampled := t.group.View(), 0
 	for _, id := range ids {
 		saturated := t.driver.Saturated(id.Kind)

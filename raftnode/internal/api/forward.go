@@ -72,14 +72,24 @@ func (s *Server) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	if err := rejectionOf(ctx); err != nil {
 		return nil, err
 	}
+	return s.route(ctx, info.FullMethod, req, handler)
+}
+
+// route runs a client's call within its time budget, on the leader if the method requires that.
+func (s *Server) route(ctx context.Context, method string, req any, handler grpc.UnaryHandler) (any, error) {
 	ctx, cancel := withRequestBudget(ctx, req, budgetMargin)
 	defer cancel()
-	isWrite, ok := leaderOnly[info.FullMethod]
+	isWrite, ok := leaderOnly[method]
 	if !ok {
 		resp, err := handler(ctx, req)
 		return resp, asStatus(err)
 	}
-	c := &leaderCall{server: s, method: info.FullMethod, req: req, handler: handler, isWrite: isWrite}
+	if place, ok := req.(*apiv1.PlaceRequest); ok {
+		if resp, err := s.lookUpFirst(ctx, place); resp != nil || err != nil {
+			return resp, asStatus(err)
+		}
+	}
+	c := &leaderCall{server: s, method: method, req: req, handler: handler, isWrite: isWrite}
 	return c.run(ctx)
 }
 
@@ -111,10 +121,15 @@ func withRequestBudget(ctx context.Context, req any, margin time.Duration) (cont
 	}
 	if at, ok := ctx.Deadline(); ok {
 		ctx = context.WithValue(ctx, callerDeadlineKey{}, at)
-		d = min(budgetMax, time.Until(at))
-		d -= min(margin, d/4)
+		d = budgetWithin(time.Until(at), margin)
 	}
 	return context.WithTimeout(ctx, d)
+}
+
+// budgetWithin returns the time budget of a call whose caller waits for timeout.
+func budgetWithin(timeout, margin time.Duration) time.Duration {
+	timeout = min(budgetMax, timeout)
+	return timeout - min(margin, timeout/4)
 }
 
 type callerDeadlineKey struct{}

@@ -22,6 +22,8 @@ var heldLimit = itemLimit{maxItems: heldMax, noun: "activations in one message"}
 var itemLimits = map[protoreflect.FullName]itemLimit{
 	"berth.v1.BatchLookupRequest.identities":    {maxItems: BatchMax, noun: "identities", scope: " in one batch"},
 	"berth.v1.BatchPlaceRequest.identities":     {maxItems: BatchMax, noun: "identities", scope: " in one batch"},
+	"berth.v1.CallBatch.calls":                  {maxItems: BatchMax, noun: "calls", scope: " in one batch"},
+	"berth.v1.CallBatch.cancel":                 {maxItems: BatchMax, noun: "cancellations", scope: " in one batch"},
 	"berth.v1.ExpireMemberRequest.incarnations": {maxItems: heldMax, noun: "incarnations"},
 	"berth.v1.SetKindRequest.require":           {maxItems: placement.RequireMax, noun: "labels", distinct: true},
 	"berth.v1.Member.kinds":                     {maxItems: placement.MemberKindsMax, noun: "kinds", distinct: true},

@@ -168,11 +168,7 @@ func validateLockName(name string) error {
 
 // ReleaseLock releases a claim, whether it holds the lock or waits for it.
 func (s *Server) ReleaseLock(ctx context.Context, req *apiv1.ReleaseLockRequest) (*apiv1.ReleaseLockResponse, error) {
-	c, err := requestOf(req.Retry)
-	if err != nil {
-		return nil, err
-	}
-	cancels, err := requestOf(&apiv1.Retry{RequestId: req.Cancels})
+	c, err := releaseCommand(req)
 	if err != nil {
 		return nil, err
 	}
@@ -180,20 +176,35 @@ func (s *Server) ReleaseLock(ctx context.Context, req *apiv1.ReleaseLockRequest)
 	if err != nil {
 		return nil, err
 	}
-	c.Body = &fsm.ReleaseLock{
-		Name: req.Name, Session: placement.SessionID(req.Session), Token: placement.Epoch(req.Token), WaitingAlone: req.WaitingAlone, Cancels: cancels.Request,
-	}
 	r, err := t.propose(ctx, c)
 	if err != nil {
 		return nil, err
 	}
+	return s.finishRelease(ctx, t, req, &r)
+}
+
+func releaseCommand(req *apiv1.ReleaseLockRequest) (fsm.Command, error) {
+	c, err := requestOf(req.Retry)
+	if err != nil {
+		return c, err
+	}
+	cancels, err := requestOf(&apiv1.Retry{RequestId: req.Cancels})
+	c.Body = &fsm.ReleaseLock{
+		Name: req.Name, Session: placement.SessionID(req.Session), Token: placement.Epoch(req.Token),
+		WaitingAlone: req.WaitingAlone, Cancels: cancels.Request,
+	}
+	return c, err
+}
+
+// finishRelease continues after the release was applied with the result r.
+func (s *Server) finishRelease(ctx context.Context, t leaderHandle, req *apiv1.ReleaseLockRequest, r *fsm.Result) (*apiv1.ReleaseLockResponse, error) {
 	if r.Verdict == placement.LockGranted {
 		return nil, fail(apiv1.ReasonLockHeld, map[string]string{"lock": req.Name}, "lock %.80q was granted in the meantime and remains held", req.Name)
 	}
 	if r.Verdict == placement.NotHolder {
 		return nil, claimMismatch(t, req)
 	}
-	if err := lockError(t, req.Name, &r); err != nil {
+	if err := lockError(t, req.Name, r); err != nil {
 		return nil, err // leave the session open: it may hold the lock that the caller meant
 	}
 	if req.Close {

@@ -35,7 +35,7 @@ func (s *Server) Move(ctx context.Context, req *apiv1.MoveRequest) (*apiv1.MoveR
 	if err != nil {
 		return nil, err
 	}
-	m := moveOp{placeOp: placeOp{leaderHandle: t, server: s, id: id, changed: r.Verdict == placement.Done}, to: placement.MemberID(req.To), from: r.Entry.Epoch}
+	m := moveOp{placeOp: placeOp{leaderHandle: t, server: s, id: id, applied: r.Verdict == placement.Done}, to: placement.MemberID(req.To), from: r.Entry.Epoch}
 	if err := m.checkResult(&r); err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func (m *moveOp) await(ctx context.Context, s *Server, wait time.Duration) (*api
 			m.driver.Unwatch(w)
 			return &apiv1.MoveResponse{Done: true, Placement: placementMessage(m.id, e, owner), Read: s.readInfo(ctx, v)}, nil
 		}
-		if m.changed && m.epoch == 0 && arrived && e.Phase == placement.Pending {
+		if m.applied && m.epoch == 0 && arrived && e.Phase == placement.Pending {
 			m.epoch = e.Epoch // an earlier attempt of this request placed it
 		}
 		if e.Phase == placement.Absent {

@@ -42,8 +42,8 @@ func TestPlacing_Made_IsSaidToOneOfThose(t *testing.T) {
 				t.Fatalf("%s: %v", tt.name, err)
 			}
 		}
-		p.follow(tt.settled, func(from, to placement.Epoch) bool { return to == from+1 })
-		if got := p.made(tt.settled); got != tt.want {
+		p.next(tt.settled, 0, fakeHistory{})
+		if got := p.created(tt.settled); got != tt.want {
 			t.Errorf("%s: made is %t, want %t", tt.name, got, tt.want)
 		}
 	}
@@ -69,10 +69,7 @@ func TestPlacing_Over_IsWhatWasSettledAndEnded(t *testing.T) {
 		if err := p.handleResult(tt.result, nil); err != nil {
 			t.Fatal(err)
 		}
-		lived := func(_ placement.Identity, epoch placement.Epoch, upTo uint64) bool {
-			return tt.lived && epoch == 7 && upTo == 20
-		}
-		if got := p.settledThenEnded(&snapshot.View{Index: 20}, lived); got != tt.want {
+		if got := p.next(placement.Entry{}, 20, fakeHistory{lived: tt.lived}) == stepFenced; got != tt.want {
 			t.Errorf("%s: it is over: %t, want %t", tt.name, got, tt.want)
 		}
 	}
@@ -209,3 +206,12 @@ func TestPlacing_TenureEndsWhileItWaits_OutcomeIsUnknown(t *testing.T) {
 		}
 	}
 }
+
+// fakeHistory is a history in which each epoch is the next candidate of the one before it.
+type fakeHistory struct{ lived bool }
+
+func (fakeHistory) Became(_ placement.Identity, from, to placement.Epoch, _ uint64) bool {
+	return to == from+1
+}
+
+func (h fakeHistory) Lived(placement.Identity, placement.Epoch, uint64) bool { return h.lived }

@@ -66,11 +66,12 @@ func TestPlacing_AttemptStandsStillBeforeItPlacesAgain_RemovedStaysRemoved(t *te
 		m.take(second)
 		m.do(fsm.Command{Body: &fsm.Evict{Identity: m.id}})
 		if others {
-			m.do(fsm.Command{Body: &fsm.Place{Identity: m.id}})
-			if !second.overtaken(m.Publish(), m.ring.Lived) {
+			other := m.do(fsm.Command{Body: &fsm.Place{Identity: m.id}})
+			settled := placement.Entry{Phase: placement.Settled, Epoch: other.Entry.Epoch}
+			if second.next(settled, m.index, &m.ring) != stepPropose {
 				t.Errorf("%s: it is answered at once", name)
 			}
-			if second.overtaken(m.Publish(), func(placement.Identity, placement.Epoch, uint64) bool { return true }) {
+			if second.next(placement.Entry{Phase: placement.Settled, Epoch: settled.Epoch + 2}, m.index, fakeHistory{lived: true}) != stepRespond {
 				t.Errorf("%s: it would ask again when what the call has placed was settled", name)
 			}
 		}
@@ -81,8 +82,8 @@ func TestPlacing_AttemptStandsStillBeforeItPlacesAgain_RemovedStaysRemoved(t *te
 		m.barrier = m.index
 		first.renew()
 		m.take(first)
-		if e, _ := m.Publish().Lookup(m.id); e.Phase != placement.Absent || !first.old {
-			t.Errorf("%s: it is %v under epoch %d, and the first attempt has an answer that was remembered: %t", name, e.Phase, e.Epoch, first.old)
+		if e, _ := m.Publish().Lookup(m.id); e.Phase != placement.Absent || !first.state.isReplayed() {
+			t.Errorf("%s: it is %v under epoch %d, and the first attempt has an answer that was remembered: %t", name, e.Phase, e.Epoch, first.state.isReplayed())
 		}
 	}
 }
@@ -103,15 +104,15 @@ func TestPlacing_RemovalWasInTheWayOfALaterAttempt_NextOneSaysCreated(t *testing
 	take(second)
 	do(fsm.Command{Body: &fsm.Confirm{Identity: id, Incarnation: inc, Epoch: second.epoch}})
 	take(third)
-	if !third.unsure() {
+	if e, _ := m.Publish().Lookup(id); third.next(e, m.index, &m.ring) != stepPropose {
 		t.Fatal("it believes the answer that is remembered")
 	}
 	third.renew()
 	take(third)
 	e, _ := m.Publish().Lookup(id)
-	third.follow(e, func(_, _ placement.Epoch) bool { return false })
-	if !second.made(e) || !third.made(e) {
-		t.Errorf("epoch %d was made by the call; its second attempt says created: %t, and the third, whose answer arrives, %t", e.Epoch, second.made(e), third.made(e))
+	third.next(e, m.index, &m.ring)
+	if !second.created(e) || !third.created(e) {
+		t.Errorf("epoch %d was made by the call; its second attempt says created: %t, and the third, whose answer arrives, %t", e.Epoch, second.created(e), third.created(e))
 	}
 }
 

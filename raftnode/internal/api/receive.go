@@ -31,6 +31,7 @@ type codec struct{ encoding.CodecV2 }
 type inbound struct {
 	message   proto.Message
 	memory    *callReservation // nil if the message bypasses the budget
+	cost      int              // estimate of the decoded message's memory
 	rejection error
 }
 
@@ -58,7 +59,8 @@ func (in *inbound) decode(data mem.BufferSlice) error {
 	if err := items.scan(buffer.ReadOnlyData(), in.message.ProtoReflect().Descriptor()); err != nil {
 		return err
 	}
-	if err := in.reserve(size + items.bytes); err != nil {
+	in.cost = size + items.bytes
+	if err := in.reserve(in.cost); err != nil {
 		return err
 	}
 	if err := proto.Unmarshal(buffer.ReadOnlyData(), in.message); err != nil {
@@ -152,7 +154,10 @@ type stream struct {
 
 // RecvMsg implements [grpc.ServerStream].
 func (s *stream) RecvMsg(m any) error {
-	in := &inbound{message: m.(proto.Message), memory: s.memory}
+	in, ok := m.(*inbound) // a handler that charges the budget itself
+	if !ok {
+		in = &inbound{message: m.(proto.Message), memory: s.memory}
+	}
 	if err := s.ServerStream.RecvMsg(in); err != nil {
 		return err
 	}

@@ -59,7 +59,7 @@ type Driver struct {
 		members  *lease.Members
 		sessions map[placement.Incarnation]*Session
 		orders   orderBook
-		watches  map[placement.Identity]map[*Watch]struct{}
+		watches  map[placement.Identity]*watchLink // the head of each identity's list
 		// watched identities that were tombstones when a watch started
 		removing      map[placement.Identity]struct{}
 		failures      map[placement.Identity][]Failure
@@ -84,7 +84,7 @@ func New(t *group.Tenure, g Proposer, c Config) *Driver {
 	d.mu.sessions = map[placement.Incarnation]*Session{}
 	d.drain.windows = map[placement.Incarnation]*stopWindow{}
 	d.mu.orders = newOrderBook()
-	d.mu.watches, d.mu.removing = map[placement.Identity]map[*Watch]struct{}{}, map[placement.Identity]struct{}{}
+	d.mu.watches, d.mu.removing = map[placement.Identity]*watchLink{}, map[placement.Identity]struct{}{}
 	d.mu.failures = map[placement.Identity][]Failure{}
 	d.mu.proposed = map[placement.Incarnation]bool{}
 	d.mu.locks = newLockState()

@@ -1,0 +1,103 @@
+package api
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc/status"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+// pipelineMethod is a method that a pipeline carries.
+type pipelineMethod struct {
+	name   string // the full gRPC name
+	handle func(s *Server, ctx context.Context, req any) (any, error)
+}
+
+func newPipelineMethod[Req, Resp any](name string, handle func(*Server, context.Context, Req) (Resp, error)) *pipelineMethod {
+	return &pipelineMethod{name, func(s *Server, ctx context.Context, req any) (any, error) { return handle(s, ctx, req.(Req)) }}
+}
+
+var (
+	lookupMethod  = newPipelineMethod(apiv1.Placements_Lookup_FullMethodName, (*Server).Lookup)
+	placeMethod   = newPipelineMethod(apiv1.Placements_Place_FullMethodName, (*Server).Place)
+	acquireMethod = newPipelineMethod(apiv1.Locks_AcquireLock_FullMethodName, (*Server).AcquireLock)
+	releaseMethod = newPipelineMethod(apiv1.Locks_ReleaseLock_FullMethodName, (*Server).ReleaseLock)
+)
+
+// pipelineCall is a call that the server has started on a pipeline.
+type pipelineCall struct {
+	message *apiv1.Call
+	method  *pipelineMethod // nil if the server does not know the request
+	request any
+	arrived time.Time
+	timeout time.Duration // zero if the caller has no deadline
+	charge  *messageCharge
+	span    trace.Span // nil unless the call is sampled
+
+	canceled atomic.Bool
+	cancel   context.CancelFunc // set once the call has its own goroutine; guarded by pipeline.mu
+
+	result apiv1.CallResult
+	err    error
+}
+
+func (c *pipelineCall) init(m *apiv1.Call, arrived time.Time, charge *messageCharge) {
+	c.message, c.arrived, c.charge, c.result.Id = m, arrived, charge, m.Id
+	c.timeout = time.Duration(min(m.TimeoutMicros, uint64(2*budgetMax/time.Microsecond))) * time.Microsecond
+	switch {
+	case m.Lookup != nil:
+		c.method, c.request = lookupMethod, m.Lookup
+	case m.Place != nil:
+		c.method, c.request = placeMethod, m.Place
+	case m.AcquireLock != nil:
+		c.method, c.request = acquireMethod, m.AcquireLock
+	case m.ReleaseLock != nil:
+		c.method, c.request = releaseMethod, m.ReleaseLock
+	}
+}
+
+// budget returns how long the server works on a call that has a timeout.
+func (c *pipelineCall) budget() time.Duration { return budgetWithin(c.timeout, budgetMargin) }
+
+// batchable reports whether the call is a first attempt of a write that usually takes one command,
+// and needs nothing filled in by the server.
+func (c *pipelineCall) batchable() bool {
+	r, ok := c.request.(apiv1.Retried)
+	if !ok || c.span != nil || c.timeout == 0 {
+		return false
+	}
+	if retry := r.GetRetry(); retry.GetRequestId() == "" || retry.KnownIndex == 0 || retry.Again {
+		return false
+	}
+	switch c.method {
+	case acquireMethod:
+		return c.message.AcquireLock.Session != 0
+	case releaseMethod:
+		return !c.message.ReleaseLock.Close
+	}
+	return true
+}
+
+func (c *pipelineCall) setResult(response any, err error) {
+	if c.err = err; err != nil {
+		c.result.Error, c.result.Code = itemError(err), uint32(status.Code(err))
+		if reason, _, _ := apiv1.ReasonOf(err); reason == "" {
+			c.result.Error.Reason = "" // as in a unary call: the client must treat the outcome as unknown
+		}
+		return
+	}
+	switch r := response.(type) {
+	case *apiv1.LookupResponse:
+		c.result.Lookup = r
+	case *apiv1.PlaceResponse:
+		c.result.Place = r
+	case *apiv1.AcquireLockResponse:
+		c.result.AcquireLock = r
+	case *apiv1.ReleaseLockResponse:
+		c.result.ReleaseLock = r
+	}
+}

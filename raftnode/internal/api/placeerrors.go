@@ -1,0 +1,61 @@
+package api
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/leader"
+	"github.com/berth/berth/snapshot"
+)
+
+// identityBlocked returns IDENTITY_BLOCKED with the details of the block.
+func identityBlocked(v *snapshot.View, id placement.Identity) error {
+	data := identityData(id)
+	b, ok := v.Block(snapshot.Subject{Identity: id})
+	if !ok { // it has been unblocked since
+		return fail(apiv1.ReasonIdentityBlocked, data, "%v was blocked at the time of the request", id)
+	}
+	return fail(apiv1.ReasonIdentityBlocked, data, "%v is blocked%s", id, describeBlock(&b, data))
+}
+
+// noEligible returns NO_ELIGIBLE_MEMBER, with the reason why each member was not chosen.
+func noEligible(v *snapshot.View, id placement.Identity, failures []leader.Failure) error {
+	data := identityData(id)
+	var why []string
+	failed := map[placement.MemberID]bool{}
+	for _, f := range failures {
+		if !failed[f.Member] {
+			why = append(why, fmt.Sprintf("%s %v", f.Member, f.Failure))
+			data[candidatePrefix+string(f.Member)] = f.Failure.String()
+		}
+		failed[f.Member] = true
+	}
+	const named = 8
+	hosts, total := 0, 0
+	for m := range v.Members() {
+		total++
+		if failed[m.ID] || len(why) >= named && (hosts > 0 || !m.Hosts(id.Kind)) { // skip the work: there may be thousands, and the error would not change
+			continue
+		}
+		because := exclusionReason(v, m, id.Kind)
+		if because == "" {
+			continue
+		}
+		if m.Hosts(id.Kind) {
+			hosts++
+		}
+		if len(why) < named {
+			why = append(why, fmt.Sprintf("%s %s", m.ID, because))
+			data[candidatePrefix+string(m.ID)] = because
+		}
+	}
+	switch {
+	case total == 0 && len(failed) == 0:
+		why = []string{"the cluster has no members"}
+	case hosts == 0 && len(failed) == 0:
+		why = []string{fmt.Sprintf("none of the %d members hosts the kind %s", total, id.Kind)}
+	}
+	return fail(apiv1.ReasonNoEligibleMember, data, "no member is eligible for %v: %s", id, strings.Join(why, "; "))
+}

@@ -1,0 +1,282 @@
+package api
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/snapshot"
+)
+
+// budgetSpread is the fraction by which the time budgets in one batch may differ from that of its
+// first call. A batch is proposed within the shortest of them.
+const budgetSpread = 32
+
+// writeBatch runs the first attempt of several writes of one method on one goroutine. It handles
+// only the common outcome. Any other call is detached, so that it delays none of the rest.
+type writeBatch struct {
+	pipeline *pipeline
+	method   *pipelineMethod
+	calls    []*pipelineCall
+	budget   time.Duration // the shortest
+	leaderHandle
+}
+
+// addToBatch adds c to the batch with its method and about its budget, or to a new one.
+func addToBatch(batches []*writeBatch, p *pipeline, c *pipelineCall) []*writeBatch {
+	budget := c.budget()
+	for _, b := range batches {
+		if first := b.calls[0].budget(); b.method == c.method && (budget-first).Abs() <= first/budgetSpread {
+			b.calls, b.budget = append(b.calls, c), min(b.budget, budget)
+			return batches
+		}
+	}
+	return append(batches, &writeBatch{pipeline: p, method: c.method, calls: []*pipelineCall{c}, budget: budget})
+}
+
+func (b *writeBatch) run() {
+	var err error
+	if b.leaderHandle, err = b.pipeline.server.requireLeader(); err != nil {
+		b.detachAll() // each is forwarded
+		return
+	}
+	ctx, cancel := context.WithDeadline(b.pipeline.ctx, b.calls[0].arrived.Add(b.budget))
+	defer cancel()
+	switch b.method {
+	case placeMethod:
+		b.place(ctx)
+	case acquireMethod:
+		b.acquire(ctx)
+	case releaseMethod:
+		b.release(ctx)
+	}
+}
+
+func (b *writeBatch) detachAll() {
+	for _, c := range b.calls {
+		b.pipeline.detach(c, nil)
+	}
+}
+
+// fail ends a call's first attempt with err. The call is retried if a unary call would be.
+func (b *writeBatch) fail(c *pipelineCall, err error) {
+	b.pipeline.detach(c, func(context.Context) (any, error) { return nil, err })
+}
+
+// batchedWrite is a call of a batch with its operation.
+type batchedWrite[Op any] struct {
+	call *pipelineCall
+	op   Op
+}
+
+// prepare returns the calls for which newOp succeeds, and fails the others.
+func prepare[Op any](b *writeBatch, newOp func(*apiv1.Call) (Op, error)) []batchedWrite[Op] {
+	writes := make([]batchedWrite[Op], 0, len(b.calls))
+	for _, c := range b.calls {
+		if op, err := newOp(c.message); err != nil {
+			b.fail(c, err)
+		} else {
+			writes = append(writes, batchedWrite[Op]{c, op})
+		}
+	}
+	return writes
+}
+
+// proposeAll proposes the commands of the writes and calls applied for each one that was applied.
+// It fails the other calls. If admission is not nil, it fails all of them with that error.
+func proposeAll[Op any](
+	ctx context.Context, b *writeBatch, writes []batchedWrite[Op], admission error,
+	encode func(*Op) ([]byte, error), applied func(*batchedWrite[Op], *fsm.Result),
+) {
+	proposed, commands := make([]*batchedWrite[Op], 0, len(writes)), make([][]byte, 0, len(writes))
+	for i := range writes {
+		w, err := &writes[i], admission
+		var encoded []byte
+		if w.call.canceled.Load() {
+			err = outcomeError(context.Canceled)
+		} else if err == nil {
+			encoded, err = encode(&w.op)
+		}
+		if err != nil {
+			b.fail(w.call, err)
+			continue
+		}
+		proposed, commands = append(proposed, w), append(commands, encoded)
+	}
+	outcomes, err := b.group.ProposeAll(ctx, commands)
+	for i, w := range proposed {
+		switch {
+		case err != nil:
+			b.fail(w.call, outcomeError(err))
+		case outcomes[i].Err != nil:
+			b.fail(w.call, outcomeError(outcomes[i].Err))
+		default:
+			applied(w, &outcomes[i].Result)
+		}
+	}
+}
+
+func encodeCommand(c *fsm.Command) ([]byte, error) {
+	encoded, err := fsm.Encode(*c)
+	if err != nil {
+		return nil, invalid("%v", err)
+	}
+	return encoded, nil
+}
+
+func (b *writeBatch) respond(v *snapshot.View, calls []*pipelineCall) {
+	if len(calls) > 0 {
+		b.pipeline.respond(b.pipeline.server.readInfo(b.pipeline.ctx, v), calls...)
+	}
+}
+
+func (b *writeBatch) release(ctx context.Context) {
+	writes := prepare(b, func(m *apiv1.Call) (fsm.Command, error) { return releaseCommand(m.ReleaseLock) })
+	released := make([]*pipelineCall, 0, len(writes))
+	proposeAll(ctx, b, writes, nil, encodeCommand, func(w *batchedWrite[fsm.Command], r *fsm.Result) {
+		if !r.Verdict.OK() {
+			b.pipeline.detach(w.call, func(ctx context.Context) (any, error) {
+				return b.pipeline.server.finishRelease(ctx, b.leaderHandle, w.call.message.ReleaseLock, r)
+			})
+			return
+		}
+		w.call.setResult(&apiv1.ReleaseLockResponse{}, nil)
+		released = append(released, w.call)
+	})
+	b.respond(b.group.View(), released)
+}
+
+func (b *writeBatch) acquire(ctx context.Context) {
+	if _, _, restored := fsm.FormerHolders(b.group.View()); restored {
+		b.detachAll() // each waits for the locks of the previous cluster
+		return
+	}
+	s := b.pipeline.server
+	writes := prepare(b, func(m *apiv1.Call) (*acquireOp, error) { return newAcquireOp(m.AcquireLock) })
+	leaveGate, err := s.admission.admitLocks(ctx, len(writes))
+	granted := make([]*pipelineCall, 0, len(writes))
+	encode := func(a **acquireOp) ([]byte, error) { return encodeCommand(&(*a).command) }
+	proposeAll(ctx, b, writes, err, encode, func(w *batchedWrite[*acquireOp], r *fsm.Result) {
+		a := w.op
+		a.leaderHandle, a.token = b.leaderHandle, r.Token
+		if r.Verdict == placement.Done && !r.Remembered { // so no other attempt waits for the claim
+			if held, _ := a.checkClaim(); held {
+				w.call.setResult(a.response(b.group.View(), true), nil)
+				granted = append(granted, w.call)
+				return
+			}
+		}
+		b.pipeline.detach(w.call, func(ctx context.Context) (any, error) { return s.finishAcquire(ctx, a, r, nil) })
+	})
+	if err == nil {
+		leaveGate()
+	}
+	b.respond(b.group.View(), granted)
+}
+
+func (b *writeBatch) place(ctx context.Context) {
+	s := b.pipeline.server
+	admitted, unfinished := s.admission.begin(ctx, len(b.calls))
+	defer admitted.done()
+	// Each call is shed or admitted as if it had arrived by itself, after the ones before it.
+	unfinished -= len(b.calls)
+	writes := prepare(b, func(m *apiv1.Call) (placeOp, error) {
+		p, err := s.newPlaceOp(m.Place)
+		if p.leaderHandle = b.leaderHandle; err == nil {
+			err = checkOwners(b.leaderHandle, saturationLimit(unfinished+1), p.near, p.id)
+		}
+		if err == nil {
+			unfinished++
+		}
+		return p, err
+	})
+	if admitted.finished(len(b.calls) - len(writes)); len(writes) == 0 {
+		return
+	}
+	err := admitted.enter(ctx)
+	quota := s.quota(b.group.View())
+	waiting := make([]*batchedWrite[placeOp], 0, len(writes))
+	encode := func(p *placeOp) ([]byte, error) { return p.encodeItem(quota) }
+	proposeAll(ctx, b, writes, err, encode, func(w *batchedWrite[placeOp], r *fsm.Result) {
+		if err := w.op.handleResult(*r, nil); err != nil {
+			b.fail(w.call, err)
+		} else {
+			waiting = append(waiting, w)
+		}
+	})
+	if admitted.finished(len(writes) - len(waiting)); len(waiting) > 0 {
+		admitted.committed()
+		b.settle(ctx, admitted, waiting)
+	}
+}
+
+// settle responds to each placement as soon as its owner has confirmed it.
+func (b *writeBatch) settle(ctx context.Context, admitted *admission, waiting []*batchedWrite[placeOp]) {
+	left, all := len(waiting), make([]int, len(waiting))
+	for i := range all {
+		all[i] = i
+	}
+	// advance takes one step for some placements, and returns those that are still pending.
+	advance := func(indexes []int) (pending []int) {
+		v, before := b.group.View(), left
+		settled, pending := make([]*pipelineCall, 0, len(indexes)), indexes[:0]
+		for _, i := range indexes {
+			w := waiting[i]
+			if w == nil {
+				continue
+			}
+			switch o := w.op.observe(v); {
+			case o.step == stepWait && o.entry.Phase == placement.Pending:
+				pending = append(pending, i)
+				continue
+			case o.step == stepRespond:
+				w.call.setResult(w.op.response(&o), nil)
+				settled = append(settled, w.call)
+			default:
+				b.detachPlace(w)
+			}
+			waiting[i], left = nil, left-1
+		}
+		admitted.finished(before - left)
+		b.respond(v, settled)
+		return pending
+	}
+	if all = advance(all); left == 0 {
+		return
+	}
+
+	waiting = slices.DeleteFunc(waiting, func(w *batchedWrite[placeOp]) bool { return w == nil })
+	ids := make([]placement.Identity, len(waiting))
+	for i, w := range waiting {
+		ids[i], all[i] = w.op.id, i
+	}
+	watches := b.driver.WatchAll(ids)
+	defer watches.Close()
+	advance(all) // finds what changed before the watches began
+	for left > 0 {
+		select {
+		case <-watches.C:
+			pending := advance(watches.Changed())
+			for _, i := range pending {
+				watches.Rewatch(i)
+			}
+			advance(pending)
+			continue
+		case <-ctx.Done():
+		case <-b.driver.Tenure().Context().Done():
+		}
+		for _, w := range waiting {
+			if w != nil {
+				b.detachPlace(w)
+			}
+		}
+		return
+	}
+}
+
+func (b *writeBatch) detachPlace(w *batchedWrite[placeOp]) {
+	b.pipeline.detach(w.call, func(ctx context.Context) (any, error) { return w.op.finish(ctx) })
+}
