@@ -148,8 +148,8 @@ func (c *Client) Forget(id placement.Identity, epoch placement.Epoch) {
 
 // lookupRemote sends a lookup to a server, and caches the result.
 func (c *Client) lookupRemote(ctx context.Context, req *apiv1.LookupRequest) (Placement, error) {
-	resp, err := c.api.Lookup(ctx, req)
-	if err != nil {
+	resp := &apiv1.LookupResponse{}
+	if err := c.conn.invokeOwned(ctx, apiv1.Placements_Lookup_FullMethodName, req, resp); err != nil {
 		return Placement{}, err
 	}
 	return c.addToCache(placementOf(resp.Placement, resp.Read)), nil
@@ -236,8 +236,8 @@ func identities(ids []placement.Identity) []*apiv1.Identity {
 //   - [ErrUnknown] if id may or may not have been placed. It is safe to retry.
 func (c *Client) Place(ctx context.Context, id placement.Identity) (p Placement, created bool, err error) {
 	begin := time.Now()
-	resp, err := c.api.Place(ctx, &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key})
-	if err == nil {
+	req, resp := &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: &apiv1.Retry{}}, &apiv1.PlaceResponse{}
+	if err = c.conn.invokeOwned(ctx, apiv1.Placements_Place_FullMethodName, req, resp); err == nil {
 		p, created = c.addToCache(placementOf(resp.Placement, resp.Read)), resp.Created
 	}
 	if h := c.conn.config.Hooks.Place; h != nil {
@@ -279,7 +279,12 @@ func (c *Client) PlaceAll(ctx context.Context, ids []placement.Identity) ([]Resu
 // placeBatch places ids in one call. It retries the identities that the server rejected because the
 // request's known index was too old; nothing was applied for those.
 func (c *Client) placeBatch(ctx context.Context, ids []placement.Identity) (results []Result, err error) {
-	resp, err := c.api.BatchPlace(ctx, &apiv1.BatchPlaceRequest{Identities: identities(ids)})
+	resp := &apiv1.BatchPlaceResponse{}
+	err = c.conn.invokeOwned(ctx, apiv1.Placements_BatchPlace_FullMethodName, &apiv1.BatchPlaceRequest{Identities: identities(ids)}, resp)
+	if err != nil {
+		return nil, err
+	}
+	results = make([]Result, 0, len(ids))
 	var late []int
 	var retry []placement.Identity
 	for i, r := range resp.GetResults() {

@@ -16,7 +16,8 @@ type lookupCache struct {
 	client  *Client
 	entries *cache.Cache
 	watcher *cacheWatcher
-	flights cache.FlightGroup[Placement]
+	// Lookup and Reach do not share their calls, because they fail in different ways.
+	lookups, resolves cache.FlightGroup[Placement]
 
 	ctx     context.Context // for the watch
 	cancel  context.CancelFunc
@@ -61,6 +62,16 @@ func (r *lookupCache) close() {
 
 // lookup returns the cached placement of id, or fetches it from a server.
 func (r *lookupCache) lookup(ctx context.Context, id placement.Identity) (Placement, error) {
+	return r.getOrFetch(ctx, id, &r.lookups, func(ctx context.Context) (Placement, error) {
+		return r.client.lookupRemote(ctx, &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key})
+	})
+}
+
+// getOrFetch returns the cached placement of id. On a miss, it calls fetch or waits for a fetch
+// among flights.
+func (r *lookupCache) getOrFetch(
+	ctx context.Context, id placement.Identity, flights *cache.FlightGroup[Placement], fetch func(context.Context) (Placement, error),
+) (Placement, error) {
 	if r.watcher.fresh() && !r.client.conn.closed.Load() && ctx.Err() == nil {
 		if p, ok := r.get(id); ok {
 			return p, nil
@@ -72,9 +83,7 @@ func (r *lookupCache) lookup(ctx context.Context, id placement.Identity) (Placem
 		ctx, cancel = context.WithTimeout(ctx, r.client.conn.config.Timeout)
 		defer cancel()
 	}
-	p, shared, err := r.flights.Do(ctx, id, func() (Placement, error) {
-		return r.client.lookupRemote(ctx, &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key})
-	})
+	p, shared, err := flights.Do(ctx, id, func() (Placement, error) { return fetch(ctx) })
 	switch {
 	case err == cache.ErrWaitCanceled:
 		return Placement{}, (&Error{Reason: apiv1.ReasonUnreachable, Message: ctx.Err().Error()}).withContextErr(ctx)
@@ -106,7 +115,8 @@ func (r *lookupCache) put(p Placement) {
 
 func (r *lookupCache) forget(id placement.Identity, epoch placement.Epoch) {
 	r.entries.Remove(id, epoch)
-	r.flights.Forget(id)
+	r.lookups.Forget(id)
+	r.resolves.Forget(id)
 }
 
 // asCached marks p as a result that was not read for this call.

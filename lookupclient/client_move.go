@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/oklog/ulid/v2"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -39,7 +40,7 @@ func (c *Client) Move(ctx context.Context, r MoveRequest) (Placement, error) {
 	defer c.Forget(r.Identity, 0) // the invalidation from the watch may arrive later
 	waitsFor := ""
 	// All calls share one request ID, so that a later call does not undo another caller's move.
-	request, known := ulid.Make().String(), c.conn.freshIndex(ctx)
+	request, known := ulid.Make().String(), c.conn.freshIndex(ctx, time.Now())
 	for first := true; ; first = false {
 		call, cancel := c.pollContext(ctx)
 		resp, err := c.api.Move(call, &apiv1.MoveRequest{

@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/oklog/ulid/v2"
+
+	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
 
@@ -36,7 +39,8 @@ func (e *ReachError) Error() string {
 func (e *ReachError) Unwrap() error { return e.Err }
 
 // Reach resolves the owner of id and calls f with it, placing id first if it has no owner. f makes
-// the request to the owner, and must send the epoch with it.
+// the request to the owner, and must send the epoch with it. Resolving takes one call to a server,
+// whether id is new or not, and none if its placement is cached.
 //
 // If f returns an error that wraps [ErrGone], Reach invalidates the cached placement, backs off,
 // and starts over. It makes up to [Config.Attempts] attempts, until ctx is done. If ctx has no
@@ -56,10 +60,7 @@ func (c *Client) Reach(ctx context.Context, id placement.Identity, f func(ctx co
 	}
 	policy := newBackoffPolicy()
 	for attempts := 1; ; attempts++ {
-		p, err := c.Lookup(ctx, id)
-		if errors.Is(err, ErrNotPlaced) {
-			p, err = c.ensurePlaced(ctx, id)
-		}
+		p, err := c.resolve(ctx, id)
 		if err != nil {
 			return err
 		}
@@ -80,6 +81,51 @@ func (c *Client) Reach(ctx context.Context, id placement.Identity, f func(ctx co
 			return errClientClosed
 		case <-ctx.Done():
 			return &ReachError{p, attempts, fmt.Errorf("%w; %w", err, context.Cause(ctx))}
+		}
+	}
+}
+
+// resolve returns the owner of id, placing it if necessary. It reports to the hooks as a Lookup
+// would, followed by a Place if the identity was new.
+func (c *Client) resolve(ctx context.Context, id placement.Identity) (p Placement, err error) {
+	begin, created := time.Now(), false
+	fetch := func(ctx context.Context) (p Placement, err error) {
+		p, created, err = c.lookUpOrPlace(ctx, id)
+		return p, err
+	}
+	if c.cache != nil {
+		p, err = c.cache.getOrFetch(ctx, id, &c.cache.resolves, fetch)
+	} else {
+		p, err = fetch(ctx)
+	}
+	hooks := &c.conn.config.Hooks
+	wasAbsent := created || errors.Is(err, ErrNoMember) || errors.Is(err, ErrBlocked) || errors.Is(err, ErrLimit)
+	if hooks.Lookup != nil && wasAbsent {
+		hooks.Lookup(Placement{}, &Error{Reason: apiv1.ReasonNotPlaced, Message: id.String() + " is not placed"}, time.Since(begin))
+	} else if hooks.Lookup != nil {
+		hooks.Lookup(p, err, time.Since(begin))
+	}
+	if hooks.Place != nil && wasAbsent {
+		hooks.Place(p, created, err, time.Since(begin))
+	}
+	return p, err
+}
+
+// lookUpOrPlace makes a Place call that a server treats as a lookup if id is settled.
+func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity) (p Placement, created bool, err error) {
+	for {
+		// An old index saves the round trip for a fresh one. If it is too old, the call is retried.
+		retry := &apiv1.Retry{RequestId: ulid.Make().String(), KnownIndex: c.conn.knownIndex()}
+		req, resp := &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: retry, LookupFirst: true}, &apiv1.PlaceResponse{}
+		if err = c.conn.invokeOwned(ctx, apiv1.Placements_Place_FullMethodName, req, resp); err == nil {
+			c.conn.reachPlaces.Store(resp.Created)
+			return c.addToCache(placementOf(resp.Placement, resp.Read)), resp.Created, nil
+		}
+		// The caller needs an owner now, whatever became of an earlier placement or attempt.
+		var e *Error
+		forgotten := errors.As(err, &e) && e.Metadata["forgotten"] != ""
+		if !forgotten && !errors.Is(err, ErrFenced) || ctx.Err() != nil {
+			return Placement{}, false, err
 		}
 	}
 }

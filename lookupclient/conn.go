@@ -27,6 +27,7 @@ import (
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/balancer"
+	"github.com/berth/berth/lookupclient/internal/pipeline"
 )
 
 // Conn is a connection to a cluster. It implements [grpc.ClientConnInterface]. Calls go to any
@@ -44,9 +45,13 @@ type Conn struct {
 	conns       *balancer.ConnTracker
 	stats       *balancer.ServerStats
 	hedgeBudget hedgeBudget
-	batcher     lookupBatcher
+	pipelines   *pipeline.Pool
 	prober      *balancer.Prober
 	warnings    *warnings
+
+	// reachPlaces is set if the latest identity that Reach resolved was new. The next is
+	// then probably new too, so its call goes to the leader instead of a near server.
+	reachPlaces atomic.Bool
 
 	closed atomic.Bool
 	ctx    context.Context // canceled by Close
@@ -133,7 +138,6 @@ func newConn(c Config) (*Conn, error) {
 		conns: balancer.NewConnTracker(), stats: balancer.NewServerStats(),
 		warnings: newWarnings(c.Logger), tracing: newTracing(c.TracerProvider),
 	}
-	conn.batcher.conn = conn
 	r := manual.NewBuilderWithScheme("berth")
 	conn.endpoints = balancer.NewEndpointSet(balancer.EndpointConfig{
 		Servers: c.Servers, ServersOnly: c.ServersOnly, Discover: conn.discoverServers,
@@ -148,6 +152,7 @@ func newConn(c Config) (*Conn, error) {
 		return nil, err
 	}
 	conn.prober = balancer.NewProber(conn.cc, conn.stats, conn.conns)
+	conn.pipelines = pipeline.NewPool(pipeline.Config{Open: conn.openPipeline, Observe: conn.observeResults})
 	conn.ctx, conn.cancel = context.WithCancel(context.Background())
 	return conn, nil
 }
@@ -190,6 +195,10 @@ func (b *tlsAlertConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// streamWindow and connWindow are the HTTP/2 flow-control windows. They are fixed, because gRPC sizes
+// a dynamic window with pings, which double the packets of a lone call.
+const streamWindow, connWindow = 1 << 20, 4 << 20
+
 // dialOptions returns the options for both the load-balanced connection and connections to a single
 // server.
 func (c *Conn) dialOptions(conns *balancer.ConnTracker) []grpc.DialOption {
@@ -206,6 +215,7 @@ func (c *Conn) dialOptions(conns *balancer.ConnTracker) []grpc.DialOption {
 		}),
 		grpc.WithConnectParams(params),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 5 * time.Second, Timeout: 3 * time.Second}),
+		grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(connWindow),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(apiv1.AnswerBytesMax)),
 	)
@@ -266,17 +276,21 @@ const freshIndexTimeout = time.Second
 
 // freshIndex returns a recent log index to send with a write. It fetches one if none was observed
 // recently. If that fails, it returns the last known index.
-func (c *Conn) freshIndex(ctx context.Context) uint64 {
+func (c *Conn) freshIndex(ctx context.Context, now time.Time) uint64 {
 	c.mu.Lock()
-	index, old := c.index, time.Since(c.indexSeenAt) > knownIndexMaxAge
+	index, old := c.index, now.Sub(c.indexSeenAt) > knownIndexMaxAge
 	c.mu.Unlock()
 	if !old {
 		return index
 	}
-	ctx, cancel := context.WithTimeout(ctx, freshIndexTimeout)
+	timeout := freshIndexTimeout
+	if _, ok := ctx.Deadline(); !ok {
+		timeout = min(timeout, c.config.Timeout)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	reply := &apiv1.BatchLookupResponse{}
-	if _, err := c.attempt(ctx, false, apiv1.Placements_BatchLookup_FullMethodName, &apiv1.BatchLookupRequest{Level: apiv1.Level_STALE}, reply, nil); err == nil {
+	if _, err := c.attempt(ctx, firstAttempt{}, false, apiv1.Placements_BatchLookup_FullMethodName, &apiv1.BatchLookupRequest{Level: apiv1.Level_STALE}, reply, nil); err == nil {
 		c.observeIndex(reply)
 	}
 	return c.knownIndex()
@@ -433,6 +447,7 @@ func (c *Conn) Close() error {
 	c.closed.Store(true)
 	c.conns.CloseAll()
 	c.cancel()
+	c.pipelines.Close()
 	c.prober.Close()
 	c.endpoints.Close()
 	_ = c.cc.Close() // fails only if it is already closed

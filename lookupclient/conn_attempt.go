@@ -27,38 +27,59 @@ var leaderMethods = map[string]bool{
 	apiv1.Locks_ReleaseLock_FullMethodName:     true,
 }
 
+// looksUpFirst reports whether args is a Place request that any server can serve as a lookup.
+func looksUpFirst(args any) bool {
+	req, ok := args.(*apiv1.PlaceRequest)
+	return ok && req.GetLookupFirst()
+}
+
+// prefersNear reports whether a call should go to a near server.
+func (c *Conn) prefersNear(method string, args any) bool {
+	return hedgedMethods[method] || looksUpFirst(args) && !c.reachPlaces.Load()
+}
+
+// mayHedge reports whether a second server is queried if the first is slow.
+func (c *Conn) mayHedge(method string, args any) bool {
+	return c.config.HedgeAfter >= 0 && (hedgedMethods[method] || looksUpFirst(args))
+}
+
 // attempt makes one attempt of a call. A lookup goes to a near server and may be hedged; other
 // calls go to any healthy server. last indicates that the call will not be retried.
-func (c *Conn) attempt(ctx context.Context, last bool, method string, args, reply any, opts []grpc.CallOption) (metadata.MD, error) {
+func (c *Conn) attempt(ctx context.Context, first firstAttempt, last bool, method string, args, reply any, opts []grpc.CallOption) (metadata.MD, error) {
 	c.prober.ProbeUnhealthy()
-	if !hedgedMethods[method] {
-		return c.invokeOnce(ctx, &balancer.Route{Stats: c.stats, PreferLeader: leaderMethods[method]}, last, method, args, reply, opts)
+	near := c.prefersNear(method, args)
+	route := &balancer.Route{Stats: c.stats, PreferNear: near, PreferLeader: !near && leaderMethods[method], Explore: first.explore}
+	if first.call != nil {
+		route.SentTo(first.call.Server())
 	}
 	message, ok := reply.(proto.Message)
-	if !ok || c.config.HedgeAfter < 0 || !onlyStaticOptions(opts) {
-		return c.invokeOnce(ctx, &balancer.Route{Stats: c.stats, PreferNear: true}, last, method, args, reply, opts)
+	if !ok || !c.mayHedge(method, args) || !onlyStaticOptions(opts) {
+		return c.invokeOnce(ctx, first, route, last, method, args, reply, opts)
 	}
 	c.hedgeBudget.countLookup()
 	// Get the response type now: when the hedge is sent, the first response may be being written
 	// into reply.
-	x := &hedgedCall{conn: c, method: method, args: args, reply: message, replyType: message.ProtoReflect().Type(), delay: c.hedgeDelay(), last: last}
-	return x.run(ctx, opts)
+	x := &hedgedCall{conn: c, method: method, args: args, reply: message, replyType: message.ProtoReflect().Type(), last: last, first: route}
+	return x.run(ctx, first, opts)
 }
 
 // invokeOnce sends a call to one server. If the call is slow, the server is probed. If the server
 // is then unresponsive or not ready, and another server is ready, a call that can fail over is
 // canceled with errNotReady.
-func (c *Conn) invokeOnce(ctx context.Context, r *balancer.Route, last bool, method string, args, reply any, opts []grpc.CallOption) (header metadata.MD, err error) {
+func (c *Conn) invokeOnce(ctx context.Context, first firstAttempt, r *balancer.Route, last bool, method string, args, reply any, opts []grpc.CallOption) (header metadata.MD, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	begin := time.Now()
+	begin := time.Now().Add(-first.elapsed())
 	var failOver context.CancelFunc
 	if !last && canFailOver(method, args) { // the last attempt has nothing to gain from a failover
 		failOver = cancel
 	}
 	watched := c.prober.Watch(ctx, r, failOver)
 	defer watched.Stop()
-	err = c.cc.Invoke(c.withClusterID(r.Context(ctx)), method, args, reply, append([]grpc.CallOption{grpc.Header(&header)}, opts...)...)
+	pipelined, err := first.await(ctx, r, reply)
+	if !pipelined {
+		err = c.cc.Invoke(c.withClusterID(r.Context(ctx)), method, args, reply, append([]grpc.CallOption{grpc.Header(&header)}, opts...)...)
+	}
 	err = c.skipForeignCluster(r.Server(), r.WrapError(markInvalidRequest(args, err)))
 	if r.PreferLeader {
 		c.observeLeader(r.Server(), reply, err)
@@ -71,7 +92,7 @@ func (c *Conn) invokeOnce(ctx context.Context, r *balancer.Route, last bool, met
 		}
 		return header, err
 	}
-	if !hedgedMethods[method] || !isDefinitive(err) {
+	if !r.PreferNear || !isDefinitive(err) {
 		c.stats.ObserveResponse(r.Server(), false)
 		return header, err
 	}
@@ -87,7 +108,7 @@ func (c *Conn) invokeOnce(ctx context.Context, r *balancer.Route, last bool, met
 // the leader.
 func (c *Conn) observeLeader(at string, reply any, err error) {
 	if a, ok := reply.(readResponse); err == nil && ok {
-		c.stats.SetLeader(at, a.GetRead().GetForwardedBy() == "")
+		c.stats.SetLeader(at, servedByLeader(a.GetRead()))
 	}
 	if reason, _, _ := apiv1.ReasonOf(err); reason == apiv1.ReasonNoLeader || reason == "" && err != nil && status.Code(err) != codes.Canceled {
 		c.stats.SetLeader(at, false)
@@ -105,4 +126,24 @@ func canFailOver(method string, args any) bool {
 		return false
 	}
 	return !writesWithoutRequestID[method] || apiv1.Repeatable(args)
+}
+
+// servedByLeader reports whether the server that received a leader-only call is the leader. Any
+// server may respond to a Place that looks up first, so its role counts too.
+func servedByLeader(r *apiv1.Read) bool {
+	return r.GetForwardedBy() == "" && r.GetRole() != apiv1.Role_FOLLOWER && r.GetRole() != apiv1.Role_NONVOTER
+}
+
+// latencySampleResultsMax is the largest batch that yields a latency sample. A server needs about
+// 0.1 ms for a batch of this size.
+const latencySampleResultsMax = 100
+
+// measuresLatency reports whether a response's round-trip time is a valid latency sample: the
+// server answered locally, and the request was small.
+func measuresLatency(reply any) bool {
+	if x, ok := reply.(*apiv1.BatchLookupResponse); ok && len(x.Results) > latencySampleResultsMax {
+		return false
+	}
+	a, ok := reply.(readResponse)
+	return ok && a.GetRead().GetLevel() == apiv1.Level_LEASED
 }

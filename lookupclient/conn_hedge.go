@@ -60,7 +60,7 @@ func (c *Conn) hedgeDelay() time.Duration {
 }
 
 // onlyStaticOptions reports whether opts has only options that are safe to use with hedging and
-// batching. Other options may write results back to the caller.
+// pipelining. Other options may write results back to the caller.
 func onlyStaticOptions(opts []grpc.CallOption) bool {
 	for _, o := range opts {
 		if _, ok := o.(grpc.StaticMethodCallOption); !ok {
@@ -72,35 +72,36 @@ func onlyStaticOptions(opts []grpc.CallOption) bool {
 
 // hedgedCall is one attempt of a lookup, which is also sent to a second server if the first is
 // slow. The first definitive response wins, even if it is an error.
+//
+// A Place that looks up first is hedged with a plain lookup, which wins only if it succeeds.
 type hedgedCall struct {
 	conn      *Conn
 	method    string
 	args      any
 	reply     proto.Message // receives the first server's response
 	replyType protoreflect.MessageType
-	delay     time.Duration
 	last      bool // the call will not be retried
 
-	first, second balancer.Route
-	secondResult  struct { // valid once the hedge's goroutine has finished
+	first        *balancer.Route
+	second       balancer.Route
+	secondResult struct { // valid once the hedge's goroutine has finished
 		header metadata.MD
 		reply  proto.Message
 		err    error
 	}
 }
 
-func (x *hedgedCall) run(ctx context.Context, opts []grpc.CallOption) (metadata.MD, error) {
+func (x *hedgedCall) run(ctx context.Context, started firstAttempt, opts []grpc.CallOption) (metadata.MD, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	x.first.Stats, x.first.PreferNear = x.conn.stats, true
 	done := make(chan struct{})
-	timer := time.AfterFunc(x.delay, func() {
+	timer := time.AfterFunc(x.conn.hedgeDelay()-started.elapsed(), func() {
 		defer close(done)
 		if x.sendSecond(ctx); isDefinitive(x.secondResult.err) {
 			cancel() // the first call is no longer needed
 		}
 	})
-	header, err := x.conn.invokeOnce(ctx, &x.first, x.last, x.method, x.args, x.reply, opts)
+	header, err := x.conn.invokeOnce(ctx, started, x.first, x.last, x.method, x.args, x.reply, opts)
 	if timer.Stop() {
 		return header, err
 	}
@@ -109,7 +110,7 @@ func (x *hedgedCall) run(ctx context.Context, opts []grpc.CallOption) (metadata.
 	}
 	<-done
 	if h := x.conn.config.Hooks.Hedge; h != nil && x.second.Server() != "" {
-		x.conn.runCallback(ctx, h)
+		h()
 	}
 	if isDefinitive(err) || !isDefinitive(x.secondResult.err) {
 		return header, err
@@ -129,6 +130,10 @@ func (x *hedgedCall) sendSecond(ctx context.Context) {
 	if slow == "" || ctx.Err() != nil {
 		return // the first call is still waiting for a connection, or is done
 	}
+	if place, ok := x.args.(*apiv1.PlaceRequest); ok {
+		x.lookUpInstead(ctx, place, slow)
+		return
+	}
 	c.stats.MarkUnhealthy(slow)
 	if !c.hedgeBudget.tryHedge() {
 		return
@@ -136,7 +141,26 @@ func (x *hedgedCall) sendSecond(ctx context.Context) {
 	c.prober.Probe(slow)
 	x.second.Stats, x.second.PreferNear, x.second.Avoid = c.stats, true, slow
 	x.secondResult.reply = x.replyType.New().Interface()
-	x.secondResult.header, x.secondResult.err = c.invokeOnce(ctx, &x.second, x.last, x.method, x.args, x.secondResult.reply, nil)
+	x.secondResult.header, x.secondResult.err = c.invokeOnce(ctx, firstAttempt{}, &x.second, x.last, x.method, x.args, x.secondResult.reply, nil)
+}
+
+// lookUpInstead hedges a Place. The first server is not suspected, because it may be waiting for a
+// slow activation.
+func (x *hedgedCall) lookUpInstead(ctx context.Context, place *apiv1.PlaceRequest, slow string) {
+	c := x.conn
+	if !c.hedgeBudget.tryHedge() {
+		return
+	}
+	x.second.Stats, x.second.PreferNear, x.second.Avoid = c.stats, true, slow
+	req, found := &apiv1.LookupRequest{Kind: place.Kind, Key: place.Key}, &apiv1.LookupResponse{}
+	header, err := c.invokeOnce(ctx, firstAttempt{}, &x.second, x.last, apiv1.Placements_Lookup_FullMethodName, req, found, nil)
+	if err != nil {
+		return
+	}
+	c.stats.MarkUnhealthy(slow) // it should have responded by now
+	c.prober.Probe(slow)
+	x.secondResult.header, x.secondResult.err = header, nil
+	x.secondResult.reply = &apiv1.PlaceResponse{Placement: found.Placement, Read: found.Read}
 }
 
 // isDefinitive reports whether a lookup succeeded, or failed because of the identity's state or the

@@ -11,7 +11,6 @@ import (
 
 	"github.com/berth/berth/internal/underrace"
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
 
@@ -22,7 +21,7 @@ type placed struct {
 	placing, is, removing, no time.Time
 }
 
-// Nearly all lookups are hedged and most are batched, while link delays vary and the servers are
+// Nearly all lookups are hedged and many are pipelined, while link delays vary and the servers are
 // partitioned in turn. Every result must be linearizable.
 func TestClient_Hedge_Turmoil_LookUpsAreLinearizable(t *testing.T) {
 	if testing.Short() {
@@ -76,16 +75,13 @@ func TestClient_Hedge_Turmoil_LookUpsAreLinearizable(t *testing.T) {
 		}
 		readers := []string{"a", "b", "c", "d", "e", "f"}
 		var answers []answer
-		var hedges, batches atomic.Int64
+		var hedges atomic.Int64
+		var sent traffic
 		for _, host := range readers {
 			c := w.clientWith(host, func(c *lookupclient.Config) {
 				c.HedgeAfter = time.Millisecond
 				c.Hooks.Hedge = func() { hedges.Add(1) }
-				c.Hooks.Call = func(x lookupclient.Call) {
-					if x.Method == apiv1.Placements_BatchLookup_FullMethodName && x.Err == nil {
-						batches.Add(1)
-					}
-				}
+				sent.count(c)
 			})
 			for range 4 {
 				tasks.Go(func() {
@@ -141,8 +137,8 @@ func TestClient_Hedge_Turmoil_LookUpsAreLinearizable(t *testing.T) {
 				}
 			}
 		}
-		t.Logf("%d placements, %d lookups, %d of them found no owner, %d calls were made twice, %d were for several", len(history), len(answers), absent, hedges.Load(), batches.Load())
-		if least := underrace.Rounds(50, 5); len(history) < least || absent < least || len(answers)-absent < least || min(hedges.Load(), batches.Load()) < int64(least)/3 {
+		t.Logf("%d placements, %d lookups, %d of them found no owner, %d calls were made twice, %d were unary", len(history), len(answers), absent, hedges.Load(), sent.rpcs.Load())
+		if least := underrace.Rounds(50, 5); len(history) < least || absent < least || len(answers)-absent < least || min(hedges.Load(), int64(len(answers))-sent.rpcs.Load()) < int64(least)/3 {
 			t.Error("too little happened")
 		}
 	})

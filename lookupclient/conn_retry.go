@@ -44,11 +44,11 @@ func (p backoffPolicy) next(e *Error) time.Duration {
 	if errors.Is(e, ErrOverloaded) && apiv1.LateIndex(e.Metadata) == 0 {
 		b, hintMax = p.overloaded, overloadedMax
 	}
-	requestedAt := min(e.RetryAfter, hintMax)
-	if requestedAt > 0 {
-		requestedAt = requestedAt*3/4 + rand.N(requestedAt/2+1)
+	hint := min(e.RetryAfter, hintMax)
+	if hint > 0 {
+		hint = hint*3/4 + rand.N(hint/2+1)
 	}
-	return max(b.NextBackOff(), requestedAt)
+	return max(b.NextBackOff(), hint)
 }
 
 // readResponse is a response that carries a log index.
@@ -62,60 +62,64 @@ var writesWithoutRequestID = map[string]bool{
 }
 
 // Invoke makes a unary call, with retries. If a write has no request ID, Invoke sends a copy with a
-// new one, so args can be reused. Do not modify responses: those of batched lookups share memory.
+// new one, so args can be reused. Do not modify responses: those that arrive together share memory.
 func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	if req, ok := args.(apiv1.Retried); ok {
+		args = proto.CloneOf(req)
+	}
+	return c.invokeOwned(ctx, method, args, reply, opts...)
+}
+
+// invokeOwned is like Invoke, but modifies the Retry field of args.
+func (c *Conn) invokeOwned(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	if c.tracing == nil {
-		return c.call(ctx, method, args, reply, opts...)
+		return c.call(ctx, method, args, reply, opts)
 	}
-	return c.tracing.call(ctx, method, args, reply, func(ctx context.Context) error { return c.call(ctx, method, args, reply, opts...) })
+	return c.tracing.call(ctx, method, args, reply, func(ctx context.Context) error { return c.call(ctx, method, args, reply, opts) })
 }
 
-// call makes a call, batching it if it is an eligible lookup.
-func (c *Conn) call(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	req, isLookup := args.(*apiv1.LookupRequest)
-	if response, ok := reply.(*apiv1.LookupResponse); ok && isLookup && c.batcher.eligible(ctx, req, opts) {
-		return c.batcher.lookup(ctx, req, response, func(ctx context.Context) error { return c.invoke(ctx, method, args, reply, opts...) })
-	}
-	return c.invoke(ctx, method, args, reply, opts...)
-}
-
-func (c *Conn) invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.config.Timeout)
-		defer cancel()
-	}
-	req, hasID := args.(apiv1.Retried)
-	if hasID {
-		req = c.withRequestID(ctx, req)
-		args = req
-	}
-	x := &retrier{
-		conn: c, method: method, req: req, idempotent: hasID || apiv1.Repeatable(args), isWrite: hasID || writesWithoutRequestID[method], backoff: newBackoffPolicy(),
-	}
+func (c *Conn) call(ctx context.Context, method string, args, reply any, opts []grpc.CallOption) (err error) {
 	begin := time.Now()
-	err := x.run(ctx, func() (metadata.MD, error) {
-		return c.attempt(ctx, x.attempts == c.config.Attempts, method, args, reply, opts)
-	})
-	if err == nil {
-		c.observeIndex(reply)
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		deadline = begin.Add(c.config.Timeout)
+	}
+	now := begin
+	if req, ok := args.(apiv1.Retried); ok && req.GetRetry().GetRequestId() == "" {
+		r := apiv1.RetryOf(req)
+		r.RequestId, r.KnownIndex = ulid.Make().String(), c.freshIndex(ctx, begin)
+		now = time.Now() // freshIndex may have made a call
+	}
+	attempts := 1
+	first := c.startPipelined(ctx, now, deadline, method, args, reply, opts)
+	if first.call == nil || !c.succeedsQuickly(ctx, first, deadline, method, args, reply) {
+		attempts, err = c.callWithRetries(ctx, first, deadline, method, args, reply, opts)
 	}
 	if h := c.config.Hooks.Call; h != nil {
-		call := Call{Method: method, Attempts: x.attempts, Err: err, Took: time.Since(begin)}
-		c.runCallback(ctx, func() { h(call) })
+		h(Call{Method: method, Attempts: attempts, Err: err, Took: time.Since(begin)})
 	}
 	return err
 }
 
-// withRequestID returns a copy of a write. If the write has no request ID, the copy gets one, along
-// with the log index that is known before the first attempt. Retries modify only the copy, because
-// the caller may reuse its request for another write.
-func (c *Conn) withRequestID(ctx context.Context, req apiv1.Retried) apiv1.Retried {
-	req = proto.CloneOf(req)
-	if r := apiv1.RetryOf(req); r.RequestId == "" {
-		r.RequestId, r.KnownIndex = ulid.Make().String(), c.freshIndex(ctx)
+func (c *Conn) callWithRetries(ctx context.Context, first firstAttempt, deadline time.Time, method string, args, reply any, opts []grpc.CallOption) (attempts int, err error) {
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline)
+		defer cancel()
 	}
-	return req
+	req, hasID := args.(apiv1.Retried)
+	x := &retrier{
+		conn: c, method: method, req: req, backoff: newBackoffPolicy(),
+		idempotent: hasID || apiv1.Repeatable(args), isWrite: hasID || writesWithoutRequestID[method],
+	}
+	err = x.run(ctx, first.call != nil, func() (metadata.MD, error) {
+		defer func() { first = firstAttempt{} }()
+		return c.attempt(ctx, first, x.attempts == c.config.Attempts, method, args, reply, opts)
+	})
+	if err == nil {
+		c.observeIndex(reply)
+	}
+	return x.attempts, err
 }
 
 // retrier retries one call for as long as that is safe, useful and within the configured limits.
@@ -132,11 +136,12 @@ type retrier struct {
 	unreachableSince time.Time // zero if the last attempt reached a server
 }
 
-// run calls attempt until it succeeds or should not be retried.
-func (x *retrier) run(ctx context.Context, attempt func() (metadata.MD, error)) error {
+// run calls attempt until it succeeds or should not be retried. If inFlight is set, the first
+// attempt has been sent already, so its outcome counts even if the client has been closed since.
+func (x *retrier) run(ctx context.Context, inFlight bool, attempt func() (metadata.MD, error)) error {
 	c := x.conn
-	for {
-		if c.closed.Load() {
+	for ; ; inFlight = false {
+		if c.closed.Load() && !inFlight {
 			return x.closedError()
 		}
 		x.attempts++
@@ -162,7 +167,7 @@ func (x *retrier) run(ctx context.Context, attempt func() (metadata.MD, error)) 
 			return x.last
 		}
 		if h := c.config.Hooks.Retry; h != nil {
-			c.runCallback(ctx, func() { h(e.Reason) })
+			h(e.Reason)
 		}
 		if x.req != nil {
 			x.updateRequest(e)
@@ -199,7 +204,7 @@ func (x *retrier) closedError() error {
 // attempt is conclusive. An earlier error is also kept if this attempt was merely interrupted by
 // ctx, which is less informative.
 func (x *retrier) recordFailure(ctx context.Context, e *Error) {
-	x.conn.runCallback(ctx, func() { x.conn.warnings.failed(x.method, e) })
+	x.conn.warnings.failed(x.method, e)
 	if x.last == nil || !isUnknown(x.last) && !e.interrupted(ctx) || e.conclusive() {
 		x.last = e
 	}

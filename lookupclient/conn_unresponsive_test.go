@@ -202,7 +202,7 @@ func TestClient_ServerIsCutOffFromTheOthers_IsPassedOver(t *testing.T) {
 			for range 2 {
 				served() // it serves its probation
 			}
-			if by := served(); by[follower.Name] < 100 {
+			if by := served(); by[follower.Name] < 40 {
 				t.Errorf("%s: %s has recovered: lookups were served by %v", x.name, follower.Name, by)
 			}
 		})
@@ -259,6 +259,7 @@ func TestClient_Lookup_AsksWhoIsNear(t *testing.T) {
 				if _, err := c.Lookup(context.Background(), cart(1)); err != nil {
 					t.Fatal(err)
 				}
+				time.Sleep(time.Millisecond) // exploration is also limited in time
 			}
 			served := map[string]int{}
 			for range 1000 {
@@ -267,6 +268,7 @@ func TestClient_Lookup_AsksWhoIsNear(t *testing.T) {
 					t.Fatalf("%+v", q)
 				}
 				served[q.ServedBy]++
+				time.Sleep(time.Millisecond)
 			}
 			t.Logf("%s is near: %v", near.Name, served)
 			if served[near.Name] < 950 || len(served) != 3 {

@@ -7,8 +7,7 @@ import (
 )
 
 // Hooks are callbacks for collecting client metrics. Each may be nil. They run concurrently on the
-// callers' goroutines, and must be fast. For batched lookups, one caller's goroutine runs the hooks
-// when the batch completes.
+// callers' goroutines, and must be fast.
 type Hooks struct {
 	// Lookup is called for each identity passed to Lookup, LookupAt or LookupAll, with the result
 	// and the duration of the call. p.Cached and p.Level show where the result came from.

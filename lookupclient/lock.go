@@ -161,7 +161,6 @@ const (
 // TTL from the time of the request, so each call waits for at most half a TTL. All calls share one
 // request ID, so a call that an unresponsive server delivers late creates no new claim.
 func (s *Session) requestLock(ctx context.Context, l *Lock, o LockOptions, wait bool) error {
-	api := apiv1.NewLocksClient(s.client.conn)
 	waitPerCall, margin := min(s.ttl/2, acquireWaitMax), s.client.conn.config.Timeout
 	if wait {
 		margin = max(margin, s.ttl) // keep the place in the queue until the session itself would expire
@@ -169,14 +168,15 @@ func (s *Session) requestLock(ctx context.Context, l *Lock, o LockOptions, wait 
 	for {
 		req := &apiv1.AcquireLockRequest{
 			Name: l.Name, Session: uint64(s.id), Mode: apiv1.LockMode_Name(o.Mode), Permits: o.Permits, Delay: durationpb.New(o.Delay), Stay: wait,
-			Retry: &apiv1.Retry{RequestId: l.requestID, KnownIndex: s.client.conn.freshIndex(ctx)},
+			Retry: &apiv1.Retry{RequestId: l.requestID, KnownIndex: s.client.conn.freshIndex(ctx, time.Now())},
 		}
 		if wait {
 			req.Wait = durationpb.New(waitPerCall)
 		}
 		requestedAt := s.now() // read the clock before sending
 		call, cancel := context.WithTimeoutCause(ctx, waitPerCall+margin, errCallTimeout)
-		resp, err := api.AcquireLock(call, req)
+		resp := &apiv1.AcquireLockResponse{}
+		err := s.client.conn.invokeOwned(call, apiv1.Locks_AcquireLock_FullMethodName, req, resp)
 		cancel()
 		l.claimed = l.claimed || mayHaveClaimed(err)
 		if ctx.Err() != nil && (err == nil || !errors.Is(err, ErrLockHeld)) {
@@ -243,9 +243,10 @@ func (s *Session) cancelClaim(ctx context.Context, l *Lock) error {
 // flight through another server is rejected.
 func (l *Lock) sendRelease(ctx context.Context) (done bool, err error) {
 	s := l.session
-	_, err = apiv1.NewLocksClient(s.client.conn).ReleaseLock(ctx, &apiv1.ReleaseLockRequest{
-		Name: l.Name, Session: uint64(s.id), Token: uint64(l.Token), Cancels: l.requestID,
-	})
+	req := &apiv1.ReleaseLockRequest{
+		Name: l.Name, Session: uint64(s.id), Token: uint64(l.Token), Cancels: l.requestID, Retry: &apiv1.Retry{},
+	}
+	err = s.client.conn.invokeOwned(ctx, apiv1.Locks_ReleaseLock_FullMethodName, req, &apiv1.ReleaseLockResponse{})
 	done = err == nil || errors.Is(err, ErrLockLost) || errors.Is(err, ErrLockNotFound)
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -47,6 +47,16 @@ func clientMutants() []Mutant {
 			},
 		},
 		{
+			Name: "pipeline-wrong-item", About: "a client gives a result on a pipeline to an older call in flight", Checkers: append([]string{"lock"}, wrongResult...),
+			patches: []patch{{"lookupclient/internal/pipeline/stream.go", "			calls = append(calls, s.inFlight[r.Id])\n",
+				"			if s.inFlight[r.Id] != nil {\n				for id, c := range s.inFlight {\n					if id < r.Id {\n						s.inFlight[id], s.inFlight[r.Id] = s.inFlight[r.Id], c\n						break\n					}\n				}\n			}\n			calls = append(calls, s.inFlight[r.Id])\n"}},
+		},
+		{
+			Name: "pipeline-applies-twice", About: "after a pipeline breaks, a client sends its calls again as new requests", Checkers: append([]string{"lock"}, wrongResult...),
+			patches: []patch{{"lookupclient/conn_attempt.go", "	if !pipelined {\n",
+				"	if req, ok := args.(apiv1.Retried); ok && pipelined && apiv1.HidesOutcome(err) {\n		id := []byte(req.GetRetry().RequestId)\n		id[12], id[13], id[14] = 'Z', 'Z', 'Z'\n		req.GetRetry().RequestId, pipelined = string(id), false\n		r.NotSent()\n	}\n	if !pipelined {\n"}},
+		},
+		{
 			Name: "cache-believed", About: "a client keeps serving from its cache although it no longer receives invalidations", Checkers: []string{"order", "linearizable"},
 			Package: "lookupclient", Test: "TestCache_CutOff_IsNotAskedAndCatchesUp",
 			patches: []patch{{"lookupclient/client_cachewatch.go", "syncedAt > 0 && w.now()-syncedAt < watchIdleTimeout", "syncedAt > 0"}},

@@ -86,7 +86,13 @@ func (p *picker) choose(r *Route, turn uint32) *readyServer {
 	if stats := r.Stats; stats != nil {
 		stats.mu.Lock()
 		defer stats.mu.Unlock()
+		if !slices.Equal(stats.connected, p.servers) {
+			stats.connected, stats.sticky.valid = p.servers, false
+		}
 		switch {
+		case r.Explore:
+			stats.sticky.turn++
+			allowed, turn = stats.healthy(p.servers, r.allows), stats.sticky.turn
 		case r.PreferLeader:
 			allowed = stats.leaderOrHealthy(p.servers, r.allows)
 		case !r.PreferNear:

@@ -14,12 +14,28 @@ type Route struct {
 	Stats        *ServerStats // if not nil, prefer healthy servers
 	PreferNear   bool         // with Stats: prefer servers with low latency
 	PreferLeader bool         // with Stats: prefer the leader, if it is known
+	Explore      bool         // with Stats: use the next healthy server, whatever its latency
 	Avoid        string       // never use this address
 	only         string       // use only this address
 
 	sent   atomic.Int32 // picks that have sent bytes, or still may
 	chosen atomic.Pointer[string]
 	onPick atomic.Pointer[func()] // if set, called each time a server is picked
+}
+
+// Only returns a route that allows one server.
+func Only(address string) *Route { return &Route{only: address} }
+
+// SentTo records that the call has gone to a server without the picker, on a stream.
+func (r *Route) SentTo(address string) {
+	r.chosen.Store(&address)
+	r.sent.Add(1)
+}
+
+// NotSent reverts [Route.SentTo] after the server has declined the call.
+func (r *Route) NotSent() {
+	r.chosen.Store(nil)
+	r.sent.Add(-1)
 }
 
 // Server returns the address that the call went to, or "" if no server has been picked yet.

@@ -23,15 +23,19 @@ type ServerStats struct {
 	mu      sync.Mutex
 	servers map[string]*serverStat // by address; bounded by the number of known servers
 	leader  string                 // the leader's address; empty if unknown
+
+	connected []readyServer // as of the latest pick
+	sticky    stickyChoice
 }
 
 // serverStat is the state of one server.
 type serverStat struct {
-	latency   time.Duration // smoothed; zero until measured
-	unhealthy bool          // it stalled a lookup or reported not ready, and has not recovered
-	probedAt  time.Time     // time of the last probe while unhealthy
-	probation int           // lookups that it must still serve before it can be near
-	responses uint64        // number of responses of any kind
+	latency      time.Duration // smoothed; zero until measured
+	unhealthy    bool          // it stalled a lookup or reported not ready, and has not recovered
+	probedAt     time.Time     // time of the last probe while unhealthy
+	probation    int           // lookups that it must still serve before it can be near
+	servedLookup bool
+	responses    uint64 // number of responses of any kind
 }
 
 // NewServerStats returns an empty ServerStats.
@@ -110,7 +114,10 @@ func (st *ServerStats) ObserveLookup(address string, took time.Duration) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	x := st.get(address)
-	x.responses, x.unhealthy, x.probation = x.responses+1, false, max(0, x.probation-1)
+	if took > 0 || x.unhealthy || x.probation > 0 || !x.servedLookup {
+		st.sticky.valid = false
+	}
+	x.responses, x.unhealthy, x.probation, x.servedLookup = x.responses+1, false, max(0, x.probation-1), true
 	switch {
 	case took <= 0:
 	case x.latency == 0:
@@ -128,7 +135,10 @@ func (st *ServerStats) ObserveResponse(address string, ready bool) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	x := st.get(address)
-	x.responses, x.unhealthy = x.responses+1, x.unhealthy && !ready
+	x.responses++
+	if x.unhealthy && ready {
+		x.unhealthy, st.sticky.valid = false, false
+	}
 }
 
 // responseCount returns the number of responses received from a server.
@@ -145,6 +155,7 @@ func (st *ServerStats) MarkUnhealthy(address string) {
 	defer st.mu.Unlock()
 	x := st.get(address)
 	x.unhealthy, x.probation, x.probedAt = true, probationLookups, time.Now()
+	st.sticky.valid = false
 }
 
 // dueForProbe returns the unhealthy servers that were not probed recently, and marks them as

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,35 +16,69 @@ import (
 	oteltrace "go.opentelemetry.io/otel/trace"
 
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
 )
 
-// batchingWorld runs f with a cluster that is 1 ms away, a member, 100 placements, and a client
-// whose calls are counted by method.
-func batchingWorld(t *testing.T, f func(t *testing.T, w *world, c *lookupclient.Client, calls func(method string) int64)) {
-	batchingWorldWith(t, nil, nil, f)
+// traffic counts the HTTP/2 frames that a client writes.
+type traffic struct {
+	rpcs atomic.Int64 // HEADERS frames: each starts a unary call or a stream
+	data atomic.Int64 // DATA frames
 }
 
-// batchingWorldWith is like batchingWorld, but can modify the configs of the servers and the
-// client.
-func batchingWorldWith(
-	t *testing.T, servers func(*raftnode.Config), client func(*lookupclient.Config), f func(t *testing.T, w *world, c *lookupclient.Client, calls func(method string) int64),
+// count makes a client report to x.
+func (x *traffic) count(c *lookupclient.Config) {
+	dial := c.Dial
+	c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+		conn, err := dial(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		const preface = 24
+		return &countingConn{Conn: conn, traffic: x, skip: preface}, nil
+	}
+}
+
+type countingConn struct {
+	net.Conn
+	traffic *traffic
+	skip    int // bytes until the next frame header
+	header  []byte
+}
+
+func (c *countingConn) Write(b []byte) (int, error) {
+	for _, x := range b {
+		if c.skip > 0 {
+			c.skip--
+		} else if c.header = append(c.header, x); len(c.header) == 9 {
+			c.skip = int(c.header[0])<<16 | int(c.header[1])<<8 | int(c.header[2])
+			switch c.header[3] {
+			case 0:
+				c.traffic.data.Add(1)
+			case 1:
+				c.traffic.rpcs.Add(1)
+			}
+			c.header = c.header[:0]
+		}
+	}
+	return c.Conn.Write(b)
+}
+
+// pipelineWorld runs f with a cluster that is 1 ms away, a member, 100 placements, and a client that
+// has open pipelines. sent counts the client's traffic from then on.
+func pipelineWorld(t *testing.T, f func(t *testing.T, w *world, c *lookupclient.Client, sent *traffic)) {
+	pipelineWorldWith(t, nil, nil, f)
+}
+
+// pipelineWorldWith is like pipelineWorld, but can modify the configs of the servers and the client.
+func pipelineWorldWith(
+	t *testing.T, servers func(*raftnode.Config), client func(*lookupclient.Config), f func(*testing.T, *world, *lookupclient.Client, *traffic),
 ) {
 	bubbleWith(t, 3, servers, func(t *testing.T, w *world) {
 		w.member("m", nil)
-		var singles, batches atomic.Int64
+		var sent traffic
 		c := w.clientWith("client", func(c *lookupclient.Config) {
-			c.Hooks.Call = func(x lookupclient.Call) {
-				switch x.Method {
-				case apiv1.Placements_Lookup_FullMethodName:
-					singles.Add(1)
-				case apiv1.Placements_BatchLookup_FullMethodName:
-					batches.Add(1)
-				}
-			}
-			if client != nil {
+			if sent.count(c); client != nil {
 				client(c)
 			}
 		})
@@ -53,20 +88,33 @@ func batchingWorldWith(
 		if _, err := c.PlaceAll(context.Background(), carts(100)); err != nil {
 			t.Fatal(err)
 		}
-		for n := range 300 { // until every server is connected and has a read lease
-			lookup(t, c, cart(n%100))
+		for n := range 300 { // until every server has a read lease, and the leader is known
+			if lookup(t, c, cart(n%100)); n%10 == 0 {
+				mustPlace(t, c, cart(n%100))
+			}
 			time.Sleep(10 * time.Millisecond)
 		}
-		singles.Store(0)
-		batches.Store(0)
-		f(t, w, c, func(method string) int64 {
-			return map[string]*atomic.Int64{"Lookup": &singles, "BatchLookup": &batches}[method].Load()
-		})
+		time.Sleep(250 * time.Millisecond) // the client then chooses a server, and stays with it for as long
+		for n := range 5 {
+			lookup(t, c, cart(n))
+		}
+		sent.rpcs.Store(0)
+		sent.data.Store(0)
+		f(t, w, c, &sent)
 	})
 }
 
-func TestBatching_ManyAtOnce_GoTogether(t *testing.T) {
-	batchingWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, calls func(string) int64) {
+func mustPlace(t *testing.T, c *lookupclient.Client, id placement.Identity) (lookupclient.Placement, bool) {
+	t.Helper()
+	p, created, err := c.Place(t.Context(), id)
+	if err != nil || p.Identity != id {
+		t.Errorf("Place(%v) = %+v, %v", id, p, err)
+	}
+	return p, created
+}
+
+func TestPipeline_ManyAtOnce_GoTogether(t *testing.T) {
+	pipelineWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, sent *traffic) {
 		var tasks sync.WaitGroup
 		begin := time.Now()
 		for n := range 5000 {
@@ -80,34 +128,15 @@ func TestBatching_ManyAtOnce_GoTogether(t *testing.T) {
 		if took := time.Since(begin); took > 10*time.Millisecond {
 			t.Errorf("5,000 lookups took %v", took)
 		}
-		if alone, together := calls("Lookup"), calls("BatchLookup"); alone > 10 || together > 10 {
-			t.Errorf("5,000 lookups were %d calls alone and %d for several", alone, together)
+		if rpcs, frames := sent.rpcs.Load(), sent.data.Load(); rpcs > 2 || frames > 2500 {
+			t.Errorf("5,000 lookups took %d RPCs and %d frames", rpcs, frames)
 		}
 	})
 }
 
-// With one or two callers, each lookup is sent immediately in its own call.
-func TestBatching_FewCallers_GoAlone(t *testing.T) {
-	batchingWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, calls func(string) int64) {
-		var tasks sync.WaitGroup
-		for range 2 {
-			tasks.Go(func() {
-				for n := range 50 {
-					lookup(t, c, cart(n))
-				}
-			})
-		}
-		tasks.Wait()
-		if alone, together := calls("Lookup"), calls("BatchLookup"); alone != 100 || together != 0 {
-			t.Errorf("100 lookups were %d calls alone and %d for several", alone, together)
-		}
-	})
-}
-
-// Two slow calls in flight force other lookups into batches. A single further caller pays the batch
-// delay only once.
-func TestBatching_TwoWait_ThirdIsAsFast(t *testing.T) {
-	batchingWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ func(string) int64) {
+// Slow calls in flight do not delay a later one.
+func TestPipeline_TwoWait_ThirdIsAsFast(t *testing.T) {
+	pipelineWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		ready := make(chan struct{})
 		w.member("slow", func(c *lookupclient.MemberConfig) {
 			c.Kinds = map[string]lookupclient.Kind{"slow": {Activate: func(context.Context, *lookupclient.Activation) error { <-ready; return nil }, Run: w.run("slow")}}
@@ -138,11 +167,10 @@ func TestBatching_TwoWait_ThirdIsAsFast(t *testing.T) {
 	})
 }
 
-// A lookup without a deadline takes at most Config.Timeout in total, however long the hedging delay
-// of its batch is.
-func TestBatching_NobodyAnswers_TimeoutIsKept(t *testing.T) {
+// A lookup without a deadline takes at most Config.Timeout, however long the hedging delay is.
+func TestPipeline_NobodyAnswers_TimeoutIsKept(t *testing.T) {
 	patient := func(c *lookupclient.Config) { c.HedgeAfter, c.Timeout = 10*time.Second, 5*time.Second }
-	batchingWorldWith(t, nil, patient, func(t *testing.T, w *world, c *lookupclient.Client, _ func(string) int64) {
+	pipelineWorldWith(t, nil, patient, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		for _, s := range w.c.Servers {
 			w.c.Network.Cut(s.Host, "client", true)
 		}
@@ -160,14 +188,13 @@ func TestBatching_NobodyAnswers_TimeoutIsKept(t *testing.T) {
 	})
 }
 
-// If a server must contact distant peers before it responds, the batch timeout grows to allow for
-// that.
-func TestBatching_AnswersTakeLong_AreWaitedFor(t *testing.T) {
+// Lookups stay on the pipeline if the server must contact distant peers before it responds.
+func TestPipeline_AnswersTakeLong_AreWaitedFor(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	everyTime := func(c *raftnode.Config) { c.NoReadLeases = true }
-	batchingWorldWith(t, everyTime, nil, func(t *testing.T, w *world, c *lookupclient.Client, calls func(string) int64) {
+	pipelineWorldWith(t, everyTime, nil, func(t *testing.T, w *world, c *lookupclient.Client, sent *traffic) {
 		for _, a := range w.c.Servers {
 			for _, b := range w.c.Servers {
 				if a != b {
@@ -185,17 +212,15 @@ func TestBatching_AnswersTakeLong_AreWaitedFor(t *testing.T) {
 			})
 		}
 		tasks.Wait()
-		// About a fifth are unbatched, depending on the scheduler. If batches timed out, nearly all
-		// would be.
-		if alone, together := calls("Lookup"), calls("BatchLookup"); alone > 1000 {
-			t.Errorf("2,000 lookups were %d calls alone and %d for several", alone, together)
+		if rpcs := sent.rpcs.Load(); rpcs > 1000 { // some are hedged, or wait for a pipeline to open
+			t.Errorf("2,000 lookups took %d RPCs", rpcs)
 		}
 	})
 }
 
-// An oversized key fails only its own lookup, and the others are still batched.
-func TestBatching_KeyIsFarTooLong_OthersGoTogether(t *testing.T) {
-	batchingWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, calls func(string) int64) {
+// An oversized key fails only its own lookup, and the others are still pipelined.
+func TestPipeline_KeyIsFarTooLong_OthersGoTogether(t *testing.T) {
+	pipelineWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, sent *traffic) {
 		long := placement.Identity{Kind: "cart", Key: strings.Repeat("x", 5<<20)}
 		var tasks sync.WaitGroup
 		for n := range 1000 {
@@ -208,22 +233,32 @@ func TestBatching_KeyIsFarTooLong_OthersGoTogether(t *testing.T) {
 			})
 		}
 		tasks.Wait()
-		if alone := calls("Lookup"); alone > 10 {
+		if alone := sent.rpcs.Load(); alone > 10 {
 			t.Errorf("%d lookups went alone", alone)
 		}
 	})
 }
 
-// A batch inherits the sampling decision of its first lookup. Sampled lookups are not batched, so
-// no batch is traced.
-func TestBatching_CallersAreNotSampled_NothingIsTraced(t *testing.T) {
+// A lookup that the client does not sample is pipelined, and the server does not sample it either.
+func TestPipeline_CallersAreNotSampled_NothingIsTraced(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	traced := func(c *lookupclient.Config) {
 		c.TracerProvider = sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans))
 	}
-	batchingWorldWith(t, nil, traced, func(t *testing.T, _ *world, c *lookupclient.Client, calls func(string) int64) {
-		spans.Reset()
+	serverSpans := tracetest.NewSpanRecorder()
+	servers := func(c *raftnode.Config) {
+		c.TracerProvider = sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(serverSpans))
+	}
+	pipelineWorldWith(t, servers, traced, func(t *testing.T, _ *world, c *lookupclient.Client, sent *traffic) {
 		unsampled := oteltrace.NewSpanContext(oteltrace.SpanContextConfig{TraceID: oteltrace.TraceID{1}, SpanID: oteltrace.SpanID{1}})
+		for n := range 5 { // sampled calls are unary, so no pipeline is open yet
+			if _, err := c.Lookup(oteltrace.ContextWithSpanContext(t.Context(), unsampled), cart(n)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		spans.Reset()
+		serverSpans.Reset()
+		sent.rpcs.Store(0)
 		var tasks sync.WaitGroup
 		for n := range 1000 {
 			tasks.Go(func() {
@@ -233,15 +268,21 @@ func TestBatching_CallersAreNotSampled_NothingIsTraced(t *testing.T) {
 			})
 		}
 		tasks.Wait()
-		if n := len(spans.Ended()); n > 0 || calls("BatchLookup") == 0 {
-			t.Errorf("%d spans, of %d batches and %d lookups alone", n, calls("BatchLookup"), calls("Lookup"))
+		traced := len(spans.Ended())
+		for _, s := range serverSpans.Ended() {
+			if strings.HasSuffix(s.Name(), "/Lookup") {
+				traced++
+			}
+		}
+		if traced > 0 || sent.rpcs.Load() > 10 {
+			t.Errorf("%d spans and %d RPCs", traced, sent.rpcs.Load())
 		}
 	})
 }
 
-// Lookups are batched if the application is traced but the client is not.
-func TestBatching_ProgramIsTraced_ClientIsNot_GoTogether(t *testing.T) {
-	batchingWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, calls func(string) int64) {
+// Lookups are pipelined if the application is traced but the client is not.
+func TestPipeline_ProgramIsTraced_ClientIsNot_GoTogether(t *testing.T) {
+	pipelineWorld(t, func(t *testing.T, _ *world, c *lookupclient.Client, sent *traffic) {
 		ctx, span := sdktrace.NewTracerProvider().Tracer("program").Start(t.Context(), "request")
 		defer span.End()
 		var tasks sync.WaitGroup
@@ -253,15 +294,15 @@ func TestBatching_ProgramIsTraced_ClientIsNot_GoTogether(t *testing.T) {
 			})
 		}
 		tasks.Wait()
-		if alone := calls("Lookup"); alone > 10 {
+		if alone := sent.rpcs.Load(); alone > 10 {
 			t.Errorf("%d of 1,000 lookups went alone", alone)
 		}
 	})
 }
 
 // An identity that is unsettled, not placed or invalid delays or fails only its own lookup.
-func TestBatching_SomeAreNotSettled_OthersDoNotWait(t *testing.T) {
-	batchingWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ func(string) int64) {
+func TestPipeline_SomeAreNotSettled_OthersDoNotWait(t *testing.T) {
+	pipelineWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		ready := make(chan struct{})
 		w.member("slow", func(c *lookupclient.MemberConfig) {
 			c.Kinds = map[string]lookupclient.Kind{"slow": {Activate: func(context.Context, *lookupclient.Activation) error { <-ready; return nil }, Run: w.run("slow")}}
@@ -299,9 +340,9 @@ func TestBatching_SomeAreNotSettled_OthersDoNotWait(t *testing.T) {
 	})
 }
 
-// A lookup is canceled only by its own context. The error is the same with and without batching.
-func TestBatching_ContextEnds_OnlyItsOwn(t *testing.T) {
-	batchingWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ func(string) int64) {
+// A lookup is canceled only by its own context.
+func TestPipeline_ContextEnds_OnlyItsOwn(t *testing.T) {
+	pipelineWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		for _, s := range w.c.Servers {
 			w.c.Network.Delay("client", s.Host, 20*time.Millisecond)
 		}
@@ -326,8 +367,8 @@ func TestBatching_ContextEnds_OnlyItsOwn(t *testing.T) {
 	})
 }
 
-func TestBatching_Closed_AllEnd(t *testing.T) {
-	batchingWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ func(string) int64) {
+func TestPipeline_Closed_AllEnd(t *testing.T) {
+	pipelineWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		for _, s := range w.c.Servers {
 			w.c.Network.Delay("client", s.Host, 20*time.Millisecond)
 		}
@@ -347,13 +388,12 @@ func TestBatching_Closed_AllEnd(t *testing.T) {
 	})
 }
 
-// During an election, while the chosen server is partitioned, batched lookups finish as quickly as
-// unbatched ones.
-func TestBatching_LeaderVanishes_LookupsGoOn(t *testing.T) {
+// During an election, while the chosen server is partitioned, pipelined lookups are hedged.
+func TestPipeline_LeaderVanishes_LookupsGoOn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	batchingWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ func(string) int64) {
+	pipelineWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
 		over := time.Now().Add(5 * time.Second)
 		var mu sync.Mutex
 		longest, count := time.Duration(0), 0
@@ -381,56 +421,28 @@ func TestBatching_LeaderVanishes_LookupsGoOn(t *testing.T) {
 	})
 }
 
-// Hooks run on a caller's goroutine, so the application can recover from their panics, as an HTTP
-// server does.
-func TestBatching_HookPanics_CallerMayRecover(t *testing.T) {
-	batchingWorld(t, func(t *testing.T, w *world, _ *lookupclient.Client, _ func(string) int64) {
-		c := w.clientWith("other", func(c *lookupclient.Config) {
-			c.Hooks.Call = func(x lookupclient.Call) {
-				if x.Method == apiv1.Placements_BatchLookup_FullMethodName {
-					panic("a hook")
-				}
-			}
-		})
-		lookup(t, c, cart(0))
-		var tasks sync.WaitGroup
-		var caught, answered atomic.Int64
-		for n := range 100 {
-			tasks.Go(func() {
-				defer func() {
-					if recover() != nil {
-						caught.Add(1)
-					}
-				}()
-				lookup(t, c, cart(n))
-				answered.Add(1)
-			})
-		}
-		tasks.Wait()
-		if caught.Load() == 0 || answered.Load() < 90 || caught.Load()+answered.Load() != 100 {
-			t.Errorf("of 100 lookups %d were answered, and %d had the hook's panic", answered.Load(), caught.Load())
-		}
-	})
-}
-
 // No hook runs after all calls have returned, even if the callers gave up or a hook closed the
 // client.
-func TestBatching_CallsHaveReturned_HooksAreSilent(t *testing.T) {
-	batchingWorld(t, func(t *testing.T, w *world, _ *lookupclient.Client, _ func(string) int64) {
+func TestPipeline_CallsHaveReturned_HooksAreSilent(t *testing.T) {
+	pipelineWorld(t, func(t *testing.T, w *world, _ *lookupclient.Client, _ *traffic) {
 		for _, byHook := range []bool{false, true} {
-			var over atomic.Bool
+			var armed, over atomic.Bool
 			var c *lookupclient.Client
 			c = w.clientWith("other", func(config *lookupclient.Config) {
 				config.Hooks.Call = func(x lookupclient.Call) {
 					if over.Load() {
 						t.Errorf("told of %+v", x)
 					}
-					if byHook && x.Method == apiv1.Placements_BatchLookup_FullMethodName {
+					if byHook && armed.Load() {
 						_ = c.Close()
 					}
 				}
 			})
-			lookup(t, c, cart(0))
+			for range 20 {
+				lookup(t, c, cart(0))
+				time.Sleep(time.Millisecond)
+			}
+			armed.Store(true)
 			for _, s := range w.c.Servers {
 				w.c.Network.Delay("other", s.Host, 20*time.Millisecond)
 			}

@@ -1,0 +1,137 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/balancer"
+	"github.com/berth/berth/lookupclient/internal/pipeline"
+)
+
+// The first attempt of a lookup, a placement or a lock operation goes on a pipeline if one is open.
+// If it succeeds quickly, that is all. Otherwise the retry loop adopts it as its first attempt, with
+// hedging and health probes. Retries and hedges are unary calls.
+
+// quickWait is how long a pipelined call is awaited before the retry loop adopts it.
+const quickWait = 100 * time.Millisecond
+
+// firstAttempt tells the retry loop how the first attempt of a call has started, or should start.
+// The zero value stands for an ordinary unary call.
+type firstAttempt struct {
+	call    *pipeline.Call // if not nil, the attempt is in flight
+	started time.Time
+	explore bool // the lookup should measure the latency of another server
+}
+
+// startPipelined starts a call on a pipeline, if that is possible.
+func (c *Conn) startPipelined(ctx context.Context, now, deadline time.Time, method string, args, reply any, opts []grpc.CallOption) firstAttempt {
+	if !pipeline.Carries(method, args, reply) || !onlyStaticOptions(opts) || ctx.Err() != nil || !now.Before(deadline) {
+		return firstAttempt{}
+	}
+	// A pipeline has no headers for one call: neither the caller's metadata nor a trace context.
+	if _, ok := metadata.FromOutgoingContext(ctx); ok || c.tracing != nil && trace.SpanFromContext(ctx).IsRecording() {
+		return firstAttempt{}
+	}
+	first, address := firstAttempt{started: now}, ""
+	if c.prefersNear(method, args) {
+		address, first.explore = c.stats.LookupServer(now)
+	} else {
+		address = c.stats.Leader()
+	}
+	if address != "" {
+		first.call = c.pipelines.Start(address, args, deadline.Sub(now), c.tracing != nil)
+	}
+	return first
+}
+
+// succeedsQuickly waits briefly for a pipelined call. If the call succeeds, it fills in reply.
+func (c *Conn) succeedsQuickly(ctx context.Context, first firstAttempt, deadline time.Time, method string, args, reply any) bool {
+	wait, hedged := min(quickWait, deadline.Sub(first.started)), c.mayHedge(method, args)
+	if hedged {
+		wait = min(wait, c.config.HedgeAfter)
+	}
+	if !first.call.Poll(ctx, wait, reply) {
+		return false
+	}
+	server, read := first.call.Server(), reply.(readResponse).GetRead()
+	if hedged {
+		c.hedgeBudget.countLookup()
+	}
+	if first.call.Alone() && measuresLatency(reply) {
+		c.stats.ObserveLookup(server, max(1, time.Since(first.started)))
+	}
+	if !hedgedMethods[method] && !servedByLeader(read) {
+		c.stats.SetLeader(server, false)
+	}
+	first.call.Release()
+	return true
+}
+
+// await waits for the attempt in flight. It returns false if there is none, or if no server has
+// started it. The caller then makes a unary call.
+func (f firstAttempt) await(ctx context.Context, r *balancer.Route, reply any) (started bool, err error) {
+	if f.call == nil {
+		return false, nil
+	}
+	if err = f.call.Wait(ctx, reply); err != pipeline.ErrDeclined {
+		return true, err
+	}
+	r.NotSent()
+	return false, nil
+}
+
+// elapsed returns how long the attempt has been in flight.
+func (f firstAttempt) elapsed() time.Duration {
+	if f.call == nil {
+		return 0
+	}
+	return time.Since(f.started)
+}
+
+// openPipeline opens a stream to a server of this client's cluster.
+func (c *Conn) openPipeline(ctx context.Context, address string) (pipeline.Transport, error) {
+	stream, err := apiv1.NewPipelineClient(c.cc).Exchange(c.withClusterID(balancer.Only(address).Context(ctx)))
+	if err != nil {
+		return nil, err
+	}
+	if _, err := stream.Recv(); err != nil {
+		return nil, err
+	}
+	if own, err := c.checkStreamClusterID(stream); !own {
+		return nil, errors.Join(errors.New("the server does not belong to the cluster"), err)
+	}
+	return stream, nil
+}
+
+// observeResults does once for a message what a unary call does for each response.
+func (c *Conn) observeResults(address string, batch *apiv1.ResultBatch) {
+	if batch.Read.GetLevel() == apiv1.Level_LEASED {
+		c.stats.ObserveLookup(address, 0)
+	} else {
+		c.stats.ObserveResponse(address, false)
+	}
+	if batch.Read != nil {
+		c.observeIndex(batch)
+	} else {
+		for _, r := range batch.Results {
+			c.observeOwnIndex(r.Lookup, r.Place, r.AcquireLock, r.ReleaseLock)
+		}
+	}
+	c.endpoints.MaybeRefresh()
+	c.prober.ProbeUnhealthy()
+}
+
+// observeOwnIndex records the log index of each response that has one.
+func (c *Conn) observeOwnIndex(responses ...readResponse) {
+	for _, r := range responses {
+		if r.GetRead() != nil {
+			c.observeIndex(r)
+		}
+	}
+}
