@@ -28,7 +28,7 @@ func reasonOf(err error) apiv1.Reason {
 	return r
 }
 
-// The three outcomes of a proposal stay apart.
+// The three outcomes of a proposal map to distinct errors.
 func TestOutcomeError_UnknownIsUnknown_AndNothingElseIs(t *testing.T) {
 	for _, tt := range []struct {
 		err  error
@@ -57,7 +57,7 @@ func TestOutcomeError_UnknownIsUnknown_AndNothingElseIs(t *testing.T) {
 	}
 }
 
-// An earlier attempt may have placed what this one did not even propose.
+// A rejected retry has an unknown outcome, because an earlier attempt may have placed the identity.
 func TestPlacing_RefusedWhenMadeAgain_OutcomeIsUnknown(t *testing.T) {
 	for _, err := range []error{context.DeadlineExceeded, group.ErrQueueFull, group.ErrNotLeader} {
 		first, again := placeOp{}, placeOp{command: fsm.Command{Again: true}}
@@ -70,7 +70,7 @@ func TestPlacing_RefusedWhenMadeAgain_OutcomeIsUnknown(t *testing.T) {
 	}
 }
 
-// Every verdict has its reason, and only mistakes are INTERNAL.
+// Every verdict maps to a reason, and only bugs map to INTERNAL.
 func TestVerdictError_EveryVerdict(t *testing.T) {
 	want := map[placement.Verdict]apiv1.Reason{
 		placement.Done: "", placement.Already: "", placement.Unsettled: apiv1.ReasonUnsettled, placement.NotPlaced: apiv1.ReasonNotPlaced,
@@ -93,7 +93,7 @@ func TestVerdictError_EveryVerdict(t *testing.T) {
 		if w == apiv1.ReasonEpochMismatch && (data["epoch"] != "7" || data["member"] != "m1" || data["key"] != "a") {
 			t.Errorf("%v: metadata %v", v, data)
 		}
-		// A retry that came too late must not be tried for ever.
+		// A retry that came too late must not be retried forever.
 		if v == placement.Forgotten && data["forgotten"] == "" {
 			t.Errorf("%v: metadata %v", v, data)
 		}
@@ -121,7 +121,7 @@ func TestBudget_LeavesTimeForTheAnswer(t *testing.T) {
 	})
 }
 
-// Items of a batch have requests of their own, the same for each attempt.
+// Each item of a batch has its own request ID, which is the same in every attempt.
 func TestItemRequest_DistinctAndStable(t *testing.T) {
 	for _, base := range []snapshot.RequestID{{1}, {6: 0xff, 7: 0xff}, {0: 1, 7: 1}} {
 		seen := map[snapshot.RequestID]int{base: -1}
@@ -141,7 +141,7 @@ func TestItemRequest_DistinctAndStable(t *testing.T) {
 	}
 }
 
-// Every unary call of the contract has a response that a forwarding server can make.
+// A forwarding server can create the response of every leader-only method.
 func TestNewResponse_EveryMethod(t *testing.T) {
 	for method := range leaderOnly {
 		m, err := newResponse(method)
@@ -156,7 +156,7 @@ func TestNewResponse_EveryMethod(t *testing.T) {
 	}
 }
 
-// follower is a server whose group is without a leader, or has one elsewhere.
+// follower is a Backend that is not the leader.
 type follower struct {
 	Backend
 	quorum bool
@@ -172,7 +172,7 @@ func (f *follower) ReadView(ctx context.Context) (*snapshot.View, error) {
 	return nil, ctx.Err()
 }
 
-// A server without a cluster says so within the time that the caller has.
+// A server without a cluster reports that before the caller's deadline.
 func TestServer_NoCluster_SaysSoInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(&follower{}, nil)
@@ -204,17 +204,17 @@ func TestServer_NoCluster_SaysSoInTime(t *testing.T) {
 	})
 }
 
-// A change is named before its first attempt, and asked for again under its name. An outcome that
-// became unknown stays so, unless the state says what became of the request.
+// A write gets a request ID before its first attempt and keeps it for retries. An unknown outcome
+// stays unknown unless the state machine returns the request's result.
 func TestLeaderCall_Attempts(t *testing.T) {
 	unknown := fail(apiv1.ReasonOutcomeUnknown, nil, "x")
 	noLeader := outcomeError(group.ErrNotLeader)
 	for _, tt := range []struct {
 		name     string
 		req      proto.Message
-		attempts []error // the last one is repeated
+		attempts []error // the last one repeats
 		want     apiv1.Reason
-		tries    int // zero for as many as the time allows
+		tries    int // zero means until the deadline
 	}{
 		{"unknown, then done", &apiv1.PlaceRequest{}, []error{unknown, nil}, "", 2},
 		{"a removal with a name", &apiv1.RemoveRequest{Retry: &apiv1.Retry{RequestId: "01JD3VXK5N8Y2T3B4C5D6E7F8G"}}, []error{unknown, nil}, "", 2},
@@ -260,8 +260,8 @@ func TestLeaderCall_Attempts(t *testing.T) {
 	}
 }
 
-// What came from the way to the leader, and not from it, is unknown for a change that was sent, and
-// nothing for another, or a question.
+// A transport error means an unknown outcome for a write that was sent. For an unsent write or a
+// read, it means that nothing was changed.
 func TestLeaderCall_LeaderDoesNotAnswer(t *testing.T) {
 	for _, code := range []codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.Canceled} {
 		way := status.Error(code, "x")
@@ -303,7 +303,7 @@ func TestUnaryPeer_KnowsWhoForwarded(t *testing.T) {
 	}
 }
 
-// Of all phases one is answered as settled.
+// Only the settled phase yields no error.
 func TestSettled_EveryPhase(t *testing.T) {
 	id, owner := placement.Identity{Kind: "file", Key: "a"}, &placement.Member{ID: "m1"}
 	s := New(&follower{}, nil)

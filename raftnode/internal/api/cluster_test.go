@@ -7,8 +7,8 @@ import (
 	"github.com/berth/berth/raftnode/internal/group"
 )
 
-// A leader that is deposed and does not know it yet is the leader of its own term, not of the one
-// that Raft has heard of.
+// A leader that does not know yet that it was deposed reports its own term, not the later one that
+// Raft has seen.
 func TestLeading_RaftKnowsALaterTerm_TermIsTheTenures(t *testing.T) {
 	for _, tt := range []struct {
 		name   string

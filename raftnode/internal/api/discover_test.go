@@ -9,8 +9,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Those that vote come first, nobody is told of one that has not said where it is or takes no part,
-// and there are few.
+// The list has voters first, omits servers without an address or outside the configuration, and is
+// bounded.
 func TestServersMessage_VotersFirst_AtMostSoMany(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
 	var servers []group.Server

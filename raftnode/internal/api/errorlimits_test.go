@@ -18,7 +18,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Whatever an error holds, it fits, and keeps what programs branch on.
+// Every error fits the limit and keeps the fields that programs branch on.
 func TestFitError_Property(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	text := func(limit int) string {

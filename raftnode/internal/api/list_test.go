@@ -14,7 +14,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// holder is a server that answers from a view.
+// holder is a Backend that serves reads from a fixed view.
 type holder struct {
 	follower
 	view *snapshot.View
@@ -22,8 +22,8 @@ type holder struct {
 
 func (h *holder) ReadView(context.Context) (*snapshot.View, error) { return h.view, nil }
 
-// listed is a state with so many placements: every tenth is pending, every hundredth of the kind
-// room, and one member has all.
+// listed returns a state with n placements on one member. Every tenth is pending, and every
+// hundredth has the kind room.
 func listed(t *testing.T, n int) *snapshot.Editor {
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(7, 1)
@@ -55,7 +55,7 @@ func place(e *snapshot.Editor, i int) {
 	e.Put(entry)
 }
 
-// all reads a list to its end.
+// all reads all pages of a list.
 func all(t *testing.T, s *Server, req *apiv1.ListRequest) (keys []string, pages int) {
 	t.Helper()
 	for {
@@ -76,8 +76,7 @@ func all(t *testing.T, s *Server, req *apiv1.ListRequest) (keys []string, pages 
 	}
 }
 
-// What a call looks at is bounded, whatever is wanted: a list that finds little goes on page by
-// page.
+// Each call scans a bounded number of records, so a selective filter takes several pages.
 func TestList_FewAreWanted_EachCallIsBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -86,7 +85,7 @@ func TestList_FewAreWanted_EachCallIsBounded(t *testing.T) {
 	s := New(&holder{view: e.Publish()}, nil)
 	for _, tt := range []struct {
 		req         *apiv1.ListRequest
-		want, pages int // pages: at least
+		want, pages int // pages is a minimum
 	}{
 		{&apiv1.ListRequest{Member: "m2"}, 0, 3},
 		{&apiv1.ListRequest{Prefix: "k12345", PageSize: 1000}, 11, 3},
@@ -127,8 +126,8 @@ func TestList_CountMore_SaysHowMany(t *testing.T) {
 	}
 }
 
-// All pages are as of the first one's index, whatever is placed meanwhile; and when that state is
-// gone, the error says so.
+// All pages show the index of the first page, despite later writes. Once that view has expired, the
+// error reports it.
 func TestList_StateMovesOn_PagesStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := listed(t, 300)
@@ -175,10 +174,10 @@ func TestList_StateMovesOn_PagesStay(t *testing.T) {
 func TestList_BadRequests_NameTheRule(t *testing.T) {
 	s := New(&holder{view: listed(t, 10).Publish()}, nil)
 	for rule, req := range map[string]*apiv1.ListRequest{
-		"phase":      {Phase: apiv1.Placement_ABSENT},
-		"phase 9":    {Phase: 9},
+		"phase":          {Phase: apiv1.Placement_ABSENT},
+		"phase 9":        {Phase: 9},
 		"invalid prefix": {Prefix: strings.Repeat("x", placement.KeyBytesMax+1)},
-		"page token": {PageToken: "AAAA"},
+		"page token":     {PageToken: "AAAA"},
 	} {
 		if _, err := s.List(t.Context(), req); reasonOf(err) != apiv1.ReasonInvalidArgument || !strings.Contains(err.Error(), rule) {
 			t.Errorf("%s: %v", rule, err)

@@ -18,7 +18,7 @@ func mustKeep(t *testing.T, p *listPins, c cursor) string {
 	return token
 }
 
-// One list has had its first page, or more, when other callers start theirs.
+// Other callers start lists after one list has served its first page, or more.
 func TestPins_OtherLists(t *testing.T) {
 	small, large := listed(t, 10).Publish(), listed(t, pinnedEntriesMax/pinnedViewsMin).Publish()
 	for _, tt := range []struct {

@@ -13,7 +13,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// One placement was made by one request, whatever became of those that it took part in before.
+// Exactly one request reports that it created a placement, regardless of its part in earlier
+// placements.
 func TestPlacing_Made_IsSaidToOneOfThose(t *testing.T) {
 	done := fsm.Result{Verdict: placement.Done, Entry: placement.Entry{Epoch: 7}}
 	other := fsm.Result{Verdict: placement.Already, Entry: placement.Entry{Epoch: 9}}
@@ -49,8 +50,8 @@ func TestPlacing_Made_IsSaidToOneOfThose(t *testing.T) {
 	}
 }
 
-// What a request has placed does not come back when somebody has ended it, also when the request
-// has not seen that it was settled.
+// A request does not recreate a placement that another caller ended, even if it never saw that
+// placement settled.
 func TestPlacing_Over_IsWhatWasSettledAndEnded(t *testing.T) {
 	done := fsm.Result{Verdict: placement.Done, Entry: placement.Entry{Epoch: 7}}
 	arrived := fsm.Result{Verdict: placement.Already, Entry: placement.Entry{Epoch: 7}}
@@ -75,9 +76,9 @@ func TestPlacing_Over_IsWhatWasSettledAndEnded(t *testing.T) {
 	}
 }
 
-// A request that has placed nothing yet is the one that places the identity when it is absent: the
-// call may be made again, and would place it once more else, after somebody has removed what the
-// first attempt made.
+// A request that has placed nothing yet keeps its ID when it places the absent identity. Otherwise
+// a retry could place the identity again after another caller removed the first attempt's
+// placement.
 func TestPlacing_Renew_RequestIsCarriedOutOnce(t *testing.T) {
 	done := fsm.Result{Verdict: placement.Done, Entry: placement.Entry{Epoch: 7}}
 	other := fsm.Result{Verdict: placement.Already, Entry: placement.Entry{Epoch: 9}}
@@ -111,7 +112,7 @@ func TestPlacing_Renew_RequestIsCarriedOutOnce(t *testing.T) {
 	}
 }
 
-// crowd is a state with so many members, none of which hosts carts.
+// crowd returns a state with n members, none of which hosts carts.
 func crowd(t *testing.T, n int) *snapshot.View {
 	t.Helper()
 	m := fsm.New(snapshot.Empty())
@@ -133,12 +134,12 @@ func crowd(t *testing.T, n int) *snapshot.View {
 	return m.Publish()
 }
 
-// Thousands of callers may ask again and again for what nobody hosts, while its hosts are being
-// started. What each is told costs the leader little, however many members there are.
+// Thousands of callers may retry a kind whose hosts are still starting. Building their error must
+// be cheap however many members there are.
 func TestNoEligible_ManyMembers_IsSaidQuickly(t *testing.T) {
 	took := func(members int) time.Duration {
 		v, least := crowd(t, members), time.Hour
-		for range 50 { // something else may want the processor
+		for range 50 { // take the fastest run, to exclude scheduling noise
 			begin := time.Now()
 			_ = noEligible(v, placement.Identity{Kind: "cart", Key: "42"}, nil)
 			least = min(least, time.Since(begin))
@@ -150,13 +151,13 @@ func TestNoEligible_ManyMembers_IsSaidQuickly(t *testing.T) {
 	}
 }
 
-// Who waits for members to end looks at the state whenever it changes, before the next entry is
-// carried out. A rack has many members.
+// ExpireMember checks its condition on every state change, before the next entry is applied. That
+// must be cheap even with many members.
 func TestExpire_ManyMembers_WaitingCostsLittle(t *testing.T) {
 	took := func(members int) time.Duration {
 		v, least := crowd(t, members), time.Hour
 		of := []uint64{uint64(liveIncarnations(v, "m7", nil)[0])}
-		for range 50 { // something else may want the processor
+		for range 50 { // take the fastest run, to exclude scheduling noise
 			begin := time.Now()
 			for range 100 {
 				if len(liveIncarnations(v, "m7", of)) != 1 || lastEndIndex(v, "m7", of) != 0 || len(liveIncarnations(v, "m8", of)) != 0 {
@@ -172,8 +173,8 @@ func TestExpire_ManyMembers_WaitingCostsLittle(t *testing.T) {
 	}
 }
 
-// "Nothing was changed" is not said of what was carried out, when the leader lost its tenure while
-// it waited for the owner.
+// If the tenure ends while an applied Place waits for its owner, the error must not claim that
+// nothing was changed.
 func TestPlacing_TenureEndsWhileItWaits_OutcomeIsUnknown(t *testing.T) {
 	done := fsm.Result{Verdict: placement.Done, Entry: placement.Entry{Epoch: 7}}
 	arrived := fsm.Result{Verdict: placement.Already, Entry: placement.Entry{Epoch: 9}}

@@ -9,7 +9,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// stepped is a state machine with one member, which a test gives one command after the other.
+// stepped is a state machine with one member, which a test drives command by command.
 type stepped struct {
 	*fsm.Machine
 	t              *testing.T
@@ -45,7 +45,7 @@ func (m *stepped) do(c fsm.Command) fsm.Result {
 	return out.Results[0]
 }
 
-// take carries out the command of an attempt, and gives it the result.
+// take applies the command of an attempt and hands it the result.
 func (m *stepped) take(p *placeOp) {
 	m.t.Helper()
 	if err := p.handleResult(m.do(p.command), nil); err != nil {
@@ -53,9 +53,9 @@ func (m *stepped) take(p *placeOp) {
 	}
 }
 
-// What a call has placed comes to nothing, and its first attempt stands still before it places the
-// identity again. Meanwhile the second attempt is answered, with a placement of its own or with
-// somebody else's, and that is removed. It stays so.
+// A call's placement fails, and its first attempt stalls before it places the identity again.
+// Meanwhile the second attempt succeeds, with its own placement or another caller's, and that
+// placement is removed. The first attempt must not bring it back.
 func TestPlacing_AttemptStandsStillBeforeItPlacesAgain_RemovedStaysRemoved(t *testing.T) {
 	for name, others := range map[string]bool{"its own": false, "somebody else's": true} {
 		m := newStepped(t)
@@ -88,8 +88,8 @@ func TestPlacing_AttemptStandsStillBeforeItPlacesAgain_RemovedStaysRemoved(t *te
 	}
 }
 
-// A removal is in the way of the second attempt of a call. It waits for that, makes the placement,
-// and its answer is lost. The third one is answered.
+// The second attempt of a call waits for a removal and then places the identity, but its response
+// is lost. The third attempt must report that the call created the placement.
 func TestPlacing_RemovalWasInTheWayOfALaterAttempt_NextOneSaysCreated(t *testing.T) {
 	m := newStepped(t)
 	id, inc, do, take := m.id, m.member, m.do, m.take
@@ -100,7 +100,7 @@ func TestPlacing_RemovalWasInTheWayOfALaterAttempt_NextOneSaysCreated(t *testing
 	second, third := &placeOp{id: id, command: again}, &placeOp{id: id, command: again}
 	take(second)
 	m.barrier = m.index
-	second.renew() // as restart does when the removal is complete
+	second.renew() // as happens once the removal is complete
 	take(second)
 	do(fsm.Command{Body: &fsm.Confirm{Identity: id, Incarnation: inc, Epoch: second.epoch}})
 	take(third)
@@ -116,13 +116,12 @@ func TestPlacing_RemovalWasInTheWayOfALaterAttempt_NextOneSaysCreated(t *testing
 	}
 }
 
-// A Move finds the identity absent, and stands still before its Place is proposed. Meanwhile
-// somebody else places the identity, and that is removed. It stays so, whatever the Move had seen
-// before.
+// A Move finds the identity absent and stalls before it proposes its Place. Meanwhile another
+// caller places the identity, and that placement is removed. The Move must not bring it back.
 func TestMoving_StandsStill_RemovedStaysRemoved(t *testing.T) {
 	complete := func(m *stepped) {
 		m.barrier = m.index
-		m.do(fsm.Command{Body: &fsm.Drain{Incarnation: m.member, Off: true}}) // any entry brings the barrier
+		m.do(fsm.Command{Body: &fsm.Drain{Incarnation: m.member, Off: true}}) // any entry carries the barrier
 	}
 	owned := func(m *stepped) {
 		e := m.do(fsm.Command{Body: &fsm.Place{Identity: m.id}}).Entry

@@ -30,7 +30,7 @@ func TestExports_ReadToTheEnd_IsTheState(t *testing.T) {
 	})
 }
 
-// Neither who reads nothing any more nor who went away keeps a state.
+// Neither a stalled reader nor a closed one retains its view.
 func TestExports_NotRead_IsGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := make(exportSlots, 2)

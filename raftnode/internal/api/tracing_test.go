@@ -9,7 +9,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// leaseholder answers by itself.
+// leaseholder is a Backend with a valid read lease.
 type leaseholder struct{ holder }
 
 func (h *leaseholder) Leased() (*snapshot.View, *group.ReadLease, lease.Instant) {
@@ -17,7 +17,7 @@ func (h *leaseholder) Leased() (*snapshot.View, *group.ReadLease, lease.Instant)
 }
 func (h *leaseholder) Looked(Path) {}
 
-// lookupAllocations is what a look-up under a lease allocated before there was tracing.
+// lookupAllocations is how many allocations an untraced lookup under a read lease needs.
 const lookupAllocations = 5
 
 func TestLookup_NotTraced_AllocatesNothingMore(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// A voter whose disk was lost, and that does not know it yet, has no part in what is committed:
-// when it ends, its former disk may come back, which lacks that.
+// A voter that has lost its disk, and does not know it yet, must not count toward a commit. Its old
+// disk may come back without those entries.
 func TestGroup_VoterLostItsDisk_DoesNotCount(t *testing.T) {
 	wiped := ""
 	bubble(t, 3, func(t *testing.T, c *cluster) {

@@ -19,11 +19,10 @@ import (
 	"github.com/berth/berth/raftnode/internal/group"
 )
 
-// floorBytes is the size of a log of the floor, which is written over and over.
+// floorBytes is the size of the baseline's log file, which is overwritten cyclically.
 const floorBytes = 16 << 20
 
-// floorLog is a file that is whole before it is measured, so that a write changes nothing but its
-// contents.
+// floorLog is a preallocated file, so that a write changes no metadata.
 type floorLog struct {
 	f  *os.File
 	at int64
@@ -55,9 +54,9 @@ func (l *floorLog) append(data []byte) error {
 	return datasync(l.f)
 }
 
-// benchFloor has a leader write batches of as many commands as there would be callers to its file
-// and to two followers, which write them to theirs and answer. A batch is done when the leader's
-// write is, and one of the followers'.
+// benchFloor measures the baseline without Raft. A leader writes batches of one command per caller
+// to its file and sends them to two followers, which write and acknowledge them. A batch is done
+// once the leader and one follower have written it.
 func benchFloor(b *testing.B, callers int) {
 	logs := []*floorLog{newFloorLog(b, "0"), newFloorLog(b, "1"), newFloorLog(b, "2")}
 	answers := make(chan uint64, 1024)
@@ -116,7 +115,7 @@ func benchFloor(b *testing.B, callers int) {
 	}
 }
 
-// floorFollower ends with its connection.
+// floorFollower runs a follower until its connection closes.
 func floorFollower(l net.Listener, log *floorLog) {
 	c, err := l.Accept()
 	_ = l.Close()
@@ -143,7 +142,7 @@ func floorFollower(l net.Listener, log *floorLog) {
 	}
 }
 
-// floorAnswers counts the answers of one follower; it ends with its connection.
+// floorAnswers counts the acknowledgments of one follower until its connection closes.
 func floorAnswers(c net.Conn, answers chan<- uint64) {
 	var b [256]byte
 	count := uint64(0)
@@ -157,9 +156,8 @@ func floorAnswers(c net.Conn, answers chan<- uint64) {
 	}
 }
 
-// library is hashicorp/raft as it is mostly used: raft-boltdb, one entry for each command. What
-// makes it fast with many callers is set: 512 entries in one message, and a buffer of as many
-// before the leader.
+// library is hashicorp/raft in its usual setup: raft-boltdb and one entry per command. It is tuned
+// for many callers, with 512 entries per request and an apply buffer of the same size.
 type library struct {
 	nodes  []*raft.Raft
 	close_ []func()

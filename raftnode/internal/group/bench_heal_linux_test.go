@@ -16,11 +16,10 @@ import (
 	"github.com/berth/berth/raftnode/internal/port"
 )
 
-// BenchmarkHeal cuts a follower off from the others for as long as the name says, and reports how
-// long it takes, from the moment at which packets pass again, until it has everything that was
-// committed meanwhile. The three servers are in one process and in three network namespaces that a
-// bridge connects, so packets are lost as they are when a cable is pulled. That needs root, and ip
-// of iproute2.
+// BenchmarkHeal partitions a follower for the time in the benchmark's name, and reports how long it
+// takes to catch up once packets pass again. The three servers run in one process, in three network
+// namespaces connected by a bridge, so packets are lost as if a cable were pulled. It needs root
+// and the ip command of iproute2.
 func BenchmarkHeal(b *testing.B) {
 	for _, x := range []struct {
 		outage time.Duration
@@ -39,8 +38,8 @@ func BenchmarkHeal(b *testing.B) {
 					victim = (victim + 1) % 3
 				}
 				lan.plug(victim, false)
-				// TCP sends again what was lost at times that double: where between two of them the
-				// outage ends is luck.
+				// TCP retransmits with exponential backoff, so randomize where in that cycle the
+				// outage ends.
 				outage := x.outage + rand.N(time.Second)
 				time.Sleep(outage / 2)
 				must(b, func() error {
@@ -66,10 +65,10 @@ func BenchmarkHeal(b *testing.B) {
 	}
 }
 
-// lan is a bridge with hosts on it, each a network namespace.
+// lan is a bridge with hosts, each in its own network namespace.
 type lan struct {
 	b      *testing.B
-	bridge int // the namespace that has the bridge
+	bridge int // the bridge's namespace
 	hosts  []*lanHost
 }
 
@@ -100,7 +99,7 @@ func newLAN(b *testing.B, n int) *lan {
 		l.ip(h.namespace, "link", "set", "eth0", "up")
 		l.plug(i, true)
 	}
-	// Hosts know each other's hardware address, as a router would: to ask for it again takes the
+	// Use static ARP entries, as a router's cache would: resolving an address again takes the
 	// kernel up to a second.
 	for i, h := range l.hosts {
 		for j, o := range l.hosts {
@@ -116,7 +115,7 @@ func hardware(host int) string { return fmt.Sprintf("02:00:00:00:00:%02x", host+
 
 func (l *lan) cable(host int) string { return fmt.Sprint("cable", host) }
 
-// plug connects a host to the bridge, or takes it off: its own end of the cable notices nothing.
+// plug connects a host to the bridge or disconnects it. The host's own interface stays up.
 func (l *lan) plug(host int, in bool) {
 	if in {
 		l.ip(l.bridge, "link", "set", l.cable(host), "master", "bridge0")
@@ -138,7 +137,7 @@ func (l *lan) ip(namespace int, args ...string) {
 	}
 }
 
-// newNamespace makes a network namespace, which lasts until the benchmark ends.
+// newNamespace creates a network namespace that lasts until the benchmark ends.
 func newNamespace(b *testing.B) int {
 	b.Helper()
 	fd := -1
@@ -155,7 +154,7 @@ func newNamespace(b *testing.B) int {
 	return fd
 }
 
-// within runs f in a network namespace; what it opens belongs there.
+// within runs f in a network namespace. Sockets that f opens belong to that namespace.
 func within(namespace int, f func() error) error {
 	return apart(func() error {
 		if err := unix.Setns(namespace, unix.CLONE_NEWNET); err != nil {
@@ -165,7 +164,7 @@ func within(namespace int, f func() error) error {
 	})
 }
 
-// apart runs f on a thread that ends with it.
+// apart runs f on a thread that exits afterwards.
 func apart(f func() error) error {
 	done := make(chan error)
 	go func() {
@@ -193,7 +192,7 @@ func (h *lanHost) Dial(ctx context.Context, address string) (c net.Conn, err err
 	return c, err
 }
 
-// Address is where others reach what listens.
+// Address returns the address at which other hosts reach a listener.
 func (h *lanHost) Address(listening net.Addr) string {
 	return fmt.Sprintf("%s:%d", h.ip, listening.(*net.TCPAddr).Port)
 }

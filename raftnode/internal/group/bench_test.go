@@ -21,13 +21,13 @@ import (
 	"github.com/berth/berth/raftnode/lease"
 )
 
-// The benchmarks run in real time, over TCP, on the disk of the temporary directory. What they
-// report is only good for comparison within one run: DESIGN.md, "Measured", has the ratios.
+// The benchmarks run in real time, over TCP, on the disk of the temporary directory. Compare their
+// results only within one run.
 
-// BenchmarkCommands is the throughput of a group of three in one process, with a growing number of
-// callers that each place an identity, confirm it, and take the next. Beside it are the library
-// alone, given each command as an entry of its own, and the floor: what three disks and two
-// connections allow to a program that does nothing else.
+// BenchmarkCommands measures the throughput of three servers in one process, for a growing number
+// of callers that each place and confirm identities in a loop. It compares the group with plain
+// hashicorp/raft, which gets one entry per command, and with the floor: what three disks and two
+// connections allow without Raft.
 func BenchmarkCommands(b *testing.B) {
 	var batcher *cluster3
 	var library *library
@@ -60,13 +60,13 @@ func BenchmarkCommands(b *testing.B) {
 	}
 }
 
-// commands is what one caller does.
+// commands generates the commands of one caller.
 type commands struct {
 	placing placement.Identity
 	confirm *fsm.Confirm
 }
 
-var identities atomic.Uint64 // so that no two callers ever place the same
+var identities atomic.Uint64 // so that no two callers place the same identity
 
 func (c *commands) next() ([]byte, error) {
 	if c.confirm != nil {
@@ -104,8 +104,7 @@ func loadCommands(b *testing.B, callers int, propose func(context.Context, []byt
 	})
 }
 
-// load has callers do something b.N times between them, each one thing at a time, and reports how
-// that went.
+// load runs b.N operations, spread over concurrent callers, and reports the results.
 func load(b *testing.B, callers int, unit string, do func(caller int) error) {
 	took := make([][]time.Duration, callers)
 	var next atomic.Int64
@@ -149,7 +148,7 @@ type cluster3 struct {
 	address map[string]string
 }
 
-// server is one of them.
+// server is one server of a cluster3.
 type server struct {
 	name   string
 	port   *port.Port
@@ -158,8 +157,8 @@ type server struct {
 	group  *group.Group
 }
 
-// newCluster3 starts three groups, each on a network of its own; nil stands for TCP on the loopback
-// interface. They are to be closed.
+// newCluster3 starts three groups, each on its own network. Nil means TCP on loopback. The caller
+// must close the cluster.
 func newCluster3(b *testing.B, networks []port.Network) *cluster3 {
 	b.Helper()
 	c := &cluster3{address: map[string]string{}}

@@ -25,7 +25,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// cluster is some groups in one bubble of virtual time, on a network in memory.
+// cluster is a set of groups in one synctest bubble, on an in-memory network.
 type cluster struct {
 	t       testing.TB
 	net     *raftnodetest.Network
@@ -37,13 +37,13 @@ type cluster struct {
 	address map[string]string
 }
 
-// node is one server: what survives a restart, and what runs.
+// node is one server: its durable state and its running parts.
 type node struct {
 	c     *cluster
 	name  string
 	dir   string
 	disk  *raftnodetest.Disk
-	began bool // before
+	began bool // it was started before
 
 	host    *testHost
 	port    *port.Port
@@ -104,7 +104,7 @@ func (n *node) start() {
 	if n.stores, err = n.data.OpenStores(storage.Identity{Stores: n.began}, guard, hclog.NewNullLogger()); err != nil {
 		t.Fatal(err)
 	}
-	n.began = true // from then on its vote is kept
+	n.began = true // its vote store is reused from now on
 	if err := n.stores.Log.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -128,8 +128,7 @@ func hostOf(address string) string {
 	return host
 }
 
-// close shuts a server down in order; kill breaks its connections first, as the end of its process
-// does.
+// close shuts a server down gracefully. kill breaks its connections first, as a process exit does.
 func (n *node) close() {
 	if n.group == nil {
 		return
@@ -182,7 +181,7 @@ func (n *node) onTenure(_ *group.Group, t *group.Tenure, f *group.Feed) {
 	n.tenures, n.first = append(n.tenures, t.Term), first
 }
 
-// firstView is the state that the newest tenure of a server began with.
+// firstView returns the initial view of the server's newest tenure.
 func (n *node) firstView() *snapshot.View {
 	synctest.Wait()
 	n.mu.Lock()
@@ -190,7 +189,7 @@ func (n *node) firstView() *snapshot.View {
 	return n.first
 }
 
-// stops returns what the server asked to be stopped or opened again for.
+// stops returns the errors with which the server called Stop and Reopen.
 func (n *node) stops() (stopped, reopen []error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -207,21 +206,21 @@ func (h *testHost) Resolve(server string) (string, error)         { return h.n.c
 func (h *testHost) Refused(*port.RefusedError)                    {}
 func (h *testHost) Garbage(net.Addr, error)                       {}
 
-// rules hold back or drop messages between servers, by their kind.
+// rules delay or drop messages between servers, by kind.
 type rules struct {
 	mu      sync.Mutex
 	list    []*rule
 	changed chan struct{}
 	sent    map[string]int // messages to each server
 
-	snapshots atomic.Int64 // that were begun to be sent
+	snapshots atomic.Int64 // snapshot transfers started
 }
 
 type rule struct {
-	from, to string // empty: any
+	from, to string // empty matches any server
 	kinds    []group.Message
-	answers  bool // the answer, not the message
-	drop     bool // an error at once; else it waits while the rule stands
+	answers  bool // match the response instead of the request
+	drop     bool // fail immediately; otherwise block until the rule is removed
 }
 
 func (r *rules) add(x *rule) *rule {
@@ -293,7 +292,7 @@ func (r *rules) count(to string) {
 	r.sent[to]++
 }
 
-// sentTo is how many messages to a server there were.
+// sentTo returns how many messages were sent to a server.
 func (r *rules) sentTo(server string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -334,7 +333,7 @@ func (c *cluster) leader(other *node) *node {
 	return nil
 }
 
-// others are the servers that run, but for the given ones.
+// others returns the running servers except the given ones.
 func (c *cluster) others(not ...*node) (out []*node) {
 next:
 	for _, n := range c.nodes {
@@ -367,7 +366,7 @@ func join(name string) fsm.Body {
 	return &fsm.Join{Member: placement.Member{ID: placement.MemberID(name), Address: "h:1", Kinds: []string{"cart"}}}
 }
 
-// propose proposes on a server and gives it ten seconds.
+// propose proposes a command with a timeout of ten seconds.
 func (n *node) propose(b fsm.Body) (fsm.Result, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -383,12 +382,13 @@ func (n *node) mustPropose(b fsm.Body) fsm.Result {
 	return r
 }
 
-// agree waits until all servers that run have the same view, and compares their digests.
+// agree waits until all running servers have the same view, and compares their digests.
 func (c *cluster) agree() *snapshot.View {
 	c.t.Helper()
 	for range 60_000 {
 		nodes := c.others()
-		views := make([]*snapshot.View, len(nodes)) // once each: time goes on while they are looked at
+		// load each once, because they may advance during the comparison
+		views := make([]*snapshot.View, len(nodes))
 		same := true
 		for i, n := range nodes {
 			views[i] = n.group.View()
@@ -411,7 +411,7 @@ func (c *cluster) agree() *snapshot.View {
 	return nil
 }
 
-// await waits until a server has an index.
+// await waits until a server has reached index.
 func (c *cluster) await(n *node, index uint64) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -421,7 +421,7 @@ func (c *cluster) await(n *node, index uint64) {
 	}
 }
 
-// isolate cuts a server off from all others, or heals it.
+// isolate partitions a server from all others, or heals the partition.
 func (c *cluster) isolate(n *node, cut bool) {
 	var hosts []string
 	for _, o := range c.nodes {

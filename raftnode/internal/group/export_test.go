@@ -9,20 +9,20 @@ import (
 	"github.com/berth/berth/fsm"
 )
 
-// TimeoutNow asks a server to stand for election, as a leader that transfers its leadership does.
+// TimeoutNow tells a server to start an election, as in a leadership transfer.
 func (g *Group) TimeoutNow(server string) error {
 	header := raft.RPCHeader{ProtocolVersion: 3, ID: []byte(g.config.Server), Addr: []byte(g.config.Server)}
 	return g.trans.TimeoutNow(raft.ServerID(server), raft.ServerAddress(server), &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
 }
 
-// PreVote asks a server whether it would vote for this one, and fails when there is no answer.
+// PreVote sends a pre-vote request, and returns an error if there is no response.
 func (g *Group) PreVote(server string) error {
 	header := raft.RPCHeader{ProtocolVersion: 3, ID: []byte(g.config.Server), Addr: []byte(g.config.Server)}
 	return g.trans.RequestPreVote(raft.ServerID(server), raft.ServerAddress(server), &raft.RequestPreVoteRequest{RPCHeader: header}, &raft.RequestPreVoteResponse{})
 }
 
-// BeginSnapshot sends a server the beginning of a snapshot, as a leader does whose machine vanishes
-// then. It returns when the server has given it up.
+// BeginSnapshot sends a server only the start of a snapshot, like a leader whose machine then dies.
+// It returns once the server has abandoned the transfer.
 func (g *Group) BeginSnapshot(server string) error {
 	return g.trans.NetworkTransport.InstallSnapshot(raft.ServerID(server), raft.ServerAddress(server), &raft.InstallSnapshotRequest{
 		RPCHeader:       raft.RPCHeader{ProtocolVersion: 3, ID: []byte(g.config.Server), Addr: []byte(g.config.Server)},
@@ -31,8 +31,8 @@ func (g *Group) BeginSnapshot(server string) error {
 	}, &raft.InstallSnapshotResponse{}, strings.NewReader("it begins"))
 }
 
-// Pipeline asks the transport for a pipeline to a server, as the library does when the server keeps
-// up, and closes it.
+// Pipeline requests a pipeline to a server, as Raft does for a follower that keeps up, and closes
+// it.
 func (g *Group) Pipeline(server string) error {
 	p, err := raft.Transport(g.trans).AppendEntriesPipeline(raft.ServerID(server), raft.ServerAddress(server))
 	if err != nil {
@@ -41,14 +41,14 @@ func (g *Group) Pipeline(server string) error {
 	return p.Close()
 }
 
-// ApplyRaw gives an entry to the library, past the batcher, and does not wait for it.
+// ApplyRaw passes an entry directly to Raft, bypassing the batcher, and does not wait for it.
 func (g *Group) ApplyRaw(data []byte) { _ = g.raft.Apply(data, 0) }
 
-// NewMachine returns the library's FSM of a group.
+// NewMachine returns a group's [raft.FSM].
 func NewMachine(stop func(error)) raft.BatchingFSM { return newMachine(stop, fsm.FeatureLevel) }
 
-// HoldNext has the next entry that the batcher makes wait before the library is given it. made is
-// closed when it waits.
+// HoldNext blocks the batcher's next entry before it is passed to Raft. made is closed once it
+// blocks.
 func (g *Group) HoldNext() (made <-chan struct{}, release func()) {
 	b, waits, free := g.batcher, make(chan struct{}), make(chan struct{})
 	b.mu.Lock()
@@ -65,11 +65,10 @@ func (g *Group) HoldNext() (made <-chan struct{}, release func()) {
 	return waits, func() { close(free) }
 }
 
-// Refused ends the tenure as an entry does that the library refuses while it transfers the
-// leadership.
+// Refused ends the tenure as if Raft had rejected an entry during a leadership transfer.
 func (g *Group) Refused() { g.leader.reportLost(g.Tenure()) }
 
-// PulsesWaiting is how many callers wait for a pulse that is not proposed yet.
+// PulsesWaiting returns how many callers wait for a pulse that is not proposed yet.
 func (g *Group) PulsesWaiting() int { return g.batcher.waiting() }
 
 func (b *batcher) waiting() int {

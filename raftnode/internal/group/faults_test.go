@@ -21,20 +21,20 @@ import (
 	"github.com/berth/berth/raftnode/internal/storage"
 )
 
-// The known faults of the library, each reproduced against our wrappers, which it must not hurt,
-// and, where that is cheap, against the library as it comes, so that the test is known to be able
-// to fail.
+// These tests reproduce the known defects of hashicorp/raft and check that berth's wrappers are
+// immune. Where it is cheap, they also run against the unmodified library, to show that the test
+// can fail.
 
-// deposeQuietly makes another server leader while old does not learn it by anything but heartbeats:
-// its own messages get no answers, and only heartbeats of the new leader reach it.
+// deposeQuietly lets another server become the leader while old can learn of it only from
+// heartbeats: its own appends are blocked, and only the new leader's heartbeats reach it.
 func deposeQuietly(r *rules, old string, to string) {
 	r.add(&rule{from: old, kinds: []group.Message{rafttransport.Append}})
 	r.add(&rule{from: to, to: old, kinds: []group.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append}})
 }
 
-// hashicorp/raft#695: a heartbeat of a newer term, handled beside a leader that is about to write,
-// gives its next entry the newer term. Two logs hold different entries at one index and term, and
-// the replicas differ for good.
+// hashicorp/raft#695: if a heartbeat of a newer term is handled concurrently with a leader's write,
+// that entry gets the newer term. Two logs then hold different entries at the same index and term,
+// and the replicas diverge permanently.
 func TestFault695_HeartbeatFastPath(t *testing.T) {
 	differ := false
 	for range 10 { // the old leader's lease check may come first
@@ -50,8 +50,8 @@ func TestFault695_HeartbeatFastPath(t *testing.T) {
 	}
 }
 
-// deposedByAHeartbeat has a leader learn by a heartbeat that it is deposed, and write before it has
-// learned anything else.
+// deposedByAHeartbeat makes a leader learn from a heartbeat that it was deposed, and write before
+// it learns anything else.
 func deposedByAHeartbeat(t *testing.T, c *cluster) {
 	old := c.leader(nil)
 	old.mustPropose(join("m1"))
@@ -89,13 +89,13 @@ func deposedByAHeartbeat(t *testing.T, c *cluster) {
 	if e, _ := c.agree().Lookup(placement.Identity{Kind: "cart", Key: "BOGUS"}); e.Phase != placement.Absent {
 		t.Errorf("a refused command left %+v", e)
 	}
-	// The state machine refuses what was written in the wrong term, so the replicas' states say
-	// little: their logs do.
+	// The state machine rejects entries written in the wrong term, so compare the logs, not the
+	// states.
 	c.sameLogs()
 }
 
-// sameLogs compares the logs of the servers, entry by entry, as far as all have them: what has one
-// index and one term is one entry.
+// sameLogs compares the entries that the servers have in common. Entries with the same index and
+// term must be equal.
 func (c *cluster) sameLogs() {
 	c.t.Helper()
 	for _, n := range c.nodes[1:] {
@@ -112,7 +112,8 @@ func (c *cluster) sameLogs() {
 	}
 }
 
-// Heartbeats are Raft's own goroutine's: while it waits for the disk, none is answered.
+// Heartbeats are handled on Raft's main goroutine, so none gets a response while it waits for the
+// disk.
 func TestFault695_HeartbeatsWaitForTheDisk(t *testing.T) {
 	var to atomic.Pointer[string]
 	var answers atomic.Int64
@@ -122,7 +123,7 @@ func TestFault695_HeartbeatsWaitForTheDisk(t *testing.T) {
 		busy := c.others(l)[0]
 		c.await(busy, l.group.View().Index)
 		busy.disk.Stall(true)
-		l.mustPropose(place("1")) // by the other follower
+		l.mustPropose(place("1")) // committed by the other follower
 		synctest.Wait()
 		to.Store(&busy.name)
 		time.Sleep(c.timing.Election * 9 / 10)
@@ -157,7 +158,7 @@ func stockDiffers695(t *testing.T) (differ bool) {
 		time.Sleep(300 * time.Millisecond)
 		next := s.others(old)[0]
 		deposeQuietly(&s.rules, old.name, next.name)
-		// Ask the next leader to stand at once, so that the old one's lease has not run out.
+		// Start the election immediately, before the old leader's lease expires.
 		hold := s.rules.add(&rule{from: next.name, to: old.name, kinds: []group.Message{rafttransport.Heartbeat}})
 		third := s.others(old, next)[0]
 		if err := third.trans.TimeoutNow(raft.ServerID(next.name), raft.ServerAddress(next.name+":1"), &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte(third.name), Addr: []byte(third.name + ":1")}}, &raft.TimeoutNowResponse{}); err != nil {
@@ -185,15 +186,14 @@ func stockDiffers695(t *testing.T) (differ bool) {
 	return differ
 }
 
-// hashicorp/raft#612: with the pipeline, one append that is not accepted ends replication to the
-// follower for good, and Shutdown with it.
+// hashicorp/raft#612: with pipelining, one rejected append permanently blocks replication to that
+// follower, and Shutdown with it.
 func TestFault612_RefusedAppend(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
 		hurt := c.others(l)[0]
-		// What hangs does so now and then; whether the library is given a pipeline can be told each
-		// time.
+		// The hang is intermittent, so also check directly that Raft gets no pipeline.
 		if err := l.group.Pipeline(hurt.name); !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
 			t.Fatalf("asked for a pipeline, the transport says %v", err)
 		}
@@ -205,8 +205,8 @@ func TestFault612_RefusedAppend(t *testing.T) {
 					l.mustPropose(place(fmt.Sprintf("%d-%d", round, i)))
 				}
 			}()
-			// The disk's error would end the server; here it goes on, so that replication to it can
-			// be watched.
+			// A disk error would normally stop the server. Here it keeps running, so that
+			// replication to it can be observed.
 			hurt.disk.Fail(1)
 			<-done
 			c.agree()
@@ -217,8 +217,8 @@ func TestFault612_RefusedAppend(t *testing.T) {
 	})
 }
 
-// hashicorp/raft#696: two leadership transfers to a server that does not answer leave the leader
-// refusing every write, even when it is elected again.
+// hashicorp/raft#696: after two leadership transfers to an unresponsive server, the leader rejects
+// every write, even after a new election.
 func TestFault696_TransferToAStuckServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -248,7 +248,7 @@ func TestFault696_TransferToAStuckServer(t *testing.T) {
 		l.mustPropose(join("m1"))
 		stuck := c.others(l)[0]
 		c.rules.add(&rule{from: l.name, to: stuck.name, kinds: []group.Message{rafttransport.Append}})
-		l.mustPropose(place("0")) // never reaches it
+		l.mustPropose(place("0")) // never reaches the stuck server
 		for range 3 {
 			err := l.group.Transfer(context.Background(), stuck.name, stuck.progress)
 			if err == nil || !strings.Contains(err.Error(), "not ready to lead") {
@@ -258,8 +258,7 @@ func TestFault696_TransferToAStuckServer(t *testing.T) {
 		if r, err := l.propose(place("1")); err != nil || r.Verdict != placement.Done {
 			t.Errorf("after the refused transfers: %v, %v", r.Verdict, err)
 		}
-		// A server that has everything, but does not hear that it is to lead: one try, then none in
-		// this term.
+		// A server that has caught up but never gets TimeoutNow is tried once per term.
 		deaf := c.others(l)[1]
 		c.rules.add(&rule{to: deaf.name, kinds: []group.Message{rafttransport.TimeoutNow}, drop: true})
 		term := l.group.Tenure().Term
@@ -272,8 +271,8 @@ func TestFault696_TransferToAStuckServer(t *testing.T) {
 		if now := l.group.Tenure(); now == nil || now.Term != term || asked.of(l, deaf) != 1 {
 			t.Errorf("in the tenure %+v the deaf server was asked %d times to lead, want once in the term %d", now, asked.of(l, deaf), term)
 		}
-		// Another server can still be tried, and in a later term the same one. Now nothing says
-		// that it does not hear.
+		// Another server can still be tried, and the same one in a later term. This time the
+		// request is lost without an error.
 		c.rules.clear()
 		c.agree()
 		if err := l.group.Transfer(context.Background(), stuck.name, stuck.progress); err != nil {
@@ -302,7 +301,7 @@ func TestFault696_TransferToAStuckServer(t *testing.T) {
 	}, withConfig(asked.change))
 }
 
-// asked counts how often servers are asked to stand for election.
+// asked counts the TimeoutNow requests between servers.
 type asked struct {
 	mu sync.Mutex
 	n  map[[2]string]int
@@ -326,9 +325,8 @@ func (a *asked) of(from, to *node) int {
 	return a.n[[2]string{from.name, to.name}]
 }
 
-// hashicorp/raft#697: a follower whose log reaches, with entries that will never commit, beyond the
-// snapshot that it is sent, or as far, refuses every entry and is sent the snapshot again, without
-// end.
+// hashicorp/raft#697: if a follower's log has uncommitted entries at or beyond the index of a
+// snapshot that it installs, it rejects every append and is sent the snapshot again forever.
 func TestFault697_SnapshotOverALongerLog(t *testing.T) {
 	for _, beyond := range []uint64{15, 0} {
 		t.Run(fmt.Sprint(beyond), func(t *testing.T) { snapshotOverALongerLog(t, beyond) })
@@ -341,8 +339,7 @@ func snapshotOverALongerLog(t *testing.T, beyond uint64) {
 		old.mustPropose(join("m1"))
 		c.agree()
 		c.isolate(old, true)
-		// Entries that cannot commit. Our batcher has two in flight at most, so the library's log
-		// is filled directly.
+		// Add entries that cannot commit. The batcher has at most two in flight, so bypass it.
 		for range 40 {
 			old.group.ApplyRaw([]byte{})
 		}
@@ -352,9 +349,9 @@ func snapshotOverALongerLog(t *testing.T, beyond uint64) {
 		for next.group.View().Index < last-beyond {
 			next.mustPropose(place(fmt.Sprint(next.group.View().Index)))
 		}
-		// The first message to the old leader waits for it with the entries that conflict, and
-		// would mend it. Another leader, whose log begins behind them, has none; and the first one
-		// is gone when the old one is back.
+		// The new leader's first append to the old one is pending and carries the conflicting
+		// entries, which would repair its log. So switch to a third leader whose log starts after
+		// them, and stop the second before the old one returns.
 		third := c.others(old, next)[0]
 		c.await(third, next.group.View().Index)
 		for _, n := range []*node{next, third} {
@@ -372,7 +369,8 @@ func snapshotOverALongerLog(t *testing.T, beyond uint64) {
 			t.Fatalf("the old log reaches %d, the new one begins at %d: no conflict", last, begins)
 		}
 		first.kill()
-		c.net.Delay(hostOf(c.address[next.name]), hostOf(c.address[old.name]), time.Millisecond) // an endless loop takes time
+		// so that an endless loop advances virtual time
+		c.net.Delay(hostOf(c.address[next.name]), hostOf(c.address[old.name]), time.Millisecond)
 		c.isolate(old, false)
 		for range 2000 {
 			if _, reopen := old.stops(); len(reopen) > 0 {
@@ -397,11 +395,11 @@ func snapshotOverALongerLog(t *testing.T, beyond uint64) {
 	}, withConfig(func(c *group.Config) { c.TrailingLogs = 1 }))
 }
 
-// A follower takes its whole log for committed as far as the leader's is, also what lies behind the
-// entries of the message and is another leader's. A message that a new leader makes when it was to
-// be sent nothing yet, and sends when its first entries are committed, is enough for that.
+// A follower treats its log as committed up to the leader's commit index, including entries of an
+// earlier leader that lie beyond the request. It suffices that a new leader builds a request
+// without entries and sends it after its first entries have committed.
 func TestFaultCommitBehindTheMessage(t *testing.T) {
-	for range 5 { // the library draws when it sends
+	for range 5 { // Raft randomizes when it sends
 		bubble(t, 3, commitBehindTheMessage)
 	}
 }
@@ -410,7 +408,8 @@ func commitBehindTheMessage(t *testing.T, c *cluster) {
 	old := c.leader(nil)
 	old.mustPropose(join("m1"))
 	c.agree()
-	// Its last entry reaches nobody, and it hears of the next leader by heartbeats alone.
+	// The old leader's last entry reaches no server, and it learns of the next leader only from
+	// heartbeats.
 	c.rules.add(&rule{from: old.name, drop: true})
 	c.rules.add(&rule{to: old.name, kinds: []group.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append}, drop: true})
 	done := make(chan error)
@@ -430,7 +429,7 @@ func commitBehindTheMessage(t *testing.T, c *cluster) {
 	}
 	time.Sleep(time.Millisecond)
 	for _, n := range c.others(old) {
-		n.disk.Slow(0) // but for the first entry of the term, which is on its way
+		n.disk.Slow(0) // except for the term's first entry, which is being written
 	}
 	time.Sleep(190 * time.Millisecond)
 	c.rules.clear()
@@ -444,10 +443,10 @@ func commitBehindTheMessage(t *testing.T, c *cluster) {
 	}
 }
 
-// slowReads is a log in which whoever reads one entry is held up behind that.
+// slowReads is a log that blocks a reader after it has read a given entry.
 type slowReads struct {
 	raft.LogStore
-	index atomic.Uint64 // zero: nobody is
+	index atomic.Uint64 // zero blocks no reader
 	goOn  chan struct{}
 }
 
@@ -459,9 +458,9 @@ func (s *slowReads) GetLog(index uint64, l *raft.Log) error {
 	return err
 }
 
-// A leader that is deposed while it puts a message together has the next leader's entries behind
-// its own in it. Who does not know of the next leader yet takes them, and later leaders find that
-// its log ends as theirs.
+// A leader that is deposed while it builds a request may include the next leader's entries after
+// its own. A follower that does not know the next leader yet accepts them, and later leaders find
+// that the end of its log matches theirs.
 func TestFaultMessageOfTwoLeaders(t *testing.T) {
 	logs := map[string]*slowReads{}
 	bubble(t, 5, func(t *testing.T, c *cluster) {
@@ -477,14 +476,14 @@ func TestFaultMessageOfTwoLeaders(t *testing.T) {
 		go func() { _, _ = old.propose(place("BOGUS")) }() // reaches one server
 		time.Sleep(200 * time.Millisecond)
 		last, _ := stale.disk.LastIndex()
-		if err := old.group.TakeSnapshot(); err != nil { // from then on entries are read from the log
+		if err := old.group.TakeSnapshot(); err != nil { // from now on, entries are read from the log store
 			t.Fatal(err)
 		}
 		log.index.Store(last)
 		time.Sleep(30 * time.Millisecond)
 		go func() { _, _ = old.propose(place("BOGUS too")) }()
 		synctest.Wait()
-		log.goOn <- struct{}{} // the next message is to have that as well
+		log.goOn <- struct{}{} // the next request must include this entry too
 		time.Sleep(30 * time.Millisecond)
 		log.index.Store(0)
 		next := c.leader(old)
@@ -510,8 +509,8 @@ func TestFaultMessageOfTwoLeaders(t *testing.T) {
 	}))
 }
 
-// VerifyLeader counts answers to messages that were sent before it was called: it verifies a leader
-// that was deposed, while another one has acknowledged newer writes. A pulse does not.
+// VerifyLeader counts responses to requests that were sent before it was called. So it can verify a
+// deposed leader after another has acknowledged newer writes. A pulse cannot.
 func TestFaultStaleVerifyLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		verified := false
@@ -519,8 +518,7 @@ func TestFaultStaleVerifyLeader(t *testing.T) {
 			s := newStock(t, func(c *raft.Config) { c.LeaderLeaseTimeout = time.Second })
 			old := s.leader(nil)
 			time.Sleep(time.Second)
-			// Answers to the old leader's messages are late from now on; what it sends from then on
-			// is lost.
+			// Delay the responses to the old leader's requests, and then drop its later requests.
 			late := s.rules.add(&rule{from: old.name, kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, answers: true})
 			time.Sleep(300 * time.Millisecond)
 			s.rules.add(&rule{from: old.name, kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, drop: true})
@@ -583,9 +581,9 @@ func TestFaultStaleVerifyLeader(t *testing.T) {
 	})
 }
 
-// What the library must not do (Raft, figure 8): a new leader does not commit an entry of a former
-// term because enough servers have it. Another leader could still replace it there; it is committed
-// with the first entry of the new leader's own term.
+// Figure 8 of the Raft paper: a new leader must not commit an entry of an earlier term just because
+// a majority has it, since another leader could still replace it. It commits with the first entry
+// of the new leader's own term.
 func TestRaft_EntryOfAFormerTerm_IsNotCommittedByItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStock(t, func(c *raft.Config) { c.MaxAppendEntries = 1 })
@@ -593,7 +591,7 @@ func TestRaft_EntryOfAFormerTerm_IsNotCommittedByItself(t *testing.T) {
 		old := s.leader(nil)
 		next, third := s.others(old)[0], s.others(old)[1]
 		time.Sleep(time.Second)
-		// The entry reaches one other server, and its leader does not hear of that.
+		// The entry reaches one follower, but the leader gets no acknowledgment.
 		s.rules.add(&rule{from: old.name, to: third.name, kinds: []group.Message{rafttransport.Append}, drop: true})
 		s.rules.add(&rule{from: old.name, to: next.name, kinds: []group.Message{rafttransport.Append}, answers: true, drop: true})
 		begun, _ := next.log.LastIndex()
@@ -609,8 +607,7 @@ func TestRaft_EntryOfAFormerTerm_IsNotCommittedByItself(t *testing.T) {
 		if got := s.leader(old); got != next {
 			t.Fatalf("%s leads, whose log is shorter", got.name)
 		}
-		// The third server gets the former term's entry, and what comes behind that does not come
-		// yet.
+		// The third server gets the earlier term's entry, but not yet the entries after it.
 		for last := uint64(0); last != begun+1; last, _ = third.log.LastIndex() {
 			time.Sleep(time.Millisecond)
 		}

@@ -8,9 +8,9 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// A reader that has lost changes looks at the whole state, for seconds when that is large. What
-// comes meanwhile must not be lost in turn, or it would look for as long as others change much.
-// There is an end to what is kept for it.
+// A reader that has lost changes rescans the state, which takes seconds if it is large. Changes
+// that arrive meanwhile must be buffered, or it would rescan for as long as the load lasts. The
+// buffer is bounded.
 func TestFeed_ReaderLooksForSeconds_NothingIsLost(t *testing.T) {
 	v := snapshot.Empty()
 	f := newFeed(v)

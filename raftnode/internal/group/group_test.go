@@ -27,8 +27,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// bubble runs a test with a cluster in virtual time. That the bubble ends shows that Close leaves
-// no goroutine and no future behind.
+// bubble runs a test with a cluster in virtual time. The bubble can end only if Close leaks no
+// goroutine and no future.
 func bubble(t *testing.T, n int, f func(*testing.T, *cluster), options ...option) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -64,7 +64,7 @@ func TestGroup_ThreeServers_Agree(t *testing.T) {
 	})
 }
 
-// failover isolates the leader and returns how long it takes until another one commits.
+// failover takes out the leader and returns how long it takes until another one commits.
 func failover(t *testing.T, c *cluster, how func(*node)) time.Duration {
 	t.Helper()
 	l := c.leader(nil)
@@ -102,7 +102,7 @@ func TestGroup_Failover_LAN(t *testing.T) {
 		t.Logf("%s: failover p50 %v, p90 %v, max %v", name, p50, p90, limit)
 		judged := p90
 		if underrace.On {
-			judged = p50 // ten say little of p90
+			judged = p50 // ten samples are too few for a p90
 		}
 		if judged > 1500*time.Millisecond {
 			t.Errorf("%s: %v, want under 1.5s", name, judged)
@@ -110,12 +110,12 @@ func TestGroup_Failover_LAN(t *testing.T) {
 	}
 }
 
-// A server that was cut off for however long has everything within a second of healing, the former
-// leader included.
+// A partitioned server, including a previous leader, catches up within a second of healing, however
+// long the outage was.
 func TestGroup_Heal_CaughtUpWithinASecond(t *testing.T) {
 	rounds := map[time.Duration]int{time.Second: 8, 5 * time.Second: 8, 30 * time.Second: 6, 240 * time.Second: 3, 15 * time.Minute: 1}
 	if underrace.On {
-		rounds = map[time.Duration]int{time.Second: 3, 5 * time.Second: 3, 30 * time.Second: 2} // in a longer one nothing else happens
+		rounds = map[time.Duration]int{time.Second: 3, 5 * time.Second: 3, 30 * time.Second: 2} // longer outages exercise nothing new
 	}
 	for outage, rounds := range rounds {
 		for _, leader := range []bool{false, true} {
@@ -144,7 +144,7 @@ func TestGroup_Heal_CaughtUpWithinASecond(t *testing.T) {
 	}
 }
 
-// However it was lost: one way only, behind what the log still has, or because it did not run.
+// The same holds after a one-way partition, after the log was compacted, and after a restart.
 func TestGroup_Heal_AnyOutage_CaughtUpWithinASecond(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -200,7 +200,8 @@ func TestGroup_Heal_AnyOutage_CaughtUpWithinASecond(t *testing.T) {
 	}
 }
 
-// The library alone backs off up to ten seconds: the tests above can fail.
+// Without the transport's gate, Raft backs off for up to ten seconds. This shows that the tests
+// above can fail.
 func TestGroup_Heal_WithoutTheGate_IsSlow(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -210,8 +211,7 @@ func TestGroup_Heal_WithoutTheGate_IsSlow(t *testing.T) {
 		for range 6 {
 			l := c.leader(nil)
 			victim := c.others(l)[0]
-			// Heartbeats pass, so the gate is open, and appends are refused: the library counts
-			// failures.
+			// Heartbeats pass, so the gate stays open, while appends fail and Raft backs off.
 			r := c.rules.add(&rule{to: victim.name, kinds: []group.Message{rafttransport.Append}, drop: true})
 			time.Sleep(65 * time.Second)
 			l.mustPropose(join("m"))
@@ -247,8 +247,8 @@ func TestGroup_Restart_KeepsEverything(t *testing.T) {
 	})
 }
 
-// The library writes the first term before it writes the first configuration. What a server that
-// was killed in between has is a term.
+// hashicorp/raft writes term 1 before the initial configuration. A server that was killed in
+// between has only the term.
 func TestGroup_KilledWhileItWasFormed_IsFormed(t *testing.T) {
 	for _, n := range []int{1, 3} {
 		bubble(t, n, func(t *testing.T, c *cluster) {
@@ -258,8 +258,7 @@ func TestGroup_KilledWhileItWasFormed_IsFormed(t *testing.T) {
 	}
 }
 
-// A later term with nothing else is that of a server that has lost what it had. It must not begin
-// anew.
+// A server with a later term and nothing else has lost its data. It must not bootstrap again.
 func TestGroup_LaterTermAndNothingElse_IsNotFormedAgain(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		time.Sleep(time.Minute)
@@ -269,7 +268,7 @@ func TestGroup_LaterTermAndNothingElse_IsNotFormedAgain(t *testing.T) {
 	}, withTerm(t, 2))
 }
 
-// withTerm has each server's disk begin with a term.
+// withTerm starts each server's disk with the given term.
 func withTerm(t *testing.T, term uint64) option {
 	return withConfig(func(c *group.Config) {
 		if err := c.Stores.Vote.SetUint64([]byte("CurrentTerm"), term); err != nil {
@@ -278,7 +277,7 @@ func withTerm(t *testing.T, term uint64) option {
 	})
 }
 
-// Where servers are found is no part of Raft's configuration: all of them may move at once.
+// Addresses are not part of Raft's configuration, so all servers may change theirs together.
 func TestGroup_RestartWithOtherAddresses_FormsAgain(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		c.leader(nil).mustPropose(join("m1"))
@@ -347,7 +346,7 @@ func TestGroup_StalledDisk_EndsTheServer(t *testing.T) {
 		if took := time.Since(begin); took > group.LAN.Stall+time.Second {
 			t.Errorf("the server was stopped after %v", took)
 		}
-		// Its process would be gone now; the others go on.
+		// Its process would have exited by now. The others continue.
 		c.net.Reset(l.name)
 		c.isolate(l, true)
 		c.leader(l).mustPropose(join("m"))
@@ -384,8 +383,8 @@ func TestGroup_BrokenEntry_EndsTheServer(t *testing.T) {
 	})
 }
 
-// Who has many commands finds a queue that is nearly full as open as who has one: the driver
-// proposes the ends of thousands of members at once.
+// A nearly full queue accepts a large call as readily as a small one, because the driver proposes
+// thousands of expiries in one call.
 func TestGroup_FullQueue_Refuses(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -393,7 +392,7 @@ func TestGroup_FullQueue_Refuses(t *testing.T) {
 		l.disk.Slow(100 * time.Millisecond)
 		full := slices.Repeat([][]byte{encode(t, place("1"))}, snapshot.ResultsMax*3/8)
 		done := make(chan error)
-		for range 2 { // some of the first are in flight by then, and leave a little room
+		for range 2 { // some of the first call's commands are in flight by then, which leaves a little room
 			go func() {
 				_, err := l.group.ProposeAll(context.Background(), full)
 				done <- err
@@ -417,7 +416,7 @@ func TestGroup_CancelledBeforeItWasProposed_IsRefused(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.disk.Slow(200 * time.Millisecond)
-		// Two batches are in flight and keep the third waiting.
+		// Two batches are in flight, so the third has to wait.
 		results := make(chan error, 2)
 		for range 2 {
 			go func() {
@@ -475,7 +474,7 @@ func TestGroup_Pulse_CoversWhatWasAcknowledged(t *testing.T) {
 		if p.Index < r.Index || p.Tenure != l.group.Tenure() || time.Duration(p.T0) < before.Sub(epoch) {
 			t.Errorf("pulse %+v after a command at %d", p, r.Index)
 		}
-		// A pulse that may wait goes with whatever goes, and alone when nothing does.
+		// A pulse with a delay shares the next batch, or causes its own if there is none.
 		begin := time.Now()
 		if _, err := l.group.Pulse(context.Background(), 500*time.Millisecond); err != nil || time.Since(begin) != 500*time.Millisecond {
 			t.Errorf("a patient pulse came after %v, %v", time.Since(begin), err)
@@ -491,8 +490,8 @@ func TestGroup_Pulse_CoversWhatWasAcknowledged(t *testing.T) {
 	})
 }
 
-// A follower may show an entry before the leader has applied it. Who read that there, and asks
-// another server then, is not to be told of an older state.
+// A follower may publish an entry before the leader has applied it. A client that read it there
+// must not get an older state from another server.
 func TestGroup_Pulse_CoversWhatFollowersShow(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -502,7 +501,7 @@ func TestGroup_Pulse_CoversWhatFollowersShow(t *testing.T) {
 		var tasks sync.WaitGroup
 		defer tasks.Wait()
 		defer goOn()
-		tasks.Go(func() { // the leader gets no processor to apply what follows
+		tasks.Go(func() { // keep the leader from applying later entries
 			_, _ = l.group.Await(t.Context(), func(v *snapshot.View) bool {
 				if v.Index > at {
 					<-busy
@@ -534,9 +533,8 @@ func TestGroup_Pulse_CoversWhatFollowersShow(t *testing.T) {
 	})
 }
 
-// One entry whose leader's time of day was a minute ahead does not make blocks last longer, by
-// much, neither in the same tenure nor in the next one. In the end the replicated clock is the time
-// of day again.
+// One entry from a leader whose wall clock was a minute ahead does not extend blocks by much, in
+// this tenure or the next. The replicated clock eventually matches the wall clock again.
 func TestGroup_TimeOfDayWasAhead_BlocksEndAllTheSame(t *testing.T) {
 	for _, nextTenure := range []bool{false, true} {
 		bubble(t, 1, func(t *testing.T, c *cluster) {
@@ -554,7 +552,7 @@ func TestGroup_TimeOfDayWasAhead_BlocksEndAllTheSame(t *testing.T) {
 			}
 			m1 := snapshot.Subject{Member: "m1"}
 			l.mustPropose(&fsm.Block{Subject: m1, Lasts: 1000})
-			for range 2100 { // as many entries do not slow the clock down
+			for range 2100 { // many entries must not slow the clock down
 				time.Sleep(time.Millisecond)
 				l.mustPropose(place("1"))
 			}
@@ -629,8 +627,8 @@ func TestGroup_Transfer_HandsOverWithoutSilence(t *testing.T) {
 	})
 }
 
-// A transfer to a server that vanishes as it is told to lead fails. Commands wait until the library
-// takes them again, also when the caller has given up before.
+// A transfer fails if its target dies as it is told to lead. Commands wait until Raft accepts them
+// again, even if the transfer's caller has given up.
 func TestGroup_TransferFails_TenureGoesOn(t *testing.T) {
 	for _, patience := range []time.Duration{time.Minute, 100 * time.Millisecond} {
 		var vanish func()
@@ -666,8 +664,8 @@ func TestGroup_TransferFails_TenureGoesOn(t *testing.T) {
 	}
 }
 
-// The second of two transfers that are asked for at once finds that the first one is under way.
-// That one fails, and all goes on as before.
+// The second of two concurrent transfers finds the first in progress. The first fails, and the
+// tenure continues.
 func TestGroup_TwoTransfersAtOnce_TenureGoesOn(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -707,7 +705,7 @@ func TestGroup_Closed_TenureIsOver(t *testing.T) {
 	})
 }
 
-// A large state takes its time to be written: whoever closes the group does not wait for all of it.
+// Writing a large snapshot is slow. Close does not wait for it to finish.
 func TestGroup_ClosedWhileItWritesASnapshot_EndsInTime(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -715,13 +713,13 @@ func TestGroup_ClosedWhileItWritesASnapshot_EndsInTime(t *testing.T) {
 		go func(g *group.Group) { _ = g.TakeSnapshot() }(l.group)
 		time.Sleep(time.Second)
 		begin := time.Now()
-		l.close() // with ten seconds
+		l.close() // with a timeout of ten seconds
 		if took := time.Since(begin); took > 10*time.Second {
 			t.Errorf("it took %v", took)
 		}
 	}, func(c *cluster) {
 		c.before = func(what string) error {
-			if what == "write snapshot" { // less than the guard's patience
+			if what == "write snapshot" { // less than the guard's stall timeout
 				time.Sleep(4 * time.Second)
 			}
 			return nil
@@ -729,9 +727,8 @@ func TestGroup_ClosedWhileItWritesASnapshot_EndsInTime(t *testing.T) {
 	})
 }
 
-// S1: leadership that was lost and won again, while nobody looked at the library's hints, is
-// another tenure. The library keeps the newest hint alone, which is that this server leads, as it
-// did.
+// S1: leadership that was lost and regained while LeaderCh was not read is a new tenure. The
+// channel keeps only its newest value, which is true as before.
 func TestGroup_LostAndWonAtOnce_IsAnotherTenure(t *testing.T) {
 	for _, proposes := range []bool{false, true} {
 		var first atomic.Pointer[group.Tenure]
@@ -760,7 +757,7 @@ func TestGroup_LostAndWonAtOnce_IsAnotherTenure(t *testing.T) {
 				t.Fatal("the server has seen that it lost its leadership: nothing is shown")
 			}
 			if proposes {
-				// What is proposed in the old tenure finds out, and does nothing.
+				// A proposal in the old tenure detects its end and has no effect.
 				if r, err := l.propose(join("m2")); !errors.Is(err, group.ErrNotLeader) {
 					t.Errorf("a command of the former tenure: %+v, %v", r, err)
 				}
@@ -799,15 +796,15 @@ func TestGroup_LostAndWonAtOnce_IsAnotherTenure(t *testing.T) {
 			c.OnTenure = func(g *group.Group, t *group.Tenure, f *group.Feed) {
 				inner(g, t, f)
 				if first.CompareAndSwap(nil, t) {
-					<-wait // keeps the server from looking
+					<-wait // blocks the leadership monitor
 				}
 			}
 		}))
 	}
 }
 
-// A tenure may last for months, and by then nearly everything differs from the state that it began
-// with.
+// A tenure must not retain its initial view: it may last for months, by which time nearly all of
+// the state has changed.
 func TestGroup_TenureGoesOn_FirstStateIsNotKept(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -822,8 +819,8 @@ func TestGroup_TenureGoesOn_FirstStateIsNotKept(t *testing.T) {
 	})
 }
 
-// The end of a member that one tenure decides on, and proposes late, when the server has lost its
-// leadership and won it again: the member may have been kept meanwhile.
+// An expiry that one tenure decided must not be proposed after the server has lost and regained
+// leadership, because the member may have renewed its lease meanwhile.
 func TestGroup_DecidedInAFormerTenure_IsNotProposed(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -846,7 +843,8 @@ func TestGroup_DecidedInAFormerTenure_IsNotProposed(t *testing.T) {
 	})
 }
 
-// So does a change of the servers: who was to be given a vote may have been removed since.
+// The same holds for a configuration change: a server that was to be promoted may have been removed
+// since.
 func TestGroup_DecidedInAFormerTenure_ServersStayAsTheyAre(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -875,9 +873,8 @@ func TestGroup_DecidedInAFormerTenure_ServersStayAsTheyAre(t *testing.T) {
 	})
 }
 
-// A transfer that fails leaves the leadership, and its term, where they were, but may end the
-// tenure. What that one has decided and made into an entry comes before the next one, or not at
-// all.
+// A failed transfer keeps the leader and the term, but may end the tenure. That tenure's entries
+// must precede the next tenure, or never be appended.
 func TestGroup_TwoTenuresInOneTerm_DoNotMix(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -905,7 +902,7 @@ func TestGroup_TwoTenuresInOneTerm_DoNotMix(t *testing.T) {
 	})
 }
 
-// hesitant is a context whose end is looked at when everybody else has done what there was to do.
+// hesitant is a context whose Done method waits until all other goroutines are blocked.
 type hesitant struct{ context.Context }
 
 func (h hesitant) Done() <-chan struct{} {
@@ -915,7 +912,7 @@ func (h hesitant) Done() <-chan struct{} {
 
 func (n *node) progress(context.Context) (uint64, error) { return n.group.View().Index, nil }
 
-// fill makes the state large.
+// fill places many identities.
 func (n *node) fill(identities int) {
 	n.c.t.Helper()
 	n.mustPropose(join("m1"))
@@ -934,8 +931,8 @@ func (n *node) fill(identities int) {
 	}
 }
 
-// snapshotOnItsWay brings about that the leader sends a follower a snapshot, which has begun and
-// has a while to go, and returns the two.
+// snapshotOnItsWay makes the leader send a follower a snapshot, and returns both servers while the
+// transfer is in progress.
 func (c *cluster) snapshotOnItsWay() (l, victim *node) {
 	c.t.Helper()
 	l = c.leader(nil)
@@ -944,13 +941,13 @@ func (c *cluster) snapshotOnItsWay() (l, victim *node) {
 	for range 300 {
 		c.leader(victim).mustPropose(join("m"))
 	}
-	time.Sleep(2500 * time.Millisecond) // snapshots are written, logs shortened
+	time.Sleep(2500 * time.Millisecond) // snapshots are written and logs compacted
 	c.net.Delay(hostOf(c.address[l.name]), hostOf(c.address[victim.name]), 100*time.Millisecond)
 	before := c.rules.snapshots.Load()
 	c.isolate(victim, false)
 	for range 5000 {
 		if c.rules.snapshots.Load() > before {
-			time.Sleep(350 * time.Millisecond) // connected, greeted, and something has come
+			time.Sleep(350 * time.Millisecond) // the handshake is done and some data has arrived
 			return l, victim
 		}
 		time.Sleep(time.Millisecond)
@@ -959,12 +956,12 @@ func (c *cluster) snapshotOnItsWay() (l, victim *node) {
 	return nil, nil
 }
 
-// slowSnapshots are small logs, so that a follower that was away is sent a snapshot.
+// slowSnapshots keeps logs short, so that a follower that was away needs a snapshot.
 var slowSnapshots = withConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 })
 
-// Raft's goroutine reads a snapshot from its connection, and the leader's writes it: neither must
-// wait for what TCP sends again when the network is long back. After 4.1 s the first heartbeat
-// comes as late as it can.
+// The follower's main goroutine reads the snapshot, and the leader's replication goroutine writes
+// it. Neither may wait for TCP retransmissions once the network has healed. An outage of 4.1 s
+// delays the first heartbeat the most.
 func TestGroup_Heal_SnapshotOnItsWay_CaughtUpWithinASecond(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -991,8 +988,7 @@ func TestGroup_Heal_SnapshotOnItsWay_CaughtUpWithinASecond(t *testing.T) {
 	}, slowSnapshots)
 }
 
-// A follower that is sent a snapshot by a leader whose machine is gone is needed for the next
-// election.
+// A follower that is receiving a snapshot from a dead leader is needed for the next election.
 func TestGroup_Failover_SnapshotOnItsWay_FollowerVotes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -1017,16 +1013,16 @@ func TestGroup_Failover_SnapshotOnItsWay_FollowerVotes(t *testing.T) {
 	}
 }
 
-// A follower that stands for election when the beginning of a snapshot comes is needed for the next
-// one as well: to the library the sender leads from then on, for ever, and as long as somebody
-// leads no vote is given.
+// A candidate that receives the start of a snapshot is also needed for the next election.
+// hashicorp/raft would consider the sender the leader forever, and grants no vote while it knows a
+// leader.
 func TestGroup_Failover_SnapshotForACandidate_Votes(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		victim := c.others(l)[0]
 		c.rules.add(&rule{from: l.name, to: victim.name, kinds: []group.Message{rafttransport.Heartbeat, rafttransport.Append}, drop: true})
 		l.mustPropose(join("m1"))
-		time.Sleep(2 * c.timing.Election) // it has not heard of that, and the other two have
+		time.Sleep(2 * c.timing.Election) // only the other two have learned of it
 		if err := l.group.BeginSnapshot(victim.name); err == nil {
 			t.Fatal("half a snapshot was taken")
 		}
@@ -1039,8 +1035,8 @@ func TestGroup_Failover_SnapshotForACandidate_Votes(t *testing.T) {
 	})
 }
 
-// A transfer that goes on, however slowly, is left alone: heartbeats fail all the while, and the
-// library's own time for it would long be over.
+// A transfer that makes progress is not aborted, however slow it is: heartbeats fail throughout,
+// and Raft's default deadline would have passed long ago.
 func TestGroup_SlowSnapshot_ArrivesOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -1061,15 +1057,15 @@ func TestGroup_SlowSnapshot_ArrivesOnce(t *testing.T) {
 	}, slowSnapshots)
 }
 
-// bottleneck lets some bytes a second go to a server from all others, over whichever connection:
-// what comes meanwhile waits for its turn.
+// bottleneck limits the bandwidth to one server from all others, across all connections. Excess
+// data is queued.
 type bottleneck struct {
 	mu   sync.Mutex
 	to   string
 	rate int
-	free time.Time // when it can take more
+	free time.Time // when the link is free again
 
-	carried int // bytes since then
+	carried int // bytes carried since it was narrowed
 }
 
 func (b *bottleneck) narrow(to string, rate int) {
@@ -1078,7 +1074,7 @@ func (b *bottleneck) narrow(to string, rate int) {
 	b.to, b.rate, b.carried = to, rate, 0
 }
 
-// late is for raftnodetest.Network.
+// late returns the delay of a write, for raftnodetest.Network.
 func (b *bottleneck) late(_, to string, bytes int) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -1094,13 +1090,13 @@ func (b *bottleneck) late(_, to string, bytes int) time.Duration {
 	return b.free.Sub(now)
 }
 
-// A follower that is behind by more than its link carries in the time that a message has, or a
-// heartbeat, catches up all the same.
+// A follower catches up even if its backlog exceeds what its link carries within an RPC or
+// heartbeat timeout.
 func TestGroup_FarBehindASlowLink_CatchesUp(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	least := 0 // bytes that a fast link carries
+	least := 0 // bytes sent over a fast link
 	for _, rate := range []int{4 << 20, 320 << 10, 64 << 10} {
 		var b bottleneck
 		bubble(t, 3, func(t *testing.T, c *cluster) {
@@ -1125,11 +1121,10 @@ func TestGroup_FarBehindASlowLink_CatchesUp(t *testing.T) {
 	}
 }
 
-// deadEnds is a stream layer of which a connection dies, and nobody is told, when a snapshot is
-// sent on it.
+// deadEnds is a stream layer whose connections die silently when a snapshot is sent on them.
 type deadEnds struct {
 	raft.StreamLayer
-	left *atomic.Int64 // of them
+	left *atomic.Int64 // how many more connections will die
 }
 
 func (d deadEnds) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
@@ -1143,16 +1138,16 @@ type deadEnd struct {
 	dead bool
 }
 
-// Write loses everything from the head of a snapshot on, if it is one that dies.
+// Write discards everything from the start of a snapshot on, if this connection is to die.
 func (d *deadEnd) Write(b []byte) (int, error) {
-	const installSnapshot = 2 // of the library: net_transport.go
+	const installSnapshot = 2 // the RPC type in hashicorp/raft's net_transport.go
 	if d.dead = d.dead || len(b) > 1 && b[0] == installSnapshot && d.left.Add(-1) >= 0; d.dead {
 		return len(b), nil
 	}
 	return d.Conn.Write(b)
 }
 
-// A snapshot whose connection is dead, while heartbeats come and go on another, is sent again.
+// A snapshot is resent if its connection is dead while heartbeats succeed on another.
 func TestGroup_SnapshotOnADeadConnection_IsSentAgain(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -1166,7 +1161,7 @@ func TestGroup_SnapshotOnADeadConnection_IsSentAgain(t *testing.T) {
 		for range 300 {
 			c.leader(victim).mustPropose(join("m"))
 		}
-		time.Sleep(2500 * time.Millisecond) // snapshots are written, logs shortened
+		time.Sleep(2500 * time.Millisecond) // snapshots are written and logs compacted
 		left.Store(1)
 		before, begin := c.rules.snapshots.Load(), time.Now()
 		c.isolate(victim, false)
@@ -1183,7 +1178,7 @@ func TestGroup_SnapshotOnADeadConnection_IsSentAgain(t *testing.T) {
 	}))
 }
 
-// A peer that was removed while it was sent a snapshot, and was cut off, is left alone at once.
+// The leader immediately stops sending a snapshot to a partitioned peer that was removed.
 func TestGroup_PeerIsRemoved_SnapshotOnItsWay_IsLeftAlone(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -1206,8 +1201,8 @@ func TestGroup_PeerIsRemoved_SnapshotOnItsWay_IsLeftAlone(t *testing.T) {
 	}, slowSnapshots)
 }
 
-// A snapshot that went into a cut link and was given up comes all the same, once TCP sends it
-// again. The follower has newer entries by then, and a majority may need it for them.
+// An abandoned snapshot still arrives once TCP retransmits it. By then the follower has newer
+// entries, and a majority may depend on its copy of them.
 func TestGroup_SnapshotThatWasGivenUp_ComesLate_TakesNothingBack(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -1218,15 +1213,16 @@ func TestGroup_SnapshotThatWasGivenUp_ComesLate_TakesNothingBack(t *testing.T) {
 		for range 300 {
 			l.mustPropose(join("m"))
 		}
-		for c.rules.snapshots.Load() == 0 { // the log is shortened, and a snapshot is sent to nobody
+		for c.rules.snapshots.Load() == 0 { // the log is compacted, and a snapshot is sent into the partition
 			time.Sleep(time.Millisecond)
 		}
-		time.Sleep(3300 * time.Millisecond) // TCP sent it again after 0.2, 0.6, 1.4 and 3.0 s; 6.2 s are next
+		// TCP retransmitted after 0.2, 0.6, 1.4 and 3.0 s, and will again at 6.2 s
+		time.Sleep(3300 * time.Millisecond)
 		c.isolate(healed, false)
 		c.agree()
 
 		c.isolate(third, true)
-		r := l.mustPropose(place("acknowledged")) // by the leader and the healed one
+		r := l.mustPropose(place("acknowledged")) // by the leader and the healed follower
 		c.await(healed, r.Index)
 		time.Sleep(3 * time.Second)
 		last, _ := healed.disk.LastIndex()
@@ -1245,8 +1241,9 @@ func TestGroup_SnapshotThatWasGivenUp_ComesLate_TakesNothingBack(t *testing.T) {
 	}, withConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 }))
 }
 
-// A server whose log begins behind a snapshot that it was sent led, alone with its first entry. The
-// next leader has another one at that place, and finds where the two logs agree: at the snapshot.
+// A server installs a snapshot, becomes the leader, and appends an entry that no other server gets.
+// The next leader has a different entry at that index, and must find that the logs match at the
+// snapshot.
 func TestGroup_ConflictRightBehindAnInstalledSnapshot_IsMended(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -1295,8 +1292,8 @@ func TestGroup_ConflictRightBehindAnInstalledSnapshot_IsMended(t *testing.T) {
 	}, withConfig(func(c *group.Config) { c.TrailingLogs = 1 }))
 }
 
-// A server of an older version is sent a snapshot that it must not go on with. Until it has ended
-// it takes nothing that lies behind.
+// A server of an older version receives a snapshot that it cannot restore. Until it stops, it
+// accepts no later entries.
 func TestGroup_SnapshotCannotBeRestored_NothingBehindItIsTaken(t *testing.T) {
 	const later = fsm.FeatureLevel + 1
 	var old string
@@ -1314,7 +1311,7 @@ func TestGroup_SnapshotCannotBeRestored_NothingBehindItIsTaken(t *testing.T) {
 		for range 300 {
 			l.mustPropose(join("m"))
 		}
-		time.Sleep(2500 * time.Millisecond) // snapshots are written, logs shortened
+		time.Sleep(2500 * time.Millisecond) // snapshots are written and logs compacted
 		c.isolate(victim, false)
 		for range 100 {
 			l.mustPropose(join("m"))
@@ -1323,7 +1320,7 @@ func TestGroup_SnapshotCannotBeRestored_NothingBehindItIsTaken(t *testing.T) {
 		if stopped, _ := victim.stops(); len(stopped) == 0 || !errors.Is(stopped[0], fsm.ErrFeatureLevel) {
 			t.Errorf("it asked to be stopped for %v", stopped)
 		}
-		first, _ := l.disk.FirstIndex() // it may have been sent the next entry before that was gone
+		first, _ := l.disk.FirstIndex() // it may have received the next entry before the compaction
 		if last, _ := victim.disk.LastIndex(); last >= first {
 			t.Errorf("its log goes to %d, and the leader's begins at %d", last, first)
 		}
@@ -1335,8 +1332,7 @@ func TestGroup_SnapshotCannotBeRestored_NothingBehindItIsTaken(t *testing.T) {
 	}))
 }
 
-// The connections that a server has to another one break when that is started again. An election
-// must not be lost to each of them.
+// Pooled connections to a peer break when it restarts. They must not each cost an election.
 func TestGroup_PeerWasRestarted_IsAskedForItsVote(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)

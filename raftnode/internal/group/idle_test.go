@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// A group that nobody asks for anything costs next to nothing: each follower hears that its leader
-// is there, and not again and again what it knows.
+// An idle group is cheap: followers get heartbeats, but not the same commit index over and over.
 func TestGroup_Idle_SaysLittle(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -24,8 +23,8 @@ func TestGroup_Idle_SaysLittle(t *testing.T) {
 	})
 }
 
-// What is committed is known everywhere soon, though nothing follows it; also to who was started
-// again and does not know it any more.
+// All servers soon learn the commit index even if no entry follows, including a server that has
+// restarted.
 func TestGroup_Idle_FollowersKnowWhatIsCommitted(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)

@@ -11,9 +11,9 @@ import (
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 )
 
-// The first entries of all were on their way to a new server when it was cut off. They come when it
-// has been sent a snapshot instead: behind that they would leave a gap in its log, and the next
-// start would refuse the data directory.
+// The log's first entries are in flight to a new server when it is partitioned, and arrive after it
+// has installed a snapshot. Storing them would leave a gap in its log, and the next start would
+// reject the data directory.
 func TestGroup_EntriesThatWereGivenUp_ComeBehindASnapshot_LeaveNoGap(t *testing.T) {
 	bubble(t, 4, func(t *testing.T, c *cluster) {
 		l, late := c.leader(nil), c.nodes[3]
@@ -24,16 +24,16 @@ func TestGroup_EntriesThatWereGivenUp_ComeBehindASnapshot_LeaveNoGap(t *testing.
 		if err := l.group.AddServer(context.Background(), late.name); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(100 * time.Millisecond) // it has said that it has nothing
+		time.Sleep(100 * time.Millisecond) // it has reported an empty log
 		c.isolate(late, true)
 		c.rules.remove(hold)
 		for range 300 {
 			l.mustPropose(join("m"))
 		}
-		for c.rules.snapshots.Load() == 0 { // the log is shortened
+		for c.rules.snapshots.Load() == 0 { // the log is compacted
 			time.Sleep(time.Millisecond)
 		}
-		time.Sleep(3300 * time.Millisecond) // TCP sends it again after 0.2, 0.6, 1.4, 3.0 and 6.2 s
+		time.Sleep(3300 * time.Millisecond) // TCP retransmits after 0.2, 0.6, 1.4, 3.0 and 6.2 s
 		c.isolate(late, false)
 		c.agree()
 		time.Sleep(10 * time.Second)

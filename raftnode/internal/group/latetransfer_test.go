@@ -11,9 +11,9 @@ import (
 	"github.com/berth/berth/raftnode/internal/storage"
 )
 
-// A transfer of the leadership was given up, since the other server was cut off as it began. When
-// the network is back, and all have gone on for a while, the message that asks that server to stand
-// for election must not end the tenure of a leader that is well.
+// A leadership transfer is abandoned because its target is partitioned as it starts. When the
+// TimeoutNow request arrives long after the network has healed, it must not depose a healthy
+// leader.
 func TestGroup_TransferThatWasGivenUp_ComesLate_TenureGoesOn(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -31,7 +31,7 @@ func TestGroup_TransferThatWasGivenUp_ComesLate_TenureGoesOn(t *testing.T) {
 		if !errors.As(err, &unknown) {
 			t.Fatalf("transfer: %v", err)
 		}
-		time.Sleep(4 * time.Second) // TCP sends it again after 0.2, 0.6, 1.4, 3.0 and 6.2 s
+		time.Sleep(4 * time.Second) // TCP retransmits after 0.2, 0.6, 1.4, 3.0 and 6.2 s
 		c.isolate(victim, false)
 		l.mustPropose(join("m"))
 		c.agree()
@@ -46,8 +46,8 @@ func TestGroup_TransferThatWasGivenUp_ComesLate_TenureGoesOn(t *testing.T) {
 	})
 }
 
-// A server that is being started, and reads its log, is asked to stand for election. When it has
-// read it, that has been given up.
+// A server gets a TimeoutNow request while it reads its log at startup. By the time it has
+// finished, the transfer has been abandoned.
 func TestGroup_AskedToStandWhileItOpens_TenureGoesOn(t *testing.T) {
 	var log *slowReads
 	bubble(t, 3, func(t *testing.T, c *cluster) {
@@ -56,10 +56,10 @@ func TestGroup_AskedToStandWhileItOpens_TenureGoesOn(t *testing.T) {
 		c.agree()
 		tenure := l.group.Tenure()
 		victim.kill()
-		c.rules.add(&rule{to: victim.name, kinds: []group.Message{rafttransport.Heartbeat, rafttransport.Append}, drop: true}) // nothing is to come before
+		c.rules.add(&rule{to: victim.name, kinds: []group.Message{rafttransport.Heartbeat, rafttransport.Append}, drop: true}) // so that nothing else arrives first
 		go func() {
 			time.Sleep(time.Millisecond)
-			for range 4 { // three connections may have been kept, and are broken
+			for range 4 { // up to three pooled connections are broken
 				_ = l.group.TimeoutNow(victim.name)
 			}
 			c.rules.clear()
@@ -74,7 +74,7 @@ func TestGroup_AskedToStandWhileItOpens_TenureGoesOn(t *testing.T) {
 	}, withConfig(func(c *group.Config) {
 		log = &slowReads{LogStore: c.Stores.Log, goOn: make(chan struct{})}
 		last, _ := log.LastIndex()
-		log.index.Store(last) // zero, but for who is started again
+		log.index.Store(last) // zero except after a restart
 		c.Stores.Log = storage.NewLog(log, c.Stores.Log.Close, "memory", storage.NewGuard(time.Minute, func(err error) { t.Error(err) }))
 	}))
 }

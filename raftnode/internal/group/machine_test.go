@@ -17,8 +17,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// What a member owned when it ended can be found, also when the entry was applied together with
-// others that take it out of memory and give it to somebody else.
+// The placements of an ended member can be found even if its entry was applied together with
+// entries that discard them and place them elsewhere.
 func TestMachine_MemberEndsAmongOthers_WhatItOwnedIsKnown(t *testing.T) {
 	m := newMachine(func(err error) { t.Fatal(err) }, fsm.FeatureLevel)
 	index := uint64(0)
@@ -68,8 +68,8 @@ func TestMachine_MemberEndsAmongOthers_WhatItOwnedIsKnown(t *testing.T) {
 	}
 }
 
-// A timed machine says of each entry when it was begun with and when all had it, and answers as any
-// other.
+// A timed machine reports when each entry was started and published, and otherwise returns the same
+// results.
 func TestMachine_Timed_SaysWhen(t *testing.T) {
 	m := newMachine(func(err error) { t.Fatal(err) }, fsm.FeatureLevel)
 	m.timed = true
@@ -101,8 +101,8 @@ func TestMachine_Timed_SaysWhen(t *testing.T) {
 	}
 }
 
-// A snapshot that only a newer version can read ends the server, and is not damaged: the leader
-// would send it again, without end.
+// A snapshot that only a newer version can read stops the server. If it counted as corrupt, the
+// leader would resend it forever.
 func TestMachine_SnapshotOfANewerVersion_StopsTheServer(t *testing.T) {
 	var stopped error
 	m := newMachine(func(err error) { stopped = err }, fsm.FeatureLevel)
@@ -110,7 +110,7 @@ func TestMachine_SnapshotOfANewerVersion_StopsTheServer(t *testing.T) {
 	if err := snapshot.Empty().Encode(&b); err != nil {
 		t.Fatal(err)
 	}
-	b.Bytes()[len("BERTHSNP")]++ // the format
+	b.Bytes()[len("BERTHSNP")]++ // the format version
 	if err := m.Restore(io.NopCloser(&b)); !errors.Is(err, fsm.ErrFeatureLevel) || !errors.Is(stopped, fsm.ErrFeatureLevel) {
 		t.Errorf("%v, and the server is stopped for %v", err, stopped)
 	}

@@ -7,5 +7,5 @@ import (
 	"github.com/berth/berth/internal/scratch"
 )
 
-// TestMain has servers keep their files in memory where that can be.
+// TestMain keeps the servers' files in memory where possible.
 func TestMain(m *testing.M) { os.Exit(scratch.Tests(m)) }

@@ -7,9 +7,8 @@ import (
 	"time"
 )
 
-// When a disk has hung for a while the callers that wait for it give up, thousands of them at one
-// moment. What they need of the batcher, everybody needs who wants to keep a lease, so nobody may
-// look through all the others.
+// After a disk stall, thousands of callers time out together. Lease renewals need the same mutex,
+// so withdrawing one call must not scan the others.
 func TestBatcher_GivenUp_TakesNoLongerForOthersThatWait(t *testing.T) {
 	took := func(others int) time.Duration {
 		b := &batcher{work: make(chan struct{}, batchesInFlight), tenure: &Tenure{Term: 1}, paused: true}
@@ -33,7 +32,7 @@ func TestBatcher_GivenUp_TakesNoLongerForOthersThatWait(t *testing.T) {
 		over, end := context.WithCancel(t.Context())
 		end()
 		least := time.Hour
-		for range 10 { // something else may want the processor
+		for range 10 { // take the fastest run, to exclude scheduling noise
 			begin := time.Now()
 			for range 100 {
 				b.withdraw(submit(), over.Err())

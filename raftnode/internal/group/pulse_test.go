@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Nothing else is proposed, so a pulse that waits for company has none. Its caller has less time
-// than it may wait.
+// A pulse finishes in time if there is no batch to share and its deadline is shorter than its
+// delay.
 func TestGroup_Pulse_CallerHasLittleTime_IsInTime(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -19,7 +19,7 @@ func TestGroup_Pulse_CallerHasLittleTime_IsInTime(t *testing.T) {
 	})
 }
 
-// Who gives up a pulse before it is proposed leaves nothing.
+// A pulse that is canceled before it is proposed leaves nothing behind.
 func TestGroup_Pulse_GivenUp_IsForgotten(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)

@@ -11,9 +11,9 @@ import (
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 )
 
-// A follower that is sent a snapshot while others go on writing has to catch up, when its link
-// carries several times what is written: what lies behind the snapshot must still be there when it
-// has arrived. The leader's own snapshots take a while as well, in which a hundred entries come.
+// A follower that receives a snapshot under load must catch up if its link carries several times
+// the write rate. So the entries after the snapshot must still exist when it has arrived. The
+// leader's own snapshots are slow too: a hundred entries arrive during each.
 func TestGroup_SnapshotTakesLongerThanUntilTheNextOne_FollowerCatchesUp(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -37,7 +37,7 @@ func TestGroup_SnapshotTakesLongerThanUntilTheNextOne_FollowerCatchesUp(t *testi
 				}
 			}
 		}()
-		time.Sleep(15 * time.Second) // the log is shortened
+		time.Sleep(15 * time.Second) // the log is compacted
 		before := c.rules.snapshots.Load()
 		b.narrow(hostOf(c.address[victim.name]), 128<<10)
 		c.isolate(victim, false)
@@ -59,23 +59,23 @@ func TestGroup_SnapshotTakesLongerThanUntilTheNextOne_FollowerCatchesUp(t *testi
 	}, func(c *cluster) {
 		c.net.Late = b.late
 		c.before = func(what string) error {
-			if what == "write snapshot" { // four at least for each
+			if what == "write snapshot" { // at least four writes per snapshot
 				time.Sleep(250 * time.Millisecond)
 			}
 			return nil
 		}
 	}, withConfig(func(c *group.Config) {
-		c.SnapshotEntries, c.TrailingLogs = 512, 32 // a 128th of what servers have
+		c.SnapshotEntries, c.TrailingLogs = 512, 32 // 1/128 of the defaults
 	}))
 }
 
-// A follower is sent a snapshot, and is gone then. The log is kept for it while it may come back,
-// and not for ever.
+// A follower dies after it was sent a snapshot. The log is retained for it for a while, but not
+// forever.
 func TestGroup_FollowerIsGoneBehindASnapshot_LogIsShortened(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		victim := c.others(l)[0]
-		begins := func(seconds int) uint64 { // of the log, when there was a snapshot each second
+		begins := func(seconds int) uint64 { // first log index after a snapshot every second
 			for range 20 * seconds {
 				_, _ = l.group.Pulse(context.Background(), 0)
 				time.Sleep(50 * time.Millisecond)
@@ -100,8 +100,8 @@ func TestGroup_FollowerIsGoneBehindASnapshot_LogIsShortened(t *testing.T) {
 	}, withConfig(func(c *group.Config) { c.SnapshotBytes, c.TrailingLogs = 1, 10 }))
 }
 
-// The newest snapshot of a leader is damaged while it runs, and nothing more is written that would
-// make another one due. A server that needs one gets it all the same: the state in memory is whole.
+// The leader's newest snapshot is corrupted while it runs, and no further writes trigger a new one.
+// A follower that needs a snapshot still gets one, because the state in memory is intact.
 func TestGroup_LeadersSnapshotIsDamaged_FollowerCatchesUp(t *testing.T) {
 	for _, name := range []string{"state.bin", "meta.json"} {
 		t.Run(name, func(t *testing.T) {
@@ -109,7 +109,7 @@ func TestGroup_LeadersSnapshotIsDamaged_FollowerCatchesUp(t *testing.T) {
 				l := c.leader(nil)
 				victim := c.others(l)[0]
 				victim.kill()
-				for range 2 { // the library passes over one without a record, and there is an older one
+				for range 2 { // Raft skips a snapshot without metadata and falls back to the older one
 					for range 100 {
 						l.mustPropose(join("m"))
 					}
@@ -129,7 +129,7 @@ func TestGroup_LeadersSnapshotIsDamaged_FollowerCatchesUp(t *testing.T) {
 				if at, want := victim.group.View().Index, l.group.View().Index; at != want {
 					t.Errorf("it is at %d of %d", at, want)
 				}
-				if n := c.rules.snapshots.Load(); n > 5 { // each connection from before may cost one
+				if n := c.rules.snapshots.Load(); n > 5 { // each stale connection may cost one attempt
 					t.Errorf("%d snapshots were sent", n)
 				}
 			}, withConfig(func(c *group.Config) { c.TrailingLogs = 1 }))

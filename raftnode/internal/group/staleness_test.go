@@ -6,7 +6,7 @@ import (
 	"github.com/berth/berth/raftnode/lease"
 )
 
-// A state is as old as it is, also when somebody has looked with a newer one meanwhile.
+// An older view does not appear fresher because another caller has asked about a newer one.
 func TestFresh_NewerStateWasLookedAt_OlderOneIsNoYounger(t *testing.T) {
 	const second = lease.Instant(1e9)
 	f := &stalenessTracker{}

@@ -17,8 +17,8 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// stock is the library as it comes, on the same network and under the same rules: what it does
-// wrong there shows that the tests of our own wrappers can fail.
+// stock is a cluster of unmodified hashicorp/raft, on the same network and under the same rules.
+// Its failures show that the tests of berth's wrappers can fail.
 type stock struct {
 	t     *testing.T
 	net   *raftnodetest.Network
@@ -69,7 +69,7 @@ func (s stockStream) Dial(a raft.ServerAddress, d time.Duration) (net.Conn, erro
 	return s.host.Dial(ctx, string(a))
 }
 
-// stockTransport is the library's, under the rules of a test.
+// stockTransport is hashicorp/raft's transport, subject to a test's rules.
 type stockTransport struct {
 	*raft.NetworkTransport
 	from  string
@@ -95,7 +95,7 @@ func (t *stockTransport) AppendEntries(id raft.ServerID, a raft.ServerAddress, q
 }
 
 func (t *stockTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
-	return nil, raft.ErrPipelineReplicationNotSupported // its fault is another one's test
+	return nil, raft.ErrPipelineReplicationNotSupported // another test covers the pipeline's defect
 }
 
 func (t *stockTransport) RequestVote(id raft.ServerID, a raft.ServerAddress, q *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {

@@ -16,7 +16,7 @@ import (
 	"github.com/berth/berth/raftnode/internal/group"
 )
 
-// recorded runs f with servers that trace.
+// recorded runs f with servers that record spans.
 func recorded(t *testing.T, f func(*testing.T, *cluster, *tracetest.SpanRecorder, trace.Tracer)) {
 	r := tracetest.NewSpanRecorder()
 	tracer := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(r)).Tracer("test")
@@ -41,13 +41,12 @@ func value(s sdktrace.ReadOnlySpan, key attribute.Key) int64 {
 	return -1
 }
 
-// The stages of a commit follow each other without a gap, from when it was asked for until it is
-// published.
+// The spans of a commit's stages are contiguous, from the call until the view is published.
 func TestTracing_Commit_HasItsStages(t *testing.T) {
 	recorded(t, func(t *testing.T, c *cluster, r *tracetest.SpanRecorder, tracer trace.Tracer) {
 		l := c.leader(nil)
 		l.disk.Slow(20 * time.Millisecond)
-		for range 2 { // keep both workers busy, so that the next one waits
+		for range 2 { // keep both workers busy, so that the next command waits
 			go func() { _, _ = l.propose(join("m")) }()
 			time.Sleep(time.Millisecond)
 		}
@@ -80,7 +79,7 @@ func TestTracing_Commit_HasItsStages(t *testing.T) {
 	})
 }
 
-// A call that takes many batches has the spans of the first ones, and says how many there were.
+// A call that needs many batches has spans for the first ones, and records their total number.
 func TestTracing_ManyBatches_SpansAreBounded(t *testing.T) {
 	recorded(t, func(t *testing.T, c *cluster, r *tracetest.SpanRecorder, tracer trace.Tracer) {
 		l := c.leader(nil)
@@ -102,7 +101,7 @@ func TestTracing_ManyBatches_SpansAreBounded(t *testing.T) {
 	})
 }
 
-// What is not carried out says so.
+// The span of a failed commit has an error status.
 func TestTracing_CommitFails_SaysSo(t *testing.T) {
 	recorded(t, func(t *testing.T, c *cluster, r *tracetest.SpanRecorder, tracer trace.Tracer) {
 		l := c.leader(nil)
@@ -127,7 +126,7 @@ func TestTracing_CommitFails_SaysSo(t *testing.T) {
 		if len(commit) != 1 || len(replicate) != 1 || commit[0].Status().Code != codes.Error || replicate[0].Status().Code != codes.Error || len(named(r, "apply")) != 0 {
 			t.Errorf("the leader is deposed: %v", r.Ended())
 		}
-		time.Sleep(time.Millisecond) // the caller is answered just before the tenure ends
+		time.Sleep(time.Millisecond) // the call returns just before the tenure ends
 		r.Reset()
 		if _, err := l.group.Propose(within, encode(t, place("3"))); !errors.Is(err, group.ErrNotLeader) {
 			t.Fatal(err)
@@ -139,7 +138,7 @@ func TestTracing_CommitFails_SaysSo(t *testing.T) {
 	})
 }
 
-// Nobody traces what is not asked for within a span.
+// A call without a parent span is not traced.
 func TestTracing_NoSpan_NothingIsTraced(t *testing.T) {
 	recorded(t, func(t *testing.T, c *cluster, r *tracetest.SpanRecorder, _ trace.Tracer) {
 		l := c.leader(nil)

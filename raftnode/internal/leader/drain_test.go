@@ -38,15 +38,14 @@ func blockMember(name string) *fsm.Block {
 	return &fsm.Block{Subject: snapshot.Subject{Member: placement.MemberID(name)}}
 }
 
-// step makes one step of the drain and waits for it.
+// step runs one drain step and waits for its proposals.
 func (s *state) step(d *Driver) {
 	d.drainStep(s.t.Context())
 	d.tasks.Wait()
 	s.feed(d)
 }
 
-// asked counts the placements that an incarnation owns and was asked to release, and all that it
-// owns.
+// owns returns how many of an incarnation's placements are being evicted, and how many it owns.
 func (s *state) owns(inc placement.Incarnation) (asked, all int) {
 	for p := range s.view.Placements() {
 		if p.Entry.Owner == inc {
@@ -80,7 +79,7 @@ func TestDrain_AsksForAFewAtATime(t *testing.T) {
 			s.feed(d)
 			for released := 0; released < n; {
 				s.step(d)
-				s.step(d) // what is on its way counts
+				s.step(d) // evictions in progress count against the window
 				asked, all := s.owns(a)
 				if asked == 0 || asked > drainWindow || all != n-released {
 					t.Fatalf("after %d were released, %d of %d are asked for", released, asked, all)
@@ -101,7 +100,7 @@ func TestDrain_AsksForAFewAtATime(t *testing.T) {
 			}
 			want := s.asked
 			if name == "blocked" {
-				want++ // its end
+				want++ // the proposal that ends it
 			}
 			s.step(d)
 			s.step(d)
@@ -118,8 +117,7 @@ func TestDrain_AsksForAFewAtATime(t *testing.T) {
 	}
 }
 
-// What a member that drains is asked for may be on its way to another one by then: it still goes
-// there.
+// A placement that is being moved still goes to its target if its owner starts to drain.
 func TestDrain_MovedMeanwhile_GoesWhereItWasTold(t *testing.T) {
 	var a placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -141,7 +139,7 @@ func TestDrain_MovedMeanwhile_GoesWhereItWasTold(t *testing.T) {
 	}
 }
 
-// A drain that is noted right after a step has loaded its view is found by the next one.
+// A drain that is flagged right after a step has loaded its view is found by the next step.
 func TestDrain_BeginsAsAStepDoes_IsNotForgotten(t *testing.T) {
 	var a placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -160,7 +158,7 @@ func TestDrain_BeginsAsAStepDoes_IsNotForgotten(t *testing.T) {
 	}
 }
 
-// The next tenure goes on with it: what was asked for is in the state, the rest is found there.
+// The next tenure continues a drain from the replicated state.
 func TestDrain_NextTenure_GoesOn(t *testing.T) {
 	var a placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -189,7 +187,7 @@ func TestDrain_NextTenure_GoesOn(t *testing.T) {
 	}
 }
 
-// A proposal that fails is made again; an undrained member is left alone.
+// A failed proposal is retried until the drain is turned off.
 func TestDrain_ProposalFails_IsMadeAgainUntilUndrained(t *testing.T) {
 	var a placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -212,8 +210,8 @@ func TestDrain_ProposalFails_IsMadeAgainUntilUndrained(t *testing.T) {
 	}
 }
 
-// A blocked member gets no more time, whatever it owns, in its former lives too, and not when its
-// block is over either. It ends as soon as it has let go of everything, or with its lease.
+// No incarnation of a blocked member can renew its lease, whatever it owns, even after the block
+// has expired. It ends once it has released everything, or when its lease expires.
 func TestKeepalive_BlockedMember_GetsNoMoreTimeAndEnds(t *testing.T) {
 	var former, current, empty, other placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -271,7 +269,7 @@ func TestKeepalive_BlockedMember_GetsNoMoreTimeAndEnds(t *testing.T) {
 			t.Errorf("%d has nothing left: %v, %v", inc, err, s.view.Incarnation(inc).State)
 		}
 	}
-	// The one that does not let go expires by the rules, never earlier.
+	// The incarnation that releases nothing expires with its lease, never earlier.
 	s.now = s.now.Add(full - time.Second - 1)
 	if due := d.takeExpired(s.now); len(due) != 0 {
 		t.Fatalf("%v are due before their time", due)
@@ -282,8 +280,8 @@ func TestKeepalive_BlockedMember_GetsNoMoreTimeAndEnds(t *testing.T) {
 	}
 }
 
-// The end of a blocked member is proposed again when its proposal failed, and not while one is on
-// its way.
+// The end of a blocked member is proposed again after a failure, but not while a proposal is in
+// flight.
 func TestBlocked_EndProposalFails_IsMadeAgain(t *testing.T) {
 	var a placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -309,8 +307,8 @@ func TestBlocked_EndProposalFails_IsMadeAgain(t *testing.T) {
 	}
 }
 
-// What a blocked member has not confirmed is taken from it at once, and another one may be given
-// it: it may not confirm any more.
+// The pending placements of a blocked member fail immediately and may go to another member, because
+// it may no longer confirm them.
 func TestBlocked_Claims_AreTakenAway(t *testing.T) {
 	var a, b placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -337,8 +335,7 @@ func TestBlocked_Claims_AreTakenAway(t *testing.T) {
 	}
 }
 
-// An operator's expiry ends a member by the rules of its lease: it is not kept any more, and ends
-// when its time is over.
+// An operator's expiry stops the renewals. The member ends only when its lease has expired.
 func TestEnd_WaitsForTheLease(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) { inc = s.join("a") })
@@ -426,7 +423,8 @@ func TestRaiseLevel_EveryServerAnnouncedIt(t *testing.T) {
 		{func() {}, 1},
 		{func() { announce(s, "s1", later); announce(s, "s2", later) }, 1}, // s3 applies the log, too
 		{func() { announce(s, "s3", later-1) }, 1},
-		{func() { announce(s, "s3", later); announce(s, "s4", 1) }, 1}, // known to the state, not to Raft yet
+		// registered, but not in Raft's configuration yet
+		{func() { announce(s, "s3", later); announce(s, "s4", 1) }, 1},
 		{func() { announce(s, "s4", later); s.refuse = group.ErrQueueFull }, 1},
 		{func() { s.refuse = nil; d.config.Level = later - 1 }, 1}, // this server itself
 		{func() { d.config.Level = later + 5 }, later},
@@ -447,8 +445,8 @@ func TestRaiseLevel_EveryServerAnnouncedIt(t *testing.T) {
 	}
 }
 
-// A member that drains at a rate is asked for so many a second and no more, also after it was slow,
-// and by the next tenure; one that is blocked is asked for all that it can let go.
+// A drain never exceeds its rate, even after a stall or in the next tenure. A blocked member drains
+// without a rate limit.
 func TestDrain_AtARate_AsksForSoManyASecond(t *testing.T) {
 	const rate, n = 20, 500
 	var a placement.Incarnation
@@ -457,7 +455,7 @@ func TestDrain_AtARate_AsksForSoManyASecond(t *testing.T) {
 		s.settle(0, n)
 		s.do(&fsm.Drain{Incarnation: a, Rate: rate})
 	})
-	// run makes the steps of so long, and says how many more are asked for.
+	// run runs the steps of the given duration and returns the number of new evictions.
 	run := func(d *Driver, long time.Duration) int {
 		before, _ := s.owns(a)
 		for range long / clockTick {
@@ -472,7 +470,7 @@ func TestDrain_AtARate_AsksForSoManyASecond(t *testing.T) {
 			t.Errorf("in second %d it is asked for %d, want %d", second+1, got, rate)
 		}
 	}
-	s.now = s.now.Add(time.Hour) // nobody looked
+	s.now = s.now.Add(time.Hour) // no step ran in this time
 	if got := run(d, clockTick); got > rate {
 		t.Errorf("after an hour it is asked for %d at once, want %d", got, rate)
 	}

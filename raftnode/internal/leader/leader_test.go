@@ -17,7 +17,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// state is a group of one server that commits at once.
+// state is a fake single-server group that commits immediately.
 type state struct {
 	t       *testing.T
 	machine *fsm.Machine
@@ -26,11 +26,11 @@ type state struct {
 	now     lease.Instant
 	tenure  *group.Tenure
 	pulse   error
-	refuse  error // what proposals are refused with
-	lose    error // what the outcome of each command is
+	refuse  error // error that rejects proposals
+	lose    error // error in the outcome of each command
 	changes []fsm.Change
 	asked   int
-	looked  func() // is called when somebody has looked at the view
+	looked  func() // called after each View
 	servers []group.Server
 
 	proposing sync.Mutex
@@ -99,11 +99,11 @@ func id(n int) placement.Identity { return placement.Identity{Kind: "file", Key:
 
 const (
 	ttl      = 4 * time.Second
-	full     = 5 * time.Second // the TTL, stretched
+	full     = 5 * time.Second // the TTL plus the clock-drift margin
 	activate = 3 * time.Second
 )
 
-// begun returns the driver of a tenure that begins with the state as it is.
+// begun returns a state prepared by before, and the driver of a tenure that starts with it.
 func begun(t *testing.T, before func(*state)) (*state, *Driver) {
 	t.Helper()
 	s := &state{t: t, machine: fsm.New(snapshot.Empty()), now: lease.Instant(time.Hour)}
@@ -119,7 +119,7 @@ func begun(t *testing.T, before func(*state)) (*state, *Driver) {
 	return s, d
 }
 
-// feed gives the driver what changed.
+// feed passes the pending changes to the driver.
 func (s *state) feed(d *Driver) {
 	d.applyChanges(s.changes)
 	s.changes = nil
@@ -159,7 +159,7 @@ func TestDriver_NewSession_IsOrderedEverythingAnew(t *testing.T) {
 	if got := orders(t, first); !slices.Equal(got, both) {
 		t.Errorf("orders %v, want %v", got, both)
 	}
-	// A view after changes that were lost has the same orders, and they are not sent twice.
+	// A resync finds the same orders and does not send them again.
 	d.resync(s.view)
 	if got := orders(t, first); len(got) != 0 {
 		t.Errorf("orders again: %v", got)
@@ -209,7 +209,7 @@ func TestDriver_MemberEnds_SessionIsGone(t *testing.T) {
 	}
 }
 
-// A member that ended among changes that were lost is found out from the view.
+// A resync detects a member whose end was among the lost changes.
 func TestDriver_ChangesLost_MemberEndIsFound(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) { inc = s.join("a") })
@@ -228,7 +228,7 @@ func TestDriver_ChangesLost_MemberEndIsFound(t *testing.T) {
 	default:
 		t.Error("who watches was not told")
 	}
-	d.Unwatch(w) // also when it is over
+	d.Unwatch(w) // allowed after the watch has fired
 }
 
 func TestDriver_Keepalive_OfThisTenureAlone(t *testing.T) {
@@ -283,11 +283,11 @@ func TestDriver_LeaseEnds_ExpiryIsProposedUntilItIsDone(t *testing.T) {
 	}
 }
 
-// between has something done right after the next look at the view, if anybody could do it then.
+// between runs do right after the next View call, unless the driver's lock is held then.
 func (s *state) between(d *Driver, do func()) {
 	s.looked = func() {
 		if !d.mu.TryLock() {
-			return // nobody can come between
+			return // nothing can interleave
 		}
 		d.mu.Unlock()
 		s.looked = nil
@@ -295,8 +295,8 @@ func (s *state) between(d *Driver, do func()) {
 	}
 }
 
-// Between the look at the state and the answer nothing comes: an expiry that was decided and
-// carried out then would be forgotten by the table, and its member kept though it is over.
+// A keepalive loads the view and renews the lease atomically. If an expiry were applied in between,
+// the lease table would have dropped the member, and would renew an ended incarnation.
 func TestDriver_MemberExpiredWhileAnswered_IsRefused(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) { inc = s.join("a") })
@@ -311,8 +311,7 @@ func TestDriver_MemberExpiredWhileAnswered_IsRefused(t *testing.T) {
 	}
 }
 
-// A member whose name another process had for a while is given placements again when that has
-// ended, if it still lives.
+// A superseded member that is still alive gets placements again once its successor has ended.
 func TestDriver_OutlivesItsSuccessor_StandsAgain(t *testing.T) {
 	var old, next placement.Incarnation
 	s, d := begun(t, func(s *state) { old, next = s.join("a"), s.join("a") })
@@ -341,8 +340,8 @@ func TestDriver_OutlivesItsSuccessor_StandsAgain(t *testing.T) {
 	}
 }
 
-// One that leaves is given nothing, also when it has asked for more time twice before it stands for
-// its name again.
+// A draining member stays draining when it is reinstated, even if it renewed its lease twice before
+// that.
 func TestDriver_OutlivesItsSuccessorWhileItDrains_DrainsOn(t *testing.T) {
 	var old placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -400,7 +399,7 @@ func TestDriver_OwnerDoesNotConfirm_NextCandidate(t *testing.T) {
 	if f := d.Failures(id(1)); len(f) == 0 || f[0].Member != r.Owner.ID || f[0].Failure != (placement.Failure{Code: placement.FailureTimeout}) {
 		t.Errorf("failures %v", f)
 	}
-	// The next one has the full time.
+	// The next candidate gets the full timeout.
 	s.now = s.now.Add(activate - 1)
 	if late := d.takeOverdue(s.now); len(late) != 0 {
 		t.Errorf("%v is late before its time", late)
@@ -433,8 +432,8 @@ func TestDriver_Failures_AreFewAndForgotten(t *testing.T) {
 	}
 }
 
-// The failures of candidates are of one placement: they are over when it begins, and when anything
-// but a failure ends it.
+// Recorded failures belong to one placement. They are dropped when a placement starts, and when
+// anything but a failure ends it.
 func TestDriver_Failures_AreOfOnePlacement(t *testing.T) {
 	pending := placement.Entry{Phase: placement.Pending, Epoch: 7}
 	next := placement.Entry{Phase: placement.Pending, Epoch: 8, Attempt: 1}
@@ -503,8 +502,8 @@ func TestDriver_Watch_IsToldOnce(t *testing.T) {
 	}
 }
 
-// Removals that are complete concern who waits for one: not the thousands who may wait for members
-// to confirm, and would look at the state each time.
+// Completed removals wake only the calls that wait for one, not the possibly thousands that wait
+// for a confirmation.
 func TestDriver_Watch_RemovalsComplete_WhoWaitsForOneIsTold(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -523,7 +522,7 @@ func TestDriver_Watch_RemovalsComplete_WhoWaitsForOneIsTold(t *testing.T) {
 	s.feed(d)
 	settled, absent, pending := d.Watch(id(1)), d.Watch(id(4)), d.Watch(id(3))
 	removed, same := d.Watch(id(0)), d.Watch(id(0))
-	release(2) // noted after somebody watches
+	release(2) // the driver handles this after the watch has started
 	late := d.Watch(id(2))
 	s.feed(d)
 	if told(removed) || !told(late) {
@@ -589,7 +588,7 @@ func TestSession_End_StaysTheFirst(t *testing.T) {
 	}
 }
 
-// Who does not take its orders loses the session, not the leader its memory.
+// A member that does not take its orders loses its session, so the leader's memory stays bounded.
 func TestSession_TooManyOrders_IsOver(t *testing.T) {
 	s := newSession(1)
 	s.add(make([]Order, ordersMax)...)
@@ -607,8 +606,8 @@ func TestSession_TooManyOrders_IsOver(t *testing.T) {
 	}
 }
 
-// A member makes so many activations ready at once: those behind the first ones were not tried,
-// which is no crash of theirs. It is told that they are over all the same.
+// A member runs a limited number of activations concurrently. Those that time out in its queue were
+// never attempted and do not count as crashes. The member still gets stop orders for them.
 func TestOverdue_BehindTooManyOthers_WasNotTried(t *testing.T) {
 	const n = placement.ActivatingMax + 10
 	var inc placement.Incarnation
@@ -641,8 +640,8 @@ func TestOverdue_BehindTooManyOthers_WasNotTried(t *testing.T) {
 	}
 }
 
-// The servers once ran with --member-ttl 1h, and have a few seconds now. When every lease of then
-// is over, a member that falls silent is expired after what it was granted.
+// The servers once ran with --member-ttl 1h and now use a few seconds. Once all of the long leases
+// have expired, an unresponsive member expires after the TTL that it was granted.
 func TestDriver_TTLWasLongerOnce_MemberExpiresByItsOwn(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -650,7 +649,7 @@ func TestDriver_TTLWasLongerOnce_MemberExpiresByItsOwn(t *testing.T) {
 		s.apply(fsm.EncodeStart(fsm.Start{Server: "s1", ClusterID: "c", MemberTTL: uint64(ttl), Time: 1}))
 		inc = s.join("a")
 	})
-	for range 3 * 60 { // it keeps its lease for three hours
+	for range 3 * 60 { // it renews its lease for three hours
 		s.now = s.now.Add(time.Minute)
 		if granted, err := d.Keepalive(t.Context(), inc); err != nil || granted != ttl {
 			t.Fatal(granted, err)
@@ -662,8 +661,8 @@ func TestDriver_TTLWasLongerOnce_MemberExpiresByItsOwn(t *testing.T) {
 	}
 }
 
-// What a tenure has waited for, the next ones need not: it says so when all is over that may have
-// been granted before it, and not earlier.
+// A tenure lowers the recorded lease durations once all earlier leases have expired, and not
+// before, so that later tenures need not wait for them.
 func TestDriver_LeasesWereLongerOnce_AreWaitedForOnce(t *testing.T) {
 	for _, former := range []fsm.Start{
 		{ClusterID: "c", MemberTTL: uint64(time.Hour), ReadLease: uint64(time.Minute)},

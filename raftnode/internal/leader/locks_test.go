@@ -39,7 +39,7 @@ func (s *state) holder(name string) placement.SessionID {
 	return 0
 }
 
-// tick does what the driver does every tenth of a second, and returns what was due.
+// tick runs the lock timers once and returns what was due.
 func (s *state) tick(d *Driver) dueLocks {
 	due := d.takeDueLocks(s.now)
 	d.proposeLocks(s.t.Context(), due)
@@ -58,7 +58,7 @@ func TestDriver_KeepSession_OfThisTenureAlone(t *testing.T) {
 	if got := d.SessionLeft(x); got != 10*time.Second {
 		t.Errorf("the lease lasts for %v, want 10s", got)
 	}
-	later := s.open(time.Second) // the driver has not read of it yet
+	later := s.open(time.Second) // the driver has not handled this change yet
 	if got, _, err := d.KeepSession(t.Context(), later); err != nil || got != time.Second {
 		t.Errorf("keep of a new session: %v, %v", got, err)
 	}
@@ -75,8 +75,8 @@ func TestDriver_KeepSession_OfThisTenureAlone(t *testing.T) {
 	}
 }
 
-// Each session ends when its own TTL is over, stretched, and not before; its expiry is proposed
-// until it is done; and from the decision on it is not kept any more.
+// Each session expires after its own TTL plus the clock-drift margin, and not before. Its expiry is
+// retried until it is applied, and renewals are rejected from the decision on.
 func TestDriver_SessionLeaseEnds_ExpiryIsProposedUntilItIsDone(t *testing.T) {
 	var short, long placement.SessionID
 	s, d := begun(t, func(s *state) {
@@ -110,7 +110,7 @@ func TestDriver_SessionLeaseEnds_ExpiryIsProposedUntilItIsDone(t *testing.T) {
 	}
 }
 
-// A new tenure grants every session its full time.
+// A new tenure grants every session its full TTL.
 func TestDriver_NewTenure_SessionsHaveTheFullTime(t *testing.T) {
 	var id placement.SessionID
 	s, d := begun(t, func(s *state) { id = s.open(4 * time.Second) })
@@ -126,7 +126,7 @@ func TestDriver_NewTenure_SessionsHaveTheFullTime(t *testing.T) {
 	}
 }
 
-// The same as TestDriver_MemberExpiredWhileAnswered_IsRefused.
+// Like TestDriver_MemberExpiredWhileAnswered_IsRefused, for a lock session.
 func TestDriver_SessionExpiredWhileAnswered_IsRefused(t *testing.T) {
 	var id placement.SessionID
 	s, d := begun(t, func(s *state) { id = s.open(4 * time.Second) })
@@ -138,8 +138,8 @@ func TestDriver_SessionExpiredWhileAnswered_IsRefused(t *testing.T) {
 	}
 }
 
-// The holder of a broken lock is told so with its next keepalive, and the lock is free when its TTL
-// is over, stretched, and not before; with a new tenure the time is counted anew.
+// The holder of a broken lock is notified by its next keepalive. The lock becomes free after its
+// TTL plus the clock-drift margin, and not before. A new tenure restarts that wait.
 func TestDriver_LockIsBroken_KeepsItsPlaceUntilTheLeaseIsOver(t *testing.T) {
 	var holder, next placement.SessionID
 	var token placement.Epoch
@@ -181,7 +181,7 @@ func TestDriver_LockIsBroken_KeepsItsPlaceUntilTheLeaseIsOver(t *testing.T) {
 	}
 }
 
-// A lock-delay ends when it is over; one whose lock was given up before is not proposed.
+// The end of a lock-delay is proposed when it expires, unless the lock was released before.
 func TestDriver_SessionExpires_LockDelayIsEnded(t *testing.T) {
 	var a, b placement.SessionID
 	s, d := begun(t, func(s *state) {
@@ -212,7 +212,7 @@ func TestDriver_SessionExpires_LockDelayIsEnded(t *testing.T) {
 	}
 }
 
-// A claim that nobody asks for is withdrawn after its patience; one that is asked for waits on.
+// An unwatched claim is withdrawn after its idle timeout. A watched one stays queued.
 func TestDriver_NobodyAsks_ClaimIsWithdrawn(t *testing.T) {
 	var ids []placement.SessionID
 	var tokens []placement.Epoch
@@ -249,7 +249,7 @@ func TestDriver_NobodyAsks_ClaimIsWithdrawn(t *testing.T) {
 	if due := s.tick(d); len(due.withdrawn) != 0 {
 		t.Errorf("%v is due before its time", due.withdrawn)
 	}
-	// It is granted while its withdrawal is on its way: it stays.
+	// A claim that is granted while its withdrawal is in flight keeps the lock.
 	s.now = s.now.Add(1)
 	due := d.takeDueLocks(s.now)
 	s.do(&fsm.ReleaseLock{Name: "nightly", Session: ids[0]})
@@ -292,7 +292,7 @@ func TestDriver_WatchClaim_IsTold(t *testing.T) {
 	}
 }
 
-// A claim is left to whoever asks for it, and not to one who has gone.
+// A watch yields its claim to an active call, but not to a canceled one.
 func TestDriver_LingerOnClaim_LeavesItToWhoAsks(t *testing.T) {
 	s, d := begun(t, nil)
 	token := s.lock("one", s.open(time.Minute))
@@ -324,9 +324,9 @@ func TestDriver_LingerOnClaim_LeavesItToWhoAsks(t *testing.T) {
 	is("the second, alone", second, false)
 }
 
-// A session that was opened for a lock is closed by the last call that leaves it, and by none when
-// one was given the lock. From then on it is given no more time, whether it is closed by now or
-// not.
+// A session that was opened for a lock is closed by the last call that leaves it, unless one of its
+// calls got the lock. From that decision on, renewals are rejected even if the close is not applied
+// yet.
 func TestDriver_LeaveSession_TakesNothingFromTheSameCall(t *testing.T) {
 	var ids []placement.SessionID
 	s, d := begun(t, func(s *state) {
@@ -374,7 +374,7 @@ func TestDriver_LeaveSession_TakesNothingFromTheSameCall(t *testing.T) {
 	}
 }
 
-// What happened among changes that were lost is found out from the view.
+// A resync recovers the lock timers after changes were lost.
 func TestDriver_ChangesLost_LocksAreFound(t *testing.T) {
 	var over, stays placement.SessionID
 	s, d := begun(t, func(s *state) {
@@ -394,7 +394,7 @@ func TestDriver_ChangesLost_LocksAreFound(t *testing.T) {
 	if d.mu.locks.delays.Len() != 1 || d.mu.locks.idleTimers.Len() != 1 {
 		t.Errorf("%d delays and %d that wait", d.mu.locks.delays.Len(), d.mu.locks.idleTimers.Len())
 	}
-	d.resync(s.view) // what is known keeps its time
+	d.resync(s.view) // known timers keep their deadlines
 	s.now = s.now.Add(6 * time.Second)
 	if due := d.takeDueLocks(s.now); !slices.Equal(due.sessions, []placement.SessionID{stays}) || len(due.withdrawn) != 1 || len(due.delays) != 0 {
 		t.Errorf("due: %+v", due)
@@ -405,7 +405,7 @@ func TestDriver_ChangesLost_LocksAreFound(t *testing.T) {
 	}
 }
 
-// Many sessions that die together are expired in parts, which leave room in the queue.
+// Many sessions that die together expire in batches, which leaves room in the proposal queue.
 func TestDriver_ManySessionsDie_ExpireInParts(t *testing.T) {
 	const n = lockBatch + 10
 	s, d := begun(t, func(s *state) {

@@ -57,7 +57,7 @@ func TestSaturated(t *testing.T) {
 	}
 }
 
-// A member that releases promptly is asked for twice as many in each step.
+// The window doubles in each step for a member that releases promptly.
 func TestDrain_WindowGrows(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) {

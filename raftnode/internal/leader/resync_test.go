@@ -8,8 +8,8 @@ import (
 	"github.com/berth/berth/fsm"
 )
 
-// A look at a large state takes a while, and goes on with what was there as it began. Members join
-// and ask for more time meanwhile.
+// A resync of a large state is slow and works on the view from its start. Members that join and
+// renew their leases meanwhile must stay alive.
 func TestDriver_MemberJoinsWhileTheStateIsLookedAt_IsKept(t *testing.T) {
 	s, d := begun(t, nil)
 	before := s.view
@@ -31,7 +31,8 @@ func TestDriver_MemberJoinsWhileTheStateIsLookedAt_IsKept(t *testing.T) {
 	}
 }
 
-// What is about to expire stays so, also when it was not there yet in the state that is looked at.
+// An expiry in flight still blocks renewals, even if its subject is newer than the view of the
+// resync.
 func TestDriver_ExpiryIsOnItsWayWhileTheStateIsLookedAt_NobodyIsKept(t *testing.T) {
 	s, d := begun(t, nil)
 	before := s.view
@@ -58,8 +59,8 @@ func TestDriver_ExpiryIsOnItsWayWhileTheStateIsLookedAt_NobodyIsKept(t *testing.
 	}
 }
 
-// What is found when changes were lost is ordered at the end of the look, which may take longer
-// than a member has to confirm.
+// A resync sends its orders when it finishes, and it may take longer than the confirmation timeout.
+// That timeout must start with the order.
 func TestDriver_LookTakesLongerThanAnActivation_OwnerHasItsTime(t *testing.T) {
 	s, d := begun(t, nil)
 	session, err := d.Attach(s.join("a"))

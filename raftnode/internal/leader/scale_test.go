@@ -11,7 +11,7 @@ import (
 	"github.com/berth/berth/raftnode/internal/group"
 )
 
-// doAll carries many commands out, as many as an entry may have at a time.
+// doAll applies n commands in full batches.
 func (s *state) doAll(n int, body func(i int) fsm.Body) {
 	s.t.Helper()
 	var commands [][]byte
@@ -31,8 +31,7 @@ func (s *state) doAll(n int, body func(i int) fsm.Body) {
 	}
 }
 
-// What a member has to do when it comes back may be more than what may wait for it while it is
-// there.
+// A reconnecting member may have more pending orders than its queue normally holds.
 func TestDriver_Attach_MoreToDoThanMayWait_IsOrdered(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -43,14 +42,14 @@ func TestDriver_Attach_MoreToDoThanMayWait_IsOrdered(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.do(&fsm.Place{Identity: id(ordersMax + 1)}) // before it has taken them
+	s.do(&fsm.Place{Identity: id(ordersMax + 1)}) // before it has taken the others
 	s.feed(d)
 	if list, err := session.Next(t.Context()); err != nil || len(list) != ordersMax+2 {
 		t.Errorf("%d orders, %v; want %d", len(list), err, ordersMax+2)
 	}
 }
 
-// After an outage of everything the leases of all members end at one moment.
+// After a total outage, the leases of all members expire together.
 func TestDriver_ManyLeasesEndAtOnce_QueueHasRoom(t *testing.T) {
 	const members = placement.BatchCommandsMax + 1
 	s, d := begun(t, func(s *state) {
@@ -74,9 +73,8 @@ func TestDriver_ManyLeasesEndAtOnce_QueueHasRoom(t *testing.T) {
 	}
 }
 
-// The members of a rack end while many others are to confirm something. Nobody's lease is renewed
-// before all of that is taken in, so it must not take each of the ends as long as there are
-// placements to confirm.
+// A rack of members ends while other members have many pending placements. No lease is renewed
+// until those ends are handled, so their cost must not grow with the pending placements.
 func TestDriver_ManyMembersEnd_TakesNoLongerForWhatOthersHaveToDo(t *testing.T) {
 	changes := make([]fsm.Change, 2000)
 	for i := range changes {
@@ -88,7 +86,7 @@ func TestDriver_ManyMembersEnd_TakesNoLongerForWhatOthersHaveToDo(t *testing.T) 
 			s.doAll(pending, func(i int) fsm.Body { return &fsm.Place{Identity: id(i)} })
 		})
 		least := time.Hour
-		for range 5 { // something else may want the processor
+		for range 5 { // take the fastest run, to exclude scheduling noise
 			begin := time.Now()
 			d.applyChanges(changes)
 			least = min(least, time.Since(begin))
@@ -100,8 +98,8 @@ func TestDriver_ManyMembersEnd_TakesNoLongerForWhatOthersHaveToDo(t *testing.T) 
 	}
 }
 
-// After a change of the leader all members come back at one moment, and each is told what it has to
-// do.
+// After a leader change, all members reconnect together. The cost of each Attach must not grow with
+// the orders of other members.
 func TestDriver_Attach_TakesNoLongerForWhatOthersHaveToDo(t *testing.T) {
 	took := func(pending int) time.Duration {
 		var inc placement.Incarnation
@@ -111,7 +109,7 @@ func TestDriver_Attach_TakesNoLongerForWhatOthersHaveToDo(t *testing.T) {
 			inc = s.join("b")
 		})
 		least := time.Hour
-		for range 100 { // something else may want the processor
+		for range 100 { // take the fastest run, to exclude scheduling noise
 			begin := time.Now()
 			if _, err := d.Attach(inc); err != nil {
 				t.Fatal(err)
@@ -125,7 +123,7 @@ func TestDriver_Attach_TakesNoLongerForWhatOthersHaveToDo(t *testing.T) {
 	}
 }
 
-// Sessions whose expiry was refused do not pile up until there is no queue that takes them all.
+// Rejected session expiries must not pile up into a proposal that the queue never accepts.
 func TestDriver_ManySessionsAreRefused_QueueHasRoom(t *testing.T) {
 	s, d := begun(t, func(s *state) {
 		s.doAll(2*lockBatch, func(int) fsm.Body { return &fsm.OpenSession{Session: placement.Session{TTL: ttl, Holder: "h"}} })

@@ -13,15 +13,15 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// endedMembers are members that ended with one log entry, in the order of their events.
+// endedMembers holds members that ended in one log entry, in the order of their events.
 type endedMembers struct {
 	ring *events.Ring
-	at   events.Reading // of the first
+	at   events.Reading // position of the first event
 	ends []events.Event
 }
 
-// endTogether has so many members end at once, each of which owned so many identities, beside
-// another one that lives and owns others.
+// endTogether ends members in one log entry. each is the number of identities per ended member, and
+// others is the number owned by one more member that stays alive.
 func endTogether(t *testing.T, members, each, others int) endedMembers {
 	t.Helper()
 	m, index := fsm.New(snapshot.Empty()), uint64(0)
@@ -50,7 +50,8 @@ func endTogether(t *testing.T, members, each, others int) endedMembers {
 		}
 		return results
 	}
-	kind := func(i int) string { return fmt.Sprint("kind-", i) } // that of each member, so that it is known who owns what
+	// one kind per member, which determines the owners
+	kind := func(i int) string { return fmt.Sprint("kind-", i) }
 	apply(fsm.EncodeStart(fsm.Start{Server: "s1", ClusterID: "C", Seed: 1}))
 	lives := do(members+1, func(i int) fsm.Body {
 		return &fsm.Join{Member: placement.Member{ID: placement.MemberID(fmt.Sprint("m", i)), Address: "h:1", Kinds: []string{kind(i)}}}
@@ -70,7 +71,8 @@ func endTogether(t *testing.T, members, each, others int) endedMembers {
 	return x
 }
 
-// watch is somebody who wants everything, and is told of all ends. It returns what he is told of.
+// watch runs an unfiltered watcher over all ends, and returns the owner of each placement that it
+// reports.
 func (x *endedMembers) watch(t *testing.T, s *Service, told func()) map[placement.Identity]placement.MemberID {
 	t.Helper()
 	filter, err := watchFilterOf(&apiv1.WatchRequest{})
@@ -91,8 +93,7 @@ func (x *endedMembers) watch(t *testing.T, s *Service, told func()) map[placemen
 	return all
 }
 
-// Many watch, and the members of a rack end together. What they owned is looked for once, and not
-// for each and by each.
+// If a rack of members ends, the state is scanned once, not once per member or per watcher.
 func TestWatcher_MembersEnd_ManyWatch_StateIsLookedThroughOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -100,7 +101,7 @@ func TestWatcher_MembersEnd_ManyWatch_StateIsLookedThroughOnce(t *testing.T) {
 	took := func(members, watchers int) time.Duration {
 		x := endTogether(t, members, 2, 50_000)
 		least := time.Hour
-		for range 5 { // something else may want the processor
+		for range 5 { // take the fastest run, to exclude scheduling noise
 			s, begin := New(Config{}), time.Now()
 			for range watchers {
 				if told := x.watch(t, s, func() {}); len(told) != 2*members {
@@ -119,8 +120,8 @@ func TestWatcher_MembersEnd_ManyWatch_StateIsLookedThroughOnce(t *testing.T) {
 	}
 }
 
-// Who is told slowly is told of all the same, each once, also when others have taken the room, or
-// there was too much to keep.
+// A slow watcher gets each placement exactly once, even if the cache entry is evicted or the
+// placements exceed the cache's limit.
 func TestWatcher_MembersEnd_EachPlacementIsToldOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -143,8 +144,8 @@ func TestWatcher_MembersEnd_EachPlacementIsToldOnce(t *testing.T) {
 	}
 }
 
-// Whoever knows by the end of a member what has ended is told of a rack that fails, however much
-// its members owned: it is not looked for.
+// A watcher with EndsByMember gets every member's end after a rack failure without a scan, however
+// many placements they owned.
 func TestWatcher_RackFails_EndsByMember_AreAllTold(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -166,7 +167,7 @@ func TestWatcher_RackFails_EndsByMember_AreAllTold(t *testing.T) {
 	}
 }
 
-// What was found is kept for others while somebody is told of it, and not until other members end.
+// A cache entry lives while it is used, and then expires even if no other member ends.
 func TestEndings_NobodyAsksForAWhile_NothingIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var all endedMemberCache
@@ -186,8 +187,8 @@ func TestEndings_NobodyAsksForAWhile_NothingIsKept(t *testing.T) {
 	})
 }
 
-// What is kept is bounded, and what one who watches is told of makes no room for what another one
-// is told of: the state would be looked through for each message.
+// The cache is bounded, but large entries do not evict each other. Otherwise two watchers would
+// cause a scan for every message.
 func TestEndings_MembersEndOneAfterTheOther_EachIsLookedForOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -198,7 +199,7 @@ func TestEndings_MembersEndOneAfterTheOther_EachIsLookedForOnce(t *testing.T) {
 	for range events.ViewsMax {
 		x := endTogether(t, 1, 1, 0)
 		ends, found = append(ends, x), append(found, all.get(x.ring, x.at, x.ends[0].Index))
-		found[len(found)-1].placements = endedPlacementsMax // as if it had owned so many
+		found[len(found)-1].placements = endedPlacementsMax // as if the member had owned that many
 	}
 	for i, x := range ends {
 		if all.get(x.ring, x.at, x.ends[0].Index) != found[i] {
@@ -211,7 +212,7 @@ func TestEndings_MembersEndOneAfterTheOther_EachIsLookedForOnce(t *testing.T) {
 	}
 }
 
-// Where the end of a member is not told, it cannot stand for those of what the member owned.
+// If the filter excludes a member's end, that event cannot stand for the member's placements.
 func TestWatcher_EndsByMember_FilterLeavesMembersOut_PlacementsAreTold(t *testing.T) {
 	for _, x := range []struct {
 		request *apiv1.WatchRequest

@@ -18,14 +18,14 @@ func reasonOf(err error) apiv1.Reason {
 	return r
 }
 
-// noStream is a stream that nothing is sent on.
+// noStream is a stream on which nothing is sent.
 type noStream struct {
 	grpc.ServerStreamingServer[apiv1.WatchResponse]
 }
 
 func (noStream) Context() context.Context { return context.Background() }
 
-// More than there is room for are refused with a reason, and leave the room as it is.
+// A watch beyond the limit is rejected with a reason and does not change the count.
 func TestWatch_TooMany_AreRefused(t *testing.T) {
 	s := New(Config{})
 	s.count.Store(watchersMax)
@@ -37,7 +37,7 @@ func TestWatch_TooMany_AreRefused(t *testing.T) {
 	}
 }
 
-// Events are sent as the message says that has them, and each is encoded once for all.
+// The cached encodings concatenate to a valid response, and each event is encoded only once.
 func TestWires_AreTheMessage(t *testing.T) {
 	w, ring := &encodedEventCache{}, &events.Ring{}
 	e := &events.Event{
@@ -67,7 +67,7 @@ func TestWires_AreTheMessage(t *testing.T) {
 	}
 }
 
-// A filter wants what has all that it asks for.
+// A filter matches an event only if all its conditions hold.
 func TestWatchFilter_Wants(t *testing.T) {
 	id := placement.Identity{Kind: "cart", Key: "eu/1"}
 	for _, tt := range []struct {
@@ -113,8 +113,8 @@ func TestWatchFilter_Wants(t *testing.T) {
 	}
 }
 
-// What ended with its owner in the log entry that gave it another is told before that, to who wants
-// it.
+// If one log entry ends an owner and places its identity again, the removal is sent before the new
+// placement.
 func TestWatcher_PlacedAgainAsItsOwnerEnds_EndIsToldFirst(t *testing.T) {
 	id := placement.Identity{Kind: "cart", Key: "1"}
 	e := &events.Event{

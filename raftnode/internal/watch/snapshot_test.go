@@ -15,8 +15,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// restoring is a group whose events begin at a view already, which it publishes when somebody waits
-// for it.
+// restoring is a Source whose event ring has already restarted at the view next, which it publishes
+// only once a caller waits for it.
 type restoring struct {
 	Source
 	view, next *snapshot.View
@@ -31,9 +31,9 @@ func (r *restoring) AwaitIndex(_ context.Context, index uint64) (*snapshot.View,
 	return r.view, nil
 }
 
-// A server that installs a snapshot forgets its events a moment before it publishes the new view. A
-// watcher that was given the former view could not go on behind it, and would be given it again and
-// again.
+// A server that installs a snapshot restarts its event ring just before it publishes the new view.
+// A watcher that got the previous view could not continue after it, and would be sent it
+// repeatedly.
 func TestWatch_ServerInstallsASnapshot_FormerViewIsNotSent(t *testing.T) {
 	m := fsm.New(snapshot.Empty())
 	if _, err := m.Apply(7, 1, fsm.EncodeStart(fsm.Start{Server: "s1", ClusterID: "C", Seed: 1})); err != nil {

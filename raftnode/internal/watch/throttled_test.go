@@ -15,8 +15,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// A retry that is held back is told to who wants it of that identity, or of the member on which it
-// crashed last, and to nobody else; its block is of no member.
+// RETRY_THROTTLED matches filters for its identity or for the member of the last crash, and no
+// others. The accompanying block event has no member.
 func TestWatcher_RetryThrottled_IsToldToWhoWantsIt(t *testing.T) {
 	id := placement.Identity{Kind: "cart", Key: "eu/1"}
 	block := &fsm.BlockChange{Crashes: 4, Block: snapshot.Block{
@@ -69,8 +69,7 @@ func TestWatcher_RetryThrottled_IsToldToWhoWantsIt(t *testing.T) {
 	}
 }
 
-// In a snapshot the entries of the block list that crash loops made stand for what is held back,
-// and no other entry does.
+// In a snapshot, only the blocks created by crash loops represent throttled retries.
 func TestStateScan_BlocksOfCrashLoops_StandForWhatIsHeldBack(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
 	put := func(by string, s snapshot.Subject) {
@@ -95,7 +94,8 @@ func TestStateScan_BlocksOfCrashLoops_StandForWhatIsHeldBack(t *testing.T) {
 		{&apiv1.WatchRequest{Types: throttled}, "eu/1 us/1 "},
 		{&apiv1.WatchRequest{Types: throttled, Kind: "cart", Prefix: "eu/"}, "eu/1 "},
 		{&apiv1.WatchRequest{Types: throttled, Kind: "room"}, ""},
-		{&apiv1.WatchRequest{Types: throttled, Member: "m"}, ""}, // on whom it crashed is not in the list
+		// a block does not record the member of the crash
+		{&apiv1.WatchRequest{Types: throttled, Member: "m"}, ""},
 		{&apiv1.WatchRequest{Types: []apiv1.Event_Type{apiv1.Event_PLACED}}, ""},
 	} {
 		filter, err := watchFilterOf(tt.req)

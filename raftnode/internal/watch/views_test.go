@@ -9,7 +9,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// fullViews returns a watcher whose server has no room for its view, and the pins that take it.
+// fullViews returns a watcher whose service has no room for another view, and the pins that fill
+// it.
 func fullViews(t *testing.T) (*watcher, *restoring, []*watchPin) {
 	g := &restoring{}
 	w := &watcher{service: New(Config{}), source: g, ring: &events.Ring{}}
@@ -26,7 +27,7 @@ func fullViews(t *testing.T) (*watcher, *restoring, []*watchPin) {
 	return w, g, pins
 }
 
-// However many watchers never read, each new one gets a current view within watchStall.
+// However many watchers never read, each new one gets a current view within stallTimeout.
 func TestWatchViews_StalledReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, g, _ := fullViews(t)
