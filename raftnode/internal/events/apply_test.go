@@ -13,9 +13,10 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// BenchmarkApply is what the events cost where they are made: batches of 500 placements, applied and published, without
-// events, with them, and with so many who read them as soon as they are there. What is added to the ring is measured by itself,
-// as the median: the readers and the one who applies share the processors.
+// BenchmarkApply measures the cost of events on the apply path. It applies and publishes batches of
+// 500 placements without events, with events, and with varying numbers of readers. The time to add
+// to the ring is reported separately as a median, because the readers compete with the writer for
+// CPU.
 func BenchmarkApply(b *testing.B) {
 	const batch = 500
 	for _, readers := range []int{-1, 0, 1, 1000} {
@@ -85,7 +86,7 @@ func BenchmarkApply(b *testing.B) {
 	}
 }
 
-// follow reads what is added, as somebody does who watches.
+// follow reads events as they are added, like a watcher.
 func follow(ctx context.Context, r *Ring) {
 	buf := make([]Event, 64)
 	for at, _ := r.After(0); ; {

@@ -6,130 +6,137 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Type says what happened.
+// Type is the type of an event.
 type Type uint8
 
-// The types of events.
+// The event types.
 const (
-	// Placed: the member was chosen as the owner.
+	// Placed means that the member was chosen as the owner.
 	Placed Type = iota + 1
-	// Settled: the owner confirmed.
+	// Settled means that the owner confirmed the placement.
 	Settled
-	// Failed: the owner that was chosen did not activate it.
+	// Failed means that the chosen owner did not activate the identity.
 	Failed
-	// Stopping: the owner was asked to stop and to release it.
+	// Stopping means that the owner was asked to stop and release the identity.
 	Stopping
-	// Removed: the owner, or the one that was chosen, has it no longer.
+	// Removed means that the settled or pending owner no longer has the identity.
 	Removed
-	// MemberEnded: the member is no longer alive. All that it owned was removed by that, and has no events of its own: see
-	// Ring.View.
+	// MemberEnded means that the member is no longer live. This removes all its placements, which
+	// get no events of their own; see [Ring.View].
 	MemberEnded
 
-	// MemberJoined: a new life of a member begins.
+	// MemberJoined means that a new incarnation of a member started.
 	MemberJoined
-	// MemberChanged: the member drains, is blocked or superseded, or is so no longer.
+	// MemberChanged means that the member started or stopped being draining, blocked or superseded.
 	MemberChanged
-	// RemovalsCompleted: nobody can see what was removed in Detail.From and up to Detail.To any more.
+	// RemovalsCompleted means that the removals after Detail.From and up to Detail.To have reached
+	// all servers.
 	RemovalsCompleted
-	// SessionOpened: Detail.Session is open.
+	// SessionOpened means that Detail.Session was opened.
 	SessionOpened
-	// SessionEnded: Detail.Session is closed or expired.
+	// SessionEnded means that Detail.Session was closed or expired.
 	SessionEnded
-	// LockQueued: the claim waits for the lock.
+	// LockQueued means that the claim is waiting for the lock.
 	LockQueued
-	// LockGranted: the claim holds the lock.
+	// LockGranted means that the claim holds the lock.
 	LockGranted
-	// LockReleased: the claim is gone.
+	// LockReleased means that the claim was removed.
 	LockReleased
-	// LockLost: the claim was taken from its session.
+	// LockLost means that the claim was revoked from its session.
 	LockLost
-	// KindChanged: the kind of Identity has other settings.
+	// KindChanged means that the settings of Identity.Kind changed.
 	KindChanged
-	// BlockAdded: Detail.Block is in the block list.
+	// BlockAdded means that Detail.Block was added to the block list.
 	BlockAdded
-	// BlockRemoved: Detail.Block is in the block list no longer.
+	// BlockRemoved means that Detail.Block was removed from the block list.
 	BlockRemoved
-	// RetryThrottled: Identity is not placed again as long as Detail.Block is in the block list, since what the member owned was a
-	// crash too many in a row. It stands right behind the BlockAdded of that block.
+	// RetryThrottled means that Identity crashed too many times in a row and is not placed while
+	// Detail.Block is in the block list. It immediately follows that block's BlockAdded event.
 	RetryThrottled
-	// LeaderChanged: the tenure of Detail.Server begins.
+	// LeaderChanged means that a tenure of Detail.Server started.
 	LeaderChanged
 )
 
-var types = [...]string{
+var typeNames = [...]string{
 	"unknown", "placed", "settled", "failed", "stopping", "removed", "member ended", "member joined", "member changed",
 	"removals completed", "session opened", "session ended", "lock queued", "lock granted", "lock released", "lock lost",
 	"kind changed", "block added", "block removed", "retry throttled", "leader changed",
 }
 
-// String is the type's word in lower case.
+// String returns the name of the type in lower case.
 func (t Type) String() string {
-	if int(t) < len(types) {
-		return types[t]
+	if int(t) < len(typeNames) {
+		return typeNames[t]
 	}
-	return types[0]
+	return typeNames[0]
 }
 
-// Event is one thing that happened.
+// Event is one change to the replicated state.
 type Event struct {
-	// Index is the log entry in which it happened, Position the command's place in it, and Time the leader's clock, in
-	// milliseconds since 1970.
+	// Index is the log entry that caused the event, and Position is the command's position in that
+	// entry. Time is the leader's wall clock in Unix milliseconds.
 	Index    uint64
 	Time     uint64
 	Position int
 	Type     Type
-	// Cause is the command that made it happen, and Request the one that it belongs to, zero for none.
+	// Cause is the command that caused the event. Request is its request ID, or zero.
 	Cause   fsm.Cause
 	Request snapshot.RequestID
-	// Was is the phase that the placement leaves behind. In Placed, Now is Settled when the kind settles by placing.
+	// Was is the phase of a placement that ended. Now is the phase of a Placed event: Settled if
+	// the kind settles on placement.
 	Was, Now placement.Phase
-	// Failure says why, in Failed and RetryThrottled.
+	// Failure is set for Failed and RetryThrottled.
 	Failure placement.Failure
-	// Reason says how the member was chosen, in Placed.
+	// Reason is set for Placed. It records how the member was chosen.
 	Reason placement.Reason
-	// Identity is what it happened to, in the first five types and RetryThrottled; of KindChanged the kind alone.
+	// Identity is set for placement events (Placed to Removed) and RetryThrottled. For KindChanged,
+	// only its Kind is set.
 	Identity placement.Identity
-	// Member owns it, or owned it until now, in this life, under this epoch.
+	// Member, Incarnation and Epoch identify the current or previous owner and its placement.
 	Member      placement.MemberID
 	Incarnation placement.Incarnation
 	Epoch       placement.Epoch
-	// Cut, of Placed, is the end of what another member was chosen for and had not confirmed when it ended, earlier in the same
-	// log entry: it is told before the event, since Ring.View does not have it. Nil for none. It is not changed.
+	// Cut is set for a Placed event if the identity was pending on another member that ended
+	// earlier in the same log entry. It is the removal of that pending placement, which [Ring.View]
+	// does not show, so a watcher must send it before this event. It must not be modified.
 	Cut *Event
-	// Detail is what there is to know of the types behind Removed; nil for those up to it. It is not changed.
+	// Detail is nil for placement events and set for all other types. It must not be modified.
 	Detail *Detail
 }
 
-// Detail is what an event is about that is not about one placement.
+// Detail holds the data of an event that is not about a single placement.
 type Detail struct {
-	// Member is set for those of members, as it is then. It must not be changed.
+	// Member is set for member events and is the member's state at that time. It must not be
+	// modified.
 	Member *placement.Member
-	// Owned is how much a member owned when it ended. What it was is found in the view of that moment: see Ring.View.
+	// Owned is the number of placements that a member had when it ended. [Ring.View] lists them.
 	Owned uint32
-	// From and To are where removals completed: behind the one, up to the other.
+	// From and To bound the log indexes of completed removals. From is exclusive and To inclusive.
 	From, To uint64
-	// Session is set for sessions and locks, and Lock for locks. It must not be changed.
+	// Session is set for session and lock events. Lock is set for lock events and must not be
+	// modified.
 	Session placement.SessionID
 	Lock    *fsm.LockClaim
-	// Block is set for the block list, and for RetryThrottled. It must not be changed.
+	// Block is set for block list events and RetryThrottled. It must not be modified.
 	Block *fsm.BlockChange
-	// Server begins its tenure, of Term.
+	// Server and Term identify the new leader in a LeaderChanged event.
 	Server string
 	Term   uint64
 }
 
-// detailed are the types of events that a change that is none of a placement makes.
-var detailed = map[fsm.ChangeType]Type{
+// detailTypes maps each change type other than PlacementChanged to its event type.
+var detailTypes = map[fsm.ChangeType]Type{
 	fsm.MemberJoined: MemberJoined, fsm.MemberChanged: MemberChanged, fsm.MemberEnded: MemberEnded,
 	fsm.RemovalsCompleted: RemovalsCompleted, fsm.SessionOpened: SessionOpened, fsm.SessionEnded: SessionEnded,
 	fsm.LockQueued: LockQueued, fsm.LockGranted: LockGranted, fsm.LockReleased: LockReleased, fsm.LockLost: LockLost,
 	fsm.KindChanged: KindChanged, fsm.BlockAdded: BlockAdded, fsm.BlockRemoved: BlockRemoved, fsm.RetryThrottled: RetryThrottled,
 }
 
-// detailOf gives the event of a change that is none of a placement. from is the barrier before it.
-func detailOf(out *fsm.Output, c *fsm.Change, from uint64, v *snapshot.View) Event {
+// detailEvent returns the event for a change other than PlacementChanged. from is the barrier
+// before the change.
+func detailEvent(out *fsm.Output, c *fsm.Change, from uint64, v *snapshot.View) Event {
 	e := Event{
-		Index: out.Index, Time: out.Time, Position: c.Position, Type: detailed[c.Type], Cause: c.Cause, Request: c.Request, Identity: c.Identity,
+		Index: out.Index, Time: out.Time, Position: c.Position, Type: detailTypes[c.Type], Cause: c.Cause, Request: c.Request, Identity: c.Identity,
 		Detail: &Detail{Member: c.Member, Session: c.Session, Lock: c.Lock, Block: c.Block},
 	}
 	m := c.Member
@@ -148,8 +155,9 @@ func detailOf(out *fsm.Output, c *fsm.Change, from uint64, v *snapshot.View) Eve
 	return e
 }
 
-// cutBy is the end of what a change found of a member that had just ended.
-func cutBy(base *Event, c *fsm.Change) *Event {
+// cutEvent returns the Removed event for the pending placement that c replaced after its member
+// ended. See Event.Cut.
+func cutEvent(base *Event, c *fsm.Change) *Event {
 	e := *base
 	e.Type, e.Was, e.Cause, e.Request = Removed, c.Cut.Phase, fsm.CauseExpire, snapshot.RequestID{}
 	if c.Former.State == placement.MemberLeft {
@@ -159,8 +167,8 @@ func cutBy(base *Event, c *fsm.Change) *Event {
 	return &e
 }
 
-// of gives what happened in a change of a placement: nothing, one event, or two.
-func of(out *fsm.Output, c *fsm.Change) (list [2]Event, n int) {
+// placementEvents returns the zero, one or two events of a placement change.
+func placementEvents(out *fsm.Output, c *fsm.Change) (list [2]Event, n int) {
 	base := Event{Index: out.Index, Time: out.Time, Position: c.Position, Cause: c.Cause, Request: c.Request, Identity: c.Identity}
 	add := func(t Type, m *placement.Member, epoch placement.Epoch) *Event {
 		e := &list[n]
@@ -190,7 +198,7 @@ func of(out *fsm.Output, c *fsm.Change) (list [2]Event, n int) {
 		e := add(Placed, c.Member, after.Epoch)
 		e.Reason, e.Now = after.Reason, after.Phase
 		if c.Cut != nil {
-			e.Cut = cutBy(&base, c)
+			e.Cut = cutEvent(&base, c)
 		}
 	case before.Phase != after.Phase:
 		add(Settled, c.Member, after.Epoch)

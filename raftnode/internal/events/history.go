@@ -6,35 +6,35 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// History is what is known of one identity.
+// History is the retained events of one identity.
 type History struct {
-	// Events are the newest ones, ascending.
+	// Events are the most recent events, oldest first.
 	Events []Event
-	// After is the log index behind which they are complete, but for this: when an owner ends that was chosen at or below
-	// it, nothing says what it owned.
+	// After is the log index after which Events is complete, with one exception. If the owner was
+	// chosen at or before After, the removal caused by that member's end is missing.
 	After uint64
-	// More says that older ones are kept that were not asked for.
+	// More reports whether older events were omitted because of the limit.
 	More bool
 }
 
-// History returns the newest events of an identity, at most so many, up to a log index. An owner's end is told as the
-// removal that it is.
-func (r *Ring) History(id placement.Identity, most int, upTo uint64) History {
+// History returns the most recent events of id up to the log index upTo, at most limit of them. The
+// end of an owner appears as a Removed event.
+func (r *Ring) History(id placement.Identity, limit int, upTo uint64) History {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	h := History{After: r.after}
 	found := 0
-	next := r.next // the number of the event of the identity that came after the one at hand
-	r.thread(identityHash(id), func(number uint64, e *Event) bool {
+	next := r.next // sequence number of the identity's event that follows the current one
+	r.walkChain(identityHash(id), func(number uint64, e *Event) bool {
 		if e.Detail != nil || e.Identity != id || e.Index > upTo {
 			return true
 		}
-		if found++; found > most {
+		if found++; found > limit {
 			h.More = true
 			return false
 		}
 		if e.owns() {
-			if end := r.endOf(e, number, next, upTo); end != nil {
+			if end := r.removalByMemberEnd(e, number, next, upTo); end != nil {
 				h.Events = append(h.Events, *end)
 			}
 		}
@@ -43,19 +43,20 @@ func (r *Ring) History(id placement.Identity, most int, upTo uint64) History {
 		return true
 	})
 	slices.Reverse(h.Events)
-	if len(h.Events) > most {
-		h.Events, h.More = h.Events[len(h.Events)-most:], true
+	if len(h.Events) > limit {
+		h.Events, h.More = h.Events[len(h.Events)-limit:], true
 	}
 	return h
 }
 
-// Became says whether the placement of an identity under one epoch became that under a later one, at most at a log index, by nothing but
-// candidates that failed. It says no when what was between them is not known any more.
+// Became reports whether id's placement with the epoch to succeeded the one with the epoch from
+// through candidate failures only. It considers events up to the log index upTo. It returns false
+// if the events in between were evicted.
 func (r *Ring) Became(id placement.Identity, from, to placement.Epoch, upTo uint64) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	var placed *Event // under the epoch to
-	r.thread(identityHash(id), func(_ uint64, e *Event) bool {
+	var placed *Event // the Placed event of the epoch to
+	r.walkChain(identityHash(id), func(_ uint64, e *Event) bool {
 		if e.Detail != nil || e.Identity != id || e.Index > upTo {
 			return true
 		}
@@ -67,26 +68,27 @@ func (r *Ring) Became(id placement.Identity, from, to placement.Epoch, upTo uint
 		case e.Type == Failed && e.Index == placed.Index && e.Position == placed.Position:
 			to, placed = e.Epoch, nil
 		default:
-			return false // it was placed where nothing was
+			return false // a new placement, not the successor of a failed candidate
 		}
 		return to != from
 	})
 	return to == from
 }
 
-// Lived says whether the placement of an identity under an epoch was settled, at most at a log index, or what became of it by candidates that
-// failed. It says yes when that is not known any more.
+// Lived reports whether id's placement with the given epoch, or one that succeeded it through
+// candidate failures, was settled by the log index upTo. It returns true if the relevant events
+// were evicted.
 func (r *Ring) Lived(id placement.Identity, epoch placement.Epoch, upTo uint64) (lived bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	var settled placement.Epoch // that of a placement that was, or of what it had been; zero for none
-	var placed *Event           // under that epoch
+	var settled placement.Epoch // epoch of a settled placement or of its failed predecessor; zero if none
+	var placed *Event           // the Placed event of that epoch
 	known := false
-	r.thread(identityHash(id), func(_ uint64, e *Event) bool {
+	r.walkChain(identityHash(id), func(_ uint64, e *Event) bool {
 		if e.Detail != nil || e.Identity != id || e.Index > upTo {
 			return true
 		}
-		if placed != nil { // by the failure of another candidate, or where nothing was
+		if placed != nil { // check whether it replaced a failed candidate
 			settled = 0
 			if e.Type == Failed && e.Index == placed.Index && e.Position == placed.Position {
 				settled = e.Epoch
@@ -101,18 +103,21 @@ func (r *Ring) Lived(id placement.Identity, epoch placement.Epoch, upTo uint64) 
 			placed = e
 		}
 		lived = settled == epoch
-		known = lived || e.Epoch == epoch && (e.Type == Placed || e.Was == placement.Pending) // it began, or ended before it was settled
+		// reached its start, or it ended while pending
+		known = lived || e.Epoch == epoch && (e.Type == Placed || e.Was == placement.Pending)
 		return !known
 	})
 	return lived || !known
 }
 
-// owns says that the member has the identity after the event.
+// owns reports whether e.Member owns the identity after the event.
 func (e *Event) owns() bool { return e.Type == Placed || e.Type == Settled || e.Type == Stopping }
 
-// endOf is the removal that the end of an event's owner was, when it lies between two numbers.
-func (r *Ring) endOf(owned *Event, after, before, upTo uint64) (removal *Event) {
-	r.thread(lifeHash(owned.Incarnation), func(number uint64, e *Event) bool {
+// removalByMemberEnd returns a Removed event for the placement in owned if its member ended between
+// the sequence numbers after and before, and at or before the log index upTo. Otherwise it returns
+// nil.
+func (r *Ring) removalByMemberEnd(owned *Event, after, before, upTo uint64) (removal *Event) {
+	r.walkChain(incarnationHash(owned.Incarnation), func(number uint64, e *Event) bool {
 		if number <= after {
 			return false
 		}

@@ -6,63 +6,67 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// Reading is the place of somebody who reads events one after the other: the number of the next one. It holds nothing.
+// Reading is the cursor of a sequential reader: the sequence number of its next event. It does not
+// keep events in memory.
 type Reading uint64
 
-// there is which events there are, as of the newest that was added.
-func (r *Ring) there() *extent {
-	if e := r.extant.Load(); e != nil {
+// loadExtent returns the most recently published extent.
+func (r *Ring) loadExtent() *extent {
+	if e := r.published.Load(); e != nil {
 		return e
 	}
 	return &extent{}
 }
 
-// look is the event of a number, nil when it has made room.
-func (r *Ring) look(number uint64) *kept {
+// tryGet returns the entry with a sequence number, or nil if it was evicted. It needs no lock.
+func (r *Ring) tryGet(number uint64) *entry {
 	if k := r.slots[number%EventsMax].Load(); k != nil && k.number == number {
 		return k
 	}
 	return nil
 }
 
-// After is the place behind a log index. ok is false when events behind it are lost.
+// After returns a cursor at the first event after a log index. ok is false if any event after that
+// index was evicted.
 func (r *Ring) After(index uint64) (at Reading, ok bool) {
-	there := r.there()
-	n := sort.Search(int(there.next-there.first), func(i int) bool {
-		k := r.look(there.first + uint64(i))
-		return k != nil && k.Index > index // what has made room meanwhile was before whatever is there
+	ext := r.loadExtent()
+	n := sort.Search(int(ext.next-ext.first), func(i int) bool {
+		k := r.tryGet(ext.first + uint64(i))
+		return k != nil && k.Index > index // an entry evicted during the search is older than all others
 	})
-	return Reading(there.first + uint64(n)), index >= there.after
+	return Reading(ext.first + uint64(n)), index >= ext.after
 }
 
-// Read copies the next events, as many as there is room for. through is the log index up to which, with those, everything is
-// read; it is below that of the last event when there are more of that one. ok is false when events are lost that come next.
+// Read copies up to len(to) events, starting at the cursor. through is the highest log index whose
+// events have now all been read. It is less than the last event's index if that index has more
+// events. ok is false if the events at the cursor were evicted.
 func (r *Ring) Read(at Reading, to []Event) (n int, through uint64, ok bool) {
-	there, number := r.there(), uint64(at)
-	if number < there.first || number > there.next {
+	ext, number := r.loadExtent(), uint64(at)
+	if number < ext.first || number > ext.next {
 		return 0, 0, false
 	}
-	for ; n < len(to) && number < there.next; n, number = n+1, number+1 {
-		k := r.look(number)
+	for ; n < len(to) && number < ext.next; n, number = n+1, number+1 {
+		k := r.tryGet(number)
 		if k == nil {
 			return 0, 0, false
 		}
 		to[n] = k.Event
 	}
-	if number == there.next {
-		return n, there.last, true
+	if number == ext.next {
+		return n, ext.last, true
 	}
-	k := r.look(number)
+	k := r.tryGet(number)
 	if k == nil {
 		return 0, 0, false
 	}
 	return n, k.Index - 1, true
 }
 
-// View is the state right behind the end of a member, whose event stands at a place: what it owned can be found in it
-// (snapshot.View.ScanEnded). It is nil when it is no longer kept. Whoever keeps it keeps the memory of what was changed since.
+// View returns the state immediately after the MemberEnded event at the cursor, or nil if that
+// state is no longer retained. [snapshot.View.ScanEnded] lists the member's placements in it.
+// Holding the view retains the old versions of all state that has changed since.
 func (r *Ring) View(at Reading) *snapshot.View {
-	views, end := r.there().views, r.look(uint64(at))
+	views, end := r.loadExtent().views, r.tryGet(uint64(at))
 	if end == nil || end.Type != MemberEnded {
 		return nil
 	}
@@ -74,8 +78,9 @@ func (r *Ring) View(at Reading) *snapshot.View {
 	return nil
 }
 
-// Span is from which log index on events are known, and up to which.
+// Span returns the range of log indexes whose events are all retained. after is exclusive and last
+// inclusive.
 func (r *Ring) Span() (after, last uint64) {
-	there := r.there()
-	return there.after, there.last
+	ext := r.loadExtent()
+	return ext.after, ext.last
 }

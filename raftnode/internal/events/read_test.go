@@ -13,14 +13,14 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// viewAt is a state of a log index of which nothing else is known.
+// viewAt returns an empty view at a log index.
 func viewAt(index uint64) *snapshot.View {
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(index, 1)
 	return e.Publish()
 }
 
-// words are events with what is in their details.
+// words formats events, including their details.
 func words(events []Event) (list []string) {
 	for _, e := range events {
 		line := fmt.Sprintf("%d.%d %v", e.Index, e.Position, e.Type)
@@ -57,7 +57,7 @@ func words(events []Event) (list []string) {
 	return list
 }
 
-// readAll reads everything behind an index, so many at a time.
+// readAll reads all events after a log index, size at a time.
 func readAll(t *testing.T, r *Ring, after uint64, size int) []Event {
 	t.Helper()
 	at, ok := r.After(after)
@@ -78,14 +78,14 @@ func readAll(t *testing.T, r *Ring, after uint64, size int) []Event {
 		}
 		all = append(all, buf[:n]...)
 		last := buf[n-1].Index
-		if next, more := r.at(min(uint64(at)+uint64(n), r.next-1)), uint64(at)+uint64(n) < r.next; more && through != next.Index-1 || through < last && !(more && next.Index == last) {
+		if next, more := r.get(min(uint64(at)+uint64(n), r.next-1)), uint64(at)+uint64(n) < r.next; more && through != next.Index-1 || through < last && !(more && next.Index == last) {
 			t.Errorf("after one of index %d everything is read up to %d", last, through)
 		}
 		at += Reading(n)
 	}
 }
 
-// Everything that happens is an event, with what belongs to it, and is read in pieces of any size.
+// Every change produces an event with its details, and reads of any size return the same events.
 func TestRing_Read_TellsEverything(t *testing.T) {
 	m := newMachine(t)
 	a := m.join("a")
@@ -132,8 +132,9 @@ func TestRing_Read_TellsEverything(t *testing.T) {
 	}
 }
 
-// A crash too many in a row is told as the failure, the block, and the retry that is held back, with what crashed; of a longer pause
-// the same. The history of the identity has the failures alone.
+// A crash that triggers throttling produces three events: the failure, the block, and
+// RetryThrottled with the crashed placement. So does a crash that extends the backoff. The
+// identity's history has only the failures.
 func TestRing_Read_RetryThrottled_StandsBehindItsBlock(t *testing.T) {
 	m := newMachine(t)
 	a := m.join("a")
@@ -142,12 +143,12 @@ func TestRing_Read_RetryThrottled_StandsBehindItsBlock(t *testing.T) {
 		e := m.do(&fsm.Place{Identity: cart})[0].Entry
 		m.do(&fsm.Fail{Identity: cart, Epoch: e.Epoch, Failure: boom})
 	}
-	e := m.do(&fsm.Place{Identity: cart})[0].Entry // a second later the block is over
+	e := m.do(&fsm.Place{Identity: cart})[0].Entry // the block expires a second later
 	m.do(&fsm.Confirm{Identity: cart, Incarnation: a, Epoch: e.Epoch})
 	m.do(&fsm.Place{Identity: placement.Identity{Kind: "cart", Key: "2"}}, &fsm.Release{
 		Identity: cart, Incarnation: a, Epoch: e.Epoch, Failure: placement.Failure{Code: placement.FailureCrash, Text: "bang"},
 	})
-	m.do(&fsm.Place{Identity: cart}) // refused, and told by nothing
+	m.do(&fsm.Place{Identity: cart}) // rejected, without an event
 	want := []string{
 		"8.0 failed 1 a, was pending", "8.0 block added  asks back 0", "8.0 retry throttled 1 a after 3, the last failed: boom under 7.0, until 9000",
 		"9.0 block removed  asks back 0", "9.0 placed 1 a", "10.0 settled 1 a", "11.0 placed 2 a",
@@ -167,7 +168,7 @@ func TestRing_Read_RetryThrottled_StandsBehindItsBlock(t *testing.T) {
 	}
 }
 
-// Who reads more slowly than events make room finds out, and so does who reads what was before a snapshot.
+// Read reports lost events if the cursor was overtaken by eviction or predates a snapshot.
 func TestRing_Read_WhatIsLostIsToldSo(t *testing.T) {
 	r := &Ring{}
 	at, ok := r.After(0)
@@ -214,7 +215,7 @@ func TestRing_Read_WhatIsLostIsToldSo(t *testing.T) {
 	}
 }
 
-// The views of few members' ends are kept, those of the newest, and none that has made room.
+// The ring retains only the views of the most recent member ends, and none whose event was evicted.
 func TestRing_Views_AreFew(t *testing.T) {
 	m := newMachine(t)
 	for i := range ViewsMax + 5 {
@@ -251,7 +252,7 @@ func TestRing_Views_AreFew(t *testing.T) {
 	}
 }
 
-// Members that end with one log entry, as those of a rack do, have one view.
+// Members that end in the same log entry, as after a rack failure, share one view.
 func TestRing_ManyEndAtOnce_AllHaveTheView(t *testing.T) {
 	m := newMachine(t)
 	var ends []fsm.Body
@@ -274,7 +275,7 @@ func TestRing_ManyEndAtOnce_AllHaveTheView(t *testing.T) {
 	}
 }
 
-// Whoever waits is woken by what is added, however many there are; adding waits for nobody.
+// Adding events wakes all waiting readers and never blocks.
 func TestRing_Announce_WakesAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &Ring{}
@@ -311,7 +312,7 @@ func TestRing_Announce_WakesAll(t *testing.T) {
 		}
 		cancel()
 		synctest.Wait()
-		fill(r, 10, "a") // nobody is there
+		fill(r, 10, "a") // no reader is waiting
 		fill(r, 11, "a")
 	})
 }

@@ -14,61 +14,67 @@ import (
 )
 
 const (
-	// EventsMax is how many events are kept at most. Not more: each takes 176 bytes beside its texts, so all of them some
-	// 11 MB, on every server. Not fewer: at 1,000 placements a second, of two events each, they last for half a minute.
+	// EventsMax is the maximum number of retained events. Each takes 176 bytes plus its strings,
+	// about 11 MB in all on every server. At 1,000 placements per second, with two events each,
+	// they cover half a minute.
 	EventsMax = 1 << 16
-	// TextBytesMax is how long the names in them may be together, and their details: keys may be long.
+	// TextBytesMax limits the total size of the events' strings and details, because keys can be
+	// long.
 	TextBytesMax = 8 << 20
-	// ViewsMax is how many views are kept of moments at which members ended. A view that is kept holds the memory of what was
-	// changed since; the events of that many changes are kept, too.
+	// ViewsMax is the maximum number of views retained for MemberEnded events. A view retains the
+	// old versions of all state that has changed since. That is bounded, because the view is
+	// evicted with its event.
 	ViewsMax = 16
 
-	slabEvents = 64 // that are allocated at once
+	slabEvents = 64 // entries per allocation
 	headsMask  = 1<<16 - 1
 )
 
-// Ring has the newest events. One goroutine adds, any number read. Those who read one event after the other take no lock, so
-// that they hold nobody up: an event is not changed once it is in its slot, and is only looked at when the extent says that it
-// is there.
+// Ring is a ring buffer of the most recent events, with one writer and any number of readers.
+// Sequential readers take no lock, so they never block the writer. This is safe because an entry is
+// immutable once stored, and readers access only entries within the published extent.
 type Ring struct {
 	mu sync.RWMutex
 	extent
-	// barrier is up to where removals are complete.
+	// barrier is the log index up to which removals are complete.
 	barrier   uint64
 	textBytes int
-	slab      []kept
-	heads     [headsMask + 1]uint64 // by hash: one more than the number of the newest event; zero for none
+	slab      []entry
+	heads     [headsMask + 1]uint64 // by hash: sequence number of the newest event plus one, or zero
 
-	slots  [EventsMax]atomic.Pointer[kept] // by number
-	extant atomic.Pointer[extent]          // as of the newest that was added; nil before
+	slots     [EventsMax]atomic.Pointer[entry] // by sequence number modulo EventsMax
+	published atomic.Pointer[extent]           // copy of extent for lock-free readers; initially nil
 
-	announcer announcer
+	notifier notifier
 }
 
-// extent is which events there are.
+// extent describes the range of retained events.
 type extent struct {
-	// after is the log index behind which every event is here, and last the newest one that was added.
+	// All events after the log index after are retained. last is the newest index that was added.
 	after, last uint64
-	// first and next number the events: all from first on are kept, and next comes next.
+	// The retained events have the sequence numbers [first, next).
 	first, next uint64
-	// views are those behind ends of members, ascending by their indexes. The slice is not changed.
+	// views are the states after MemberEnded events, sorted by log index. The slice is
+	// copy-on-write.
 	views []endView
 }
 
-// endView is the state right behind the end of members that owned something, and the number of the last of these events.
+// endView is the state after a log entry that ended members with placements. number is the sequence
+// number of the last of their MemberEnded events.
 type endView struct {
 	number uint64
 	view   *snapshot.View
 }
 
-// kept is an event, its number, and the number, plus one, of the one before it with the same hash.
-type kept struct {
+// entry is an event with its sequence number. prev links the hash chain: it is the sequence number
+// of the previous event with the same hash plus one, or zero.
+type entry struct {
 	Event
-	number, before uint64
+	number, prev uint64
 }
 
-// Begin forgets everything: the state is that of a view, and what led there is not known. Who reads finds that events were
-// lost.
+// Begin discards all events and restarts the ring at v, whose history is unknown. Existing cursors
+// become invalid.
 func (r *Ring) Begin(v *snapshot.View) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -76,16 +82,16 @@ func (r *Ring) Begin(v *snapshot.View) {
 	for i := range r.slots {
 		r.slots[i].Store(nil)
 	}
-	r.next++ // whoever waits for what comes next has lost something
+	r.next++ // invalidates even the cursors that were up to date
 	r.after, r.last, r.first, r.textBytes, r.views = v.Index, v.Index, r.next, 0, nil
 	if r.barrier = v.Barrier; v.OldestRemoval() == 0 {
-		r.barrier = v.Index // nothing up to there is to be completed
+		r.barrier = v.Index // no removal up to this index is incomplete
 	}
 	r.publishLocked()
 }
 
-// Add takes what entries did, in the order of the log. v is the view behind the last of them, or nil: what a member owned is
-// known only when it ended in that one.
+// Add appends the events of applied log entries, in log order. v is the view after the last entry,
+// or nil. The placements of an ended member are recorded only if it ended in that last entry.
 func (r *Ring) Add(outputs []*fsm.Output, v *snapshot.View) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -96,27 +102,29 @@ func (r *Ring) Add(outputs []*fsm.Output, v *snapshot.View) {
 		for i := range out.Changes {
 			c := &out.Changes[i]
 			if c.Type == fsm.PlacementChanged {
-				list, n := of(out, c)
+				list, n := placementEvents(out, c)
 				for j := range n {
 					r.addLocked(&list[j])
 				}
 				continue
 			}
-			e := detailOf(out, c, r.barrier, v)
+			e := detailEvent(out, c, r.barrier, v)
 			if r.addLocked(&e); e.Type == MemberEnded && e.Detail.Owned > 0 {
-				r.keepLocked(v)
+				r.retainViewLocked(v)
 			}
 		}
 		for len(r.views) > 0 && (r.views[0].number < r.first || len(r.views) > ViewsMax) {
-			r.views = append([]endView(nil), r.views[1:]...) // not the array, which has the first one
+			// copy, so that the old array does not retain the evicted view
+			r.views = append([]endView(nil), r.views[1:]...)
 		}
 		r.barrier, r.last = max(r.barrier, out.Barrier), max(r.last, out.Index)
 	}
 	r.publishLocked()
 }
 
-// keepLocked keeps the view behind the newest event. Members that end with one log entry have one.
-func (r *Ring) keepLocked(v *snapshot.View) {
+// retainViewLocked retains v for the newest event. Members that end in the same log entry share one
+// view.
+func (r *Ring) retainViewLocked(v *snapshot.View) {
 	r.views = slices.Clone(r.views)
 	if n := len(r.views); n == 0 || r.views[n-1].view != v {
 		r.views = append(r.views, endView{view: v})
@@ -124,39 +132,40 @@ func (r *Ring) keepLocked(v *snapshot.View) {
 	r.views[len(r.views)-1].number = r.next - 1
 }
 
-// publishLocked lets readers see what was added, and tells them.
+// publishLocked makes the added events visible to readers and notifies them.
 func (r *Ring) publishLocked() {
 	e := r.extent
-	r.extant.Store(&e)
-	r.announcer.notify()
+	r.published.Store(&e)
+	r.notifier.notify()
 }
 
 func (r *Ring) addLocked(e *Event) {
 	for r.first < r.next && (r.next-r.first == EventsMax || r.textBytes > TextBytesMax) {
-		old := r.at(r.first)
+		old := r.get(r.first)
 		r.after = old.Index
 		r.textBytes -= textBytes(&old.Event)
 		r.slots[r.first%EventsMax].Store(nil)
 		r.first++
 	}
 	if len(r.slab) == cap(r.slab) {
-		r.slab = make([]kept, 0, slabEvents)
+		r.slab = make([]entry, 0, slabEvents)
 	}
 	head := &r.heads[hashOf(e)&headsMask]
-	r.slab = append(r.slab, kept{*e, r.next, *head})
+	r.slab = append(r.slab, entry{*e, r.next, *head})
 	r.slots[r.next%EventsMax].Store(&r.slab[len(r.slab)-1])
 	r.next++
 	*head = r.next
 	r.textBytes += textBytes(e)
 }
 
-// at is the event of a number that is kept.
-func (r *Ring) at(number uint64) *kept {
+// get returns the entry with a sequence number, which must be retained.
+func (r *Ring) get(number uint64) *entry {
 	return r.slots[number%EventsMax].Load()
 }
 
-// textBytes is what an event keeps in memory beside itself. The name of a member is that of the member. What a member says of itself
-// counts in each event that has it: any of them may be the last one that does.
+// textBytes returns the memory that an event references outside its own struct. It omits e.Member,
+// which shares its bytes with the member record. The member record is counted for every event that
+// references it, because any of them may be the last reference.
 func textBytes(e *Event) int {
 	n := len(e.Identity.Kind) + len(e.Identity.Key) + len(e.Failure.Text)
 	switch d := e.Detail; {
@@ -173,48 +182,49 @@ func textBytes(e *Event) int {
 	return n
 }
 
-// memberBytes is what a member takes, with its kinds and labels.
+// memberBytes returns the size of a member's address, kinds and labels.
 func memberBytes(m *placement.Member) int {
 	n := len(m.Address)
 	for _, k := range m.Kinds {
-		n += textHead + len(k)
+		n += stringHeaderBytes + len(k)
 	}
 	for _, l := range m.Labels {
-		n += 2*textHead + len(l.Name) + len(l.Value)
+		n += 2*stringHeaderBytes + len(l.Name) + len(l.Value)
 	}
 	return n
 }
 
-// detailBytes is what a Detail and a claim take beside their texts.
+// detailBytes is the size of a Detail and a lock claim, excluding their strings.
 const detailBytes = 160
 
-// textHead is what a text takes beside itself.
-const textHead = 16
+// stringHeaderBytes is the size of a string header.
+const stringHeaderBytes = 16
 
-// hashOf tells the threads of events apart: an identity has one, and so has a member's life.
+// hashOf selects an event's hash chain: by identity for placement events, and by incarnation for
+// all others.
 func hashOf(e *Event) uint64 {
 	if e.Detail != nil {
-		return lifeHash(e.Incarnation) // nobody asks for those without one
+		return incarnationHash(e.Incarnation) // events without an incarnation are never looked up
 	}
 	return identityHash(e.Identity)
 }
 
-// seed keeps those who choose keys from choosing their threads.
+// seed prevents clients from choosing keys that collide in one chain.
 var seed = rand.Uint64()
 
 func identityHash(id placement.Identity) uint64 {
 	return xxh3.HashStringSeed(id.Key, seed+uint64(len(id.Kind)))
 }
 
-func lifeHash(inc placement.Incarnation) uint64 { return uint64(inc) * 0x9e3779b97f4a7c15 >> 32 }
+func incarnationHash(inc placement.Incarnation) uint64 { return uint64(inc) * 0x9e3779b97f4a7c15 >> 32 }
 
-// thread calls f with the events of one hash, the newest first, until it returns false.
-func (r *Ring) thread(hash uint64, f func(number uint64, e *Event) bool) {
+// walkChain calls f for each event in a hash chain, newest first, until f returns false.
+func (r *Ring) walkChain(hash uint64, f func(number uint64, e *Event) bool) {
 	for n := r.heads[hash&headsMask]; n > r.first; {
-		k := r.at(n - 1)
+		k := r.get(n - 1)
 		if !f(n-1, &k.Event) {
 			return
 		}
-		n = k.before
+		n = k.prev
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// machine is a state machine whose changes go into a ring.
+// machine is a state machine that adds its changes to a ring.
 type machine struct {
 	t     testing.TB
 	m     *fsm.Machine
@@ -44,7 +44,7 @@ func (m *machine) apply(data []byte) *fsm.Output {
 	return out
 }
 
-// do carries commands out in one entry, at the time of its index in seconds.
+// do applies commands in one log entry, whose time in seconds equals its index.
 func (m *machine) do(bodies ...fsm.Body) []fsm.Result {
 	m.t.Helper()
 	var commands [][]byte
@@ -70,7 +70,7 @@ func (m *machine) complete() {
 	m.do()
 }
 
-// lines are events in words.
+// lines formats events, one per line.
 func lines(events []Event) (list []string) {
 	for _, e := range events {
 		list = append(list, fmt.Sprintf("%d.%d %v %s by %v", e.Index, e.Position, e.Type, e.Member, e.Cause))
@@ -89,7 +89,8 @@ func (m *machine) wants(id placement.Identity, want ...string) History {
 
 var cart = placement.Identity{Kind: "cart", Key: "1"}
 
-// An identity's life is told in the order of the log, with the causes; the end of its owner is told as a removal.
+// History returns an identity's events in log order with their causes. The end of its owner appears
+// as a removal.
 func TestRing_History_TellsALife(t *testing.T) {
 	m := newMachine(t)
 	a := m.join("a")
@@ -108,9 +109,9 @@ func TestRing_History_TellsALife(t *testing.T) {
 	m.do(&fsm.Expire{Incarnation: lives[other]})
 	m.complete()
 	e = m.do(&fsm.Place{Identity: cart})[0].Entry
-	m.do(&fsm.Fail{Identity: cart, Epoch: e.Epoch}) // nobody else is left
+	m.do(&fsm.Fail{Identity: cart, Epoch: e.Epoch}) // no candidate is left
 	m.do(&fsm.Place{Identity: cart})
-	m.do(&fsm.Evict{Identity: cart}) // it is pending, so it goes at once
+	m.do(&fsm.Evict{Identity: cart}) // a pending placement is removed immediately
 	m.do(&fsm.Place{Identity: cart})
 	m.do(&fsm.Leave{Incarnation: lives[first]})
 	h := m.wants(cart,
@@ -142,7 +143,7 @@ func TestRing_History_TellsALife(t *testing.T) {
 	}
 }
 
-// The ring agrees with a list of everything, and says truly from where on it does.
+// The ring matches a complete list of events from the index that it reports as its start.
 func TestRing_AgreesWithAList(t *testing.T) {
 	for seed := range uint64(5) {
 		rng := rand.New(rand.NewPCG(seed, 5))
@@ -216,8 +217,8 @@ func TestRing_AgreesWithAList(t *testing.T) {
 	}
 }
 
-// What was pending on a member that ends, and is placed again in the same log entry, is in no view: the event of its placement has
-// its end.
+// If a member ends and its pending identity is placed again in the same log entry, no view has the
+// old placement. The Placed event carries its removal in Cut.
 func TestRing_PlacedAgainAsItsOwnerEnds_EndIsTold(t *testing.T) {
 	m := newMachine(t)
 	a := m.join("a")
@@ -244,7 +245,7 @@ func TestRing_PlacedAgainAsItsOwnerEnds_EndIsTold(t *testing.T) {
 	if e.Type != Removed || e.Was != placement.Pending || e.Identity != cart || e.Member != "a" || e.Incarnation != a || e.Epoch != first.Epoch || e.Cause != fsm.CauseExpire || e.Index != m.index {
 		t.Errorf("told is %+v", e)
 	}
-	m.do(&fsm.Place{Identity: other}) // its owner ended in an entry before: the view there has it
+	m.do(&fsm.Place{Identity: other}) // its owner ended in an earlier entry, whose view has it
 	for _, e := range readAll(t, m.ring, m.index-1, 10) {
 		if e.Cut != nil {
 			t.Errorf("%+v is told twice", e.Cut)
@@ -253,8 +254,9 @@ func TestRing_PlacedAgainAsItsOwnerEnds_EndIsTold(t *testing.T) {
 	m.wants(cart, "3.0 placed a by place", "5.0 removed a by expire", "5.1 placed b by place")
 }
 
-// A server that begins from a snapshot does not know what a member owned that had ended before that. When it is removed for everybody
-// the ring says so: it was lost.
+// A server that starts from a snapshot does not know the placements of a member that ended before
+// it. When their removal completes, the event's range starts before the snapshot, which shows that
+// events were lost.
 func TestRing_BegunAfterAMemberEnded_CompletionIsLost(t *testing.T) {
 	m := newMachine(t)
 	a := m.join("a")
@@ -274,7 +276,7 @@ func TestRing_BegunAfterAMemberEnded_CompletionIsLost(t *testing.T) {
 	m.m = fsm.New(v)
 	m.m.Observed = true
 	m.ring.Begin(v)
-	m.do() // nothing
+	m.do() // an empty entry
 	m.complete()
 	list := readAll(t, m.ring, v.Index, 10)
 	if len(list) != 1 || list[0].Type != RemovalsCompleted || list[0].Detail.From >= ended {
@@ -285,7 +287,8 @@ func TestRing_BegunAfterAMemberEnded_CompletionIsLost(t *testing.T) {
 	}
 }
 
-// A placement becomes another one when its candidate fails, and not when it ends and there is another one afterwards.
+// Became is true across candidate failures, but not if the placement ended and the identity was
+// placed again.
 func TestRing_Became(t *testing.T) {
 	m := newMachine(t)
 	for _, name := range []string{"a", "b", "c"} {
@@ -369,7 +372,8 @@ func TestRing_Lived(t *testing.T) {
 	}
 }
 
-// What ended a placement says whether it was settled, also when its beginning is not known any more.
+// The event that ends a placement shows whether it was settled, even if its Placed event was
+// evicted.
 func TestRing_Lived_PlacedLongAgo_EndSaysIt(t *testing.T) {
 	for name, x := range map[string]struct {
 		confirmed bool
@@ -404,7 +408,7 @@ func own(owned map[placement.Incarnation]map[placement.Identity]placement.Epoch,
 	owned[e.Owner][id] = e.Epoch
 }
 
-// fill adds an event of a placement of so many bytes at an index.
+// fill adds a placement event for key at a log index.
 func fill(r *Ring, index uint64, key string) {
 	id := placement.Identity{Kind: "cart", Key: key}
 	m := &placement.Member{ID: "m", Incarnation: 1}
@@ -413,7 +417,7 @@ func fill(r *Ring, index uint64, key string) {
 	}}}}, nil)
 }
 
-// The oldest make room, and the ring says from where on it is whole.
+// The ring evicts the oldest events and reports the index after which it is complete.
 func TestRing_IsBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -432,7 +436,7 @@ func TestRing_IsBounded(t *testing.T) {
 	if h.After != 1000 || len(h.Events) != EventsMax-1000 || h.Events[0].Index != 1001 {
 		t.Errorf("%d events after %d, the first at %d; want those after 1,000", len(h.Events), h.After, h.Events[0].Index)
 	}
-	// Texts are bounded too.
+	// The total size of strings is bounded too.
 	r = &Ring{}
 	long := strings.Repeat("x", placement.KeyBytesMax-8)
 	for i := range uint64(EventsMax) {
@@ -445,7 +449,7 @@ func TestRing_IsBounded(t *testing.T) {
 	if h := r.History(cart, 10, 1<<60); h.After != EventsMax-kept {
 		t.Errorf("it is whole after %d, with %d of %d events", h.After, kept, EventsMax)
 	}
-	// A state whose past is not known.
+	// Restart from a snapshot.
 	r.Begin(viewAt(1 << 30))
 	if h := r.History(placement.Identity{Kind: "cart", Key: fmt.Sprintf("%08x%s", EventsMax-1, long)}, 10, 1<<60); h.After != 1<<30 || len(h.Events) != 0 {
 		t.Errorf("after a snapshot: %d events after %d", len(h.Events), h.After)
@@ -459,9 +463,9 @@ func TestRing_IsBounded(t *testing.T) {
 	}
 }
 
-var kept0 kept
+var kept0 entry
 
-// Members that join again and again do not fill the memory with what they say of themselves.
+// Members with many kinds that rejoin repeatedly do not make the ring grow without bound.
 func TestRing_MembersHostMany_IsBounded(t *testing.T) {
 	r := &Ring{}
 	kinds := make([]string, placement.MemberKindsMax)
@@ -474,7 +478,7 @@ func TestRing_MembersHostMany_IsBounded(t *testing.T) {
 	}
 	bytes := 0
 	for n := r.first; n < r.next; n++ {
-		for _, k := range r.at(n).Detail.Member.Kinds {
+		for _, k := range r.get(n).Detail.Member.Kinds {
 			bytes += len(k)
 		}
 	}
@@ -483,14 +487,14 @@ func TestRing_MembersHostMany_IsBounded(t *testing.T) {
 	}
 }
 
-// Who chooses keys for their hashes, as anybody can compute them, does not choose what is looked through for each.
+// Keys chosen to collide under the unseeded hash do not share a chain.
 func TestRing_ChosenKeys_AreApart(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	const most = 32
+	const limit = 32
 	r := &Ring{}
-	for i, n := 0, uint64(0); n < most; i++ {
+	for i, n := 0, uint64(0); n < limit; i++ {
 		if key := fmt.Sprint(i); xxh3.HashStringSeed(key, uint64(len("cart")))&headsMask == 0 {
 			n++
 			fill(r, n, key)
@@ -498,10 +502,10 @@ func TestRing_ChosenKeys_AreApart(t *testing.T) {
 	}
 	seen := 0
 	for n := r.first; n < r.next; n++ {
-		r.thread(identityHash(r.at(n).Identity), func(uint64, *Event) bool { seen++; return true })
+		r.walkChain(identityHash(r.get(n).Identity), func(uint64, *Event) bool { seen++; return true })
 	}
-	if seen > 2*most {
-		t.Errorf("%d events are looked at for %d identities with one each", seen, most)
+	if seen > 2*limit {
+		t.Errorf("%d events are looked at for %d identities with one each", seen, limit)
 	}
 }
 

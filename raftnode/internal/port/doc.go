@@ -1,19 +1,24 @@
-// Package port is the one TCP port on which the servers of a cluster talk to each other: Raft's own messages, the calls
-// that servers make to each other (gRPC), and the exchange by which servers find out about each other before there is
-// a cluster.
+// Package port multiplexes all traffic between servers on one TCP port: Raft messages, gRPC calls
+// between servers, and the discovery probes that precede bootstrap.
 //
-// Every connection begins with a greeting and its reply, in which both ends say who they are: cluster, server, and id of the data
-// directory. A connection is refused with a reason, before Raft or gRPC see a byte, when it reaches another server than was
-// meant, or comes from another cluster, from a server whose disk was wiped, or from one that was removed. So servers can be
-// dialled by name, and the address of a name may change at any time.
+// Every connection starts with a handshake in which each side sends a [Greeting] with its cluster
+// ID, server name and data directory ID. The connection is rejected with a reason, before Raft or
+// gRPC reads from it, if it reached the wrong server, or if it comes from another cluster, a server
+// whose disk was wiped, or a removed server. Servers can therefore be dialed by name, and their
+// addresses may change at any time.
 //
-// Open listens. Raft returns the stream layer for Raft, whose addresses are names. Peer is the listener for gRPC between servers, and
-// DialPeer connects to another server's. Hello asks an address who is there. The server behind the port is its Host.
+// [Open] starts listening. [Port.Raft] returns the Raft stream layer, which uses server names as
+// addresses. [Port.Peer] returns the listener for gRPC between servers, and [Port.DialPeer]
+// connects to another server's. [Port.Hello] probes an address. The server that owns the port
+// implements [Host].
 //
-//	greeting, reply:  "BRTH" │ version u8 = 1 │ kind u8 │ length u32, big-endian │ JSON, length bytes
+// Both handshake messages have this format:
+//
+//	"BRTH" │ version u8 = 1 │ kind u8 │ length u32, big-endian │ JSON, length bytes
 //
 // # Goroutines
 //
-// One accepts connections; each new connection has one until its greeting is done. Close ends them all, closes every
-// connection that was made or accepted, and waits.
+// One goroutine accepts connections, and each accepted connection has one until its handshake
+// completes. [Port.Close] closes all connections, dialed or accepted, and waits for these
+// goroutines.
 package port

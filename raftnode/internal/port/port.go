@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-// Network is how ports are reached: TCP, or something that a test puts in its place.
+// Network opens listeners and connections. It is [TCP] in production; tests substitute their own.
 type Network interface {
 	Listen(address string) (net.Listener, error)
 	Dial(ctx context.Context, address string) (net.Conn, error)
 }
 
-// TCP is the network of real servers.
+// TCP is the [Network] used in production.
 type TCP struct{}
 
 // Listen listens on a TCP address.
@@ -27,73 +27,75 @@ func (TCP) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return d.DialContext(ctx, "tcp", address)
 }
 
-// Host is the server whose port it is. Its methods are called on many goroutines.
+// Host is the server that owns a port. Its methods are called concurrently.
 type Host interface {
-	// Self is what the server says of itself.
+	// Self returns the server's own handshake message.
 	Self() Greeting
-	// Greet looks at a connection's greeting and returns the reply. A Refused in it closes the connection.
+	// Greet checks an incoming handshake and returns the reply. If the reply has Refused set, the
+	// connection is closed.
 	Greet(kind Kind, from *Greeting) Greeting
-	// Resolve returns where a server's port is.
+	// Resolve returns the address of a server's port.
 	Resolve(server string) (address string, err error)
-	// Refused tells that another server refused a connection of ours.
+	// Refused is called when another server rejects an outgoing connection.
 	Refused(err *RefusedError)
-	// Garbage tells that something connected which is no server.
+	// Garbage is called when an incoming connection does not send a valid handshake.
 	Garbage(from net.Addr, err error)
 }
 
 const (
-	// greetingTimeout bounds how long a stranger can hold a connection.
-	greetingTimeout = 5 * time.Second
-	// greetingsMax bounds how many can do so at once; more are closed at once.
-	greetingsMax = 256
+	// handshakeTimeout limits how long an unidentified peer can hold a connection.
+	handshakeTimeout = 5 * time.Second
+	// handshakesMax limits concurrent incoming handshakes. Further connections are closed
+	// immediately.
+	handshakesMax = 256
 )
 
-// Port is a server's port.
+// Port is a server's listener and dialer for connections to other servers.
 type Port struct {
 	network  Network
 	host     Host
 	listener net.Listener
 	raft     *Layer
 	peer     *queue
-	life     context.Context // until Close
-	end      context.CancelFunc
-	done     <-chan struct{} // of life
+	ctx      context.Context // canceled by Close
+	cancel   context.CancelFunc
+	done     <-chan struct{} // ctx.Done()
 	tasks    sync.WaitGroup
 
 	mu struct {
 		sync.Mutex
-		closed    bool
-		greetings int
-		conns     map[*conn]struct{}
+		closed     bool
+		handshakes int
+		conns      map[*trackedConn]struct{}
 	}
 }
 
-// Open listens on an address. Who connects waits until Start is called.
+// Open listens on an address. Incoming connections wait until [Port.Start] is called.
 func Open(network Network, address string, host Host) (*Port, error) {
 	l, err := network.Listen(address)
 	if err != nil {
-		return nil, fmt.Errorf("listen for servers: %w", err)
+		return nil, fmt.Errorf("listen on the Raft port: %w", err)
 	}
 	p := &Port{network: network, host: host, listener: l}
-	p.life, p.end = context.WithCancel(context.Background())
-	p.done = p.life.Done()
-	p.mu.conns = map[*conn]struct{}{}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.done = p.ctx.Done()
+	p.mu.conns = map[*trackedConn]struct{}{}
 	p.peer = newQueue(p, l.Addr())
 	p.raft = &Layer{queue: newQueue(p, serverAddr(host.Self().Server)), port: p}
 	return p, nil
 }
 
-// Start begins to answer those who connect. It is called once, when the Host knows what to say of itself: a greeting is
-// believed for good.
+// Start starts accepting connections. Call it once, after [Host.Self] returns the server's real
+// identity, because peers retain what a handshake tells them.
 func (p *Port) Start() { p.tasks.Go(p.accept) }
 
-// Address is where the port listens.
+// Address returns the listening address.
 func (p *Port) Address() net.Addr { return p.listener.Addr() }
 
-// Raft is the part of the port that carries Raft.
+// Raft returns the stream layer for Raft connections.
 func (p *Port) Raft() *Layer { return p.raft }
 
-// Peer is the part of the port that carries gRPC: a listener for its server.
+// Peer returns the listener for gRPC connections from other servers.
 func (p *Port) Peer() net.Listener { return p.peer }
 
 func (p *Port) accept() {
@@ -104,7 +106,7 @@ func (p *Port) accept() {
 			select {
 			case <-p.done:
 				return
-			case <-time.After(delay): // out of file descriptors, say: it may pass
+			case <-time.After(delay): // the error may be temporary, such as EMFILE
 				delay = min(2*delay, time.Second)
 				continue
 			}
@@ -114,36 +116,37 @@ func (p *Port) accept() {
 		if t == nil {
 			continue
 		}
-		if !p.beginGreeting() {
+		if !p.beginHandshake() {
 			_ = t.Close()
 			continue
 		}
 		p.tasks.Go(func() {
-			defer p.endGreeting()
-			p.greet(t)
+			defer p.endHandshake()
+			p.acceptHandshake(t)
 		})
 	}
 }
 
-func (p *Port) beginGreeting() bool {
+func (p *Port) beginHandshake() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.closed || p.mu.greetings >= greetingsMax {
+	if p.mu.closed || p.mu.handshakes >= handshakesMax {
 		return false
 	}
-	p.mu.greetings++
+	p.mu.handshakes++
 	return true
 }
 
-func (p *Port) endGreeting() {
+func (p *Port) endHandshake() {
 	p.mu.Lock()
-	p.mu.greetings--
+	p.mu.handshakes--
 	p.mu.Unlock()
 }
 
-// greet finishes the greeting of an accepted connection and hands it on.
-func (p *Port) greet(c *conn) {
-	_ = c.SetDeadline(time.Now().Add(greetingTimeout))
+// acceptHandshake performs the handshake of an incoming connection and passes the connection to the
+// listener for its kind.
+func (p *Port) acceptHandshake(c *trackedConn) {
+	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
 	kind, from, err := readGreeting(c)
 	if err != nil {
 		if !p.isClosed() {
@@ -171,7 +174,7 @@ func (p *Port) dial(ctx context.Context, kind Kind, server string) (net.Conn, er
 	if err != nil {
 		return nil, err
 	}
-	c, _, err := p.exchange(ctx, kind, address, server, nil)
+	c, _, err := p.dialAndHandshake(ctx, kind, address, server, nil)
 	return c, err
 }
 
@@ -180,17 +183,19 @@ func (p *Port) DialPeer(ctx context.Context, server string) (net.Conn, error) {
 	return p.dial(ctx, KindPeer, server)
 }
 
-// Hello exchanges greetings with whatever server has the address. hello is the contents of ours.
+// Hello performs a handshake with the server at address, whatever its name, and returns its reply.
+// hello is the payload to send.
 func (p *Port) Hello(ctx context.Context, address string, hello []byte) (*Greeting, error) {
-	c, reply, err := p.exchange(ctx, KindHello, address, "", hello)
+	c, reply, err := p.dialAndHandshake(ctx, KindHello, address, "", hello)
 	if err != nil {
 		return nil, err
 	}
 	return reply, c.Close()
 }
 
-// exchange connects and greets.
-func (p *Port) exchange(ctx context.Context, kind Kind, address, to string, hello []byte) (net.Conn, *Greeting, error) {
+// dialAndHandshake connects to address and performs the handshake. If to is not empty, the peer
+// must be that server.
+func (p *Port) dialAndHandshake(ctx context.Context, kind Kind, address, to string, hello []byte) (net.Conn, *Greeting, error) {
 	raw, err := p.connect(ctx, address)
 	if err != nil {
 		return nil, nil, err
@@ -201,38 +206,38 @@ func (p *Port) exchange(ctx context.Context, kind Kind, address, to string, hell
 	}
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	defer stop()
-	_ = c.SetDeadline(time.Now().Add(greetingTimeout))
+	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
 	self := p.host.Self()
 	self.To, self.Hello = to, hello
-	reply, err := p.converse(c, kind, &self)
+	reply, err := p.handshake(c, kind, &self)
 	if err == nil && to != "" && reply.Server != to {
-		err = &RefusedError{By: reply.Server, Reason: ReasonOtherServer, Detail: fmt.Sprintf("%s was dialled at %s", to, address)}
+		err = &RefusedError{By: reply.Server, Reason: ReasonOtherServer, Detail: fmt.Sprintf("expected server %s at %s", to, address)}
 	}
 	if err != nil {
 		_ = c.Close()
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			return nil, nil, fmt.Errorf("greet %s: %w (%w)", address, ErrSilent, context.Cause(ctx))
+			return nil, nil, fmt.Errorf("handshake with %s: %w (%w)", address, ErrSilent, context.Cause(ctx))
 		}
-		return nil, nil, fmt.Errorf("greet %s: %w", address, errors.Join(err, context.Cause(ctx)))
+		return nil, nil, fmt.Errorf("handshake with %s: %w", address, errors.Join(err, context.Cause(ctx)))
 	}
 	_ = c.SetDeadline(time.Time{})
 	return c, reply, nil
 }
 
-// connect connects, as long as the port is open: Raft ends without waiting for all that it has begun, and what connects is no connection yet
-// that could be closed.
+// connect dials address, and aborts the dial if the port is closed. hashicorp/raft shuts down
+// without waiting for its dials, and a dial in progress has no connection yet for Close to close.
 func (p *Port) connect(ctx context.Context, address string) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(p.life, cancel)()
+	defer context.AfterFunc(p.ctx, cancel)()
 	c, err := p.network.Dial(ctx, address)
-	if err != nil && p.life.Err() != nil {
+	if err != nil && p.ctx.Err() != nil {
 		err = net.ErrClosed
 	}
 	return c, err
 }
 
-func (p *Port) converse(c net.Conn, kind Kind, self *Greeting) (*Greeting, error) {
+func (p *Port) handshake(c net.Conn, kind Kind, self *Greeting) (*Greeting, error) {
 	if err := writeGreeting(c, kind, self); err != nil {
 		return nil, err
 	}
@@ -247,10 +252,10 @@ func (p *Port) converse(c net.Conn, kind Kind, self *Greeting) (*Greeting, error
 	return reply, nil
 }
 
-// CloseStreams closes every connection that is open; others may be made after it.
+// CloseStreams closes all open connections. The port stays open for new ones.
 func (p *Port) CloseStreams() {
 	p.mu.Lock()
-	conns := make([]*conn, 0, len(p.mu.conns))
+	conns := make([]*trackedConn, 0, len(p.mu.conns))
 	for c := range p.mu.conns {
 		conns = append(conns, c)
 	}
@@ -260,7 +265,8 @@ func (p *Port) CloseStreams() {
 	}
 }
 
-// Close stops listening, closes every connection, and waits for the goroutines of the port. It may be called twice.
+// Close stops listening, closes all connections, and waits for the port's goroutines. It is
+// idempotent.
 func (p *Port) Close() error {
 	p.mu.Lock()
 	first := !p.mu.closed
@@ -268,7 +274,7 @@ func (p *Port) Close() error {
 	p.mu.Unlock()
 	var err error
 	if first {
-		p.end()
+		p.cancel()
 		err = p.listener.Close()
 	}
 	p.CloseStreams()
@@ -282,27 +288,27 @@ func (p *Port) isClosed() bool {
 	return p.mu.closed
 }
 
-// conn is a connection that the port knows of until it is closed.
-type conn struct {
+// trackedConn is a connection that is registered with its port until it is closed.
+type trackedConn struct {
 	net.Conn
 	port *Port
 }
 
-// track returns nil, with the connection closed, when the port is.
-func (p *Port) track(c net.Conn) *conn {
+// track registers c with the port. If the port is closed, it closes c and returns nil.
+func (p *Port) track(c net.Conn) *trackedConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.mu.closed {
 		_ = c.Close()
 		return nil
 	}
-	t := &conn{c, p}
+	t := &trackedConn{c, p}
 	p.mu.conns[t] = struct{}{}
 	return t
 }
 
-// Close closes the connection.
-func (c *conn) Close() error {
+// Close unregisters and closes the connection.
+func (c *trackedConn) Close() error {
 	c.port.mu.Lock()
 	delete(c.port.mu.conns, c)
 	c.port.mu.Unlock()

@@ -15,7 +15,8 @@ import (
 	"time"
 )
 
-// FuzzGreeting reads a greeting from any bytes. What is read can be written, and is read again as the same.
+// FuzzGreeting parses arbitrary bytes as a handshake. A message that parses must survive a round
+// trip.
 func FuzzGreeting(f *testing.F) {
 	for _, g := range []Greeting{
 		{}, {Cluster: "c", Server: "s1", Incarnation: "i", Address: "h:1", To: "s2", Hello: json.RawMessage(`{"x":[1,2]}`)},
@@ -44,7 +45,8 @@ func FuzzGreeting(f *testing.F) {
 		}
 		var again bytes.Buffer
 		if err := writeGreeting(&again, kind, g); err != nil {
-			// Bytes that JSON writes longer than they were, as \ufffd for one that is not UTF-8.
+			// Re-encoding can exceed the size limit, because JSON writes an invalid UTF-8 byte as
+			// \ufffd.
 			if !strings.Contains(err.Error(), "at most") {
 				t.Errorf("%q: %v", b, err)
 			}
@@ -57,7 +59,7 @@ func FuzzGreeting(f *testing.F) {
 	})
 }
 
-// pipes is a network of listeners in memory.
+// pipes is an in-memory Network.
 type pipes struct {
 	mu        sync.Mutex
 	listeners map[string]*pipeListener
@@ -66,7 +68,7 @@ type pipes struct {
 type pipeListener struct {
 	address string
 	conns   chan net.Conn
-	errs    chan error // what Accept fails with
+	errs    chan error // errors for Accept to return
 	done    chan struct{}
 	once    sync.Once
 }
@@ -114,7 +116,7 @@ func (l *pipeListener) Accept() (net.Conn, error) {
 func (l *pipeListener) Close() error   { l.once.Do(func() { close(l.done) }); return nil }
 func (l *pipeListener) Addr() net.Addr { return serverAddr(l.address) }
 
-// host is a server that takes every greeting, unless it refuses them all.
+// host is a Host that accepts every handshake or, if refuse is set, rejects them all.
 type host struct {
 	name   string
 	refuse Reason
@@ -157,7 +159,7 @@ func (h *host) Garbage(_ net.Addr, err error) {
 	h.garbage = append(h.garbage, err)
 }
 
-// pair runs two ports, a and b, that know each other.
+// pair runs two ports, a and b, that can resolve each other.
 func pair(t *testing.T, f func(t *testing.T, n *pipes, a, b *Port, ha, hb *host)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &pipes{}
@@ -203,7 +205,7 @@ func TestPort_DialByName_ReachesRaftAndPeer(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
-			time.Sleep(time.Hour) // what the greeting set must not end the connection
+			time.Sleep(time.Hour) // the handshake deadline must have been cleared
 			if _, err := c.Write([]byte("hello")); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
@@ -223,7 +225,7 @@ func TestPort_Dial_Fails(t *testing.T) {
 	pair(t, func(t *testing.T, n *pipes, a, b *Port, ha, hb *host) {
 		silent, _ := n.Listen("silent:1")
 		var tasks sync.WaitGroup
-		tasks.Go(func() { // takes connections and says nothing
+		tasks.Go(func() { // accepts connections and never responds
 			for {
 				c, err := silent.Accept()
 				if err != nil {
@@ -250,7 +252,7 @@ func TestPort_Dial_Fails(t *testing.T) {
 			t.Errorf("the host was told %v", ha.refused)
 		}
 		begin := time.Now()
-		if _, err := a.DialPeer(t.Context(), "silent"); err == nil || time.Since(begin) != greetingTimeout {
+		if _, err := a.DialPeer(t.Context(), "silent"); err == nil || time.Since(begin) != handshakeTimeout {
 			t.Errorf("silence: %v after %v", err, time.Since(begin))
 		}
 		ctx, cancel := context.WithCancelCause(t.Context())
@@ -289,17 +291,17 @@ func TestPort_Hello_IsAnsweredAndOver(t *testing.T) {
 	})
 }
 
-// Strangers for whom there is no room leave nothing behind.
+// Connections rejected by the handshake limit are not leaked.
 func TestPort_TooManyStrangers_NothingOfThemIsKept(t *testing.T) {
 	pair(t, func(t *testing.T, n *pipes, a, b *Port, _, _ *host) {
-		for range greetingsMax + 100 {
+		for range handshakesMax + 100 {
 			c, err := n.Dial(t.Context(), "b:1")
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer c.Close()
 		}
-		time.Sleep(2 * greetingTimeout)
+		time.Sleep(2 * handshakeTimeout)
 		synctest.Wait()
 		if n := len(b.mu.conns); n != 0 {
 			t.Errorf("%d connections are kept", n)
@@ -307,7 +309,7 @@ func TestPort_TooManyStrangers_NothingOfThemIsKept(t *testing.T) {
 	})
 }
 
-// A connection that nobody accepts is not kept.
+// A connection that no listener accepts is closed.
 func TestPort_NobodyAccepts_ConnectionIsClosed(t *testing.T) {
 	pair(t, func(t *testing.T, _ *pipes, a, _ *Port, _, _ *host) {
 		c, err := a.DialPeer(t.Context(), "b")
@@ -315,7 +317,7 @@ func TestPort_NobodyAccepts_ConnectionIsClosed(t *testing.T) {
 			t.Fatal(err)
 		}
 		begin := time.Now()
-		if _, err := c.Read(make([]byte, 1)); err == nil || time.Since(begin) != greetingTimeout {
+		if _, err := c.Read(make([]byte, 1)); err == nil || time.Since(begin) != handshakeTimeout {
 			t.Errorf("read: %v after %v", err, time.Since(begin))
 		}
 		_ = c.Close()
@@ -389,10 +391,10 @@ func TestPort_Close_EndsEverythingOnce(t *testing.T) {
 	})
 }
 
-// Who connects to somebody who does not answer does not outlive the port.
+// Close aborts a dial to an unresponsive address.
 func TestPort_CloseWhileItConnects_Ends(t *testing.T) {
 	pair(t, func(t *testing.T, n *pipes, a, _ *Port, _, _ *host) {
-		if _, err := n.Listen("silent:1"); err != nil { // nobody accepts
+		if _, err := n.Listen("silent:1"); err != nil { // never accepts
 			t.Fatal(err)
 		}
 		var tasks sync.WaitGroup
@@ -418,7 +420,7 @@ func TestPort_CloseWhileItConnects_Ends(t *testing.T) {
 	})
 }
 
-// One part closed leaves the other.
+// Closing the Raft layer leaves the peer listener open.
 func TestPort_RaftLayerClosed_PeersGoOn(t *testing.T) {
 	pair(t, func(t *testing.T, _ *pipes, a, b *Port, _, _ *host) {
 		_ = b.Raft().Close()
@@ -448,14 +450,14 @@ func TestPort_RaftLayerClosed_PeersGoOn(t *testing.T) {
 	})
 }
 
-// The system may run out of descriptors for a while.
+// Accept errors, such as running out of file descriptors, are retried with backoff.
 func TestPort_AcceptFails_IsTriedAgain(t *testing.T) {
 	pair(t, func(t *testing.T, n *pipes, a, _ *Port, _, _ *host) {
 		begin := time.Now()
 		for range 12 {
 			n.listeners["b:1"].errs <- errors.New("too many open files")
 		}
-		// 1+2+4+…+512 ms, and then a second each.
+		// The backoff is 1+2+4+…+512 ms, then one second per attempt.
 		if took := time.Since(begin); took < 2*time.Second || took > 3*time.Second {
 			t.Errorf("tried again within %v", took)
 		}
@@ -485,7 +487,7 @@ func TestPort_Garbage_IsToldWithWhatItBeginsWith(t *testing.T) {
 
 func TestRefusedError_SaysWhoAndWhy(t *testing.T) {
 	err := fmt.Errorf("dial: %w", &RefusedError{By: "s2", Reason: ReasonOtherDisk, Detail: "s1 is known with another disk"})
-	if want := "server s2 refuses the connection: other disk: s1 is known with another disk"; !strings.Contains(err.Error(), want) {
+	if want := "server s2 refused the connection: other disk: s1 is known with another disk"; !strings.Contains(err.Error(), want) {
 		t.Errorf("%v, want %q in it", err, want)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// queue is a net.Listener for connections whose greeting is done.
+// queue is a net.Listener for connections that have completed the handshake.
 type queue struct {
 	port *Port
 	addr net.Addr
@@ -22,7 +22,8 @@ func newQueue(p *Port, addr net.Addr) *queue {
 	return &queue{port: p, addr: addr, ch: make(chan net.Conn), done: make(chan struct{})}
 }
 
-// offer waits until the connection is accepted; it closes it when nobody accepts any more.
+// offer waits until Accept takes c. It closes c on a timeout, or if the queue or its port is
+// closed.
 func (q *queue) offer(c net.Conn) {
 	select {
 	case q.ch <- c:
@@ -30,12 +31,12 @@ func (q *queue) offer(c net.Conn) {
 		_ = c.Close()
 	case <-q.port.done:
 		_ = c.Close()
-	case <-time.After(greetingTimeout):
+	case <-time.After(handshakeTimeout):
 		_ = c.Close()
 	}
 }
 
-// Accept waits for a connection; it fails with net.ErrClosed when the queue or its port is closed.
+// Accept returns the next connection, or net.ErrClosed if the queue or its port is closed.
 func (q *queue) Accept() (net.Conn, error) {
 	select {
 	case c := <-q.ch:
@@ -46,25 +47,26 @@ func (q *queue) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-// Close ends Accept; the port stays open.
+// Close unblocks Accept. The port stays open.
 func (q *queue) Close() error {
 	q.once.Do(func() { close(q.done) })
 	return nil
 }
 
-// Addr is where the port listens, or for Raft the server's name.
+// Addr returns the listening address or, for the Raft layer, the server's name.
 func (q *queue) Addr() net.Addr { return q.addr }
 
-// serverAddr is a server's name where Raft wants an address. Raft never sees where a server is: it may move.
+// serverAddr is a server name used as a net.Addr. Raft sees only names, so that a server's network
+// address can change.
 type serverAddr string
 
-// Network is "server".
+// Network returns "server".
 func (serverAddr) Network() string { return "server" }
 
-// String is the name.
+// String returns the server name.
 func (a serverAddr) String() string { return string(a) }
 
-// Layer is a raft.StreamLayer whose addresses are the servers' names.
+// Layer is a raft.StreamLayer that uses server names as addresses.
 type Layer struct {
 	*queue
 	port *Port
