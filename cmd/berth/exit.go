@@ -173,7 +173,7 @@ func nextStep(e *lookupclient.Error) string {
 		fix = "Ask for it with --permits " + permits + ", or for another lock: this one can have another size when nobody holds it or waits for it."
 	}
 	if e.RetryAfter > 0 {
-		fix = strings.Replace(fix, "Ask again in a moment", fmt.Sprintf("Ask again in %v", e.RetryAfter), 1)
+		fix = strings.Replace(fix, "Retry in a moment", fmt.Sprintf("Retry in %v", e.RetryAfter), 1)
 	}
 	if kind, key := e.Metadata["kind"], e.Metadata["key"]; kind != "" && key != "" {
 		// One pass, and the last: a key can contain a placeholder. A kind never starts with a dash,

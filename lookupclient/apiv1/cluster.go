@@ -1,6 +1,7 @@
 package apiv1
 
-// ClusterHeader carries the id of a cluster, as metadata of gRPC and, written Berth-Cluster, as a header of HTTP. In an
-// answer it is the server's. In a call it is the one that the caller expects: a server of another refuses the call with
-// CLUSTER_MISMATCH before it does anything.
+// ClusterHeader is the gRPC metadata key, and as Berth-Cluster the HTTP header, that carries a
+// cluster ID. In a response it is the server's cluster. In a request it is the cluster that the
+// caller expects: a server of another cluster rejects the call with CLUSTER_MISMATCH without
+// executing it.
 const ClusterHeader = "berth-cluster"

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
-// Status makes the error of a call: a reason, a sentence, and what a program may want to know. retry is how long to wait
-// before asking again, for reasons that allow it; zero for none.
+// Status returns an API error with a reason, a message and machine-readable metadata. retry is how
+// long the caller should wait before retrying; zero omits that hint.
 func Status(r Reason, message string, metadata map[string]string, retry time.Duration) *status.Status {
 	info, ok := r.Info()
 	if !ok {
@@ -23,14 +23,14 @@ func Status(r Reason, message string, metadata map[string]string, retry time.Dur
 	if retry > 0 {
 		with, err = s.WithDetails(detail, &errdetails.RetryInfo{RetryDelay: durationpb.New(retry)})
 	}
-	if err != nil { // only for a status of code OK
+	if err != nil { // fails only if the code is OK
 		return s
 	}
 	return with
 }
 
-// ReasonOf returns the reason that an error of a call carries, with its metadata and the time to wait before asking
-// again; an empty reason when it carries none.
+// ReasonOf returns the reason, metadata and retry delay of an API error. The reason is empty if err
+// has none.
 func ReasonOf(err error) (r Reason, metadata map[string]string, retry time.Duration) {
 	var holder interface{ GRPCStatus() *status.Status }
 	if !errors.As(err, &holder) {

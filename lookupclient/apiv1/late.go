@@ -2,13 +2,14 @@ package apiv1
 
 import "strconv"
 
-// LateKey is what an error of the reason OVERLOADED has in its metadata when the call came too late: so much was done since the log index in Retry.known_index that
-// an answer to another attempt would be forgotten. Its value is a newer index. When no attempt had another outcome, nothing was changed, and the call may be made
-// again with that.
+// LateKey is a metadata key of OVERLOADED errors. It indicates that the request arrived too late to
+// be deduplicated: the log has advanced so far past Retry.known_index that the result of an earlier
+// attempt would no longer be retained. Its value is a newer log index. If no earlier attempt had a
+// different outcome, nothing was changed, and the caller may retry with that index as known_index.
 const LateKey = "late"
 
-// LateIndex is that index; zero when the metadata of an error have none.
+// LateIndex returns the log index under [LateKey] in an error's metadata, or zero if there is none.
 func LateIndex(metadata map[string]string) uint64 {
-	index, _ := strconv.ParseUint(metadata[LateKey], 10, 64) // what is no number is none
+	index, _ := strconv.ParseUint(metadata[LateKey], 10, 64) // a missing or malformed value yields zero
 	return index
 }

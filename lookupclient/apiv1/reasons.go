@@ -5,10 +5,10 @@ import "google.golang.org/grpc/codes"
 // ErrorDomain is the domain of the google.rpc.ErrorInfo in every error of the API.
 const ErrorDomain = "berth"
 
-// Reason says why a call failed. The list is closed: clients may branch on it.
+// Reason identifies why a call failed. The set of reasons is fixed, so clients may branch on it.
 type Reason string
 
-// The reasons.
+// The error reasons. [Reasons] describes each.
 const (
 	ReasonNotPlaced          Reason = "NOT_PLACED"
 	ReasonUnsettled          Reason = "UNSETTLED"
@@ -38,116 +38,117 @@ const (
 	ReasonInternal           Reason = "INTERNAL"
 )
 
-// ReasonInfo is what there is to know of a reason.
+// ReasonInfo describes a [Reason].
 type ReasonInfo struct {
 	Reason Reason
-	// Code is the gRPC code that it comes with.
+	// Code is the gRPC status code of errors with this reason.
 	Code codes.Code
-	// Retry says that the same call may succeed later without anything else being done. A change whose outcome is
-	// unknown may be asked for again with the same request id.
+	// Retry reports whether the same call may succeed later without other intervention. A write
+	// with an unknown outcome may be retried with the same request ID.
 	Retry bool
-	// Meaning, Check and Fix are sentences for people: what happened, where to look, what to do.
+	// Meaning, Check and Fix are human-readable: what happened, where to look, and what to do.
 	Meaning, Check, Fix string
 }
 
 var reasons = []ReasonInfo{
 	{ReasonNotPlaced, codes.NotFound, false,
-		"Nobody owns the identity. The answer is linearizable: at a moment during the call there was no placement.",
-		"berth list --kind KIND: is the identity spelled as it was placed?",
+		"The identity has no owner. The result is linearizable: at some point during the call, it had no placement.",
+		"Run berth list --kind KIND to check the spelling of the identity.",
 		"berth place KIND/KEY gives it an owner."},
 	{ReasonUnsettled, codes.Unavailable, true,
-		"The identity has no settled owner at the moment: the one that was chosen has not confirmed yet, or a removal is not yet visible everywhere. berth never guesses.",
-		"The error names the member that is waited for. berth member list: is it live?",
-		"Ask again in a moment. A member that does not confirm in time is passed over for the next candidate."},
+		"The identity has no settled owner yet. Either the chosen owner has not confirmed, or a removal has not reached all servers.",
+		"The error names the member that berth is waiting for. Run berth member list to check that it is live.",
+		"Retry in a moment. If the member does not confirm in time, berth tries the next candidate."},
 	{ReasonNoLeader, codes.Unavailable, true,
-		"The servers have no leader at the moment, or this one does not know it: an election is running. Nothing was changed.",
-		"berth status shows which servers answer, and how each sees itself; /v1/server on the HTTP port of each says the same.",
-		"Ask again: an election takes about a second. A new cluster has a leader when as many servers run as --expect says. If it lasts, see NO_QUORUM."},
+		"The cluster has no leader, or this server does not know it. An election is in progress. Nothing was changed.",
+		"berth status shows which servers are reachable and the state of each. /v1/server on a server's HTTP port shows the same.",
+		"Retry: an election takes about a second. A new cluster elects a leader once --expect servers are running. If the error persists, see NO_QUORUM."},
 	{ReasonNoQuorum, codes.Unavailable, true,
-		"A majority of the voting servers cannot be reached, so nothing can be decided. Nothing was changed.",
-		"berth status shows which servers answer, also when nobody leads; the network between the servers on their Raft ports.",
-		"Bring servers back until a majority runs, each with its disk and the command line that it always had. Are the disks of a majority lost? Then begin a new cluster with a saved state, which may be that of a disk that is left (berth snapshot save --data-dir): berth snapshot restore."},
+		"A majority of the voting servers is unreachable, so nothing can be committed. Nothing was changed.",
+		"berth status shows which servers are reachable, even without a leader. Also check the network between the servers' Raft ports.",
+		"Restart servers, each with its own disk and its usual command line, until a majority is running. If the disks of a majority are lost, create a new cluster with berth snapshot restore, from a backup or from a remaining disk (berth snapshot save --data-dir)."},
 	{ReasonUnreachable, codes.Unavailable, true,
-		"No server could be reached at the addresses that were tried. Nothing was changed.",
-		"The error names each address and what happened there. Is it the gRPC port? Is a server running?",
-		"berth dev starts a local cluster; --server, or BERTH_SERVER, names the servers of another one."},
+		"No server was reachable at any of the addresses tried. Nothing was changed.",
+		"The error lists each address and its failure. Check that a server is running there and that the port is its gRPC port.",
+		"berth dev starts a local cluster. To use another cluster, set --server or BERTH_SERVER."},
 	{ReasonOverloaded, codes.ResourceExhausted, true,
-		"The leader has more waiting than it takes, and refused the call before it did anything.",
-		"berth status; the metric berth_proposals_waiting.",
-		"Ask again after a pause, with fewer calls at once. Many identities go into one BatchPlace."},
+		"The server is overloaded and rejected the call without executing it.",
+		"Check berth status and the metric berth_proposals_waiting.",
+		"Retry with backoff and fewer concurrent calls. Use BatchPlace to place many identities in one call."},
 	{ReasonLimitReached, codes.ResourceExhausted, false,
-		"The cluster has as many of these as it takes: placements, members, kinds, blocks, moves, sessions, or claims to locks. Nothing was changed.",
-		"The error names the limit. berth status, berth member list, berth block list, berth lock list.",
-		"Remove what is not needed any more. For more placements, start the servers with a larger --max-placements; the other limits are fixed."},
+		"The cluster has reached its limit of placements, members, kinds, blocks, moves, sessions or lock claims. Nothing was changed.",
+		"The error names the limit. See berth status, berth member list, berth block list and berth lock list.",
+		"Remove what is no longer needed. For more placements, start the servers with a larger --max-placements. The other limits are fixed."},
 	{ReasonOutcomeUnknown, codes.Unknown, true,
-		"The change was proposed and its answer did not come: it may have happened, or may yet. A connection or a leader was lost at the wrong moment.",
-		"berth lookup KIND/KEY shows what is so now.",
-		"Ask for the same change again with the same request id: it is carried out once at most. The command line does so by itself."},
+		"The change was proposed, but its result did not arrive. A connection or the leader was lost during the call. The change may have been applied, or may be applied later.",
+		"berth lookup KIND/KEY shows the current state.",
+		"Retry with the same request ID: the change is applied at most once. The command line does this automatically."},
 	{ReasonEpochMismatch, codes.Aborted, false,
-		"The identity is placed under another epoch than the one that was named: whoever asked has been fenced off.",
-		"The error carries the epoch and the member of now.",
-		"Stop acting on the old epoch. Look the identity up again."},
+		"The identity's placement has a different epoch than the request. The caller has been fenced off.",
+		"The error has the current epoch and member.",
+		"Stop acting on the old epoch, and look up the identity again."},
 	{ReasonLockHeld, codes.FailedPrecondition, true,
-		"The lock is not free: somebody holds it, or waits for it, or it keeps its lock-delay; or it is in use in another way, as a semaphore of another size. After a restore no lock is granted for some minutes.",
-		"The error names the holder, its session and how long its lease lasts. berth lock get NAME shows all, and who waits.",
-		"Wait for it, with a deadline (--wait 1m): who asks first gets it first. A holder that hangs is relieved of it by berth lock break NAME. After a restore the error names the command that ends the wait."},
+		"The lock is not free. It has a holder or a waiter, its lock-delay has not expired, or it is in use in another way, such as a semaphore of a different size. After a restore, no lock is granted for several minutes.",
+		"The error names the holder, its session and its remaining lease. berth lock get NAME shows all holders and waiters.",
+		"Wait for the lock with a timeout (--wait 1m); waiters are served in order. If the holder is stuck, force-release the lock with berth lock break NAME. After a restore, the error names the command that ends the wait."},
 	{ReasonLockLost, codes.Aborted, false,
-		"The lock is not held any more, or never was: its session is over, since it did not prove its lease in time or was closed, or somebody broke the lock. Somebody else may hold it.",
-		"berth lock get NAME shows who holds it now. The holder's log and clock: was it stopped, or cut off, for longer than its TTL?",
-		"Stop at once what the lock protected, give up what was broken, and ask for it again: under another token."},
+		"The session does not hold the lock. The session expired or was closed, the lock was broken, or it was never acquired. Another client may hold it.",
+		"berth lock get NAME shows the current holder. Check the previous holder's log and clock for a pause or partition longer than its TTL.",
+		"Immediately stop the work that the lock protected. Release the lock if it was broken, then acquire it again to get a new token."},
 	{ReasonLockNotFound, codes.NotFound, false,
-		"Nobody holds a lock of that name, or waits for it.",
-		"berth lock list: is the name spelled as it was asked for?",
-		"berth lock run NAME -- COMMAND, or berth lock acquire NAME, takes it."},
+		"No lock with this name has a holder or a waiter.",
+		"Run berth lock list to check the spelling of the name.",
+		"Acquire it with berth lock run NAME -- COMMAND or berth lock acquire NAME."},
 	{ReasonNoEligibleMember, codes.FailedPrecondition, false,
-		"No member may take the identity: none that is live hosts the kind and has room, or all that were asked failed.",
-		"berth member list: kinds, state and load of each member. The error has the reason of each candidate that failed.",
-		"Start a member that hosts the kind: berth host --name NAME --kinds KIND, or lookupclient.Join in your program. A member that drains or is blocked: berth member undrain, berth member unblock."},
+		"No member is eligible for the identity. Either no live member hosts the kind and has spare capacity, or every candidate failed.",
+		"berth member list shows the kinds, state and load of each member. The error lists why each candidate failed.",
+		"Start a member that hosts the kind: berth host --name NAME --kinds KIND, or Client.Join in your program. For a draining or blocked member, use berth member undrain or berth member unblock."},
 	{ReasonIdentityBlocked, codes.FailedPrecondition, false,
-		"The identity is on the block list, so it is given no owner: somebody put it there, or it crashed again and again, which blocks it for a while by itself. Nothing was changed.",
-		"The error says why, who wanted it (berth, for a crash loop), and until when. berth block list; berth lookup KIND/KEY --history.",
-		"berth unblock KIND/KEY takes it off the list, and forgets its crashes."},
+		"The identity is on the block list, so it is not placed. Either an operator blocked it, or berth blocked it temporarily after repeated crashes. Nothing was changed.",
+		"The error has the block's reason, author (berth, for a crash loop) and expiry. See berth block list and berth lookup KIND/KEY --history.",
+		"berth unblock KIND/KEY takes it off the block list and resets its crash count."},
 	{ReasonMemberExpired, codes.FailedPrecondition, false,
-		"The incarnation is over: it did not keep its lease, left, or was blocked. What it owned is not its own any more.",
-		"berth member list.", "Stop every activation of that incarnation and join again."},
+		"The member's incarnation has ended. Its lease expired, it left, or it was blocked. It no longer owns its placements.",
+		"Run berth member list.", "Stop every activation of that incarnation and join again."},
 	{ReasonMemberUnknown, codes.NotFound, false,
-		"There is no member of that name.", "berth member list.", "Check the spelling."},
+		"No member has this name.", "Run berth member list.", "Check the spelling."},
 	{ReasonMemberBlocked, codes.FailedPrecondition, false,
-		"The member is on the block list, so it may not join. A life of it that was there when it was blocked is given nothing, no time either: it releases what it owns and ends, and is not revived when the block is over. Nothing was changed.",
-		"The error says why, who wanted it, and until when. berth block list; berth member list.",
-		"berth member unblock NAME takes it off the list. Its process asks again by itself, and joins as a new incarnation."},
+		"The member is on the block list, so it cannot join. An incarnation that was live when it was blocked gets no placements and no lease renewals: it releases its placements and ends, and unblocking does not revive it. Nothing was changed.",
+		"The error has the block's reason, author and expiry. See berth block list and berth member list.",
+		"Remove the block with berth member unblock NAME. The process retries automatically and joins as a new incarnation."},
 	{ReasonIndexCompacted, codes.OutOfRange, false,
-		"The state as of that index, or what followed it, is no longer kept.",
-		"How long it took between two pages of a list, or how old the index is behind which a watch is to go on: the error has the oldest one that is known.",
-		"Begin the list again. A watch begins with --snapshot."},
+		"The state at the requested index, or the events after it, are no longer retained.",
+		"Check the delay between two pages of a list, or the age of the index that a watch resumes from. The error has the oldest available index.",
+		"Restart the list from its first page, or restart the watch with --snapshot."},
 	{ReasonTooStale, codes.Unavailable, true,
-		"The server has nothing as new as was asked for, and cannot reach a leader that proves its state.",
-		"The error says how old the state is. berth status shows who leads, and how far behind each server is.",
-		"Ask another server, or allow more: --max-staleness, --min-index."},
+		"The server's state is older than the request allows, and it cannot reach a leader to confirm that the state is current.",
+		"The error has the age of the state. berth status shows the leader and the lag of each server.",
+		"Use another server, or relax --max-staleness or --min-index."},
 	{ReasonClusterMismatch, codes.FailedPrecondition, false,
-		"The server belongs to another cluster than the caller expects: the cluster was restored, or the address is wrong. Nothing was done. A member that is told so stops everything.",
-		"berth status shows the id of the cluster that is there; the error has it too. berth snapshot inspect shows the id of a file's.",
-		"Was it restored? Start clients and members anew: what they know is of the former cluster. Otherwise correct the address, or --cluster."},
+		"The server belongs to a different cluster than the caller expects. Either the cluster was restored or the address is wrong. Nothing was changed. A member that gets this error stops all its activations.",
+		"The error and berth status show the server's cluster ID. berth snapshot inspect shows the cluster ID of a file.",
+		"If the cluster was restored, restart clients and members, because their state belongs to the old cluster. Otherwise correct the address or --cluster."},
 	{ReasonUnsupportedVersion, codes.FailedPrecondition, false,
-		"A server is too old for what was asked.", "berth status shows each server's version.", "Finish the upgrade of the servers."},
+		"A server's version is too old for this request.", "berth status shows each server's version.", "Finish upgrading the servers."},
 	{ReasonUnauthenticated, codes.Unauthenticated, false,
-		"The caller did not say who it is, or could not prove it.", "Certificate and token.", "Give credentials."},
+		"The caller's credentials are missing or invalid.", "Check the certificate and token.", "Provide valid credentials."},
 	{ReasonPermissionDenied, codes.PermissionDenied, false,
-		"The caller may not do that.", "The role that is needed, in the error.", "Ask with another role."},
+		"The caller is not authorized for this operation.", "The error names the required role.", "Retry with that role."},
 	{ReasonInvalidArgument, codes.InvalidArgument, false,
-		"The request breaks a rule, which the error names. Nothing was changed.", "The rule in the error.", "Correct the request."},
+		"The request is invalid. Nothing was changed.", "The error names the rule that the request violates.", "Correct the request."},
 	{ReasonCorrupt, codes.DataLoss, false,
-		"Data is damaged, or two servers differ where they must be equal. The server has stopped serving.",
-		"The server's log names the file and what is wrong with it.",
+		"Data is corrupt, or the states of two servers have diverged. The server has stopped serving.",
+		"The server's log names the file and the problem.",
 		"Keep the data directory for inspection, start a new server under a new name, and remove the old one with berth server remove."},
 	{ReasonInternal, codes.Internal, false,
-		"A mistake in berth.", "The server's log.", "Report it, with the log."},
+		"berth has a bug.", "Check the server's log.", "Report the bug and include the log."},
 }
 
-// Reasons are all reasons, in the order of the documentation. The slice is the caller's.
+// Reasons returns descriptions of all reasons, in documentation order. The caller may modify the
+// slice.
 func Reasons() []ReasonInfo { return append([]ReasonInfo(nil), reasons...) }
 
-// Info is what there is to know of a reason; ok is false for one that is not in the list.
+// Info returns the description of r. ok is false if r is not a known reason.
 func (r Reason) Info() (info ReasonInfo, ok bool) {
 	for _, i := range reasons {
 		if i.Reason == r {

@@ -5,13 +5,13 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// Retried is a request whose change may be asked for again.
+// Retried is a write request that has a [Retry] field, which makes it safe to retry.
 type Retried interface {
 	proto.Message
 	GetRetry() *Retry
 }
 
-// RetryOf returns the Retry of a request, which is given an empty one when it has none.
+// RetryOf returns the request's [Retry], first setting an empty one if it has none.
 func RetryOf(request Retried) *Retry {
 	if request.GetRetry() == nil {
 		m := request.ProtoReflect()
@@ -20,8 +20,8 @@ func RetryOf(request Retried) *Retry {
 	return request.GetRetry()
 }
 
-// Repeatable says whether a change without a request id may be asked for again when its outcome is unknown: it names all that it
-// is about, so it does nothing more when it is carried out twice.
+// Repeatable reports whether a write that has no request ID is safe to retry after an unknown
+// outcome. That is the case if it names all its targets explicitly, which makes it idempotent.
 func Repeatable(request any) bool {
 	r, ok := request.(*ExpireMemberRequest)
 	return ok && len(r.Incarnations) > 0

@@ -2,9 +2,10 @@ package apiv1
 
 import "math"
 
-// RequestBytesMax is the size of the largest request that a server accepts.
+// RequestBytesMax is the maximum size of a request that a server accepts.
 const RequestBytesMax = 4 << 20
 
-// AnswerBytesMax is the size of the largest answer: what gRPC can carry. A client that leaves it at gRPC's own limit, 4 MiB, is refused
-// the list of the members when they say much of themselves, or are many.
+// AnswerBytesMax is the maximum size of a response, the largest that gRPC supports. With gRPC's
+// default limit of 4 MiB, an unpaged ListMembers call fails if the members are numerous or have
+// many kinds and labels.
 const AnswerBytesMax = math.MaxInt32

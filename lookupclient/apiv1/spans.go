@@ -9,50 +9,50 @@ import (
 	"google.golang.org/grpc"
 )
 
-// The attributes of the spans that clients and servers make of a call.
+// Attributes of the trace spans that clients and servers record for a call.
 const (
-	// SpanIdentity is the identity that is asked for, kind/key, and SpanIdentities how many a batch has.
+	// SpanIdentity is the requested identity, as kind/key. SpanIdentities is the size of a batch.
 	SpanIdentity   = attribute.Key("berth.identity")
 	SpanIdentities = attribute.Key("berth.identities")
-	// SpanName is what else the request names: a lock, a member, a kind or a server.
+	// SpanName is the name of the lock, member, kind or server in the request.
 	SpanName = attribute.Key("berth.name")
-	// SpanMember and SpanEpoch are of the placement that was answered.
+	// SpanMember and SpanEpoch describe the placement in the response.
 	SpanMember = attribute.Key("berth.member")
 	SpanEpoch  = attribute.Key("berth.epoch")
-	// SpanServedBy, SpanRole, SpanLevel, SpanTerm and SpanIndex are the proof of the answer (Read). Term and index are also of
-	// the log entry that carried a change.
+	// SpanServedBy, SpanRole, SpanLevel, SpanTerm and SpanIndex come from the response's [Read].
+	// Term and index are also used for the log entry of a write.
 	SpanServedBy = attribute.Key("berth.served_by")
 	SpanRole     = attribute.Key("berth.role")
 	SpanLevel    = attribute.Key("berth.level")
 	SpanTerm     = attribute.Key("berth.term")
 	SpanIndex    = attribute.Key("berth.index")
-	// SpanReason is why the call failed: a Reason, or the code of an error that has none.
+	// SpanReason is the [Reason] of a failed call, or its gRPC code if it has no reason.
 	SpanReason = attribute.Key("berth.reason")
 )
 
-// spanBytesMax is where the value of an attribute is cut: the longest identity is shorter, and what breaks the rules of
-// identities may have any length.
+// spanBytesMax is the length at which attribute values are truncated. Every valid identity is
+// shorter, but an invalid one can have any length.
 const spanBytesMax = 1024
 
-// RequestAttributes are what a span says of a request.
+// RequestAttributes returns the span attributes for a request.
 func RequestAttributes(request any) []attribute.KeyValue {
 	var list []attribute.KeyValue
 	if r, ok := request.(interface {
 		GetKind() string
 		GetKey() string
 	}); ok {
-		list = append(list, SpanIdentity.String(cut(r.GetKind())+"/"+cut(r.GetKey())))
+		list = append(list, SpanIdentity.String(truncate(r.GetKind())+"/"+truncate(r.GetKey())))
 	}
 	if r, ok := request.(interface{ GetIdentities() []*Identity }); ok {
 		list = append(list, SpanIdentities.Int(len(r.GetIdentities())))
 	}
 	if r, ok := request.(interface{ GetName() string }); ok {
-		list = append(list, SpanName.String(cut(r.GetName())))
+		list = append(list, SpanName.String(truncate(r.GetName())))
 	}
 	return list
 }
 
-// ResponseAttributes are what a span says of a response.
+// ResponseAttributes returns the span attributes for a response.
 func ResponseAttributes(response any) []attribute.KeyValue {
 	var list []attribute.KeyValue
 	if r, ok := response.(interface{ GetPlacement() *Placement }); ok && r.GetPlacement().GetMember() != "" {
@@ -67,21 +67,23 @@ func ResponseAttributes(response any) []attribute.KeyValue {
 	return list
 }
 
-// EpochAttribute is an epoch as spans have it: a text, as in JSON, since it may have all its 64 bits.
+// EpochAttribute returns the span attribute for an epoch. It is a string, as in JSON, because an
+// epoch may not fit in an int64.
 func EpochAttribute(epoch uint64) attribute.KeyValue {
 	return SpanEpoch.String(strconv.FormatUint(epoch, 10))
 }
 
-// cut bounds a text, between two characters.
-func cut(s string) string {
+// truncate shortens s to at most spanBytesMax bytes, at a rune boundary.
+func truncate(s string) string {
 	if len(s) <= spanBytesMax {
 		return s
 	}
 	return strings.ToValidUTF8(s[:spanBytesMax], "")
 }
 
-// Traced says whether there are spans of a method, by its full name: it is one of the API, and no stream, which lasts for as long as its
-// client does, nor one that clients call by themselves.
+// Traced reports whether calls of the method with the given full name are traced. It is true for
+// the API's unary methods, except Discover, which clients call in the background. Streams are not
+// traced because they last as long as their client.
 func Traced(method string) bool { return traced()[method] }
 
 var traced = sync.OnceValue(func() map[string]bool {

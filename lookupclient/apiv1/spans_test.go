@@ -19,7 +19,7 @@ func TestTraced_MethodsOfTheAPI_AndNoStreams(t *testing.T) {
 	}
 }
 
-// A request of any size makes an attribute of a bounded one, which is valid UTF-8.
+// Attribute values have a bounded length and are valid UTF-8, however large the request.
 func TestRequestAttributes_AreBounded(t *testing.T) {
 	list := RequestAttributes(&LookupRequest{Kind: strings.Repeat("k", 1<<20), Key: strings.Repeat("ü", 1<<20)})
 	if len(list) != 1 || len(list[0].Value.AsString()) > 2*spanBytesMax+1 || !utf8.ValidString(list[0].Value.AsString()) {
@@ -36,7 +36,7 @@ func TestRequestAttributes_AreBounded(t *testing.T) {
 	}
 }
 
-// What an answer does not have is left out.
+// Fields that are unset in the response produce no attributes.
 func TestResponseAttributes(t *testing.T) {
 	if list := ResponseAttributes((*PlaceResponse)(nil)); len(list) != 0 {
 		t.Errorf("of nothing: %v", list)

@@ -1,6 +1,6 @@
-// Command protogen compiles the project's .proto files and writes the Go code that is made from them. It needs
-// nothing but the Go toolchain: the compiler is a library and the plugins are tools of this module, all pinned in its
-// go.mod, so the same input gives the same bytes on every machine.
+// Command protogen generates Go code from the project's .proto files. It needs only the Go
+// toolchain: the compiler is a library and the plugins are tools of this module. All are pinned in
+// its go.mod, so the output is identical on every machine.
 //
 //	go -C .ci/tools run ./protogen
 package main
@@ -27,7 +27,7 @@ import (
 
 const module = "github.com/berth/berth"
 
-// job is one .proto file and what is made from it.
+// job is a .proto file and the plugins to run on it.
 type job struct {
 	file    string
 	plugins []plugin
@@ -35,7 +35,7 @@ type job struct {
 
 type plugin struct {
 	tool, options string
-	// When dir is set the files go there instead of beside the .proto file, in the package of that name.
+	// If dir is set, the output goes to dir as package pkg, instead of next to the .proto file.
 	dir, pkg string
 }
 
@@ -94,7 +94,7 @@ func (j job) run(root string) error {
 	return nil
 }
 
-// addFile adds a file after all that it imports, each once.
+// addFile adds f to the request after its transitive imports. It adds each file once.
 func addFile(request *pluginpb.CodeGeneratorRequest, f protoreflect.FileDescriptor, seen map[string]bool) {
 	if seen[f.Path()] {
 		return
@@ -111,7 +111,8 @@ func addFile(request *pluginpb.CodeGeneratorRequest, f protoreflect.FileDescript
 	} else {
 		fd = protodesc.ToFileDescriptorProto(f)
 	}
-	// Options that the parser left uninterpreted for us are known messages to the plugins: pass them through bytes.
+	// The compiler leaves custom options as dynamic messages. A round trip through the wire format
+	// converts them to the generated types.
 	b, err := proto.Marshal(fd)
 	if err != nil {
 		log.Fatal(err)
