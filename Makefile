@@ -36,7 +36,7 @@ help: ## list the targets
 build: ## build bin/berth
 	$(GO) build -o bin/berth ./cmd/berth
 
-demo: build ## run the main job: place real files, kill the leader, prove that nothing was lost
+demo: build ## run the demo: place real files, kill the leader, and verify that nothing was lost
 	./bin/berth demo
 
 # A fault test that fails leaves its run directory in .ci/failed.
@@ -70,10 +70,10 @@ testdrivers: databases # the part of test-system that tests fencing in real data
 databases:
 	@$(call install,command -v redis-server && ls /usr/lib/postgresql/*/bin/initdb,redis-server postgresql)
 
-# 32-bit programs are those of the 386, or, on a kernel that runs none, those of an arm in an emulator: qemu runs Go's of the 386 wrongly. It is slow,
-# so it is spared the tests that fill tables up to their limits.
+# test32 builds for 386. If the kernel cannot run 386 binaries, it emulates arm instead, because qemu
+# runs Go's 386 binaries incorrectly. Emulation is slow, so it skips the tests that fill tables.
 AGREED := ./placement ./snapshot ./fsm
-test32: ## run the tests of what replicas must agree on as 32-bit programs
+test32: ## test the replicated state's packages as 32-bit binaries
 	@if GOARCH=386 CGO_ENABLED=0 $(GO) test -count=1 -run '^$$' ./placement >/dev/null 2>&1; then \
 		set -x; GOARCH=386 CGO_ENABLED=0 $(GO) test -count=1 $(AGREED); \
 	else \
@@ -83,19 +83,19 @@ test32: ## run the tests of what replicas must agree on as 32-bit programs
 emulator: # for test32
 	@$(call install,command -v qemu-arm,qemu-user)
 
-# Half of what the tests take under the race detector is waiting for the disk, and to the detector all disks are alike. Where Linux has two gigabytes of memory
-# as a directory, they get it. Programs may not be started from there everywhere, so go builds them elsewhere.
+# Under the race detector, the tests spend half their time waiting for the disk. They therefore use
+# /dev/shm if it has 2 GB free. It may be mounted noexec, so GOTMPDIR keeps the binaries elsewhere.
 MEMORY = $(shell df -Pk /dev/shm 2>/dev/null | awk '$$6 == "/dev/shm" && $$4 > 2000000 { print $$6 }')
 
-# In these there is nothing for the detector: the tests of the house rules, which see to it that the others, the pure core, begin no goroutine.
-# What readers and the writer of the index share is read in one test while it is written.
+# The race run skips houserules and the pure core, which starts no goroutines (houserules checks that).
+# It runs only the one test in which readers and the writer share the index.
 ALONE := $(addprefix github.com/berth/berth/,cmd/internal/houserules fsm placement raftnode/lease snapshot)
 
-# Each package gets one processor. go1.26's synctest runs the timers of a bubble in one context of the detector, and with two
-# processors that sometimes crashes the process (SIGSEGV, or "CHECK failed: tsan_rtl.cpp"). The detector checks happens-before
-# order, so it finds the same races with one.
+# Race tests run with -cpu 1. In go1.26, synctest runs all timers of a bubble in one race detector
+# context, which sometimes crashes with two processors (SIGSEGV, or "CHECK failed: tsan_rtl.cpp").
+# The detector checks happens-before order, so it finds the same races with one processor.
 #
-# A process under the race detector sleeps for a second when it ends, to hear of more, and tests start a thousand.
+# By default the detector sleeps for a second at exit, and the tests start a thousand processes.
 race race-full: export GORACE := atexit_sleep_ms=10
 race: RACE := -race -short -timeout 20m
 race-full: RACE := -race -timeout 2h
@@ -105,7 +105,7 @@ race race-full:
 	@scratch=$$(mktemp -d $(addsuffix /berth.XXXXXX,$(MEMORY))) || exit 1; trap 'rm -rf "$$scratch"' EXIT; trap 'exit 1' INT TERM; \
 	export GOTMPDIR=$${TMPDIR:-/tmp} TMPDIR=$$scratch; set -x; \
 	$(GO) test -count=1 $(ATONCE) $(RACE) -cpu 1 $(filter-out $(ALONE),$(ALL))
-	@$(GO) test -list '^TestView_ReadWhileItIsEdited$$' ./snapshot | grep -q ^TestView || { echo "the test of readers and the writer is gone"; exit 1; }
+	@$(GO) test -list '^TestView_ReadWhileItIsEdited$$' ./snapshot | grep -q ^TestView || { echo "TestView_ReadWhileItIsEdited is missing from ./snapshot"; exit 1; }
 	$(GO) test -count=1 -race -run '^TestView_ReadWhileItIsEdited$$' ./snapshot
 
 # Every module, and every build tag that hides tests. cmd/peers imports berth through its go.work, which go mod tidy ignores.
@@ -131,10 +131,10 @@ lint: $(CACHE)/staticcheck ## run gofmt, vet, staticcheck and go mod tidy on all
 $(CACHE)/staticcheck: .ci/tools/go.mod .ci/tools/go.sum
 	$(GO) -C .ci/tools build -o ../cache/staticcheck honnef.co/go/tools/cmd/staticcheck
 
-gen: ## generate what is generated, with pinned tools
+gen: ## regenerate the protobuf code with the pinned tools
 	$(GO) -C .ci/tools run ./protogen
 
-gencheck: ## check that generating changes nothing
+gencheck: ## check that the generated code is up to date
 	@before=$$(git status --porcelain; git diff | cksum); $(MAKE) --no-print-directory gen; \
 	after=$$(git status --porcelain; git diff | cksum); \
 	test "$$before" = "$$after" || { echo "make gen changed:"; git status --porcelain; exit 1; }
@@ -149,31 +149,31 @@ fuzz: ## run each fuzz target for FUZZTIME
 		done; \
 	done
 
-model: ## search all states of the lease protocol within the bounds in docs/leases.md: 20 minutes, 6 GB
+model: ## model-check the lease protocol within the bounds in docs/leases.md: 20 minutes, 6 GB
 	$(GO) test ./raftnode/lease -count=1 -v -timeout 4h -run TestModel_ -model
 
 bench: ## run all benchmarks
 	$(GO) test -run '^$$' -bench . -timeout 60m ./...
 
-bench10m: ## benchmarks of the index with ten million identities, beside Go maps: 12 GB of memory, some 15 minutes
+bench10m: ## compare the index with Go maps at ten million identities: about 15 minutes, 12 GB
 	$(GO) test ./snapshot -run '^$$' -bench 'Lookup|Update|Stall' -benchtime 100x -timeout 60m -identities 10000000
 	$(GO) test ./snapshot -run '^$$' -bench 'Memory|Build|Encode|Decode' -benchtime 3x -timeout 60m -identities 10000000
 	$(GO) test ./fsm -run '^$$' -bench 'Apply' -benchtime 300x -cpu 1 -timeout 60m -identities 10000000
 
-determinism: ## run seeds of the simulation in several processes each, and compare what happened: a minute
+determinism: ## check that a simulation seed gives the same trace in different processes: about a minute
 	$(GO) test -count=1 -tags determinism -run OneTrace ./jepsen-lite/sim
 
-sim: ## run SEEDS seeds from FIRST on, or such that were not run yet, of whole clusters in virtual time; of the MUTANT that is named
+sim: ## simulate clusters in virtual time: SEEDS seeds starting at FIRST (default: new seeds); MUTANT=name injects a bug
 	@$(GO) build -o $(CACHE)/sim ./jepsen-lite/cmd/sim
 	exec $(CACHE)/sim -seeds $(or $(SEEDS),20) -first $(or $(FIRST),0) -drop "$(DROP)" -until $(or $(UNTIL),0) -for $(or $(FOR),0) -mutant "$(MUTANT)"
 
-seeds: ## run the 50 simulation seeds that belong to this commit
+seeds: ## run 50 simulation seeds derived from this commit
 	@$(MAKE) --no-print-directory sim SEEDS=50 FIRST=$(TEST_SEED) UNTIL=6s
 
-churn: ## what 100 million updates of a million identities do to the memory of the process: some minutes
+churn: ## measure memory use over 100 million updates of a million identities: a few minutes
 	$(GO) test ./snapshot -run '^$$' -bench Churn -benchtime 1x -timeout 60m -churn 100000000
 
-overlap: ## stop and kill members' processes 1,000 times, and look for two that act on one identity: some 10 minutes
+overlap: ## stop and kill members 1,000 times, and check that no identity has two owners: about 10 minutes
 	$(GO) test -count=1 ./lookupclient -run TestOverlap_Stopped -v -timeout 60m -overlap.rounds 1000
 
 peers: build ## benchmark berth, etcd, ZooKeeper and Redis: about five minutes; root on Debian the first time
@@ -185,17 +185,18 @@ growth: build ## measure berth with up to 10 million identities and 1,000 member
 	$(GO) -C cmd/peers run . -built $(CURDIR)/bin -growth 10000000
 	$(GO) -C cmd/peers run . -built $(CURDIR)/bin -overload
 
-# Runs two commands, the second also when the first one failed, unless that was broken off. (With $(MAKE) in its line `make -n` would run them.)
+# $(call both,A,B) runs A and then B, even if A fails, unless it is interrupted. AGAIN hides $(MAKE),
+# because `make -n` executes any recipe line that contains it.
 AGAIN := $(MAKE)
 both = trap 'exit 130' INT; set -x; failed=0; $(1) || failed=1; $(2) || failed=1; exit $$failed
 
-jepsen: build ## break clusters in every way there is, simulated ones and real processes, and judge what was seen: about five minutes, root, Linux
+jepsen: build ## run all fault scenarios on simulated and real clusters, and check the histories: about five minutes, root, Linux
 	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=100 UNTIL=6s FOR=15s,./bin/berth fault run --all --at-once 3 --duration 8s --seed $(SEED) --store .ci/faults)
 
-soak: build ## the same for HOURS hours, each time with another seed
+soak: build ## repeat the fault scenarios on real clusters for HOURS hours, with a new seed each round
 	./bin/berth fault run --all --at-once 2 --duration 30s --seed $(SEED) --for $(HOURS)h --store .ci/faults
 
-faults: ## break clusters for some minutes: SEEDS new ones, or 200, of the simulation, real processes, and real networks; root, Linux
+faults: ## run SEEDS (default 200) new simulation seeds, then process and network faults: a few minutes, root, Linux
 	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=$(or $(SEEDS),200) UNTIL=12s,\
 		$(GO) test -count=1 -tags system -v -run '^(TestRun_Processes_KilledAndStopped_Passes|TestRun_Hosts_CutOff_Passes)$$' ./jepsen-lite/runner)
 
@@ -208,8 +209,8 @@ mutants: ## check that the fault tests detect deliberate bugs: about 25 minutes,
 verify: ## run what CI runs: about 15 minutes, root, Linux
 	.ci/run
 
-verify-full: ## run the checks that are too slow for CI: some hours, root, Linux
+verify-full: ## run the checks that are too slow for CI: several hours, root, Linux
 	$(MAKE) --no-print-directory -j 1 --keep-going race-full test32 determinism fuzz model overlap mutants jepsen soak
 
-clean: ## remove what was built
+clean: ## remove build output, caches and fault test results
 	rm -rf bin $(CACHE) .ci/faults $(FAILED)

@@ -1,5 +1,5 @@
-// The tools that make and check berth, pinned. They are a module of their own so that whoever imports berth does
-// not carry them.
+// Pinned code generators and linters. They are a separate module so that programs which import
+// berth do not depend on them.
 module github.com/berth/berth/citools
 
 go 1.26.0
