@@ -14,10 +14,10 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// refusing are locks that are held by those whose names come first, and then free.
+// refusing is a fake lock service that reports each of holders in turn and then grants the lock.
 type refusing struct {
 	apiv1.LocksClient
-	holders []string // empty for one that has given the lock up since it was in the way
+	holders []string // an empty name is a holder that has since released the lock
 }
 
 func (r *refusing) AcquireLock(context.Context, *apiv1.AcquireLockRequest, ...grpc.CallOption) (*apiv1.AcquireLockResponse, error) {
@@ -46,14 +46,15 @@ func TestStorage_Acquire_OthersAreInTheWay(t *testing.T) {
 			if (err == nil) != tt.free || tt.free && c != (claim{7, 8}) {
 				t.Errorf("held by %q: %v, %v", tt.holders, c, err)
 			}
-			if took := time.Since(begin); took > passing {
+			if took := time.Since(begin); took > waiterGrace {
 				t.Errorf("held by %q: it took %v", tt.holders, took)
 			}
 		})
 	}
 }
 
-// granting are locks that one session is granted, all that it asks for. The session is over when it is first kept.
+// granting is a fake lock service that grants every request. Its session has ended by the first
+// renewal.
 type granting struct {
 	apiv1.LocksClient
 	apiv1.SessionsClient
@@ -80,22 +81,23 @@ func (g *granting) ReleaseLock(context.Context, *apiv1.ReleaseLockRequest, ...gr
 }
 
 func (g *granting) KeepSession(context.Context, *apiv1.KeepSessionRequest, ...grpc.CallOption) (*apiv1.KeepSessionResponse, error) {
-	time.Sleep(time.Second) // by a server that fell silent
+	time.Sleep(time.Second) // an unresponsive server
 	return nil, &lookupclient.Error{Reason: apiv1.ReasonLockLost}
 }
 
-// Who is late with a Store, and whose session ends before it is kept, is told at once: another one may store from then on.
+// If the session of a late Store ends before its first renewal, OnLost is called immediately,
+// because another process may already store.
 func TestStorage_SessionEndsWithinAStore_IsLostAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, lost, begin := &granting{}, make(chan time.Duration, 1), time.Now()
 		c := Config{Now: func() time.Duration { return time.Since(begin) }}
 		c.OnLost = func(placement.Identity, placement.StoredActivation) { lost <- c.Now() }
-		s := &Storage{config: c.withDefaults(), locks: g, sessions: g, closed: make(chan struct{}), most: 1, kept: map[uint64]*keptActivation{}}
+		s := &Storage{config: c.withDefaults(), locks: g, sessions: g, closed: make(chan struct{}), limit: 1, activations: map[uint64]*leasedActivation{}}
 		if err := s.Store(t.Context(), placement.SpawnLock{ID: claim{7, 8}.ID(), Identity: placement.Identity{Kind: "cart", Key: "1"}}, placement.StoredActivation{Member: "m", Ref: "r"}); err != nil {
 			t.Fatal(err)
 		}
 		stored := c.Now()
-		if after := <-lost - stored; after > 2*fenceTick {
+		if after := <-lost - stored; after > 2*expiryTick {
 			t.Errorf("it is told %v after Store", after)
 		}
 		if err := s.Close(t.Context()); err != nil {

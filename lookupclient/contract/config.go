@@ -9,29 +9,32 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Config says how a Storage behaves. The zero value of a field is its default.
+// Config configures a [Storage]. A zero field selects its default.
 type Config struct {
-	// Space keeps what is stored apart from that of other spaces of the cluster; the rules are those of a kind. Default
-	// "default".
+	// Space is a namespace that separates this storage from others in the same cluster. It must be
+	// a valid kind name. The default is "default".
 	Space string
-	// Stale is how long a lock lasts that is not used, and an activation whose process has died; the cluster stretches it by
-	// a quarter, and begins anew when its leader changes. It is the TTL of sessions, one for each activation, of which each is
-	// kept four times in it. Default 5 s; 1 s to StaleMax.
+	// Stale is how long an unused lock lasts, and how long an activation outlives its process. The
+	// cluster extends it by a quarter for clock drift and restarts it when the leader changes. It
+	// is the TTL of each activation's session, which is renewed four times per TTL. It must be
+	// between 1 s and [StaleMax]. The default is 5 s.
 	Stale time.Duration
-	// OnLost, unless it is nil, is called when an activation that was stored through this Storage is not stored any more, or
-	// may not be, and was not removed through it. The activation has to stop: another one may be stored from now on. It runs
-	// on the goroutine that kept the activation, for which Close waits.
+	// OnLost, if not nil, is called when an activation that this Storage stored is or may be lost,
+	// unless this Storage removed it. The activation must stop, because another one may now be
+	// stored. OnLost runs on the activation's renewal goroutine, which Close waits for.
 	OnLost func(placement.Identity, placement.StoredActivation)
-	// Now takes the place of the clock, in tests: the time since any moment. Default lookupclient.BootClock.
+	// Now replaces the clock in tests. It returns the time since an arbitrary origin. The default
+	// is [lookupclient.BootClock].
 	Now func() time.Duration
 }
 
 const (
 	staleDefault = 5 * time.Second
-	// StaleMax is the largest Config.Stale: stretched by a quarter it is placement.SpawnLockStaleMax.
+	// StaleMax is the maximum Config.Stale. Extended by the clock-drift margin of a quarter, it
+	// equals [placement.SpawnLockStaleMax].
 	StaleMax = placement.SpawnLockStaleMax * 4 / 5
-	// StoredMax is how many activations one Storage keeps. Not larger: each is kept by calls of its own, at this number
-	// some 3,000 a second with the default of Config.Stale.
+	// StoredMax is the maximum number of activations per Storage. Each is renewed separately, so
+	// this many need about 3,000 calls per second with the default Config.Stale.
 	StoredMax = 4096
 )
 
@@ -48,7 +51,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate reports every fault of the Config at once.
+// Validate returns all errors in the configuration, joined.
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	var errs []error
@@ -56,7 +59,7 @@ func (c Config) Validate() error {
 		errs = append(errs, fmt.Errorf("config: Space: %w", err))
 	}
 	if c.Stale < placement.SessionTTLMin || c.Stale > StaleMax {
-		errs = append(errs, fmt.Errorf("config: Stale %v: %v to %v is allowed", c.Stale, placement.SessionTTLMin, StaleMax))
+		errs = append(errs, fmt.Errorf("config: invalid Stale %v: must be between %v and %v", c.Stale, placement.SessionTTLMin, StaleMax))
 	}
 	return errors.Join(errs...)
 }

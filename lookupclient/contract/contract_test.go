@@ -21,7 +21,7 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// world is a cluster, in virtual time, with clients that each know one of its servers.
+// world is a cluster in virtual time whose clients are each configured with one server.
 type world struct {
 	t       testing.TB
 	c       *raftnodetest.Cluster
@@ -52,7 +52,7 @@ func (w *world) client(host string) *lookupclient.Client {
 	return c
 }
 
-// now is the clock of the servers.
+// now reads the servers' clock.
 func now() time.Duration { return time.Duration(raftnodetest.Now()) }
 
 func (w *world) storage(config contract.Config) (*contract.Storage, string) {
@@ -107,7 +107,7 @@ func (w *world) host(member placement.MemberID, kinds map[string]func(placement.
 	})
 }
 
-// A cluster keeps the contracts, through different servers.
+// The contract suite passes with clients connected to different servers.
 func TestContracts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -123,7 +123,7 @@ var ofCluster = placementtest.Factory{
 	Bubble: synctest.Test,
 }
 
-// The same holds while one call of five fails.
+// The contract suite passes while one call in five fails.
 func TestContracts_CallsFail(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -153,12 +153,12 @@ func store(t testing.TB, s *contract.Storage, id placement.Identity, a placement
 	}
 }
 
-// Whoever is cut off is told by its own clock that what it stored is not its own any more, before another can store.
+// A partitioned Storage detects the loss by its own clock before another one can store.
 func TestStorage_CutOff_IsToldBeforeAnotherStores(t *testing.T) {
 	toldBeforeAnotherStores(t, func(*world) {})
 }
 
-// So it is when somebody breaks the lock that stands for it.
+// The same holds if the activation's lock is broken during the partition.
 func TestStorage_CutOffAndBroken_IsToldBeforeAnotherStores(t *testing.T) {
 	toldBeforeAnotherStores(t, func(w *world) {
 		api := apiv1.NewLocksClient(w.client("operator").Conn())
@@ -209,8 +209,8 @@ func toldBeforeAnotherStores(t *testing.T, meanwhile func(*world)) {
 	})
 }
 
-// Timers stand still while a machine is suspended, and the clock does not. What was stored is lost as soon as the process runs again, also
-// when it waits for an answer just then; and so it is when the clock has jumped back.
+// During a system suspend, timers stop but the clock advances. The loss is reported as soon as the
+// process resumes, even with a renewal in flight. A backward clock jump has the same effect.
 func TestStorage_Suspended_IsToldAtOnce(t *testing.T) {
 	for _, jump := range []time.Duration{time.Hour, -time.Hour} {
 		for _, cut := range []bool{false, true} {
@@ -239,7 +239,7 @@ func TestStorage_Suspended_IsToldAtOnce(t *testing.T) {
 	}
 }
 
-// What is removed elsewhere is lost here; what is removed here is not.
+// OnLost is called for a removal by another Storage, but not for a local one.
 func TestStorage_RemovedElsewhere_IsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -255,14 +255,14 @@ func TestStorage_RemovedElsewhere_IsLost(t *testing.T) {
 		if err := s.Remove(within(t), second, here); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * time.Second) // a keepalive is sent after 1.25 s, and answered within half a second
+		time.Sleep(2 * time.Second) // a renewal is sent after 1.25 s and completes within half a second
 		if len(lost) != 1 || <-lost != cart {
 			t.Errorf("%d were lost", len(lost))
 		}
 	})
 }
 
-// What was stored outlives a leader, and ends with its storage.
+// A stored activation survives a leader change and ends when its Storage is closed.
 func TestStorage_LeaderKilled_StaysUntilClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -302,14 +302,14 @@ func TestStorage_LeaderKilled_StaysUntilClose(t *testing.T) {
 	})
 }
 
-// Close lasts as long as its context does, also when the cluster does not answer what was asked before.
+// Close returns when its context is done, even if an earlier request is still unanswered.
 func TestStorage_Close_CutOff_EndsWithTheContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorldOf(t, 1)
 		s, host := w.storage(contract.Config{Stale: 8 * time.Second})
 		store(t, s, cart, here)
 		w.c.Network.Isolate(host, true, "s1")
-		time.Sleep(3 * time.Second) // it asks for more time, and waits
+		time.Sleep(3 * time.Second) // a renewal is now in flight
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		begin := time.Now()
@@ -323,7 +323,8 @@ func TestStorage_Close_CutOff_EndsWithTheContext(t *testing.T) {
 	})
 }
 
-// Nobody keeps what is stored as the storage is closed, and nobody is told of its loss: Store fails, or Close ends it.
+// A Store concurrent with Close must not leave an activation that is never renewed or reported
+// lost. Either Store fails or Close removes it.
 func TestStorage_ClosedWithinAStore_NothingIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorldOf(t, 1)
@@ -358,7 +359,7 @@ func TestStorage_ClosedWithinAStore_NothingIsLeft(t *testing.T) {
 	})
 }
 
-// Spaces have nothing to do with each other, nor with locks of other names.
+// Spaces are isolated from each other and from unrelated locks.
 func TestStorage_Spaces_AreApart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -375,7 +376,7 @@ func TestStorage_Spaces_AreApart(t *testing.T) {
 	})
 }
 
-// A Store that is cut short anywhere is done, or has stored nothing.
+// A Store that is interrupted at any point either completes or stores nothing.
 func TestStorage_StoreIsCutShort_DoneOrNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -416,7 +417,8 @@ func TestStorage_StoreIsCutShort_DoneOrNothing(t *testing.T) {
 	})
 }
 
-// part acquires the lock of cart, and claims the part in a member, as a Store does whose process then dies.
+// part acquires the spawn lock of cart and a shared claim to a member's lock, like a Store whose
+// process then dies.
 func (w *world) part(s *contract.Storage, member string) placement.SpawnLock {
 	w.t.Helper()
 	l, err := s.TryAcquire(within(w.t), cart)
@@ -437,7 +439,8 @@ func (w *world) part(s *contract.Storage, member string) placement.SpawnLock {
 	return l
 }
 
-// Who has a part in a member, and stored another member's activation, is not that member's: what it stored stays.
+// Removing a member keeps a session that has a claim to that member's lock but stored an activation
+// of another member.
 func TestStorage_PartInAnotherMember_IsNotRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -455,7 +458,7 @@ func TestStorage_PartInAnotherMember_IsNotRemoved(t *testing.T) {
 	})
 }
 
-// A member is removed while a Store for it is on its way: the Store fails.
+// A Store fails if its member is removed while it is in flight.
 func TestStorage_MemberIsRemovedWithinAStore_NothingIsStored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -475,7 +478,7 @@ func TestStorage_MemberIsRemovedWithinAStore_NothingIsStored(t *testing.T) {
 	})
 }
 
-// A member that is removed again is barred for the whole time from then on, and one that was long ago is not.
+// Removing a member again restarts its bar. The bar of an old removal has expired.
 func TestStorage_RemovedAgain_IsBarredFromThenOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorldOf(t, 1)
@@ -498,7 +501,7 @@ func TestStorage_RemovedAgain_IsBarredFromThenOn(t *testing.T) {
 	})
 }
 
-// spawnName is the name of the one spawn lock that there is.
+// spawnName returns the name of the only spawn lock.
 func (w *world) spawnName() string {
 	w.t.Helper()
 	const root = "berth.storage/default/spawn/"
@@ -509,7 +512,7 @@ func (w *world) spawnName() string {
 	return resp.Locks[0].Name
 }
 
-// A lock is released while a Store with it is on its way, which has written its record: the Store stands.
+// A Release does not undo an in-flight Store that has already written its record.
 func TestStorage_ReleasedWithinAStore_StoreStands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -530,7 +533,7 @@ func TestStorage_ReleasedWithinAStore_StoreStands(t *testing.T) {
 	})
 }
 
-// Whoever waited for a lock has it for a moment, to let go: nobody is refused for that.
+// Wait calls hold the spawn lock briefly. That must not make TryAcquire fail.
 func TestStorage_WaitersPass_LockIsGranted(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -577,7 +580,8 @@ func TestStorage_WaitersPass_LockIsGranted(t *testing.T) {
 	})
 }
 
-// Whoever gives up waiting is in nobody's way either, at whatever moment, by a deadline or without one.
+// An abandoned Wait does not block TryAcquire, whenever it is canceled and with or without a
+// deadline.
 func TestStorage_WaiterGivesUp_LockIsGranted(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -618,7 +622,7 @@ func TestStorage_WaiterGivesUp_LockIsGranted(t *testing.T) {
 	})
 }
 
-// Who waits when its process ends in order is in nobody's way either.
+// A Wait whose Storage is closed does not block TryAcquire.
 func TestStorage_ClosedWhileItWaits_LockIsGranted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorldOf(t, 1)
@@ -672,7 +676,7 @@ func TestStorage_ClosedWhileItWaits_LockIsGranted(t *testing.T) {
 	})
 }
 
-// Whoever waits does so through an outage, as long as the context lasts.
+// Wait continues through an outage until its context is done.
 func TestStorage_Wait_NobodyLeadsForAWhile_GoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorldOf(t, 1)
@@ -695,7 +699,7 @@ func TestStorage_Wait_NobodyLeadsForAWhile_GoesOn(t *testing.T) {
 	})
 }
 
-// An operator that breaks a lock of a storage takes the activation away, and its owner is told.
+// Breaking one of a Storage's locks removes the activation and notifies its owner.
 func TestStorage_LockIsBroken_IsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -716,7 +720,7 @@ func TestStorage_LockIsBroken_IsLost(t *testing.T) {
 	})
 }
 
-// One process keeps a number of activations; one more is refused, and can be stored by another one.
+// A full Storage rejects another activation, which a different Storage can then store.
 func TestStorage_Full_Refuses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -761,7 +765,7 @@ func TestConfig_Validate(t *testing.T) {
 	}
 }
 
-// So it is when many store at once.
+// The limit also holds for concurrent Store calls.
 func TestStorage_StoredAtOnce_NoMoreThanTheLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

@@ -1,17 +1,20 @@
-// Package contract implements the interfaces Activator, Locker and Storage of package placement with a berth cluster, for adapters
-// of actor frameworks.
+// Package contract implements [placement.Activator], [placement.Locker] and [placement.Storage]
+// with a berth cluster, for use in adapters for actor frameworks.
 //
 //	activator := contract.NewActivator(client)                       // placement.Activator
 //	storage, err := contract.NewStorage(client, contract.Config{})   // placement.Locker and placement.Storage
 //
-// Use an [Activator] if you can. It lets the cluster decide: Ensure is Client.Place, End is Client.Remove, and processes that host
-// join with Client.Join. Everything that berth guarantees holds for it.
+// Prefer an [Activator], which lets the cluster choose owners. Ensure calls Client.Place, End calls
+// Client.Remove, and hosting processes join with Client.Join. All of berth's guarantees apply.
 //
-// A [Storage] is for frameworks that choose the owner themselves and only want a store. The owners that they store have not joined as
-// members, so berth has no lease of theirs, and cannot guarantee that an activation has stopped before its identity is free. It
-// guarantees that a lock has one holder, that each lock is good for one store, and that nothing outlives the process that stored it by more
-// than a lease. See DESIGN.md of package lookupclient.
+// A [Storage] is for frameworks that choose owners themselves and need only a store. These owners
+// have not joined as members and hold no member lease, so berth cannot guarantee that an activation
+// has stopped before its identity becomes free. It does guarantee that a lock has one holder, that
+// each lock permits one store, and that a stored activation outlives the process that stored it by
+// at most one lease.
 //
-// Goroutines: a Storage has one for each activation that was stored through it, until the activation is removed or lost, or the
-// Storage is closed. Close waits for them.
+// # Goroutines
+//
+// A Storage runs one goroutine per stored activation, until the activation is removed or lost, and
+// one that checks their leases for expiry. Close stops them and waits for them.
 package contract

@@ -1,4 +1,4 @@
 package contract
 
-// Limit makes the storage keep no more than that.
-func (s *Storage) Limit(most int) { s.most = most }
+// Limit sets the maximum number of stored activations.
+func (s *Storage) Limit(most int) { s.limit = most }

@@ -13,19 +13,20 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// record is what a session wrote about an identity.
+// record is a session's write for an identity, encoded in a lock name. See names.go.
 type record struct {
 	placement.StoredActivation
 	session, token uint64
 	name           string
 }
 
-// given says that the record gives the right up.
-func (r *record) given() bool { return r.StoredActivation == placement.StoredActivation{} }
+// isRelease reports whether r records that the spawn lock was released unused.
+func (r *record) isRelease() bool { return r.StoredActivation == placement.StoredActivation{} }
 
-// oldest is the record of an identity that counts: the first that was written of those that are there. One whose lock was broken counts as long as it keeps
-// its place: who has stored it may not have heard of that.
-func (s *Storage) oldest(ctx context.Context, key string) (r record, ok bool, err error) {
+// oldestRecord returns the record that is in effect for an identity: the oldest that still exists.
+// A record whose lock was broken stays in effect while its claim occupies the lock, because the
+// process that stored it may not have been notified yet.
+func (s *Storage) oldestRecord(ctx context.Context, key string) (r record, ok bool, err error) {
 	prefix := s.config.storedPrefix(key)
 	for page := prefix; ; {
 		resp, err := s.locks.ListLocks(ctx, &apiv1.ListLocksRequest{PageToken: page})
@@ -39,7 +40,7 @@ func (s *Storage) oldest(ctx context.Context, key string) (r record, ok bool, er
 			}
 			for _, c := range l.Claims {
 				if c.Held && (!ok || c.Token < r.token) {
-					r, ok = record{activationOf(rest), c.Session, c.Token, l.Name}, true
+					r, ok = record{parseRecord(rest), c.Session, c.Token, l.Name}, true
 				}
 			}
 		}
@@ -49,72 +50,74 @@ func (s *Storage) oldest(ctx context.Context, key string) (r record, ok bool, er
 	}
 }
 
-// Load is that of placement.Storage. Besides, it fails as a look-up of lookupclient does.
+// Load implements [placement.Storage]. It can also return the errors of a lookupclient read.
 func (s *Storage) Load(ctx context.Context, id placement.Identity) (a placement.StoredActivation, ok bool, err error) {
-	if err := s.begin(ctx, id); err != nil {
+	if err := s.checkCall(ctx, id); err != nil {
 		return a, false, err
 	}
-	r, ok, err := s.oldest(ctx, keyOf(id))
+	r, ok, err := s.oldestRecord(ctx, keyOf(id))
 	if err != nil {
-		return a, false, failed(ctx, "load", err)
+		return a, false, wrapError(ctx, "load", err)
 	}
-	return r.StoredActivation, ok && !r.given(), nil
+	return r.StoredActivation, ok && !r.isRelease(), nil
 }
 
 const (
-	// waitTurn is how long one call waits for a lock, and waitTTL how long its session lasts, which nobody keeps.
-	waitTurn = 4 * time.Second
-	waitTTL  = 10 * time.Second
-	// waitMargin is what one call may take longer than it waits.
+	// waitTimeout is how long one AcquireLock call waits. waitTTL is the TTL of its session, which
+	// is never renewed.
+	waitTimeout = 4 * time.Second
+	waitTTL     = 10 * time.Second
+	// waitMargin is the time that the call may take beyond waitTimeout.
 	waitMargin = 10 * time.Second
 )
 
-// Wait is that of placement.Storage: it waits in the lock's queue, together with others who do. Besides, it fails as a change
-// of lookupclient does.
+// Wait implements [placement.Storage] by queueing for the spawn lock in shared mode. It can also
+// return the errors of a lookupclient write.
 func (s *Storage) Wait(ctx context.Context, id placement.Identity) (a placement.StoredActivation, ok bool, err error) {
-	if err := s.begin(ctx, id); err != nil {
+	if err := s.checkCall(ctx, id); err != nil {
 		return a, false, err
 	}
 	key := keyOf(id)
 	for {
-		r, ok, err := s.oldest(ctx, key)
+		r, ok, err := s.oldestRecord(ctx, key)
 		if err != nil {
-			return a, false, failed(ctx, "wait", err)
+			return a, false, wrapError(ctx, "wait", err)
 		}
-		if ok && !r.given() {
+		if ok && !r.isRelease() {
 			return r.StoredActivation, true, nil
 		}
-		free, err := s.await(ctx, key)
+		free, err := s.waitForLock(ctx, key)
 		if err != nil {
-			return a, false, failed(ctx, "wait", err)
+			return a, false, wrapError(ctx, "wait", err)
 		}
 		if free {
-			r, ok, err := s.oldest(ctx, key)
+			r, ok, err := s.oldestRecord(ctx, key)
 			if err != nil {
-				return a, false, failed(ctx, "wait", err)
+				return a, false, wrapError(ctx, "wait", err)
 			}
-			return r.StoredActivation, ok && !r.given(), nil
+			return r.StoredActivation, ok && !r.isRelease(), nil
 		}
 	}
 }
 
-// await waits for a turn until nobody has the lock. It waits under a session of its own, to be out of everybody's way when ctx ends: a
-// server keeps the place of a call that is broken off for a while.
-func (s *Storage) await(ctx context.Context, key string) (free bool, err error) {
+// waitForLock waits up to waitTimeout for the spawn lock and reports whether it became free. It
+// opens a session explicitly so that it can leave the queue as soon as ctx is done. Otherwise the
+// server would keep the canceled call's claim in the queue for a while, blocking other callers.
+func (s *Storage) waitForLock(ctx context.Context, key string) (free bool, err error) {
 	resp, err := s.sessions.OpenSession(ctx, &apiv1.OpenSessionRequest{Ttl: durationpb.New(waitTTL), Holder: holderWaits + key})
 	if err != nil {
 		return false, err
 	}
 	session := resp.Session.Id
-	if !s.waits(session) {
+	if !s.addWaiter(session) {
 		s.abandon(ctx, session)
 		return false, errClosed
 	}
-	defer s.waited(session)
-	call, cancel := context.WithTimeout(ctx, waitTurn+waitMargin)
+	defer s.removeWaiter(session)
+	call, cancel := context.WithTimeout(ctx, waitTimeout+waitMargin)
 	defer cancel()
 	_, err = s.locks.AcquireLock(call, &apiv1.AcquireLockRequest{
-		Name: s.config.spawnName(key), Mode: apiv1.LockMode_SHARED, Wait: durationpb.New(waitTurn), Session: session,
+		Name: s.config.spawnName(key), Mode: apiv1.LockMode_SHARED, Wait: durationpb.New(waitTimeout), Session: session,
 	})
 	if err == nil {
 		s.abandon(ctx, session)
@@ -124,10 +127,10 @@ func (s *Storage) await(ctx context.Context, key string) (free bool, err error) 
 		return false, errClosed
 	}
 	if errors.Is(err, lookupclient.ErrLockHeld) || errors.Is(err, lookupclient.ErrLockLost) && ctx.Err() == nil {
-		return false, nil // the turn is over
+		return false, nil // the wait timed out
 	}
 	if call.Err() != nil && ctx.Err() == nil {
-		return false, nil // nobody has answered in time: whether anybody does, the next call finds out
+		return false, nil // no response in time; the next call detects an outage
 	}
 	return false, err
 }

@@ -7,5 +7,5 @@ import (
 	"github.com/berth/berth/internal/scratch"
 )
 
-// TestMain has servers keep their files in memory where that can be.
+// TestMain puts the servers' files on a memory file system if one is available.
 func TestMain(m *testing.M) { os.Exit(scratch.Tests(m)) }

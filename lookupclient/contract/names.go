@@ -11,19 +11,23 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// What a Storage keeps are locks of the cluster, all of them held by the session of a spawn lock:
+// A Storage keeps all its state as cluster locks. The session that holds an identity's spawn lock
+// also holds the other locks for that activation, so closing the session removes them atomically:
 //
-//	berth.storage/SPACE/spawn/KEY                     exclusive: the right to activate; given up when it was used
-//	berth.storage/SPACE/stored/KEY/NONCE/MEMBER/REF   exclusive: what was stored; the oldest one of a KEY counts
-//	berth.storage/SPACE/stored/KEY/NONCE              the same: the right was given up, and nothing can be stored
-//	berth.storage/SPACE/member/MEMBER                 shared: what is stored of the member; exclusive: the member is barred
+//	berth.storage/SPACE/spawn/KEY                    exclusive: the right to activate, until used
+//	berth.storage/SPACE/stored/KEY/NONCE/MEMBER/REF  exclusive: record of a stored activation
+//	berth.storage/SPACE/stored/KEY/NONCE             exclusive: record of an unused release
+//	berth.storage/SPACE/member/MEMBER                shared: one claim per activation of the member
+//	                                                 exclusive: the member is barred
 //
-// KEY is a hash of the identity, since a name has room for an identity or for what is stored of it, and not for both.
+// Only the oldest record of a KEY is in effect, so the log order decides between concurrent stores
+// and releases. KEY is a hash of the identity, because a lock name is too short to hold both an
+// identity and its activation.
 
-// root is where the names of the space begin.
+// root returns the common prefix of the space's lock names.
 func (c *Config) root() string { return "berth.storage/" + c.Space + "/" }
 
-// keyOf is the identity's name in those of locks.
+// keyOf returns the KEY that represents id in lock names.
 func keyOf(id placement.Identity) string {
 	sum := sha256.Sum256([]byte(id.String()))
 	return base64.RawURLEncoding.EncodeToString(sum[:])
@@ -35,7 +39,8 @@ func (c *Config) storedPrefix(key string) string { return c.root() + "stored/" +
 
 func (c *Config) memberName(m placement.MemberID) string { return c.root() + "member/" + string(m) }
 
-// recordName is a name that nothing has had before. Without an activation it says that the right was given up.
+// recordName returns a new, unique lock name for a record. A zero activation records that the spawn
+// lock was released unused.
 func (c *Config) recordName(key string, a placement.StoredActivation) string {
 	name := c.storedPrefix(key) + ulid.Make().String()
 	if a == (placement.StoredActivation{}) {
@@ -44,30 +49,32 @@ func (c *Config) recordName(key string, a placement.StoredActivation) string {
 	return name + "/" + string(a.Member) + "/" + a.Ref
 }
 
-// activationOf reads the end of a name that recordName made. It is the zero value when the right was given up.
-func activationOf(rest string) placement.StoredActivation {
+// parseRecord parses the part of a record name after storedPrefix. It returns the zero value for a
+// release record.
+func parseRecord(rest string) placement.StoredActivation {
 	_, rest, _ = strings.Cut(rest, "/")
 	member, ref, _ := strings.Cut(rest, "/")
 	return placement.StoredActivation{Member: placement.MemberID(member), Ref: ref}
 }
 
-// claim names a spawn lock in the cluster: a session, and the token of its claim.
+// claim identifies a held spawn lock by its session and token.
 type claim struct{ session, token uint64 }
 
-// ID is the text of a claim that callers hold.
+// ID encodes the claim as a SpawnLock.ID.
 func (c claim) ID() string {
 	return strconv.FormatUint(c.session, 36) + "." + strconv.FormatUint(c.token, 36)
 }
 
-// claimOf reads what ID made. ok is false for every other text.
-func claimOf(id string) (c claim, ok bool) {
+// parseClaim is the inverse of claim.ID. ok is false for any string that ID cannot produce.
+func parseClaim(id string) (c claim, ok bool) {
 	session, token, _ := strings.Cut(id, ".")
 	c.session, _ = strconv.ParseUint(session, 36, 64)
 	c.token, _ = strconv.ParseUint(token, 36, 64)
 	return c, c.session != 0 && c.token != 0 && c.ID() == id
 }
 
-// The holders of sessions, for people who look at locks, and for finding the identity of a claim.
+// Prefixes of session holder names. They are shown to operators, and are used to map a claim back
+// to its identity.
 const (
 	holderStore   = "storage "
 	holderWaits   = "storage waits "

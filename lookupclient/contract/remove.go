@@ -13,64 +13,67 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Remove is that of placement.Storage. Besides, it fails as a change of lookupclient does.
+// Remove implements [placement.Storage]. It can also return the errors of a lookupclient write.
 func (s *Storage) Remove(ctx context.Context, id placement.Identity, a placement.StoredActivation) error {
-	if err := s.begin(ctx, id); err != nil {
+	if err := s.checkCall(ctx, id); err != nil {
 		return err
 	}
-	r, ok, err := s.oldest(ctx, keyOf(id))
-	if err == nil && ok && !r.given() && r.StoredActivation == a {
-		s.forget(r.session)
-		// Invariant: what a session has stored stays the same until the session ends, so this is still the one that was looked at.
-		err = s.end(ctx, r.session)
+	r, ok, err := s.oldestRecord(ctx, keyOf(id))
+	if err == nil && ok && !r.isRelease() && r.StoredActivation == a {
+		s.untrack(r.session)
+		// A session's stored activation never changes, so closing the session removes exactly the
+		// activation that was just compared.
+		err = s.closeSession(ctx, r.session)
 	}
 	if err != nil {
-		return failed(ctx, "remove", err)
+		return wrapError(ctx, "remove", err)
 	}
 	return nil
 }
 
-// RemoveMember is that of placement.Storage. It takes a call for each activation of the member. Besides, it fails as a change
-// of lookupclient does; then the member may be barred, and have activations still.
+// RemoveMember implements [placement.Storage]. It makes a few calls per activation of the member.
+// It can also return the errors of a lookupclient write; the member may then be barred and still
+// have activations.
 //
-// A barred member's lock is held exclusively by a session that nobody keeps. The claim to it waits for those of the
-// activations, but from when it is made no other one gets in.
+// To bar the member, a session that is not renewed claims the member's lock exclusively. That claim
+// waits behind the shared claims of the activations, but blocks new ones from the moment it is
+// queued.
 func (s *Storage) RemoveMember(ctx context.Context, member placement.MemberID) error {
 	if err := member.Validate(); err != nil {
 		return err
 	}
-	if err := s.begin(ctx, placement.Identity{Kind: "member", Key: "any"}); err != nil {
+	if err := s.checkCall(ctx, placement.Identity{Kind: "member", Key: "any"}); err != nil {
 		return err
 	}
-	b := &barring{Storage: s, member: member, name: s.config.memberName(member)}
+	b := &removeMemberOp{Storage: s, member: member, name: s.config.memberName(member)}
 	if err := b.run(ctx); err != nil {
-		return failed(ctx, "remove member", err) // a bar that was asked for stays
+		return wrapError(ctx, "remove member", err) // a bar that was already requested stays in place
 	}
 	return nil
 }
 
-// barring is one call of RemoveMember.
-type barring struct {
+// removeMemberOp is the state of one RemoveMember call.
+type removeMemberOp struct {
 	*Storage
 	member  placement.MemberID
 	name    string
-	session uint64 // that bars the member; zero before there is one
+	session uint64 // the session that bars the member; zero until it is opened
 }
 
-func (b *barring) run(ctx context.Context) error {
+func (b *removeMemberOp) run(ctx context.Context) error {
 	for {
 		claims, err := b.claims(ctx)
 		if err != nil {
 			return err
 		}
 		if len(claims) > 0 && claims[0].Mode == apiv1.LockMode_EXCLUSIVE && claims[0].Held {
-			done, err := b.barred(ctx, claims[0].Session)
+			done, err := b.renewBar(ctx, claims[0].Session)
 			if done || err != nil {
 				return err
 			}
 			continue
 		}
-		if err := b.bar(ctx); err != nil {
+		if err := b.claimBar(ctx); err != nil {
 			return err
 		}
 		if err := b.removeAll(ctx, claims); err != nil {
@@ -79,8 +82,8 @@ func (b *barring) run(ctx context.Context) error {
 	}
 }
 
-// claims are the first ones to the member's lock.
-func (b *barring) claims(ctx context.Context) ([]*apiv1.LockClaim, error) {
+// claims returns the first claims in the queue of the member's lock.
+func (b *removeMemberOp) claims(ctx context.Context) ([]*apiv1.LockClaim, error) {
 	resp, err := b.locks.GetLock(ctx, &apiv1.GetLockRequest{Name: b.name})
 	if errors.Is(err, lookupclient.ErrLockNotFound) {
 		return nil, nil
@@ -91,10 +94,12 @@ func (b *barring) claims(ctx context.Context) ([]*apiv1.LockClaim, error) {
 	return resp.Lock.Claims, nil
 }
 
-// barred is how it ends: the member is barred, by this call or another one, from now on for the whole time.
-func (b *barring) barred(ctx context.Context, by uint64) (done bool, err error) {
-	if _, err := b.sessions.KeepSession(ctx, &apiv1.KeepSessionRequest{Session: by}); gone(err) {
-		return false, nil // it ended meanwhile
+// renewBar is the last step. It renews the session by, which bars the member and may belong to
+// another call, so that the bar lasts its full duration from now. It returns false if that session
+// has ended.
+func (b *removeMemberOp) renewBar(ctx context.Context, by uint64) (done bool, err error) {
+	if _, err := b.sessions.KeepSession(ctx, &apiv1.KeepSessionRequest{Session: by}); isLost(err) {
+		return false, nil // the session has just ended
 	} else if err != nil {
 		return false, err
 	}
@@ -104,8 +109,8 @@ func (b *barring) barred(ctx context.Context, by uint64) (done bool, err error) 
 	return true, nil
 }
 
-// bar claims the member's lock, and waits for nothing.
-func (b *barring) bar(ctx context.Context) error {
+// claimBar queues an exclusive claim to the member's lock without waiting for it.
+func (b *removeMemberOp) claimBar(ctx context.Context) error {
 	if b.session == 0 {
 		resp, err := b.sessions.OpenSession(ctx, &apiv1.OpenSessionRequest{Ttl: durationpb.New(placement.MemberBarredMin), Holder: holderBarring + string(b.member)})
 		if err != nil {
@@ -117,8 +122,8 @@ func (b *barring) bar(ctx context.Context) error {
 	return err
 }
 
-// removeAll ends what is stored of the member.
-func (b *barring) removeAll(ctx context.Context, claims []*apiv1.LockClaim) error {
+// removeAll removes the activations that have the given claims to the member's lock.
+func (b *removeMemberOp) removeAll(ctx context.Context, claims []*apiv1.LockClaim) error {
 	shared := make(chan *apiv1.LockClaim, len(claims))
 	for _, c := range claims {
 		if c.Mode == apiv1.LockMode_SHARED {
@@ -126,44 +131,45 @@ func (b *barring) removeAll(ctx context.Context, claims []*apiv1.LockClaim) erro
 		}
 	}
 	close(shared)
-	return each(shared, func(c *apiv1.LockClaim) error { return b.remove(ctx, c) })
+	return forEachConcurrently(shared, func(c *apiv1.LockClaim) error { return b.remove(ctx, c) })
 }
 
-// remove ends a session with a part in the member, unless what it stored is another member's.
-func (b *barring) remove(ctx context.Context, c *apiv1.LockClaim) error {
+// remove closes a session that has a shared claim to the member's lock. If the session stored an
+// activation of another member, remove only releases that claim.
+func (b *removeMemberOp) remove(ctx context.Context, c *apiv1.LockClaim) error {
 	key := strings.TrimPrefix(c.Holder, holderStore)
-	r, ok, err := b.oldest(ctx, key)
+	r, ok, err := b.oldestRecord(ctx, key)
 	if err != nil {
 		return err
 	}
-	if !ok || r.session != c.Session { // a Store is on its way: it comes first, or not at all
-		if err := b.giveUp(ctx, key, c.Session); err != nil && !gone(err) {
+	if !ok || r.session != c.Session { // a Store is in flight: it either wins the race or fails
+		if err := b.releaseUnused(ctx, key, c.Session); err != nil && !isLost(err) {
 			return err
 		}
-		if r, ok, err = b.oldest(ctx, key); err != nil || !ok || r.session != c.Session {
+		if r, ok, err = b.oldestRecord(ctx, key); err != nil || !ok || r.session != c.Session {
 			return err
 		}
 	}
-	if !r.given() && r.Member != b.member {
+	if !r.isRelease() && r.Member != b.member {
 		_, err = b.locks.ReleaseLock(ctx, &apiv1.ReleaseLockRequest{Name: b.name, Session: c.Session})
-		if gone(err) {
+		if isLost(err) {
 			return nil
 		}
 		return err
 	}
-	b.forget(c.Session)
-	return b.end(ctx, c.Session)
+	b.untrack(c.Session)
+	return b.closeSession(ctx, c.Session)
 }
 
-// eachAtOnce is how many calls are made at once for a list of them.
-const eachAtOnce = 16
+// concurrencyMax is the maximum number of concurrent calls in forEachConcurrently.
+const concurrencyMax = 16
 
-// each calls f with all that is in a closed channel, some at once. The errors are joined.
-func each[T any](in <-chan T, f func(T) error) error {
+// forEachConcurrently calls f for each item in a closed channel and returns the joined errors.
+func forEachConcurrently[T any](in <-chan T, f func(T) error) error {
 	var all sync.WaitGroup
 	var mu sync.Mutex
 	var errs []error
-	for range min(eachAtOnce, len(in)) {
+	for range min(concurrencyMax, len(in)) {
 		all.Go(func() {
 			for x := range in {
 				if err := f(x); err != nil {

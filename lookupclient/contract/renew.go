@@ -10,95 +10,98 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// keptActivation is an activation that was stored through this Storage.
-type keptActivation struct {
+// leasedActivation is an activation that this Storage stored and whose session it renews.
+type leasedActivation struct {
 	session    uint64
 	identity   placement.Identity
 	activation placement.StoredActivation
-	asked      time.Duration // when the time that its session has was asked for, by Config.Now: guarded by the storage
+	renewedAt  time.Duration // Config.Now when the last successful renewal was sent; guarded by Storage.mu
 	stop       context.CancelCauseFunc
 }
 
-// room says whether one more activation can be kept, and holds the place for it until leave.
-func (s *Storage) room() bool {
+// reserveSlot reserves capacity for one more activation until releaseSlot is called. It returns
+// false if the Storage is full.
+func (s *Storage) reserveSlot() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.kept)+s.storing >= s.most {
+	if len(s.activations)+s.reserved >= s.limit {
 		return false
 	}
-	s.storing++
+	s.reserved++
 	return true
 }
 
-// leave is for a call of Store that is over.
-func (s *Storage) leave() {
+// releaseSlot releases the reservation of a Store call that has finished.
+func (s *Storage) releaseSlot() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.storing--
+	s.reserved--
 }
 
-// keep keeps the session of an activation from now on. It says no when the storage was closed meanwhile: nobody would be told of the loss.
-func (s *Storage) keep(k *keptActivation) bool {
+// startRenewal starts renewing an activation's session. It returns false if the Storage has been
+// closed, because a loss could then no longer be reported.
+func (s *Storage) startRenewal(k *leasedActivation) bool {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	k.stop = cancel
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.over {
+	if s.isClosed {
 		cancel(nil)
 		return false
 	}
-	s.kept[k.session] = k
-	s.tasks.Go(func() { // ends when the activation is removed or lost, or the Storage closed
+	s.activations[k.session] = k
+	s.tasks.Go(func() { // exits when the activation is removed or lost, or on Close
 		defer cancel(nil)
-		if s.keeping(ctx, k) && s.forget(k.session) && s.config.OnLost != nil {
+		if s.renewLoop(ctx, k) && s.untrack(k.session) && s.config.OnLost != nil {
 			s.config.OnLost(k.identity, k.activation)
 		}
 	})
-	if !s.fenced {
-		s.fenced = true
-		s.tasks.Go(s.fence)
+	if !s.expiryRunning {
+		s.expiryRunning = true
+		s.tasks.Go(s.expiryLoop)
 	}
 	return true
 }
 
-// forget drops an activation. It says whether it was kept.
-func (s *Storage) forget(session uint64) bool {
+// untrack stops renewing an activation and reports whether it was tracked.
+func (s *Storage) untrack(session uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	k := s.kept[session]
+	k := s.activations[session]
 	if k != nil {
 		k.stop(nil)
-		delete(s.kept, session)
+		delete(s.activations, session)
 	}
 	return k != nil
 }
 
-// keeping asks for more time, again and again, one request at a time. It returns true when the activation is lost.
-func (s *Storage) keeping(ctx context.Context, k *keptActivation) bool {
+// renewLoop renews an activation's session, with at most one request in flight. It returns true if
+// the activation is lost, and false if it was removed or the Storage was closed.
+func (s *Storage) renewLoop(ctx context.Context, k *leasedActivation) bool {
 	wait := s.config.Stale / 4
 	for {
 		select {
 		case <-time.After(wait):
 		case <-ctx.Done():
-			return lapsed(ctx)
+			return leaseExpired(ctx)
 		case <-s.closed:
 			return false
 		}
-		asked := s.config.Now() // before it is sent
+		sentAt := s.config.Now() // the lease starts before the request is sent
 		call, cancel := context.WithTimeout(ctx, s.config.Stale)
 		resp, err := s.sessions.KeepSession(call, &apiv1.KeepSessionRequest{Session: k.session})
 		cancel()
 		switch {
 		case ctx.Err() != nil:
-			return lapsed(ctx)
-		case gone(err):
+			return leaseExpired(ctx)
+		case isLost(err):
 			return true
 		case err != nil:
 			wait = s.config.Stale / 20
-		case len(resp.Lost) > 0: // somebody broke one of its locks
+		case len(resp.Lost) > 0: // one of the session's locks was broken
 			s.abandon(ctx, k.session)
 			return true
-		case !s.extend(k, asked):
+		case !s.extend(k, sentAt):
 			return true
 		default:
 			wait = s.config.Stale / 4
@@ -106,38 +109,41 @@ func (s *Storage) keeping(ctx context.Context, k *keptActivation) bool {
 	}
 }
 
-// lapsed says whether the fence has ended a context.
-func lapsed(ctx context.Context) bool {
+// leaseExpired reports whether expiryLoop canceled ctx.
+func leaseExpired(ctx context.Context) bool {
 	return errors.Is(context.Cause(ctx), lookupclient.ErrLeaseLost)
 }
 
-// extend takes an answer in: the lease runs from when it was asked for. One that is over stays so, and extend returns false.
-func (s *Storage) extend(k *keptActivation, asked time.Duration) bool {
+// extend records a successful renewal that was sent at sentAt. It returns false if the lease has
+// already expired; an expired lease is never revived.
+func (s *Storage) extend(k *leasedActivation, sentAt time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.left(k, s.config.Now()) <= 0 {
+	if s.leaseRemaining(k, s.config.Now()) <= 0 {
 		return false
 	}
-	k.asked = asked
+	k.renewedAt = sentAt
 	return true
 }
 
-// left is how much of an activation's lease there is. A clock that stands before the asking has jumped back, and proves nothing.
-func (s *Storage) left(k *keptActivation, now time.Duration) time.Duration {
-	if now < k.asked {
+// leaseRemaining returns the remaining time of an activation's lease. If the clock has jumped back
+// to before the last renewal, it cannot be trusted and the lease counts as expired.
+func (s *Storage) leaseRemaining(k *leasedActivation, now time.Duration) time.Duration {
+	if now < k.renewedAt {
 		return 0
 	}
-	return k.asked + s.config.Stale - now
+	return k.renewedAt + s.config.Stale - now
 }
 
-// fenceTick bounds how late the end of a lease is noticed when the machine was suspended: timers stand still then.
-const fenceTick = 50 * time.Millisecond
+// expiryTick bounds the delay in noticing an expired lease after a system suspend, during which
+// timers do not advance.
+const expiryTick = 50 * time.Millisecond
 
-// fence ends the keeping of each activation whose lease is over, whatever that waits for. It depends on nothing but the clock, and ends
-// when nothing is kept.
-func (s *Storage) fence() {
+// expiryLoop cancels the renewal of each activation whose lease has expired, even if that renewal
+// is blocked in a call. It depends only on the clock, and exits when no activations remain.
+func (s *Storage) expiryLoop() {
 	for {
-		next := s.lapse()
+		next := s.expireLeases()
 		if next == 0 {
 			return
 		}
@@ -149,17 +155,18 @@ func (s *Storage) fence() {
 	}
 }
 
-// lapse ends what is over, and says when to look again; zero when nothing is kept.
-func (s *Storage) lapse() (next time.Duration) {
+// expireLeases cancels the renewals of expired leases. It returns the delay until the next check,
+// or zero if no activations remain.
+func (s *Storage) expireLeases() (next time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.fenced = len(s.kept) > 0; !s.fenced {
+	if s.expiryRunning = len(s.activations) > 0; !s.expiryRunning {
 		return 0
 	}
-	next = fenceTick
-	now := s.config.Now() // not before the lock is held: an extension in between would look like a jump
-	for _, k := range s.kept {
-		if left := s.left(k, now); left > 0 {
+	next = expiryTick
+	now := s.config.Now() // read under the lock, or a concurrent renewal would look like a clock jump
+	for _, k := range s.activations {
+		if left := s.leaseRemaining(k, now); left > 0 {
 			next = min(next, left)
 		} else {
 			k.stop(lookupclient.ErrLeaseLost)

@@ -15,27 +15,29 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// ErrFull says that a Storage keeps StoredMax activations. Nothing was changed.
-var ErrFull = fmt.Errorf("this process has stored %d activations", StoredMax)
+// ErrFull means that the Storage already has [StoredMax] activations. Nothing was changed.
+var ErrFull = fmt.Errorf("storage is full: at most %d activations can be stored", StoredMax)
 
-// Storage is a placement.Locker and a placement.Storage over the locks of a cluster. It is safe for concurrent use.
+// Storage implements [placement.Locker] and [placement.Storage] on top of a cluster's locks. It is
+// safe for concurrent use.
 //
-// What was stored lasts until it is removed, or its member is, or until the Storage that stored it is closed or has not
-// reached the cluster for Config.Stale. A Store whose outcome stayed unknown does not last.
+// A stored activation lasts until it or its member is removed, or until the Storage that stored it
+// is closed or fails to reach the cluster for Config.Stale. If the outcome of a Store remains
+// unknown, its activation does not persist.
 type Storage struct {
 	config   Config
 	locks    apiv1.LocksClient
 	sessions apiv1.SessionsClient
 	tasks    sync.WaitGroup
 	closed   chan struct{}
-	most     int // of kept
+	limit    int // maximum size of activations
 
-	mu      sync.Mutex
-	over    bool
-	kept    map[uint64]*keptActivation // by session
-	waiting map[uint64]bool            // sessions of calls that wait for a lock
-	storing int                        // calls of Store that may keep one more each
-	fenced  bool                       // the fence looks after them
+	mu            sync.Mutex
+	isClosed      bool
+	activations   map[uint64]*leasedActivation // by session
+	waiting       map[uint64]bool              // sessions of Wait calls in progress
+	reserved      int                          // slots reserved by Store calls in progress
+	expiryRunning bool                         // whether expiryLoop is running
 }
 
 var (
@@ -43,50 +45,51 @@ var (
 	_ placement.Storage = (*Storage)(nil)
 )
 
-// NewStorage returns a storage in the client's cluster. The caller closes it, and then the client. Errors are those of
-// Config.Validate.
+// NewStorage returns a Storage that uses client. Close the Storage before the client. It returns
+// the errors of [Config.Validate].
 func NewStorage(client *lookupclient.Client, c Config) (*Storage, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
 	return &Storage{
 		config: c.withDefaults(), locks: apiv1.NewLocksClient(client.Conn()), sessions: apiv1.NewSessionsClient(client.Conn()),
-		closed: make(chan struct{}), most: StoredMax, kept: map[uint64]*keptActivation{}, waiting: map[uint64]bool{},
+		closed: make(chan struct{}), limit: StoredMax, activations: map[uint64]*leasedActivation{}, waiting: map[uint64]bool{},
 	}, nil
 }
 
-// Close ends what was stored through this Storage, and who waits by it: call it when what was stored has stopped. What the cluster cannot be told within ctx
-// is over when its lease is. OnLost is not called.
+// Close removes all activations that this Storage stored and aborts its Wait calls. Stop the
+// activations first. Any that cannot be removed before ctx is done expire with their leases. OnLost
+// is not called.
 func (s *Storage) Close(ctx context.Context) error {
 	s.mu.Lock()
-	first := !s.over
-	if s.over = true; first {
+	first := !s.isClosed
+	if s.isClosed = true; first {
 		close(s.closed)
 	}
-	sessions := make(chan uint64, len(s.kept)+len(s.waiting))
-	for session, k := range s.kept {
-		k.stop(nil) // it may wait for an answer
+	sessions := make(chan uint64, len(s.activations)+len(s.waiting))
+	for session, k := range s.activations {
+		k.stop(nil) // a renewal may be in flight
 		sessions <- session
 	}
 	for session := range s.waiting {
 		sessions <- session
 	}
 	close(sessions)
-	clear(s.kept)
+	clear(s.activations)
 	clear(s.waiting)
 	s.mu.Unlock()
 	s.tasks.Wait()
-	return each(sessions, func(session uint64) error { return s.end(ctx, session) })
+	return forEachConcurrently(sessions, func(session uint64) error { return s.closeSession(ctx, session) })
 }
 
-// begin checks what every call begins with.
-func (s *Storage) begin(ctx context.Context, id placement.Identity) error {
-	if err := begin(ctx, id); err != nil {
+// checkCall returns an error if id is invalid, ctx is done or the Storage is closed.
+func (s *Storage) checkCall(ctx context.Context, id placement.Identity) error {
+	if err := checkCall(ctx, id); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.over {
+	if s.isClosed {
 		return errClosed
 	}
 	return nil
@@ -94,9 +97,9 @@ func (s *Storage) begin(ctx context.Context, id placement.Identity) error {
 
 var errClosed = fmt.Errorf("storage: %w", lookupclient.ErrClosed)
 
-// TryAcquire is that of placement.Locker. Besides, it fails as a change of lookupclient does.
+// TryAcquire implements [placement.Locker]. It can also return the errors of a lookupclient write.
 func (s *Storage) TryAcquire(ctx context.Context, id placement.Identity) (placement.SpawnLock, error) {
-	if err := s.begin(ctx, id); err != nil {
+	if err := s.checkCall(ctx, id); err != nil {
 		return placement.SpawnLock{}, err
 	}
 	key := keyOf(id)
@@ -105,29 +108,31 @@ func (s *Storage) TryAcquire(ctx context.Context, id placement.Identity) (placem
 		return placement.SpawnLock{}, fmt.Errorf("acquire %v: %w: %w", id, placement.ErrNotGranted, err)
 	}
 	if err != nil {
-		return placement.SpawnLock{}, failed(ctx, "acquire", err)
+		return placement.SpawnLock{}, wrapError(ctx, "acquire", err)
 	}
-	// Invariant: whoever stores held this lock while it did, so what is stored now was stored before.
-	r, ok, err := s.oldest(ctx, key)
-	if err == nil && (!ok || r.given()) {
+	// Storing requires the lock that this call now holds, so no activation can be stored after this
+	// check.
+	r, ok, err := s.oldestRecord(ctx, key)
+	if err == nil && (!ok || r.isRelease()) {
 		return placement.SpawnLock{ID: c.ID(), Identity: id}, nil
 	}
 	s.abandon(ctx, c.session)
 	if err != nil {
-		return placement.SpawnLock{}, failed(ctx, "acquire", err)
+		return placement.SpawnLock{}, wrapError(ctx, "acquire", err)
 	}
-	return placement.SpawnLock{}, fmt.Errorf("acquire %v: it is activated on %s: %w", id, r.Member, placement.ErrNotGranted)
+	return placement.SpawnLock{}, fmt.Errorf("acquire %v: already activated on %s: %w", id, r.Member, placement.ErrNotGranted)
 }
 
 const (
-	// passing is how long those who waited for a lock may be in the way while they give it up again.
-	passing     = time.Second
-	passingTick = 10 * time.Millisecond
+	// waiterGrace is how long acquire retries while Wait calls briefly hold the spawn lock.
+	waiterGrace = time.Second
+	waiterPoll  = 10 * time.Millisecond
 )
 
-// acquire opens a session that has the lock. Nobody keeps it, so that it ends when it is not used.
+// acquire opens a session that holds the spawn lock. The session is not renewed, so it expires
+// unless Store uses it.
 func (s *Storage) acquire(ctx context.Context, key string) (claim, error) {
-	for tries := passing / passingTick; ; tries-- {
+	for tries := waiterGrace / waiterPoll; ; tries-- {
 		resp, err := s.locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{
 			Name: s.config.spawnName(key), Ttl: durationpb.New(s.config.Stale), Holder: holderStore + key,
 		})
@@ -138,40 +143,42 @@ func (s *Storage) acquire(ctx context.Context, key string) (claim, error) {
 		if !errors.As(err, &e) || e.Reason != apiv1.ReasonLockHeld || tries == 0 {
 			return claim{}, err
 		}
-		// Without a name there is nobody by now who was in the way.
+		// Retry if the holder is a Wait call. An empty holder means that the lock has since been
+		// released.
 		if holder := e.Metadata["holder"]; holder != "" && !strings.HasPrefix(holder, holderWaits) {
 			return claim{}, err
 		}
 		select {
-		case <-time.After(passingTick):
+		case <-time.After(waiterPoll):
 		case <-ctx.Done():
 			return claim{}, context.Cause(ctx)
 		}
 	}
 }
 
-// Release is that of placement.Locker. Besides, it fails as a change of lookupclient does.
+// Release implements [placement.Locker]. It can also return the errors of a lookupclient write.
 func (s *Storage) Release(ctx context.Context, l placement.SpawnLock) error {
-	if err := s.begin(ctx, l.Identity); err != nil {
+	if err := s.checkCall(ctx, l.Identity); err != nil {
 		return err
 	}
-	c, ok := claimOf(l.ID)
+	c, ok := parseClaim(l.ID)
 	if !ok {
 		return nil
 	}
 	key := keyOf(l.Identity)
-	err := s.holds(ctx, key, c)
+	err := s.checkHeld(ctx, key, c)
 	if err == nil {
-		err = s.giveUp(ctx, key, c.session)
+		err = s.releaseUnused(ctx, key, c.session)
 	}
-	if err != nil && !gone(err) {
-		return failed(ctx, "release", err)
+	if err != nil && !isLost(err) {
+		return wrapError(ctx, "release", err)
 	}
 	return nil
 }
 
-// holds says whether a session has the lock of an identity, and has not used it: nil, or an error of the kind gone.
-func (s *Storage) holds(ctx context.Context, key string, c claim) error {
+// checkHeld returns nil if c still holds the identity's spawn lock. If it does not, the error
+// satisfies isLost.
+func (s *Storage) checkHeld(ctx context.Context, key string, c claim) error {
 	resp, err := s.locks.GetLock(ctx, &apiv1.GetLockRequest{Name: s.config.spawnName(key)})
 	if err != nil {
 		return err
@@ -184,65 +191,69 @@ func (s *Storage) holds(ctx context.Context, key string, c claim) error {
 	return lookupclient.ErrLockLost
 }
 
-// giveUp ends a session unless something was stored with it. The oldest record decides: this one, or a store that came first.
-func (s *Storage) giveUp(ctx context.Context, key string, session uint64) error {
+// releaseUnused closes a session unless it has stored an activation. It first writes a release
+// record, and the oldest record decides the race with a concurrent Store.
+func (s *Storage) releaseUnused(ctx context.Context, key string, session uint64) error {
 	_, err := s.locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: s.config.recordName(key, placement.StoredActivation{}), Session: session})
 	if err != nil {
 		return err
 	}
-	r, ok, err := s.oldest(ctx, key)
-	if err != nil || ok && r.session == session && !r.given() {
+	r, ok, err := s.oldestRecord(ctx, key)
+	if err != nil || ok && r.session == session && !r.isRelease() {
 		return err
 	}
-	return s.end(ctx, session)
+	return s.closeSession(ctx, session)
 }
 
-// gone says that a session is over, or has not the claim that was asked about.
-func gone(err error) bool {
+// isLost reports whether err means that the session has ended or does not have the claim.
+func isLost(err error) bool {
 	return errors.Is(err, lookupclient.ErrLockLost) || errors.Is(err, lookupclient.ErrLockNotFound)
 }
 
-// end ends a session. One that is over is no error.
-func (s *Storage) end(ctx context.Context, session uint64) error {
+// closeSession closes a session. It returns nil if the session has already ended.
+func (s *Storage) closeSession(ctx context.Context, session uint64) error {
 	_, err := s.sessions.CloseSession(ctx, &apiv1.CloseSessionRequest{Session: session})
-	if err != nil && !gone(err) {
+	if err != nil && !isLost(err) {
 		return err
 	}
 	return nil
 }
 
-// abandonBudget bounds the end of a session that nobody needs; its lease ends it otherwise.
-const abandonBudget = 2 * time.Second
+// abandonTimeout bounds the attempt to close an unneeded session. If that fails, the session
+// expires.
+const abandonTimeout = 2 * time.Second
 
-// abandon ends a session that nobody needs, also when ctx has ended.
+// abandon closes an unneeded session on a best-effort basis, even if ctx is done.
 func (s *Storage) abandon(ctx context.Context, session uint64) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonBudget)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonTimeout)
 	defer cancel()
-	_ = s.end(ctx, session)
+	_ = s.closeSession(ctx, session)
 }
 
-// waits notes a session that waits for a lock, until waited: Close ends it. It says no when the storage is closed.
-func (s *Storage) waits(session uint64) bool {
+// addWaiter registers the session of a Wait call so that Close can close it. It returns false if
+// the Storage is closed.
+func (s *Storage) addWaiter(session uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.over {
+	if !s.isClosed {
 		s.waiting[session] = true
 	}
-	return !s.over
+	return !s.isClosed
 }
 
-func (s *Storage) waited(session uint64) {
+func (s *Storage) removeWaiter(session uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.waiting, session)
 }
 
-// abandonLater ends a session that has waited, without waiting for it. Close does, or has ended it already, which closed says.
+// abandonLater closes a waiter's session in a goroutine that Close waits for. It returns true if
+// the Storage is closed, in which case Close has handled the session.
 func (s *Storage) abandonLater(ctx context.Context, session uint64) (closed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.over {
+	if !s.isClosed {
 		s.tasks.Go(func() { s.abandon(ctx, session) })
 	}
-	return s.over
+	return s.isClosed
 }

@@ -10,50 +10,53 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Store is that of placement.Storage. Besides, it fails with ErrFull, and as a change of lookupclient does.
+// Store implements [placement.Storage]. It can also return [ErrFull] and the errors of a
+// lookupclient write.
 //
-// The session of the lock claims a part in the member, which fails when the member is barred, and then writes its record,
-// which fails when the session is over. The oldest record counts: that is the store, if it is this one. A session that
-// ends takes all of it along in one step, so that a removal is one, too.
+// The spawn lock's session first takes a shared claim to the member's lock, which fails if the
+// member is barred. It then writes its record, which fails if the session has ended. The store
+// succeeds if that record is the oldest. Closing the session releases all these locks in one step,
+// which makes removal atomic.
 func (s *Storage) Store(ctx context.Context, l placement.SpawnLock, a placement.StoredActivation) error {
 	if err := a.Validate(); err != nil {
 		return err
 	}
-	if err := s.begin(ctx, l.Identity); err != nil {
+	if err := s.checkCall(ctx, l.Identity); err != nil {
 		return err
 	}
-	c, ok := claimOf(l.ID)
+	c, ok := parseClaim(l.ID)
 	if !ok {
 		return notFound(l)
 	}
-	if !s.room() {
+	if !s.reserveSlot() {
 		return ErrFull
 	}
-	defer s.leave()
-	st := &storing{Storage: s, claim: c, key: keyOf(l.Identity), activation: a}
-	asked := s.config.Now() // before it is sent
-	kept := make(chan error)
+	defer s.releaseSlot()
+	st := &storeOp{Storage: s, claim: c, key: keyOf(l.Identity), activation: a}
+	sentAt := s.config.Now() // the lease starts before the request is sent
+	renewed := make(chan error)
 	call, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() { kept <- st.first(call) }() // beside the rest, whose commits prove its lease: alone it waits for others'
+	// concurrently, so that the commits of run confirm the renewal without delay
+	go func() { renewed <- st.renew(call) }()
 	err := st.run(ctx)
 	if err != nil {
 		cancel()
 	}
-	if keep := <-kept; err == nil && gone(keep) {
-		asked -= s.config.Stale // it was stored, and the session has ended since: OnLost is called at once
-	} else if err == nil && keep != nil {
-		err = st.doubt(ctx, keep)
+	if renewErr := <-renewed; err == nil && isLost(renewErr) {
+		sentAt -= s.config.Stale // stored, but the session has since ended: call OnLost immediately
+	} else if err == nil && renewErr != nil {
+		err = st.abort(ctx, renewErr)
 	}
 	switch {
-	case gone(err):
+	case isLost(err):
 		return notFound(l)
 	case errors.Is(err, placement.ErrMemberBarred):
 		return fmt.Errorf("store %v on %s: %w", l.Identity, a.Member, placement.ErrMemberBarred)
 	case err != nil:
-		return failed(ctx, "store", err)
+		return wrapError(ctx, "store", err)
 	}
-	if !s.keep(&keptActivation{session: c.session, identity: l.Identity, activation: a, asked: asked}) {
+	if !s.startRenewal(&leasedActivation{session: c.session, identity: l.Identity, activation: a, renewedAt: sentAt}) {
 		s.abandon(ctx, c.session)
 		return errClosed
 	}
@@ -64,24 +67,24 @@ func notFound(l placement.SpawnLock) error {
 	return fmt.Errorf("store %v: lock %.40q: %w", l.Identity, l.ID, placement.ErrLockNotFound)
 }
 
-// storing is one call of Store.
-type storing struct {
+// storeOp is the state of one Store call.
+type storeOp struct {
 	*Storage
 	claim
 	key        string
 	activation placement.StoredActivation
 }
 
-// first is the first keepalive of the session. Nobody else keeps it.
-func (s *storing) first(ctx context.Context) error {
+// renew sends the session's first renewal.
+func (s *storeOp) renew(ctx context.Context) error {
 	_, err := s.sessions.KeepSession(ctx, &apiv1.KeepSessionRequest{Session: s.session})
 	return err
 }
 
-// run stores. Its error is of the kind gone when the lock cannot be used.
-func (s *storing) run(ctx context.Context) error {
+// run stores the activation. If the spawn lock cannot be used, the error satisfies isLost.
+func (s *storeOp) run(ctx context.Context) error {
 	spawn, member := s.config.spawnName(s.key), s.config.memberName(s.activation.Member)
-	if err := s.holds(ctx, s.key, s.claim); err != nil {
+	if err := s.checkHeld(ctx, s.key, s.claim); err != nil {
 		return err
 	}
 	_, err := s.locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: member, Session: s.session, Mode: apiv1.LockMode_SHARED})
@@ -93,33 +96,35 @@ func (s *storing) run(ctx context.Context) error {
 	}
 	name := s.config.recordName(s.key, s.activation)
 	if _, err = s.locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: name, Session: s.session}); err != nil {
-		return s.doubt(ctx, err)
+		return s.abort(ctx, err)
 	}
-	r, ok, err := s.oldest(ctx, s.key)
+	r, ok, err := s.oldestRecord(ctx, s.key)
 	if err != nil {
-		return s.doubt(ctx, err)
+		return s.abort(ctx, err)
 	}
 	if !ok || r.name != name {
 		if ok && r.session == s.session && r.Member != s.activation.Member {
-			s.release(ctx, member, 0) // the member has no part in what was stored with this lock
+			s.release(ctx, member, 0) // the session stored an activation of another member
 		}
 		return lookupclient.ErrLockLost
 	}
-	s.release(ctx, spawn, s.token) // whoever waits looks again
+	s.release(ctx, spawn, s.token) // wakes the Wait calls
 	return nil
 }
 
-// doubt ends a session of which it is not known what it has stored: nobody would keep it.
-func (s *storing) doubt(ctx context.Context, err error) error {
-	if !gone(err) {
+// abort closes a session whose store has an unknown outcome, because it would never be renewed. It
+// returns err.
+func (s *storeOp) abort(ctx context.Context, err error) error {
+	if !isLost(err) {
 		s.abandon(ctx, s.session)
 	}
 	return err
 }
 
-// release gives one claim of the session up. When it fails the claim ends with the session, which does no harm.
-func (s *storing) release(ctx context.Context, name string, token uint64) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonBudget)
+// release releases one of the session's claims. A failure is harmless, because the claim ends with
+// the session.
+func (s *storeOp) release(ctx context.Context, name string, token uint64) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abandonTimeout)
 	defer cancel()
 	_, _ = s.locks.ReleaseLock(ctx, &apiv1.ReleaseLockRequest{Name: name, Session: s.session, Token: token})
 }

@@ -1,23 +1,26 @@
-// Package fence lets a resource reject writes from a former lock holder or owner. It is the check of a fencing token, as code that
-// runs where the resource is.
+// Package fence checks fencing tokens at a resource, so that the resource rejects writes from a
+// previous lock holder or owner.
 //
-// A lock alone does not protect a resource: its holder may be stopped right before it writes, and go on when another process has
-// the lock. Therefore each lock has a token, and each activation an epoch, that is larger than all before it. The resource
-// remembers the largest token that it has seen, and refuses smaller ones in the same step as the write. So a late writer is refused,
-// whatever clocks, pauses and networks did. The holder of the largest token may write as often as it likes.
+// A lock alone does not protect a resource: its holder may be paused just before a write and resume
+// after another process has acquired the lock. Each lock therefore has a token, and each activation
+// an epoch, that is larger than all earlier ones. The resource stores the largest token it has seen
+// and rejects smaller ones, atomically with the write. This stops a stale writer regardless of
+// clocks, pauses and network delays. The holder of the largest token may write any number of times.
 //
-// The code here is for activations and exclusive locks, which have one holder at a time. It is not for shared locks: their holders
-// have different tokens at the same time, and all but the last would be refused. A resource that they write to has to know who
-// shares the lock, and to keep two tokens: the largest of all, and the largest of an exclusive holder. It refuses exclusive holders
-// below the first, and sharing ones below the second. So a late sharing holder is refused only once an exclusive one has written.
-// The tokens of a semaphore do not tell who is late.
+// The package is for activations and exclusive locks, which have one holder at a time. It does not
+// work for shared locks, whose concurrent holders have different tokens: all but the newest would
+// be rejected. A resource for shared locks must know each writer's mode and store two tokens, the
+// largest overall and the largest of an exclusive holder. It rejects exclusive holders below the
+// first and shared holders below the second. A stale shared holder is thus rejected only after an
+// exclusive holder has written. Semaphore tokens cannot identify a stale holder.
 //
-// [Guard] protects something within the program, and [Guards] many such things:
+// [Guard] protects one resource inside the process, and [Guards] protects many:
 //
 //	var g fence.Guard
-//	err := g.Do(lock.Token, func() error { return file.Append(line) }) // a *fence.StaleError, or what the function returned
+//	err := g.Do(lock.Token, func() error { return file.Append(line) }) // *fence.StaleError if stale
 //
-// For an SQL database that has ON CONFLICT (PostgreSQL, SQLite) there are [TableSQL] and [SQL], within the transaction:
+// For an SQL database that supports ON CONFLICT (PostgreSQL, SQLite), create the table with
+// [TableSQL] and call [SQL] inside the transaction:
 //
 //	tx, err := db.BeginTx(ctx, nil)
 //	if err := fence.SQL(ctx, tx, "report", lock.Token); err != nil {
@@ -26,12 +29,13 @@
 //	_, err = tx.ExecContext(ctx, "UPDATE report SET body = $1", body)
 //	err = tx.Commit()
 //
-// A table that has a column for the token needs no second table. Check that this changes a row:
+// A table with its own token column needs no second table. Check that this statement changes a row:
 //
 //	UPDATE t SET body = $1, epoch = $2 WHERE id = $3 AND epoch <= $2
 //
-// For Redis there is [Redis], which checks the token and then runs your script. A Redis that evicts the key of the token, or loses
-// it in a failover, accepts any token until it has seen a new one.
+// [Redis] checks the token and then runs your script. If Redis evicts the token's key or loses it
+// in a failover, it accepts any token until it has seen a new one.
 //
-// The package imports no database driver. The SQL and Lua texts ([FenceSQL], [TableSQL], [FenceLua]) can be used from any language.
+// The package imports no database driver. The SQL and Lua sources ([FenceSQL], [TableSQL],
+// [FenceLua]) can be used from any language.
 package fence

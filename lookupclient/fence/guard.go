@@ -8,48 +8,52 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// StaleError says that a resource has seen a larger token. Nothing was done.
+// StaleError reports that the resource has seen a larger token. The write was not executed.
 type StaleError struct {
-	// Resource is its name; empty for a Guard, which has none.
+	// Resource is the name of the resource. It is empty for a [Guard].
 	Resource string
-	// Token is what was shown, and Newest the largest token that the resource has seen; zero when it does not tell.
+	// Token is the rejected token. Newest is the largest token that the resource has seen, or zero
+	// if the resource does not report it.
 	Token, Newest placement.Epoch
 }
 
-// Error names the resource and the tokens.
+// Error returns a message with the resource and the tokens.
 func (e *StaleError) Error() string {
 	s := fmt.Sprintf("token %d is stale", e.Token)
 	if e.Resource != "" {
 		s = fmt.Sprintf("%.80q: %s", e.Resource, s)
 	}
 	if e.Newest != 0 {
-		s += fmt.Sprintf(": %d was seen", e.Newest)
+		s += fmt.Sprintf(": the newest token is %d", e.Newest)
 	}
 	return s
 }
 
 var (
-	// ErrNoToken says that the token is zero, which is none. Nothing was done.
-	ErrNoToken = errors.New("zero is no token")
-	// ErrFull says that Guards have seen as many resources as they may. Nothing was done.
+	// ErrNoToken means that the token is zero, which is never valid. The write was not executed.
+	ErrNoToken = errors.New("invalid token 0: must be positive")
+	// ErrFull means that a [Guards] has reached its limit of resources. The write was not executed.
 	ErrFull = errors.New("too many resources")
 )
 
-// Guard is the newest token that one resource has seen. Its zero value has seen none. It must not be copied, and is safe for
-// concurrent use. It lasts as long as the process: a resource that outlives the process keeps the token itself.
+// Guard tracks the largest token that one resource has seen. The zero value is ready to use. A
+// Guard is safe for concurrent use and must not be copied. Its state is in memory only, so a
+// resource that outlives the process must store the token itself.
 type Guard struct {
 	mu     sync.Mutex
 	newest placement.Epoch
 }
 
-// Check shows a token. It fails with a *StaleError when a larger one was seen, and with ErrNoToken. What is done after a Check
-// can come after what a larger token did: where that matters, use Do.
+// Check validates and records a token. It returns a [*StaleError] if a larger token was seen, and
+// [ErrNoToken] if token is zero. A write that follows Check can race with a write under a larger
+// token; use [Guard.Do] to prevent that.
 func (g *Guard) Check(token placement.Epoch) error {
 	return g.Do(token, func() error { return nil })
 }
 
-// Do shows a token and, when it is not stale, runs effect before another token is looked at. It fails as Check does, and
-// with what effect returned; the token counts as seen then, too. effect must not use the Guard.
+// Do checks a token like [Guard.Check] and, if it is valid, runs effect before any other token is
+// checked. It returns the error of the check or of effect. The token is recorded even if effect
+// fails. effect must not use the Guard.
 func (g *Guard) Do(token placement.Epoch, effect func() error) error {
 	if token == 0 {
 		return ErrNoToken
@@ -63,36 +67,37 @@ func (g *Guard) Do(token placement.Epoch, effect func() error) error {
 	return effect()
 }
 
-// Newest is the largest token that was seen; zero when none was.
+// Newest returns the largest token seen, or zero if there was none.
 func (g *Guard) Newest() placement.Epoch {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.newest
 }
 
-// Guards are the Guards of many resources by name. They are safe for concurrent use.
+// Guards is a set of [Guard] values, keyed by resource name. It is safe for concurrent use.
 type Guards struct {
-	most int
+	limit int
 
 	mu     sync.Mutex
 	guards map[string]*Guard
 }
 
-// NewGuards returns the guards of at most so many resources, at least one. One more is refused: to forget one, to make room, is to
-// accept any token for it.
-func NewGuards(most int) *Guards { return &Guards{most: max(1, most), guards: map[string]*Guard{}} }
+// NewGuards returns a set for at most limit resources, and at least one. Further resources are
+// rejected, because evicting a resource would make it accept any token.
+func NewGuards(limit int) *Guards { return &Guards{limit: max(1, limit), guards: map[string]*Guard{}} }
 
-// Check is Guard.Check for one resource. Besides, it fails with ErrFull.
+// Check calls [Guard.Check] for a resource. It can also return [ErrFull].
 func (g *Guards) Check(resource string, token placement.Epoch) error {
 	return g.Do(resource, token, func() error { return nil })
 }
 
-// Do is Guard.Do for one resource. Besides, it fails with ErrFull. Effects on different resources do not wait for each other.
+// Do calls [Guard.Do] for a resource. It can also return [ErrFull]. Effects on different resources
+// run concurrently.
 func (g *Guards) Do(resource string, token placement.Epoch, effect func() error) error {
 	if token == 0 {
 		return ErrNoToken
 	}
-	x, err := g.of(resource)
+	x, err := g.guardFor(resource)
 	if err == nil {
 		err = x.Do(token, effect)
 	}
@@ -102,12 +107,12 @@ func (g *Guards) Do(resource string, token placement.Epoch, effect func() error)
 	return err
 }
 
-func (g *Guards) of(resource string) (*Guard, error) {
+func (g *Guards) guardFor(resource string) (*Guard, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	x := g.guards[resource]
 	if x == nil {
-		if len(g.guards) >= g.most {
+		if len(g.guards) >= g.limit {
 			return nil, ErrFull
 		}
 		x = &Guard{}

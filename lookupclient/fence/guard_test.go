@@ -12,7 +12,7 @@ import (
 )
 
 func ExampleGuard() {
-	var report fence.Guard // beside what it guards
+	var report fence.Guard // kept next to the resource that it guards
 	write := func(token placement.Epoch, text string) error {
 		return report.Do(token, func() error {
 			fmt.Println("written:", text)
@@ -21,19 +21,19 @@ func ExampleGuard() {
 	}
 	first, second := placement.Epoch(7), placement.Epoch(9) // lookupclient.Lock.Token, or Activation.Epoch
 	_ = write(first, "draft")
-	_ = write(second, "final") // another process has the lock since
+	_ = write(second, "final") // another process has acquired the lock
 	err := write(first, "draft, again")
 	fmt.Println(err)
 	// Output:
 	// written: draft
 	// written: final
-	// token 7 is stale: 9 was seen
+	// token 7 is stale: the newest token is 9
 }
 
 func TestGuard_Check(t *testing.T) {
 	var g fence.Guard
 	for _, tt := range []struct {
-		token, newest placement.Epoch // newest is what the error tells; zero when there is none
+		token, newest placement.Epoch // newest is the expected StaleError.Newest, or zero for no error
 	}{{5, 0}, {5, 0}, {4, 5}, {6, 0}, {5, 6}, {1, 6}, {1<<64 - 1, 0}, {1<<63 + 1, 1<<64 - 1}} {
 		err := g.Check(tt.token)
 		var stale *fence.StaleError
@@ -52,7 +52,7 @@ func TestGuard_Check(t *testing.T) {
 	}
 }
 
-// What is done with a token never comes after what was done with a larger one.
+// An effect never runs after an effect with a larger token.
 func TestGuard_Do_ConcurrentWriters_NeverGoBack(t *testing.T) {
 	var g fence.Guard
 	var wrote []placement.Epoch // guarded by g

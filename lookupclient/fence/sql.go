@@ -17,26 +17,31 @@ import (
 //go:embed table.sql
 var TableSQL string
 
-// FenceSQL shows a token at a resource. Its text says how it is used; SQL runs it.
+// FenceSQL is the statement that checks a fencing token. Its comments describe how to use it. [SQL]
+// runs it.
 //
 //go:embed fence.sql
 var FenceSQL string
 
-// Execer is the part of *sql.Tx that SQL uses. A *sql.DB has it too, and protects nothing: the effect has to be in the
-// transaction.
+// Execer is the subset of *sql.Tx that [SQL] uses. A *sql.DB also implements it but gives no
+// protection, because the check and the write must be in one transaction.
 type Execer interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 }
 
-// TokenMaxSQL is the largest token that a BIGINT holds. A cluster that was restored less than 32,768 times makes no larger one.
+// TokenMaxSQL is the largest token that fits in a BIGINT. A cluster that has been restored fewer
+// than 32,768 times never issues a larger one.
 const TokenMaxSQL = placement.Epoch(math.MaxInt64)
 
-// SQL shows a token at a resource within a transaction, before its effect. It fails with a *StaleError, which does not tell the
-// newest token, with ErrNoToken, when the token is larger than TokenMaxSQL, and with the errors of the database: roll the
-// transaction back then.
+// SQL checks and records a token for a resource. Call it in the transaction, before the write, and
+// roll back if it returns an error:
+//   - a [*StaleError], without Newest, if the token is stale.
+//   - [ErrNoToken] if the token is zero.
+//   - another error if the token exceeds [TokenMaxSQL] or the database fails.
 //
-// Until the transaction ends others who show a token at the resource wait. A process that is stopped in it makes them wait:
-// have the database end such transactions (PostgreSQL: idle_in_transaction_session_timeout).
+// Other checks for the same resource block until the transaction ends, even if its process is
+// paused. Configure the database to abort such transactions (in PostgreSQL,
+// idle_in_transaction_session_timeout).
 func SQL(ctx context.Context, tx Execer, resource string, token placement.Epoch) error {
 	if token == 0 {
 		return ErrNoToken

@@ -11,7 +11,8 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// database answers one statement. What the statements do in real databases the module in drivers shows.
+// database is a fake that responds to one statement. The drivers module tests the statements
+// against real databases.
 type database struct {
 	rows  int64
 	err   error
@@ -71,7 +72,8 @@ func TestRedis_Outcomes(t *testing.T) {
 	if err != nil || reply != "OK" {
 		t.Fatalf("%v, %v", reply, err)
 	}
-	// Its own return comes first. A script without one has a reply all the same: clients take none for an error.
+	// The script's own return takes precedence. A script without one still replies OK, because
+	// clients treat a nil reply as an error.
 	if script != fence.FenceLua+"\ndo\n"+set.Text+"\nend\nreturn redis.status_reply('OK')" || len(keys) != 2 || keys[0] != "{report}:fence" || len(args) != 2 || args[0] != "01152921504606846976" {
 		t.Errorf("%q %q %q", script, keys, args)
 	}
@@ -80,7 +82,8 @@ func TestRedis_Outcomes(t *testing.T) {
 	if _, err := fence.Redis(ctx, eval, "{report}:fence", 7, set); !errors.As(err, &stale) || stale.Newest != 1<<64-1 || stale.Token != 7 {
 		t.Errorf("stale: %v", err)
 	}
-	for _, text := range []string{"connection lost", "STALE 100000000000000000000", "STALE version of the report", "STALE 9"} { // the last two are the script's own
+	// the last two come from the caller's script
+	for _, text := range []string{"connection lost", "STALE 100000000000000000000", "STALE version of the report", "STALE 9"} {
 		fails = errors.New(text)
 		if _, err := fence.Redis(ctx, eval, "{report}:fence", 7, set); !errors.Is(err, fails) || errors.As(err, &stale) {
 			t.Errorf("fails with %q: %v", text, err)

@@ -14,21 +14,22 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// ServersMax is the largest number of servers.
+// ServersMax is the maximum number of servers.
 const ServersMax = 7
 
-// Config says what there is when a cluster starts. The zero value of a field is its default.
+// Config describes the initial cluster. A zero field selects its default.
 type Config struct {
-	// Servers is how many servers there are. Default 3; 1 to ServersMax.
+	// Servers is the number of servers, from 1 to [ServersMax]. The default is 3.
 	Servers int
-	// Members join one after the other. Address and Now need not be given.
+	// Members join in order. Their Address and Now fields are optional.
 	Members []lookupclient.MemberConfig
-	// MemberTTL is how long a member's lease lasts. Default raftnode.MemberTTLDefault; at least a second.
+	// MemberTTL is the duration of a member's lease, at least one second. The default is
+	// [raftnode.MemberTTLDefault].
 	MemberTTL time.Duration
 }
 
-// Cluster is a running cluster. Its methods are called by one goroutine, but for Now, and end the test when what they do does not
-// work. Everything ends with the test.
+// Cluster is a running test cluster. Its methods fail the test on error and, except for Now, are
+// not safe for concurrent use. The cluster shuts down when the test ends.
 type Cluster struct {
 	t       testing.TB
 	begin   time.Time
@@ -40,20 +41,22 @@ type Cluster struct {
 	closed  sync.Once
 
 	hosts  []string
-	cut    map[[2]string]bool // by the names in order
+	cut    map[[2]string]bool // keyed by the sorted pair of host names
 	paused map[string]bool
 }
 
-// Start starts a cluster, and waits until it has a leader and the members have joined. It ends with the test.
+// Start starts a cluster and waits until it has a leader and the members have joined. The cluster
+// shuts down when the test ends.
 func Start(t testing.TB, c Config) *Cluster {
 	t.Helper()
 	if c.Servers == 0 {
 		c.Servers = 3
 	}
 	if c.Servers < 1 || c.Servers > ServersMax {
-		t.Fatalf("lookuptest: Servers %d: 1 to %d is allowed", c.Servers, ServersMax)
+		t.Fatalf("lookuptest: invalid Servers %d: must be between 1 and %d", c.Servers, ServersMax)
 	}
-	// Instants are small, and later than zero. Adding keeps what the clock is read by.
+	// Start the clock an hour ago so that instants are small and positive. Add preserves the
+	// monotonic clock reading.
 	x := &Cluster{t: t, begin: time.Now().Add(-time.Hour), members: map[string]*lookupclient.Member{}, cut: map[[2]string]bool{}, paused: map[string]bool{}}
 	x.servers = raftnodetest.NewCluster(t, c.Servers, func(config *raftnode.Config) {
 		config.Seams.Now = func() lease.Instant { return lease.Instant(x.Now()) }
@@ -70,7 +73,7 @@ func Start(t testing.TB, c Config) *Cluster {
 	return x
 }
 
-// close ends members, clients and servers.
+// close closes the members, clients and servers.
 func (c *Cluster) close() {
 	c.closed.Do(func() {
 		c.Heal()
@@ -84,10 +87,10 @@ func (c *Cluster) close() {
 	})
 }
 
-// Now is the cluster's clock. It is safe for concurrent use.
+// Now reads the cluster's clock. It is safe for concurrent use.
 func (c *Cluster) Now() time.Duration { return time.Since(c.begin) }
 
-// Servers are the names of all servers.
+// Servers returns the names of all servers.
 func (c *Cluster) Servers() (names []string) {
 	for _, s := range c.servers.Servers {
 		names = append(names, s.Name)
@@ -95,7 +98,7 @@ func (c *Cluster) Servers() (names []string) {
 	return names
 }
 
-// Config is what a client is opened with that knows all servers and is on the host of the given name.
+// Config returns the configuration for a client on the named host. It lists all servers.
 func (c *Cluster) Config(host string) lookupclient.Config {
 	config := lookupclient.Config{Dial: c.dial(host)}
 	for _, s := range c.servers.Servers {
@@ -104,16 +107,16 @@ func (c *Cluster) Config(host string) lookupclient.Config {
 	return config
 }
 
-// dial makes connections from a host, which is new or not.
+// dial returns the dial function of a host, adding the host if it is new.
 func (c *Cluster) dial(host string) func(context.Context, string) (net.Conn, error) {
 	if !slices.Contains(c.hosts, host) {
 		c.hosts = append(c.hosts, host)
-		c.apply()
+		c.applyFaults()
 	}
 	return c.servers.Network.Host(host).Dial
 }
 
-// Client returns a client on the host "client", always the same one. The cluster closes it.
+// Client returns the shared client on the host "client". The cluster closes it.
 func (c *Cluster) Client() *lookupclient.Client {
 	if c.client == nil {
 		c.client = c.NewClient("client")
@@ -121,7 +124,7 @@ func (c *Cluster) Client() *lookupclient.Client {
 	return c.client
 }
 
-// NewClient returns another client, on the host of the given name. The cluster closes it.
+// NewClient returns a new client on the named host. The cluster closes it.
 func (c *Cluster) NewClient(host string) *lookupclient.Client {
 	c.t.Helper()
 	x, err := lookupclient.Open(c.Config(host))
@@ -132,10 +135,11 @@ func (c *Cluster) NewClient(host string) *lookupclient.Client {
 	return x
 }
 
-// patience bounds what the cluster waits for.
-const patience = time.Minute
+// waitTimeout bounds every wait in this package.
+const waitTimeout = time.Minute
 
-// Join joins a member, on a host of its name, and waits until it has. Address and Now need not be given. The cluster closes it.
+// Join adds a member on a host of the same name and waits until it has joined. Address and Now are
+// optional. The cluster closes the member.
 func (c *Cluster) Join(config lookupclient.MemberConfig) *lookupclient.Member {
 	c.t.Helper()
 	name := string(config.Name)
@@ -145,7 +149,7 @@ func (c *Cluster) Join(config lookupclient.MemberConfig) *lookupclient.Member {
 	if config.Now == nil {
 		config.Now = c.Now
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	m, err := c.NewClient(name).Join(ctx, config)
 	if err != nil {
@@ -158,10 +162,10 @@ func (c *Cluster) Join(config lookupclient.MemberConfig) *lookupclient.Member {
 	return m
 }
 
-// Member returns a member that joined; nil when there is none of that name.
+// Member returns the named member, or nil if there is none.
 func (c *Cluster) Member(name string) *lookupclient.Member { return c.members[name] }
 
-// server returns a server by its name.
+// server returns the named server, or fails the test.
 func (c *Cluster) server(name string) *raftnodetest.Server {
 	c.t.Helper()
 	for _, s := range c.servers.Servers {
@@ -169,20 +173,20 @@ func (c *Cluster) server(name string) *raftnodetest.Server {
 			return s
 		}
 	}
-	c.t.Fatalf("lookuptest: %q is no server: there are %v", name, c.Servers())
+	c.t.Fatalf("lookuptest: unknown server %q: must be one of %v", name, c.Servers())
 	return nil
 }
 
-// WaitLeader waits for a server that leads, of those that run and are not paused, and returns its name.
+// WaitLeader waits until a running, unpaused server is the leader, and returns its name.
 func (c *Cluster) WaitLeader() string {
 	c.t.Helper()
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		for _, s := range c.servers.Servers {
 			if s.Node != nil && !c.paused[s.Name] && s.Node.Leads() {
 				return s.Name
 			}
 		}
 	}
-	c.t.Fatalf("lookuptest: no server leads after %v", patience)
+	c.t.Fatalf("lookuptest: no leader after %v", waitTimeout)
 	return ""
 }

@@ -15,7 +15,8 @@ import (
 
 var cart = placement.Identity{Kind: "cart", Key: "42"}
 
-// carts is a member that hosts carts, and tells of each that it begins.
+// carts returns the configuration of a member that hosts carts and sends each new activation to
+// began.
 func carts(name string, began chan<- *lookupclient.Activation) lookupclient.MemberConfig {
 	return lookupclient.MemberConfig{Name: placement.MemberID(name), Kinds: map[string]lookupclient.Kind{"cart": {Run: func(a *lookupclient.Activation) {
 		began <- a
@@ -29,7 +30,7 @@ func within(t testing.TB) context.Context {
 	return ctx
 }
 
-// place has the cart placed, and returns the owner's activation.
+// place places the cart and returns the owner's activation.
 func place(t testing.TB, c *lookuptest.Cluster, began <-chan *lookupclient.Activation) *lookupclient.Activation {
 	t.Helper()
 	p, created, err := c.Client().Place(within(t), cart)
@@ -43,7 +44,7 @@ func place(t testing.TB, c *lookuptest.Cluster, began <-chan *lookupclient.Activ
 	return a
 }
 
-// A cluster of servers and members works in plain time: as many servers as wanted, a leader that is killed, a server that comes back.
+// In real time, a cluster survives the loss of its leader, and a restarted server rejoins.
 func TestCluster_PlainTime_LeaderKilled(t *testing.T) {
 	began := make(chan *lookupclient.Activation, 10)
 	c := lookuptest.Start(t, lookuptest.Config{Members: []lookupclient.MemberConfig{carts("shop-1", began)}})
@@ -64,7 +65,7 @@ func TestCluster_PlainTime_LeaderKilled(t *testing.T) {
 	c.Restart(leader)
 	for _, s := range c.Servers() {
 		if s != leader && s != c.WaitLeader() {
-			c.Kill(s) // the one that came back is needed now
+			c.Kill(s) // the majority now needs the restarted server
 			break
 		}
 	}
@@ -78,7 +79,7 @@ func bubble(t *testing.T, f func(t *testing.T)) {
 	synctest.Test(t, f)
 }
 
-// A member that is cut off ends its activations by its own clock, before another one gets them.
+// A partitioned member stops its activations by its own clock before another member gets them.
 func TestCluster_CutMember_FencesItself(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		began := make(chan *lookupclient.Activation, 10)
@@ -105,7 +106,7 @@ func TestCluster_CutMember_FencesItself(t *testing.T) {
 	})
 }
 
-// A leader that is paused is followed by another one, and goes on as a follower.
+// A paused leader is replaced and resumes as a follower.
 func TestCluster_PauseLeader_AnotherLeads(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		began := make(chan *lookupclient.Activation, 10)
@@ -124,7 +125,8 @@ func TestCluster_PauseLeader_AnotherLeads(t *testing.T) {
 	})
 }
 
-// Two of three servers that cannot reach each other make no difference while both reach the leader; all three cut makes one.
+// A partition between two followers has no effect while both reach the leader. With all three links
+// cut, there is no majority.
 func TestCluster_Cut_NoMajorityUntilHeal(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := lookuptest.Start(t, lookuptest.Config{})
@@ -137,7 +139,7 @@ func TestCluster_Cut_NoMajorityUntilHeal(t *testing.T) {
 		if !errors.Is(err, lookupclient.ErrUnavailable) {
 			t.Errorf("without a majority: %v", err)
 		}
-		c.Kill("s1") // faults stay through the death of a server
+		c.Kill("s1") // faults persist across a server's restart
 		c.Restart("s1")
 		ctx, cancel = context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
@@ -151,7 +153,7 @@ func TestCluster_Cut_NoMajorityUntilHeal(t *testing.T) {
 	})
 }
 
-// An operator expires a member: its activation ends, and it joins again as another incarnation.
+// An expired member stops its activation and rejoins as a new incarnation.
 func TestCluster_ExpireMember_JoinsAgain(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		began := make(chan *lookupclient.Activation, 10)
@@ -170,7 +172,8 @@ func TestCluster_ExpireMember_JoinsAgain(t *testing.T) {
 	})
 }
 
-// Sessions have the cluster's clock: a client that is cut off loses its lock before another one gets it.
+// Sessions use the cluster's clock: a partitioned client loses its lock before another client
+// acquires it.
 func TestCluster_ClientCutOff_LosesItsLock(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := lookuptest.Start(t, lookuptest.Config{})
@@ -197,7 +200,7 @@ func TestCluster_ClientCutOff_LosesItsLock(t *testing.T) {
 	})
 }
 
-// What does not work ends the test, and says why.
+// Invalid configurations and calls fail with an explanation.
 func TestOpen_Failures(t *testing.T) {
 	for _, config := range []lookuptest.Config{
 		{Servers: 8}, {Servers: -1}, {Servers: 1, MemberTTL: time.Millisecond}, {Servers: 1, Members: []lookupclient.MemberConfig{{Name: "a b"}}},
@@ -215,8 +218,8 @@ func TestOpen_Failures(t *testing.T) {
 	} {
 		func() {
 			defer func() {
-				if why, ok := recover().(error); !ok || !strings.Contains(why.Error(), "there are [s1") {
-					t.Errorf("%s: %v", name, why)
+				if r, ok := recover().(error); !ok || !strings.Contains(r.Error(), "must be one of [s1]") {
+					t.Errorf("%s: %v", name, r)
 				}
 			}()
 			f()

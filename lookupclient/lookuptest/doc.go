@@ -1,28 +1,29 @@
-// Package lookuptest runs a berth cluster within the process of a test, with faults on demand. It is for tests of programs that use
-// lookupclient.
+// Package lookuptest runs a berth cluster inside a test process and injects faults on demand. Use
+// it to test programs that use lookupclient.
 //
 //	func TestCart(t *testing.T) {
 //		c := lookuptest.Start(t, lookuptest.Config{Members: []lookupclient.MemberConfig{
 //			{Name: "shop-1", Kinds: map[string]lookupclient.Kind{"cart": {Run: runCart}}},
 //		}})
 //		p, _, err := c.Client().Place(ctx, placement.Identity{Kind: "cart", Key: "42"})
-//		c.CutMember("shop-1") // its activations end by its own clock; then the cart can be placed elsewhere
+//		c.CutMember("shop-1") // its lease expires; then the cart can be placed elsewhere
 //		c.Kill(c.WaitLeader())
 //		…
 //	}
 //
-// The servers are real ones, with Raft and data directories, on a network in memory. The hosts of that network are the servers (s1,
-// s2 …), the clients, and the members by their names. A test can cut and heal the links between hosts, and kill a server and start it
-// again on its data.
+// The servers are real, with Raft and data directories, and run on an in-memory network. Each
+// server (s1, s2, …), client and member is a named host on that network. A test can partition and
+// reconnect hosts, and kill a server and restart it from its data directory.
 //
 // Because the servers are real, a module that imports this package must stay on
 // github.com/hashicorp/raft-boltdb/v2 v2.3.0. Package raftnode explains why v2.3.1 does not build.
 //
 // # Virtual time
 //
-// Within a bubble of testing/synctest the same cluster runs in virtual time: a test that waits an hour for a lease to run out is done
-// at once. Start the cluster within the bubble, and have everything use its clock: give [Cluster.Now] to SessionConfig.Now,
-// MemberConfig.Now and contract.Config.Now. Members that this package joins have it already.
+// Inside a testing/synctest bubble the cluster runs in virtual time, so waiting an hour for a lease
+// to expire takes almost no real time. Start the cluster inside the bubble, and pass [Cluster.Now]
+// as SessionConfig.Now, MemberConfig.Now and contract.Config.Now. Members that this package adds
+// use it by default.
 //
 //	synctest.Test(t, func(t *testing.T) {
 //		c := lookuptest.Start(t, lookuptest.Config{})
@@ -30,5 +31,6 @@
 //		…
 //	})
 //
-// These tests do not show how fast disks and networks are, nor what happens when a process is really stopped. For that, use berth dev.
+// The package does not model disk or network latency, or a process that is really stopped. Use
+// berth dev to test those.
 package lookuptest

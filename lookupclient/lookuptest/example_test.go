@@ -12,7 +12,8 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// A cluster with one member that hosts carts. A test calls Start(t, …), and has nothing to close.
+// This example runs a cluster with one member that hosts carts. A test would call Start(t, …) and
+// need not close the cluster.
 func Example() {
 	c, err := lookuptest.Open(lookuptest.Config{Members: []lookupclient.MemberConfig{
 		{Name: "shop-1", Kinds: map[string]lookupclient.Kind{"cart": {Run: func(a *lookupclient.Activation) { <-a.Context().Done() }}}},
@@ -29,7 +30,7 @@ func Example() {
 	}
 	fmt.Println(placed.Member, "owns", cart)
 
-	c.Kill(c.WaitLeader()) // the process of the leader dies
+	c.Kill(c.WaitLeader()) // crash the leader
 	found, err := c.Client().Lookup(ctx, cart)
 	if err != nil {
 		log.Fatal(err)
@@ -40,7 +41,7 @@ func Example() {
 	// still so: shop-1 true
 }
 
-// A member that is cut off ends its activations by its own clock.
+// A partitioned member stops its activations when its lease expires.
 func ExampleCluster_CutMember() {
 	began, ended := make(chan bool, 1), make(chan error, 1)
 	c, err := lookuptest.Open(lookuptest.Config{Servers: 1, MemberTTL: time.Second, Members: []lookupclient.MemberConfig{
@@ -64,7 +65,8 @@ func ExampleCluster_CutMember() {
 	// the lease ran out
 }
 
-// Without a majority of servers nothing is decided, and the client says so.
+// Without a majority of servers nothing can be committed, and the client reports that the cluster
+// is unavailable.
 func ExampleCluster_Cut() {
 	c, err := lookuptest.Open(lookuptest.Config{Servers: 3})
 	if err != nil {

@@ -10,50 +10,52 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// Kill ends a server as the end of its process would: connections break at once, and nobody is told. What it has on its disk
-// stays. Killing one that does not run does nothing.
+// Kill simulates a crash of a server's process. Its connections break immediately, without a
+// graceful shutdown, and its data directory is kept. Kill does nothing if the server is not
+// running.
 func (c *Cluster) Kill(server string) {
 	c.t.Helper()
 	if s := c.server(server); s.Node != nil {
 		s.Kill()
-		c.apply() // a server that is killed is cut off, and then healed
+		c.applyFaults() // s.Kill cuts and then heals the server's links, so restore the faults
 	}
 }
 
-// Restart starts a server on its disk, killed or not.
+// Restart starts a server from its data directory, killing it first if it is running.
 func (c *Cluster) Restart(server string) {
 	c.t.Helper()
 	c.Kill(server)
 	c.server(server).Start()
 }
 
-// Pause makes a server, a client's host or a member as if its process were stopped, seen from everybody else: it neither hears nor
-// is heard, and connections stay. What runs in it goes on, and its clock does.
+// Pause makes a server, client host or member look like a stopped process to all other hosts. It
+// neither sends nor receives, but its connections stay open. Its goroutines and clock keep running.
 func (c *Cluster) Pause(host string) {
 	c.t.Helper()
-	c.known(host)
+	c.requireHosts(host)
 	c.paused[host] = true
-	c.apply()
+	c.applyFaults()
 }
 
-// Resume ends a Pause.
+// Resume undoes [Cluster.Pause].
 func (c *Cluster) Resume(host string) {
 	c.t.Helper()
-	c.known(host)
+	c.requireHosts(host)
 	delete(c.paused, host)
-	c.apply()
+	c.applyFaults()
 }
 
-// Cut cuts the links between two hosts, both ways: servers, clients' hosts or members. Bytes on their way are not lost, but wait,
-// as with TCP.
+// Cut partitions two hosts (servers, client hosts or members) in both directions. As with TCP, data
+// in flight is delayed, not lost.
 func (c *Cluster) Cut(a, b string) {
 	c.t.Helper()
-	c.known(a, b)
+	c.requireHosts(a, b)
 	c.cut[pair(a, b)] = true
-	c.apply()
+	c.applyFaults()
 }
 
-// CutMember cuts a member off from all servers. It ends its activations by its own clock.
+// CutMember partitions a member from all servers. The member stops its activations when its lease
+// expires.
 func (c *Cluster) CutMember(name string) {
 	c.t.Helper()
 	for _, s := range c.Servers() {
@@ -61,29 +63,30 @@ func (c *Cluster) CutMember(name string) {
 	}
 }
 
-// HealMember ends CutMember.
+// HealMember undoes [Cluster.CutMember].
 func (c *Cluster) HealMember(name string) {
 	c.t.Helper()
-	c.known(name)
+	c.requireHosts(name)
 	for _, s := range c.Servers() {
 		delete(c.cut, pair(name, s))
 	}
-	c.apply()
+	c.applyFaults()
 }
 
-// Heal ends every Cut and every Pause.
+// Heal undoes every Cut and Pause.
 func (c *Cluster) Heal() {
 	clear(c.cut)
 	clear(c.paused)
-	c.apply()
+	c.applyFaults()
 }
 
-// ExpireMember has the cluster end a member's incarnation, as an operator does, and waits until it has: when the member let go, or its
-// lease is over. The member joins again as another one unless it is cut off.
+// ExpireMember ends a member's incarnation, as an operator would. It waits until the member has
+// stopped or its lease has expired. Unless it is partitioned, the member rejoins as a new
+// incarnation.
 func (c *Cluster) ExpireMember(name string) {
 	c.t.Helper()
-	c.known(name)
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	c.requireHosts(name)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	api := apiv1.NewMembersClient(c.Client().Conn())
 	req := &apiv1.ExpireMemberRequest{Name: name, Wait: durationpb.New(time.Second)}
@@ -99,21 +102,21 @@ func (c *Cluster) ExpireMember(name string) {
 	}
 }
 
-// known ends the test when there is no such host.
-func (c *Cluster) known(hosts ...string) {
+// requireHosts fails the test if any of the hosts does not exist.
+func (c *Cluster) requireHosts(hosts ...string) {
 	c.t.Helper()
 	for _, h := range hosts {
 		if !slices.Contains(c.hosts, h) {
-			c.t.Fatalf("lookuptest: there is no host %q: there are %v", h, c.hosts)
+			c.t.Fatalf("lookuptest: unknown host %q: must be one of %v", h, c.hosts)
 		}
 	}
 }
 
-// pair is the two names in order.
+// pair returns the two names, sorted.
 func pair(a, b string) [2]string { return [2]string{min(a, b), max(a, b)} }
 
-// apply makes the links as they should be.
-func (c *Cluster) apply() {
+// applyFaults updates every network link to match c.cut and c.paused.
+func (c *Cluster) applyFaults() {
 	for _, a := range c.hosts {
 		for _, b := range c.hosts {
 			if a != b {

@@ -8,37 +8,37 @@ import (
 	"testing"
 )
 
-// Open is Start for what is no test, an example for instance. Close ends the cluster. What would end a test makes Open fail, and other
-// methods panic.
+// Open is like [Start] for use outside a test, such as in an example. Call [Cluster.Close] to shut
+// the cluster down. Where a test would fail, Open returns an error and the cluster's methods panic.
 func Open(config Config) (c *Cluster, err error) {
 	s := &standalone{}
 	defer func() {
-		if why := recover(); why != nil {
-			f, ok := why.(failure)
+		if r := recover(); r != nil {
+			f, ok := r.(failure)
 			if !ok {
-				panic(why)
+				panic(r)
 			}
-			c, err = nil, errors.Join(f, s.end())
+			c, err = nil, errors.Join(f, s.cleanUp())
 		}
 	}()
 	return Start(s, config), nil
 }
 
-// Close ends a cluster that Open started.
+// Close shuts down a cluster that [Open] started.
 func (c *Cluster) Close() error {
 	if s, ok := c.t.(*standalone); ok {
-		return s.end()
+		return s.cleanUp()
 	}
 	c.close()
 	return nil
 }
 
-// failure is what would end a test.
+// failure is the panic value that replaces a fatal test failure.
 type failure string
 
 func (f failure) Error() string { return string(f) }
 
-// standalone takes the place of a test.
+// standalone implements the parts of testing.TB that a cluster needs outside a test.
 type standalone struct {
 	testing.TB
 	cleanups []func()
@@ -65,8 +65,9 @@ func (s *standalone) Errorf(format string, args ...any) {
 	s.errs = append(s.errs, fmt.Errorf(format, args...))
 }
 
-// end is what ends a test.
-func (s *standalone) end() error {
+// cleanUp runs the cleanup functions, removes the temporary directories, and returns all recorded
+// errors.
+func (s *standalone) cleanUp() error {
 	for _, f := range slices.Backward(s.cleanups) {
 		f()
 	}

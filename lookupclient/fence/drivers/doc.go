@@ -1,3 +1,4 @@
-// Package drivers has only tests. They run the SQL and the Lua script of package fence in real databases: in SQLite, and in a
-// PostgreSQL and a Redis that the tests start, in a directory and on sockets of their own.
+// Package drivers contains only tests. They run the SQL statements and the Lua script of package
+// fence against real databases: SQLite, and private PostgreSQL and Redis servers that the tests
+// start in a temporary directory and reach over Unix sockets.
 package drivers

@@ -16,10 +16,10 @@ import (
 	"testing"
 )
 
-// A token that is smaller than one before is refused; an equal one is taken as often as it comes.
+// A token smaller than an earlier one is rejected. An equal token is accepted any number of times.
 func TestFence_StaleAndEqualTokens(t *testing.T) {
 	each(t, func(t *testing.T, s store, _ string) {
-		const large = math.MaxInt64 // 2^53, where numbers of Lua end, is smaller
+		const large = math.MaxInt64 // larger than 2^53, the limit of exact integers in Lua
 		for _, tt := range []struct {
 			token uint64
 			want  error
@@ -35,7 +35,8 @@ func TestFence_StaleAndEqualTokens(t *testing.T) {
 	})
 }
 
-// Eight writers write at once with tokens that grow: what is written never goes back. Without the guard it does.
+// With eight concurrent writers and increasing tokens, the written tokens never decrease. Without
+// the guard they do.
 func TestFence_ConcurrentWriters_NeverGoBack(t *testing.T) {
 	each(t, func(t *testing.T, s store, _ string) {
 		for _, guarded := range []bool{true, false} {
@@ -75,8 +76,9 @@ func TestFence_ConcurrentWriters_NeverGoBack(t *testing.T) {
 	})
 }
 
-// A process is stopped after it has looked at its lock, and before it writes; meanwhile another has the lock and writes. The
-// first one's write is refused when it goes on. Without the guard it is what stays.
+// A process is stopped between checking its lock and writing, and another process acquires the lock
+// and writes. The first write is rejected when the process resumes. Without the guard it overwrites
+// the second.
 func TestFence_ProcessStoppedBeforeItsWrite_IsRefused(t *testing.T) {
 	const rounds = 10
 	each(t, func(t *testing.T, s store, where string) {
@@ -104,8 +106,8 @@ func TestFence_ProcessStoppedBeforeItsWrite_IsRefused(t *testing.T) {
 	})
 }
 
-// stopped runs a writer that stops itself right before each of its writes, and calls meanwhile while it is stopped. It returns
-// what the writer said.
+// stopped runs a writer that stops itself before each write, and calls meanwhile while it is
+// stopped. It returns the writer's output.
 func stopped(t *testing.T, where string, guarded bool, rounds uint64, meanwhile func(round uint64)) string {
 	t.Helper()
 	c := exec.Command(os.Args[0])
@@ -139,7 +141,7 @@ func stopped(t *testing.T, where string, guarded bool, rounds uint64, meanwhile 
 	return said.String()
 }
 
-// writer is the process that is stopped.
+// writer is the main function of the process that stops itself.
 func writer(where string) {
 	runtime.LockOSThread()
 	s, err := open(where)
@@ -149,7 +151,8 @@ func writer(where string) {
 	var rounds uint64
 	fmt.Sscan(os.Getenv("FENCE_ROUNDS"), &rounds)
 	for round := range rounds {
-		// Here it has looked at its lock. The signal is for this thread, or another one would be stopped first.
+		// A real writer would have checked its lock here. Signal this thread, or it could keep
+		// running while another thread is stopped first.
 		if err := syscall.Tgkill(os.Getpid(), syscall.Gettid(), syscall.SIGSTOP); err != nil {
 			panic(err)
 		}

@@ -1,5 +1,5 @@
-// The check of the texts of package fence in real databases. It is a module of its own so that whoever imports berth does not
-// carry their drivers.
+// Tests of package fence against real databases. They are a separate module so that programs which
+// import berth do not depend on the database drivers.
 module github.com/berth/berth/lookupclient/fence/drivers
 
 go 1.26.0

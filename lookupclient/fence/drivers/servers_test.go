@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// places says where each database is.
+// places maps each database name to its path.
 var places = map[string]string{}
 
 func TestMain(m *testing.M) {
@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// withServers starts a PostgreSQL and a Redis for the tests, and ends them.
+// withServers starts PostgreSQL and Redis, calls run, and stops them.
 func withServers(run func() int) (code int, err error) {
 	dir, err := os.MkdirTemp("", "fence-")
 	if err != nil {
@@ -62,7 +62,7 @@ func withServers(run func() int) (code int, err error) {
 	return run(), nil
 }
 
-// start starts a process that ends with the tests. stop ends it and waits.
+// start starts a process that exits with the test binary. stop terminates it and waits.
 func start(c *exec.Cmd) (stop func(), err error) {
 	var out strings.Builder
 	c.Stdout, c.Stderr = &out, &out
@@ -79,7 +79,8 @@ func start(c *exec.Cmd) (stop func(), err error) {
 	}, nil
 }
 
-// startPostgres makes a database in dir and starts it there, with a socket alone. It does not run as root.
+// startPostgres creates a database in dir and starts it as a non-root user, listening only on a
+// Unix socket.
 func startPostgres(dir string) (stop func(), err error) {
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	initdb, err := exec.LookPath("initdb")
@@ -116,8 +117,8 @@ func startPostgres(dir string) (stop func(), err error) {
 	return start(c)
 }
 
-// answers waits until a database does, half a minute at most. It starts in a process of its own, so there is nothing else to wait
-// for.
+// answers polls a database for up to 30 s until it responds. It runs in another process, so there
+// is no event to wait for.
 func answers(name string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()

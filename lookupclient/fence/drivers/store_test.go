@@ -16,7 +16,7 @@ import (
 	"modernc.org/sqlite"
 )
 
-// The texts that are checked.
+// text returns the SQL or Lua source under test.
 func text(name string) string {
 	b, err := os.ReadFile(filepath.Join("..", name))
 	if err != nil {
@@ -27,21 +27,21 @@ func text(name string) string {
 
 var errStale = errors.New("stale")
 
-// store is a resource in a database: a value, and a journal of who wrote it.
+// store is a resource in a database, with a journal of the tokens that wrote to it.
 type store interface {
-	// write writes with a token. Unless guarded, nobody looks at it. It fails with errStale.
+	// write writes with a token. If guarded, it checks the token and may return errStale.
 	write(ctx context.Context, token uint64, guarded bool) error
-	// journal are the tokens in the order of the writes; the last one is the value's.
+	// journal returns the tokens in write order.
 	journal(ctx context.Context) ([]uint64, error)
-	// reset makes it new.
+	// reset restores the initial state.
 	reset(ctx context.Context) error
 }
 
-// sqlStore is one in an SQL database.
+// sqlStore is a store in an SQL database.
 type sqlStore struct {
 	db     *sql.DB
 	create []string
-	again  func(error) bool // the database asks for the transaction to be tried again
+	again  func(error) bool // reports whether the transaction should be retried
 }
 
 func (s *sqlStore) reset(ctx context.Context) error {
@@ -112,8 +112,8 @@ func openSQLite(path string) (store, error) {
 	}}, nil
 }
 
-// openPostgres opens a database over a socket in dir. The journal's order is that of the commits, since a guarded write has
-// the row of its resource until it commits.
+// openPostgres connects through a Unix socket in dir. The journal is in commit order, because a
+// guarded write locks its resource's row until it commits.
 func openPostgres(dir string) (store, error) {
 	db, err := sql.Open("postgres", "host="+dir+" user=fence dbname=postgres sslmode=disable")
 	if err != nil {
@@ -125,7 +125,7 @@ func openPostgres(dir string) (store, error) {
 	}}, nil
 }
 
-// redisStore is one in Redis.
+// redisStore is a store in Redis.
 type redisStore struct{ client *redis.Client }
 
 func openRedis(socket string) store {
@@ -135,7 +135,8 @@ func openRedis(socket string) store {
 func (s *redisStore) reset(ctx context.Context) error { return s.client.FlushAll(ctx).Err() }
 
 func (s *redisStore) write(ctx context.Context, token uint64, guarded bool) error {
-	script := "do\nredis.call('RPUSH', KEYS[2], ARGV[2])\nend\nreturn redis.status_reply('OK')" // as fence.Redis has a script that returns nothing
+	// as fence.Redis wraps a script that returns nothing
+	script := "do\nredis.call('RPUSH', KEYS[2], ARGV[2])\nend\nreturn redis.status_reply('OK')"
 	if guarded {
 		script = text("fence.lua") + "\n" + script
 	}
@@ -151,7 +152,7 @@ func (s *redisStore) journal(ctx context.Context) (tokens []uint64, err error) {
 	return tokens, err
 }
 
-// open opens a store of which where is a name and a place.
+// open opens a store. where has the form name=path.
 func open(where string) (store, error) {
 	name, place, _ := strings.Cut(where, "=")
 	switch name {
@@ -165,7 +166,7 @@ func open(where string) (store, error) {
 	return nil, fmt.Errorf("%q is no store", where)
 }
 
-// each runs a test in every database.
+// each runs a test against every database.
 func each(t *testing.T, f func(t *testing.T, s store, where string)) {
 	for _, name := range []string{"sqlite", "postgres", "redis"} {
 		t.Run(name, func(t *testing.T) {
