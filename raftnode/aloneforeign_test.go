@@ -10,8 +10,8 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// A cluster is made smaller, until one server is left, which leads and needs nobody's answer for that. It is not to end when another cluster has its servers
-// at the addresses of those that were removed, which are still in its --join.
+// A cluster shrinks to one server, which leads without hearing from any peer. It must keep running
+// when another cluster takes over the removed servers' addresses, which are still in its --join.
 func TestNode_LastServerLeads_RemovedOnesAddressesAreAnotherClusters_GoesOn(t *testing.T) {
 	var first string
 	bubble(t, 3, func(c *raftnode.Config) {
@@ -25,7 +25,7 @@ func TestNode_LastServerLeads_RemovedOnesAddressesAreAnotherClusters_GoesOn(t *t
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
 		agree(t, c, 3)
-		time.Sleep(5 * time.Second) // the cluster knows where all are
+		time.Sleep(5 * time.Second) // all servers have registered
 		l := c.Leader(nil)
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -52,7 +52,8 @@ func TestNode_LastServerLeads_RemovedOnesAddressesAreAnotherClusters_GoesOn(t *t
 	})
 }
 
-// A cluster has one server, and never had another. An address that was meant for the next one becomes another cluster's.
+// A cluster has only ever had one server. Another cluster takes over a --join address that was
+// reserved for its second server.
 func TestNode_OnlyServerLeads_JoinHasAnotherClustersAddress_GoesOn(t *testing.T) {
 	bubble(t, 1, func(c *raftnode.Config) {
 		if c.Expect = 1; c.Name == "x" {

@@ -11,8 +11,9 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// Two clusters that have nothing to do with each other. One has a single server, which has been in use for long. A machine of the other one is lost, and
-// the single server is given its address, as happens to pods; both servers have the name that the same manifest gives them.
+// There are two unrelated clusters. One has a single server that has long been in use. The other
+// loses a machine, and its address is reassigned to that single server, as happens with pods. Both
+// servers have the same name, because they come from the same manifest.
 func TestNode_AnotherClustersAddressIsReused_ServerInUseGoesOn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")

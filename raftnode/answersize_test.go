@@ -12,7 +12,7 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// What members say of themselves may be more than the 4 MiB that gRPC lets in unless it is told otherwise.
+// The list of members may exceed gRPC's default message limit of 4 MiB.
 func TestMembers_SayMuch_AreListedByEveryServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")

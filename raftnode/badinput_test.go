@@ -28,7 +28,7 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// noise is n bytes that mean nothing.
+// noise returns n pseudorandom bytes.
 func noise(n int) []byte {
 	r := rand.New(rand.NewPCG(1, 2))
 	b := make([]byte, n)
@@ -38,13 +38,13 @@ func noise(n int) []byte {
 	return b
 }
 
-// clientHello is the beginning of a TLS connection.
+// clientHello is the start of a TLS handshake.
 var clientHello = append([]byte("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"), noise(506)...)
 
 const http2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
-// send connects to an address, sends bytes and nothing more, and waits until the other end has closed the connection,
-// for at most an hour. It returns what came back and how long it took.
+// send connects to an address, sends b, and waits up to an hour for the server to close the
+// connection. It returns the reply and the time taken.
 func send(t *testing.T, c *raftnodetest.Cluster, address string, b []byte) (reply []byte, took time.Duration, err error) {
 	t.Helper()
 	conn, err := c.Network.Host("client").Dial(context.Background(), address)
@@ -57,7 +57,7 @@ func send(t *testing.T, c *raftnodetest.Cluster, address string, b []byte) (repl
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	defer conn.Close()
-	writing.Go(func() { _, _ = conn.Write(b) }) // as far as the other end reads
+	writing.Go(func() { _, _ = conn.Write(b) }) // the server may not read all of it
 	reply, err = io.ReadAll(conn)
 	took = time.Since(begin)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -66,14 +66,14 @@ func send(t *testing.T, c *raftnodetest.Cluster, address string, b []byte) (repl
 	return reply, took, nil
 }
 
-// allocated is how many bytes were allocated since the process began.
+// allocated returns the number of bytes allocated since the process started.
 func allocated() uint64 {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return m.TotalAlloc
 }
 
-// serves proves that the cluster is as good as before.
+// serves checks that the cluster still serves requests.
 func serves(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client, key string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -88,7 +88,7 @@ func serves(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client, 
 	}
 }
 
-// What no server, client or browser sends ends its connection, in time and without a heap of memory, on every port.
+// On every port, malformed input closes the connection promptly and allocates little memory.
 func TestBadInput_EveryPort_ConnectionEnds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -113,7 +113,7 @@ func TestBadInput_EveryPort_ConnectionEnds(t *testing.T) {
 			port, name string
 			bytes      []byte
 			bound      time.Duration
-			reply      string // is in what comes back
+			reply      string // a substring of the reply
 		}{
 			{"7421", "nothing", nil, greetingBound, ""},
 			{"7421", "noise", noise(64 << 10), 0, ""},
@@ -151,10 +151,11 @@ func TestBadInput_EveryPort_ConnectionEnds(t *testing.T) {
 			{"7420", "a preface and silence", []byte(http2Preface), prefaceBound, ""},
 			{"7420", "a preface and noise", append([]byte(http2Preface), noise(64<<10)...), 0, ""},
 			{"7420", "the largest frame", []byte(http2Preface + "\x00\x00\x00\x04\x00\x00\x00\x00\x00" + "\xff\xff\xff\x00\x00\x00\x00\x00\x01"), 0, ""},
-			{"7420", "settings and silence", []byte(http2Preface + "\x00\x00\x00\x04\x00\x00\x00\x00\x00"), 16 * time.Second, ""}, // unanswered keepalive
+			{"7420", "settings and silence", []byte(http2Preface + "\x00\x00\x00\x04\x00\x00\x00\x00\x00"), 16 * time.Second, ""}, // keepalive timeout
 
 			{"7422", "nothing", nil, headerBound, ""},
-			{"7422", "noise", noise(64 << 10), 0, ""}, // what is refused at once is not read to its end, and then the answer may be lost
+			// the server rejects it without reading all of it, so the reply may be lost
+			{"7422", "noise", noise(64 << 10), 0, ""},
 			{"7422", "TLS", clientHello, headerBound, ""},
 			{"7422", "a greeting", greeting(1, kindRaft, good), headerBound, ""},
 			{"7422", "HTTP/2", []byte(http2Preface), 0, ""},
@@ -174,7 +175,7 @@ func TestBadInput_EveryPort_ConnectionEnds(t *testing.T) {
 			if !bytes.Contains(reply, []byte(tt.reply)) {
 				t.Errorf("port %s, %s: %.300q came back, want %q in it", tt.port, tt.name, reply, tt.reply)
 			}
-			// A cluster's own work is less than a megabyte in a second.
+			// The cluster itself allocates less than a megabyte a second.
 			if used := allocated() - before; used > 64<<20+uint64(took.Seconds())<<20 {
 				t.Errorf("port %s, %s: %d MiB were allocated", tt.port, tt.name, used>>20)
 			}
@@ -189,7 +190,8 @@ func TestBadInput_EveryPort_ConnectionEnds(t *testing.T) {
 	})
 }
 
-// Lengths in Raft's messages are what their sender says; memory is taken for what has come.
+// A sender controls the lengths in Raft's messages, so memory is allocated only for data that has
+// arrived.
 func TestBadInput_HugeLengthInARaftMessage_TakesNoMemory(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
@@ -225,7 +227,7 @@ func TestBadInput_HugeLengthInARaftMessage_TakesNoMemory(t *testing.T) {
 	})
 }
 
-// Only so many strangers are listened to at once, and none for long.
+// The Raft port limits the number and duration of concurrent handshakes.
 func TestBadInput_ManySilentConnections_ServersGoOn(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
@@ -253,7 +255,7 @@ func TestBadInput_ManySilentConnections_ServersGoOn(t *testing.T) {
 				t.Errorf("a silent connection was kept for %v", took)
 			}
 		}
-		// The servers' own hellos take places too.
+		// The servers' own hellos use slots too.
 		if atOnce < strangers-listened || atOnce > strangers-listened+8 {
 			t.Errorf("%d of %d connections were closed at once, want those over %d", atOnce, strangers, listened)
 		}
@@ -263,7 +265,7 @@ func TestBadInput_ManySilentConnections_ServersGoOn(t *testing.T) {
 	})
 }
 
-// Whoever says hello under ever new names is not remembered for ever, and not looked for.
+// A server neither retains nor dials an unbounded number of names from hellos.
 func TestBadInput_HellosUnderManyNames_AreForgotten(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -284,7 +286,7 @@ func TestBadInput_HellosUnderManyNames_AreForgotten(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c.Network.Cut(l.Host, "nowhere", true) // who dials there waits
+		c.Network.Cut(l.Host, "nowhere", true) // dials to that host block
 		time.Sleep(4500 * time.Millisecond)
 		if n := runtime.NumGoroutine() - tasks; n > 1000 {
 			t.Errorf("%d goroutines more than before", n)
@@ -297,7 +299,7 @@ func TestBadInput_HellosUnderManyNames_AreForgotten(t *testing.T) {
 	})
 }
 
-// A page token may name any server. One that there is not is not looked for, and nothing of it is kept.
+// A page token may name any server. An unknown server is not dialed, and no state is kept for it.
 func TestBadInput_PageTokensOfManyServers_LeaveNothing(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		s := c.Leader(nil)
@@ -315,8 +317,8 @@ func TestBadInput_PageTokensOfManyServers_LeaveNothing(t *testing.T) {
 	})
 }
 
-// A server closes while strangers hold connections to all its ports, and nothing of it is left: a bubble ends only when
-// every goroutine has.
+// A server closes cleanly while unidentified clients hold connections to all its ports. A leaked
+// goroutine would keep the bubble from ending.
 func TestBadInput_CloseWithStrangersConnected_LeavesNothing(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)
@@ -348,7 +350,7 @@ func TestBadInput_CloseWithStrangersConnected_LeavesNothing(t *testing.T) {
 	})
 }
 
-// Every rule that a request can break is named in its error.
+// The error for an invalid request names the rule that it breaks.
 func TestBadInput_Requests_NameTheRule(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		s := c.Leader(nil)
@@ -417,7 +419,7 @@ func TestBadInput_Requests_NameTheRule(t *testing.T) {
 			reason apiv1.Reason
 			text   string
 		}{
-			{"1001 look-ups", func() error { _, err := api.BatchLookup(ctx, &apiv1.BatchLookupRequest{Identities: many}); return err }, apiv1.ReasonInvalidArgument, "1001 identities, at most 1000"},
+			{"1001 lookups", func() error { _, err := api.BatchLookup(ctx, &apiv1.BatchLookupRequest{Identities: many}); return err }, apiv1.ReasonInvalidArgument, "1001 identities, at most 1000"},
 			{"1001 placements", func() error { _, err := api.BatchPlace(ctx, &apiv1.BatchPlaceRequest{Identities: many}); return err }, apiv1.ReasonInvalidArgument, "1001 identities, at most 1000"},
 			{"no kind", lookup("", "a"), apiv1.ReasonInvalidArgument, "the kind is empty"},
 			{"no key", lookup("file", ""), apiv1.ReasonInvalidArgument, "the key is empty"},
@@ -494,7 +496,7 @@ func TestBadInput_Requests_NameTheRule(t *testing.T) {
 				t.Errorf("%s: %v, want %s and %q", tt.name, err, tt.reason, tt.text)
 			}
 		}
-		// A token's last part says where the list goes on. One that was made up shows too much or too little, and no more.
+		// The last part of a token is the cursor. A forged cursor can only repeat or skip items.
 		for _, cursor := range []uint64{0, 1, math.MaxUint64, 1 << 63, 0xdeadbeef} {
 			first, err := api.List(ctx, &apiv1.ListRequest{PageSize: 1})
 			if err != nil || first.NextPageToken == "" {
@@ -505,7 +507,7 @@ func TestBadInput_Requests_NameTheRule(t *testing.T) {
 				t.Errorf("cursor %x: %v, %v", cursor, resp, err)
 			}
 		}
-		// The rule is there for programs too.
+		// The rule is also in the metadata, for programs.
 		_, data, _ := apiv1.ReasonOf(lookup("file", "")())
 		if data["rule"] != "the key is empty" {
 			t.Errorf("metadata %v", data)
@@ -521,15 +523,15 @@ func TestBadInput_Requests_NameTheRule(t *testing.T) {
 				}
 			}
 		}
-		// What is twice too large gRPC cuts off by itself.
+		// gRPC itself rejects a request of twice the limit.
 		if _, err := apiv1.NewPlacementsClient(client.Conn()).Lookup(ctx, &apiv1.LookupRequest{Kind: "file", Key: strings.Repeat("x", 9<<20)}); !errors.Is(err, lookupclient.ErrInvalid) {
 			t.Errorf("a request of 9 MiB: %v", err)
 		}
 	})
 }
 
-// sendRaw sends one message of that many bytes in an unknown field, or, for -1, one that is no message, and returns what
-// the call ends with.
+// sendRaw sends one message with size bytes in an unknown field, or a malformed message if size is
+// -1. It returns the call's error.
 func sendRaw(ctx context.Context, t *testing.T, client *lookupclient.Client, method string, size int) error {
 	t.Helper()
 	s, err := client.Conn().NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/berth.v1."+method, grpc.ForceCodecV2(rawCodec{}))
@@ -547,7 +549,7 @@ func sendRaw(ctx context.Context, t *testing.T, client *lookupclient.Client, met
 	return s.RecvMsg(&answer)
 }
 
-// pageToken is a page token with another cursor.
+// pageToken returns token with another cursor.
 func pageToken(t *testing.T, token string, cursor uint64) string {
 	t.Helper()
 	b, err := base64.RawURLEncoding.DecodeString(token)
@@ -558,7 +560,7 @@ func pageToken(t *testing.T, token string, cursor uint64) string {
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
-// A member that breaks a rule loses its session, and nothing else.
+// A member that breaks a rule loses its stream, and nothing else.
 func TestBadInput_Sessions_NameTheRule(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -621,7 +623,7 @@ func TestBadInput_Sessions_NameTheRule(t *testing.T) {
 			}
 			cancel()
 		}
-		// Reports about what others own change nothing.
+		// Reports about other members' placements have no effect.
 		p, _, err := client.Place(ctx, file("a"))
 		if err != nil {
 			t.Fatal(err)
@@ -662,7 +664,8 @@ func TestBadInput_Sessions_NameTheRule(t *testing.T) {
 	})
 }
 
-// failOthers says on a member's stream that what another member is activating has failed: nothing comes of it.
+// failOthers reports, on a member's stream, that another member's activation has failed, and checks
+// that this has no effect.
 func failOthers(ctx context.Context, t *testing.T, c *raftnodetest.Cluster, stream grpc.BidiStreamingClient[apiv1.FromMember, apiv1.ToMember]) {
 	t.Helper()
 	api := apiv1.NewMembersClient(c.Dial("client", c.Leader(nil)))
@@ -680,7 +683,7 @@ func failOthers(ctx context.Context, t *testing.T, c *raftnodetest.Cluster, stre
 	short, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	if _, err := placements.Place(short, &apiv1.PlaceRequest{Kind: "slow", Key: "1"}); err == nil {
-		t.Fatal("it is settled, and nobody confirmed it")
+		t.Fatal("settled without a confirmation")
 	}
 	look := func() *apiv1.Placement {
 		resp, err := placements.Lookup(ctx, &apiv1.LookupRequest{Kind: "slow", Key: "1", Explain: true})

@@ -14,13 +14,13 @@ import (
 	"github.com/berth/berth/raftnode"
 )
 
-// The benchmarks of this file stand beside the floors of placement/REQUIREMENTS.md. Three servers in one process: real disks, and
-// TCP between them.
+// These benchmarks measure the throughput of the basic operations. They run three servers in one
+// process, with real disks and TCP.
 
-// numbered gives each use of an identity or a name another one.
+// numbered makes identities and names unique.
 var numbered atomic.Uint64
 
-// proposeEach proposes commands in one call, and wants each to be carried out.
+// proposeEach proposes commands in one call, and returns an error unless all are applied.
 func proposeEach(leader *raftnode.Node, bodies ...fsm.Body) ([]fsm.Result, error) {
 	commands := make([][]byte, len(bodies))
 	for i, body := range bodies {
@@ -44,7 +44,7 @@ func proposeEach(leader *raftnode.Node, bodies ...fsm.Body) ([]fsm.Result, error
 	return results, nil
 }
 
-// hosts joins members that host carts, which settle as soon as they are placed.
+// hosts joins n members that host carts. Carts settle as soon as they are placed.
 func hosts(b *testing.B, leader *raftnode.Node, n int) {
 	b.Helper()
 	bodies := []fsm.Body{&fsm.SetKind{Kind: "cart", Settings: placement.KindSettings{Settle: placement.SettleOnPlace}}}
@@ -56,10 +56,11 @@ func hosts(b *testing.B, leader *raftnode.Node, n int) {
 	}
 }
 
-// BenchmarkAcquire is how many locks a second are acquired, through the log and on the disks of a majority. "activation" is the
-// lock under which an activation starts, a placement: BatchPlace by gRPC, of so many identities in a call. "lock" is a
-// lock by name, acquired and released again, by sessions on the leader; both commands go through the log, and the
-// acquisitions are counted. "lock/grpc" is the same by unary calls.
+// BenchmarkAcquire measures committed acquisitions per second:
+//   - "activation" places identities with BatchPlace over gRPC, in batches of various sizes.
+//   - "lock" acquires and releases named locks with sessions on the leader. Both commands are
+//     committed, and only the acquisitions are counted.
+//   - "lock/grpc" does the same with unary calls.
 func BenchmarkAcquire(b *testing.B) {
 	outer := b
 	var leader *raftnode.Node
@@ -71,7 +72,7 @@ func BenchmarkAcquire(b *testing.B) {
 	}
 	for _, each := range []int{1, 64, 1000} {
 		for _, callers := range []int{64, 512} {
-			if each*callers > 64_000 { // more than is let into the queue
+			if each*callers > 64_000 { // exceeds the proposal queue
 				continue
 			}
 			b.Run(fmt.Sprintf("activation/each=%d/callers=%d", each, callers), func(b *testing.B) {
@@ -143,8 +144,8 @@ func BenchmarkAcquire(b *testing.B) {
 	})
 }
 
-// BenchmarkTopology is how many changes of the members a second go through the log, while 128 are there: a member joins, and
-// leaves again. Each caller waits for the one before it does the other.
+// BenchmarkTopology measures committed member changes per second in a cluster with 128 members.
+// Each caller joins a member, waits for the result, and then makes it leave.
 func BenchmarkTopology(b *testing.B) {
 	leader, _ := benchCluster(b)
 	hosts(b, leader, 128)
@@ -163,8 +164,8 @@ func BenchmarkTopology(b *testing.B) {
 	}
 }
 
-// BenchmarkOwners is the owners of 10,000 identities over 128 members, found anew: each identity is placed, through the log and on
-// the disks of a majority, by calls of BatchPlace of 1,000 at the same time.
+// BenchmarkOwners measures the time to assign 10,000 identities to 128 members. Each placement is
+// committed, through concurrent BatchPlace calls of 1,000 identities.
 func BenchmarkOwners(b *testing.B) {
 	leader, _ := benchCluster(b)
 	hosts(b, leader, 128)

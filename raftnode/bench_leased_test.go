@@ -19,14 +19,14 @@ import (
 
 var leasedIdentities = flag.Int("identities", 1_000_000, "how many identities BenchmarkLeased has settled")
 
-// leasedKey is the i-th of a row of keys that look random.
+// leasedKey returns the i-th of a sequence of pseudorandom keys.
 func leasedKey(i int) string {
 	x := uint64(i+1) * 0x9e3779b97f4a7c15
 	y := (x ^ x>>31) * 0xbf58476d1ce4e5b9
 	return fmt.Sprintf("%08x-%04x-4%03x-8%03x-%012x", uint32(x>>32), uint16(x), uint16(y>>52), uint16(y>>40)&0xfff, y&0xffffffffffff)
 }
 
-// leasedView is a state in which so many identities are settled, on sixteen members.
+// leasedView returns a state with n identities settled on sixteen members.
 func leasedView(b *testing.B, n int) *snapshot.View {
 	const batch = 1000
 	e := snapshot.NewEditor(snapshot.Empty())
@@ -55,10 +55,12 @@ func leasedView(b *testing.B, n int) *snapshot.View {
 	return e.Publish()
 }
 
-// BenchmarkLeased is look-ups under the read lease of a follower, in its process: the state, the lease and the clock are
-// loaded, and the placement is looked up, as the API does it. Beside it, in turn, a Go map under a RWMutex that has the
-// same identities and is never written. The servers, three in this process, began with a snapshot. With a writer, batches of a
-// hundred new identities are placed meanwhile, a hundred of them a second at most.
+// BenchmarkLeased measures in-process lookups under a follower's read lease. Like the API, each one
+// loads the state, the lease and the clock, and looks up the placement. The baseline is a read-only
+// Go map with the same identities behind an RWMutex.
+//
+// The three servers run in this process and start from a snapshot. The variant with a writer also
+// places batches of 100 new identities, at most 100 batches a second.
 func BenchmarkLeased(b *testing.B) {
 	n := *leasedIdentities
 	follower, leader := leasedCluster(b, n)
@@ -131,7 +133,7 @@ func BenchmarkLeased(b *testing.B) {
 	}
 }
 
-// leasedWriter places new identities until ctx ends.
+// leasedWriter places new identities until ctx is canceled.
 func leasedWriter(ctx context.Context, b *testing.B, leader *raftnode.Node, written *atomic.Int64) {
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
@@ -168,8 +170,8 @@ func leasedWriter(ctx context.Context, b *testing.B, leader *raftnode.Node, writ
 	}
 }
 
-// leasedCluster starts a server from a snapshot of n settled identities, and two that join it, and waits until one that does
-// not lead has everything and a read lease.
+// leasedCluster starts one server from a snapshot of n settled identities, and two that join it. It
+// waits until a follower has caught up and holds a read lease.
 func leasedCluster(b *testing.B, n int) (follower, leader *raftnode.Node) {
 	b.Helper()
 	servers := benchServers(b)
@@ -178,7 +180,7 @@ func leasedCluster(b *testing.B, n int) (follower, leader *raftnode.Node) {
 	}
 	var nodes []*raftnode.Node
 	for _, s := range servers {
-		s.MemberTTL = 10 * time.Second // a restored cluster waits for so long, and a quarter more, before it begins
+		s.MemberTTL = 10 * time.Second // a restored cluster waits 1.25 times this long before it starts
 		node, err := raftnode.Open(s.config())
 		if err != nil {
 			b.Fatal(err)
@@ -192,7 +194,7 @@ func leasedCluster(b *testing.B, n int) (follower, leader *raftnode.Node) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var keeper sync.WaitGroup
-	keeper.Go(func() { // the members of the snapshot are no processes
+	keeper.Go(func() { // the snapshot's members have no processes to renew their leases
 		for ctx.Err() == nil {
 			for _, node := range nodes {
 				for i := range 16 {

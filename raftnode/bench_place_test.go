@@ -12,8 +12,8 @@ import (
 	"github.com/berth/berth/raftnode"
 )
 
-// BenchmarkClientPlace is the library's Place of identities that have no owner, and a lock that is taken and given back: one call after the other by
-// each caller. Its member runs in the same process, as do the three servers.
+// BenchmarkClientPlace measures the client's Place of new identities, and acquiring and releasing a
+// lock. Each caller makes one call at a time. The member and the three servers run in this process.
 func BenchmarkClientPlace(b *testing.B) {
 	leader, follower := benchCluster(b, func(c *raftnode.Config) {})
 	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{follower.GRPCAddr(), leader.GRPCAddr()}})
@@ -59,7 +59,8 @@ func BenchmarkClientPlace(b *testing.B) {
 	}
 }
 
-// cpu reports how much processor time each operation took, of clients, member and servers together: what other processes do hardly changes it.
+// cpu reports the CPU time per operation of clients, member and servers together. Other processes
+// barely affect it.
 func cpu(b *testing.B) func() {
 	used := func() time.Duration {
 		var u syscall.Rusage

@@ -17,7 +17,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// benchSessions opens sessions of five minutes.
+// benchSessions opens n sessions with a TTL of five minutes.
 func benchSessions(b *testing.B, client *lookupclient.Client, n int) []*lookupclient.Session {
 	b.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
@@ -49,8 +49,8 @@ func benchSessions(b *testing.B, client *lookupclient.Client, n int) []*lookupcl
 	return sessions
 }
 
-// BenchmarkLockHandOver is a lock that goes from hand to hand: from the call that releases it to the return of the call that
-// waited for it, while so many wait.
+// BenchmarkLockHandOver measures the time from the start of a release until the next waiter's call
+// returns, for various numbers of waiters.
 func BenchmarkLockHandOver(b *testing.B) {
 	leader, _ := benchCluster(b)
 	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{leader.GRPCAddr()}})
@@ -65,7 +65,7 @@ func BenchmarkLockHandOver(b *testing.B) {
 			defer cancel()
 			var mu sync.Mutex
 			var took []time.Duration
-			var released time.Time // when the call that released the lock began
+			var released time.Time // start of the last release call
 			release := func(l *lookupclient.Lock) {
 				mu.Lock()
 				released = time.Now()
@@ -76,7 +76,7 @@ func BenchmarkLockHandOver(b *testing.B) {
 				for {
 					l, err := s.Acquire(ctx, "one", lookupclient.LockOptions{})
 					if err != nil {
-						return // the benchmark is over
+						return // the benchmark has finished
 					}
 					mu.Lock()
 					took = append(took, time.Since(released))
@@ -109,7 +109,7 @@ func BenchmarkLockHandOver(b *testing.B) {
 	}
 }
 
-// awaitWaiters waits until so many wait for the lock.
+// awaitWaiters waits until the lock has n waiters.
 func awaitWaiters(b *testing.B, client *lookupclient.Client, n int) {
 	for {
 		resp, err := apiv1.NewLocksClient(client.Conn()).GetLock(context.Background(), &apiv1.GetLockRequest{Name: "one"})
@@ -124,7 +124,7 @@ func awaitWaiters(b *testing.B, client *lookupclient.Client, n int) {
 	}
 }
 
-// cpuOf is the time on processors that a process has used.
+// cpuOf returns the CPU time that a process has used.
 func cpuOf(b *testing.B, pid int) time.Duration {
 	b.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -133,7 +133,7 @@ func cpuOf(b *testing.B, pid int) time.Duration {
 	}
 	fields := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
 	ticks := 0
-	for _, f := range fields[11:13] { // in user mode, and in the kernel
+	for _, f := range fields[11:13] { // user and system time
 		n, err := strconv.Atoi(f)
 		if err != nil {
 			b.Fatal(err)
@@ -143,8 +143,9 @@ func cpuOf(b *testing.B, pid int) time.Duration {
 	return time.Duration(ticks) * 10 * time.Millisecond
 }
 
-// BenchmarkSessionsKept is keepalives of sessions, each in a call of its own, by the time on processors that the leader's
-// process uses; and for how many sessions of 15 s, which ask every 3.75 s, one processor is enough.
+// BenchmarkSessionsKept measures the leader's CPU time per session keepalive, with one call for
+// each. It also reports how many sessions one CPU can sustain, given a TTL of 15s and a keepalive
+// every 3.75s.
 func BenchmarkSessionsKept(b *testing.B) {
 	var processes []*process
 	for _, s := range benchServers(b) {

@@ -28,13 +28,13 @@ import (
 	"github.com/berth/berth/raftnode"
 )
 
-// The benchmarks run in real time, over TCP on the loopback interface, on the disk of the temporary directory.
+// The benchmarks run in real time, over loopback TCP, with data in the temporary directory.
 
-// benchServer is what a server of a benchmark is started with.
+// benchServer is the configuration of a server in a benchmark.
 type benchServer struct {
 	Name, Dir, Raft, GRPC, HTTP string
 	Join                        []string
-	MemberTTL                   time.Duration // an hour when it is zero
+	MemberTTL                   time.Duration // zero means one hour
 }
 
 func (s *benchServer) config() raftnode.Config {
@@ -73,8 +73,8 @@ func dial(b *testing.B, address string) *grpc.ClientConn {
 
 const processEnv = "BERTH_TEST_SERVER"
 
-// TestMain makes this binary a server in a process of its own when a benchmark, which kills it, has started it as one. In
-// tests servers keep their files in memory where that can be.
+// TestMain runs this binary as a server if a benchmark has started it as a child process, which the
+// benchmark can kill. In tests, servers keep their files in memory if possible.
 func TestMain(m *testing.M) {
 	if given := os.Getenv(processEnv); given != "" {
 		if err := serveProcess(given); err != nil {
@@ -86,7 +86,7 @@ func TestMain(m *testing.M) {
 	os.Exit(scratch.Tests(m))
 }
 
-// serveProcess serves until the end of standard input.
+// serveProcess runs a server until standard input is closed.
 func serveProcess(given string) error {
 	var s benchServer
 	if err := json.Unmarshal([]byte(given), &s); err != nil {
@@ -103,7 +103,7 @@ func serveProcess(given string) error {
 	return n.Wait()
 }
 
-// process is a server that runs in a process of its own.
+// process is a server that runs in a child process.
 type process struct {
 	*benchServer
 	cmd  *exec.Cmd
@@ -133,7 +133,7 @@ func (p *process) kill() {
 	_ = p.conn.Close()
 }
 
-// leaderOf waits until the servers agree, and returns the one that leads and the others.
+// leaderOf waits until the servers agree on a leader, and returns it and the followers.
 func leaderOf(b *testing.B, processes []*process) (leader *process, others []*process) {
 	b.Helper()
 	for begin := time.Now(); time.Since(begin) < time.Minute; time.Sleep(20 * time.Millisecond) {
@@ -165,8 +165,9 @@ func leaderOf(b *testing.B, processes []*process) (leader *process, others []*pr
 	return nil, nil
 }
 
-// acknowledged writes until a write is acknowledged by either server. The cluster has no members, so the placement that
-// is asked for is refused; but it is refused by the state machine, with an entry that is committed as any other.
+// acknowledged writes until one of the servers acknowledges a write. The cluster has no members, so
+// the placement is rejected. But it is the state machine that rejects it, so its entry is committed
+// like any other.
 func acknowledged(b *testing.B, servers []*process) (at time.Time) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -192,8 +193,8 @@ func acknowledged(b *testing.B, servers []*process) (at time.Time) {
 	return at
 }
 
-// BenchmarkFailover kills the leader of three processes twenty times, and reports how long it takes until a client of the
-// others has a write acknowledged.
+// BenchmarkFailover kills the leader of three processes twenty times. It reports the time until a
+// client of the other servers gets a write acknowledged.
 func BenchmarkFailover(b *testing.B) {
 	const kills = 20
 	var processes []*process
@@ -208,7 +209,7 @@ func BenchmarkFailover(b *testing.B) {
 	for range kills {
 		leader, others := leaderOf(b, processes)
 		acknowledged(b, others)
-		time.Sleep(rand.N(500 * time.Millisecond)) // anywhere between two heartbeats
+		time.Sleep(rand.N(500 * time.Millisecond)) // a random point between two heartbeats
 		begin := time.Now()
 		leader.kill()
 		took = append(took, acknowledged(b, others).Sub(begin))
@@ -234,12 +235,12 @@ func reportPercentile(b *testing.B, took []time.Duration, p int, unit time.Durat
 	b.ReportMetric(float64(d)/float64(unit), name)
 }
 
-// load has callers do something b.N times between them, each one thing at a time, and reports how that went.
+// load runs do b.N times, spread over concurrent callers, and reports throughput and latency.
 func load(b *testing.B, callers, each int, do func(n int) error) {
 	loadOf(b, "lookups/s", callers, each, do)
 }
 
-// loadOf is load that counts something else.
+// loadOf is like load, with another unit.
 func loadOf(b *testing.B, unit string, callers, each int, do func(n int) error) {
 	took := make([][]time.Duration, callers)
 	var next atomic.Int64
@@ -273,11 +274,14 @@ func benchKey(n int) string {
 	return fmt.Sprintf("%08x-0000-4000-8000-%012x", uint32(n*2654435761), n)
 }
 
-// BenchmarkLookup is linearizable lookups of settled identities: in the process of the server, behind a proof of leadership
-// each (index), by gRPC under a read lease (grpc) and behind a proof (proved), and by gRPC 64 at once under a lease (batch).
-// ping is the floor: one byte there and back over TCP.
+// BenchmarkLookup measures linearizable lookups of settled identities:
+//   - index: in the server's process, with ReadIndex.
+//   - grpc: over gRPC, under a read lease.
+//   - proved: over gRPC, with ReadIndex.
+//   - batch: 64 per gRPC call, under a read lease.
+//   - ping: the baseline, a one-byte round trip over TCP.
 func BenchmarkLookup(b *testing.B) {
-	outer := b // whose end closes the servers
+	outer := b // its cleanup closes the servers
 	nodes := map[string]*raftnode.Node{}
 	start := func() {
 		if len(nodes) > 0 {
@@ -334,7 +338,8 @@ func BenchmarkLookup(b *testing.B) {
 	}
 }
 
-// BenchmarkClientLookup is the library's Lookup, in batches when many want one, and the same with a call for each.
+// BenchmarkClientLookup compares the client's Lookup, which batches concurrent lookups, with one
+// call for each.
 func BenchmarkClientLookup(b *testing.B) {
 	_, follower := lookupCluster(b)
 	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{follower.GRPCAddr()}})
@@ -359,7 +364,8 @@ func BenchmarkClientLookup(b *testing.B) {
 	}
 }
 
-// lookupCluster starts three servers in the process and settles identities. They end with the benchmark.
+// lookupCluster starts three servers in this process and settles identities. The servers stop with
+// the benchmark.
 func lookupCluster(b *testing.B) (leader, follower *raftnode.Node) {
 	b.Helper()
 	leader, follower = benchCluster(b)
@@ -367,7 +373,8 @@ func lookupCluster(b *testing.B) (leader, follower *raftnode.Node) {
 	return leader, follower
 }
 
-// benchCluster starts three servers in the process. They end with the benchmark. change may change the Config of each.
+// benchCluster starts three servers in this process, which stop with the benchmark. change may
+// modify each server's Config.
 func benchCluster(b *testing.B, change ...func(*raftnode.Config)) (leader, follower *raftnode.Node) {
 	b.Helper()
 	var nodes []*raftnode.Node
@@ -452,7 +459,8 @@ func benchPing(b *testing.B) {
 		if err != nil {
 			return
 		}
-		_, _ = io.Copy(c, struct{ io.Reader }{c}) // ends with the connection; no splice
+		// returns when the connection closes; the wrapper prevents splice
+		_, _ = io.Copy(c, struct{ io.Reader }{c})
 	}()
 	c, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {

@@ -17,9 +17,9 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// The benchmarks of this file have three servers in processes of their own, and a member in this one.
+// These benchmarks run three servers in child processes, and a member in this process.
 
-// benchProcesses starts three servers, and waits until they agree.
+// benchProcesses starts three servers and waits until they agree on a leader.
 func benchProcesses(b *testing.B, memberTTL time.Duration) (all []*process, leader *process, others []*process, servers []string) {
 	b.Helper()
 	for _, s := range benchServers(b) {
@@ -43,7 +43,7 @@ func benchClient(b *testing.B, c lookupclient.Config) *lookupclient.Client {
 	return client
 }
 
-// benchMember joins a member that hosts carts and does nothing in them.
+// benchMember joins a member that hosts carts, whose activations do no work.
 func benchMember(b *testing.B, client *lookupclient.Client, run func(*lookupclient.Activation)) {
 	b.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
@@ -61,7 +61,7 @@ func benchMember(b *testing.B, client *lookupclient.Client, run func(*lookupclie
 
 func untilEnd(a *lookupclient.Activation) { <-a.Context().Done() }
 
-// benchLease looks up at a server until it answers under its own read lease.
+// benchLease repeats a lookup until the server serves it under its own read lease.
 func benchLease(b *testing.B, p *process, id placement.Identity) {
 	b.Helper()
 	for begin := time.Now(); time.Since(begin) < 30*time.Second; time.Sleep(5 * time.Millisecond) {
@@ -75,9 +75,10 @@ func benchLease(b *testing.B, p *process, id placement.Identity) {
 	b.Fatalf("%s has no read lease after 30 seconds", p.Name)
 }
 
-// BenchmarkRemoval is the time of Client.Remove: the owner is asked to stop, releases, and the removal is complete when no
-// server can answer the placement any more. All servers that follow have read leases; "stopped" stops one of them right before
-// (SIGSTOP), so the removal waits for the rest of its lease. Each is one removal; b.N are made.
+// BenchmarkRemoval measures Client.Remove: the owner is told to stop, it releases the identity, and
+// the removal completes when no server can return the placement any longer. All followers hold read
+// leases. The variant "stopped" first pauses one with SIGSTOP, so the removal waits for the rest of
+// its lease.
 func BenchmarkRemoval(b *testing.B) {
 	_, leader, others, _ := benchProcesses(b, 0)
 	client := benchClient(b, lookupclient.Config{Servers: []string{leader.GRPC}, Timeout: 30 * time.Second})
@@ -125,10 +126,11 @@ func BenchmarkRemoval(b *testing.B) {
 	}
 }
 
-// cutNetwork is connections over TCP that can be cut: then nothing comes or goes any more, and nobody is told.
+// cutNetwork dials TCP connections that can be cut. A cut blocks all traffic without reporting an
+// error.
 type cutNetwork struct {
 	mu  sync.Mutex
-	cut chan struct{} // closed when cut; nothing passes until it is mended
+	cut chan struct{} // traffic waits on this while the network is cut
 }
 
 func (n *cutNetwork) gate() <-chan struct{} {
@@ -174,7 +176,7 @@ func (c *cutConn) Close() error {
 	return c.Conn.Close()
 }
 
-// pass waits while the network is cut.
+// pass blocks while the network is cut.
 func (c *cutConn) pass() error {
 	for {
 		g := c.network.gate()
@@ -204,8 +206,10 @@ func (c *cutConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// BenchmarkCut cuts a member's network at any moment, and reports when the Context of its activation ended. The bound is
-// the TTL less the margin, counted from when the last keepalive that was answered was sent, so a cut ends it earlier by what had passed since.
+// BenchmarkCut cuts a member's network at a random time and measures how long it takes until its
+// activation's context is canceled. The bound is the TTL minus the safety margin. The lease is
+// measured from when the last successful keepalive was sent, so the time since then reduces the
+// result.
 func BenchmarkCut(b *testing.B) {
 	round := 0
 	for _, ttl := range []time.Duration{time.Second, 2 * time.Second, 5 * time.Second} {
@@ -232,7 +236,7 @@ func BenchmarkCut(b *testing.B) {
 					b.Fatal(err)
 				}
 				a := <-started
-				time.Sleep(ttl + rand.N(ttl)) // anywhere between two keepalives
+				time.Sleep(ttl + rand.N(ttl)) // a random point between two keepalives
 				begin := time.Now()
 				network.sever()
 				<-a.Context().Done()
@@ -252,8 +256,8 @@ func BenchmarkCut(b *testing.B) {
 	}
 }
 
-// BenchmarkNoHop is look-ups of settled identities at a server that follows, while others are placed and removed at a rate:
-// which part was answered under its read lease, without a word to another server.
+// BenchmarkNoHop measures the fraction of lookups that a follower serves locally, under its read
+// lease. It looks up settled identities while others are placed and removed at a fixed rate.
 func BenchmarkNoHop(b *testing.B) {
 	_, leader, others, _ := benchProcesses(b, 0)
 	client := benchClient(b, lookupclient.Config{Servers: []string{leader.GRPC}})
@@ -273,7 +277,7 @@ func BenchmarkNoHop(b *testing.B) {
 			var tasks sync.WaitGroup
 			var removed, leased, failed atomic.Int64
 			for i := range rate {
-				tasks.Go(func() { // each places and removes about once a second
+				tasks.Go(func() { // each goroutine places and removes about once a second
 					for n := 0; ctx.Err() == nil; n++ {
 						id := placement.Identity{Kind: "cart", Key: fmt.Sprintf("goes-%d-%d", i, n)}
 						begin := time.Now()

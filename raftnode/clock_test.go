@@ -19,7 +19,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// clocks are clocks of leases that jump, each by itself.
+// clocks holds lease clocks that can jump independently.
 type clocks struct {
 	mu   sync.Mutex
 	skip map[string]*atomic.Int64
@@ -37,13 +37,13 @@ func (c *clocks) of(name string) *atomic.Int64 {
 	return c.skip[name]
 }
 
-// change gives a server its clock.
+// change installs a server's clock.
 func (c *clocks) change(config *raftnode.Config) {
 	skip := c.of(config.Name)
 	config.Seams.Now = func() lease.Instant { return raftnodetest.Now().Add(time.Duration(skip.Load())) }
 }
 
-// owners notes who acts on what, and when two do at once.
+// owners tracks the active owner of each identity, and fails the test if there are two.
 type owners struct {
 	t   *testing.T
 	mu  sync.Mutex
@@ -65,7 +65,8 @@ func (o *owners) kind(name string) lookupclient.Kind {
 	}}
 }
 
-// clockSite is three servers with jumping clocks and two members, a and b, that host the kind file.
+// clockSite runs f with three servers whose clocks can jump, and two members, a and b, that host
+// the kind file.
 func clockSite(t *testing.T, f func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -124,7 +125,7 @@ func placeAll(t *testing.T, client *lookupclient.Client, n int) []lookupclient.P
 	return out
 }
 
-// kept checks that every placement is as it was acknowledged.
+// kept checks that every acknowledged placement is unchanged.
 func kept(t *testing.T, when string, client *lookupclient.Client, want []lookupclient.Placement) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
@@ -137,7 +138,7 @@ func kept(t *testing.T, when string, client *lookupclient.Client, want []lookupc
 	}
 }
 
-// A follower's clock decides nothing.
+// A jump of a follower's clock has no effect.
 func TestClock_FollowerJumps_NothingHappens(t *testing.T) {
 	for _, jump := range []time.Duration{time.Hour, -time.Hour} {
 		clockSite(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, _ map[string]*lookupclient.Member) {
@@ -151,9 +152,10 @@ func TestClock_FollowerJumps_NothingHappens(t *testing.T) {
 	}
 }
 
-// A leader whose clock jumps an hour ahead was suspended, as far as it can know, so leases have ended: members are
-// expired by the log, and learn of it at once. What is placed anew has larger epochs; nothing that was acknowledged is
-// undone, and no member that was told of its end is asked again.
+// If the leader's clock jumps an hour ahead, the leader must assume that it was suspended and that
+// all leases have expired. It expires the members through the log, and they are notified
+// immediately. New placements have larger epochs, no acknowledged change is undone, and an expired
+// member gets no further activations.
 func TestClock_LeaderJumpsAhead_MembersExpireInOrder(t *testing.T) {
 	clockSite(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member) {
 		placed := placeAll(t, client, 20)
@@ -164,7 +166,7 @@ func TestClock_LeaderJumpsAhead_MembersExpireInOrder(t *testing.T) {
 		for name, m := range members {
 			for m.State().Incarnation == before[name] || m.State().Incarnation == 0 {
 				if time.Since(begin) > 20*time.Second {
-					t.Fatalf("%s goes on as %d", name, m.State().Incarnation)
+					t.Fatalf("%s is still running as %d", name, m.State().Incarnation)
 				}
 				time.Sleep(10 * time.Millisecond)
 			}
@@ -183,11 +185,13 @@ func TestClock_LeaderJumpsAhead_MembersExpireInOrder(t *testing.T) {
 	})
 }
 
-// A member that is cut off ends by its own clock; then the leader's clock jumps, and what it owned is placed anew at once.
+// A partitioned member stops by its own clock. When the leader's clock then jumps, the member's
+// identities can be placed again immediately.
 func TestClock_LeaderJumpsAhead_CutOffMemberHasEnded(t *testing.T) {
 	clockSite(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member) {
 		placed := placeAll(t, client, 20)
-		for members["a"].State().Held+members["b"].State().Held != 20 { // they hear that they own them
+		// wait until the members know their placements
+		for members["a"].State().Held+members["b"].State().Held != 20 {
 			time.Sleep(10 * time.Millisecond)
 		}
 		for _, s := range c.Servers {
@@ -201,7 +205,7 @@ func TestClock_LeaderJumpsAhead_CutOffMemberHasEnded(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		clocks.of(c.Leader(nil).Name).Store(int64(time.Hour))
-		time.Sleep(time.Second) // the leader looks at its clock
+		time.Sleep(time.Second) // the leader reads its clock
 		again := placeAll(t, client, 20)
 		for i := range again {
 			if again[i].Member != "b" || again[i].Epoch <= placed[i].Epoch {
@@ -216,7 +220,7 @@ func TestClock_LeaderJumpsAhead_CutOffMemberHasEnded(t *testing.T) {
 	})
 }
 
-// A clock that goes backward, which the clock of leases never does, makes leases longer for the leader, never shorter.
+// The real lease clock never goes backwards. If the leader's does, leases only get longer.
 func TestClock_LeaderJumpsBack_NobodyIsTakenAnything(t *testing.T) {
 	clockSite(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member) {
 		placed := placeAll(t, client, 20)
@@ -224,7 +228,7 @@ func TestClock_LeaderJumpsBack_NobodyIsTakenAnything(t *testing.T) {
 		clocks.of(l.Name).Store(-int64(time.Hour))
 		time.Sleep(20 * time.Second)
 		kept(t, "after the jump", client, placed)
-		// Calls go on, also those that need the barrier to pass.
+		// Calls still succeed, including those that wait for the barrier.
 		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 		defer cancel()
 		if err := client.Remove(ctx, placed[0].Identity, 0, nil); err != nil {
@@ -233,7 +237,7 @@ func TestClock_LeaderJumpsBack_NobodyIsTakenAnything(t *testing.T) {
 		if _, created, err := client.Place(ctx, placed[0].Identity); err != nil || !created {
 			t.Errorf("place: created %t, %v", created, err)
 		}
-		// The next leader's clock is right, and it knows nothing of the old one's.
+		// The next leader's clock is correct, and unaffected by the previous leader's.
 		l.Kill()
 		c.Leader(l)
 		time.Sleep(20 * time.Second)
@@ -241,7 +245,7 @@ func TestClock_LeaderJumpsBack_NobodyIsTakenAnything(t *testing.T) {
 	})
 }
 
-// A member whose own clock jumps ahead ends by itself, and nobody else owns anything before that.
+// A member whose clock jumps ahead stops by itself, before any other member owns its identities.
 func TestClock_MemberJumpsAhead_EndsByItself(t *testing.T) {
 	clockSite(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member) {
 		placed := placeAll(t, client, 20)
@@ -264,7 +268,7 @@ func TestClock_MemberJumpsAhead_EndsByItself(t *testing.T) {
 	})
 }
 
-// All clocks jump, again and again, while leaders change: nothing hangs, and the servers agree.
+// All clocks jump repeatedly while leaders change. Nothing hangs, and the servers converge.
 func TestClock_AllJump_ServersAgree(t *testing.T) {
 	clockSite(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, _ map[string]*lookupclient.Member) {
 		for round, jump := range []time.Duration{time.Hour, -time.Hour, 6 * time.Second, -6 * time.Second, 100 * time.Hour} {
@@ -287,8 +291,9 @@ func TestClock_AllJump_ServersAgree(t *testing.T) {
 	})
 }
 
-// The servers once ran with longer leases than now. The first leader since waits for those, and the next ones do not: a member that dies then
-// is expired after what it was granted, and a removal is complete as soon as ever.
+// The servers used to grant longer leases. The first leader after the change waits for those, but
+// later leaders do not: they expire a dead member after its actual TTL, and removals complete at
+// the usual speed.
 func TestClock_LeasesWereLongerOnce_AreWaitedForOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -306,7 +311,8 @@ func TestClock_LeasesWereLongerOnce_AreWaitedForOnce(t *testing.T) {
 			s.Start()
 			c.Leader(nil)
 		}
-		// expires is how long what a member owns is nobody's when it dies together with the leader.
+		// expires returns how long a member's identities are unavailable if it dies together with
+		// the leader.
 		expires := func(name string) time.Duration {
 			join, err := fsm.Encode(fsm.Command{Body: &fsm.Join{Member: placement.Member{ID: placement.MemberID(name), Address: "h:1", Kinds: []string{"file"}}}})
 			if err != nil {

@@ -14,7 +14,8 @@ import (
 	"github.com/berth/berth/raftnode"
 )
 
-// A server whose disk hangs while it starts says what it waits for. Here it waits for who writes into a pipe.
+// A server whose disk stalls during startup logs what it is waiting for. A named pipe without a
+// writer simulates the stall.
 func TestOpen_DiskHangs_SaysSo(t *testing.T) {
 	dir := t.TempDir()
 	pipe := filepath.Join(dir, "server.json")

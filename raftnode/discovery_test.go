@@ -22,7 +22,7 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// greet opens a connection to a server's port, and returns the reply to its greeting.
+// greet sends a handshake to a server's Raft port and returns the reply.
 func greet(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, kind byte, fields map[string]any) map[string]any {
 	t.Helper()
 	conn, err := c.Network.Host("client").Dial(context.Background(), s.Host+":7421")
@@ -40,7 +40,7 @@ func greet(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, kind b
 	return reply
 }
 
-// tell says something; a server that ends of it may close the connection instead of replying.
+// tell sends a handshake without expecting a reply, because it may make the server stop.
 func tell(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, kind byte, fields map[string]any) {
 	t.Helper()
 	conn, err := c.Network.Host("client").Dial(context.Background(), s.Host+":7421")
@@ -56,7 +56,7 @@ func tell(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, kind by
 	}
 }
 
-// lateNetwork takes a second to say where it listens for servers.
+// lateNetwork takes a second to report the address of the Raft listener.
 type lateNetwork struct{ raftnode.Network }
 
 func (n lateNetwork) Listen(address string) (net.Listener, error) {
@@ -74,7 +74,8 @@ func (l lateListener) Addr() net.Addr {
 	return l.Listener.Addr()
 }
 
-// One that is found as soon as it listens, before it knows its own address, is a founder with its address.
+// A server that is contacted as soon as it listens, before it knows its own address, still becomes
+// a founder with that address.
 func TestNode_FoundWhileItOpens_SaysWhereItIs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, func(config *raftnode.Config) {
@@ -101,15 +102,15 @@ func founder(name string) map[string]any {
 	return map[string]any{"server": name, "incarnation": "disk-" + name, "address": name + ":7421"}
 }
 
-// What the others say while a cluster forms, said by the test. The greeting around a hello is of another moment: what it
-// says of the cluster must not count.
+// The test plays the other servers while a cluster forms. The enclosing handshake is filled in at a
+// different moment than the hello, so its cluster ID must be ignored.
 func TestNode_Forming_TheHelloDecides(t *testing.T) {
 	const cluster = "abcdefghijklmnopqrst"
 	for _, tt := range []struct {
 		name string
-		// say is given what founders there are, s1 with its own disk.
+		// say sends the hellos. all lists the founders, including s1 with its real incarnation.
 		say     func(hello func(server, greeting string, hello map[string]any), all []any)
-		cluster string // "": none yet; "formed": whatever three servers form
+		cluster string // "" for none yet, or "formed" for the ID that the three servers derive
 	}{
 		{"the greeting has a cluster and the hello has none", func(hello func(string, string, map[string]any), all []any) {
 			hello("s2", cluster, map[string]any{"sees": all[:2]})
@@ -143,7 +144,7 @@ func TestNode_Forming_TheHelloDecides(t *testing.T) {
 				fields["cluster"], fields["hello"] = cluster, hello
 				greet(t, c, s, kindHello, fields)
 			}
-			time.Sleep(2 * time.Second) // nobody has looked for it
+			time.Sleep(2 * time.Second) // no cluster has probed it
 			self := founder("s1")
 			self["incarnation"] = greet(t, c, s, kindHello, map[string]any{"server": "client", "incarnation": "x", "address": "client:1"})["incarnation"]
 			tt.say(hello, []any{self, founder("s2"), founder("s3")})
@@ -158,7 +159,7 @@ func TestNode_Forming_TheHelloDecides(t *testing.T) {
 			if names := s.Node.Founders(); !slices.Equal(names, []string{"s1", "s2", "s3"}) {
 				t.Errorf("%s: the founders are %v", tt.name, names)
 			}
-			// A founder's group is formed of all, also when the others never come.
+			// A founder's Raft configuration has all founders, even if the others never start.
 			if g := s.Node.Group(); g == nil || len(g.Servers()) != 3 {
 				t.Errorf("%s: its group is not formed of the founders", tt.name)
 			}
@@ -166,7 +167,7 @@ func TestNode_Forming_TheHelloDecides(t *testing.T) {
 	}
 }
 
-// Every refusal of a connection names its reason.
+// Every rejected handshake names its reason.
 func TestNode_Greet_EveryRefusal(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
@@ -212,7 +213,7 @@ func TestNode_Greet_EveryRefusal(t *testing.T) {
 	})
 }
 
-// noHellos is a network on which, when it is told so, no hello goes out.
+// noHellos is a network that fails outgoing hellos while on is set.
 type noHellos struct {
 	raftnode.Network
 	on *atomic.Bool
@@ -220,7 +221,7 @@ type noHellos struct {
 
 var errNoHello = errors.New("no hello goes out")
 
-// Dial connects; a hello fails.
+// Dial returns a connection that fails hellos.
 func (n noHellos) Dial(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := n.Network.Dial(ctx, address)
 	if err != nil {
@@ -234,7 +235,7 @@ type noHelloConn struct {
 	on *atomic.Bool
 }
 
-// Write lets everything pass but a hello.
+// Write passes on everything except a hello.
 func (c noHelloConn) Write(b []byte) (int, error) {
 	if c.on.Load() && bytes.HasPrefix(b, []byte("BRTH")) && len(b) > 5 && b[5] == kindHello {
 		return 0, errNoHello
@@ -242,7 +243,7 @@ func (c noHelloConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// A removed server that no hello tells so ends when its connections are refused, if not before.
+// A removed server that gets no hellos stops at the latest when its connections are rejected.
 func TestNode_RemovedServer_NoHellos_EndsWhenItIsRefused(t *testing.T) {
 	var on atomic.Bool
 	bubble(t, 3, func(c *raftnode.Config) { c.Seams.Network = noHellos{c.Seams.Network, &on} }, func(t *testing.T, c *raftnodetest.Cluster) {
@@ -266,7 +267,7 @@ func TestNode_RemovedServer_NoHellos_EndsWhenItIsRefused(t *testing.T) {
 	})
 }
 
-// A running server to which nobody replicates any more hears of its removal by a hello of its own cluster.
+// A running server that no longer gets entries learns of its removal from a peer's hello.
 func TestNode_RemovedServer_HelloSaysSo(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)
@@ -287,7 +288,8 @@ func TestNode_RemovedServer_HelloSaysSo(t *testing.T) {
 	})
 }
 
-// An address of Join is another cluster's by now. Servers whose own cluster is there do not end of it, whether somebody leads or not.
+// A Join address now belongs to another cluster. Servers that still reach their own cluster keep
+// running, with or without a leader.
 func TestNode_JoinHasAnotherClustersAddress_TheOwnClusterGoesOn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -332,14 +334,15 @@ func TestNode_JoinHasAnotherClustersAddress_TheOwnClusterGoesOn(t *testing.T) {
 		}
 		for _, s := range own {
 			s.Start()
-			time.Sleep(13 * time.Second) // alone for longer than a server with the wrong data directory is left to run
+			time.Sleep(13 * time.Second) // longer than the timeout for a foreign data directory
 			alive("all were started again, one by one")
 		}
 		agree(t, c, 3)
 	})
 }
 
-// A server that nobody could reach for a while hears a word of the other cluster first when the network is back. That says nothing.
+// After a partition heals, a server may hear from the other cluster before its own. That must not
+// stop it.
 func TestNode_JoinHasAnotherClustersAddress_CutOffServerGoesOn(t *testing.T) {
 	bubble(t, 3, func(c *raftnode.Config) {
 		if c.Name == "x" {
@@ -368,7 +371,7 @@ func TestNode_JoinHasAnotherClustersAddress_CutOffServerGoesOn(t *testing.T) {
 	})
 }
 
-// dials is a network that counts the connections that are asked for to a host.
+// dials is a network that counts the dials to one host.
 type dials struct {
 	port.Network
 	host string
@@ -382,7 +385,7 @@ func (d dials) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return d.Network.Dial(ctx, address)
 }
 
-// Nobody looks for a server that was removed for ever. Its address may be somebody else's by now.
+// Servers eventually stop dialing a removed server, whose address may have been reassigned.
 func TestNode_RemovedServer_IsLeftAlone(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -395,7 +398,7 @@ func TestNode_RemovedServer_IsLeftAlone(t *testing.T) {
 		agree(t, c, 4)
 		c.Servers[3].Kill()
 		l := c.Leader(nil)
-		statusOf(t, c, l) // it asks the server that is down
+		statusOf(t, c, l) // this dials the server that is down
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if _, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: "s4"}); err != nil {
@@ -407,7 +410,7 @@ func TestNode_RemovedServer_IsLeftAlone(t *testing.T) {
 		if n := n.Load(); n != 0 {
 			t.Errorf("%d connections were asked for in a minute", n)
 		}
-		for _, s := range c.Servers[:3] { // who starts has not read in its log yet who was removed
+		for _, s := range c.Servers[:3] { // a restarted server has not applied the removal from its log yet
 			s.Stop()
 			s.Start()
 			time.Sleep(5 * time.Second)
@@ -418,8 +421,8 @@ func TestNode_RemovedServer_IsLeftAlone(t *testing.T) {
 	})
 }
 
-// Who joins is told of all founders, and who starts again has the state of its last snapshot until there is a leader. Both may have a server in there that
-// was removed.
+// A joining server gets the list of all founders, and a restarted server has the state of its last
+// snapshot until there is a leader. Both may include a removed server.
 func TestNode_RemovedServer_IsInAnOldState_IsLeftAlone(t *testing.T) {
 	var n atomic.Int64
 	bubble(t, 4, func(c *raftnode.Config) {
@@ -429,7 +432,7 @@ func TestNode_RemovedServer_IsInAnOldState_IsLeftAlone(t *testing.T) {
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
 		agree(t, c, 4)
-		time.Sleep(5 * time.Second) // all are registered
+		time.Sleep(5 * time.Second) // all servers have registered
 		left := c.Servers[:3]
 		for _, s := range left {
 			if err := s.Node.Group().TakeSnapshot(); err != nil {
@@ -447,7 +450,7 @@ func TestNode_RemovedServer_IsInAnOldState_IsLeftAlone(t *testing.T) {
 			s.Kill()
 		}
 		n.Store(0)
-		for range 2 { // the second time with what it wrote down at the first
+		for range 2 { // the second start uses the addresses that the first one saved
 			left[0].Start()
 			time.Sleep(5 * time.Second)
 			left[0].Kill()
@@ -463,7 +466,8 @@ func TestNode_RemovedServer_IsInAnOldState_IsLeftAlone(t *testing.T) {
 		n.Store(0)
 		x := c.Add("s5")
 		for _, s := range left {
-			c.Network.Delay(s.Host, x.Host, 30*time.Millisecond) // it asks again between joining and hearing of the state
+			// it runs a round of hellos after joining, before it has the state
+			c.Network.Delay(s.Host, x.Host, 30*time.Millisecond)
 		}
 		x.Start()
 		time.Sleep(10 * time.Second)
@@ -474,7 +478,7 @@ func TestNode_RemovedServer_IsInAnOldState_IsLeftAlone(t *testing.T) {
 	})
 }
 
-// nameless is a network on which a host's name is not known.
+// nameless is a network on which one host name does not resolve.
 type nameless struct {
 	port.Network
 	host string
@@ -487,7 +491,8 @@ func (n nameless) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return n.Network.Dial(ctx, address)
 }
 
-// The names of servers that are not started yet may be unknown for long, and those of servers that were replaced for ever.
+// The name of a server that has not started yet may not resolve for a long time, and that of a
+// replaced server never will.
 func TestNode_HostIsUnknown_OneWarningAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
@@ -505,7 +510,8 @@ func TestNode_HostIsUnknown_OneWarningAMinute(t *testing.T) {
 	})
 }
 
-// Servers that listen on all interfaces say that they are where their machines' names lead, which may be nowhere for others.
+// A server that listens on all interfaces advertises its machine's name, which other servers may be
+// unable to resolve.
 func TestNode_OthersDoNotKnowTheAdvertisedHost_IsToldWhatToDo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
@@ -528,7 +534,7 @@ func TestNode_OthersDoNotKnowTheAdvertisedHost_IsToldWhatToDo(t *testing.T) {
 	})
 }
 
-// As the HTTP port of a server does, which waits for the end of a line.
+// A server's HTTP port behaves like this, because it waits for the end of a line.
 func TestNode_JoinIsAPortThatSaysNothing_OneWarningAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
@@ -560,8 +566,8 @@ func TestNode_JoinIsAPortThatSaysNothing_OneWarningAMinute(t *testing.T) {
 	})
 }
 
-// One of those who form a cluster is killed before it hears of it, and comes back when another server has joined, which answers first and does not have it
-// in its state.
+// A founder is killed before it learns that the cluster has formed. When it restarts, a server that
+// joined later responds first, and does not have the founder in its state.
 func TestNode_FounderHearsOfItsClusterLate_IsAFounder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, func(c *raftnode.Config) {

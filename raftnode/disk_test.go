@@ -26,7 +26,7 @@ func TestDisk_MissingDataDir_IsMade(t *testing.T) {
 		c.Leader(nil)
 		fi, err := os.Stat(dir)
 		if err != nil || fi.Mode().Perm() != 0o700 {
-			t.Errorf("the directory: %v, %v; want one that nobody else can read", fi.Mode(), err)
+			t.Errorf("the directory: %v, %v; want no access for other users", fi.Mode(), err)
 		}
 	})
 }
@@ -52,7 +52,7 @@ func TestDisk_UnusableDataDir_IsRefused(t *testing.T) {
 		"the lock in the way":     inTheWay("LOCK"),
 		"the identity in the way": inTheWay("server.json"),
 	}
-	if runtime.GOOS == "linux" { // where not even root can write
+	if runtime.GOOS == "linux" { // not even root can write there
 		dirs["in the kernel's files"] = "/proc/self/berth"
 		dirs["in the devices' files"] = "/sys/berth"
 	}
@@ -108,8 +108,8 @@ func copyDir(t *testing.T, from string) string {
 	return to
 }
 
-// filledDir is the data directory of a cluster of one server, s1, with n placements, as it is when the last one has just been acknowledged: it is
-// in the journal alone.
+// filledDir returns the data directory of a single-server cluster, s1, with n placements. It is
+// captured just after the last one was acknowledged, when that is only in the journal.
 func filledDir(t *testing.T, n int) string {
 	t.Helper()
 	dir, whole := t.TempDir(), filepath.Join(t.TempDir(), "data")
@@ -126,8 +126,8 @@ func filledDir(t *testing.T, n int) string {
 	return whole
 }
 
-// startDamaged starts the server of a directory. Either it refuses to, with what to do, or everything that was
-// acknowledged is there; it returns the refusal.
+// startDamaged starts a server on a corrupt directory. The server must either fail with a hint,
+// which startDamaged returns, or have every acknowledged write.
 func startDamaged(t *testing.T, what, dir string, n int) (refused error) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -168,7 +168,7 @@ func startDamaged(t *testing.T, what, dir string, n int) (refused error) {
 	return refused
 }
 
-// What a damaged file costs is the server, and never an acknowledged write that it still speaks for.
+// A corrupt file may stop the server, but a running server never lacks an acknowledged write.
 func TestDisk_DamagedFile_RefusedOrNothingLost(t *testing.T) {
 	const placed = 5
 	whole := filledDir(t, placed)
@@ -233,7 +233,7 @@ func TestDisk_DamagedFile_RefusedOrNothingLost(t *testing.T) {
 	}
 }
 
-// Wherever one byte is another, the server refuses or has everything.
+// Whichever byte is flipped, the server either fails to start or has all its data.
 func TestDisk_FlippedByte_RefusedOrNothingLost(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -245,7 +245,7 @@ func TestDisk_FlippedByte_RefusedOrNothingLost(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var full []int // where there is something
+		var full []int // offsets of the nonzero bytes
 		for i, x := range b {
 			if x != 0 {
 				full = append(full, i)
@@ -267,14 +267,15 @@ func TestDisk_FlippedByte_RefusedOrNothingLost(t *testing.T) {
 				refused++
 			}
 		}
-		// In the two files of bbolt there are free pages, which hold what was there before; and the journal has everything twice.
+		// The two bbolt files have free pages with stale data, and the journal stores everything
+		// twice.
 		if name == "server.json" && refused != flips || refused < flips/4 && name != "log.journal" || refused > 0 && name == "log.journal" {
 			t.Errorf("%s: %d of %d flips were refused", name, refused, flips)
 		}
 	}
 }
 
-// A damaged snapshot is passed over for what is whole: an older one, or the log alone.
+// A corrupt snapshot is skipped in favor of an older one, or of the log alone.
 func TestDisk_DamagedSnapshot_NothingLost(t *testing.T) {
 	const placed = 5
 	dir := t.TempDir()
@@ -291,7 +292,7 @@ func TestDisk_DamagedSnapshot_NothingLost(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		// A snapshot is due after 64 MiB of log. Requests that are refused are in it too.
+		// A snapshot is due after 64 MiB of log. Rejected requests count too.
 		many := make([]placement.Identity, 1000)
 		for batch := 0; len(snapshots()) == 0; batch++ {
 			for i := range many {
@@ -310,7 +311,7 @@ func TestDisk_DamagedSnapshot_NothingLost(t *testing.T) {
 				t.Fatal("there is no snapshot")
 			}
 		}
-		time.Sleep(5 * time.Second) // it is whole
+		time.Sleep(5 * time.Second) // the snapshot is complete
 	})
 	if n := len(snapshots()); n != 1 {
 		t.Fatalf("%d snapshots", n)

@@ -13,7 +13,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// why asks a server to explain.
+// why requests an explanation from a server.
 func why(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, id placement.Identity) (*apiv1.Placement, *apiv1.Explanation) {
 	t.Helper()
 	resp, err := apiv1.NewPlacementsClient(c.Dial("client", s)).Lookup(t.Context(), &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key, Explain: true})
@@ -26,7 +26,7 @@ func why(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, id place
 	return resp.Placement, resp.Explanation
 }
 
-// propose carries a command out, as the leader does.
+// propose commits a command on the leader.
 func propose(t *testing.T, c *raftnodetest.Cluster, body fsm.Body) fsm.Result {
 	t.Helper()
 	b, err := fsm.Encode(fsm.Command{Body: body})
@@ -40,8 +40,8 @@ func propose(t *testing.T, c *raftnodetest.Cluster, body fsm.Body) fsm.Result {
 	return r
 }
 
-// An explanation says since when, exactly as long as the events are remembered and about so afterwards, and it says of each
-// member whether it may be chosen.
+// An explanation says since when an identity is placed: exactly while the events are retained, and
+// approximately afterwards. It also says whether each member is eligible.
 func TestExplain_SinceWhenAndWhoElse(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -91,7 +91,7 @@ func TestExplain_SinceWhenAndWhoElse(t *testing.T) {
 			t.Errorf("from a snapshot: %v", x)
 		}
 
-		// Who may not be chosen says why.
+		// Each ineligible member has a reason.
 		join := func(name string, labels ...placement.Label) placement.Incarnation {
 			return propose(t, c, &fsm.Join{Member: placement.Member{ID: placement.MemberID(name), Address: "h:1", Kinds: []string{"room"}, Labels: labels, Capacity: 1}}).Incarnation
 		}
@@ -103,7 +103,8 @@ func TestExplain_SinceWhenAndWhoElse(t *testing.T) {
 		join("plain")
 		propose(t, c, &fsm.Drain{Incarnation: join("drains", ssd)})
 		join("bad", ssd)
-		propose(t, c, &fsm.Place{Identity: placement.Identity{Kind: "room", Key: "of bad"}}) // or it would end at once
+		// a blocked member without placements would be removed immediately
+		propose(t, c, &fsm.Place{Identity: placement.Identity{Kind: "room", Key: "of bad"}})
 		propose(t, c, &fsm.Block{Subject: snapshot.Subject{Member: "bad"}})
 		join("free", ssd)
 		propose(t, c, &fsm.Block{Subject: snapshot.Subject{Identity: room}, Reason: "poison"})

@@ -12,22 +12,22 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// SetExit has f called in the place of the end of the process, until the returned function is called.
+// SetExit replaces os.Exit with f until reset is called.
 func SetExit(f func(code int)) (reset func()) {
 	exit = f
 	return func() { exit = os.Exit }
 }
 
-// EndedError is the error for the data directory of a server that has ended.
+// EndedError exposes offlineReadError.
 var EndedError = offlineReadError
 
-// Group is the server's part in the Raft group; nil while it has none.
+// Group returns the Raft group, or nil if it is not open yet.
 func (n *Node) Group() *group.Group { return n.group() }
 
-// FreshView returns a view as a linearizable read gets it.
+// FreshView returns the view of a linearizable read.
 func (n *Node) FreshView(ctx context.Context) (*snapshot.View, error) { return n.readIndex.View(ctx) }
 
-// FounderAddresses are where the servers that formed the cluster were then.
+// FounderAddresses returns the addresses that the founders had when they formed the cluster.
 func (n *Node) FounderAddresses() (list []string) {
 	for _, f := range n.identity().Founders {
 		list = append(list, f.Address)
@@ -35,7 +35,7 @@ func (n *Node) FounderAddresses() (list []string) {
 	return list
 }
 
-// Founders are the names of the servers that formed the cluster.
+// Founders returns the names of the servers that formed the cluster.
 func (n *Node) Founders() (names []string) {
 	for _, f := range n.identity().Founders {
 		names = append(names, f.Server)
@@ -43,7 +43,8 @@ func (n *Node) Founders() (names []string) {
 	return names
 }
 
-// LeasedLookup looks an identity up under the server's read lease, as the API does; ok says whether it has one that serves.
+// LeasedLookup looks up an identity under the server's read lease, as the API does. ok reports
+// whether the lease was valid.
 func (n *Node) LeasedLookup(id placement.Identity) (e placement.Entry, ok bool) {
 	v, l, now := backend{n}.Leased()
 	if l == nil {
@@ -53,7 +54,7 @@ func (n *Node) LeasedLookup(id placement.Identity) (e placement.Entry, ok bool) 
 	return e, l.Left(now) > 0
 }
 
-// KeepMember renews the lease of a member, when this server leads.
+// KeepMember renews a member's lease, if this server is the leader.
 func (n *Node) KeepMember(ctx context.Context, inc placement.Incarnation) {
 	if d := n.driver(); d != nil {
 		_, _ = d.Resume(ctx, inc)
@@ -70,14 +71,14 @@ func (n *Node) ServeWatch(req *apiv1.WatchRequest, s grpc.ServerStreamingServer[
 	return n.api.Watch(req, s)
 }
 
-// HasSession says whether a member has a session with this server.
+// HasSession reports whether a member has a stream to this server.
 func (n *Node) HasSession(inc placement.Incarnation) bool {
 	d := n.driver()
 	return d != nil && d.Attached(inc)
 }
 
-// Acquaintances is how many servers this one keeps a connection to, or would.
+// Acquaintances returns the number of connections to other servers, including idle ones.
 func (n *Node) Acquaintances() int { return n.peers.Len() }
 
-// Gateway is the connection over which the server's HTTP port passes all calls on.
+// Gateway returns the connection over which the HTTP port calls the API.
 func (n *Node) Gateway() grpc.ClientConnInterface { return n.servers.gateway }

@@ -14,9 +14,9 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// A leader that does not know yet that another one leads does not say that there is no such member, or server.
+// A deposed leader that does not know it yet must not report a member or server as unknown.
 func TestMembers_FormerLeader_DoesNotSayThatTheyAreUnknown(t *testing.T) {
-	// The former leader is more patient than the others.
+	// The deposed leader has longer timeouts than the others.
 	bubble(t, 3, func(c *raftnode.Config) {
 		if c.Timing = "local"; c.Name == "s1" {
 			c.Timing = "wan"
@@ -71,7 +71,8 @@ func TestMembers_FormerLeader_DoesNotSayThatTheyAreUnknown(t *testing.T) {
 	})
 }
 
-// A member joins again while somebody who had no answer asks for its drain once more: the new life is not meant, and the request is no other one.
+// A member rejoins, and then a caller that got no response retries its drain request. The retry
+// must not drain the new incarnation, and still counts as the same request.
 func TestMembers_DrainAskedForAgain_MemberHasJoinedAgain_SaysSo(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)

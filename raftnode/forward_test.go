@@ -57,7 +57,7 @@ func TestForward_FollowerOverHTTP_SaysSo(t *testing.T) {
 				}
 				w.proof(a, s.Name, readRole, "LEADER")
 			}
-			// An error of the leader arrives as it is.
+			// The leader's error is passed through unchanged.
 			w.call("POST", "/v1/placements/cart/1:place", "").failed(400, apiv1.ReasonNoEligibleMember)
 		}
 	})
@@ -69,7 +69,7 @@ func TestForward_FollowerOverGRPC_SaysSo(t *testing.T) {
 		f := c.Others(l)[0]
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		// Who claims to be a server is not believed on the public port.
+		// The public port ignores a caller's claim to be a server.
 		ctx = metadata.AppendToOutgoingContext(ctx, "berth-forwarded-by", "impostor")
 		api := apiv1.NewPlacementsClient(c.Dial("client", f))
 		placed, err := api.Place(ctx, &apiv1.PlaceRequest{Kind: "file", Key: "a"})
@@ -87,7 +87,8 @@ func TestForward_FollowerOverGRPC_SaysSo(t *testing.T) {
 	})
 }
 
-// The machine of the leader is gone, and its connections are not closed: who waits for its answer asks the next one.
+// The leader's machine disappears without closing its connections. A follower that is waiting for
+// its response retries with the next leader.
 func TestForward_LeaderVanishes_TheNextOneIsAsked(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
@@ -119,7 +120,7 @@ func TestForward_LeaderVanishes_TheNextOneIsAsked(t *testing.T) {
 	})
 }
 
-// The pages of a list may be asked of any server: the one that keeps the list answers.
+// Any server accepts a page token, and forwards the request to the server that holds the list.
 func TestForward_PagesOfAList_FromAnyServer(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -155,7 +156,7 @@ func TestForward_PagesOfAList_FromAnyServer(t *testing.T) {
 			if req.PageToken = resp.NextPageToken; req.PageToken == "" {
 				break
 			}
-			// What is placed later is not on a later page.
+			// Later placements do not appear on later pages.
 			if _, _, err := client.Place(ctx, placement.Identity{Kind: "file", Key: fmt.Sprint("later", page)}); err != nil {
 				t.Fatal(err)
 			}
@@ -164,7 +165,7 @@ func TestForward_PagesOfAList_FromAnyServer(t *testing.T) {
 			t.Errorf("%d placements, want %d", len(found), want)
 		}
 
-		// A list whose keeper is gone has to begin again.
+		// If the server that holds the list is gone, the caller must start over.
 		first, err := servers[0].List(ctx, &apiv1.ListRequest{PageSize: 3})
 		if err != nil {
 			t.Fatal(err)
@@ -177,7 +178,7 @@ func TestForward_PagesOfAList_FromAnyServer(t *testing.T) {
 	})
 }
 
-// Two servers that hold each other for the leader must not pass a call to and fro.
+// Two servers that each take the other for the leader must not forward a call back and forth.
 func TestForward_ForwardedCallAtAFollower_IsRefused(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
@@ -204,7 +205,7 @@ func TestForward_ForwardedCallAtAFollower_IsRefused(t *testing.T) {
 			t.Errorf("refused after %v", took)
 		}
 
-		// The leader takes it, and says by whom it came.
+		// The leader accepts the call and reports who forwarded it.
 		at := peerConn(t, c, l)
 		defer at.Close()
 		resp, err := apiv1.NewPlacementsClient(at).Place(ctx, &apiv1.PlaceRequest{Kind: "file", Key: "a"})
@@ -214,7 +215,8 @@ func TestForward_ForwardedCallAtAFollower_IsRefused(t *testing.T) {
 	})
 }
 
-// Changes that can be made once alone are made all the same when the leader is gone before they were sent to it: the next one is asked.
+// A change that is unsafe to retry still succeeds if the leader died before the change was sent:
+// the follower sends it to the next leader.
 func TestForward_LeaderIsGoneBefore_NothingIsUnknown(t *testing.T) {
 	for name, change := range map[string]func(context.Context, apiv1.ClusterClient, *raftnodetest.Server) error{
 		"remove": func(ctx context.Context, c apiv1.ClusterClient, gone *raftnodetest.Server) error {
@@ -232,11 +234,12 @@ func TestForward_LeaderIsGoneBefore_NothingIsUnknown(t *testing.T) {
 			client := apiv1.NewClusterClient(c.Dial("client", c.Others(l)[0]))
 			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 			defer cancel()
-			if _, err := client.Status(ctx, &apiv1.StatusRequest{}); err != nil { // it is connected to the leader
+			// the follower is now connected to the leader
+			if _, err := client.Status(ctx, &apiv1.StatusRequest{}); err != nil {
 				t.Fatal(err)
 			}
 			var killed sync.WaitGroup
-			killed.Go(l.Kill) // which takes longer than the others need for another leader
+			killed.Go(l.Kill) // Kill takes longer than the next election
 			time.Sleep(10 * time.Millisecond)
 			if err := change(ctx, client, l); err != nil {
 				t.Errorf("%s: %v", name, err)
@@ -251,7 +254,7 @@ func TestForward_OverTCP(t *testing.T) {
 	_, _, leave := hostFiles(t, nil, nil, s1.GRPCAddr())
 	defer leave()
 	s2 := tcpServer(t, "s2", s1.RaftAddr())
-	// A call of a server that takes part in a cluster waits until it knows the leader.
+	// Once a server belongs to a cluster, its calls wait until it knows the leader.
 	for a := tcpWeb(t, s2).call("POST", "/v1/placements/file/a:place", ""); ; a = tcpWeb(t, s2).call("POST", "/v1/placements/file/a:place", "") {
 		if a.status == 503 && strings.Contains(string(a.body), "does not belong to a cluster yet") {
 			continue // each call waits for ten seconds
@@ -267,14 +270,14 @@ func TestForward_OverTCP(t *testing.T) {
 	}
 }
 
-// The kinds of connections to a Raft port.
+// The kinds of connection to a Raft port.
 const (
 	kindRaft  = 1
 	kindPeer  = 2
 	kindHello = 3
 )
 
-// greeting is the beginning of a connection to a Raft port.
+// greeting encodes the handshake of a connection to a Raft port.
 func greeting(version, kind byte, fields map[string]any) []byte {
 	payload, err := json.Marshal(fields)
 	if err != nil {
@@ -284,7 +287,7 @@ func greeting(version, kind byte, fields map[string]any) []byte {
 	return append(binary.BigEndian.AppendUint32(b, uint32(len(payload))), payload...)
 }
 
-// readReply reads the answer to a greeting.
+// readReply reads the reply to a handshake.
 func readReply(conn io.Reader) (map[string]any, error) {
 	var h [10]byte
 	if _, err := io.ReadFull(conn, h[:]); err != nil {
@@ -301,12 +304,12 @@ func readReply(conn io.Reader) (map[string]any, error) {
 	return reply, json.Unmarshal(payload, &reply)
 }
 
-// newcomer is how a server greets that the cluster does not know yet.
+// newcomer returns the handshake fields of a server that the cluster does not know yet.
 func newcomer(s *raftnodetest.Server) map[string]any {
 	return map[string]any{"cluster": s.Node.Cluster(), "server": "newcomer", "incarnation": "x", "address": "client:1", "to": s.Name}
 }
 
-// peerConn is a gRPC connection to the port between servers.
+// peerConn returns a gRPC connection to a server's Raft port.
 func peerConn(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) *grpc.ClientConn {
 	t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+s.Name, grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -329,8 +332,9 @@ func peerConn(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) *gr
 	return conn
 }
 
-// A follower that was cut off answers a second after it has healed: it does not wait for what TCP sends again on the
-// connection to its leader, which is later the longer the cut was.
+// A partitioned follower serves reads within a second after the partition heals. It does not wait
+// for TCP's retransmission on its connection to the leader, which comes later the longer the
+// partition lasted.
 func TestReads_FollowerHeals_AnswersWithinASecond(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -352,7 +356,8 @@ func TestReads_FollowerHeals_AnswersWithinASecond(t *testing.T) {
 			if err := lookup(5 * time.Second); err != nil {
 				t.Fatal(err)
 			}
-			// Only the servers' own link is cut, so that what is measured is not the caller's connection.
+			// Cut only the links between servers, so that the caller's connection does not affect
+			// the result.
 			c.Network.Isolate(follower.Host, true, c.Servers[0].Host, c.Servers[1].Host, c.Servers[2].Host)
 			end := time.Now().Add(outage)
 			for time.Now().Before(end) {

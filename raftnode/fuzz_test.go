@@ -29,7 +29,7 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// rawCodec sends and receives bytes as they are.
+// rawCodec sends and receives bytes unchanged.
 type rawCodec struct{}
 
 func (rawCodec) Name() string { return "proto" }
@@ -41,7 +41,7 @@ func (rawCodec) Unmarshal(b mem.BufferSlice, v any) error {
 	return nil
 }
 
-// unaryMethods are the calls of the API that have one request and one answer, in the order of the contract.
+// unaryMethods returns the API's unary methods, in the order of berth.proto.
 func unaryMethods() (list []protoreflect.MethodDescriptor) {
 	services := apiv1.File_lookupclient_apiv1_berth_proto.Services()
 	for i := range services.Len() {
@@ -55,7 +55,8 @@ func unaryMethods() (list []protoreflect.MethodDescriptor) {
 	return list
 }
 
-// memoryServer is one server on a network in memory, with a member m1 that hosts the kind file.
+// memoryServer starts one server on an in-memory network, with a member m1 that hosts the kind
+// file.
 func memoryServer(f *testing.F) (*raftnodetest.Network, *grpc.ClientConn) {
 	network := raftnodetest.NewNetwork()
 	n, err := raftnode.Open(raftnode.Config{
@@ -88,14 +89,15 @@ func memoryServer(f *testing.F) (*raftnodetest.Network, *grpc.ClientConn) {
 	return network, conn
 }
 
-// typed says whether an error has a reason of the closed list, with the code that belongs to it.
+// typed reports whether an error has a known reason and the matching status code.
 func typed(err error) bool {
 	r, _, _ := apiv1.ReasonOf(err)
 	info, ok := r.Info()
 	return ok && info.Code == status.Code(err) && r != apiv1.ReasonInternal
 }
 
-// FuzzRequests calls every call of the API with any bytes for a request: the server goes on, and whatever fails says why.
+// FuzzRequests calls every unary method with arbitrary bytes. The server must keep running, and
+// every error must have a reason.
 func FuzzRequests(f *testing.F) {
 	methods := unaryMethods()
 	const id = "01JD3VXK5N8Y2T3B4C5D6E7F8G"
@@ -137,7 +139,7 @@ func FuzzRequests(f *testing.F) {
 	f.Fuzz(func(t *testing.T, method byte, request []byte) {
 		m := methods[int(method)%len(methods)]
 		name := fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name())
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // a request may wait for what never comes
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // a request may block forever
 		defer cancel()
 		var answer []byte
 		err := conn.Invoke(ctx, name, request, &answer, grpc.ForceCodecV2(rawCodec{}))
@@ -162,7 +164,7 @@ func FuzzRequests(f *testing.F) {
 	})
 }
 
-// FuzzSession lets a member say anything after it has joined.
+// FuzzSession sends arbitrary messages on the stream of a member that has joined.
 func FuzzSession(f *testing.F) {
 	for _, m := range []*apiv1.FromMember{
 		{}, {Message: &apiv1.FromMember_Keepalive{Keepalive: &apiv1.Keepalive{Nonce: 1}}},
@@ -189,7 +191,7 @@ func FuzzSession(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Fuzz(func(t *testing.T, message []byte, first bool) {
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // a request may wait for what never comes
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // a request may block forever
 		defer cancel()
 		stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, apiv1.Members_Session_FullMethodName, grpc.ForceCodecV2(rawCodec{}))
 		if err != nil {
@@ -215,7 +217,8 @@ func FuzzSession(f *testing.F) {
 	})
 }
 
-// FuzzPaths asks the HTTP port for anything: it answers, and nothing that a client says is the server's mistake.
+// FuzzPaths sends arbitrary requests to the HTTP port. The server must respond, and never with an
+// internal error.
 func FuzzPaths(f *testing.F) {
 	for _, path := range []string{
 		"/", "/v1/placements/file/a", "/v1/placements/file/a:place", "/v1/placements/file/%ff", "/v1/placements?pageSize=x&kind=%zz", "/v1/cluster/servers/x",
@@ -241,7 +244,7 @@ func FuzzPaths(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, method, path, body string) {
 		if _, err := url.ParseRequestURI(path); err != nil || strings.ContainsAny(path, " \r\n") || path[0] != '/' || len(path) > 4<<10 || len(body) > 64<<10 {
-			return // no request at all
+			return // not an HTTP request
 		}
 		for _, r := range method {
 			if r < 'A' || r > 'Z' {
@@ -251,7 +254,7 @@ func FuzzPaths(f *testing.F) {
 		if method == "" || method == "PRI" || method == "CONNECT" || len(method) > 64 {
 			return
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // a request may wait for what never comes
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // a request may block forever
 		defer cancel()
 		conn, err := network.Host("client").Dial(ctx, "s1:7422")
 		if err != nil {
@@ -265,12 +268,12 @@ func FuzzPaths(f *testing.F) {
 	})
 }
 
-// request sends one request and reads its answer.
+// request sends one request and returns the status of the response.
 func request(conn net.Conn, text, method string) (int, error) {
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
-		_, _ = io.WriteString(conn, text) // as far as the server reads
+		_, _ = io.WriteString(conn, text) // the server may not read all of it
 	}()
 	defer func() { <-sent }()
 	defer conn.Close()

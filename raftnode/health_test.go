@@ -21,7 +21,7 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// healthOf asks the gRPC health service of a server about a service.
+// healthOf returns the status of a service from a server's gRPC health service.
 func healthOf(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, service string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
@@ -39,7 +39,7 @@ func TestHealth_MajorityIsGone_NotReadyButAlive(t *testing.T) {
 			ready(t, c, s)
 		}
 		l := c.Leader(nil)
-		time.Sleep(2 * time.Second) // the health service looks every second
+		time.Sleep(2 * time.Second) // the health service is updated every second
 		for _, s := range c.Servers {
 			w := memoryWeb(t, c, s)
 			if a := w.get("/livez"); a.status != 200 || string(a.body) != "ok\n" {
@@ -91,7 +91,7 @@ func TestHealth_MajorityIsGone_NotReadyButAlive(t *testing.T) {
 			}
 		}
 
-		// Calls say so, and in time; what needs no majority is answered.
+		// Calls report the missing quorum in time. Calls that need no quorum succeed.
 		a = w.get("/v1/server")
 		if r := at(a.ok(), "role"); r != "FOLLOWER" || at(a.json(), "leader") != nil {
 			t.Errorf("server: %s", a.body)
@@ -171,11 +171,11 @@ func TestReflection_ListsTheServices(t *testing.T) {
 	}
 }
 
-// sample is one line of the metrics.
+// sample matches one sample in the text format of metrics.
 var sample = regexp.MustCompile(`^([a-zA-Z_:][a-zA-Z0-9_:]*)(\{[^}]*\})? (\S+)$`)
 
-// metricsOf reads the metrics of a server: values by name and labels, and of each name its type. Every metric must have
-// its help and its type before its samples.
+// metricsOf scrapes a server and returns the values by name and labels, and the types by name. It
+// checks that each metric has its help and type before its samples.
 func metricsOf(t *testing.T, w *web) (values map[string]float64, types map[string]string) {
 	t.Helper()
 	a := w.get("/metrics")
@@ -250,7 +250,7 @@ func TestMetrics_AfterAPlacement(t *testing.T) {
 				t.Errorf("%s is %v (%t), want %v", name, got, ok, want)
 			}
 		}
-		// Two placements are four commands, beside those of the servers and the member.
+		// Two placements take four commands, in addition to those of the servers and the member.
 		for name, least := range map[string]float64{
 			"berth_raft_term": 1, "berth_published_index": 5, "berth_barrier_index": 1, "berth_commands_applied_total": 8,
 			`berth_batches_proposed_total{kind="commands"}`: 4, `berth_batches_proposed_total{kind="pulse"}`: 1,
@@ -287,7 +287,7 @@ func TestMetrics_AfterAPlacement(t *testing.T) {
 			t.Errorf("after another placement: %v settled at %v", after[`berth_placements{phase="settled"}`], after["berth_published_index"])
 		}
 
-		// A follower has the same state and says that it does not lead.
+		// A follower has the same state, and reports that it is not the leader.
 		time.Sleep(time.Second)
 		follower, _ := metricsOf(t, memoryWeb(t, c, c.Others(l)[0]))
 		if follower["berth_leads"] != 0 || follower[`berth_placements{phase="settled"}`] != 3 || follower["berth_raft_term"] != after["berth_raft_term"] {
@@ -296,7 +296,7 @@ func TestMetrics_AfterAPlacement(t *testing.T) {
 	})
 }
 
-// An alarm about members that are not there needs a number, also when there are none.
+// An alert on missing members needs a sample even if there are no members.
 func TestMetrics_NoMembers_IsZero(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		values, _ := metricsOf(t, memoryWeb(t, c, c.Leader(nil)))

@@ -13,7 +13,7 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// told are the events of an identity as a server tells them, in words.
+// told returns an identity's history from one server, as strings.
 func told(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, key string) (events []string, h *apiv1.HistoryResponse) {
 	t.Helper()
 	h, err := apiv1.NewPlacementsClient(c.Dial("client", s)).History(t.Context(), &apiv1.HistoryRequest{Kind: "file", Key: key})
@@ -32,8 +32,8 @@ func told(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, key str
 	return events, h
 }
 
-// Every server tells the same, and what was acknowledged before the question is in it. A server that begins with a snapshot
-// says that it knows nothing of what was before it.
+// Every server returns the same history, including all changes acknowledged before the request. A
+// server that started from a snapshot reports that earlier events are missing.
 func TestHistory_EveryServerTells(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -70,7 +70,7 @@ func TestHistory_EveryServerTells(t *testing.T) {
 		}
 
 		s := c.Others(c.Leader(nil))[0]
-		told(t, c, s, id.Key) // so it has the removal
+		told(t, c, s, id.Key) // wait until it has the removal
 		at := s.Node.Group().View().Index
 		if err := s.Node.Group().TakeSnapshot(); err != nil {
 			t.Fatal(err)

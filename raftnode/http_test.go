@@ -26,7 +26,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// tcpServer starts a server on ports of this machine that the system chooses.
+// tcpServer starts a server on ephemeral local ports.
 func tcpServer(t *testing.T, name string, join ...string) *raftnode.Node {
 	t.Helper()
 	n, err := raftnode.Open(raftnode.Config{
@@ -46,8 +46,8 @@ func tcpServer(t *testing.T, name string, join ...string) *raftnode.Node {
 	return n
 }
 
-// hostFiles makes a member m1 that hosts the kind file. dial is nil for TCP. The member ends when the returned function
-// is called.
+// hostFiles joins a member m1 that hosts the kind file. If dial is nil, it uses TCP. The returned
+// function stops the member.
 func hostFiles(t *testing.T, dial func(context.Context, string) (net.Conn, error), now func() time.Duration, servers ...string) (*lookupclient.Client, *lookupclient.Member, func()) {
 	t.Helper()
 	c, err := lookupclient.Open(lookupclient.Config{Servers: servers, Timeout: 20 * time.Second, Dial: dial})
@@ -81,13 +81,14 @@ func tcpWeb(t *testing.T, n *raftnode.Node) *web {
 	return &web{t, &http.Client{Transport: transport}, "http://" + n.HTTPAddr()}
 }
 
-// memoryWeb calls the HTTP port of a server in virtual time. Each call has a connection of its own.
+// memoryWeb returns a client for a server's HTTP port in virtual time. Each call uses a new
+// connection.
 func memoryWeb(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) *web {
 	dial := func(ctx context.Context, _, a string) (net.Conn, error) { return c.Network.Host("client").Dial(ctx, a) }
 	return &web{t, &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}, "http://" + s.Host + ":7422"}
 }
 
-// answer is what came of one call.
+// answer is the response to one call.
 type answer struct {
 	t      *testing.T
 	call   string
@@ -119,7 +120,7 @@ func (w *web) call(method, path, body string, headers ...string) answer {
 
 func (w *web) get(path string) answer { w.t.Helper(); return w.call("GET", path, "") }
 
-// ok wants the status 200 and returns the JSON, in which numbers are kept as they are written.
+// ok checks for status 200 and returns the decoded JSON, with numbers as json.Number.
 func (a answer) ok() map[string]any {
 	a.t.Helper()
 	if a.status != http.StatusOK {
@@ -142,7 +143,8 @@ func (a answer) json() map[string]any {
 	return out
 }
 
-// failed wants a status and a reason, in the body and in the header, and returns the message and the metadata.
+// failed checks the status, and the reason in both body and header. It returns the message and the
+// metadata.
 func (a answer) failed(status int, reason apiv1.Reason) (message string, metadata map[string]any) {
 	a.t.Helper()
 	out := a.json()
@@ -162,7 +164,7 @@ func (a answer) failed(status int, reason apiv1.Reason) (message string, metadat
 	return message, metadata
 }
 
-// at follows names into JSON; a name that is a number counts in a list.
+// at follows a path into decoded JSON. A numeric element indexes a list.
 func at(v any, path ...string) any {
 	for _, p := range path {
 		switch x := v.(type) {
@@ -181,7 +183,7 @@ func at(v any, path ...string) any {
 	return v
 }
 
-// positive says whether a JSON value is a string that holds a number above zero.
+// positive reports whether a JSON value is a string that holds a positive number.
 func positive(v any) bool {
 	s, ok := v.(string)
 	n, err := strconv.ParseUint(s, 10, 64)
@@ -231,7 +233,7 @@ func TestHTTP_Placement_PlacedLookedUpRemoved(t *testing.T) {
 	w.get(path+"?maxStaleness=5s").failed(http.StatusBadRequest, apiv1.ReasonInvalidArgument)
 	w.get(path+"?level=7").failed(http.StatusBadRequest, apiv1.ReasonInvalidArgument)
 
-	// Placing again finds what is there. The form type is what curl sends with -d.
+	// Placing again returns the existing placement. curl -d sends this content type.
 	a = w.call("POST", path+":place", "{}", "Content-Type", "application/x-www-form-urlencoded")
 	if at(a.ok(), "created") != nil || at(a.json(), "placement", "epoch") != epoch {
 		t.Errorf("placed again: %s", a.body)
@@ -249,7 +251,7 @@ func TestHTTP_Placement_PlacedLookedUpRemoved(t *testing.T) {
 	w.get(path).failed(http.StatusNotFound, apiv1.ReasonNotPlaced)
 	w.call("POST", path+":remove", "").failed(http.StatusNotFound, apiv1.ReasonNotPlaced)
 
-	// One request is carried out once, however often it is asked for.
+	// A request is applied once, however often it is retried.
 	const retry = `{"retry":{"requestId":"01JD3VXK5N8Y2T3B4C5D6E7F8G"}}`
 	first := w.call("POST", path+":place", retry)
 	second := w.call("POST", path+":place", retry)
@@ -394,10 +396,10 @@ func TestHTTP_Faults_HaveStatusAndReason(t *testing.T) {
 	if a := w.get("/nothing"); a.status != 404 || !strings.Contains(string(a.body), "/v1/cluster") {
 		t.Errorf("unknown path: %d, %s", a.status, a.body)
 	}
-	// A look-up is not what somebody wanted who forgot :place.
+	// A POST without :place must not be treated as a lookup.
 	w.call("POST", "/v1/placements/file/x", "{}", "Content-Type", "application/x-www-form-urlencoded").failed(405, apiv1.ReasonInvalidArgument)
 	w.call("POST", "/v1/cluster/servers/s1", "", "Content-Type", "application/x-www-form-urlencoded", "X-HTTP-Method-Override", "DELETE").failed(405, apiv1.ReasonInvalidArgument)
-	// The server is as it was.
+	// The server is unaffected.
 	w.get("/v1/cluster").ok()
 }
 
@@ -422,7 +424,7 @@ func TestHTTP_BatchesAndLists(t *testing.T) {
 		w.call("POST", fmt.Sprintf("/v1/placements/file/%d:place", i), "").ok()
 	}
 
-	// Pages show one moment, whatever happens between them.
+	// All pages show the same snapshot, regardless of changes between them.
 	var keys []string
 	token, index := "", any(nil)
 	for page := 0; page == 0 || token != ""; page++ {
@@ -475,11 +477,11 @@ func TestHTTP_Kinds(t *testing.T) {
 		w := memoryWeb(t, c, c.Servers[0])
 		a := w.get("/v1/kinds")
 		if k := at(a.ok(), "kinds", "0"); at(k, "name") != "file" || at(k, "strategy") != "rendezvous" || at(k, "attempts") != json.Number("3") || at(k, "members") != json.Number("1") {
-			t.Errorf("a kind that nobody set: %s", a.body)
+			t.Errorf("a kind without settings: %s", a.body)
 		}
 		w.proof(a, "s1", "LEADER", "LEADER")
 
-		// What is not set stays as it is.
+		// Fields that are not set keep their values.
 		a = w.call("PATCH", "/v1/kinds/file", `{"strategy":"prefer-local"}`)
 		if k := at(a.ok(), "kind"); at(a.json(), "changed") != true || at(k, "strategy") != "prefer-local" || at(k, "attempts") != json.Number("3") || at(k, "members") != json.Number("1") {
 			t.Errorf("set: %s", a.body)
@@ -523,7 +525,7 @@ func TestHTTP_Kinds(t *testing.T) {
 	})
 }
 
-// What an operator does to members and identities, as JSON, by a server that does not lead.
+// An operator blocks, drains and moves through the JSON API of a follower.
 func TestHTTP_BlocksDrainsMoves(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
@@ -578,7 +580,7 @@ func TestHTTP_BlocksDrainsMoves(t *testing.T) {
 	})
 }
 
-// site is a cluster in virtual time with a member m1 that hosts the kind file.
+// site runs f with a cluster in virtual time and a member m1 that hosts the kind file.
 func site(t *testing.T, servers int, change func(*raftnode.Config), f func(*testing.T, *raftnodetest.Cluster, *lookupclient.Client)) {
 	t.Helper()
 	bubble(t, servers, change, func(t *testing.T, c *raftnodetest.Cluster) {
@@ -596,14 +598,16 @@ func site(t *testing.T, servers int, change func(*raftnode.Config), f func(*test
 	})
 }
 
-// All calls by HTTP share a connection. Those that wait, for a lock for example, hold up no others: one of these may release it.
+// All HTTP calls share one gRPC connection. Calls that wait, for example for a lock, must not block
+// others, one of which may release that lock.
 func TestHTTP_ManyCallsWait_OthersAreAnswered(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		for range underrace.Rounds(10_000, 500) {
-			if _, err := apiv1.NewMembersClient(l.Node.Gateway()).Session(ctx); err != nil { // of which the server waits for the first word
+			// the server waits for the stream's first message
+			if _, err := apiv1.NewMembersClient(l.Node.Gateway()).Session(ctx); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -615,7 +619,7 @@ func TestHTTP_ManyCallsWait_OthersAreAnswered(t *testing.T) {
 	})
 }
 
-// ready waits until a server says that it is.
+// ready waits until a server reports that it is ready.
 func ready(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) {
 	t.Helper()
 	w := memoryWeb(t, c, s)
@@ -669,7 +673,7 @@ func TestHTTP_MembersClusterServerSnapshot(t *testing.T) {
 	})
 }
 
-// dialTCP is a gRPC connection to one server.
+// dialTCP returns a gRPC connection to one server.
 func dialTCP(t *testing.T, address string) *grpc.ClientConn {
 	t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()))

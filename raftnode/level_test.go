@@ -12,8 +12,9 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// The feature level goes up when the last server was upgraded, by whoever leads. From then on a server of the old version
-// stops and says why: one that comes back, from its log or from a snapshot, and one that is new.
+// The leader raises the feature level when the last server has been upgraded. From then on, a
+// server of the old version stops and says why, whether it restarts from its log or from a
+// snapshot, or is new.
 func TestNode_FeatureLevel_GoesUpWithTheLastServer(t *testing.T) {
 	const later = fsm.FeatureLevel + 1
 	level := map[string]uint32{}
@@ -29,7 +30,7 @@ func TestNode_FeatureLevel_GoesUpWithTheLastServer(t *testing.T) {
 			if i == len(c.Servers)-1 {
 				want = later
 			}
-			// This version decodes the file, whatever its level: what it may not do is go on with it.
+			// This version can decode a snapshot of any level. It only must not run on it.
 			if got := c.Save().Cluster.FeatureLevel; got != want {
 				t.Fatalf("with %d servers upgraded the level is %d, want %d", i+1, got, want)
 			}
@@ -43,7 +44,7 @@ func TestNode_FeatureLevel_GoesUpWithTheLastServer(t *testing.T) {
 			select {
 			case <-s.Node.Done():
 			case <-ctx.Done():
-				t.Fatalf("%s of the old version goes on", s.Name)
+				t.Fatalf("%s of the old version is still running", s.Name)
 			}
 			var r *raftnode.RefusedError
 			err := s.Node.Wait()
@@ -55,7 +56,7 @@ func TestNode_FeatureLevel_GoesUpWithTheLastServer(t *testing.T) {
 		old := c.Servers[2]
 		old.Stop()
 		refused(old)
-		// With a snapshot on its disk, too.
+		// The same with a snapshot on its disk.
 		level[old.Name] = later
 		old.Start()
 		time.Sleep(5 * time.Second)

@@ -87,7 +87,7 @@ func TestOversizedPage(t *testing.T) {
 		const n = 1001
 		place(t, client, files(0, n))
 		name := func(i int) string { return fmt.Sprint("n", i) }
-		proposeAll(t, c, n-1, func(i int) fsm.Body { // m1 and its kind are there already
+		proposeAll(t, c, n-1, func(i int) fsm.Body { // m1 and its kind already exist
 			return &fsm.Join{Member: placement.Member{ID: placement.MemberID(name(i)), Address: "a:1", Kinds: []string{name(i)}}}
 		})
 		proposeAll(t, c, n, func(i int) fsm.Body {

@@ -26,13 +26,14 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// locksOf are the services of locks at one server.
+// locksOf returns clients for the session and lock services of one server.
 func locksOf(c *raftnodetest.Cluster, s *raftnodetest.Server) (apiv1.SessionsClient, apiv1.LocksClient) {
 	conn := c.Dial("client", s)
 	return apiv1.NewSessionsClient(conn), apiv1.NewLocksClient(conn)
 }
 
-// Every server takes every call about locks and passes it on to the leader, and the JSON is that of the calls.
+// Every server accepts every lock call and forwards it to the leader. The JSON matches the gRPC
+// messages.
 func TestLocks_HTTP_OnEveryServer(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		var last string
@@ -83,7 +84,7 @@ func TestLocks_HTTP_OnEveryServer(t *testing.T) {
 	})
 }
 
-// Lists go on behind the last name and number, and keep nothing.
+// Lists resume after the last name or number, and keep no state on the server.
 func TestLocks_Lists_PageByPage(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx := context.Background()
@@ -146,7 +147,7 @@ func TestLocks_Lists_PageByPage(t *testing.T) {
 	})
 }
 
-// A wait goes on over a change of leaders, keeps its place in the queue, and a request is carried out once.
+// A waiter keeps its place in the queue across a change of leader, and its request is applied once.
 func TestLocks_LeaderChanges_WaitGoesOn(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -200,7 +201,8 @@ func TestLocks_LeaderChanges_WaitGoesOn(t *testing.T) {
 	})
 }
 
-// Who waits for a lock and loses the connection asks again, and has kept its place. Who goes away has none soon.
+// A waiter that loses its connection and retries keeps its place. One that does not retry soon
+// loses it.
 func TestLocks_ConnectionBreaks_PlaceIsKept(t *testing.T) {
 	for name, opened := range map[string]bool{"session of its own": true, "session for the lock": false} {
 		t.Run(name, func(t *testing.T) {
@@ -255,7 +257,7 @@ func TestLocks_ConnectionBreaks_PlaceIsKept(t *testing.T) {
 				}
 				time.Sleep(2 * time.Second)
 				if v := c.Save(); v.ClaimCount() != 2 {
-					t.Errorf("%d claims, want 2: who went away has none", v.ClaimCount())
+					t.Errorf("%d claims, want 2: a disconnected caller has none", v.ClaimCount())
 				}
 				if _, err := locks.ReleaseLock(ctx, &apiv1.ReleaseLockRequest{Name: "one", Session: first.Session}); err != nil {
 					t.Fatal(err)
@@ -268,7 +270,7 @@ func TestLocks_ConnectionBreaks_PlaceIsKept(t *testing.T) {
 	}
 }
 
-// Two calls wait for one claim: the one whose time is over first gives nothing up.
+// Two calls wait for the same claim. The one that times out first does not withdraw it.
 func TestLocks_TwoCallsWaitForOneClaim_TheShorterGivesNothingUp(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -304,15 +306,17 @@ func TestLocks_TwoCallsWaitForOneClaim_TheShorterGivesNothingUp(t *testing.T) {
 	})
 }
 
-// A caller that goes away leaves nothing: neither a place in the queue for longer than its own deadline, nor a lock that it was granted
-// after it had gone, under a session that nobody knows. One that asks again in time keeps what it is given.
+// A caller that disconnects leaves nothing behind. Its place in the queue does not outlast its
+// deadline, and a lock that is granted later is not left with a session that no client knows. A
+// caller that retries in time keeps what it was granted.
 func TestLocks_CallerGoesAway_LeavesNothing(t *testing.T) {
 	const id = "01JD3VXK5N8Y2T3B4C5D6E7F8G"
 	for name, tt := range map[string]struct {
-		deadline       time.Duration // of the call that goes away after a second
-		release, again time.Duration // after that, when the lock is released, and when the call is made again; zero for never
-		wait           time.Duration // of that call, which is not granted the lock then; zero for one that is
-		after          time.Duration // after which there are
+		deadline time.Duration // of the call that disconnects after a second
+		// when the lock is released and the call is retried, after that; zero for never
+		release, again time.Duration
+		wait           time.Duration // of a retry that is not granted the lock; zero if it is granted
+		after          time.Duration // when the claims are counted
 		claims         int
 	}{
 		"its deadline comes":           {deadline: 1500 * time.Millisecond, after: 500 * time.Millisecond, claims: 1},
@@ -378,7 +382,8 @@ func TestLocks_CallerGoesAway_LeavesNothing(t *testing.T) {
 	}
 }
 
-// A server may hear that a connection is gone only when the same call has been made again over another one. What that one is granted stays.
+// A server may notice a lost connection only after the call has been retried on another one. The
+// retry keeps what it was granted.
 func TestLocks_CallIsMadeAgainBeforeTheFirstIsGone_LockStays(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -416,7 +421,8 @@ func TestLocks_CallIsMadeAgainBeforeTheFirstIsGone_LockStays(t *testing.T) {
 	})
 }
 
-// A session that is opened for a lock is kept for as long as the call waits, so that who is granted the lock has nearly the whole TTL.
+// A session that is opened for a lock is renewed while the call waits, so the new holder has nearly
+// the whole TTL.
 func TestLocks_WaitIsLongerThanTheTTL_SessionIsKept(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -444,7 +450,7 @@ func TestLocks_WaitIsLongerThanTheTTL_SessionIsKept(t *testing.T) {
 	})
 }
 
-// A call that has no deadline, as those of HTTP, waits for as long as it says.
+// A call without a deadline, such as an HTTP call, waits for as long as it requested.
 func TestLocks_NoDeadline_WaitIsWhatWasAskedFor(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -466,7 +472,8 @@ func TestLocks_NoDeadline_WaitIsWhatWasAskedFor(t *testing.T) {
 	})
 }
 
-// Whoever renews one lock keeps the session, and so is told of its other locks that were broken.
+// Renewing one lock renews the session, so the response reports the session's other locks that were
+// broken.
 func TestLocks_RenewOne_IsToldOfTheOthersThatWereBroken(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -498,7 +505,7 @@ func TestLocks_RenewOne_IsToldOfTheOthersThatWereBroken(t *testing.T) {
 	})
 }
 
-// A release that is refused, for a wrong name or a wrong token, changes nothing: what the session has stays its own.
+// A release with a wrong name or token is rejected, and the session keeps its locks.
 func TestLocks_ReleaseIsRefused_SessionStays(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -537,7 +544,8 @@ func TestLocks_ReleaseIsRefused_SessionStays(t *testing.T) {
 	})
 }
 
-// A release that closes the session is two changes. When the time is over after the first, that is not "nothing was changed".
+// A release that also closes the session makes two changes. If the deadline passes after the first,
+// the error must not claim that nothing changed.
 func TestLocks_ReleasedAndNotClosed_OutcomeIsUnknown(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -564,8 +572,8 @@ func TestLocks_ReleasedAndNotClosed_OutcomeIsUnknown(t *testing.T) {
 				t.Fatal(err)
 			}
 			short, end := context.WithTimeout(t.Context(), d)
-			// Several entries' worth of commands arrive behind the release, with the same priority.
-			// The end of the session has to wait for them.
+			// Several entries' worth of commands of the same priority arrive after the release.
+			// Closing the session must wait for them.
 			var others sync.WaitGroup
 			for range 500 {
 				others.Go(func() {
@@ -592,7 +600,7 @@ func TestLocks_ReleasedAndNotClosed_OutcomeIsUnknown(t *testing.T) {
 	})
 }
 
-// Every rule that a call about locks can break is named in its error.
+// The error for an invalid lock call names the rule that it breaks.
 func TestLocks_BadInput_NamesTheRule(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx := context.Background()
@@ -667,8 +675,8 @@ func TestLocks_BadInput_NamesTheRule(t *testing.T) {
 	})
 }
 
-// Sessions and locks that are kept over a restore have their full time in the new cluster, and then expire; cleared ones are
-// gone at once.
+// Sessions and locks that a restore keeps get their full TTL in the new cluster, and then expire.
+// Dropped ones are gone immediately.
 func TestLocks_RestoredAndKept_HaveTheFullTime(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(50, 1)
@@ -690,14 +698,14 @@ func TestLocks_RestoredAndKept_HaveTheFullTime(t *testing.T) {
 			b, _ := json.Marshal(got)
 			t.Fatalf("%s, %v", b, err)
 		}
-		for time.Since(begin) < 2*ttl { // the second lives on
+		for time.Since(begin) < 2*ttl { // keep the second session alive
 			if _, err := sessions.KeepSession(context.Background(), &apiv1.KeepSessionRequest{Session: 4097}); err != nil {
 				t.Fatal(err)
 			}
 			l, _ := c.Save().Lock("nightly")
 			claim, _, _ := l.Claim(4100)
 			if over := claim.Token == 0; over && time.Since(begin) < ttl || !over && time.Since(begin) > ttl*5/4+2*time.Second {
-				t.Fatalf("after %v, the first session is over: %t", time.Since(begin), over)
+				t.Fatalf("after %v, the first session has expired: %t", time.Since(begin), over)
 			}
 			time.Sleep(time.Second)
 		}
@@ -707,8 +715,8 @@ func TestLocks_RestoredAndKept_HaveTheFullTime(t *testing.T) {
 	})
 }
 
-// Ten thousand wait for one lock, each in a call of its own, and get it one after the other in the order of their tokens.
-// What is shown of the lock is bounded.
+// Ten thousand calls wait for one lock, and are granted it in the order of their tokens. The lock's
+// description stays bounded in size.
 func TestLocks_TenThousandWaiters_InTheirOrder(t *testing.T) {
 	n := uint32(underrace.Rounds(10_000, 500))
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
@@ -777,7 +785,8 @@ func TestLocks_TenThousandWaiters_InTheirOrder(t *testing.T) {
 	})
 }
 
-// ULIDs of one millisecond may follow each other. What a call does under names of its own has none that the next call is given.
+// ULIDs from one millisecond may be consecutive. The IDs that a call derives for its own steps must
+// not collide with the next call's ID.
 func TestLocks_RequestIDsFollowEachOther_CallsAreApart(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		sessions, locks := locksOf(c, c.Leader(nil))
@@ -808,11 +817,12 @@ func TestLocks_RequestIDsFollowEachOther_CallsAreApart(t *testing.T) {
 	})
 }
 
-// A claim that was queued is a change: a leader that loses its tenure while the call waits does not say that nothing was changed. A call that
-// goes on waiting for a claim changes nothing, so it may be made again whatever is forgotten meanwhile.
+// Queuing a claim is a change, so a leader that loses its tenure while the call waits must report
+// an unknown outcome. A call that waits for an existing claim changes nothing, so it is safe to
+// retry even if its result is no longer retained.
 func TestLocks_LeaderIsCutOffWhileACallWaits_OutcomeIsUnknown(t *testing.T) {
 	for name, tt := range map[string]struct {
-		waits bool // for the claim already
+		waits bool // the claim already exists
 		want  apiv1.Reason
 	}{"the claim is made": {false, apiv1.ReasonOutcomeUnknown}, "the claim is there": {true, apiv1.ReasonNoQuorum}} {
 		t.Run(name, func(t *testing.T) {
@@ -853,8 +863,8 @@ func TestLocks_LeaderIsCutOffWhileACallWaits_OutcomeIsUnknown(t *testing.T) {
 	}
 }
 
-// A call that opens a session for a lock may come once more, late, when it has long been answered and another server leads. The session is in use: it
-// is not the late call's to close.
+// A duplicate of a call that opened a session for a lock may arrive long after the response, under
+// another leader. The session is in use, so the duplicate must not close it.
 func TestLocks_CallComesLateAfterAFailover_SessionStays(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)

@@ -20,7 +20,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// memberLines collects what servers log of members.
+// memberLines collects the servers' log lines about members.
 type memberLines struct {
 	mu    sync.Mutex
 	lines map[string][]string // by server
@@ -126,7 +126,7 @@ func TestMemberLog(t *testing.T) {
 		want("leave", []float64{2, 1, 1, 0, 2, 3}, "member joined b", "member left b 2")
 
 		m = join("c", 4)
-		proposeAll(t, c, 2, func(i int) fsm.Body { // the block of an identity is no member event
+		proposeAll(t, c, 2, func(i int) fsm.Body { // blocking an identity is not a member event
 			return &fsm.Block{Subject: []snapshot.Subject{{Member: "c"}, {Identity: file("x")}}[i], Reason: "a\u202eb"}
 		})
 		want("block", []float64{3, 2, 1, 1, 2, 3}, "member joined c", "member blocked c 4 a\ufffdb", "member left c 0")
@@ -168,7 +168,7 @@ func TestMemberLog_CatchUp(t *testing.T) {
 	})
 }
 
-// A log that blocks holds up no write, and loses no count.
+// A blocked log delays no write, and loses no count.
 func TestMemberLog_SlowLog(t *testing.T) {
 	log := &memberLines{lines: map[string][]string{}}
 	configure := func(c *raftnode.Config) { log.stall = make(chan struct{}); log.configure(c) }

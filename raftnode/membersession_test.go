@@ -11,7 +11,7 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// leaving is the stream of a member that joins and is gone before it is answered.
+// leaving is the stream of a member that joins and disconnects before the response.
 type leaving struct {
 	grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]
 	ctx   context.Context
@@ -31,7 +31,7 @@ func (s *leaving) Recv() (*apiv1.FromMember, error) {
 
 func (s *leaving) Send(*apiv1.ToMember) error { return errors.New("the transport is closing") }
 
-// A member that is gone when it is welcomed has no session.
+// A member that disconnects before its welcome message is not left attached.
 func TestSession_GoneBeforeItIsWelcomed_HasNoSession(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)

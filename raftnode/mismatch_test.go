@@ -13,7 +13,8 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// Every call says whose answer it is, and a caller that expects another cluster is refused before anything is done.
+// Every response names its cluster, and a call that expects another cluster is rejected before it
+// has any effect.
 func TestClusterMismatch_EveryCallIsRefused(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		cluster := c.Leader(nil).Node.Cluster()
@@ -80,7 +81,7 @@ func TestClusterMismatch_EveryCallIsRefused(t *testing.T) {
 			w := memoryWeb(t, c, s)
 			key := "/v1/placements/file/" + s.Name
 			w.call("POST", key+":place", "", "Berth-Cluster", "another").failed(400, apiv1.ReasonClusterMismatch)
-			w.get(key).failed(404, apiv1.ReasonNotPlaced) // nothing was done
+			w.get(key).failed(404, apiv1.ReasonNotPlaced) // nothing was placed
 			w.call("GET", "/v1/snapshot", "", "Berth-Cluster", "another").failed(400, apiv1.ReasonClusterMismatch)
 			a := w.call("POST", key+":place", "", "Berth-Cluster", cluster)
 			a.ok()

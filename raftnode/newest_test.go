@@ -20,8 +20,8 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// twoSnapshots is the data directory of a cluster of one server, s1, with n placements and two snapshots, one after a third
-// of them and one after two thirds.
+// twoSnapshots returns the data directory of a single-server cluster, s1, with n placements. It has
+// two snapshots, taken after one third and two thirds of them.
 func twoSnapshots(t *testing.T, n int) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -34,14 +34,14 @@ func twoSnapshots(t *testing.T, n int) string {
 				if err := c.Servers[0].Node.Group().TakeSnapshot(); err != nil {
 					t.Fatal(err)
 				}
-				time.Sleep(time.Second) // the library names snapshots by the millisecond
+				time.Sleep(time.Second) // hashicorp/raft names snapshots by the millisecond
 			}
 		}
 	})
 	return dir
 }
 
-// stores opens what Raft has in a directory.
+// stores opens Raft's stores in a directory.
 func stores(t *testing.T, dir string) (*storage.Stores, func()) {
 	t.Helper()
 	d, err := storage.OpenDir(dir)
@@ -59,14 +59,14 @@ func stores(t *testing.T, dir string) (*storage.Stores, func()) {
 	}
 }
 
-// ofANewerVersion puts a snapshot on top that a newer version wrote, whole and sealed.
+// ofANewerVersion adds an intact snapshot in the format of a newer version.
 func ofANewerVersion(t *testing.T, dir, newest string) {
 	t.Helper()
 	state, err := os.ReadFile(filepath.Join(newest, "state.bin"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	state[8]++ // the number of the format, behind the magic
+	state[8]++ // the format version, after the magic number
 	s, done := stores(t, dir)
 	defer done()
 	list, err := s.Snapshots.List()
@@ -91,7 +91,7 @@ func ofANewerVersion(t *testing.T, dir, newest string) {
 	}
 }
 
-// forget takes the beginning of the log away, up to the newest snapshot.
+// forget deletes the log up to the newest snapshot.
 func forget(t *testing.T, dir string) {
 	t.Helper()
 	s, done := stores(t, dir)
@@ -109,8 +109,8 @@ func forget(t *testing.T, dir string) {
 	}
 }
 
-// When the newest snapshot is bad, whatever it is that is bad, an older one and the log have everything; and when the log
-// does not reach back, the server refuses and says what to do.
+// However the newest snapshot is corrupted, an older one and the log restore everything. If the log
+// does not reach back far enough, the server fails with a hint.
 func TestDisk_NewestSnapshotBad_OlderOneAndLogOrARefusal(t *testing.T) {
 	const placed = 9
 	whole := twoSnapshots(t, placed)
@@ -147,7 +147,7 @@ func TestDisk_NewestSnapshotBad_OlderOneAndLogOrARefusal(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		damage func(t *testing.T, dir string)
-		says   string // what the refusal says to do, when the log does not reach back
+		says   string // the hint, if the log does not reach back
 	}{
 		{"empty", truncate("state.bin", 0), "empty --data-dir"},
 		{"cut", truncate("state.bin", 2), "empty --data-dir"},
@@ -169,7 +169,7 @@ func TestDisk_NewestSnapshotBad_OlderOneAndLogOrARefusal(t *testing.T) {
 			t.Fatalf("%s: before the damage: %v", tt.name, err)
 		}
 		tt.damage(t, dir)
-		if tt.says != "empty --data-dir" { // it needs a whole snapshot to be made of: that one goes now
+		if tt.says != "empty --data-dir" { // this case was built from an intact snapshot; remove that now
 			for _, b := range found {
 				if err := os.RemoveAll(filepath.Join(dir, "snapshots", filepath.Base(b))); err != nil {
 					t.Fatal(err)

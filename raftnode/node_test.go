@@ -49,7 +49,7 @@ func statusOf(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) *ap
 	return resp
 }
 
-// agree waits until all servers of the status have one digest at one index.
+// agree waits until the status shows the same digest and index for all servers.
 func agree(t *testing.T, c *raftnodetest.Cluster, servers int) {
 	t.Helper()
 	for range 1000 {
@@ -86,7 +86,8 @@ func TestNode_ThreeServers_FormACluster(t *testing.T) {
 	})
 }
 
-// Whoever waits for a cluster that is well finds its servers in the answer.
+// A status without problems lists all servers, so a caller that waits for a healthy cluster can
+// rely on the list.
 func TestNode_Status_ServerIsNotRegistered_IsAProblem(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		for {
@@ -107,7 +108,7 @@ func TestNode_Status_ServerIsNotRegistered_IsAProblem(t *testing.T) {
 	})
 }
 
-// Servers that start late, in any order, with any of them seen first, form one cluster.
+// Servers form one cluster even if they start far apart, in any order.
 func TestNode_StartedOneByOne_FormOneCluster(t *testing.T) {
 	for _, order := range [][]int{{0, 1, 2}, {2, 1, 0}, {1, 2, 0}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -126,7 +127,7 @@ func TestNode_StartedOneByOne_FormOneCluster(t *testing.T) {
 	}
 }
 
-// --join is where the search begins: one server that all know is enough, and so is a chain.
+// --join only seeds discovery: one server that all others know is enough, and so is a chain.
 func TestNode_JoinNamesOneServer_FormOneCluster(t *testing.T) {
 	for _, join := range []map[string]string{{"s1": "s1", "s2": "s1", "s3": "s1", "s4": "s1"}, {"s1": "s2", "s2": "s3", "s3": "s4", "s4": "s4"}} {
 		bubble(t, 4, func(c *raftnode.Config) { c.Join, c.Expect = []string{join[c.Name] + ":7421"}, 4 }, func(t *testing.T, c *raftnodetest.Cluster) {
@@ -136,15 +137,15 @@ func TestNode_JoinNamesOneServer_FormOneCluster(t *testing.T) {
 	}
 }
 
-// One that formed the cluster by what the others told it, and tells them before they have seen that they could, does not
-// leave them out.
+// One server may form the cluster and announce it before the others have seen that they could. They
+// must still become founders.
 func TestNode_FormingIsSeenHalfway_AllAreFounders(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	for i := 0; i < 30; i += underrace.Rounds(1, 3) {
 		bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-			// Links of different speed, so that hellos cross.
+			// Use links with different delays, so that hellos cross.
 			c.Network.Delay("s1", "s2", time.Duration(i*3)*time.Millisecond)
 			c.Network.Delay("s2", "s3", time.Duration(i*5)*time.Millisecond)
 			l := c.Leader(nil)
@@ -161,7 +162,8 @@ func TestNode_FormingIsSeenHalfway_AllAreFounders(t *testing.T) {
 	}
 }
 
-// A greeting is of another moment than the hello in it: what a server of no cluster makes of the two is decided by the hello alone.
+// A handshake is filled in at a different moment than its hello. A server without a cluster decides
+// by the hello only.
 func TestNode_GreetingAndHelloDiffer_HelloDecides(t *testing.T) {
 	for _, tt := range []struct{ greeting, hello string }{{"k", ""}, {"", "k"}} {
 		bubble(t, 0, nil, func(t *testing.T, c *raftnodetest.Cluster) {
@@ -209,7 +211,8 @@ func TestNode_FourthServer_JoinsAndIsPromoted(t *testing.T) {
 	})
 }
 
-// A server says that it has a vote only when it has: whoever replaces servers removes the next old one then.
+// A server reports that it is a voter only when it is one, because an operator who replaces servers
+// removes the next old one at that point.
 func TestNode_JoinsFromAfar_HasNoVoteBeforeItIsGivenOne(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
@@ -282,13 +285,13 @@ func TestNode_AllServersMoved_FormAgain(t *testing.T) {
 	})
 }
 
-// The addresses of Join are those of the first day, and nobody is there any more when the last server moves.
+// Join has the original addresses, none of which is still in use when the last server moves.
 func TestNode_ServersMoveOneByOne_JoinIsAsItWas_FindEachOther(t *testing.T) {
 	join := func(c *raftnode.Config) { c.Join = []string{"s1:7421", "s2:7421", "s3:7421"} }
 	bubble(t, 3, join, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		for _, s := range c.Servers {
-			time.Sleep(5 * time.Second) // all know where the others are
+			time.Sleep(5 * time.Second) // all servers know each other's addresses
 			s.Stop()
 			s.Host = "moved-" + s.Name
 			s.Start()
@@ -321,14 +324,14 @@ func TestNode_OthersAreDown_LogIsShort(t *testing.T) {
 	}
 }
 
-// None of them is at an address of Join, or was there when the cluster was formed.
+// None of the servers is a founder or at a Join address.
 func TestNode_AllServersWereReplaced_StartAgain_FindEachOther(t *testing.T) {
 	join := func(c *raftnode.Config) { c.Join, c.Expect = []string{"s1:7421", "s2:7421", "s3:7421"}, 3 }
 	bubble(t, 3, join, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		for i, old := range c.Servers[:3] {
 			c.Add(fmt.Sprint("s", i+4)).Start()
-			time.Sleep(3 * time.Second) // it has a vote
+			time.Sleep(3 * time.Second) // it has been promoted
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			if _, err := apiv1.NewClusterClient(c.Dial("client", c.Leader(nil))).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: old.Name}); err != nil {
 				t.Fatal(err)
@@ -347,7 +350,7 @@ func TestNode_AllServersWereReplaced_StartAgain_FindEachOther(t *testing.T) {
 	})
 }
 
-// refusal waits until a server has ended by itself, and checks why, and that it says what to do.
+// refusal waits until a server stops by itself, and checks the reason and the hint.
 func refusal(t *testing.T, s *raftnodetest.Server, want error, next string) {
 	t.Helper()
 	select {
@@ -366,7 +369,7 @@ func TestNode_WipedDisk_IsRefused(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		agree(t, c, 3)
-		time.Sleep(2 * time.Second) // registered
+		time.Sleep(2 * time.Second) // all servers have registered
 		wiped := c.Others(l)[0]
 		wiped.Kill()
 		if err := os.RemoveAll(wiped.Dir); err != nil {
@@ -376,7 +379,7 @@ func TestNode_WipedDisk_IsRefused(t *testing.T) {
 		refusal(t, wiped, raftnode.ErrOtherDisk, "berth server remove "+wiped.Name)
 		wiped.Stop()
 
-		// What it was told to do: another name, and then the old one is removed.
+		// Follow the hint: start under a new name, then remove the old one.
 		fresh := c.Add("s2-new")
 		fresh.Start()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -428,8 +431,9 @@ func TestNode_RemovedServer_EndsAndStaysOut(t *testing.T) {
 	})
 }
 
-// The state has no disk for the name of a founder that is removed before it has registered. It is told that it was removed all the same, and not that its
-// disk is another one: whether it reads that in its own state, or hears it before it has a cluster.
+// If a founder is removed before it has registered, the state has no incarnation for its name. It
+// must still get ErrRemoved and not ErrOtherDisk, whether it learns of the removal from its own
+// state or from a hello before it has a cluster.
 func TestNode_FounderIsRemovedBeforeItHasRegistered_IsToldSo(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
@@ -449,20 +453,21 @@ func TestNode_FounderIsRemovedBeforeItHasRegistered_IsToldSo(t *testing.T) {
 	})
 }
 
-// A removal is cut short when the server is out of the group and its name is not barred yet. The leader ends it, and the server does not
-// undo it, whether it runs or comes back later.
+// A removal is interrupted after the server has left Raft's configuration, before its name is
+// retired. The leader finishes the removal, and the server does not undo it, whether it is running
+// or restarts later.
 func TestNode_RemovalIsCutShort_ServerStaysOut(t *testing.T) {
 	for name, tt := range map[string]struct{ joined, down bool }{"a founder": {}, "one that joined later": {joined: true}, "one that is down": {down: true}} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 				agree(t, c, 3)
-				time.Sleep(2 * time.Second) // registered
+				time.Sleep(2 * time.Second) // all servers have registered
 				out := c.Others(c.Leader(nil))[0]
 				if tt.joined {
 					out = c.Add("s4")
 					out.Start()
 					agree(t, c, 4)
-					time.Sleep(5 * time.Second) // it has a vote
+					time.Sleep(5 * time.Second) // it has been promoted
 				}
 				l := c.Leader(out)
 				if tt.down {
@@ -487,7 +492,8 @@ func TestNode_RemovalIsCutShort_ServerStaysOut(t *testing.T) {
 	}
 }
 
-// A server whose name the cluster has no room for is not in the group either, and says why.
+// If the cluster has no room for another name, the new server is not added to Raft's configuration
+// either, and logs why.
 func TestNode_NamesOfServersRunOut_NewOneStaysOut(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -525,7 +531,8 @@ func TestNode_NamesOfServersRunOut_NewOneStaysOut(t *testing.T) {
 	})
 }
 
-// One of three servers is down, and somebody removes another one. The two that are left would be no majority without the one that is down.
+// One of three servers is down, and an operator removes another. The remaining two would have no
+// quorum.
 func TestNode_ServerIsNeeded_IsNotRemoved(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		agree(t, c, 3)
@@ -543,9 +550,9 @@ func TestNode_ServerIsNeeded_IsNotRemoved(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		if !l.Node.Leads() {
-			t.Fatal("nobody leads any more")
+			t.Fatal("no leader")
 		}
-		for _, s := range []*raftnodetest.Server{down, other} { // in this order they can go
+		for _, s := range []*raftnodetest.Server{down, other} { // in this order both can be removed
 			if err := remove(s.Name); err != nil {
 				t.Errorf("removal of %s: %v", s.Name, err)
 			}
@@ -553,7 +560,8 @@ func TestNode_ServerIsNeeded_IsNotRemoved(t *testing.T) {
 	})
 }
 
-// Whether a server is needed is not known when the caller gives up before all others were asked, and then it stays.
+// If the caller cancels before all voters have responded, the quorum check is inconclusive and the
+// server stays.
 func TestNode_RemovalIsGivenUpWhileTheOthersAreAsked_ServerStays(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		agree(t, c, 3)
@@ -608,7 +616,8 @@ func TestNode_ForeignDataDir_IsRefused(t *testing.T) {
 	})
 }
 
-// Who empties a data directory by deleting its files leaves the snapshots. They are no state for a server that is new.
+// Deleting only the files of a data directory leaves the snapshot directories. A new server must
+// not use them.
 func TestNode_SnapshotsOfAFormerServer_AreRefused(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)
@@ -650,8 +659,8 @@ func TestNode_DataDirInUse_IsRefused(t *testing.T) {
 	})
 }
 
-// A copy of a server's directory has its votes, and would give them a second time. So would the directory that is left behind when a
-// server was moved.
+// A copy of a server's data directory would vote a second time. So would the directory that is left
+// behind when a server is moved.
 func TestNode_CopyOfARunningServersDataDir_Ends(t *testing.T) {
 	for _, moved := range []bool{false, true} {
 		bubble(t, 3, func(c *raftnode.Config) { c.Join = []string{"s1:7421", "s2:7421", "s3:7421"} }, func(t *testing.T, c *raftnodetest.Cluster) {
@@ -659,7 +668,7 @@ func TestNode_CopyOfARunningServersDataDir_Ends(t *testing.T) {
 			agree(t, c, 3)
 			second := c.Add(first.Name)
 			second.Host, second.Dir = "elsewhere", filepath.Join(second.Dir, "copy")
-			first.Stop() // for a copy that is whole
+			first.Stop() // to get a consistent copy
 			if err := os.CopyFS(second.Dir, os.DirFS(first.Dir)); err != nil {
 				t.Fatal(err)
 			}
@@ -721,7 +730,7 @@ func TestNode_MoreServersThanExpected_AreRefused(t *testing.T) {
 		for i := range 3 {
 			nodes = append(nodes, c.Add(fmt.Sprint("s", i+1)))
 		}
-		// Each sees the two others before any two can agree.
+		// Each server sees both others before any two can agree.
 		c.Network.Delay("s1", "s2", 50*time.Millisecond)
 		for _, s := range nodes {
 			s.Start()
@@ -736,14 +745,15 @@ func TestNode_MoreServersThanExpected_AreRefused(t *testing.T) {
 			default:
 			}
 		}
-		// Either two formed the cluster and the third joined it, or all of them refuse.
+		// Either two formed the cluster and the third joined it, or all three fail.
 		if ended != 0 && ended != 3 {
 			t.Errorf("%d of 3 servers refuse", ended)
 		}
 	})
 }
 
-// A server that is closed while it opens its stores lets them go: the same process can open them again.
+// A server that is closed while it opens its stores releases them, so the same process can open
+// them again.
 func TestNode_ClosedWhileItOpens_OpensAgain(t *testing.T) {
 	var opening atomic.Bool
 	bubble(t, 1, func(config *raftnode.Config) {
@@ -764,12 +774,12 @@ func TestNode_ClosedWhileItOpens_OpensAgain(t *testing.T) {
 	})
 }
 
-// brokenDisk is the disk of one server, which fails or hangs.
+// brokenDisk makes one server's disk fail or stall.
 type brokenDisk struct {
 	mu     sync.Mutex
-	server string // empty: none
+	server string // empty for none
 	fail   error
-	hang   chan struct{} // closed when it goes on
+	hang   chan struct{} // closed to end the stall
 }
 
 var errInput = errors.New("input/output error")
@@ -779,7 +789,7 @@ func (d *brokenDisk) change(config *raftnode.Config) {
 	config.Seams.Write = func(what string) error {
 		d.mu.Lock()
 		fail, hang := d.fail, d.hang
-		if d.server != config.Name || what == "write vote" { // the library panics when that one fails
+		if d.server != config.Name || what == "write vote" { // hashicorp/raft panics if that write fails
 			fail, hang = nil, nil
 		}
 		d.mu.Unlock()
@@ -809,7 +819,8 @@ func (d *brokenDisk) mend() {
 	d.server, d.fail, d.hang = "", nil, nil
 }
 
-// A disk that fails or hangs ends the server's process; the others go on, and it comes back when the disk does.
+// A disk that fails or stalls makes the server's process exit. The other servers continue, and the
+// server can rejoin once the disk works again.
 func TestNode_FailingDisk_EndsTheServerAndTheOthersGoOn(t *testing.T) {
 	type end struct {
 		code int
@@ -836,7 +847,7 @@ func TestNode_FailingDisk_EndsTheServerAndTheOthersGoOn(t *testing.T) {
 			ends := make(chan end, 10)
 			defer raftnode.SetExit(func(code int) {
 				ends <- end{code, time.Now()}
-				c.Network.Reset(hurt.Host) // as the end of the process does
+				c.Network.Reset(hurt.Host) // as a process exit would
 			})()
 			defer d.mend()
 			d.damage(hurt.Name, tt.hangs)
@@ -844,12 +855,12 @@ func TestNode_FailingDisk_EndsTheServerAndTheOthersGoOn(t *testing.T) {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
 			written := make(chan error, 1)
-			go func() { _, err := l.Node.FreshView(ctx); written <- err }() // a read is an entry of the log
+			go func() { _, err := l.Node.FreshView(ctx); written <- err }() // a read writes a log entry
 			var e end
 			select {
 			case e = <-ends:
 			case <-time.After(time.Minute):
-				t.Fatalf("%s: the server goes on", tt.name)
+				t.Fatalf("%s: the server is still running", tt.name)
 			}
 			if took := e.at.Sub(begin); e.code != 70 || took < tt.after || took > tt.within+time.Second {
 				t.Errorf("%s: exit status %d after %v, want 70 after %v", tt.name, e.code, took, tt.after)
@@ -869,7 +880,7 @@ func TestNode_FailingDisk_EndsTheServerAndTheOthersGoOn(t *testing.T) {
 	}
 }
 
-// A server whose disk is broken says so, and what to do, when its process stays.
+// With KeepProcess, a server whose disk fails returns the error and a hint.
 func TestNode_FailingDisk_ProcessStays_SaysWhy(t *testing.T) {
 	d := &brokenDisk{}
 	keep := func(c *raftnode.Config) { d.change(c); c.Seams.KeepProcess = true }
@@ -880,7 +891,7 @@ func TestNode_FailingDisk_ProcessStays_SaysWhy(t *testing.T) {
 		d.damage(l.Name, false)
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		_, _ = l.Node.FreshView(ctx) // a read is an entry of the log
+		_, _ = l.Node.FreshView(ctx) // a read writes a log entry
 		refusal(t, l, raftnode.ErrDataDir, "check the disk of "+l.Dir)
 		if err := l.Node.Wait(); !errors.Is(err, errInput) {
 			t.Errorf("it ended for %v", err)
@@ -904,7 +915,7 @@ func TestNode_Close_LeaderHandsOver(t *testing.T) {
 	})
 }
 
-// Machines that have vanished answer nothing, and a leader that ends has two seconds to hand over.
+// Dead machines never respond, and a closing leader has only two seconds to transfer leadership.
 func TestNode_Close_OthersHaveVanished_LeaderHandsOver(t *testing.T) {
 	bubble(t, 5, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		agree(t, c, 5)
@@ -925,7 +936,7 @@ func TestNode_Close_OthersHaveVanished_LeaderHandsOver(t *testing.T) {
 	})
 }
 
-// A client of another server has a write acknowledged soon after the leader was killed.
+// Soon after the leader is killed, a client of another server gets a write acknowledged.
 func TestNode_Failover_LAN(t *testing.T) {
 	var took []time.Duration
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
@@ -941,7 +952,8 @@ func TestNode_Failover_LAN(t *testing.T) {
 				close(killed)
 			}()
 			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-			// There are no members, so the log refuses it; the entry is committed as any other.
+			// There are no members, so the state machine rejects the placement. Its entry is
+			// committed like any other.
 			_, err := client.Place(ctx, &apiv1.PlaceRequest{Kind: "cart", Key: "1"})
 			cancel()
 			if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonNoEligibleMember {
@@ -957,7 +969,7 @@ func TestNode_Failover_LAN(t *testing.T) {
 	t.Logf("failover p50 %v, p90 %v, max %v", p50, p90, most)
 	judged := p90
 	if underrace.On {
-		judged = p50 // fifteen say little of p90
+		judged = p50 // fifteen samples are too few for p90
 	}
 	if judged > 1500*time.Millisecond {
 		t.Errorf("%v, want under 1.5s", judged)
@@ -988,7 +1000,7 @@ func TestNode_TransferLeadership(t *testing.T) {
 	})
 }
 
-// slow makes whatever goes from one server to another take a while.
+// slow delays all traffic between servers by d.
 func slow(c *raftnodetest.Cluster, d time.Duration) {
 	for _, from := range c.Servers {
 		for _, to := range c.Others(from) {
@@ -997,7 +1009,8 @@ func slow(c *raftnodetest.Cluster, d time.Duration) {
 	}
 }
 
-// A follower waits for the answer of the leader that hands over, though another server leads by then.
+// A follower that forwarded a transfer waits for the old leader's response, even though another
+// server leads by then.
 func TestNode_LeaderHandsOver_FollowerThatWasAskedSaysSo(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
@@ -1019,7 +1032,7 @@ func TestNode_LeaderHandsOver_FollowerThatWasAskedSaysSo(t *testing.T) {
 	})
 }
 
-// A leader gives the successor up that does not answer soon, and is followed by it nonetheless.
+// The leader abandons a transfer whose target responds slowly, but the target is elected anyway.
 func TestNode_SuccessorHearsOfItLate_LeadershipGoesOver(t *testing.T) {
 	for _, remove := range []bool{false, true} {
 		var l *raftnodetest.Server
@@ -1058,12 +1071,12 @@ func TestNode_SuccessorHearsOfItLate_LeadershipGoesOver(t *testing.T) {
 	}
 }
 
-// refused says whether an error says that nothing was changed.
+// refused reports whether an error guarantees that nothing changed.
 func refused(err error) bool {
 	return reasonOf(err) != "" && reasonOf(err) != apiv1.ReasonOutcomeUnknown
 }
 
-// "Nothing was changed" is not said of a transfer that has begun when the deadline comes.
+// If the deadline passes after a transfer has begun, the error must not claim that nothing changed.
 func TestNode_DeadlineComesDuringATransfer_OutcomeIsUnknown(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -1091,7 +1104,7 @@ func TestNode_DeadlineComesDuringATransfer_OutcomeIsUnknown(t *testing.T) {
 	})
 }
 
-// "Nothing was changed" is not said of a removal that is half carried out when the deadline comes.
+// If the deadline passes halfway through a removal, the error must not claim that nothing changed.
 func TestNode_DeadlineComesDuringARemoval_OutcomeIsUnknown(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -1145,8 +1158,9 @@ func TestConfig_Validate_ReportsEveryFault(t *testing.T) {
 	}
 }
 
-// A server that joined later loses its disk, and the one that it finds first does not know yet that the name had one: it reads its log
-// when there is a leader. Nobody may lead by the vote of the empty disk, which has forgotten what it acknowledged.
+// A server that joined later loses its disk. The first peer that it finds does not know the old
+// incarnation yet, because it applies its log only once there is a leader. The empty disk has lost
+// the entries that it acknowledged, so its vote must not elect a leader.
 func TestNode_WipedDisk_NobodyKnowsItYet_GivesNoVote(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		agree(t, c, 3)
@@ -1158,7 +1172,7 @@ func TestNode_WipedDisk_NobodyKnowsItYet_GivesNoVote(t *testing.T) {
 		wiped := c.Add("s4")
 		wiped.Start()
 		agree(t, c, 4)
-		time.Sleep(5 * time.Second) // it has a vote
+		time.Sleep(5 * time.Second) // it has been promoted
 		l := c.Leader(nil)
 		behind, out := c.Others(l, wiped)[0], c.Others(l, wiped)[1]
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -1194,8 +1208,8 @@ func TestNode_WipedDisk_NobodyKnowsItYet_GivesNoVote(t *testing.T) {
 	})
 }
 
-// The first server of a cluster that it began alone is started by the same command line with an empty disk, while the others go on. It
-// names nobody whom it could ask; they look for it.
+// The server that formed a cluster alone restarts with the same command line and an empty disk,
+// while the others keep running. It has no Join addresses, but the others probe it.
 func TestNode_WipedDiskOfTheFirstServer_IsRefused(t *testing.T) {
 	bubble(t, 3, func(c *raftnode.Config) {
 		c.Expect, c.Join = 0, nil
@@ -1204,7 +1218,7 @@ func TestNode_WipedDiskOfTheFirstServer_IsRefused(t *testing.T) {
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
 		agree(t, c, 3)
-		time.Sleep(5 * time.Second) // all have a vote
+		time.Sleep(5 * time.Second) // all servers are voters
 		first := c.Servers[0]
 		first.Kill()
 		if err := os.RemoveAll(first.Dir); err != nil {
@@ -1215,7 +1229,8 @@ func TestNode_WipedDiskOfTheFirstServer_IsRefused(t *testing.T) {
 	})
 }
 
-// A server that is to be alone is so, also at an address where another cluster had a server of another name.
+// A server forms its own cluster even at an address where another cluster had a server with a
+// different name.
 func TestNode_AloneAtAFormerServersAddress_FormsItsOwnCluster(t *testing.T) {
 	bubble(t, 1, func(c *raftnode.Config) {
 		if c.Name == "x" {
@@ -1234,8 +1249,9 @@ func TestNode_AloneAtAFormerServersAddress_FormsItsOwnCluster(t *testing.T) {
 	})
 }
 
-// Of a cluster one server is left, which had joined it, has no majority and was started again. It asks for ever at the address where the first one was: a
-// server with another name is none of that cluster's, and the first one with an empty disk is told so.
+// Only one server of a cluster is left. It joined later, has no quorum, and has restarted. It keeps
+// probing the founder's address. A server with another name at that address ignores it, but the
+// founder with an empty disk is rejected.
 func TestNode_StrayOfAnotherClusterAsks_FormsItsOwnCluster(t *testing.T) {
 	for _, name := range []string{"x", "s1"} {
 		bubble(t, 2, func(c *raftnode.Config) {
@@ -1244,7 +1260,7 @@ func TestNode_StrayOfAnotherClusterAsks_FormsItsOwnCluster(t *testing.T) {
 			}
 		}, func(t *testing.T, c *raftnodetest.Cluster) {
 			agree(t, c, 2)
-			time.Sleep(5 * time.Second) // both have a vote
+			time.Sleep(5 * time.Second) // both servers are voters
 			first, stray := c.Servers[0], c.Servers[1]
 			stray.Stop()
 			first.Stop()
@@ -1261,7 +1277,7 @@ func TestNode_StrayOfAnotherClusterAsks_FormsItsOwnCluster(t *testing.T) {
 	}
 }
 
-// Who waits for a cluster to join is none of those who form it, also when it was started first.
+// A server that only joins does not become a founder, even if it starts first.
 func TestNode_JoinerIsThereBeforeTheCluster_ClusterFormsWithoutIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, func(c *raftnode.Config) {
@@ -1282,7 +1298,7 @@ func TestNode_JoinerIsThereBeforeTheCluster_ClusterFormsWithoutIt(t *testing.T) 
 	})
 }
 
-// Who waits for others says at which addresses nobody answers, as long as that is so.
+// A waiting server logs the addresses that do not respond, for as long as they do not.
 func TestNode_NobodyAnswersAtJoin_IsSaid(t *testing.T) {
 	var log bytes.Buffer
 	synctest.Test(t, func(t *testing.T) {
@@ -1299,7 +1315,8 @@ func TestNode_NobodyAnswersAtJoin_IsSaid(t *testing.T) {
 	}
 }
 
-// Another cluster asks for its former server at an address that is a new cluster's now. Who was told whom to join joins nobody else.
+// Another cluster probes its former server at an address that now belongs to a new cluster. A
+// server joins only the cluster at its Join addresses.
 func TestNode_AtAFormerServersAddress_JoinsWhomItWasTold(t *testing.T) {
 	bubble(t, 3, func(c *raftnode.Config) {
 		if c.Name == "x" || c.Name == "y" {
@@ -1309,7 +1326,7 @@ func TestNode_AtAFormerServersAddress_JoinsWhomItWasTold(t *testing.T) {
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
 		agree(t, c, 3)
-		for _, s := range c.Servers[1:] { // so that there is always one that has asked just now
+		for _, s := range c.Servers[1:] { // so that there is always a recent probe
 			s.Stop()
 			time.Sleep(700 * time.Millisecond)
 			s.Start()
@@ -1322,7 +1339,7 @@ func TestNode_AtAFormerServersAddress_JoinsWhomItWasTold(t *testing.T) {
 		y.Start()
 		time.Sleep(5 * time.Second)
 		if got := x.Node.Cluster(); got != "" {
-			t.Errorf("it joined %s, and nobody whom it was told is there", got)
+			t.Errorf("it joined %s, which is at none of its Join addresses", got)
 		}
 		c.Network.Cut("x", "y", false)
 		c.Network.Cut("y", "x", false)
@@ -1336,7 +1353,8 @@ func TestNode_AtAFormerServersAddress_JoinsWhomItWasTold(t *testing.T) {
 	})
 }
 
-// One of those who form a cluster may hear of it first by somebody who joined it, and does not know yet who belongs to it.
+// A founder may first hear of its cluster from a server that has just joined and does not know the
+// cluster's servers yet.
 func TestNode_FounderHearsOfItsClusterByAJoiner_IsAFounder(t *testing.T) {
 	for _, late := range []time.Duration{0, 60 * time.Millisecond, 120 * time.Millisecond, 240 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {

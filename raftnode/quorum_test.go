@@ -14,7 +14,8 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// All servers are there, and cannot agree on a leader. Whoever waits is told that, however many they are.
+// All servers are up but cannot elect a leader. Every waiting caller gets that reason, not a
+// missing quorum, however many callers there are.
 func TestReads_NoLeader_ManyWait_NobodyIsToldThatAMajorityIsMissing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -54,8 +55,9 @@ func TestReads_NoLeader_ManyWait_NobodyIsToldThatAMajorityIsMissing(t *testing.T
 	})
 }
 
-// The first server of a restored cluster waits before it leads, and has taken nobody in until then. Those with empty disks that wait for it miss no majority: they
-// say what they wait for, and not to restore a cluster.
+// The first server of a restored cluster waits before it leads, and admits no server until then.
+// The servers with empty disks must report what they are waiting for. They must not report a
+// missing quorum or suggest a restore.
 func TestReads_RestoredClusterWaits_OthersSayWhatFor(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)

@@ -16,14 +16,14 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// held keeps Raft's entries from one server, whoever sends them; heartbeats pass.
+// held blocks Raft's entries to one server, from any sender. Heartbeats pass.
 type held struct {
 	mu   sync.Mutex
-	to   string        // empty: nobody
-	free chan struct{} // closed when they may go on
+	to   string        // empty for none
+	free chan struct{} // closed to release the entries
 }
 
-// change puts a server under the test's hand.
+// change installs the interceptor on a server.
 func (h *held) change(config *raftnode.Config) {
 	config.Seams.Intercept = func(to, message string, answered bool) error {
 		h.mu.Lock()
@@ -54,7 +54,8 @@ func (h *held) release() {
 	}
 }
 
-// A follower that is behind does not answer from what it has: it waits for what was acknowledged before the look-up.
+// A lagging follower does not serve a lookup from its stale state. It waits for all writes
+// acknowledged before the lookup.
 func TestReads_FollowerIsBehind_AnswersWhenItHasCaughtUp(t *testing.T) {
 	h := &held{}
 	site(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
@@ -91,7 +92,7 @@ func TestReads_FollowerIsBehind_AnswersWhenItHasCaughtUp(t *testing.T) {
 			answers.Go(func() {
 				r, err := atFollower.Lookup(ctx, &apiv1.LookupRequest{Kind: "file", Key: key})
 				if err != nil || r.Placement.Epoch != epoch || r.Read.ServedBy != behind.Name {
-					t.Errorf("look-up of %s: %v, %v; want the epoch %d, the old one is %d", key, r, err, epoch, old.Epoch)
+					t.Errorf("lookup of %s: %v, %v; want the epoch %d, the old one is %d", key, r, err, epoch, old.Epoch)
 				}
 				if took := time.Since(begin); took < time.Second {
 					t.Errorf("the follower answered about %s after %v, and had nothing until a second had passed", key, took)
@@ -104,7 +105,7 @@ func TestReads_FollowerIsBehind_AnswersWhenItHasCaughtUp(t *testing.T) {
 	})
 }
 
-// An identity whose owner has not confirmed is not answered as if it had, by any call of any server.
+// No call on any server reports a placement as settled before its owner has confirmed it.
 func TestReads_Pending_IsNotSettled(t *testing.T) {
 	slow := func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }
 	site(t, 3, slow, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
@@ -134,7 +135,7 @@ func TestReads_Pending_IsNotSettled(t *testing.T) {
 		begun := time.Now()
 		time.Sleep(time.Second)
 		synctest.Wait()
-		// Whoever asks is told who holds it, since when, and when to ask again.
+		// The error names the pending owner, since when it is pending, and when to retry.
 		told := func(what string, err error) {
 			t.Helper()
 			r, data, retry := apiv1.ReasonOf(err)
@@ -150,10 +151,10 @@ func TestReads_Pending_IsNotSettled(t *testing.T) {
 			}
 			api := apiv1.NewPlacementsClient(c.Dial("client", s))
 			got, err := api.Lookup(ctx, &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key})
-			if told("look-up by "+s.Name, err); got != nil {
-				t.Errorf("look-up by %s: %v", s.Name, got)
+			if told("lookup by "+s.Name, err); got != nil {
+				t.Errorf("lookup by %s: %v", s.Name, got)
 			}
-			// Another asker is told since when it is held, and not since when it asks.
+			// A later caller gets the age of the placement, not the age of its own call.
 			short, end := context.WithTimeout(ctx, time.Second)
 			made, err := api.Place(short, &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key})
 			end()
@@ -162,26 +163,26 @@ func TestReads_Pending_IsNotSettled(t *testing.T) {
 			}
 			all, err := api.BatchLookup(ctx, &apiv1.BatchLookupRequest{Identities: []*apiv1.Identity{{Kind: id.Kind, Key: id.Key}}})
 			if err != nil || all.Results[0].Placement != nil || all.Results[0].Error.GetReason() != string(apiv1.ReasonUnsettled) {
-				t.Errorf("look-up of a batch by %s: %v, %v", s.Name, all, err)
+				t.Errorf("lookup of a batch by %s: %v, %v", s.Name, all, err)
 			} else if e := all.Results[0].Error; e.Metadata["member"] != "slow" || e.Metadata["since"] == "" || e.RetryAfter.AsDuration() <= 0 {
-				t.Errorf("look-up of a batch by %s: %v", s.Name, e)
+				t.Errorf("lookup of a batch by %s: %v", s.Name, e)
 			}
 			w := memoryWeb(t, c, s)
 			w.get("/v1/placements/cart/1").failed(http.StatusServiceUnavailable, apiv1.ReasonUnsettled)
 			a := w.call("POST", "/v1/placements:batchLookup", batch)
 			if r := at(a.ok(), "results", "0"); at(r, "placement") != nil || at(r, "error", "reason") != string(apiv1.ReasonUnsettled) {
-				t.Errorf("look-up of a batch by %s over HTTP: %s", s.Name, a.body)
+				t.Errorf("lookup of a batch by %s over HTTP: %s", s.Name, a.body)
 			}
 		}
 		short, end := context.WithTimeout(ctx, 2*time.Second)
 		defer end()
 		p, refused := client.Lookup(short, id)
 		if !errors.Is(refused, lookupclient.ErrUnsettled) {
-			t.Fatalf("look-up by the client: %+v, %v", p, refused)
+			t.Fatalf("lookup by the client: %+v, %v", p, refused)
 		}
 		all, err := client.LookupAll(ctx, []placement.Identity{id})
 		if err != nil || !errors.Is(all[0].Err, lookupclient.ErrUnsettled) {
-			t.Fatalf("look-up of a batch by the client: %+v, %v", all, err)
+			t.Fatalf("lookup of a batch by the client: %+v, %v", all, err)
 		}
 		for _, err := range []error{refused, all[0].Err} {
 			var e *lookupclient.Error
@@ -199,8 +200,9 @@ func TestReads_Pending_IsNotSettled(t *testing.T) {
 	})
 }
 
-// Who wants what is settled alone is answered by a server with a read lease at once, whoever else can be reached. What is not settled there may be so
-// by now, so nothing is said of it. Without a lease the leader is asked, and says what is not placed.
+// A server with a read lease serves a settled-only lookup immediately, without contacting any peer.
+// It reports nothing about an identity that is not settled locally, which may be settled by now.
+// Without a lease it contacts the leader, and can then report that an identity is not placed.
 func TestReads_SettledOnly_LeaseHolderAsksNobody(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -235,8 +237,8 @@ func TestReads_SettledOnly_LeaseHolderAsksNobody(t *testing.T) {
 	})
 }
 
-// A server that is cut off finds out that a majority is missing, and says so before its caller stops to listen: those that
-// it asks may not even refuse.
+// A partitioned server detects the missing quorum and reports it before the caller's deadline, even
+// though its probes time out instead of failing.
 func TestReads_CutOff_SaysThatAMajorityIsMissingInTime(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Others(c.Leader(nil))[0]
@@ -263,8 +265,8 @@ func TestReads_CutOff_SaysThatAMajorityIsMissingInTime(t *testing.T) {
 	})
 }
 
-// A log index that never comes holds nobody for longer than a moment, whatever time the caller has, and whether there is a
-// leader or not. One that is on its way is waited for.
+// A read at a log index that does not exist fails quickly, regardless of the caller's deadline and
+// with or without a leader. A read at an index that is still being replicated waits for it.
 func TestReads_IndexThatNeverComes_IsRefusedSoon(t *testing.T) {
 	h := &held{}
 	site(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
@@ -289,7 +291,7 @@ func TestReads_IndexThatNeverComes_IsRefusedSoon(t *testing.T) {
 				}
 			}
 		}
-		// What is committed comes, also where it is late.
+		// A committed index is served even if it arrives late.
 		h.hold(behind.Name)
 		seen, err := apiv1.NewPlacementsClient(c.Dial("client", l)).Place(ctx, &apiv1.PlaceRequest{Kind: "file", Key: "b"})
 		if err != nil {
@@ -305,7 +307,7 @@ func TestReads_IndexThatNeverComes_IsRefusedSoon(t *testing.T) {
 		if took, err := ask(behind, apiv1.Level_STALE, seen.Read.Index); err != nil || took < 100*time.Millisecond {
 			t.Errorf("an index that is late: %v after %v", err, took)
 		}
-		// Without a leader, too.
+		// The same without a leader.
 		behind.Isolate(true)
 		time.Sleep(10 * time.Second)
 		if took, err := ask(behind, apiv1.Level_STALE, 1<<60); reasonOf(err) != apiv1.ReasonTooStale || took > time.Second {

@@ -25,14 +25,14 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// looks looks a file up at one server.
+// looks looks up a file on one server.
 func looks(ctx context.Context, api apiv1.PlacementsClient, key string) (*apiv1.LookupResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer cancel()
 	return api.Lookup(ctx, &apiv1.LookupRequest{Kind: "file", Key: key})
 }
 
-// leased waits until a server answers under its read lease, and returns the answer.
+// leased waits until a server serves a lookup under its read lease, and returns the response.
 func leased(t *testing.T, api apiv1.PlacementsClient, key string) *apiv1.LookupResponse {
 	t.Helper()
 	for range 100 {
@@ -41,11 +41,11 @@ func leased(t *testing.T, api apiv1.PlacementsClient, key string) *apiv1.LookupR
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
-	t.Fatal("no look-up is answered under a lease")
+	t.Fatal("no lookup is answered under a lease")
 	return nil
 }
 
-// placed places a file and removes it at a server.
+// placeFile places a file through a server and returns its epoch.
 func placeFile(t *testing.T, api apiv1.PlacementsClient, key string) (epoch uint64) {
 	t.Helper()
 	r, err := api.Place(t.Context(), &apiv1.PlaceRequest{Kind: "file", Key: key})
@@ -65,7 +65,7 @@ func removeFile(t *testing.T, api apiv1.PlacementsClient, key string) (took time
 	return time.Since(begin)
 }
 
-// A server with a lease answers alone: cut off from all others it answers on, until its lease is over, and not a moment longer.
+// A partitioned server keeps serving lookups locally until its read lease expires, and no longer.
 func TestReadLease_FollowerIsCutOff_AnswersUntilItEnds(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
@@ -98,7 +98,7 @@ func TestReadLease_FollowerIsCutOff_AnswersUntilItEnds(t *testing.T) {
 		if held := last.Sub(cut); held < raftnode.ReadLeaseDefault/2 || held > raftnode.ReadLeaseDefault {
 			t.Errorf("it answered for %v, and a lease lasts %v", held, raftnode.ReadLeaseDefault)
 		}
-		// What is not settled is never answered under a lease.
+		// Only settled placements are served under a lease.
 		f.Isolate(false)
 		leased(t, api, "a")
 		if r, err := looks(t.Context(), api, "other"); reasonOf(err) != apiv1.ReasonNotPlaced {
@@ -107,8 +107,9 @@ func TestReadLease_FollowerIsCutOff_AnswersUntilItEnds(t *testing.T) {
 	})
 }
 
-// Read leases are counted from before what proves them was sent (H1, S8), a follower's and the leader's own: with slow links both
-// are shorter by a round trip when they come.
+// A read lease is measured from before the request that confirms it was sent, both on a follower
+// (H1) and on the leader (S8). With slow links, each lease is therefore one round trip shorter when
+// it arrives.
 func TestReadLease_SlowLinks_IsCountedFromTheRequest(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		const late = 100 * time.Millisecond
@@ -118,7 +119,7 @@ func TestReadLease_SlowLinks_IsCountedFromTheRequest(t *testing.T) {
 			c.Network.Delay(f.Host, l.Host, late)
 		}
 		placeFile(t, apiv1.NewPlacementsClient(c.Dial("client", l)), "a")
-		time.Sleep(2 * raftnode.ReadLeaseDefault) // what is older than the slow links has ended
+		time.Sleep(2 * raftnode.ReadLeaseDefault) // leases from before the delay have expired
 		for _, s := range c.Others() {
 			api := apiv1.NewPlacementsClient(c.Dial("client", s))
 			leased(t, api, "a")
@@ -130,7 +131,7 @@ func TestReadLease_SlowLinks_IsCountedFromTheRequest(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 			}
 			if most := raftnode.ReadLeaseDefault - 2*late; answers < 250 || longest > most || longest < most/2 {
-				t.Errorf("%s: %d of 500 look-ups are answered under a lease, of which %v are left at most, want up to %v", s.Name, answers, longest, most)
+				t.Errorf("%s: %d of 500 lookups are answered under a lease, of which %v are left at most, want up to %v", s.Name, answers, longest, most)
 			}
 		}
 		if c.Leader(nil) != l {
@@ -144,8 +145,8 @@ func reasonOf(err error) apiv1.Reason {
 	return r
 }
 
-// Servers that are far from each other have read leases also while others write: what a holder has to have published is what was due when it asked, and
-// not when the leader has proved itself, which takes a journey.
+// Distant servers get read leases even during writes. A holder must have published what was due
+// when its request arrived, not what is due a round trip later, after the leadership check.
 func TestReadLease_FarAway_OthersWrite_IsGranted(t *testing.T) {
 	site(t, 3, func(c *raftnode.Config) { c.Timing = "wan" }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
@@ -163,7 +164,7 @@ func TestReadLease_FarAway_OthersWrite_IsGranted(t *testing.T) {
 		for w := range 4 {
 			tasks.Go(func() {
 				for i := 0; ctx.Err() == nil; i++ {
-					_, _ = writer.Place(ctx, &apiv1.PlaceRequest{Kind: "file", Key: fmt.Sprint(w, "-", i)}) // the last one is cut short
+					_, _ = writer.Place(ctx, &apiv1.PlaceRequest{Kind: "file", Key: fmt.Sprint(w, "-", i)}) // the last call is canceled
 					time.Sleep(20 * time.Millisecond)
 				}
 			})
@@ -180,12 +181,12 @@ func TestReadLease_FarAway_OthersWrite_IsGranted(t *testing.T) {
 		cancel()
 		tasks.Wait()
 		if leased < 40 {
-			t.Errorf("%d of 50 look-ups were answered under a lease", leased)
+			t.Errorf("%d of 50 lookups were answered under a lease", leased)
 		}
 	})
 }
 
-// What a member has released is complete when no server answers any more that it owns it, which somebody who drains it waits for.
+// A drain completes only when no server can return the member as the owner of what it released.
 func TestReadLease_Drained_IsCompleteWhenNobodyAnswersOtherwise(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
@@ -216,7 +217,7 @@ func TestReadLease_Drained_IsCompleteWhenNobodyAnswersOtherwise(t *testing.T) {
 				t.Errorf("%s answers %v, by %v", f.Name, r.Placement, r.Read)
 			}
 			if waited == 0 {
-				t.Error("nobody could have answered otherwise")
+				t.Error("no server could have returned the old owner")
 			}
 			return
 		}
@@ -224,12 +225,12 @@ func TestReadLease_Drained_IsCompleteWhenNobodyAnswersOtherwise(t *testing.T) {
 	})
 }
 
-// A removal waits for every holder of a lease: one round of messages when all are there, and until its lease is over for one
-// that is cut off. Who is waited for can be seen.
+// A removal waits for every lease holder: one round trip if all respond, and until its lease
+// expires for a partitioned one. The holders that it waits for are visible.
 func TestReadLease_Removal_WaitsForHolders(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
-		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault)) // former leaders'
+		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault)) // previous leaders' leases have expired
 		f := c.Others(l)[0]
 		atLeader, atFollower := apiv1.NewPlacementsClient(c.Dial("client", l)), apiv1.NewPlacementsClient(c.Dial("client", f))
 		for _, s := range c.Others(l) {
@@ -237,7 +238,8 @@ func TestReadLease_Removal_WaitsForHolders(t *testing.T) {
 			placeFile(t, api, "a")
 			leased(t, api, "a")
 		}
-		for i := range 10 { // messages take no time here: nobody waits for a heartbeat, of which there is one each 10 to 20 ms
+		// messages take no time here, so no removal may wait for a heartbeat (every 10 to 20 ms)
+		for i := range 10 {
 			if i > 0 {
 				placeFile(t, atLeader, "a")
 				leased(t, atFollower, "a")
@@ -282,7 +284,8 @@ func TestReadLease_Removal_WaitsForHolders(t *testing.T) {
 	})
 }
 
-// While removals wait for a holder that is cut off, the members that released those placements are kept and given others.
+// While removals wait for a partitioned holder, the members that released those placements keep
+// their leases and get new placements.
 func TestReadLease_RemovalsWait_NothingElseDoes(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
@@ -295,7 +298,7 @@ func TestReadLease_RemovalsWait_NothingElseDoes(t *testing.T) {
 		leased(t, atFollower, "0")
 		f.Isolate(true)
 		cut := time.Now()
-		for i := range removals { // one by one: each is a message of the member
+		for i := range removals { // one at a time, so that each is a separate message from the member
 			if _, err := atLeader.Remove(t.Context(), &apiv1.RemoveRequest{Kind: "file", Key: fmt.Sprint(i), Wait: durationpb.New(0)}); err != nil {
 				t.Fatal(err)
 			}
@@ -309,7 +312,8 @@ func TestReadLease_RemovalsWait_NothingElseDoes(t *testing.T) {
 		if r, err := looks(t.Context(), atLeader, "0"); reasonOf(err) != apiv1.ReasonUnsettled {
 			t.Errorf("no removal waits: %v, %v", r, err)
 		}
-		// The member is told as soon as they are complete, and takes them again.
+		// The member is notified as soon as the removals complete, and can own the identities
+		// again.
 		for i := range removals {
 			placeFile(t, atLeader, fmt.Sprint(i))
 		}
@@ -319,7 +323,8 @@ func TestReadLease_RemovalsWait_NothingElseDoes(t *testing.T) {
 	})
 }
 
-// A server that is behind for long gets no more time, so it holds removals back for as long as its lease lasts and no longer.
+// A server that keeps lagging gets no renewal, so it delays removals only until its current lease
+// expires.
 func TestReadLease_HolderIsBehind_IsNotRenewed(t *testing.T) {
 	h := &held{}
 	site(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
@@ -333,7 +338,7 @@ func TestReadLease_HolderIsBehind_IsNotRenewed(t *testing.T) {
 		h.hold(f.Name)
 		stop := make(chan struct{})
 		var reads sync.WaitGroup
-		reads.Go(func() { // it wants to keep its lease
+		reads.Go(func() { // keep its lease in demand
 			for {
 				select {
 				case <-stop:
@@ -348,7 +353,7 @@ func TestReadLease_HolderIsBehind_IsNotRenewed(t *testing.T) {
 			t.Errorf("the removal took %v, at most %v is allowed", took, limit)
 		}
 		if next := removeFileAgain(t, atLeader); next > 300*time.Millisecond {
-			t.Errorf("the next removal took %v, and the one that is behind has no lease any more", next)
+			t.Errorf("the next removal took %v, and the lagging server has no lease", next)
 		}
 		close(stop)
 		reads.Wait()
@@ -360,7 +365,7 @@ func removeFileAgain(t *testing.T, api apiv1.PlacementsClient) time.Duration {
 	return removeFile(t, api, "b")
 }
 
-// Leases of the old leader are good while a new one is elected: nobody who reads notices.
+// Leases from the previous leader stay valid during the election, so lookups are not interrupted.
 func TestReadLease_LeaderIsKilled_LookUpsGoOn(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
@@ -368,7 +373,7 @@ func TestReadLease_LeaderIsKilled_LookUpsGoOn(t *testing.T) {
 		api := apiv1.NewPlacementsClient(c.Dial("client", f))
 		placeFile(t, api, "a")
 		leased(t, api, "a")
-		time.Sleep(5 * time.Second) // the lease is in the middle of its rounds
+		time.Sleep(5 * time.Second) // let the lease go through some renewals
 		leased(t, api, "a")
 		l.Kill()
 		begin, slowest := time.Now(), time.Duration(0)
@@ -381,9 +386,10 @@ func TestReadLease_LeaderIsKilled_LookUpsGoOn(t *testing.T) {
 			time.Sleep(5 * time.Millisecond)
 		}
 		if slowest > 50*time.Millisecond {
-			t.Errorf("a look-up took %v", slowest)
+			t.Errorf("a lookup took %v", slowest)
 		}
-		// The new leader does not know who was granted what: its removals wait for all that may have been.
+		// The new leader does not know which leases were granted, so its removals wait for any that
+		// may have been.
 		next := c.Leader(l)
 		atNext := apiv1.NewPlacementsClient(c.Dial("client", next))
 		next.Kill()
@@ -397,7 +403,7 @@ func TestReadLease_LeaderIsKilled_LookUpsGoOn(t *testing.T) {
 	})
 }
 
-// A server that starts again is another holder: what its former life had published does not count for it (H5).
+// A restarted server is a new holder: what it had published before the restart does not count (H5).
 func TestReadLease_ServerStartsAgain_IsAnotherHolder(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
@@ -415,7 +421,7 @@ func TestReadLease_ServerStartsAgain_IsAnotherHolder(t *testing.T) {
 	})
 }
 
-// Without read leases each look-up asks the leader, and nobody has to be waited for.
+// Without read leases, each lookup contacts the leader, and removals wait for no server.
 func TestReadLease_Off_EachLookUpAsksTheLeader(t *testing.T) {
 	off := func(c *raftnode.Config) { c.NoReadLeases = true }
 	site(t, 3, off, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
@@ -439,7 +445,8 @@ func TestReadLease_Off_EachLookUpAsksTheLeader(t *testing.T) {
 	})
 }
 
-// slowAnswers is a network on which the answers of other servers to a server's calls take a while, and Raft's messages do not.
+// slowAnswers is a network that delays the responses to a server's peer calls, but not Raft's
+// messages.
 type slowAnswers struct {
 	port.Network
 	late time.Duration
@@ -453,7 +460,7 @@ func (n slowAnswers) Dial(ctx context.Context, address string) (net.Conn, error)
 type slowAnswersConn struct {
 	net.Conn
 	late time.Duration
-	kind atomic.Uint32 // of the connection, once it has greeted
+	kind atomic.Uint32 // of the connection, known after its handshake
 }
 
 func (c *slowAnswersConn) Write(b []byte) (int, error) {
@@ -471,12 +478,13 @@ func (c *slowAnswersConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// A removal that a server publishes while its first read lease is on its way waits for that, and not for the next one.
+// If a server publishes a removal while its first read lease is in flight, the removal waits only
+// for that lease to arrive, not for the next renewal.
 func TestReadLease_RemovalWhileTheFirstIsOnItsWay_IsAcknowledged(t *testing.T) {
 	const late = 20 * time.Millisecond
 	site(t, 3, func(c *raftnode.Config) { c.Seams.Network = slowAnswers{c.Seams.Network, late} }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
-		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault)) // former leaders'
+		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault)) // previous leaders' leases have expired
 		f := c.Others(l)[0]
 		atLeader, atFollower := apiv1.NewPlacementsClient(c.Dial("client", l)), apiv1.NewPlacementsClient(c.Dial("client", f))
 		placeFile(t, atLeader, "a")
@@ -493,7 +501,8 @@ func TestReadLease_RemovalWhileTheFirstIsOnItsWay_IsAcknowledged(t *testing.T) {
 	})
 }
 
-// The leader counts a read lease for longer than its holder does. A removal in between does not wait for a holder that has seen it.
+// A read lease expires later for the leader than for its holder. A removal between those times does
+// not wait for a holder that has published it.
 func TestReadLease_RemovalWhenItHasJustEnded_IsAcknowledged(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -504,7 +513,7 @@ func TestReadLease_RemovalWhenItHasJustEnded_IsAcknowledged(t *testing.T) {
 		atLeader, atFollower := apiv1.NewPlacementsClient(c.Dial("client", l)), apiv1.NewPlacementsClient(c.Dial("client", f))
 		placeFile(t, atLeader, "a")
 		leased(t, atFollower, "a")
-		for f.Node.Group().LeaseLeft() > 0 { // nobody reads any more
+		for f.Node.Group().LeaseLeft() > 0 { // no more reads
 			time.Sleep(10 * time.Millisecond)
 		}
 		if took := removeFile(t, atLeader, "a"); took > 5*time.Millisecond {
@@ -513,7 +522,7 @@ func TestReadLease_RemovalWhenItHasJustEnded_IsAcknowledged(t *testing.T) {
 	})
 }
 
-// Nobody reads, nobody writes: the log does not grow for the sake of leases.
+// Read leases do not grow the log of an idle cluster.
 func TestReadLease_NobodyReads_NothingIsWritten(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -532,7 +541,8 @@ func TestReadLease_NobodyReads_NothingIsWritten(t *testing.T) {
 	})
 }
 
-// A stale answer says how old it may be, and is refused rather than older, or less far, than was asked for.
+// A stale read reports its maximum age. It fails if the state is older, or at a lower index, than
+// the caller allows.
 func TestReadLevels_Stale_SaysItsAgeAndKeepsItsBounds(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
@@ -549,10 +559,10 @@ func TestReadLevels_Stale_SaysItsAgeAndKeepsItsBounds(t *testing.T) {
 			return api.Lookup(ctx, req)
 		}
 		leased(t, api, "a")
-		// The leader proves it when it has to be known.
+		// The server gets a leadership confirmation if it needs one to bound the age.
 		r, err := stale(100*time.Millisecond, 0)
 		if err != nil || r.Read.Level != apiv1.Level_STALE || r.Read.Age == nil || r.Read.Age.AsDuration() > 100*time.Millisecond {
-			t.Errorf("a stale look-up: %v, %v", r, err)
+			t.Errorf("a stale lookup: %v, %v", r, err)
 		}
 		f.Isolate(true)
 		time.Sleep(7 * time.Second)
@@ -566,7 +576,7 @@ func TestReadLevels_Stale_SaysItsAgeAndKeepsItsBounds(t *testing.T) {
 		if r, err := stale(time.Minute, 0); err != nil {
 			t.Errorf("a state of seven seconds, a minute allowed: %v, %v", r, err)
 		}
-		// The others go on.
+		// The other servers make progress.
 		other := apiv1.NewPlacementsClient(c.Dial("client", l))
 		placeFile(t, other, "b")
 		seen, err := looks(t.Context(), other, "b")
@@ -595,23 +605,24 @@ func TestReadLevels_Stale_SaysItsAgeAndKeepsItsBounds(t *testing.T) {
 	})
 }
 
-// Whatever is cut, killed or behind, a look-up at any server is linearizable: it never shows an owner whose removal was
-// acknowledged before it began, and never one older than somebody was shown before.
+// Lookups on any server are linearizable under partitions, kills and lag. A lookup never returns an
+// owner whose removal was acknowledged before it began, or one older than an earlier lookup
+// returned.
 func TestReadLease_Turmoil_LookUpsAreLinearizable(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		(&turmoil{t: t, c: c, random: rand.New(rand.NewPCG(0, 1))}).run(client)
 	})
 }
 
-// turmoil is one run. Its identity has a new epoch whenever it was removed, so the newest epoch that anybody had to see is
-// a number that only grows.
+// turmoil is one run of the test. Its identity gets a new epoch after each removal, so the oldest
+// epoch that a lookup may return only grows.
 type turmoil struct {
 	t      *testing.T
 	c      *raftnodetest.Cluster
 	random *rand.Rand
 
 	mu      sync.Mutex
-	seen    uint64 // the newest epoch that somebody was shown
+	seen    uint64 // the newest epoch that a caller has seen
 	gone    uint64 // the newest epoch whose removal was acknowledged
 	leased  int
 	removed int
@@ -630,11 +641,11 @@ func (u *turmoil) run(client *lookupclient.Client) {
 	cancel()
 	tasks.Wait()
 	if u.leased < 20 || u.removed < underrace.Rounds(5, 2) {
-		u.t.Errorf("%d look-ups under leases, %d removals: too few to show anything", u.leased, u.removed)
+		u.t.Errorf("%d lookups under leases, %d removals: too few to show anything", u.leased, u.removed)
 	}
 }
 
-// strike does one bad thing for a while.
+// strike injects one fault for a while.
 func (u *turmoil) strike() {
 	s := u.c.Servers[u.random.IntN(3)]
 	o := u.c.Servers[(u.random.IntN(2)+1)%3]
@@ -679,12 +690,13 @@ func (u *turmoil) write(ctx context.Context, client *lookupclient.Client) {
 	}
 }
 
-// note takes in that an epoch was shown to somebody who asked when seen and gone were as given.
+// note checks and records an epoch that a call returned. seen and gone are the values from when the
+// call began.
 func (u *turmoil) note(epoch, seen, gone uint64, by apiv1.Level_Name) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if epoch < seen || epoch <= gone {
-		u.t.Errorf("a look-up by %v shows the epoch %d; before it began %d was shown and %d was removed", by, epoch, seen, gone)
+		u.t.Errorf("a lookup by %v shows the epoch %d; before it began %d was shown and %d was removed", by, epoch, seen, gone)
 	}
 	u.seen = max(u.seen, epoch)
 	if by == apiv1.Level_LEASED {
@@ -706,7 +718,7 @@ func (u *turmoil) read(ctx context.Context, s *raftnodetest.Server) {
 	}
 }
 
-// ownsRoom is a member that owns room/1.
+// ownsRoom returns a member that owns room/1.
 func ownsRoom(t *testing.T, c *raftnodetest.Cluster, leader *raftnodetest.Server, client *lookupclient.Client) *lookupclient.Member {
 	t.Helper()
 	m, err := client.Join(t.Context(), lookupclient.MemberConfig{
@@ -722,7 +734,8 @@ func ownsRoom(t *testing.T, c *raftnodetest.Cluster, leader *raftnodetest.Server
 	return m
 }
 
-// cutOffWithALease cuts a follower off that answers for room/1 under its read lease. Who calls room asks it.
+// cutOffWithALease partitions a follower that serves room/1 under its read lease. The returned
+// function looks up room/1 there.
 func cutOffWithALease(t *testing.T, c *raftnodetest.Cluster, follower *raftnodetest.Server) (room func() (*apiv1.LookupResponse, error)) {
 	t.Helper()
 	api := apiv1.NewPlacementsClient(c.Dial("client", follower))
@@ -741,7 +754,8 @@ func cutOffWithALease(t *testing.T, c *raftnodetest.Cluster, follower *raftnodet
 	return room
 }
 
-// Whoever is told that a placement ended has to be right at every server from then on, the owner too.
+// Once any caller, including the owner, learns that a placement has ended, no server may still
+// return it.
 func TestReadLease_ReleasedByItsOwner_NobodyIsToldBeforeAllSeeIt(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
@@ -783,7 +797,8 @@ func TestReadLease_ReleasedByItsOwner_NobodyIsToldBeforeAllSeeIt(t *testing.T) {
 	})
 }
 
-// The answer to a release says that the identity is free, so it waits for a server that is cut off and still answers otherwise.
+// The response to a release says that the identity is free, so it waits for a partitioned server
+// that still returns the old owner.
 func TestReadLease_Released_IsAnsweredWhenAllSeeIt(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
@@ -818,7 +833,7 @@ func TestReadLease_Released_IsAnsweredWhenAllSeeIt(t *testing.T) {
 		if _, err := member.Recv(); err != nil {
 			t.Fatal(err)
 		}
-		go func() { _, _ = atLeader.Place(ctx, &apiv1.PlaceRequest{Kind: "room", Key: "1"}) }() // until it is confirmed
+		go func() { _, _ = atLeader.Place(ctx, &apiv1.PlaceRequest{Kind: "room", Key: "1"}) }() // blocks until the member confirms
 		var held []*apiv1.Held
 		for held == nil {
 			m, err := member.Recv()
@@ -841,7 +856,8 @@ func TestReadLease_Released_IsAnsweredWhenAllSeeIt(t *testing.T) {
 	})
 }
 
-// What a member owns and was never asked for ends with the member: who is told that it has left has to be right at every server, too.
+// Placements that a member never activated end when it leaves. Once the leave is acknowledged, no
+// server may still return them.
 func TestReadLease_MemberLeavesWithWhatItNeverBegan_IsToldWhenAllSeeIt(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)

@@ -117,7 +117,8 @@ func TestTLS_AnonymousBodyIsNotRead(t *testing.T) {
 	})
 }
 
-// Each list is cut off by a fault that the decoder would report, so the limit is checked first.
+// Each list ends in a syntax error that the decoder would report, which shows that the limit is
+// checked first.
 func TestHTTP_ItemLimits(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		w := memoryWeb(t, c, c.Leader(nil))

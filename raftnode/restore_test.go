@@ -29,7 +29,7 @@ import (
 
 func virtualNow() time.Duration { return time.Duration(raftnodetest.Now()) }
 
-// hosted is a client and a member m1 of the cluster.
+// hosted returns a client of the cluster and joins a member m1.
 func hosted(t *testing.T, c *raftnodetest.Cluster) (*lookupclient.Client, func()) {
 	t.Helper()
 	var servers []string
@@ -47,7 +47,7 @@ func files(from, to int) (ids []placement.Identity) {
 	return ids
 }
 
-// place places identities, each of which must work.
+// place places identities, and fails the test on any error.
 func place(t *testing.T, c *lookupclient.Client, ids []placement.Identity) []lookupclient.Result {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -64,15 +64,16 @@ func place(t *testing.T, c *lookupclient.Client, ids []placement.Identity) []loo
 	return results
 }
 
-// A restored cluster has the placements of the file and another id; it begins when no lease of the old one can be left,
-// other servers join it and get votes, and what it makes has larger epochs than all that the old one made.
+// A restored cluster has the snapshot's placements and a new ID. It starts when all leases of the
+// old cluster must have expired. Other servers join it and become voters, and its epochs are larger
+// than all that the old cluster issued.
 func TestRestore_NewClusterGoesOn(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		old := c.Leader(nil).Node.Cluster()
 		client, leave := hosted(t, c)
 		before := place(t, client, files(0, 20))
 		v := c.Save()
-		after := place(t, client, files(20, 40)) // which the file does not know
+		after := place(t, client, files(20, 40)) // these are not in the snapshot
 		highest := after[0].Placement.Epoch
 		for _, r := range after {
 			highest = max(highest, r.Placement.Epoch)
@@ -113,7 +114,8 @@ func TestRestore_NewClusterGoesOn(t *testing.T) {
 				t.Errorf("%d is placed under epoch %#x, the old cluster had made %#x", i, r.Placement.Epoch, highest)
 			}
 		}
-		// The former life of m1 stands beside the new one, and keeps what it owned until its lease must be over.
+		// The previous incarnation of m1 coexists with the new one, and keeps its placements until
+		// its lease must have expired.
 		states := map[apiv1.Member_State]int{}
 		members, err := apiv1.NewMembersClient(client.Conn()).ListMembers(ctx, &apiv1.ListMembersRequest{})
 		if err != nil {
@@ -136,10 +138,10 @@ func TestRestore_NewClusterGoesOn(t *testing.T) {
 		}
 		for i, r := range place(t, client, files(0, 20)) {
 			if r.Placement.Epoch <= highest {
-				t.Errorf("%d is placed anew under epoch %#x, the old cluster had made %#x", i, r.Placement.Epoch, highest)
+				t.Errorf("%d is placed again under epoch %#x, the old cluster had made %#x", i, r.Placement.Epoch, highest)
 			}
 		}
-		// The others have votes: any two of the three are a majority.
+		// The other servers become voters, so any two of the three are a majority.
 		agree(t, c, 3)
 		for {
 			voters := 0
@@ -157,7 +159,7 @@ func TestRestore_NewClusterGoesOn(t *testing.T) {
 		c.Leader(l)
 		l.Start()
 		agree(t, c, 3)
-		// Restored again, the generation grows again; and the wait is for the first start alone.
+		// A second restore increases the generation again. Only the first start waits.
 		w := c.Save()
 		if w.Cluster.Generation != 1 || v.Cluster.Generation != 0 {
 			t.Errorf("generations %d and %d", v.Cluster.Generation, w.Cluster.Generation)
@@ -181,7 +183,7 @@ func TestRestore_NewClusterGoesOn(t *testing.T) {
 	})
 }
 
-// A server that ends while it waits for the old leases waits again, all of it.
+// A server that is stopped while it waits for the old leases starts the whole wait again.
 func TestRestore_EndedWhileItWaits_WaitsAgain(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
@@ -208,7 +210,7 @@ func TestRestore_EndedWhileItWaits_WaitsAgain(t *testing.T) {
 	})
 }
 
-// Without the quorum's disks: a server of the old cluster, with its disk, is kept out of the new one.
+// A server of the old cluster that still has its disk cannot join the restored cluster.
 func TestRestore_OldServer_IsRefused(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
@@ -225,8 +227,8 @@ func TestRestore_OldServer_IsRefused(t *testing.T) {
 	})
 }
 
-// Two of three disks are lost. What the third one has is all that was ever acknowledged, since it was not behind, in a snapshot and the log after it:
-// a cluster that is made of that goes on with it, and its epochs are larger.
+// Two of three disks are lost. The third was up to date, so its snapshot and log hold every
+// acknowledged write. A cluster restored from it has all of them, and issues larger epochs.
 func TestReadState_MajorityLost_ClusterOfTheDiskThatIsLeft(t *testing.T) {
 	bubble(t, 3, func(c *raftnode.Config) { c.Seams.SnapshotEntries = 8 }, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
@@ -281,7 +283,7 @@ func TestReadState_NoState_Refused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, nil)
 		defer c.Close()
-		s := c.Add("s1") // which waits for others for ever
+		s := c.Add("s1") // it waits for the other servers forever
 		if _, err := raftnode.ReadState(s.Dir, nil); !errors.Is(err, raftnode.ErrDataDir) || !errors.Is(err, storage.ErrIncomplete) {
 			t.Errorf("an empty directory: %v", err)
 		}
@@ -291,7 +293,7 @@ func TestReadState_NoState_Refused(t *testing.T) {
 	})
 }
 
-// An older version cannot read what a newer one has written, and says that, and not that the disk is damaged.
+// If a newer version wrote the data, the error says so instead of reporting corruption.
 func TestReadState_OfANewerVersion_SaysSo(t *testing.T) {
 	whole := twoSnapshots(t, 3)
 	for name, change := range map[string]func(dir string){
@@ -331,7 +333,7 @@ func TestReadState_OfANewerVersion_SaysSo(t *testing.T) {
 	}
 }
 
-// When the log of the only disk that is left is damaged, an older state can still be had, and the error says where.
+// If the log on the only remaining disk is corrupt, the error says where to find an older state.
 func TestReadState_LogIsDamaged_OlderStateIsNamed(t *testing.T) {
 	dir := copyDir(t, twoSnapshots(t, 6))
 	if err := os.Truncate(filepath.Join(dir, "log.db"), 5*4096); err != nil {
@@ -359,7 +361,7 @@ func TestReadState_LogIsDamaged_OlderStateIsNamed(t *testing.T) {
 	}
 }
 
-// The disk of a machine that is lost may be mounted elsewhere, for reading alone.
+// The disk of a lost machine may be mounted read-only elsewhere.
 func TestReadState_DiskIsForReadingAlone_SaysSo(t *testing.T) {
 	for _, cause := range []error{syscall.EROFS, syscall.EACCES} {
 		var r *raftnode.RefusedError
@@ -411,7 +413,7 @@ func TestRestore_Refusals(t *testing.T) {
 	}
 }
 
-// A directory that a restore has not finished is refused with the way on.
+// A directory from an interrupted restore is rejected with a hint.
 func TestRestore_Unfinished_IsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, nil)
@@ -427,7 +429,8 @@ func TestRestore_Unfinished_IsRefused(t *testing.T) {
 	})
 }
 
-// Who held a lock in the former cluster may rely on it for longer than members on what they own. Locks alone wait for that, unless the operator knows better.
+// Lock holders of the previous cluster may have longer leases than its members. Only locks wait for
+// those, unless the operator asserts that the holders have stopped.
 func TestRestore_SessionsLongerThanMembers_LocksAloneWait(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(5, 1)
@@ -465,8 +468,9 @@ func TestRestore_SessionsLongerThanMembers_LocksAloneWait(t *testing.T) {
 	}
 }
 
-// A lock that was granted after the file was made has no second holder while the first one may rely on it, and one in the file keeps its lock-delay, also when
-// the leader changes meanwhile. Whoever asks is told, or waits.
+// A lock that was granted after the snapshot gets no second holder while the first may still rely
+// on it. A lock in the snapshot keeps its lock-delay. Both hold across a change of leader. A caller
+// either waits or gets an error that explains the delay.
 func TestRestore_LockGrantedAfterTheFile_HasNoSecondHolder(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -500,7 +504,7 @@ func TestRestore_LockGrantedAfterTheFile_HasNoSecondHolder(t *testing.T) {
 		}
 		staying := &apiv1.AcquireLockRequest{Name: "nightly", Session: opened.Session.Id, Wait: durationpb.New(time.Second), Stay: true}
 		if got, err := locks.AcquireLock(ctx, staying); err != nil || got.Held {
-			t.Errorf("who goes on waiting: %v, %v", got, err)
+			t.Errorf("the caller that kept waiting: %v, %v", got, err)
 		}
 		time.Sleep(10 * time.Second)
 		l.Kill()
@@ -525,7 +529,8 @@ func TestRestore_LockGrantedAfterTheFile_HasNoSecondHolder(t *testing.T) {
 	})
 }
 
-// An operator who knows that the former holders have ended, and did not say so in time, releases the lock that stands for theirs.
+// An operator who did not pass HoldersEnded can end the wait later, by releasing the lock that
+// represents the previous cluster's locks.
 func TestRestore_FormerHoldersAreReleased_LocksAreGranted(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)

@@ -72,8 +72,8 @@ func (l safeLogger) StandardWriter(o *hclog.StandardLoggerOptions) io.Writer {
 	return safetext.Writer{Out: l.Logger.StandardWriter(o), Filter: line}
 }
 
-// safeArgs replaces each argument that prints unsafely by a safe string. The others keep their type.
-// Line feeds stay, because hclog indents or escapes them in values.
+// safeArgs replaces each argument that prints unsafely by a safe string. The others keep their
+// type. Line feeds stay, because hclog indents or escapes them in values.
 func safeArgs(args []any) []any {
 	args = slices.Clone(args)
 	for i, arg := range args {

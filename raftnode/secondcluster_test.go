@@ -12,8 +12,9 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// Two servers formed the cluster, and three joined it since. Both founders lose their disks at once, which five servers bear, and are started by the
-// command lines that they always had, while the others go on. --join names the two alone.
+// Two servers formed the cluster, and three joined later. Both founders lose their disks at the
+// same time, which five servers tolerate. They restart with their usual command lines, whose --join
+// names only the two, while the others keep running.
 func TestNode_WipedDisksOfAllFounders_AreRefused(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -26,7 +27,7 @@ func TestNode_WipedDisksOfAllFounders_AreRefused(t *testing.T) {
 			}
 		}, func(t *testing.T, c *raftnodetest.Cluster) {
 			agree(t, c, 5)
-			time.Sleep(5 * time.Second) // all have a vote
+			time.Sleep(5 * time.Second) // all servers are voters
 			cluster := c.Leader(nil).Node.Cluster()
 			founders := c.Servers[:2]
 			for _, s := range founders {
@@ -47,7 +48,7 @@ func TestNode_WipedDisksOfAllFounders_AreRefused(t *testing.T) {
 					t.Logf("%v: %s ended: %v", after, s.Name, s.Node.Wait())
 				default:
 					if got := s.Node.Cluster(); got != cluster {
-						t.Errorf("%v: %s is of cluster %q, leads %v; the others go on as %s", after, s.Name, got, s.Node.Leads(), cluster)
+						t.Errorf("%v: %s is in cluster %q, leader %v; the others are in %s", after, s.Name, got, s.Node.Leads(), cluster)
 					}
 				}
 			}
@@ -55,8 +56,8 @@ func TestNode_WipedDisksOfAllFounders_AreRefused(t *testing.T) {
 	}
 }
 
-// The same with three servers, of which two formed the cluster: there is no majority any more, and the third has the only copy of everything. It must
-// not be told to give that up for an empty cluster.
+// The same with three servers, two of which are founders. The quorum is lost, and the third server
+// has the only copy of the state. It must not be told to discard that for an empty cluster.
 func TestNode_WipedDisksOfAllFounders_LastCopyIsKept(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -69,7 +70,7 @@ func TestNode_WipedDisksOfAllFounders_LastCopyIsKept(t *testing.T) {
 			}
 		}, func(t *testing.T, c *raftnodetest.Cluster) {
 			agree(t, c, 3)
-			time.Sleep(5 * time.Second) // all have a vote
+			time.Sleep(5 * time.Second) // all servers are voters
 			for _, s := range c.Servers[:2] {
 				s.Kill()
 				if err := os.RemoveAll(s.Dir); err != nil {
@@ -95,8 +96,9 @@ func TestNode_WipedDisksOfAllFounders_LastCopyIsKept(t *testing.T) {
 	}
 }
 
-// The first server of a cluster began it alone, and names nobody in its --join. All lose their power, and the first one its disk too. It is started before
-// the others, and nobody looks for it: so it begins a second cluster, and clients know its address.
+// The first server formed the cluster alone and has no --join. All servers lose power, and the
+// first one also loses its disk. It restarts before the others, so no peer probes it, and it forms
+// a second cluster at an address that clients know.
 func TestNode_WipedFirstServerIsStartedFirst_OthersLeadAndItEnds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -108,7 +110,7 @@ func TestNode_WipedFirstServerIsStartedFirst_OthersLeadAndItEnds(t *testing.T) {
 			}
 		}, func(t *testing.T, c *raftnodetest.Cluster) {
 			agree(t, c, servers)
-			time.Sleep(5 * time.Second) // all have a vote
+			time.Sleep(5 * time.Second) // all servers are voters
 			for _, s := range c.Servers {
 				s.Kill()
 			}
@@ -129,9 +131,10 @@ func TestNode_WipedFirstServerIsStartedFirst_OthersLeadAndItEnds(t *testing.T) {
 				if _, err := apiv1.NewClusterClient(c.Dial("client", c.Leader(nil))).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: first.Name}); err != nil {
 					t.Fatal(err)
 				}
-				first.Start() // as it is: nobody misses it any more
+				first.Start() // unchanged: the other cluster no longer probes it
 			}
-			// Of two, the other one has the last copy and does not lead: nothing tells which cluster is right.
+			// With two servers, the other one has the last copy but is not a leader, so nothing
+			// shows which cluster is right.
 			time.Sleep(time.Minute)
 			for _, s := range c.Servers {
 				select {
@@ -144,7 +147,8 @@ func TestNode_WipedFirstServerIsStartedFirst_OthersLeadAndItEnds(t *testing.T) {
 	}
 }
 
-// A cluster is restored on its first server while the others still run, and lead. Nobody did that by mistake.
+// A cluster is restored on its first server while the old servers still run and have a leader. A
+// restore is deliberate, so the restored server keeps running.
 func TestRestore_OldClusterGoesOn_RestoredOneDoesToo(t *testing.T) {
 	bubble(t, 3, func(c *raftnode.Config) {
 		if c.Join, c.Expect = nil, 1; c.Name != "s1" {
@@ -152,7 +156,7 @@ func TestRestore_OldClusterGoesOn_RestoredOneDoesToo(t *testing.T) {
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
 		agree(t, c, 3)
-		time.Sleep(5 * time.Second) // all have a vote
+		time.Sleep(5 * time.Second) // all servers are voters
 		v := c.Save()
 		first := c.Servers[0]
 		first.Kill()
@@ -168,8 +172,8 @@ func TestRestore_OldClusterGoesOn_RestoredOneDoesToo(t *testing.T) {
 	})
 }
 
-// All servers of a cluster move, and the first one is started late. Until then the others look for it at its old address, where a new cluster's only
-// server has its name by now.
+// All servers of a cluster move, and the first one starts late. Until then the others probe its old
+// address, where the only server of a new cluster now has the same name.
 func TestNode_AnotherClusterMoves_ServerAtAnOldAddressGoesOn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -180,7 +184,7 @@ func TestNode_AnotherClusterMoves_ServerAtAnOldAddressGoesOn(t *testing.T) {
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
 		agree(t, c, 3)
-		time.Sleep(5 * time.Second) // they have noted where they are
+		time.Sleep(5 * time.Second) // they have saved each other's addresses
 		moved := slices.Clone(c.Servers)
 		for _, s := range moved {
 			s.Stop()

@@ -19,7 +19,7 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// issuer makes certificates that are valid for so long.
+// issuer returns a function that issues certificates with the given validity.
 func issuer(t *testing.T, valid time.Duration) func(name string, hosts ...string) mtls.Files {
 	a, _, err := mtls.OpenAuthority(t.TempDir())
 	if err != nil {
@@ -34,7 +34,7 @@ func issuer(t *testing.T, valid time.Duration) func(name string, hosts ...string
 	}
 }
 
-// A cluster with certificates goes on when those it began with are no longer valid, and were replaced before.
+// A cluster keeps running after its original certificates expire, if they were replaced in time.
 func TestTLS_CertificatesAreReplaced_ClusterGoesOn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -90,7 +90,8 @@ func TestTLS_CertificatesAreReplaced_ClusterGoesOn(t *testing.T) {
 	})
 }
 
-// secured runs a cluster of one server with a certificate. issue makes others of the same authority.
+// secured runs f with a single-server cluster that uses TLS. issue creates more certificates from
+// the same CA.
 func secured(t *testing.T, f func(t *testing.T, c *raftnodetest.Cluster, issue func(name string, hosts ...string) mtls.Files)) {
 	var issue func(name string, hosts ...string) mtls.Files
 	bubble(t, 1, func(c *raftnode.Config) {
@@ -101,7 +102,8 @@ func secured(t *testing.T, f func(t *testing.T, c *raftnodetest.Cluster, issue f
 	}, func(t *testing.T, c *raftnodetest.Cluster) { f(t, c, issue) })
 }
 
-// Who shows no certificate, or one of a stranger, is let in nowhere but to the probes; who has a client's is no server.
+// A client with no certificate, or with one from an untrusted CA, can reach only the health probes.
+// A client certificate is not accepted on the Raft port.
 func TestTLS_WrongCertificates_AreRefused(t *testing.T) {
 	secured(t, func(t *testing.T, c *raftnodetest.Cluster, issue func(name string, hosts ...string) mtls.Files) {
 		c.Leader(nil)
@@ -158,7 +160,7 @@ func TestTLS_WrongCertificates_AreRefused(t *testing.T) {
 	})
 }
 
-// A server whose certificate others would not believe is not ready, and says why.
+// A server whose certificate clients would reject is not ready, and says why.
 func TestTLS_CertificateIsOfAnotherHost_IsNotReady(t *testing.T) {
 	secured(t, func(t *testing.T, c *raftnodetest.Cluster, issue func(name string, hosts ...string) mtls.Files) {
 		c.Leader(nil)

@@ -11,7 +11,7 @@ import (
 	"github.com/berth/berth/raftnode"
 )
 
-// BenchmarkEncrypted has clients look up at a cluster without encryption, and at one with it.
+// BenchmarkEncrypted compares client lookups with and without TLS.
 func BenchmarkEncrypted(b *testing.B) {
 	authority, _, err := mtls.OpenAuthority(b.TempDir())
 	if err != nil {

@@ -23,17 +23,18 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// recording is where the spans of several processes end up, each with the name of its own.
+// recording collects the spans of several processes, each labeled with its process's name.
 type recording struct{ *tracetest.SpanRecorder }
 
 func newRecording() recording { return recording{tracetest.NewSpanRecorder()} }
 
-// provider is that of the process of a name.
+// provider returns the tracer provider for the named process.
 func (r recording) provider(name string) trace.TracerProvider {
 	return sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(r.SpanRecorder), sdktrace.WithResource(resource.NewSchemaless(attribute.String("process", name))))
 }
 
-// trace draws the trace of a root span: a line each, the children below their parent, in the order of their beginnings.
+// trace renders the trace of a root span, with one line per span. Children follow their parent,
+// ordered by start time.
 func (r recording) trace(t *testing.T, root string) string {
 	t.Helper()
 	all := r.Ended()
@@ -71,7 +72,7 @@ func (r recording) trace(t *testing.T, root string) string {
 	return b.String()
 }
 
-// of returns a process's span of a name.
+// of returns the attributes of a process's latest span with the given name and kind.
 func (r recording) of(t *testing.T, process, name string, kind trace.SpanKind) map[attribute.Key]string {
 	t.Helper()
 	for _, s := range slices.Backward(r.Ended()) {
@@ -88,7 +89,7 @@ func (r recording) of(t *testing.T, process, name string, kind trace.SpanKind) m
 	return nil
 }
 
-// client is a client that is traced, of one server.
+// client returns a traced client of one server.
 func (r recording) client(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) *lookupclient.Client {
 	t.Helper()
 	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{s.Node.GRPCAddr()}, TracerProvider: r.provider("client"),
@@ -99,7 +100,7 @@ func (r recording) client(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest
 	return client
 }
 
-// traced runs f with a cluster that is traced.
+// traced runs f with a traced cluster.
 func traced(t *testing.T, f func(*testing.T, *raftnodetest.Cluster, recording)) {
 	r := newRecording()
 	site(t, 3, func(c *raftnode.Config) { c.TracerProvider = r.provider(c.Name) }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) { f(t, c, r) })
@@ -109,15 +110,16 @@ func TestTracing_PlaceOnAFollower_IsOneTrace(t *testing.T) {
 	traced(t, func(t *testing.T, c *raftnodetest.Cluster, r recording) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
-		c.Network.Delay(f.Host, l.Host, time.Millisecond) // so that no two spans begin at one moment
+		c.Network.Delay(f.Host, l.Host, time.Millisecond) // so that no two spans start at the same time
 		client := r.client(t, c, f)
 		defer client.Close()
-		_, _ = client.LookupAll(t.Context(), []placement.Identity{{Kind: "file", Key: "a"}}) // or it would ask for a log index first
+		// otherwise Place would first request a log index
+		_, _ = client.LookupAll(t.Context(), []placement.Identity{{Kind: "file", Key: "a"}})
 		p, created, err := client.Place(t.Context(), placement.Identity{Kind: "file", Key: "a"})
 		if err != nil || !created {
 			t.Fatal(created, err)
 		}
-		time.Sleep(time.Second) // a server's span ends behind its answer
+		time.Sleep(time.Second) // a server's span ends after its response
 		const call = "berth.v1.Placements/Place"
 		want := strings.NewReplacer("FOLLOWER", f.Name, "LEADER", l.Name, "CALL", call).Replace(`client internal berth.Place
   client client CALL
@@ -152,7 +154,7 @@ func TestTracing_PlaceOnAFollower_IsOneTrace(t *testing.T) {
 				}
 			}
 		}
-		// The entry that carried the command lies before the state that answered.
+		// The command's log entry precedes the state that served the response.
 		_, term := l.Node.Group().Leader()
 		replicate := r.of(t, l.Name, "replicate", trace.SpanKindInternal)
 		commit := r.of(t, l.Name, "commit", trace.SpanKindInternal)
@@ -162,7 +164,7 @@ func TestTracing_PlaceOnAFollower_IsOneTrace(t *testing.T) {
 	})
 }
 
-// A look-up says who answered it, by what right, and why not under a lease.
+// A lookup's span records the server, the read level, and why no lease was used.
 func TestTracing_Lookup_SaysHowItWasAnswered(t *testing.T) {
 	traced(t, func(t *testing.T, c *raftnodetest.Cluster, r recording) {
 		f := c.Others(c.Leader(nil))[0]
@@ -179,7 +181,7 @@ func TestTracing_Lookup_SaysHowItWasAnswered(t *testing.T) {
 			time.Sleep(time.Second)
 			return r.of(t, f.Name, call, trace.SpanKindServer)
 		}
-		if got := look(id, lookupclient.Leased); got["berth.lease_miss"] != "no_lease" || got[apiv1.SpanLevel] != "LEADER" { // nobody has read so far
+		if got := look(id, lookupclient.Leased); got["berth.lease_miss"] != "no_lease" || got[apiv1.SpanLevel] != "LEADER" { // the first read has no lease
 			t.Errorf("the first: %v", got)
 		}
 		want := strings.ReplaceAll("client internal berth.Lookup\n  client client CALL\n    "+f.Name+" server CALL\n", "CALL", call)
@@ -200,7 +202,7 @@ func TestTracing_Lookup_SaysHowItWasAnswered(t *testing.T) {
 	})
 }
 
-// What comes by HTTP is of the trace that its header names.
+// An HTTP request continues the trace in its header.
 func TestTracing_HTTP_GoesOnWithTheTrace(t *testing.T) {
 	traced(t, func(t *testing.T, c *raftnodetest.Cluster, r recording) {
 		const id = "0af7651916cd43dd8448eb211c80319c"
@@ -222,7 +224,7 @@ func TestTracing_HTTP_GoesOnWithTheTrace(t *testing.T) {
 	})
 }
 
-// Nothing but calls of the API is traced: no streams, and nothing that servers ask each other by themselves.
+// Only unary API calls are traced, not streams or the servers' internal calls.
 func TestTracing_Idle_HasNoSpans(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -233,7 +235,7 @@ func TestTracing_Idle_HasNoSpans(t *testing.T) {
 		if _, _, err := client.Place(t.Context(), placement.Identity{Kind: "file", Key: "a"}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := client.Lookup(t.Context(), placement.Identity{Kind: "file", Key: "a"}); err != nil { // it wants a lease from now on
+		if _, err := client.Lookup(t.Context(), placement.Identity{Kind: "file", Key: "a"}); err != nil { // from now on the server renews a lease
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -254,7 +256,7 @@ func TestTracing_Idle_HasNoSpans(t *testing.T) {
 	})
 }
 
-// Without a provider there are no spans, also where a program has a global one.
+// Without a provider there are no spans, even if the program has a global one.
 func TestTracing_NoProvider_NothingIsTraced(t *testing.T) {
 	before := otel.GetTracerProvider()
 	defer otel.SetTracerProvider(before)
@@ -278,7 +280,7 @@ func TestTracing_NoProvider_NothingIsTraced(t *testing.T) {
 	})
 }
 
-// A call whose trace is not sampled has no spans, and neither have those behind it.
+// A call whose trace is not sampled creates no spans, on any server.
 func TestTracing_NotSampled_HasNoSpans(t *testing.T) {
 	traced(t, func(t *testing.T, c *raftnodetest.Cluster, r recording) {
 		l := c.Leader(nil)

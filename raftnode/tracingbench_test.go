@@ -10,21 +10,21 @@ import (
 	"github.com/berth/berth/raftnode"
 )
 
-// discard is an exporter that costs nothing.
+// discard is an exporter that drops all spans.
 type discard struct{}
 
 func (discard) ExportSpans(context.Context, []sdktrace.ReadOnlySpan) error { return nil }
 func (discard) Shutdown(context.Context) error                             { return nil }
 
-// BenchmarkTraced is look-ups of settled identities on a follower, by gRPC and one after the other: by servers without a
-// provider, and where a part of the calls is sampled, or all are.
+// BenchmarkTraced measures sequential gRPC lookups of settled identities on a follower: without a
+// provider, with some calls sampled, and with all sampled.
 func BenchmarkTraced(b *testing.B) {
 	for _, x := range []struct {
 		name    string
 		sampler sdktrace.Sampler
 	}{{"none", nil}, {"hundredth", sdktrace.TraceIDRatioBased(0.01)}, {"all", sdktrace.AlwaysSample()}} {
 		var follower *raftnode.Node
-		outer := b // whose end closes the servers
+		outer := b // its cleanup closes the servers
 		b.Run(x.name, func(b *testing.B) {
 			if follower == nil {
 				var leader *raftnode.Node

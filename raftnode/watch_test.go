@@ -20,7 +20,7 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// watch opens a stream of events at a server.
+// watch opens an event stream on a server.
 func watch(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, req *apiv1.WatchRequest) grpc.ServerStreamingClient[apiv1.WatchResponse] {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
@@ -32,7 +32,7 @@ func watch(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, req *a
 	return stream
 }
 
-// next is what comes next but for what nobody wants to know.
+// next returns the next message of interest.
 func next(t *testing.T, stream grpc.ServerStreamingClient[apiv1.WatchResponse]) *apiv1.WatchResponse {
 	t.Helper()
 	m, err := stream.Recv()
@@ -42,7 +42,8 @@ func next(t *testing.T, stream grpc.ServerStreamingClient[apiv1.WatchResponse]) 
 	return m
 }
 
-// A server that began with a snapshot says so to who asks for what was before it, or gives a snapshot, and tells what follows.
+// If a watcher requests events from before the snapshot that a server started from, the server
+// either reports that or sends a snapshot. It then streams the later events.
 func TestWatch_ServerBeganWithASnapshot_SaysSo(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -86,7 +87,7 @@ func TestWatch_ServerBeganWithASnapshot_SaysSo(t *testing.T) {
 		if n != 5 || m.Mark.Index < at || m.Mark.ServedBy != s.Name {
 			t.Errorf("a snapshot has %d placements, and then comes %v", n, m)
 		}
-		// A client passes over a server that does not know it, for those who do.
+		// The client skips a server that lacks the position in favor of one that has it.
 		for range 4 {
 			for u, err := range client.Watch(ctx, lookupclient.WatchConfig{Since: &lookupclient.Position{Index: 1}, Snapshot: true}) {
 				if err != nil || u.Reset != 0 || u.ServedBy == s.Name && u.Position.Index == 1 {
@@ -109,7 +110,7 @@ func TestWatch_ServerBeganWithASnapshot_SaysSo(t *testing.T) {
 	})
 }
 
-// JSON has the stream too, a line for each message, and its errors.
+// The JSON API serves the stream with one line per message, and reports its errors.
 func TestWatch_HTTP_IsALineEach(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -126,7 +127,7 @@ func TestWatch_HTTP_IsALineEach(t *testing.T) {
 		defer resp.Body.Close()
 		lines := bufio.NewScanner(resp.Body)
 		line := ""
-		// Events of one line may be those of two indices.
+		// One line may hold events from two log indexes.
 		for _, want := range []string{`"reset":{"why":"BEGIN"`, `"mark":{"index":`, `"events":[{"index":`, `"type":"SETTLED","kind":"file","key":"a b"`} {
 			for !strings.Contains(line, want) {
 				if !lines.Scan() {
@@ -164,7 +165,8 @@ func TestWatch_HTTP_IsALineEach(t *testing.T) {
 	})
 }
 
-// A server that stops ends the streams, so that who watches goes to another one; it is not held up by them.
+// A stopping server closes its streams, so that watchers move to another server. Streams do not
+// delay the shutdown.
 func TestWatch_ServerStops_StreamsEnd(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		s := c.Others(c.Leader(nil))[0]
@@ -191,7 +193,7 @@ func TestWatch_ServerStops_StreamsEnd(t *testing.T) {
 	})
 }
 
-// A mark tells of each log index within a second, whatever follows it.
+// A mark reports each log index within a second, whether or not more entries follow.
 func TestWatch_LogMovesAndStops_MarkComesWithinASecond(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)
@@ -214,11 +216,11 @@ func TestWatch_LogMovesAndStops_MarkComesWithinASecond(t *testing.T) {
 	})
 }
 
-// paused is the stream of a watcher that reads nothing for a while.
+// paused is the stream of a watcher that stops reading for a while.
 type paused struct {
 	grpc.ServerStreamingServer[apiv1.WatchResponse]
 	ctx  context.Context
-	busy chan struct{} // it has room while the watcher reads
+	busy chan struct{} // has free capacity while the watcher reads
 }
 
 func (s *paused) Context() context.Context        { return s.ctx }
@@ -229,7 +231,7 @@ func (s *paused) SendMsg(any) error {
 	return nil
 }
 
-// A watcher that was slow is not sent away when it goes on during an election.
+// A slow watcher that resumes reading during an election keeps its stream.
 func TestWatch_ReaderGoesOnDuringAnElection_StreamGoesOn(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Others(c.Leader(nil))[0]
@@ -241,7 +243,7 @@ func TestWatch_ReaderGoesOnDuringAnElection_StreamGoesOn(t *testing.T) {
 		time.Sleep(time.Second)
 		stream.busy <- struct{}{}
 		time.Sleep(20 * time.Second)
-		s.Isolate(true) // nobody leads there until it is back
+		s.Isolate(true) // it has no leader until the partition heals
 		time.Sleep(2 * time.Second)
 		<-stream.busy
 		time.Sleep(2 * time.Second)

@@ -19,11 +19,13 @@ import (
 	"github.com/berth/berth/raftnode"
 )
 
-// BenchmarkWatch has so many watch one server over TCP, on 16 connections, and read everything in this process. Batches of 500
-// identities are placed, one after the other as fast as they are committed: placements/s is what is left of that, and
-// events/s is what all who watch got together, two of each placement, and events/cpu-s what that is for each second that a
-// processor worked, the servers' and the readers' work together. The latency is that of single placements, from the
-// proposal until the last of them has it.
+// BenchmarkWatch has various numbers of watchers in this process read all events from one server,
+// over 16 TCP connections. Meanwhile it places batches of 500 identities, one at a time, as fast as
+// they commit. It reports:
+//   - placements/s: the placement throughput that remains.
+//   - events/s: the events that all watchers receive together, two per placement each.
+//   - events/cpu-s: those events per CPU second of servers and watchers together.
+//   - the latency of single placements, from the proposal until the last watcher has the event.
 func BenchmarkWatch(b *testing.B) {
 	for _, watchers := range []int{0, 1, 100, 1000} {
 		b.Run(fmt.Sprint(watchers), func(b *testing.B) { benchWatch(b, watchers) })
@@ -111,7 +113,7 @@ func benchWatch(b *testing.B, watchers int) {
 	}
 	worked := processorTime(b)
 	for i := 0; b.Loop(); i++ {
-		if place(500); i%4 == 3 { // so that nobody falls out of what is remembered
+		if place(500); i%4 == 3 { // so that no watcher falls behind the retained events
 			caughtUp()
 		}
 	}
@@ -132,7 +134,7 @@ func benchWatch(b *testing.B, watchers int) {
 	b.ReportMetric(float64(took[len(took)-1].Microseconds())/1000, "max-ms")
 }
 
-// processorTime is how long processors have worked for this process.
+// processorTime returns the CPU time that this process has used.
 func processorTime(b *testing.B) time.Duration {
 	b.Helper()
 	var r syscall.Rusage

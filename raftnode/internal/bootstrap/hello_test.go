@@ -13,7 +13,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// A hello names every server that a state may have, and has to fit into a greeting.
+// A hello may name as many servers as the state can hold, and must still fit into a handshake.
 func TestHello_OfAllServers_FitsAGreeting(t *testing.T) {
 	h := hello{Cluster: strings.Repeat("c", 32), Servers: map[string]string{}}
 	for i := range snapshot.ServersMax {
@@ -25,7 +25,7 @@ func TestHello_OfAllServers_FitsAGreeting(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(b)+4096 > port.GreetingBytesMax { // the rest of the greeting is small
+	if len(b)+4096 > port.GreetingBytesMax { // the rest of the handshake is small
 		t.Errorf("a hello of %d bytes, a greeting has %d", len(b), port.GreetingBytesMax)
 	}
 }
