@@ -124,8 +124,10 @@ func (n *Node) openGroup() error {
 		founders = nil // only founders bootstrap Raft's configuration
 	}
 	g, err := group.Open(group.Config{
-		Server: n.config.Name, Cluster: id.Cluster, Seed: rand.Uint64(), Founders: founders, Abstains: func() bool { return n.identity().Joining }, Timing: n.config.timing(),
-		FeatureLevel: n.config.Seams.FeatureLevel, MemberTTL: n.config.MemberTTL, ReadLease: n.config.readLease(), Stores: stores, Stream: n.port.Raft(), CloseStreams: n.port.CloseStreams,
+		Server: n.config.Name, Cluster: id.Cluster, Seed: rand.Uint64(), Founders: founders,
+		Abstains: func() bool { return n.identity().Joining }, Timing: n.config.timing(),
+		FeatureLevel: n.config.Seams.FeatureLevel, MemberTTL: n.config.MemberTTL, ReadLease: n.config.readLease(),
+		Stores: stores, Stream: n.port.Raft(), CloseStreams: n.port.CloseStreams,
 		Now: n.config.Seams.Now, OnTenure: n.onTenure, OnMember: n.memberLog.record, Stop: n.failStop,
 		Reopen:    func(err error) { n.stop(fmt.Errorf("%w: %w", ErrReopen, err)) },
 		Intercept: n.intercept(), Tracer: n.tracing.tracer, Logger: newThrottledLogger(n.config.Logger.Named("raft")),

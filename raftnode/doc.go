@@ -47,6 +47,7 @@
 //	internal/events         an in-memory buffer of recent events
 //	internal/leader         the leader's work: member leases, activations, the barrier
 //	internal/api            the gRPC API
+//	internal/apimsg         conversions to the API's messages
 //	internal/watch          event streams
 //	internal/httpapi        the JSON API
 //	internal/gateway        generated from berth.proto

@@ -53,7 +53,8 @@ func newMetrics(n *Node) *metrics {
 		api.ByLease: lookups.WithLabelValues("lease"), api.ByLeader: lookups.WithLabelValues("leader"), api.ByStale: lookups.WithLabelValues("stale"),
 		api.NoLease: misses.WithLabelValues("no_lease"), api.NotSettled: misses.WithLabelValues("not_settled"),
 	}
-	m.registry.MustRegister(m.calls, m.writes, m.garbage, lookups, misses, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), (*stateCollector)(m))
+	m.registry.MustRegister(m.calls, m.writes, m.garbage, lookups, misses,
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), (*stateCollector)(m))
 	return m
 }
 
@@ -124,7 +125,11 @@ var (
 
 // Describe implements [prometheus.Collector].
 func (m *stateCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descInfo, descCertExpiry, descLeader, descTerm, descIndex, descBarrier, descLease, descHolders, descRemoval, descPlacements, descMembers, descSessions, descLocks, descClaims, descServers, descCommands, descBatches, descWaiting, descWatchers, descSent, descResets} {
+	for _, d := range []*prometheus.Desc{
+		descInfo, descCertExpiry, descLeader, descTerm, descIndex, descBarrier, descLease,
+		descHolders, descRemoval, descPlacements, descMembers, descSessions, descLocks, descClaims,
+		descServers, descCommands, descBatches, descWaiting, descWatchers, descSent, descResets,
+	} {
 		ch <- d
 	}
 }

@@ -284,7 +284,9 @@ func (n *Node) run() error {
 	if err := n.openGroup(); err != nil {
 		return err
 	}
-	return n.bootstrap.KeepRegistered(n.ctx, n.group(), bootstrap.Registration{Record: n.record(), Local: n.peerService, Conn: n.peers.Conn})
+	return n.bootstrap.KeepRegistered(n.ctx, n.group(), bootstrap.Registration{
+		Record: n.record(), Local: n.peerService, Conn: n.peers.Conn,
+	})
 }
 
 // record returns what the replicated state should hold for this server.
@@ -322,8 +324,10 @@ func (n *Node) onTenure(g *group.Group, t *group.Tenure, feed *group.Feed) {
 // runTenure runs the leader's work until the tenure ends.
 func (n *Node) runTenure(g *group.Group, t *group.Tenure, feed *group.Feed) {
 	d := leader.New(t, g, leader.Config{
-		MemberTTL: n.config.MemberTTL, ReadLease: n.config.readLease(), Patience: min(keepaliveBatchDelay, n.config.MemberTTL/8), ActivationTimeout: n.config.ActivationTimeout,
-		Level: n.config.Seams.FeatureLevel, Now: n.config.Seams.Now,
+		MemberTTL: n.config.MemberTTL, ReadLease: n.config.readLease(),
+		Patience:          min(keepaliveBatchDelay, n.config.MemberTTL/8),
+		ActivationTimeout: n.config.ActivationTimeout,
+		Level:             n.config.Seams.FeatureLevel, Now: n.config.Seams.Now,
 	})
 	n.mu.Lock()
 	if t.Context().Err() != nil {

@@ -38,14 +38,18 @@ func newError(err error, hintFormat string, args ...any) error {
 func (a *Agent) secondClusterError(leader, cluster string) error {
 	name := a.config.Name
 	return newError(fmt.Errorf("%w: %s leads cluster %s and is looking for %s, which has formed its own cluster %s", ErrOtherDisk, leader, cluster, name, a.cluster()),
-		"run: berth server remove %s --server ADDRESS, with an address of %s; then start this server with an empty --data-dir under a new name, for example --name %s-2, with --join and the Raft addresses of the others; or, to keep both clusters, start it again unchanged",
+		"run: berth server remove %s --server ADDRESS, with an address of %s; "+
+			"then start this server with an empty --data-dir under a new name, "+
+			"for example --name %s-2, with --join and the Raft addresses of the others; or, to keep both clusters, start it again unchanged",
 		name, leader, name)
 }
 
 // foreignClusterError is for a server whose data directory and --join belong to different clusters.
 func (a *Agent) foreignClusterError(server, address, cluster string) error {
 	return newError(fmt.Errorf("%w: %s belongs to cluster %s, but server %s at %s belongs to cluster %s", ErrForeignCluster, a.config.DataDir, a.cluster(), server, address, cluster),
-		"check --data-dir and --join: they refer to different clusters; to join the running cluster, start with an empty --data-dir, and keep %s: it may hold the last copy of its cluster's state, which berth snapshot save --data-dir can read",
+		"check --data-dir and --join: they refer to different clusters; "+
+			"to join the running cluster, start with an empty --data-dir, and keep %s: "+
+			"it may hold the last copy of its cluster's state, which berth snapshot save --data-dir can read",
 		a.config.DataDir)
 }
 
@@ -58,7 +62,8 @@ func (a *Agent) otherDiskError(source string) error {
 		join = " with --join and the Raft addresses of the others,"
 	}
 	return newError(fmt.Errorf("%w: according to %s, %s has or had a data directory other than %s", ErrOtherDisk, source, name, a.config.DataDir),
-		"if that directory still exists, start with it; if its disk is lost, start this server with an empty --data-dir under a new name, for example --name %s-2,%s and then run: berth server remove %s", name, join, name)
+		"if that directory still exists, start with it; if its disk is lost, "+
+			"start this server with an empty --data-dir under a new name, for example --name %s-2,%s and then run: berth server remove %s", name, join, name)
 }
 
 // copiedDataDirError is for a server that has found a clone of itself. Both would vote, and each
@@ -67,7 +72,8 @@ func (a *Agent) otherDiskError(source string) error {
 // each other, both stop.
 func (a *Agent) copiedDataDirError(address string) error {
 	return newError(fmt.Errorf("%w: %s is already running at %s, with a copy of %s", ErrDataDir, a.config.Name, address, a.config.DataDir),
-		"start this server with an empty --data-dir under a new --name; to move a server, stop it, then copy its directory, and start only the copy")
+		"start this server with an empty --data-dir under a new --name; "+
+			"to move a server, stop it, then copy its directory, and start only the copy")
 }
 
 // removedError is for a server that was removed from its cluster.
