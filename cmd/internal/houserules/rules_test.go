@@ -31,7 +31,7 @@ var mayImport = map[string][]string{
 	"fsm/commandpb":            nil,
 	"raftnode/lease":           {"placement"},
 	"lookupclient/apiv1":       nil,
-	"lookupclient":             {"placement", "lookupclient/apiv1", "lookupclient/internal/", "raftnode/lease", "internal/bootclock", "internal/mtls", "internal/safetext", "internal/typed"},
+	"lookupclient":             {"placement", "lookupclient/apiv1", "lookupclient/internal/", "raftnode/lease", "internal/bootclock", "internal/mtls", "internal/safetext", "internal/throttle", "internal/typed"},
 	"lookupclient/contract":    {"placement", "lookupclient", "lookupclient/apiv1"},
 	"lookupclient/fence":       {"placement"},
 	"lookupclient/lookuptest":  {"lookupclient", "lookupclient/apiv1", "raftnode", "raftnode/lease", "raftnode/raftnodetest"},
