@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	grpcpeer "google.golang.org/grpc/peer"
+
+	"github.com/berth/berth/raftnode/internal/access"
 )
 
 const (
@@ -106,6 +108,9 @@ type acceptedConn struct {
 	conn     net.Conn
 	accepted time.Time
 	used     atomic.Bool
+
+	identified sync.Once
+	origin     *access.Origin
 }
 
 // add tracks a new connection. It drops those that either server has timed out by now, unless they

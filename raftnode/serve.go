@@ -19,6 +19,7 @@ import (
 
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/api"
 	"github.com/berth/berth/raftnode/internal/httpapi"
 	"github.com/berth/berth/raftnode/internal/peer"
@@ -63,9 +64,9 @@ type servers struct {
 }
 
 // newAPIServer returns a gRPC server for clients. The interceptors in options run first.
-func (n *Node) newAPIServer(options ...grpc.ServerOption) *grpc.Server {
-	server := grpc.NewServer(append(slices.Concat(options, n.tracing.serverOptions(n.metrics.observeUnary, n.api.Unary)),
-		grpc.ChainStreamInterceptor(n.api.Stream), grpc.ForceServerCodecV2(api.Codec()), grpc.MaxRecvMsgSize(api.ReceiveBytesMax), grpc.MaxHeaderListSize(headerBytesMax),
+func (n *Node) newAPIServer(source access.Source, options ...grpc.ServerOption) *grpc.Server {
+	server := grpc.NewServer(append(slices.Concat(options, n.tracing.serverOptions(source.Unary, n.metrics.observeUnary, n.api.Unary)),
+		grpc.ChainStreamInterceptor(source.Stream, n.api.Stream), grpc.ForceServerCodecV2(api.Codec()), grpc.MaxRecvMsgSize(api.ReceiveBytesMax), grpc.MaxHeaderListSize(headerBytesMax),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connWindow),
 		grpc.MaxConcurrentStreams(streamsMax), grpc.ConnectionTimeout(handshakeWait),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
@@ -92,12 +93,13 @@ func (n *Node) listen() error {
 	n.grpcAddress = n.config.advertisedAddress(n.config.GRPCAddress, grpcListener.Addr())
 	n.httpAddress = n.config.advertisedAddress(n.config.HTTPAddress, webListener.Addr())
 	s := &servers{inner: bufconn.Listen(1 << 20), health: health.NewServer()}
-	s.public = n.newAPIServer(s.unused.grpcOption(), grpc.ChainUnaryInterceptor(s.calls.unary), grpc.ChainStreamInterceptor(s.calls.stream))
-	s.forGateway = n.newAPIServer()
+	relayed := access.Relayed(n.keys != nil)
+	s.public = n.newAPIServer(n.connOrigin, s.unused.grpcOption(), grpc.ChainUnaryInterceptor(s.calls.unary), grpc.ChainStreamInterceptor(s.calls.stream))
+	s.forGateway = n.newAPIServer(relayed)
 	healthpb.RegisterHealthServer(s.public, s.health)
 	n.api.RegisterPipeline(s.public, n.metrics.observeCall)
 	reflection.Register(s.public)
-	s.peer = grpc.NewServer(append(n.tracing.serverOptions(n.api.UnaryPeer),
+	s.peer = grpc.NewServer(append(n.tracing.serverOptions(relayed.Unary, n.api.UnaryPeer), grpc.ChainStreamInterceptor(relayed.Stream),
 		grpc.ForceServerCodecV2(api.Codec()), grpc.MaxRecvMsgSize(api.ReceiveBytesMax), grpc.ConnectionTimeout(handshakeWait),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: peer.KeepaliveTime / 2}),
 	)...)
@@ -126,10 +128,10 @@ func (n *Node) listen() error {
 // initHTTP creates s.web, and s.gateway, the in-process gRPC connection over which it calls the
 // API.
 func (n *Node) initHTTP(s *servers) (err error) {
-	s.gateway, err = grpc.NewClient("passthrough:///inner", grpc.WithTransportCredentials(insecure.NewCredentials()),
+	s.gateway, err = grpc.NewClient("passthrough:///inner", append(access.RelayOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithStaticStreamWindowSize(innerWindow), grpc.WithStaticConnWindowSize(innerConnWindow),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(apiv1.AnswerBytesMax)),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return s.inner.DialContext(ctx) }))
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return s.inner.DialContext(ctx) }))...)
 	if err != nil {
 		return err
 	}
@@ -143,7 +145,7 @@ func (n *Node) initHTTP(s *servers) (err error) {
 	s.http = &http.Server{
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			markUsedByHTTP(r)
-			handler.ServeHTTP(w, r)
+			handler.ServeHTTP(w, r.WithContext(n.httpOriginContext(r.Context())))
 		}),
 		ReadHeaderTimeout: httpHeaderWait, IdleTimeout: httpIdle, MaxHeaderBytes: headerBytesMax,
 		// net/http clears this deadline at the end of the body, so it does not limit the response.

@@ -58,8 +58,9 @@ var mayImport = map[string][]string{
 	"raftnode/internal/leader":        {"placement", "snapshot", "fsm", "raftnode/lease", "raftnode/internal/group"},
 	"raftnode/internal/apimsg":        {"placement", "snapshot", "lookupclient/apiv1"},
 	"raftnode/internal/watch":         {"placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/apimsg", "raftnode/internal/events"},
+	"raftnode/internal/access":        {"lookupclient/apiv1", "internal/role", "internal/safetext", "internal/throttle"},
 	"raftnode/internal/api": {
-		"raftnode/internal/apimsg", "raftnode/internal/watch",
+		"raftnode/internal/access", "internal/role", "raftnode/internal/apimsg", "raftnode/internal/watch",
 		"placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/events", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/peerv1",
 		"raftnode/lease", "internal/safetext", "internal/typed",
 	},
@@ -73,6 +74,7 @@ var mayImport = map[string][]string{
 	"internal/freeport":         nil,
 	"internal/bootclock":        nil,
 	"internal/mtls":             nil,
+	"internal/role":             nil,
 	"internal/safetext":         nil,
 	"internal/typed":            nil,
 	"internal/scratch":          nil,

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/group"
 )
 
@@ -252,7 +253,7 @@ func (s *Server) forward(ctx context.Context, to string, conn grpc.ClientConnInt
 	}
 	ctx, span := s.startSpan(ctx, "forward")
 	var other peer.Peer // set once the call is assigned to a connection
-	err = conn.Invoke(metadata.AppendToOutgoingContext(ctx, forwardedHeader, s.backend.Self().Name, clientHeader, clientOf(ctx)), method, req, resp, grpc.Peer(&other))
+	err = conn.Invoke(metadata.AppendToOutgoingContext(access.Relay(ctx), forwardedHeader, s.backend.Self().Name, clientHeader, clientOf(ctx)), method, req, resp, grpc.Peer(&other))
 	endSpan(span, err, spanTo.String(to))
 	return resp, other.Addr != nil, err
 }
