@@ -11,8 +11,8 @@ import (
 	"github.com/berth/berth/jepsen-lite/replay"
 )
 
-// historyScript is `history DIR [two-owners | broken-off]`: makes the folder of a run, with a history that is right unless it says
-// how it is to be wrong, and the log of a server.
+// historyScript implements `history DIR [two-owners | broken-off]`. It creates a run directory with
+// a server's log and a history, which is valid unless the argument names a defect.
 func historyScript(ts *testscript.TestScript, neg bool, args []string) {
 	wantArgs(ts, neg, args, 1, "history DIR [two-owners | broken-off]")
 	w := checktest.Make(checktest.Config{Seed: 1, Ops: 300, Unknown: 5})

@@ -3,14 +3,13 @@ package main
 import (
 	"context"
 	"regexp"
-	"strings"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc"
 
+	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
-	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
@@ -45,18 +44,14 @@ func TestDrain_PrintsStateAfterWait(t *testing.T) {
 		{"no wait", output.Table, 0, drained, 0, `\nm +- +draining +- +40 `},
 		{"drained", output.Table, time.Minute, drained, 0, `\nm +- +draining +- +0 `},
 		{"JSON", output.JSONL, time.Minute, drained, 0, `^\{"member":\{[^}]*"DRAINING"\},"changed":true,"read":\{"index":"9"\}\}\n$`},
-		{"timeout", output.Table, time.Second, []*apiv1.Member{member(5, apiv1.Member_DRAINING, 7)}, exitUnsettled, `\nm +- +draining +- +7 `},
+		{"timeout", output.Table, time.Second, []*apiv1.Member{member(5, apiv1.Member_DRAINING, 7)}, cli.ExitUnsettled, `\nm +- +draining +- +7 `},
 		{"left", output.Table, time.Minute, nil, 0, `\nm +- +gone +- +0 `},
-		{"joined again", output.Table, time.Minute, []*apiv1.Member{member(7, apiv1.Member_LIVE, 2), member(5, apiv1.Member_EXPIRED, 0)}, exitLost, `\nm +- +live +- +2 `},
+		{"joined again", output.Table, time.Minute, []*apiv1.Member{member(7, apiv1.Member_LIVE, 2), member(5, apiv1.Member_EXPIRED, 0)}, cli.ExitLost, `\nm +- +live +- +2 `},
 	} {
 		register := func(g *grpc.Server) { apiv1.RegisterMembersServer(g, &drainServer{after: tt.after}) }
-		asks(t, register, func(ctx context.Context, a *app, c *lookupclient.Client) {
-			var out strings.Builder
-			a.printer = output.Printer{Format: tt.format, Out: &out}
-			status := a.report(ctx, a.drain(ctx, c, &apiv1.DrainMemberRequest{Name: "m"}, tt.wait))
-			if status != tt.status || !regexp.MustCompile(tt.want).MatchString(out.String()) {
-				t.Errorf("%s: status %d and\n%s\nwant %d and %s", tt.name, status, &out, tt.status, tt.want)
-			}
-		})
+		status, out, _ := runAgainst(t, register, "member", "drain", "m", "--wait", tt.wait.String(), "-o", string(tt.format))
+		if status != tt.status || !regexp.MustCompile(tt.want).MatchString(out) {
+			t.Errorf("%s: status %d and\n%s\nwant %d and %s", tt.name, status, out, tt.status, tt.want)
+		}
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
+	"google.golang.org/grpc"
 
-	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/cmd/internal/cli"
 )
 
 // parseOnly processes a command line and the environment, but does not run the command. It returns
@@ -17,15 +17,13 @@ import (
 func parseOnly(t *testing.T, args ...string) (c *cobra.Command, status int, stderr string) {
 	t.Helper()
 	var errs strings.Builder
-	a := &app{out: io.Discard, err: &errs, printer: output.Printer{Format: output.Table, Out: io.Discard}}
-	root := a.root()
-	acceptTypedValues(root)
+	a := &cli.App{Out: io.Discard, Err: &errs}
+	root := newRoot(a)
 	eachCommand(root, func(c *cobra.Command) {
 		c.Args, c.PreRunE, c.RunE = cobra.ArbitraryArgs, nil, func(*cobra.Command, []string) error { return nil }
 	})
-	root.SetArgs(args)
-	c, err := root.ExecuteC()
-	status = a.report(t.Context(), err)
+	status = a.Execute(t.Context(), root, args)
+	c, _, _ = root.Find(args)
 	return c, status, errs.String()
 }
 
@@ -54,6 +52,11 @@ func TestTypedValues(t *testing.T) {
 		{command: "serve", flag: "insecure", in: "off", want: "false"},
 		{command: "serve", flag: "insecure", in: "maybe", fault: "maybe"},
 		{command: "serve", flag: "expect", in: " 3\r", want: "3"},
+
+		// Aliases.
+		{command: "serve", flag: "bootstrap-expect", in: " 5", want: "5"},
+		{command: "rebalance", flag: "parallel", in: "7", want: "7"},
+		{command: "fault run", flag: "parallel", in: "2", want: "2"},
 
 		{command: "block", flag: "for", in: "1d", want: "24h0m0s"},
 		{command: "lock run", flag: "ttl", in: "1 min", want: "1m0s"},
@@ -88,11 +91,11 @@ func TestTypedValues(t *testing.T) {
 				if from == "flag" {
 					args = append(args, "--"+tt.flag+"="+tt.in)
 				} else {
-					t.Setenv(variableName(&pflag.Flag{Name: tt.flag}), tt.in)
+					t.Setenv("BERTH_"+strings.ToUpper(strings.ReplaceAll(tt.flag, "-", "_")), tt.in)
 				}
 				c, status, stderr := parseOnly(t, args...)
 				if tt.fault != "" {
-					if status != exitUsage || !strings.Contains(stderr, tt.fault) {
+					if status != cli.ExitUsage || !strings.Contains(stderr, tt.fault) {
 						t.Errorf("status %d, %q, want a usage error with %q", status, stderr, tt.fault)
 					}
 				} else if got := c.Flag(tt.flag).Value.String(); status != 0 || got != tt.want {
@@ -106,9 +109,9 @@ func TestTypedValues(t *testing.T) {
 // The wrappers change neither the type names nor the defaults in the help.
 func TestTypedValues_Help(t *testing.T) {
 	help := func(wrap bool) (text string) {
-		root := (&app{}).root()
+		root := newRoot(&cli.App{})
 		if wrap {
-			acceptTypedValues(root)
+			cli.AcceptTypedValues(root)
 		}
 		eachCommand(root, func(c *cobra.Command) { text += c.UsageString() })
 		return strings.ReplaceAll(text, " (default [])", "")
@@ -126,14 +129,12 @@ func TestEnvironment_Kubernetes(t *testing.T) {
 			"PORT_7420_TCP_PROTO": "tcp", "PORT_7420_TCP_PORT": "7420", "PORT_7420_TCP_ADDR": "10.0.0.11",
 		} {
 			t.Setenv(service+"_"+name, value)
-			if !serviceLink.MatchString(service + "_" + name + "=" + value) {
-				t.Errorf("%s_%s is not recognized", service, name)
-			}
 		}
 	}
-	eachCommand((&app{}).root(), func(c *cobra.Command) {
-		if applied, err := applyEnvironment(c.Flags()); len(applied) > 0 || err != nil {
-			t.Errorf("%s: %d flags were set, %v", c.CommandPath(), len(applied), err)
+	root := newRoot(&cli.App{})
+	eachCommand(root, func(c *cobra.Command) {
+		if err := root.PersistentPreRunE(c, nil); c.Flags().NFlag() > 0 || err != nil {
+			t.Errorf("%s: %d flags were set, %v", c.CommandPath(), c.Flags().NFlag(), err)
 		}
 	})
 	t.Setenv("BERTH_PORT", "9000")
@@ -168,8 +169,50 @@ func TestEnvironment_Notes(t *testing.T) {
 func TestEnvironment_ServeLogsNotes(t *testing.T) {
 	t.Setenv("BERTH_NAME", "s9")
 	var log strings.Builder
-	(&app{out: io.Discard, err: &log}).run(t.Context(), []string{"serve", "--log-format", "json"})
+	run(t.Context(), &cli.App{Out: io.Discard, Err: &log}, []string{"serve", "--log-format", "json"})
 	if !regexp.MustCompile(`^\{.*"BERTH_NAME=s9 in the environment sets --name".*\}\nerror: `).MatchString(log.String()) {
 		t.Errorf("log: %s", &log)
+	}
+}
+
+// An alias sets the same flag. The command line overrides both variables, and the flag's own
+// variable overrides that of the alias.
+func TestFlagAliases(t *testing.T) {
+	for _, tt := range []struct{ env, args, flag, want string }{
+		{"", "serve --bootstrap-expect 3", "expect", "3"},
+		{"", "rebalance --parallel 3", "at-once", "3"},
+		{"", "fault run --parallel 3", "at-once", "3"},
+		{"BERTH_PARALLEL=4", "rebalance", "at-once", "4"},
+		{"BERTH_PARALLEL=4 BERTH_AT_ONCE=5", "rebalance", "at-once", "5"},
+		{"BERTH_AT_ONCE=5", "rebalance --parallel 3", "at-once", "3"},
+	} {
+		t.Run(tt.env+" "+tt.args, func(t *testing.T) {
+			for _, pair := range strings.Fields(tt.env) {
+				name, value, _ := strings.Cut(pair, "=")
+				t.Setenv(name, value)
+			}
+			c, status, stderr := parseOnly(t, strings.Fields(tt.args)...)
+			f := c.Flag(tt.flag)
+			if status != 0 || f.Value.String() != tt.want || !strings.Contains(f.Usage, "alias --") {
+				t.Errorf("status %d, %q, value %v, help %q, want %s", status, stderr, f.Value, f.Usage, tt.want)
+			}
+		})
+	}
+}
+
+// These values are validated by a library, but the error still names the flag.
+func TestUsageErrors_NameFlags(t *testing.T) {
+	for args, want := range map[string]string{
+		"status --server nonsense":                            "--server",
+		"status --cluster é":                                  "--cluster",
+		"status --tls-cert none --tls-key none --tls-ca none": "--tls-cert",
+		"lock acquire a --ttl 1h":                             "--ttl",
+		"rebalance --within 100000":                           "--within",
+		"rebalance --max-moves 0":                             "--max-moves",
+	} {
+		status, _, stderr := runAgainst(t, func(*grpc.Server) {}, strings.Fields(args)...)
+		if status != cli.ExitUsage || !strings.Contains(stderr, "invalid "+want) {
+			t.Errorf("%s: status %d, %q, want a usage error for %s", args, status, stderr, want)
+		}
 	}
 }

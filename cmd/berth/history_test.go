@@ -9,10 +9,11 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// eventful is a server on which more has happened to every identity than it shows.
+// eventful is a server that always has more events than it returns.
 type eventful struct {
 	apiv1.UnimplementedPlacementsServer
 }
@@ -32,17 +33,17 @@ func TestHistory_ThereIsMore_LimitThatShowsItIsSaid(t *testing.T) {
 	}
 	s := grpc.NewServer()
 	apiv1.RegisterPlacementsServer(s, eventful{})
-	go func() { _ = s.Serve(l) }() // ends with Stop
+	go func() { _ = s.Serve(l) }() // returns after Stop
 	defer s.Stop()
 	for limit, want := range map[string]string{
-		"0":    "there are older ones: --limit 100 shows more than these 50",
-		"10":   "there are older ones: --limit 20 shows more than these 10",
-		"600":  "there are older ones: --limit 1000 shows more than these 600",
-		"1000": "there are older ones than these 1000, which are the most that is shown",
+		"0":    "older events exist: --limit 100 shows more than these 50",
+		"10":   "older events exist: --limit 20 shows more than these 10",
+		"600":  "older events exist: --limit 1000 shows more than these 600",
+		"1000": "older events exist, but at most 1000 can be shown",
 	} {
 		var said bytes.Buffer
-		a := &app{in: strings.NewReader(""), out: &bytes.Buffer{}, err: &said}
-		if status := a.run(t.Context(), []string{"lookup", "cart/1", "--history", "--limit", limit, "--server", l.Addr().String()}); status != 0 {
+		a := &cli.App{In: strings.NewReader(""), Out: &bytes.Buffer{}, Err: &said}
+		if status := run(t.Context(), a, []string{"lookup", "cart/1", "--history", "--limit", limit, "--server", l.Addr().String()}); status != 0 {
 			t.Fatalf("exit status %d: %s", status, said.String())
 		}
 		if got := strings.TrimSpace(said.String()); got != want {

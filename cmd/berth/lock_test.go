@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"net"
 	"os/exec"
@@ -12,13 +11,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/berth/berth/cmd/internal/output"
-	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/placement"
 )
 
-// lender is a server that grants a lock after a while, and may have lost it when it is renewed.
+// lender is a server that grants a lock after a delay, and can report it as lost on renewal.
 type lender struct {
 	apiv1.UnimplementedLocksServer
 	takes time.Duration
@@ -40,7 +37,8 @@ func (l *lender) RenewLock(_ context.Context, req *apiv1.RenewLockRequest) (*api
 	return &apiv1.RenewLockResponse{Token: req.Token, Ttl: durationpb.New(time.Second)}, nil
 }
 
-// A lock that was waited for is renewed before it is printed: its TTL is counted from then, and not from when the wait began.
+// After a wait, the lock is renewed before it is printed, so that its TTL does not count from the
+// start of the wait.
 func TestLockAcquire_AfterAWait_IsRenewedBeforeItIsPrinted(t *testing.T) {
 	for name, tt := range map[string]struct {
 		lender  lender
@@ -52,27 +50,13 @@ func TestLockAcquire_AfterAWait_IsRenewedBeforeItIsPrinted(t *testing.T) {
 		"it is lost already": {lender{takes: 1100 * time.Millisecond, lost: true}, true, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l, err := net.Listen("tcp", "127.0.0.1:0")
-			if err != nil {
-				t.Fatal(err)
+			register := func(g *grpc.Server) { apiv1.RegisterLocksServer(g, &tt.lender) }
+			status, out, stderr := runAgainst(t, register, "lock", "acquire", "nightly", "--ttl", "10s", "--wait", "10s")
+			if (status != 0) != tt.lender.lost || tt.lender.lost && !strings.Contains(stderr, "LOCK_LOST") {
+				t.Errorf("status %d, %q", status, stderr)
 			}
-			s := grpc.NewServer()
-			apiv1.RegisterLocksServer(s, &tt.lender)
-			go func() { _ = s.Serve(l) }() // ends with Stop
-			defer s.Stop()
-			c, err := lookupclient.Open(lookupclient.Config{Servers: []string{l.Addr().String()}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer func() { _ = c.Close() }()
-			var out bytes.Buffer
-			a := &app{timeout: 10 * time.Second, printer: output.Printer{Format: output.Table, Out: &out}}
-			err = a.acquireLock(t.Context(), c, "nightly", placement.LockExclusive, &lockFlags{ttl: 10 * time.Second, wait: 10 * time.Second, holder: "me"})
-			if r, _, _ := apiv1.ReasonOf(err); (err != nil) != tt.lender.lost || tt.lender.lost && r != apiv1.ReasonLockLost {
-				t.Errorf("the error is %v", err)
-			}
-			if !strings.Contains(out.String(), tt.printed) || tt.printed == "" && out.Len() > 0 {
-				t.Errorf("printed:\n%s", &out)
+			if !strings.Contains(out, tt.printed) || tt.printed == "" && out != "" {
+				t.Errorf("printed:\n%s", out)
 			}
 			renewed := tt.lender.renewed
 			if (len(renewed) == 1) != tt.renewed || tt.renewed && (renewed[0].Name != "nightly" || renewed[0].Session != 7 || renewed[0].Token != 5) {
@@ -82,7 +66,7 @@ func TestLockAcquire_AfterAWait_IsRenewedBeforeItIsPrinted(t *testing.T) {
 	}
 }
 
-// deaf is a lender that opens a session and is not heard of again.
+// deaf is a lender that opens a session and then stops responding.
 type deaf struct {
 	lender
 	apiv1.UnimplementedSessionsServer
@@ -102,7 +86,7 @@ func (*deaf) CloseSession(ctx context.Context, _ *apiv1.CloseSessionRequest) (*a
 	return nil, ctx.Err()
 }
 
-// serveDeaf serves a deaf one until the end of the test, and returns its address.
+// serveDeaf runs a deaf server until the test ends, and returns its address.
 func serveDeaf(t *testing.T) string { return serveLocks(t, &deaf{}) }
 
 func serveLocks(t *testing.T, server interface {
@@ -117,17 +101,18 @@ func serveLocks(t *testing.T, server interface {
 	s := grpc.NewServer()
 	apiv1.RegisterLocksServer(s, server)
 	apiv1.RegisterSessionsServer(s, server)
-	go func() { _ = s.Serve(l) }() // ends with Stop
+	go func() { _ = s.Serve(l) }() // returns after Stop
 	t.Cleanup(s.Stop)
 	return l.Addr().String()
 }
 
-// Who has lost the lock is told so when the command has ended, and not when the cluster could have been told, too.
+// After losing the lock, berth exits when the command has stopped. It does not wait --timeout for
+// an unreachable cluster.
 func TestLockRun_ClusterIsGone_EndsWithTheCommand(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), scriptPatience) // shorter than --timeout
 	defer cancel()
-	c := exec.CommandContext(ctx, binary, "lock", "run", "nightly", "--server", serveDeaf(t), "--timeout", "1m", "--ttl", "1s", "--", "sleep", "1000")
-	if out, err := c.CombinedOutput(); c.ProcessState.ExitCode() != exitLost {
+	c := exec.CommandContext(ctx, executable, "lock", "run", "nightly", "--server", serveDeaf(t), "--timeout", "1m", "--ttl", "1s", "--", "sleep", "1000")
+	if out, err := c.CombinedOutput(); c.ProcessState.ExitCode() != cli.ExitLost {
 		t.Errorf("berth exited with %v and printed:\n%s", err, out)
 	}
 }

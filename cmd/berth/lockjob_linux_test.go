@@ -16,6 +16,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
@@ -54,7 +55,7 @@ func newLockJob(t *testing.T, script string) *lockJob {
 	}
 	mark := "BERTH_TEST=" + rand.Text()
 	j.cmd.Env = append(os.Environ(), mark, "BERTH_SERVER="+serveLocks(t, j), "BERTH_TTL=1m", "BERTH_GRACE=100ms",
-		"PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"))
+		"PATH="+filepath.Dir(executable)+":"+os.Getenv("PATH"))
 	j.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	t.Cleanup(func() {
 		for _, pid := range marked(mark) {
@@ -152,8 +153,7 @@ func (j *lockJob) wantExclusion(status int) {
 }
 
 func suspended(pid int) bool {
-	fields := readStat(pid)
-	return fields != nil && fields[statState] == "T"
+	return strings.Contains(readProcStatus(pid), "\nState:\tT")
 }
 
 // Each signal either stops the job, or is forwarded and kills the command, which stops the job too.
@@ -232,7 +232,7 @@ func TestLockRun_Exclusion(t *testing.T) {
 					return j.hasExited()
 				})
 			}, 143},
-			"lost": {"--ttl 2s", func(j *lockJob) { j.broken.Store(true) }, exitLost},
+			"lost": {"--ttl 2s", func(j *lockJob) { j.broken.Store(true) }, cli.ExitLost},
 		} {
 			t.Run(job+"/"+name, func(t *testing.T) {
 				t.Parallel()
@@ -283,7 +283,7 @@ func TestLockRun_Grace(t *testing.T) {
 	j.await("the command cleans up", func() bool { return j.read("stopping") != "" })
 	for range 5 {
 		j.signal(syscall.SIGTERM)
-		time.Sleep(pollInterval)
+		time.Sleep(20 * time.Millisecond)
 	}
 	_ = finish.Close()
 	j.wantExclusion(3)
@@ -332,7 +332,7 @@ func TestLockRun_Suspend(t *testing.T) {
 			if tt.expires {
 				time.Sleep(j.ttl)
 				_ = syscall.Kill(target, syscall.SIGCONT)
-				j.wantExclusion(exitLost) // without the grace
+				j.wantExclusion(cli.ExitLost) // without the grace
 				return
 			}
 			_ = syscall.Kill(target, syscall.SIGCONT)

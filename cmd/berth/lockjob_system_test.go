@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/berth/berth/cmd/internal/cli"
 )
 
 // nobodyID is the user and group that system tests use to run berth without privileges.
@@ -25,7 +27,7 @@ func publicDir(t *testing.T) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	if out, err := exec.Command("install", "-m", "755", binary, filepath.Join(dir, "berth")).CombinedOutput(); err != nil {
+	if out, err := exec.Command("install", "-m", "755", executable, filepath.Join(dir, "berth")).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	if err := os.Chmod(dir, 0o777); err != nil {
@@ -87,7 +89,7 @@ func TestLockRun_OtherUser(t *testing.T) {
 			if tt.lose {
 				j.broken.Store(true)
 				j.await("berth has exited", j.hasExited)
-				if j.cmd.ProcessState.ExitCode() != exitLost || j.closed.Load() != 0 || !printed("cannot be killed")() {
+				if j.cmd.ProcessState.ExitCode() != cli.ExitLost || j.closed.Load() != 0 || !printed("cannot be killed")() {
 					t.Errorf("berth: %v; it closed %d sessions", j.cmd.ProcessState, j.closed.Load())
 				}
 				return

@@ -1,9 +1,9 @@
-// Command berth is the one binary: a server of a cluster, a demo member, and the command line for people and scripts. Run
-// `berth help`, or begin with `berth dev`.
+// Command berth is the server, the demo member and the command-line client in one binary. Run
+// `berth help`, or start with `berth dev`.
 //
-// The files follow the commands. What they share is in app.go (flags, the client), flagvalues.go, environment.go, exit.go
-// (errors and exit codes) and stream.go (identities by the thousand). cmd/internal/output prints, cmd/internal/localcluster runs the
-// servers and members of `berth dev` and `berth demo` as processes.
+// This package only assembles the command tree. The commands are in clientcmd, admincmd, servecmd
+// and faultcmd below cmd/internal, and what they share is in cmd/internal/cli. The tests here run
+// whole command lines.
 package main
 
 import (
@@ -11,16 +11,19 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"github.com/berth/berth/cmd/internal/cli"
 )
 
 func main() {
 	ctx := context.Background()
-	if !signal.Ignored(syscall.SIGHUP) { // as it is under nohup
-		// For good: when a terminal is closed it comes twice, from the shell and, when that has ended, from the system.
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
+		// Keep this handler installed: closing a terminal sends SIGHUP twice, first from the shell
+		// and then from the kernel when the shell exits.
 		ctx, _ = signal.NotifyContext(ctx, syscall.SIGHUP)
 	}
 	ctx, cancel := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, cancel) // the next one ends the process at once
-	a := &app{in: os.Stdin, out: os.Stdout, err: os.Stderr}
-	os.Exit(a.run(ctx, os.Args[1:]))
+	context.AfterFunc(ctx, cancel) // a second signal terminates the process immediately
+	a := &cli.App{In: os.Stdin, Out: os.Stdout, Err: os.Stderr}
+	os.Exit(run(ctx, a, os.Args[1:]))
 }

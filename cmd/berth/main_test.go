@@ -15,20 +15,20 @@ import (
 	"github.com/berth/berth/internal/scratch"
 )
 
-// binary is the berth that the scripts run: the real one, in processes of its own. It is built like the tests; undetected is the one that users
-// run.
-var binary, undetected string
+// binary is the berth that the tests run, built with the same flags as the tests. undetected is the
+// same without the race detector.
+var executable, undetected string
 
 func TestMain(m *testing.M) {
 	os.Exit(func() int {
-		dir, err := scratch.New("", "berth-test") // ends what was left of tests that were killed
+		dir, err := scratch.New("", "berth-test") // also cleans up after test runs that were killed
 		if err != nil {
 			panic(err)
 		}
 		defer func() { _ = os.RemoveAll(dir) }()
-		binary = filepath.Join(dir, "berth")
-		undetected = binary
-		builds := map[string][]string{binary: buildFlags}
+		executable = filepath.Join(dir, "berth")
+		undetected = executable
+		builds := map[string][]string{executable: buildFlags}
 		if buildFlags != nil {
 			undetected = filepath.Join(dir, "undetected")
 			builds[undetected] = nil
@@ -40,18 +40,19 @@ func TestMain(m *testing.M) {
 				return 1
 			}
 		}
-		return scratch.Tests(m) // a disk that stalls is not what they are about
+		return scratch.Tests(m) // avoids failures caused by a stalling disk
 	}())
 }
 
-// stopClusters stops what a script left running: clusters of `berth dev --detach` outlive it, wherever it put them.
+// stopClusters stops the clusters that a script left running with `berth dev --detach`, in any
+// directory.
 func stopClusters(e *testscript.Env) {
 	var dirs []string
 	err := filepath.WalkDir(e.WorkDir, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.Name() == "cluster.json" {
 			dirs = append(dirs, filepath.Dir(path))
 		}
-		return nil // what cannot be read has none
+		return nil // skip unreadable directories
 	})
 	for _, dir := range dirs {
 		_, failed := localcluster.Stop(dir)
@@ -62,8 +63,8 @@ func stopClusters(e *testscript.Env) {
 	}
 }
 
-// TestScripts runs testdata/script/*.txtar: what a person or a script types, and what they get. The commands that the
-// scripts have beside those of testscript are in script_test.go.
+// TestScripts runs the command-line sessions in testdata/script. script_test.go defines the
+// commands that they use in addition to testscript's.
 func TestScripts(t *testing.T) {
 	runScripts(t, "testdata/script")
 }
@@ -82,7 +83,7 @@ func runScripts(t *testing.T, dir string) {
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("XDG_DATA_HOME", filepath.Join(e.WorkDir, "xdg"))
 			e.Setenv("UNDETECTED", undetected)
-			e.Setenv("PATH", filepath.Dir(binary)+string(os.PathListSeparator)+os.Getenv("PATH"))
+			e.Setenv("PATH", filepath.Dir(executable)+string(os.PathListSeparator)+os.Getenv("PATH"))
 			e.Defer(func() { stopClusters(e) })
 			return nil
 		},

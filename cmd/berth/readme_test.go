@@ -36,7 +36,7 @@ func TestReadme_Session(t *testing.T) {
 			if s.command == "berth dev --detach" {
 				args = append(args, "--port", "0") // the default ports may be in use
 			}
-			cmd := exec.Command(binary, args[1:]...)
+			cmd := exec.Command(executable, args[1:]...)
 			cmd.Env = append(os.Environ(), "XDG_DATA_HOME="+data)
 			var stderr strings.Builder
 			cmd.Stderr = &stderr

@@ -11,8 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/berth/berth/cmd/internal/output"
-	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
@@ -36,7 +35,7 @@ func (s *removeServerByKind) Remove(_ context.Context, req *apiv1.RemoveRequest)
 
 func TestBulkRemoval(t *testing.T) {
 	var carts []string
-	for i := range 3 * removalsInFlight {
+	for i := range 400 { // several times the number of concurrent removals
 		carts = append(carts, fmt.Sprint("cart/", i))
 	}
 	for _, tt := range []struct {
@@ -47,21 +46,17 @@ func TestBulkRemoval(t *testing.T) {
 		stops   bool
 	}{
 		{"all removed", carts, 0, nil, false},
-		{"not placed", append([]string{"NOT_PLACED/1"}, carts...), exitNotThere, []string{"NOT_PLACED"}, false},
-		{"owner is stuck", []string{"stuck/1", "stuck/2", "cart/1"}, exitUnsettled, []string{"UNSETTLED", "UNSETTLED"}, false},
-		{"denied", append([]string{"PERMISSION_DENIED/1"}, carts...), exitNotAllowed, []string{"PERMISSION_DENIED"}, true},
-		{"unknown outcome", []string{"PERMISSION_DENIED/1", "OUTCOME_UNKNOWN/1"}, exitUnknown, []string{"PERMISSION_DENIED", "OUTCOME_UNKNOWN"}, false},
+		{"not placed", append([]string{"NOT_PLACED/1"}, carts...), cli.ExitNotFound, []string{"NOT_PLACED"}, false},
+		{"owner is stuck", []string{"stuck/1", "stuck/2", "cart/1"}, cli.ExitUnsettled, []string{"UNSETTLED", "UNSETTLED"}, false},
+		{"denied", append([]string{"PERMISSION_DENIED/1"}, carts...), cli.ExitNotAllowed, []string{"PERMISSION_DENIED"}, true},
+		{"unknown outcome", []string{"PERMISSION_DENIED/1", "OUTCOME_UNKNOWN/1"}, cli.ExitUnknown, []string{"PERMISSION_DENIED", "OUTCOME_UNKNOWN"}, false},
 	} {
 		s := &removeServerByKind{}
-		var out strings.Builder
-		said := asks(t, func(g *grpc.Server) { apiv1.RegisterPlacementsServer(g, s) }, func(ctx context.Context, a *app, c *lookupclient.Client) {
-			a.printer = output.Printer{Format: output.JSON, Out: &out}
-			begin := time.Now()
-			err := (&bulkRemoval{app: a, client: c, wait: time.Second}).run(ctx, identities{}, tt.args)
-			if status := a.report(ctx, err); status != tt.status || time.Since(begin) > 5*time.Second {
-				t.Errorf("%s: status %d after %v, want %d: %v", tt.name, status, time.Since(begin), tt.status, err)
-			}
-		})
+		register := func(g *grpc.Server) { apiv1.RegisterPlacementsServer(g, s) }
+		status, out, said, took := timeAgainst(t, register, append([]string{"remove", "--wait", "1s", "-o", "json"}, tt.args...)...)
+		if status != tt.status || took > 5*time.Second {
+			t.Errorf("%s: status %d after %v, want %d: %s", tt.name, status, took, tt.status, said)
+		}
 		type name struct{ Kind, Key string }
 		var doc struct {
 			Results []struct {
@@ -73,7 +68,7 @@ func TestBulkRemoval(t *testing.T) {
 				}
 			}
 		}
-		if err := json.Unmarshal([]byte(out.String()), &doc); err != nil {
+		if err := json.Unmarshal([]byte(out), &doc); err != nil {
 			t.Fatalf("%s: %v", tt.name, err)
 		}
 		if n := len(doc.Results); (n < len(tt.args)) != tt.stops || tt.stops && n != int(s.calls.Load()) {

@@ -22,7 +22,7 @@ import (
 	"github.com/berth/berth/internal/freeport"
 )
 
-// scriptCommands are the commands of the scripts.
+// scriptCommands lists the custom commands that scripts can use.
 var scriptCommands = map[string]func(*testscript.TestScript, bool, []string){
 	"berth":   berthScript,
 	"cluster": clusterScript,
@@ -37,17 +37,17 @@ var scriptCommands = map[string]func(*testscript.TestScript, bool, []string){
 	"history": historyScript,
 }
 
-// scriptPatience bounds the commands that wait for something.
+// scriptPatience is the timeout of the commands that wait for something.
 const scriptPatience = 30 * time.Second
 
-// wantArgs wants as many of them.
+// wantArgs fails the script if the command is negated or has fewer than n arguments.
 func wantArgs(ts *testscript.TestScript, neg bool, args []string, n int, usage string) {
 	if neg || len(args) < n {
 		ts.Fatalf("usage: %s", usage)
 	}
 }
 
-// berthScript is `berth STATUS ARGS…`: runs berth, and wants that exit status.
+// berthScript implements `berth STATUS ARGS…`. It runs berth and expects the exit status.
 func berthScript(ts *testscript.TestScript, neg bool, args []string) {
 	wantArgs(ts, neg, args, 1, "berth STATUS ARGS…")
 	want, err := strconv.Atoi(args[0])
@@ -65,7 +65,8 @@ func berthScript(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// clusterScript is `cluster`: sets $GRPC1, $HTTP1, $RAFT1, $PID1, $COMMAND1 … $HOSTPID1 … of the cluster of `berth dev`.
+// clusterScript implements `cluster`. It sets $GRPC1, $HTTP1, $RAFT1, $PID1, $COMMAND1, $HOSTPID1
+// and so on from the `berth dev` cluster.
 func clusterScript(ts *testscript.TestScript, neg bool, args []string) {
 	wantArgs(ts, neg, args, 0, "cluster")
 	s, err := localcluster.Load(filepath.Join(ts.Getenv("XDG_DATA_HOME"), "berth", "dev"))
@@ -83,8 +84,8 @@ func clusterScript(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// getScript is `get STATUS URL`: asks an HTTP server until it answers with the status, and prints the answer. With "!" it
-// asks once, and wants another status.
+// getScript implements `get STATUS URL`. It polls the URL until it returns the status, and prints
+// the body. With "!" it sends one request and expects another status.
 func getScript(ts *testscript.TestScript, neg bool, args []string) {
 	wantArgs(ts, false, args, 2, "get STATUS URL")
 	for deadline := time.Now().Add(scriptPatience); ; time.Sleep(20 * time.Millisecond) {
@@ -103,10 +104,11 @@ func getScript(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// portsPerScript is how many ports in a row scripts get: as many as a cluster of `berth dev` takes.
+// portsPerScript is the number of consecutive ports in a reservation, enough for a `berth dev`
+// cluster.
 const portsPerScript = 30
 
-// listenScript is `listen VARIABLE`: takes a port until the end of the script.
+// listenScript implements `listen VARIABLE`. It listens on a port until the script ends.
 func listenScript(ts *testscript.TestScript, neg bool, args []string) {
 	wantArgs(ts, neg, args, 1, "listen VARIABLE")
 	portScript(ts, neg, args)
@@ -115,7 +117,8 @@ func listenScript(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Defer(func() { _ = l.Close() })
 }
 
-// portScript is `port VARIABLE…`: finds ports that nobody uses, each with others behind it, until the end of the script.
+// portScript implements `port VARIABLE…`. It reserves a range of free ports for each variable until
+// the script ends.
 func portScript(ts *testscript.TestScript, neg bool, args []string) {
 	wantArgs(ts, neg, args, 1, "port VARIABLE…")
 	for _, a := range args {
@@ -126,8 +129,9 @@ func portScript(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// signalScript is `signal NAME PID|TEXT`: to the process of that number, or to the background command whose command line has the text,
-// its words separated by single spaces. STOP waits until the process has stopped.
+// signalScript implements `signal NAME PID|TEXT`. It signals the process with that pid, or the
+// background command whose space-joined arguments contain the text. STOP waits until the process
+// has stopped.
 func signalScript(ts *testscript.TestScript, neg bool, args []string) {
 	wantArgs(ts, neg, args, 2, "signal NAME PID|TEXT")
 	number, ok := map[string]syscall.Signal{"KILL": syscall.SIGKILL, "TERM": syscall.SIGTERM, "INT": syscall.SIGINT, "STOP": syscall.SIGSTOP, "CONT": syscall.SIGCONT}[args[0]]
@@ -140,7 +144,8 @@ func signalScript(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	ts.Check(syscall.Kill(pid, number))
 	if number == syscall.SIGSTOP {
-		ts.Defer(func() { _ = syscall.Kill(pid, syscall.SIGCONT) }) // or a script that fails waits for it without end
+		// otherwise a failing script would wait for the process forever
+		ts.Defer(func() { _ = syscall.Kill(pid, syscall.SIGCONT) })
 	}
 	for deadline := time.Now().Add(scriptPatience); number == syscall.SIGSTOP && !stopped(pid); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -149,7 +154,8 @@ func signalScript(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// stopped says whether no thread of a process runs any more: on a busy machine a signal takes its time.
+// stopped reports whether all threads of a process are stopped. On a busy machine, SIGSTOP is not
+// immediate.
 func stopped(pid int) bool {
 	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 	if err != nil || len(threads) == 0 {
@@ -164,7 +170,8 @@ func stopped(pid int) bool {
 	return true
 }
 
-// findBackground returns the background command of this script whose command line has the text: other scripts have some that look alike.
+// findBackground returns the pid of the background command whose command line contains the text. It
+// searches only this script's commands, because other scripts run similar ones.
 func findBackground(ts *testscript.TestScript, text string) int {
 	for _, c := range ts.BackgroundCmds() {
 		if strings.Contains(strings.Join(c.Args, " "), text) {
@@ -175,8 +182,9 @@ func findBackground(ts *testscript.TestScript, text string) int {
 	return 0
 }
 
-// isScript is `is VARIABLE PATH VALUE`: the JSON of the last standard output has a value at a path (a.0.b). With VARIABLE
-// other than "-" it is put there; with "?" as VALUE anything will do.
+// isScript implements `is VARIABLE PATH VALUE`. It checks the value at a path such as a.0.b in the
+// JSON on the last standard output, and stores it in VARIABLE unless that is "-". A VALUE of "?"
+// matches anything.
 func isScript(ts *testscript.TestScript, neg bool, args []string) {
 	wantArgs(ts, neg, args, 3, "is VARIABLE|- PATH VALUE|?")
 	var v any
@@ -203,7 +211,8 @@ func isScript(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// untilScript is `until STATUS REGEXP ARGS…`: runs berth until it has that exit status, and its standard output matches.
+// untilScript implements `until STATUS REGEXP ARGS…`. It runs berth until the exit status and
+// standard output both match.
 func untilScript(ts *testscript.TestScript, neg bool, args []string) {
 	wantArgs(ts, neg, args, 3, "until STATUS REGEXP ARGS…")
 	want, err := regexp.Compile("(?m)" + args[1])
@@ -224,7 +233,8 @@ func untilScript(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// damageScript is `damage truncate|flip FILE`: takes the last third of a file away, or turns a bit in its middle around.
+// damageScript implements `damage truncate|flip FILE`. It removes the last third of a file, or
+// flips a bit in its middle.
 func damageScript(ts *testscript.TestScript, neg bool, args []string) {
 	wantArgs(ts, neg, args, 2, "damage truncate|flip FILE")
 	path := ts.MkAbs(args[1])
@@ -238,7 +248,7 @@ func damageScript(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(os.WriteFile(path, b, 0o600))
 }
 
-// goneScript is `gone PID…`: waits until processes have ended.
+// goneScript implements `gone PID…`. It waits until the processes have exited.
 func goneScript(ts *testscript.TestScript, neg bool, args []string) {
 	wantArgs(ts, neg, args, 1, "gone PID…")
 	for _, a := range args {
@@ -252,7 +262,7 @@ func goneScript(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// runs says whether a process does; one that nobody has waited for does not.
+// runs reports whether a process is running. A zombie is not.
 func runs(pid int) bool {
 	if syscall.Kill(pid, 0) != nil {
 		return false

@@ -12,10 +12,11 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// saver is a server that sends its state once before has returned.
+// saver is a server that calls before and then sends its state.
 type saver struct {
 	apiv1.UnimplementedSnapshotsServer
 	apiv1.UnimplementedKindsServer
@@ -34,7 +35,7 @@ func (s *saver) Save(_ *apiv1.SaveRequest, stream grpc.ServerStreamingServer[api
 	return stream.Send(&apiv1.SaveResponse{Data: s.state})
 }
 
-// saving starts such a server, and returns the command that saves its state.
+// saving starts a saver and returns a function that runs snapshot save against it.
 func saving(t *testing.T, path string, before func() error) (save func(more ...string) (status int, said string)) {
 	t.Helper()
 	source := filepath.Join(t.TempDir(), "source.berth")
@@ -51,12 +52,12 @@ func saving(t *testing.T, path string, before func() error) (save func(more ...s
 	server := &saver{state: state, before: before}
 	apiv1.RegisterSnapshotsServer(s, server)
 	apiv1.RegisterKindsServer(s, server)
-	go func() { _ = s.Serve(l) }() // ends with Stop
+	go func() { _ = s.Serve(l) }() // returns after Stop
 	t.Cleanup(s.Stop)
 	return func(more ...string) (status int, said string) {
 		var err bytes.Buffer
-		a := &app{in: strings.NewReader(""), out: io.Discard, err: &err}
-		return a.run(t.Context(), append([]string{"snapshot", "save", path, "--server", l.Addr().String()}, more...)), err.String()
+		a := &cli.App{In: strings.NewReader(""), Out: io.Discard, Err: &err}
+		return run(t.Context(), a, append([]string{"snapshot", "save", path, "--server", l.Addr().String()}, more...)), err.String()
 	}
 }
 
@@ -64,7 +65,7 @@ func TestSnapshotSave_FileAppearsMeanwhile_IsReplacedOnlyWithForce(t *testing.T)
 	path := filepath.Join(t.TempDir(), "state.berth")
 	save := saving(t, path, func() error { return os.WriteFile(path, []byte("another's"), 0o600) })
 	status, said := save()
-	if b, err := os.ReadFile(path); status != exitUsage || err != nil || string(b) != "another's" {
+	if b, err := os.ReadFile(path); status != cli.ExitUsage || err != nil || string(b) != "another's" {
 		t.Errorf("exit status %d, %q; the file has %d bytes (%v), want the other's 9", status, said, len(b), err)
 	}
 	if status, said := save("--force"); status != 0 {
@@ -75,14 +76,14 @@ func TestSnapshotSave_FileAppearsMeanwhile_IsReplacedOnlyWithForce(t *testing.T)
 	}
 }
 
-// What is no file, as /dev/null and /dev/stdout are not, is not replaced by one.
+// Even --force does not replace anything but a regular file, such as /dev/null or /dev/stdout.
 func TestSnapshotSave_ForceOnWhatIsNoFile_IsRefused(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "null")
 	if err := os.Symlink(os.DevNull, path); err != nil {
 		t.Fatal(err)
 	}
 	status, said := saving(t, path, func() error { return nil })("--force")
-	if i, err := os.Lstat(path); status != exitUsage || err != nil || i.Mode().IsRegular() {
+	if i, err := os.Lstat(path); status != cli.ExitUsage || err != nil || i.Mode().IsRegular() {
 		t.Errorf("exit status %d, %q; what was there is %v now (%v)", status, said, i.Mode(), err)
 	}
 }

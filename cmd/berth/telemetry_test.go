@@ -30,7 +30,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// collector is an OpenTelemetry collector that keeps what it is sent.
+// collector is an OpenTelemetry collector that stores what it receives.
 type collector struct {
 	traceservice.UnimplementedTraceServiceServer
 	metricservice.UnimplementedMetricsServiceServer
@@ -41,7 +41,7 @@ type collector struct {
 	metrics map[string]map[string]bool // names by instance
 }
 
-// arrived is a span with the instance that made it.
+// arrived is a span and the instance that sent it.
 type arrived struct {
 	*tracev1.Span
 	instance string
@@ -71,7 +71,7 @@ func instance(r *resourcev1.Resource) string {
 	return "?"
 }
 
-// Export takes traces.
+// Export receives traces.
 func (c *collector) Export(_ context.Context, req *traceservice.ExportTraceServiceRequest) (*traceservice.ExportTraceServiceResponse, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -85,10 +85,10 @@ func (c *collector) Export(_ context.Context, req *traceservice.ExportTraceServi
 	return &traceservice.ExportTraceServiceResponse{}, nil
 }
 
-// metrics is the collector as it takes metrics.
+// metrics is the collector's metrics service.
 type metrics struct{ *collector }
 
-// Export takes metrics.
+// Export receives metrics.
 func (m metrics) Export(_ context.Context, req *metricservice.ExportMetricsServiceRequest) (*metricservice.ExportMetricsServiceResponse, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -106,8 +106,8 @@ func (m metrics) Export(_ context.Context, req *metricservice.ExportMetricsServi
 	return &metricservice.ExportMetricsServiceResponse{}, nil
 }
 
-// trace draws the trace of a root span: a line each, the children below their parent, in the order of their beginnings. It is
-// empty while there is none.
+// trace renders the trace of a root span: one line per span, with children below their parent and
+// sorted by start time. It returns the empty string until the root has arrived.
 func (c *collector) trace(root string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -139,7 +139,7 @@ func (c *collector) trace(root string) string {
 	return b.String()
 }
 
-// missing are the names that an instance has not sent.
+// missing returns the metric names that an instance has not sent.
 func (c *collector) missing(instance string, names []string) (out []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -151,7 +151,7 @@ func (c *collector) missing(instance string, names []string) (out []string) {
 	return out
 }
 
-// eventually waits until there is nothing wrong.
+// eventually waits until wrong returns the empty string.
 func eventually(t *testing.T, wrong func() string) {
 	t.Helper()
 	var last string
@@ -163,8 +163,8 @@ func eventually(t *testing.T, wrong func() string) {
 	t.Fatalf("after %v: %s", scriptPatience, last)
 }
 
-// A placement that is asked for at a follower is one trace in the collector, from the client to the leader's state, by
-// processes as users run them; and the metrics of each arrive there by their names.
+// A Place call through a follower produces one trace across real processes, from the client to the
+// leader's state machine. Each process's metrics arrive under their usual names.
 func TestTelemetry_PlaceOnAFollower_IsOneTrace(t *testing.T) {
 	c := newCollector(t)
 	t.Setenv("OTEL_BSP_SCHEDULE_DELAY", "100")
@@ -172,7 +172,7 @@ func TestTelemetry_PlaceOnAFollower_IsOneTrace(t *testing.T) {
 	data := t.TempDir()
 	dev := filepath.Join(data, "berth", "dev")
 	t.Cleanup(func() { _, _ = localcluster.Stop(dev) })
-	start := exec.Command(binary, "dev", "--detach", "--hosts", "1", "--port", "0", "--otlp-endpoint", c.endpoint)
+	start := exec.Command(executable, "dev", "--detach", "--hosts", "1", "--port", "0", "--otlp-endpoint", c.endpoint)
 	start.Env = append(os.Environ(), "XDG_DATA_HOME="+data)
 	if out, err := start.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -190,7 +190,7 @@ func TestTelemetry_PlaceOnAFollower_IsOneTrace(t *testing.T) {
 		}
 	}
 
-	own, err := telemetry.Start(telemetry.Config{Endpoint: c.endpoint, Service: "shop", Instance: "client", Say: func(text string) { t.Error(text) }})
+	own, err := telemetry.Start(telemetry.Config{Endpoint: c.endpoint, Service: "shop", Instance: "client", Warn: func(text string) { t.Error(text) }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -198,7 +198,8 @@ func TestTelemetry_PlaceOnAFollower_IsOneTrace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := client.LookupAll(t.Context(), []placement.Identity{{Kind: "cart", Key: "42"}}); err != nil { // or it would ask for a log index first
+	// otherwise Place would first fetch a log index
+	if _, err := client.LookupAll(t.Context(), []placement.Identity{{Kind: "cart", Key: "42"}}); err != nil {
 		t.Fatal(err)
 	}
 	if _, created, err := client.Place(t.Context(), placement.Identity{Kind: "cart", Key: "42"}); err != nil || !created {
@@ -207,7 +208,7 @@ func TestTelemetry_PlaceOnAFollower_IsOneTrace(t *testing.T) {
 	if err := client.Close(); err != nil {
 		t.Fatal(err)
 	}
-	own.Close() // sends what is left
+	own.Close() // flushes the spans
 
 	want := strings.NewReplacer("FOLLOWER", follower.Name, "LEADER", leader.Name, "CALL", "berth.v1.Placements/Place").Replace(`client berth.Place
   client CALL
@@ -243,14 +244,14 @@ func TestTelemetry_PlaceOnAFollower_IsOneTrace(t *testing.T) {
 		}
 		return ""
 	})
-	stop := exec.Command(binary, "dev", "stop")
+	stop := exec.Command(executable, "dev", "stop")
 	stop.Env = start.Env
 	if out, err := stop.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 }
 
-// metricNames are the names that a server has on its HTTP port.
+// metricNames returns the names that a server exposes at /metrics.
 func metricNames(t *testing.T, address string) (names []string) {
 	t.Helper()
 	for _, m := range regexp.MustCompile(`(?m)^# TYPE (\S+) `).FindAllStringSubmatch(fetch(t, "http://"+address+"/metrics"), -1) {
@@ -262,7 +263,8 @@ func metricNames(t *testing.T, address string) (names []string) {
 	return names
 }
 
-// A server whose collector takes connections and never answers serves as any other, says it once, and ends in time.
+// If the collector accepts connections but never responds, the server still serves, warns once, and
+// shuts down in time.
 func TestTelemetry_CollectorNeverAnswers_ServerServes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -283,7 +285,7 @@ func TestTelemetry_CollectorNeverAnswers_ServerServes(t *testing.T) {
 	}()
 	address := freeport.Address(t)
 	var log logged
-	server := exec.Command(binary, "serve", "--name", "s1", "--data-dir", t.TempDir(), "--raft-addr", "127.0.0.1:0", "--grpc-addr", address, "--http-addr", "127.0.0.1:0")
+	server := exec.Command(executable, "serve", "--name", "s1", "--data-dir", t.TempDir(), "--raft-addr", "127.0.0.1:0", "--grpc-addr", address, "--http-addr", "127.0.0.1:0")
 	server.Env = append(os.Environ(), "BERTH_OTLP_ENDPOINT=http://"+l.Addr().String(), "OTEL_BSP_SCHEDULE_DELAY=100", "OTEL_METRIC_EXPORT_INTERVAL=100", "OTEL_EXPORTER_OTLP_TIMEOUT=500")
 	server.Stderr = &log
 	if err := server.Start(); err != nil {
@@ -302,11 +304,12 @@ func TestTelemetry_CollectorNeverAnswers_ServerServes(t *testing.T) {
 	for i := range 1000 {
 		ids = append(ids, placement.Identity{Kind: "cart", Key: fmt.Sprint(i)})
 	}
-	if _, err := client.PlaceAll(t.Context(), ids); err != nil { // refused one by one: there is no member
+	// each identity is rejected, because there is no member
+	if _, err := client.PlaceAll(t.Context(), ids); err != nil {
 		t.Fatal(err)
 	}
 	begin := time.Now()
-	for _, id := range ids { // each call leaves a span; the queue takes two thousand
+	for _, id := range ids { // each call creates a span, which overflows the queue of 2,048
 		for range 5 {
 			if _, err := client.LookupAt(t.Context(), id, lookupclient.Read{Level: lookupclient.Stale}); err == nil {
 				t.Fatal("somebody owns ", id)
@@ -316,7 +319,7 @@ func TestTelemetry_CollectorNeverAnswers_ServerServes(t *testing.T) {
 	if took := time.Since(begin); took > scriptPatience {
 		t.Errorf("5,000 look-ups took %v", took)
 	}
-	const trouble = "the collector does not take traces"
+	const trouble = "cannot export traces"
 	eventually(t, func() string {
 		if !strings.Contains(log.String(), trouble) {
 			return "it does not say that its collector does not answer:\n" + log.String()
@@ -340,7 +343,7 @@ func TestTelemetry_CollectorNeverAnswers_ServerServes(t *testing.T) {
 	}
 }
 
-// logged is what a process writes, to be read while it does.
+// logged is a buffer that can be read while a process writes to it.
 type logged struct {
 	mu sync.Mutex
 	b  strings.Builder

@@ -12,24 +12,26 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/berth/berth/cmd/internal/cli"
 )
 
-// The real command shows it on a real terminal, and nothing in a pipe.
+// The real binary shows a progress bar on a real terminal, and none in a pipe.
 func TestProgress_SnapshotVerify_OnARealTerminal(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "slow.berth")
 	writeSnapshot(t, path, 100_000)
-	whole, err := os.ReadFile(path)
+	showAll, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	verify := exec.Command(binary, "snapshot", "verify", path)
+	verify := exec.Command(executable, "snapshot", "verify", path)
 	var out bytes.Buffer
 	verify.Stderr = &out
 	if err := verify.Run(); err != nil || out.Len() != 0 {
 		t.Errorf("%v, and in the pipe stands %q", err, out.String())
 	}
 
-	// Now the file comes slowly, until the terminal shows something.
+	// Now feed the file slowly until the terminal shows something.
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
@@ -37,14 +39,14 @@ func TestProgress_SnapshotVerify_OnARealTerminal(t *testing.T) {
 		t.Fatal(err)
 	}
 	master, terminal := openTerminal(t)
-	verify = exec.Command(binary, "snapshot", "verify", path)
+	verify = exec.Command(executable, "snapshot", "verify", path)
 	verify.Stderr = terminal
-	begin, text := time.Now(), "" // before the command looks at its own clock
+	begin, text := time.Now(), "" // before the command starts its own timer
 	if err := verify.Start(); err != nil {
 		t.Fatal(err)
 	}
 	shown := make(chan string, 1)
-	go func() { // ends when something is shown, or when the terminal is closed
+	go func() { // exits at the first output, or when the terminal is closed
 		b := make([]byte, 4096)
 		n, _ := master.Read(b)
 		shown <- string(b[:n])
@@ -53,29 +55,29 @@ func TestProgress_SnapshotVerify_OnARealTerminal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for text == "" && len(whole) > 1024 && time.Since(begin) < scriptPatience {
-		if _, err := file.Write(whole[:1024]); err != nil {
+	for text == "" && len(showAll) > 1024 && time.Since(begin) < scriptPatience {
+		if _, err := file.Write(showAll[:1024]); err != nil {
 			t.Fatal(err)
 		}
-		whole = whole[1024:]
+		showAll = showAll[1024:]
 		select {
 		case text = <-shown:
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
 	took := time.Since(begin)
-	if _, err := file.Write(whole); err != nil {
+	if _, err := file.Write(showAll); err != nil {
 		t.Error(err)
 	}
 	if err := errors.Join(file.Close(), verify.Wait(), terminal.Close()); err != nil {
 		t.Error(err)
 	}
-	if !strings.Contains(text, "reading slow.berth") || took < progressAfter {
+	if !strings.Contains(text, "reading slow.berth") || took < cli.ProgressDelay {
 		t.Errorf("after %v the terminal shows %q", took, text)
 	}
 }
 
-// openTerminal makes a terminal, and returns the end that a person sits at, and the other.
+// openTerminal returns the two ends of a new pseudo-terminal.
 func openTerminal(t *testing.T) (master, terminal *os.File) {
 	t.Helper()
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)

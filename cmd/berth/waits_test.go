@@ -1,37 +1,31 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"io"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/berth/berth/cmd/internal/output"
-	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/placement"
-	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// slow is a server that is asked for what takes a while, or for what it cannot do without a leader.
+// slow is a server whose operations take a while, or fail because it has no leader.
 type slow struct {
 	apiv1.UnimplementedPlacementsServer
 	apiv1.UnimplementedMembersServer
 	takes    time.Duration
 	leaders  bool
 	attempts atomic.Int32
-	since    atomic.Pointer[time.Time] // when it was asked for first
+	since    atomic.Pointer[time.Time] // the time of the first request
 }
 
-// done waits as long as a call asks for, and says whether it has come about.
+// done waits up to the request's wait time, and reports whether the operation has completed.
 func (s *slow) done(wait *durationpb.Duration) (bool, error) {
 	if s.attempts.Add(1); !s.leaders {
 		return false, apiv1.Status(apiv1.ReasonNoLeader, "x", nil, 0).Err()
@@ -62,21 +56,10 @@ func (s *slow) ExpireMember(_ context.Context, req *apiv1.ExpireMemberRequest) (
 	return &apiv1.ExpireMemberResponse{Done: done, WaitsFor: "it"}, err
 }
 
-// --wait bounds the waiting, and --timeout the asking: what is not waited for is asked for all the same, and servers without a leader are
-// not asked for longer than any call.
+// --wait bounds only the wait for completion, and --timeout bounds the request. The request is sent
+// even with --wait 0, and a cluster without a leader is retried only for --timeout.
 func TestWait_BoundsTheWaitingAlone(t *testing.T) {
-	id := placement.Identity{Kind: "cart", Key: "1"}
-	for name, run := range map[string]func(context.Context, *app, *lookupclient.Client, time.Duration) error{
-		"remove": func(ctx context.Context, a *app, c *lookupclient.Client, wait time.Duration) error {
-			return a.remove(ctx, c, id, 0, wait)
-		},
-		"move": func(ctx context.Context, a *app, c *lookupclient.Client, wait time.Duration) error {
-			return a.move(ctx, c, lookupclient.MoveRequest{Identity: id, To: "m"}, wait)
-		},
-		"member expire": func(ctx context.Context, a *app, c *lookupclient.Client, wait time.Duration) error {
-			return a.expire(ctx, c, "m", wait)
-		},
-	} {
+	for _, name := range []string{"remove cart/1", "move cart/1 --to m", "member expire m"} {
 		for _, tt := range []struct {
 			server      *slow
 			wait        time.Duration
@@ -85,28 +68,26 @@ func TestWait_BoundsTheWaitingAlone(t *testing.T) {
 		}{
 			{&slow{leaders: true}, 0, 0, 0, 0},
 			{&slow{leaders: true, takes: 100 * time.Millisecond}, 0, 0, 100 * time.Millisecond, 100 * time.Millisecond},
-			{&slow{leaders: true, takes: time.Minute}, 0, exitUnsettled, 0, time.Second},
-			{&slow{leaders: true, takes: time.Minute}, 5 * time.Second, exitUnsettled, 5 * time.Second, 5 * time.Second},
+			{&slow{leaders: true, takes: time.Minute}, 0, cli.ExitUnsettled, 0, time.Second},
+			{&slow{leaders: true, takes: time.Minute}, 5 * time.Second, cli.ExitUnsettled, 5 * time.Second, 5 * time.Second},
 			{&slow{leaders: true, takes: 10 * time.Second}, time.Minute, 0, 10 * time.Second, 10 * time.Second},
-			{&slow{}, 0, exitUnavailable, time.Second, 3 * time.Second},
-			{&slow{}, 20 * time.Second, exitUnavailable, time.Second, 3 * time.Second},
+			{&slow{}, 0, cli.ExitUnavailable, time.Second, 3 * time.Second},
+			{&slow{}, 20 * time.Second, cli.ExitUnavailable, time.Second, 3 * time.Second},
 		} {
 			s := tt.server
-			asks(t, func(g *grpc.Server) { apiv1.RegisterPlacementsServer(g, s); apiv1.RegisterMembersServer(g, s) }, func(ctx context.Context, a *app, c *lookupclient.Client) {
-				begin := time.Now()
-				err := run(ctx, a, c, tt.wait)
-				if took := time.Since(begin); took < tt.least || took > tt.most {
-					t.Errorf("%s --wait %v of what takes %v ends after %v", name, tt.wait, s.takes, took)
-				}
-				if got := a.report(ctx, err); got != tt.want || s.attempts.Load() == 0 {
-					t.Errorf("%s --wait %v of what takes %v: %v, status %d, want %d", name, tt.wait, s.takes, err, got, tt.want)
-				}
-			})
+			register := func(g *grpc.Server) { apiv1.RegisterPlacementsServer(g, s); apiv1.RegisterMembersServer(g, s) }
+			status, _, stderr, took := timeAgainst(t, register, strings.Fields(name+" --wait "+tt.wait.String())...)
+			if took < tt.least || took > tt.most {
+				t.Errorf("%s --wait %v of what takes %v ends after %v", name, tt.wait, s.takes, took)
+			}
+			if status != tt.want || s.attempts.Load() == 0 {
+				t.Errorf("%s --wait %v of what takes %v: %q, status %d, want %d", name, tt.wait, s.takes, stderr, status, tt.want)
+			}
 		}
 	}
 }
 
-// leaderless is a server that looks for a leader for as long as a call may take, which is ten seconds when nobody says.
+// leaderless is a server that waits for a leader until the call's deadline, or for ten seconds.
 type leaderless struct {
 	apiv1.UnimplementedSnapshotsServer
 	apiv1.UnimplementedKindsServer
@@ -127,21 +108,18 @@ func (s leaderless) ListKinds(ctx context.Context, _ *apiv1.ListKindsRequest) (*
 	return nil, s.looks(ctx)
 }
 
-// Fetching the state may take long, but not finding out that nobody leads.
+// Downloading the state has no deadline, but a missing leader is reported within --timeout.
 func TestFetch_NobodyLeads_HeedsTheTimeout(t *testing.T) {
-	asks(t, func(g *grpc.Server) {
+	status, _, stderr, took := timeAgainst(t, func(g *grpc.Server) {
 		apiv1.RegisterSnapshotsServer(g, leaderless{})
 		apiv1.RegisterKindsServer(g, leaderless{})
-	}, func(ctx context.Context, a *app, c *lookupclient.Client) {
-		begin := time.Now()
-		_, err := a.fetch(ctx, c)
-		if took, status := time.Since(begin), a.report(ctx, err); took > a.timeout || status != exitUnavailable {
-			t.Errorf("with --timeout %v it ends after %v: %v, status %d", a.timeout, took, err, status)
-		}
-	})
+	}, "plan", "--replace-all")
+	if took > fakeTimeout || status != cli.ExitUnavailable {
+		t.Errorf("with --timeout %v it ends after %v: %q, status %d", fakeTimeout, took, stderr, status)
+	}
 }
 
-// asked is a server that notes what it is asked to end.
+// asked is a server that records ExpireMember requests.
 type asked struct {
 	apiv1.UnimplementedMembersServer
 	expire []*apiv1.ExpireMemberRequest
@@ -161,33 +139,7 @@ func (s *asked) ExpireMember(_ context.Context, req *apiv1.ExpireMemberRequest) 
 	return s.answer(len(s.expire))
 }
 
-// asks runs f in virtual time with a command line whose only server is s, and returns what was said.
-func asks(t *testing.T, register func(*grpc.Server), f func(ctx context.Context, a *app, c *lookupclient.Client)) (said string) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		network := raftnodetest.NewNetwork()
-		l, err := network.Host("s1").Listen("s1:7420")
-		if err != nil {
-			t.Fatal(err)
-		}
-		server := grpc.NewServer(grpc.WaitForHandlers(true)) // what sleeps when time ends would never end
-		register(server)
-		go func() { _ = server.Serve(l) }() // ends with Stop
-		defer server.Stop()
-		const timeout = 2 * time.Second
-		c, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420"}, Dial: network.Host("client").Dial, Timeout: timeout})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() { _ = c.Close() }()
-		var errs bytes.Buffer
-		f(t.Context(), &app{out: io.Discard, err: &errs, timeout: timeout, printer: output.Printer{Format: output.Table, Out: io.Discard}}, c)
-		said = errs.String()
-	})
-	return said
-}
-
-// The process may join again at once: a call that is made again must not end that one as well.
+// The process may rejoin immediately, and a retry must not expire its new incarnation.
 func TestExpire_EveryCall_NamesTheIncarnation(t *testing.T) {
 	s := &asked{answer: func(call int) (*apiv1.ExpireMemberResponse, error) {
 		switch call {
@@ -198,12 +150,8 @@ func TestExpire_EveryCall_NamesTheIncarnation(t *testing.T) {
 		}
 		return &apiv1.ExpireMemberResponse{Incarnations: []uint64{5, 7}, Done: true}, nil
 	}}
-	said := asks(t, func(g *grpc.Server) { apiv1.RegisterMembersServer(g, s) }, func(ctx context.Context, a *app, c *lookupclient.Client) {
-		if err := a.expire(ctx, c, "host-1", time.Minute); err != nil {
-			t.Error(err)
-		}
-	})
-	if len(s.expire) != 3 || said != "waiting for the lease\n" {
+	status, _, said := runAgainst(t, func(g *grpc.Server) { apiv1.RegisterMembersServer(g, s) }, "member", "expire", "host-1")
+	if status != 0 || len(s.expire) != 3 || said != "waiting for the lease\n" {
 		t.Errorf("%d calls, and it said %q", len(s.expire), said)
 	}
 	for i, req := range s.expire {
@@ -213,10 +161,14 @@ func TestExpire_EveryCall_NamesTheIncarnation(t *testing.T) {
 	}
 }
 
-// rejoining is a server whose member loses its lease while it drains, and joins again.
+// rejoining is a server whose member loses its lease during a drain and rejoins.
 type rejoining struct {
 	apiv1.UnimplementedMembersServer
 	looks int
+}
+
+func (*rejoining) DrainMember(context.Context, *apiv1.DrainMemberRequest) (*apiv1.DrainMemberResponse, error) {
+	return &apiv1.DrainMemberResponse{Member: &apiv1.Member{Name: "host-1"}}, nil
 }
 
 func (s *rejoining) ListMembers(context.Context, *apiv1.ListMembersRequest) (*apiv1.ListMembersResponse, error) {
@@ -226,14 +178,12 @@ func (s *rejoining) ListMembers(context.Context, *apiv1.ListMembersRequest) (*ap
 	return &apiv1.ListMembersResponse{Members: []*apiv1.Member{{Name: "host-1", Incarnation: 7, State: apiv1.Member_LIVE}}}, nil
 }
 
-// Whoever waits for a drain is about to stop the machine: that it owns nothing is no answer for a member that is given placements again.
+// An operator who waits for a drain is about to stop the machine. A member that has rejoined can
+// receive placements again, so the drain fails even if it owns nothing.
 func TestDrain_MemberJoinsAgain_IsNoSuccess(t *testing.T) {
-	said := asks(t, func(g *grpc.Server) { apiv1.RegisterMembersServer(g, &rejoining{}) }, func(ctx context.Context, a *app, c *lookupclient.Client) {
-		if err := a.awaitDrained(ctx, c, &apiv1.DrainMemberResponse{Member: &apiv1.Member{Name: "host-1"}}, time.Minute); a.report(ctx, err) != exitLost {
-			t.Errorf("it ends with %v", err)
-		}
-	})
-	if !strings.Contains(said, "drains no longer") || strings.Contains(said, "owns nothing") {
+	register := func(g *grpc.Server) { apiv1.RegisterMembersServer(g, &rejoining{}) }
+	status, _, said := runAgainst(t, register, "member", "drain", "host-1", "--wait", "1m")
+	if status != cli.ExitLost || !strings.Contains(said, "no longer draining") || strings.Contains(said, "owns nothing") {
 		t.Errorf("it said %q", said)
 	}
 }

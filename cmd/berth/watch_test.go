@@ -11,16 +11,17 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// teller is a server that tells one event to whoever wants its type.
-type teller struct {
+// teller is a server that sends one event to watchers of its type.
+type exportErrorLogger struct {
 	apiv1.UnimplementedPlacementsServer
 	event *apiv1.Event
 }
 
-func (s *teller) Watch(req *apiv1.WatchRequest, stream grpc.ServerStreamingServer[apiv1.WatchResponse]) error {
+func (s *exportErrorLogger) Watch(req *apiv1.WatchRequest, stream grpc.ServerStreamingServer[apiv1.WatchResponse]) error {
 	m := &apiv1.WatchResponse{Mark: &apiv1.WatchMark{Index: s.event.Index, ServedBy: "s1"}}
 	if len(req.Types) == 1 && req.Types[0] == s.event.Type {
 		m.Events = []*apiv1.Event{s.event}
@@ -32,7 +33,7 @@ func (s *teller) Watch(req *apiv1.WatchRequest, stream grpc.ServerStreamingServe
 	return nil
 }
 
-// Servers that are all started anew interrupt nobody who watches; what ends a watch is said with the position behind which it goes on.
+// A watch survives a restart of all servers. If it fails, it prints the position to resume from.
 func TestWatch_NoServerForAWhile_GoesOn(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -42,15 +43,15 @@ func TestWatch_NoServerForAWhile_GoesOn(t *testing.T) {
 	serve := func(l net.Listener, server apiv1.PlacementsServer) *grpc.Server {
 		s := grpc.NewServer()
 		apiv1.RegisterPlacementsServer(s, server)
-		go func() { _ = s.Serve(l) }() // ends with Stop
+		go func() { _ = s.Serve(l) }() // returns after Stop
 		return s
 	}
-	first := serve(l, &teller{event: event})
+	first := serve(l, &exportErrorLogger{event: event})
 	seen := make(chan struct{})
 	go func() {
 		<-seen
 		first.Stop()
-		time.Sleep(giveUpAfter + 500*time.Millisecond)
+		time.Sleep(cli.ConnectTimeout + 500*time.Millisecond)
 		again, err := net.Listen("tcp", l.Addr().String())
 		if err != nil {
 			t.Error(err)
@@ -59,14 +60,15 @@ func TestWatch_NoServerForAWhile_GoesOn(t *testing.T) {
 		t.Cleanup(serve(again, apiv1.UnimplementedPlacementsServer{}).Stop)
 	}()
 	out, said := &until{text: "settled", end: sync.OnceFunc(func() { close(seen) })}, bytes.Buffer{}
-	a := &app{in: strings.NewReader(""), out: out, err: &said}
-	status := a.run(t.Context(), []string{"watch", "--server", l.Addr().String(), "--type", "settled"})
+	a := &cli.App{In: strings.NewReader(""), Out: out, Err: &said}
+	status := run(t.Context(), a, []string{"watch", "--server", l.Addr().String(), "--type", "settled"})
 	if !strings.Contains(said.String(), "resume with: --since 77\nerror: UNSUPPORTED_VERSION") {
 		t.Errorf("it ended with status %d, and said:\n%s", status, &said)
 	}
 }
 
-// A retry that is held back is asked for by its name, and shown with why, how often and until when.
+// A retry-throttled event can be selected by type, and shows the cause, the crash count and the end
+// of the throttling.
 func TestWatch_RetryThrottled_IsShownWithWhyAndUntilWhen(t *testing.T) {
 	begin := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -74,11 +76,11 @@ func TestWatch_RetryThrottled_IsShownWithWhyAndUntilWhen(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := grpc.NewServer()
-	apiv1.RegisterPlacementsServer(s, &teller{event: &apiv1.Event{
+	apiv1.RegisterPlacementsServer(s, &exportErrorLogger{event: &apiv1.Event{
 		Index: 77, Time: timestamppb.New(begin), Type: apiv1.Event_RETRY_THROTTLED, Kind: "cart", Key: "1", Member: "m1", Incarnation: 4, Epoch: 9, Cause: "release",
 		Reason: "crash 4 in a row on m1: crashed: nil map", Failure: "crashed: nil map", Crashes: 4, Until: timestamppb.New(begin.Add(2 * time.Second)),
 	}})
-	go func() { _ = s.Serve(l) }() // ends with Stop
+	go func() { _ = s.Serve(l) }() // returns after Stop
 	defer s.Stop()
 	for format, want := range map[string]string{
 		"table": "      77 " + begin.Local().Format(time.DateTime) + " retry-throttled cart/1 m1 9 release: crash 4 in a row on m1: crashed: nil map, until " +
@@ -87,8 +89,8 @@ func TestWatch_RetryThrottled_IsShownWithWhyAndUntilWhen(t *testing.T) {
 			`"cause":"release","reason":"crash 4 in a row on m1: crashed: nil map","failure":"crashed: nil map","crashes":4,"until":"2026-03-01T12:00:02Z"}`,
 	} {
 		var out, said bytes.Buffer
-		a := &app{in: strings.NewReader(""), out: &out, err: &said}
-		if status := a.run(t.Context(), []string{"watch", "--server", l.Addr().String(), "--type", "retry-throttled", "--count", "1", "-o", format}); status != 0 {
+		a := &cli.App{In: strings.NewReader(""), Out: &out, Err: &said}
+		if status := run(t.Context(), a, []string{"watch", "--server", l.Addr().String(), "--type", "retry-throttled", "--count", "1", "-o", format}); status != 0 {
 			t.Fatalf("exit status %d: %s", status, said.String())
 		}
 		lines := strings.Split(strings.TrimSpace(out.String()), "\n")

@@ -1,16 +1,19 @@
-// Package houserules has only tests. They check what no compiler does: which package may import which, that the packages on which
-// all replicas must agree are pure, and that every package has a doc comment that explains it.
+// Package houserules contains only tests. They check rules that the compiler does not: which
+// packages may import which, that the packages that replicas run are pure, and that every package
+// has a substantial doc comment.
 //
-// These are the layers, the lowest first. A package may import only lower ones, and of those only what rules_test.go lists:
+// The layers follow, lowest first. A package may import only the lower packages that rules_test.go
+// lists for it.
 //
-//	placement                  identities, members, epochs, transitions, strategies      pure
-//	snapshot                   the published view, its editor, its file format           pure
-//	fsm                        the replicated state machine                              pure
-//	raftnode/lease             the arithmetic of leases                                  pure
-//	raftnode/internal/…        disk, port, Raft, leader's work, API
-//	raftnode                   one server                    lookupclient                one client or member
-//	cmd/…                      what people type
+//	placement              identities, members, epochs, transitions, strategies   pure
+//	snapshot               the published view, its editor and its file format     pure
+//	fsm                    the replicated state machine                           pure
+//	raftnode/lease         lease arithmetic                                       pure
+//	raftnode/internal/…    storage, transport, Raft, the leader's tasks, the API
+//	raftnode               one server
+//	lookupclient           one client or member; independent of raftnode
+//	cmd/…                  the command line
 //
-// Pure means: no clock, no network, no disk, no goroutine, no floating point, no randomness but for the shape of snapshot's trees,
-// and no result that depends on the order of a map.
+// A pure package uses no clock, network, disk, goroutines or floating point. It uses randomness
+// only for the shape of snapshot's trees, and no result depends on map iteration order.
 package houserules

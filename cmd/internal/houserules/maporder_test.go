@@ -14,11 +14,11 @@ import (
 	"testing"
 )
 
-// TestNoMapOrder holds that no package that replicas must agree by goes through a map in an order that differs from
-// replica to replica. Where the order cannot matter, a comment in the same line says so: "any order".
+// TestNoMapOrder checks that replicated code does not range over maps, whose order differs between
+// replicas. If the order cannot matter, a comment on the same line must say "any order".
 func TestNoMapOrder(t *testing.T) {
 	set := token.NewFileSet()
-	from := importer.ForCompiler(set, "gc", compiled(t, module+"/fsm"))
+	from := importer.ForCompiler(set, "gc", exportData(t, module+"/fsm"))
 	for _, p := range packages(t) {
 		if !slices.Contains([]string{"placement", "snapshot", "fsm"}, p.name()) {
 			continue
@@ -48,8 +48,9 @@ func TestNoMapOrder(t *testing.T) {
 	}
 }
 
-// compiled finds what the compiler has written of a package and of all below it, which is read in a moment; their sources take a quarter of a minute.
-func compiled(t *testing.T, name string) importer.Lookup {
+// exportData returns a lookup for the compiler's export data of a package and its dependencies.
+// Reading it is much faster than type-checking their source.
+func exportData(t *testing.T, name string) importer.Lookup {
 	t.Helper()
 	out, err := exec.Command("go", "list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}", name).Output()
 	if err != nil {
@@ -63,7 +64,7 @@ func compiled(t *testing.T, name string) importer.Lookup {
 	return func(path string) (io.ReadCloser, error) { return os.Open(files[path]) }
 }
 
-// mapRanges are the places that range over a map.
+// mapRanges returns the positions of all range statements over maps.
 func mapRanges(t *testing.T, set *token.FileSet, from types.Importer, path string, files []*ast.File) []token.Position {
 	t.Helper()
 	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}}

@@ -16,8 +16,8 @@ import (
 
 const module = "github.com/berth/berth"
 
-// mayImport says which packages of the module each one may import, outside its tests. What ends in "/" stands for all
-// below. A package that is not here fails the test: it has to be given its place in the house.
+// mayImport lists the packages of this module that each package may import outside its tests. An
+// entry that ends in "/" matches all packages below it. Every package must have a row.
 var mayImport = map[string][]string{
 	"lookupclient/internal/balancer": {"lookupclient/apiv1"},
 	"lookupclient/internal/pipeline": {"lookupclient/apiv1"},
@@ -69,7 +69,7 @@ var mayImport = map[string][]string{
 	"cmd/internal/output":       {"internal/safetext"},
 	"cmd/internal/idlist":       {"placement"},
 	"cmd/internal/bench":        {"placement", "lookupclient", "lookupclient/apiv1"},
-	"cmd/internal/telemetry":    {"internal/typed"},
+	"cmd/internal/telemetry":    {"internal/throttle", "internal/typed"},
 	"internal/advertise":        nil,
 	"internal/freeport":         nil,
 	"internal/bootclock":        nil,
@@ -83,7 +83,13 @@ var mayImport = map[string][]string{
 	"internal/underrace":        nil,
 	"cmd/internal/localcluster": {"lookupclient", "lookupclient/apiv1", "internal/freeport", "internal/safetext"},
 	"cmd/internal/houserules":   nil,
-	"cmd/berth":                 {"placement", "snapshot", "fsm", "lookupclient", "lookupclient/apiv1", "raftnode", "cmd/internal/", "jepsen-lite/", "internal/advertise", "internal/mtls", "internal/safetext", "internal/typed"},
+	"cmd/internal/lockjob":      nil,
+	"cmd/internal/cli":          {"placement", "lookupclient", "lookupclient/apiv1", "raftnode", "cmd/internal/idlist", "cmd/internal/localcluster", "cmd/internal/output", "internal/mtls", "internal/safetext", "internal/typed"},
+	"cmd/internal/clientcmd":    {"placement", "lookupclient", "lookupclient/apiv1", "cmd/internal/cli", "cmd/internal/lockjob", "cmd/internal/output", "internal/safetext"},
+	"cmd/internal/admincmd":     {"placement", "snapshot", "fsm", "lookupclient", "lookupclient/apiv1", "raftnode", "cmd/internal/bench", "cmd/internal/cli", "cmd/internal/localcluster", "cmd/internal/output", "internal/advertise", "internal/mtls", "internal/safetext"},
+	"cmd/internal/servecmd":     {"placement", "lookupclient", "lookupclient/apiv1", "raftnode", "cmd/internal/admincmd", "cmd/internal/cli", "cmd/internal/idlist", "cmd/internal/localcluster", "cmd/internal/output", "cmd/internal/telemetry", "internal/advertise", "internal/safetext"},
+	"cmd/internal/faultcmd":     {"cmd/internal/cli", "cmd/internal/localcluster", "cmd/internal/output", "jepsen-lite/"},
+	"cmd/berth":                 {"cmd/internal/admincmd", "cmd/internal/cli", "cmd/internal/clientcmd", "cmd/internal/faultcmd", "cmd/internal/servecmd"},
 	"jepsen-lite":               nil,
 	"jepsen-lite/mutants":       {"jepsen-lite/overlay", "jepsen-lite/sim"},
 	"jepsen-lite/cmd/mutants":   {"jepsen-lite/check", "jepsen-lite/mutants", "jepsen-lite/procs", "jepsen-lite/runner", "jepsen-lite/sim", "internal/scratch"},
@@ -116,33 +122,36 @@ var mayImport = map[string][]string{
 	},
 }
 
-// pure are the packages that depend on their arguments alone.
+// pure lists the packages whose results depend only on their arguments.
 var pure = []string{"placement", "snapshot", "fsm", "raftnode/lease"}
 
-// impure are what pure packages must not import. Of time they have durations alone, which notPure sees to; of context the
-// name alone, which waits sees to.
+// impure lists the packages that a pure package must not import. Two others are restricted:
+// impureNodes allows only durations from time, and usesContext allows context only in type
+// declarations.
 var impure = []string{
 	"bufio", "crypto/rand", "log", "log/slog", "math", "math/rand", "math/rand/v2", "net", "net/http", "os", "os/exec",
 	"os/signal", "runtime", "sync", "sync/atomic", "syscall", "testing", "unique",
 }
 
-// exempt are files of pure packages that may import one of those all the same.
+// exempt lists the files of pure packages that may import one impure package.
 var exempt = map[string]string{
-	"snapshot/tree.go": "math/rand/v2", // for the shape of trees, on which nothing depends: it must not follow from names that strangers choose
+	// The tree's shape affects no result, and must not be predictable from names that untrusted
+	// clients choose.
+	"snapshot/tree.go": "math/rand/v2",
 }
 
-// listed is a package as `go list` has it.
-type listed struct {
+// goPackage is a package in the output of `go list`.
+type goPackage struct {
 	ImportPath, Dir, Doc string
 	GoFiles, Imports     []string
 }
 
-func (p *listed) name() string {
+func (p *goPackage) name() string {
 	return strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/")
 }
 
 // files parses the package's files, without its tests.
-func (p *listed) files(t *testing.T) (*token.FileSet, []*ast.File) {
+func (p *goPackage) files(t *testing.T) (*token.FileSet, []*ast.File) {
 	t.Helper()
 	set := token.NewFileSet()
 	var files []*ast.File
@@ -156,15 +165,15 @@ func (p *listed) files(t *testing.T) (*token.FileSet, []*ast.File) {
 	return set, files
 }
 
-func packages(t *testing.T) []*listed {
+func packages(t *testing.T) []*goPackage {
 	t.Helper()
 	out, err := exec.Command("go", "list", "-json=ImportPath,Dir,Doc,GoFiles,Imports", module+"/...").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	var list []*listed
+	var list []*goPackage
 	for d := json.NewDecoder(strings.NewReader(string(out))); ; {
-		p := &listed{}
+		p := &goPackage{}
 		if err := d.Decode(p); errors.Is(err, io.EOF) {
 			break
 		} else if err != nil {
@@ -173,7 +182,7 @@ func packages(t *testing.T) []*listed {
 		list = append(list, p)
 	}
 	if len(list) < 15 {
-		t.Fatalf("there are %d packages: the rules would hold nothing", len(list))
+		t.Fatalf("found only %d packages", len(list))
 	}
 	return list
 }
@@ -184,29 +193,29 @@ func TestImportDirections(t *testing.T) {
 		found[p.name()] = true
 		allowed, ok := mayImport[p.name()]
 		if !ok {
-			t.Errorf("%s has no place in the house: give it one in mayImport", p.name())
+			t.Errorf("%s has no row in mayImport", p.name())
 		}
-		for _, i := range importFaults(p, allowed) {
+		for _, i := range forbiddenImports(p, allowed) {
 			t.Errorf("%s must not import %s", p.name(), i)
 		}
 	}
 	for name := range mayImport {
 		if !found[name] {
-			t.Errorf("%s has a place in the house, and does not exist", name)
+			t.Errorf("%s has a row in mayImport, but does not exist", name)
 		}
 	}
 }
 
-// importFaults are the imports of a package, from this module, that are not allowed.
-func importFaults(p *listed, allowed []string) []string {
-	var faults []string
+// forbiddenImports returns the imports from this module that a package is not allowed.
+func forbiddenImports(p *goPackage, allowed []string) []string {
+	var forbidden []string
 	for _, i := range p.Imports {
 		name, ours := strings.CutPrefix(i, module+"/")
 		if ours && !slices.ContainsFunc(allowed, func(a string) bool { return name == a || strings.HasSuffix(a, "/") && strings.HasPrefix(name, a) }) {
-			faults = append(faults, name)
+			forbidden = append(forbidden, name)
 		}
 	}
-	return faults
+	return forbidden
 }
 
 func TestPurity(t *testing.T) {
@@ -222,18 +231,19 @@ func TestPurity(t *testing.T) {
 					t.Errorf("%s is pure and imports %s", name, path)
 				}
 			}
-			for _, n := range notPure(f) {
+			for _, n := range impureNodes(f) {
 				t.Errorf("%v: %s is pure, and this is not", set.Position(n.Pos()), p.name())
 			}
-			if waits(f) {
+			if usesContext(f) {
 				t.Errorf("%v: %s is pure and imports context beside code", set.Position(f.Pos()), p.name())
 			}
 		}
 	}
 }
 
-// waits says whether a file has context beside code. A file of types alone may have it: contracts name it, and do nothing.
-func waits(f *ast.File) bool {
+// usesContext reports whether a file imports context and declares anything but types. Interface
+// declarations may mention context, because they execute nothing.
+func usesContext(f *ast.File) bool {
 	named := slices.ContainsFunc(f.Imports, func(i *ast.ImportSpec) bool { return i.Path.Value == `"context"` })
 	return named && slices.ContainsFunc(f.Decls, func(d ast.Decl) bool {
 		g, ok := d.(*ast.GenDecl)
@@ -241,11 +251,11 @@ func waits(f *ast.File) bool {
 	})
 }
 
-// durations are what pure packages may have of package time.
+// durations lists the names from package time that a pure package may use.
 var durations = []string{"Duration", "Nanosecond", "Microsecond", "Millisecond", "Second", "Minute", "Hour"}
 
-// notPure finds goroutines, channels, floating point and the clock.
-func notPure(f *ast.File) []ast.Node {
+// impureNodes returns the uses of goroutines, channels, floating point and the clock.
+func impureNodes(f *ast.File) []ast.Node {
 	var found []ast.Node
 	ast.Inspect(f, func(n ast.Node) bool {
 		switch x := n.(type) {
@@ -269,7 +279,8 @@ func notPure(f *ast.File) []ast.Node {
 	return found
 }
 
-// TestVerifyLeader holds that nobody believes the library's check of leadership: it says yes to leaders that are none.
+// TestVerifyLeader checks that no code calls hashicorp/raft's VerifyLeader, which can succeed on a
+// deposed leader.
 func TestVerifyLeader(t *testing.T) {
 	for _, p := range packages(t) {
 		set, files := p.files(t)
@@ -303,18 +314,18 @@ func TestPackagesExplainThemselves(t *testing.T) {
 			}
 		}
 		if words < 40 {
-			t.Errorf("%s: its doc comment has %d words: it does not teach the package", p.name(), words)
+			t.Errorf("%s: its doc comment has %d words, want at least 40", p.name(), words)
 		}
 	}
 }
 
-// TestRulesCanFail shows that the rules see what they are there for.
+// TestRulesCanFail checks that each rule detects a violation.
 func TestRulesCanFail(t *testing.T) {
-	p := &listed{ImportPath: module + "/fsm", Imports: []string{"fmt", module + "/placement", module + "/raftnode", module + "/raftnode/internal/port"}}
-	if got := importFaults(p, []string{"placement"}); !slices.Equal(got, []string{"raftnode", "raftnode/internal/port"}) {
+	p := &goPackage{ImportPath: module + "/fsm", Imports: []string{"fmt", module + "/placement", module + "/raftnode", module + "/raftnode/internal/port"}}
+	if got := forbiddenImports(p, []string{"placement"}); !slices.Equal(got, []string{"raftnode", "raftnode/internal/port"}) {
 		t.Errorf("import faults: %q", got)
 	}
-	if got := importFaults(p, []string{"placement", "raftnode", "raftnode/internal/"}); got != nil {
+	if got := forbiddenImports(p, []string{"placement", "raftnode", "raftnode/internal/"}); got != nil {
 		t.Errorf("import faults of what is allowed: %q", got)
 	}
 	for source, want := range map[string]int{
@@ -325,7 +336,7 @@ func TestRulesCanFail(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := notPure(f); len(got) != want {
+		if got := impureNodes(f); len(got) != want {
 			t.Errorf("%s: %d faults, want %d", source, len(got), want)
 		}
 	}
@@ -337,7 +348,7 @@ func TestRulesCanFail(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := waits(f); got != want {
+		if got := usesContext(f); got != want {
 			t.Errorf("%s: %t, want %t", source, got, want)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 // separators are what spreadsheets put between cells.
 var separators = []rune{',', ';', '\t'}
 
-// columns is what a CSV header says about its rows.
+// columns is the layout of the rows, as given by a CSV header.
 type columns struct {
 	header   string
 	comma    rune

@@ -16,7 +16,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Options say how to read a list.
+// Options configures [Read].
 type Options struct {
 	// Literal takes each line that is not blank as one identity, exactly as it is.
 	Literal bool
@@ -25,7 +25,7 @@ type Options struct {
 	Warn func(text string)
 }
 
-// LineError says why a line has no identity. Reading continues after it.
+// LineError reports a line that has no valid identity. Reading continues after it.
 type LineError struct {
 	Line int // The first line is 1.
 	Err  error

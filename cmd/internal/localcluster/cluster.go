@@ -15,7 +15,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// PortAny has a cluster choose ports that nobody uses.
+// PortAny makes a cluster choose free ports.
 const PortAny = 0
 
 // Limits of a local cluster.
@@ -24,27 +24,28 @@ const (
 	HostsMax   = 100
 )
 
-// Config says what a local cluster is to be.
+// Config configures a local cluster.
 type Config struct {
-	// Dir is where it lives; made when it is not there. A cluster that it has is started again, but for an ephemeral one when this is one, too: that is
-	// removed.
+	// Dir is the cluster's directory. Start creates it if necessary, and restarts the cluster that
+	// it contains. If both that cluster and this one are ephemeral, the old one is removed instead.
 	Dir string
-	// Servers and Hosts say how many there are. A cluster that is there keeps the servers that it has; with FixedServers another number is
-	// an error.
+	// Servers and Hosts are the numbers of servers and demo members. An existing cluster keeps its
+	// servers. With FixedServers, a different number is an error.
 	Servers, Hosts int
 	FixedServers   bool
-	// Kinds are what the demo members host.
+	// Kinds lists the kinds that the demo members host.
 	Kinds []string
-	// Port is the first port, or PortAny. With FixedPort a taken port is an error; otherwise others are used.
+	// Port is the first port, or [PortAny]. If a port is in use, Start chooses others, or fails if
+	// FixedPort is set.
 	Port      int
 	FixedPort bool
-	// Ephemeral has Stop remove the directory.
+	// Ephemeral makes Stop remove the directory.
 	Ephemeral bool
-	// OTLP is where the processes send traces and metrics; empty leaves it to the environment.
+	// OTLP is the collector for traces and metrics. If it is empty, the environment decides.
 	OTLP string
 	// Detach lets the processes outlive this one.
 	Detach bool
-	// Note gets what people should know. May be nil.
+	// Note receives messages for the user. It may be nil.
 	Note func(format string, args ...any)
 }
 
@@ -56,35 +57,37 @@ func (c *Config) note(format string, args ...any) {
 
 // Cluster is a local cluster that this process started.
 type Cluster struct {
-	// Servers and Hosts are its processes, in the order of State's.
+	// Servers and Hosts are the processes, in the same order as in [State].
 	Servers, Hosts []*Process
 
 	mu    sync.Mutex
 	state *State
-	// The processes read pipe's other end, and end when this process does, however it does.
+	// The processes inherit the read end of a pipe and exit at EOF, so they exit with this process
+	// even if it is killed.
 	pipe, inherited *os.File
 }
 
-// ErrRuns: the cluster of the directory runs already.
-var ErrRuns = errors.New("the cluster runs already")
+// ErrRunning means that the directory's cluster is already running.
+var ErrRunning = errors.New("the cluster is already running")
 
-// ErrNotOurs: the directory has something else in it.
-var ErrNotOurs = errors.New("the directory has other things in it than a local cluster")
+// ErrForeignFiles means that the directory is not empty and contains no cluster.
+var ErrForeignFiles = errors.New("the directory is not empty and contains no local cluster")
 
-// ErrSize: there is no such local cluster.
-var ErrSize = fmt.Errorf("a local cluster has 1 to %d servers and 0 to %d hosts", ServersMax, HostsMax)
+// ErrSize means that the number of servers or hosts is out of range.
+var ErrSize = fmt.Errorf("a local cluster must have 1 to %d servers and 0 to %d hosts", ServersMax, HostsMax)
 
-// Start starts a cluster and waits until it is ready: every server in its place, every member joined. When it fails,
-// nothing runs, and what is on the disk stays; but an ephemeral cluster is removed when the context ends.
+// Start starts a cluster and waits until all servers are voters and all members have joined. If it
+// fails, it stops all processes and keeps their data. If ctx is done, an ephemeral cluster's data
+// is removed.
 func Start(ctx context.Context, config Config) (_ *Cluster, err error) {
 	if config.Servers < 1 || config.Servers > ServersMax || config.Hosts < 0 || config.Hosts > HostsMax {
 		return nil, ErrSize
 	}
-	// The command lines are for every working directory.
+	// The printed command lines must work from any directory.
 	if config.Dir, err = filepath.Abs(config.Dir); err != nil {
 		return nil, err
 	}
-	c, err := config.begin()
+	c, err := config.startProcesses()
 	defer func() {
 		switch {
 		case err == nil || c == nil:
@@ -100,12 +103,13 @@ func Start(ctx context.Context, config Config) (_ *Cluster, err error) {
 	return c, c.awaitReady(ctx, &config)
 }
 
-// begin starts the processes, and returns the cluster as far as it came. Who begins it at the same time finds that it runs.
-func (c *Config) begin() (*Cluster, error) {
+// startProcesses starts the processes. After an error, the cluster has those that were started. It
+// holds the directory lock, so a concurrent call gets [ErrRunning].
+func (c *Config) startProcesses() (*Cluster, error) {
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return nil, err
 	}
-	defer hold(c.Dir)()
+	defer lockDir(c.Dir)()
 	s, err := c.prepare()
 	if err != nil {
 		return nil, err
@@ -114,19 +118,19 @@ func (c *Config) begin() (*Cluster, error) {
 	return started, started.launch(c)
 }
 
-// prepare finds out what the cluster consists of.
+// prepare loads or creates the cluster's state, and assigns ports and command lines.
 func (c *Config) prepare() (*State, error) {
 	s, err := Load(c.Dir)
-	if err == nil && s.Ephemeral && c.Ephemeral && !s.Runs() { // a crash left it, and nobody wants to keep it
+	if err == nil && s.Ephemeral && c.Ephemeral && !s.IsRunning() { // left behind by a crash
 		if err := s.clear(); err != nil {
 			return nil, err
 		}
 		s, err = Load(c.Dir)
 	}
 	switch {
-	case errors.Is(err, ErrNone):
+	case errors.Is(err, ErrNoCluster):
 		if list, err := os.ReadDir(c.Dir); err == nil && len(list) > 0 {
-			return nil, fmt.Errorf("%w: %s", ErrNotOurs, c.Dir)
+			return nil, fmt.Errorf("%w: %s", ErrForeignFiles, c.Dir)
 		}
 		s = &State{Directory: c.Dir, Servers: make([]Server, c.Servers)}
 		for i := range s.Servers {
@@ -134,16 +138,16 @@ func (c *Config) prepare() (*State, error) {
 		}
 	case err != nil:
 		return nil, err
-	case s.Runs():
-		return s, fmt.Errorf("%w, in %s", ErrRuns, c.Dir)
+	case s.IsRunning():
+		return s, fmt.Errorf("%w, in %s", ErrRunning, c.Dir)
 	case len(s.Servers) != c.Servers && c.FixedServers:
-		return nil, fmt.Errorf("the cluster in %s has %d servers, not %d: start it with as many, or choose another directory", c.Dir, len(s.Servers), c.Servers)
+		return nil, fmt.Errorf("the cluster in %s has %d servers, not %d: use the same number, or choose another directory", c.Dir, len(s.Servers), c.Servers)
 	}
-	s.Ephemeral = c.Ephemeral // whatever it was when it was started last
+	s.Ephemeral = c.Ephemeral // overrides the setting of the previous start
 	if err := c.choosePorts(s); err != nil {
 		return nil, err
 	}
-	berth, err := binary()
+	berth, err := executable()
 	if err != nil {
 		return nil, err
 	}
@@ -151,28 +155,29 @@ func (c *Config) prepare() (*State, error) {
 	for _, x := range s.Servers {
 		raft = append(raft, x.Raft)
 	}
-	var both []string // flags that servers and members have
+	var sharedFlags []string // for both servers and members
 	if c.OTLP != "" {
-		both = []string{"--otlp-endpoint", c.OTLP}
+		sharedFlags = []string{"--otlp-endpoint", c.OTLP}
 	}
 	for i := range s.Servers {
 		x := &s.Servers[i]
 		x.Args = append([]string{berth, "serve", "--name", x.Name, "--data-dir", filepath.Join(s.Directory, x.Name),
 			"--raft-addr", x.Raft, "--grpc-addr", x.GRPC, "--http-addr", x.HTTP,
-			"--join", strings.Join(raft, ","), "--expect", fmt.Sprint(len(s.Servers))}, both...)
+			"--join", strings.Join(raft, ","), "--expect", fmt.Sprint(len(s.Servers))}, sharedFlags...)
 	}
 	s.Kinds, s.Hosts = c.Kinds, nil
 	for i := range c.Hosts {
 		name := fmt.Sprintf("host-%d", i+1)
 		s.Hosts = append(s.Hosts, Host{Name: name, Args: append([]string{berth, "host", "--name", name,
-			"--server", strings.Join(s.Addresses(), ","), "--kinds", strings.Join(c.Kinds, ",")}, both...)})
+			"--server", strings.Join(s.Addresses(), ","), "--kinds", strings.Join(c.Kinds, ",")}, sharedFlags...)})
 	}
 	return s, nil
 }
 
 // launch starts the processes.
 func (c *Cluster) launch(config *Config) error {
-	if err := c.state.save(); err != nil { // before there is anything else: without it the directory is somebody else's
+	// first, because files without cluster.json would cause ErrForeignFiles
+	if err := c.state.save(); err != nil {
 		return err
 	}
 	if !config.Detach {
@@ -205,12 +210,12 @@ func (c *Cluster) launch(config *Config) error {
 }
 
 const (
-	// readyTimeout is how long a cluster may take to form, or to come up again.
+	// readyTimeout is how long a cluster may take to bootstrap or restart.
 	readyTimeout = time.Minute
-	stopPatience = 20 * time.Second
+	stopTimeout  = 20 * time.Second
 )
 
-// awaitReady waits until every server and every member takes part.
+// awaitReady waits until all servers and members have joined.
 func (c *Cluster) awaitReady(ctx context.Context, config *Config) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, fmt.Errorf("the cluster was not ready within %v; the logs are in %s", readyTimeout, c.state.Directory))
 	defer cancel()
@@ -229,27 +234,27 @@ func (c *Cluster) awaitReady(ctx context.Context, config *Config) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		if err := c.forgetRemoved(config); err != nil {
+		if err := c.dropRemovedServers(config); err != nil {
 			return err
 		}
-		if err := c.ended(); err != nil {
+		if err := c.checkExited(); err != nil {
 			return err
 		}
 	}
 }
 
-// removedText is what a server says that ends because it was removed.
+// removedText is part of the error that a server logs when it exits because it was removed.
 const removedText = "the server was removed from the cluster"
 
-// forgetRemoved takes the servers out that ended because they are no part of the cluster any more.
-func (c *Cluster) forgetRemoved(config *Config) error {
+// dropRemovedServers drops the servers that exited because they were removed from the cluster.
+func (c *Cluster) dropRemovedServers(config *Config) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	before := len(c.Servers)
 	c.Servers = slices.DeleteFunc(c.Servers, func(p *Process) bool {
-		removed := p.ended() && strings.Contains(tail(p.log), removedText)
+		removed := p.exited() && strings.Contains(tail(p.log), removedText)
 		if removed {
-			config.note("%s was removed from the cluster, and is not started any more", p.Name)
+			config.note("%s was removed from the cluster and will not be started again", p.Name)
 			c.state.Servers = slices.DeleteFunc(c.state.Servers, func(s Server) bool { return s.Name == p.Name })
 			c.state.Removed = append(c.state.Removed, p.Name)
 		}
@@ -261,17 +266,18 @@ func (c *Cluster) forgetRemoved(config *Config) error {
 	return c.state.save()
 }
 
-// look is how long an answer is waited for that is asked for again.
-const look = 2 * time.Second
+// statusTimeout bounds one call of [Status], which callers retry.
+const statusTimeout = 2 * time.Second
 
-// Status asks a cluster how it is, once, for 2 s.
+// Status queries a cluster's status once, with a short timeout.
 func Status(ctx context.Context, client *lookupclient.Client) (*apiv1.StatusResponse, error) {
-	return StatusWithin(ctx, look, client)
+	return StatusWithin(ctx, statusTimeout, client)
 }
 
-// StatusWithin does so for a time that is given, as long as it takes to elect a leader, on a busy machine too.
-func StatusWithin(ctx context.Context, patience time.Duration, client *lookupclient.Client) (*apiv1.StatusResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// StatusWithin is like [Status] with the given timeout, for callers that want to wait for an
+// election.
+func StatusWithin(ctx context.Context, timeout time.Duration, client *lookupclient.Client) (*apiv1.StatusResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return apiv1.NewClusterClient(client.Conn()).Status(ctx, &apiv1.StatusRequest{})
 }
@@ -285,11 +291,11 @@ func (c *Cluster) ready(resp *apiv1.StatusResponse, hosts int) bool {
 	return len(resp.Servers) >= len(c.state.Servers) && int(resp.MembersLive) >= hosts
 }
 
-// ended says which process has ended that should run.
-func (c *Cluster) ended() error {
+// checkExited returns an error if any process has exited.
+func (c *Cluster) checkExited() error {
 	for _, p := range slices.Concat(c.Servers, c.Hosts) {
-		if p.ended() {
-			return p.endError()
+		if p.exited() {
+			return p.exitError()
 		}
 	}
 	return nil
@@ -302,7 +308,7 @@ func (c *Cluster) saveRoles(resp *apiv1.StatusResponse) error {
 	return c.state.save()
 }
 
-// SetRoles notes what the servers do.
+// SetRoles records the role of each reachable server.
 func (s *State) SetRoles(resp *apiv1.StatusResponse) {
 	for i := range s.Servers {
 		s.Servers[i].Role = ""
@@ -319,7 +325,7 @@ func (c *Cluster) Client() (*lookupclient.Client, error) {
 	return lookupclient.Open(lookupclient.Config{Servers: c.state.Addresses()})
 }
 
-// State says what the cluster consists of.
+// State returns a copy of the cluster's state.
 func (c *Cluster) State() State {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -328,7 +334,7 @@ func (c *Cluster) State() State {
 	return s
 }
 
-// Server is a server's process by the server's name; nil when there is none.
+// Server returns the process of the named server, or nil if there is none.
 func (c *Cluster) Server(name string) *Process {
 	for _, p := range c.Servers {
 		if p.Name == name {
@@ -338,7 +344,7 @@ func (c *Cluster) Server(name string) *Process {
 	return nil
 }
 
-// Restart starts a server that has ended again, with its command line.
+// Restart starts a server that has exited, with the same command line.
 func (c *Cluster) Restart(p *Process) error {
 	if err := p.start(); err != nil {
 		return err
@@ -353,7 +359,7 @@ func (c *Cluster) Restart(p *Process) error {
 	return c.state.save()
 }
 
-// Stop ends the cluster in order, and removes it when it is ephemeral.
+// Stop shuts the cluster down gracefully, and removes its data if it is ephemeral.
 func (c *Cluster) Stop() error {
 	c.stop()
 	if s := c.State(); s.Ephemeral {
@@ -363,8 +369,8 @@ func (c *Cluster) Stop() error {
 }
 
 func (c *Cluster) stop() {
-	endAll(c.Hosts, time.Now().Add(stopPatience))
-	endAll(c.Servers, time.Now().Add(stopPatience))
+	terminateAll(c.Hosts, time.Now().Add(stopTimeout))
+	terminateAll(c.Servers, time.Now().Add(stopTimeout))
 	for _, f := range []*os.File{c.pipe, c.inherited} {
 		if f != nil {
 			_ = f.Close()
@@ -372,7 +378,7 @@ func (c *Cluster) stop() {
 	}
 }
 
-// remove removes what a cluster has on the disk, and nothing else.
+// remove removes the cluster's own files and then its directory. It removes no other files.
 func (s *State) remove() error {
 	if err := s.clear(); err != nil {
 		return err
@@ -383,10 +389,11 @@ func (s *State) remove() error {
 	return nil
 }
 
-// clear is remove, but for the directory itself. What is gone already was removed by somebody else who ends the cluster.
+// clear removes the cluster's own files but keeps the directory. It ignores missing files, because
+// another process may be stopping the cluster too.
 func (s *State) clear() error {
 	var errs []error
-	gone := func(err error) {
+	collect := func(err error) {
 		if !errors.Is(err, os.ErrNotExist) {
 			errs = append(errs, err)
 		}
@@ -396,25 +403,26 @@ func (s *State) clear() error {
 		names = append(names, x.Name)
 	}
 	for _, name := range names {
-		gone(os.RemoveAll(filepath.Join(s.Directory, name)))
+		collect(os.RemoveAll(filepath.Join(s.Directory, name)))
 	}
 	list, err := os.ReadDir(s.Directory)
-	gone(err)
+	collect(err)
 	for _, e := range list {
 		if ok, _ := filepath.Match("*.log*", e.Name()); ok {
-			gone(os.Remove(filepath.Join(s.Directory, e.Name())))
+			collect(os.Remove(filepath.Join(s.Directory, e.Name())))
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
-		return err // without that file the rest would be somebody else's
+		return err // keep cluster.json, so that the remaining files are still recognized
 	}
-	gone(os.Remove(filepath.Join(s.Directory, stateFile)))
+	collect(os.Remove(filepath.Join(s.Directory, stateFile)))
 	return errors.Join(errs...)
 }
 
-// Stop ends the cluster of a directory, whoever started it, and reports whether one ran.
+// Stop stops the cluster in a directory, even if another process started it. It reports whether the
+// cluster was running.
 func Stop(dir string) (ran bool, err error) {
-	defer hold(dir)()
+	defer lockDir(dir)()
 	return stop(dir)
 }
 
@@ -423,22 +431,22 @@ func stop(dir string) (ran bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	ran = s.Runs()
-	s.end(stopPatience)
+	ran = s.IsRunning()
+	s.terminate(stopTimeout)
 	if s.Ephemeral {
 		return ran, s.remove()
 	}
 	return ran, nil
 }
 
-// Reset ends the cluster of a directory and removes what it has on the disk.
+// Reset stops the cluster in a directory and removes its data.
 func Reset(dir string) error {
-	defer hold(dir)()
+	defer lockDir(dir)()
 	if _, err := stop(dir); err != nil {
 		return err
 	}
 	s, err := Load(dir)
-	if errors.Is(err, ErrNone) {
+	if errors.Is(err, ErrNoCluster) {
 		return nil // it was ephemeral
 	}
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// TestMain makes the test binary a server that does nothing, when it is started as one.
+// TestMain makes the test binary act as an idle server if it is started as one.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == "serve" {
 		_, _ = io.Copy(io.Discard, os.NewFile(3, "starter"))
@@ -26,7 +26,7 @@ func TestStart_ManyAtOnce_OneStarts(t *testing.T) {
 	if err := errors.Join(os.Mkdir(dir, 0o700), (&State{Directory: dir, Servers: []Server{{Name: "s1"}}}).save()); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second) // the server never leads
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second) // the server never becomes ready
 	defer cancel()
 	errs := make([]error, many)
 	var starting sync.WaitGroup
@@ -36,7 +36,7 @@ func TestStart_ManyAtOnce_OneStarts(t *testing.T) {
 	starting.Wait()
 	refused := 0
 	for _, err := range errs {
-		if errors.Is(err, ErrRuns) {
+		if errors.Is(err, ErrRunning) {
 			refused++
 		}
 	}
@@ -57,9 +57,10 @@ func TestStart_EphemeralIsInterrupted_LeavesNothing(t *testing.T) {
 	}
 }
 
-// As on a disk that is full, or with too many processes: when there is room again it can be started, or reset.
+// A process can fail to start because of a full disk or a process limit. The cluster can then still
+// be started or reset later.
 func TestStart_ProcessCannotBeStarted_DirectoryIsStillItsOwn(t *testing.T) {
-	config := Config{Dir: filepath.Join(t.TempDir(), "dev"), Servers: 1, Hosts: 1, Kinds: []string{"\x00"}, Port: PortAny} // no command line has that
+	config := Config{Dir: filepath.Join(t.TempDir(), "dev"), Servers: 1, Hosts: 1, Kinds: []string{"\x00"}, Port: PortAny} // exec rejects a NUL byte
 	if _, err := Start(t.Context(), config); err == nil {
 		t.Fatal("the member was started")
 	}
@@ -74,7 +75,8 @@ func TestStart_ProcessCannotBeStarted_DirectoryIsStillItsOwn(t *testing.T) {
 func TestStart_ClusterThatIsThere_IsEphemeralAsAskedNow(t *testing.T) {
 	for _, ephemeral := range []bool{true, false} {
 		dir := t.TempDir()
-		was := &State{Directory: dir, Servers: []Server{{Name: "s1"}}, Ephemeral: !ephemeral} // its last start was cut short, or the machine was
+		// left by an interrupted start or a machine crash
+		was := &State{Directory: dir, Servers: []Server{{Name: "s1"}}, Ephemeral: !ephemeral}
 		if err := was.save(); err != nil {
 			t.Fatal(err)
 		}
@@ -84,7 +86,8 @@ func TestStart_ClusterThatIsThere_IsEphemeralAsAskedNow(t *testing.T) {
 	}
 }
 
-// What a crash left of a cluster that nobody wants to keep is cleared by who starts the next one, while nobody else can.
+// The next Start clears the files of a crashed ephemeral cluster, while it holds the directory
+// lock.
 func TestStart_EphemeralOneWasLeft_BeginsAnew(t *testing.T) {
 	dir := t.TempDir()
 	left := filepath.Join(dir, "s2")

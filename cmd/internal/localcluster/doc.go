@@ -1,10 +1,10 @@
-// Package localcluster runs a cluster on this machine: servers and demo members, each in a process of its own, so that one can
-// really be killed.
+// Package localcluster runs a cluster on this machine. Each server and demo member has its own
+// process, so that it can really be killed.
 //
-// A cluster has a directory. The file cluster.json there lists the processes and their addresses; each server has a data directory
-// below it, and each process a log. The cluster can be stopped and started again on its data, with other ports when the old ones are
-// taken.
+// A cluster has a directory with a data directory for each server, a log for each process, and the
+// file cluster.json, which lists the processes and their addresses. The cluster can be stopped and
+// restarted with its data, on other ports if the old ones are in use.
 //
-// The processes run the berth binary itself. Unless the cluster is to outlive the process that started it, they watch a pipe from
-// that one and end when it does, however it dies.
+// The processes run the current berth binary. Unless the cluster is detached, they watch a pipe
+// from the parent process and exit when it does, even if it is killed.
 package localcluster

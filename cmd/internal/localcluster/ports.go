@@ -12,39 +12,40 @@ import (
 	"github.com/berth/berth/internal/freeport"
 )
 
-// PortDefault is the first port of a local cluster: server i has PortDefault + 10·i and the two after it.
+// PortDefault is the first port of a local cluster. Server i uses three ports, starting at
+// PortDefault + 10·i.
 const PortDefault = 7420
 
 const (
 	portsPerServer = 10
-	shift          = 100
-	shiftsMax      = 20
+	portStep       = 100
+	portStepsMax   = 20
 	loopback       = "127.0.0.1"
 )
 
-// PortsTakenError says which ports a cluster wanted and could not have.
+// PortsTakenError lists the ports that a cluster needs but that are in use.
 type PortsTakenError struct{ Ports []int }
 
-// Error names them.
+// Error lists the ports.
 func (e *PortsTakenError) Error() string {
 	var list []string
 	for _, p := range e.Ports {
 		list = append(list, strconv.Itoa(p))
 	}
 	if len(list) == 1 {
-		return "port " + list[0] + " is taken"
+		return "port " + list[0] + " is in use"
 	}
-	return "ports " + strings.Join(list, ", ") + " are taken"
+	return "ports " + strings.Join(list, ", ") + " are in use"
 }
 
-// ports are the ports of a server, when the cluster's begin at base.
+// ports returns the ports of a server in a cluster whose first port is base.
 func ports(base, server int) []int {
 	first := base + portsPerServer*server
 	return []int{first, first + 1, first + 2}
 }
 
-// free returns nil when nobody listens on any of the ports.
-func free(list []int) error {
+// checkFree returns a [*PortsTakenError] if any of the ports is in use.
+func checkFree(list []int) error {
 	var taken []int
 	for _, p := range list {
 		l, err := net.Listen("tcp", net.JoinHostPort(loopback, strconv.Itoa(p)))
@@ -65,42 +66,43 @@ func free(list []int) error {
 	return nil
 }
 
-// choosePorts gives the servers their ports. Servers that had some keep them where they can.
+// choosePorts assigns ports to the servers. They keep their previous ports if all are free.
 func (c *Config) choosePorts(s *State) error {
 	if c.Port != PortAny && c.FixedPort {
-		return s.takePorts(c.Port)
+		return s.assignPorts(c.Port)
 	}
-	var had []int
+	var previous []int
 	for _, x := range s.Servers {
 		for _, a := range []string{x.GRPC, x.Raft, x.HTTP} {
 			if _, p, err := net.SplitHostPort(a); err == nil {
 				n, _ := strconv.Atoi(p)
-				had = append(had, n)
+				previous = append(previous, n)
 			}
 		}
 	}
 	var first error
-	if len(had) == 3*len(s.Servers) {
-		if first = free(had); first == nil {
+	if len(previous) == 3*len(s.Servers) {
+		if first = checkFree(previous); first == nil {
 			return nil
 		}
 	}
 	if c.Port == PortAny {
-		p, err := freeport.Take(portsPerServer * len(s.Servers)) // until this process ends; the servers have them by then
+		// reserved until this process exits, by when the servers have bound them
+		p, err := freeport.Take(portsPerServer * len(s.Servers))
 		if err != nil {
 			return err
 		}
-		return s.takePorts(p.First)
+		return s.assignPorts(p.First)
 	}
-	for base := range shiftsMax {
-		base = c.Port + shift*base
-		err := s.takePorts(base)
+	for base := range portStepsMax {
+		base = c.Port + portStep*base
+		err := s.assignPorts(base)
 		var taken *PortsTakenError
 		switch {
 		case err == nil && first == nil:
 			return nil
 		case err == nil:
-			c.note("note: %v; the cluster listens from port %d on (--port fixes the base, and fails instead)", first, base)
+			c.note("note: %v; using ports from %d instead (set --port to make this an error)", first, base)
 			return nil
 		case !errors.As(err, &taken):
 			return err
@@ -111,16 +113,16 @@ func (c *Config) choosePorts(s *State) error {
 	return first
 }
 
-// takePorts gives the servers the ports from base on, or none when one of them is taken.
-func (s *State) takePorts(base int) error {
+// assignPorts assigns the ports from base to the servers. It assigns none if any is in use.
+func (s *State) assignPorts(base int) error {
 	var all []int
 	for i := range s.Servers {
 		all = append(all, ports(base, i)...)
 	}
 	if slices.Max(all) > 65535 {
-		return fmt.Errorf("there is no port %d", slices.Max(all))
+		return fmt.Errorf("port %d is out of range", slices.Max(all))
 	}
-	if err := free(all); err != nil {
+	if err := checkFree(all); err != nil {
 		return err
 	}
 	at := func(port int) string { return net.JoinHostPort(loopback, strconv.Itoa(port)) }

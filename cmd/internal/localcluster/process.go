@@ -14,28 +14,28 @@ import (
 	"github.com/berth/berth/internal/safetext"
 )
 
-// alive says whether there is a process of that number.
+// alive reports whether a process with the given pid exists.
 func alive(pid int) bool {
 	err := syscall.Kill(pid, 0)
 	return err == nil || errors.Is(err, syscall.EPERM)
 }
 
-// Process is one process of the cluster that was started here.
+// Process is a server or demo member that this process started.
 type Process struct {
 	Name string
-	// Args is the command line, the binary first.
+	// Args is the command line, starting with the binary.
 	Args []string
 	log  string
-	pipe *os.File // its end tells the process that the starter is gone; nil when the process is to outlive it
+	pipe *os.File // reaches EOF when the parent exits; nil if the process is detached
 	cmd  *exec.Cmd
 	done chan struct{}
 	err  error
 }
 
-// logBytesMax is how large a log grows before it is put aside at the next start.
+// logBytesMax is the size above which a log is rotated at the next start.
 const logBytesMax = 16 << 20
 
-// start runs the process. It may be called again when the process has ended.
+// start starts the process. It may be called again after the process has exited.
 func (p *Process) start() error {
 	if i, err := os.Stat(p.log); err == nil && i.Size() > logBytesMax {
 		if err := os.Rename(p.log, p.log+".old"); err != nil {
@@ -50,7 +50,8 @@ func (p *Process) start() error {
 	cmd := exec.Command(p.Args[0], p.Args[1:]...)
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.Env = Environment()
-	// A group of its own: Ctrl-C is for the starter, which ends the processes in order.
+	// With its own process group, the process does not receive Ctrl-C. The parent does, and stops
+	// the members before the servers.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if p.pipe != nil {
 		cmd.Args = append(cmd.Args, "--until-eof", "3")
@@ -69,7 +70,8 @@ func (p *Process) start() error {
 	return nil
 }
 
-// Environment is this process's, without what would change the command lines of the others.
+// Environment returns this process's environment without the BERTH_ variables, which would set the
+// flags of a subprocess.
 func Environment() []string {
 	var env []string
 	for _, e := range os.Environ() {
@@ -80,13 +82,13 @@ func Environment() []string {
 	return env
 }
 
-// PID is the process's number.
+// PID returns the process ID.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// Done is closed when the process has ended.
+// Done returns a channel that is closed when the process has exited.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// Kill ends the process with SIGKILL, and waits.
+// Kill sends SIGKILL and waits until the process has exited.
 func (p *Process) Kill() error {
 	if err := p.cmd.Process.Kill(); err != nil {
 		return fmt.Errorf("kill %s: %w", p.Name, err)
@@ -95,8 +97,8 @@ func (p *Process) Kill() error {
 	return nil
 }
 
-// ended says whether the process has.
-func (p *Process) ended() bool {
+// exited reports whether the process has exited.
+func (p *Process) exited() bool {
 	select {
 	case <-p.done:
 		return true
@@ -105,8 +107,9 @@ func (p *Process) ended() bool {
 	}
 }
 
-// endAll has processes end in order: SIGTERM to all, and SIGKILL to those that do not heed it by the deadline.
-func endAll(list []*Process, deadline time.Time) {
+// terminateAll sends SIGTERM to the processes and waits for them. It kills those that are still
+// running at the deadline.
+func terminateAll(list []*Process, deadline time.Time) {
 	for _, p := range list {
 		_ = p.cmd.Process.Signal(syscall.SIGTERM)
 	}
@@ -119,10 +122,10 @@ func endAll(list []*Process, deadline time.Time) {
 	}
 }
 
-// Command is the command line, for people.
+// Command returns the process's command line, quoted for a shell.
 func (p *Process) Command() string { return Command(p.Args) }
 
-// Command is a command line for people.
+// Command joins args into a command line, quoted for a shell.
 func Command(args []string) string {
 	quoted := make([]string, len(args))
 	for i, a := range args {
@@ -131,15 +134,15 @@ func Command(args []string) string {
 	return strings.Join(quoted, " ")
 }
 
-// ErrEnded: a process ended by itself that was to run.
-var ErrEnded = errors.New("ended")
+// ErrExited means that a process exited unexpectedly.
+var ErrExited = errors.New("exited")
 
-// endError says how a process that was to run ended, with the end of its log.
-func (p *Process) endError() error {
-	return fmt.Errorf("%s %w (%v); the end of %s:\n%s", p.Name, ErrEnded, p.cmd.ProcessState, p.log, tail(p.log))
+// exitError describes an unexpected exit, with the last lines of the process's log.
+func (p *Process) exitError() error {
+	return fmt.Errorf("%s %w (%v); last lines of %s:\n%s", p.Name, ErrExited, p.cmd.ProcessState, p.log, tail(p.log))
 }
 
-// tail is the last lines of a file.
+// tail returns the last lines of a file, indented.
 func tail(path string) string {
 	const last = 2000
 	f, err := os.Open(path)
@@ -159,8 +162,8 @@ func tail(path string) string {
 	return "    " + strings.ReplaceAll(strings.TrimSpace(string(b)), "\n", "\n    ")
 }
 
-// binary is the berth that runs.
-func binary() (string, error) {
+// executable returns the path of the running binary.
+func executable() (string, error) {
 	path, err := os.Executable()
 	if err != nil {
 		return "", fmt.Errorf("find the berth binary: %w", err)

@@ -2,5 +2,5 @@
 
 package localcluster
 
-// birth is not known here: a process is told by its number alone.
-func birth(int) string { return "" }
+// startTime returns the empty string. Outside Linux, a process is identified only by its pid.
+func startTime(int) string { return "" }

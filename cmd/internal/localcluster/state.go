@@ -13,15 +13,15 @@ import (
 // Server is one server of the cluster.
 type Server struct {
 	Name string `json:"name"`
-	// Role is leader, follower, nonvoter or forming, when it was last asked.
+	// Role is leader, follower, nonvoter or forming, as of the last query.
 	Role string `json:"role,omitempty"`
 	// GRPC, HTTP and Raft are addresses, host:port.
 	GRPC string `json:"grpc"`
 	HTTP string `json:"http"`
 	Raft string `json:"raft"`
-	// PID is zero for a server that does not run.
+	// PID is zero if the server is not running.
 	PID int `json:"pid"`
-	// Args is the server's command line, the binary first.
+	// Args is the server's command line, starting with the binary.
 	Args []string `json:"args"`
 }
 
@@ -32,28 +32,31 @@ type Host struct {
 	Args []string `json:"args"`
 }
 
-// State says what a cluster consists of.
+// State describes a cluster's processes. It is stored in cluster.json.
 type State struct {
 	Servers []Server `json:"servers"`
 	Hosts   []Host   `json:"hosts"`
-	// Removed are the names of servers that are no part of the cluster any more. What they had is still in the directory.
+	// Removed lists the servers that were removed from the cluster. Their files are still in the
+	// directory.
 	Removed []string `json:"removed,omitempty"`
-	// Directory is where it was read from; in the file, where it was written.
+	// Directory is where the state was loaded from. In the file, it is where the state was saved.
 	Directory string `json:"directory"`
-	// Ephemeral clusters lose their directory when they stop.
+	// Ephemeral indicates that the directory is removed when the cluster stops.
 	Ephemeral bool `json:"ephemeral,omitempty"`
-	// Kinds are what the demo members host.
+	// Kinds lists the kinds that the demo members host.
 	Kinds []string `json:"kinds,omitempty"`
-	// Born tells the processes from later ones with the same numbers.
+	// Born maps each pid to its start time, so that a process that reuses the pid is never
+	// signaled.
 	Born map[int]string `json:"born,omitempty"`
 }
 
 const stateFile = "cluster.json"
 
-// DefaultDir is where a cluster is kept unless it is told otherwise: berth/dev below XDG_DATA_HOME or ~/.local/share.
+// DefaultDir returns the default directory of a cluster: berth/dev below XDG_DATA_HOME or
+// ~/.local/share.
 func DefaultDir() string { return filepath.Join(baseDir(), "dev") }
 
-// EphemeralDir is where a cluster is that is not to be kept.
+// EphemeralDir returns the default directory of an ephemeral cluster.
 func EphemeralDir() string { return filepath.Join(baseDir(), "ephemeral") }
 
 func baseDir() string {
@@ -68,14 +71,15 @@ func baseDir() string {
 	return filepath.Join(base, "berth")
 }
 
-// ErrNone: there is no cluster in the directory.
-var ErrNone = errors.New("there is no local cluster")
+// ErrNoCluster means that the directory contains no cluster.
+var ErrNoCluster = errors.New("no local cluster")
 
-// Load reads what a directory's cluster consists of. Processes that have ended have the number zero.
+// Load reads the state of the cluster in a directory. It sets the PID of each exited process to
+// zero.
 func Load(dir string) (*State, error) {
 	b, err := os.ReadFile(filepath.Join(dir, stateFile))
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("%w in %s", ErrNone, dir)
+		return nil, fmt.Errorf("%w in %s", ErrNoCluster, dir)
 	}
 	if err != nil {
 		return nil, err
@@ -88,9 +92,9 @@ func Load(dir string) (*State, error) {
 	if s.Directory, err = filepath.Abs(dir); err != nil {
 		return nil, err
 	}
-	own := s.living
+	own := s.livePID
 	if isCopy(written, s.Directory) {
-		own = func(int) int { return 0 } // they are the original's
+		own = func(int) int { return 0 } // the processes belong to the original
 	}
 	for i := range s.Servers {
 		s.Servers[i].PID = own(s.Servers[i].PID)
@@ -101,18 +105,19 @@ func Load(dir string) (*State, error) {
 	return s, nil
 }
 
-// hold waits until nobody else starts or stops the cluster of a directory, and keeps others from it until the function that it returns
-// is called. Where a file system has no such locks, nobody is kept.
-func hold(dir string) (release func()) {
+// lockDir takes an exclusive lock on a directory, which serializes starting and stopping its
+// cluster. It does nothing if the file system does not support flock.
+func lockDir(dir string) (release func()) {
 	d, err := os.Open(dir)
 	if err != nil {
-		return func() {} // what is done with the directory says so
+		return func() {} // the caller's next operation on the directory reports the error
 	}
 	_ = syscall.Flock(int(d.Fd()), syscall.LOCK_EX)
 	return func() { _ = d.Close() }
 }
 
-// isCopy says whether the cluster in dir was copied from where it was written, rather than moved: the original is still there.
+// isCopy reports whether the cluster in dir is a copy of the one saved in written. If the original
+// no longer exists, the cluster was moved instead.
 func isCopy(written, dir string) bool {
 	original, err := os.Stat(written)
 	if err != nil {
@@ -126,21 +131,21 @@ func isCopy(written, dir string) bool {
 	return err == nil
 }
 
-// living returns the number of a process that still runs, or zero.
-func (s *State) living(pid int) int {
-	if pid == 0 || !alive(pid) || s.Born[pid] != birth(pid) {
+// livePID returns pid if that process of the cluster is still running, and zero otherwise.
+func (s *State) livePID(pid int) int {
+	if pid == 0 || !alive(pid) || s.Born[pid] != startTime(pid) {
 		return 0
 	}
 	return pid
 }
 
-// Runs says whether any process of the cluster does.
-func (s *State) Runs() bool { return len(s.pids()) > 0 }
+// IsRunning reports whether any process of the cluster is running.
+func (s *State) IsRunning() bool { return len(s.pids()) > 0 }
 
-// Complete says whether every process of the cluster runs.
+// Complete reports whether all processes of the cluster are running.
 func (s *State) Complete() bool { return len(s.pids()) == len(s.Servers)+len(s.Hosts) }
 
-// pids are the processes that run, members first.
+// pids returns the running processes, members first.
 func (s *State) pids() []int {
 	var list []int
 	for _, h := range s.Hosts {
@@ -156,11 +161,11 @@ func (s *State) pids() []int {
 	return list
 }
 
-// save writes the state for others to read, in one step.
+// save writes cluster.json atomically.
 func (s *State) save() error {
 	s.Born = map[int]string{}
 	for _, pid := range s.pids() {
-		s.Born[pid] = birth(pid)
+		s.Born[pid] = startTime(pid)
 	}
 	b, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
@@ -168,15 +173,15 @@ func (s *State) save() error {
 	}
 	path := filepath.Join(s.Directory, stateFile)
 	if err := os.WriteFile(path+".new", append(b, '\n'), 0o600); err != nil {
-		_ = os.Remove(path + ".new") // on a full disk there is a part of it
+		_ = os.Remove(path + ".new") // a full disk leaves a partial file
 		return err
 	}
 	return os.Rename(path+".new", path)
 }
 
-// end has the processes that run end in order: SIGTERM to all of a kind, members before servers, and SIGKILL to those
-// that do not heed it.
-func (s *State) end(patience time.Duration) {
+// terminate stops the members and then the servers. Each group gets SIGTERM, and SIGKILL after the
+// timeout.
+func (s *State) terminate(timeout time.Duration) {
 	var hosts, servers []int
 	for _, h := range s.Hosts {
 		hosts = append(hosts, h.PID)
@@ -185,18 +190,18 @@ func (s *State) end(patience time.Duration) {
 		servers = append(servers, x.PID)
 	}
 	for _, pids := range [][]int{hosts, servers} {
-		s.endAll(pids, time.Now().Add(patience))
+		s.terminateAll(pids, time.Now().Add(timeout))
 	}
 }
 
-func (s *State) endAll(pids []int, deadline time.Time) {
+func (s *State) terminateAll(pids []int, deadline time.Time) {
 	for _, pid := range pids {
-		if s.living(pid) != 0 {
+		if s.livePID(pid) != 0 {
 			_ = syscall.Kill(pid, syscall.SIGTERM)
 		}
 	}
 	for _, pid := range pids {
-		for s.living(pid) != 0 {
+		for s.livePID(pid) != 0 {
 			if time.Now().After(deadline) {
 				_ = syscall.Kill(pid, syscall.SIGKILL)
 			}
@@ -205,7 +210,7 @@ func (s *State) endAll(pids []int, deadline time.Time) {
 	}
 }
 
-// Addresses are the gRPC addresses of a cluster's servers.
+// Addresses returns the gRPC addresses of the servers.
 func (s *State) Addresses() []string {
 	var list []string
 	for _, x := range s.Servers {
@@ -214,10 +219,10 @@ func (s *State) Addresses() []string {
 	return list
 }
 
-// Running is the cluster that runs in one of the places where clusters are kept by default; nil when there is none.
+// Running returns the running cluster in [DefaultDir] or [EphemeralDir], or nil if there is none.
 func Running() *State {
 	for _, dir := range []string{DefaultDir(), EphemeralDir()} {
-		if s, err := Load(dir); err == nil && s.Runs() {
+		if s, err := Load(dir); err == nil && s.IsRunning() {
 			return s
 		}
 	}

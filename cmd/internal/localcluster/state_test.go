@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// writeCluster puts a cluster of one server in a directory. Its process is the test's.
+// writeCluster saves a cluster with one server, whose pid is that of the test.
 func writeCluster(t *testing.T, dir string) {
 	t.Helper()
 	s := &State{Directory: dir, Servers: []Server{{Name: "s1", PID: os.Getpid()}}}
@@ -36,11 +36,11 @@ func TestLoad_CopyOfACluster_IsNotTheOriginal(t *testing.T) {
 	if err := os.CopyFS(backup, os.DirFS(original)); err != nil {
 		t.Fatal(err)
 	}
-	if s := load(t, original); !s.Runs() {
+	if s := load(t, original); !s.IsRunning() {
 		t.Error("the original does not run")
 	}
 	s := load(t, backup)
-	if s.Runs() {
+	if s.IsRunning() {
 		t.Error("the original's processes count as the copy's")
 	}
 	if err := s.remove(); err != nil {
@@ -78,8 +78,8 @@ func TestLoad_RenamedWhileItRuns_ProcessesAreItsOwn(t *testing.T) {
 	if err := os.Rename(before, after); err != nil {
 		t.Fatal(err)
 	}
-	if s := load(t, after); !s.Runs() {
-		t.Error("it does not run any more")
+	if s := load(t, after); !s.IsRunning() {
+		t.Error("it is no longer running")
 	}
 }
 
@@ -94,7 +94,7 @@ func TestRemove_DirectoryThatIsAPattern_LeavesNothing(t *testing.T) {
 	}
 }
 
-// `berth dev --ephemeral` and the `berth dev stop` that ends it both remove what there is.
+// `berth dev --ephemeral` and the `berth dev stop` that stops it both remove the files.
 func TestRemove_SomebodyElseHasRemovedIt_IsDone(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "ephemeral")
 	writeCluster(t, dir)

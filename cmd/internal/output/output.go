@@ -1,8 +1,9 @@
-// Package output prints what a command found: a table for people, or JSON for programs.
+// Package output prints a command's result as a table or as JSON.
 //
-// Standard output has the answer and nothing else. A table has columns without borders under a header in capitals, so that
-// grep and awk can read it. json is one indented document, the API's own message; jsonl is one object on each line. In JSON,
-// 64-bit numbers are strings, as everywhere in the API, and a field that is not set is left out.
+// Standard output carries only the result. A table has no borders and an upper-case header, so that
+// grep and awk can read it. The json format is one indented document, the API's own message. The
+// jsonl format is one object per line. As in the API, 64-bit integers are JSON strings and unset
+// fields are omitted.
 package output
 
 import (
@@ -19,42 +20,42 @@ import (
 	"github.com/berth/berth/internal/safetext"
 )
 
-// Format is how an answer is printed. It is a pflag.Value.
+// Format is an output format. It implements pflag.Value.
 type Format string
 
-// The formats.
+// Output formats.
 const (
 	Table Format = "table"
 	JSON  Format = "json"
 	JSONL Format = "jsonl"
 )
 
-// Formats are all formats.
+// Formats returns the names of all formats.
 func Formats() []string { return []string{string(Table), string(JSON), string(JSONL)} }
 
-// String is the format's name.
+// String returns the format's name.
 func (f *Format) String() string { return string(*f) }
 
-// Set takes a format by its name.
+// Set parses the name of a format.
 func (f *Format) Set(s string) error {
 	switch Format(s) {
 	case Table, JSON, JSONL:
 		*f = Format(s)
 		return nil
 	}
-	return fmt.Errorf("there are %s", strings.Join(Formats(), ", "))
+	return fmt.Errorf("must be one of %s", strings.Join(Formats(), ", "))
 }
 
-// Type is what help calls a format.
+// Type returns the type name that the help shows.
 func (f *Format) Type() string { return "format" }
 
-// Printer prints in one format.
+// Printer prints results in one format.
 type Printer struct {
 	Format Format
 	Out    io.Writer
 }
 
-// Print prints a message, or in the format Table what table makes of it.
+// Print prints message as JSON or, if the format is Table, the rows that table adds.
 func (p *Printer) Print(message any, table func(*Rows)) error {
 	if p.Format == Table {
 		return p.Table(table)
@@ -62,7 +63,7 @@ func (p *Printer) Print(message any, table func(*Rows)) error {
 	return p.document(message)
 }
 
-// List prints a message that is a list: in the format JSONL each of its items, a line each.
+// List is like [Printer.Print], but prints one line per item if the format is JSONL.
 func List[T any](p *Printer, message any, items []T, table func(*Rows)) error {
 	if p.Format != JSONL {
 		return p.Print(message, table)
@@ -75,7 +76,7 @@ func List[T any](p *Printer, message any, items []T, table func(*Rows)) error {
 	return nil
 }
 
-// Table prints rows, whatever the format.
+// Table prints the rows that fill adds, regardless of the format.
 func (p *Printer) Table(fill func(*Rows)) error {
 	w := tabwriter.NewWriter(p.Out, 0, 8, 2, ' ', 0)
 	fill(&Rows{w: w})
@@ -91,8 +92,8 @@ func (p *Printer) document(message any) error {
 	return err
 }
 
-// Marshal gives the JSON of a message: of a proto.Message the one that protobuf defines for it, of any other value
-// that of encoding/json.
+// Marshal returns the JSON encoding of message. It uses protojson for a proto.Message and
+// encoding/json for any other value.
 func Marshal(message any, indent bool) ([]byte, error) {
 	var b []byte
 	var err error
@@ -105,7 +106,7 @@ func Marshal(message any, indent bool) ([]byte, error) {
 		return nil, fmt.Errorf("print %T: %w", message, err)
 	}
 	var out bytes.Buffer
-	// protojson varies its spaces on purpose; these are always the same.
+	// protojson deliberately varies its whitespace, so normalize it.
 	if indent {
 		err = json.Indent(&out, b, "", "  ")
 	} else {
@@ -114,10 +115,10 @@ func Marshal(message any, indent bool) ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// Rows are the lines of a table.
+// Rows collects the lines of a table.
 type Rows struct{ w io.Writer }
 
-// Row adds a line. An empty cell is printed as "-", so that every line has as many words as columns.
+// Row adds a row. An empty cell is printed as "-", so that awk sees a field for each column.
 func (r *Rows) Row(cells ...any) {
 	for i, c := range cells {
 		s := fmt.Sprint(c)
@@ -132,7 +133,7 @@ func (r *Rows) Row(cells ...any) {
 	_, _ = io.WriteString(r.w, "\n")
 }
 
-// Line adds a line that is no part of the columns.
+// Line adds a line of text that is not split into columns.
 func (r *Rows) Line(format string, args ...any) {
 	_, _ = io.WriteString(r.w, safetext.Line(fmt.Sprintf(format, args...))+"\n")
 }

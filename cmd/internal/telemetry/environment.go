@@ -26,7 +26,7 @@ type export struct {
 // in any letter case, and it ignores a value that it does not support, with a warning.
 type settings struct {
 	endpoint string       // Config.Endpoint
-	say      func(string) // Config.Say
+	log      func(string) // Config.Warn
 	warnings []string
 }
 
@@ -55,7 +55,7 @@ func (s *settings) signal(name string) export {
 	e := export{endpoint: s.endpoint}
 	if e.endpoint == "" {
 		var variable string
-		variable, e.endpoint = first(variables("ENDPOINT")...)
+		variable, e.endpoint = firstSet(variables("ENDPOINT")...)
 		if err := CheckEndpoint(e.endpoint); err != nil {
 			// A fallback would send the data to a collector that the operator did not choose.
 			s.warn("%s are not sent: invalid %s %v", strings.ToLower(name), variable, err)
@@ -90,13 +90,13 @@ func (s *settings) batchOptions() []sdktrace.BatchSpanProcessorOption {
 }
 
 // integer returns the value of a variable, or fallback if it is unset or out of range.
-func (s *settings) integer(variable string, least, most, fallback int) int {
-	_, value := first(variable)
-	if n, err := strconv.Atoi(value); err == nil && least <= n && n <= most {
+func (s *settings) integer(variable string, low, high, fallback int) int {
+	_, value := firstSet(variable)
+	if n, err := strconv.Atoi(value); err == nil && low <= n && n <= high {
 		return n
 	}
 	if value != "" {
-		s.warn("ignoring %.80q in %s: must be an integer from %d to %d", value, variable, least, most)
+		s.warn("ignoring %.80q in %s: must be an integer from %d to %d", value, variable, low, high)
 	}
 	return fallback
 }
@@ -134,12 +134,12 @@ func (s *settings) match(variable, value string, supported []string) string {
 func (s *settings) warn(format string, args ...any) {
 	if text := fmt.Sprintf(format, args...); !slices.Contains(s.warnings, text) {
 		s.warnings = append(s.warnings, text)
-		s.say(text)
+		s.log(text)
 	}
 }
 
-// first is the first of the variables that is set to something.
-func first(names ...string) (name, value string) {
+// firstSet returns the first of the variables that is not blank.
+func firstSet(names ...string) (name, value string) {
 	for _, name := range names {
 		if v := strings.TrimSpace(os.Getenv(name)); v != "" {
 			return name, v
@@ -148,14 +148,14 @@ func first(names ...string) (name, value string) {
 	return "", ""
 }
 
-// CheckEndpoint validates an endpoint; the empty one is none. Only https:// has a default port, 443.
+// CheckEndpoint validates an endpoint, which may be empty. Only https:// has a default port, 443.
 func CheckEndpoint(s string) error {
 	if s == "" {
 		return nil
 	}
 	u, err := url.Parse(s)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.Port() == "" && u.Scheme == "http" {
-		return fmt.Errorf("%.80q: want http://HOST:PORT of a collector's OTLP over gRPC, or https://HOST:PORT with encryption", s)
+		return fmt.Errorf("%.80q: must be the collector's OTLP gRPC address, http://HOST:PORT or https://HOST:PORT", s)
 	}
 	return nil
 }

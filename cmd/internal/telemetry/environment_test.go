@@ -51,7 +51,7 @@ func TestSettings(t *testing.T) {
 	} {
 		t.Run(tt.env, func(t *testing.T) {
 			setVariables(t, tt.env)
-			s := settings{endpoint: tt.flag, say: func(string) {}}
+			s := settings{endpoint: tt.flag, log: func(string) {}}
 			if traces, metrics := s.exports(); traces != tt.traces || metrics != tt.metrics {
 				t.Errorf("%+v and %+v, want %+v and %+v", traces, metrics, tt.traces, tt.metrics)
 			}
@@ -95,7 +95,7 @@ func TestStart_InvalidVariables(t *testing.T) {
 		t.Run(env, func(t *testing.T) {
 			setVariables(t, env)
 			var log said
-			s, err := Start(Config{Endpoint: silent(t), Say: log.say})
+			s, err := Start(Config{Endpoint: silent(t), Warn: log.say})
 			if s == nil || err != nil {
 				t.Fatal(s, err)
 			}
@@ -115,7 +115,7 @@ func TestStart_HTTPSOverridesInsecure(t *testing.T) {
 	defer func() { _ = l.Close() }()
 	setVariables(t, "METRICS_EXPORTER=none BSP_SCHEDULE_DELAY=1 EXPORTER_OTLP_INSECURE=true "+
 		"EXPORTER_OTLP_ENDPOINT=https://"+l.Addr().String())
-	s, err := Start(Config{Say: func(string) {}})
+	s, err := Start(Config{Warn: func(string) {}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,26 +8,27 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 )
 
-// spanExporter tells what becomes of spans. An error ends here: the library would only say it again.
+// spanExporter logs export errors with a rate limit. It does not return them, because the SDK would
+// log them again.
 type spanExporter struct {
 	sdktrace.SpanExporter
-	teller *teller
+	errors *exportErrorLogger
 }
 
-// ExportSpans sends spans.
+// ExportSpans implements [sdktrace.SpanExporter].
 func (e *spanExporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
-	e.teller.result(e.SpanExporter.ExportSpans(ctx, spans))
+	e.errors.record(e.SpanExporter.ExportSpans(ctx, spans))
 	return nil
 }
 
-// metricExporter tells what becomes of metrics. An error ends here.
+// metricExporter is like spanExporter, for metrics.
 type metricExporter struct {
 	sdkmetric.Exporter
-	teller *teller
+	errors *exportErrorLogger
 }
 
-// Export sends metrics.
+// Export implements [sdkmetric.Exporter].
 func (e *metricExporter) Export(ctx context.Context, m *metricdata.ResourceMetrics) error {
-	e.teller.result(e.Exporter.Export(ctx, m))
+	e.errors.record(e.Exporter.Export(ctx, m))
 	return nil
 }

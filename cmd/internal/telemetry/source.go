@@ -7,15 +7,16 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// source is what is measured at the moment: a server that is opened again has other metrics. The zero value has none.
-type source struct {
+// metricSource is a replaceable gatherer, because a reopened server has a new registry. The zero
+// value gathers nothing.
+type metricSource struct {
 	from atomic.Pointer[prometheus.Gatherer]
 }
 
-func (s *source) set(g prometheus.Gatherer) { s.from.Store(&g) }
+func (s *metricSource) set(g prometheus.Gatherer) { s.from.Store(&g) }
 
 // Gather implements prometheus.Gatherer.
-func (s *source) Gather() ([]*dto.MetricFamily, error) {
+func (s *metricSource) Gather() ([]*dto.MetricFamily, error) {
 	g := s.from.Load()
 	if g == nil {
 		return nil, nil

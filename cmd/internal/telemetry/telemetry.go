@@ -19,56 +19,58 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// Config says what a process is called, and where its telemetry goes.
+// Config identifies a process and its collector.
 type Config struct {
-	// Endpoint is where the collector is, http://HOST:PORT or https://HOST:PORT. It beats the environment's; empty leaves it to
-	// that.
+	// Endpoint is the collector's address, http://HOST:PORT or https://HOST:PORT. If set, it
+	// overrides the environment.
 	Endpoint string
-	// Service and Instance are what kind of process it is and which one; Version is that of its binary.
+	// Service, Instance and Version are the resource attributes service.name, service.instance.id
+	// and service.version.
 	Service, Instance, Version string
-	// Say gets what people should know: sentences, not often.
-	Say func(text string)
+	// Warn receives occasional warnings for the operator.
+	Warn func(text string)
 }
 
 const (
 	// closeTimeout bounds how long Close waits for the collector.
 	closeTimeout = 3 * time.Second
-	// What a collector does not take for so long, the tries again included, is given up. Not longer: what comes meanwhile
-	// waits in the queue.
-	retryFirst, retryMost, retryEnd = time.Second, 5 * time.Second, 10 * time.Second
+	// An export is retried with backoff and dropped after retryTimeout. The timeout is short
+	// because new data accumulates in the queue in the meantime.
+	retryIntervalMin, retryIntervalMax, retryTimeout = time.Second, 5 * time.Second, 10 * time.Second
 )
 
-// Telemetry is what a process sends. The nil one sends nothing.
+// Telemetry exports a process's traces and metrics. A nil *Telemetry exports nothing.
 type Telemetry struct {
-	traces  *sdktrace.TracerProvider // nil: none
-	metrics *sdkmetric.MeterProvider // nil: none
-	source  source
-	teller  *teller // of what is left at the end
+	traces  *sdktrace.TracerProvider // nil if disabled
+	metrics *sdkmetric.MeterProvider // nil if disabled
+	source  metricSource
+	errors  *exportErrorLogger // for the final flush
 }
 
-// Start makes what Config and environment ask for, and returns nil when that is nothing. It does not wait for the collector.
-// An invalid Endpoint is an error. An invalid environment variable only causes a warning.
+// Start starts the exporters that c and the environment enable, and returns nil if there are none.
+// It does not wait for the collector. An invalid Endpoint is an error. An invalid environment
+// variable only causes a warning.
 func Start(c Config) (*Telemetry, error) {
 	if err := CheckEndpoint(c.Endpoint); err != nil {
 		return nil, err
 	}
-	env := settings{endpoint: c.Endpoint, say: c.Say}
+	env := settings{endpoint: c.Endpoint, log: c.Warn}
 	traces, metrics := env.exports()
 	if !traces.on && !metrics.on {
 		return nil, nil
 	}
 	// The SDK reads the other variables. Report each of its warnings now, and throttle later ones.
-	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { c.Say("telemetry: " + err.Error()) }))
-	defer otel.SetErrorHandler(newTeller("telemetry", c.Say))
-	otel.SetLogger(funcr.New(func(_, text string) { c.Say("telemetry: " + text) }, funcr.Options{Verbosity: 1})) // errors and warnings
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { c.Warn("telemetry: " + err.Error()) }))
+	defer otel.SetErrorHandler(newExportErrorLogger("telemetry", c.Warn))
+	otel.SetLogger(funcr.New(func(_, text string) { c.Warn("telemetry: " + text) }, funcr.Options{Verbosity: 1})) // errors and warnings
 	ctx := context.Background()
 	r, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithAttributes(
 		attribute.String("service.name", c.Service), attribute.String("service.instance.id", c.Instance), attribute.String("service.version", c.Version),
 	), resource.WithFromEnv())
 	if err != nil { // r has the valid attributes.
-		c.Say("ignoring a part of OTEL_RESOURCE_ATTRIBUTES: " + err.Error())
+		c.Warn("ignoring a part of OTEL_RESOURCE_ATTRIBUTES: " + err.Error())
 	}
-	t := &Telemetry{teller: newTeller("the collector has not taken what was left", c.Say)}
+	t := &Telemetry{errors: newExportErrorLogger("cannot flush telemetry to the collector", c.Warn)}
 	if traces.on {
 		e, err := c.spanExporter(ctx, traces)
 		if err != nil {
@@ -88,7 +90,7 @@ func Start(c Config) (*Telemetry, error) {
 }
 
 func (c *Config) spanExporter(ctx context.Context, to export) (sdktrace.SpanExporter, error) {
-	options := []otlptracegrpc.Option{otlptracegrpc.WithRetry(otlptracegrpc.RetryConfig{Enabled: true, InitialInterval: retryFirst, MaxInterval: retryMost, MaxElapsedTime: retryEnd})}
+	options := []otlptracegrpc.Option{otlptracegrpc.WithRetry(otlptracegrpc.RetryConfig{Enabled: true, InitialInterval: retryIntervalMin, MaxInterval: retryIntervalMax, MaxElapsedTime: retryTimeout})}
 	if to.endpoint != "" { // Also from the environment, where OTEL_EXPORTER_OTLP_INSECURE would override https://.
 		options = append(options, otlptracegrpc.WithEndpointURL(to.endpoint))
 	}
@@ -99,11 +101,11 @@ func (c *Config) spanExporter(ctx context.Context, to export) (sdktrace.SpanExpo
 	if err != nil {
 		return nil, err
 	}
-	return &spanExporter{e, newTeller("the collector does not take traces, which are dropped", c.Say)}, nil
+	return &spanExporter{e, newExportErrorLogger("cannot export traces to the collector", c.Warn)}, nil
 }
 
 func (c *Config) metricExporter(ctx context.Context, to export) (sdkmetric.Exporter, error) {
-	options := []otlpmetricgrpc.Option{otlpmetricgrpc.WithRetry(otlpmetricgrpc.RetryConfig{Enabled: true, InitialInterval: retryFirst, MaxInterval: retryMost, MaxElapsedTime: retryEnd})}
+	options := []otlpmetricgrpc.Option{otlpmetricgrpc.WithRetry(otlpmetricgrpc.RetryConfig{Enabled: true, InitialInterval: retryIntervalMin, MaxInterval: retryIntervalMax, MaxElapsedTime: retryTimeout})}
 	if to.endpoint != "" {
 		options = append(options, otlpmetricgrpc.WithEndpointURL(to.endpoint))
 	}
@@ -114,10 +116,10 @@ func (c *Config) metricExporter(ctx context.Context, to export) (sdkmetric.Expor
 	if err != nil {
 		return nil, err
 	}
-	return &metricExporter{e, newTeller("the collector does not take metrics", c.Say)}, nil
+	return &metricExporter{e, newExportErrorLogger("cannot export metrics to the collector", c.Warn)}, nil
 }
 
-// TracerProvider is where spans go; nil when they go nowhere.
+// TracerProvider returns the tracer provider, or nil if traces are not exported.
 func (t *Telemetry) TracerProvider() trace.TracerProvider {
 	if t == nil || t.traces == nil {
 		return nil
@@ -125,24 +127,26 @@ func (t *Telemetry) TracerProvider() trace.TracerProvider {
 	return t.traces
 }
 
-// Measure has the metrics of g sent from now on, in the place of those before.
+// Measure exports the metrics of g from now on, instead of those of any previous gatherer.
 func (t *Telemetry) Measure(g prometheus.Gatherer) {
 	if t != nil {
 		t.source.set(g)
 	}
 }
 
-// Close sends what is left, for a few seconds at most, and ends. It is called once.
+// Close flushes the remaining data, for a few seconds at most, and stops the exporters. Call it
+// once.
 func (t *Telemetry) Close() {
 	if t == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
-	t.teller.result(t.stop(ctx))
+	t.errors.record(t.stop(ctx))
 }
 
-// stop ends both parts at once, and waits while ctx lasts: neither waits for the other.
+// stop shuts down both providers concurrently, so that a stalled one does not use up the other's
+// time.
 func (t *Telemetry) stop(ctx context.Context) error {
 	var tasks sync.WaitGroup
 	var errs [2]error

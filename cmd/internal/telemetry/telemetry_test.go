@@ -17,7 +17,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// said collects what people are told.
+// said collects warnings.
 type said struct {
 	mu   sync.Mutex
 	list []string
@@ -35,7 +35,7 @@ func (s *said) all() []string {
 	return append([]string(nil), s.list...)
 }
 
-// silent is a collector that takes every connection and never says anything.
+// silent starts a collector that accepts connections but never responds.
 func silent(t *testing.T) (endpoint string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -55,7 +55,7 @@ func silent(t *testing.T) (endpoint string) {
 	return "http://" + l.Addr().String()
 }
 
-// environment has no variables of OpenTelemetry but the given ones.
+// environment clears the OpenTelemetry variables and sets the given ones.
 func environment(t *testing.T, pairs ...string) {
 	t.Helper()
 	for _, name := range []string{"SDK_DISABLED", "TRACES_EXPORTER", "METRICS_EXPORTER", "EXPORTER_OTLP_ENDPOINT", "EXPORTER_OTLP_TRACES_ENDPOINT",
@@ -67,7 +67,7 @@ func environment(t *testing.T, pairs ...string) {
 	}
 }
 
-// What is not asked for does nothing.
+// Without a collector, telemetry is a no-op.
 func TestStart_Nothing_IsNil(t *testing.T) {
 	environment(t)
 	s, err := Start(Config{})
@@ -81,13 +81,14 @@ func TestStart_Nothing_IsNil(t *testing.T) {
 	s.Close()
 }
 
-// The environment says what is sampled, and what the process is called. Who has sampled already decides.
+// The environment sets the sampler and the service name. A parent span's sampling decision takes
+// precedence.
 func TestTelemetry_Environment_Counts(t *testing.T) {
 	environment(t, "METRICS_EXPORTER", "none", "TRACES_SAMPLER", "parentbased_traceidratio")
 	t.Setenv("OTEL_TRACES_SAMPLER_ARG", "0")
 	t.Setenv("OTEL_SERVICE_NAME", "shop")
 	t.Setenv("OTEL_RESOURCE_ATTRIBUTES", "zone=a")
-	s, err := Start(Config{Endpoint: silent(t), Service: "berth", Instance: "s1", Version: "v1", Say: func(string) {}})
+	s, err := Start(Config{Endpoint: silent(t), Service: "berth", Instance: "s1", Version: "v1", Warn: func(string) {}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,12 +110,12 @@ func TestTelemetry_Environment_Counts(t *testing.T) {
 	}
 }
 
-// Who makes spans does not wait for a collector that does not answer, however many there are; and the end waits for so long.
+// Creating spans never blocks on an unresponsive collector, and Close waits only until its timeout.
 func TestTelemetry_CollectorNeverAnswers_NobodyWaits(t *testing.T) {
 	environment(t)
 	t.Setenv("OTEL_METRIC_EXPORT_INTERVAL", "100")
 	var told said
-	s, err := Start(Config{Endpoint: silent(t), Service: "test", Say: told.say})
+	s, err := Start(Config{Endpoint: silent(t), Service: "test", Warn: told.say})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,15 +124,15 @@ func TestTelemetry_CollectorNeverAnswers_NobodyWaits(t *testing.T) {
 	made := make(chan struct{})
 	go func() {
 		defer close(made)
-		for range 50_000 { // the queue takes 2,048
+		for range 50_000 { // the queue holds 2,048
 			_, span := tracer.Start(context.Background(), "span")
 			span.End()
 		}
 	}()
 	select {
 	case <-made:
-	case <-time.After(retryEnd / 2):
-		t.Fatalf("50,000 spans take over %v", retryEnd/2)
+	case <-time.After(retryTimeout / 2):
+		t.Fatalf("50,000 spans take over %v", retryTimeout/2)
 	}
 	begin := time.Now()
 	s.Close()
@@ -143,36 +144,36 @@ func TestTelemetry_CollectorNeverAnswers_NobodyWaits(t *testing.T) {
 	}
 }
 
-// The same trouble is said at once, then once in a while, and so is its end.
+// A failure is logged immediately and then at a limited rate, and so is the recovery.
 func TestTeller_SaysOnceInAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var told said
-		x := newTeller("the collector does not answer", told.say)
+		x := newExportErrorLogger("the collector does not answer", told.say)
 		want := func(what string, n int) {
 			t.Helper()
 			if list := told.all(); len(list) != n || n > 0 && !strings.Contains(list[n-1], what) {
 				t.Fatalf("told %q, want %d, the last with %q", list, n, what)
 			}
 		}
-		x.result(nil)
+		x.record(nil)
 		want("", 0)
-		x.result(errors.New("first"))
+		x.record(errors.New("first"))
 		want("first", 1)
 		for range 100 {
-			x.result(errors.New("again"))
+			x.record(errors.New("again"))
 		}
 		want("first", 1)
-		time.Sleep(sayEvery)
-		x.result(errors.New("later"))
-		want("later (101 times", 2)
-		x.result(nil)
-		want("that is over", 3)
-		for range 100 { // it comes and goes
-			x.result(errors.New("again"))
-			x.result(nil)
+		time.Sleep(logInterval)
+		x.record(errors.New("later"))
+		want("later (101 failures", 2)
+		x.record(nil)
+		want("recovered", 3)
+		for range 100 { // a flapping collector
+			x.record(errors.New("again"))
+			x.record(nil)
 		}
-		want("that is over", 3)
-		time.Sleep(sayEvery)
+		want("recovered", 3)
+		time.Sleep(logInterval)
 		x.Handle(errors.New("later"))
 		want("later", 4)
 	})

@@ -1,0 +1,181 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"crypto/rand"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+// pipe returns a pipe that is closed when the test ends.
+func pipe(t *testing.T) (r, w *os.File) {
+	t.Helper()
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _, _ = r.Close(), w.Close() })
+	return r, w
+}
+
+// lending is a lender that renews sessions and counts the closed ones.
+type lending struct {
+	deaf
+	closed atomic.Int32
+}
+
+func (*lending) KeepSession(context.Context, *apiv1.KeepSessionRequest) (*apiv1.KeepSessionResponse, error) {
+	return &apiv1.KeepSessionResponse{Ttl: durationpb.New(time.Minute)}, nil
+}
+
+func (l *lending) CloseSession(context.Context, *apiv1.CloseSessionRequest) (*apiv1.CloseSessionResponse, error) {
+	l.closed.Add(1)
+	return &apiv1.CloseSessionResponse{}, nil
+}
+
+// Ctrl-C also reaches the command, so berth lets the command handle it.
+func TestLockRun_InterruptedAtATerminal_CommandCleansUp(t *testing.T) {
+	for signal, key := range map[string]string{"INT": "\x03", "QUIT": "\x1c"} {
+		t.Run(signal, func(t *testing.T) { testInterruptKey(t, signal, key) })
+	}
+}
+
+func testInterruptKey(t *testing.T, signal, key string) {
+	keyboard, terminal := openTerminal(t)
+	c := exec.Command(executable, "lock", "run", "nightly", "--server", serveLocks(t, &lending{}), "--", "sh", "-c",
+		`ulimit -c 0; trap "sleep 0.2; echo cleaned; exit 3" `+signal+`; echo ready; while :; do sleep 0.01; done`)
+	c.Stdin, c.Stdout, c.Stderr = terminal, terminal, terminal
+	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	if err := c.Start(); err != nil {
+		t.Fatal(err)
+	}
+	_ = terminal.Close()
+	var said []string
+	for lines := bufio.NewScanner(keyboard); lines.Scan(); { // until all processes have closed the terminal
+		said = append(said, strings.TrimSpace(lines.Text()))
+		if said[len(said)-1] == "ready" {
+			if _, err := keyboard.WriteString(key); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	_ = c.Wait()
+	if all := strings.Join(said, "\n"); !strings.Contains(all, "cleaned\n") || c.ProcessState.ExitCode() != 3 {
+		t.Errorf("exit status %d, and it said:\n%s", c.ProcessState.ExitCode(), all)
+	}
+}
+
+// giving is a lending server that records the marked processes when a session is closed.
+type giving struct {
+	lending
+	mark  string
+	still chan []int
+}
+
+func (g *giving) CloseSession(ctx context.Context, req *apiv1.CloseSessionRequest) (*apiv1.CloseSessionResponse, error) {
+	g.still <- marked(g.mark)
+	return g.lending.CloseSession(ctx, req)
+}
+
+// Closing the terminal stops the whole job before the lock is released. A process that received the
+// hangup first gets time to exit by itself.
+func TestLockRun_TerminalIsClosed_NothingOfTheJobIsLeft(t *testing.T) {
+	heard := make(chan os.Signal, 1)
+	signal.Notify(heard, syscall.SIGHUP) // so that berth does not inherit an ignored SIGHUP under nohup
+	defer signal.Stop(heard)
+	const run = ` lock run nightly --timeout 5s -- sh -c 'trap "sleep 0.3; echo >cleaned; exit" SIGNAL; setsid sh -c "echo ready; exec sleep 1007" & while :; do sleep 0.01; done'`
+	skipWithoutSetsid(t, run)
+	for name, script := range map[string]string{
+		"it is a shell's": `"$BERTH"` + strings.Replace(run, "SIGNAL", "HUP", 1) + "; exit",
+		"it is berth's":   `exec "$BERTH"` + strings.Replace(run, "SIGNAL", "TERM", 1),
+	} {
+		t.Run(name, func(t *testing.T) {
+			keyboard, terminal := openTerminal(t)
+			server := &giving{mark: "BERTH_TEST=" + rand.Text(), still: make(chan []int, 1)}
+			c := exec.Command("sh", "-c", script)
+			c.Dir, c.Env = t.TempDir(), append(os.Environ(), server.mark, "BERTH="+executable, "BERTH_SERVER="+serveLocks(t, server))
+			c.Stdin, c.Stdout, c.Stderr = terminal, terminal, terminal
+			c.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+			if err := c.Start(); err != nil {
+				t.Fatal(err)
+			}
+			_ = terminal.Close()
+			defer func() {
+				for _, pid := range marked(server.mark) {
+					_ = syscall.Kill(pid, syscall.SIGKILL)
+				}
+				_ = c.Wait()
+			}()
+			for lines := bufio.NewScanner(keyboard); lines.Scan() && strings.TrimSpace(lines.Text()) != "ready"; {
+			}
+			_ = keyboard.Close()
+			for over := time.After(scriptPatience); ; {
+				select {
+				case still := <-server.still:
+					if len(still) != 1 { // berth itself
+						t.Errorf("lock released while still running: %v", still)
+					}
+					if _, err := os.Stat(filepath.Join(c.Dir, "cleaned")); err != nil {
+						t.Errorf("the command did not end by itself: %v", err)
+					}
+					return
+				case <-time.After(10 * time.Millisecond):
+					// SIGHUP can arrive twice: from the shell, and from the kernel when the shell
+					// exits
+					_ = c.Process.Signal(syscall.SIGHUP)
+				case <-over:
+					t.Fatalf("lock not released; still running: %v", marked(server.mark))
+				}
+			}
+		})
+	}
+}
+
+// Under nohup, a job outlives its terminal.
+func TestLockRun_UnderNohup_GoesOn(t *testing.T) {
+	c := exec.Command("sh", "-c", `trap "" HUP; exec "$0" lock run nightly -- sh -c "echo ready; read x; exit 7"`, executable)
+	c.Env = append(os.Environ(), "BERTH_SERVER="+serveLocks(t, &lending{}))
+	begun, out := pipe(t)
+	in, tell := pipe(t)
+	c.Stdin, c.Stdout = in, out
+	if err := c.Start(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := begun.Read(make([]byte, 1)); err != nil {
+		t.Error(err)
+	}
+	if err := c.Process.Signal(syscall.SIGHUP); err != nil {
+		t.Error(err)
+	}
+	time.Sleep(50 * time.Millisecond)
+	_ = tell.Close()
+	if _ = c.Wait(); c.ProcessState.ExitCode() != 7 {
+		t.Errorf("it ended: %v", c.ProcessState)
+	}
+}
+
+// marked returns the processes that have an entry in their environment.
+func marked(entry string) (pids []int) {
+	entries, _ := os.ReadDir("/proc")
+	for _, e := range entries {
+		environ, _ := os.ReadFile("/proc/" + e.Name() + "/environ") // fails if the process has exited
+		if pid, err := strconv.Atoi(e.Name()); err == nil && slices.Contains(strings.Split(string(environ), "\x00"), entry) {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
+}

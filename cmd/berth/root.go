@@ -1,0 +1,65 @@
+package main
+
+import (
+	"context"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/berth/berth/cmd/internal/admincmd"
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/clientcmd"
+	"github.com/berth/berth/cmd/internal/faultcmd"
+	"github.com/berth/berth/cmd/internal/servecmd"
+)
+
+// run executes one command line and returns its exit status.
+func run(ctx context.Context, a *cli.App, args []string) int {
+	return a.Execute(ctx, newRoot(a), args)
+}
+
+// newRoot returns the command tree.
+func newRoot(a *cli.App) *cobra.Command {
+	root := a.NewRoot(slices.Concat(
+		inGroup("identities",
+			clientcmd.Place(a), clientcmd.Lookup(a), clientcmd.Move(a), clientcmd.Remove(a),
+			clientcmd.List(a), clientcmd.Watch(a), clientcmd.Lock(a),
+			admincmd.Block(a), admincmd.Unblock(a)),
+		inGroup("cluster",
+			admincmd.Status(a), admincmd.Member(a), admincmd.Kind(a), admincmd.Plan(a),
+			admincmd.Rebalance(a), admincmd.Server(a), admincmd.Snapshot(a), admincmd.Bench(a),
+			admincmd.Explain(a)),
+		inGroup("running",
+			servecmd.Dev(a), servecmd.Demo(a), servecmd.Serve(a), servecmd.Host(a),
+			admincmd.Certs(a), admincmd.Version(a), faultcmd.Fault(a), faultcmd.Check(a)),
+	)...)
+	root.AddGroup(
+		&cobra.Group{ID: "identities", Title: "Identities:"},
+		&cobra.Group{ID: "cluster", Title: "Cluster:"},
+		&cobra.Group{ID: "running", Title: "Running berth:"},
+	)
+	root.Short, root.Long = "Exactly one owner for each identity", rootHelp
+	return root
+}
+
+// inGroup assigns commands to a section of the help, and returns them.
+func inGroup(id string, commands ...*cobra.Command) []*cobra.Command {
+	for _, c := range commands {
+		c.GroupID = id
+	}
+	return commands
+}
+
+const rootHelp = `berth decides which process runs which virtual actor: a small Raft group maps identities (kind/key)
+to members.
+
+Get started:  berth dev        run three servers and three demo members on this machine
+              berth place cart/42
+              berth lookup cart/42
+
+Every flag can be set in the environment: --data-dir is BERTH_DATA_DIR. The command line overrides
+the environment. Durations take the units ms, s, m, h, d and w. Lists are separated by commas.
+
+Exit status: 0 success, 1 other error, 2 usage error, 3 not found, 4 cluster unavailable,
+5 conflict or ownership lost, 6 not settled yet, 7 not allowed, 8 check failed, 9 outcome unknown,
+130 interrupted.`

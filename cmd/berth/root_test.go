@@ -1,0 +1,49 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/berth/berth/cmd/internal/cli"
+)
+
+// TestCommandTree checks the conventions that every command follows.
+func TestCommandTree(t *testing.T) {
+	root := newRoot(&cli.App{})
+	var walk func(c *cobra.Command)
+	n := 0
+	walk = func(c *cobra.Command) {
+		n++
+		name := c.CommandPath()
+		if c.Short == "" || strings.HasSuffix(c.Short, ".") {
+			t.Errorf("%s: its short help is %q", name, c.Short)
+		}
+		if !c.Runnable() && c != root {
+			t.Errorf("%s: it does nothing", name)
+		}
+		c.InheritedFlags() // merges the root's flags
+		if f := c.Flag("output"); f == nil || f.Shorthand != "o" {
+			t.Errorf("%s: it has no -o", name)
+		}
+		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			if f.Usage == "" && !f.Hidden {
+				t.Errorf("%s: --%s says nothing", name, f.Name)
+			}
+		})
+		for _, line := range strings.Split(c.Example, "\n") {
+			if f := strings.Fields(line); len(f) > 1 && f[0] == "berth" && !strings.HasPrefix(strings.Join(f, " ")+" ", name+" ") {
+				t.Errorf("%s: its example uses another command: %s", name, line)
+			}
+		}
+		for _, sub := range c.Commands() {
+			walk(sub)
+		}
+	}
+	walk(root)
+	if n < 20 {
+		t.Errorf("the tree has %d commands: it was not walked", n)
+	}
+}

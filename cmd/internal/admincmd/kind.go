@@ -1,0 +1,97 @@
+package admincmd
+
+import (
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+)
+
+// kindCmd implements the subcommands of berth kind.
+type kindCmd struct {
+	*cli.App
+}
+
+// Kind returns the command berth kind.
+func Kind(a *cli.App) *cobra.Command {
+	cmd := &kindCmd{App: a}
+	list := cli.NewCommand("list", "List kinds and their placement settings", cobra.NoArgs, func(ctx context.Context, _ []string) error {
+		return a.WithClient(func(c *lookupclient.Client) error { return cmd.listKinds(ctx, c) })
+	})
+	var req apiv1.SetKindRequest
+	var flags kindFlags
+	set := cli.NewCommand("set NAME", "Change the placement settings of a kind", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
+		req.Name = args[0]
+		if err := flags.applyTo(&req); err != nil {
+			return err
+		}
+		return a.WithClient(func(c *lookupclient.Client) error { return cmd.setKind(ctx, c, &req) })
+	})
+	set.Long = `Change how identities of a kind are placed from now on. Existing placements do not move, and
+settings that are not given keep their values. A kind can be configured before any member hosts it.
+
+Strategies:
+  rendezvous        by a hash of identity and member, in proportion to weight (the default)
+  least-loaded      the member with the fewest placements relative to its weight
+  prefer-local      a member near the request (berth place --near), otherwise rendezvous
+  random-by-index   pseudo-random for each placement, in proportion to weight
+  protoactor-go/1   compatible with protoactor-go; ignores weights
+
+With --settle on-place, an identity is settled as soon as it has an owner, and the owner activates
+it on first use.`
+	set.Example = `  berth kind set cart --strategy least-loaded
+  berth kind set cart --strategy rendezvous --attempts 3
+  berth kind set cart --require zone=a --require disk=ssd --member-capacity 10000 --confirm-within 2s
+  berth kind set cart --require none --member-capacity 0 --confirm-within 0s`
+	set.Flags().StringVar(&req.Strategy, "strategy", "", "strategy for choosing the owner: "+strings.Join(placement.StrategyNames(), ", "))
+	set.Flags().Uint32Var(&req.Attempts, "attempts", 0, "number of candidates to try before a placement fails, 1 to 16")
+	flags.addTo(set)
+	a.AddClientFlags(list, set)
+	return cli.NewGroup("kind", "Manage kinds and their placement settings", list, set)
+}
+
+// listKinds fetches all pages of kinds and prints them.
+func (cmd *kindCmd) listKinds(ctx context.Context, c *lookupclient.Client) error {
+	var all apiv1.ListKindsResponse
+	var req apiv1.ListKindsRequest
+	for {
+		resp, err := kindsPage(ctx, cmd.App, c, &req)
+		if err != nil {
+			return err
+		}
+		all.Kinds, all.Read = append(all.Kinds, resp.Kinds...), resp.Read
+		if req.PageToken = resp.NextPageToken; req.PageToken == "" {
+			break
+		}
+	}
+	return output.List(&cmd.Printer, &all, all.Kinds, func(r *output.Rows) { kindTable(r, all.Kinds...) })
+}
+
+func kindsPage(ctx context.Context, a *cli.App, c *lookupclient.Client, req *apiv1.ListKindsRequest) (*apiv1.ListKindsResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
+	defer cancel()
+	return apiv1.NewKindsClient(c.Conn()).ListKinds(ctx, req)
+}
+
+func (cmd *kindCmd) setKind(ctx context.Context, c *lookupclient.Client, req *apiv1.SetKindRequest) error {
+	ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
+	defer cancel()
+	resp, err := apiv1.NewKindsClient(c.Conn()).SetKind(ctx, req)
+	if err != nil {
+		return err
+	}
+	return cmd.Printer.Print(resp, func(r *output.Rows) { kindTable(r, resp.Kind) })
+}
+
+func kindTable(r *output.Rows, kinds ...*apiv1.Kind) {
+	r.Row("KIND", "STRATEGY", "ATTEMPTS", "MEMBERS", "SETTLE", "REQUIRE", "MEMBER CAPACITY", "CONFIRM WITHIN")
+	for _, k := range kinds {
+		r.Row(k.Name, k.Strategy, k.Attempts, k.Members, k.Settle, requireText(k.Require), capacityText(k.MemberCapacity), confirmText(k.ConfirmWithin))
+	}
+}

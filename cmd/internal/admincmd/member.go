@@ -1,0 +1,65 @@
+package admincmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+// memberCmd implements the subcommands of berth member, except block and unblock.
+type memberCmd struct {
+	*cli.App
+}
+
+// Member returns the command berth member.
+func Member(a *cli.App) *cobra.Command {
+	cmd := &memberCmd{App: a}
+	list := cli.NewCommand("list", "List members", cobra.NoArgs, func(ctx context.Context, _ []string) error {
+		return a.WithClient(func(c *lookupclient.Client) error { return cmd.listMembers(ctx, c) })
+	})
+	a.AddClientFlags(list)
+	return cli.NewGroup("member", "Manage members, the processes that host activations", list,
+		cmd.drainCommand(), cmd.undrainCommand(), cmd.expireCommand(), memberBlockCommand(a), memberUnblockCommand(a))
+}
+
+func (cmd *memberCmd) listMembers(ctx context.Context, c *lookupclient.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
+	defer cancel()
+	resp, err := apiv1.NewMembersClient(c.Conn()).ListMembers(ctx, &apiv1.ListMembersRequest{})
+	if err != nil {
+		return err
+	}
+	return output.List(&cmd.Printer, resp, resp.Members, func(r *output.Rows) { memberTable(r, resp.Members...) })
+}
+
+func memberTable(r *output.Rows, members ...*apiv1.Member) {
+	r.Row("MEMBER", "ADDRESS", "STATE", "LEASE LEFT", "SETTLED", "PENDING", "KINDS", "WEIGHT", "CAPACITY", "INCARNATION")
+	for _, m := range members {
+		capacity := "unlimited"
+		if m.Capacity > 0 {
+			capacity = humanize.Comma(int64(m.Capacity))
+		}
+		state := strings.ToLower(m.State.String())
+		if m.State == apiv1.Member_UNSPECIFIED {
+			state = "gone"
+		}
+		r.Row(m.Name, m.Address, state, leaseLeft(m), humanize.Comma(int64(m.Settled)), humanize.Comma(int64(m.Pending)),
+			strings.Join(m.Kinds, ","), m.Weight, capacity, m.Incarnation)
+	}
+}
+
+func leaseLeft(m *apiv1.Member) string {
+	if m.LeaseLeft == nil {
+		return ""
+	}
+	return fmt.Sprint(m.LeaseLeft.AsDuration().Round(100 * time.Millisecond))
+}

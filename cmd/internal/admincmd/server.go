@@ -1,0 +1,75 @@
+package admincmd
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+// Server returns the command berth server.
+func Server(a *cli.App) *cobra.Command {
+	cmd := &statusCmd{App: a}
+	list := cli.NewCommand("list", "List servers", cobra.NoArgs, func(ctx context.Context, _ []string) error {
+		return a.WithClient(func(c *lookupclient.Client) error {
+			resp, err := cli.ClusterStatus(ctx, c, a.Timeout)
+			if err != nil {
+				return cmd.reportNoLeader(ctx, c, err, func(resp *apiv1.StatusResponse, table func(*output.Rows)) error {
+					return output.List(&a.Printer, &apiv1.StatusResponse{Servers: resp.Servers}, resp.Servers, table)
+				})
+			}
+			return output.List(&a.Printer, &apiv1.StatusResponse{Servers: resp.Servers}, resp.Servers, func(r *output.Rows) { serverTable(r, resp.Servers) })
+		})
+	})
+	remove := cli.NewCommand("remove NAME", "Permanently remove a server from the cluster", cobra.ExactArgs(1), func(ctx context.Context, args []string) error {
+		return a.WithClient(func(c *lookupclient.Client) error {
+			ctx, cancel := context.WithTimeout(ctx, a.Timeout)
+			defer cancel()
+			resp, err := removeServer(ctx, apiv1.NewClusterClient(c.Conn()), args[0])
+			if err != nil {
+				return err
+			}
+			return a.Printer.Print(resp, func(r *output.Rows) { r.Line("%s was removed from the cluster", args[0]) })
+		})
+	})
+	remove.Long = `Permanently remove a server from the cluster. Its name cannot be reused, so its replacement needs a
+new name. If the server is running, it exits; a leader transfers leadership first. The request is
+rejected unless a majority of the other voters responds.`
+	transfer := cli.NewCommand("transfer [NAME]", "Transfer leadership to another server", cobra.MaximumNArgs(1), func(ctx context.Context, args []string) error {
+		return a.WithClient(func(c *lookupclient.Client) error {
+			ctx, cancel := context.WithTimeout(ctx, a.Timeout)
+			defer cancel()
+			resp, err := apiv1.NewClusterClient(c.Conn()).TransferLeadership(ctx, &apiv1.TransferLeadershipRequest{To: strings.Join(args, "")})
+			if err != nil {
+				return err
+			}
+			return a.Printer.Print(resp, func(r *output.Rows) { r.Line("%s is now the leader", resp.Leader) })
+		})
+	})
+	transfer.Long = `Transfer leadership to the named voter or, without a name, to the most up-to-date voter.`
+	a.AddClientFlags(list, remove, transfer)
+	return cli.NewGroup("server", "Manage the servers of the Raft group", list, remove, transfer)
+}
+
+// removeServer retries while the outcome is unknown, until ctx is done. Removal is idempotent, and
+// the first request may have gone to a hung leader that is itself being removed.
+func removeServer(ctx context.Context, c apiv1.ClusterClient, name string) (*apiv1.RemoveServerResponse, error) {
+	for {
+		resp, err := c.RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: name})
+		if !errors.Is(err, lookupclient.ErrUnknown) {
+			return resp, err
+		}
+		select {
+		case <-time.After(200 * time.Millisecond):
+		case <-ctx.Done():
+			return nil, err
+		}
+	}
+}

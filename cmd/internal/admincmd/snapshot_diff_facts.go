@@ -1,0 +1,81 @@
+package admincmd
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/snapshot"
+)
+
+// fact identifies a record of a snapshot other than a placement, a lock or a kind.
+type fact struct{ what, name string }
+
+// facts returns a description of each block, member, move in progress and server. The descriptions
+// appear in the JSON output.
+func facts(v *snapshot.View) map[fact]string {
+	all := map[fact]string{}
+	for b := range v.Blocks() {
+		name, until := b.Identity.String(), "it is unblocked"
+		if b.Member != "" {
+			name = "member " + string(b.Member)
+		}
+		if b.Until != 0 {
+			until = time.UnixMilli(int64(b.Until)).UTC().Format(time.RFC3339)
+		}
+		all[fact{"block", name}] = fmt.Sprintf("by %s until %s: %s", b.By, until, b.Reason)
+	}
+	for _, m := range v.Roster.All() {
+		all[fact{"member", string(m.ID)}] = fmt.Sprintf("%v, weight %d, capacity %s", m.State, m.Weight, capacityText(m.Capacity))
+	}
+	for m := range v.Moves() {
+		all[fact{"move", m.Identity.String()}] = "to " + string(m.To)
+	}
+	for s := range v.Servers() {
+		all[fact{"server", s.Name}] = "version " + s.Version + " at " + s.RaftAddress
+		if s.Removed {
+			all[fact{"server", s.Name}] = "removed"
+		}
+	}
+	return all
+}
+
+// factsChanged returns the facts that differ, sorted. It omits members that exist in only one
+// snapshot, which membersChanged reports.
+func factsChanged(from, to *snapshot.View) (list []*apiv1.SnapshotDiff_FactChange) {
+	before, after := facts(from), facts(to)
+	both := maps.Clone(before)
+	maps.Copy(both, after)
+	for f := range both {
+		if a, b := before[f], after[f]; a != b && (f.what != "member" || a != "" && b != "") {
+			list = append(list, &apiv1.SnapshotDiff_FactChange{What: f.what, Name: f.name, From: a, To: b})
+		}
+	}
+	slices.SortFunc(list, func(a, b *apiv1.SnapshotDiff_FactChange) int {
+		return cmp.Or(cmp.Compare(a.What, b.What), cmp.Compare(a.Name, b.Name))
+	})
+	return list
+}
+
+// factsListedMax is the number of changed facts that the table shows.
+const factsListedMax = 20
+
+func factsTable(r *output.Rows, list []*apiv1.SnapshotDiff_FactChange) {
+	if len(list) == 0 {
+		return
+	}
+	r.Line("")
+	r.Row("WHAT", "NAME", "FROM", "TO")
+	for _, f := range list[:min(len(list), factsListedMax)] {
+		r.Row(f.What, f.Name, f.From, f.To)
+	}
+	if more := len(list) - factsListedMax; more > 0 {
+		r.Line("and %s more; -o jsonl lists all", humanize.Comma(int64(more)))
+	}
+}

@@ -1,0 +1,150 @@
+package admincmd
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/snapshot"
+)
+
+// ReadSnapshot reads and verifies a snapshot file, and returns a summary of its contents.
+func ReadSnapshot(a *cli.App, path string) (*apiv1.SnapshotInfo, error) {
+	info, _, err := openSnapshot(a, path)
+	return info, err
+}
+
+// openSnapshot is like [ReadSnapshot], but also returns the state.
+func openSnapshot(a *cli.App, path string) (*apiv1.SnapshotInfo, *snapshot.View, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, nil, &cli.ExitError{Status: cli.ExitNotFound, Err: err}
+	}
+	defer func() { _ = f.Close() }()
+	sum, n := sha256.New(), byteCounter(0)
+	size := int64(0)
+	if about, err := f.Stat(); err == nil {
+		size = about.Size()
+	}
+	bar := a.NewByteProgress("reading "+filepath.Base(path), size)
+	v, err := snapshot.Decode(io.TeeReader(f, io.MultiWriter(sum, &n, bar)))
+	bar.Done()
+	if err != nil {
+		return nil, nil, badSnapshot(path, err)
+	}
+	var info *apiv1.SnapshotInfo
+	a.WithSpinner("counting "+filepath.Base(path), func() { info = describe(v) })
+	info.File, info.Size, info.Sha256, info.Format = path, uint64(n), hex.EncodeToString(sum.Sum(nil)), snapshot.Format // Decode accepts no other format
+	return info, v, nil
+}
+
+// badSnapshot returns the error for an unusable snapshot file.
+func badSnapshot(path string, err error) error {
+	next := "save a new snapshot; the servers have their own copies of the state"
+	var newer *snapshot.NewerFormatError
+	if errors.As(err, &newer) {
+		next = "use the version of berth that saved it, or a newer one"
+	}
+	return &cli.ExitError{Status: cli.ExitCheckFailed, Err: fmt.Errorf("%s: %w", path, err), Hint: next}
+}
+
+// byteCounter counts the bytes that are written to it.
+type byteCounter uint64
+
+// Write implements io.Writer.
+func (c *byteCounter) Write(b []byte) (int, error) {
+	*c += byteCounter(len(b))
+	return len(b), nil
+}
+
+// describe summarizes the contents of a view.
+func describe(v *snapshot.View) *apiv1.SnapshotInfo {
+	info := &apiv1.SnapshotInfo{
+		Cluster: v.Cluster.ID, Generation: uint32(v.Cluster.Generation), Index: v.Index, Term: v.Term, Barrier: v.Barrier, Digest: v.Digest().String(),
+		Sessions: uint64(v.SessionCount()), Locks: uint64(v.LockCount()),
+		Settings: customSettings(v), Blocks: uint64(v.BlockCount()), Moves: uint64(v.MoveCount()), FeatureLevel: v.Cluster.FeatureLevel,
+	}
+	kinds := map[string]*apiv1.SnapshotInfo_KindCount{}
+	for k := range v.Kinds() {
+		kinds[k] = &apiv1.SnapshotInfo_KindCount{Kind: k}
+		info.Kinds = append(info.Kinds, kinds[k])
+	}
+	for p := range v.Placements() {
+		switch k := kinds[p.Identity.Kind]; p.Entry.Phase {
+		case placement.Settled:
+			k.Settled++
+			info.Settled++
+		case placement.Pending:
+			k.Pending++
+			info.Pending++
+		default:
+			info.Tombstones++
+		}
+		info.HighestEpoch = max(info.HighestEpoch, uint64(p.Entry.Epoch))
+	}
+	slices.SortFunc(info.Kinds, func(a, b *apiv1.SnapshotInfo_KindCount) int { return strings.Compare(a.Kind, b.Kind) })
+	for m, load := range v.Members() {
+		info.Members = append(info.Members, &apiv1.Member{
+			Name: string(m.ID), Incarnation: uint64(m.Incarnation), Address: m.Address, Kinds: m.Kinds, Weight: m.Weight, Capacity: m.Capacity,
+			State: apiv1.Member_State(m.State), Settled: load.Settled, Pending: load.Pending,
+		})
+	}
+	slices.SortFunc(info.Members, func(a, b *apiv1.Member) int { return strings.Compare(a.Name, b.Name) })
+	for s := range v.Servers() {
+		if !s.Removed {
+			info.Servers = append(info.Servers, s.Name)
+		}
+	}
+	return info
+}
+
+func snapshotTable(r *output.Rows, s *apiv1.SnapshotInfo) {
+	var kinds, members []string
+	for _, k := range s.Kinds {
+		if k.Settled+k.Pending == 0 {
+			continue // a member hosts the kind, but it has no placements
+		}
+		kinds = append(kinds, fmt.Sprintf("%s %s", k.Kind, humanize.Comma(int64(k.Settled+k.Pending))))
+	}
+	for _, m := range s.Members {
+		members = append(members, fmt.Sprintf("%s %s", m.Name, humanize.Comma(int64(m.Settled+m.Pending))))
+	}
+	r.Row("file", s.File)
+	r.Row("cluster", fmt.Sprintf("%s, generation %d", s.Cluster, s.Generation))
+	r.Row("index", fmt.Sprintf("%d, term %d, barrier %d", s.Index, s.Term, s.Barrier))
+	r.Row("digest", s.Digest)
+	r.Row("size", fmt.Sprintf("%s, format %d, sha256 %s", humanize.IBytes(s.Size), s.Format, s.Sha256))
+	r.Row("placements", fmt.Sprintf("%s, highest epoch %d", phaseCounts(s), s.HighestEpoch))
+	r.Row("kinds", strings.Join(kinds, ", "))
+	r.Row("members", strings.Join(members, ", "))
+	r.Row("locks", fmt.Sprintf("%s in %s sessions", humanize.Comma(int64(s.Locks)), humanize.Comma(int64(s.Sessions))))
+	r.Row("servers", strings.Join(s.Servers, ", "))
+	if s.Blocks+s.Moves > 0 {
+		r.Row("blocks", fmt.Sprintf("%s, and %s moves in progress", humanize.Comma(int64(s.Blocks)), humanize.Comma(int64(s.Moves))))
+	}
+	if len(s.Settings) > 0 {
+		r.Line("")
+		settingsHeader(r)
+		for _, k := range s.Settings {
+			settingsRow(r, k)
+		}
+	}
+}
+
+// phaseCounts returns the number of placements in each phase, as text.
+func phaseCounts(s *apiv1.SnapshotInfo) string {
+	return fmt.Sprintf("%s settled, %s pending, %s tombstones",
+		humanize.Comma(int64(s.Settled)), humanize.Comma(int64(s.Pending)), humanize.Comma(int64(s.Tombstones)))
+}

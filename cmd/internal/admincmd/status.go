@@ -1,0 +1,190 @@
+package admincmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+// statusCmd implements berth status and berth server list.
+type statusCmd struct {
+	*cli.App
+}
+
+// Status returns the command berth status.
+func Status(a *cli.App) *cobra.Command {
+	cmd := &statusCmd{App: a}
+	var wait time.Duration
+	c := cli.NewCommand("status", "Show the cluster's health", cobra.NoArgs, func(ctx context.Context, _ []string) error {
+		return a.WithClient(func(c *lookupclient.Client) error { return cmd.status(ctx, c, wait) })
+	})
+	c.Long = `Show the cluster's status as the leader sees it. If there is no leader, show each server's own view.
+
+The exit status is 4 if no server responds, or if a majority responds but has no leader. It is 8 if
+only a minority responds, or if there is any other problem.
+
+READ LEASE is how much longer a server may serve lookups locally. "-" is normal for a server that
+has had no recent lookups.`
+	c.Flags().DurationVar(&wait, "wait", 0, "how long to wait for the cluster to become healthy")
+	a.AddClientFlags(c)
+	return c
+}
+
+// status prints the cluster's status. It first waits up to wait for the cluster to be healthy.
+func (cmd *statusCmd) status(ctx context.Context, c *lookupclient.Client, wait time.Duration) error {
+	begin := time.Now()
+	for {
+		resp, err := cli.ClusterStatus(ctx, c, cmd.Timeout)
+		if good := err == nil && resp.Healthy && len(resp.Problems) == 0; !good && time.Since(begin) < wait {
+			select {
+			case <-time.After(200 * time.Millisecond):
+				continue
+			case <-ctx.Done():
+			}
+		}
+		if err != nil {
+			return cmd.reportNoLeader(ctx, c, err, func(resp *apiv1.StatusResponse, table func(*output.Rows)) error {
+				return cmd.Printer.Print(resp, table)
+			})
+		}
+		if err := cmd.Printer.Print(resp, func(r *output.Rows) { statusTable(r, resp) }); err != nil {
+			return err
+		}
+		if !resp.Healthy || len(resp.Problems) > 0 {
+			return &cli.ExitError{Status: cli.ExitCheckFailed}
+		}
+		return nil
+	}
+}
+
+// reportNoLeader handles a failed status call. If the cause is a missing leader or quorum, it
+// prints each server's own view, which shows which servers are down. It returns any other cause
+// unchanged.
+func (cmd *statusCmd) reportNoLeader(ctx context.Context, c *lookupclient.Client, cause error, show func(*apiv1.StatusResponse, func(*output.Rows)) error) error {
+	var e *lookupclient.Error
+	if !errors.As(cause, &e) || e.Reason != apiv1.ReasonNoLeader && e.Reason != apiv1.ReasonNoQuorum || ctx.Err() != nil {
+		return cause
+	}
+	resp := cmd.pollServers(ctx, c)
+	// a restarted server may not know its peers yet, so the poll may have counted only that server
+	if e.Reason == apiv1.ReasonNoQuorum {
+		resp.Healthy = false
+	}
+	err := show(resp, func(r *output.Rows) {
+		word := "NO LEADER"
+		if !resp.Healthy {
+			word = "NO MAJORITY"
+		}
+		r.Line("cluster %s   %s   term %d, no leader: showing each server's own view", resp.Cluster, word, resp.Term)
+		r.Line("")
+		serverTable(r, resp.Servers)
+	})
+	if err != nil || resp.Healthy {
+		return errors.Join(err, cause)
+	}
+	cmd.Report(ctx, cause)
+	return &cli.ExitError{Status: cli.ExitCheckFailed}
+}
+
+// serverStatusTimeout bounds the status call to one server.
+const serverStatusTimeout = time.Second
+
+// pollServers queries the status of every discovered server or, if discovery fails, of every
+// configured one. The result is healthy if a majority responds.
+func (cmd *statusCmd) pollServers(ctx context.Context, c *lookupclient.Client) *apiv1.StatusResponse {
+	ctx, cancel := context.WithTimeout(ctx, 3*serverStatusTimeout)
+	defer cancel()
+	addresses, files := cmd.Endpoints()
+	if len(addresses) == 0 {
+		addresses = []string{lookupclient.DefaultServer}
+	}
+	if d, err := apiv1.NewClusterClient(c.Conn()).Discover(ctx, &apiv1.DiscoverRequest{}); err == nil && len(d.GetServers().GetAddresses()) > 0 {
+		addresses = d.Servers.Addresses
+	}
+	var tasks sync.WaitGroup
+	list := make([]*apiv1.ServerStatusResponse, len(addresses))
+	for i, address := range addresses {
+		tasks.Go(func() { list[i] = cmd.serverStatus(ctx, address, files) })
+	}
+	tasks.Wait()
+	resp, up := &apiv1.StatusResponse{Problems: []string{"no leader"}}, 0
+	for i, s := range list {
+		if s == nil {
+			resp.Servers = append(resp.Servers, &apiv1.ServerInfo{GrpcAddress: addresses[i]})
+			resp.Problems = append(resp.Problems, addresses[i]+" does not respond")
+			continue
+		}
+		up++
+		resp.Cluster, resp.Term = s.Cluster, max(resp.Term, s.Term)
+		resp.Servers = append(resp.Servers, &apiv1.ServerInfo{Name: s.Name, Role: s.Role, Reachable: true, Index: s.Index, Digest: s.Digest, ReadLease: s.ReadLease,
+			GrpcAddress: s.GrpcAddress, RaftAddress: s.RaftAddress, HttpAddress: s.HttpAddress, Version: s.Version})
+	}
+	resp.Healthy = up > len(list)/2
+	return resp
+}
+
+// serverStatus returns the status of one server, or nil if it does not respond.
+func (cmd *statusCmd) serverStatus(ctx context.Context, address string, files lookupclient.TLSFiles) *apiv1.ServerStatusResponse {
+	c, err := lookupclient.Open(lookupclient.Config{Servers: []string{address}, ServersOnly: true, Timeout: serverStatusTimeout, TLS: files})
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = c.Close() }()
+	ctx, cancel := context.WithTimeout(ctx, serverStatusTimeout)
+	defer cancel()
+	s, err := apiv1.NewClusterClient(c.Conn()).ServerStatus(ctx, &apiv1.ServerStatusRequest{})
+	if err != nil {
+		return nil
+	}
+	return s
+}
+
+func statusTable(r *output.Rows, s *apiv1.StatusResponse) {
+	word := "HEALTHY"
+	switch {
+	case !s.Healthy:
+		word = "NO MAJORITY"
+	case len(s.Problems) > 0:
+		word = "DEGRADED"
+	}
+	r.Line("cluster %s   %s   term %d, leader %s", s.Cluster, word, s.Term, s.Leader)
+	r.Line("")
+	serverTable(r, s.Servers)
+	r.Line("")
+	r.Line("members %d live, %d draining · placements %s settled, %s pending · locks %s", s.MembersLive, s.MembersDraining,
+		humanize.Comma(int64(s.Settled)), humanize.Comma(int64(s.Pending)), humanize.Comma(int64(s.Locks)))
+	cli.PrintHold(r, s.Hold)
+	for _, p := range s.Problems {
+		r.Line("! %s", p)
+	}
+}
+
+func serverTable(r *output.Rows, list []*apiv1.ServerInfo) {
+	r.Row("SERVER", "ROLE", "INDEX", "BEHIND", "READ LEASE", "STATE DIGEST", "GRPC", "RAFT", "HTTP", "VERSION")
+	for _, s := range list {
+		index, behind := fmt.Sprint(s.Index), fmt.Sprint(s.Behind)
+		if !s.Reachable {
+			index, behind = "unreachable", ""
+		}
+		lease := "-"
+		if s.ReadLease != nil {
+			lease = fmt.Sprintf("%.1fs", s.ReadLease.AsDuration().Seconds())
+		}
+		role := strings.ToLower(s.Role.String())
+		if s.Role == apiv1.Role_UNSPECIFIED {
+			role = ""
+		}
+		r.Row(s.Name, role, index, behind, lease, cli.ShortDigest(s.Digest), s.GrpcAddress, s.RaftAddress, s.HttpAddress, s.Version)
+	}
+}

@@ -1,0 +1,69 @@
+package cli
+
+import (
+	"bytes"
+	"io"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// A bar appears only on a terminal, only after one second, and is erased at the end.
+func TestProgress_AppearsAfterASecond_OnATerminal(t *testing.T) {
+	for _, tt := range []struct {
+		name     string
+		terminal bool
+		steps    int // 100ms each
+		bar      bool
+	}{{"quick", true, 9, false}, {"slow", true, 30, true}, {"into a file", false, 30, false}} {
+		synctest.Test(t, func(t *testing.T) {
+			var out bytes.Buffer
+			a := &App{Err: &out, terminal: func(w io.Writer) bool { return w == &out && tt.terminal }}
+			p := a.NewByteProgress("reading x", 3000)
+			for range tt.steps {
+				time.Sleep(100 * time.Millisecond)
+				p.Add(100)
+			}
+			drawn := out.Len()
+			p.Done()
+			if got := strings.Contains(out.String(), "reading x"); got != tt.bar {
+				t.Errorf("%s: %q", tt.name, out.String())
+			}
+			if tt.bar && (!strings.Contains(out.String(), "kB") || !strings.Contains(out.String(), "%") || out.Len() == drawn) {
+				t.Errorf("%s: it shows %q, and %q to go", tt.name, out.String()[:drawn], out.String()[drawn:])
+			}
+
+			out.Reset()
+			a.WithSpinner("thinking", func() { time.Sleep(time.Duration(tt.steps) * 100 * time.Millisecond) })
+			if got := strings.Contains(out.String(), "thinking"); got != tt.bar {
+				t.Errorf("%s: %q", tt.name, out.String())
+			}
+		})
+	}
+}
+
+// A stream logs one line per second to a file, and nothing if its results are printed to a
+// terminal.
+func TestProgress_OfAStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out, log bytes.Buffer
+		a := &App{Out: &out, Err: &log, terminal: func(io.Writer) bool { return false }}
+		p := a.NewStreamProgress("placing", 5000, false)
+		for range 35 {
+			time.Sleep(100 * time.Millisecond)
+			p.Add(100)
+		}
+		p.Done()
+		if got, want := log.String(), "placing: 1,000 of 5,000\nplacing: 2,000 of 5,000\nplacing: 3,000 of 5,000\n"; got != want {
+			t.Errorf("the log has %q, want %q", got, want)
+		}
+		log.Reset()
+		a.terminal = func(io.Writer) bool { return true }
+		p = a.NewStreamProgress("placing", 5000, false)
+		time.Sleep(5 * time.Second)
+		if p.Add(100); log.Len() != 0 {
+			t.Errorf("between the answers stands %q", log.String())
+		}
+	})
+}

@@ -1,0 +1,187 @@
+package clientcmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/internal/safetext"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+const pageMax = 1000
+
+// List returns the command berth list.
+func List(a *cli.App) *cobra.Command {
+	l := &listCmd{App: a}
+	var phase string
+	c := cli.NewCommand("list", "List placements", cobra.NoArgs, func(ctx context.Context, _ []string) error {
+		if phase != "" {
+			p, ok := apiv1.Placement_Phase_value[strings.ToUpper(phase)]
+			if !ok || apiv1.Placement_Phase(p) <= apiv1.Placement_ABSENT {
+				return cli.Usagef("invalid --phase %q: must be pending, settled or tombstone", phase)
+			}
+			l.req.Phase = apiv1.Placement_Phase(p)
+		}
+		if l.limit == 0 {
+			return cli.Usagef("invalid --limit 0: must be at least 1; use --all for no limit")
+		}
+		return a.WithClient(func(c *lookupclient.Client) error {
+			l.client, l.api = c, apiv1.NewPlacementsClient(c.Conn())
+			return l.run(ctx)
+		})
+	})
+	c.Long = `List placements. All pages are read at the same log index, so the list is consistent. The server
+that returned the first page retains that state for one minute. After that, further pages fail with
+INDEX_COMPACTED and the list has to be restarted.`
+	c.Example = `  berth list --kind cart --member host-2
+  berth list --unsettled
+  berth list --kind cart --prefix eu/
+  berth list --all -o jsonl | jq -r .placement.member | sort | uniq -c`
+	c.Flags().StringVar(&l.req.Kind, "kind", "", "only this kind")
+	c.Flags().StringVar(&l.req.Member, "member", "", "only placements that this member owns")
+	c.Flags().StringVar(&phase, "phase", "", "only this phase: pending, settled, tombstone")
+	c.Flags().StringVar(&l.req.Prefix, "prefix", "", "only keys with this prefix")
+	c.Flags().BoolVar(&l.req.Unsettled, "unsettled", false, "only placements that are not settled")
+	c.Flags().Uint32Var(&l.limit, "limit", 50, "maximum number of placements to show")
+	c.Flags().BoolVar(&l.showAll, "all", false, "show all placements")
+	c.Flags().StringVar(&l.req.PageToken, "page", "", "page token from a previous list with the same filters")
+	a.AddClientFlags(c)
+	return c
+}
+
+// listCmd implements berth list.
+type listCmd struct {
+	*cli.App
+	client  *lookupclient.Client
+	api     apiv1.PlacementsClient
+	req     apiv1.ListRequest
+	limit   uint32
+	showAll bool
+
+	all    apiv1.ListResponse // accumulates the single document of -o json
+	header bool
+}
+
+func (l *listCmd) run(ctx context.Context) error {
+	left := l.limit
+	for {
+		l.req.PageSize = pageMax
+		if !l.showAll {
+			l.req.PageSize = min(left, pageMax)
+			l.req.CountMore = left <= pageMax
+		}
+		resp, err := l.page(ctx)
+		if err != nil {
+			return err
+		}
+		if err := l.printPage(resp); err != nil {
+			return err
+		}
+		l.req.PageToken = resp.NextPageToken
+		left -= min(left, uint32(len(resp.Placements)))
+		if resp.NextPageToken == "" || !l.showAll && left == 0 {
+			l.all.NextPageToken, l.all.More, l.all.MoreAtLeast = resp.NextPageToken, resp.More, resp.MoreAtLeast
+			break
+		}
+	}
+	if err := l.fetchHold(ctx, l.client); err != nil {
+		return err
+	}
+	if l.Printer.Format == output.JSON {
+		return l.Printer.Print(&l.all, nil)
+	}
+	if l.Printer.Format == output.Table {
+		if err := l.Printer.Table(func(r *output.Rows) { cli.PrintHold(r, l.all.Hold) }); err != nil {
+			return err
+		}
+	}
+	if l.all.NextPageToken != "" {
+		l.Logf("%s more: --page %s, or --all", l.remainingText(), safetext.Shell(l.all.NextPageToken))
+	}
+	return nil
+}
+
+// remainingText returns the number of placements after the last page, as far as the server counted.
+func (l *listCmd) remainingText() string {
+	switch n := humanize.Comma(int64(l.all.More)); {
+	case !l.all.MoreAtLeast:
+		return n
+	case l.all.More > 0:
+		return "at least " + n
+	}
+	return "possibly" // the server stopped counting before it found any
+}
+
+func (l *listCmd) page(ctx context.Context) (*apiv1.ListResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, l.Timeout)
+	defer cancel()
+	return l.api.List(ctx, &l.req)
+}
+
+func (l *listCmd) printPage(resp *apiv1.ListResponse) error {
+	switch l.Printer.Format {
+	case output.JSON:
+		l.all.Placements, l.all.Read = append(l.all.Placements, resp.Placements...), resp.Read
+		return nil
+	case output.JSONL:
+		lines := make([]*apiv1.LookupResponse, len(resp.Placements))
+		for i, p := range resp.Placements {
+			lines[i] = &apiv1.LookupResponse{Placement: p, Read: resp.Read}
+		}
+		return output.List(&l.Printer, resp, lines, nil)
+	}
+	return l.Printer.Table(func(r *output.Rows) {
+		if !l.header {
+			columns := []any{"IDENTITY", "PHASE", "MEMBER", "ADDRESS", "EPOCH", "WHY"}
+			if l.req.Unsettled {
+				columns = append(columns, "AGE")
+			}
+			r.Row(columns...)
+			l.header = true
+		}
+		for _, p := range resp.Placements {
+			phase := phaseText(p.Phase)
+			if p.Draining {
+				phase += ", stopping"
+			}
+			why := p.Reason
+			if p.Attempt > 0 {
+				why = fmt.Sprintf("%s, after %d failed", why, p.Attempt)
+			}
+			cells := []any{p.Kind + "/" + p.Key, phase, p.Member, p.Address, p.Epoch, why}
+			if l.req.Unsettled {
+				cells = append(cells, sinceText(p))
+			}
+			r.Row(cells...)
+		}
+	})
+}
+
+// sinceText returns how long a placement has been unsettled.
+func sinceText(p *apiv1.Placement) string {
+	if p.Since == nil {
+		return "?"
+	}
+	return max(0, time.Since(p.Since.AsTime())).Round(100 * time.Millisecond).String()
+}
+
+// fetchHold queries the leader for what pending removals are waiting for, if --unsettled is set.
+func (l *listCmd) fetchHold(ctx context.Context, c *lookupclient.Client) error {
+	if !l.req.Unsettled {
+		return nil
+	}
+	s, err := cli.ClusterStatus(ctx, c, l.Timeout)
+	if err != nil {
+		return err
+	}
+	l.all.Hold = s.Hold
+	return nil
+}

@@ -1,0 +1,79 @@
+package faultcmd
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/jepsen-lite/runner"
+)
+
+// Fault returns the command berth fault.
+func Fault(a *cli.App) *cobra.Command {
+	list := cli.NewCommand("list", "List the scenarios", cobra.NoArgs, func(context.Context, []string) error { return listScenarios(a) })
+	run := &runCmd{App: a}
+	c := cli.NewCommand("run SCENARIO…", "Run fault scenarios and check their histories", cobra.ArbitraryArgs, func(ctx context.Context, args []string) error {
+		return run.run(ctx, args)
+	})
+	c.Long = `Run fault scenarios, each against its own cluster of real processes, and check what clients, members
+and lock holders observed. Each run writes its history, logs and results to a directory and leaves
+nothing else behind, even if it is interrupted. A run that is killed leaves a directory in TMPDIR,
+which the next run removes.
+
+Tier 3 needs Linux, root and /dev/net/tun. Without /dev/net/tun, a kernel with bridge, veth and
+nf_tables supports all faults except slow and lossy links. Disks that lose power need root and
+/dev/fuse.
+
+The exit status is 8 if a run failed. If a scenario cannot be run, it is reported, the others still
+run, and the exit status is 1. That includes the clock scenarios if --all is combined with --binary,
+and runs that fill the disk, whose incomplete output is removed without being checked.`
+	f := c.Flags()
+	f.DurationVar(&run.config.Duration, "duration", 15*time.Second, "how long to inject faults")
+	f.Uint64Var(&run.config.Seed, "seed", 0, "seed for all random choices (default: random, and printed)")
+	f.IntVar(&run.config.Tier, "tier", 0, "2: processes on the loopback interface; 3: each process in its own network namespace (default: the lowest that the scenario supports)")
+	f.StringVar((*string)(&run.config.Network), "network", "", "tier 3 network: tap supports all link faults, veth only partitions (default: tap if /dev/net/tun exists)")
+	f.BoolVar(&run.all, "all", false, "run every scenario")
+	f.IntVar(&run.parallel, "at-once", 1, "number of concurrent runs; each run's log is printed when it finishes")
+	cli.AddAlias(f, "at-once", "parallel")
+	f.DurationVar(&run.repeatFor, "for", 0, "repeat the scenarios for this long, each round with the next seed")
+	f.StringVar(&run.config.Root, "store", "berth-faults", "parent directory of the run directories")
+	f.StringVar(&run.config.Binary, "binary", "", "berth binary to test (default: this one); clock scenarios build their own and cannot use it")
+	f.StringVar(&run.config.Mutant, "mutant", "", "name of the deliberate bug in --binary, to record in the history")
+	f.IntVar(&run.config.Clients, "clients", 0, "number of clients (default 8)")
+	c.Example = `  berth fault run crashes --duration 60s --seed 42
+  berth fault run partitions --tier 3
+  berth fault run --all --for 8h`
+	return cli.NewGroup("fault", "Inject faults into a test cluster and check what its clients observed", append(processCommands(a), list, c)...)
+}
+
+// scenarioOutput is the JSON output for one scenario.
+type scenarioOutput struct {
+	Name    string   `json:"name"`
+	About   string   `json:"about"`
+	Tier    int      `json:"tier"`
+	Servers int      `json:"servers"`
+	Faults  []string `json:"faults"`
+}
+
+func listScenarios(a *cli.App) error {
+	var all []scenarioOutput
+	for _, s := range runner.Scenarios() {
+		x := scenarioOutput{s.Name, s.About, s.Tier(), s.Servers, []string{}}
+		for _, f := range s.Faults {
+			x.Faults = append(x.Faults, f.String())
+		}
+		all = append(all, x)
+	}
+	return output.List(&a.Printer, struct {
+		Scenarios []scenarioOutput `json:"scenarios"`
+	}{all}, all, func(r *output.Rows) {
+		r.Row("SCENARIO", "TIER", "SERVERS", "FAULTS", "ABOUT")
+		for _, s := range all {
+			r.Row(s.Name, fmt.Sprint(s.Tier), fmt.Sprint(s.Servers), fmt.Sprint(len(s.Faults)), s.About)
+		}
+	})
+}

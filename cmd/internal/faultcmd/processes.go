@@ -1,0 +1,75 @@
+package faultcmd
+
+import (
+	"context"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/jepsen-lite/lossyfs"
+	"github.com/berth/berth/jepsen-lite/workload"
+)
+
+// processCommands returns the hidden commands with which berth fault run starts the processes of a
+// run other than its servers.
+func processCommands(a *cli.App) []*cobra.Command {
+	var m workload.MemberConfig
+	member := cli.NewCommand("member", "Run a member for a fault test", cobra.NoArgs, func(ctx context.Context, _ []string) error {
+		return cli.DuringShutdown(workload.RunMember(ctx, m, func() { printJoined(a, m.Name) }))
+	})
+	var l workload.LockerConfig
+	locker := cli.NewCommand("locker", "Run a lock holder for a fault test", cobra.NoArgs, func(ctx context.Context, _ []string) error {
+		return cli.DuringShutdown(workload.RunLocker(ctx, l, func() { printJoined(a, l.Name) }))
+	})
+	var k workload.AskerConfig
+	asker := cli.NewCommand("asker", "Run clients for a fault test", cobra.NoArgs, func(ctx context.Context, _ []string) error {
+		return cli.DuringShutdown(workload.RunAsker(ctx, k, func() { printJoined(a, k.Name) }))
+	})
+	disk := cli.NewCommand("disk", "Serve a file system that simulates power loss", cobra.NoArgs, func(context.Context, []string) error {
+		return lossyfs.Serve(os.Stdin, a.Out)
+	})
+	var unguarded string // clients accept --resource but do not use it
+	for _, x := range []struct {
+		c                   *cobra.Command
+		name, resource, dir *string
+		start               *int64
+		servers             *[]string
+	}{
+		{member, &m.Name, &m.Resource, &m.Dir, &m.Start, &m.Servers}, {locker, &l.Name, &l.Resource, &l.Dir, &l.Start, &l.Servers},
+		{asker, &k.Name, &unguarded, &k.Dir, &k.Start, &k.Servers},
+	} {
+		f := x.c.Flags()
+		f.StringVar(x.name, "name", "", "name of the process")
+		f.StringVar(x.resource, "resource", "", "socket of the fenced resource")
+		f.StringVar(x.dir, "dir", "", "directory to write the history to")
+		f.Int64Var(x.start, "start", 0, "start of the run, on the machine's monotonic clock")
+		f.StringSliceVar(x.servers, "servers", nil, "gRPC addresses of the servers")
+	}
+	member.Flags().StringSliceVar(&m.Kinds, "kinds", nil, "kinds to host")
+	member.Flags().StringVar(&m.Summons, "summons", "", "kind whose identities the member activates on its own")
+	f := locker.Flags()
+	f.StringSliceVar(&l.Locks, "locks", nil, "locks to compete for")
+	f.StringSliceVar(&l.Careless, "careless", nil, "lock holders that each keep one contended lock and write without checking that they still hold it")
+	f.DurationVar(&l.TTL, "ttl", 2*time.Second, "session TTL")
+	f.Uint64Var(&l.Seed, "seed", 0, "seed for the workload")
+	f = asker.Flags()
+	f.StringVar(&k.Kind, "kind", "", "kind of the identities to use")
+	f.StringSliceVar(&k.Members, "members", nil, "members to move identities to")
+	f.DurationVar(&k.Every, "every", time.Second, "mean time between two operations of a client")
+	f.Uint64Var(&k.Seed, "seed", 0, "seed for the workload")
+	all := []*cobra.Command{member, locker, asker, disk}
+	for _, c := range all {
+		c.Hidden = true
+	}
+	return all
+}
+
+// printJoined reports that a process of a fault test has joined the cluster.
+func printJoined(a *cli.App, name string) {
+	_ = a.Printer.Print(struct {
+		Joined string `json:"joined"`
+	}{name}, func(r *output.Rows) { r.Line("%s joined", name) })
+}

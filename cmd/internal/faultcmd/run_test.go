@@ -1,0 +1,83 @@
+package faultcmd
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/jepsen-lite/runner"
+)
+
+// Scenarios that cannot be run appear in the results and affect the exit status. The others are
+// run.
+func TestFaultRun_AllWithAnotherBinary_ClocksCannotBeRun(t *testing.T) {
+	var said bytes.Buffer
+	f := runCmd{App: &cli.App{Err: &said}, all: true}
+	all, err := f.selectScenarios(nil)
+	if err != nil || len(all) != len(runner.Scenarios()) {
+		t.Fatalf("%d scenarios, %v", len(all), err)
+	}
+	if rest, refused := f.skipUnsupported(all); len(rest) != len(all) || refused != nil || said.Len() > 0 {
+		t.Errorf("%d of %d scenarios are run, and %v are not; said %s", len(rest), len(all), refused, &said)
+	}
+	f.customBinary, f.config.Binary = true, "./other"
+	rest, refused := f.skipUnsupported(all)
+	for _, s := range all {
+		runs := slices.ContainsFunc(rest, func(r runner.Scenario) bool { return r.Name == s.Name })
+		cannot := slices.ContainsFunc(refused, func(r runResult) bool { return r.Scenario == s.Name && r.Verdict == verdictUnavailable })
+		if said := bytes.Contains(said.Bytes(), []byte(s.Name+": "+verdictUnavailable)); runs == s.Clocks() || cannot != s.Clocks() || said != s.Clocks() {
+			t.Errorf("%s, about clocks: %t, is run: %t, cannot be run: %t, which is said: %t", s.Name, s.Clocks(), runs, cannot, said)
+		}
+	}
+	var status *cli.ExitError
+	f.Printer.Out = io.Discard
+	if err := f.printSummary(append(refused, runResult{Verdict: verdictPassed})); !errors.As(err, &status) || status.Status != cli.ExitOther {
+		t.Errorf("the others passed: %v, want status %d", err, cli.ExitOther)
+	}
+}
+
+// If disk space is low, the directories of passed runs are removed and all others are kept.
+func TestFaultRun_LittleRoom_PassedRunsMakeRoom(t *testing.T) {
+	root := t.TempDir()
+	f := runCmd{App: &cli.App{Err: io.Discard}}
+	f.config.Root = root
+	results := []runResult{{Verdict: verdictPassed}, {Verdict: verdictFailed}, {Verdict: verdictPassed}}
+	for i := range results {
+		results[i].Folder = filepath.Join(root, fmt.Sprint(i))
+		if err := os.Mkdir(results[i].Folder, 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	there := func() (names []string) {
+		list, err := os.ReadDir(root)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, e := range list {
+			names = append(names, e.Name())
+		}
+		return names
+	}
+	if f.freeDiskSpace(results, 1); len(there()) != 3 {
+		t.Errorf("there is room, and left are %v", there())
+	}
+	if f.freeDiskSpace(results, 1<<62); !slices.Equal(there(), []string{"1"}) || results[0].Folder+results[2].Folder != "" {
+		t.Errorf("there is no room, and left are %v; results %v", there(), results)
+	}
+}
+
+// A subprocess gets --binary only if the user set it, because clock scenarios reject the flag.
+func TestFaultRun_Apart_NamesABinaryThatWasNamed(t *testing.T) {
+	for _, other := range []bool{false, true} {
+		f := runCmd{App: &cli.App{}, customBinary: other}
+		if got := slices.Contains(f.arguments(runner.Config{Binary: "./berth"}), "--binary"); got != other {
+			t.Errorf("named: %t, passed on: %t", other, got)
+		}
+	}
+}

@@ -1,0 +1,203 @@
+package lockjob
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"runtime"
+	"syscall"
+	"time"
+)
+
+const (
+	// pollInterval is how often berth lists the processes of a job that it stops or suspends.
+	pollInterval = 20 * time.Millisecond
+	// signalLatency is how long berth waits for its own copy of a signal that may have been sent to
+	// the whole process group. The command can exit before that copy arrives.
+	signalLatency = 200 * time.Millisecond
+	// killTimeout is how long a process may take to exit after SIGKILL.
+	killTimeout = time.Second
+	// survivorInterval replaces pollInterval after killTimeout, because that wait has no limit.
+	survivorInterval = 500 * time.Millisecond
+)
+
+// Lock is the part of a lookupclient.Lock that a [Runner] uses.
+type Lock interface {
+	Context() context.Context
+	Check() error
+}
+
+// Runner runs a command only while a lock is held. The job is the command and every process that it
+// starts, directly or not.
+//
+// A Runner takes over the signal handling, the standard files and the children of the whole
+// process, so a process can run only one, and tests have to use the berth binary.
+type Runner struct {
+	// Lock is the lock that the job runs under.
+	Lock Lock
+	// Grace is the time between SIGTERM and SIGKILL.
+	Grace time.Duration
+	// Logf prints a note for the user.
+	Logf func(format string, args ...any)
+
+	job       *processTree
+	signals   chan os.Signal
+	forwarded bool // the command was sent a signal that may have made it exit
+	suspended bool // berth has suspended the job and itself
+	overdue   bool // the lock was lost while berth was suspended, so there is no time for the grace
+}
+
+// SurvivorsError reports that the lock was lost and that berth could not kill all of the job. Such
+// a process belongs to another user, as under sudo, or is blocked in the kernel.
+type SurvivorsError struct{ pids []int }
+
+// Error names the processes.
+func (e *SurvivorsError) Error() string {
+	return "the job is still running and cannot be killed" + formatPIDs(e.pids)
+}
+
+// formatPIDs returns a suffix for a message. pids is empty if /proc hides the processes.
+func formatPIDs(pids []int) string {
+	if len(pids) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" (pids %v)", pids[:min(len(pids), 10)])
+}
+
+// Run runs cmd and returns its exit status as a shell reports it. If berth receives a stop signal,
+// the lock is lost, or a signal may have ended the command, Run stops the whole job before it
+// returns. The error is ctx's, that of starting cmd, or a [*SurvivorsError].
+func (r *Runner) Run(ctx context.Context, cmd *exec.Cmd) (status int, err error) {
+	runtime.LockOSThread() // Linux kills the command when the thread that started it exits
+	defer runtime.UnlockOSThread()
+	ctx, r.signals = catchSignals(ctx)
+	defer ignoreSuspendSignals()
+	if err := ctx.Err(); err != nil {
+		return 0, err
+	}
+	if r.job, err = startProcessTree(cmd); err != nil {
+		return 0, err
+	}
+	ignoreReservedSignals()
+	if r.supervise(ctx) {
+		err = r.stop(sentByTerminal(ctx))
+	}
+	return r.job.status, err
+}
+
+// supervise handles signals while the command runs, and reports whether the job has to be stopped.
+func (r *Runner) supervise(ctx context.Context) bool {
+	var settled <-chan time.Time // set when the command has exited and left processes behind
+	for {
+		select {
+		case <-ctx.Done():
+			return true
+		case <-r.Lock.Context().Done():
+			return true
+		case sig := <-r.signals:
+			if isSuspendSignal(sig) && !r.job.exited {
+				r.suspend(ctx)
+			} else {
+				r.handle(sig)
+			}
+		case <-settled:
+			if r.forwarded || diedOfSignal(r.job.status) || ctx.Err() != nil || r.Lock.Check() != nil {
+				return true
+			}
+			if left, running := r.job.remaining(); running {
+				r.Logf("note: the command left background processes%s, which the lock no longer covers", formatPIDs(pidsOf(left)))
+			}
+			return false
+		}
+		if r.job.exited && settled == nil {
+			if _, running := r.job.remaining(); !running {
+				return false
+			}
+			settled = time.After(signalLatency)
+		}
+	}
+}
+
+// diedOfSignal reports whether an exit status is what a shell uses for a death by a signal.
+func diedOfSignal(status int) bool { return status > 128 && status <= 128+signalMax }
+
+// handle handles a signal other than a stop signal. It drops suspend signals.
+func (r *Runner) handle(sig os.Signal) {
+	switch {
+	case sig == syscall.SIGCHLD:
+		r.job.reap()
+	case sig == syscall.SIGCONT:
+		r.resume()
+	case !isSuspendSignal(sig):
+		r.forwarded = r.forwarded || sig != syscall.SIGWINCH
+		_ = r.job.signalCommand(sig.(syscall.Signal)) // fails for another user's command
+	}
+}
+
+// sleep handles signals for the duration d.
+func (r *Runner) sleep(d time.Duration) {
+	for done := time.After(d); ; {
+		select {
+		case sig := <-r.signals:
+			r.handle(sig)
+		case <-done:
+			return
+		}
+	}
+}
+
+// stop sends SIGTERM to every process of the job, and SIGKILL after the grace. If the terminal has
+// signaled the job already, it first gets the grace to exit by itself. stop returns when no process
+// is left. It gives up only if the lock is lost, because berth renews the lock while it waits.
+func (r *Runner) stop(signaled bool) error {
+	var termAt time.Time // zero: in the first round
+	if signaled {
+		termAt = time.Now().Add(r.Grace)
+	}
+	terminated, noted := map[processID]bool{}, false
+	for interval := pollInterval; ; r.sleep(interval) {
+		left, running := r.job.remaining()
+		if !running {
+			return nil
+		}
+		now, lost := time.Now(), r.Lock.Check() != nil
+		if termAt.IsZero() || lost && now.Before(termAt) {
+			termAt = now
+		}
+		elapsed := now.Sub(termAt)
+		switch {
+		case elapsed >= r.Grace || r.overdue || lost && r.suspended:
+			signalAll(left, syscall.SIGKILL)
+		case elapsed >= 0:
+			terminate(left, terminated)
+		}
+		if elapsed <= r.Grace+killTimeout {
+			continue
+		}
+		if interval == survivorInterval { // SIGKILL had its time, even if berth itself was delayed
+			if lost {
+				return &SurvivorsError{pidsOf(left)}
+			}
+			if !noted {
+				noted = true
+				go r.Logf("note: the job cannot be killed%s; keeping the lock until it exits", formatPIDs(pidsOf(left)))
+			}
+		}
+		interval = survivorInterval
+	}
+}
+
+// terminate sends SIGTERM to the processes that are not in sent, and adds them. It resumes
+// suspended processes, so that they can handle the signal.
+func terminate(list []process, sent map[processID]bool) {
+	for _, p := range list {
+		if !sent[p.processID] {
+			sent[p.processID] = true
+			p.signal(syscall.SIGTERM)
+		}
+		if p.idle {
+			p.signal(syscall.SIGCONT)
+		}
+	}
+}

@@ -1,0 +1,83 @@
+package lockjob
+
+import (
+	"context"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// suspendGrace is how long a process has to handle SIGTSTP, for example to restore the
+	// terminal, before it gets SIGSTOP.
+	suspendGrace = 300 * time.Millisecond
+	// suspendTimeout is how long berth tries to suspend a job.
+	suspendTimeout = 2 * time.Second
+	// listAgeMax is the age at which a list of processes is too old to act on. An outer lock run
+	// may have suspended and resumed berth and its job in the meantime.
+	listAgeMax = 250 * time.Millisecond
+)
+
+// suspend suspends the whole job and then berth. A suspended berth does not renew its lock, so it
+// keeps running if any process of the job does.
+func (r *Runner) suspend(ctx context.Context) {
+	// No shell would resume the session leader's group. The kernel ignores Ctrl-Z for it, too.
+	if session, err := unix.Getsid(0); r.suspended || err != nil || session == unix.Getpgrp() || os.Getpid() == 1 {
+		return
+	}
+	r.suspended = true
+	asked := map[processID]bool{}
+	for begin := time.Now(); time.Since(begin) < suspendTimeout; {
+		r.sleep(pollInterval)
+		if !r.suspended || r.job.exited || ctx.Err() != nil || r.Lock.Check() != nil {
+			r.resumeJob()
+			return
+		}
+		listed := time.Now()
+		active := slices.DeleteFunc(r.job.list(), func(p process) bool { return p.idle })
+		if len(active) == 0 && time.Since(listed) < listAgeMax && len(r.signals) == 0 {
+			if r.job.commandHidden() && r.job.signalCommand(syscall.SIGSTOP) != nil {
+				break
+			}
+			_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP) // a process may always signal itself
+			return
+		}
+		for _, p := range active {
+			if time.Since(begin) >= suspendGrace {
+				p.signal(syscall.SIGSTOP)
+			} else if !asked[p.processID] {
+				asked[p.processID] = true
+				p.signal(syscall.SIGTSTP)
+			}
+		}
+	}
+	r.resumeJob()
+	go r.Logf("note: not suspended, because berth cannot suspend every process of the job")
+}
+
+// resume handles SIGCONT. If the lock was lost, the next holder may be running already, so the job
+// is killed and not resumed.
+func (r *Runner) resume() {
+	switch {
+	case r.Lock.Check() != nil:
+		r.overdue = true
+		left, _ := r.job.remaining()
+		signalAll(left, syscall.SIGKILL)
+	case r.suspended:
+		r.resumeJob()
+	default:
+		_ = r.job.signalCommand(syscall.SIGCONT) // fails for another user's command
+	}
+}
+
+// resumeJob undoes suspend. It resumes children before their parents, so that a shell or a nested
+// lock run does not find its own children suspended.
+func (r *Runner) resumeJob() {
+	r.suspended = false
+	left, _ := r.job.remaining()
+	slices.Reverse(left)
+	signalAll(left, syscall.SIGCONT)
+}

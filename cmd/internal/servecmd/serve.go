@@ -1,0 +1,184 @@
+package servecmd
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/cmd/internal/telemetry"
+	"github.com/berth/berth/internal/safetext"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode"
+)
+
+// Serve returns the command berth serve.
+func Serve(a *cli.App) *cobra.Command {
+	s := &serveCmd{App: a}
+	var c *cobra.Command
+	c = cli.NewCommand("serve", "Run a server", cobra.NoArgs, func(ctx context.Context, _ []string) error {
+		if err := cli.RejectZero(c.Flags(), "member-ttl", "activation-timeout", "max-placements", "read-lease"); err != nil {
+			return err
+		}
+		return s.run(ctx)
+	})
+	c.Long = `Run one server of a cluster. Use the same command line for every start.
+
+A server with an empty data directory contacts the addresses in --join. If a cluster exists there,
+the server joins it. Otherwise, once --expect servers with empty data directories have found each
+other, they bootstrap a new cluster. After that, the data directory determines the cluster, and
+--join only helps to find peers. A --name belongs permanently to its --data-dir: a new disk needs a
+new name.
+
+Without --join, a server with an empty data directory bootstraps its own cluster. It first waits
+briefly, in case an existing cluster with a server of that --name contacts it. Once other servers
+have joined, add --join to its command line so that it can find them.
+
+With --tls-cert, --tls-key and --tls-ca, all three ports use mutual TLS and accept certificates
+signed by a CA in --tls-ca. The Raft port accepts only server certificates. The HTTP port serves
+/livez and /readyz without a client certificate. The files are reloaded when they change.
+
+On SIGTERM, SIGINT or SIGHUP, the server transfers leadership and shuts down gracefully. Under nohup
+it ignores SIGHUP.
+
+The server exits with status 1 and a hint if it must not participate: it was removed from the
+cluster, the cluster knows its name with another data directory, or its data directory belongs to
+another cluster, is in use or is a copy. It exits with status 70 if its disk fails or stalls.`
+	c.Example = `  berth serve --name s1 --data-dir /var/lib/berth
+  berth serve --name s1 --data-dir /var/lib/berth --raft-addr s1.berth:7421 --grpc-addr s1.berth:7420 --http-addr s1.berth:7422 \
+              --join s1.berth:7421,s2.berth:7421,s3.berth:7421 --expect 3 --tls-cert certs/s1.crt --tls-key certs/s1.key --tls-ca certs/ca.crt`
+	f := c.Flags()
+	f.StringVar(&s.config.Name, "name", "", "permanent name of the server (required)")
+	f.StringVar(&s.config.DataDir, "data-dir", "", "data directory (required)")
+	f.StringVar(&s.config.RaftAddress, "raft-addr", "127.0.0.1:7421", "listen address for Raft traffic between servers")
+	f.StringVar(&s.config.GRPCAddress, "grpc-addr", "127.0.0.1:7420", "gRPC listen address")
+	f.StringVar(&s.config.HTTPAddress, "http-addr", "127.0.0.1:7422", "HTTP listen address, for the JSON API, health checks and metrics")
+	f.StringVar(&s.config.Advertise, "advertise", "", "host to advertise to other processes (default: the listen host)")
+	f.StringSliceVar(&s.config.Join, "join", nil, "Raft addresses of one or more of the cluster's servers; may include this server")
+	f.IntVar(&s.config.Expect, "expect", 0, "number of servers that bootstrap a new cluster (default 1 without --join)")
+	cli.AddAlias(f, "expect", "bootstrap-expect")
+	f.StringVar(&s.config.Timing, "timing", "lan", "timeout profile: lan, local or wan; use the same value on all servers")
+	f.DurationVar(&s.config.MemberTTL, "member-ttl", raftnode.MemberTTLDefault, "duration of a member's lease")
+	f.DurationVar(&s.config.ActivationTimeout, "activation-timeout", raftnode.ActivationTimeoutDefault, "time for a member to confirm an activation")
+	f.IntVar(&s.config.PlacementsMax, "max-placements", raftnode.PlacementsMaxDefault, "maximum number of placements, enforced by the leader; use the same value on all servers")
+	f.DurationVar(&s.config.ReadLease, "read-lease", raftnode.ReadLeaseDefault, "duration of the read lease under which a server serves lookups locally")
+	f.StringVar(&s.leases, "read-leases", "on", "on or off; if off, every lookup goes to the leader; use off if pausing a machine can stop its clock")
+	cli.AddTLSFlags(f, &s.config.TLS)
+	f.BoolVar(&s.config.Insecure, "insecure", false, "allow listening on non-loopback addresses without TLS")
+	addOTLPFlag(f, &s.otlp)
+	f.StringVar(&s.level, "log-level", "info", "trace, debug, info, warn or error")
+	f.StringVar(&s.format, "log-format", "text", "format of the log on standard error: text or json")
+	addUntilEOFFlag(f, &s.eof)
+	f.Uint64Var(&s.config.Seams.SnapshotEntries, "snapshot-entries", 0, "number of log entries between snapshots (for tests)")
+	_ = f.MarkHidden("snapshot-entries")
+	return c
+}
+
+// addUntilEOFFlag adds the hidden flag for a process that must not outlive its parent.
+func addUntilEOFFlag(f *pflag.FlagSet, fd *int) {
+	f.IntVar(fd, "until-eof", 0, "exit when this file descriptor reaches EOF")
+	_ = f.MarkHidden("until-eof")
+}
+
+// cancelOnEOF returns a context that is canceled when fd reaches EOF. An fd of zero disables that.
+func cancelOnEOF(ctx context.Context, fd int) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	if fd > 0 {
+		go func() {
+			defer cancel()
+			_, _ = io.Copy(io.Discard, os.NewFile(uintptr(fd), "parent"))
+		}()
+	}
+	return ctx, cancel
+}
+
+// serveCmd implements berth serve.
+type serveCmd struct {
+	*cli.App
+	config        raftnode.Config
+	level, format string
+	leases, otlp  string
+	eof           int
+	telemetry     *telemetry.Telemetry
+}
+
+func (s *serveCmd) run(ctx context.Context) error {
+	ctx, cancel := cancelOnEOF(ctx, s.eof)
+	defer cancel()
+	level := hclog.LevelFromString(s.level)
+	if level == hclog.NoLevel {
+		return cli.Usagef("invalid --log-level %q: must be trace, debug, info, warn or error", s.level)
+	}
+	if s.format != "text" && s.format != "json" {
+		return cli.Usagef("invalid --log-format %q: must be text or json", s.format)
+	}
+	if s.leases != "on" && s.leases != "off" {
+		return cli.Usagef("invalid --read-leases %q: must be on or off", s.leases)
+	}
+	s.config.NoReadLeases = s.leases == "off"
+	s.config.Logger = s.newLogger(level)
+	for _, note := range s.EnvironmentNotes {
+		s.config.Logger.Info(note)
+	}
+	s.config.Version = cli.BuildVersion().Version
+	var err error
+	if s.telemetry, err = startTelemetry(s.otlp, "berth", s.config.Name, func(text string) { s.config.Logger.Warn(text) }); err != nil {
+		return err
+	}
+	defer s.telemetry.Close()
+	s.config.TracerProvider = s.telemetry.TracerProvider()
+	for {
+		err := s.runNode(ctx)
+		if !errors.Is(err, raftnode.ErrReopen) {
+			return err
+		}
+		s.config.Logger.Info("reopening the server", "reason", err)
+	}
+}
+
+// newLogger returns the server's logger. hclog writes messages, and some values, unescaped.
+func (s *serveCmd) newLogger(level hclog.Level) hclog.Logger {
+	out := safetext.Writer{Out: s.Err, Filter: safetext.Lines}
+	if s.format == "json" {
+		out.Filter = safetext.JSON
+	}
+	return hclog.New(&hclog.LoggerOptions{Name: s.config.Name, Level: level, Output: out, JSONFormat: s.format == "json"})
+}
+
+// closeTimeout bounds a graceful shutdown, including the leadership transfer.
+const closeTimeout = 10 * time.Second
+
+// runNode opens the node and runs it until ctx is done or the node stops.
+func (s *serveCmd) runNode(ctx context.Context) error {
+	node, err := raftnode.Open(s.config)
+	if err != nil {
+		return cli.FlagErrors(err)
+	}
+	s.telemetry.Measure(node.Metrics())
+	self := &apiv1.ServerStatusResponse{
+		Name: s.config.Name, Cluster: node.Cluster(), Version: s.config.Version,
+		GrpcAddress: node.GRPCAddr(), HttpAddress: node.HTTPAddr(), RaftAddress: node.RaftAddr(),
+	}
+	err = s.Printer.Print(self, func(r *output.Rows) {
+		r.Line("%s listens: gRPC %s, HTTP %s, Raft %s", self.Name, self.GrpcAddress, self.HttpAddress, self.RaftAddress)
+	})
+	if err != nil {
+		return errors.Join(err, node.Close(ctx))
+	}
+	select {
+	case <-node.Done():
+		return node.Wait()
+	case <-ctx.Done():
+	}
+	s.config.Logger.Info("shutting down")
+	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
+	defer cancel()
+	return cli.DuringShutdown(node.Close(end))
+}

@@ -1,0 +1,29 @@
+package servecmd
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/internal/safetext"
+)
+
+func TestLogger_Neutralized(t *testing.T) {
+	const text = "begin\u202e\x1b[2J\r\u009b\u2066end"
+	for _, format := range []string{"text", "json"} {
+		var stderr strings.Builder
+		s := &serveCmd{App: &cli.App{Err: &stderr}, format: format}
+		s.newLogger(hclog.Info).Info(text, "key", text)
+		got := stderr.String()
+		if safetext.Lines(got) != got || !strings.Contains(got, "begin") {
+			t.Errorf("%s: %q", format, got)
+		}
+		var record struct{ Key string }
+		if format == "json" && (json.Unmarshal([]byte(got), &record) != nil || record.Key != text) {
+			t.Errorf("%q does not have the exact value", got)
+		}
+	}
+}
