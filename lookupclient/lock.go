@@ -40,8 +40,7 @@ type Lock struct {
 	Token placement.Epoch
 
 	session        *Session
-	ctx            *leaseContext
-	cancel         context.CancelCauseFunc
+	scope          leaseScope
 	claimed        bool        // the acquire calls may have created a claim, or still may
 	requestID      string      // shared by all acquire calls for this Lock
 	releasePending bool        // the cluster has not acknowledged the release; guarded by session.mu
@@ -79,10 +78,8 @@ func (s *Session) acquire(ctx context.Context, name string, o LockOptions, wait 
 		return nil, err
 	}
 	l := &Lock{Name: name, session: s, requestID: ulid.Make().String()}
-	lockCtx, end := context.WithCancelCause(s.lease.ctx)
-	l.ctx, l.cancel = &leaseContext{lockCtx, s.lease}, end
+	l.scope.incarnation = s.lease
 	if err := s.register(ctx, l); err != nil {
-		l.cancel(err) // detach the lock's context from the session's, or it would leak
 		return nil, err
 	}
 	waitCtx, cancel := context.WithCancelCause(ctx)
@@ -97,7 +94,6 @@ func (s *Session) acquire(ctx context.Context, name string, o LockOptions, wait 
 	} else if cancelErr := s.cancelClaim(waitCtx, l); cancelErr != nil {
 		err = fmt.Errorf("%w; the acquire failed with: %w", cancelErr, err)
 	}
-	l.cancel(err)
 	return nil, err
 }
 
@@ -277,16 +273,13 @@ func (s *Session) retryReleases() {
 // released or broken, or its session has ended. That happens at the latest when the session's lease
 // expires by the local clock. [context.Cause] returns the reason. Like [Lock.Check], the context's
 // Err method reads the clock.
-func (l *Lock) Context() context.Context { return l.ctx }
+func (l *Lock) Context() context.Context { return l.scope.context() }
 
 // Check returns nil if the lock is held right now, and otherwise the reason why not. It reads the
 // clock, so it is accurate even just after a process pause. Call it right before each side effect.
 // Between the check and the side effect, only the token protects the resource.
 func (l *Lock) Check() error {
-	if l.ctx.Err() == nil {
-		return nil
-	}
-	return context.Cause(l.ctx)
+	return l.scope.endCause()
 }
 
 // Release cancels the lock's context and releases the lock. Call it after the protected work has
@@ -298,7 +291,7 @@ func (l *Lock) Check() error {
 // the session ends. Release may be called again then, and returns nil once the lock is released.
 func (l *Lock) Release(ctx context.Context) error {
 	before := l.Check()
-	l.cancel(ErrReleased)
+	l.scope.cancel(ErrReleased)
 	if ctx.Err() != nil { // the work used up the caller's time
 		own, cancel := cleanupContext(ctx)
 		defer cancel()

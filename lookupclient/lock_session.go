@@ -138,7 +138,7 @@ func (s *Session) handleKeepalive(requestedAt time.Duration, resp *apiv1.KeepSes
 	for _, l := range resp.Lost {
 		s.lost[placement.Epoch(l.Token)] = true
 		if held := s.claims[l.Name]; held != nil && held.Token == placement.Epoch(l.Token) {
-			held.cancel(ErrLockLost)
+			held.scope.cancel(ErrLockLost)
 		}
 	}
 	s.mu.Unlock()

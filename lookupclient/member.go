@@ -92,10 +92,9 @@ type Member struct {
 	leave         chan *leaveOp
 	events        chan func()
 	activateSlots fifoSemaphore           // limits concurrent calls of Kind.Activate
-	loop          *memberLoop             // only the loop's goroutine may use its fields
+	loop          *memberLoop             // its fields belong to its goroutine, except for activations
 	stopSearch    atomic.Bool             // makes the current search dial no further servers
 	firstLeave    atomic.Pointer[leaveOp] // nil before Leave is called
-	ready         sync.Map                // placement.Identity to *Activation, if confirming or active
 
 	mu          sync.Mutex
 	state       MemberState

@@ -1,7 +1,6 @@
 package lookupclient
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -44,24 +43,24 @@ func (l *memberLoop) activate(h *apiv1.Held) {
 		l.reject(p, fmt.Errorf("kind %s is not registered on this member", h.Kind))
 		return
 	}
-	a := &Activation{Identity: id, Epoch: epoch, incarnation: l.incarnation, confirmed: make(chan struct{}), state: stateStarting}
-	ctx, cancel := context.WithCancelCause(l.incarnation.ctx)
-	a.ctx, a.cancel = &leaseContext{ctx, l.incarnation}, cancel
+	a := &Activation{Identity: id, Epoch: epoch, leaseScope: leaseScope{incarnation: l.incarnation}, state: stateStarting}
 	a.span = l.m.client.conn.tracing.startActivation(id, epoch)
+	l.activationsMu.Lock()
 	l.activations[id] = a
+	l.activationsMu.Unlock()
 	if kind.Activate == nil {
 		l.onActivateReturned(a, nil)
 		return
 	}
-	spanCtx := contextWithSpan(a.ctx, a.span)
+	spanCtx := contextWithSpan(a.context(), a.span)
 	ticket := l.m.activateSlots.enqueue()
 	err := errNoReturn
 	l.m.goCallback(func() {
 		select {
 		case <-ticket.granted:
 			err = kind.Activate(spanCtx, a)
-		case <-a.ctx.Done():
-			err = context.Cause(a.ctx)
+		case <-spanCtx.Done():
+			err = a.endCause()
 		}
 	}, func() {
 		l.m.activateSlots.release(ticket)
@@ -154,13 +153,16 @@ func (l *memberLoop) callbackRunning(a *Activation) bool {
 // drop discards a stopped activation, and starts the order that was deferred for it, if any.
 func (l *memberLoop) drop(a *Activation) {
 	id := a.Identity
-	l.m.ready.CompareAndDelete(id, a)
-	a.endSpan(context.Cause(a.ctx))
+	if a.span != nil {
+		a.endSpan(a.endCause())
+	}
 	if l.orphans[id] == a {
 		delete(l.orphans, id)
 	}
 	if l.activations[id] == a {
+		l.activationsMu.Lock()
 		delete(l.activations, id)
+		l.activationsMu.Unlock()
 	}
 	if h := l.deferred[id]; h != nil && l.activations[id] == nil && l.orphans[id] == nil {
 		delete(l.deferred, id)
@@ -183,11 +185,11 @@ func (l *memberLoop) onActivateReturned(a *Activation, err error) {
 	}
 	if err == nil {
 		a.state = stateConfirming
-		l.m.ready.Store(a.Identity, a)
+		a.ready.Store(true)
 		l.report(keyOf(a), reportReady, "")
 		return
 	}
-	cause := context.Cause(a.ctx)
+	cause := a.endCause()
 	a.cancel(ErrNotOwner)
 	a.endSpan(err)
 	switch {
@@ -243,8 +245,7 @@ func rejectionError(reason string) error {
 func (l *memberLoop) onConfirmed(a *Activation) {
 	a.endSpan(nil)
 	a.state = stateActive
-	a.owner.Store(true)
-	close(a.confirmed)
+	a.confirm()
 	l.held++
 	run := l.m.config.Kinds[a.Identity.Kind].Run
 	if a.stopRequested || l.leaving != nil {
@@ -254,11 +255,12 @@ func (l *memberLoop) onConfirmed(a *Activation) {
 		}
 		a.cancel(cause)
 	}
-	if a.ctx.Err() == nil { // otherwise it stops immediately, and waiters are notified after the release
+	ended := a.endCause() != nil
+	if !ended { // otherwise it stops immediately, and waiters are notified after the release
 		l.notifyWaiters(a.Identity, activationResult{activation: a})
 	}
 	if run == nil {
-		if a.ctx.Err() != nil {
+		if ended {
 			l.onStopped(a)
 		}
 		return

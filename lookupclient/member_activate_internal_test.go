@@ -316,7 +316,7 @@ func (h *hosting) close() {
 func (h *hosting) endRuns(asked bool) {
 	for epoch, end := range h.running {
 		a := h.l.activations[hosted]
-		if asked && (a == nil || a.Epoch != epoch || a.ctx.Err() == nil) {
+		if asked && (a == nil || a.Epoch != epoch || a.endCause() == nil) {
 			continue
 		}
 		h.logf("Run of %d returns", epoch)
@@ -359,7 +359,7 @@ func (h *hosting) settle() {
 		h.l.requeueReports()
 	}
 	a, e := h.l.activations[hosted], h.entry
-	acts := a != nil && a.state == stateActive && a.ctx.Err() == nil
+	acts := a != nil && a.state == stateActive && a.endCause() == nil
 	switch {
 	case e.Phase == placement.Pending, e.Draining:
 		h.t.Fatalf("the cluster waits for ever: %+v\n%s", e, strings.Join(h.log, "\n"))

@@ -35,12 +35,13 @@ type Activation struct {
 	// it in Kind.Activate. After that, [Kind.Run] and callers of [Member.Activation] may read it.
 	Value any
 
-	incarnation *incarnation
-	ctx         *leaseContext
-	cancel      context.CancelCauseFunc
-	failure     atomic.Pointer[string] // the error text passed to Fail
-	confirmed   chan struct{}          // closed when the cluster accepts the confirmation
-	owner       atomic.Bool            // true from the confirmation until the release
+	leaseScope
+	failure atomic.Pointer[string] // the error text passed to Fail
+	// confirmed is nil until a request waits for the cluster to accept the confirmation. It is
+	// closed once the cluster has. The scope's mutex guards the field.
+	confirmed chan struct{}
+	ready     atomic.Bool // Kind.Activate has succeeded, so Member.Activation finds it
+	owner     atomic.Bool // true from the confirmation until the release
 
 	// Owned by the member's loop.
 	state         activationState
@@ -63,7 +64,7 @@ const (
 //
 // Like [Activation.Check], the context's Err method reads the clock. After a process pause, its
 // Done channel may close slightly later than Err reports the expiry.
-func (a *Activation) Context() context.Context { return a.ctx }
+func (a *Activation) Context() context.Context { return a.context() }
 
 // Check returns nil if the activation may act right now, and otherwise the reason why not.
 //
@@ -86,12 +87,25 @@ func (a *Activation) Check() error {
 // errNotConfirmed is returned by Check before the cluster has confirmed the activation.
 var errNotConfirmed = errors.New("the cluster has not yet confirmed that this member owns the identity")
 
-// endCause returns why the activation's context was canceled, or nil if it was not.
-func (a *Activation) endCause() error {
-	if a.ctx.Err() == nil {
-		return nil
+// confirmation returns a channel that is closed once the cluster has confirmed the activation.
+func (a *Activation) confirmation() <-chan struct{} {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.confirmed == nil {
+		a.confirmed = make(chan struct{})
 	}
-	return context.Cause(a.ctx)
+	return a.confirmed
+}
+
+// confirm records that the cluster has confirmed the activation.
+func (a *Activation) confirm() {
+	a.owner.Store(true)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.confirmed != nil {
+		close(a.confirmed)
+	}
+	a.confirmed = alwaysReady
 }
 
 // Fail marks the activation as crashed. Call it before [Kind.Run] returns. Only the first error is
@@ -101,7 +115,7 @@ func (a *Activation) endCause() error {
 // repeatedly is blocked for a growing period (see [placement.CrashBackoffMs]), during which
 // [Client.Place] returns [ErrBlocked].
 func (a *Activation) Fail(err error) {
-	if err == nil || a.ctx.Err() != nil {
+	if err == nil || a.endCause() != nil {
 		return
 	}
 	text := err.Error()

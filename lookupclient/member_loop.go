@@ -3,6 +3,7 @@ package lookupclient
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
@@ -21,7 +22,9 @@ type memberLoop struct {
 	prevAddress string        // server address of the previous stream, if any
 	connecting  bool
 	searchDone  chan searchResult // unbuffered, so the sender can close a stream that is not received
-	activations map[placement.Identity]*Activation
+	// The loop holds activationsMu to change activations, and other goroutines to read it.
+	activationsMu sync.RWMutex
+	activations   map[placement.Identity]*Activation
 	// of ended incarnations, with a callback still running
 	orphans  map[placement.Identity]*Activation
 	deferred map[placement.Identity]*apiv1.Held               // orders that wait for a callback to return
@@ -206,8 +209,9 @@ func (l *memberLoop) endIncarnation(cause error) {
 			l.orphans[id] = a
 		}
 	}
-	clear(l.activations)
-	l.m.ready.Clear()
+	l.activationsMu.Lock()
+	l.activations = map[placement.Identity]*Activation{}
+	l.activationsMu.Unlock()
 	clear(l.deferred)
 	for id := range l.waiters {
 		l.notifyWaiters(id, activationResult{err: cause})

@@ -25,18 +25,19 @@ var ErrOwnedElsewhere = errors.New("another member owns the identity")
 // The process can be paused between this call and a side effect. Call [Activation.Check] right
 // before each side effect, or send the epoch with it.
 func (m *Member) Activation(ctx context.Context, id placement.Identity, epoch placement.Epoch) (*Activation, error) {
-	x, ok := m.ready.Load(id)
-	if !ok {
+	m.loop.activationsMu.RLock()
+	a := m.loop.activations[id]
+	m.loop.activationsMu.RUnlock()
+	if a == nil || !a.ready.Load() {
 		return nil, fmt.Errorf("%w: %v is not active on %s", ErrGone, id, m.config.Name)
 	}
-	a := x.(*Activation)
 	if epoch != 0 && a.Epoch != epoch {
 		return nil, fmt.Errorf("%w: %v is active on %s under epoch %d, not %d", ErrGone, id, m.config.Name, a.Epoch, epoch)
 	}
 	if !a.owner.Load() {
 		select {
-		case <-a.confirmed:
-		case <-a.ctx.Done():
+		case <-a.confirmation():
+		case <-a.context().Done():
 		case <-ctx.Done():
 			return nil, fmt.Errorf("%w: %v on %s: %w", ErrGone, id, m.config.Name, context.Cause(ctx))
 		}
@@ -108,7 +109,7 @@ type activationResult struct {
 // Invariant: every waiter is notified. While an identity has waiters, it also has an activation, a
 // deferred order or an unacknowledged release. Whichever of these finishes last notifies them.
 func (l *memberLoop) activateOnDemand(p Placement, w chan<- activationResult) {
-	if a := l.activations[p.Identity]; a != nil && a.Epoch >= p.Epoch && a.state == stateActive && a.ctx.Err() == nil {
+	if a := l.activations[p.Identity]; a != nil && a.Epoch >= p.Epoch && a.state == stateActive && a.endCause() == nil {
 		w <- activationResult{activation: a}
 		return
 	}

@@ -1,7 +1,6 @@
 package lookupclient
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -26,22 +25,24 @@ func keyOf(a *Activation) activationKey { return activationKey{a.Identity, a.Epo
 // keepalive.
 type reportQueue struct {
 	open     map[activationKey]*report
-	unsent   []*report                 // oldest first; may include reports that are no longer open
-	inFlight map[activationKey]*report // sent on the current stream
-	nonce    uint64                    // of the newest report that was sent; it only grows
+	unsent   []*report // oldest first; may include reports that are no longer open
+	sent     []*report // on the current stream, oldest first; may include closed reports too
+	inFlight int       // open reports in sent
+	nonce    uint64    // of the newest report that was sent; it only grows
 }
 
 func newReportQueue(nonce uint64) reportQueue {
-	return reportQueue{open: map[activationKey]*report{}, inFlight: map[activationKey]*report{}, nonce: nonce}
+	return reportQueue{open: map[activationKey]*report{}, nonce: nonce}
 }
 
 // report is a state change of one activation. It is resent until the cluster responds.
 type report struct {
 	activationKey
-	kind       reportKind
-	reason     string        // why the activation failed, crashed or was rejected
-	firstNonce uint64        // smaller nonces belong to earlier reports
-	sentAt     time.Duration // when it was last sent
+	kind             reportKind
+	inFlight, closed bool
+	reason           string        // why the activation failed, crashed or was rejected
+	firstNonce       uint64        // smaller nonces belong to earlier reports
+	sentAt           time.Duration // when it was last sent
 }
 
 // reportKind is the type of a report. After any report but reportReady, the epoch is never used
@@ -68,27 +69,31 @@ func (l *memberLoop) report(p activationKey, kind reportKind, reason string) {
 
 // close discards the report about p.
 func (r *reportQueue) close(p activationKey) {
+	x := r.open[p]
+	if x == nil {
+		return
+	}
 	delete(r.open, p)
-	delete(r.inFlight, p)
+	if x.closed = true; x.inFlight {
+		r.inFlight--
+	}
+	for len(r.sent) > 0 && r.sent[0].closed {
+		r.sent[0], r.sent = nil, r.sent[1:]
+	}
 }
 
 // requeueReports queues the reports in flight again, ahead of those that were never sent.
 func (l *memberLoop) requeueReports() {
 	r := &l.reports
-	if len(r.inFlight) > 0 {
-		r.unsent = append(slices.Collect(maps.Values(r.inFlight)), r.unsent...)
-		clear(r.inFlight)
+	for _, x := range r.sent {
+		x.inFlight = false
 	}
+	r.unsent, r.sent, r.inFlight = append(r.sent, r.unsent...), nil, 0
 }
 
 // overdue reports whether a report has been in flight for too long.
 func (r *reportQueue) overdue(now time.Duration) bool {
-	for _, x := range r.inFlight {
-		if now >= x.sentAt+resendInterval {
-			return true
-		}
-	}
-	return false
+	return len(r.sent) > 0 && now >= r.sent[0].sentAt+resendInterval
 }
 
 const (
@@ -108,14 +113,15 @@ func (l *memberLoop) flush() {
 	var confirms, releases []*apiv1.Held
 	var crashes, failures []*apiv1.Failure
 	now := l.m.config.Now()
-	for len(r.unsent) > 0 && len(r.inFlight) < reportWindow {
+	for len(r.unsent) > 0 && r.inFlight < reportWindow {
 		x := r.unsent[0]
 		r.unsent[0], r.unsent = nil, r.unsent[1:]
-		if r.open[x.activationKey] != x {
+		if x.closed {
 			continue
 		}
 		r.nonce++
-		x.sentAt, r.inFlight[x.activationKey] = now, x
+		x.sentAt, x.inFlight = now, true
+		r.sent, r.inFlight = append(r.sent, x), r.inFlight+1
 		h := &apiv1.Held{Kind: x.Kind, Key: x.Key, Epoch: uint64(x.epoch), Nonce: r.nonce}
 		switch x.kind {
 		case reportReady:
