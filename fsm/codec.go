@@ -1,8 +1,10 @@
 package fsm
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"unsafe"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -92,7 +94,7 @@ func Encode(c Command) ([]byte, error) {
 	if err := c.Body.Validate(); err != nil {
 		return nil, err
 	}
-	var b []byte
+	b := make([]byte, 0, typicalCommandBytes)
 	if c.Request != (snapshot.RequestID{}) {
 		b = protowire.AppendTag(b, 1, protowire.BytesType)
 		b = protowire.AppendBytes(b, c.Request[:])
@@ -103,16 +105,28 @@ func Encode(c Command) ([]byte, error) {
 		b = appendUint(b, 3, c.Since)
 	}
 	b = protowire.AppendTag(b, c.Body.op(), protowire.BytesType)
-	b = protowire.AppendBytes(b, c.Body.append(nil))
+	// Write the body in place after one byte for its length, and move it if the length needs more.
+	start := len(b)
+	b = c.Body.append(append(b, 0))
+	var length [binary.MaxVarintLen64]byte
+	b = slices.Replace(b, start, start+1, protowire.AppendVarint(length[:0], uint64(len(b)-start-1))...)
 	if len(b) > CommandBytesMax {
 		return nil, fmt.Errorf("%d bytes, at most %d are allowed: %w", len(b), CommandBytesMax, ErrCommandTooLarge)
 	}
 	return b, nil
 }
 
+// typicalCommandBytes holds a placement command whose key is a UUID, so Encode allocates once.
+const typicalCommandBytes = 96
+
 // AppendEntry appends to b a log entry that holds the encoded commands, in order. There may be at
 // most [placement.BatchCommandsMax] of them.
 func AppendEntry(b []byte, batch Batch, commands [][]byte) []byte {
+	size := 3 * (1 + binary.MaxVarintLen64)
+	for _, c := range commands {
+		size += 1 + protowire.SizeBytes(len(c))
+	}
+	b = slices.Grow(b, size)
 	b = appendUint(b, 1, batch.Term)
 	b = appendUint(b, 2, batch.Barrier)
 	b = appendUint(b, 3, batch.Time)

@@ -49,7 +49,8 @@ type Pulse struct {
 }
 
 // batcher packs commands into log entries. A batch takes whatever is queued when a worker becomes
-// free. Commands never wait for a batch to fill; only a pulse with a delay waits to share one.
+// free. While a batch is in flight, a few commands wait for it to finish (see canWait). No command
+// waits for a timer; only a pulse with a delay does, to share a batch.
 // Canceling a call does not touch the other queued calls, because thousands may time out together
 // after a disk stall.
 type batcher struct {
@@ -61,16 +62,17 @@ type batcher struct {
 	onConfirmed  func(Pulse)   // called for each committed batch
 	tracer       trace.Tracer  // nil if tracing is off
 
-	mu        sync.Mutex
-	work      chan struct{} // one token for each worker that should check the queue
-	tenure    *Tenure       // if nil, calls are rejected
-	paused    bool          // commands are queued but not proposed
-	queue     commandQueue
-	pulses    list.List // of *pulseWaiter
-	inFlight  int
-	idle      chan struct{}  // closed when inFlight reaches zero; nil if there is no waiter
-	proposing sync.WaitGroup // counts batches only, unlike inFlight, so a stuck transfer does not block it
-	closed    bool
+	mu         sync.Mutex
+	work       chan struct{} // one token for each worker that should check the queue
+	tenure     *Tenure       // if nil, calls are rejected
+	paused     bool          // commands are queued but not proposed
+	queue      commandQueue
+	pulses     list.List      // of *pulseWaiter
+	inFlight   int            // batches and other Raft operations
+	unfinished int            // batches whose workers have not returned to the queue
+	idle       chan struct{}  // closed when inFlight reaches zero; nil if there is no waiter
+	proposing  sync.WaitGroup // counts batches only, unlike inFlight, so a stuck transfer does not block it
+	closed     bool
 
 	batches, emptyBatches atomic.Uint64
 }
@@ -301,6 +303,9 @@ func (b *batcher) run(ctx context.Context) {
 			// Let the callers of that batch run first, so that their next commands fill the next
 			// batch.
 			runtime.Gosched()
+			b.mu.Lock()
+			b.unfinished--
+			b.mu.Unlock()
 			continue
 		}
 		select {
@@ -318,6 +323,9 @@ func (b *batcher) nextBatch() *batch {
 	if b.tenure == nil || b.paused || b.queue.front() == nil && !b.urgentLocked() {
 		return nil
 	}
+	if b.unfinished > 0 && b.queue.canWait() && !b.urgentLocked() {
+		return nil // the worker of the batch in flight takes them
+	}
 	next, size := &batch{tenure: b.tenure, pulses: takeAll[*pulseWaiter](&b.pulses)}, 0
 	for it := b.queue.front(); it != nil && len(next.items) < placement.BatchCommandsMax; it = b.queue.front() {
 		if len(next.items) > 0 && size+len(it.command) > batchBytes {
@@ -327,6 +335,7 @@ func (b *batcher) nextBatch() *batch {
 		next.items, size = append(next.items, it), size+len(it.command)
 	}
 	b.inFlight++
+	b.unfinished++
 	b.proposing.Add(1)
 	b.batches.Add(1)
 	if len(next.items) == 0 {

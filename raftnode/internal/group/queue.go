@@ -99,3 +99,10 @@ func (q *commandQueue) front() *item {
 	}
 	return nil
 }
+
+// canWait reports whether the queued commands should wait for the batch in flight. An entry costs
+// each server as much as a hundred commands, so a second one is worthwhile only if it is large.
+// Liveness commands never wait.
+func (q *commandQueue) canWait() bool {
+	return q[liveness].items.Len() == 0 && q[completion].bytes+q[newWork].bytes < batchBytes/2
+}

@@ -119,7 +119,8 @@ func TestTracing_CommitFails_SaysSo(t *testing.T) {
 			t.Errorf("its time ends: %v", list)
 		}
 		r.Reset()
-		if _, err := l.group.Propose(within, encode(t, place("2"))); !errors.As(err, &unknown) {
+		// A join does not wait for the batch in flight.
+		if _, err := l.group.Propose(within, encode(t, join("m2"))); !errors.As(err, &unknown) {
 			t.Fatal(err)
 		}
 		commit, replicate := named(r, "commit"), named(r, "replicate")
