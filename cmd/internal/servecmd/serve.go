@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"runtime"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -157,6 +158,7 @@ const closeTimeout = 10 * time.Second
 
 // runNode opens the node and runs it until ctx is done or the node stops.
 func (s *serveCmd) runNode(ctx context.Context) error {
+	defer runtime.KeepAlive(reserveHeapFloor())
 	node, err := raftnode.Open(s.config)
 	if err != nil {
 		return cli.FlagErrors(err)
