@@ -35,12 +35,12 @@ func looksUpFirst(args any) bool {
 
 // prefersNear reports whether a call should go to a near server.
 func (c *Conn) prefersNear(method string, args any) bool {
-	return hedgedMethods[method] || looksUpFirst(args) && !c.reachPlaces.Load()
+	return isLookup(method) || looksUpFirst(args) && !c.reachPlaces.Load()
 }
 
 // mayHedge reports whether a second server is queried if the first is slow.
 func (c *Conn) mayHedge(method string, args any) bool {
-	return c.config.HedgeAfter >= 0 && (hedgedMethods[method] || looksUpFirst(args))
+	return c.config.HedgeAfter >= 0 && (isLookup(method) || looksUpFirst(args))
 }
 
 // attempt makes one attempt of a call. A lookup goes to a near server and may be hedged; other

@@ -22,11 +22,10 @@ const (
 	hedgeEvery, hedgeBurst = 10, 10
 )
 
-// hedgedMethods are the calls that go to a near server and may be hedged. They are read-only, and
-// each request states its own consistency requirements, so any server's response is valid.
-var hedgedMethods = map[string]bool{
-	apiv1.Placements_Lookup_FullMethodName:      true,
-	apiv1.Placements_BatchLookup_FullMethodName: true,
+// isLookup reports whether a call goes to a near server and may be hedged. Such a call is read-only
+// and states its own consistency requirements, so any server's response is valid.
+func isLookup(method string) bool {
+	return method == apiv1.Placements_Lookup_FullMethodName || method == apiv1.Placements_BatchLookup_FullMethodName
 }
 
 // hedgeBudget limits how many lookups are hedged, so that hedging does not overload a cluster that

@@ -34,7 +34,7 @@ func TestLooking_ChangesNothing(t *testing.T) {
 		for j := range services.Get(i).Methods().Len() {
 			m := services.Get(i).Methods().Get(j)
 			name := fmt.Sprintf("/%s/%s", services.Get(i).FullName(), m.Name())
-			if !hedgedMethods[name] {
+			if !isLookup(name) {
 				continue
 			}
 			found++
@@ -50,8 +50,8 @@ func TestLooking_ChangesNothing(t *testing.T) {
 			}
 		}
 	}
-	if found != len(hedgedMethods) || found == 0 {
-		t.Errorf("%d of the %d calls that are asked for twice are in the API", found, len(hedgedMethods))
+	if found != 2 {
+		t.Errorf("%d methods are hedged, want Lookup and BatchLookup", found)
 	}
 }
 

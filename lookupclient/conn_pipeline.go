@@ -44,29 +44,31 @@ func (c *Conn) startPipelined(ctx context.Context, now, deadline time.Time, meth
 	} else {
 		address = c.stats.Leader()
 	}
-	if address != "" {
-		first.call = c.pipelines.Start(address, args, deadline.Sub(now), c.tracing != nil)
+	if address == "" {
+		return first
 	}
+	timeout := deadline.Sub(now)
+	wait := min(quickWait, timeout)
+	if c.mayHedge(method, args) {
+		wait = min(wait, c.config.HedgeAfter)
+	}
+	first.call = c.pipelines.Start(address, args, pipeline.Options{Timeout: timeout, SlowAt: now.Add(wait), Untraced: c.tracing != nil})
 	return first
 }
 
 // succeedsQuickly waits briefly for a pipelined call. If the call succeeds, it fills in reply.
-func (c *Conn) succeedsQuickly(ctx context.Context, first firstAttempt, deadline time.Time, method string, args, reply any) bool {
-	wait, hedged := min(quickWait, deadline.Sub(first.started)), c.mayHedge(method, args)
-	if hedged {
-		wait = min(wait, c.config.HedgeAfter)
-	}
-	if !first.call.Poll(ctx, wait, reply) {
+func (c *Conn) succeedsQuickly(ctx context.Context, first firstAttempt, method string, args, reply any) bool {
+	if !first.call.Poll(ctx, reply) {
 		return false
 	}
 	server, read := first.call.Server(), reply.(readResponse).GetRead()
-	if hedged {
+	if c.mayHedge(method, args) {
 		c.hedgeBudget.countLookup()
 	}
 	if first.call.Alone() && measuresLatency(reply) {
 		c.stats.ObserveLookup(server, max(1, time.Since(first.started)))
 	}
-	if !hedgedMethods[method] && !servedByLeader(read) {
+	if !isLookup(method) && !servedByLeader(read) {
 		c.stats.SetLeader(server, false)
 	}
 	first.call.Release()

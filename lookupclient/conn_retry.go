@@ -92,7 +92,7 @@ func (c *Conn) call(ctx context.Context, method string, args, reply any, opts []
 	}
 	attempts := 1
 	first := c.startPipelined(ctx, now, deadline, method, args, reply, opts)
-	if first.call == nil || !c.succeedsQuickly(ctx, first, deadline, method, args, reply) {
+	if first.call == nil || !c.succeedsQuickly(ctx, first, method, args, reply) {
 		attempts, err = c.callWithRetries(ctx, first, deadline, method, args, reply, opts)
 	}
 	if h := c.config.Hooks.Call; h != nil {

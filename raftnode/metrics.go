@@ -75,12 +75,15 @@ func (m *metrics) observeWrite(what string, took time.Duration) {
 func (m *metrics) observeUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	begin := time.Now()
 	resp, err := handler(ctx, req)
-	m.observeCall(info.FullMethod, err, time.Since(begin))
+	m.observeCalls(info.FullMethod, err, time.Since(begin), 1)
 	return resp, err
 }
 
-// observeCall records a unary or pipelined call.
-func (m *metrics) observeCall(method string, err error, took time.Duration) {
+// observeCalls records n unary or pipelined calls.
+func (m *metrics) observeCalls(method string, err error, took time.Duration, n int) {
+	if n == 0 {
+		return
+	}
 	reason := "OK"
 	if err != nil {
 		if r, _, _ := apiv1.ReasonOf(err); r != "" {
@@ -89,7 +92,10 @@ func (m *metrics) observeCall(method string, err error, took time.Duration) {
 			reason = status.Code(err).String()
 		}
 	}
-	m.calls.WithLabelValues(method, reason).Observe(took.Seconds())
+	histogram := m.calls.WithLabelValues(method, reason)
+	for range n {
+		histogram.Observe(took.Seconds())
+	}
 }
 
 // stateCollector computes metrics from the server's state on each scrape.

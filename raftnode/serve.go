@@ -97,7 +97,7 @@ func (n *Node) listen() error {
 	s.public = n.newAPIServer(n.connOrigin, s.unused.grpcOption(), grpc.ChainUnaryInterceptor(s.calls.unary), grpc.ChainStreamInterceptor(s.calls.stream))
 	s.forGateway = n.newAPIServer(relayed)
 	healthpb.RegisterHealthServer(s.public, s.health)
-	n.api.RegisterPipeline(s.public, n.metrics.observeCall)
+	n.api.RegisterPipeline(s.public, n.metrics.observeCalls)
 	reflection.Register(s.public)
 	s.peer = grpc.NewServer(append(n.tracing.serverOptions(relayed.Unary, n.api.UnaryPeer), grpc.ChainStreamInterceptor(relayed.Stream),
 		grpc.ForceServerCodecV2(api.Codec()), grpc.MaxRecvMsgSize(api.ReceiveBytesMax), grpc.ConnectionTimeout(handshakeWait),

@@ -27,7 +27,7 @@ func clientMutants() []Mutant {
 			patches: []patch{{
 				"lookupclient/member_activate.go",
 				"	l.m.goCallback(func() { run(a) }, func() { l.m.post(func() { l.onStopped(a) }) })\n",
-				"	context.AfterFunc(a.ctx, func() { l.m.post(func() { l.onStopped(a) }) })\n	l.m.goCallback(func() { run(a) }, func() {})\n",
+				"	go func() {\n		<-a.context().Done()\n		l.m.post(func() { l.onStopped(a) })\n	}()\n	l.m.goCallback(func() { run(a) }, func() {})\n",
 			}},
 		},
 		{
@@ -48,8 +48,8 @@ func clientMutants() []Mutant {
 		},
 		{
 			Name: "pipeline-wrong-item", About: "a client gives a result on a pipeline to an older call in flight", Checkers: append([]string{"lock"}, wrongResult...),
-			patches: []patch{{"lookupclient/internal/pipeline/stream.go", "			calls = append(calls, s.inFlight[r.Id])\n",
-				"			if s.inFlight[r.Id] != nil {\n				for id, c := range s.inFlight {\n					if id < r.Id {\n						s.inFlight[id], s.inFlight[r.Id] = s.inFlight[r.Id], c\n						break\n					}\n				}\n			}\n			calls = append(calls, s.inFlight[r.Id])\n"}},
+			patches: []patch{{"lookupclient/internal/pipeline/stream.go", "	c := s.inFlight[id]\n	delete(s.inFlight, id)\n",
+				"	for older, c := range s.inFlight {\n		if own := s.inFlight[id]; own != nil && older < id {\n			s.inFlight[older], s.inFlight[id] = own, c\n			break\n		}\n	}\n	c := s.inFlight[id]\n	delete(s.inFlight, id)\n"}},
 		},
 		{
 			Name: "pipeline-applies-twice", About: "after a pipeline breaks, a client sends its calls again as new requests", Checkers: append([]string{"lock"}, wrongResult...),

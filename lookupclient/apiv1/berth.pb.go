@@ -10474,7 +10474,9 @@ type ResultBatch struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Results []*CallResult          `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	// Applies to each response in this message that has no read of its own.
-	Read          *Read `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"`
+	Read *Read `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"`
+	// More results, in a compact form.
+	Settled       *SettledResults `protobuf:"bytes,3,opt,name=settled,proto3" json:"settled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10523,6 +10525,94 @@ func (x *ResultBatch) GetRead() *Read {
 	return nil
 }
 
+func (x *ResultBatch) GetSettled() *SettledResults {
+	if x != nil {
+		return x.Settled
+	}
+	return nil
+}
+
+// SettledResults holds successful responses to Lookup and Place calls. Its first four lists have one
+// element for each call.
+type SettledResults struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Ids    []uint64               `protobuf:"varint,1,rep,packed,name=ids,proto3" json:"ids,omitempty"`
+	Epochs []uint64               `protobuf:"fixed64,2,rep,packed,name=epochs,proto3" json:"epochs,omitempty"`
+	// Indexes into templates.
+	TemplateIndexes []uint32 `protobuf:"varint,3,rep,packed,name=template_indexes,json=templateIndexes,proto3" json:"template_indexes,omitempty"`
+	// PlaceResponse.created; false for a lookup.
+	Created []bool `protobuf:"varint,4,rep,packed,name=created,proto3" json:"created,omitempty"`
+	// Placements without kind, key and epoch. The kind and the key are those of the request.
+	Templates     []*Placement `protobuf:"bytes,5,rep,name=templates,proto3" json:"templates,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SettledResults) Reset() {
+	*x = SettledResults{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SettledResults) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SettledResults) ProtoMessage() {}
+
+func (x *SettledResults) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SettledResults.ProtoReflect.Descriptor instead.
+func (*SettledResults) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
+}
+
+func (x *SettledResults) GetIds() []uint64 {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+func (x *SettledResults) GetEpochs() []uint64 {
+	if x != nil {
+		return x.Epochs
+	}
+	return nil
+}
+
+func (x *SettledResults) GetTemplateIndexes() []uint32 {
+	if x != nil {
+		return x.TemplateIndexes
+	}
+	return nil
+}
+
+func (x *SettledResults) GetCreated() []bool {
+	if x != nil {
+		return x.Created
+	}
+	return nil
+}
+
+func (x *SettledResults) GetTemplates() []*Placement {
+	if x != nil {
+		return x.Templates
+	}
+	return nil
+}
+
 // CallResult is the result of one call. Exactly one of declined, error and the responses is set.
 type CallResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -10543,7 +10633,7 @@ type CallResult struct {
 
 func (x *CallResult) Reset() {
 	*x = CallResult{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10555,7 +10645,7 @@ func (x *CallResult) String() string {
 func (*CallResult) ProtoMessage() {}
 
 func (x *CallResult) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10568,7 +10658,7 @@ func (x *CallResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResult.ProtoReflect.Descriptor instead.
 func (*CallResult) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *CallResult) GetId() uint64 {
@@ -10652,7 +10742,7 @@ type Explanation_Candidate struct {
 
 func (x *Explanation_Candidate) Reset() {
 	*x = Explanation_Candidate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10664,7 +10754,7 @@ func (x *Explanation_Candidate) String() string {
 func (*Explanation_Candidate) ProtoMessage() {}
 
 func (x *Explanation_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10747,7 +10837,7 @@ type SnapshotInfo_KindCount struct {
 
 func (x *SnapshotInfo_KindCount) Reset() {
 	*x = SnapshotInfo_KindCount{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10759,7 +10849,7 @@ func (x *SnapshotInfo_KindCount) String() string {
 func (*SnapshotInfo_KindCount) ProtoMessage() {}
 
 func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10816,7 +10906,7 @@ type SnapshotDiff_Counts struct {
 
 func (x *SnapshotDiff_Counts) Reset() {
 	*x = SnapshotDiff_Counts{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10828,7 +10918,7 @@ func (x *SnapshotDiff_Counts) String() string {
 func (*SnapshotDiff_Counts) ProtoMessage() {}
 
 func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10904,7 +10994,7 @@ type SnapshotDiff_KindChange struct {
 
 func (x *SnapshotDiff_KindChange) Reset() {
 	*x = SnapshotDiff_KindChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10916,7 +11006,7 @@ func (x *SnapshotDiff_KindChange) String() string {
 func (*SnapshotDiff_KindChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10963,7 +11053,7 @@ type SnapshotDiff_FactChange struct {
 
 func (x *SnapshotDiff_FactChange) Reset() {
 	*x = SnapshotDiff_FactChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10975,7 +11065,7 @@ func (x *SnapshotDiff_FactChange) String() string {
 func (*SnapshotDiff_FactChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11042,7 +11132,7 @@ type Plan_Kind struct {
 
 func (x *Plan_Kind) Reset() {
 	*x = Plan_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11054,7 +11144,7 @@ func (x *Plan_Kind) String() string {
 func (*Plan_Kind) ProtoMessage() {}
 
 func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11131,7 +11221,7 @@ type Plan_Member struct {
 
 func (x *Plan_Member) Reset() {
 	*x = Plan_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11143,7 +11233,7 @@ func (x *Plan_Member) String() string {
 func (*Plan_Member) ProtoMessage() {}
 
 func (x *Plan_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11221,7 +11311,7 @@ type Plan_Flow struct {
 
 func (x *Plan_Flow) Reset() {
 	*x = Plan_Flow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11233,7 +11323,7 @@ func (x *Plan_Flow) String() string {
 func (*Plan_Flow) ProtoMessage() {}
 
 func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11286,7 +11376,7 @@ type Rebalance_Kind struct {
 
 func (x *Rebalance_Kind) Reset() {
 	*x = Rebalance_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11298,7 +11388,7 @@ func (x *Rebalance_Kind) String() string {
 func (*Rebalance_Kind) ProtoMessage() {}
 
 func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11357,7 +11447,7 @@ type Rebalance_Member struct {
 
 func (x *Rebalance_Member) Reset() {
 	*x = Rebalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11369,7 +11459,7 @@ func (x *Rebalance_Member) String() string {
 func (*Rebalance_Member) ProtoMessage() {}
 
 func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12377,10 +12467,17 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06lookup\x18\x04 \x01(\v2\x17.berth.v1.LookupRequestR\x06lookup\x12,\n" +
 	"\x05place\x18\x05 \x01(\v2\x16.berth.v1.PlaceRequestR\x05place\x12?\n" +
 	"\facquire_lock\x18\x06 \x01(\v2\x1c.berth.v1.AcquireLockRequestR\vacquireLock\x12?\n" +
-	"\frelease_lock\x18\a \x01(\v2\x1c.berth.v1.ReleaseLockRequestR\vreleaseLock\"a\n" +
+	"\frelease_lock\x18\a \x01(\v2\x1c.berth.v1.ReleaseLockRequestR\vreleaseLock\"\x95\x01\n" +
 	"\vResultBatch\x12.\n" +
 	"\aresults\x18\x01 \x03(\v2\x14.berth.v1.CallResultR\aresults\x12\"\n" +
-	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xd8\x02\n" +
+	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\x122\n" +
+	"\asettled\x18\x03 \x01(\v2\x18.berth.v1.SettledResultsR\asettled\"\xb2\x01\n" +
+	"\x0eSettledResults\x12\x10\n" +
+	"\x03ids\x18\x01 \x03(\x04R\x03ids\x12\x16\n" +
+	"\x06epochs\x18\x02 \x03(\x06R\x06epochs\x12)\n" +
+	"\x10template_indexes\x18\x03 \x03(\rR\x0ftemplateIndexes\x12\x18\n" +
+	"\acreated\x18\x04 \x03(\bR\acreated\x121\n" +
+	"\ttemplates\x18\x05 \x03(\v2\x13.berth.v1.PlacementR\ttemplates\"\xd8\x02\n" +
 	"\n" +
 	"CallResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
@@ -12455,7 +12552,7 @@ func file_lookupclient_apiv1_berth_proto_rawDescGZIP() []byte {
 }
 
 var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 12)
-var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 142)
+var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 143)
 var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(Placement_Phase)(0),               // 0: berth.v1.Placement.Phase
 	(Role_Name)(0),                     // 1: berth.v1.Role.Name
@@ -12596,51 +12693,52 @@ var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(*CallBatch)(nil),                  // 136: berth.v1.CallBatch
 	(*Call)(nil),                       // 137: berth.v1.Call
 	(*ResultBatch)(nil),                // 138: berth.v1.ResultBatch
-	(*CallResult)(nil),                 // 139: berth.v1.CallResult
-	nil,                                // 140: berth.v1.Error.MetadataEntry
-	(*Explanation_Candidate)(nil),      // 141: berth.v1.Explanation.Candidate
-	nil,                                // 142: berth.v1.Member.LabelsEntry
-	nil,                                // 143: berth.v1.Kind.RequireEntry
-	nil,                                // 144: berth.v1.SetKindRequest.RequireEntry
-	(*SnapshotInfo_KindCount)(nil),     // 145: berth.v1.SnapshotInfo.KindCount
-	(*SnapshotDiff_Counts)(nil),        // 146: berth.v1.SnapshotDiff.Counts
-	(*SnapshotDiff_KindChange)(nil),    // 147: berth.v1.SnapshotDiff.KindChange
-	(*SnapshotDiff_FactChange)(nil),    // 148: berth.v1.SnapshotDiff.FactChange
-	(*Plan_Kind)(nil),                  // 149: berth.v1.Plan.Kind
-	(*Plan_Member)(nil),                // 150: berth.v1.Plan.Member
-	(*Plan_Flow)(nil),                  // 151: berth.v1.Plan.Flow
-	(*Rebalance_Kind)(nil),             // 152: berth.v1.Rebalance.Kind
-	(*Rebalance_Member)(nil),           // 153: berth.v1.Rebalance.Member
-	(*timestamppb.Timestamp)(nil),      // 154: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 155: google.protobuf.Duration
+	(*SettledResults)(nil),             // 139: berth.v1.SettledResults
+	(*CallResult)(nil),                 // 140: berth.v1.CallResult
+	nil,                                // 141: berth.v1.Error.MetadataEntry
+	(*Explanation_Candidate)(nil),      // 142: berth.v1.Explanation.Candidate
+	nil,                                // 143: berth.v1.Member.LabelsEntry
+	nil,                                // 144: berth.v1.Kind.RequireEntry
+	nil,                                // 145: berth.v1.SetKindRequest.RequireEntry
+	(*SnapshotInfo_KindCount)(nil),     // 146: berth.v1.SnapshotInfo.KindCount
+	(*SnapshotDiff_Counts)(nil),        // 147: berth.v1.SnapshotDiff.Counts
+	(*SnapshotDiff_KindChange)(nil),    // 148: berth.v1.SnapshotDiff.KindChange
+	(*SnapshotDiff_FactChange)(nil),    // 149: berth.v1.SnapshotDiff.FactChange
+	(*Plan_Kind)(nil),                  // 150: berth.v1.Plan.Kind
+	(*Plan_Member)(nil),                // 151: berth.v1.Plan.Member
+	(*Plan_Flow)(nil),                  // 152: berth.v1.Plan.Flow
+	(*Rebalance_Kind)(nil),             // 153: berth.v1.Rebalance.Kind
+	(*Rebalance_Member)(nil),           // 154: berth.v1.Rebalance.Member
+	(*timestamppb.Timestamp)(nil),      // 155: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 156: google.protobuf.Duration
 }
 var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	0,   // 0: berth.v1.Placement.phase:type_name -> berth.v1.Placement.Phase
-	154, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
+	155, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
 	1,   // 2: berth.v1.Read.role:type_name -> berth.v1.Role.Name
 	2,   // 3: berth.v1.Read.level:type_name -> berth.v1.Level.Name
-	155, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
-	155, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
-	140, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
-	155, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	156, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
+	156, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
+	141, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
+	156, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
 	2,   // 8: berth.v1.LookupRequest.level:type_name -> berth.v1.Level.Name
-	155, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	156, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	13,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
 	16,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
 	20,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
-	154, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
-	154, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
-	154, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
-	154, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
-	141, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
-	154, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
+	155, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
+	155, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
+	155, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
+	155, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
+	142, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
+	155, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
 	21,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
-	155, // 20: berth.v1.Hold.left:type_name -> google.protobuf.Duration
-	155, // 21: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
-	155, // 22: berth.v1.Hold.former:type_name -> google.protobuf.Duration
+	156, // 20: berth.v1.Hold.left:type_name -> google.protobuf.Duration
+	156, // 21: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
+	156, // 22: berth.v1.Hold.former:type_name -> google.protobuf.Duration
 	12,  // 23: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
 	2,   // 24: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
-	155, // 25: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	156, // 25: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	24,  // 26: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
 	16,  // 27: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
 	13,  // 28: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
@@ -12657,54 +12755,54 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	13,  // 39: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
 	17,  // 40: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
 	25,  // 41: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
-	155, // 42: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
+	156, // 42: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
 	13,  // 43: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
 	16,  // 44: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
 	25,  // 45: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
-	155, // 46: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
+	156, // 46: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
 	13,  // 47: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
 	16,  // 48: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
 	0,   // 49: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
 	13,  // 50: berth.v1.ListResponse.placements:type_name -> berth.v1.Placement
 	16,  // 51: berth.v1.ListResponse.read:type_name -> berth.v1.Read
 	21,  // 52: berth.v1.ListResponse.hold:type_name -> berth.v1.Hold
-	142, // 53: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
+	143, // 53: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
 	3,   // 54: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	155, // 55: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	156, // 55: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
 	38,  // 56: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
 	16,  // 57: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
 	25,  // 58: berth.v1.DrainMemberRequest.retry:type_name -> berth.v1.Retry
 	38,  // 59: berth.v1.DrainMemberResponse.member:type_name -> berth.v1.Member
 	16,  // 60: berth.v1.DrainMemberResponse.read:type_name -> berth.v1.Read
-	155, // 61: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	156, // 61: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 62: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
-	154, // 63: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	154, // 64: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	155, // 63: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	155, // 64: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
 	45,  // 65: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
 	16,  // 66: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	155, // 67: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	156, // 67: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
 	25,  // 68: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
 	45,  // 69: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
 	13,  // 70: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
 	16,  // 71: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
 	25,  // 72: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
 	16,  // 73: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
-	143, // 74: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	155, // 75: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	144, // 74: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
+	156, // 75: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
 	52,  // 76: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
 	16,  // 77: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
 	25,  // 78: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
-	144, // 79: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	155, // 80: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	145, // 79: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
+	156, // 80: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
 	52,  // 81: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
 	16,  // 82: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	155, // 83: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	155, // 84: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	155, // 85: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	156, // 83: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	156, // 84: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	156, // 85: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
 	25,  // 86: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
 	57,  // 87: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
 	16,  // 88: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	155, // 89: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	156, // 89: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
 	62,  // 90: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
 	25,  // 91: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
 	16,  // 92: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
@@ -12713,21 +12811,21 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	69,  // 95: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
 	4,   // 96: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
 	5,   // 97: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	155, // 98: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	156, // 98: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
 	4,   // 99: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	155, // 100: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	155, // 101: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	156, // 100: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	156, // 101: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
 	25,  // 102: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	155, // 103: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	155, // 104: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	156, // 103: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	156, // 104: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
 	16,  // 105: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	155, // 106: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	156, // 106: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
 	62,  // 107: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
 	25,  // 108: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
 	16,  // 109: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
 	25,  // 110: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
 	68,  // 111: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	155, // 112: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	156, // 112: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
 	16,  // 113: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
 	68,  // 114: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
 	16,  // 115: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
@@ -12758,8 +12856,8 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	100, // 140: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
 	102, // 141: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
 	103, // 142: berth.v1.ToMember.left:type_name -> berth.v1.Left
-	155, // 143: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
-	155, // 144: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	156, // 143: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	156, // 144: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
 	111, // 145: berth.v1.Alive.servers:type_name -> berth.v1.Servers
 	82,  // 146: berth.v1.Activate.held:type_name -> berth.v1.Held
 	82,  // 147: berth.v1.Stop.held:type_name -> berth.v1.Held
@@ -12769,23 +12867,23 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	16,  // 151: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
 	21,  // 152: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
 	1,   // 153: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	155, // 154: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	156, // 154: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
 	1,   // 155: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	154, // 156: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	155, // 157: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	155, // 158: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	155, // 156: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	156, // 157: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	156, // 158: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
 	111, // 159: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
 	16,  // 160: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	145, // 161: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	146, // 161: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
 	38,  // 162: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
 	52,  // 163: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
 	118, // 164: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
 	118, // 165: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
 	118, // 166: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	146, // 167: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	146, // 168: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	147, // 169: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	148, // 170: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	147, // 167: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	147, // 168: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	148, // 169: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	149, // 170: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
 	121, // 171: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
 	6,   // 172: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
 	69,  // 173: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
@@ -12794,25 +12892,25 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	13,  // 176: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
 	13,  // 177: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
 	121, // 178: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	147, // 179: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	148, // 180: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	149, // 181: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	150, // 182: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	151, // 183: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	152, // 184: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	148, // 179: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	149, // 180: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	150, // 181: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	151, // 182: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	152, // 183: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	153, // 184: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
 	126, // 185: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
 	8,   // 186: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
 	17,  // 187: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
 	129, // 188: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
 	16,  // 189: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	154, // 190: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	155, // 190: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
 	9,   // 191: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
 	11,  // 192: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
 	133, // 193: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
 	134, // 194: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
 	135, // 195: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
 	132, // 196: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	154, // 197: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	155, // 197: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
 	10,  // 198: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
 	13,  // 199: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
 	38,  // 200: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
@@ -12820,102 +12918,104 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	57,  // 202: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
 	52,  // 203: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
 	45,  // 204: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	154, // 205: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	155, // 205: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
 	11,  // 206: berth.v1.Event.type:type_name -> berth.v1.Event.Type
 	38,  // 207: berth.v1.Event.joined:type_name -> berth.v1.Member
 	4,   // 208: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
 	45,  // 209: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	154, // 210: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	155, // 210: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
 	137, // 211: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
 	18,  // 212: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
 	27,  // 213: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
 	70,  // 214: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
 	74,  // 215: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	139, // 216: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	140, // 216: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
 	16,  // 217: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	17,  // 218: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	19,  // 219: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	28,  // 220: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	71,  // 221: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	75,  // 222: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	52,  // 223: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	52,  // 224: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	153, // 225: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	18,  // 226: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	22,  // 227: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	27,  // 228: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	29,  // 229: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	32,  // 230: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	34,  // 231: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	36,  // 232: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	127, // 233: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	130, // 234: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	39,  // 235: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	41,  // 236: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	43,  // 237: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	83,  // 238: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	46,  // 239: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	48,  // 240: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	50,  // 241: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	53,  // 242: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	55,  // 243: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	58,  // 244: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	60,  // 245: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	63,  // 246: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	65,  // 247: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	70,  // 248: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	72,  // 249: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	74,  // 250: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	76,  // 251: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	78,  // 252: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	80,  // 253: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	104, // 254: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	107, // 255: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	109, // 256: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	112, // 257: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	114, // 258: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	116, // 259: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	136, // 260: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	19,  // 261: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	23,  // 262: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	28,  // 263: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	30,  // 264: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	33,  // 265: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	35,  // 266: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	37,  // 267: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	128, // 268: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	131, // 269: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	40,  // 270: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	42,  // 271: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	44,  // 272: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	94,  // 273: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	47,  // 274: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	49,  // 275: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	51,  // 276: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	54,  // 277: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	56,  // 278: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	59,  // 279: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	61,  // 280: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	64,  // 281: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	66,  // 282: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	71,  // 283: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	73,  // 284: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	75,  // 285: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	77,  // 286: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	79,  // 287: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	81,  // 288: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	105, // 289: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	108, // 290: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	110, // 291: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	113, // 292: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	115, // 293: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	117, // 294: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	138, // 295: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	261, // [261:296] is the sub-list for method output_type
-	226, // [226:261] is the sub-list for method input_type
-	226, // [226:226] is the sub-list for extension type_name
-	226, // [226:226] is the sub-list for extension extendee
-	0,   // [0:226] is the sub-list for field type_name
+	139, // 218: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	13,  // 219: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	17,  // 220: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	19,  // 221: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	28,  // 222: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	71,  // 223: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	75,  // 224: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	52,  // 225: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	52,  // 226: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	154, // 227: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	18,  // 228: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	22,  // 229: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	27,  // 230: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	29,  // 231: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	32,  // 232: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	34,  // 233: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	36,  // 234: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	127, // 235: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	130, // 236: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	39,  // 237: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	41,  // 238: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	43,  // 239: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	83,  // 240: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	46,  // 241: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	48,  // 242: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	50,  // 243: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	53,  // 244: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	55,  // 245: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	58,  // 246: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	60,  // 247: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	63,  // 248: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	65,  // 249: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	70,  // 250: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	72,  // 251: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	74,  // 252: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	76,  // 253: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	78,  // 254: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	80,  // 255: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	104, // 256: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	107, // 257: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	109, // 258: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	112, // 259: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	114, // 260: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	116, // 261: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	136, // 262: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	19,  // 263: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	23,  // 264: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	28,  // 265: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	30,  // 266: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	33,  // 267: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	35,  // 268: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	37,  // 269: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	128, // 270: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	131, // 271: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	40,  // 272: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	42,  // 273: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	44,  // 274: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	94,  // 275: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	47,  // 276: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	49,  // 277: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	51,  // 278: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	54,  // 279: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	56,  // 280: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	59,  // 281: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	61,  // 282: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	64,  // 283: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	66,  // 284: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	71,  // 285: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	73,  // 286: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	75,  // 287: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	77,  // 288: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	79,  // 289: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	81,  // 290: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	105, // 291: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	108, // 292: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	110, // 293: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	113, // 294: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	115, // 295: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	117, // 296: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	138, // 297: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	263, // [263:298] is the sub-list for method output_type
+	228, // [228:263] is the sub-list for method input_type
+	228, // [228:228] is the sub-list for extension type_name
+	228, // [228:228] is the sub-list for extension extendee
+	0,   // [0:228] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }
@@ -12952,7 +13052,7 @@ func file_lookupclient_apiv1_berth_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lookupclient_apiv1_berth_proto_rawDesc), len(file_lookupclient_apiv1_berth_proto_rawDesc)),
 			NumEnums:      12,
-			NumMessages:   142,
+			NumMessages:   143,
 			NumExtensions: 0,
 			NumServices:   9,
 		},

@@ -1,6 +1,6 @@
 // Command lossyfs serves a file system that can simulate power loss. Package jepsen-lite/lossyfs
 // starts it in a private mount namespace and sends it requests on standard input. It is not meant
-// to be run directly.
+// to be run directly: the fault tests use it to discard the writes that a server has not synced.
 package main
 
 import (

@@ -7,14 +7,9 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/berth/berth/lookupclient/apiv1"
 )
-
-// callBytesMax is the size of the largest call that goes on a stream. Valid calls are smaller.
-const callBytesMax = 8 << 10
 
 // ErrDeclined indicates that no server has started the call, and none will. The caller should make
 // it as a unary call.
@@ -41,54 +36,64 @@ func Carries(method string, request, response any) (ok bool) {
 
 // Call is a call in flight. It belongs to the goroutine that started it.
 type Call struct {
-	pool   *Pool
-	stream *stream
-	id     uint64
-	alone  bool
-	done   chan struct{} // receives one value when result or err is set
-	timer  *time.Timer
+	pool      *Pool
+	stream    *stream
+	id        uint64
+	alone     bool
+	kind, key string // of a Lookup or a Place
 
-	finished bool // the value was received from done
-	result   *apiv1.CallResult
-	read     *apiv1.Read // of the result's batch
-	err      error
+	// events receives false if the call is still in flight at slowAt, and true once it has its
+	// outcome. The stream clears slowAt when it has sent false.
+	events   chan bool
+	slowAt   time.Time
+	finished bool // true was received from events
+	outcome
 
-	message apiv1.Call // scratch space, as is encoded
-	encoded []byte
+	encoded []byte // as an element of CallBatch.calls
+}
+
+// outcome is how a call ended: with an error of the stream, a result, or an element of the batch's
+// settled results.
+type outcome struct {
+	err     error
+	result  *apiv1.CallResult
+	batch   *apiv1.ResultBatch
+	settled int // the index, if err and result are nil
+}
+
+// Options describe a call.
+type Options struct {
+	// Timeout is the time until the caller's deadline.
+	Timeout time.Duration
+	// SlowAt is when [Call.Poll] stops waiting.
+	SlowAt time.Time
+	// Untraced tells the server not to sample the call.
+	Untraced bool
 }
 
 // Start sends a request, for which [Carries] must hold, to a server. It does not block, and it does
 // not retain request. It returns nil if the request cannot be sent on a stream now.
-func (p *Pool) Start(address string, request any, timeout time.Duration, untraced bool) *Call {
+func (p *Pool) Start(address string, request any, o Options) *Call {
 	s := p.stream(address)
 	if s == nil || !s.ready.Load() {
 		return nil
 	}
 	c, _ := p.idle.Get().(*Call)
 	if c == nil {
-		c = &Call{pool: p, done: make(chan struct{}, 1)}
+		c = &Call{pool: p, events: make(chan bool, 2)}
 	}
-	c.stream, c.id = s, s.lastID.Add(1)
-	if c.encode(request, timeout, untraced) != nil || len(c.encoded) > callBytesMax || !s.enqueue(c) {
+	c.stream, c.id, c.slowAt = s, s.lastID.Add(1), o.SlowAt
+	switch r := request.(type) {
+	case *apiv1.LookupRequest:
+		c.kind, c.key = r.GetKind(), r.GetKey()
+	case *apiv1.PlaceRequest:
+		c.kind, c.key = r.GetKind(), r.GetKey()
+	}
+	var ok bool
+	if c.encoded, ok = appendCall(c.encoded[:0], c.id, request, &o); !ok || !s.enqueue(c) {
 		return nil
 	}
 	return c
-}
-
-// encode encodes the call as an element of CallBatch.calls. Doing that on the caller's goroutine
-// spreads the work, and keeps one request that cannot be encoded from failing its batch.
-func (c *Call) encode(request any, timeout time.Duration, untraced bool) (err error) {
-	const callsField = 1
-	m := &c.message
-	m.Id, m.TimeoutMicros, m.Untraced = c.id, uint64(max(1, timeout.Microseconds())), untraced
-	m.Lookup, _ = request.(*apiv1.LookupRequest)
-	m.Place, _ = request.(*apiv1.PlaceRequest)
-	m.AcquireLock, _ = request.(*apiv1.AcquireLockRequest)
-	m.ReleaseLock, _ = request.(*apiv1.ReleaseLockRequest)
-	c.encoded = protowire.AppendTag(c.encoded[:0], callsField, protowire.BytesType)
-	c.encoded = protowire.AppendVarint(c.encoded, uint64(proto.Size(m)))
-	c.encoded, err = proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(c.encoded, m)
-	return err
 }
 
 // Server returns the address that the call went to.
@@ -98,42 +103,38 @@ func (c *Call) Server() string { return c.stream.address }
 // does its duration measure the server's latency.
 func (c *Call) Alone() bool { return c.alone }
 
-// finish delivers the outcome. The stream calls it once.
-func (c *Call) finish(result *apiv1.CallResult, read *apiv1.Read, err error) {
-	c.result, c.read, c.err = result, read, err
-	c.done <- struct{}{}
+// finish delivers the outcome. The stream calls it once, after it has removed the call.
+func (c *Call) finish(o outcome) {
+	c.outcome = o
+	c.events <- true
 }
 
-// Poll waits for up to timeout, and reports whether the call has succeeded. If so, it fills in
-// response. Otherwise the caller must call [Call.Wait].
-func (c *Call) Poll(ctx context.Context, timeout time.Duration, response any) bool {
-	if c.timer == nil {
-		c.timer = time.NewTimer(timeout)
+// Poll waits until [Options.SlowAt] at most, and reports whether the call has succeeded. If so, it
+// fills in response. Otherwise the caller must call [Call.Wait].
+func (c *Call) Poll(ctx context.Context, response any) bool {
+	if done := ctx.Done(); done == nil {
+		c.finished = <-c.events
 	} else {
-		c.timer.Reset(timeout)
+		select {
+		case c.finished = <-c.events:
+		case <-done:
+		}
 	}
-	select {
-	case <-c.done:
-		c.finished = true
-	case <-c.timer.C:
-	case <-ctx.Done():
-	}
-	c.timer.Stop()
 	return c.finished && c.err == nil && c.copyResponse(response)
 }
 
 // Release lets the pool reuse a call for which Poll has returned true.
 func (c *Call) Release() {
-	c.finished, c.result, c.read = false, nil, nil
+	c.finished, c.outcome = false, outcome{}
 	c.pool.idle.Put(c)
 }
 
 // Wait waits for the result and fills in response. It returns [ErrDeclined], or a gRPC status error
 // with the same meaning as that of a unary call. If ctx ends first, it cancels the call.
 func (c *Call) Wait(ctx context.Context, response any) error {
-	if !c.finished {
+	for !c.finished {
 		select {
-		case <-c.done:
+		case c.finished = <-c.events:
 		case <-ctx.Done():
 			c.stream.cancel(c)
 			return status.FromContextError(ctx.Err()).Err()
@@ -142,9 +143,9 @@ func (c *Call) Wait(ctx context.Context, response any) error {
 	switch {
 	case c.err != nil:
 		return c.err
-	case c.result.Declined:
+	case c.result.GetDeclined():
 		return ErrDeclined
-	case c.result.Error != nil:
+	case c.result.GetError() != nil:
 		return statusOf(c.result)
 	case !c.copyResponse(response):
 		return status.Error(codes.Internal, "the server sent a result of the wrong type")
@@ -166,7 +167,10 @@ func (c *Call) copyResponse(response any) bool {
 		if own != nil {
 			return own
 		}
-		return c.read
+		return c.batch.Read
+	}
+	if c.result == nil {
+		return c.copySettled(response)
 	}
 	switch to := response.(type) {
 	case *apiv1.LookupResponse:
@@ -191,4 +195,23 @@ func (c *Call) copyResponse(response any) bool {
 		}
 	}
 	return false
+}
+
+// copySettled expands a result in the compact form.
+func (c *Call) copySettled(response any) bool {
+	s := c.batch.Settled
+	t := s.Templates[s.TemplateIndexes[c.settled]]
+	p := &apiv1.Placement{
+		Kind: c.kind, Key: c.key, Epoch: s.Epochs[c.settled], Phase: t.Phase, Member: t.Member, Address: t.Address,
+		Draining: t.Draining, Incarnation: t.Incarnation, Reason: t.Reason, Attempt: t.Attempt, Since: t.Since,
+	}
+	switch to := response.(type) {
+	case *apiv1.LookupResponse:
+		*to = apiv1.LookupResponse{Placement: p, Read: c.batch.Read}
+	case *apiv1.PlaceResponse:
+		*to = apiv1.PlaceResponse{Placement: p, Created: s.Created[c.settled], Read: c.batch.Read}
+	default:
+		return false
+	}
+	return true
 }

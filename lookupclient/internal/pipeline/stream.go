@@ -3,6 +3,7 @@ package pipeline
 import (
 	"io"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -34,12 +35,14 @@ type stream struct {
 	lastID    atomic.Uint64
 	wake      chan struct{} // for the sender
 
-	mu       sync.Mutex
-	closed   bool
-	used     bool             // a call has started since the last check for idleness
-	inFlight map[uint64]*Call // until the result arrives, even if the caller has given up
-	queue    []*batch         // not sent yet, oldest first
-	sending  bool             // a goroutine is in transport.Send, or about to be
+	mu        sync.Mutex
+	closed    bool
+	used      bool             // a call has started since the last check for idleness
+	inFlight  map[uint64]*Call // until the result arrives, even if the caller has given up
+	queue     []*batch         // not sent yet, oldest first
+	slowAt    time.Time        // when slowTimer fires; zero if it is stopped
+	slowTimer *time.Timer      // shared, because a timer for each call would cost as much as the rest
+	sending   bool             // a goroutine is in transport.Send, or about to be
 }
 
 // batch is the content of one message to the server.
@@ -50,7 +53,10 @@ type batch struct {
 }
 
 func newStream(address string, observe func(string, *apiv1.ResultBatch)) *stream {
-	return &stream{address: address, observe: observe, wake: make(chan struct{}, 1), inFlight: map[uint64]*Call{}}
+	s := &stream{address: address, observe: observe, wake: make(chan struct{}, 1), inFlight: map[uint64]*Call{}}
+	s.slowTimer = time.AfterFunc(time.Hour, s.notifySlow)
+	s.slowTimer.Stop()
+	return s
 }
 
 // serve runs the stream until it ends. It returns nil if the stream was closed for being idle.
@@ -82,6 +88,9 @@ func (s *stream) enqueue(c *Call) bool {
 	}
 	c.alone = len(s.inFlight) == 0 && len(s.queue) == 0 && !s.sending
 	s.inFlight[c.id], s.used = c, true
+	if s.slowAt.IsZero() || c.slowAt.Before(s.slowAt) {
+		s.armLocked(c.slowAt)
+	}
 	if !c.alone {
 		b := s.openBatchLocked()
 		b.encoded, b.ids = append(b.encoded, c.encoded...), append(b.ids, c.id)
@@ -94,6 +103,33 @@ func (s *stream) enqueue(c *Call) bool {
 	s.mu.Unlock()
 	s.send(c.encoded, nil)
 	return true
+}
+
+func (s *stream) armLocked(at time.Time) {
+	s.slowAt = at
+	s.slowTimer.Reset(time.Until(at))
+}
+
+// notifySlow wakes the callers whose calls have reached their slowAt.
+func (s *stream) notifySlow() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now, next := time.Now(), time.Time{}
+	for _, c := range s.inFlight {
+		switch {
+		case c.slowAt.IsZero():
+		case !now.Before(c.slowAt):
+			c.slowAt = time.Time{}
+			c.events <- false
+		case next.IsZero() || c.slowAt.Before(next):
+			next = c.slowAt
+		}
+	}
+	if s.slowAt = (time.Time{}); !next.IsZero() {
+		// The pause grows with the calls in flight, which bounds the share of time spent here.
+		pause := time.Duration(len(s.inFlight)) * time.Microsecond
+		s.armLocked(now.Add(max(pause, next.Sub(now))))
+	}
 }
 
 // cancel asks the server to cancel a call.
@@ -196,20 +232,41 @@ func (s *stream) receiveLoop() error {
 		if err != nil {
 			return err
 		}
+		if !wellFormed(batch.Settled) {
+			return status.Error(codes.Internal, "the server sent malformed results")
+		}
 		s.observe(s.address, batch)
 		s.mu.Lock()
 		calls = calls[:0]
 		for _, r := range batch.Results {
-			calls = append(calls, s.inFlight[r.Id])
-			delete(s.inFlight, r.Id)
+			calls = append(calls, s.takeLocked(r.Id))
+		}
+		for _, id := range batch.Settled.GetIds() {
+			calls = append(calls, s.takeLocked(id))
 		}
 		s.mu.Unlock()
 		for i, c := range calls {
-			if c != nil {
-				c.finish(batch.Results[i], batch.Read, nil)
+			if c != nil && i < len(batch.Results) {
+				c.finish(outcome{batch: batch, result: batch.Results[i]})
+			} else if c != nil {
+				c.finish(outcome{batch: batch, settled: i - len(batch.Results)})
 			}
 		}
 	}
+}
+
+// wellFormed reports whether the lists of s, which may be nil, fit together.
+func wellFormed(s *apiv1.SettledResults) bool {
+	n := len(s.GetIds())
+	return len(s.GetEpochs()) == n && len(s.GetTemplateIndexes()) == n && len(s.GetCreated()) == n &&
+		(n == 0 || slices.Max(s.TemplateIndexes) < uint32(len(s.Templates)))
+}
+
+// takeLocked removes a call from those in flight. It returns nil if there is none with the ID.
+func (s *stream) takeLocked(id uint64) *Call {
+	c := s.inFlight[id]
+	delete(s.inFlight, id)
+	return c
 }
 
 // fail ends the calls in flight after the stream has ended with err.
@@ -218,22 +275,22 @@ func (s *stream) fail(err error) {
 	defer s.mu.Unlock()
 	s.closed = true
 	s.ready.Store(false)
+	s.slowTimer.Stop()
 	for _, b := range s.queue {
 		for _, id := range b.ids {
-			if c := s.inFlight[id]; c != nil {
-				delete(s.inFlight, id)
-				c.finish(nil, nil, ErrDeclined)
+			if c := s.takeLocked(id); c != nil {
+				c.finish(outcome{err: ErrDeclined})
 			}
 		}
 	}
 	// Unless the server ended the stream with status OK, it may have applied any call that was sent.
 	// The error has no reason, whatever err's is, so a write's outcome counts as unknown.
-	outcome := ErrDeclined
+	cause := ErrDeclined
 	if err != io.EOF {
-		outcome = status.Error(codes.Unavailable, status.Convert(err).Message())
+		cause = status.Error(codes.Unavailable, status.Convert(err).Message())
 	}
 	for _, c := range s.inFlight {
-		c.finish(nil, nil, outcome)
+		c.finish(outcome{err: cause})
 	}
 	s.inFlight, s.queue = nil, nil
 }

@@ -11,25 +11,27 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/worker"
 	"github.com/berth/berth/snapshot"
 )
 
 // pipelineCallsMax is how many calls of one pipeline may be in flight. The server declines more.
 const pipelineCallsMax = 1 << 16
 
-// CallObserver is told the result and the duration of each call on a pipeline.
-type CallObserver func(method string, err error, took time.Duration)
+// CallObserver is told that n calls on a pipeline have had the same result and duration.
+type CallObserver func(method string, err error, took time.Duration, n int)
 
 // RegisterPipeline adds the Pipeline service to a gRPC server for clients. Its calls bypass the
 // unary interceptors, so observe is there to count them.
 func (s *Server) RegisterPipeline(to grpc.ServiceRegistrar, observe CallObserver) {
-	apiv1.RegisterPipelineServer(registrar{to, &s.memory}, &pipelineService{server: s, observe: observe})
+	apiv1.RegisterPipelineServer(registrar{to, &s.memory}, &pipelineService{server: s, observe: observe, workers: worker.NewPool(s.stopping)})
 }
 
 type pipelineService struct {
 	apiv1.UnimplementedPipelineServer
 	server  *Server
 	observe CallObserver
+	workers *worker.Pool // runs the write batches
 }
 
 // pipeline is the server's end of one stream.
@@ -141,26 +143,23 @@ func (p *pipeline) serveLeased(calls []*apiv1.Call, arrived time.Time) (rest []*
 		return append(rest, reads...), false
 	}
 	v.LookupBatch(found)
-	out, took := make([]*apiv1.CallResult, 0, len(reads)), time.Since(arrived)
+	settled, places := newSettledResults(len(reads)), 0
 	for i, c := range reads {
 		if found[i].Entry.Phase != placement.Settled { // rule H3
 			rest = append(rest, c)
 			continue
 		}
-		result, m := &apiv1.CallResult{Id: c.Id}, placementMessage(found[i].Identity, found[i].Entry, found[i].Owner)
-		if c.Lookup != nil {
-			result.Lookup = &apiv1.LookupResponse{Placement: m}
-			p.observe(lookupMethod.name, nil, took)
-		} else {
-			result.Place = &apiv1.PlaceResponse{Placement: m}
-			p.observe(placeMethod.name, nil, took)
+		if settled.add(c.Id, found[i].Entry, found[i].Owner, false); c.Lookup == nil {
+			places++
 		}
 		p.server.backend.Looked(ByLease)
-		out = append(out, result)
 	}
-	if len(out) > 0 {
+	if n := len(settled.message.Ids); n > 0 {
+		took := time.Since(arrived)
+		p.observe(lookupMethod.name, nil, took, n-places)
+		p.observe(placeMethod.name, nil, took, places)
 		read := p.server.lookupReadInfo(p.ctx, readResult{view: v, level: apiv1.Level_LEASED, lease: l, now: now})
-		p.send(&apiv1.ResultBatch{Results: out, Read: read})
+		p.send(&apiv1.ResultBatch{Settled: settled.message, Read: read})
 	}
 	return rest, leased
 }
@@ -198,7 +197,11 @@ func (p *pipeline) start(messages []*apiv1.Call, arrived time.Time, cost int, lo
 		}
 	}
 	for _, b := range batches {
-		p.tasks.Go(b.run)
+		p.tasks.Add(1)
+		p.workers.Go(func() {
+			defer p.tasks.Done()
+			b.run()
+		})
 	}
 	p.mu.Unlock()
 
@@ -246,8 +249,8 @@ func (p *pipeline) detach(c *pipelineCall, resume attempt) {
 		ctx, cancel := p.callContext(c)
 		defer cancel()
 		resp, err := p.run(ctx, c, resume)
-		c.setResult(resp, err)
-		p.respond(nil, c)
+		endSpan(c.span, err)
+		p.respond(&apiv1.ResultBatch{Results: []*apiv1.CallResult{c.result(resp, err)}}, err, c)
 	})
 }
 
@@ -292,28 +295,21 @@ func (p *pipeline) run(ctx context.Context, c *pipelineCall, resume attempt) (an
 	})
 }
 
-// respond sends the results of calls in one message. read applies to the responses that have none.
-func (p *pipeline) respond(read *apiv1.Read, calls ...*pipelineCall) {
-	if len(calls) == 0 {
-		return
-	}
-	now, results := time.Now(), make([]*apiv1.CallResult, len(calls))
-	for i, c := range calls {
-		results[i] = &c.result
-		p.observe(c.method.name, c.err, now.Sub(c.arrived))
-		endSpan(c.span, c.err)
-	}
+// respond sends the message with the results of calls. They have one method, arrived together, and
+// all ended with err.
+func (p *pipeline) respond(m *apiv1.ResultBatch, err error, calls ...*pipelineCall) {
+	p.observe(calls[0].method.name, err, time.Since(calls[0].arrived), len(calls))
 	// The calls count as in flight until it is their turn to be sent, but not longer: the client may
 	// reuse an ID as soon as it has the result.
 	p.sendMu.Lock()
 	defer p.sendMu.Unlock()
 	p.mu.Lock()
 	for _, c := range calls {
-		delete(p.calls, c.result.Id)
+		delete(p.calls, c.message.Id)
 		c.charge.release()
 	}
 	p.mu.Unlock()
-	_ = p.stream.Send(&apiv1.ResultBatch{Results: results, Read: read}) // see send
+	_ = p.stream.Send(m) // see send
 }
 
 // maySample reports whether the server may trace a call.

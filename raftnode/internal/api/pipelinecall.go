@@ -40,13 +40,10 @@ type pipelineCall struct {
 
 	canceled atomic.Bool
 	cancel   context.CancelFunc // set once the call has its own goroutine; guarded by pipeline.mu
-
-	result apiv1.CallResult
-	err    error
 }
 
 func (c *pipelineCall) init(m *apiv1.Call, arrived time.Time, charge *messageCharge) {
-	c.message, c.arrived, c.charge, c.result.Id = m, arrived, charge, m.Id
+	c.message, c.arrived, c.charge = m, arrived, charge
 	c.timeout = time.Duration(min(m.TimeoutMicros, uint64(2*budgetMax/time.Microsecond))) * time.Microsecond
 	switch {
 	case m.Lookup != nil:
@@ -82,22 +79,19 @@ func (c *pipelineCall) batchable() bool {
 	return true
 }
 
-func (c *pipelineCall) setResult(response any, err error) {
-	if c.err = err; err != nil {
-		c.result.Error, c.result.Code = itemError(err), uint32(status.Code(err))
+// result returns the message for the call's response or error.
+func (c *pipelineCall) result(response any, err error) *apiv1.CallResult {
+	r := &apiv1.CallResult{Id: c.message.Id}
+	if err != nil {
+		r.Error, r.Code = itemError(err), uint32(status.Code(err))
 		if reason, _, _ := apiv1.ReasonOf(err); reason == "" {
-			c.result.Error.Reason = "" // as in a unary call: the client must treat the outcome as unknown
+			r.Error.Reason = "" // as in a unary call: the client must treat the outcome as unknown
 		}
-		return
+		return r
 	}
-	switch r := response.(type) {
-	case *apiv1.LookupResponse:
-		c.result.Lookup = r
-	case *apiv1.PlaceResponse:
-		c.result.Place = r
-	case *apiv1.AcquireLockResponse:
-		c.result.AcquireLock = r
-	case *apiv1.ReleaseLockResponse:
-		c.result.ReleaseLock = r
-	}
+	r.Lookup, _ = response.(*apiv1.LookupResponse)
+	r.Place, _ = response.(*apiv1.PlaceResponse)
+	r.AcquireLock, _ = response.(*apiv1.AcquireLockResponse)
+	r.ReleaseLock, _ = response.(*apiv1.ReleaseLockResponse)
+	return r
 }

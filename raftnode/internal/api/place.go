@@ -68,14 +68,9 @@ func (p *placeOp) finish(ctx context.Context) (*apiv1.PlaceResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	resp := p.response(&o)
-	resp.Read = p.server.readInfo(ctx, o.view)
-	return resp, nil
-}
-
-// response returns the response for a settled placement, without its Read.
-func (p *placeOp) response(o *observation) *apiv1.PlaceResponse {
-	return &apiv1.PlaceResponse{Placement: placementMessage(p.id, o.entry, o.owner), Created: p.created(o.entry)}
+	return &apiv1.PlaceResponse{
+		Placement: placementMessage(p.id, o.entry, o.owner), Created: p.created(o.entry), Read: p.server.readInfo(ctx, o.view),
+	}, nil
 }
 
 // looksUpFirst reports whether req may be served as a lookup.

@@ -127,15 +127,18 @@ func encodeCommand(c *fsm.Command) ([]byte, error) {
 	return encoded, nil
 }
 
-func (b *writeBatch) respond(v *snapshot.View, calls []*pipelineCall) {
+// respond sends the results of calls that have succeeded as of v.
+func (b *writeBatch) respond(m *apiv1.ResultBatch, v *snapshot.View, calls []*pipelineCall) {
 	if len(calls) > 0 {
-		b.pipeline.respond(b.pipeline.server.readInfo(b.pipeline.ctx, v), calls...)
+		m.Read = b.pipeline.server.readInfo(b.pipeline.ctx, v)
+		b.pipeline.respond(m, nil, calls...)
 	}
 }
 
 func (b *writeBatch) release(ctx context.Context) {
 	writes := prepare(b, func(m *apiv1.Call) (fsm.Command, error) { return releaseCommand(m.ReleaseLock) })
-	released := make([]*pipelineCall, 0, len(writes))
+	released, results := make([]*pipelineCall, 0, len(writes)), make([]*apiv1.CallResult, 0, len(writes))
+	empty := &apiv1.ReleaseLockResponse{}
 	proposeAll(ctx, b, writes, nil, encodeCommand, func(w *batchedWrite[fsm.Command], r *fsm.Result) {
 		if !r.Verdict.OK() {
 			b.pipeline.detach(w.call, func(ctx context.Context) (any, error) {
@@ -143,10 +146,9 @@ func (b *writeBatch) release(ctx context.Context) {
 			})
 			return
 		}
-		w.call.setResult(&apiv1.ReleaseLockResponse{}, nil)
-		released = append(released, w.call)
+		released, results = append(released, w.call), append(results, w.call.result(empty, nil))
 	})
-	b.respond(b.group.View(), released)
+	b.respond(&apiv1.ResultBatch{Results: results}, b.group.View(), released)
 }
 
 func (b *writeBatch) acquire(ctx context.Context) {
@@ -157,15 +159,14 @@ func (b *writeBatch) acquire(ctx context.Context) {
 	s := b.pipeline.server
 	writes := prepare(b, func(m *apiv1.Call) (*acquireOp, error) { return newAcquireOp(m.AcquireLock) })
 	leaveGate, err := s.admission.admitLocks(ctx, len(writes))
-	granted := make([]*pipelineCall, 0, len(writes))
+	granted, results := make([]*pipelineCall, 0, len(writes)), make([]*apiv1.CallResult, 0, len(writes))
 	encode := func(a **acquireOp) ([]byte, error) { return encodeCommand(&(*a).command) }
 	proposeAll(ctx, b, writes, err, encode, func(w *batchedWrite[*acquireOp], r *fsm.Result) {
 		a := w.op
 		a.leaderHandle, a.token = b.leaderHandle, r.Token
 		if r.Verdict == placement.Done && !r.Remembered { // so no other attempt waits for the claim
 			if held, _ := a.checkClaim(); held {
-				w.call.setResult(a.response(b.group.View(), true), nil)
-				granted = append(granted, w.call)
+				granted, results = append(granted, w.call), append(results, w.call.result(a.response(b.group.View(), true), nil))
 				return
 			}
 		}
@@ -174,7 +175,7 @@ func (b *writeBatch) acquire(ctx context.Context) {
 	if err == nil {
 		leaveGate()
 	}
-	b.respond(b.group.View(), granted)
+	b.respond(&apiv1.ResultBatch{Results: results}, b.group.View(), granted)
 }
 
 func (b *writeBatch) place(ctx context.Context) {
@@ -222,7 +223,9 @@ func (b *writeBatch) settle(ctx context.Context, admitted *admission, waiting []
 	// advance takes one step for some placements, and returns those that are still pending.
 	advance := func(indexes []int) (pending []int) {
 		v, before := b.group.View(), left
-		settled, pending := make([]*pipelineCall, 0, len(indexes)), indexes[:0]
+		var settled []*pipelineCall
+		var results settledResults
+		pending = indexes[:0]
 		for _, i := range indexes {
 			w := waiting[i]
 			if w == nil {
@@ -233,7 +236,10 @@ func (b *writeBatch) settle(ctx context.Context, admitted *admission, waiting []
 				pending = append(pending, i)
 				continue
 			case o.step == stepRespond:
-				w.call.setResult(w.op.response(&o), nil)
+				if settled == nil {
+					settled, results = make([]*pipelineCall, 0, len(indexes)), newSettledResults(len(indexes))
+				}
+				results.add(w.call.message.Id, o.entry, o.owner, w.op.created(o.entry))
 				settled = append(settled, w.call)
 			default:
 				b.detachPlace(w)
@@ -241,7 +247,7 @@ func (b *writeBatch) settle(ctx context.Context, admitted *admission, waiting []
 			waiting[i], left = nil, left-1
 		}
 		admitted.finished(before - left)
-		b.respond(v, settled)
+		b.respond(&apiv1.ResultBatch{Settled: results.message}, v, settled)
 		return pending
 	}
 	if all = advance(all); left == 0 {

@@ -14,6 +14,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/berth/berth/raftnode/internal/worker"
 )
 
 // Message is a kind of Raft RPC.
@@ -83,7 +85,8 @@ type Transport struct {
 	window       appendWindow
 	emptyAppends emptyAppendCache
 	retention    *logRetention
-	tasks        sync.WaitGroup // RPCs in flight, including abandoned ones
+	senders      *worker.Pool   // runs the AppendEntries RPCs, including abandoned ones
+	tasks        sync.WaitGroup // all other goroutines
 
 	mu sync.Mutex
 	// present while the peer's heartbeats fail; closed by the next success
@@ -129,6 +132,7 @@ func New(c Config) *Transport {
 		failures:         map[raft.ServerID]chan struct{}{},
 		quit:             make(chan struct{}),
 	}
+	t.senders = worker.NewPool(t.quit)
 	t.TimeoutScale = snapshotScale
 	t.tasks.Go(t.consume)
 	return t
@@ -226,7 +230,7 @@ func (t *Transport) sendEntries(id raft.ServerID, to raft.ServerAddress, req *ra
 	}
 	// Raft reuses req and resp after an early return
 	reqCopy, respCopy, done := *req, raft.AppendEntriesResponse{}, make(chan error, 1)
-	t.tasks.Go(func() { done <- t.NetworkTransport.AppendEntries(id, to, &reqCopy, &respCopy) })
+	t.senders.Go(func() { done <- t.NetworkTransport.AppendEntries(id, to, &reqCopy, &respCopy) })
 	select {
 	case err := <-done:
 		*resp = respCopy
@@ -430,7 +434,10 @@ func (t *Transport) Stop() { t.once.Do(func() { close(t.quit) }) }
 
 // Wait waits for the transport's goroutines to exit. Call it after [Transport.Stop], once all
 // connections are closed and Raft has shut down.
-func (t *Transport) Wait() { t.tasks.Wait() }
+func (t *Transport) Wait() {
+	t.senders.Wait()
+	t.tasks.Wait()
+}
 
 var (
 	_ raft.Transport   = (*Transport)(nil)

@@ -1,0 +1,30 @@
+package worker
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestPool(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stop := make(chan struct{})
+		p := NewPool(stop)
+		var finished atomic.Int32
+		begin := time.Now()
+		for range 2 {
+			for range 100 {
+				p.Go(func() { time.Sleep(time.Second); finished.Add(1) })
+			}
+			time.Sleep(time.Second)
+			if synctest.Wait(); p.idle.Load() > idleMax || p.idle.Load() == 0 {
+				t.Errorf("%d goroutines are idle", p.idle.Load())
+			}
+		}
+		close(stop)
+		if p.Wait(); finished.Load() != 200 || time.Since(begin) != 2*time.Second {
+			t.Errorf("%d tasks finished in %v", finished.Load(), time.Since(begin))
+		}
+	})
+}
