@@ -57,6 +57,8 @@ var (
 	// because the cluster was restored or the address is wrong. Nothing was changed. A newly opened
 	// client is not bound to a cluster unless [Config.Cluster] is set.
 	ErrClusterMismatch = errors.New("another cluster")
+	// ErrPermissionDenied indicates that the client's certificate does not allow the call.
+	ErrPermissionDenied = errors.New("permission denied")
 	// ErrClosed indicates that the client or member is closed, or was never started.
 	ErrClosed = errors.New("closed")
 )
@@ -142,6 +144,8 @@ func (e *Error) Is(target error) bool {
 		return target == ErrInvalid
 	case apiv1.ReasonClusterMismatch:
 		return target == ErrClusterMismatch
+	case apiv1.ReasonPermissionDenied:
+		return target == ErrPermissionDenied
 	}
 	return false
 }

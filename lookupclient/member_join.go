@@ -72,7 +72,7 @@ func (l *memberLoop) firstMessage() *apiv1.FromMember {
 func (l *memberLoop) handleSearchResult(s *memberStream, err error, inc *incarnation) {
 	if err != nil {
 		var e *Error
-		if errors.As(err, &e) && (errors.Is(e, ErrInvalid) || errors.Is(e, ErrClusterMismatch)) {
+		if errors.As(err, &e) && (errors.Is(e, ErrInvalid) || errors.Is(e, ErrClusterMismatch) || l.m.mayNotJoin(e)) {
 			// No server will ever accept this member. If the cluster was replaced, the member's
 			// activations mean nothing to the new one.
 			l.m.client.conn.config.Logger.Warn("member is stopping permanently", "member", l.m.config.Name, "held", l.held, "error", err)
@@ -109,6 +109,18 @@ func (l *memberLoop) handleSearchResult(s *memberStream, err error, inc *incarna
 			l.m.tasks.Go(s.close)
 			l.retryConnect()
 		}
+	}
+}
+
+// mayNotJoin reports whether err refuses the role or the kinds of a member that has never joined.
+// A member that has joined keeps trying, because its certificate or a server's grants may be fixed.
+func (m *Member) mayNotJoin(err error) bool {
+	select {
+	case <-m.joined:
+		return false
+	default:
+		e, ok := errors.AsType[*Error](err)
+		return ok && e.Reason == apiv1.ReasonPermissionDenied && (e.Metadata["needs"] != "" || e.Metadata["kinds"] != "")
 	}
 }
 

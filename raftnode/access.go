@@ -7,6 +7,7 @@ import (
 
 	grpcpeer "google.golang.org/grpc/peer"
 
+	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/raftnode/internal/access"
 )
 
@@ -21,7 +22,7 @@ func (n *Node) originOf(c *acceptedConn) *access.Origin {
 	c.identified.Do(func() {
 		c.origin = &access.Origin{Address: c.conn.RemoteAddr().String()}
 		if certificates := connectionState(c.conn).PeerCertificates; len(certificates) > 0 {
-			c.origin.Caller = access.Identify(certificates[0])
+			c.origin.Caller = n.guard.Identify(certificates[0])
 		}
 	})
 	return c.origin
@@ -41,4 +42,43 @@ func connectionState(c net.Conn) tls.ConnectionState {
 		return secure.ConnectionState()
 	}
 	return tls.ConnectionState{}
+}
+
+// newGuard returns the guard for a valid Config.
+func newGuard(c *Config) *access.Guard {
+	grants := make([]role.Grant, len(c.Grants))
+	for i, text := range c.Grants {
+		grants[i], _ = role.ParseGrant(text) // Validate has parsed it
+	}
+	return access.NewGuard(access.Config{Grants: grants, RequireRoles: c.RequireRoles, Logger: c.Logger.Named("audit"), LogInterval: logInterval})
+}
+
+// accessFieldErrors returns a [FieldError] for each invalid setting of access control.
+func (c *Config) accessFieldErrors() (errs []error) {
+	const needsTLS = "requires TLS, because roles belong to certificates: pass --tls-cert, --tls-key and --tls-ca"
+	secure := c.TLS != TLSFiles{}
+	if c.RequireRoles && !secure {
+		errs = append(errs, &FieldError{Field: "RequireRoles", Value: "true", Rule: needsTLS})
+	}
+	for _, text := range c.Grants {
+		if _, err := role.ParseGrant(text); err != nil {
+			errs = append(errs, &FieldError{Field: "Grants", Value: text, Rule: err.Error()})
+		} else if !secure {
+			errs = append(errs, &FieldError{Field: "Grants", Value: text, Rule: needsTLS})
+		}
+	}
+	return errs
+}
+
+// warnAboutRoles logs the settings that leave the cluster open, or that lock this server out of it.
+func (n *Node) warnAboutRoles() {
+	if n.keys == nil {
+		return
+	}
+	if !n.config.RequireRoles {
+		n.config.Logger.Warn("a certificate without a role has full access; give every certificate a role, then start the servers with --require-roles")
+	}
+	if err := n.guard.AdmitServer(n.keys.Leaf()); err != nil {
+		n.config.Logger.Warn("servers with these settings reject this server's certificate; issue it with berth certs --host, or pass --grant server=PATTERN", "error", err)
+	}
 }

@@ -98,6 +98,13 @@ type Config struct {
 	// certificate must name the advertised host, and be valid for both server and client
 	// authentication. The zero value disables TLS.
 	TLS TLSFiles
+	// Grants give roles to certificates that state none. Each is ROLE=PATTERN, where the pattern
+	// matches a common name, a DNS name or a URI, and * matches any text. If several match, the
+	// highest role applies. Use the same value on all servers. It requires TLS.
+	Grants []string
+	// RequireRoles refuses certificates that neither state a role nor are granted one. Otherwise
+	// they have full access. It requires TLS.
+	RequireRoles bool
 	// Insecure allows the server to listen on non-loopback addresses without TLS.
 	Insecure bool
 	// Version is the version that the server reports. The default is "devel".
@@ -225,6 +232,7 @@ func (c Config) Validate() error {
 		}
 	}
 	errs = append(errs, tlsFieldErrors(c.TLS.Validate())...)
+	errs = append(errs, c.accessFieldErrors()...)
 	// The host and a port must fit into the server's registration.
 	if err := placement.ValidateText(c.Advertise, fsm.ServerTextBytesMax-len("[]:65535")); err != nil {
 		invalid("Advertise", c.Advertise, "%v", err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/api"
 	"github.com/berth/berth/raftnode/internal/bootstrap"
 	"github.com/berth/berth/raftnode/internal/group"
@@ -29,6 +30,7 @@ type Node struct {
 	started time.Time
 	dir     *storage.Dir
 	keys    *mtls.Keys // nil without TLS
+	guard   *access.Guard
 	api     *api.Server
 	servers *servers
 
@@ -78,6 +80,7 @@ func Open(c Config) (*Node, error) {
 	n.metrics = newMetrics(n)
 	n.memberLog = newMemberLog(n.config.Logger, n.metrics.registry)
 	n.tracing = newTracing(c.TracerProvider)
+	n.guard = newGuard(&n.config)
 	n.api = api.New(backend{n}, n.tracing.tracer)
 	if err := n.open(); err != nil {
 		n.cancel(err)
@@ -115,6 +118,7 @@ func (n *Node) open() error {
 			return err
 		}
 	}
+	n.warnAboutRoles()
 	n.port.Start()
 	return nil
 }
@@ -128,7 +132,7 @@ func (n *Node) openRaftPort() (err error) {
 		Name: c.Name, DataDir: c.DataDir, Join: c.Join, Expect: c.Expect, SavedAddresses: n.dir.LoadAddresses(),
 		ElectionTimeout: election, Started: n.started, OnGarbage: n.metrics.garbage.Inc, Logger: c.Logger,
 	})
-	n.port, err = port.Open(peer.TLSNetwork{Network: c.Seams.Network, Keys: n.keys}, c.RaftAddress, n.bootstrap)
+	n.port, err = port.Open(peer.TLSNetwork{Network: c.Seams.Network, Keys: n.keys, Admit: n.guard.AdmitServer}, c.RaftAddress, n.bootstrap)
 	if err != nil {
 		return listenError("Raft", c.RaftAddress, err)
 	}

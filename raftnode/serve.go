@@ -65,8 +65,8 @@ type servers struct {
 
 // newAPIServer returns a gRPC server for clients. The interceptors in options run first.
 func (n *Node) newAPIServer(source access.Source, options ...grpc.ServerOption) *grpc.Server {
-	server := grpc.NewServer(append(slices.Concat(options, n.tracing.serverOptions(source.Unary, n.metrics.observeUnary, n.api.Unary)),
-		grpc.ChainStreamInterceptor(source.Stream, n.api.Stream), grpc.ForceServerCodecV2(api.Codec()), grpc.MaxRecvMsgSize(api.ReceiveBytesMax), grpc.MaxHeaderListSize(headerBytesMax),
+	server := grpc.NewServer(append(slices.Concat(options, n.tracing.serverOptions(source.Unary, n.metrics.observeUnary, n.guard.Unary, n.api.Unary)),
+		grpc.ChainStreamInterceptor(source.Stream, n.guard.Stream, n.api.Stream), grpc.ForceServerCodecV2(api.Codec()), grpc.MaxRecvMsgSize(api.ReceiveBytesMax), grpc.MaxHeaderListSize(headerBytesMax),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connWindow),
 		grpc.MaxConcurrentStreams(streamsMax), grpc.ConnectionTimeout(handshakeWait),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
@@ -97,9 +97,9 @@ func (n *Node) listen() error {
 	s.public = n.newAPIServer(n.connOrigin, s.unused.grpcOption(), grpc.ChainUnaryInterceptor(s.calls.unary), grpc.ChainStreamInterceptor(s.calls.stream))
 	s.forGateway = n.newAPIServer(relayed)
 	healthpb.RegisterHealthServer(s.public, s.health)
-	n.api.RegisterPipeline(s.public, n.metrics.observeCalls)
+	n.api.RegisterPipeline(s.public, n.guard, n.metrics.observeCalls)
 	reflection.Register(s.public)
-	s.peer = grpc.NewServer(append(n.tracing.serverOptions(relayed.Unary, n.api.UnaryPeer), grpc.ChainStreamInterceptor(relayed.Stream),
+	s.peer = grpc.NewServer(append(n.tracing.serverOptions(relayed.Unary, n.guard.UnaryForwarded, n.api.UnaryPeer), grpc.ChainStreamInterceptor(relayed.Stream),
 		grpc.ForceServerCodecV2(api.Codec()), grpc.MaxRecvMsgSize(api.ReceiveBytesMax), grpc.ConnectionTimeout(handshakeWait),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: peer.KeepaliveTime / 2}),
 	)...)
@@ -136,7 +136,7 @@ func (n *Node) initHTTP(s *servers) (err error) {
 		return err
 	}
 	handler, err := httpapi.New(httpapi.Config{
-		Name: n.config.Name, Cluster: n.Cluster, API: n.api, Conn: s.gateway, MuxOptions: n.tracing.gatewayOptions(),
+		Name: n.config.Name, Cluster: n.Cluster, API: n.api, Guard: n.guard, Conn: s.gateway, MuxOptions: n.tracing.gatewayOptions(),
 		Livez: http.HandlerFunc(serveLivez), Readyz: http.HandlerFunc(n.serveReadyz), Metrics: n.metrics.handler(),
 	})
 	if err != nil {

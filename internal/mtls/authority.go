@@ -18,6 +18,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/berth/berth/internal/role"
 )
 
 // The names of an [Authority]'s files in its directory.
@@ -92,30 +94,39 @@ func makeAuthority(dir, certPath, keyPath string) (created bool, err error) {
 // then.
 func (a *Authority) NotAfter() time.Time { return a.pair.Leaf.NotAfter }
 
-// Hosts returns the DNS names and IP addresses in the named certificate, or nil if it does not
-// exist.
-func (a *Authority) Hosts(name string) ([]string, error) {
+// Profile is what a certificate states about its holder, apart from the name.
+type Profile struct {
+	// Hosts holds the DNS names and IP addresses of a server. Other holders have none.
+	Hosts []string
+	// Role may be [role.None]. Kinds limits the holder to those kinds, unless it is empty.
+	Role  role.Role
+	Kinds []string
+}
+
+// Profile returns the profile of the named certificate, or the zero value if it does not exist.
+func (a *Authority) Profile(name string) (p Profile, err error) {
 	path := filepath.Join(a.dir, name+".crt")
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
+		return p, nil
 	}
 	if err != nil {
-		return nil, err
+		return p, err
 	}
 	block, _ := pem.Decode(text)
 	if block == nil {
-		return nil, fmt.Errorf("no PEM certificate in %s", path)
+		return p, fmt.Errorf("no PEM certificate in %s", path)
 	}
 	cert, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		return p, fmt.Errorf("%s: %w", path, err)
 	}
-	hosts := cert.DNSNames
+	p.Hosts = cert.DNSNames
 	for _, ip := range cert.IPAddresses {
-		hosts = append(hosts, ip.String())
+		p.Hosts = append(p.Hosts, ip.String())
 	}
-	return hosts, nil
+	p.Role, p.Kinds = role.Of(cert)
+	return p, nil
 }
 
 // clockSkew is how far a verifier's clock may lag and still accept a new certificate.
@@ -124,21 +135,27 @@ const clockSkew = time.Hour
 // Issue creates a certificate with the given validity, and its key. It writes them to NAME.crt and
 // NAME.key in the CA's directory, replacing existing files, and returns the paths. If hosts (DNS
 // names or IP addresses) are given, it is a server certificate for them. Otherwise it is for a
-// client or a member.
+// client or a member. It states no role.
 func (a *Authority) Issue(name string, valid time.Duration, hosts ...string) (Files, error) {
+	return a.IssueProfile(name, valid, Profile{Hosts: hosts})
+}
+
+// IssueProfile is like [Authority.Issue] for a certificate with a profile.
+func (a *Authority) IssueProfile(name string, valid time.Duration, p Profile) (Files, error) {
 	now := time.Now()
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: name}, NotBefore: now.Add(-clockSkew), NotAfter: now.Add(valid),
+		Subject:   pkix.Name{CommonName: name, OrganizationalUnit: role.Units(p.Role, p.Kinds)},
+		NotBefore: now.Add(-clockSkew), NotAfter: now.Add(valid),
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}
-	for _, h := range hosts {
+	for _, h := range p.Hosts {
 		if ip := net.ParseIP(h); ip != nil {
 			template.IPAddresses = append(template.IPAddresses, ip)
 		} else {
 			template.DNSNames = append(template.DNSNames, h)
 		}
 	}
-	if len(hosts) > 0 {
+	if len(p.Hosts) > 0 {
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
 	f := Files{Cert: filepath.Join(a.dir, name+".crt"), Key: filepath.Join(a.dir, name+".key"), CA: filepath.Join(a.dir, AuthorityCert)}

@@ -205,8 +205,8 @@ func TestAuthority_Hosts_AreThoseOfTheCertificate(t *testing.T) {
 	open(t, a, "s1", "s1.berth", "10.0.0.1")
 	open(t, a, "shop")
 	for name, want := range map[string][]string{"s1": {"s1.berth", "10.0.0.1"}, "shop": nil, "s2": nil} {
-		if hosts, err := a.Hosts(name); err != nil || !slices.Equal(hosts, want) {
-			t.Errorf("%s: %v, %v", name, hosts, err)
+		if p, err := a.Profile(name); err != nil || !slices.Equal(p.Hosts, want) {
+			t.Errorf("%s: %v, %v", name, p.Hosts, err)
 		}
 	}
 }

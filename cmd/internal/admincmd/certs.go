@@ -12,6 +12,7 @@ import (
 	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/internal/advertise"
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/placement"
 )
@@ -21,22 +22,38 @@ func Certs(a *cli.App) *cobra.Command {
 	i := &certsCmd{App: a}
 	var c *cobra.Command
 	c = cli.NewCommand("certs NAME", "Issue a TLS certificate", cobra.ExactArgs(1), func(_ context.Context, args []string) error {
-		return i.run(args[0], c.Flags().Changed("host"))
+		return i.run(args[0], c.Flags().Changed)
 	})
 	c.Long = `Issue a certificate and its key, NAME.crt and NAME.key, signed by the certificate authority (CA) in
 --dir. The first run also creates the CA: distribute ca.crt to all servers and clients, and keep
 ca.key secret. If you have your own CA, you do not need this command.
 
-With --host, the certificate is for a server that is reached by those names and addresses. Without
-it, the certificate is for a client or a member.
+--role sets what the holder may do. Each role includes the ones before it:
+
+  reader     look up, list and watch
+  client     place, remove and use locks
+  member     join and host
+  operator   move, drain, block, expire, change kinds and break locks
+  admin      remove servers, transfer leadership and save snapshots
+  server     take part in Raft
+
+--host implies the role server, for a server that is reached by those names and addresses. --kinds
+limits a certificate to those kinds. A certificate without a role has full access, unless the
+servers run with --require-roles.
 
 An existing certificate with the same name is replaced, and running processes reload it, so run the
-command again to renew a certificate before it expires. Without --host, the new certificate keeps
-the hosts of the old one.`
+command again to renew a certificate before it expires. The new certificate keeps the hosts, the
+role and the kinds of the old one, unless a flag replaces them. --kinds '' removes the limit.`
 	c.Example = `  berth certs s1 --host s1.berth
-  berth certs shop`
+  berth certs shop --role member --kinds cart,order
+  berth certs alice --role admin`
 	c.Flags().StringVar(&i.dir, "dir", "certs", "directory of the CA and the certificates")
 	c.Flags().StringSliceVar(&i.hosts, "host", nil, "host names and IP addresses of a server")
+	c.Flags().StringVar(&i.role, "role", "", "role of the holder: "+strings.Join(role.Names(), ", "))
+	c.Flags().StringSliceVar(&i.kinds, "kinds", nil, "the only kinds that the holder may use (default: all)")
+	// BERTH_KINDS is usually meant for berth host, and access must not depend on a stray variable.
+	cli.IgnoreEnvironment(c.Flags(), "role")
+	cli.IgnoreEnvironment(c.Flags(), "kinds")
 	c.Flags().DurationVar(&i.valid, "valid", 365*24*time.Hour, "validity period of the certificate")
 	return c
 }
@@ -46,6 +63,8 @@ type certsCmd struct {
 	*cli.App
 	dir   string
 	hosts []string
+	role  string
+	kinds []string
 	valid time.Duration
 }
 
@@ -55,11 +74,14 @@ type certsResult struct {
 	Key            string   `json:"key"`
 	CA             string   `json:"ca"`
 	Hosts          []string `json:"hosts,omitempty"`
+	Role           string   `json:"role,omitempty"`
+	Kinds          []string `json:"kinds,omitempty"`
 	NotAfter       string   `json:"notAfter"`
 	AuthorityIsNew bool     `json:"authorityIsNew,omitempty"`
 }
 
-func (i *certsCmd) run(name string, server bool) error {
+func (i *certsCmd) run(name string, given func(flag string) bool) error {
+	server := given("host")
 	// server and member names follow the same rules
 	if err := placement.MemberID(name).Validate(); err != nil || name == "ca" {
 		return cli.Usagef("invalid name %q: must be a valid server or member name other than \"ca\"", name)
@@ -75,6 +97,10 @@ func (i *certsCmd) run(name string, server bool) error {
 			return cli.Usagef("invalid --host %q: %v", h, err)
 		}
 	}
+	p, err := i.requestedProfile(given)
+	if err != nil {
+		return err
+	}
 	authority, made, err := mtls.OpenAuthority(i.dir)
 	if err != nil {
 		return err
@@ -83,21 +109,35 @@ func (i *certsCmd) run(name string, server bool) error {
 		return cli.Usagef("invalid --valid %v: the CA in %s expires in %v, and a certificate cannot outlive its CA", i.valid, i.dir, left.Truncate(time.Hour))
 	}
 	if !server {
-		if i.hosts, err = authority.Hosts(name); err != nil {
+		previous, err := authority.Profile(name)
+		if err != nil {
+			return err
+		}
+		if p, err = renewedProfile(name, p, previous, given("kinds")); err != nil {
 			return err
 		}
 	}
-	files, err := authority.Issue(name, i.valid, i.hosts...)
+	files, err := authority.IssueProfile(name, i.valid, p)
 	if err != nil {
 		return err
 	}
-	done := certsResult{files.Cert, files.Key, files.CA, i.hosts, time.Now().Add(i.valid).UTC().Format(time.RFC3339), made}
+	done := certsResult{files.Cert, files.Key, files.CA, p.Hosts, p.Role.String(), p.Kinds, time.Now().Add(i.valid).UTC().Format(time.RFC3339), made}
+	if p.Role == role.None {
+		done.Role = ""
+		i.Note("this certificate has no role, so it has full access, or none if the servers run with --require-roles; pass --role")
+	}
 	return i.Printer.Print(done, func(r *output.Rows) {
 		if made {
 			r.Line("created a CA: distribute %s to all servers and clients, and keep its key secret", files.CA)
 		}
-		if !server && len(i.hosts) > 0 {
-			r.Line("kept the hosts of the previous certificate: %s", strings.Join(i.hosts, ", "))
+		if !server && len(p.Hosts) > 0 {
+			r.Line("kept the hosts of the previous certificate: %s", strings.Join(p.Hosts, ", "))
+		}
+		if !server && !given("role") && p.Role != role.None && p.Role != role.Server {
+			r.Line("kept the role of the previous certificate: %s", p.Role)
+		}
+		if !given("kinds") && len(p.Kinds) > 0 {
+			r.Line("kept the kinds of the previous certificate: %s", strings.Join(p.Kinds, ", "))
 		}
 		r.Line("--tls-cert %s --tls-key %s --tls-ca %s", safetext.Shell(files.Cert), safetext.Shell(files.Key), safetext.Shell(files.CA))
 	})

@@ -46,6 +46,10 @@ With --tls-cert, --tls-key and --tls-ca, all three ports use mutual TLS and acce
 signed by a CA in --tls-ca. The Raft port accepts only server certificates. The HTTP port serves
 /livez and /readyz without a client certificate. The files are reloaded when they change.
 
+A certificate's role limits what it may do: see berth certs --help. For certificates from another CA,
+--grant matches the common name, a DNS name or a URI, and * matches any text. If several grants
+match, the highest role applies. Use the same --grant and --require-roles on all servers.
+
 On SIGTERM, SIGINT or SIGHUP, the server transfers leadership and shuts down gracefully. Under nohup
 it ignores SIGHUP.
 
@@ -54,7 +58,8 @@ cluster, the cluster knows its name with another data directory, or its data dir
 another cluster, is in use or is a copy. It exits with status 70 if its disk fails or stalls.`
 	c.Example = `  berth serve --name s1 --data-dir /var/lib/berth
   berth serve --name s1 --data-dir /var/lib/berth --raft-addr s1.berth:7421 --grpc-addr s1.berth:7420 --http-addr s1.berth:7422 \
-              --join s1.berth:7421,s2.berth:7421,s3.berth:7421 --expect 3 --tls-cert certs/s1.crt --tls-key certs/s1.key --tls-ca certs/ca.crt`
+              --join s1.berth:7421,s2.berth:7421,s3.berth:7421 --expect 3 \
+              --tls-cert certs/s1.crt --tls-key certs/s1.key --tls-ca certs/ca.crt --require-roles`
 	f := c.Flags()
 	f.StringVar(&s.config.Name, "name", "", "permanent name of the server (required)")
 	f.StringVar(&s.config.DataDir, "data-dir", "", "data directory (required)")
@@ -72,6 +77,8 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 	f.DurationVar(&s.config.ReadLease, "read-lease", raftnode.ReadLeaseDefault, "duration of the read lease under which a server serves lookups locally")
 	f.StringVar(&s.leases, "read-leases", "on", "on or off; if off, every lookup goes to the leader; use off if pausing a machine can stop its clock")
 	cli.AddTLSFlags(f, &s.config.TLS)
+	f.BoolVar(&s.config.RequireRoles, "require-roles", false, "refuse certificates that have no role; otherwise they have full access")
+	f.StringSliceVar(&s.config.Grants, "grant", nil, "ROLE=PATTERN: give a role to matching certificates that state none; repeatable")
 	f.BoolVar(&s.config.Insecure, "insecure", false, "allow listening on non-loopback addresses without TLS")
 	addOTLPFlag(f, &s.otlp)
 	f.StringVar(&s.level, "log-level", "info", "trace, debug, info, warn or error")

@@ -5,6 +5,8 @@
 // two internal hops, from the HTTP gateway to the API and from one server to another, it travels in
 // a metadata header. Only the gRPC servers behind those hops read that header, so a client cannot
 // forge it.
+//
+// One table holds the role that each method needs. A [Guard] applies it and writes the audit log.
 package access
 
 import (
@@ -63,12 +65,6 @@ func originOf(ctx context.Context) *Origin {
 // CallerOf returns the client that made a call, also if the call came through the HTTP gateway or
 // another server. It does not allocate.
 func CallerOf(ctx context.Context) Caller { return originOf(ctx).Caller }
-
-// Identify returns the caller that a verified certificate describes.
-func Identify(c *x509.Certificate) Caller {
-	r, kinds := role.Of(c)
-	return Caller{ID: fitID(nameOf(c)), Role: r, Kinds: kinds}
-}
 
 // nameOf returns the first of these that a certificate has: a SPIFFE ID, a common name, a DNS name,
 // another URI, an email address, an IP address, a subject, and a hash of its public key.

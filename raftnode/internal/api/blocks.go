@@ -8,6 +8,7 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/snapshot"
 )
@@ -28,8 +29,11 @@ func (s *Server) ListBlocks(ctx context.Context, req *apiv1.ListBlocksRequest) (
 		return nil, s.readError(ctx, err)
 	}
 	resp := &apiv1.ListBlocksResponse{Read: s.readInfo(ctx, v)}
-	last := ""
+	last, caller := "", access.CallerOf(ctx)
 	for b := range v.BlocksAfter(string(after)) {
+		if b.Member == "" && !caller.MayUse(b.Identity.Kind) {
+			continue
+		}
 		if len(resp.Blocks) == size {
 			resp.NextPageToken = base64.RawURLEncoding.EncodeToString([]byte(last))
 			break

@@ -12,6 +12,7 @@ import (
 	"github.com/berth/berth/internal/typed"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 )
 
@@ -27,9 +28,9 @@ func (s *Server) ListKinds(ctx context.Context, req *apiv1.ListKindsRequest) (*a
 		return nil, s.readError(ctx, err)
 	}
 	resp := &apiv1.ListKindsResponse{Read: s.readInfo(ctx, v)}
-	members := apimsg.LiveMembers(v)
+	members, caller := apimsg.LiveMembers(v), access.CallerOf(ctx)
 	for name := range v.Kinds() {
-		if name <= req.PageToken {
+		if name <= req.PageToken || !caller.MayUse(name) {
 			continue
 		}
 		if len(resp.Kinds) == size {

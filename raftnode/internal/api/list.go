@@ -9,6 +9,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/snapshot"
 )
@@ -35,7 +36,11 @@ func (s *Server) List(ctx context.Context, req *apiv1.ListRequest) (*apiv1.ListR
 	if g := s.backend.Group(); g != nil && req.Unsettled {
 		resp.Hold = holdMessage(g, g.View())
 	}
+	caller := access.CallerOf(ctx)
 	next, complete := c.view.Scan(filter, c.at, listScanMax, func(p snapshot.Placement) bool {
+		if !caller.MayUse(p.Identity.Kind) {
+			return true
+		}
 		if len(resp.Placements) == size {
 			return false
 		}
@@ -51,8 +56,10 @@ func (s *Server) List(ctx context.Context, req *apiv1.ListRequest) (*apiv1.ListR
 		return resp, nil
 	}
 	if req.CountMore {
-		_, counted := c.view.Scan(filter, next, listScanMax, func(snapshot.Placement) bool {
-			resp.More++
+		_, counted := c.view.Scan(filter, next, listScanMax, func(p snapshot.Placement) bool {
+			if caller.MayUse(p.Identity.Kind) {
+				resp.More++
+			}
 			return true
 		})
 		resp.MoreAtLeast = !counted

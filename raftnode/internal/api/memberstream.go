@@ -12,6 +12,7 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
 )
@@ -40,6 +41,10 @@ func (s *Server) Session(stream grpc.BidiStreamingServer[apiv1.FromMember, apiv1
 	defer cancel()
 	first, err := receiveFirst(ctx, stream)
 	if err != nil {
+		return err
+	}
+	caller := access.CallerOf(ctx)
+	if err := caller.Authorize(apiv1.Members_Session_FullMethodName, first); err != nil {
 		return err
 	}
 	t, err := s.requireLeader()

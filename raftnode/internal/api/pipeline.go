@@ -11,6 +11,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/worker"
 	"github.com/berth/berth/snapshot"
 )
@@ -22,14 +23,15 @@ const pipelineCallsMax = 1 << 16
 type CallObserver func(method string, err error, took time.Duration, n int)
 
 // RegisterPipeline adds the Pipeline service to a gRPC server for clients. Its calls bypass the
-// unary interceptors, so observe is there to count them.
-func (s *Server) RegisterPipeline(to grpc.ServiceRegistrar, observe CallObserver) {
-	apiv1.RegisterPipelineServer(registrar{to, &s.memory}, &pipelineService{server: s, observe: observe, workers: worker.NewPool(s.stopping)})
+// unary interceptors, so guard is there to log their refusals, and observe to count them.
+func (s *Server) RegisterPipeline(to grpc.ServiceRegistrar, guard *access.Guard, observe CallObserver) {
+	apiv1.RegisterPipelineServer(registrar{to, &s.memory}, &pipelineService{server: s, guard: guard, observe: observe, workers: worker.NewPool(s.stopping)})
 }
 
 type pipelineService struct {
 	apiv1.UnimplementedPipelineServer
 	server  *Server
+	guard   *access.Guard
 	observe CallObserver
 	workers *worker.Pool // runs the write batches
 }
@@ -98,7 +100,7 @@ func (p *pipeline) receive() error {
 			return err
 		}
 		arrived := time.Now()
-		if rest, leased := p.serveLeased(batch.Calls, arrived); len(rest) > 0 {
+		if rest, leased := p.serveLeased(p.authorize(batch.Calls, arrived), arrived); len(rest) > 0 {
 			if err := p.start(rest, arrived, in.cost, leased); err != nil {
 				return err
 			}
@@ -299,6 +301,7 @@ func (p *pipeline) run(ctx context.Context, c *pipelineCall, resume attempt) (an
 // all ended with err.
 func (p *pipeline) respond(m *apiv1.ResultBatch, err error, calls ...*pipelineCall) {
 	p.observe(calls[0].method.name, err, time.Since(calls[0].arrived), len(calls))
+	p.guard.Refused(p.ctx, calls[0].method.name, err)
 	// The calls count as in flight until it is their turn to be sent, but not longer: the client may
 	// reuse an ID as soon as it has the result.
 	p.sendMu.Lock()

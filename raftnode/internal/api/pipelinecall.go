@@ -45,16 +45,23 @@ type pipelineCall struct {
 func (c *pipelineCall) init(m *apiv1.Call, arrived time.Time, charge *messageCharge) {
 	c.message, c.arrived, c.charge = m, arrived, charge
 	c.timeout = time.Duration(min(m.TimeoutMicros, uint64(2*budgetMax/time.Microsecond))) * time.Microsecond
+	c.method, c.request = requestIn(m)
+}
+
+// requestIn returns the request of a message, or nil if the server does not know it. If a message
+// has several, it returns the one that [leasedIdentity] uses.
+func requestIn(m *apiv1.Call) (*pipelineMethod, any) {
 	switch {
 	case m.Lookup != nil:
-		c.method, c.request = lookupMethod, m.Lookup
+		return lookupMethod, m.Lookup
 	case m.Place != nil:
-		c.method, c.request = placeMethod, m.Place
+		return placeMethod, m.Place
 	case m.AcquireLock != nil:
-		c.method, c.request = acquireMethod, m.AcquireLock
+		return acquireMethod, m.AcquireLock
 	case m.ReleaseLock != nil:
-		c.method, c.request = releaseMethod, m.ReleaseLock
+		return releaseMethod, m.ReleaseLock
 	}
+	return nil, nil
 }
 
 // budget returns how long the server works on a call that has a timeout.

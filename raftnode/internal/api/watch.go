@@ -5,6 +5,7 @@ import (
 	"google.golang.org/grpc/mem"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/watch"
 )
 
@@ -19,6 +20,10 @@ func (s *Server) newWatchService() *watch.Service {
 
 // Watch streams the events that match a request, in log order.
 func (s *Server) Watch(req *apiv1.WatchRequest, stream grpc.ServerStreamingServer[apiv1.WatchResponse]) error {
+	caller := access.CallerOf(stream.Context())
+	if err := caller.Authorize(apiv1.Placements_Watch_FullMethodName, req); err != nil {
+		return err
+	}
 	return asStatus(s.watching.Watch(req, stream))
 }
 

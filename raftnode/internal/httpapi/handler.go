@@ -22,6 +22,7 @@ import (
 
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/api"
 )
 
@@ -48,6 +49,8 @@ type Config struct {
 	// API is the server's API, and Conn is a gRPC connection to it.
 	API  API
 	Conn grpc.ClientConnInterface
+	// Guard authorizes the requests that do not become gRPC calls.
+	Guard *access.Guard
 	// MuxOptions are applied to the gateway.
 	MuxOptions []runtime.ServeMuxOption
 	// Livez, Readyz and Metrics serve /livez, /readyz and /metrics.
@@ -81,7 +84,9 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		skipBody(w, r)
 	}
 	if anonymous && r.URL.Path != "/livez" && r.URL.Path != "/readyz" { // probes have no certificate
-		h.json.fail(w, r, apiv1.Status(apiv1.ReasonUnauthenticated, "a client certificate signed by a CA that this server trusts is required", nil, 0).Err())
+		err := apiv1.Status(apiv1.ReasonUnauthenticated, "a client certificate signed by a CA that this server trusts is required", nil, 0).Err()
+		h.config.Guard.Refused(r.Context(), "HTTP", err)
+		h.json.fail(w, r, err)
 		return
 	}
 	memory := h.config.API.Reserve(clientName(r))
@@ -104,7 +109,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case path == "/readyz":
 		h.config.Readyz.ServeHTTP(w, r)
 	case path == "/metrics":
-		h.config.Metrics.ServeHTTP(w, r)
+		h.serveMetrics(w, r)
 	case path == "/v1/snapshot" && r.Method == http.MethodGet:
 		h.serveSnapshot(w, r)
 	case path == "/v1/snapshot":
@@ -159,9 +164,23 @@ func (h *handler) serveIndex(w http.ResponseWriter) {
 		"GET  /livez /readyz?verbose /metrics\n"))
 }
 
+func (h *handler) serveMetrics(w http.ResponseWriter, r *http.Request) {
+	err := h.config.Guard.Do(r.Context(), access.MetricsMethod, nil, func() error {
+		h.config.Metrics.ServeHTTP(w, r)
+		return nil
+	})
+	if err != nil {
+		h.json.fail(w, r, err)
+	}
+}
+
 // serveSnapshot streams the state as a snapshot file.
 func (h *handler) serveSnapshot(w http.ResponseWriter, r *http.Request) {
-	state, err := h.config.API.Export(r.Context())
+	var state io.ReadCloser
+	err := h.config.Guard.Do(r.Context(), apiv1.Snapshots_Save_FullMethodName, nil, func() (err error) {
+		state, err = h.config.API.Export(r.Context())
+		return err
+	})
 	if err != nil {
 		h.json.fail(w, r, err)
 		return

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"context"
+	"crypto/x509"
 	"net"
 
 	"github.com/berth/berth/internal/mtls"
@@ -14,6 +15,8 @@ type TLSNetwork struct {
 	Network port.Network
 	// Keys holds the certificates. If it is nil, connections are not encrypted.
 	Keys *mtls.Keys
+	// Admit returns an error unless a verified certificate has the role of a server.
+	Admit func(*x509.Certificate) error
 }
 
 // Listen implements [port.Network].
@@ -22,7 +25,7 @@ func (n TLSNetwork) Listen(address string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	return n.Keys.Listener(l, mtls.Servers), nil
+	return n.Keys.ServerListener(l, n.Admit), nil
 }
 
 // Dial implements [port.Network].

@@ -5,6 +5,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/access"
 )
 
 // eventTypeMax is the highest event type.
@@ -15,7 +16,8 @@ type watchFilter struct {
 	kind, prefix string
 	member       placement.MemberID
 	types        [eventTypeMax + 1]bool
-	endsByMember bool // omit the removal events that a member's end implies
+	caller       access.Caller // receives only the kinds that it may use
+	endsByMember bool          // omit the removal events that a member's end implies
 }
 
 // watchFilterOf validates a request and returns its filter.
@@ -49,7 +51,7 @@ func watchFilterOf(req *apiv1.WatchRequest) (*watchFilter, error) {
 // and either may be empty.
 func (f *watchFilter) wants(t apiv1.Event_Type, id placement.Identity, member placement.MemberID) bool {
 	return f.types[t] && (f.kind == "" || id.Kind == f.kind) && (f.prefix == "" || strings.HasPrefix(id.Key, f.prefix)) &&
-		(f.member == "" || member == f.member)
+		(f.member == "" || member == f.member) && (id.Kind == "" || f.caller.MayUse(id.Kind))
 }
 
 // wantsAny reports whether the filter includes any of the types.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/events"
 	"github.com/berth/berth/snapshot"
@@ -92,6 +93,7 @@ func (s *Service) Watch(req *apiv1.WatchRequest, stream grpc.ServerStreamingServ
 	if err != nil {
 		return err
 	}
+	filter.caller = access.CallerOf(stream.Context())
 	defer s.count.Add(-1)
 	if s.count.Add(1) > watchersMax {
 		return apimsg.Errorf(apiv1.ReasonOverloaded, nil, "cannot start a watch: this server already has the maximum of %d watchers", watchersMax)

@@ -128,6 +128,9 @@ func (f *watchFilter) classes() (list []func(*stateScan, *snapshot.View) bool) {
 
 func (s *stateScan) placements(v *snapshot.View) (complete bool) {
 	s.cursor, complete = v.Scan(snapshot.Filter{Kind: s.filter.kind, Prefix: s.filter.prefix, Member: s.filter.member}, s.cursor, scanMax, func(p snapshot.Placement) bool {
+		if !s.filter.caller.MayUse(p.Identity.Kind) {
+			return true
+		}
 		if s.full() {
 			return false
 		}
@@ -158,7 +161,7 @@ func (s *stateScan) kinds(v *snapshot.View) (complete bool) {
 		s.live = apimsg.LiveMembers(v)
 	}
 	for name := range v.Kinds() {
-		if name <= s.name || s.filter.kind != "" && name != s.filter.kind {
+		if name <= s.name || s.filter.kind != "" && name != s.filter.kind || !s.filter.caller.MayUse(name) {
 			continue
 		}
 		if s.full() {

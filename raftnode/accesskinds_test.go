@@ -1,0 +1,156 @@
+package raftnode_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+)
+
+func (r *roleCluster) client(name string, p mtls.Profile) *lookupclient.Client {
+	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420", "s2:7420", "s3:7420"}, TLS: r.issue(name, p), Dial: r.Network.Host(name).Dial})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.cleanups = append(r.cleanups, func() { _ = client.Close() })
+	return client
+}
+
+func (r *roleCluster) join(client *lookupclient.Client, name string, kinds ...string) error {
+	config := lookupclient.MemberConfig{Name: placement.MemberID(name), Address: name + ":1", Now: virtualNow, Kinds: map[string]lookupclient.Kind{}}
+	for _, kind := range kinds {
+		config.Kinds[kind] = lookupclient.Kind{}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	r.cleanups = append(r.cleanups, cancel)
+	member, err := client.Join(ctx, config)
+	if err == nil {
+		r.cleanups = append(r.cleanups, func() { member.Close() })
+	}
+	return errors.Join(err, ctx.Err())
+}
+
+func TestRolesKindsRefused(t *testing.T) {
+	withRoles(t, 3, nil, func(t *testing.T, c *roleCluster) {
+		if err := c.join(c.client("host", mtls.Profile{Role: role.Member}), "m1", "cart", "user"); err != nil {
+			t.Fatal(err)
+		}
+		limited := mtls.Profile{Role: role.Admin, Kinds: []string{"cart"}}
+		begin := time.Now()
+		if err := c.join(c.client("shop", limited), "m2", "cart", "user"); !errors.Is(err, lookupclient.ErrPermissionDenied) || time.Since(begin) > time.Second {
+			t.Errorf("join with another kind: %v after %v", err, time.Since(begin))
+		}
+		if err := c.join(c.client("shop", limited), "m2", "cart"); err != nil {
+			t.Errorf("join with its own kind: %v", err)
+		}
+		if _, _, err := c.client("all", mtls.Profile{Role: role.Client}).Place(t.Context(), placement.Identity{Kind: "user", Key: "1"}); err != nil {
+			t.Fatal(err)
+		}
+		for _, s := range c.Servers {
+			caller := c.caller(s, c.issue("shop", limited))
+			check := func(what any, err error, refused bool) {
+				if (status.Code(err) == codes.PermissionDenied) != refused {
+					t.Errorf("%s: %v: %v", s.Name, what, err)
+				}
+			}
+			for kind, refused := range map[string]bool{"cart": false, "user": true} {
+				batch := []*apiv1.Identity{{Kind: "cart", Key: "1"}, {}, {Kind: kind, Key: "1"}}
+				for method, req := range map[string]proto.Message{
+					"Placements/Lookup": &apiv1.LookupRequest{Kind: kind, Key: "1"}, "Placements/Place": &apiv1.PlaceRequest{Kind: kind, Key: "1"},
+					"Placements/BatchLookup": &apiv1.BatchLookupRequest{Identities: batch}, "Placements/BatchPlace": &apiv1.BatchPlaceRequest{Identities: batch},
+					"Placements/Remove": &apiv1.RemoveRequest{Kind: kind, Key: "2"}, "Placements/Move": &apiv1.MoveRequest{Kind: kind, Key: "2", To: "m1"},
+					"Placements/List": &apiv1.ListRequest{Kind: kind}, "Placements/Watch": &apiv1.WatchRequest{Kind: kind},
+					"Placements/History": &apiv1.HistoryRequest{Kind: kind, Key: "1"}, "Kinds/SetKind": &apiv1.SetKindRequest{Name: kind, Attempts: 2},
+					"Blocks/Block": &apiv1.BlockRequest{Kind: kind, Key: "3"}, "Blocks/Unblock": &apiv1.UnblockRequest{Kind: kind, Key: "3"},
+				} {
+					check(method+" "+kind, caller.call(t.Context(), "/berth.v1."+method, req), refused)
+				}
+				check("pipelined lookup of "+kind, caller.pipelined(&apiv1.Call{Lookup: &apiv1.LookupRequest{Kind: kind, Key: "1"}}), refused)
+				check("pipelined place of "+kind, caller.pipelined(&apiv1.Call{Place: &apiv1.PlaceRequest{Kind: kind, Key: "1", LookupFirst: true}}), refused)
+				if code, _ := caller.fetch("GET", "/v1/placements/"+kind+"/1/", ""); (code == 403) != refused {
+					t.Errorf("HTTP lookup of %s: status %d", kind, code)
+				}
+			}
+			for method, req := range map[string]proto.Message{
+				"Blocks/Block": &apiv1.BlockRequest{Member: "m1", Kind: "cart"}, "Blocks/Unblock": &apiv1.UnblockRequest{Member: "m1"},
+				"Members/DrainMember": &apiv1.DrainMemberRequest{Name: "m1"}, "Members/ExpireMember": &apiv1.ExpireMemberRequest{Name: "m1"},
+				"Locks/BreakLock": &apiv1.BreakLockRequest{Name: "job"}, "Snapshots/Save": &apiv1.SaveRequest{},
+				"Cluster/RemoveServer": &apiv1.RemoveServerRequest{Name: "s3"}, "Cluster/TransferLeadership": &apiv1.TransferLeadershipRequest{},
+			} {
+				check(method, caller.call(t.Context(), "/berth.v1."+method, req), true)
+			}
+			check("lock", caller.call(t.Context(), apiv1.Locks_AcquireLock_FullMethodName, &apiv1.AcquireLockRequest{Name: s.Name}), false)
+			if code, _ := caller.fetch("GET", "/v1/snapshot", ""); code != 403 {
+				t.Errorf("HTTP snapshot: status %d", code)
+			}
+		}
+	})
+}
+
+func TestRolesKindsFiltered(t *testing.T) {
+	withRoles(t, 3, nil, func(t *testing.T, c *roleCluster) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		must := func(m proto.Message, err error) string {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
+			return fmt.Sprint(m)
+		}
+		ops := c.client("ops", mtls.Profile{Role: role.Operator})
+		if err := c.join(ops, "m1", "cart", "user"); err != nil {
+			t.Fatal(err)
+		}
+		populate := func(round string) {
+			for _, kind := range []string{"user", "cart"} {
+				place(t, ops, []placement.Identity{{Kind: kind, Key: round + "1"}, {Kind: kind, Key: round + "2"}, {Kind: kind, Key: round + "3"}})
+				must(apiv1.NewKindsClient(ops.Conn()).SetKind(ctx, &apiv1.SetKindRequest{Name: kind, Attempts: uint32(len(round))}))
+				must(apiv1.NewBlocksClient(ops.Conn()).Block(ctx, &apiv1.BlockRequest{Kind: kind, Key: round + "-blocked"}))
+			}
+		}
+		check := func(what, text string) {
+			if !strings.Contains(text, `"cart"`) || strings.Contains(text, `"user"`) {
+				t.Errorf("%s: %s", what, text)
+			}
+		}
+		populate("a")
+		files := c.issue("shop", mtls.Profile{Role: role.Reader, Kinds: []string{"cart"}})
+		one, other := c.caller(c.Servers[0], files), c.caller(c.Servers[1], files)
+		check("kinds", must(apiv1.NewKindsClient(one).ListKinds(ctx, &apiv1.ListKindsRequest{})))
+		check("blocks", must(apiv1.NewBlocksClient(one).ListBlocks(ctx, &apiv1.ListBlocksRequest{})))
+		first, err := apiv1.NewPlacementsClient(one).List(ctx, &apiv1.ListRequest{PageSize: 1, CountMore: true})
+		if check("first page", must(first, err)); first.More != 2 {
+			t.Errorf("%d more placements, want 2", first.More)
+		}
+		check("forwarded page", must(apiv1.NewPlacementsClient(other).List(ctx, &apiv1.ListRequest{PageToken: first.NextPageToken})))
+
+		watch, err := apiv1.NewPlacementsClient(one).Watch(ctx, &apiv1.WatchRequest{Snapshot: true, Types: []apiv1.Event_Type{
+			apiv1.Event_PLACED, apiv1.Event_SETTLED, apiv1.Event_KIND_CHANGED, apiv1.Event_BLOCK_ADDED,
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		until := func(mark string) (text string) {
+			for !strings.Contains(text, mark) {
+				text += must(watch.Recv())
+			}
+			return text
+		}
+		check("watch snapshot", until("served_by"))
+		populate("bb")
+		check("watch events", until("bb-blocked"))
+	})
+}

@@ -1,0 +1,108 @@
+package access
+
+import (
+	"context"
+	"crypto/x509"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"google.golang.org/grpc"
+
+	"github.com/berth/berth/internal/role"
+	"github.com/berth/berth/internal/throttle"
+)
+
+// Config configures a [Guard].
+type Config struct {
+	// Grants give roles to certificates that state none.
+	Grants []role.Grant
+	// RequireRoles refuses callers without a role. Otherwise they may make every call.
+	RequireRoles bool
+	// Logger receives the audit log.
+	Logger hclog.Logger
+	// LogInterval is the least time between two logged refusals of one caller and method.
+	LogInterval time.Duration
+}
+
+// Guard enforces the roles on one server, and writes its audit log.
+type Guard struct {
+	config   Config
+	refusals *throttle.Limiter[refusalKey]
+}
+
+// NewGuard returns a Guard.
+func NewGuard(c Config) *Guard {
+	return &Guard{config: c, refusals: throttle.New[refusalKey](c.LogInterval)}
+}
+
+// Identify returns the caller that a verified certificate describes.
+func (g *Guard) Identify(c *x509.Certificate) Caller {
+	r, kinds := role.Of(c)
+	if r == role.None {
+		for _, grant := range g.config.Grants {
+			if grant.Role > r && grant.Matches(c) {
+				r = grant.Role
+			}
+		}
+	}
+	return Caller{ID: fitID(nameOf(c)), Role: r, Kinds: kinds}
+}
+
+// AdmitServer returns an error unless the holder of a verified certificate may take part in Raft.
+func (g *Guard) AdmitServer(certificate *x509.Certificate) error {
+	switch c := g.Identify(certificate); {
+	case c.Role != role.Server && (c.Role != role.None || g.config.RequireRoles):
+		return fmt.Errorf("%s, but the Raft port needs role server", c.describe())
+	case len(c.Kinds) > 0:
+		return fmt.Errorf("caller %q is limited to kinds, but the Raft port needs all of them", c.ID)
+	}
+	return nil
+}
+
+// authorize checks a call that a client sent to this server.
+func (g *Guard) authorize(c *Caller, method string, req any) error {
+	if c.Unknown || c.Role == role.None && g.config.RequireRoles {
+		if need := needed(method); need != role.None {
+			return c.lacksRole(shortName(method), need)
+		}
+	}
+	return c.Authorize(method, req)
+}
+
+// Do runs a client's call if its caller may make it, and audits the outcome. req may be nil.
+func (g *Guard) Do(ctx context.Context, method string, req any, call func() error) error {
+	o := originOf(ctx)
+	err := g.authorize(&o.Caller, method, req)
+	if err == nil {
+		err = call()
+	}
+	g.audit(o, method, req, err)
+	return err
+}
+
+// Unary is the unary interceptor for clients' calls.
+func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
+	err = g.Do(ctx, info.FullMethod, req, func() (err error) {
+		resp, err = handler(ctx, req)
+		return err
+	})
+	return resp, err
+}
+
+// Stream is the stream interceptor for clients' calls.
+func (g *Guard) Stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	return g.Do(stream.Context(), info.FullMethod, nil, func() error { return handler(srv, stream) })
+}
+
+// UnaryForwarded is the unary interceptor for calls from other servers. It holds a forwarded call
+// to the role that the first server determined. If the caller has no role, it accepts that server's
+// decision to admit it, so that the servers' settings can change one server at a time.
+func (g *Guard) UnaryForwarded(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
+	o := originOf(ctx)
+	if err = o.Authorize(info.FullMethod, req); err == nil {
+		resp, err = handler(ctx, req)
+	}
+	g.audit(o, info.FullMethod, req, err, "forwarded", true)
+	return resp, err
+}
