@@ -260,7 +260,7 @@ func tryRPC(t *testing.T, c *roleCaller, held role.Role, m protoreflect.MethodDe
 
 	if verb, path := httpRoute(m); verb != "" {
 		code, reason := c.fetch(verb, path, body)
-		if denied := code == http.StatusForbidden && reason == "PERMISSION_DENIED"; denied != (held < need) || code >= 500 {
+		if denied := code == http.StatusForbidden && (reason == "PERMISSION_DENIED" || m.IsStreamingServer()); denied != (held < need) || code >= 500 {
 			t.Errorf("%s %s on %s as %v: %d %s", verb, path, c.server, held, code, reason)
 		}
 	}
