@@ -127,6 +127,7 @@ type cluster struct {
 	dir     string
 	servers []*server
 	tls     []string // flags for servers and clients
+	env     []string // further variables for all processes
 	scheme  string
 	http    *http.Client
 }
@@ -147,9 +148,10 @@ func (c *cluster) newServer(name string) *server {
 func (c *cluster) useTLS(v *version) {
 	output(c.t, c.command(v.berth(), "certs", "all", "--host", "127.0.0.1"))
 	crt, key, ca := c.path("certs/all.crt"), c.path("certs/all.key"), c.path("certs/ca.crt")
-	pair, err := tls.LoadX509KeyPair(crt, key)
-	must(c.t, err)
-	config := &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: x509.NewCertPool()}
+	config := &tls.Config{RootCAs: x509.NewCertPool(), GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		pair, err := tls.LoadX509KeyPair(crt, key) // it may have been renewed
+		return &pair, err
+	}}
 	config.RootCAs.AppendCertsFromPEM(read(c.t, ca))
 	c.http.Transport, c.scheme = &http.Transport{TLSClientConfig: config}, "https://"
 	c.tls = []string{"--tls-cert=" + crt, "--tls-key=" + key, "--tls-ca=" + ca}
@@ -163,6 +165,7 @@ func (c *cluster) command(program string, args ...string) *exec.Cmd {
 	c.t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Dir, cmd.Env = c.dir, []string{"HOME=" + c.dir, "TMPDIR=" + os.TempDir(), "PATH=" + os.Getenv("PATH")}
+	cmd.Env = append(cmd.Env, c.env...)
 	return cmd
 }
 

@@ -39,7 +39,7 @@ func TestCompat(t *testing.T) {
 	for _, release := range releases {
 		for name, check := range map[string]func(t *testing.T, release, tree *version){
 			"api": checkAPI, "proto": checkProto, "flags": checkFlags, "output": checkOutput,
-			"data": checkData, "upgrade": checkUpgrade,
+			"data": checkData, "upgrade": checkUpgrade, "roles": checkRoles,
 		} {
 			t.Run(name+"@"+release.name, func(t *testing.T) {
 				t.Parallel()

@@ -13,13 +13,27 @@ func checkUpgrade(t *testing.T, release, tree *version) {
 	c := newCluster(t)
 	const ttl = "--member-ttl=10s" // twice the default, because the other checks load the machine
 	c.serveAll(release, ttl)
+	step := c.startLoad(release, release, tree)
+	upgrade := func(s *server) { c.restart(tree, s, ttl) }
+	s1, s2, s3 := c.servers[0], c.servers[1], c.servers[2]
+	step("all servers are old", func() { c.elect(release, s3) })
+	step("s1 is new and follows an old leader", func() { upgrade(s1) })
+	step("s1 leads two old servers", func() { c.elect(release, s1) })
+	step("s2 is new, and s3 leads two new servers", func() { upgrade(s2); c.elect(release, s3) })
+	step("all servers are new", func() { upgrade(s3) })
+}
+
+// startLoad starts a load process with each version's library. The function that it returns runs an
+// action under that load, and then verifies the state.
+func (c *cluster) startLoad(versions ...*version) (step func(name string, action func())) {
+	t := c.t
 	var clients []*process
-	for i, v := range []*version{release, release, tree} {
+	for i, v := range versions {
 		p := start(t, c.command(v.client(), "load", c.addresses(), fmt.Sprintf("%s-%d", v.name, i)))
 		p.next()
 		clients = append(clients, p)
 	}
-	step := func(name string, action func()) {
+	return func(name string, action func()) {
 		t.Log(name)
 		send := func(line string) {
 			for _, p := range clients {
@@ -34,17 +48,13 @@ func checkUpgrade(t *testing.T, release, tree *version) {
 		}
 		c.checkDigests(name)
 	}
-	upgrade := func(s *server) {
-		if status := s.stop(syscall.SIGTERM); status != 0 {
-			t.Fatalf("%s exited with status %d\n%s", s.name, status, s.logTail())
-		}
-		c.serve(tree, s, ttl)
-		c.awaitReady(c.servers...)
+}
+
+// restart stops a server gracefully, starts it with a version, and waits until all are ready.
+func (c *cluster) restart(v *version, s *server, flags ...string) {
+	if status := s.stop(syscall.SIGTERM); status != 0 {
+		c.t.Fatalf("%s exited with status %d\n%s", s.name, status, s.logTail())
 	}
-	s1, s2, s3 := c.servers[0], c.servers[1], c.servers[2]
-	step("all servers are old", func() { c.elect(release, s3) })
-	step("s1 is new and follows an old leader", func() { upgrade(s1) })
-	step("s1 leads two old servers", func() { c.elect(release, s1) })
-	step("s2 is new, and s3 leads two new servers", func() { upgrade(s2); c.elect(release, s3) })
-	step("all servers are new", func() { upgrade(s3) })
+	c.serve(v, s, flags...)
+	c.awaitReady(c.servers...)
 }

@@ -40,7 +40,11 @@ func main() {
 }
 
 func open(servers string) *lookupclient.Client {
-	return must(lookupclient.Open(lookupclient.Config{Servers: strings.Split(servers, ","), Timeout: timeout}))
+	config := lookupclient.Config{Servers: strings.Split(servers, ","), Timeout: timeout}
+	if name := os.Getenv("CERTIFICATE"); name != "" {
+		config.TLS.Cert, config.TLS.Key, config.TLS.CA = "certs/"+name+".crt", "certs/"+name+".key", "certs/ca.crt"
+	}
+	return must(lookupclient.Open(config))
 }
 
 func join(c *lookupclient.Client, name string, kinds map[string]lookupclient.Kind) *lookupclient.Member {
