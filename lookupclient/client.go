@@ -215,9 +215,9 @@ func eachResult(n int, results []Result, err error, f func(Result)) {
 // identities converts ids for a request. Protobuf cannot encode an identity that is not valid
 // UTF-8, so it is sent as an empty identity, which the server also rejects.
 func identities(ids []placement.Identity) []*apiv1.Identity {
-	out := make([]*apiv1.Identity, len(ids))
+	out, messages := make([]*apiv1.Identity, len(ids)), make([]apiv1.Identity, len(ids))
 	for i, id := range ids {
-		if out[i] = (&apiv1.Identity{}); utf8.ValidString(id.Kind) && utf8.ValidString(id.Key) {
+		if out[i] = &messages[i]; utf8.ValidString(id.Kind) && utf8.ValidString(id.Key) {
 			out[i].Kind, out[i].Key = id.Kind, id.Key
 		}
 	}
@@ -259,13 +259,17 @@ func (c *Client) ensurePlaced(ctx context.Context, id placement.Identity) (Place
 // PlaceAll places many identities, [BatchMax] per call, and returns the results in the order of
 // ids. If a whole call fails, PlaceAll returns that error with the results of the earlier calls.
 func (c *Client) PlaceAll(ctx context.Context, ids []placement.Identity) ([]Result, error) {
-	results := make([]Result, 0, len(ids))
+	results := []Result{} // grows only with the responses: under overload many calls are waiting
 	for len(ids) > 0 {
 		part := ids[:min(len(ids), BatchMax)]
 		ids = ids[len(part):]
 		begin := time.Now()
 		placed, err := c.placeBatch(ctx, part)
-		results = append(results, placed...)
+		if len(results) == 0 && err == nil {
+			results = slices.Grow(placed, len(ids))
+		} else {
+			results = append(results, placed...)
+		}
 		if h := c.conn.config.Hooks.Place; h != nil {
 			eachResult(len(part), placed, err, func(r Result) { h(r.Placement, r.Created, r.Err, time.Since(begin)) })
 		}

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 	grpcbackoff "google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
@@ -25,6 +26,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/protocodec"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/balancer"
 	"github.com/berth/berth/lookupclient/internal/pipeline"
@@ -45,6 +47,7 @@ type Conn struct {
 	conns       *balancer.ConnTracker
 	stats       *balancer.ServerStats
 	hedgeBudget hedgeBudget
+	batchWindow *semaphore.Weighted // identities in BatchPlace calls
 	pipelines   *pipeline.Pool
 	prober      *balancer.Prober
 	warnings    *warnings
@@ -135,7 +138,7 @@ func newConn(c Config) (*Conn, error) {
 	}
 	conn := &Conn{
 		config: c, keys: keys, cluster: c.Cluster, dials: dialResults{errs: map[string]error{}},
-		conns: balancer.NewConnTracker(), stats: balancer.NewServerStats(),
+		conns: balancer.NewConnTracker(), stats: balancer.NewServerStats(), batchWindow: semaphore.NewWeighted(batchWindow),
 		warnings: newWarnings(c.Logger), tracing: newTracing(c.TracerProvider),
 	}
 	r := manual.NewBuilderWithScheme("berth")
@@ -217,7 +220,7 @@ func (c *Conn) dialOptions(conns *balancer.ConnTracker) []grpc.DialOption {
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 5 * time.Second, Timeout: 3 * time.Second}),
 		grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(connWindow),
 		grpc.WithDisableServiceConfig(),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(apiv1.AnswerBytesMax)),
+		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(protocodec.Codec{}), grpc.MaxCallRecvMsgSize(apiv1.AnswerBytesMax)),
 	)
 }
 

@@ -47,6 +47,13 @@ func (c *Conn) mayHedge(method string, args any) bool {
 // calls go to any healthy server. last indicates that the call will not be retried.
 func (c *Conn) attempt(ctx context.Context, first firstAttempt, last bool, method string, args, reply any, opts []grpc.CallOption) (metadata.MD, error) {
 	c.prober.ProbeUnhealthy()
+	if batch, ok := args.(*apiv1.BatchPlaceRequest); ok {
+		n := int64(min(len(batch.GetIdentities()), BatchMax))
+		if err := c.enterBatchWindow(ctx, n); err != nil {
+			return nil, err
+		}
+		defer c.batchWindow.Release(n)
+	}
 	near := c.prefersNear(method, args)
 	route := &balancer.Route{Stats: c.stats, PreferNear: near, PreferLeader: !near && leaderMethods[method], Explore: first.explore}
 	if first.call != nil {

@@ -9,11 +9,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
 const (
 	overloadFactor   = 10
+	overloadClients  = 4
 	overloadDuration = 10 * time.Second
 )
 
@@ -33,7 +35,16 @@ func measureOverload(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		offered, served := b.flood(ctx, &keys, overloadFactor*best.perSecond)
+		var clients []*lookupclient.Client
+		for range overloadClients {
+			c, err := b.open()
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			clients = append(clients, c)
+		}
+		offered, served := flood(ctx, clients, &keys, overloadFactor*best.perSecond)
 		begin := time.Now()
 		if err := b.Place(ctx, keys.next()); err != nil {
 			return fmt.Errorf("place after the overload: %w", err)
@@ -70,15 +81,16 @@ func (b *berth) membership(ctx context.Context) ([]uint64, error) {
 
 // flood starts PlaceAll calls at a fixed rate of identities per second, and cancels those that are
 // unfinished after overloadDuration. It returns the rates that it offered and that were placed.
-func (b *berth) flood(ctx context.Context, keys *keySource, rate float64) (offered, served float64) {
+func flood(ctx context.Context, clients []*lookupclient.Client, keys *keySource, rate float64) (offered, served float64) {
 	ctx, cancel := context.WithCancel(ctx)
 	var calls sync.WaitGroup
 	var placed atomic.Int64
-	size, sent, begin := b.BatchSize(), 0, time.Now()
+	size, sent, begin := lookupclient.BatchMax, 0, time.Now()
 	for ; time.Since(begin) < overloadDuration && ctx.Err() == nil; sent += size {
 		time.Sleep(time.Until(begin.Add(time.Duration(float64(sent) / rate * float64(time.Second)))))
+		c := clients[sent/size%len(clients)]
 		calls.Go(func() {
-			if b.PlaceAll(ctx, keys.take(size)) == nil {
+			if placeAll(ctx, c, confirmedKind, keys.take(size)) == nil {
 				placed.Add(int64(size))
 			}
 		})

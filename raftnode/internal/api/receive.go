@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/berth/berth/internal/protocodec"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
@@ -22,7 +23,7 @@ const (
 
 // Codec returns the codec of a gRPC server that serves the API. It checks a request's size and item
 // counts, and charges it to the byte budget, before it decodes it.
-func Codec() encoding.CodecV2 { return &codec{encoding.GetCodecV2("proto")} }
+func Codec() encoding.CodecV2 { return &codec{protocodec.Codec{}} }
 
 type codec struct{ encoding.CodecV2 }
 
@@ -53,7 +54,7 @@ func (in *inbound) decode(data mem.BufferSlice) error {
 	if err := in.reserve(size); err != nil {
 		return err
 	}
-	buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
+	buffer := data.MaterializeToBuffer(protocodec.Pool)
 	defer buffer.Free()
 	var items itemScanner
 	if err := items.scan(buffer.ReadOnlyData(), in.message.ProtoReflect().Descriptor()); err != nil {

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
+	"github.com/berth/berth/internal/protocodec"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/peerv1"
 	"github.com/berth/berth/raftnode/internal/port"
@@ -138,6 +139,7 @@ func (p *Pool) connect(key clientKey) (*grpc.ClientConn, error) {
 	}
 	c := &client{}
 	conn, err := grpc.NewClient("passthrough:///"+key.server, append(slices.Clone(p.config.DialOptions),
+		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(protocodec.Codec{})),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // the port's handshake identifies the peer
 		grpc.WithContextDialer(func(ctx context.Context, server string) (net.Conn, error) {
 			conn, err := p.config.Port.DialPeer(ctx, server)
