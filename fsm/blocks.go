@@ -77,10 +77,11 @@ func (m *Machine) applyBlock(b []byte) (Result, error) {
 	}
 	old, blocked := m.edit.View().Block(c.Subject)
 	if blocked {
-		if next.Since = old.Since; next == old {
+		if next.Since, next.Caller = old.Since, old.Caller; next == old {
 			return Result{Verdict: placement.Already}, nil
 		}
 	}
+	next.Caller = m.caller.name
 	if err := m.edit.PutBlock(next); err != nil {
 		return Result{Verdict: placement.LimitReached}, nil
 	}

@@ -94,7 +94,10 @@ func Encode(c Command) ([]byte, error) {
 	if err := c.Body.Validate(); err != nil {
 		return nil, err
 	}
-	b := make([]byte, 0, typicalCommandBytes)
+	if err := validateCaller(c.Caller); err != nil {
+		return nil, err
+	}
+	b := make([]byte, 0, typicalCommandBytes+len(c.Caller))
 	if c.Request != (snapshot.RequestID{}) {
 		b = protowire.AppendTag(b, 1, protowire.BytesType)
 		b = protowire.AppendBytes(b, c.Request[:])
@@ -104,6 +107,7 @@ func Encode(c Command) ([]byte, error) {
 	} else {
 		b = appendUint(b, 3, c.Since)
 	}
+	b = appendText(b, 4, c.Caller)
 	b = protowire.AppendTag(b, c.Body.op(), protowire.BytesType)
 	// Write the body in place after one byte for its length, and move it if the length needs more.
 	start := len(b)

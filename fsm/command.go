@@ -34,6 +34,13 @@ type Command struct {
 	Again bool
 	// Body is the operation.
 	Body Body
+	// Caller is the authenticated sender, at most [placement.CallerBytesMax] bytes, or empty. It must
+	// be empty until the cluster has reached [CallerLevel].
+	//
+	// The caller owns the session or incarnation that the command creates. A command on another
+	// caller's session, or a Join under the name of another caller's live incarnation, gets the
+	// verdict Denied. Each caller has its own request IDs.
+	Caller string
 }
 
 // Body is the operation of a command: [Join], [Leave], [Expire], [Drain], [Place], [Confirm],
@@ -51,9 +58,9 @@ type Body interface {
 // incarnation is still alive, it is superseded: it keeps its placements but receives no new ones. A
 // member on the block list is rejected.
 //
-// Verdicts: Done with Result.Incarnation, Barred, LimitReached.
+// Verdicts: Done with Result.Incarnation, Denied with Result.Owner, Barred, LimitReached.
 type Join struct {
-	// Member describes the member. Incarnation, State and Ended are ignored.
+	// Member describes the member. Incarnation, State, Ended and Caller are ignored.
 	Member placement.Member
 }
 

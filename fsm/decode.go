@@ -87,6 +87,7 @@ type command struct {
 	again   bool
 	op      op
 	body    []byte
+	caller  []byte
 }
 
 // request decodes a request ID.
@@ -114,6 +115,8 @@ func decodeCommand(b []byte) (c command, err error) {
 			c.since, c.again = f.value, f.value != 0
 		case f.is(3, protowire.VarintType):
 			c.since = f.value
+		case f.is(4, protowire.BytesType):
+			c.caller = f.bytes
 		case f.number >= opJoin && f.kind == protowire.BytesType:
 			if c.op != 0 {
 				return c, fmt.Errorf("a command has two bodies, %d and %d", c.op, f.number)

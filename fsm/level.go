@@ -9,7 +9,11 @@ import (
 
 // FeatureLevel is the highest feature level that this version supports. A level is a set of
 // commands and fields.
-const FeatureLevel = 1
+const FeatureLevel = 2
+
+// CallerLevel is the feature level from which a command may have a [Command.Caller]. It adds
+// nothing else.
+const CallerLevel = 2
 
 // firstLevel is the initial level of every cluster. It must not depend on the binary, because
 // servers of different versions apply the same first Start.

@@ -16,7 +16,7 @@ import (
 //
 // Verdicts: Done with Result.Session, LimitReached.
 type OpenSession struct {
-	// Session describes the session. ID is ignored.
+	// Session describes the session. ID and Caller are ignored.
 	Session placement.Session
 }
 

@@ -60,7 +60,7 @@ func (m *Machine) applyReleaseLock(b []byte) (Result, error) {
 	if err != nil || c.Validate() != nil {
 		return Result{Verdict: placement.Invalid}, err
 	}
-	m.cancelRequest(c.Cancels)
+	m.cancelRequest(c.Cancels, c.Session)
 	v := m.edit.View()
 	if _, ok := v.Lock(c.Name); !ok {
 		return Result{Verdict: placement.LockNotFound}, nil
@@ -80,13 +80,17 @@ func (m *Machine) applyReleaseLock(b []byte) (Result, error) {
 // applied, its result is retained again at the current index. A waiting client retries under one
 // request ID with an increasing Since, so a retry could otherwise arrive after the result was
 // discarded and be applied as new.
-func (m *Machine) cancelRequest(r snapshot.RequestID) {
+func (m *Machine) cancelRequest(r snapshot.RequestID, session placement.SessionID) {
 	if r == (snapshot.RequestID{}) || r == m.request {
 		return // a command that canceled itself would have two results
 	}
 	// The placeholder has no body hash, so any command with this ID gets RequestReused.
-	next := snapshot.Result{Request: r, Verdict: placement.RequestReused}
-	if old := m.edit.Recall(r); old != nil {
+	next := snapshot.Result{Request: r, Verdict: placement.RequestReused, Scope: m.caller.scope}
+	s, open := m.edit.View().Session(session)
+	if open && s.Caller == "" {
+		next.Scope = 0 // r may predate CallerLevel and have no caller
+	}
+	if old := m.recall(r, s.Caller != ""); old != nil {
 		next = *old
 	}
 	if next.Index < m.out.Index {

@@ -28,6 +28,8 @@ type Machine struct {
 	position     int // of the current command in its entry
 	cause        Cause
 	request      snapshot.RequestID // of the current command
+	caller       caller             // of the current command
+	callers      map[string]caller  // see callerNamed
 	canceledMove bool               // the current command canceled a move
 	spares       [][]Change         // see Reuse
 	aliveCount   int                // number of live incarnations
@@ -73,7 +75,7 @@ func (m *Machine) Apply(index, term uint64, data []byte) (*Output, error) {
 		return fail(err)
 	}
 	m.out = &Output{Index: index, Term: term}
-	m.position, m.cause, m.request = 0, NoCause, snapshot.RequestID{}
+	m.position, m.cause, m.request, m.caller = 0, NoCause, snapshot.RequestID{}, caller{}
 	m.edit.SetPosition(index, term)
 	if err := m.startGeneration(index); err != nil {
 		return fail(err)
@@ -194,12 +196,19 @@ func (m *Machine) applyGroup(first int, commands [][]byte) error {
 
 // applyCommand applies one command, unless it is a duplicate of a request that was already applied.
 func (m *Machine) applyCommand(c *command) (Result, error) {
-	m.cause, m.request = Cause(c.op), c.request
+	m.cause, m.request, m.caller = Cause(c.op), c.request, caller{}
+	owned := false
+	if len(c.caller) > 0 {
+		var verdict placement.Verdict
+		if verdict, owned = m.admit(c); verdict != placement.Done {
+			return Result{Verdict: verdict, Index: m.out.Index}, nil
+		}
+	}
 	if c.request == (snapshot.RequestID{}) {
 		return m.execute(c)
 	}
 	hash := xxh3.HashSeed(c.body, uint64(c.op))
-	if old := m.edit.Recall(c.request); old != nil {
+	if old := m.recall(c.request, owned); old != nil {
 		return m.retainedResult(old, hash), nil
 	}
 	if c.since != 0 && m.edit.View().ForgottenIndex() >= c.since {
@@ -213,10 +222,10 @@ func (m *Machine) applyCommand(c *command) (Result, error) {
 	r, err := m.execute(c)
 	// Retain the result of a retry even if it changed nothing. The client acts on this result, so
 	// an earlier attempt that is still in flight must have no effect when it arrives.
-	if err == nil && (r.Verdict == placement.Done || m.canceledMove || c.again) {
+	if err == nil && (r.Verdict == placement.Done || m.canceledMove || c.again && r.Verdict != placement.Denied) {
 		m.edit.Remember(snapshot.Result{
 			Request: c.request, Body: hash, Index: r.Index, Verdict: r.Verdict, Entry: r.Entry, Incarnation: r.Incarnation,
-			Session: r.Session, Token: r.Token, Queued: r.Queued,
+			Session: r.Session, Token: r.Token, Queued: r.Queued, Scope: m.caller.scope,
 		})
 	}
 	return r, err
@@ -329,6 +338,6 @@ func (m *Machine) recordChange(c Change) {
 	if m.out.Changes == nil {
 		m.out.Changes = m.spareChanges(len(m.entry.commands))
 	}
-	c.Cause, c.Position, c.Request = m.cause, m.position, m.request
+	c.Cause, c.Position, c.Request, c.Caller = m.cause, m.position, m.request, m.caller.name
 	m.out.Changes = append(m.out.Changes, c)
 }

@@ -13,6 +13,9 @@ func (m *Machine) applyJoin(b []byte) (Result, error) {
 	if _, blocked := m.edit.View().Block(snapshot.Subject{Member: member.ID}); blocked {
 		return Result{Verdict: placement.Barred}, nil
 	}
+	if other := m.foreignIncarnation(member.ID); other != nil {
+		return Result{Verdict: placement.Denied, Owner: other}, nil
+	}
 	if m.aliveCount >= MembersMax || !m.kindsFit(member.Kinds) {
 		return Result{Verdict: placement.LimitReached}, nil
 	}
@@ -22,7 +25,7 @@ func (m *Machine) applyJoin(b []byte) (Result, error) {
 		}
 	}
 	member.Incarnation = placement.Incarnation(m.epoch())
-	member.State = placement.MemberLive
+	member.State, member.Caller = placement.MemberLive, m.caller.name
 	old := m.edit.View().Roster.Find(member.ID)
 	m.edit.Join(member)
 	m.aliveCount++

@@ -36,7 +36,8 @@ type Result struct {
 	// Entry is the resulting placement, for a command on an identity.
 	Entry placement.Entry
 	// Owner is the member that owns Entry. It is nil if there is none, or if the result is a
-	// retained one whose owner is gone. It must not be modified.
+	// retained one whose owner is gone. For a denied Join, it is the incarnation that has the name.
+	// It must not be modified.
 	Owner *placement.Member
 	// Incarnation is the incarnation that a Join created.
 	Incarnation placement.Incarnation
@@ -109,6 +110,8 @@ type Change struct {
 	Cause    Cause
 	Position int
 	Request  snapshot.RequestID
+	// Caller is the command's authenticated caller, if any.
+	Caller string
 	// For PlacementChanged, Before and Entry are the effective entries of Identity before and
 	// after. KindChanged sets only Identity.Kind. RetryThrottled sets Identity, and sets Before to
 	// the entry that crashed.

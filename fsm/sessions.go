@@ -13,7 +13,7 @@ func (m *Machine) applyOpenSession(b []byte) (Result, error) {
 	if m.edit.View().SessionCount() >= snapshot.SessionsMax {
 		return Result{Verdict: placement.LimitReached}, nil
 	}
-	c.Session.ID = placement.SessionID(m.epoch())
+	c.Session.ID, c.Session.Caller = placement.SessionID(m.epoch()), m.caller.name
 	m.edit.OpenSession(c.Session)
 	m.recordChange(Change{Type: SessionOpened, Session: c.Session.ID})
 	return Result{Verdict: placement.Done, Session: c.Session.ID}, nil

@@ -57,7 +57,8 @@ var (
 	// because the cluster was restored or the address is wrong. Nothing was changed. A newly opened
 	// client is not bound to a cluster unless [Config.Cluster] is set.
 	ErrClusterMismatch = errors.New("another cluster")
-	// ErrPermissionDenied indicates that the client's certificate does not allow the call.
+	// ErrPermissionDenied indicates that the client's certificate does not permit the call, for
+	// example because the session or the member's name belongs to another caller.
 	ErrPermissionDenied = errors.New("permission denied")
 	// ErrClosed indicates that the client or member is closed, or was never started.
 	ErrClosed = errors.New("closed")
@@ -165,6 +166,13 @@ func (e *Error) Member() placement.MemberID { return placement.MemberID(e.Metada
 func (e *Error) Since() time.Time {
 	at, _ := time.Parse(time.RFC3339Nano, e.Metadata["since"])
 	return at
+}
+
+// isForeign reports whether err means that a session or a member's name belongs to another caller.
+// Only the leader decides that, so no other server would accept the call.
+func isForeign(err error) bool {
+	var e *Error
+	return errors.As(err, &e) && e.Reason == apiv1.ReasonPermissionDenied && e.Metadata["owner"] != ""
 }
 
 // errCallTimeout is the cause of a context that limits one of several calls made by a method. It

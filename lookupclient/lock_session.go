@@ -120,7 +120,7 @@ func (s *Session) keepAlive(requestedAt time.Duration) {
 			s.retryReleases()
 			continue
 		}
-		if errors.Is(err, ErrLockLost) || errors.Is(err, ErrClusterMismatch) || errors.Is(err, ErrInvalid) {
+		if errors.Is(err, ErrLockLost) || errors.Is(err, ErrClusterMismatch) || errors.Is(err, ErrInvalid) || isForeign(err) {
 			s.lease.cancel(err)
 			return
 		}

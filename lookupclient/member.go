@@ -119,9 +119,10 @@ type MemberState struct {
 // Join starts a member and waits until it has joined the cluster. ctx limits only the wait: the
 // member runs until [Member.Leave] or [Member.Close].
 //
-// Join returns [ErrInvalid] for an invalid config, and [ErrClosed] if the client is closed. If ctx
-// is done first, the error wraps its cause and the reason why no server accepted the member, if
-// there is one, such as [ErrMemberBlocked].
+// Join returns [ErrInvalid] for an invalid config, [ErrPermissionDenied] if a live member of
+// another caller has the name, and [ErrClosed] if the client is closed. If ctx is done first, the
+// error wraps its cause and the reason why no server accepted the member, if there is one, such as
+// [ErrMemberBlocked].
 func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error) {
 	if c.conn.closed.Load() {
 		return nil, errClientClosed
@@ -192,8 +193,8 @@ func (m *Member) State() MemberState {
 // Done returns a channel that is closed when the member has stopped.
 func (m *Member) Done() <-chan struct{} { return m.done }
 
-// Err returns why the member stopped on its own: [ErrClusterMismatch] or [ErrInvalid]. It returns
-// nil while the member is running, and after Leave or Close.
+// Err returns why the member stopped on its own: [ErrClusterMismatch], [ErrInvalid] or
+// [ErrPermissionDenied]. It returns nil while the member is running, and after Leave or Close.
 func (m *Member) Err() error {
 	if err := context.Cause(m.ctx); !errors.Is(err, ErrClosed) {
 		return err

@@ -72,7 +72,7 @@ func (l *memberLoop) firstMessage() *apiv1.FromMember {
 func (l *memberLoop) handleSearchResult(s *memberStream, err error, inc *incarnation) {
 	if err != nil {
 		var e *Error
-		if errors.As(err, &e) && (errors.Is(e, ErrInvalid) || errors.Is(e, ErrClusterMismatch) || l.m.mayNotJoin(e)) {
+		if errors.As(err, &e) && (errors.Is(e, ErrInvalid) || errors.Is(e, ErrClusterMismatch) || l.m.mayNotJoin(e) || isForeign(e)) {
 			// No server will ever accept this member. If the cluster was replaced, the member's
 			// activations mean nothing to the new one.
 			l.m.client.conn.config.Logger.Warn("member is stopping permanently", "member", l.m.config.Name, "held", l.held, "error", err)

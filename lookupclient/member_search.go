@@ -76,7 +76,7 @@ func (m *Member) dial(first *apiv1.FromMember, prevAddress string) (*memberStrea
 			if d.stream != nil {
 				return d.stream, nil
 			}
-			if errors.Is(d.err, ErrInvalid) || errors.Is(d.err, ErrMemberBlocked) || errors.Is(d.err, ErrLimit) || m.mayNotJoin(d.err) {
+			if errors.Is(d.err, ErrInvalid) || errors.Is(d.err, ErrMemberBlocked) || errors.Is(d.err, ErrLimit) || m.mayNotJoin(d.err) || isForeign(d.err) {
 				return nil, d.err // every server would respond the same way
 			}
 			x.record(d, endpoints)

@@ -133,6 +133,10 @@ type Member struct {
 	Ended uint64
 
 	hash uint64 // hash of ID, for Rendezvous; zero until Normalize is called
+
+	// Caller is the authenticated caller that joined. Only it may resume the incarnation, or join
+	// under its name while it is alive. It is empty if the incarnation belongs to no caller.
+	Caller string
 }
 
 // Normalize sorts the kinds and labels, removes duplicate kinds and fills in the default weight, so
@@ -177,6 +181,9 @@ func (m *Member) Validate() error {
 	}
 	if m.Weight > WeightMax {
 		return &MemberError{string(m.ID), "weight", fmt.Sprintf("%d exceeds the maximum of %d", m.Weight, WeightMax)}
+	}
+	if err := ValidateText(m.Caller, CallerBytesMax); err != nil {
+		return &MemberError{string(m.ID), "caller", err.Error()}
 	}
 	return nil
 }

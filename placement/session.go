@@ -36,6 +36,9 @@ type Session struct {
 	// Owner optionally describes the process that opened the session: at most
 	// [SessionOwnerBytesMax] bytes of UTF-8 without control characters.
 	Owner string
+	// Caller is the authenticated caller that opened the session, and the only one that may use it.
+	// It is empty if the session belongs to no caller. See [MayUse].
+	Caller string
 }
 
 // Validate returns a [*SessionError] for the first rule that s violates, or nil. ID is not checked.
@@ -45,6 +48,9 @@ func (s *Session) Validate() error {
 	}
 	if rule := textRule("the name", s.Holder, SessionHolderBytesMax); rule != "" {
 		return &SessionError{"holder", rule}
+	}
+	if err := ValidateText(s.Caller, CallerBytesMax); err != nil {
+		return &SessionError{"caller", err.Error()}
 	}
 	if s.Owner == "" {
 		return nil

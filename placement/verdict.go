@@ -62,6 +62,8 @@ const (
 	// Barred means that the member is on the block list and may not join, or that the incarnation
 	// was blocked and may not receive placements.
 	Barred Verdict = 25
+	// Denied means that the session, or a live incarnation of the member, belongs to another caller.
+	Denied Verdict = 26
 
 	// LockHeld means that other claims hold or wait for the lock, and the caller chose not to wait.
 	LockHeld Verdict = 30
@@ -90,7 +92,7 @@ var verdicts = [...]string{
 	LockHeld: "lock held", LockNotFound: "lock not found", NotHolder: "not holder", SessionGone: "session gone",
 	LockMismatch: "lock mismatch", LockLost: "lock lost", LockGranted: "lock granted",
 	Blocked: "blocked", NotBlocked: "not blocked", MemberUnknown: "member unknown", NotEligible: "not eligible",
-	LevelNotReached: "feature level not reached", Barred: "barred",
+	LevelNotReached: "feature level not reached", Barred: "barred", Denied: "denied",
 }
 
 // String returns the verdict in lower-case words.

@@ -26,7 +26,7 @@ func TestNode_FeatureLevel_GoesUpWithTheLastServer(t *testing.T) {
 			s.Start()
 			c.Leader(nil)
 			time.Sleep(10 * time.Second)
-			want := uint32(fsm.FeatureLevel)
+			want := uint32(1) // without TLS, nothing raises it to fsm.CallerLevel
 			if i == len(c.Servers)-1 {
 				want = later
 			}

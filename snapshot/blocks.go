@@ -36,12 +36,14 @@ type Block struct {
 	// Since and Until are the start and end of the block on the replicated clock, in Unix
 	// milliseconds. An Until of zero means that the block does not expire.
 	Since, Until uint64
+	// Caller is the authenticated caller that set the block, if any.
+	Caller string
 }
 
 func (b *Block) digest() uint64 {
 	x := foldText(foldText(foldText(1, string(b.Member)), b.Identity.Kind), b.Identity.Key)
 	x = foldText(foldText(x, b.Reason), b.By)
-	return fold(fold(x, b.Since), b.Until)
+	return foldCaller(fold(fold(x, b.Since), b.Until), b.Caller)
 }
 
 // blocks holds a view's blocks, keyed by Subject.Key.

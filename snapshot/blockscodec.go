@@ -37,6 +37,9 @@ func (b *Block) Validate() error {
 	if err := placement.ValidateText(b.By, BlockByBytesMax); err != nil {
 		return fmt.Errorf("block author (by): %w", err)
 	}
+	if err := placement.ValidateText(b.Caller, placement.CallerBytesMax); err != nil {
+		return fmt.Errorf("block caller: %w", err)
+	}
 	return nil
 }
 
@@ -47,6 +50,7 @@ func (v *View) encodeBlocks(f *frameWriter) error {
 		left--
 		m.Blocks = append(m.Blocks, &snapshotpb.Block{
 			Member: string(b.Member), Kind: b.Identity.Kind, Key: b.Identity.Key, Reason: b.Reason, By: b.By, SinceMs: b.Since, UntilMs: b.Until,
+			Caller: b.Caller,
 		})
 		if len(m.Blocks) == recordsPerFrame || left == 0 {
 			if err := f.message(frameBlocks, &m); err != nil {
@@ -66,7 +70,7 @@ func (d *decoder) decodeBlocks(payload []byte) error {
 	for _, p := range m.Blocks {
 		b := Block{
 			Subject: Subject{Member: placement.MemberID(p.Member), Identity: placement.Identity{Kind: p.Kind, Key: p.Key}},
-			Reason:  p.Reason, By: p.By, Since: p.SinceMs, Until: p.UntilMs,
+			Reason:  p.Reason, By: p.By, Since: p.SinceMs, Until: p.UntilMs, Caller: p.Caller,
 		}
 		if err := b.Validate(); err != nil {
 			return d.f.corrupt("invalid block", err)

@@ -282,6 +282,7 @@ func memberOf(p *snapshotpb.Member) *placement.Member {
 	m := &placement.Member{
 		ID: placement.MemberID(p.Id), Incarnation: placement.Incarnation(p.Incarnation), Address: p.Address, Kinds: p.Kinds,
 		Weight: p.Weight, Capacity: p.Capacity, State: placement.MemberState(p.State), Ended: p.Ended, Drained: p.Drained, DrainRate: p.DrainRate,
+		Caller: p.Caller,
 	}
 	for _, l := range p.Labels {
 		m.Labels = append(m.Labels, placement.Label{Name: l.GetName(), Value: l.GetValue()})
@@ -299,19 +300,19 @@ func (d *decoder) decodeResults(payload []byte) error {
 		if len(r.RequestId) != len(RequestID{}) || r.Verdict > 255 || r.Phase > uint32(placement.Tombstone) || r.Attempt >= placement.AttemptsMax || r.Reason > 255 {
 			return d.f.corrupt("invalid request result", nil)
 		}
-		old := d.e.Recall(RequestID(r.RequestId))
+		old := d.e.RecallIn(r.Scope, RequestID(r.RequestId))
 		if d.e.v.results.count == ResultsMax+resultChunk || old != nil && old.Index >= r.Index {
 			return d.f.corrupt("duplicate request result, or too many", nil)
 		}
 		result := Result{
-			Request: RequestID(r.RequestId), Body: r.BodyHash, Index: r.Index, Verdict: placement.Verdict(r.Verdict),
+			Request: RequestID(r.RequestId), Scope: r.Scope, Body: r.BodyHash, Index: r.Index, Verdict: placement.Verdict(r.Verdict),
 			Incarnation: placement.Incarnation(r.Incarnation), Session: placement.SessionID(r.Session), Token: placement.Epoch(r.Token), Queued: r.Queued,
 			Entry: placement.Entry{
 				Phase: placement.Phase(r.Phase), Owner: placement.Incarnation(r.Owner), Epoch: placement.Epoch(r.Epoch),
 				Attempt: uint8(r.Attempt), Draining: r.Draining, Reason: placement.Reason(r.Reason), Removed: r.Removed,
 			},
 		}
-		d.e.resultsByID[result.Request] = d.e.v.results.add(result)
+		d.e.resultsByID[result.key()] = d.e.v.results.add(result)
 	}
 	return nil
 }

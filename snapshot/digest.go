@@ -81,6 +81,15 @@ func fold(x, y uint64) uint64 {
 
 func foldText(x uint64, s string) uint64 { return fold(x, xxh3.HashString(s)) }
 
+// foldCaller mixes in a caller's name. A record without one has the same digest at every feature
+// level.
+func foldCaller(x uint64, name string) uint64 {
+	if name == "" {
+		return x
+	}
+	return foldText(x, name)
+}
+
 func (v *View) digest(sum digestSums) Digest {
 	x := fold(v.Index, v.Term)
 	x = fold(fold(x, v.Time), v.Barrier)
@@ -162,7 +171,7 @@ func (v *View) membersDigest() (sum uint64) {
 		if m.DrainRate != 0 {
 			x = fold(x, 1<<32|uint64(m.DrainRate))
 		}
-		sum += x
+		sum += foldCaller(x, m.Caller)
 	}
 	return sum
 }

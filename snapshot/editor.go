@@ -41,7 +41,7 @@ type Editor struct {
 	gcCursor     int              // the next bucket that Collect scans
 	free         []uint32         // unused slots
 
-	resultsByID map[RequestID]*Result
+	resultsByID map[resultKey]*Result
 
 	// Secondary indexes. NewEditor derives them from the view, and they are never published.
 	blockDeadlines tree[string, struct{}]                 // blocks that expire, by deadlineKey
@@ -62,14 +62,14 @@ type tombstoneGroup struct {
 
 // NewEditor returns an editor that starts from v. It makes one pass over the whole view.
 func NewEditor(v *View) *Editor {
-	e := &Editor{v: *v, resultsByID: map[RequestID]*Result{}, movesTo: map[placement.MemberID]map[string]bool{}}
+	e := &Editor{v: *v, resultsByID: map[resultKey]*Result{}, movesTo: map[placement.MemberID]map[string]bool{}}
 	e.v.gen++
 	// Clip the slices, so that two editors of the same view do not append to the same array.
 	e.v.kindNames = slices.Clip(e.v.kindNames)
 	e.v.timeline.marks = slices.Clip(e.v.timeline.marks)
 	e.v.results.full = slices.Clip(e.v.results.full)
 	e.v.results.tail = append(make([]Result, 0, resultChunk), e.v.results.tail...)
-	e.v.results.all(func(r *Result) { e.resultsByID[r.Request] = r })
+	e.v.results.all(func(r *Result) { e.resultsByID[r.key()] = r })
 	e.rebuildSlotLists()
 	e.rebuildTombstones()
 	e.rebuildBlockDeadlines()
@@ -321,17 +321,23 @@ func (e *Editor) PutServer(s Server) error {
 func (e *Editor) DropServers() { e.v.servers = nil }
 
 // Recall returns the retained result of a request, or nil if there is none.
-func (e *Editor) Recall(id RequestID) *Result { return e.resultsByID[id] }
+func (e *Editor) Recall(id RequestID) *Result { return e.RecallIn(0, id) }
+
+// RecallIn is like [Editor.Recall] for a request in the given [Result.Scope]. Recall uses scope
+// zero.
+func (e *Editor) RecallIn(scope uint64, id RequestID) *Result {
+	return e.resultsByID[resultKey{scope, id}]
+}
 
 // Remember retains the result of a request, and discards the oldest results if there are more than
 // [ResultsMax]. A later result for the same request supersedes an earlier one.
 func (e *Editor) Remember(r Result) {
-	e.resultsByID[r.Request] = e.v.results.add(r)
+	e.resultsByID[r.key()] = e.v.results.add(r)
 	for e.v.results.count > ResultsMax {
 		dropped := e.v.results.dropOldest()
 		for i := range dropped {
-			if old := &dropped[i]; e.resultsByID[old.Request] == old {
-				delete(e.resultsByID, old.Request)
+			if old := &dropped[i]; e.resultsByID[old.key()] == old {
+				delete(e.resultsByID, old.key())
 			}
 		}
 	}

@@ -131,6 +131,7 @@ func memberMessage(m *placement.Member) *snapshotpb.Member {
 	out := &snapshotpb.Member{
 		Id: string(m.ID), Incarnation: uint64(m.Incarnation), Address: m.Address, Kinds: m.Kinds,
 		Weight: m.Weight, Capacity: m.Capacity, State: uint32(m.State), Ended: m.Ended, Drained: m.Drained, DrainRate: m.DrainRate,
+		Caller: m.Caller,
 	}
 	for _, l := range m.Labels {
 		out.Labels = append(out.Labels, &snapshotpb.Label{Name: l.Name, Value: l.Value})
@@ -151,7 +152,7 @@ func (v *View) encodeResults(f *frameWriter) (err error) {
 			Phase: uint32(r.Entry.Phase), Owner: uint64(r.Entry.Owner), Epoch: uint64(r.Entry.Epoch), Removed: r.Entry.Removed,
 			Incarnation: uint64(r.Incarnation), Draining: r.Entry.Draining,
 			Attempt: uint32(r.Entry.Attempt), Reason: uint32(r.Entry.Reason),
-			Session: uint64(r.Session), Token: uint64(r.Token), Queued: r.Queued,
+			Session: uint64(r.Session), Token: uint64(r.Token), Queued: r.Queued, Scope: r.Scope,
 		})
 		if len(m.Results) == recordsPerFrame || left == 0 {
 			err = f.message(frameResults, &m)

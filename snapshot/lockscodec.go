@@ -15,7 +15,7 @@ func (v *View) encodeSessions(f *frameWriter) error {
 	left := v.SessionCount()
 	for s := range v.Sessions(0) {
 		left--
-		m.Sessions = append(m.Sessions, &snapshotpb.Session{Id: uint64(s.ID), TtlNs: uint64(s.TTL), Holder: s.Holder, Owner: s.Owner})
+		m.Sessions = append(m.Sessions, &snapshotpb.Session{Id: uint64(s.ID), TtlNs: uint64(s.TTL), Holder: s.Holder, Owner: s.Owner, Caller: s.Caller})
 		if len(m.Sessions) == recordsPerFrame || left == 0 {
 			if err := f.message(frameSessions, &m); err != nil {
 				return err
@@ -64,7 +64,7 @@ func (d *decoder) decodeSessions(payload []byte) error {
 		return err
 	}
 	for _, p := range m.Sessions {
-		s := placement.Session{ID: placement.SessionID(p.GetId()), TTL: durationOf(p.GetTtlNs()), Holder: p.GetHolder(), Owner: p.GetOwner()}
+		s := placement.Session{ID: placement.SessionID(p.GetId()), TTL: durationOf(p.GetTtlNs()), Holder: p.GetHolder(), Owner: p.GetOwner(), Caller: p.GetCaller()}
 		if err := s.Validate(); err != nil {
 			return d.f.corrupt("invalid session", err)
 		}

@@ -46,7 +46,18 @@ type Result struct {
 	Session placement.SessionID
 	Token   placement.Epoch
 	Queued  bool
+	// Scope is a hash of the authenticated caller, or zero if there was none. Each scope has its own
+	// request IDs, so that no caller can replay, cancel or use up the ID of another.
+	Scope uint64
 }
+
+// resultKey identifies a request.
+type resultKey struct {
+	scope   uint64
+	request RequestID
+}
+
+func (r *Result) key() resultKey { return resultKey{r.Scope, r.Request} }
 
 const resultChunk = 256
 
@@ -74,6 +85,9 @@ func (r *Result) digest() uint64 {
 	}
 	if r.Queued {
 		x++
+	}
+	if r.Scope != 0 {
+		x = fold(x, r.Scope)
 	}
 	return x
 }

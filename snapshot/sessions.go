@@ -117,7 +117,7 @@ func (e *Editor) CloseSession(id placement.SessionID) {
 func (e *Editor) DropSessions() { e.v.lockTables = lockTables{} }
 
 func sessionDigest(s *placement.Session) uint64 {
-	return foldText(foldText(fold(fold(1, uint64(s.ID)), uint64(s.TTL)), s.Holder), s.Owner)
+	return foldCaller(foldText(foldText(fold(fold(1, uint64(s.ID)), uint64(s.TTL)), s.Holder), s.Owner), s.Caller)
 }
 
 // linkDigest returns the digest of one entry in a session's index of claims.

@@ -201,6 +201,9 @@ type Command struct {
 	// first_since.
 	RetrySince uint64 `protobuf:"varint,2,opt,name=retry_since,json=retrySince,proto3" json:"retry_since,omitempty"`
 	FirstSince uint64 `protobuf:"varint,3,opt,name=first_since,json=firstSince,proto3" json:"first_since,omitempty"`
+	// The authenticated caller that sent the command, at most 256 bytes. Empty without TLS and for
+	// the leader's own commands. Feature level 2.
+	Caller string `protobuf:"bytes,4,opt,name=caller,proto3" json:"caller,omitempty"`
 	// Types that are valid to be assigned to Body:
 	//
 	//	*Command_Join
@@ -281,6 +284,13 @@ func (x *Command) GetFirstSince() uint64 {
 		return x.FirstSince
 	}
 	return 0
+}
+
+func (x *Command) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
 }
 
 func (x *Command) GetBody() isCommand_Body {
@@ -2371,14 +2381,15 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\rmember_ttl_ns\x18\x03 \x01(\x04R\vmemberTtlNs\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x04 \x01(\tR\tclusterId\x12\x12\n" +
-	"\x04seed\x18\x05 \x01(\x06R\x04seed\"\x8e\f\n" +
+	"\x04seed\x18\x05 \x01(\x06R\x04seed\"\xa6\f\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12\x1f\n" +
 	"\vretry_since\x18\x02 \x01(\x04R\n" +
 	"retrySince\x12\x1f\n" +
 	"\vfirst_since\x18\x03 \x01(\x04R\n" +
-	"firstSince\x12,\n" +
+	"firstSince\x12\x16\n" +
+	"\x06caller\x18\x04 \x01(\tR\x06caller\x12,\n" +
 	"\x04join\x18\b \x01(\v2\x16.berth.command.v1.JoinH\x00R\x04join\x12/\n" +
 	"\x05leave\x18\t \x01(\v2\x17.berth.command.v1.LeaveH\x00R\x05leave\x122\n" +
 	"\x06expire\x18\n" +

@@ -67,12 +67,12 @@ func stateMutants() []Mutant {
 		},
 		{
 			Name: "requests-forgotten", About: "a retried request is applied twice", Checkers: append([]string{"lock"}, wrongResult...),
-			patches: []patch{{"fsm/machine.go", "old := m.edit.Recall(c.request); old != nil {", "old := m.edit.Recall(c.request); old != nil && m.position < 0 {"}},
+			patches: []patch{{"fsm/machine.go", "old := m.recall(c.request, owned); old != nil {", "old := m.recall(c.request, owned); old != nil && m.position < 0 {"}},
 		},
 		{
 			Name: "refusals-forgotten", About: "a delayed attempt is applied after its retry has returned without changing anything", Checkers: append([]string{"lock"}, wrongResult...),
 			Package: "lookupclient", Test: "TestClient_RemoveWasAnsweredElsewhere_PlacedStaysPlaced",
-			patches: []patch{{"fsm/machine.go", " || c.again) {", ") {"}},
+			patches: []patch{{"fsm/machine.go", " || c.again && r.Verdict != placement.Denied) {", ") {"}},
 			Gap:     "the delayed attempt must arrive after another client has changed the state, which few seeds produce",
 		},
 		{

@@ -2876,7 +2876,11 @@ type Member struct {
 	// The maximum remaining time of the lease.
 	LeaseLeft *durationpb.Duration `protobuf:"bytes,11,opt,name=lease_left,json=leaseLeft,proto3" json:"lease_left,omitempty"`
 	// The maximum number of placements released per second while draining. Zero means no limit.
-	DrainRate     uint32 `protobuf:"varint,20,opt,name=drain_rate,json=drainRate,proto3" json:"drain_rate,omitempty"`
+	DrainRate uint32 `protobuf:"varint,20,opt,name=drain_rate,json=drainRate,proto3" json:"drain_rate,omitempty"`
+	// The authenticated caller that joined. No other caller may resume the incarnation, or join under
+	// its name while it is alive. Empty if it joined without TLS or before feature level 2. It is
+	// ignored in a Join.
+	Caller        string `protobuf:"bytes,21,opt,name=caller,proto3" json:"caller,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2993,6 +2997,13 @@ func (x *Member) GetDrainRate() uint32 {
 		return x.DrainRate
 	}
 	return 0
+}
+
+func (x *Member) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
 }
 
 type ListMembersRequest struct {
@@ -3397,7 +3408,9 @@ type BlockEntry struct {
 	By     string                 `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
 	Since  *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=since,proto3" json:"since,omitempty"`
 	// Unset if the block does not expire.
-	Until         *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=until,proto3" json:"until,omitempty"`
+	Until *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=until,proto3" json:"until,omitempty"`
+	// The authenticated caller that set the block, if any. Unlike by, the caller cannot choose it.
+	Caller        string `protobuf:"bytes,8,opt,name=caller,proto3" json:"caller,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3479,6 +3492,13 @@ func (x *BlockEntry) GetUntil() *timestamppb.Timestamp {
 		return x.Until
 	}
 	return nil
+}
+
+func (x *BlockEntry) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
 }
 
 type ListBlocksRequest struct {
@@ -4296,7 +4316,10 @@ type Session struct {
 	// The number of locks that the session holds or waits for.
 	Claims uint32 `protobuf:"varint,5,opt,name=claims,proto3" json:"claims,omitempty"`
 	// The maximum remaining time of the lease.
-	LeaseLeft     *durationpb.Duration `protobuf:"bytes,6,opt,name=lease_left,json=leaseLeft,proto3" json:"lease_left,omitempty"`
+	LeaseLeft *durationpb.Duration `protobuf:"bytes,6,opt,name=lease_left,json=leaseLeft,proto3" json:"lease_left,omitempty"`
+	// The authenticated caller that opened the session. No other caller may use it. Empty if the
+	// session was opened without TLS or before feature level 2: then every caller may.
+	Caller        string `protobuf:"bytes,7,opt,name=caller,proto3" json:"caller,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4371,6 +4394,13 @@ func (x *Session) GetLeaseLeft() *durationpb.Duration {
 		return x.LeaseLeft
 	}
 	return nil
+}
+
+func (x *Session) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
 }
 
 type OpenSessionRequest struct {
@@ -8189,7 +8219,10 @@ func (x *TransferLeadershipResponse) GetLeader() string {
 }
 
 type SaveRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The highest feature level that the caller can read. Zero means 1. A snapshot for level 1 omits
+	// the authenticated callers, so its sessions and members belong to no caller after a restore.
+	FeatureLevel  uint32 `protobuf:"varint,1,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8222,6 +8255,13 @@ func (x *SaveRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use SaveRequest.ProtoReflect.Descriptor instead.
 func (*SaveRequest) Descriptor() ([]byte, []int) {
 	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{104}
+}
+
+func (x *SaveRequest) GetFeatureLevel() uint32 {
+	if x != nil {
+		return x.FeatureLevel
+	}
+	return 0
 }
 
 type SaveResponse struct {
@@ -9544,7 +9584,9 @@ type PlacementEvent struct {
 	// For PLACED, how the owner was chosen.
 	Reason string `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`
 	// For FAILED, the reason for the failure.
-	Failure       string `protobuf:"bytes,12,opt,name=failure,proto3" json:"failure,omitempty"`
+	Failure string `protobuf:"bytes,12,opt,name=failure,proto3" json:"failure,omitempty"`
+	// The authenticated caller whose request caused the event, as in Event.
+	Caller        string `protobuf:"bytes,13,opt,name=caller,proto3" json:"caller,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9659,6 +9701,13 @@ func (x *PlacementEvent) GetReason() string {
 func (x *PlacementEvent) GetFailure() string {
 	if x != nil {
 		return x.Failure
+	}
+	return ""
+}
+
+func (x *PlacementEvent) GetCaller() string {
+	if x != nil {
+		return x.Caller
 	}
 	return ""
 }
@@ -10121,8 +10170,11 @@ type Event struct {
 	Term   uint64 `protobuf:"varint,21,opt,name=term,proto3" json:"term,omitempty"`
 	// For RETRY_THROTTLED, the number of consecutive crashes, and the expiry of the block list entry
 	// on the replicated clock.
-	Crashes       uint32                 `protobuf:"varint,22,opt,name=crashes,proto3" json:"crashes,omitempty"`
-	Until         *timestamppb.Timestamp `protobuf:"bytes,23,opt,name=until,proto3" json:"until,omitempty"`
+	Crashes uint32                 `protobuf:"varint,22,opt,name=crashes,proto3" json:"crashes,omitempty"`
+	Until   *timestamppb.Timestamp `protobuf:"bytes,23,opt,name=until,proto3" json:"until,omitempty"`
+	// The authenticated caller whose request caused the event. Empty without TLS, before feature
+	// level 2, for the leader's own commands, and for a member's reports about its activations.
+	Caller        string `protobuf:"bytes,24,opt,name=caller,proto3" json:"caller,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10316,6 +10368,13 @@ func (x *Event) GetUntil() *timestamppb.Timestamp {
 		return x.Until
 	}
 	return nil
+}
+
+func (x *Event) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
 }
 
 // CallBatch is a message from the client on a pipeline.
@@ -11719,7 +11778,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\x12\x12\n" +
 	"\x04more\x18\x04 \x01(\x04R\x04more\x12\"\n" +
 	"\rmore_at_least\x18\x05 \x01(\bR\vmoreAtLeast\x12\"\n" +
-	"\x04hold\x18\x06 \x01(\v2\x0e.berth.v1.HoldR\x04hold\"\xc0\x04\n" +
+	"\x04hold\x18\x06 \x01(\v2\x0e.berth.v1.HoldR\x04hold\"\xd8\x04\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x18\n" +
@@ -11735,7 +11794,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\n" +
 	"lease_left\x18\v \x01(\v2\x19.google.protobuf.DurationR\tleaseLeft\x12\x1d\n" +
 	"\n" +
-	"drain_rate\x18\x14 \x01(\rR\tdrainRate\x1a9\n" +
+	"drain_rate\x18\x14 \x01(\rR\tdrainRate\x12\x16\n" +
+	"\x06caller\x18\x15 \x01(\tR\x06caller\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"p\n" +
@@ -11777,7 +11837,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12\x1b\n" +
 	"\twaits_for\x18\x02 \x01(\tR\bwaitsFor\x12\"\n" +
 	"\fincarnations\x18\x03 \x03(\x04R\fincarnations\x12\"\n" +
-	"\x04read\x18\x04 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xd6\x01\n" +
+	"\x04read\x18\x04 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xee\x01\n" +
 	"\n" +
 	"BlockEntry\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x12\n" +
@@ -11786,7 +11846,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02by\x18\x05 \x01(\tR\x02by\x120\n" +
 	"\x05since\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
-	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"O\n" +
+	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
+	"\x06caller\x18\b \x01(\tR\x06caller\"O\n" +
 	"\x11ListBlocksRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -11854,7 +11915,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x0fSetKindResponse\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\v2\x0e.berth.v1.KindR\x04kind\x12\x18\n" +
 	"\achanged\x18\x02 \x01(\bR\achanged\x12\"\n" +
-	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xc6\x01\n" +
+	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xde\x01\n" +
 	"\aSession\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x16\n" +
@@ -11862,7 +11923,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x05owner\x18\x04 \x01(\tR\x05owner\x12\x16\n" +
 	"\x06claims\x18\x05 \x01(\rR\x06claims\x128\n" +
 	"\n" +
-	"lease_left\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\tleaseLeft\"\x96\x01\n" +
+	"lease_left\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\tleaseLeft\x12\x16\n" +
+	"\x06caller\x18\a \x01(\tR\x06caller\"\x96\x01\n" +
 	"\x12OpenSessionRequest\x12+\n" +
 	"\x03ttl\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x16\n" +
 	"\x06holder\x18\x02 \x01(\tR\x06holder\x12\x14\n" +
@@ -12125,8 +12187,9 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x19TransferLeadershipRequest\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\"4\n" +
 	"\x1aTransferLeadershipResponse\x12\x16\n" +
-	"\x06leader\x18\x01 \x01(\tR\x06leader\"\r\n" +
-	"\vSaveRequest\"\"\n" +
+	"\x06leader\x18\x01 \x01(\tR\x06leader\"2\n" +
+	"\vSaveRequest\x12#\n" +
+	"\rfeature_level\x18\x01 \x01(\rR\ffeatureLevel\"\"\n" +
 	"\fSaveResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"\xf9\x05\n" +
 	"\fSnapshotInfo\x12\x12\n" +
@@ -12330,7 +12393,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\vafter_index\x18\x02 \x01(\x04R\n" +
 	"afterIndex\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\"\n" +
-	"\x04read\x18\x04 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xbf\x03\n" +
+	"\x04read\x18\x04 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xd7\x03\n" +
 	"\x0ePlacementEvent\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x121\n" +
@@ -12345,7 +12408,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"request_id\x18\n" +
 	" \x01(\tR\trequestId\x12\x16\n" +
 	"\x06reason\x18\v \x01(\tR\x06reason\x12\x18\n" +
-	"\afailure\x18\f \x01(\tR\afailure\"W\n" +
+	"\afailure\x18\f \x01(\tR\afailure\x12\x16\n" +
+	"\x06caller\x18\r \x01(\tR\x06caller\"W\n" +
 	"\x04Type\x12\x0f\n" +
 	"\vUNSPECIFIED\x10\x00\x12\n" +
 	"\n" +
@@ -12399,7 +12463,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04lock\x18\x03 \x01(\v2\x0e.berth.v1.LockR\x04lock\x12+\n" +
 	"\asession\x18\x04 \x01(\v2\x11.berth.v1.SessionR\asession\x12\"\n" +
 	"\x04kind\x18\x05 \x01(\v2\x0e.berth.v1.KindR\x04kind\x12*\n" +
-	"\x05block\x18\x06 \x01(\v2\x14.berth.v1.BlockEntryR\x05block\"\x8e\t\n" +
+	"\x05block\x18\x06 \x01(\v2\x14.berth.v1.BlockEntryR\x05block\"\xa6\t\n" +
 	"\x05Event\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12(\n" +
@@ -12427,7 +12491,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06server\x18\x14 \x01(\tR\x06server\x12\x12\n" +
 	"\x04term\x18\x15 \x01(\x04R\x04term\x12\x18\n" +
 	"\acrashes\x18\x16 \x01(\rR\acrashes\x120\n" +
-	"\x05until\x18\x17 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\xc5\x03\n" +
+	"\x05until\x18\x17 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
+	"\x06caller\x18\x18 \x01(\tR\x06caller\"\xc5\x03\n" +
 	"\x04Type\x12\x0f\n" +
 	"\vUNSPECIFIED\x10\x00\x12\n" +
 	"\n" +

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/raftnode/lease"
@@ -211,7 +212,7 @@ func (c *Cluster) Save() *snapshot.View {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	stream, err := apiv1.NewSnapshotsClient(c.Dial("saver", c.Leader(nil))).Save(ctx, &apiv1.SaveRequest{})
+	stream, err := apiv1.NewSnapshotsClient(c.Dial("saver", c.Leader(nil))).Save(ctx, &apiv1.SaveRequest{FeatureLevel: fsm.FeatureLevel})
 	if err != nil {
 		c.t.Fatal(err)
 	}

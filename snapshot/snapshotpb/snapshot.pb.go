@@ -301,7 +301,9 @@ type Member struct {
 	// draining if it becomes the current incarnation again.
 	Drained bool `protobuf:"varint,10,opt,name=drained,proto3" json:"drained,omitempty"`
 	// The maximum number of placements released per second during a drain. Zero means no limit.
-	DrainRate     uint32 `protobuf:"varint,11,opt,name=drain_rate,json=drainRate,proto3" json:"drain_rate,omitempty"`
+	DrainRate uint32 `protobuf:"varint,11,opt,name=drain_rate,json=drainRate,proto3" json:"drain_rate,omitempty"`
+	// The authenticated caller that joined, if any. Feature level 2.
+	Caller        string `protobuf:"bytes,12,opt,name=caller,proto3" json:"caller,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -411,6 +413,13 @@ func (x *Member) GetDrainRate() uint32 {
 		return x.DrainRate
 	}
 	return 0
+}
+
+func (x *Member) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
 }
 
 type Label struct {
@@ -1062,8 +1071,10 @@ type Block struct {
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	By     string `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
 	// Times on the replicated clock, in Unix milliseconds. An until_ms of zero means no expiry.
-	SinceMs       uint64 `protobuf:"varint,6,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
-	UntilMs       uint64 `protobuf:"varint,7,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	SinceMs uint64 `protobuf:"varint,6,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	UntilMs uint64 `protobuf:"varint,7,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	// The authenticated caller that set the block, if any. Feature level 2.
+	Caller        string `protobuf:"bytes,8,opt,name=caller,proto3" json:"caller,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1147,6 +1158,13 @@ func (x *Block) GetUntilMs() uint64 {
 	return 0
 }
 
+func (x *Block) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
+}
+
 // Move specifies the member that gets an identity the next time it is placed.
 type Move struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1228,7 +1246,10 @@ type Result struct {
 	Session uint64 `protobuf:"fixed64,20,opt,name=session,proto3" json:"session,omitempty"`
 	Token   uint64 `protobuf:"fixed64,21,opt,name=token,proto3" json:"token,omitempty"`
 	// The claim was queued and is waiting.
-	Queued        bool `protobuf:"varint,22,opt,name=queued,proto3" json:"queued,omitempty"`
+	Queued bool `protobuf:"varint,22,opt,name=queued,proto3" json:"queued,omitempty"`
+	// A hash of the authenticated caller, or zero if there was none. A request is identified by its
+	// scope and its ID. Feature level 2.
+	Scope         uint64 `protobuf:"fixed64,23,opt,name=scope,proto3" json:"scope,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1368,6 +1389,13 @@ func (x *Result) GetQueued() bool {
 	return false
 }
 
+func (x *Result) GetScope() uint64 {
+	if x != nil {
+		return x.Scope
+	}
+	return 0
+}
+
 // Sessions and Locks are frame payloads.
 type Sessions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1459,11 +1487,13 @@ func (x *Locks) GetLocks() []*Lock {
 
 // Session is a lease that owns lock claims.
 type Session struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
-	TtlNs         uint64                 `protobuf:"varint,2,opt,name=ttl_ns,json=ttlNs,proto3" json:"ttl_ns,omitempty"`
-	Holder        string                 `protobuf:"bytes,3,opt,name=holder,proto3" json:"holder,omitempty"`
-	Owner         string                 `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Id     uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
+	TtlNs  uint64                 `protobuf:"varint,2,opt,name=ttl_ns,json=ttlNs,proto3" json:"ttl_ns,omitempty"`
+	Holder string                 `protobuf:"bytes,3,opt,name=holder,proto3" json:"holder,omitempty"`
+	Owner  string                 `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
+	// The authenticated caller that opened the session, if any. Feature level 2.
+	Caller        string `protobuf:"bytes,5,opt,name=caller,proto3" json:"caller,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1522,6 +1552,13 @@ func (x *Session) GetHolder() string {
 func (x *Session) GetOwner() string {
 	if x != nil {
 		return x.Owner
+	}
+	return ""
+}
+
+func (x *Session) GetCaller() string {
+	if x != nil {
+		return x.Caller
 	}
 	return ""
 }
@@ -1767,7 +1804,7 @@ const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\x12max_session_ttl_ns\x18\x14 \x01(\x04R\x0fmaxSessionTtlNs\"M\n" +
 	"\x04Slot\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x121\n" +
-	"\x06member\x18\x02 \x01(\v2\x19.berth.snapshot.v1.MemberR\x06member\"\xb5\x02\n" +
+	"\x06member\x18\x02 \x01(\v2\x19.berth.snapshot.v1.MemberR\x06member\"\xcd\x02\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x06R\vincarnation\x12\x18\n" +
@@ -1781,7 +1818,8 @@ const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\adrained\x18\n" +
 	" \x01(\bR\adrained\x12\x1d\n" +
 	"\n" +
-	"drain_rate\x18\v \x01(\rR\tdrainRate\"1\n" +
+	"drain_rate\x18\v \x01(\rR\tdrainRate\x12\x16\n" +
+	"\x06caller\x18\f \x01(\tR\x06caller\"1\n" +
 	"\x05Label\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"\xfe\x01\n" +
@@ -1822,7 +1860,7 @@ const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\rR\x05count\x12\x17\n" +
-	"\alast_ms\x18\x04 \x01(\x04R\x06lastMs\"\xa3\x01\n" +
+	"\alast_ms\x18\x04 \x01(\x04R\x06lastMs\"\xbb\x01\n" +
 	"\x05Block\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x10\n" +
@@ -1830,11 +1868,12 @@ const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02by\x18\x05 \x01(\tR\x02by\x12\x19\n" +
 	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\x12\x19\n" +
-	"\buntil_ms\x18\a \x01(\x04R\auntilMs\"<\n" +
+	"\buntil_ms\x18\a \x01(\x04R\auntilMs\x12\x16\n" +
+	"\x06caller\x18\b \x01(\tR\x06caller\"<\n" +
 	"\x04Move\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x0e\n" +
-	"\x02to\x18\x03 \x01(\tR\x02to\"\x88\x03\n" +
+	"\x02to\x18\x03 \x01(\tR\x02to\"\x9e\x03\n" +
 	"\x06Result\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12\x1b\n" +
@@ -1852,16 +1891,18 @@ const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\x06reason\x18\f \x01(\rR\x06reason\x12\x18\n" +
 	"\asession\x18\x14 \x01(\x06R\asession\x12\x14\n" +
 	"\x05token\x18\x15 \x01(\x06R\x05token\x12\x16\n" +
-	"\x06queued\x18\x16 \x01(\bR\x06queued\"B\n" +
+	"\x06queued\x18\x16 \x01(\bR\x06queued\x12\x14\n" +
+	"\x05scope\x18\x17 \x01(\x06R\x05scope\"B\n" +
 	"\bSessions\x126\n" +
 	"\bsessions\x18\x01 \x03(\v2\x1a.berth.snapshot.v1.SessionR\bsessions\"6\n" +
 	"\x05Locks\x12-\n" +
-	"\x05locks\x18\x01 \x03(\v2\x17.berth.snapshot.v1.LockR\x05locks\"^\n" +
+	"\x05locks\x18\x01 \x03(\v2\x17.berth.snapshot.v1.LockR\x05locks\"v\n" +
 	"\aSession\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x15\n" +
 	"\x06ttl_ns\x18\x02 \x01(\x04R\x05ttlNs\x12\x16\n" +
 	"\x06holder\x18\x03 \x01(\tR\x06holder\x12\x14\n" +
-	"\x05owner\x18\x04 \x01(\tR\x05owner\"\x80\x01\n" +
+	"\x05owner\x18\x04 \x01(\tR\x05owner\x12\x16\n" +
+	"\x06caller\x18\x05 \x01(\tR\x06caller\"\x80\x01\n" +
 	"\x04Lock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\apermits\x18\x02 \x01(\rR\apermits\x12\x18\n" +

@@ -1,6 +1,7 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -33,7 +34,7 @@ type blockFlags struct {
 
 func (f *blockFlags) addTo(c *cobra.Command) {
 	c.Flags().StringVar(&f.reason, "reason", "", "reason for the block, shown to rejected callers")
-	c.Flags().StringVar(&f.by, "by", "", "author of the block (default: user@host)")
+	c.Flags().StringVar(&f.by, "by", "", "note on the author, shown beside the authenticated caller (default: user@host)")
 	c.Flags().DurationVar(&f.duration, "for", 0, "duration of the block (0: until unblocked)")
 }
 
@@ -252,7 +253,11 @@ func blockRow(r *output.Rows, b *apiv1.BlockEntry) {
 	if b.Until != nil {
 		until = localTime(b.Until)
 	}
-	r.Row(blockSubject(b), localTime(b.Since), until, b.By, b.Reason)
+	by := cmp.Or(b.Caller, b.By)
+	if b.Caller != "" && b.By != "" {
+		by += " (" + b.By + ")"
+	}
+	r.Row(blockSubject(b), localTime(b.Since), until, by, b.Reason)
 }
 
 // localTime formats a timestamp in the local time zone.

@@ -42,7 +42,8 @@ func (cmd *memberCmd) listMembers(ctx context.Context, c *lookupclient.Client) e
 }
 
 func memberTable(r *output.Rows, members ...*apiv1.Member) {
-	r.Row("MEMBER", "ADDRESS", "STATE", "LEASE LEFT", "SETTLED", "PENDING", "KINDS", "WEIGHT", "CAPACITY", "INCARNATION")
+	row := output.WithCaller(r, members)
+	row("CALLER", "MEMBER", "ADDRESS", "STATE", "LEASE LEFT", "SETTLED", "PENDING", "KINDS", "WEIGHT", "CAPACITY", "INCARNATION")
 	for _, m := range members {
 		capacity := "unlimited"
 		if m.Capacity > 0 {
@@ -52,7 +53,7 @@ func memberTable(r *output.Rows, members ...*apiv1.Member) {
 		if m.State == apiv1.Member_UNSPECIFIED {
 			state = "gone"
 		}
-		r.Row(m.Name, m.Address, state, leaseLeft(m), humanize.Comma(int64(m.Settled)), humanize.Comma(int64(m.Pending)),
+		row(m.Caller, m.Name, m.Address, state, leaseLeft(m), humanize.Comma(int64(m.Settled)), humanize.Comma(int64(m.Pending)),
 			strings.Join(m.Kinds, ","), m.Weight, capacity, m.Incarnation)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/snapshot"
@@ -32,7 +33,7 @@ func openStateStream(ctx context.Context, a *cli.App, c *lookupclient.Client) (i
 	if _, err := kindsPage(ctx, a, c, &apiv1.ListKindsRequest{PageSize: 1}); err != nil {
 		return nil, err
 	}
-	stream, err := apiv1.NewSnapshotsClient(c.Conn()).Save(ctx, &apiv1.SaveRequest{})
+	stream, err := apiv1.NewSnapshotsClient(c.Conn()).Save(ctx, &apiv1.SaveRequest{FeatureLevel: fsm.FeatureLevel})
 	return &saveStreamReader{stream: stream}, err
 }
 

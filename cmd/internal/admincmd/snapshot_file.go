@@ -98,7 +98,7 @@ func describe(v *snapshot.View) *apiv1.SnapshotInfo {
 	for m, load := range v.Members() {
 		info.Members = append(info.Members, &apiv1.Member{
 			Name: string(m.ID), Incarnation: uint64(m.Incarnation), Address: m.Address, Kinds: m.Kinds, Weight: m.Weight, Capacity: m.Capacity,
-			State: apiv1.Member_State(m.State), Settled: load.Settled, Pending: load.Pending,
+			State: apiv1.Member_State(m.State), Settled: load.Settled, Pending: load.Pending, Caller: m.Caller,
 		})
 	}
 	slices.SortFunc(info.Members, func(a, b *apiv1.Member) int { return strings.Compare(a.Name, b.Name) })

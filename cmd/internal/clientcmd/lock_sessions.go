@@ -26,8 +26,9 @@ func (cmd *lockCmd) sessionsCommand() *cobra.Command {
 	c.Long = `List open sessions, oldest first. Each page is read separately, so the pages may show different
 states.
 
-A session ends when its owner closes it or does not renew it within its TTL. No other client can
-close it, because its locks could then have two holders.`
+A session ends when its owner closes it or does not renew it within its TTL. With TLS, the owner is
+the CALLER that opened it. No other caller can use or close it, because its locks could then have
+two holders. A session without a CALLER has no such protection.`
 	c.Flags().Uint32Var(&limit, "limit", 50, "maximum number of sessions to show")
 	c.Flags().BoolVar(&all, "all", false, "show all sessions")
 	c.Flags().StringVar(&req.PageToken, "page", "", "page token from a previous list")
@@ -53,13 +54,14 @@ func (cmd *lockCmd) listSessions(ctx context.Context, c *lookupclient.Client, re
 		return err
 	}
 	err = output.List(&cmd.Printer, &all, all.Sessions, func(r *output.Rows) {
-		r.Row("SESSION", "HOLDER", "TTL", "LEFT", "LOCKS")
+		row := output.WithCaller(r, all.Sessions)
+		row("CALLER", "SESSION", "HOLDER", "TTL", "LEFT", "LOCKS")
 		for _, s := range all.Sessions {
 			lease := "-"
 			if s.LeaseLeft != nil {
 				lease = s.LeaseLeft.AsDuration().Round(100 * time.Millisecond).String()
 			}
-			r.Row(s.Id, s.Holder, s.Ttl.AsDuration(), lease, s.Claims)
+			row(s.Caller, s.Id, s.Holder, s.Ttl.AsDuration(), lease, s.Claims)
 		}
 	})
 	if err == nil && all.NextPageToken != "" && cmd.Printer.Format != output.JSON {

@@ -62,6 +62,9 @@ func causeText(e *apiv1.PlacementEvent) string {
 	case e.Type == apiv1.PlacementEvent_PLACED && e.Reason == "moved":
 		text = "moved: " + e.Cause
 	}
+	if e.Caller != "" {
+		text += ", by " + e.Caller
+	}
 	if e.RequestId != "" {
 		text += " (request " + e.RequestId + ")"
 	}

@@ -258,5 +258,8 @@ func eventCause(e *apiv1.Event) string {
 	if e.Type == apiv1.Event_RETRY_THROTTLED {
 		text += ", until " + timeText(e.Until)
 	}
+	if e.Caller != "" {
+		text += ", by " + e.Caller
+	}
 	return text
 }

@@ -66,7 +66,7 @@ var mayImport = map[string][]string{
 		"raftnode/lease", "internal/safetext", "internal/typed",
 	},
 	"raftnode":                  {"internal/role", "placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/lease", "raftnode/internal/", "internal/advertise", "internal/bootclock", "internal/mtls", "internal/safetext", "internal/throttle"},
-	"raftnode/raftnodetest":     {"snapshot", "lookupclient/apiv1", "raftnode", "raftnode/lease"},
+	"raftnode/raftnodetest":     {"snapshot", "fsm", "lookupclient/apiv1", "raftnode", "raftnode/lease"},
 	"cmd/internal/output":       {"internal/safetext"},
 	"cmd/internal/idlist":       {"placement"},
 	"cmd/internal/bench":        {"placement", "lookupclient", "lookupclient/apiv1"},

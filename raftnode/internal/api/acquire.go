@@ -44,6 +44,9 @@ func (s *Server) AcquireLock(ctx context.Context, req *apiv1.AcquireLockRequest)
 	if a.leaderHandle, err = s.requireLeader(); err != nil {
 		return nil, err
 	}
+	if err := a.checkSession(ctx, a.body.Session); err != nil { // before any wait
+		return nil, err
+	}
 	if free, err := a.awaitPreviousHolders(ctx); err != nil {
 		return nil, err
 	} else if !free {
@@ -189,6 +192,9 @@ func (a *acquireOp) awaitPreviousHolders(ctx context.Context) (free bool, err er
 
 // await waits for the claim whose command had the result r, and reports whether the lock is held.
 func (a *acquireOp) await(ctx context.Context, r *fsm.Result) (held bool, err error) {
+	if r.Verdict == placement.Denied {
+		return false, a.foreignSession(ctx, a.body.Session)
+	}
 	if err := lockError(a.leaderHandle, a.body.Name, r); err != nil {
 		return false, err
 	}

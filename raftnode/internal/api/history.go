@@ -38,7 +38,7 @@ func (s *Server) History(ctx context.Context, req *apiv1.HistoryRequest) (*apiv1
 func eventMessage(e *events.Event) *apiv1.PlacementEvent {
 	out := &apiv1.PlacementEvent{
 		Index: e.Index, Time: apimsg.Timestamp(e.Time), Type: eventType(e.Type), Kind: e.Identity.Kind, Key: e.Identity.Key,
-		Member: string(e.Member), Incarnation: uint64(e.Incarnation), Epoch: uint64(e.Epoch), Cause: e.Cause.String(),
+		Member: string(e.Member), Incarnation: uint64(e.Incarnation), Epoch: uint64(e.Epoch), Cause: e.Cause.String(), Caller: e.Caller,
 	}
 	if e.Request != (snapshot.RequestID{}) {
 		out.RequestId = ulid.ULID(e.Request).String()

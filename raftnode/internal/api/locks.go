@@ -176,6 +176,9 @@ func (s *Server) ReleaseLock(ctx context.Context, req *apiv1.ReleaseLockRequest)
 	if err != nil {
 		return nil, err
 	}
+	if err := t.checkRestoreSession(ctx, placement.SessionID(req.Session)); err != nil {
+		return nil, err
+	}
 	r, err := t.propose(ctx, c)
 	if err != nil {
 		return nil, err
@@ -198,6 +201,9 @@ func releaseCommand(req *apiv1.ReleaseLockRequest) (fsm.Command, error) {
 
 // finishRelease continues after the release was applied with the result r.
 func (s *Server) finishRelease(ctx context.Context, t leaderHandle, req *apiv1.ReleaseLockRequest, r *fsm.Result) (*apiv1.ReleaseLockResponse, error) {
+	if r.Verdict == placement.Denied {
+		return nil, t.foreignSession(ctx, placement.SessionID(req.Session))
+	}
 	if r.Verdict == placement.LockGranted {
 		return nil, fail(apiv1.ReasonLockHeld, map[string]string{"lock": req.Name}, "lock %.80q was granted in the meantime and remains held", req.Name)
 	}

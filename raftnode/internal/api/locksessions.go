@@ -67,11 +67,17 @@ func (t leaderHandle) openSession(ctx context.Context, c fsm.Command) (session p
 	}
 	session = c.Body.(*fsm.OpenSession).Session
 	session.ID = r.Session
+	if opened, ok := t.group.View().Session(r.Session); ok {
+		session.Caller = opened.Caller
+	}
 	return session, r.Remembered, nil
 }
 
-// propose encodes and proposes one command.
-func (t leaderHandle) propose(ctx context.Context, c fsm.Command) (fsm.Result, error) {
+// propose encodes and proposes one command on behalf of the caller in ctx, if there is one.
+func (t leaderHandle) propose(ctx context.Context, c fsm.Command) (_ fsm.Result, err error) {
+	if c.Caller, err = t.commandCaller(ctx); err != nil {
+		return fsm.Result{}, outcomeError(err)
+	}
 	encoded, err := fsm.Encode(c)
 	if err != nil {
 		return fsm.Result{}, invalid("%v", err)
@@ -86,7 +92,7 @@ func (t leaderHandle) propose(ctx context.Context, c fsm.Command) (fsm.Result, e
 func (t leaderHandle) sessionMessage(v *snapshot.View, s placement.Session) *apiv1.Session {
 	return &apiv1.Session{
 		Id: uint64(s.ID), Ttl: durationpb.New(s.TTL), Holder: s.Holder, Owner: s.Owner, Claims: uint32(v.SessionClaimCount(s.ID)),
-		LeaseLeft: durationpb.New(t.driver.SessionLeft(s)),
+		LeaseLeft: durationpb.New(t.driver.SessionLeft(s)), Caller: s.Caller,
 	}
 }
 
@@ -117,6 +123,9 @@ func lostMessage(id placement.SessionID, lost []snapshot.Lock) (all []*apiv1.Los
 }
 
 func (t leaderHandle) keepSession(ctx context.Context, id placement.SessionID) (time.Duration, []snapshot.Lock, error) {
+	if err := t.checkSession(ctx, id); err != nil {
+		return 0, nil, err
+	}
 	ttl, lost, err := t.driver.KeepSession(ctx, id)
 	if errors.Is(err, leader.ErrSessionOver) {
 		return 0, nil, sessionEnded(id)
@@ -142,10 +151,16 @@ func (s *Server) CloseSession(ctx context.Context, req *apiv1.CloseSessionReques
 	if err != nil {
 		return nil, err
 	}
+	if err := t.checkRestoreSession(ctx, placement.SessionID(req.Session)); err != nil {
+		return nil, err
+	}
 	c.Body = &fsm.CloseSession{Session: placement.SessionID(req.Session)}
 	r, err := t.propose(ctx, c)
 	if err != nil {
 		return nil, err
+	}
+	if r.Verdict == placement.Denied {
+		return nil, t.foreignSession(ctx, placement.SessionID(req.Session))
 	}
 	if r.Verdict == placement.SessionGone {
 		return nil, sessionEnded(placement.SessionID(req.Session))

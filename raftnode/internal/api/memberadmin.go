@@ -107,8 +107,12 @@ func (s *Server) ExpireMember(ctx context.Context, req *apiv1.ExpireMemberReques
 			resp.Incarnations = append(resp.Incarnations, uint64(inc))
 		}
 	}
+	caller, err := t.commandCaller(ctx)
+	if err != nil {
+		return nil, outcomeError(err)
+	}
 	for _, inc := range list {
-		_ = t.driver.End(inc) // fails only if the incarnation has already ended
+		_ = t.driver.End(inc, caller) // fails only if the incarnation has already ended
 	}
 	waiting, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()

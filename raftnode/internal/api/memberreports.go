@@ -237,7 +237,12 @@ func failureOf(f *apiv1.Failure) placement.Failure {
 func (m *memberStream) drainOrLeave(body fsm.Body, draining bool) {
 	ctx, cancel := context.WithTimeout(m.ctx, proposalTimeout)
 	defer cancel()
-	c, err := fsm.Encode(fsm.Command{Body: body})
+	caller, err := m.commandCaller(ctx)
+	if err != nil {
+		m.handleProposalError(err)
+		return
+	}
+	c, err := fsm.Encode(fsm.Command{Body: body, Caller: caller})
 	if err != nil {
 		return
 	}

@@ -148,7 +148,7 @@ func (m *memberStream) handshake(first *apiv1.FromMember) error {
 			return m.server.clusterMismatch(x.Resume.Cluster)
 		}
 		inc, nonce = placement.Incarnation(x.Resume.Incarnation), x.Resume.Nonce
-		ttl, err = m.driver.Resume(m.ctx, inc)
+		ttl, err = m.resume(inc)
 	default:
 		return invalid("a session must start with join or resume")
 	}
@@ -167,6 +167,18 @@ func (m *memberStream) handshake(first *apiv1.FromMember) error {
 	return m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Welcome{Welcome: &apiv1.Welcome{
 		Incarnation: uint64(inc), Ttl: durationpb.New(ttl), Cluster: m.server.backend.Cluster(), Server: m.server.backend.Self().Name, Nonce: nonce,
 	}}}, false)
+}
+
+// resume renews the lease of the caller's incarnation and returns its TTL.
+func (m *memberStream) resume(inc placement.Incarnation) (time.Duration, error) {
+	if err := m.checkIncarnation(m.ctx, inc); err != nil {
+		return 0, err
+	}
+	ttl, err := m.driver.Resume(m.ctx, inc)
+	if err != nil {
+		return 0, err
+	}
+	return ttl, m.checkIncarnation(m.ctx, inc) // it may have joined in the meantime
 }
 
 // incarnationEnded is the reason sent to a member whose incarnation has ended.
@@ -201,6 +213,11 @@ func (m *memberStream) join(j *apiv1.Join) (placement.Incarnation, time.Duration
 	if !c.Again {
 		c.Since = 0 // a Join is never forwarded, so its first attempt cannot arrive late
 	}
+	ctx, cancel := context.WithTimeout(m.ctx, proposalTimeout)
+	defer cancel()
+	if c.Caller, err = m.commandCaller(ctx); err != nil {
+		return 0, 0, joinError(err)
+	}
 	c.Body = &fsm.Join{Member: memberOf(j.Member)}
 	encoded, err := fsm.Encode(c)
 	if err != nil {
@@ -210,14 +227,12 @@ func (m *memberStream) join(j *apiv1.Join) (placement.Incarnation, time.Duration
 	if v := m.group.View(); isBarred(m.driver.Tenure(), v, id) {
 		return 0, 0, memberBlocked(v, id)
 	}
-	ctx, cancel := context.WithTimeout(m.ctx, proposalTimeout)
-	defer cancel()
 	r, err := m.group.Propose(ctx, encoded)
 	if err != nil {
-		if errors.Is(err, group.ErrNotLeader) {
-			return 0, 0, err
-		}
-		return 0, 0, outcomeError(err)
+		return 0, 0, joinError(err)
+	}
+	if r.Verdict == placement.Denied {
+		return 0, 0, foreignMember(ctx, r.Owner)
 	}
 	if r.Verdict == placement.Barred {
 		return 0, 0, memberBlocked(m.group.View(), id)
@@ -226,10 +241,18 @@ func (m *memberStream) join(j *apiv1.Join) (placement.Incarnation, time.Duration
 		return 0, 0, err
 	}
 	if r.Remembered { // a retry: the lease may have started a while ago
-		ttl, err := m.driver.Resume(m.ctx, r.Incarnation)
+		ttl, err := m.resume(r.Incarnation)
 		return r.Incarnation, ttl, err
 	}
 	return r.Incarnation, m.driver.MemberTTL(), nil
+}
+
+// joinError is like outcomeError, but keeps ErrNotLeader, which redirects the member.
+func joinError(err error) error {
+	if errors.Is(err, group.ErrNotLeader) {
+		return err
+	}
+	return outcomeError(err)
 }
 
 // forwardOrders sends the driver's orders to the member until the stream ends.

@@ -114,6 +114,9 @@ func (s *Server) BatchPlace(ctx context.Context, req *apiv1.BatchPlaceRequest) (
 	if err != nil {
 		return nil, err
 	}
+	if base.Caller, err = t.commandCaller(ctx); err != nil {
+		return nil, outcomeError(err)
+	}
 	ids := make([]placement.Identity, len(req.Identities))
 	for i, x := range req.Identities {
 		ids[i] = placement.Identity{Kind: x.GetKind(), Key: x.GetKey()}

@@ -94,7 +94,10 @@ type placeOp struct {
 }
 
 // propose proposes the command and handles its result.
-func (p *placeOp) propose(ctx context.Context) error {
+func (p *placeOp) propose(ctx context.Context) (err error) {
+	if p.command.Caller, err = p.commandCaller(ctx); err != nil {
+		return p.failed(err)
+	}
 	encoded, err := fsm.Encode(p.command)
 	if err != nil {
 		return invalid("%v", err)

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/snapshot"
 )
@@ -33,6 +34,11 @@ type exportSlots chan struct{}
 // the call. The caller must close the reader. Errors are API errors: Export returns OVERLOADED if
 // too many exports are in progress, and so does a read after the reader has stalled for a minute.
 func (s *Server) Export(ctx context.Context) (io.ReadCloser, error) {
+	return s.export(ctx, fsm.FeatureLevel)
+}
+
+// export is like Export for a reader that supports the given feature level.
+func (s *Server) export(ctx context.Context, level uint32) (io.ReadCloser, error) {
 	select {
 	case s.exports <- struct{}{}:
 	default:
@@ -42,6 +48,9 @@ func (s *Server) Export(ctx context.Context) (io.ReadCloser, error) {
 	if err != nil {
 		<-s.exports
 		return nil, err
+	}
+	if level < fsm.CallerLevel && v.Cluster.FeatureLevel == fsm.CallerLevel {
+		v = v.WithoutCallers()
 	}
 	return s.exports.encode(v), nil
 }
@@ -72,8 +81,8 @@ func (w idleTimeoutWriter) Write(b []byte) (int, error) {
 }
 
 // Save streams a snapshot of this server's state.
-func (s *Server) Save(_ *apiv1.SaveRequest, stream grpc.ServerStreamingServer[apiv1.SaveResponse]) error {
-	r, err := s.Export(stream.Context())
+func (s *Server) Save(req *apiv1.SaveRequest, stream grpc.ServerStreamingServer[apiv1.SaveResponse]) error {
+	r, err := s.export(stream.Context(), req.GetFeatureLevel())
 	if err != nil {
 		return err
 	}

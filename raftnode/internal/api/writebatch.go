@@ -22,6 +22,7 @@ type writeBatch struct {
 	method   *pipelineMethod
 	calls    []*pipelineCall
 	budget   time.Duration // the shortest
+	caller   string        // of every command
 	leaderHandle
 }
 
@@ -45,6 +46,10 @@ func (b *writeBatch) run() {
 	}
 	ctx, cancel := context.WithDeadline(b.pipeline.ctx, b.calls[0].arrived.Add(b.budget))
 	defer cancel()
+	if b.caller, err = b.commandCaller(ctx); err != nil {
+		b.detachAll() // each reports the error, or is retried
+		return
+	}
 	switch b.method {
 	case placeMethod:
 		b.place(ctx)
@@ -119,7 +124,8 @@ func proposeAll[Op any](
 	}
 }
 
-func encodeCommand(c *fsm.Command) ([]byte, error) {
+func (b *writeBatch) encodeCommand(c *fsm.Command) ([]byte, error) {
+	c.Caller = b.caller
 	encoded, err := fsm.Encode(*c)
 	if err != nil {
 		return nil, invalid("%v", err)
@@ -136,10 +142,14 @@ func (b *writeBatch) respond(m *apiv1.ResultBatch, v *snapshot.View, calls []*pi
 }
 
 func (b *writeBatch) release(ctx context.Context) {
+	if _, _, restored := fsm.FormerHolders(b.group.View()); restored {
+		b.detachAll() // each needs checkRestoreSession
+		return
+	}
 	writes := prepare(b, func(m *apiv1.Call) (fsm.Command, error) { return releaseCommand(m.ReleaseLock) })
 	released, results := make([]*pipelineCall, 0, len(writes)), make([]*apiv1.CallResult, 0, len(writes))
 	empty := &apiv1.ReleaseLockResponse{}
-	proposeAll(ctx, b, writes, nil, encodeCommand, func(w *batchedWrite[fsm.Command], r *fsm.Result) {
+	proposeAll(ctx, b, writes, nil, b.encodeCommand, func(w *batchedWrite[fsm.Command], r *fsm.Result) {
 		if !r.Verdict.OK() {
 			b.pipeline.detach(w.call, func(ctx context.Context) (any, error) {
 				return b.pipeline.server.finishRelease(ctx, b.leaderHandle, w.call.message.ReleaseLock, r)
@@ -160,7 +170,7 @@ func (b *writeBatch) acquire(ctx context.Context) {
 	writes := prepare(b, func(m *apiv1.Call) (*acquireOp, error) { return newAcquireOp(m.AcquireLock) })
 	leaveGate, err := s.admission.admitLocks(ctx, len(writes))
 	granted, results := make([]*pipelineCall, 0, len(writes)), make([]*apiv1.CallResult, 0, len(writes))
-	encode := func(a **acquireOp) ([]byte, error) { return encodeCommand(&(*a).command) }
+	encode := func(a **acquireOp) ([]byte, error) { return b.encodeCommand(&(*a).command) }
 	proposeAll(ctx, b, writes, err, encode, func(w *batchedWrite[*acquireOp], r *fsm.Result) {
 		a := w.op
 		a.leaderHandle, a.token = b.leaderHandle, r.Token
@@ -186,7 +196,7 @@ func (b *writeBatch) place(ctx context.Context) {
 	unfinished -= len(b.calls)
 	writes := prepare(b, func(m *apiv1.Call) (placeOp, error) {
 		p, err := s.newPlaceOp(m.Place)
-		if p.leaderHandle = b.leaderHandle; err == nil {
+		if p.leaderHandle, p.command.Caller = b.leaderHandle, b.caller; err == nil {
 			err = checkOwners(b.leaderHandle, saturationLimit(unfinished+1), p.near, p.id)
 		}
 		if err == nil {

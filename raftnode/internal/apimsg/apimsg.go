@@ -61,7 +61,7 @@ var memberStates = map[placement.MemberState]apiv1.Member_State{
 func Member(m *placement.Member, load snapshot.Load) *apiv1.Member {
 	out := &apiv1.Member{
 		Name: string(m.ID), Incarnation: uint64(m.Incarnation), Address: m.Address, Kinds: m.Kinds, Weight: m.Weight,
-		Capacity: m.Capacity, State: memberStates[m.State], DrainRate: m.DrainRate,
+		Capacity: m.Capacity, State: memberStates[m.State], DrainRate: m.DrainRate, Caller: m.Caller,
 	}
 	if m.State.Alive() {
 		out.Settled, out.Pending = load.Settled, load.Pending
@@ -111,6 +111,7 @@ func LiveMembers(v *snapshot.View) map[string]uint32 {
 func Block(b *snapshot.Block) *apiv1.BlockEntry {
 	out := &apiv1.BlockEntry{
 		Member: string(b.Member), Kind: b.Identity.Kind, Key: b.Identity.Key, Reason: b.Reason, By: b.By, Since: timestamppb.New(Time(b.Since)),
+		Caller: b.Caller,
 	}
 	if b.Until != 0 {
 		out.Until = timestamppb.New(Time(b.Until))

@@ -82,6 +82,8 @@ type Event struct {
 	// Cause is the command that caused the event. Request is its request ID, or zero.
 	Cause   fsm.Cause
 	Request snapshot.RequestID
+	// Caller is the command's authenticated caller, if any.
+	Caller string
 	// Was is the phase of a placement that ended. Now is the phase of a Placed event: Settled if
 	// the kind settles on placement.
 	Was, Now placement.Phase
@@ -137,7 +139,7 @@ var detailTypes = map[fsm.ChangeType]Type{
 func detailEvent(out *fsm.Output, c *fsm.Change, from uint64, v *snapshot.View) Event {
 	e := Event{
 		Index: out.Index, Time: out.Time, Position: c.Position, Type: detailTypes[c.Type], Cause: c.Cause, Request: c.Request, Identity: c.Identity,
-		Detail: &Detail{Member: c.Member, Session: c.Session, Lock: c.Lock, Block: c.Block},
+		Caller: c.Caller, Detail: &Detail{Member: c.Member, Session: c.Session, Lock: c.Lock, Block: c.Block},
 	}
 	m := c.Member
 	if e.Type == RetryThrottled {
@@ -159,7 +161,7 @@ func detailEvent(out *fsm.Output, c *fsm.Change, from uint64, v *snapshot.View) 
 // ended. See Event.Cut.
 func cutEvent(base *Event, c *fsm.Change) *Event {
 	e := *base
-	e.Type, e.Was, e.Cause, e.Request = Removed, c.Cut.Phase, fsm.CauseExpire, snapshot.RequestID{}
+	e.Type, e.Was, e.Cause, e.Request, e.Caller = Removed, c.Cut.Phase, fsm.CauseExpire, snapshot.RequestID{}, ""
 	if c.Former.State == placement.MemberLeft {
 		e.Cause = fsm.CauseLeave
 	}
@@ -169,7 +171,7 @@ func cutEvent(base *Event, c *fsm.Change) *Event {
 
 // placementEvents returns the zero, one or two events of a placement change.
 func placementEvents(out *fsm.Output, c *fsm.Change) (list [2]Event, n int) {
-	base := Event{Index: out.Index, Time: out.Time, Position: c.Position, Cause: c.Cause, Request: c.Request, Identity: c.Identity}
+	base := Event{Index: out.Index, Time: out.Time, Position: c.Position, Cause: c.Cause, Request: c.Request, Caller: c.Caller, Identity: c.Identity}
 	add := func(t Type, m *placement.Member, epoch placement.Epoch) *Event {
 		e := &list[n]
 		n++

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// EventsMax is the maximum number of retained events. Each takes 176 bytes plus its strings,
-	// about 11 MB in all on every server. At 1,000 placements per second, with two events each,
+	// EventsMax is the maximum number of retained events. Each takes 192 bytes plus its strings,
+	// about 13 MB in all on every server. At 1,000 placements per second, with two events each,
 	// they cover half a minute.
 	EventsMax = 1 << 16
 	// TextBytesMax limits the total size of the events' strings and details, because keys can be
@@ -167,7 +167,7 @@ func (r *Ring) get(number uint64) *entry {
 // which shares its bytes with the member record. The member record is counted for every event that
 // references it, because any of them may be the last reference.
 func textBytes(e *Event) int {
-	n := len(e.Identity.Kind) + len(e.Identity.Key) + len(e.Failure.Text)
+	n := len(e.Identity.Kind) + len(e.Identity.Key) + len(e.Failure.Text) // events share their Caller
 	switch d := e.Detail; {
 	case d == nil:
 	case d.Member != nil:

@@ -458,8 +458,8 @@ func TestRing_IsBounded(t *testing.T) {
 	if h := r.History(cart, 10, 1<<60); len(h.Events) != 1 || h.After != 1<<30 {
 		t.Errorf("behind a snapshot: %d events after %d", len(h.Events), h.After)
 	}
-	if size := unsafe.Sizeof(kept0); size > 176 {
-		t.Errorf("an event takes %d bytes; EventsMax thinks of 176", size)
+	if size := unsafe.Sizeof(kept0); size > 192 {
+		t.Errorf("an event takes %d bytes; EventsMax thinks of 192", size)
 	}
 }
 

@@ -210,14 +210,14 @@ func (d *Driver) nextEvictions(v *snapshot.View) (list []snapshot.Placement) {
 
 // End stops renewing an incarnation's lease and notifies the member, so the incarnation expires
 // with its current lease. The effect lasts only for this tenure. End returns [ErrGone] if the
-// incarnation is not alive.
-func (d *Driver) End(inc placement.Incarnation) error {
+// incarnation is not alive. caller becomes the [fsm.Command.Caller] of the expiry.
+func (d *Driver) End(inc placement.Incarnation, caller string) error {
 	if m := d.group.View().Incarnation(inc); m == nil || !m.State.Alive() {
 		return ErrGone
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.mu.ended[inc] = true
+	d.mu.ended[inc] = caller
 	if s := d.mu.sessions[inc]; s != nil {
 		s.end(ErrGone)
 	}

@@ -347,7 +347,7 @@ func TestEnd_WaitsForTheLease(t *testing.T) {
 	if _, err := d.Keepalive(t.Context(), inc); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.End(inc); err != nil {
+	if err := d.End(inc, ""); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := session.Next(t.Context()); !errors.Is(err, ErrGone) {
@@ -373,7 +373,7 @@ func TestEnd_WaitsForTheLease(t *testing.T) {
 		t.Errorf("in the end it is %+v; %d are to end", m, len(d.mu.ended))
 	}
 	for _, inc := range []placement.Incarnation{inc, 7} {
-		if err := d.End(inc); !errors.Is(err, ErrGone) {
+		if err := d.End(inc, ""); !errors.Is(err, ErrGone) {
 			t.Errorf("the end of %d: %v, want ErrGone", inc, err)
 		}
 	}

@@ -65,9 +65,9 @@ type Driver struct {
 		failures      map[placement.Identity][]Failure
 		proposed      map[placement.Incarnation]bool // incarnations whose end or reinstatement is in flight
 		locks         lockState
-		expiryRetries []placement.SessionID          // lock sessions whose expiry must be proposed again
-		ended         map[placement.Incarnation]bool // expired by an operator: no longer renewed
-		toReinstate   []placement.Incarnation        // superseded but alive, and their successor has ended
+		expiryRetries []placement.SessionID            // lock sessions whose expiry must be proposed again
+		ended         map[placement.Incarnation]string // expired by this operator: no longer renewed
+		toReinstate   []placement.Incarnation          // superseded but alive, and their successor has ended
 	}
 }
 
@@ -88,7 +88,7 @@ func New(t *group.Tenure, g Proposer, c Config) *Driver {
 	d.mu.failures = map[placement.Identity][]Failure{}
 	d.mu.proposed = map[placement.Incarnation]bool{}
 	d.mu.locks = newLockState()
-	d.mu.ended = map[placement.Incarnation]bool{}
+	d.mu.ended = map[placement.Incarnation]string{}
 	v, now := g.View(), c.Now()
 	d.startedAt = now
 	var alive []placement.Incarnation
@@ -305,7 +305,7 @@ func (d *Driver) renewLease(ctx context.Context, inc placement.Incarnation, maxD
 	// expiry is applied and handled, so the view must include that expiry.
 	v := d.group.View()
 	m := v.Incarnation(inc)
-	if d.mu.ended[inc] {
+	if _, ended := d.mu.ended[inc]; ended {
 		return 0, ErrGone
 	}
 	if m != nil && m.State.Barred() {

@@ -19,9 +19,9 @@ type recordUpdater struct {
 	running atomic.Bool   // commands are in flight
 }
 
-// updateRecord raises the cluster's feature level once all servers support a higher one. It also
-// lowers the maximum lease durations, which later leaders wait out, once all longer leases of
-// previous leaders have expired.
+// updateRecord raises the cluster's feature level once all servers support a higher one, except for
+// the level that [Driver.ReachCallerLevel] raises. It also lowers the maximum lease durations, which
+// later leaders wait out, once all longer leases of previous leaders have expired.
 func (d *Driver) updateRecord(ctx context.Context, now lease.Instant) {
 	if now < d.record.next || d.record.running.Load() {
 		return
@@ -29,7 +29,7 @@ func (d *Driver) updateRecord(ctx context.Context, now lease.Instant) {
 	d.record.next = now.Add(recordCheckInterval)
 	v := d.group.View()
 	var due []fsm.Body
-	if level := d.commonLevel(v); level > v.Cluster.FeatureLevel {
+	if level := d.commonLevel(v); level > max(v.Cluster.FeatureLevel, fsm.CallerLevel) {
 		due = append(due, &fsm.SetFeatureLevel{Level: level})
 	}
 	own := fsm.LowerLeases{ReadLease: uint64(d.config.ReadLease), MemberTTL: uint64(d.config.MemberTTL)}
@@ -46,6 +46,26 @@ func (d *Driver) updateRecord(ctx context.Context, now lease.Instant) {
 		// The next check retries a rejected command if it is still needed.
 		_, _ = proposeEach(ctx, d.group, due, func(b fsm.Body) fsm.Body { return b })
 	})
+}
+
+// ReachCallerLevel reports whether the cluster is at [fsm.CallerLevel] or above. If it is not, but
+// all servers support that level, ReachCallerLevel raises it first. The error is that proposal's.
+//
+// Raising this level on first use means that a cluster without TLS stays readable by versions that
+// lack it, and that no session goes without an owner while a periodic check is pending.
+func (d *Driver) ReachCallerLevel(ctx context.Context) (bool, error) {
+	v := d.group.View()
+	if v.Cluster.FeatureLevel >= fsm.CallerLevel {
+		return true, nil
+	}
+	if d.commonLevel(v) < fsm.CallerLevel {
+		return false, nil
+	}
+	out, err := proposeEach(ctx, d.group, []uint32{fsm.CallerLevel}, func(level uint32) fsm.Body { return &fsm.SetFeatureLevel{Level: level} })
+	if err != nil {
+		return false, err
+	}
+	return out[0].Err == nil && out[0].Result.Verdict.OK(), out[0].Err
 }
 
 // commonLevel returns the highest feature level that all servers support, or zero if one has

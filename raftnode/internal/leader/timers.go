@@ -66,10 +66,15 @@ func (d *Driver) takeExpired(now lease.Instant) (due []placement.Incarnation) {
 // proposeEach proposes one command for each item. It returns either an error that rejects all of
 // them, or an outcome for each.
 func proposeEach[T any](ctx context.Context, p Proposer, items []T, body func(T) fsm.Body) ([]group.Outcome, error) {
+	return proposeCommands(ctx, p, items, func(item T) fsm.Command { return fsm.Command{Body: body(item)} })
+}
+
+// proposeCommands is like proposeEach for commands that have more than a body.
+func proposeCommands[T any](ctx context.Context, p Proposer, items []T, command func(T) fsm.Command) ([]group.Outcome, error) {
 	commands := make([][]byte, len(items))
 	for i, item := range items {
 		var err error
-		if commands[i], err = fsm.Encode(fsm.Command{Body: body(item)}); err != nil {
+		if commands[i], err = fsm.Encode(command(item)); err != nil {
 			return nil, err
 		}
 	}
@@ -83,7 +88,11 @@ func (d *Driver) expire(ctx context.Context, due []placement.Incarnation) {
 
 // proposeEnds proposes commands that end incarnations. A later tick retries those that fail.
 func (d *Driver) proposeEnds(ctx context.Context, due []placement.Incarnation, how func(placement.Incarnation) fsm.Body) {
-	outcomes, err := proposeEach(ctx, d.group, due, how)
+	outcomes, err := proposeCommands(ctx, d.group, due, func(inc placement.Incarnation) fsm.Command {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		return fsm.Command{Body: how(inc), Caller: d.mu.ended[inc]}
+	})
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for i, inc := range due {

@@ -1,0 +1,93 @@
+package api
+
+import (
+	"context"
+	"strconv"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/role"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/access"
+)
+
+// This file ties sessions and incarnations to their callers. The state machine checks commands.
+// Renewals are not commands, so they are checked here, against the leader's view.
+
+// commandCaller returns the value for a command's Caller. It is empty without TLS, and while a
+// server is too old to apply such a command. The error is a status or the error of a proposal.
+func (t leaderHandle) commandCaller(ctx context.Context) (string, error) {
+	c := access.CallerOf(ctx)
+	if c.ID == "" && !c.Unknown {
+		return "", nil
+	}
+	if reached, err := t.driver.ReachCallerLevel(ctx); !reached {
+		return "", err
+	}
+	return callerName(ctx)
+}
+
+// callerName returns the caller's ID. It fails if the forwarding server named no caller, because an
+// empty name would pass every check.
+func callerName(ctx context.Context) (string, error) {
+	c := access.CallerOf(ctx)
+	if c.Unknown {
+		return "", fail(apiv1.ReasonUnsupportedVersion, nil, "the server that forwarded the call is too old to name its caller; nothing was changed")
+	}
+	return c.ID, nil
+}
+
+// mayUse reports whether the caller may act on what belongs to owner.
+func mayUse(ctx context.Context, owner string) bool {
+	caller, err := callerName(ctx)
+	return owner == "" || err == nil && placement.MayUse(caller, owner)
+}
+
+// checkSession returns PERMISSION_DENIED if a session belongs to another caller.
+func (t leaderHandle) checkSession(ctx context.Context, id placement.SessionID) error {
+	if s, _ := t.group.View().Session(id); !mayUse(ctx, s.Caller) {
+		return t.foreignSession(ctx, id)
+	}
+	return t.checkRestoreSession(ctx, id)
+}
+
+// checkRestoreSession returns PERMISSION_DENIED if id is the session that stands for the lock
+// holders from before a restore, and the caller has a role below operator. That session has no
+// owner, and ending it early can give any lock two holders.
+func (t leaderHandle) checkRestoreSession(ctx context.Context, id placement.SessionID) error {
+	c := access.CallerOf(ctx)
+	if c.Role == role.None || c.Role >= role.Operator {
+		return nil
+	}
+	if _, claim, held := fsm.FormerHolders(t.group.View()); !held || claim.Session != id {
+		return nil
+	}
+	return fail(apiv1.ReasonPermissionDenied, map[string]string{"caller": c.ID},
+		"%q has the role %v, but changing the wait for locks after a restore needs the role %v; nothing was changed", c.ID, c.Role, role.Operator)
+}
+
+// foreignSession returns the error for using another caller's session.
+func (t leaderHandle) foreignSession(ctx context.Context, id placement.SessionID) error {
+	data, owner := map[string]string{"session": strconv.FormatUint(uint64(id), 10), "caller": access.CallerOf(ctx).ID}, "another caller"
+	if s, open := t.group.View().Session(id); open {
+		data["owner"], owner = s.Caller, strconv.Quote(s.Caller)
+	}
+	return fail(apiv1.ReasonPermissionDenied, data,
+		"session %d belongs to %s, not to %q; nothing was changed. An operator can take a lock from its holder with: berth lock break", id, owner, data["caller"])
+}
+
+// checkIncarnation returns PERMISSION_DENIED if a live incarnation belongs to another caller.
+func (t leaderHandle) checkIncarnation(ctx context.Context, inc placement.Incarnation) error {
+	if m := t.group.View().Incarnation(inc); m != nil && m.State.Alive() && !mayUse(ctx, m.Caller) {
+		return foreignMember(ctx, m)
+	}
+	return nil
+}
+
+// foreignMember returns the error for resuming another caller's incarnation m, or taking its name.
+func foreignMember(ctx context.Context, m *placement.Member) error {
+	data := map[string]string{"member": string(m.ID), "caller": access.CallerOf(ctx).ID, "owner": m.Caller}
+	return fail(apiv1.ReasonPermissionDenied, data,
+		"member %s belongs to %q, not to %q; nothing was changed. The name is free once that member has left or expired. An operator can end it with: berth member expire %s",
+		m.ID, m.Caller, data["caller"], m.ID)
+}
