@@ -185,6 +185,9 @@ func (w *world) run() {
 	for _, name := range w.hosts("c", w.Clients) {
 		start(w.caller(name, name, ""), (*caller).work)
 	}
+	if w.Clients > 0 {
+		start(w.caller("burst", "c1", ""), (*caller).burst)
+	}
 	for _, name := range w.hosts("l", w.Lockers) {
 		start(w.caller(name, name, ""), (*caller).contend)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/berth/berth/jepsen-lite/history"
@@ -84,18 +85,53 @@ func (c *caller) draw(from int) placement.Identity {
 func (c *caller) work(ctx context.Context) {
 	for ctx.Err() == nil {
 		call, cancel := context.WithTimeout(ctx, c.drawTimeout())
-		switch workload.DrawOperation(c.Random) {
-		case history.Lookup:
-			_ = c.Lookup(call, c.current()) // the result is in the history
-		case history.Place:
-			_, _ = c.Place(call, c.current())
-		case history.Move:
-			c.Move(call, c.unpinned(), fmt.Sprint("m", c.Random.IntN(c.w.Members)+1))
-		default:
-			c.Remove(call, c.unpinned())
-		}
+		c.do(call, workload.DrawOperation(c.Random))
 		cancel()
 		c.think(ctx)
+	}
+}
+
+func (c *caller) do(ctx context.Context, f history.F) {
+	switch f {
+	case history.Lookup:
+		_ = c.Lookup(ctx, c.current()) // the result is in the history
+	case history.Place:
+		_, _ = c.Place(ctx, c.current())
+	case history.Move:
+		c.Move(ctx, c.unpinned(), fmt.Sprint("m", c.Random.IntN(c.w.Members)+1))
+	default:
+		c.Remove(ctx, c.unpinned())
+	}
+}
+
+const (
+	// burstSize is the number of calls in a burst. The first goes alone, and the rest share a message.
+	burstSize = 4
+	// burstPause is how many think times lie between two bursts.
+	burstPause = 6
+)
+
+// burst starts several lookups or placements at the same moment on one client, until ctx is done.
+// Independent callers never share a client, so only bursts fill a pipeline's batches.
+func (c *caller) burst(ctx context.Context) {
+	var callers [burstSize]caller
+	for i := range callers {
+		name := fmt.Sprint(c.Name, ".", i+1)
+		callers[i] = *c
+		callers[i].Caller = &workload.Caller{Name: name, API: c.API, Journal: c.Journal, Random: c.w.random(name)}
+	}
+	for ctx.Err() == nil {
+		f := []history.F{history.Lookup, history.Place, history.Place}[c.Random.IntN(3)]
+		call, cancel := context.WithTimeout(ctx, time.Second+c.drawDuration(5*time.Second))
+		var calls sync.WaitGroup
+		for i := range callers {
+			calls.Go(func() { callers[i].do(call, f) })
+		}
+		calls.Wait()
+		cancel()
+		for range burstPause {
+			c.think(ctx)
+		}
 	}
 }
 

@@ -76,6 +76,7 @@ func NewClients(c ClientsConfig) *Clients {
 	for i := range (c.Count + ClientsMax - 1) / ClientsMax {
 		w.pools = append(w.pools, newPool(fmt.Sprintf("g%d", i+1), c.Identities))
 	}
+	w.pools = append(w.pools, newPool("burst", c.Identities)) // the last one: see runBursts
 	return w
 }
 
@@ -141,6 +142,8 @@ func (w *Clients) Run(ctx context.Context) (err error) {
 		opened = append(opened, c)
 		return c
 	}
+	// Several workers share this client, so that one pipeline carries concurrent calls.
+	shared := client(w.config.Servers...)
 	var all []func()
 	var mu sync.Mutex // guards errs once the clients are running
 	onServer := func(s Server, ask func(ctx context.Context, c *lookupclient.Client, server string)) {
@@ -155,23 +158,22 @@ func (w *Clients) Run(ctx context.Context) (err error) {
 		a := w.newWorker(fmt.Sprintf("c%d", i+1), i)
 		if a.pool = w.pools[i/ClientsMax]; i%2 == 0 {
 			onServer(w.config.Servers[i/2%len(w.config.Servers)], func(ctx context.Context, c *lookupclient.Client, server string) { a.connect(c, server).run(ctx) })
-		} else if c := client(w.config.Servers...); c != nil {
-			all = append(all, func() { a.connect(c, "").run(ctx) })
+		} else {
+			all = append(all, func() { a.connect(shared, "").run(ctx) })
 		}
+	}
+	if w.config.Count > 0 {
+		all = append(all, func() { w.runBursts(ctx, shared) })
 	}
 	if w.config.Common != nil {
-		if c := client(w.config.Servers...); c != nil {
-			a := w.newWorker("common", 5*seedStride).connect(c, "")
-			a.pool = sharedPool{w.config.Common}
-			all = append(all, func() { a.run(ctx) })
-		}
+		a := w.newWorker("common", 5*seedStride)
+		a.pool = sharedPool{w.config.Common}
+		all = append(all, func() { a.connect(shared, "").run(ctx) })
 	}
 	for i, m := range w.config.Members {
-		if c := client(w.config.Servers...); c != nil {
-			a := w.newWorker("k-"+m, seedStride+i).connect(c, "")
-			a.Patient = true // a second owner can only be detected if there is a first
-			all = append(all, func() { a.keepPinned(ctx, m) })
-		}
+		a := w.newWorker("k-"+m, seedStride+i)
+		a.Patient = true // a second owner can only be detected if there is a first
+		all = append(all, func() { a.connect(shared, "").keepPinned(ctx, m) })
 	}
 	if w.config.Readers {
 		for i, s := range w.config.Servers {
