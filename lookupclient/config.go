@@ -62,8 +62,9 @@ type Config struct {
 	// nothing is traced, even if a global provider is set.
 	TracerProvider trace.TracerProvider
 	// Logger receives warnings about attempts that the cluster could not serve, including retried
-	// ones, and about members that have no connection to the leader. Each reason is logged at most
-	// once every ten seconds, with the number of suppressed warnings. By default nothing is logged.
+	// ones, about members that have no connection to the leader, and about changed TLS files that
+	// cannot be loaded. Each reason is logged at most once every ten seconds, with the number of
+	// suppressed warnings. By default nothing is logged.
 	Logger *slog.Logger
 	// Dial replaces the TCP dialer. It is meant for tests.
 	Dial func(ctx context.Context, address string) (net.Conn, error)

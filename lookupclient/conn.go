@@ -169,6 +169,7 @@ func (c *Conn) dial(ctx context.Context, address string) (conn net.Conn, err err
 		conn, err = d.DialContext(ctx, "tcp", address)
 	}
 	if err == nil {
+		c.warnings.reloadFailed(c.keys.Reload())
 		conn, err = c.keys.Client(ctx, conn, address, "h2")
 	}
 	if err == nil && c.keys != nil {

@@ -35,6 +35,13 @@ func (w *warnings) failed(method string, e *Error) {
 	}
 }
 
+// reloadFailed logs the result of reloading the TLS files, if it is an error.
+func (w *warnings) reloadFailed(err error) {
+	if err != nil {
+		w.warn("cannot load the changed TLS files; the previous ones stay in use", "", "error", err)
+	}
+}
+
 // warn logs a warning, unless it was logged recently. The reason may be empty.
 func (w *warnings) warn(message string, reason apiv1.Reason, args ...any) {
 	if _, known := reason.Info(); !known && reason != "" {

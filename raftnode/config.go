@@ -96,7 +96,7 @@ type Config struct {
 	NoReadLeases bool
 	// TLS enables mutual TLS on all three ports. The files are reloaded when they change. The
 	// certificate must name the advertised host, and be valid for both server and client
-	// authentication. The zero value disables TLS.
+	// authentication under a CA in the CA file. The zero value disables TLS.
 	TLS TLSFiles
 	// Grants give roles to certificates that state none. Each is ROLE=PATTERN, where the pattern
 	// matches a common name, a DNS name or a URI, and * matches any text. If several match, the

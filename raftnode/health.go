@@ -72,13 +72,8 @@ func (n *Node) readinessChecks(ctx context.Context, exclude func(string) bool) [
 		}
 		return true, ""
 	})
-	if end := n.keys.NotAfter(); !end.IsZero() {
-		add("certificate", func() (bool, string) {
-			if err := n.keys.Serves(n.raftAddress, n.grpcAddress); err != nil { // clients would reject the certificate
-				return false, strings.ReplaceAll(err.Error(), "\n", "; ")
-			}
-			return true, "expires at " + end.Format(time.RFC3339)
-		})
+	if n.keys != nil {
+		add("certificate", n.checkCertificate)
 	}
 	add("lookup", func() (bool, string) {
 		begin := time.Now()

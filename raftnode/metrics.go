@@ -107,7 +107,7 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 
 var (
 	descInfo       = desc("build_info", "Always 1. The labels identify the server, its version and its cluster.", "server", "version", "cluster")
-	descCertExpiry = desc("tls_certificate_end_timestamp_seconds", "Expiry time of the server's TLS certificate, in seconds since the Unix epoch. Absent without TLS.")
+	descCertExpiry = desc("tls_certificate_end_timestamp_seconds", "Earliest expiry in the chain of the server's TLS certificate, including its CA, in seconds since the Unix epoch. Absent without TLS.")
 	descLeader     = desc("leads", "1 if this server is the leader, otherwise 0.")
 	descTerm       = desc("raft_term", "The latest Raft term that this server knows.")
 	descIndex      = desc("published_index", "Log index of the latest state that this server has published to readers.")
@@ -147,8 +147,8 @@ func (m *stateCollector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
 	gauge(descInfo, 1, n.config.Name, n.config.Version, n.Cluster())
-	if end := n.keys.NotAfter(); !end.IsZero() {
-		gauge(descCertExpiry, float64(end.Unix()))
+	if n.keys != nil {
+		gauge(descCertExpiry, float64(n.certificateStatus().NotAfter.Unix()))
 	}
 	g := n.group()
 	if g == nil {

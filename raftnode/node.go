@@ -86,6 +86,7 @@ func Open(c Config) (*Node, error) {
 		n.cancel(err)
 		return nil, errors.Join(err, n.closeComponents(context.Background()))
 	}
+	n.monitorCertificate()
 	n.tasks.Go(func() { n.bootstrap.Discover(n.ctx) })
 	n.tasks.Go(func() {
 		if err := n.run(); err != nil {
@@ -103,6 +104,7 @@ func (n *Node) open() error {
 	if n.keys, err = mtls.Open(n.config.TLS); err != nil {
 		return errors.Join(tlsFieldErrors(err)...)
 	}
+	n.keys.AdmitServers(n.admitServer)
 	isNew, err := n.openDir()
 	if err != nil {
 		return err

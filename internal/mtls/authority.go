@@ -46,7 +46,7 @@ func OpenAuthority(dir string) (a *Authority, created bool, err error) {
 	}
 	var pair tls.Certificate
 	if err == nil {
-		pair, err = tls.LoadX509KeyPair(cert, key)
+		pair, _, err = loadPair(cert, key)
 	}
 	if err != nil {
 		return nil, false, fmt.Errorf("cannot load or create a CA in %s: %w", dir, err)

@@ -4,7 +4,7 @@
 // them and returns [Keys]. A server wraps each listener with [Keys.Listener], and a client wraps
 // each connection with [Keys.Client]. Both reload the files when they change, so a certificate can
 // be rotated without a restart. Open returns nil for the zero Files, and nil Keys leave connections
-// unencrypted.
+// unencrypted. [Keys.Status] tells a server whether its peers will accept its certificate.
 //
 // An [Authority] creates such files for users who have no CA.
 package mtls
@@ -21,7 +21,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 )
 
 // Files holds the paths of a process's PEM-encoded credentials and trust roots. The zero value
@@ -69,11 +68,13 @@ func (f Files) all() [3]file { return [3]file{{"Cert", f.Cert}, {"Key", f.Key}, 
 // unchanged.
 type Keys struct {
 	files Files
+	admit func(*x509.Certificate) error // the rule for Servers
 
 	mu          sync.Mutex
-	loaded      [3]fs.FileInfo // file metadata at the last load
-	certificate *tls.Certificate
-	authorities *x509.CertPool
+	seen        [3]fs.FileInfo // file metadata at the last check; nil for a missing file
+	version     uint64         // counts the changes of seen
+	loaded      uint64         // the version that credentials came from
+	credentials *credentials
 }
 
 // Open loads the files. It returns nil Keys for the zero Files. The error is from [Files.Validate],
@@ -82,44 +83,36 @@ func Open(f Files) (*Keys, error) {
 	if err := f.Validate(); err != nil || f == (Files{}) {
 		return nil, err
 	}
-	k := &Keys{files: f}
+	k := &Keys{files: f, admit: func(c *x509.Certificate) error { return CheckServer(c) }}
 	return k, k.refresh()
 }
 
-// refresh reloads the files if any of them has changed.
+// refresh reloads the files if any of them has changed. It retries after a failure even if none
+// has, because the cause may have been a permission.
 func (k *Keys) refresh() error {
-	var (
-		infos    [3]fs.FileInfo
-		contents [3][]byte
-		err      error
-	)
+	var infos [3]fs.FileInfo
 	for i, f := range k.files.all() {
-		if infos[i], err = os.Stat(f.path); err != nil {
-			return &FileError{f.field, f.path, err}
-		}
+		infos[i], _ = os.Stat(f.path) // load reports the error
 	}
-	if slices.EqualFunc(infos[:], k.loaded[:], sameFile) {
+	if !slices.EqualFunc(infos[:], k.seen[:], sameFile) {
+		k.seen = infos
+		k.version++
+	}
+	if k.credentials != nil && k.loaded == k.version {
 		return nil
 	}
-	for i, f := range k.files.all() {
-		if contents[i], err = os.ReadFile(f.path); err != nil {
-			return &FileError{f.field, f.path, err}
-		}
+	c, err := load(k.files)
+	if err == nil {
+		k.credentials, k.loaded = c, k.version
 	}
-	certificate, err := tls.X509KeyPair(contents[0], contents[1])
-	if err != nil {
-		return &FileError{"Cert", k.files.Cert, err}
-	}
-	authorities := x509.NewCertPool()
-	if !authorities.AppendCertsFromPEM(contents[2]) {
-		return &FileError{"CA", k.files.CA, errors.New("the file contains no PEM certificate")}
-	}
-	k.loaded, k.certificate, k.authorities = infos, &certificate, authorities
-	return nil
+	return err
 }
 
 func sameFile(a, b fs.FileInfo) bool {
-	return b != nil && os.SameFile(a, b) && a.ModTime().Equal(b.ModTime()) && a.Size() == b.Size()
+	if a == nil || b == nil {
+		return a == b
+	}
+	return os.SameFile(a, b) && a.ModTime().Equal(b.ModTime()) && a.Size() == b.Size()
 }
 
 // current returns the current credentials. If the files cannot be loaded, for example halfway
@@ -127,38 +120,26 @@ func sameFile(a, b fs.FileInfo) bool {
 func (k *Keys) current() (*tls.Certificate, *x509.CertPool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	_ = k.refresh()
-	return k.certificate, k.authorities
+	_ = k.refresh() // Reload and Status report the error
+	return k.credentials.certificate, k.credentials.authorities
 }
 
-// NotAfter returns the expiry of the certificate, or the zero time if k is nil.
-func (k *Keys) NotAfter() time.Time {
+// Reload loads the files if they have changed. If it returns an error, which is a [*FileError], the
+// previous ones stay in use.
+func (k *Keys) Reload() error {
 	if k == nil {
-		return time.Time{}
+		return nil
 	}
-	certificate, _ := k.current()
-	return certificate.Leaf.NotAfter
-}
-
-// Serves returns an error if peers would reject the certificate as a server certificate for any of
-// the given host:port addresses.
-func (k *Keys) Serves(addresses ...string) error {
-	certificate, _ := k.current()
-	if !time.Now().Before(certificate.Leaf.NotAfter) {
-		return fmt.Errorf("the certificate expired at %s", certificate.Leaf.NotAfter.Format(time.RFC3339))
-	}
-	errs := []error{checkServerUsage(certificate.Leaf)}
-	for _, a := range addresses {
-		errs = append(errs, certificate.Leaf.VerifyHostname(hostOf(a)))
-	}
-	return errors.Join(errs...)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.refresh()
 }
 
 // Callers selects which peers a listener accepts.
 type Callers int
 
 const (
-	// Servers accepts only peers with a server certificate.
+	// Servers accepts only the certificates of servers. See [Keys.AdmitServers].
 	Servers Callers = iota
 	// Members accepts any trusted certificate: members, clients and servers.
 	Members
@@ -203,7 +184,7 @@ func (k *Keys) serverConfig(from Callers, protocols []string) *tls.Config {
 	}
 	switch from {
 	case Servers:
-		c.VerifyConnection = func(s tls.ConnectionState) error { return checkServerUsage(s.PeerCertificates[0]) }
+		c.VerifyConnection = func(s tls.ConnectionState) error { return k.admit(s.PeerCertificates[0]) }
 	case Anybody:
 		c.ClientAuth = tls.VerifyClientCertIfGiven
 	}
@@ -214,16 +195,6 @@ func (k *Keys) serverConfig(from Callers, protocols []string) *tls.Config {
 // the message because crypto/tls has no exported type for alerts from the peer.
 func Failed(err error) bool {
 	return errors.Is(err, ErrNotAServer) || err != nil && strings.Contains(err.Error(), "tls: ")
-}
-
-// ErrNotAServer means that a certificate is valid only for client authentication.
-var ErrNotAServer = errors.New("the certificate is not a server certificate")
-
-func checkServerUsage(c *x509.Certificate) error {
-	if slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny) {
-		return nil
-	}
-	return ErrNotAServer
 }
 
 // Client performs a TLS handshake on c. The server's certificate must be valid for the host in

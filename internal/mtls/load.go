@@ -1,0 +1,135 @@
+package mtls
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+)
+
+// fileBytesMax limits each file. A bundle of all public CAs is about a twentieth as large.
+const fileBytesMax = 4 << 20
+
+// credentials holds the contents of [Files]. It is immutable.
+type credentials struct {
+	certificate *tls.Certificate
+	chain       []*x509.Certificate // the parsed certificates of the certificate file
+	authorities *x509.CertPool
+	skipped     error // reports unreadable certificates in the CA file
+}
+
+// load reads and parses the files. Its error is a [*FileError].
+func load(f Files) (*credentials, error) {
+	certificate, chain, err := loadPair(f.Cert, f.Key)
+	if err != nil {
+		return nil, err
+	}
+	text, err := readPEM(f.CA)
+	if err != nil {
+		return nil, &FileError{"CA", f.CA, err}
+	}
+	authorities, err := parseCertificates(text)
+	if len(authorities) == 0 {
+		return nil, &FileError{"CA", f.CA, err}
+	}
+	c := &credentials{certificate: &certificate, chain: chain, authorities: x509.NewCertPool()}
+	for _, a := range authorities {
+		c.authorities.AddCert(a)
+	}
+	if err != nil { // not fatal: public bundles contain certificates that crypto/x509 rejects
+		c.skipped = &FileError{"CA", f.CA, err}
+	}
+	return c, nil
+}
+
+// loadPair reads a certificate chain and its key. Its error is a [*FileError].
+func loadPair(certPath, keyPath string) (pair tls.Certificate, chain []*x509.Certificate, err error) {
+	cert, err := readPEM(certPath)
+	if err == nil {
+		chain, err = parseCertificates(cert)
+	}
+	if len(chain) == 0 {
+		return pair, nil, &FileError{"Cert", certPath, err}
+	}
+	unreadable := err
+	key, err := readPEM(keyPath)
+	if err != nil {
+		return pair, nil, &FileError{"Key", keyPath, err}
+	}
+	pair, err = tls.X509KeyPair(cert, key)
+	switch {
+	case err == nil:
+		return pair, chain, nil
+	case unreadable != nil:
+		return pair, nil, &FileError{"Cert", certPath, unreadable}
+	case bytes.Contains(key, []byte("BEGIN ENCRYPTED")), bytes.Contains(key, []byte(",ENCRYPTED")):
+		return pair, nil, &FileError{"Key", keyPath, errors.New("the key is encrypted: remove its passphrase with openssl pkey")}
+	case strings.Contains(err.Error(), "does not match"): // crypto/tls exports no error for this
+		return pair, nil, &FileError{"Cert", certPath, fmt.Errorf("the file's first certificate, %q, does not match the key in %q", chain[0].Subject, keyPath)}
+	}
+	return pair, nil, &FileError{"Key", keyPath, err}
+}
+
+// readPEM reads a PEM file and removes what editors and shells add to it, because encoding/pem
+// silently skips a block that follows a byte order mark, an indentation or a missing line break.
+func readPEM(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
+	raw, err := io.ReadAll(io.LimitReader(f, fileBytesMax+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(raw) > fileBytesMax {
+		return nil, fmt.Errorf("the file is larger than %d MiB", fileBytesMax>>20)
+	}
+	// PEM is ASCII, so dropping the other bytes decodes UTF-16 and removes byte order marks.
+	ascii := make([]byte, 0, len(raw))
+	for _, b := range raw {
+		if b != 0 && b < 0x80 {
+			ascii = append(ascii, b)
+		}
+	}
+	ascii = bytes.ReplaceAll(ascii, []byte("----------BEGIN "), []byte("-----\n-----BEGIN "))
+	var text []byte
+	for line := range bytes.FieldsFuncSeq(ascii, func(r rune) bool { return r == '\n' || r == '\r' }) {
+		text = append(append(text, bytes.TrimSpace(line)...), '\n')
+	}
+	switch {
+	case bytes.Contains(text, []byte("-----BEGIN ")):
+		return text, nil
+	case len(bytes.TrimSpace(raw)) == 0:
+		return nil, errors.New("the file is empty")
+	}
+	return nil, errors.New(`the file is not PEM: it has no "-----BEGIN" line; convert DER and PKCS #12 files with openssl`)
+}
+
+// parseCertificates returns the certificates in the output of [readPEM]. It also returns an error
+// if there is none, or if it skipped any.
+func parseCertificates(text []byte) (list []*x509.Certificate, err error) {
+	const begin = "\n-----BEGIN CERTIFICATE-----"
+	blocks := strings.Split("\n"+string(text), begin)[1:]
+	if len(blocks) == 0 {
+		return nil, errors.New("the file contains no PEM certificate")
+	}
+	for i, s := range blocks {
+		cause := errors.New("the PEM block is truncated or corrupt")
+		if block, _ := pem.Decode([]byte(begin + s)); block != nil && block.Type == "CERTIFICATE" {
+			var c *x509.Certificate
+			if c, cause = x509.ParseCertificate(block.Bytes); cause == nil {
+				list = append(list, c)
+			}
+		}
+		if cause != nil && err == nil {
+			err = fmt.Errorf("cannot read certificate %d of %d: %w", i+1, len(blocks), cause)
+		}
+	}
+	return list, err
+}

@@ -1,0 +1,177 @@
+package raftnode_test
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/raftnodetest"
+)
+
+// logText collects a log.
+type logText struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *logText) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(p)
+}
+
+func (l *logText) count(s string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Count(l.text.String(), s)
+}
+
+// withUsages replaces the extended key usages of a certificate from [issuer].
+func withUsages(t *testing.T, f mtls.Files, usages ...x509.ExtKeyUsage) mtls.Files {
+	t.Helper()
+	own, err := tls.LoadX509KeyPair(f.Cert, f.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ca, err := tls.LoadX509KeyPair(f.CA, filepath.Join(filepath.Dir(f.CA), mtls.AuthorityKey))
+	if err != nil {
+		t.Fatal(err)
+	}
+	own.Leaf.ExtKeyUsage = usages
+	der, err := x509.CreateCertificate(rand.Reader, own.Leaf, ca.Leaf, own.Leaf.PublicKey, ca.PrivateKey)
+	if err == nil {
+		err = os.WriteFile(f.Cert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return f
+}
+
+// probeWeb returns a client like a kubelet's probe, which verifies no certificate.
+func probeWeb(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) *web {
+	dial := func(ctx context.Context, _, a string) (net.Conn, error) { return c.Network.Host("probe").Dial(ctx, a) }
+	transport := &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
+	return &web{t, &http.Client{Transport: transport}, "https://" + s.Host + ":7422"}
+}
+
+func reloadFailures(t *testing.T, n *raftnode.Node) float64 {
+	t.Helper()
+	families, err := n.Metrics().Gather()
+	for _, f := range families {
+		if f.GetName() == "berth_tls_reload_failures_total" {
+			return f.Metric[0].Counter.GetValue()
+		}
+	}
+	t.Fatalf("no such metric: %v", err)
+	return 0
+}
+
+// Servers without an extended key usage form a cluster. A holder of such a certificate for another
+// host cannot join it.
+func TestTLS_NoExtendedKeyUsage(t *testing.T) {
+	var issue func(string, ...string) mtls.Files
+	var log logText
+	bubble(t, 2, func(c *raftnode.Config) {
+		if issue == nil {
+			issue = issuer(t, time.Hour)
+		}
+		c.TLS, c.Logger = withUsages(t, issue(c.Name, c.Name)), hclog.New(&hclog.LoggerOptions{Output: &log})
+	}, func(t *testing.T, c *raftnodetest.Cluster) {
+		leader := c.Leader(nil)
+		shop := c.Add("shop")
+		shop.Start()
+		time.Sleep(5 * time.Second)
+		if a := probeWeb(t, c, leader).get("/readyz"); a.status != http.StatusOK {
+			t.Errorf("%s", a.body)
+		}
+		if shop.Node.Cluster() != "" || log.count("has no extended key usage") == 0 {
+			t.Errorf("the unlisted host is in cluster %q, or its rejection is not logged", shop.Node.Cluster())
+		}
+	})
+}
+
+func TestTLS_ReportsUnusableFiles(t *testing.T) {
+	var issue func(string, ...string) mtls.Files
+	var files mtls.Files
+	var log logText
+	bubble(t, 1, func(c *raftnode.Config) {
+		issue = issuer(t, time.Minute)
+		files = withUsages(t, issue("s1", "s1"), x509.ExtKeyUsageServerAuth)
+		c.TLS, c.Logger = files, hclog.New(&hclog.LoggerOptions{Output: &log})
+	}, func(t *testing.T, c *raftnodetest.Cluster) {
+		s := c.Leader(nil)
+		renew := func() { issue("s1", "s1") }
+		renewWithoutKey := func() {
+			key, err := os.ReadFile(files.Key)
+			renew()
+			if err != nil || os.WriteFile(files.Key, key, 0o600) != nil {
+				t.Fatal("cannot restore the key", err)
+			}
+		}
+		for _, step := range []struct {
+			name             string
+			do               func()
+			status           int
+			cause            string // in /readyz and in the log
+			errors, failures int    // totals
+		}{
+			{"start", func() {}, 503, "usage clientAuth", 1, 0},
+			{"slow renewal", func() { renewWithoutKey(); time.Sleep(time.Second - 1); renew() }, 200, "expires", 1, 0},
+			{"no key", renewWithoutKey, 200, "does not match the key", 2, 1},
+			{"no key again", renewWithoutKey, 200, "does not match the key", 3, 2},
+			{"missing file", func() { _ = os.Remove(files.Key) }, 200, "no such file", 4, 3},
+			{"other host", func() { issue("s1", "s2") }, 503, "valid for s2, not s1", 5, 4},
+			{"repair", renew, 200, "expires", 5, 4},
+			{"expiry", func() { time.Sleep(time.Minute) }, 503, "the certificate expired", 6, 4},
+		} {
+			step.do()
+			time.Sleep(5 * time.Second)
+			if a := probeWeb(t, c, s).get("/readyz?verbose"); a.status != step.status || !strings.Contains(string(a.body), step.cause) {
+				t.Errorf("%s: status %d: %s", step.name, a.status, a.body)
+			}
+			if errs, failures := log.count("[ERROR]"), reloadFailures(t, s.Node); errs != step.errors || failures != float64(step.failures) || log.count(step.cause) == 0 {
+				t.Errorf("%s: %d errors, %v failures, %d times %q", step.name, errs, failures, log.count(step.cause), step.cause)
+			}
+		}
+	})
+}
+
+func TestTLS_ClientWarnsOfBadRenewal(t *testing.T) {
+	secured(t, func(t *testing.T, c *raftnodetest.Cluster, issue func(string, ...string) mtls.Files) {
+		c.Leader(nil)
+		var log logText
+		files := issue("shop")
+		client, err := lookupclient.Open(lookupclient.Config{
+			Servers: []string{"s1:7420"}, TLS: files, Dial: c.Network.Host("m1").Dial, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		if err := os.Truncate(files.Key, 0); err != nil {
+			t.Fatal(err)
+		}
+		c.Network.Break("s1")
+		if _, err := client.Lookup(t.Context(), file("1")); !errors.Is(err, lookupclient.ErrNotPlaced) || log.count("the file is empty") != 1 {
+			t.Errorf("%v, with %d warnings", err, log.count("the file is empty"))
+		}
+	})
+}
