@@ -62,6 +62,10 @@ type Config struct {
 	// The default is the host of the listen address, or the machine's name if the server listens on
 	// all interfaces.
 	Advertise string
+	// AllowedHosts lists names that the HTTP port serves besides localhost, IP addresses and the
+	// advertised host. "*" allows every name. If it is empty, the port checks the Host header only
+	// if it listens on a loopback address without TLS.
+	AllowedHosts []string
 	// Join lists Raft addresses of the cluster's servers, and may include this server's own.
 	// Discovery begins with them on every start.
 	Join []string
@@ -239,6 +243,7 @@ func (c Config) Validate() error {
 	} else if err := advertise.Validate(c.Advertise); err != nil {
 		invalid("Advertise", c.Advertise, "%v", err)
 	}
+	errs = append(errs, c.allowedHostErrors()...)
 	for _, j := range c.Join {
 		if host, p, err := net.SplitHostPort(j); err != nil || host == "" || p == "" || advertise.Validate(host) != nil {
 			invalid("Join", j, "must be the Raft address of a server, as host:port")

@@ -19,7 +19,7 @@ func FlagErrors(err error) error {
 	}
 	flags := map[string]string{
 		"Name": "name", "DataDir": "data-dir", "RaftAddress": "raft-addr", "GRPCAddress": "grpc-addr", "HTTPAddress": "http-addr", "Advertise": "advertise",
-		"Join": "join", "Expect": "expect", "Timing": "timing", "MemberTTL": "member-ttl", "ActivationTimeout": "activation-timeout",
+		"AllowedHosts": "allowed-hosts", "Join": "join", "Expect": "expect", "Timing": "timing", "MemberTTL": "member-ttl", "ActivationTimeout": "activation-timeout",
 		"PlacementsMax": "max-placements", "ReadLease": "read-lease", "TLS.Cert": "tls-cert", "TLS.Key": "tls-key", "TLS.CA": "tls-ca",
 		"Grants": "grant", "RequireRoles": "require-roles",
 	}

@@ -67,6 +67,7 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 	f.StringVar(&s.config.GRPCAddress, "grpc-addr", "127.0.0.1:7420", "gRPC listen address")
 	f.StringVar(&s.config.HTTPAddress, "http-addr", "127.0.0.1:7422", "HTTP listen address, for the JSON API, health checks and metrics")
 	f.StringVar(&s.config.Advertise, "advertise", "", "host to advertise to other processes (default: the listen host)")
+	f.StringSliceVar(&s.config.AllowedHosts, "allowed-hosts", nil, "host names that the HTTP port serves besides localhost, IP addresses and the advertised host; * for any")
 	f.StringSliceVar(&s.config.Join, "join", nil, "Raft addresses of one or more of the cluster's servers; may include this server")
 	f.IntVar(&s.config.Expect, "expect", 0, "number of servers that bootstrap a new cluster (default 1 without --join)")
 	cli.AddAlias(f, "expect", "bootstrap-expect")

@@ -55,6 +55,8 @@ type Config struct {
 	MuxOptions []runtime.ServeMuxOption
 	// Livez, Readyz and Metrics serve /livez, /readyz and /metrics.
 	Livez, Readyz, Metrics http.Handler
+	// Browsers checks the host and origin of each request.
+	Browsers *BrowserCheck
 }
 
 type handler struct {
@@ -75,6 +77,11 @@ func New(c Config) (http.Handler, error) {
 // key may contain consecutive slashes.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store") // a cached owner or 404 may be stale
+	if err := h.config.Browsers.check(r); err != nil {
+		skipBody(w, r)
+		h.json.fail(w, r, err)
+		return
+	}
 	w.Header().Set("Berth-Served-By", h.config.Name)
 	if cluster := h.config.Cluster(); cluster != "" {
 		w.Header().Set(apiv1.ClusterHeader, cluster)

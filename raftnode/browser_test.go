@@ -1,0 +1,85 @@
+package raftnode_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/raftnodetest"
+)
+
+func TestHTTP_CrossOriginChangesNothing(t *testing.T) {
+	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+		w := memoryWeb(t, c, c.Servers[0])
+		w.call("POST", "/v1/placements/file/a:place", "{}", "Origin", w.base, "Sec-Fetch-Site", "same-origin").ok()
+		for _, headers := range [][]string{
+			{"Origin", "https://page.example", "Sec-Fetch-Site", "cross-site"},
+			{"Origin", "http://s1:8080", "Sec-Fetch-Site", "same-site"},
+			{"Origin", "https://page.example"},
+			{"Origin", "null"},
+		} {
+			for _, call := range []string{"POST /v1/placements/file/a:remove", "POST /v1/placements/file/b/:place", "PATCH /v1/kinds/file"} {
+				method, path, _ := strings.Cut(call, " ")
+				w.call(method, path, "{}", headers...).failed(http.StatusForbidden, apiv1.ReasonPermissionDenied)
+			}
+			a := w.call("GET", "/v1/placements/file/a", "", headers...)
+			if a.ok(); a.header.Get("Access-Control-Allow-Origin") != "" {
+				t.Error("another origin may read the response")
+			}
+		}
+	})
+}
+
+func TestHTTP_Hosts(t *testing.T) {
+	for _, tt := range []struct {
+		name, listen    string
+		allowed         []string
+		served, refused string
+	}{
+		{"loopback", "localhost", nil, "localhost 127.0.0.1 advertised", "proxy.example"},
+		{"loopback with names", "localhost", []string{"proxy.example"}, "advertised proxy.example", "page.example"},
+		{"other address", "s1", nil, "page.example", ""},
+		{"other address with names", "s1", []string{"proxy.example"}, "advertised proxy.example", "page.example"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			bubble(t, 0, func(c *raftnode.Config) {
+				c.Advertise, c.AllowedHosts, c.Join = "advertised", tt.allowed, nil
+			}, func(t *testing.T, c *raftnodetest.Cluster) {
+				s := c.Add("s1")
+				s.Host = tt.listen
+				s.Start()
+				dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+					return c.Network.Host("client").Dial(ctx, tt.listen+":7422")
+				}
+				client := &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
+				for host := range strings.FieldsSeq(tt.served) {
+					if a := (&web{t, client, "http://" + host}).get("/metrics"); a.status != http.StatusOK {
+						t.Errorf("%s: %s", host, a.body)
+					}
+				}
+				for host := range strings.FieldsSeq(tt.refused) {
+					for _, path := range []string{"/v1/snapshot", "/v1/cluster", "/metrics", "/readyz", "/"} {
+						a := (&web{t, client, "http://" + host}).get(path)
+						message, _ := a.failed(http.StatusForbidden, apiv1.ReasonPermissionDenied)
+						if !strings.Contains(message, "--allowed-hosts") || a.header.Get("Berth-Served-By") != "" {
+							t.Errorf("%s%s: %s, %v", host, path, message, a.header)
+						}
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestConfig_AllowedHosts(t *testing.T) {
+	err := raftnode.Config{Name: "s1", DataDir: "data", AllowedHosts: []string{"a.example", "*.example"}}.Validate()
+	if e, ok := errors.AsType[*raftnode.FieldError](err); !ok || e.Field != "AllowedHosts" || e.Value != "*.example" {
+		t.Error(err)
+	}
+}
