@@ -70,15 +70,9 @@ func (c *Config) accessFieldErrors() (errs []error) {
 	return errs
 }
 
-// warnAboutRoles logs the settings that leave the cluster open, or that lock this server out of it.
+// warnAboutRoles logs a warning if the settings leave the cluster open.
 func (n *Node) warnAboutRoles() {
-	if n.keys == nil {
-		return
-	}
-	if !n.config.RequireRoles {
+	if n.keys != nil && !n.config.RequireRoles {
 		n.config.Logger.Warn("a certificate without a role has full access; give every certificate a role, then start the servers with --require-roles")
-	}
-	if err := n.guard.AdmitServer(n.keys.Leaf()); err != nil {
-		n.config.Logger.Warn("servers with these settings reject this server's certificate; issue it with berth certs --host, or pass --grant server=PATTERN", "error", err)
 	}
 }

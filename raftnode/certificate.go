@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 	"crypto/x509"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -11,10 +12,17 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
 )
 
 // admitServer decides whether a verified certificate may connect to the Raft port.
 func (n *Node) admitServer(c *x509.Certificate) error {
+	if err := n.guard.AdmitServer(c); err != nil {
+		return fmt.Errorf("%w: %w; a server needs a certificate from berth certs --host, or --grant server=PATTERN", mtls.ErrNotAServer, err)
+	}
+	if mtls.AnyUsage(c) && n.guard.Identify(c).Role == role.Server {
+		return nil
+	}
 	return mtls.CheckServer(c, append(slices.Clip(n.config.Join), n.raftAddress)...)
 }
 

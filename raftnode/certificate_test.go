@@ -85,22 +85,29 @@ func reloadFailures(t *testing.T, n *raftnode.Node) float64 {
 }
 
 // Servers without an extended key usage form a cluster. A holder of such a certificate for another
-// host cannot join it.
+// host cannot join it, unless it has the role server.
 func TestTLS_NoExtendedKeyUsage(t *testing.T) {
 	var issue func(string, ...string) mtls.Files
 	var log logText
 	bubble(t, 2, func(c *raftnode.Config) {
+		c.Expect, c.Join = 2, c.Join[:2]
 		if issue == nil {
 			issue = issuer(t, time.Hour)
 		}
 		c.TLS, c.Logger = withUsages(t, issue(c.Name, c.Name)), hclog.New(&hclog.LoggerOptions{Output: &log})
+		c.Grants = []string{"server=s3"}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
 		leader := c.Leader(nil)
 		shop := c.Add("shop")
 		shop.Start()
+		granted := c.Add("s3")
+		granted.Start()
 		time.Sleep(5 * time.Second)
 		if a := probeWeb(t, c, leader).get("/readyz"); a.status != http.StatusOK {
 			t.Errorf("%s", a.body)
+		}
+		if granted.Node.Cluster() != leader.Node.Cluster() {
+			t.Error("the server with a granted role did not join")
 		}
 		if shop.Node.Cluster() != "" || log.count("has no extended key usage") == 0 {
 			t.Errorf("the unlisted host is in cluster %q, or its rejection is not logged", shop.Node.Cluster())

@@ -134,7 +134,7 @@ func (n *Node) openRaftPort() (err error) {
 		Name: c.Name, DataDir: c.DataDir, Join: c.Join, Expect: c.Expect, SavedAddresses: n.dir.LoadAddresses(),
 		ElectionTimeout: election, Started: n.started, OnGarbage: n.metrics.garbage.Inc, Logger: c.Logger,
 	})
-	n.port, err = port.Open(peer.TLSNetwork{Network: c.Seams.Network, Keys: n.keys, Admit: n.guard.AdmitServer}, c.RaftAddress, n.bootstrap)
+	n.port, err = port.Open(peer.TLSNetwork{Network: c.Seams.Network, Keys: n.keys}, c.RaftAddress, n.bootstrap)
 	if err != nil {
 		return listenError("Raft", c.RaftAddress, err)
 	}

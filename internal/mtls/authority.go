@@ -67,9 +67,9 @@ func makeAuthority(dir, certPath, keyPath string) (created bool, err error) {
 	if _, err := writePEM(keyPath, "PRIVATE KEY", own, 0o600, false); err != nil {
 		return false, err
 	}
-	text, err := os.ReadFile(keyPath)
+	text, err := readPEM(keyPath)
 	if err != nil {
-		return false, err
+		return false, fmt.Errorf("%s: %w", keyPath, err)
 	}
 	block, _ := pem.Decode(text)
 	if block == nil {
@@ -106,12 +106,12 @@ type Profile struct {
 // Profile returns the profile of the named certificate, or the zero value if it does not exist.
 func (a *Authority) Profile(name string) (p Profile, err error) {
 	path := filepath.Join(a.dir, name+".crt")
-	text, err := os.ReadFile(path)
+	text, err := readPEM(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return p, nil
 	}
 	if err != nil {
-		return p, err
+		return p, fmt.Errorf("%s: %w", path, err)
 	}
 	block, _ := pem.Decode(text)
 	if block == nil {

@@ -20,14 +20,17 @@ func CheckServer(c *x509.Certificate, servers ...string) error {
 	if slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny) {
 		return nil
 	}
-	if len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) > 0 {
+	if !AnyUsage(c) {
 		return ErrNotAServer
 	}
 	if slices.ContainsFunc(servers, func(a string) bool { return c.VerifyHostname(hostOf(a)) == nil }) {
 		return nil
 	}
-	return fmt.Errorf("%w: %q has no extended key usage, and names no host in this server's --join or --advertise", ErrNotAServer, c.Subject)
+	return fmt.Errorf("%w: %q has no extended key usage and no role, and names no host in this server's --join or --advertise", ErrNotAServer, c.Subject)
 }
+
+// AnyUsage reports whether c has no extended key usage, which makes it valid for any use.
+func AnyUsage(c *x509.Certificate) bool { return len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) == 0 }
 
 // AdmitServers sets the rule that decides whether a verified certificate is one of [Servers]. The
 // default is [CheckServer] without addresses. Call it before k is used.

@@ -79,6 +79,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store") // a cached owner or 404 may be stale
 	if err := h.config.Browsers.check(r); err != nil {
 		skipBody(w, r)
+		h.config.Guard.Refused(r.Context(), "HTTP", err)
 		h.json.fail(w, r, err)
 		return
 	}

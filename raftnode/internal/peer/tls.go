@@ -2,7 +2,6 @@ package peer
 
 import (
 	"context"
-	"crypto/x509"
 	"net"
 
 	"github.com/berth/berth/internal/mtls"
@@ -15,8 +14,6 @@ type TLSNetwork struct {
 	Network port.Network
 	// Keys holds the certificates. If it is nil, connections are not encrypted.
 	Keys *mtls.Keys
-	// Admit returns an error unless a verified certificate has the role of a server.
-	Admit func(*x509.Certificate) error
 }
 
 // Listen implements [port.Network].
@@ -25,7 +22,7 @@ func (n TLSNetwork) Listen(address string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	return n.Keys.ServerListener(l, n.Admit), nil
+	return n.Keys.Listener(l, mtls.Servers), nil
 }
 
 // Dial implements [port.Network].
