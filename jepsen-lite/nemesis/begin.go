@@ -55,6 +55,8 @@ func Begin(ctx context.Context, w World, s Step) (*Begun, error) {
 			return forEach(targets, func(name string) error { return w.Drain(ctx, name, on) })(ctx)
 		}
 		return &Begun{Targets: targets, Detail: "drained", End: func(ctx context.Context) error { return drain(ctx, false) }}, drain(ctx, true)
+	case Overload:
+		return beginOverload(w, s), nil
 	case Replace:
 		what, done, err := w.Replace(ctx, targets[0])
 		return &Begun{Targets: targets, Detail: what, Undone: !done, End: noop}, err
@@ -129,6 +131,17 @@ func beginBlock(w World, s Step, targets []string) *Begun {
 		}
 	}
 	b.Do, b.End = on(true), on(false)
+	return b
+}
+
+// beginOverload returns a fault whose Do floods the cluster for the length of the step.
+func beginOverload(w World, s Step) *Begun {
+	b := &Begun{Detail: "a flood of placements", End: noop}
+	b.Do = func(ctx context.Context) error {
+		what, done, err := w.Overload(ctx, s.Lasts)
+		b.Detail, b.Undone = what, !done
+		return err
+	}
 	return b
 }
 

@@ -127,6 +127,10 @@ func (w *paperWorld) Block(_ context.Context, name string, on bool) error {
 	return w.set(name, "")
 }
 
+func (w *paperWorld) Overload(_ context.Context, d time.Duration) (string, bool, error) {
+	return "flooded for " + d.String(), true, nil
+}
+
 func (w *paperWorld) Drain(_ context.Context, name string, on bool) error {
 	if on {
 		return w.set(name, "drained")
@@ -379,5 +383,17 @@ func TestReadFiles_AreAServers(t *testing.T) {
 	slices.Sort(files)
 	if want := slices.Sorted(slices.Values(readFiles)); !slices.Equal(files, want) {
 		t.Errorf("a server has %q, and reads fail of %q", files, want)
+	}
+}
+
+// The flood runs in Do, so that the history shows the fault's start before it, and its summary
+// after.
+func TestBegin_Overload(t *testing.T) {
+	b, err := Begin(t.Context(), &paperWorld{servers: []string{"s1"}}, Step{Fault: Fault{Kind: Overload}, Lasts: time.Second})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := b.Do(t.Context()); err != nil || b.Undone || b.Detail != "flooded for 1s" {
+		t.Errorf("got %+v, %v", b, err)
 	}
 }

@@ -49,6 +49,9 @@ const (
 	BlockIdentity Kind = "block-identity"
 	// Drain drains a member until the end: it releases its placements and gets no new ones.
 	Drain Kind = "drain"
+	// Overload requests far more placements than the members can absorb. It must not overlap
+	// another fault.
+	Overload Kind = "overload"
 
 	// PowerLoss kills the target, discards its unsynced data at the same instant, and restarts it
 	// at the end. TornLoss keeps a random part of the unsynced data. These and the next four kinds
@@ -146,12 +149,12 @@ func (f Fault) Clock() bool {
 func (f Fault) Adds() bool { return f.Kind == Replace || f.Kind == Damage }
 
 // Orderly reports whether the fault must not stall any client, because it is graceful and affects
-// one process at a time.
+// one process at a time, or only adds load.
 func (f Fault) Orderly() bool {
 	switch f.Kind {
 	case Restart:
 		return f.Target != Servers && f.Target != Minority && f.Target != Everyone
-	case Drain, Transfer:
+	case Drain, Transfer, Overload:
 		return true
 	}
 	return false

@@ -47,6 +47,9 @@ type World interface {
 	Block(ctx context.Context, name string, on bool) error
 	// Drain starts or stops draining a member. It does nothing if the member has ended.
 	Drain(ctx context.Context, name string, on bool) error
+	// Overload floods the cluster with placements for duration d. It returns a summary and whether
+	// the flood ran. It returns an error if the cluster did not shed the load without harm.
+	Overload(ctx context.Context, d time.Duration) (what string, done bool, err error)
 	// PowerLoss kills the servers at the same instant and discards all but keepPercent of their
 	// unsynced data. Start undoes it, as it does Kill.
 	PowerLoss(names []string, keepPercent int, draw uint64) error

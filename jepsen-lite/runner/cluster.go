@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/jepsen-lite/history"
@@ -45,6 +46,7 @@ type cluster struct {
 		restored []*worker
 	}
 	members, lockers, askers []*worker
+	floods                   atomic.Int64 // calls of Overload so far
 	// membershipMu is held while a server is replaced or corrupted. Two such faults at the same
 	// time could leave no majority.
 	membershipMu sync.Mutex
@@ -115,8 +117,12 @@ func newCluster(r *run) (*cluster, error) {
 	for _, x := range k.mu.servers {
 		first = append(first, x.grpc)
 	}
+	kinds := identityKind + "," + summonedKind
+	if c.Scenario.overloads() {
+		kinds += "," + workload.FloodKind
+	}
 	for i := range c.Members {
-		m, err := k.newWorker(fmt.Sprintf("m%d", i+1), "member", "--kinds", identityKind+","+summonedKind, "--summons", summonedKind, "--servers", strings.Join(first, ","))
+		m, err := k.newWorker(fmt.Sprintf("m%d", i+1), "member", "--kinds", kinds, "--summons", summonedKind, "--servers", strings.Join(first, ","))
 		if err != nil {
 			return k, err
 		}

@@ -55,6 +55,11 @@ func (s *Scenario) orderly() bool {
 	return !s.Together && !slices.ContainsFunc(s.Faults, func(f nemesis.Fault) bool { return !f.Orderly() })
 }
 
+// overloads reports whether the scenario floods the cluster.
+func (s *Scenario) overloads() bool {
+	return slices.ContainsFunc(s.Faults, func(f nemesis.Fault) bool { return f.Kind == nemesis.Overload })
+}
+
 // needsLossyDisks reports whether the scenario has disk faults.
 func (s *Scenario) needsLossyDisks() bool {
 	for _, f := range s.Faults {
@@ -227,6 +232,8 @@ func Scenarios() []Scenario {
 		{Name: "changes", About: "servers are added, removed and gracefully restarted, and leadership is transferred", Servers: 3, Faults: membershipChanges},
 		{Name: "rolling-update", About: "members (some drained first), servers, lock holders and clients restart gracefully, one at a time; the cluster must stay available", Servers: 3, Faults: rollingUpdates},
 		{Name: "blocks", About: "members and identities are blocked and unblocked, and the leader is killed", Servers: 3, Faults: blocks},
+		{Name: "overload", About: "far more placements than the members can absorb; the excess must be shed, with no lost lease and no election", Servers: 3,
+			Faults: []nemesis.Fault{fault(nemesis.Overload, nemesis.None, 4*time.Second, 5*time.Second)}},
 		{Name: "restores", About: "crashes, followed by a restore of the newest exported snapshot into a new cluster", Servers: 3, Faults: crashes, Restore: true},
 		{Name: "damage", About: "logs and snapshots get flipped bits or are truncated; a server that cannot start is replaced", Servers: 3, Faults: damages, Compact: true},
 		{Name: "compaction", About: "crashes and membership changes, with a snapshot every few hundred entries", Servers: 3, Faults: concatFaults(crashes, membershipChanges), Compact: true},

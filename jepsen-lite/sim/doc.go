@@ -11,8 +11,9 @@
 // A [Plan] holds what the seed decides in advance: the number of hosts, their clock rates (within
 // the drift bound of the lease protocol), message latencies, and the faults. The [Kind] constants
 // list the faults. Most are grouped into scenes, which are short sequences of faults aimed at one
-// rule of the lease protocol. Every run has an opening and a closing scene. After the last fault,
-// every kind of operation must work again on every server, and the servers must agree.
+// rule of the lease protocol. Every run has an opening and a closing scene, and one seed in 17
+// starts with an [Overload]. After the last fault, every kind of operation must work again on every
+// server, and the servers must agree.
 //
 // # Determinism
 //

@@ -125,6 +125,8 @@ func (w *world) inject(f Fault) {
 		w.block(f)
 	case Jump:
 		w.jumped[f.Hosts[0]].Add(int64(f.Delay))
+	case Overload:
+		w.overload(f)
 	case Stall:
 		w.endStalls()
 	}

@@ -123,6 +123,9 @@ const (
 	// Stall makes berth's goroutines pause at random, like descheduled threads, until the fault
 	// phase ends.
 	Stall Kind = "stall"
+	// Overload requests far more placements than the members can absorb, and checks that the
+	// cluster sheds them without harm. It must not overlap another fault.
+	Overload Kind = "overload"
 )
 
 // slowFor is how long a host's links are slow before it is isolated.
@@ -152,10 +155,14 @@ func (f Fault) String() string {
 	return s
 }
 
-// duration returns the total length of the fault, including any initial period of slow links.
+// duration returns the total length of the fault, including any initial period of slow links,
+// and the recovery from an overload.
 func (f *Fault) duration() time.Duration {
 	if f.isolatesHost() && f.Delay > 0 {
 		return slowFor + f.For
+	}
+	if f.Kind == Overload {
+		return f.For + floodRecovery
 	}
 	return f.For
 }
@@ -195,7 +202,9 @@ func PlanOf(seed uint64) Plan {
 	all := []Kind{Partition, OneWay, Isolate, Strand, Kill, KillAll, Hold, Reset, Slow, SlowDisk, Transfer, Crash}
 	r.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	kinds := all[:2+r.IntN(4)]
-	p.Faults = p.openingScene(r, start, 2*time.Second)
+	const firstFault = 2 * time.Second
+	p.Faults = p.overloadScene(firstFault)
+	p.Faults = append(p.Faults, p.openingScene(r, start, max(firstFault, endOf(p.Faults)))...)
 	begun := endOf(p.Faults)
 	for at := begun + between(r, 0, 3*time.Second); at < p.Length; {
 		if r.IntN(3) == 0 {

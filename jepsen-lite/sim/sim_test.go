@@ -137,7 +137,7 @@ func TestPlanOf_IsTheSeedsAlone(t *testing.T) {
 			t.Errorf("seed %d: clocks run at %d%% and at %d%%: the bound is a quarter", seed, slowest, fastest)
 		}
 	}
-	if len(kinds) != 23 {
+	if len(kinds) != 24 {
 		t.Errorf("the kinds of faults in 200 seeds: %v", kinds)
 	}
 }
@@ -170,6 +170,9 @@ func TestPlanOf_Opening_IsTheSeedsAndComesFirst(t *testing.T) {
 	}
 	for seed := range uint64(50) {
 		p, kinds := PlanOf(seed), want[opening(seed)%numOpenings]
+		if p.hasOverload() {
+			p.Faults = p.Faults[1:]
+		}
 		for i, k := range kinds {
 			if p.Faults[i].Kind != k {
 				t.Errorf("seed %d: fault %d is %v, want a %v", seed, i, p.Faults[i], k)

@@ -9,7 +9,7 @@ import (
 
 // addStalls adds a Stall fault to one plan out of three. It leaves the rest of the plan unchanged.
 func (p *Plan) addStalls(r *rand.Rand) {
-	if r.IntN(3) == 0 {
+	if r.IntN(3) == 0 && !p.hasOverload() { // a stall can cause an election
 		p.Faults = append(p.Faults, Fault{Kind: Stall})
 	}
 }

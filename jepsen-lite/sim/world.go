@@ -213,6 +213,15 @@ func (w *world) messageDelay(from, to string, bytes int) time.Duration {
 
 // client opens a client on host. It uses only the given servers, or all if none are given.
 func (w *world) client(host string, servers ...string) *lookupclient.Client {
+	c, err := lookupclient.Open(w.clientConfig(host, servers...))
+	if err != nil {
+		panic(err) // the addresses are valid
+	}
+	return c
+}
+
+// clientConfig returns the configuration that client uses.
+func (w *world) clientConfig(host string, servers ...string) lookupclient.Config {
 	only := servers != nil
 	if !only {
 		servers = w.hosts("s", w.Servers)
@@ -224,11 +233,7 @@ func (w *world) client(host string, servers ...string) *lookupclient.Client {
 	for _, s := range servers {
 		addresses = append(addresses, s+":7420")
 	}
-	c, err := lookupclient.Open(lookupclient.Config{Servers: addresses, ServersOnly: only, Timeout: 10 * time.Second, Dial: w.cluster.Network.Host(host).Dial})
-	if err != nil {
-		panic(err) // the addresses are valid
-	}
-	return c
+	return lookupclient.Config{Servers: addresses, ServersOnly: only, Timeout: 10 * time.Second, Dial: w.cluster.Network.Host(host).Dial}
 }
 
 // join joins a member to the cluster, retrying until it succeeds.
@@ -240,6 +245,9 @@ func (w *world) join(name string) *member {
 	}
 	for _, kind := range kinds {
 		config.Kinds[kind] = lookupclient.Kind{Run: func(a *lookupclient.Activation) { w.runActivation(name, a) }}
+	}
+	if w.hasOverload() {
+		config.Kinds[workload.FloodKind] = workload.SlowKind(floodActivation)
 	}
 	for {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Hour)

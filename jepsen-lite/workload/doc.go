@@ -5,6 +5,7 @@
 //   - Lock holders do the same with locks.
 //   - Watchers follow the event stream, and an exporter saves the state of random servers.
 //   - One client per member pins an identity to that member, so that it always owns something.
+//   - A [Flood] overloads the cluster with placements. It checks its own results.
 //
 // All tiers share [Caller], [Contender], [Watcher], [DrawOperation], [DrawWish], [Summon],
 // [Dismiss] and [Export]. These define the requests, their retries and what is recorded. In virtual

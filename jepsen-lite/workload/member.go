@@ -33,6 +33,9 @@ const (
 	checksPerWrite = 5
 	// leaveTimeout limits a graceful leave.
 	leaveTimeout = 5 * time.Second
+	// floodActivation is how long an activation of FloodKind takes. A member then absorbs about 250
+	// placements per second.
+	floodActivation = 250 * time.Millisecond
 )
 
 // RunMember runs a member until ctx is done, and then leaves the cluster. It calls joined once the
@@ -54,6 +57,9 @@ func RunMember(ctx context.Context, c MemberConfig, joined func()) (err error) {
 	kinds := map[string]lookupclient.Kind{}
 	for _, k := range c.Kinds {
 		kinds[k] = lookupclient.Kind{Run: o.own}
+		if k == FloodKind {
+			kinds[k] = SlowKind(floodActivation)
+		}
 	}
 	m, err := client.Join(ctx, lookupclient.MemberConfig{Name: placement.MemberID(c.Name), Address: c.Name + ":1", Kinds: kinds})
 	if err != nil {

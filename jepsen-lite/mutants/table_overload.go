@@ -1,0 +1,16 @@
+package mutants
+
+// overloadMutants returns the mutants that remove a protection against overload.
+func overloadMutants() []Mutant {
+	const admission = "raftnode/internal/api/admission.go"
+	return []Mutant{
+		{
+			Name: "no-admission-control", About: "the leader admits every placement, however overloaded it and the members are",
+			Checkers: []string{"overload"},
+			patches: []patch{
+				{admission, "saturated[owner] >= limit", "false && saturated[owner] >= limit"},
+				{admission, "gate.enter(ctx, client, n, wait)", "func() { _ = wait }"},
+			},
+		},
+	}
+}
