@@ -1,6 +1,7 @@
 package lookupclient_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,18 @@ func (w *world) slowLog(delay time.Duration) {
 // idleCarts makes a member host carts that need no goroutine.
 func idleCarts(c *lookupclient.MemberConfig) { c.Kinds["cart"] = lookupclient.Kind{} }
 
+// slowKind returns a kind whose activations take d.
+func slowKind(d time.Duration) lookupclient.Kind {
+	return lookupclient.Kind{Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
+		select {
+		case <-time.After(d):
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}}
+}
+
 // A member that can activate 64 identities a second is asked for ten times as many. It keeps
 // serving at least 70% of what it can, another kind is not affected, and a call that follows the
 // load is served once the short backlog is gone.
@@ -36,14 +49,7 @@ func TestOverload_SlowMember(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, w *world) {
 		m := w.member("m", func(c *lookupclient.MemberConfig) {
 			c.Kinds["room"] = lookupclient.Kind{}
-			c.Kinds["cart"] = lookupclient.Kind{Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
-				select {
-				case <-time.After(time.Second):
-					return nil
-				case <-ctx.Done():
-					return ctx.Err()
-				}
-			}}
+			c.Kinds["cart"] = slowKind(time.Second)
 		})
 		c := w.clientWith("client", func(c *lookupclient.Config) { c.Timeout, c.Attempts = 5*time.Second, 1 })
 		const rate, seconds, measured = 10 * lookupclient.Activating, 14, 6
@@ -79,6 +85,52 @@ func TestOverload_SlowMember(t *testing.T) {
 			t.Errorf("served %d of a possible %d, shed %d, leases lost %d", served.Load(), most, shed.Load(), m.State().Lost)
 		}
 	})
+}
+
+// All calls of a burst arrive between two of the leader's clock ticks. The leader admits only what
+// the member can activate in time, and sheds the rest.
+func TestOverload_Burst(t *testing.T) {
+	for name, size := range map[string]int{"Place": 1, "PlaceAll": 32} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 1, func(t *testing.T, w *world) {
+				w.member("m", func(c *lookupclient.MemberConfig) { c.Kinds["cart"] = slowKind(time.Second) })
+				c := w.clientWith("client", func(c *lookupclient.Config) { c.Timeout, c.Attempts = 5*time.Second, 1 })
+				var served, shed, failed atomic.Int64
+				var calls sync.WaitGroup
+				place := func(ids []placement.Identity) {
+					calls.Go(func() {
+						var err error
+						if len(ids) == 1 {
+							_, _, err = c.Place(t.Context(), ids[0])
+						} else {
+							var results []lookupclient.Result
+							results, err = c.PlaceAll(t.Context(), ids)
+							for _, r := range results {
+								err = cmp.Or(err, r.Err)
+							}
+						}
+						switch {
+						case err == nil:
+							served.Add(int64(len(ids)))
+						case errors.Is(err, lookupclient.ErrOverloaded):
+							shed.Add(int64(len(ids)))
+						default:
+							failed.Add(int64(len(ids)))
+						}
+					})
+				}
+				place([]placement.Identity{cart(-1)}) // shows the leader how slow the member is
+				time.Sleep(900 * time.Millisecond)
+				for ids := range slices.Chunk(carts(1024), size) {
+					place(ids)
+				}
+				calls.Wait()
+				if served.Load() < 2*lookupclient.Activating || shed.Load() == 0 || failed.Load() > 0 {
+					t.Errorf("served %d, shed %d, failed %d; want every call served or shed", served.Load(), shed.Load(), failed.Load())
+				}
+			})
+		})
+	}
 }
 
 // One client sends far more batches than the log can take. Its calls succeed or are shed, a quiet

@@ -8,7 +8,7 @@ func overloadMutants() []Mutant {
 			Name: "no-admission-control", About: "the leader admits every placement, however overloaded it and the members are",
 			Checkers: []string{"overload"},
 			patches: []patch{
-				{admission, "saturated[owner] >= limit", "false && saturated[owner] >= limit"},
+				{admission, "backlogs[owner].Saturation() >= limit", "false && backlogs[owner].Saturation() >= limit"},
 				{admission, "gate.enter(ctx, client, n, wait)", "func() { _ = wait }"},
 			},
 		},

@@ -15,9 +15,8 @@ const (
 	// floodsMax limits the floods of a run. Each leaves thousands of placements, which the exporter
 	// and the watchers then read repeatedly. Further floods are skipped and reported.
 	floodsMax = 4
-	// floodRecovery is how soon after a flood new placements must succeed. The leader may admit a
-	// call from every caller just before the end, which is three seconds of work. The client's
-	// backoff and the activation itself come on top.
+	// floodRecovery is how soon after a flood new placements must succeed. It covers the members'
+	// backlog of up to 2.5 s, the client's backoff and the activation itself.
 	floodRecovery = 6 * time.Second
 )
 

@@ -21,10 +21,9 @@ const (
 	// absorbs only 64 placements per second, which keeps the flood cheap to simulate.
 	floodActivation = time.Second
 	floodDuration   = 4 * time.Second
-	// floodRecovery is how soon after the flood new placements must succeed. The leader may admit a
-	// call from every caller just before the end, which is six seconds of work. The client's
-	// backoff and the activation itself come on top.
-	floodRecovery = 12 * time.Second
+	// floodRecovery is how soon after the flood new placements must succeed. It covers the members'
+	// backlog of up to 2.5 s, the client's backoff and the activation itself.
+	floodRecovery = 6 * time.Second
 )
 
 // overloadScene returns an Overload fault at the given time for one seed in overloadEvery, and

@@ -173,25 +173,29 @@ func enterGate(ctx context.Context, gate *fairGate, client string, n int, what s
 }
 
 // checkOwners returns OVERLOADED if the likely owner of a new identity among ids has reached the
-// given saturation.
+// given saturation. Otherwise it adds the identities to the backlogs of their likely owners.
 func checkOwners(t leaderHandle, limit leader.Saturation, near placement.Near, ids ...placement.Identity) error {
-	v, sampled := t.group.View(), 0
-	for _, id := range ids {
-		saturated := t.driver.Saturated(id.Kind)
-		if len(saturated) == 0 {
+	v, examined := t.group.View(), 0
+	sample := make([]leader.Backlog, 0, saturationSample)
+	for ; examined < len(ids) && len(sample) < saturationSample; examined++ {
+		id := ids[examined]
+		backlogs := t.driver.Backlogs(id.Kind)
+		if len(backlogs) == 0 {
 			continue
 		}
 		if e, _ := v.Lookup(id); e.Phase != placement.Absent || id.Validate() != nil {
 			continue // it adds no activation
 		}
-		if owner := likelyOwner(v, id, near); saturated[owner] >= limit {
+		owner := likelyOwner(v, id, near)
+		if backlogs[owner].Saturation() >= limit {
 			name, data := v.Incarnation(owner).ID, identityData(id)
 			data["member"] = string(name)
 			return overloaded(data, "%v would be placed on %s, which has too many activations waiting", id, name)
 		}
-		if sampled++; sampled == saturationSample {
-			break
-		}
+		sample = append(sample, backlogs[owner])
+	}
+	for _, b := range sample {
+		b.Add((len(ids) + examined/2) / examined) // the sample stands for the whole batch
 	}
 	return nil
 }

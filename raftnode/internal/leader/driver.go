@@ -52,7 +52,7 @@ type Driver struct {
 	pushedRemoval atomic.Uint64 // index of the newest removal that has caused such a batch
 	drain         drainState
 	record        recordUpdater
-	saturated     atomic.Pointer[map[string]map[placement.Incarnation]Saturation] // by kind
+	backlogs      atomic.Pointer[map[string]map[placement.Incarnation]Backlog] // by kind
 
 	mu struct {
 		sync.Mutex

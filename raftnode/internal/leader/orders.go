@@ -23,8 +23,9 @@ type orderBook struct {
 type pendingOrder struct {
 	Order
 	owner placement.Incarnation
-	// since is when the order entered its current list: when the driver learned of it, or when the
-	// member started it.
+	added lease.Instant // when the driver learned of the order
+	// since is when the order entered its current list: when it was added, or when the member
+	// started it.
 	since  lease.Instant
 	failed bool // the leader is proposing its failure
 	list   *list.List
@@ -56,7 +57,7 @@ func (b *orderBook) add(owner placement.Incarnation, order Order, now lease.Inst
 		m = &memberOrders{}
 		b.byOwner[owner] = m
 	}
-	o := &pendingOrder{Order: order, owner: owner}
+	o := &pendingOrder{Order: order, owner: owner, added: now}
 	b.byID[order.Identity] = o
 	switch {
 	case order.Stop:
@@ -131,18 +132,14 @@ func ordersIn(lists ...*list.List) iter.Seq[*pendingOrder] {
 	}
 }
 
-// expectedWait estimates how long a new activation would wait in the member's queue. The running
-// activations count with their time so far, so the estimate grows while the member is stalled.
-func (m *memberOrders) expectedWait(now lease.Instant) time.Duration {
-	if m.waiting.Len() == 0 {
-		return 0
-	}
+// timePerActivation estimates how long the member takes for one activation. It must be running at
+// least one. Those count with their time so far, so the estimate grows while the member is stalled.
+func (m *memberOrders) timePerActivation(now lease.Instant) time.Duration {
 	busy := m.busy
 	for o := range ordersIn(&m.started) {
 		busy += now.Sub(o.since)
 	}
-	each := busy / time.Duration(m.done+m.started.Len())
-	return each * time.Duration(m.waiting.Len()) / placement.ActivatingMax
+	return busy / time.Duration(m.done+m.started.Len())
 }
 
 // decay reduces the weight of older activations in the estimate of the member's speed.

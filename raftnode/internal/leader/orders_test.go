@@ -45,13 +45,13 @@ func TestSaturated(t *testing.T) {
 		s.now = s.now.Add(each)
 		s.confirm(d, 0, placement.ActivatingMax)
 		s.now = s.now.Add(clockTick)
-		d.updateSaturated(s.now)
-		if got := d.Saturated(id(0).Kind)[inc]; got != want || len(d.Saturated("other")) != 0 {
-			t.Errorf("activations of %v: saturation %d, want %d; for another kind: %v", each, got, want, d.Saturated("other"))
+		d.updateBacklogs(s.now)
+		if got := d.Backlogs(id(0).Kind)[inc].Saturation(); got != want || len(d.Backlogs("other")) != 0 {
+			t.Errorf("activations of %v: saturation %d, want %d; for another kind: %v", each, got, want, d.Backlogs("other"))
 		}
 		s.confirm(d, placement.ActivatingMax, n)
-		d.updateSaturated(s.now)
-		if got := d.Saturated(id(0).Kind); len(got) != 0 {
+		d.updateBacklogs(s.now)
+		if got := d.Backlogs(id(0).Kind); len(got) != 0 {
 			t.Errorf("activations of %v: saturated with an empty queue: %v", each, got)
 		}
 	}

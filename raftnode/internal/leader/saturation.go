@@ -1,6 +1,9 @@
 package leader
 
 import (
+	"sync/atomic"
+	"time"
+
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/lease"
 )
@@ -18,41 +21,72 @@ const (
 	Full
 )
 
-// Saturated returns the members that are Busy or Full for a kind, as of the last clock tick. The
-// caller must not modify the result. Saturated takes no lock.
-func (d *Driver) Saturated(kind string) map[placement.Incarnation]Saturation {
-	if byKind := d.saturated.Load(); byKind != nil {
+// Backlog is the queue of a member, as it affects one kind. The zero value is an empty queue. It is
+// safe for concurrent use.
+type Backlog struct {
+	each    time.Duration // how long the member takes for one activation
+	timeout time.Duration // the kind's confirmation timeout
+	// length is the number of activations that wait, or negative if the member has free slots. It
+	// includes what was admitted since the last clock tick. The member's kinds share it.
+	length *atomic.Int64
+}
+
+// Saturation returns the level that a new activation would find.
+func (b Backlog) Saturation() Saturation {
+	if b.length == nil {
+		return 0
+	}
+	wait := b.each * time.Duration(max(0, b.length.Load())) / placement.ActivatingMax
+	return Saturation(min(4*wait/b.timeout, 2))
+}
+
+// Add counts n activations that were admitted and are not yet in the member's queue. Otherwise a
+// burst of calls between two clock ticks would all find the same short queue.
+func (b Backlog) Add(n int) {
+	if b.length != nil {
+		b.length.Add(int64(n))
+	}
+}
+
+// Backlogs returns the queues of the members that are slow to activate a kind. The caller must not
+// modify the map. Backlogs takes no lock.
+func (d *Driver) Backlogs(kind string) map[placement.Incarnation]Backlog {
+	if byKind := d.backlogs.Load(); byKind != nil {
 		return (*byKind)[kind]
 	}
 	return nil
 }
 
-// updateSaturated computes what Saturated returns. A member is saturated only for the kinds that
-// are held up in its queue: a kind without an Activate function does not wait there.
-func (d *Driver) updateSaturated(now lease.Instant) {
+// updateBacklogs computes what Backlogs returns. A member has a backlog only for the kinds that it
+// has not confirmed within a clock tick: a kind without an Activate function does not wait in its
+// queue.
+func (d *Driver) updateBacklogs(now lease.Instant) {
 	v := d.group.View()
-	byKind := map[string]map[placement.Incarnation]Saturation{}
+	byKind := map[string]map[placement.Incarnation]Backlog{}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for inc, m := range d.mu.orders.byOwner {
-		wait := m.expectedWait(now)
-		m.decay()
+		var b Backlog
 		kind := ""
-		for o := range ordersIn(&m.waiting) {
-			if now.Sub(o.since) < clockTick {
+		for o := range ordersIn(&m.started, &m.waiting) {
+			if now.Sub(o.added) < clockTick {
 				break
 			}
 			if o.Identity.Kind == kind {
 				continue
 			}
-			kind = o.Identity.Kind
-			if level := Saturation(min(4*wait/d.confirmTimeout(v, kind), 2)); level != 0 {
-				if byKind[kind] == nil {
-					byKind[kind] = map[placement.Incarnation]Saturation{}
-				}
-				byKind[kind][inc] = level
+			if b.length == nil {
+				b = Backlog{each: m.timePerActivation(now), length: new(atomic.Int64)}
+				b.Add(m.started.Len() + m.waiting.Len() - placement.ActivatingMax)
 			}
+			kind = o.Identity.Kind
+			if byKind[kind] == nil {
+				byKind[kind] = map[placement.Incarnation]Backlog{}
+			}
+			b.timeout = d.confirmTimeout(v, kind)
+			byKind[kind][inc] = b
 		}
+		m.decay()
 	}
-	d.saturated.Store(&byKind)
+	d.backlogs.Store(&byKind)
 }

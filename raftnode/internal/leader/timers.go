@@ -41,7 +41,7 @@ func (d *Driver) runTimers(ctx context.Context) {
 		if late := d.takeOverdue(now); len(late) > 0 {
 			d.tasks.Go(func() { d.proposeFailures(ctx, late) })
 		}
-		d.updateSaturated(now)
+		d.updateBacklogs(now)
 		if due := d.takeDueLocks(now); len(due.sessions)+len(due.delays)+len(due.withdrawn) > 0 {
 			d.tasks.Go(func() { d.proposeLocks(ctx, due) })
 		}
