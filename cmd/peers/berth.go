@@ -104,15 +104,19 @@ func (b *berth) PlaceOneCommit(ctx context.Context, key string) error {
 func (b *berth) BatchSize() int { return lookupclient.BatchMax }
 
 func (b *berth) PlaceAll(ctx context.Context, keys []string) error {
-	return placeAll(ctx, b.client, confirmedKind, keys)
+	return placeAll(ctx, b.client, identities(confirmedKind, keys))
 }
 
-// placeAll places keys of one kind and returns the first error.
-func placeAll(ctx context.Context, c *lookupclient.Client, kind string, keys []string) error {
+func identities(kind string, keys []string) []placement.Identity {
 	ids := make([]placement.Identity, len(keys))
 	for i, key := range keys {
 		ids[i] = placement.Identity{Kind: kind, Key: key}
 	}
+	return ids
+}
+
+// placeAll places ids and returns the first error.
+func placeAll(ctx context.Context, c *lookupclient.Client, ids []placement.Identity) error {
 	results, err := c.PlaceAll(ctx, ids)
 	for i := 0; i < len(results) && err == nil; i++ {
 		err = results[i].Err

@@ -57,7 +57,7 @@ func (b *berth) fill(ctx context.Context, kind string, keys *keySource, n int) (
 		if !ok {
 			return errExhausted
 		}
-		return placeAll(ctx, b.client, kind, batch)
+		return placeAll(ctx, b.client, identities(kind, batch))
 	})
 }
 

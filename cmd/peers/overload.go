@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
 )
 
 const (
@@ -20,17 +22,21 @@ const (
 )
 
 // measureOverload finds the best rate of PlaceAll in a closed loop. It then offers a multiple of
-// that rate, regardless of the responses, and prints how the cluster coped.
+// that rate, regardless of the responses, and prints how the cluster coped. Both loads run for the
+// same time on a new cluster, because the rate depends on the number of identities.
 func measureOverload(ctx context.Context) error {
-	return withBerth(ctx, 3, func(b *berth) error {
-		var keys keySource
+	var keys keySource
+	var best sample
+	if err := withBerth(ctx, 3, func(b *berth) (err error) {
 		size := b.BatchSize()
-		best, err := load(ctx, b.processes, 2*batchCallers, size, overloadDuration/2, func(ctx context.Context, _ int) error {
+		best, err = load(ctx, b.processes, 2*batchCallers, size, overloadDuration, func(ctx context.Context, _ int) error {
 			return b.PlaceAll(ctx, keys.take(size))
 		})
-		if err != nil {
-			return err
-		}
+		return err
+	}); err != nil {
+		return err
+	}
+	return withBerth(ctx, 3, func(b *berth) error {
 		before, err := b.membership(ctx)
 		if err != nil {
 			return err
@@ -82,18 +88,26 @@ func (b *berth) membership(ctx context.Context) ([]uint64, error) {
 // flood starts PlaceAll calls at a fixed rate of identities per second, and cancels those that are
 // unfinished after overloadDuration. It returns the rates that it offered and that were placed.
 func flood(ctx context.Context, clients []*lookupclient.Client, keys *keySource, rate float64) (offered, served float64) {
+	// Create the identities first, so that the load generator takes little CPU time from the cluster.
+	const size = lookupclient.BatchMax
+	batches := make([][]placement.Identity, int(rate*overloadDuration.Seconds()/size)+1)
+	for i := range batches {
+		batches[i] = identities(confirmedKind, keys.take(size))
+	}
+	runtime.GC()
+
 	ctx, cancel := context.WithCancel(ctx)
 	var calls sync.WaitGroup
 	var placed atomic.Int64
-	size, sent, begin := lookupclient.BatchMax, 0, time.Now()
-	for ; time.Since(begin) < overloadDuration && ctx.Err() == nil; sent += size {
+	sent, begin := 0, time.Now()
+	for i := 0; i < len(batches) && time.Since(begin) < overloadDuration && ctx.Err() == nil; i++ {
 		time.Sleep(time.Until(begin.Add(time.Duration(float64(sent) / rate * float64(time.Second)))))
-		c := clients[sent/size%len(clients)]
 		calls.Go(func() {
-			if placeAll(ctx, c, confirmedKind, keys.take(size)) == nil {
-				placed.Add(int64(size))
+			if placeAll(ctx, clients[i%len(clients)], batches[i]) == nil {
+				placed.Add(size)
 			}
 		})
+		sent += size
 	}
 	seconds := time.Since(begin).Seconds()
 	offered, served = float64(sent)/seconds, float64(placed.Load())/seconds
