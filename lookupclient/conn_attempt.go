@@ -53,6 +53,7 @@ func (c *Conn) attempt(ctx context.Context, first firstAttempt, last bool, metho
 			return nil, err
 		}
 		defer c.batchWindow.Release(n)
+		c.advanceKnownIndex(batch)
 	}
 	near := c.prefersNear(method, args)
 	route := &balancer.Route{Stats: c.stats, PreferNear: near, PreferLeader: !near && leaderMethods[method], Explore: first.explore}

@@ -178,6 +178,17 @@ func (x *retrier) run(ctx context.Context, inFlight bool, attempt func() (metada
 		case <-ctx.Done():
 			return x.last.withContextErr(ctx)
 		}
+		if x.req != nil {
+			c.advanceKnownIndex(x.req)
+		}
+	}
+}
+
+// advanceKnownIndex updates a request that has waited in the client, unless an attempt may have been
+// applied. A busy cluster would otherwise commit it, reject it for its old index, and get it again.
+func (c *Conn) advanceKnownIndex(req apiv1.Retried) {
+	if r := req.GetRetry(); r != nil && !r.Again {
+		r.KnownIndex = max(r.KnownIndex, c.knownIndex())
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
 
@@ -185,6 +186,38 @@ func TestOverload_NoisyClient(t *testing.T) {
 			if s := m.State(); s.Lost > 0 {
 				t.Errorf("a member lost its lease: %+v", s)
 			}
+		}
+	})
+}
+
+// The last batches wait in the client while more requests are applied than the cluster remembers.
+// They must carry a current index when they are sent, or the cluster commits and rejects them first.
+func TestOverload_WaitingBatchesAreSentOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	bubble(t, 1, func(t *testing.T, w *world) {
+		w.member("m", idleCarts)
+		var calls atomic.Int64
+		c := w.clientWith("client", func(c *lookupclient.Config) {
+			c.Hooks.Call = func(call lookupclient.Call) {
+				if call.Method == apiv1.Placements_BatchPlace_FullMethodName {
+					calls.Add(1)
+				}
+			}
+		})
+		const batches = 80
+		var callers sync.WaitGroup
+		for ids := range slices.Chunk(carts(batches*lookupclient.BatchMax), lookupclient.BatchMax) {
+			callers.Go(func() {
+				if _, err := c.PlaceAll(t.Context(), ids); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		callers.Wait()
+		if calls.Load() != batches {
+			t.Errorf("%d batches took %d calls", batches, calls.Load())
 		}
 	})
 }
