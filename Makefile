@@ -181,7 +181,7 @@ peers: build ## benchmark berth, etcd, ZooKeeper and Redis: about five minutes; 
 	$(GO) -C cmd/peers build -o $(CURDIR)/bin/etcd go.etcd.io/etcd/server/v3
 	$(GO) -C cmd/peers run . -built $(CURDIR)/bin
 
-growth: build ## measure berth with up to 10 million identities and 1,000 members, and under overload: about five minutes, 8 GiB
+growth: build ## measure berth with up to 10 million identities and 1,000 members, and under overload: about six minutes, 8 GiB
 	$(GO) -C cmd/peers run . -built $(CURDIR)/bin -growth 10000000
 	$(GO) -C cmd/peers run . -built $(CURDIR)/bin -overload
 
