@@ -139,7 +139,8 @@ func newConn(c Config) (*Conn, error) {
 	conn := &Conn{
 		config: c, keys: keys, cluster: c.Cluster, dials: dialResults{errs: map[string]error{}},
 		conns: balancer.NewConnTracker(), stats: balancer.NewServerStats(), batchWindow: semaphore.NewWeighted(batchWindow),
-		warnings: newWarnings(c.Logger), tracing: newTracing(c.TracerProvider),
+		hedgeBudget: hedgeBudget{refunds: make(chan struct{})},
+		warnings:    newWarnings(c.Logger), tracing: newTracing(c.TracerProvider),
 	}
 	r := manual.NewBuilderWithScheme("berth")
 	conn.endpoints = balancer.NewEndpointSet(balancer.EndpointConfig{

@@ -29,8 +29,11 @@ func isLookup(method string) bool {
 }
 
 // hedgeBudget limits how many lookups are hedged, so that hedging does not overload a cluster that
-// is already slow.
+// is already slow. A hedge that succeeds quickly is refunded, because it shows that only one server
+// is slow. All calls that wait for that server can then leave it, one after the other.
 type hedgeBudget struct {
+	refunds chan struct{} // unbuffered: hands a refund to a waiting call
+
 	mu    sync.Mutex
 	spent int // each hedge adds hedgeEvery, and each lookup subtracts one
 }
@@ -51,6 +54,30 @@ func (h *hedgeBudget) tryHedge() bool {
 	}
 	h.spent += hedgeEvery
 	return true
+}
+
+// await is like tryHedge, but waits for a refund until stop is closed.
+func (h *hedgeBudget) await(stop <-chan struct{}) bool {
+	if h.tryHedge() {
+		return true
+	}
+	select {
+	case <-h.refunds:
+		return true
+	case <-stop:
+		return false
+	}
+}
+
+// refund allows one more hedge.
+func (h *hedgeBudget) refund() {
+	select {
+	case h.refunds <- struct{}{}:
+	default:
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.spent = max(0, h.spent-hedgeEvery)
+	}
 }
 
 // hedgeDelay returns how long a lookup waits for one server before it is also sent to another.
@@ -82,6 +109,7 @@ type hedgedCall struct {
 	last      bool // the call will not be retried
 
 	first        *balancer.Route
+	firstDone    chan struct{} // closed when the first call has returned
 	second       balancer.Route
 	secondResult struct { // valid once the hedge's goroutine has finished
 		header metadata.MD
@@ -94,6 +122,7 @@ func (x *hedgedCall) run(ctx context.Context, started firstAttempt, opts []grpc.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan struct{})
+	x.firstDone = make(chan struct{})
 	timer := time.AfterFunc(x.conn.hedgeDelay()-started.elapsed(), func() {
 		defer close(done)
 		if x.sendSecond(ctx); isDefinitive(x.secondResult.err) {
@@ -104,6 +133,7 @@ func (x *hedgedCall) run(ctx context.Context, started firstAttempt, opts []grpc.
 	if timer.Stop() {
 		return header, err
 	}
+	close(x.firstDone)
 	if isDefinitive(err) {
 		cancel() // the second call is no longer needed
 	}
@@ -134,22 +164,31 @@ func (x *hedgedCall) sendSecond(ctx context.Context) {
 		return
 	}
 	c.stats.MarkUnhealthy(slow)
-	if !c.hedgeBudget.tryHedge() {
+	if !c.hedgeBudget.await(x.firstDone) {
 		return
 	}
+	defer x.refundIfQuick(time.Now())
 	c.prober.Probe(slow)
 	x.second.Stats, x.second.PreferNear, x.second.Avoid = c.stats, true, slow
 	x.secondResult.reply = x.replyType.New().Interface()
 	x.secondResult.header, x.secondResult.err = c.invokeOnce(ctx, firstAttempt{}, &x.second, x.last, x.method, x.args, x.secondResult.reply, nil)
 }
 
+// refundIfQuick refunds a hedge that was sent at begin, if it has won without being slow itself.
+func (x *hedgedCall) refundIfQuick(begin time.Time) {
+	if isDefinitive(x.secondResult.err) && time.Since(begin) < x.conn.hedgeDelay() {
+		x.conn.hedgeBudget.refund()
+	}
+}
+
 // lookUpInstead hedges a Place. The first server is not suspected, because it may be waiting for a
 // slow activation.
 func (x *hedgedCall) lookUpInstead(ctx context.Context, place *apiv1.PlaceRequest, slow string) {
 	c := x.conn
-	if !c.hedgeBudget.tryHedge() {
+	if !c.hedgeBudget.await(x.firstDone) {
 		return
 	}
+	defer x.refundIfQuick(time.Now())
 	x.second.Stats, x.second.PreferNear, x.second.Avoid = c.stats, true, slow
 	req, found := &apiv1.LookupRequest{Kind: place.Kind, Key: place.Key}, &apiv1.LookupResponse{}
 	header, err := c.invokeOnce(ctx, firstAttempt{}, &x.second, x.last, apiv1.Placements_Lookup_FullMethodName, req, found, nil)

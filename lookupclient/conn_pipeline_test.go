@@ -388,6 +388,34 @@ func TestPipeline_Closed_AllEnd(t *testing.T) {
 	})
 }
 
+// If the chosen server goes silent, every waiting lookup is hedged, not only the budget's burst.
+func TestPipeline_SilentServer_AllLookupsAreHedged(t *testing.T) {
+	pipelineWorld(t, func(t *testing.T, w *world, c *lookupclient.Client, _ *traffic) {
+		p, err := c.Lookup(t.Context(), cart(0))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, s := range w.c.Servers {
+			if s.Name == p.ServedBy {
+				w.c.Network.Delay("client", s.Host, 2*time.Second)
+			}
+		}
+		var tasks sync.WaitGroup
+		begin := time.Now()
+		for n := range 100 {
+			tasks.Go(func() {
+				if _, err := c.Lookup(t.Context(), cart(n)); err != nil || time.Since(begin) > 150*time.Millisecond {
+					t.Errorf("%v: %v after %v", cart(n), err, time.Since(begin))
+				}
+			})
+		}
+		tasks.Wait()
+		if time.Since(begin) < 50*time.Millisecond {
+			t.Error("no lookup went to the silent server")
+		}
+	})
+}
+
 // During an election, while the chosen server is partitioned, pipelined lookups are hedged.
 func TestPipeline_LeaderVanishes_LookupsGoOn(t *testing.T) {
 	if testing.Short() {
