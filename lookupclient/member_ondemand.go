@@ -25,9 +25,12 @@ var ErrOwnedElsewhere = errors.New("another member owns the identity")
 // The process can be paused between this call and a side effect. Call [Activation.Check] right
 // before each side effect, or send the epoch with it.
 func (m *Member) Activation(ctx context.Context, id placement.Identity, epoch placement.Epoch) (*Activation, error) {
-	m.loop.activationsMu.RLock()
-	a := m.loop.activations[id]
-	m.loop.activationsMu.RUnlock()
+	var a *Activation
+	if m.loop != nil { // the zero Member has no activations
+		m.loop.activationsMu.RLock()
+		a = m.loop.activations[id]
+		m.loop.activationsMu.RUnlock()
+	}
 	if a == nil || !a.ready.Load() {
 		return nil, fmt.Errorf("%w: %v is not active on %s", ErrGone, id, m.config.Name)
 	}
