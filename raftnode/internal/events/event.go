@@ -82,11 +82,11 @@ type Event struct {
 	// Cause is the command that caused the event. Request is its request ID, or zero.
 	Cause   fsm.Cause
 	Request snapshot.RequestID
-	// Caller is the command's authenticated caller, if any.
-	Caller string
 	// Was is the phase of a placement that ended. Now is the phase of a Placed event: Settled if
 	// the kind settles on placement.
 	Was, Now placement.Phase
+	// Caller is the command's authenticated caller, if any.
+	Caller string
 	// Failure is set for Failed and RetryThrottled.
 	Failure placement.Failure
 	// Reason is set for Placed. It records how the member was chosen.
