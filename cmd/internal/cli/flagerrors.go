@@ -7,6 +7,7 @@ import (
 
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
 )
 
@@ -32,6 +33,18 @@ func FlagErrors(err error) error {
 		out = append(out, fmt.Errorf("invalid --%s %q: %s", flags[field.Field], field.Value, field.Rule))
 	}
 	return Usagef("%w", errors.Join(out...))
+}
+
+// MemberFlagError makes an error of [lookupclient.Client.Join] name the flag of berth host if a
+// field of the member is invalid. It returns err.
+func MemberFlagError(err error) error {
+	flags := map[string]string{"name": "name", "address": "advertise", "kinds": "kinds", "labels": "label", "weight": "weight"}
+	var call *lookupclient.Error
+	var field *placement.MemberError
+	if errors.As(err, &call) && errors.As(err, &field) && flags[field.Field] != "" {
+		call.Message = fmt.Sprintf("invalid --%s: %s", flags[field.Field], field.Rule)
+	}
+	return err
 }
 
 // clientConfigError converts an error of [lookupclient.Open], which names fields of the Config, to

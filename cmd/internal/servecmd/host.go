@@ -131,7 +131,7 @@ func (h *hostCmd) serveMember(ctx context.Context, c *lookupclient.Client, addre
 		LeaveRate: h.leaveRate,
 	})
 	if err != nil {
-		return err
+		return cli.MemberFlagError(err)
 	}
 	h.member.Store(m)
 	state := m.State()
