@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -77,6 +78,12 @@ func writeData(c *cluster, v *version) (served facts, last string) {
 	wait := 12 * time.Second
 	w.crash(nil, func(kind string) {
 		time.Sleep(time.Until(w.ready.Add(wait)))
+		eventually(t, "expire the member", func() error { // or it could expire after the query
+			if bytes.Contains(c.call(v, "member", "list"), []byte(`"expired`)) {
+				return errors.New("it is still a member")
+			}
+			return nil
+		})
 		served = query(c, v)
 		// Entries move from the journal to the log file after half a second. HTTP is quick enough.
 		for i := range 5 {

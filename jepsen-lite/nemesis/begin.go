@@ -56,7 +56,10 @@ func Begin(ctx context.Context, w World, s Step) (*Begun, error) {
 		}
 		return &Begun{Targets: targets, Detail: "drained", End: func(ctx context.Context) error { return drain(ctx, false) }}, drain(ctx, true)
 	case Overload:
-		return beginOverload(w, s), nil
+		if w, ok := w.(Overloader); ok {
+			return beginOverload(w, s), nil
+		}
+		return nil, fmt.Errorf("%T does not support the fault %s", w, s.Kind)
 	case Replace:
 		what, done, err := w.Replace(ctx, targets[0])
 		return &Begun{Targets: targets, Detail: what, Undone: !done, End: noop}, err
@@ -135,7 +138,7 @@ func beginBlock(w World, s Step, targets []string) *Begun {
 }
 
 // beginOverload returns a fault whose Do floods the cluster for the length of the step.
-func beginOverload(w World, s Step) *Begun {
+func beginOverload(w Overloader, s Step) *Begun {
 	b := &Begun{Detail: "a flood of placements", End: noop}
 	b.Do = func(ctx context.Context) error {
 		what, done, err := w.Overload(ctx, s.Lasts)

@@ -47,9 +47,6 @@ type World interface {
 	Block(ctx context.Context, name string, on bool) error
 	// Drain starts or stops draining a member. It does nothing if the member has ended.
 	Drain(ctx context.Context, name string, on bool) error
-	// Overload floods the cluster with placements for duration d. It returns a summary and whether
-	// the flood ran. It returns an error if the cluster did not shed the load without harm.
-	Overload(ctx context.Context, d time.Duration) (what string, done bool, err error)
 	// PowerLoss kills the servers at the same instant and discards all but keepPercent of their
 	// unsynced data. Start undoes it, as it does Kill.
 	PowerLoss(names []string, keepPercent int, draw uint64) error
@@ -85,3 +82,10 @@ type ClockFault struct {
 
 // ClientsHost is the host from which the clients in the test's own process connect.
 const ClientsHost = "clients"
+
+// Overloader is a [World] that supports the fault [Overload].
+type Overloader interface {
+	// Overload floods the cluster with placements for duration d. It returns a summary and whether
+	// the flood ran. It returns an error if the cluster did not shed the load without harm.
+	Overload(ctx context.Context, d time.Duration) (what string, done bool, err error)
+}

@@ -20,6 +20,8 @@ const (
 	floodRecovery = 6 * time.Second
 )
 
+var _ nemesis.Overloader = (*cluster)(nil)
+
 // Overload floods the cluster with placements for duration d, and checks the result as
 // [workload.Flood.Run] describes. Three members absorb about 750 placements per second. While the
 // leader sheds, the callers request up to 40,000.
