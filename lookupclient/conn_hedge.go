@@ -20,6 +20,8 @@ const (
 	hedgeLatencyFactor = 4
 	// One in hedgeEvery lookups may be hedged, plus a burst of hedgeBurst.
 	hedgeEvery, hedgeBurst = 10, 10
+	// A server counts as silent once this many lookups have stalled since it last served one.
+	silentStalls = hedgeBurst / 2
 )
 
 // isLookup reports whether a call goes to a near server and may be hedged. Such a call is read-only
@@ -29,8 +31,8 @@ func isLookup(method string) bool {
 }
 
 // hedgeBudget limits how many lookups are hedged, so that hedging does not overload a cluster that
-// is already slow. A hedge that succeeds quickly is refunded, because it shows that only one server
-// is slow. All calls that wait for that server can then leave it, one after the other.
+// is already slow. A hedge is refunded if the first server is silent and the second one is quick.
+// All calls that wait for a silent server can therefore leave it, one after the other.
 type hedgeBudget struct {
 	refunds chan struct{} // unbuffered: hands a refund to a waiting call
 
@@ -167,17 +169,18 @@ func (x *hedgedCall) sendSecond(ctx context.Context) {
 	if !c.hedgeBudget.await(x.firstDone) {
 		return
 	}
-	defer x.refundIfQuick(time.Now())
+	defer x.maybeRefund(slow, time.Now())
 	c.prober.Probe(slow)
 	x.second.Stats, x.second.PreferNear, x.second.Avoid = c.stats, true, slow
 	x.secondResult.reply = x.replyType.New().Interface()
 	x.secondResult.header, x.secondResult.err = c.invokeOnce(ctx, firstAttempt{}, &x.second, x.last, x.method, x.args, x.secondResult.reply, nil)
 }
 
-// refundIfQuick refunds a hedge that was sent at begin, if it has won without being slow itself.
-func (x *hedgedCall) refundIfQuick(begin time.Time) {
-	if isDefinitive(x.secondResult.err) && time.Since(begin) < x.conn.hedgeDelay() {
-		x.conn.hedgeBudget.refund()
+// maybeRefund refunds a hedge that was sent at begin, if it has won quickly against a silent server.
+func (x *hedgedCall) maybeRefund(slow string, begin time.Time) {
+	c := x.conn
+	if isDefinitive(x.secondResult.err) && time.Since(begin) < c.hedgeDelay() && c.stats.Stalls(slow) >= silentStalls {
+		c.hedgeBudget.refund()
 	}
 }
 
@@ -188,7 +191,7 @@ func (x *hedgedCall) lookUpInstead(ctx context.Context, place *apiv1.PlaceReques
 	if !c.hedgeBudget.await(x.firstDone) {
 		return
 	}
-	defer x.refundIfQuick(time.Now())
+	defer x.maybeRefund(slow, time.Now())
 	x.second.Stats, x.second.PreferNear, x.second.Avoid = c.stats, true, slow
 	req, found := &apiv1.LookupRequest{Kind: place.Kind, Key: place.Key}, &apiv1.LookupResponse{}
 	header, err := c.invokeOnce(ctx, firstAttempt{}, &x.second, x.last, apiv1.Placements_Lookup_FullMethodName, req, found, nil)

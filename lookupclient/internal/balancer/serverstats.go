@@ -34,6 +34,7 @@ type serverStat struct {
 	unhealthy    bool          // it stalled a lookup or reported not ready, and has not recovered
 	probedAt     time.Time     // time of the last probe while unhealthy
 	probation    int           // lookups that it must still serve before it can be near
+	stalls       int           // times that it was marked unhealthy since it last served a lookup
 	servedLookup bool
 	responses    uint64 // number of responses of any kind
 }
@@ -118,6 +119,7 @@ func (st *ServerStats) ObserveLookup(address string, took time.Duration) {
 		st.sticky.valid = false
 	}
 	x.responses, x.unhealthy, x.probation, x.servedLookup = x.responses+1, false, max(0, x.probation-1), true
+	x.stalls = 0
 	switch {
 	case took <= 0:
 	case x.latency == 0:
@@ -155,7 +157,15 @@ func (st *ServerStats) MarkUnhealthy(address string) {
 	defer st.mu.Unlock()
 	x := st.get(address)
 	x.unhealthy, x.probation, x.probedAt = true, probationLookups, time.Now()
+	x.stalls++
 	st.sticky.valid = false
+}
+
+// Stalls returns how often a server was marked unhealthy since it last served a lookup.
+func (st *ServerStats) Stalls(address string) int {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return st.get(address).stalls
 }
 
 // dueForProbe returns the unhealthy servers that were not probed recently, and marks them as
