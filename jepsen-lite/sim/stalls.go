@@ -43,7 +43,9 @@ const (
 // stallDuration returns how many nanoseconds a goroutine pauses before it locks a mutex in the
 // named function.
 func stallDuration(function string) int64 {
-	if !isProductCode(function) {
+	// gRPC holds a mutex while it waits for the balancer's first update. A concurrent call blocks on
+	// that mutex, which stops virtual time, so a stall in the balancer would never end.
+	if !isProductCode(function) || strings.Contains(function, "/lookupclient/internal/balancer.") {
 		return 0
 	}
 	most := shortStall
