@@ -21,6 +21,11 @@ const locks = 2
 // working until stopMargin before the delay ends.
 const lockDelay, stopMargin = 3 * time.Second, 1100 * time.Millisecond
 
+// promptBreakEvery is the interval between seeds in which the operator breaks a lock with a
+// lock-delay as soon as its holder is cut off. The holder then keeps working for longest after the
+// break, which random breaks rarely achieve.
+const promptBreakEvery = 11
+
 // drawLock picks a random lock to acquire.
 func (c *caller) drawLock() workload.Wish {
 	at := time.Duration(c.w.journal.now()) / identityLifetime
@@ -60,6 +65,25 @@ func (c *caller) breakLocks(ctx context.Context) {
 	}
 }
 
+// breakIfCutOff breaks the delayed lock of a holder that has become degraded, until ctx is done.
+func (c *caller) breakIfCutOff(ctx context.Context) {
+	api := apiv1.NewLocksClient(c.client.Conn())
+	for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
+		h := c.w.delayedHold.Load()
+		if h != nil && h.holder.degraded() && c.w.delayedHold.CompareAndSwap(h, nil) {
+			call, cancel := context.WithTimeout(ctx, 5*time.Second)
+			c.Break(call, api, h.lock)
+			cancel()
+		}
+	}
+}
+
+// delayedHold is a hold of a lock with a lock-delay.
+type delayedHold struct {
+	lock   string
+	holder *caller
+}
+
 // degraded reports whether the caller's server, or else its own host, has slow links or is
 // partitioned from most servers.
 func (c *caller) degraded() bool {
@@ -77,6 +101,11 @@ func (c *caller) holdLock(_ context.Context, l *workload.Holding) {
 		return
 	}
 	end := c.w.beginHold(history.Hold{Lock: l.Wish.Name, Member: l.By, Epoch: uint64(l.Token), Mode: l.Mode})
+	if l.Options.Delay > 0 {
+		h := &delayedHold{l.Wish.Name, c}
+		c.w.delayedHold.Store(h)
+		defer c.w.delayedHold.CompareAndSwap(h, nil)
+	}
 	if l.Mode == history.Exclusive { // concurrent holders have no single newest token
 		c.w.resource.write(c.w, l.Wish.Name, l.By, uint64(l.Token))
 	}

@@ -197,6 +197,9 @@ func (w *world) run() {
 	}
 	start(w.caller("dismissing", "c1", ""), (*caller).dismiss)
 	start(w.caller("breaking", "c1", ""), (*caller).breakLocks)
+	if w.Seed%promptBreakEvery == 0 {
+		start(w.caller("breaking-promptly", "c1", ""), (*caller).breakIfCutOff)
+	}
 	for _, s := range w.hosts("s", w.Servers) {
 		// Each server has callers on its own host that use only that server. They see what it
 		// serves locally during any partition, and on the majority side they make progress

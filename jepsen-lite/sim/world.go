@@ -32,12 +32,13 @@ type world struct {
 	links   *links
 	journal *journal
 	// coverage wraps the journal, and tracks which kinds of operation have succeeded.
-	coverage *workload.Coverage
-	resource *fencedResource
-	healed   atomic.Bool // all faults have ended
-	summoned atomic.Bool // a member has activated an identity by itself since then
-	callers  *callerGroup
-	streams  atomic.Uint64
+	coverage    *workload.Coverage
+	resource    *fencedResource
+	healed      atomic.Bool                 // all faults have ended
+	delayedHold atomic.Pointer[delayedHold] // the newest one, until it ends or is broken
+	summoned    atomic.Bool                 // a member has activated an identity by itself since then
+	callers     *callerGroup
+	streams     atomic.Uint64
 
 	mu          sync.Mutex
 	networkRand *rand.Rand
