@@ -23,7 +23,7 @@ func stateMutants() []Mutant {
 		},
 		{
 			Name: "delay-within-lease", About: "the lock-delay of a broken lock starts before its holder's lease has expired", Checkers: twoHolders,
-			Seeds:   300, // about 1 seed in 40 detects it
+			Seeds:   300, // mainly the seeds that break a lock promptly detect it
 			patches: []patch{{"placement/lock.go", "c.Delay += ttl", "c.Delay = max(c.Delay, ttl)"}},
 		},
 		{
