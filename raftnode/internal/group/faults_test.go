@@ -481,7 +481,7 @@ func TestFaultMessageOfTwoLeaders(t *testing.T) {
 		}
 		log.index.Store(last)
 		time.Sleep(30 * time.Millisecond)
-		go func() { _, _ = old.propose(place("BOGUS too")) }()
+		go func() { _, _ = old.propose(join("bogus")) }() // urgent, so it does not wait for the first
 		synctest.Wait()
 		log.goOn <- struct{}{} // the next request must include this entry too
 		time.Sleep(30 * time.Millisecond)
