@@ -9,11 +9,15 @@ import (
 
 // FeatureLevel is the highest feature level that this version supports. A level is a set of
 // commands and fields.
-const FeatureLevel = 2
+const FeatureLevel = 3
 
 // CallerLevel is the feature level from which a command may have a [Command.Caller]. It adds
 // nothing else.
 const CallerLevel = 2
+
+// LifecycleLevel is the feature level at which the cluster acts on placements by itself: it keeps
+// identities running, balances members, and isolates faulty identities and members.
+const LifecycleLevel = 3
 
 // firstLevel is the initial level of every cluster. It must not depend on the binary, because
 // servers of different versions apply the same first Start.

@@ -21,7 +21,7 @@ func (t leaderHandle) commandCaller(ctx context.Context) (string, error) {
 	if c.ID == "" && !c.Unknown {
 		return "", nil
 	}
-	if reached, err := t.driver.ReachCallerLevel(ctx); !reached {
+	if reached, err := t.driver.ReachLevel(ctx, fsm.CallerLevel); !reached {
 		return "", err
 	}
 	return callerName(ctx)

@@ -49,10 +49,7 @@ func (s *Server) export(ctx context.Context, level uint32) (io.ReadCloser, error
 		<-s.exports
 		return nil, err
 	}
-	if level < fsm.CallerLevel && v.Cluster.FeatureLevel == fsm.CallerLevel {
-		v = v.WithoutCallers()
-	}
-	return s.exports.encode(v), nil
+	return s.exports.encode(v.AtLevel(level)), nil
 }
 
 // encode streams v to the returned reader, and releases the slot when the reader has finished or

@@ -20,7 +20,7 @@ type recordUpdater struct {
 }
 
 // updateRecord raises the cluster's feature level once all servers support a higher one, except for
-// the level that [Driver.ReachCallerLevel] raises. It also lowers the maximum lease durations, which
+// the levels that [Driver.ReachLevel] raises. It also lowers the maximum lease durations, which
 // later leaders wait out, once all longer leases of previous leaders have expired.
 func (d *Driver) updateRecord(ctx context.Context, now lease.Instant) {
 	if now < d.record.next || d.record.running.Load() {
@@ -29,7 +29,7 @@ func (d *Driver) updateRecord(ctx context.Context, now lease.Instant) {
 	d.record.next = now.Add(recordCheckInterval)
 	v := d.group.View()
 	var due []fsm.Body
-	if level := d.commonLevel(v); level > max(v.Cluster.FeatureLevel, fsm.CallerLevel) {
+	if level := d.commonLevel(v); level > max(v.Cluster.FeatureLevel, fsm.LifecycleLevel) {
 		due = append(due, &fsm.SetFeatureLevel{Level: level})
 	}
 	own := fsm.LowerLeases{ReadLease: uint64(d.config.ReadLease), MemberTTL: uint64(d.config.MemberTTL)}
@@ -48,20 +48,20 @@ func (d *Driver) updateRecord(ctx context.Context, now lease.Instant) {
 	})
 }
 
-// ReachCallerLevel reports whether the cluster is at [fsm.CallerLevel] or above. If it is not, but
-// all servers support that level, ReachCallerLevel raises it first. The error is that proposal's.
+// ReachLevel reports whether the cluster is at the given feature level or above. If it is not, but
+// all servers support that level, ReachLevel raises it first. The error is that proposal's.
 //
-// Raising this level on first use means that a cluster without TLS stays readable by versions that
-// lack it, and that no session goes without an owner while a periodic check is pending.
-func (d *Driver) ReachCallerLevel(ctx context.Context) (bool, error) {
+// Raising a level on first use means that a cluster that does not need it stays readable by versions
+// that lack it, and that no request has to wait for a periodic check.
+func (d *Driver) ReachLevel(ctx context.Context, level uint32) (bool, error) {
 	v := d.group.View()
-	if v.Cluster.FeatureLevel >= fsm.CallerLevel {
+	if v.Cluster.FeatureLevel >= level {
 		return true, nil
 	}
-	if d.commonLevel(v) < fsm.CallerLevel {
+	if d.commonLevel(v) < level {
 		return false, nil
 	}
-	out, err := proposeEach(ctx, d.group, []uint32{fsm.CallerLevel}, func(level uint32) fsm.Body { return &fsm.SetFeatureLevel{Level: level} })
+	out, err := proposeEach(ctx, d.group, []uint32{level}, func(level uint32) fsm.Body { return &fsm.SetFeatureLevel{Level: level} })
 	if err != nil {
 		return false, err
 	}

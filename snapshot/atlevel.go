@@ -1,0 +1,21 @@
+package snapshot
+
+// AtLevel returns the state as a lower feature level represents it, for a reader that supports only
+// that level. It omits what later levels have added. Level 0 counts as 1. AtLevel returns v itself
+// if v is not above the level, or is at a level that this version cannot convert.
+func (v *View) AtLevel(level uint32) *View {
+	if v.Cluster.FeatureLevel == 3 && level < 3 {
+		v = v.withoutLifecycle()
+	}
+	if v.Cluster.FeatureLevel == 2 && level < 2 {
+		v = v.WithoutCallers()
+	}
+	return v
+}
+
+// withoutLifecycle converts a state from level 3 to level 2.
+func (v *View) withoutLifecycle() *View {
+	e := NewEditor(v)
+	e.v.Cluster.FeatureLevel = 2
+	return e.Publish()
+}
