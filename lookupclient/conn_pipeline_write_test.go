@@ -185,9 +185,11 @@ func TestPipeline_Idle(t *testing.T) {
 // Reach makes one call for a new or a settled identity, and none for a cached one. It writes to
 // the log only for the new one.
 func TestReach_RoundTrips(t *testing.T) {
+	const roundTrip = 20 * time.Millisecond
 	var calls atomic.Int64
 	config := func(c *lookupclient.Config) {
 		c.Cache, c.Hooks.Call = 1000, func(lookupclient.Call) { calls.Add(1) }
+		addLatency(c, roundTrip)
 	}
 	pipelineWorldWith(t, nil, config, func(t *testing.T, w *world, c *lookupclient.Client, sent *traffic) {
 		mustPlace(t, w.client("other"), cart(2000))
@@ -211,8 +213,8 @@ func TestReach_RoundTrips(t *testing.T) {
 				}
 				return nil
 			})
-			// The link to the servers takes 1 ms, and those within the cluster take no time.
-			if took := time.Since(begin); err != nil || calls.Load() != tt.calls || took > time.Duration(tt.calls)*1500*time.Microsecond {
+			// The links within the cluster take no time.
+			if took := time.Since(begin); err != nil || calls.Load() != tt.calls || int64(took/roundTrip) != tt.calls {
 				t.Errorf("%s: %v after %d calls and %v", tt.name, err, calls.Load(), took)
 			}
 		}
