@@ -8,11 +8,13 @@ import (
 	"hash/fnv"
 	"io/fs"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
 
+	"github.com/berth/berth/internal/scratch"
 	"github.com/berth/berth/jepsen-lite/clockskew"
 	"github.com/berth/berth/jepsen-lite/nemesis"
 )
@@ -29,11 +31,25 @@ func (r *run) buildSkewed(ctx context.Context) error {
 	}
 	binary := filepath.Join(r.tmp, "berth-skewed")
 	c.Note("building berth with skewable clocks; the first build takes a minute or two")
-	if err := clockskew.Build(ctx, clockskew.Config{Root: c.Source, Package: "cmd/berth", Output: binary}); err != nil {
+	if err := buildSkewedBinary(ctx, c.Source, binary); err != nil {
 		return &UnavailableError{fmt.Errorf("build berth with skewable clocks: %w", err)}
 	}
 	c.Binary = binary
 	return nil
+}
+
+func buildSkewedBinary(ctx context.Context, source, output string) error {
+	return clockskew.Build(ctx, clockskew.Config{Root: source, Package: "cmd/berth", Output: output})
+}
+
+// WarmBuildCache builds and discards the binary that clock scenarios use. Call it before starting
+// concurrent runs: a first build takes so much CPU that the clusters of other runs lose their leases.
+func WarmBuildCache(ctx context.Context, source string) error {
+	dir, err := scratch.New("", "berth-fault")
+	if err != nil {
+		return err
+	}
+	return errors.Join(buildSkewedBinary(ctx, source, filepath.Join(dir, "berth")), os.RemoveAll(dir))
 }
 
 // clockSocket returns the path of the socket on which a process accepts clock changes.

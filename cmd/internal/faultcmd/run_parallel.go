@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -27,6 +28,10 @@ const stopTimeout = 30 * time.Second
 // runParallel runs scenarios concurrently in subprocesses, and prints the log of each when it
 // finishes. The results are in the same order as the scenarios.
 func (f *runCmd) runParallel(ctx context.Context, scenarios []runner.Scenario) []runResult {
+	if f.config.Source != "" && slices.ContainsFunc(scenarios, func(s runner.Scenario) bool { return s.Clocks() }) {
+		f.Logf("building berth with skewable clocks; the first build takes a minute or two")
+		_ = runner.WarmBuildCache(ctx, f.config.Source) // the runs that need it report the error
+	}
 	results := make([]runResult, len(scenarios))
 	var all sync.WaitGroup
 	var mu sync.Mutex // serializes the printing of logs
