@@ -7,34 +7,65 @@
 // and rejects smaller ones, atomically with the write. This stops a stale writer regardless of
 // clocks, pauses and network delays. The holder of the largest token may write any number of times.
 //
+// # Claim and load
+//
+// Fencing only the writes is not enough for a holder that keeps state in memory. If it reads the
+// state without recording its token, a late write of the previous holder still succeeds, and the
+// new holder's first write overwrites it. A new holder must therefore claim the resource, that is
+// record its token, in the same step as it reads:
+//
+//	resource    claim and load      write
+//	in memory   Store.Claim         Store.Write
+//	any in Go   read in Guard.Do    write in Guard.Do
+//	SQL         ClaimSQL            WriteSQL
+//	Redis       ClaimRedis          WriteRedis
+//
+// Claim in Kind.Activate, and write in the handler that you pass to Member.Do. A claim is safe
+// although the cluster has not confirmed the activation yet: every later owner has a larger epoch.
+//
+// # SQL
+//
+// For a database that supports ON CONFLICT (PostgreSQL, SQLite), create the table with [TableSQL].
+// Then call [ClaimSQL] and [WriteSQL], or [SQL] at the start of your own transaction:
+//
+//	err := fence.ClaimSQL(ctx, db, "report", lock.Token, func(tx *sql.Tx) error {
+//		return tx.QueryRowContext(ctx, "SELECT body FROM report").Scan(&body)
+//	})
+//	…
+//	err = fence.WriteSQL(ctx, db, "report", lock.Token, func(tx *sql.Tx) error {
+//		_, err := tx.ExecContext(ctx, "UPDATE report SET body = $1", body)
+//		return err
+//	})
+//
+// A table with its own token column needs no second table. The first of these statements claims
+// and loads, and the second writes. The token is stale if a statement affects no row.
+//
+//	INSERT INTO t (id, epoch) VALUES ($1, $2) ON CONFLICT (id)
+//		DO UPDATE SET epoch = excluded.epoch WHERE t.epoch <= excluded.epoch RETURNING body
+//	UPDATE t SET body = $3 WHERE id = $1 AND epoch = $2
+//
+// # Redis
+//
+// [ClaimRedis] and [WriteRedis] read and write a string. [Redis] checks the token and then runs
+// your script. If Redis evicts the token's key or loses it in a failover, it accepts any token
+// until it has seen a new one.
+//
+// # Go
+//
+// [Store] holds fenced values in memory. [Guard] protects any one resource inside the process, and
+// [Guards] protects many:
+//
+//	var g fence.Guard
+//	err := g.Do(lock.Token, func() error { return file.Append(line) }) // *fence.StaleError if stale
+//
+// # Limits
+//
 // The package is for activations and exclusive locks, which have one holder at a time. It does not
 // work for shared locks, whose concurrent holders have different tokens: all but the newest would
 // be rejected. A resource for shared locks must know each writer's mode and store two tokens, the
 // largest overall and the largest of an exclusive holder. It rejects exclusive holders below the
 // first and shared holders below the second. A stale shared holder is thus rejected only after an
 // exclusive holder has written. Semaphore tokens cannot identify a stale holder.
-//
-// [Guard] protects one resource inside the process, and [Guards] protects many:
-//
-//	var g fence.Guard
-//	err := g.Do(lock.Token, func() error { return file.Append(line) }) // *fence.StaleError if stale
-//
-// For an SQL database that supports ON CONFLICT (PostgreSQL, SQLite), create the table with
-// [TableSQL] and call [SQL] inside the transaction:
-//
-//	tx, err := db.BeginTx(ctx, nil)
-//	if err := fence.SQL(ctx, tx, "report", lock.Token); err != nil {
-//		return errors.Join(err, tx.Rollback())
-//	}
-//	_, err = tx.ExecContext(ctx, "UPDATE report SET body = $1", body)
-//	err = tx.Commit()
-//
-// A table with its own token column needs no second table. Check that this statement changes a row:
-//
-//	UPDATE t SET body = $1, epoch = $2 WHERE id = $3 AND epoch <= $2
-//
-// [Redis] checks the token and then runs your script. If Redis evicts the token's key or loses it
-// in a failover, it accepts any token until it has seen a new one.
 //
 // The package imports no database driver. The SQL and Lua sources ([FenceSQL], [TableSQL],
 // [FenceLua]) can be used from any language.

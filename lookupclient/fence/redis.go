@@ -3,6 +3,7 @@ package fence
 import (
 	"context"
 	_ "embed"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -48,6 +49,54 @@ func Redis(ctx context.Context, eval Eval, resource string, token placement.Epoc
 		return nil, &StaleError{Resource: resource, Token: token, Newest: newest}
 	}
 	return nil, fmt.Errorf("fence %.80q: %w", resource, err)
+}
+
+// claimLua replies with an array of the value, or an empty one, because clients treat a nil reply
+// as an error.
+const claimLua = `local value = redis.call('GET', KEYS[2])
+if value then return {value} end
+return {}`
+
+// ClaimRedis records the token and reads the string at key in one step. No write with a smaller
+// token succeeds afterwards. found reports whether key exists. resource and the errors are those
+// of [Redis]. To claim and load another data type, pass Redis a script that reads it.
+func ClaimRedis(ctx context.Context, eval Eval, resource string, token placement.Epoch, key string) (value string, found bool, err error) {
+	reply, err := onKey(ctx, eval, resource, token, claimLua, key)
+	if err != nil {
+		return "", false, err
+	}
+	values, ok := reply.([]any)
+	if ok && len(values) == 0 {
+		return "", false, nil
+	}
+	if ok && len(values) == 1 {
+		switch v := values[0].(type) {
+		case string:
+			return v, true, nil
+		case []byte:
+			return string(v), true, nil
+		}
+	}
+	return "", false, fmt.Errorf("fence %.80q: unexpected reply of type %T: must be a []any with at most one string", resource, reply)
+}
+
+// WriteRedis sets the string at key, unless the token is stale. resource and the errors are those
+// of [Redis]. After an error from eval, the write may have been applied.
+func WriteRedis(ctx context.Context, eval Eval, resource string, token placement.Epoch, key, value string) error {
+	_, err := onKey(ctx, eval, resource, token, "redis.call('SET', KEYS[2], ARGV[2])", key, value)
+	return err
+}
+
+// ErrSameKey means that the token and the value were given the same Redis key. Nothing was
+// executed.
+var ErrSameKey = errors.New("the token and the value need different keys")
+
+// onKey runs a fenced script on one key.
+func onKey(ctx context.Context, eval Eval, resource string, token placement.Epoch, text, key string, args ...any) (any, error) {
+	if key == resource {
+		return nil, fmt.Errorf("fence %.80q: %w", resource, ErrSameKey)
+	}
+	return Redis(ctx, eval, resource, token, Script{Text: text, Keys: []string{key}, Args: args})
 }
 
 // parseStale returns the newest token from a STALE error of FenceLua. It returns zero for other

@@ -62,3 +62,48 @@ func SQL(ctx context.Context, tx Execer, resource string, token placement.Epoch)
 	}
 	return nil
 }
+
+// Beginner is the subset of *sql.DB and *sql.Conn that [ClaimSQL] and [WriteSQL] use.
+type Beginner interface {
+	BeginTx(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, error)
+}
+
+// ClaimSQL records the token and calls load in one transaction. If it returns nil, load has seen
+// every write with a smaller token that will ever succeed. Call it when an activation starts or a
+// lock is acquired, and read only through tx.
+//
+// It returns the errors of [SQL] without calling load. If load returns an error, ClaimSQL rolls
+// back and returns it, so load must handle [sql.ErrNoRows] for a new resource. After any error,
+// discard what was loaded.
+func ClaimSQL(ctx context.Context, db Beginner, resource string, token placement.Epoch, load func(tx *sql.Tx) error) error {
+	return transact(ctx, db, resource, token, load)
+}
+
+// WriteSQL checks the token and calls write in one transaction. It returns the errors of [SQL]
+// without calling write. If write returns an error, WriteSQL rolls back and returns it.
+//
+// If the commit fails, the write may have been applied. State in memory may then differ from the
+// database, so load it again before the next write.
+func WriteSQL(ctx context.Context, db Beginner, resource string, token placement.Epoch, write func(tx *sql.Tx) error) error {
+	return transact(ctx, db, resource, token, write)
+}
+
+// transact runs f in a transaction that starts with the check. The check must come first: it waits
+// for a writer that is in progress, so that f sees that writer's changes.
+func transact(ctx context.Context, db Beginner, resource string, token placement.Epoch, f func(tx *sql.Tx) error) error {
+	tx, err := db.BeginTx(ctx, nil)
+	if err != nil {
+		return fmt.Errorf("fence %.80q: %w", resource, err)
+	}
+	defer tx.Rollback() // does nothing after Commit
+	if err := SQL(ctx, tx, resource, token); err != nil {
+		return err
+	}
+	if err := f(tx); err != nil {
+		return err
+	}
+	if err := tx.Commit(); err != nil {
+		return fmt.Errorf("fence %.80q: commit: %w", resource, err)
+	}
+	return nil
+}
