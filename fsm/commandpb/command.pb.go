@@ -227,6 +227,7 @@ type Command struct {
 	//	*Command_EndLockDelay
 	//	*Command_Block
 	//	*Command_Unblock
+	//	*Command_SetHealth
 	//	*Command_SetFeatureLevel
 	//	*Command_Move
 	//	*Command_LowerLeases
@@ -489,6 +490,15 @@ func (x *Command) GetUnblock() *Unblock {
 	return nil
 }
 
+func (x *Command) GetSetHealth() *SetHealth {
+	if x != nil {
+		if x, ok := x.Body.(*Command_SetHealth); ok {
+			return x.SetHealth
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSetFeatureLevel() *SetFeatureLevel {
 	if x != nil {
 		if x, ok := x.Body.(*Command_SetFeatureLevel); ok {
@@ -604,6 +614,10 @@ type Command_Unblock struct {
 	Unblock *Unblock `protobuf:"bytes,34,opt,name=unblock,proto3,oneof"`
 }
 
+type Command_SetHealth struct {
+	SetHealth *SetHealth `protobuf:"bytes,70,opt,name=set_health,json=setHealth,proto3,oneof"`
+}
+
 type Command_SetFeatureLevel struct {
 	SetFeatureLevel *SetFeatureLevel `protobuf:"bytes,35,opt,name=set_feature_level,json=setFeatureLevel,proto3,oneof"`
 }
@@ -657,6 +671,8 @@ func (*Command_EndLockDelay) isCommand_Body() {}
 func (*Command_Block) isCommand_Body() {}
 
 func (*Command_Unblock) isCommand_Body() {}
+
+func (*Command_SetHealth) isCommand_Body() {}
 
 func (*Command_SetFeatureLevel) isCommand_Body() {}
 
@@ -953,6 +969,68 @@ func (x *Drain) GetRate() uint32 {
 	return 0
 }
 
+// SetHealth changes an incarnation's health for one kind. Feature level 3.
+type SetHealth struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Incarnation uint64                 `protobuf:"fixed64,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Kind        string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// 0 healthy, 1 unhealthy, 2 unhealthy but eligible for one placement.
+	Health        uint32 `protobuf:"varint,3,opt,name=health,proto3" json:"health,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetHealth) Reset() {
+	*x = SetHealth{}
+	mi := &file_fsm_commandpb_command_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetHealth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetHealth) ProtoMessage() {}
+
+func (x *SetHealth) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_commandpb_command_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetHealth.ProtoReflect.Descriptor instead.
+func (*SetHealth) Descriptor() ([]byte, []int) {
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *SetHealth) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *SetHealth) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *SetHealth) GetHealth() uint32 {
+	if x != nil {
+		return x.Health
+	}
+	return 0
+}
+
 // Place assigns an owner to an identity, or returns its current owner.
 type Place struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -970,7 +1048,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[8]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -982,7 +1060,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[8]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -995,7 +1073,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{8}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Place) GetKind() string {
@@ -1053,7 +1131,7 @@ type Confirm struct {
 
 func (x *Confirm) Reset() {
 	*x = Confirm{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[9]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1065,7 +1143,7 @@ func (x *Confirm) String() string {
 func (*Confirm) ProtoMessage() {}
 
 func (x *Confirm) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[9]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1078,7 +1156,7 @@ func (x *Confirm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Confirm.ProtoReflect.Descriptor instead.
 func (*Confirm) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{9}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Confirm) GetKind() string {
@@ -1124,7 +1202,7 @@ type Fail struct {
 
 func (x *Fail) Reset() {
 	*x = Fail{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[10]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1136,7 +1214,7 @@ func (x *Fail) String() string {
 func (*Fail) ProtoMessage() {}
 
 func (x *Fail) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[10]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1149,7 +1227,7 @@ func (x *Fail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fail.ProtoReflect.Descriptor instead.
 func (*Fail) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{10}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Fail) GetKind() string {
@@ -1203,7 +1281,7 @@ type Release struct {
 
 func (x *Release) Reset() {
 	*x = Release{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[11]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1215,7 +1293,7 @@ func (x *Release) String() string {
 func (*Release) ProtoMessage() {}
 
 func (x *Release) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[11]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1228,7 +1306,7 @@ func (x *Release) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Release.ProtoReflect.Descriptor instead.
 func (*Release) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{11}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Release) GetKind() string {
@@ -1287,7 +1365,7 @@ type Evict struct {
 
 func (x *Evict) Reset() {
 	*x = Evict{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[12]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1299,7 +1377,7 @@ func (x *Evict) String() string {
 func (*Evict) ProtoMessage() {}
 
 func (x *Evict) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[12]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1312,7 +1390,7 @@ func (x *Evict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Evict.ProtoReflect.Descriptor instead.
 func (*Evict) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{12}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Evict) GetKind() string {
@@ -1359,7 +1437,7 @@ type RegisterServer struct {
 
 func (x *RegisterServer) Reset() {
 	*x = RegisterServer{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[13]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1371,7 +1449,7 @@ func (x *RegisterServer) String() string {
 func (*RegisterServer) ProtoMessage() {}
 
 func (x *RegisterServer) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[13]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1384,7 +1462,7 @@ func (x *RegisterServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterServer.ProtoReflect.Descriptor instead.
 func (*RegisterServer) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{13}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RegisterServer) GetName() string {
@@ -1446,7 +1524,7 @@ type RemoveServer struct {
 
 func (x *RemoveServer) Reset() {
 	*x = RemoveServer{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[14]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1458,7 +1536,7 @@ func (x *RemoveServer) String() string {
 func (*RemoveServer) ProtoMessage() {}
 
 func (x *RemoveServer) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[14]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1471,7 +1549,7 @@ func (x *RemoveServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServer.ProtoReflect.Descriptor instead.
 func (*RemoveServer) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{14}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RemoveServer) GetName() string {
@@ -1504,7 +1582,7 @@ type SetKind struct {
 
 func (x *SetKind) Reset() {
 	*x = SetKind{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[15]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1516,7 +1594,7 @@ func (x *SetKind) String() string {
 func (*SetKind) ProtoMessage() {}
 
 func (x *SetKind) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[15]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1529,7 +1607,7 @@ func (x *SetKind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKind.ProtoReflect.Descriptor instead.
 func (*SetKind) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{15}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetKind) GetKind() string {
@@ -1622,7 +1700,7 @@ type Block struct {
 
 func (x *Block) Reset() {
 	*x = Block{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[16]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1634,7 +1712,7 @@ func (x *Block) String() string {
 func (*Block) ProtoMessage() {}
 
 func (x *Block) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[16]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1647,7 +1725,7 @@ func (x *Block) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Block.ProtoReflect.Descriptor instead.
 func (*Block) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{16}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Block) GetMember() string {
@@ -1711,7 +1789,7 @@ type Unblock struct {
 
 func (x *Unblock) Reset() {
 	*x = Unblock{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[17]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1723,7 +1801,7 @@ func (x *Unblock) String() string {
 func (*Unblock) ProtoMessage() {}
 
 func (x *Unblock) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[17]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1736,7 +1814,7 @@ func (x *Unblock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unblock.ProtoReflect.Descriptor instead.
 func (*Unblock) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{17}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Unblock) GetMember() string {
@@ -1770,7 +1848,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[18]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1782,7 +1860,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[18]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1795,7 +1873,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{18}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -1819,7 +1897,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[19]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1831,7 +1909,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[19]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1844,7 +1922,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{19}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Move) GetKind() string {
@@ -1887,7 +1965,7 @@ type LowerLeases struct {
 
 func (x *LowerLeases) Reset() {
 	*x = LowerLeases{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[20]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1899,7 +1977,7 @@ func (x *LowerLeases) String() string {
 func (*LowerLeases) ProtoMessage() {}
 
 func (x *LowerLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[20]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1912,7 +1990,7 @@ func (x *LowerLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LowerLeases.ProtoReflect.Descriptor instead.
 func (*LowerLeases) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{20}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LowerLeases) GetReadLeaseNs() uint64 {
@@ -1941,7 +2019,7 @@ type OpenSession struct {
 
 func (x *OpenSession) Reset() {
 	*x = OpenSession{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[21]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1953,7 +2031,7 @@ func (x *OpenSession) String() string {
 func (*OpenSession) ProtoMessage() {}
 
 func (x *OpenSession) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[21]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1966,7 +2044,7 @@ func (x *OpenSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSession.ProtoReflect.Descriptor instead.
 func (*OpenSession) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{21}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *OpenSession) GetTtlNs() uint64 {
@@ -2000,7 +2078,7 @@ type CloseSession struct {
 
 func (x *CloseSession) Reset() {
 	*x = CloseSession{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[22]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2012,7 +2090,7 @@ func (x *CloseSession) String() string {
 func (*CloseSession) ProtoMessage() {}
 
 func (x *CloseSession) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[22]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2025,7 +2103,7 @@ func (x *CloseSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSession.ProtoReflect.Descriptor instead.
 func (*CloseSession) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{22}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CloseSession) GetSession() uint64 {
@@ -2045,7 +2123,7 @@ type ExpireSession struct {
 
 func (x *ExpireSession) Reset() {
 	*x = ExpireSession{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[23]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2057,7 +2135,7 @@ func (x *ExpireSession) String() string {
 func (*ExpireSession) ProtoMessage() {}
 
 func (x *ExpireSession) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[23]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2070,7 +2148,7 @@ func (x *ExpireSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireSession.ProtoReflect.Descriptor instead.
 func (*ExpireSession) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{23}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ExpireSession) GetSession() uint64 {
@@ -2102,7 +2180,7 @@ type AcquireLock struct {
 
 func (x *AcquireLock) Reset() {
 	*x = AcquireLock{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[24]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2114,7 +2192,7 @@ func (x *AcquireLock) String() string {
 func (*AcquireLock) ProtoMessage() {}
 
 func (x *AcquireLock) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[24]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2127,7 +2205,7 @@ func (x *AcquireLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLock.ProtoReflect.Descriptor instead.
 func (*AcquireLock) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{24}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AcquireLock) GetName() string {
@@ -2195,7 +2273,7 @@ type ReleaseLock struct {
 
 func (x *ReleaseLock) Reset() {
 	*x = ReleaseLock{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[25]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2207,7 +2285,7 @@ func (x *ReleaseLock) String() string {
 func (*ReleaseLock) ProtoMessage() {}
 
 func (x *ReleaseLock) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[25]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2220,7 +2298,7 @@ func (x *ReleaseLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLock.ProtoReflect.Descriptor instead.
 func (*ReleaseLock) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{25}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReleaseLock) GetName() string {
@@ -2269,7 +2347,7 @@ type BreakLock struct {
 
 func (x *BreakLock) Reset() {
 	*x = BreakLock{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[26]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2281,7 +2359,7 @@ func (x *BreakLock) String() string {
 func (*BreakLock) ProtoMessage() {}
 
 func (x *BreakLock) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[26]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2294,7 +2372,7 @@ func (x *BreakLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLock.ProtoReflect.Descriptor instead.
 func (*BreakLock) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{26}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BreakLock) GetName() string {
@@ -2322,7 +2400,7 @@ type EndLockDelay struct {
 
 func (x *EndLockDelay) Reset() {
 	*x = EndLockDelay{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[27]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2334,7 +2412,7 @@ func (x *EndLockDelay) String() string {
 func (*EndLockDelay) ProtoMessage() {}
 
 func (x *EndLockDelay) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[27]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2347,7 +2425,7 @@ func (x *EndLockDelay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndLockDelay.ProtoReflect.Descriptor instead.
 func (*EndLockDelay) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{27}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *EndLockDelay) GetName() string {
@@ -2381,7 +2459,7 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\rmember_ttl_ns\x18\x03 \x01(\x04R\vmemberTtlNs\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x04 \x01(\tR\tclusterId\x12\x12\n" +
-	"\x04seed\x18\x05 \x01(\x06R\x04seed\"\xa6\f\n" +
+	"\x04seed\x18\x05 \x01(\x06R\x04seed\"\xe4\f\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12\x1f\n" +
@@ -2412,7 +2490,9 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"break_lock\x18. \x01(\v2\x1b.berth.command.v1.BreakLockH\x00R\tbreakLock\x12F\n" +
 	"\x0eend_lock_delay\x18/ \x01(\v2\x1e.berth.command.v1.EndLockDelayH\x00R\fendLockDelay\x12/\n" +
 	"\x05block\x18! \x01(\v2\x17.berth.command.v1.BlockH\x00R\x05block\x125\n" +
-	"\aunblock\x18\" \x01(\v2\x19.berth.command.v1.UnblockH\x00R\aunblock\x12O\n" +
+	"\aunblock\x18\" \x01(\v2\x19.berth.command.v1.UnblockH\x00R\aunblock\x12<\n" +
+	"\n" +
+	"set_health\x18F \x01(\v2\x1b.berth.command.v1.SetHealthH\x00R\tsetHealth\x12O\n" +
 	"\x11set_feature_level\x18# \x01(\v2!.berth.command.v1.SetFeatureLevelH\x00R\x0fsetFeatureLevel\x12,\n" +
 	"\x04move\x18$ \x01(\v2\x16.berth.command.v1.MoveH\x00R\x04move\x12B\n" +
 	"\flower_leases\x18% \x01(\v2\x1d.berth.command.v1.LowerLeasesH\x00R\vlowerLeasesB\x06\n" +
@@ -2434,7 +2514,11 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\x05Drain\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x06R\vincarnation\x12\x10\n" +
 	"\x03off\x18\x02 \x01(\bR\x03off\x12\x12\n" +
-	"\x04rate\x18\x03 \x01(\rR\x04rate\"\xa4\x01\n" +
+	"\x04rate\x18\x03 \x01(\rR\x04rate\"Y\n" +
+	"\tSetHealth\x12 \n" +
+	"\vincarnation\x18\x01 \x01(\x06R\vincarnation\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06health\x18\x03 \x01(\rR\x06health\"\xa4\x01\n" +
 	"\x05Place\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1f\n" +
@@ -2556,7 +2640,7 @@ func file_fsm_commandpb_command_proto_rawDescGZIP() []byte {
 	return file_fsm_commandpb_command_proto_rawDescData
 }
 
-var file_fsm_commandpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_fsm_commandpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_fsm_commandpb_command_proto_goTypes = []any{
 	(*Entry)(nil),           // 0: berth.command.v1.Entry
 	(*Start)(nil),           // 1: berth.command.v1.Start
@@ -2566,26 +2650,27 @@ var file_fsm_commandpb_command_proto_goTypes = []any{
 	(*Leave)(nil),           // 5: berth.command.v1.Leave
 	(*Expire)(nil),          // 6: berth.command.v1.Expire
 	(*Drain)(nil),           // 7: berth.command.v1.Drain
-	(*Place)(nil),           // 8: berth.command.v1.Place
-	(*Confirm)(nil),         // 9: berth.command.v1.Confirm
-	(*Fail)(nil),            // 10: berth.command.v1.Fail
-	(*Release)(nil),         // 11: berth.command.v1.Release
-	(*Evict)(nil),           // 12: berth.command.v1.Evict
-	(*RegisterServer)(nil),  // 13: berth.command.v1.RegisterServer
-	(*RemoveServer)(nil),    // 14: berth.command.v1.RemoveServer
-	(*SetKind)(nil),         // 15: berth.command.v1.SetKind
-	(*Block)(nil),           // 16: berth.command.v1.Block
-	(*Unblock)(nil),         // 17: berth.command.v1.Unblock
-	(*SetFeatureLevel)(nil), // 18: berth.command.v1.SetFeatureLevel
-	(*Move)(nil),            // 19: berth.command.v1.Move
-	(*LowerLeases)(nil),     // 20: berth.command.v1.LowerLeases
-	(*OpenSession)(nil),     // 21: berth.command.v1.OpenSession
-	(*CloseSession)(nil),    // 22: berth.command.v1.CloseSession
-	(*ExpireSession)(nil),   // 23: berth.command.v1.ExpireSession
-	(*AcquireLock)(nil),     // 24: berth.command.v1.AcquireLock
-	(*ReleaseLock)(nil),     // 25: berth.command.v1.ReleaseLock
-	(*BreakLock)(nil),       // 26: berth.command.v1.BreakLock
-	(*EndLockDelay)(nil),    // 27: berth.command.v1.EndLockDelay
+	(*SetHealth)(nil),       // 8: berth.command.v1.SetHealth
+	(*Place)(nil),           // 9: berth.command.v1.Place
+	(*Confirm)(nil),         // 10: berth.command.v1.Confirm
+	(*Fail)(nil),            // 11: berth.command.v1.Fail
+	(*Release)(nil),         // 12: berth.command.v1.Release
+	(*Evict)(nil),           // 13: berth.command.v1.Evict
+	(*RegisterServer)(nil),  // 14: berth.command.v1.RegisterServer
+	(*RemoveServer)(nil),    // 15: berth.command.v1.RemoveServer
+	(*SetKind)(nil),         // 16: berth.command.v1.SetKind
+	(*Block)(nil),           // 17: berth.command.v1.Block
+	(*Unblock)(nil),         // 18: berth.command.v1.Unblock
+	(*SetFeatureLevel)(nil), // 19: berth.command.v1.SetFeatureLevel
+	(*Move)(nil),            // 20: berth.command.v1.Move
+	(*LowerLeases)(nil),     // 21: berth.command.v1.LowerLeases
+	(*OpenSession)(nil),     // 22: berth.command.v1.OpenSession
+	(*CloseSession)(nil),    // 23: berth.command.v1.CloseSession
+	(*ExpireSession)(nil),   // 24: berth.command.v1.ExpireSession
+	(*AcquireLock)(nil),     // 25: berth.command.v1.AcquireLock
+	(*ReleaseLock)(nil),     // 26: berth.command.v1.ReleaseLock
+	(*BreakLock)(nil),       // 27: berth.command.v1.BreakLock
+	(*EndLockDelay)(nil),    // 28: berth.command.v1.EndLockDelay
 }
 var file_fsm_commandpb_command_proto_depIdxs = []int32{
 	2,  // 0: berth.command.v1.Entry.commands:type_name -> berth.command.v1.Command
@@ -2594,33 +2679,34 @@ var file_fsm_commandpb_command_proto_depIdxs = []int32{
 	5,  // 3: berth.command.v1.Command.leave:type_name -> berth.command.v1.Leave
 	6,  // 4: berth.command.v1.Command.expire:type_name -> berth.command.v1.Expire
 	7,  // 5: berth.command.v1.Command.drain:type_name -> berth.command.v1.Drain
-	8,  // 6: berth.command.v1.Command.place:type_name -> berth.command.v1.Place
-	9,  // 7: berth.command.v1.Command.confirm:type_name -> berth.command.v1.Confirm
-	10, // 8: berth.command.v1.Command.fail:type_name -> berth.command.v1.Fail
-	11, // 9: berth.command.v1.Command.release:type_name -> berth.command.v1.Release
-	12, // 10: berth.command.v1.Command.evict:type_name -> berth.command.v1.Evict
-	13, // 11: berth.command.v1.Command.register_server:type_name -> berth.command.v1.RegisterServer
-	14, // 12: berth.command.v1.Command.remove_server:type_name -> berth.command.v1.RemoveServer
-	15, // 13: berth.command.v1.Command.set_kind:type_name -> berth.command.v1.SetKind
-	21, // 14: berth.command.v1.Command.open_session:type_name -> berth.command.v1.OpenSession
-	22, // 15: berth.command.v1.Command.close_session:type_name -> berth.command.v1.CloseSession
-	23, // 16: berth.command.v1.Command.expire_session:type_name -> berth.command.v1.ExpireSession
-	24, // 17: berth.command.v1.Command.acquire_lock:type_name -> berth.command.v1.AcquireLock
-	25, // 18: berth.command.v1.Command.release_lock:type_name -> berth.command.v1.ReleaseLock
-	26, // 19: berth.command.v1.Command.break_lock:type_name -> berth.command.v1.BreakLock
-	27, // 20: berth.command.v1.Command.end_lock_delay:type_name -> berth.command.v1.EndLockDelay
-	16, // 21: berth.command.v1.Command.block:type_name -> berth.command.v1.Block
-	17, // 22: berth.command.v1.Command.unblock:type_name -> berth.command.v1.Unblock
-	18, // 23: berth.command.v1.Command.set_feature_level:type_name -> berth.command.v1.SetFeatureLevel
-	19, // 24: berth.command.v1.Command.move:type_name -> berth.command.v1.Move
-	20, // 25: berth.command.v1.Command.lower_leases:type_name -> berth.command.v1.LowerLeases
-	4,  // 26: berth.command.v1.Join.labels:type_name -> berth.command.v1.Label
-	4,  // 27: berth.command.v1.SetKind.require:type_name -> berth.command.v1.Label
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	9,  // 6: berth.command.v1.Command.place:type_name -> berth.command.v1.Place
+	10, // 7: berth.command.v1.Command.confirm:type_name -> berth.command.v1.Confirm
+	11, // 8: berth.command.v1.Command.fail:type_name -> berth.command.v1.Fail
+	12, // 9: berth.command.v1.Command.release:type_name -> berth.command.v1.Release
+	13, // 10: berth.command.v1.Command.evict:type_name -> berth.command.v1.Evict
+	14, // 11: berth.command.v1.Command.register_server:type_name -> berth.command.v1.RegisterServer
+	15, // 12: berth.command.v1.Command.remove_server:type_name -> berth.command.v1.RemoveServer
+	16, // 13: berth.command.v1.Command.set_kind:type_name -> berth.command.v1.SetKind
+	22, // 14: berth.command.v1.Command.open_session:type_name -> berth.command.v1.OpenSession
+	23, // 15: berth.command.v1.Command.close_session:type_name -> berth.command.v1.CloseSession
+	24, // 16: berth.command.v1.Command.expire_session:type_name -> berth.command.v1.ExpireSession
+	25, // 17: berth.command.v1.Command.acquire_lock:type_name -> berth.command.v1.AcquireLock
+	26, // 18: berth.command.v1.Command.release_lock:type_name -> berth.command.v1.ReleaseLock
+	27, // 19: berth.command.v1.Command.break_lock:type_name -> berth.command.v1.BreakLock
+	28, // 20: berth.command.v1.Command.end_lock_delay:type_name -> berth.command.v1.EndLockDelay
+	17, // 21: berth.command.v1.Command.block:type_name -> berth.command.v1.Block
+	18, // 22: berth.command.v1.Command.unblock:type_name -> berth.command.v1.Unblock
+	8,  // 23: berth.command.v1.Command.set_health:type_name -> berth.command.v1.SetHealth
+	19, // 24: berth.command.v1.Command.set_feature_level:type_name -> berth.command.v1.SetFeatureLevel
+	20, // 25: berth.command.v1.Command.move:type_name -> berth.command.v1.Move
+	21, // 26: berth.command.v1.Command.lower_leases:type_name -> berth.command.v1.LowerLeases
+	4,  // 27: berth.command.v1.Join.labels:type_name -> berth.command.v1.Label
+	4,  // 28: berth.command.v1.SetKind.require:type_name -> berth.command.v1.Label
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_fsm_commandpb_command_proto_init() }
@@ -2650,6 +2736,7 @@ func file_fsm_commandpb_command_proto_init() {
 		(*Command_EndLockDelay)(nil),
 		(*Command_Block)(nil),
 		(*Command_Unblock)(nil),
+		(*Command_SetHealth)(nil),
 		(*Command_SetFeatureLevel)(nil),
 		(*Command_Move)(nil),
 		(*Command_LowerLeases)(nil),
@@ -2660,7 +2747,7 @@ func file_fsm_commandpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_commandpb_command_proto_rawDesc), len(file_fsm_commandpb_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2043,7 +2043,10 @@ type PlaceRequest struct {
 	Near  *Near                  `protobuf:"bytes,4,opt,name=near,proto3" json:"near,omitempty"`
 	// If the identity is settled, respond as Lookup does: under a read lease, without involving the
 	// leader. The request ID is then neither checked nor recorded. Ignored if retry.again is set.
-	LookupFirst   bool `protobuf:"varint,5,opt,name=lookup_first,json=lookupFirst,proto3" json:"lookup_first,omitempty"`
+	LookupFirst bool `protobuf:"varint,5,opt,name=lookup_first,json=lookupFirst,proto3" json:"lookup_first,omitempty"`
+	// The epoch of a placement that the caller created and could not reach. If its owner has died and
+	// the identity is suspected of that, the call fails with UNSETTLED instead of placing it again.
+	CreatedEpoch  uint64 `protobuf:"varint,70,opt,name=created_epoch,json=createdEpoch,proto3" json:"created_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2111,6 +2114,13 @@ func (x *PlaceRequest) GetLookupFirst() bool {
 		return x.LookupFirst
 	}
 	return false
+}
+
+func (x *PlaceRequest) GetCreatedEpoch() uint64 {
+	if x != nil {
+		return x.CreatedEpoch
+	}
+	return 0
 }
 
 type PlaceResponse struct {
@@ -2880,9 +2890,12 @@ type Member struct {
 	// The authenticated caller that joined. No other caller may resume the incarnation, or join under
 	// its name while it is alive. Empty if it joined without TLS or before feature level 2. It is
 	// ignored in a Join.
-	Caller        string `protobuf:"bytes,21,opt,name=caller,proto3" json:"caller,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Caller string `protobuf:"bytes,21,opt,name=caller,proto3" json:"caller,omitempty"`
+	// The kinds that the member has repeatedly failed to activate. Until a probe succeeds, it gets an
+	// identity of such a kind only if no other member can take it. It is ignored in a Join.
+	UnhealthyKinds []string `protobuf:"bytes,70,rep,name=unhealthy_kinds,json=unhealthyKinds,proto3" json:"unhealthy_kinds,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Member) Reset() {
@@ -3004,6 +3017,13 @@ func (x *Member) GetCaller() string {
 		return x.Caller
 	}
 	return ""
+}
+
+func (x *Member) GetUnhealthyKinds() []string {
+	if x != nil {
+		return x.UnhealthyKinds
+	}
+	return nil
 }
 
 type ListMembersRequest struct {
@@ -11711,13 +11731,14 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04Near\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x14\n" +
 	"\x05label\x18\x02 \x01(\tR\x05label\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\tR\x05value\"\xa2\x01\n" +
+	"\x05value\x18\x03 \x01(\tR\x05value\"\xc7\x01\n" +
 	"\fPlaceRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12%\n" +
 	"\x05retry\x18\x03 \x01(\v2\x0f.berth.v1.RetryR\x05retry\x12\"\n" +
 	"\x04near\x18\x04 \x01(\v2\x0e.berth.v1.NearR\x04near\x12!\n" +
-	"\flookup_first\x18\x05 \x01(\bR\vlookupFirst\"\x80\x01\n" +
+	"\flookup_first\x18\x05 \x01(\bR\vlookupFirst\x12#\n" +
+	"\rcreated_epoch\x18F \x01(\x04R\fcreatedEpoch\"\x80\x01\n" +
 	"\rPlaceResponse\x121\n" +
 	"\tplacement\x18\x01 \x01(\v2\x13.berth.v1.PlacementR\tplacement\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\bR\acreated\x12\"\n" +
@@ -11778,7 +11799,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\x12\x12\n" +
 	"\x04more\x18\x04 \x01(\x04R\x04more\x12\"\n" +
 	"\rmore_at_least\x18\x05 \x01(\bR\vmoreAtLeast\x12\"\n" +
-	"\x04hold\x18\x06 \x01(\v2\x0e.berth.v1.HoldR\x04hold\"\xd8\x04\n" +
+	"\x04hold\x18\x06 \x01(\v2\x0e.berth.v1.HoldR\x04hold\"\x81\x05\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x18\n" +
@@ -11795,7 +11816,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"lease_left\x18\v \x01(\v2\x19.google.protobuf.DurationR\tleaseLeft\x12\x1d\n" +
 	"\n" +
 	"drain_rate\x18\x14 \x01(\rR\tdrainRate\x12\x16\n" +
-	"\x06caller\x18\x15 \x01(\tR\x06caller\x1a9\n" +
+	"\x06caller\x18\x15 \x01(\tR\x06caller\x12'\n" +
+	"\x0funhealthy_kinds\x18F \x03(\tR\x0eunhealthyKinds\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"p\n" +

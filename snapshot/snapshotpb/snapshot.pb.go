@@ -303,7 +303,9 @@ type Member struct {
 	// The maximum number of placements released per second during a drain. Zero means no limit.
 	DrainRate uint32 `protobuf:"varint,11,opt,name=drain_rate,json=drainRate,proto3" json:"drain_rate,omitempty"`
 	// The authenticated caller that joined, if any. Feature level 2.
-	Caller        string `protobuf:"bytes,12,opt,name=caller,proto3" json:"caller,omitempty"`
+	Caller string `protobuf:"bytes,12,opt,name=caller,proto3" json:"caller,omitempty"`
+	// The kinds for which an incarnation that is alive is not healthy, sorted. Feature level 3.
+	Unhealthy     []*KindHealth `protobuf:"bytes,70,rep,name=unhealthy,proto3" json:"unhealthy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -422,6 +424,66 @@ func (x *Member) GetCaller() string {
 	return ""
 }
 
+func (x *Member) GetUnhealthy() []*KindHealth {
+	if x != nil {
+		return x.Unhealthy
+	}
+	return nil
+}
+
+type KindHealth struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// 1 unhealthy, 2 unhealthy but eligible for one placement.
+	Health        uint32 `protobuf:"varint,2,opt,name=health,proto3" json:"health,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KindHealth) Reset() {
+	*x = KindHealth{}
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KindHealth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KindHealth) ProtoMessage() {}
+
+func (x *KindHealth) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KindHealth.ProtoReflect.Descriptor instead.
+func (*KindHealth) Descriptor() ([]byte, []int) {
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *KindHealth) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *KindHealth) GetHealth() uint32 {
+	if x != nil {
+		return x.Health
+	}
+	return 0
+}
+
 type Label struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -432,7 +494,7 @@ type Label struct {
 
 func (x *Label) Reset() {
 	*x = Label{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[4]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -444,7 +506,7 @@ func (x *Label) String() string {
 func (*Label) ProtoMessage() {}
 
 func (x *Label) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[4]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -457,7 +519,7 @@ func (x *Label) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Label.ProtoReflect.Descriptor instead.
 func (*Label) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{4}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Label) GetName() string {
@@ -496,7 +558,7 @@ type Kind struct {
 
 func (x *Kind) Reset() {
 	*x = Kind{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[5]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -508,7 +570,7 @@ func (x *Kind) String() string {
 func (*Kind) ProtoMessage() {}
 
 func (x *Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[5]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -521,7 +583,7 @@ func (x *Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Kind.ProtoReflect.Descriptor instead.
 func (*Kind) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{5}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Kind) GetNumber() uint32 {
@@ -596,7 +658,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[6]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -608,7 +670,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[6]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -621,7 +683,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{6}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Server) GetName() string {
@@ -690,7 +752,7 @@ type Slots struct {
 
 func (x *Slots) Reset() {
 	*x = Slots{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[7]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -702,7 +764,7 @@ func (x *Slots) String() string {
 func (*Slots) ProtoMessage() {}
 
 func (x *Slots) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[7]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -715,7 +777,7 @@ func (x *Slots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slots.ProtoReflect.Descriptor instead.
 func (*Slots) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{7}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Slots) GetSlots() []*Slot {
@@ -734,7 +796,7 @@ type Kinds struct {
 
 func (x *Kinds) Reset() {
 	*x = Kinds{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -746,7 +808,7 @@ func (x *Kinds) String() string {
 func (*Kinds) ProtoMessage() {}
 
 func (x *Kinds) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -759,7 +821,7 @@ func (x *Kinds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Kinds.ProtoReflect.Descriptor instead.
 func (*Kinds) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{8}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Kinds) GetKinds() []*Kind {
@@ -778,7 +840,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -790,7 +852,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -803,7 +865,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{9}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Servers) GetServers() []*Server {
@@ -822,7 +884,7 @@ type Results struct {
 
 func (x *Results) Reset() {
 	*x = Results{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -834,7 +896,7 @@ func (x *Results) String() string {
 func (*Results) ProtoMessage() {}
 
 func (x *Results) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -847,7 +909,7 @@ func (x *Results) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Results.ProtoReflect.Descriptor instead.
 func (*Results) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{10}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Results) GetResults() []*Result {
@@ -866,7 +928,7 @@ type Blocks struct {
 
 func (x *Blocks) Reset() {
 	*x = Blocks{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -878,7 +940,7 @@ func (x *Blocks) String() string {
 func (*Blocks) ProtoMessage() {}
 
 func (x *Blocks) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -891,7 +953,7 @@ func (x *Blocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocks.ProtoReflect.Descriptor instead.
 func (*Blocks) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{11}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Blocks) GetBlocks() []*Block {
@@ -910,7 +972,7 @@ type Moves struct {
 
 func (x *Moves) Reset() {
 	*x = Moves{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -922,7 +984,7 @@ func (x *Moves) String() string {
 func (*Moves) ProtoMessage() {}
 
 func (x *Moves) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -935,7 +997,7 @@ func (x *Moves) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Moves.ProtoReflect.Descriptor instead.
 func (*Moves) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{12}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Moves) GetMoves() []*Move {
@@ -954,7 +1016,7 @@ type Crashes struct {
 
 func (x *Crashes) Reset() {
 	*x = Crashes{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -966,7 +1028,7 @@ func (x *Crashes) String() string {
 func (*Crashes) ProtoMessage() {}
 
 func (x *Crashes) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -979,7 +1041,7 @@ func (x *Crashes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Crashes.ProtoReflect.Descriptor instead.
 func (*Crashes) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{13}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Crashes) GetCrashes() []*Crash {
@@ -1004,7 +1066,7 @@ type Crash struct {
 
 func (x *Crash) Reset() {
 	*x = Crash{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1016,7 +1078,7 @@ func (x *Crash) String() string {
 func (*Crash) ProtoMessage() {}
 
 func (x *Crash) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1029,7 +1091,7 @@ func (x *Crash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Crash.ProtoReflect.Descriptor instead.
 func (*Crash) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{14}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Crash) GetKind() string {
@@ -1081,7 +1143,7 @@ type Block struct {
 
 func (x *Block) Reset() {
 	*x = Block{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1093,7 +1155,7 @@ func (x *Block) String() string {
 func (*Block) ProtoMessage() {}
 
 func (x *Block) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1106,7 +1168,7 @@ func (x *Block) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Block.ProtoReflect.Descriptor instead.
 func (*Block) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{15}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Block) GetMember() string {
@@ -1178,7 +1240,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1190,7 +1252,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1203,7 +1265,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{16}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Move) GetKind() string {
@@ -1256,7 +1318,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1268,7 +1330,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1281,7 +1343,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{17}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Result) GetRequestId() []byte {
@@ -1406,7 +1468,7 @@ type Sessions struct {
 
 func (x *Sessions) Reset() {
 	*x = Sessions{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1418,7 +1480,7 @@ func (x *Sessions) String() string {
 func (*Sessions) ProtoMessage() {}
 
 func (x *Sessions) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1431,7 +1493,7 @@ func (x *Sessions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sessions.ProtoReflect.Descriptor instead.
 func (*Sessions) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{18}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Sessions) GetSessions() []*Session {
@@ -1450,7 +1512,7 @@ type Locks struct {
 
 func (x *Locks) Reset() {
 	*x = Locks{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1524,7 @@ func (x *Locks) String() string {
 func (*Locks) ProtoMessage() {}
 
 func (x *Locks) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1537,7 @@ func (x *Locks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Locks.ProtoReflect.Descriptor instead.
 func (*Locks) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{19}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Locks) GetLocks() []*Lock {
@@ -1500,7 +1562,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1512,7 +1574,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1525,7 +1587,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{20}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Session) GetId() uint64 {
@@ -1579,7 +1641,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1591,7 +1653,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1604,7 +1666,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{21}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Lock) GetName() string {
@@ -1652,7 +1714,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1664,7 +1726,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1677,7 +1739,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{22}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Claim) GetToken() uint64 {
@@ -1734,7 +1796,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1746,7 +1808,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1759,7 +1821,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{23}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Timeline) GetIndexes() []uint64 {
@@ -1804,7 +1866,7 @@ const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\x12max_session_ttl_ns\x18\x14 \x01(\x04R\x0fmaxSessionTtlNs\"M\n" +
 	"\x04Slot\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x121\n" +
-	"\x06member\x18\x02 \x01(\v2\x19.berth.snapshot.v1.MemberR\x06member\"\xcd\x02\n" +
+	"\x06member\x18\x02 \x01(\v2\x19.berth.snapshot.v1.MemberR\x06member\"\x8a\x03\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x06R\vincarnation\x12\x18\n" +
@@ -1819,7 +1881,12 @@ const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
 	" \x01(\bR\adrained\x12\x1d\n" +
 	"\n" +
 	"drain_rate\x18\v \x01(\rR\tdrainRate\x12\x16\n" +
-	"\x06caller\x18\f \x01(\tR\x06caller\"1\n" +
+	"\x06caller\x18\f \x01(\tR\x06caller\x12;\n" +
+	"\tunhealthy\x18F \x03(\v2\x1d.berth.snapshot.v1.KindHealthR\tunhealthy\"8\n" +
+	"\n" +
+	"KindHealth\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06health\x18\x02 \x01(\rR\x06health\"1\n" +
 	"\x05Label\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"\xfe\x01\n" +
@@ -1932,53 +1999,55 @@ func file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_snapshotpb_snapshot_proto_rawDescData
 }
 
-var file_snapshot_snapshotpb_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_snapshot_snapshotpb_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_snapshot_snapshotpb_snapshot_proto_goTypes = []any{
-	(*Header)(nil),   // 0: berth.snapshot.v1.Header
-	(*Cluster)(nil),  // 1: berth.snapshot.v1.Cluster
-	(*Slot)(nil),     // 2: berth.snapshot.v1.Slot
-	(*Member)(nil),   // 3: berth.snapshot.v1.Member
-	(*Label)(nil),    // 4: berth.snapshot.v1.Label
-	(*Kind)(nil),     // 5: berth.snapshot.v1.Kind
-	(*Server)(nil),   // 6: berth.snapshot.v1.Server
-	(*Slots)(nil),    // 7: berth.snapshot.v1.Slots
-	(*Kinds)(nil),    // 8: berth.snapshot.v1.Kinds
-	(*Servers)(nil),  // 9: berth.snapshot.v1.Servers
-	(*Results)(nil),  // 10: berth.snapshot.v1.Results
-	(*Blocks)(nil),   // 11: berth.snapshot.v1.Blocks
-	(*Moves)(nil),    // 12: berth.snapshot.v1.Moves
-	(*Crashes)(nil),  // 13: berth.snapshot.v1.Crashes
-	(*Crash)(nil),    // 14: berth.snapshot.v1.Crash
-	(*Block)(nil),    // 15: berth.snapshot.v1.Block
-	(*Move)(nil),     // 16: berth.snapshot.v1.Move
-	(*Result)(nil),   // 17: berth.snapshot.v1.Result
-	(*Sessions)(nil), // 18: berth.snapshot.v1.Sessions
-	(*Locks)(nil),    // 19: berth.snapshot.v1.Locks
-	(*Session)(nil),  // 20: berth.snapshot.v1.Session
-	(*Lock)(nil),     // 21: berth.snapshot.v1.Lock
-	(*Claim)(nil),    // 22: berth.snapshot.v1.Claim
-	(*Timeline)(nil), // 23: berth.snapshot.v1.Timeline
+	(*Header)(nil),     // 0: berth.snapshot.v1.Header
+	(*Cluster)(nil),    // 1: berth.snapshot.v1.Cluster
+	(*Slot)(nil),       // 2: berth.snapshot.v1.Slot
+	(*Member)(nil),     // 3: berth.snapshot.v1.Member
+	(*KindHealth)(nil), // 4: berth.snapshot.v1.KindHealth
+	(*Label)(nil),      // 5: berth.snapshot.v1.Label
+	(*Kind)(nil),       // 6: berth.snapshot.v1.Kind
+	(*Server)(nil),     // 7: berth.snapshot.v1.Server
+	(*Slots)(nil),      // 8: berth.snapshot.v1.Slots
+	(*Kinds)(nil),      // 9: berth.snapshot.v1.Kinds
+	(*Servers)(nil),    // 10: berth.snapshot.v1.Servers
+	(*Results)(nil),    // 11: berth.snapshot.v1.Results
+	(*Blocks)(nil),     // 12: berth.snapshot.v1.Blocks
+	(*Moves)(nil),      // 13: berth.snapshot.v1.Moves
+	(*Crashes)(nil),    // 14: berth.snapshot.v1.Crashes
+	(*Crash)(nil),      // 15: berth.snapshot.v1.Crash
+	(*Block)(nil),      // 16: berth.snapshot.v1.Block
+	(*Move)(nil),       // 17: berth.snapshot.v1.Move
+	(*Result)(nil),     // 18: berth.snapshot.v1.Result
+	(*Sessions)(nil),   // 19: berth.snapshot.v1.Sessions
+	(*Locks)(nil),      // 20: berth.snapshot.v1.Locks
+	(*Session)(nil),    // 21: berth.snapshot.v1.Session
+	(*Lock)(nil),       // 22: berth.snapshot.v1.Lock
+	(*Claim)(nil),      // 23: berth.snapshot.v1.Claim
+	(*Timeline)(nil),   // 24: berth.snapshot.v1.Timeline
 }
 var file_snapshot_snapshotpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: berth.snapshot.v1.Header.cluster:type_name -> berth.snapshot.v1.Cluster
 	3,  // 1: berth.snapshot.v1.Slot.member:type_name -> berth.snapshot.v1.Member
-	4,  // 2: berth.snapshot.v1.Member.labels:type_name -> berth.snapshot.v1.Label
-	4,  // 3: berth.snapshot.v1.Kind.require:type_name -> berth.snapshot.v1.Label
-	2,  // 4: berth.snapshot.v1.Slots.slots:type_name -> berth.snapshot.v1.Slot
-	5,  // 5: berth.snapshot.v1.Kinds.kinds:type_name -> berth.snapshot.v1.Kind
-	6,  // 6: berth.snapshot.v1.Servers.servers:type_name -> berth.snapshot.v1.Server
-	17, // 7: berth.snapshot.v1.Results.results:type_name -> berth.snapshot.v1.Result
-	15, // 8: berth.snapshot.v1.Blocks.blocks:type_name -> berth.snapshot.v1.Block
-	16, // 9: berth.snapshot.v1.Moves.moves:type_name -> berth.snapshot.v1.Move
-	14, // 10: berth.snapshot.v1.Crashes.crashes:type_name -> berth.snapshot.v1.Crash
-	20, // 11: berth.snapshot.v1.Sessions.sessions:type_name -> berth.snapshot.v1.Session
-	21, // 12: berth.snapshot.v1.Locks.locks:type_name -> berth.snapshot.v1.Lock
-	22, // 13: berth.snapshot.v1.Lock.claims:type_name -> berth.snapshot.v1.Claim
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	5,  // 2: berth.snapshot.v1.Member.labels:type_name -> berth.snapshot.v1.Label
+	4,  // 3: berth.snapshot.v1.Member.unhealthy:type_name -> berth.snapshot.v1.KindHealth
+	5,  // 4: berth.snapshot.v1.Kind.require:type_name -> berth.snapshot.v1.Label
+	2,  // 5: berth.snapshot.v1.Slots.slots:type_name -> berth.snapshot.v1.Slot
+	6,  // 6: berth.snapshot.v1.Kinds.kinds:type_name -> berth.snapshot.v1.Kind
+	7,  // 7: berth.snapshot.v1.Servers.servers:type_name -> berth.snapshot.v1.Server
+	18, // 8: berth.snapshot.v1.Results.results:type_name -> berth.snapshot.v1.Result
+	16, // 9: berth.snapshot.v1.Blocks.blocks:type_name -> berth.snapshot.v1.Block
+	17, // 10: berth.snapshot.v1.Moves.moves:type_name -> berth.snapshot.v1.Move
+	15, // 11: berth.snapshot.v1.Crashes.crashes:type_name -> berth.snapshot.v1.Crash
+	21, // 12: berth.snapshot.v1.Sessions.sessions:type_name -> berth.snapshot.v1.Session
+	22, // 13: berth.snapshot.v1.Locks.locks:type_name -> berth.snapshot.v1.Lock
+	23, // 14: berth.snapshot.v1.Lock.claims:type_name -> berth.snapshot.v1.Claim
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_snapshotpb_snapshot_proto_init() }
@@ -1992,7 +2061,7 @@ func file_snapshot_snapshotpb_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_snapshotpb_snapshot_proto_rawDesc), len(file_snapshot_snapshotpb_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
