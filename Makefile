@@ -28,7 +28,7 @@ install = if ! { $(1); } >/dev/null 2>&1; then \
 	fi
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-system compat testdrivers databases emulator test32 race race-full seeds lint gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen soak faults mutants verify verify-full clean
+.PHONY: help build demo test test-system compat testdrivers databases emulator test32 race race-full seeds lint lintjs jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen soak faults mutants verify verify-full clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -114,7 +114,7 @@ TAGS    := system,determinism
 # Programs that tests build. The pattern ./... skips them.
 TESTDATA := ./jepsen-lite/clockskew/testdata/measure .ci/compat/testdata/client
 
-lint: $(CACHE)/staticcheck ## run gofmt, vet, staticcheck and go mod tidy on all modules, and build for macOS and Windows
+lint: $(CACHE)/staticcheck lintjs ## run gofmt, vet, staticcheck and go mod tidy on all modules, lint the JavaScript, and build for macOS and Windows
 	@bad=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$bad" || { echo "gofmt would change: $$bad"; exit 1; }
 	@bad=$$(git grep -lE '^//go:build.*\bsystem\b' -- '*.go' ':!*_system_test.go'); test -z "$$bad" || { echo "make test-system runs only files named *_system_test.go, not: $$bad"; exit 1; }
 	@set -e; for module in $(MODULES); do ( \
@@ -127,6 +127,18 @@ lint: $(CACHE)/staticcheck ## run gofmt, vet, staticcheck and go mod tidy on all
 	@! grep -nE '^(replace|exclude)\b' go.mod || { echo "go install refuses a go.mod with replace or exclude"; exit 1; }
 	GOOS=darwin $(GO) build ./...
 	GOOS=windows $(GO) build $$($(GO) list ./lookupclient/... | grep -v /lookuptest) # which runs servers
+
+JS := .ci/js
+
+lintjs: jstools # the part of lint that checks JavaScript: eslint, and tsc on its JSDoc types
+	$(JS)/node_modules/.bin/eslint --config $(JS)/eslint.config.js --max-warnings 0 $$(git ls-files '*.js' '*.mjs')
+	@set -ex; for project in $(JS)/tsconfig*.json; do $(JS)/node_modules/.bin/tsc --project $$project; done
+
+jstools: $(JS)/node_modules/.package-lock.json
+
+$(JS)/node_modules/.package-lock.json: $(JS)/package-lock.json
+	@command -v npm >/dev/null || { echo "the JavaScript linters and the console's tests need Node.js 20 or later, with npm"; exit 1; }
+	cd $(JS) && npm ci --ignore-scripts --no-audit --no-fund
 
 $(CACHE)/staticcheck: .ci/tools/go.mod .ci/tools/go.sum
 	$(GO) -C .ci/tools build -o ../cache/staticcheck honnef.co/go/tools/cmd/staticcheck

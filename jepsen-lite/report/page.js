@@ -1,9 +1,12 @@
 "use strict";
 // Zooms the timeline: dragging selects a time range, and a double click resets it.
 (() => {
-  const time = document.getElementById("time"), axis = document.getElementById("axis"), end = Number(time.dataset.end);
-  const plots = [...time.querySelectorAll("svg.t")], labels = [...time.querySelectorAll("[data-at]")];
+  const byID = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.getElementById(id));
+  const time = byID("time"), axis = byID("axis"), end = Number(time.dataset.end);
+  const plots = [...time.querySelectorAll("svg.t")];
+  const labels = /** @type {HTMLElement[]} */ ([...time.querySelectorAll("[data-at]")]);
   let from = 0, to = end;
+  /** @param {number} ms */
   const formatTime = (ms) => {
     const span = to - from;
     if (ms === 0) return "0";
@@ -22,13 +25,15 @@
     }
     [...axis.children].forEach((x, i) => (x.textContent = formatTime(from + (span * i) / 10)));
   };
+  /** @type {{begin: number, mark: HTMLElement, lane: Element} | null} */
   let selection = null;
+  /** @param {PointerEvent} e */
   const axisFraction = (e) => {
     const box = axis.getBoundingClientRect();
     return Math.min(1, Math.max(0, (e.clientX - box.left) / box.width));
   };
   time.addEventListener("pointerdown", (e) => {
-    const lane = e.target.closest(".lane, .axis");
+    const lane = /** @type {Element} */ (e.target).closest(".lane, .axis");
     if (!lane || e.button !== 0) return;
     selection = { begin: axisFraction(e), mark: document.createElement("div"), lane };
     selection.mark.className = "pick";
