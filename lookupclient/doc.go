@@ -57,23 +57,23 @@
 // identity until the activation's context is canceled. If the cluster is unreachable, the context
 // is canceled when the lease expires by the local clock, before another member can be chosen.
 //
-// Call [Activation.Check] right before each side effect: after a process pause, the context may not
-// have been canceled yet.
+// Serve each request through [Member.Do], so that a graceful stop waits for it. Send the epoch with
+// each write: the process can be paused between any check and the write.
 //
 //	m, err := c.Join(ctx, lookupclient.MemberConfig{
 //		Name: "host-1", Address: "host-1:9000",
 //		Kinds: map[string]lookupclient.Kind{"cart": {
-//			Activate: func(ctx context.Context, a *lookupclient.Activation) error {
-//				a.Value, err = load(ctx, a.Identity) // before any request is routed here
+//			Serial: true, // one request at a time
+//			Activate: func(ctx context.Context, a *lookupclient.Activation) (err error) {
+//				a.Value, err = claimAndLoad(ctx, a.Identity, a.Epoch) // raises the fence as it reads
 //				return err
-//			},
-//			Run: func(a *lookupclient.Activation) { // optional
-//				… // background work, fenced with a.Epoch, until a.Context() is done
 //			},
 //		}},
 //	})
-//	a, err := m.Activation(ctx, id, epoch) // for each request: the activation, or ErrGone
-//	err = m.Leave(ctx)                     // releases everything without waiting for the lease
+//	err = m.Do(ctx, id, epoch, func(ctx context.Context, a *lookupclient.Activation) error {
+//		return a.Value.(*Cart).Add(ctx, a.Epoch, item)
+//	}) // ErrGone if this member is not the owner
+//	err = m.Leave(ctx) // releases everything without waiting for the lease
 //
 // A member whose lease has expired rejoins automatically, as a new incarnation that owns nothing.
 // If [Member.Done] closes without a call to Leave or Close, the member has stopped permanently, for
@@ -126,7 +126,8 @@
 //     server that calls are waiting for.
 //   - A Member has an event loop that owns its state, one goroutine that enforces the lease expiry,
 //     two for its stream to the leader, and one for each running [Kind] callback. Close waits for
-//     all of them. So does Leave, until its context is done.
+//     all of them, except for a Deactivate that has run past [Kind.StopTimeout]. So does Leave,
+//     until its context is done.
 //   - A Session has one goroutine that renews the lease and one that enforces its expiry. Close
 //     waits for both.
 //

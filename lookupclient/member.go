@@ -14,33 +14,6 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Kind holds the callbacks with which a member hosts one kind of identity. Both may be nil.
-//
-// A callback that exits its goroutine, as t.FailNow does, counts as having returned. For Activate,
-// that is a failure.
-type Kind struct {
-	// Activate prepares an activation, for example by loading its state. It must have no external
-	// side effects, because another member may have been chosen in the meantime. If it returns an
-	// error, the identity goes to the next candidate, with the error text as the reason. ctx is
-	// canceled when the result is no longer needed. Up to [MaxConcurrentActivations] calls run
-	// concurrently, started in the order of placement.
-	//
-	// Run may never be called if another member was chosen or a stop is requested early. Release
-	// what Activate prepared when a.Context() is done, for example with [context.AfterFunc].
-	Activate func(ctx context.Context, a *Activation) error
-	// Run is called on its own goroutine once the cluster has confirmed that this member owns the
-	// identity. It must return when a.Context() is done. If it returns earlier, the activation ends
-	// and the identity is released; call [Activation.Fail] first to report a crash. If Run is nil,
-	// the activation lasts until its context is done.
-	Run func(a *Activation)
-}
-
-// MaxConcurrentActivations is how many calls of [Kind.Activate] a member runs concurrently.
-const MaxConcurrentActivations = placement.ActivatingMax
-
-// Activating is the original name of [MaxConcurrentActivations].
-const Activating = MaxConcurrentActivations
-
 // MemberConfig configures a [Member].
 type MemberConfig struct {
 	// Name identifies the member, and is required. Keep it stable across restarts, so that the
@@ -77,6 +50,21 @@ func (c *MemberConfig) description() placement.Member {
 	return m
 }
 
+// validate returns an error if the cluster would reject the member, or a limit is out of range.
+func (c *MemberConfig) validate() error {
+	m := c.description()
+	if err := m.Validate(); err != nil {
+		return err
+	}
+	for _, name := range m.Kinds {
+		kind := c.Kinds[name]
+		if err := kind.validate(); err != nil {
+			return fmt.Errorf("kind %s: %w", name, err)
+		}
+	}
+	return nil
+}
+
 // Member hosts activations for a cluster. It joins, renews its lease, and starts and stops
 // activations as the cluster orders. If its lease expires by the local clock, it ends all
 // activations before another member can be chosen, and rejoins as a new incarnation. It is safe for
@@ -89,6 +77,7 @@ type Member struct {
 	tasks         sync.WaitGroup
 	joined        chan struct{} // closed at the first Welcome
 	done          chan struct{} // closed when the loop has exited
+	eventsDone    chan struct{} // closed when the loop no longer handles events
 	leave         chan *leaveOp
 	events        chan func()
 	activateSlots fifoSemaphore           // limits concurrent calls of Kind.Activate
@@ -127,8 +116,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	if c.conn.closed.Load() {
 		return nil, errClientClosed
 	}
-	m := config.description()
-	if err := m.Validate(); err != nil {
+	if err := config.validate(); err != nil {
 		return nil, &Error{Reason: apiv1.ReasonInvalidArgument, Message: err.Error(), err: err}
 	}
 	if config.Now == nil {
@@ -136,7 +124,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	}
 	x := &Member{
 		client: c, config: config, joined: make(chan struct{}), done: make(chan struct{}), leave: make(chan *leaveOp),
-		events: make(chan func(), 1024), activateSlots: fifoSemaphore{free: MaxConcurrentActivations},
+		events: make(chan func(), 1024), eventsDone: make(chan struct{}), activateSlots: fifoSemaphore{free: MaxConcurrentActivations},
 	}
 	x.ctx, x.cancel = context.WithCancelCause(context.Background())
 	x.loop = newMemberLoop(x)
@@ -203,9 +191,9 @@ func (m *Member) Err() error {
 }
 
 // Leave shuts the member down gracefully, so that its identities can be placed elsewhere without
-// waiting for the lease. The member stops accepting placements, and cancels each activation's
-// context with [ErrLeaving], at the rate of [MemberConfig.LeaveRate]. It releases each activation
-// when its Run returns, and then leaves the cluster.
+// waiting for the lease. The member stops accepting placements, and stops each activation with
+// [ErrLeaving], at the rate of [MemberConfig.LeaveRate]. It releases each activation when its
+// handlers, Run and Deactivate have returned, and then leaves the cluster.
 //
 // If ctx is done first, Leave returns a [*LeaveError] that lists the remaining identities. They
 // become free when the lease expires. Their callbacks may still be running; [Member.Close] waits
@@ -246,8 +234,9 @@ func (m *Member) Leave(ctx context.Context) error {
 	return l.err
 }
 
-// Close stops the member immediately. It cancels all activation contexts, and waits for the [Kind]
-// callbacks to return. The cluster is not notified, and finds out when the lease expires.
+// Close stops the member immediately. It cancels the contexts of all activations and handlers, and
+// waits for the handlers and the [Kind] callbacks to return. [Kind.StopTimeout] limits the wait for
+// handlers and Deactivate. The cluster is not notified, and finds out when the lease expires.
 func (m *Member) Close() {
 	m.cancel(ErrClosed)
 	<-m.done
@@ -304,7 +293,7 @@ func (x *leaveOp) finish(err error) {
 func (m *Member) post(f func()) {
 	select {
 	case m.events <- f:
-	case <-m.ctx.Done():
+	case <-m.eventsDone:
 	}
 }
 

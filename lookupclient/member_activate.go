@@ -8,7 +8,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-// This file has the memberLoop methods that start and stop activations.
+// This file has the memberLoop methods that start activations and follow the cluster's orders.
 
 // activate starts an activation that the cluster ordered or a local caller requested. It ignores
 // duplicates: the leader resends all open orders on each new stream.
@@ -25,7 +25,8 @@ func (l *memberLoop) activate(h *apiv1.Held) {
 			// The cluster has abandoned the old epoch and chosen this member again. The old
 			// activation must stop first.
 			l.deferOrder(h)
-			old.owner.Store(false)
+			old.superseded = true
+			l.revoke(old, ErrNotOwner)
 			l.stopActivation(old, ErrNotOwner)
 		}
 		return
@@ -38,12 +39,12 @@ func (l *memberLoop) activate(h *apiv1.Held) {
 		l.reject(p, ErrLeaving)
 		return
 	}
-	kind, ok := l.m.config.Kinds[h.Kind]
+	kind, ok := l.kinds[h.Kind]
 	if !ok {
 		l.reject(p, fmt.Errorf("kind %s is not registered on this member", h.Kind))
 		return
 	}
-	a := &Activation{Identity: id, Epoch: epoch, leaseScope: leaseScope{incarnation: l.incarnation}, state: stateStarting}
+	a := &Activation{Identity: id, Epoch: epoch, leaseScope: leaseScope{incarnation: l.incarnation}, kind: kind, state: stateStarting}
 	a.span = l.m.client.conn.tracing.startActivation(id, epoch)
 	l.activationsMu.Lock()
 	l.activations[id] = a
@@ -138,16 +139,24 @@ func (l *memberLoop) sendOwnershipQuery(list []*Activation) {
 	}
 }
 
-// callbackRunning reports whether a Kind callback is running for a.
-func (l *memberLoop) callbackRunning(a *Activation) bool {
-	kind := l.m.config.Kinds[a.Identity.Kind]
-	switch a.state {
-	case stateStarting:
-		return kind.Activate != nil
-	case stateActive, stateStopping:
-		return kind.Run != nil
+// discard ends an activation that the cluster has not confirmed.
+func (l *memberLoop) discard(a *Activation, cause error) {
+	a.closeGate(cause)
+	if a.state == stateStarting { // Kind.Activate did not succeed
+		l.drop(a)
+		return
 	}
-	return false
+	l.forget(a)
+	l.orphan(a, cause)
+}
+
+// forget removes a from the activations of the current incarnation, if it is one of them.
+func (l *memberLoop) forget(a *Activation) {
+	if l.isCurrent(a) {
+		l.activationsMu.Lock()
+		delete(l.activations, a.Identity)
+		l.activationsMu.Unlock()
+	}
 }
 
 // drop discards a stopped activation, and starts the order that was deferred for it, if any.
@@ -159,11 +168,7 @@ func (l *memberLoop) drop(a *Activation) {
 	if l.orphans[id] == a {
 		delete(l.orphans, id)
 	}
-	if l.activations[id] == a {
-		l.activationsMu.Lock()
-		delete(l.activations, id)
-		l.activationsMu.Unlock()
-	}
+	l.forget(a)
 	if h := l.deferred[id]; h != nil && l.activations[id] == nil && l.orphans[id] == nil {
 		delete(l.deferred, id)
 		l.activate(h)
@@ -175,26 +180,25 @@ func (l *memberLoop) isCurrent(a *Activation) bool { return l.activations[a.Iden
 
 // onActivateReturned handles the result of Kind.Activate.
 func (l *memberLoop) onActivateReturned(a *Activation, err error) {
+	if err == nil {
+		a.state = stateConfirming
+		err = a.stopCause()
+	}
 	if !l.isCurrent(a) {
-		a.cancel(ErrNotOwner)
-		l.drop(a)
+		l.discard(a, ErrNotOwner)
 		return
 	}
 	if err == nil {
-		err = a.endCause()
-	}
-	if err == nil {
-		a.state = stateConfirming
 		a.ready.Store(true)
 		l.report(keyOf(a), reportReady, "")
 		return
 	}
-	cause := a.endCause()
-	a.cancel(ErrNotOwner)
+	cause := a.stopCause()
+	a.closeGate(ErrNotOwner)
 	a.endSpan(err)
 	switch {
 	case l.deferred[a.Identity] != nil: // the cluster has already abandoned this epoch
-	case errors.Is(cause, ErrStopRequested):
+	case errors.Is(cause, ErrStopRequested) && !errors.Is(cause, ErrStopped):
 		l.report(keyOf(a), reportReleased, "")
 	case errors.Is(cause, ErrLeaving): // Activate was interrupted, so its error is not a failure
 		l.reject(keyOf(a), ErrLeaving)
@@ -202,7 +206,7 @@ func (l *memberLoop) onActivateReturned(a *Activation, err error) {
 		l.notifyWaiters(a.Identity, activationResult{err: err})
 		l.report(keyOf(a), reportFailed, err.Error())
 	}
-	l.drop(a)
+	l.discard(a, ErrNotOwner)
 }
 
 // handleOutcome handles the cluster's response to a report.
@@ -223,11 +227,11 @@ func (l *memberLoop) handleOutcome(o *apiv1.HeldOutcome) {
 	case o.Ok:
 		l.onConfirmed(a)
 	default:
-		a.cancel(ErrNotOwner)
+		a.closeGate(ErrNotOwner)
 		if l.deferred[p.Identity] == nil {
 			l.notifyWaiters(p.Identity, activationResult{err: rejectionError(o.Reason)})
 		}
-		l.drop(a)
+		l.discard(a, ErrNotOwner)
 	}
 }
 
@@ -245,27 +249,27 @@ func rejectionError(reason string) error {
 func (l *memberLoop) onConfirmed(a *Activation) {
 	a.endSpan(nil)
 	a.state = stateActive
+	if l.leaving != nil {
+		a.closeGate(ErrLeaving)
+	}
+	a.kind.recent.add(a)
 	a.confirm()
 	l.held++
-	run := l.m.config.Kinds[a.Identity.Kind].Run
-	if a.stopRequested || l.leaving != nil {
-		cause := ErrStopRequested
-		if l.leaving != nil {
-			cause = ErrLeaving
-		}
-		a.cancel(cause)
+	cause := a.stopCause()
+	if run := a.kind.Run; run != nil {
+		a.running = true
+		l.m.goCallback(func() { run(a) }, func() {
+			a.closeGate(ErrStopped)
+			l.m.post(func() { l.onRunReturned(a) })
+		})
 	}
-	ended := a.endCause() != nil
-	if !ended { // otherwise it stops immediately, and waiters are notified after the release
-		l.notifyWaiters(a.Identity, activationResult{activation: a})
-	}
-	if run == nil {
-		if ended {
-			l.onStopped(a)
-		}
+	if cause != nil { // waiters are notified after the release
+		a.closeGate(cause)
+		l.beginStop(a)
 		return
 	}
-	l.m.goCallback(func() { run(a) }, func() { l.m.post(func() { l.onStopped(a) }) })
+	l.notifyWaiters(a.Identity, activationResult{activation: a})
+	l.passivate(a.kind)
 }
 
 // handleStop handles the cluster's order to stop an activation.
@@ -291,40 +295,6 @@ func (l *memberLoop) handleStop(h *apiv1.Held) {
 		}
 	}
 	l.stopActivation(a, cause)
-}
-
-// stopActivation cancels an activation's context. The activation is released after its Run returns.
-func (l *memberLoop) stopActivation(a *Activation, cause error) {
-	a.stopRequested = true
-	a.cancel(cause)
-	switch a.state {
-	case stateActive:
-		a.state = stateStopping
-		if l.m.config.Kinds[a.Identity.Kind].Run == nil {
-			l.onStopped(a)
-		}
-	}
-	// A starting activation ends when Activate returns. A confirming one ends when the outcome
-	// arrives; if that accepts it, it becomes active and stops immediately.
-}
-
-// onStopped releases an activation. It runs only after the activation has completely stopped.
-func (l *memberLoop) onStopped(a *Activation) {
-	a.owner.Store(false)
-	a.cancel(ErrStopRequested)
-	if !l.isCurrent(a) {
-		l.drop(a)
-		return
-	}
-	l.held--
-	switch failure := a.failure.Load(); {
-	case l.deferred[a.Identity] != nil: // the cluster has already abandoned this epoch
-	case failure != nil:
-		l.report(keyOf(a), reportCrashed, *failure)
-	default:
-		l.report(keyOf(a), reportReleased, "")
-	}
-	l.drop(a)
 }
 
 // reject reports that an activation was not attempted, or was interrupted.

@@ -1,6 +1,7 @@
 package lookupclient
 
 import (
+	"container/list"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -23,7 +24,21 @@ var (
 	// ErrNotOwner indicates that the cluster rejected the confirmation, because it chose another
 	// member in the meantime.
 	ErrNotOwner = errors.New("another member was chosen")
+	// ErrStopped indicates that the application called [Activation.Stop], or that [Kind.Run]
+	// returned by itself. It wraps [ErrStopRequested].
+	ErrStopped error = stoppedError{}
+	// ErrIdle indicates that the activation had no request for [Kind.IdleTimeout].
+	ErrIdle = errors.New("the activation was idle")
+	// ErrEvicted indicates that the member had more activations than [Kind.MaxResident].
+	ErrEvicted = errors.New("the activation was evicted")
+	// ErrStopTimeout indicates that a handler or [Kind.Deactivate] ran past [Kind.StopTimeout].
+	ErrStopTimeout = errors.New("the activation did not stop in time")
 )
+
+type stoppedError struct{}
+
+func (stoppedError) Error() string { return "the application stopped the activation" }
+func (stoppedError) Unwrap() error { return ErrStopRequested }
 
 // Activation is the running instance of one identity on the member that was chosen to own it.
 type Activation struct {
@@ -32,34 +47,44 @@ type Activation struct {
 	Identity placement.Identity
 	Epoch    placement.Epoch
 	// Value is for the application, for example to hold the state that [Kind.Activate] loaded. Set
-	// it in Kind.Activate. After that, [Kind.Run] and callers of [Member.Activation] may read it.
+	// it in Kind.Activate. After that, handlers and the other callbacks may read it.
 	Value any
 
 	leaseScope
-	failure atomic.Pointer[string] // the error text passed to Fail
+	kind    *hostedKind
+	failure atomic.Pointer[string] // the error text of a crash
 	// confirmed is nil until a request waits for the cluster to accept the confirmation. It is
 	// closed once the cluster has. The scope's mutex guards the field.
-	confirmed chan struct{}
-	ready     atomic.Bool // Kind.Activate has succeeded, so Member.Activation finds it
-	owner     atomic.Bool // true from the confirmation until the release
+	confirmed    chan struct{}
+	gate         requestGate
+	closed       atomic.Pointer[error]        // why the gate admits no requests; nil while it is open
+	recency      atomic.Pointer[list.Element] // its entry in kind.recent, if any
+	ready        atomic.Bool                  // Kind.Activate has succeeded, so requests find it
+	owner        atomic.Bool                  // true from the confirmation until the release or a revocation
+	deactivating atomic.Bool                  // Kind.Deactivate was called before the release
 
 	// Owned by the member's loop.
 	state         activationState
 	stopRequested bool       // a stop was requested, possibly before it became active
+	running       bool       // Kind.Run has not returned
+	superseded    bool       // the cluster has abandoned its epoch
 	span          trace.Span // covers the startup; nil afterwards, or without tracing
 }
 
 type activationState uint8
 
 const (
-	stateStarting   activationState = iota // Kind.Activate is running
-	stateConfirming                        // reported as ready; waiting for the response
-	stateActive                            // confirmed by the cluster
-	stateStopping                          // context canceled; waiting for Kind.Run to return
+	stateStarting     activationState = iota // Kind.Activate is running, or has failed
+	stateConfirming                          // Kind.Activate has succeeded; waiting for the cluster
+	stateActive                              // confirmed by the cluster
+	stateStopping                            // waiting for the handlers, and then for Kind.Run
+	stateDeactivating                        // Kind.Deactivate is queued or running
+	stateStopped
 )
 
 // Context returns a context that is canceled when the activation must stop acting. That happens at
 // the latest when the member's lease expires by the local clock, even if the network is down.
+// In a graceful stop, it happens when the last handler of [Member.Do] has returned.
 // [context.Cause] returns the reason.
 //
 // Like [Activation.Check], the context's Err method reads the clock. After a process pause, its
@@ -71,10 +96,17 @@ func (a *Activation) Context() context.Context { return a.context() }
 // An activation may not act before the cluster has confirmed it, because another member can be
 // chosen while [Kind.Activate] is running. [Kind.Run] starts only after the confirmation.
 //
+// During a graceful stop, Check succeeds while handlers of [Member.Do] are running. It then fails,
+// so that Run returns, and succeeds again during [Kind.Deactivate]. It fails if a handler or
+// Deactivate runs past [Kind.StopTimeout].
+//
 // Check reads the clock, so it is accurate even just after a process pause, when the context has
 // not been canceled yet. Call it right before each side effect. Between the check and the side
 // effect, only the epoch protects the resource.
 func (a *Activation) Check() error {
+	if a.deactivating.Load() && a.LeaseLeft() > 0 {
+		return nil
+	}
 	if err := a.endCause(); err != nil {
 		return err
 	}
@@ -82,6 +114,44 @@ func (a *Activation) Check() error {
 		return errNotConfirmed
 	}
 	return nil
+}
+
+// Stop begins a graceful stop, and returns without waiting for it. The activation admits no more
+// requests, and the identity is released once the running handlers, [Kind.Run] and
+// [Kind.Deactivate] have returned. A handler may call it. In [Kind.Activate], it makes the
+// activation fail. Stop does nothing if the activation is stopping already.
+func (a *Activation) Stop() { a.requestStop(ErrStopped) }
+
+// requestStop stops the activation from any goroutine, including the loop's.
+func (a *Activation) requestStop(cause error) {
+	if a.stopCause() != nil {
+		return
+	}
+	a.closeGate(cause)
+	l := a.kind.loop
+	go l.m.post(func() { l.stopActivation(a, cause) })
+}
+
+// Stopping returns a channel that is closed when the activation begins to stop, for any reason. A
+// handler that would otherwise run for long, such as a stream, should return then.
+func (a *Activation) Stopping() <-chan struct{} {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.closed.Load() != nil {
+		return alwaysReady
+	}
+	if a.gate.stopping == nil {
+		a.gate.stopping = make(chan struct{})
+	}
+	return a.gate.stopping
+}
+
+// stopCause returns why the activation admits no requests, or nil. It reads the clock.
+func (a *Activation) stopCause() error {
+	if cause := a.closed.Load(); cause != nil {
+		return *cause
+	}
+	return a.endCause()
 }
 
 // errNotConfirmed is returned by Check before the cluster has confirmed the activation.
@@ -108,14 +178,15 @@ func (a *Activation) confirm() {
 	a.confirmed = alwaysReady
 }
 
-// Fail marks the activation as crashed. Call it before [Kind.Run] returns. Only the first error is
-// kept. Fail does nothing if err is nil or the activation has already been asked to stop.
+// Fail marks the activation as crashed. It does not stop the activation: call it before
+// [Activation.Stop], or before [Kind.Run] returns. Only the first error is kept. Fail does nothing
+// if err is nil or the activation has already been asked to stop.
 //
 // The cluster counts crashes, together with failures of [Kind.Activate]. An identity that crashes
 // repeatedly is blocked for a growing period (see [placement.CrashBackoffMs]), during which
 // [Client.Place] returns [ErrBlocked].
 func (a *Activation) Fail(err error) {
-	if err == nil || a.endCause() != nil {
+	if err == nil || a.stopCause() != nil {
 		return
 	}
 	text := err.Error()
@@ -123,11 +194,16 @@ func (a *Activation) Fail(err error) {
 }
 
 // LeaseLeft returns how long this member is certain to remain the only owner if the lease is not
-// renewed. It stays positive after a stop request until [Kind.Run] returns, so the activation can
-// use the time to save its state. It is zero before the confirmation and after the activation ends.
+// renewed. It stays positive during a graceful stop, so that handlers, [Kind.Run] and
+// [Kind.Deactivate] can save state. It is zero before the confirmation, after the activation ends,
+// and while a handler or Deactivate runs past [Kind.StopTimeout].
 func (a *Activation) LeaseLeft() time.Duration {
 	if !a.owner.Load() {
 		return 0
 	}
-	return a.incarnation.remaining()
+	left := a.incarnation.remaining()
+	if !a.owner.Load() { // left may include a renewal that came after the revocation
+		return 0
+	}
+	return left
 }

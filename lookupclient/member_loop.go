@@ -25,7 +25,9 @@ type memberLoop struct {
 	// The loop holds activationsMu to change activations, and other goroutines to read it.
 	activationsMu sync.RWMutex
 	activations   map[placement.Identity]*Activation
-	// of ended incarnations, with a callback still running
+	kinds         map[string]*hostedKind // never changes
+	stopWaits     map[*Activation]*stopWait
+	// of ended incarnations, or never confirmed, with a callback still running
 	orphans  map[placement.Identity]*Activation
 	deferred map[placement.Identity]*apiv1.Held               // orders that wait for a callback to return
 	waiters  map[placement.Identity][]chan<- activationResult // callers of Member.Activate
@@ -46,11 +48,16 @@ type memberLoop struct {
 func newMemberLoop(m *Member) *memberLoop {
 	b := backoff.NewExponentialBackOff()
 	b.InitialInterval, b.MaxInterval = 20*time.Millisecond, reconnectDelayMax/2
-	return &memberLoop{
+	l := &memberLoop{
 		m: m, backoff: b, keepalives: lease.NewAsking(uint64(time.Now().UnixNano())), activations: map[placement.Identity]*Activation{}, orphans: map[placement.Identity]*Activation{},
 		deferred: map[placement.Identity]*apiv1.Held{}, waiters: map[placement.Identity][]chan<- activationResult{},
 		reports: newReportQueue(0), searchDone: make(chan searchResult),
+		kinds: map[string]*hostedKind{}, stopWaits: map[*Activation]*stopWait{},
 	}
+	for name, kind := range m.config.Kinds {
+		l.kinds[name] = newHostedKind(l, kind)
+	}
+	return l
 }
 
 const (
@@ -70,8 +77,10 @@ var alwaysReady = func() chan struct{} { c := make(chan struct{}); close(c); ret
 func (l *memberLoop) run() {
 	defer close(l.m.done)
 	defer l.m.tasks.Wait()
+	defer close(l.m.eventsDone)
 	ticker := time.NewTicker(loopTick)
 	defer ticker.Stop()
+	defer l.awaitOrphans(ticker.C)
 	l.connect()
 	for {
 		l.publish()
@@ -203,16 +212,15 @@ func (l *memberLoop) endIncarnation(cause error) {
 		x.queue, x.unreleased = nil, append(x.unreleased, l.unreleased()...)
 	}
 	l.incarnation, l.fenced, l.drained = nil, nil, false
-	for id, a := range l.activations {
-		a.endSpan(cause)
-		if l.callbackRunning(a) {
-			l.orphans[id] = a
-		}
-	}
+	ended := l.activations
 	l.activationsMu.Lock()
 	l.activations = map[placement.Identity]*Activation{}
 	l.activationsMu.Unlock()
 	clear(l.deferred)
+	for _, a := range ended {
+		a.endSpan(cause)
+		l.orphan(a, cause)
+	}
 	for id := range l.waiters {
 		l.notifyWaiters(id, activationResult{err: cause})
 	}
@@ -256,8 +264,13 @@ func (l *memberLoop) handleMessage(msg *apiv1.ToMember) {
 	}
 }
 
-// tick reconnects if necessary, sends keepalives, and resends unacknowledged reports.
+// tick enforces the kinds' limits, reconnects if necessary, sends keepalives, and resends
+// unacknowledged reports.
 func (l *memberLoop) tick() {
+	l.checkStopWaits()
+	for _, k := range l.kinds {
+		l.passivate(k)
+	}
 	if l.stream == nil {
 		l.connect()
 		return
@@ -287,10 +300,10 @@ func (l *memberLoop) close() {
 	if l.leaving != nil {
 		l.leaving.finish(context.Cause(l.m.ctx))
 	}
-	if l.incarnation != nil {
-		l.incarnation.cancel(context.Cause(l.m.ctx))
-	}
 	l.closeStream()
-	l.incarnation, l.held = nil, 0
+	clear(l.waiters) // they see that the member has stopped
+	if l.incarnation != nil {
+		l.endIncarnation(context.Cause(l.m.ctx))
+	}
 	l.publish()
 }

@@ -15,6 +15,9 @@ var ErrOwnedElsewhere = errors.New("another member owns the identity")
 // Activation returns the activation that should serve an incoming request for id. epoch is the
 // [Placement.Epoch] that the requester sent; zero matches any epoch.
 //
+// Prefer [Member.Do]. A graceful stop does not wait for the callers of Activation, so the next
+// owner can load the state before such a request has written it.
+//
 // Activation makes no call to the cluster. It blocks only while the activation is waiting for the
 // cluster's confirmation, because a requester can see the settled placement a few milliseconds
 // before the member does.
@@ -25,30 +28,53 @@ var ErrOwnedElsewhere = errors.New("another member owns the identity")
 // The process can be paused between this call and a side effect. Call [Activation.Check] right
 // before each side effect, or send the epoch with it.
 func (m *Member) Activation(ctx context.Context, id placement.Identity, epoch placement.Epoch) (*Activation, error) {
-	var a *Activation
-	if m.loop != nil { // the zero Member has no activations
-		m.loop.activationsMu.RLock()
-		a = m.loop.activations[id]
-		m.loop.activationsMu.RUnlock()
-	}
+	a := m.current(id)
 	if a == nil || !a.ready.Load() {
 		return nil, fmt.Errorf("%w: %v is not active on %s", ErrGone, id, m.config.Name)
 	}
+	a, err := m.awaitConfirmation(ctx, a, epoch)
+	if err != nil {
+		return nil, err
+	}
+	a.kind.recent.touch(a)
+	if err := a.stopCause(); err != nil {
+		return nil, m.gone(id, err)
+	}
+	return a, nil
+}
+
+// current returns the activation of id in the current incarnation, or nil.
+func (m *Member) current(id placement.Identity) *Activation {
+	if m.loop == nil { // the zero Member has no activations
+		return nil
+	}
+	m.loop.activationsMu.RLock()
+	defer m.loop.activationsMu.RUnlock()
+	return m.loop.activations[id]
+}
+
+// awaitConfirmation checks the epoch, and returns a once it is confirmed or is stopping.
+func (m *Member) awaitConfirmation(ctx context.Context, a *Activation, epoch placement.Epoch) (*Activation, error) {
 	if epoch != 0 && a.Epoch != epoch {
-		return nil, fmt.Errorf("%w: %v is active on %s under epoch %d, not %d", ErrGone, id, m.config.Name, a.Epoch, epoch)
+		return nil, m.wrongEpoch(a.Identity, a.Epoch, epoch)
 	}
 	if !a.owner.Load() {
 		select {
 		case <-a.confirmation():
 		case <-a.context().Done():
 		case <-ctx.Done():
-			return nil, fmt.Errorf("%w: %v on %s: %w", ErrGone, id, m.config.Name, context.Cause(ctx))
+			return nil, m.gone(a.Identity, context.Cause(ctx))
 		}
 	}
-	if err := a.Check(); err != nil {
-		return nil, fmt.Errorf("%w: %v on %s: %w", ErrGone, id, m.config.Name, err)
-	}
 	return a, nil
+}
+
+func (m *Member) gone(id placement.Identity, cause error) error {
+	return fmt.Errorf("%w: %v on %s: %w", ErrGone, id, m.config.Name, cause)
+}
+
+func (m *Member) wrongEpoch(id placement.Identity, actual, requested placement.Epoch) error {
+	return fmt.Errorf("%w: %v is active on %s under epoch %d, not %d", ErrGone, id, m.config.Name, actual, requested)
 }
 
 // Activate returns this member's activation of id, and starts one if there is none. Use it when a
@@ -88,6 +114,12 @@ func (m *Member) activateOnce(ctx context.Context, id placement.Identity) (*Acti
 	if p.Member != m.config.Name {
 		return nil, ErrOwnedElsewhere
 	}
+	return m.activatePlacement(ctx, p)
+}
+
+// activatePlacement returns the activation for a placement that names this member, and starts it if
+// necessary.
+func (m *Member) activatePlacement(ctx context.Context, p Placement) (*Activation, error) {
 	w := make(chan activationResult, 1)
 	m.post(func() { m.loop.activateOnDemand(p, w) })
 	select {
@@ -112,8 +144,13 @@ type activationResult struct {
 // Invariant: every waiter is notified. While an identity has waiters, it also has an activation, a
 // deferred order or an unacknowledged release. Whichever of these finishes last notifies them.
 func (l *memberLoop) activateOnDemand(p Placement, w chan<- activationResult) {
-	if a := l.activations[p.Identity]; a != nil && a.Epoch >= p.Epoch && a.state == stateActive && a.endCause() == nil {
+	if a := l.activations[p.Identity]; a != nil && a.Epoch >= p.Epoch && a.state == stateActive && a.stopCause() == nil {
+		a.kind.recent.touch(a)
 		w <- activationResult{activation: a}
+		return
+	}
+	if l.m.ctx.Err() != nil {
+		w <- activationResult{err: ErrClosed}
 		return
 	}
 	if l.incarnation == nil {

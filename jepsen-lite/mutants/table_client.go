@@ -26,8 +26,8 @@ func clientMutants() []Mutant {
 			Name: "released-while-it-runs", About: "a member releases an activation before it has stopped (M6)", Checkers: twoOwners,
 			patches: []patch{{
 				"lookupclient/member_activate.go",
-				"	l.m.goCallback(func() { run(a) }, func() { l.m.post(func() { l.onStopped(a) }) })\n",
-				"	go func() {\n		<-a.context().Done()\n		l.m.post(func() { l.onStopped(a) })\n	}()\n	l.m.goCallback(func() { run(a) }, func() {})\n",
+				"		a.running = true\n",
+				"",
 			}},
 		},
 		{

@@ -1,0 +1,102 @@
+package lookupclient
+
+import (
+	"container/list"
+	"sync"
+	"time"
+)
+
+// This file implements Kind.IdleTimeout and Kind.MaxResident.
+
+// firstRequestWait is how long a new activation is safe from eviction if it has had no request.
+// Otherwise a member at its maximum could evict it before the requester arrives, again and again.
+const firstRequestWait = 500 * time.Millisecond
+
+// recencyList orders the activations of one kind that may be passivated, least recently used first.
+// It is safe for concurrent use.
+type recencyList struct {
+	mu      sync.Mutex
+	entries list.List // of *recency
+}
+
+// recency records the last use of an activation.
+type recency struct {
+	activation *Activation
+	at         time.Time
+	used       bool // false until the first request
+}
+
+// add starts to track an activation, if its kind has a limit that needs that.
+func (r *recencyList) add(a *Activation) {
+	if a.kind.IdleTimeout == 0 && a.kind.MaxResident == 0 {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if a.recency.Load() == nil {
+		a.recency.Store(r.entries.PushBack(&recency{activation: a, at: time.Now()}))
+	}
+}
+
+// remove stops tracking an activation. It is then never idle or evicted, and does not count toward
+// Kind.MaxResident.
+func (r *recencyList) remove(a *Activation) {
+	if e := a.recency.Swap(nil); e != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.entries.Remove(e)
+	}
+}
+
+// touch records a use of an activation.
+func (r *recencyList) touch(a *Activation) {
+	if e := a.recency.Load(); e != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.touchLocked(e)
+	}
+}
+
+func (r *recencyList) touchLocked(e *list.Element) {
+	x := e.Value.(*recency)
+	x.at, x.used = time.Now(), true
+	r.entries.MoveToBack(e) // does nothing if e was removed
+}
+
+// takeExcess closes the gates of up to stopsPerStep activations that are idle or above the
+// maximum, and returns them.
+func (r *recencyList) takeExcess(k *Kind) (excess []*Activation) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := time.Now()
+	for range min(r.entries.Len(), stopsPerStep) {
+		e := r.entries.Front()
+		x := e.Value.(*recency)
+		var cause error
+		switch unused := now.Sub(x.at); {
+		case k.IdleTimeout != 0 && unused >= k.IdleTimeout:
+			cause = ErrIdle
+		case k.MaxResident != 0 && r.entries.Len() > k.MaxResident && (x.used || unused >= firstRequestWait):
+			cause = ErrEvicted
+		default:
+			return excess
+		}
+		if x.activation.closeGateIfIdle(cause) {
+			r.entries.Remove(e)
+			excess = append(excess, x.activation)
+		} else {
+			r.touchLocked(e)
+		}
+	}
+	return excess
+}
+
+// passivate stops the activations of a kind that are idle or above its maximum.
+func (l *memberLoop) passivate(k *hostedKind) {
+	if k.IdleTimeout == 0 && k.MaxResident == 0 {
+		return
+	}
+	for _, a := range k.recent.takeExcess(&k.Kind) {
+		l.stopActivation(a, a.stopCause())
+	}
+}

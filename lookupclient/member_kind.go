@@ -1,0 +1,111 @@
+package lookupclient
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/berth/berth/placement"
+)
+
+// Kind holds the callbacks and limits with which a member hosts one kind of identity. All fields
+// are optional.
+//
+// A callback that exits its goroutine, as t.FailNow does, counts as having returned. For Activate,
+// that is a failure.
+type Kind struct {
+	// Activate prepares an activation, for example by loading its state. It must have no external
+	// side effects other than raising a fence to a.Epoch, because another member may have been
+	// chosen in the meantime. If it returns an error, the identity goes to the next candidate, with
+	// the error text as the reason. ctx is canceled when the result is no longer needed. Up to
+	// [MaxConcurrentActivations] calls run concurrently, started in the order of placement.
+	Activate func(ctx context.Context, a *Activation) error
+	// Run is called on its own goroutine once the cluster has confirmed that this member owns the
+	// identity. It must return when a.Context() is done. If it returns earlier, the activation
+	// stops gracefully; call [Activation.Fail] first to report a crash. Run is not called if the
+	// cluster never confirms the activation. If Run is nil, an idle activation has no goroutine.
+	Run func(a *Activation)
+	// Deactivate is called exactly once after each successful Activate, when the last handler of
+	// [Member.Do] and Run have returned. In a graceful stop, the member releases the identity only
+	// after Deactivate has returned. Free what Activate prepared, and save state if d.LeaseHeld is
+	// true. A panic in Deactivate is logged, and counts as a crash of the activation.
+	//
+	// Up to [MaxConcurrentActivations] calls for one kind run concurrently.
+	Deactivate func(a *Activation, d Deactivation)
+
+	// Serial makes [Member.Do] run one handler at a time for each activation, in order of arrival.
+	Serial bool
+	// MaxQueued is how many requests may wait for one activation of a Serial kind, and QueueTimeout
+	// is how long each may wait. Past either limit, Do returns [ErrBusy]. Defaults: 1,000 and 10s.
+	MaxQueued    int
+	QueueTimeout time.Duration
+
+	// IdleTimeout stops an activation gracefully if it has had no request for this long. Calls of
+	// [Member.Do], [Member.Activation] and [Member.Activate] count as requests; Run does not. Zero
+	// means never.
+	IdleTimeout time.Duration
+	// MaxResident is how many activations of the kind the member keeps. Above it, the member
+	// gracefully stops the least recently used ones that have no handler running. It gives a new
+	// activation half a second for its first request, so a burst can exceed the maximum for that
+	// long. For a hard limit, use [MemberConfig.Capacity]. Zero means no limit.
+	MaxResident int
+
+	// StopTimeout is how long a stop waits for running handlers, and then again for Deactivate.
+	// After it, their contexts are canceled with [ErrStopTimeout] and [Activation.Check] fails. If
+	// they still have not returned when the lease of that moment has expired, the member releases
+	// the identity without them, as a crash. It does not limit Run. Default: 10s.
+	StopTimeout time.Duration
+}
+
+// MaxConcurrentActivations is how many calls of [Kind.Activate] a member runs concurrently.
+const MaxConcurrentActivations = placement.ActivatingMax
+
+// Activating is the original name of [MaxConcurrentActivations].
+const Activating = MaxConcurrentActivations
+
+const (
+	defaultStopTimeout  = 10 * time.Second
+	defaultQueueTimeout = 10 * time.Second
+	defaultMaxQueued    = 1000
+	// kindTimeoutMin rejects a timeout that was written without a unit.
+	kindTimeoutMin = time.Millisecond
+)
+
+// validate returns an error for each limit that is out of range.
+func (k *Kind) validate() error {
+	return errors.Join(
+		checkRange("MaxQueued", k.MaxQueued, 1, 1_000_000),
+		checkRange("QueueTimeout", k.QueueTimeout, kindTimeoutMin, time.Hour),
+		checkRange("IdleTimeout", k.IdleTimeout, kindTimeoutMin, 365*24*time.Hour),
+		checkRange("MaxResident", k.MaxResident, 1, 100_000_000),
+		checkRange("StopTimeout", k.StopTimeout, kindTimeoutMin, time.Hour),
+	)
+}
+
+// checkRange returns an error unless value is zero or within the bounds.
+func checkRange[T int | time.Duration](field string, value, low, high T) error {
+	if value != 0 && (value < low || value > high) {
+		return fmt.Errorf("invalid %s %v: must be zero, or between %v and %v", field, value, low, high)
+	}
+	return nil
+}
+
+// hostedKind is a Kind with its defaults applied, and the state that its activations share.
+type hostedKind struct {
+	Kind
+	loop   *memberLoop
+	recent recencyList
+
+	// Owned by the member's loop.
+	deactivating    int           // calls of Deactivate that are running
+	deactivateQueue []*Activation // activations that wait for one of them to return
+}
+
+func newHostedKind(l *memberLoop, k Kind) *hostedKind {
+	k.MaxQueued = cmp.Or(k.MaxQueued, defaultMaxQueued)
+	k.QueueTimeout = cmp.Or(k.QueueTimeout, defaultQueueTimeout)
+	k.StopTimeout = cmp.Or(k.StopTimeout, defaultStopTimeout)
+	return &hostedKind{Kind: k, loop: l}
+}

@@ -1,0 +1,227 @@
+package lookupclient
+
+import (
+	"context"
+	"time"
+)
+
+// This file stops activations. Every stop takes these steps, and skips those that do not apply:
+//
+//  1. Reject new requests, and wait for the running handlers.
+//  2. Cancel the activation's context, and wait for Kind.Run.
+//  3. Call Kind.Deactivate.
+//  4. Release the identity.
+
+// Deactivation tells [Kind.Deactivate] why and how an activation ends.
+type Deactivation struct {
+	// Cause is the first reason for the stop: [ErrStopRequested], [ErrLeaving], [ErrIdle],
+	// [ErrEvicted], [ErrStopped], a [*PanicError], [ErrNotOwner], [ErrLeaseLost], or the reason why
+	// the member has stopped, such as [ErrClosed].
+	Cause error
+	// LeaseHeld reports whether this member still owned the identity when the call began. If so,
+	// Deactivate may save state, and [Activation.Check] succeeds until Context is done. If not,
+	// another member may own the identity already, and Deactivate must only free local resources.
+	LeaseHeld bool
+
+	ctx context.Context
+}
+
+// Context returns the context for saving state. It is canceled if the lease is lost, and after
+// [Kind.StopTimeout]. If LeaseHeld is false, it is canceled already. The activation's own context
+// is always canceled before Deactivate is called.
+func (d Deactivation) Context() context.Context {
+	if d.ctx == nil {
+		return context.Background()
+	}
+	return d.ctx
+}
+
+// stopWait is the wait of a stopping activation for its handlers, or for Kind.Deactivate.
+type stopWait struct {
+	deadline time.Time // when Kind.StopTimeout expires
+	timedOut bool
+	// leaseEnd is the latest expiry that Activation.LeaseLeft has promised, by the member's clock.
+	// It is set when the wait times out.
+	leaseEnd time.Duration
+	cancel   context.CancelCauseFunc // cancels the context of Deactivate; nil for handlers
+}
+
+// stopActivation begins to stop an activation.
+func (l *memberLoop) stopActivation(a *Activation, cause error) {
+	a.stopRequested = true
+	a.closeGate(cause)
+	if a.state == stateActive {
+		l.beginStop(a)
+	}
+	// A starting activation ends when Activate returns. A confirming one ends when the outcome
+	// arrives; if that accepts it, it becomes active and stops immediately.
+}
+
+// beginStop takes the first steps for an activation whose gate is closed.
+func (l *memberLoop) beginStop(a *Activation) {
+	a.state = stateStopping
+	a.kind.recent.remove(a)
+	if a.hasRequests() {
+		l.stopWaits[a] = &stopWait{deadline: time.Now().Add(a.kind.StopTimeout)}
+	}
+	l.advanceStop(a)
+}
+
+// revoke tells everything that runs for an activation that it may no longer act.
+func (l *memberLoop) revoke(a *Activation, cause error) {
+	a.owner.Store(false)
+	a.cancel(cause)
+	a.closeGate(cause)
+	a.cancelRequests(cause)
+	if w := l.stopWaits[a]; w != nil && w.cancel != nil {
+		w.cancel(cause)
+	}
+}
+
+// advanceStop takes the next step, if the previous ones have finished.
+func (l *memberLoop) advanceStop(a *Activation) {
+	if a.state != stateStopping || a.hasRequests() {
+		return
+	}
+	delete(l.stopWaits, a)
+	a.cancel(*a.closed.Load())
+	switch {
+	case a.running:
+	case a.kind.Deactivate != nil:
+		a.state = stateDeactivating
+		a.kind.deactivateQueue = append(a.kind.deactivateQueue, a)
+		l.startDeactivations(a.kind)
+	default:
+		l.onStopped(a)
+	}
+}
+
+// onRunReturned stops an activation whose Kind.Run has returned, or continues its stop.
+func (l *memberLoop) onRunReturned(a *Activation) {
+	a.running = false
+	if a.state == stateActive {
+		l.beginStop(a)
+		return
+	}
+	l.advanceStop(a)
+}
+
+// startDeactivations calls Kind.Deactivate for queued activations. The limit keeps a member that
+// leaves from sending all its state to a database at the same moment, and timing out.
+func (l *memberLoop) startDeactivations(k *hostedKind) {
+	for len(k.deactivateQueue) > 0 && k.deactivating < MaxConcurrentActivations {
+		a := k.deactivateQueue[0]
+		k.deactivateQueue[0], k.deactivateQueue = nil, k.deactivateQueue[1:]
+		k.deactivating++
+		ctx, cancel := context.WithCancelCause(a.incarnation.ctx)
+		d := Deactivation{Cause: *a.closed.Load(), ctx: &leaseContext{ctx, a.incarnation}}
+		if l.isCurrent(a) && !a.superseded {
+			a.deactivating.Store(true)
+			a.owner.Store(true) // a handler's timeout may have cleared it
+		} else {
+			cancel(d.Cause)
+		}
+		l.stopWaits[a] = &stopWait{deadline: time.Now().Add(k.StopTimeout), cancel: cancel}
+		go func() { // not one of the member's tasks, because Close does not wait for it for ever
+			defer l.m.post(func() { l.onDeactivated(a) })
+			a.deactivate(d)
+		}()
+	}
+}
+
+// deactivate calls Kind.Deactivate, and recovers a panic.
+func (a *Activation) deactivate(d Deactivation) {
+	defer func() {
+		if x := recover(); x != nil {
+			_ = a.crash(x)
+		}
+	}()
+	d.LeaseHeld = d.ctx.Err() == nil
+	a.kind.Deactivate(a, d)
+}
+
+// onDeactivated releases an activation whose Kind.Deactivate has returned or is abandoned.
+func (l *memberLoop) onDeactivated(a *Activation) {
+	if a.state != stateDeactivating {
+		return // it was abandoned earlier
+	}
+	l.stopWaits[a].cancel(nil)
+	a.kind.deactivating--
+	l.onStopped(a)
+	l.startDeactivations(a.kind)
+}
+
+// checkStopWaits enforces Kind.StopTimeout.
+//
+// Invariant: the member does not release an identity while a callback may believe that it can act.
+// So it first revokes the activation, and then waits for any lease that the callback has read.
+func (l *memberLoop) checkStopWaits() {
+	for a, w := range l.stopWaits {
+		if !w.timedOut && !time.Now().Before(w.deadline) {
+			l.revoke(a, ErrStopTimeout)
+			w.timedOut, w.leaseEnd = true, time.Duration(a.incarnation.expiry.Load())
+		}
+		if !w.timedOut || a.running || l.isCurrent(a) && l.m.config.Now() < w.leaseEnd {
+			continue
+		}
+		if a.state == stateDeactivating {
+			l.recordAbandoned(a, "Kind.Deactivate")
+			l.onDeactivated(a)
+		} else if a.abandonRequests() {
+			l.recordAbandoned(a, "a handler")
+			l.onStopped(a)
+		}
+	}
+}
+
+// recordAbandoned marks an activation as crashed because a callback has not returned.
+func (l *memberLoop) recordAbandoned(a *Activation, callback string) {
+	text := callback + " did not return within the stop timeout of " + a.kind.StopTimeout.String()
+	a.failure.CompareAndSwap(nil, &text)
+	l.m.tasks.Go(func() { // a slow logger must not hold up the lease
+		l.m.client.conn.warnings.warn("activation did not stop in time", "", "identity", a.Identity.String(), "error", text)
+	})
+}
+
+// onStopped releases an activation. It runs only after the activation has completely stopped.
+func (l *memberLoop) onStopped(a *Activation) {
+	a.state = stateStopped
+	a.owner.Store(false)
+	delete(l.stopWaits, a)
+	if !l.isCurrent(a) {
+		l.drop(a)
+		return
+	}
+	l.held--
+	switch failure := a.failure.Load(); {
+	case l.deferred[a.Identity] != nil: // the cluster has already abandoned this epoch
+	case failure != nil:
+		l.report(keyOf(a), reportCrashed, *failure)
+	default:
+		l.report(keyOf(a), reportReleased, "")
+	}
+	l.drop(a)
+}
+
+// orphan takes an activation out of the incarnation, and stops it. This process does not activate
+// the identity again until the activation's callbacks have returned. The caller must already have
+// removed it from l.activations.
+func (l *memberLoop) orphan(a *Activation, cause error) {
+	l.orphans[a.Identity] = a
+	l.revoke(a, cause)
+	if a.state == stateConfirming || a.state == stateActive {
+		l.beginStop(a)
+	}
+}
+
+// awaitOrphans handles events until all activations of a closed member have stopped.
+func (l *memberLoop) awaitOrphans(tick <-chan time.Time) {
+	for len(l.orphans) > 0 {
+		select {
+		case f := <-l.m.events:
+			f()
+		case <-tick:
+			l.checkStopWaits()
+		}
+	}
+}
