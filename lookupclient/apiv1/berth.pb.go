@@ -437,7 +437,7 @@ func (x LockChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockChange_Type.Descriptor instead.
 func (LockChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112, 0}
 }
 
 type SnapshotChange_Type int32
@@ -495,7 +495,7 @@ func (x SnapshotChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotChange_Type.Descriptor instead.
 func (SnapshotChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113, 0}
 }
 
 type RebalanceMove_Outcome int32
@@ -562,7 +562,7 @@ func (x RebalanceMove_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RebalanceMove_Outcome.Descriptor instead.
 func (RebalanceMove_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117, 0}
 }
 
 type PlacementEvent_Type int32
@@ -625,7 +625,7 @@ func (x PlacementEvent_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementEvent_Type.Descriptor instead.
 func (PlacementEvent_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120, 0}
 }
 
 type WatchReset_Why int32
@@ -685,7 +685,7 @@ func (x WatchReset_Why) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchReset_Why.Descriptor instead.
 func (WatchReset_Why) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124, 0}
 }
 
 type Event_Type int32
@@ -830,7 +830,7 @@ func (x Event_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Type.Descriptor instead.
 func (Event_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126, 0}
 }
 
 type Identity struct {
@@ -6032,6 +6032,8 @@ type FromMember struct {
 	//	*FromMember_Drain
 	//	*FromMember_Leave
 	//	*FromMember_Starting
+	//	*FromMember_Overflow
+	//	*FromMember_DeclareStopped
 	Message       isFromMember_Message `protobuf_oneof:"message"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6155,6 +6157,24 @@ func (x *FromMember) GetStarting() *Starting {
 	return nil
 }
 
+func (x *FromMember) GetOverflow() *Overflow {
+	if x != nil {
+		if x, ok := x.Message.(*FromMember_Overflow); ok {
+			return x.Overflow
+		}
+	}
+	return nil
+}
+
+func (x *FromMember) GetDeclareStopped() *DeclareStopped {
+	if x != nil {
+		if x, ok := x.Message.(*FromMember_DeclareStopped); ok {
+			return x.DeclareStopped
+		}
+	}
+	return nil
+}
+
 type isFromMember_Message interface {
 	isFromMember_Message()
 }
@@ -6195,6 +6215,14 @@ type FromMember_Starting struct {
 	Starting *Starting `protobuf:"bytes,9,opt,name=starting,proto3,oneof"`
 }
 
+type FromMember_Overflow struct {
+	Overflow *Overflow `protobuf:"bytes,80,opt,name=overflow,proto3,oneof"`
+}
+
+type FromMember_DeclareStopped struct {
+	DeclareStopped *DeclareStopped `protobuf:"bytes,81,opt,name=declare_stopped,json=declareStopped,proto3,oneof"`
+}
+
 func (*FromMember_Join) isFromMember_Message() {}
 
 func (*FromMember_Resume) isFromMember_Message() {}
@@ -6213,12 +6241,20 @@ func (*FromMember_Leave) isFromMember_Message() {}
 
 func (*FromMember_Starting) isFromMember_Message() {}
 
+func (*FromMember_Overflow) isFromMember_Message() {}
+
+func (*FromMember_DeclareStopped) isFromMember_Message() {}
+
 // Join creates a new incarnation.
 type Join struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only name, address, kinds, labels, weight and capacity are used.
-	Member        *Member `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
-	Retry         *Retry  `protobuf:"bytes,2,opt,name=retry,proto3" json:"retry,omitempty"`
+	Member *Member `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	Retry  *Retry  `protobuf:"bytes,2,opt,name=retry,proto3" json:"retry,omitempty"`
+	// How many activations of each kind the member starts concurrently: 1 to 10,000, and 64 for a
+	// kind that is not listed. If the map is empty, all kinds share one queue with a limit of 64. The
+	// leader needs this for admission and for the confirmation timeout.
+	MaxActivating map[string]uint32 `protobuf:"bytes,80,rep,name=max_activating,json=maxActivating,proto3" json:"max_activating,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6267,6 +6303,13 @@ func (x *Join) GetRetry() *Retry {
 	return nil
 }
 
+func (x *Join) GetMaxActivating() map[string]uint32 {
+	if x != nil {
+		return x.MaxActivating
+	}
+	return nil
+}
+
 // Resume continues an incarnation after a lost connection or a leader change.
 type Resume struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -6274,7 +6317,9 @@ type Resume struct {
 	Nonce       uint64                 `protobuf:"varint,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// The cluster ID from the incarnation's first Welcome. Servers of another cluster respond with
 	// CLUSTER_MISMATCH, and the member must then stop all its activations.
-	Cluster       string `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Cluster string `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// The same as in the incarnation's Join.
+	MaxActivating map[string]uint32 `protobuf:"bytes,80,rep,name=max_activating,json=maxActivating,proto3" json:"max_activating,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6328,6 +6373,13 @@ func (x *Resume) GetCluster() string {
 		return x.Cluster
 	}
 	return ""
+}
+
+func (x *Resume) GetMaxActivating() map[string]uint32 {
+	if x != nil {
+		return x.MaxActivating
+	}
+	return nil
 }
 
 // Keepalive requests a lease renewal. Only a response with the same nonce renews the lease.
@@ -6712,6 +6764,161 @@ func (x *Starting) GetHeld() []*Held {
 	return nil
 }
 
+// Overflow lists activations that the member has started out of order and beyond its limit, because
+// the running ones may be waiting for them. It has no response.
+type Overflow struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Held          []*Held                `protobuf:"bytes,1,rep,name=held,proto3" json:"held,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Overflow) Reset() {
+	*x = Overflow{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Overflow) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Overflow) ProtoMessage() {}
+
+func (x *Overflow) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Overflow.ProtoReflect.Descriptor instead.
+func (*Overflow) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *Overflow) GetHeld() []*Held {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+// DeclareStopped asserts that nothing acts any longer for an earlier incarnation with the member's
+// name. The leader then expires it without waiting for its lease, unless it is connected. The
+// member repeats the message until it gets DeclaredStopped.
+type DeclareStopped struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Incarnation   uint64                 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeclareStopped) Reset() {
+	*x = DeclareStopped{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeclareStopped) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeclareStopped) ProtoMessage() {}
+
+func (x *DeclareStopped) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeclareStopped.ProtoReflect.Descriptor instead.
+func (*DeclareStopped) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *DeclareStopped) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+// DeclaredStopped is the response to DeclareStopped. If reason is empty, the incarnation has ended.
+type DeclaredStopped struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Incarnation uint64                 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// INVALID_ARGUMENT or PERMISSION_DENIED, and a description.
+	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Message       string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeclaredStopped) Reset() {
+	*x = DeclaredStopped{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeclaredStopped) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeclaredStopped) ProtoMessage() {}
+
+func (x *DeclaredStopped) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeclaredStopped.ProtoReflect.Descriptor instead.
+func (*DeclaredStopped) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{84}
+}
+
+func (x *DeclaredStopped) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *DeclaredStopped) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *DeclaredStopped) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // ToMember is a message from a server to a member.
 type ToMember struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6725,6 +6932,7 @@ type ToMember struct {
 	//	*ToMember_Outcome
 	//	*ToMember_Redirect
 	//	*ToMember_Left
+	//	*ToMember_DeclaredStopped
 	Message       isToMember_Message `protobuf_oneof:"message"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6732,7 +6940,7 @@ type ToMember struct {
 
 func (x *ToMember) Reset() {
 	*x = ToMember{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6744,7 +6952,7 @@ func (x *ToMember) String() string {
 func (*ToMember) ProtoMessage() {}
 
 func (x *ToMember) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6757,7 +6965,7 @@ func (x *ToMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToMember.ProtoReflect.Descriptor instead.
 func (*ToMember) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{82}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ToMember) GetMessage() isToMember_Message {
@@ -6839,6 +7047,15 @@ func (x *ToMember) GetLeft() *Left {
 	return nil
 }
 
+func (x *ToMember) GetDeclaredStopped() *DeclaredStopped {
+	if x != nil {
+		if x, ok := x.Message.(*ToMember_DeclaredStopped); ok {
+			return x.DeclaredStopped
+		}
+	}
+	return nil
+}
+
 type isToMember_Message interface {
 	isToMember_Message()
 }
@@ -6875,6 +7092,10 @@ type ToMember_Left struct {
 	Left *Left `protobuf:"bytes,8,opt,name=left,proto3,oneof"`
 }
 
+type ToMember_DeclaredStopped struct {
+	DeclaredStopped *DeclaredStopped `protobuf:"bytes,80,opt,name=declared_stopped,json=declaredStopped,proto3,oneof"`
+}
+
 func (*ToMember_Welcome) isToMember_Message() {}
 
 func (*ToMember_Alive) isToMember_Message() {}
@@ -6891,6 +7112,8 @@ func (*ToMember_Redirect) isToMember_Message() {}
 
 func (*ToMember_Left) isToMember_Message() {}
 
+func (*ToMember_DeclaredStopped) isToMember_Message() {}
+
 // Welcome is the response to Join and Resume. The lease starts when the member sent the request.
 type Welcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6905,7 +7128,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6917,7 +7140,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6930,7 +7153,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{83}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Welcome) GetIncarnation() uint64 {
@@ -6983,7 +7206,7 @@ type Alive struct {
 
 func (x *Alive) Reset() {
 	*x = Alive{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6995,7 +7218,7 @@ func (x *Alive) String() string {
 func (*Alive) ProtoMessage() {}
 
 func (x *Alive) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7008,7 +7231,7 @@ func (x *Alive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alive.ProtoReflect.Descriptor instead.
 func (*Alive) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{84}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Alive) GetNonce() uint64 {
@@ -7043,7 +7266,7 @@ type Gone struct {
 
 func (x *Gone) Reset() {
 	*x = Gone{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7055,7 +7278,7 @@ func (x *Gone) String() string {
 func (*Gone) ProtoMessage() {}
 
 func (x *Gone) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7068,7 +7291,7 @@ func (x *Gone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gone.ProtoReflect.Descriptor instead.
 func (*Gone) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{85}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Gone) GetReason() string {
@@ -7088,7 +7311,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7100,7 +7323,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7113,7 +7336,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{86}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Activate) GetHeld() []*Held {
@@ -7134,7 +7357,7 @@ type Stop struct {
 
 func (x *Stop) Reset() {
 	*x = Stop{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7146,7 +7369,7 @@ func (x *Stop) String() string {
 func (*Stop) ProtoMessage() {}
 
 func (x *Stop) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7159,7 +7382,7 @@ func (x *Stop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stop.ProtoReflect.Descriptor instead.
 func (*Stop) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{87}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Stop) GetHeld() []*Held {
@@ -7181,7 +7404,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7193,7 +7416,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7206,7 +7429,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{88}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Outcome) GetOutcomes() []*HeldOutcome {
@@ -7228,7 +7451,7 @@ type HeldOutcome struct {
 
 func (x *HeldOutcome) Reset() {
 	*x = HeldOutcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7240,7 +7463,7 @@ func (x *HeldOutcome) String() string {
 func (*HeldOutcome) ProtoMessage() {}
 
 func (x *HeldOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7253,7 +7476,7 @@ func (x *HeldOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldOutcome.ProtoReflect.Descriptor instead.
 func (*HeldOutcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{89}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *HeldOutcome) GetHeld() *Held {
@@ -7288,7 +7511,7 @@ type Redirect struct {
 
 func (x *Redirect) Reset() {
 	*x = Redirect{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7300,7 +7523,7 @@ func (x *Redirect) String() string {
 func (*Redirect) ProtoMessage() {}
 
 func (x *Redirect) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7313,7 +7536,7 @@ func (x *Redirect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redirect.ProtoReflect.Descriptor instead.
 func (*Redirect) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{90}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Redirect) GetServer() string {
@@ -7341,7 +7564,7 @@ type Left struct {
 
 func (x *Left) Reset() {
 	*x = Left{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7353,7 +7576,7 @@ func (x *Left) String() string {
 func (*Left) ProtoMessage() {}
 
 func (x *Left) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7366,7 +7589,7 @@ func (x *Left) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Left.ProtoReflect.Descriptor instead.
 func (*Left) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{91}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Left) GetDraining() bool {
@@ -7384,7 +7607,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7396,7 +7619,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7409,7 +7632,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{92}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{95}
 }
 
 type StatusResponse struct {
@@ -7438,7 +7661,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7450,7 +7673,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7463,7 +7686,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{93}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *StatusResponse) GetCluster() string {
@@ -7590,7 +7813,7 @@ type ServerInfo struct {
 
 func (x *ServerInfo) Reset() {
 	*x = ServerInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7602,7 +7825,7 @@ func (x *ServerInfo) String() string {
 func (*ServerInfo) ProtoMessage() {}
 
 func (x *ServerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7615,7 +7838,7 @@ func (x *ServerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerInfo.ProtoReflect.Descriptor instead.
 func (*ServerInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{94}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ServerInfo) GetName() string {
@@ -7703,7 +7926,7 @@ type ServerStatusRequest struct {
 
 func (x *ServerStatusRequest) Reset() {
 	*x = ServerStatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7715,7 +7938,7 @@ func (x *ServerStatusRequest) String() string {
 func (*ServerStatusRequest) ProtoMessage() {}
 
 func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7728,7 +7951,7 @@ func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusRequest.ProtoReflect.Descriptor instead.
 func (*ServerStatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{95}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{98}
 }
 
 type ServerStatusResponse struct {
@@ -7764,7 +7987,7 @@ type ServerStatusResponse struct {
 
 func (x *ServerStatusResponse) Reset() {
 	*x = ServerStatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7776,7 +7999,7 @@ func (x *ServerStatusResponse) String() string {
 func (*ServerStatusResponse) ProtoMessage() {}
 
 func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7789,7 +8012,7 @@ func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusResponse.ProtoReflect.Descriptor instead.
 func (*ServerStatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{96}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ServerStatusResponse) GetName() string {
@@ -7933,7 +8156,7 @@ type DiscoverRequest struct {
 
 func (x *DiscoverRequest) Reset() {
 	*x = DiscoverRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7945,7 +8168,7 @@ func (x *DiscoverRequest) String() string {
 func (*DiscoverRequest) ProtoMessage() {}
 
 func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7958,7 +8181,7 @@ func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverRequest.ProtoReflect.Descriptor instead.
 func (*DiscoverRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{97}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{100}
 }
 
 type DiscoverResponse struct {
@@ -7971,7 +8194,7 @@ type DiscoverResponse struct {
 
 func (x *DiscoverResponse) Reset() {
 	*x = DiscoverResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7983,7 +8206,7 @@ func (x *DiscoverResponse) String() string {
 func (*DiscoverResponse) ProtoMessage() {}
 
 func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7996,7 +8219,7 @@ func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
 func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{98}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *DiscoverResponse) GetServers() *Servers {
@@ -8019,7 +8242,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8031,7 +8254,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8044,7 +8267,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{99}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Servers) GetAddresses() []string {
@@ -8070,7 +8293,7 @@ type RemoveServerRequest struct {
 
 func (x *RemoveServerRequest) Reset() {
 	*x = RemoveServerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8082,7 +8305,7 @@ func (x *RemoveServerRequest) String() string {
 func (*RemoveServerRequest) ProtoMessage() {}
 
 func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8095,7 +8318,7 @@ func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{100}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *RemoveServerRequest) GetName() string {
@@ -8114,7 +8337,7 @@ type RemoveServerResponse struct {
 
 func (x *RemoveServerResponse) Reset() {
 	*x = RemoveServerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8126,7 +8349,7 @@ func (x *RemoveServerResponse) String() string {
 func (*RemoveServerResponse) ProtoMessage() {}
 
 func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8139,7 +8362,7 @@ func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerResponse.ProtoReflect.Descriptor instead.
 func (*RemoveServerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{101}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *RemoveServerResponse) GetRead() *Read {
@@ -8159,7 +8382,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8171,7 +8394,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8184,7 +8407,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{102}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -8203,7 +8426,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8215,7 +8438,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8228,7 +8451,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{103}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -8249,7 +8472,7 @@ type SaveRequest struct {
 
 func (x *SaveRequest) Reset() {
 	*x = SaveRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8261,7 +8484,7 @@ func (x *SaveRequest) String() string {
 func (*SaveRequest) ProtoMessage() {}
 
 func (x *SaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8274,7 +8497,7 @@ func (x *SaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveRequest.ProtoReflect.Descriptor instead.
 func (*SaveRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{104}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *SaveRequest) GetFeatureLevel() uint32 {
@@ -8293,7 +8516,7 @@ type SaveResponse struct {
 
 func (x *SaveResponse) Reset() {
 	*x = SaveResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8305,7 +8528,7 @@ func (x *SaveResponse) String() string {
 func (*SaveResponse) ProtoMessage() {}
 
 func (x *SaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8318,7 +8541,7 @@ func (x *SaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveResponse.ProtoReflect.Descriptor instead.
 func (*SaveResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{105}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *SaveResponse) GetData() []byte {
@@ -8368,7 +8591,7 @@ type SnapshotInfo struct {
 
 func (x *SnapshotInfo) Reset() {
 	*x = SnapshotInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8380,7 +8603,7 @@ func (x *SnapshotInfo) String() string {
 func (*SnapshotInfo) ProtoMessage() {}
 
 func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8393,7 +8616,7 @@ func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{106}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *SnapshotInfo) GetFile() string {
@@ -8583,7 +8806,7 @@ type SnapshotRestore struct {
 
 func (x *SnapshotRestore) Reset() {
 	*x = SnapshotRestore{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8595,7 +8818,7 @@ func (x *SnapshotRestore) String() string {
 func (*SnapshotRestore) ProtoMessage() {}
 
 func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8608,7 +8831,7 @@ func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRestore.ProtoReflect.Descriptor instead.
 func (*SnapshotRestore) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{107}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *SnapshotRestore) GetFrom() *SnapshotInfo {
@@ -8694,7 +8917,7 @@ type SnapshotDiff struct {
 
 func (x *SnapshotDiff) Reset() {
 	*x = SnapshotDiff{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8706,7 +8929,7 @@ func (x *SnapshotDiff) String() string {
 func (*SnapshotDiff) ProtoMessage() {}
 
 func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8719,7 +8942,7 @@ func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *SnapshotDiff) GetFrom() *SnapshotInfo {
@@ -8828,7 +9051,7 @@ type LockChange struct {
 
 func (x *LockChange) Reset() {
 	*x = LockChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8840,7 +9063,7 @@ func (x *LockChange) String() string {
 func (*LockChange) ProtoMessage() {}
 
 func (x *LockChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8853,7 +9076,7 @@ func (x *LockChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChange.ProtoReflect.Descriptor instead.
 func (*LockChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *LockChange) GetType() LockChange_Type {
@@ -8906,7 +9129,7 @@ type SnapshotChange struct {
 
 func (x *SnapshotChange) Reset() {
 	*x = SnapshotChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8918,7 +9141,7 @@ func (x *SnapshotChange) String() string {
 func (*SnapshotChange) ProtoMessage() {}
 
 func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8931,7 +9154,7 @@ func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChange.ProtoReflect.Descriptor instead.
 func (*SnapshotChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *SnapshotChange) GetType() SnapshotChange_Type {
@@ -9026,7 +9249,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9038,7 +9261,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9051,7 +9274,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Plan) GetCluster() string {
@@ -9128,7 +9351,7 @@ type PlanMove struct {
 
 func (x *PlanMove) Reset() {
 	*x = PlanMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9140,7 +9363,7 @@ func (x *PlanMove) String() string {
 func (*PlanMove) ProtoMessage() {}
 
 func (x *PlanMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9153,7 +9376,7 @@ func (x *PlanMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanMove.ProtoReflect.Descriptor instead.
 func (*PlanMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *PlanMove) GetKind() string {
@@ -9226,7 +9449,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9238,7 +9461,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9251,7 +9474,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *Rebalance) GetCluster() string {
@@ -9360,7 +9583,7 @@ type RebalanceMove struct {
 
 func (x *RebalanceMove) Reset() {
 	*x = RebalanceMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9372,7 +9595,7 @@ func (x *RebalanceMove) String() string {
 func (*RebalanceMove) ProtoMessage() {}
 
 func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9385,7 +9608,7 @@ func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceMove.ProtoReflect.Descriptor instead.
 func (*RebalanceMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *RebalanceMove) GetKind() string {
@@ -9463,7 +9686,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9475,7 +9698,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9488,7 +9711,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *HistoryRequest) GetKind() string {
@@ -9528,7 +9751,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9540,7 +9763,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9553,7 +9776,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *HistoryResponse) GetEvents() []*PlacementEvent {
@@ -9613,7 +9836,7 @@ type PlacementEvent struct {
 
 func (x *PlacementEvent) Reset() {
 	*x = PlacementEvent{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9625,7 +9848,7 @@ func (x *PlacementEvent) String() string {
 func (*PlacementEvent) ProtoMessage() {}
 
 func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9638,7 +9861,7 @@ func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementEvent.ProtoReflect.Descriptor instead.
 func (*PlacementEvent) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *PlacementEvent) GetIndex() uint64 {
@@ -9759,7 +9982,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9771,7 +9994,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9784,7 +10007,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *WatchRequest) GetKind() string {
@@ -9863,7 +10086,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9875,7 +10098,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9888,7 +10111,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *WatchResponse) GetReset_() *WatchReset {
@@ -9943,7 +10166,7 @@ type WatchMark struct {
 
 func (x *WatchMark) Reset() {
 	*x = WatchMark{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9955,7 +10178,7 @@ func (x *WatchMark) String() string {
 func (*WatchMark) ProtoMessage() {}
 
 func (x *WatchMark) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9968,7 +10191,7 @@ func (x *WatchMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMark.ProtoReflect.Descriptor instead.
 func (*WatchMark) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *WatchMark) GetIndex() uint64 {
@@ -10018,7 +10241,7 @@ type WatchReset struct {
 
 func (x *WatchReset) Reset() {
 	*x = WatchReset{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10030,7 +10253,7 @@ func (x *WatchReset) String() string {
 func (*WatchReset) ProtoMessage() {}
 
 func (x *WatchReset) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10043,7 +10266,7 @@ func (x *WatchReset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReset.ProtoReflect.Descriptor instead.
 func (*WatchReset) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *WatchReset) GetWhy() WatchReset_Why {
@@ -10076,7 +10299,7 @@ type WatchRecord struct {
 
 func (x *WatchRecord) Reset() {
 	*x = WatchRecord{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10088,7 +10311,7 @@ func (x *WatchRecord) String() string {
 func (*WatchRecord) ProtoMessage() {}
 
 func (x *WatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10101,7 +10324,7 @@ func (x *WatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecord.ProtoReflect.Descriptor instead.
 func (*WatchRecord) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *WatchRecord) GetPlacement() *Placement {
@@ -10201,7 +10424,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10213,7 +10436,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10226,7 +10449,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -10410,7 +10633,7 @@ type CallBatch struct {
 
 func (x *CallBatch) Reset() {
 	*x = CallBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10422,7 +10645,7 @@ func (x *CallBatch) String() string {
 func (*CallBatch) ProtoMessage() {}
 
 func (x *CallBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10435,7 +10658,7 @@ func (x *CallBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallBatch.ProtoReflect.Descriptor instead.
 func (*CallBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *CallBatch) GetCalls() []*Call {
@@ -10471,7 +10694,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10483,7 +10706,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10496,7 +10719,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *Call) GetId() uint64 {
@@ -10562,7 +10785,7 @@ type ResultBatch struct {
 
 func (x *ResultBatch) Reset() {
 	*x = ResultBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10574,7 +10797,7 @@ func (x *ResultBatch) String() string {
 func (*ResultBatch) ProtoMessage() {}
 
 func (x *ResultBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10587,7 +10810,7 @@ func (x *ResultBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultBatch.ProtoReflect.Descriptor instead.
 func (*ResultBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ResultBatch) GetResults() []*CallResult {
@@ -10629,7 +10852,7 @@ type SettledResults struct {
 
 func (x *SettledResults) Reset() {
 	*x = SettledResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10641,7 +10864,7 @@ func (x *SettledResults) String() string {
 func (*SettledResults) ProtoMessage() {}
 
 func (x *SettledResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10654,7 +10877,7 @@ func (x *SettledResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledResults.ProtoReflect.Descriptor instead.
 func (*SettledResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *SettledResults) GetIds() []uint64 {
@@ -10712,7 +10935,7 @@ type CallResult struct {
 
 func (x *CallResult) Reset() {
 	*x = CallResult{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10724,7 +10947,7 @@ func (x *CallResult) String() string {
 func (*CallResult) ProtoMessage() {}
 
 func (x *CallResult) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10737,7 +10960,7 @@ func (x *CallResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResult.ProtoReflect.Descriptor instead.
 func (*CallResult) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *CallResult) GetId() uint64 {
@@ -10821,7 +11044,7 @@ type Explanation_Candidate struct {
 
 func (x *Explanation_Candidate) Reset() {
 	*x = Explanation_Candidate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10833,7 +11056,7 @@ func (x *Explanation_Candidate) String() string {
 func (*Explanation_Candidate) ProtoMessage() {}
 
 func (x *Explanation_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10916,7 +11139,7 @@ type SnapshotInfo_KindCount struct {
 
 func (x *SnapshotInfo_KindCount) Reset() {
 	*x = SnapshotInfo_KindCount{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10928,7 +11151,7 @@ func (x *SnapshotInfo_KindCount) String() string {
 func (*SnapshotInfo_KindCount) ProtoMessage() {}
 
 func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10941,7 +11164,7 @@ func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo_KindCount.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo_KindCount) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{106, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109, 0}
 }
 
 func (x *SnapshotInfo_KindCount) GetKind() string {
@@ -10985,7 +11208,7 @@ type SnapshotDiff_Counts struct {
 
 func (x *SnapshotDiff_Counts) Reset() {
 	*x = SnapshotDiff_Counts{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10997,7 +11220,7 @@ func (x *SnapshotDiff_Counts) String() string {
 func (*SnapshotDiff_Counts) ProtoMessage() {}
 
 func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11010,7 +11233,7 @@ func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_Counts.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_Counts) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111, 0}
 }
 
 func (x *SnapshotDiff_Counts) GetName() string {
@@ -11073,7 +11296,7 @@ type SnapshotDiff_KindChange struct {
 
 func (x *SnapshotDiff_KindChange) Reset() {
 	*x = SnapshotDiff_KindChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11085,7 +11308,7 @@ func (x *SnapshotDiff_KindChange) String() string {
 func (*SnapshotDiff_KindChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11098,7 +11321,7 @@ func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_KindChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_KindChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111, 1}
 }
 
 func (x *SnapshotDiff_KindChange) GetFrom() *Kind {
@@ -11132,7 +11355,7 @@ type SnapshotDiff_FactChange struct {
 
 func (x *SnapshotDiff_FactChange) Reset() {
 	*x = SnapshotDiff_FactChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11144,7 +11367,7 @@ func (x *SnapshotDiff_FactChange) String() string {
 func (*SnapshotDiff_FactChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11157,7 +11380,7 @@ func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_FactChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_FactChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111, 2}
 }
 
 func (x *SnapshotDiff_FactChange) GetWhat() string {
@@ -11211,7 +11434,7 @@ type Plan_Kind struct {
 
 func (x *Plan_Kind) Reset() {
 	*x = Plan_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11223,7 +11446,7 @@ func (x *Plan_Kind) String() string {
 func (*Plan_Kind) ProtoMessage() {}
 
 func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11236,7 +11459,7 @@ func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Kind.ProtoReflect.Descriptor instead.
 func (*Plan_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114, 0}
 }
 
 func (x *Plan_Kind) GetName() string {
@@ -11300,7 +11523,7 @@ type Plan_Member struct {
 
 func (x *Plan_Member) Reset() {
 	*x = Plan_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11312,7 +11535,7 @@ func (x *Plan_Member) String() string {
 func (*Plan_Member) ProtoMessage() {}
 
 func (x *Plan_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11325,7 +11548,7 @@ func (x *Plan_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Member.ProtoReflect.Descriptor instead.
 func (*Plan_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114, 1}
 }
 
 func (x *Plan_Member) GetName() string {
@@ -11390,7 +11613,7 @@ type Plan_Flow struct {
 
 func (x *Plan_Flow) Reset() {
 	*x = Plan_Flow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11402,7 +11625,7 @@ func (x *Plan_Flow) String() string {
 func (*Plan_Flow) ProtoMessage() {}
 
 func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11415,7 +11638,7 @@ func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Flow.ProtoReflect.Descriptor instead.
 func (*Plan_Flow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114, 2}
 }
 
 func (x *Plan_Flow) GetFrom() string {
@@ -11455,7 +11678,7 @@ type Rebalance_Kind struct {
 
 func (x *Rebalance_Kind) Reset() {
 	*x = Rebalance_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11467,7 +11690,7 @@ func (x *Rebalance_Kind) String() string {
 func (*Rebalance_Kind) ProtoMessage() {}
 
 func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11480,7 +11703,7 @@ func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Kind.ProtoReflect.Descriptor instead.
 func (*Rebalance_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116, 0}
 }
 
 func (x *Rebalance_Kind) GetName() string {
@@ -11526,7 +11749,7 @@ type Rebalance_Member struct {
 
 func (x *Rebalance_Member) Reset() {
 	*x = Rebalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11538,7 +11761,7 @@ func (x *Rebalance_Member) String() string {
 func (*Rebalance_Member) ProtoMessage() {}
 
 func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11551,7 +11774,7 @@ func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Member.ProtoReflect.Descriptor instead.
 func (*Rebalance_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116, 1}
 }
 
 func (x *Rebalance_Member) GetName() string {
@@ -12065,7 +12288,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x14\n" +
-	"\x05nonce\x18\x04 \x01(\x04R\x05nonce\"\xaf\x03\n" +
+	"\x05nonce\x18\x04 \x01(\x04R\x05nonce\"\xa6\x04\n" +
 	"\n" +
 	"FromMember\x12$\n" +
 	"\x04join\x18\x01 \x01(\v2\x0e.berth.v1.JoinH\x00R\x04join\x12*\n" +
@@ -12076,15 +12299,25 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\breleased\x18\x06 \x01(\v2\x12.berth.v1.ReleasedH\x00R\breleased\x12'\n" +
 	"\x05drain\x18\a \x01(\v2\x0f.berth.v1.DrainH\x00R\x05drain\x12'\n" +
 	"\x05leave\x18\b \x01(\v2\x0f.berth.v1.LeaveH\x00R\x05leave\x120\n" +
-	"\bstarting\x18\t \x01(\v2\x12.berth.v1.StartingH\x00R\bstartingB\t\n" +
-	"\amessage\"W\n" +
+	"\bstarting\x18\t \x01(\v2\x12.berth.v1.StartingH\x00R\bstarting\x120\n" +
+	"\boverflow\x18P \x01(\v2\x12.berth.v1.OverflowH\x00R\boverflow\x12C\n" +
+	"\x0fdeclare_stopped\x18Q \x01(\v2\x18.berth.v1.DeclareStoppedH\x00R\x0edeclareStoppedB\t\n" +
+	"\amessage\"\xe3\x01\n" +
 	"\x04Join\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.berth.v1.MemberR\x06member\x12%\n" +
-	"\x05retry\x18\x02 \x01(\v2\x0f.berth.v1.RetryR\x05retry\"Z\n" +
+	"\x05retry\x18\x02 \x01(\v2\x0f.berth.v1.RetryR\x05retry\x12H\n" +
+	"\x0emax_activating\x18P \x03(\v2!.berth.v1.Join.MaxActivatingEntryR\rmaxActivating\x1a@\n" +
+	"\x12MaxActivatingEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xe8\x01\n" +
 	"\x06Resume\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\x12\x18\n" +
-	"\acluster\x18\x03 \x01(\tR\acluster\"!\n" +
+	"\acluster\x18\x03 \x01(\tR\acluster\x12J\n" +
+	"\x0emax_activating\x18P \x03(\v2#.berth.v1.Resume.MaxActivatingEntryR\rmaxActivating\x1a@\n" +
+	"\x12MaxActivatingEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"!\n" +
 	"\tKeepalive\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\"-\n" +
 	"\aConfirm\x12\"\n" +
@@ -12102,7 +12335,15 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04rate\x18\x01 \x01(\rR\x04rate\"\a\n" +
 	"\x05Leave\".\n" +
 	"\bStarting\x12\"\n" +
-	"\x04held\x18\x01 \x03(\v2\x0e.berth.v1.HeldR\x04held\"\xf2\x02\n" +
+	"\x04held\x18\x01 \x03(\v2\x0e.berth.v1.HeldR\x04held\".\n" +
+	"\bOverflow\x12\"\n" +
+	"\x04held\x18\x01 \x03(\v2\x0e.berth.v1.HeldR\x04held\"2\n" +
+	"\x0eDeclareStopped\x12 \n" +
+	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\"e\n" +
+	"\x0fDeclaredStopped\x12 \n" +
+	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\xba\x03\n" +
 	"\bToMember\x12-\n" +
 	"\awelcome\x18\x01 \x01(\v2\x11.berth.v1.WelcomeH\x00R\awelcome\x12'\n" +
 	"\x05alive\x18\x02 \x01(\v2\x0f.berth.v1.AliveH\x00R\x05alive\x12$\n" +
@@ -12111,7 +12352,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04stop\x18\x05 \x01(\v2\x0e.berth.v1.StopH\x00R\x04stop\x12-\n" +
 	"\aoutcome\x18\x06 \x01(\v2\x11.berth.v1.OutcomeH\x00R\aoutcome\x120\n" +
 	"\bredirect\x18\a \x01(\v2\x12.berth.v1.RedirectH\x00R\bredirect\x12$\n" +
-	"\x04left\x18\b \x01(\v2\x0e.berth.v1.LeftH\x00R\x04leftB\t\n" +
+	"\x04left\x18\b \x01(\v2\x0e.berth.v1.LeftH\x00R\x04left\x12F\n" +
+	"\x10declared_stopped\x18P \x01(\v2\x19.berth.v1.DeclaredStoppedH\x00R\x0fdeclaredStoppedB\t\n" +
 	"\amessage\"\xa0\x01\n" +
 	"\aWelcome\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12+\n" +
@@ -12639,7 +12881,7 @@ func file_lookupclient_apiv1_berth_proto_rawDescGZIP() []byte {
 }
 
 var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 12)
-var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 143)
+var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 148)
 var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(Placement_Phase)(0),               // 0: berth.v1.Placement.Phase
 	(Role_Name)(0),                     // 1: berth.v1.Role.Name
@@ -12735,97 +12977,102 @@ var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(*Drain)(nil),                      // 91: berth.v1.Drain
 	(*Leave)(nil),                      // 92: berth.v1.Leave
 	(*Starting)(nil),                   // 93: berth.v1.Starting
-	(*ToMember)(nil),                   // 94: berth.v1.ToMember
-	(*Welcome)(nil),                    // 95: berth.v1.Welcome
-	(*Alive)(nil),                      // 96: berth.v1.Alive
-	(*Gone)(nil),                       // 97: berth.v1.Gone
-	(*Activate)(nil),                   // 98: berth.v1.Activate
-	(*Stop)(nil),                       // 99: berth.v1.Stop
-	(*Outcome)(nil),                    // 100: berth.v1.Outcome
-	(*HeldOutcome)(nil),                // 101: berth.v1.HeldOutcome
-	(*Redirect)(nil),                   // 102: berth.v1.Redirect
-	(*Left)(nil),                       // 103: berth.v1.Left
-	(*StatusRequest)(nil),              // 104: berth.v1.StatusRequest
-	(*StatusResponse)(nil),             // 105: berth.v1.StatusResponse
-	(*ServerInfo)(nil),                 // 106: berth.v1.ServerInfo
-	(*ServerStatusRequest)(nil),        // 107: berth.v1.ServerStatusRequest
-	(*ServerStatusResponse)(nil),       // 108: berth.v1.ServerStatusResponse
-	(*DiscoverRequest)(nil),            // 109: berth.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),           // 110: berth.v1.DiscoverResponse
-	(*Servers)(nil),                    // 111: berth.v1.Servers
-	(*RemoveServerRequest)(nil),        // 112: berth.v1.RemoveServerRequest
-	(*RemoveServerResponse)(nil),       // 113: berth.v1.RemoveServerResponse
-	(*TransferLeadershipRequest)(nil),  // 114: berth.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 115: berth.v1.TransferLeadershipResponse
-	(*SaveRequest)(nil),                // 116: berth.v1.SaveRequest
-	(*SaveResponse)(nil),               // 117: berth.v1.SaveResponse
-	(*SnapshotInfo)(nil),               // 118: berth.v1.SnapshotInfo
-	(*SnapshotRestore)(nil),            // 119: berth.v1.SnapshotRestore
-	(*SnapshotDiff)(nil),               // 120: berth.v1.SnapshotDiff
-	(*LockChange)(nil),                 // 121: berth.v1.LockChange
-	(*SnapshotChange)(nil),             // 122: berth.v1.SnapshotChange
-	(*Plan)(nil),                       // 123: berth.v1.Plan
-	(*PlanMove)(nil),                   // 124: berth.v1.PlanMove
-	(*Rebalance)(nil),                  // 125: berth.v1.Rebalance
-	(*RebalanceMove)(nil),              // 126: berth.v1.RebalanceMove
-	(*HistoryRequest)(nil),             // 127: berth.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 128: berth.v1.HistoryResponse
-	(*PlacementEvent)(nil),             // 129: berth.v1.PlacementEvent
-	(*WatchRequest)(nil),               // 130: berth.v1.WatchRequest
-	(*WatchResponse)(nil),              // 131: berth.v1.WatchResponse
-	(*WatchMark)(nil),                  // 132: berth.v1.WatchMark
-	(*WatchReset)(nil),                 // 133: berth.v1.WatchReset
-	(*WatchRecord)(nil),                // 134: berth.v1.WatchRecord
-	(*Event)(nil),                      // 135: berth.v1.Event
-	(*CallBatch)(nil),                  // 136: berth.v1.CallBatch
-	(*Call)(nil),                       // 137: berth.v1.Call
-	(*ResultBatch)(nil),                // 138: berth.v1.ResultBatch
-	(*SettledResults)(nil),             // 139: berth.v1.SettledResults
-	(*CallResult)(nil),                 // 140: berth.v1.CallResult
-	nil,                                // 141: berth.v1.Error.MetadataEntry
-	(*Explanation_Candidate)(nil),      // 142: berth.v1.Explanation.Candidate
-	nil,                                // 143: berth.v1.Member.LabelsEntry
-	nil,                                // 144: berth.v1.Kind.RequireEntry
-	nil,                                // 145: berth.v1.SetKindRequest.RequireEntry
-	(*SnapshotInfo_KindCount)(nil),     // 146: berth.v1.SnapshotInfo.KindCount
-	(*SnapshotDiff_Counts)(nil),        // 147: berth.v1.SnapshotDiff.Counts
-	(*SnapshotDiff_KindChange)(nil),    // 148: berth.v1.SnapshotDiff.KindChange
-	(*SnapshotDiff_FactChange)(nil),    // 149: berth.v1.SnapshotDiff.FactChange
-	(*Plan_Kind)(nil),                  // 150: berth.v1.Plan.Kind
-	(*Plan_Member)(nil),                // 151: berth.v1.Plan.Member
-	(*Plan_Flow)(nil),                  // 152: berth.v1.Plan.Flow
-	(*Rebalance_Kind)(nil),             // 153: berth.v1.Rebalance.Kind
-	(*Rebalance_Member)(nil),           // 154: berth.v1.Rebalance.Member
-	(*timestamppb.Timestamp)(nil),      // 155: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 156: google.protobuf.Duration
+	(*Overflow)(nil),                   // 94: berth.v1.Overflow
+	(*DeclareStopped)(nil),             // 95: berth.v1.DeclareStopped
+	(*DeclaredStopped)(nil),            // 96: berth.v1.DeclaredStopped
+	(*ToMember)(nil),                   // 97: berth.v1.ToMember
+	(*Welcome)(nil),                    // 98: berth.v1.Welcome
+	(*Alive)(nil),                      // 99: berth.v1.Alive
+	(*Gone)(nil),                       // 100: berth.v1.Gone
+	(*Activate)(nil),                   // 101: berth.v1.Activate
+	(*Stop)(nil),                       // 102: berth.v1.Stop
+	(*Outcome)(nil),                    // 103: berth.v1.Outcome
+	(*HeldOutcome)(nil),                // 104: berth.v1.HeldOutcome
+	(*Redirect)(nil),                   // 105: berth.v1.Redirect
+	(*Left)(nil),                       // 106: berth.v1.Left
+	(*StatusRequest)(nil),              // 107: berth.v1.StatusRequest
+	(*StatusResponse)(nil),             // 108: berth.v1.StatusResponse
+	(*ServerInfo)(nil),                 // 109: berth.v1.ServerInfo
+	(*ServerStatusRequest)(nil),        // 110: berth.v1.ServerStatusRequest
+	(*ServerStatusResponse)(nil),       // 111: berth.v1.ServerStatusResponse
+	(*DiscoverRequest)(nil),            // 112: berth.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),           // 113: berth.v1.DiscoverResponse
+	(*Servers)(nil),                    // 114: berth.v1.Servers
+	(*RemoveServerRequest)(nil),        // 115: berth.v1.RemoveServerRequest
+	(*RemoveServerResponse)(nil),       // 116: berth.v1.RemoveServerResponse
+	(*TransferLeadershipRequest)(nil),  // 117: berth.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 118: berth.v1.TransferLeadershipResponse
+	(*SaveRequest)(nil),                // 119: berth.v1.SaveRequest
+	(*SaveResponse)(nil),               // 120: berth.v1.SaveResponse
+	(*SnapshotInfo)(nil),               // 121: berth.v1.SnapshotInfo
+	(*SnapshotRestore)(nil),            // 122: berth.v1.SnapshotRestore
+	(*SnapshotDiff)(nil),               // 123: berth.v1.SnapshotDiff
+	(*LockChange)(nil),                 // 124: berth.v1.LockChange
+	(*SnapshotChange)(nil),             // 125: berth.v1.SnapshotChange
+	(*Plan)(nil),                       // 126: berth.v1.Plan
+	(*PlanMove)(nil),                   // 127: berth.v1.PlanMove
+	(*Rebalance)(nil),                  // 128: berth.v1.Rebalance
+	(*RebalanceMove)(nil),              // 129: berth.v1.RebalanceMove
+	(*HistoryRequest)(nil),             // 130: berth.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 131: berth.v1.HistoryResponse
+	(*PlacementEvent)(nil),             // 132: berth.v1.PlacementEvent
+	(*WatchRequest)(nil),               // 133: berth.v1.WatchRequest
+	(*WatchResponse)(nil),              // 134: berth.v1.WatchResponse
+	(*WatchMark)(nil),                  // 135: berth.v1.WatchMark
+	(*WatchReset)(nil),                 // 136: berth.v1.WatchReset
+	(*WatchRecord)(nil),                // 137: berth.v1.WatchRecord
+	(*Event)(nil),                      // 138: berth.v1.Event
+	(*CallBatch)(nil),                  // 139: berth.v1.CallBatch
+	(*Call)(nil),                       // 140: berth.v1.Call
+	(*ResultBatch)(nil),                // 141: berth.v1.ResultBatch
+	(*SettledResults)(nil),             // 142: berth.v1.SettledResults
+	(*CallResult)(nil),                 // 143: berth.v1.CallResult
+	nil,                                // 144: berth.v1.Error.MetadataEntry
+	(*Explanation_Candidate)(nil),      // 145: berth.v1.Explanation.Candidate
+	nil,                                // 146: berth.v1.Member.LabelsEntry
+	nil,                                // 147: berth.v1.Kind.RequireEntry
+	nil,                                // 148: berth.v1.SetKindRequest.RequireEntry
+	nil,                                // 149: berth.v1.Join.MaxActivatingEntry
+	nil,                                // 150: berth.v1.Resume.MaxActivatingEntry
+	(*SnapshotInfo_KindCount)(nil),     // 151: berth.v1.SnapshotInfo.KindCount
+	(*SnapshotDiff_Counts)(nil),        // 152: berth.v1.SnapshotDiff.Counts
+	(*SnapshotDiff_KindChange)(nil),    // 153: berth.v1.SnapshotDiff.KindChange
+	(*SnapshotDiff_FactChange)(nil),    // 154: berth.v1.SnapshotDiff.FactChange
+	(*Plan_Kind)(nil),                  // 155: berth.v1.Plan.Kind
+	(*Plan_Member)(nil),                // 156: berth.v1.Plan.Member
+	(*Plan_Flow)(nil),                  // 157: berth.v1.Plan.Flow
+	(*Rebalance_Kind)(nil),             // 158: berth.v1.Rebalance.Kind
+	(*Rebalance_Member)(nil),           // 159: berth.v1.Rebalance.Member
+	(*timestamppb.Timestamp)(nil),      // 160: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 161: google.protobuf.Duration
 }
 var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	0,   // 0: berth.v1.Placement.phase:type_name -> berth.v1.Placement.Phase
-	155, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
+	160, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
 	1,   // 2: berth.v1.Read.role:type_name -> berth.v1.Role.Name
 	2,   // 3: berth.v1.Read.level:type_name -> berth.v1.Level.Name
-	156, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
-	156, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
-	141, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
-	156, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	161, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
+	161, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
+	144, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
+	161, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
 	2,   // 8: berth.v1.LookupRequest.level:type_name -> berth.v1.Level.Name
-	156, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	161, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	13,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
 	16,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
 	20,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
-	155, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
-	155, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
-	155, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
-	155, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
-	142, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
-	155, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
+	160, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
+	160, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
+	160, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
+	160, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
+	145, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
+	160, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
 	21,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
-	156, // 20: berth.v1.Hold.left:type_name -> google.protobuf.Duration
-	156, // 21: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
-	156, // 22: berth.v1.Hold.former:type_name -> google.protobuf.Duration
+	161, // 20: berth.v1.Hold.left:type_name -> google.protobuf.Duration
+	161, // 21: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
+	161, // 22: berth.v1.Hold.former:type_name -> google.protobuf.Duration
 	12,  // 23: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
 	2,   // 24: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
-	156, // 25: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	161, // 25: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	24,  // 26: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
 	16,  // 27: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
 	13,  // 28: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
@@ -12842,54 +13089,54 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	13,  // 39: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
 	17,  // 40: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
 	25,  // 41: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
-	156, // 42: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
+	161, // 42: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
 	13,  // 43: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
 	16,  // 44: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
 	25,  // 45: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
-	156, // 46: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
+	161, // 46: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
 	13,  // 47: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
 	16,  // 48: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
 	0,   // 49: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
 	13,  // 50: berth.v1.ListResponse.placements:type_name -> berth.v1.Placement
 	16,  // 51: berth.v1.ListResponse.read:type_name -> berth.v1.Read
 	21,  // 52: berth.v1.ListResponse.hold:type_name -> berth.v1.Hold
-	143, // 53: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
+	146, // 53: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
 	3,   // 54: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	156, // 55: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	161, // 55: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
 	38,  // 56: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
 	16,  // 57: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
 	25,  // 58: berth.v1.DrainMemberRequest.retry:type_name -> berth.v1.Retry
 	38,  // 59: berth.v1.DrainMemberResponse.member:type_name -> berth.v1.Member
 	16,  // 60: berth.v1.DrainMemberResponse.read:type_name -> berth.v1.Read
-	156, // 61: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	161, // 61: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
 	16,  // 62: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
-	155, // 63: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	155, // 64: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	160, // 63: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	160, // 64: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
 	45,  // 65: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
 	16,  // 66: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	156, // 67: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	161, // 67: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
 	25,  // 68: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
 	45,  // 69: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
 	13,  // 70: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
 	16,  // 71: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
 	25,  // 72: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
 	16,  // 73: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
-	144, // 74: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	156, // 75: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	147, // 74: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
+	161, // 75: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
 	52,  // 76: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
 	16,  // 77: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
 	25,  // 78: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
-	145, // 79: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	156, // 80: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	148, // 79: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
+	161, // 80: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
 	52,  // 81: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
 	16,  // 82: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	156, // 83: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	156, // 84: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	156, // 85: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	161, // 83: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	161, // 84: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	161, // 85: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
 	25,  // 86: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
 	57,  // 87: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
 	16,  // 88: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	156, // 89: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	161, // 89: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
 	62,  // 90: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
 	25,  // 91: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
 	16,  // 92: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
@@ -12898,21 +13145,21 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	69,  // 95: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
 	4,   // 96: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
 	5,   // 97: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	156, // 98: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	161, // 98: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
 	4,   // 99: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	156, // 100: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	156, // 101: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	161, // 100: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	161, // 101: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
 	25,  // 102: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	156, // 103: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	156, // 104: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	161, // 103: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	161, // 104: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
 	16,  // 105: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	156, // 106: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	161, // 106: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
 	62,  // 107: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
 	25,  // 108: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
 	16,  // 109: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
 	25,  // 110: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
 	68,  // 111: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	156, // 112: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	161, // 112: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
 	16,  // 113: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
 	68,  // 114: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
 	16,  // 115: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
@@ -12927,182 +13174,188 @@ var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	91,  // 124: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
 	92,  // 125: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
 	93,  // 126: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
-	38,  // 127: berth.v1.Join.member:type_name -> berth.v1.Member
-	25,  // 128: berth.v1.Join.retry:type_name -> berth.v1.Retry
-	82,  // 129: berth.v1.Confirm.held:type_name -> berth.v1.Held
-	89,  // 130: berth.v1.Failed.failures:type_name -> berth.v1.Failure
-	82,  // 131: berth.v1.Failure.held:type_name -> berth.v1.Held
-	82,  // 132: berth.v1.Released.held:type_name -> berth.v1.Held
-	89,  // 133: berth.v1.Released.crashed:type_name -> berth.v1.Failure
-	82,  // 134: berth.v1.Starting.held:type_name -> berth.v1.Held
-	95,  // 135: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
-	96,  // 136: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
-	97,  // 137: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
-	98,  // 138: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
-	99,  // 139: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
-	100, // 140: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
-	102, // 141: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
-	103, // 142: berth.v1.ToMember.left:type_name -> berth.v1.Left
-	156, // 143: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
-	156, // 144: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
-	111, // 145: berth.v1.Alive.servers:type_name -> berth.v1.Servers
-	82,  // 146: berth.v1.Activate.held:type_name -> berth.v1.Held
-	82,  // 147: berth.v1.Stop.held:type_name -> berth.v1.Held
-	101, // 148: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
-	82,  // 149: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
-	106, // 150: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
-	16,  // 151: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
-	21,  // 152: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
-	1,   // 153: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	156, // 154: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
-	1,   // 155: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	155, // 156: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	156, // 157: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	156, // 158: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
-	111, // 159: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
-	16,  // 160: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	146, // 161: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
-	38,  // 162: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
-	52,  // 163: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	118, // 164: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	118, // 165: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	118, // 166: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	147, // 167: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	147, // 168: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	148, // 169: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	149, // 170: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	121, // 171: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	6,   // 172: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	69,  // 173: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	69,  // 174: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	7,   // 175: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	13,  // 176: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	13,  // 177: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	121, // 178: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	148, // 179: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	149, // 180: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	150, // 181: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	151, // 182: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	152, // 183: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	153, // 184: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	126, // 185: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	8,   // 186: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	17,  // 187: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	129, // 188: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	16,  // 189: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	155, // 190: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	9,   // 191: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	11,  // 192: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	133, // 193: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	134, // 194: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	135, // 195: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	132, // 196: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	155, // 197: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	10,  // 198: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	13,  // 199: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	38,  // 200: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	68,  // 201: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	57,  // 202: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	52,  // 203: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	45,  // 204: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	155, // 205: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	11,  // 206: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	38,  // 207: berth.v1.Event.joined:type_name -> berth.v1.Member
-	4,   // 208: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	45,  // 209: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	155, // 210: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	137, // 211: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	18,  // 212: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	27,  // 213: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	70,  // 214: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	74,  // 215: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	140, // 216: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	16,  // 217: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	139, // 218: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	13,  // 219: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	17,  // 220: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	19,  // 221: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	28,  // 222: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	71,  // 223: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	75,  // 224: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	52,  // 225: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	52,  // 226: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	154, // 227: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	18,  // 228: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	22,  // 229: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	27,  // 230: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	29,  // 231: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	32,  // 232: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	34,  // 233: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	36,  // 234: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	127, // 235: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	130, // 236: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	39,  // 237: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	41,  // 238: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	43,  // 239: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	83,  // 240: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	46,  // 241: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	48,  // 242: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	50,  // 243: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	53,  // 244: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	55,  // 245: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	58,  // 246: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	60,  // 247: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	63,  // 248: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	65,  // 249: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	70,  // 250: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	72,  // 251: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	74,  // 252: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	76,  // 253: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	78,  // 254: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	80,  // 255: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	104, // 256: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	107, // 257: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	109, // 258: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	112, // 259: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	114, // 260: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	116, // 261: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	136, // 262: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	19,  // 263: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	23,  // 264: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	28,  // 265: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	30,  // 266: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	33,  // 267: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	35,  // 268: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	37,  // 269: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	128, // 270: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	131, // 271: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	40,  // 272: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	42,  // 273: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	44,  // 274: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	94,  // 275: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	47,  // 276: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	49,  // 277: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	51,  // 278: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	54,  // 279: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	56,  // 280: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	59,  // 281: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	61,  // 282: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	64,  // 283: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	66,  // 284: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	71,  // 285: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	73,  // 286: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	75,  // 287: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	77,  // 288: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	79,  // 289: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	81,  // 290: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	105, // 291: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	108, // 292: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	110, // 293: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	113, // 294: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	115, // 295: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	117, // 296: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	138, // 297: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	263, // [263:298] is the sub-list for method output_type
-	228, // [228:263] is the sub-list for method input_type
-	228, // [228:228] is the sub-list for extension type_name
-	228, // [228:228] is the sub-list for extension extendee
-	0,   // [0:228] is the sub-list for field type_name
+	94,  // 127: berth.v1.FromMember.overflow:type_name -> berth.v1.Overflow
+	95,  // 128: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
+	38,  // 129: berth.v1.Join.member:type_name -> berth.v1.Member
+	25,  // 130: berth.v1.Join.retry:type_name -> berth.v1.Retry
+	149, // 131: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
+	150, // 132: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
+	82,  // 133: berth.v1.Confirm.held:type_name -> berth.v1.Held
+	89,  // 134: berth.v1.Failed.failures:type_name -> berth.v1.Failure
+	82,  // 135: berth.v1.Failure.held:type_name -> berth.v1.Held
+	82,  // 136: berth.v1.Released.held:type_name -> berth.v1.Held
+	89,  // 137: berth.v1.Released.crashed:type_name -> berth.v1.Failure
+	82,  // 138: berth.v1.Starting.held:type_name -> berth.v1.Held
+	82,  // 139: berth.v1.Overflow.held:type_name -> berth.v1.Held
+	98,  // 140: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
+	99,  // 141: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
+	100, // 142: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
+	101, // 143: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
+	102, // 144: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
+	103, // 145: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
+	105, // 146: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
+	106, // 147: berth.v1.ToMember.left:type_name -> berth.v1.Left
+	96,  // 148: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
+	161, // 149: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	161, // 150: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	114, // 151: berth.v1.Alive.servers:type_name -> berth.v1.Servers
+	82,  // 152: berth.v1.Activate.held:type_name -> berth.v1.Held
+	82,  // 153: berth.v1.Stop.held:type_name -> berth.v1.Held
+	104, // 154: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
+	82,  // 155: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
+	109, // 156: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
+	16,  // 157: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
+	21,  // 158: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
+	1,   // 159: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
+	161, // 160: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	1,   // 161: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
+	160, // 162: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	161, // 163: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	161, // 164: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	114, // 165: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
+	16,  // 166: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
+	151, // 167: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	38,  // 168: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
+	52,  // 169: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
+	121, // 170: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	121, // 171: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	121, // 172: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	152, // 173: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	152, // 174: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	153, // 175: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	154, // 176: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	124, // 177: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	6,   // 178: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	69,  // 179: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	69,  // 180: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	7,   // 181: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	13,  // 182: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	13,  // 183: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	124, // 184: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	153, // 185: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	154, // 186: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	155, // 187: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	156, // 188: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	157, // 189: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	158, // 190: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	129, // 191: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	8,   // 192: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	17,  // 193: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	132, // 194: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	16,  // 195: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	160, // 196: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	9,   // 197: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	11,  // 198: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	136, // 199: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	137, // 200: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	138, // 201: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	135, // 202: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	160, // 203: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	10,  // 204: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	13,  // 205: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	38,  // 206: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	68,  // 207: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	57,  // 208: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	52,  // 209: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	45,  // 210: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	160, // 211: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	11,  // 212: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	38,  // 213: berth.v1.Event.joined:type_name -> berth.v1.Member
+	4,   // 214: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	45,  // 215: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	160, // 216: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	140, // 217: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	18,  // 218: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	27,  // 219: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	70,  // 220: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	74,  // 221: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	143, // 222: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	16,  // 223: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	142, // 224: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	13,  // 225: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	17,  // 226: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	19,  // 227: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	28,  // 228: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	71,  // 229: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	75,  // 230: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	52,  // 231: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	52,  // 232: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	159, // 233: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	18,  // 234: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	22,  // 235: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	27,  // 236: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	29,  // 237: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	32,  // 238: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	34,  // 239: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	36,  // 240: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	130, // 241: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	133, // 242: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	39,  // 243: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	41,  // 244: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	43,  // 245: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	83,  // 246: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	46,  // 247: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	48,  // 248: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	50,  // 249: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	53,  // 250: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	55,  // 251: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	58,  // 252: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	60,  // 253: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	63,  // 254: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	65,  // 255: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	70,  // 256: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	72,  // 257: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	74,  // 258: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	76,  // 259: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	78,  // 260: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	80,  // 261: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	107, // 262: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	110, // 263: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	112, // 264: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	115, // 265: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	117, // 266: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	119, // 267: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	139, // 268: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	19,  // 269: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	23,  // 270: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	28,  // 271: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	30,  // 272: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	33,  // 273: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	35,  // 274: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	37,  // 275: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	131, // 276: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	134, // 277: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	40,  // 278: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	42,  // 279: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	44,  // 280: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	97,  // 281: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	47,  // 282: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	49,  // 283: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	51,  // 284: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	54,  // 285: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	56,  // 286: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	59,  // 287: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	61,  // 288: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	64,  // 289: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	66,  // 290: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	71,  // 291: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	73,  // 292: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	75,  // 293: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	77,  // 294: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	79,  // 295: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	81,  // 296: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	108, // 297: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	111, // 298: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	113, // 299: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	116, // 300: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	118, // 301: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	120, // 302: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	141, // 303: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	269, // [269:304] is the sub-list for method output_type
+	234, // [234:269] is the sub-list for method input_type
+	234, // [234:234] is the sub-list for extension type_name
+	234, // [234:234] is the sub-list for extension extendee
+	0,   // [0:234] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }
@@ -13121,8 +13374,10 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*FromMember_Drain)(nil),
 		(*FromMember_Leave)(nil),
 		(*FromMember_Starting)(nil),
+		(*FromMember_Overflow)(nil),
+		(*FromMember_DeclareStopped)(nil),
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[82].OneofWrappers = []any{
+	file_lookupclient_apiv1_berth_proto_msgTypes[85].OneofWrappers = []any{
 		(*ToMember_Welcome)(nil),
 		(*ToMember_Alive)(nil),
 		(*ToMember_Gone)(nil),
@@ -13131,15 +13386,16 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*ToMember_Outcome)(nil),
 		(*ToMember_Redirect)(nil),
 		(*ToMember_Left)(nil),
+		(*ToMember_DeclaredStopped)(nil),
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[118].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[121].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lookupclient_apiv1_berth_proto_rawDesc), len(file_lookupclient_apiv1_berth_proto_rawDesc)),
 			NumEnums:      12,
-			NumMessages:   143,
+			NumMessages:   148,
 			NumExtensions: 0,
 			NumServices:   9,
 		},
