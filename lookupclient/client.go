@@ -43,6 +43,7 @@ func Open(c Config) (*Client, error) {
 	client := &Client{conn: conn, api: apiv1.NewPlacementsClient(conn), leases: &leasePoller{}}
 	if c.Cache > 0 {
 		client.cache = newLookupCache(client, c.Cache)
+		client.cache.reportDrops(c.Hooks.Invalidate)
 	}
 	return client, nil
 }

@@ -34,6 +34,13 @@ func newLookupCache(c *Client, limit int) *lookupCache {
 	return r
 }
 
+// reportDrops sets the hook for entries that leave the cache. It may be nil.
+func (r *lookupCache) reportDrops(hook func(Placement, Invalidation)) {
+	if hook != nil {
+		r.entries.OnDrop = func(e cache.Entry, why cache.Cause) { hook(cachedPlacement(e), Invalidation(why)) }
+	}
+}
+
 // start starts the watch on first use.
 func (r *lookupCache) start() {
 	r.mu.Lock()
@@ -62,18 +69,19 @@ func (r *lookupCache) close() {
 
 // lookup returns the cached placement of id, or fetches it from a server.
 func (r *lookupCache) lookup(ctx context.Context, id placement.Identity) (Placement, error) {
-	return r.getOrFetch(ctx, id, &r.lookups, func(ctx context.Context) (Placement, error) {
+	return r.getOrFetch(ctx, id, 0, &r.lookups, func(ctx context.Context) (Placement, error) {
 		return r.client.lookupRemote(ctx, &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key})
 	})
 }
 
-// getOrFetch returns the cached placement of id. On a miss, it calls fetch or waits for a fetch
-// among flights.
+// getOrFetch returns the cached placement of id if its epoch is larger than after. Otherwise it
+// calls fetch or waits for a fetch among flights.
 func (r *lookupCache) getOrFetch(
-	ctx context.Context, id placement.Identity, flights *cache.FlightGroup[Placement], fetch func(context.Context) (Placement, error),
+	ctx context.Context, id placement.Identity, after placement.Epoch, flights *cache.FlightGroup[Placement],
+	fetch func(context.Context) (Placement, error),
 ) (Placement, error) {
 	if r.watcher.fresh() && !r.client.conn.closed.Load() && ctx.Err() == nil {
-		if p, ok := r.get(id); ok {
+		if p, ok := r.get(id); ok && p.Epoch > after {
 			return p, nil
 		}
 	}
@@ -99,9 +107,13 @@ func (r *lookupCache) get(id placement.Identity) (Placement, bool) {
 	if !ok {
 		return Placement{}, false
 	}
+	return cachedPlacement(e), true
+}
+
+func cachedPlacement(e cache.Entry) Placement {
 	return Placement{
-		Identity: id, Phase: placement.Settled, Member: e.Member, Address: e.Address, Epoch: e.Epoch, Draining: e.Draining, Index: e.Index,
-	}.asCached(), true
+		Identity: e.Identity, Phase: placement.Settled, Member: e.Member, Address: e.Address, Epoch: e.Epoch, Draining: e.Draining, Index: e.Index,
+	}.asCached()
 }
 
 // put caches the result of a call, if it is settled and was read linearizably.

@@ -28,6 +28,7 @@ var invalidatingEvents = []apiv1.Event_Type{apiv1.Event_UNSETTLED, apiv1.Event_S
 type cacheWatcher struct {
 	client    *Client
 	cache     *cache.Cache
+	ends      cache.Subscribers // notified when a placement may have ended
 	start     time.Time
 	bootStart time.Duration // BootClock at start
 	syncedAt  atomic.Int64  // time since start up to which all events are applied; 0 if not synced yet
@@ -120,9 +121,12 @@ func (w *cacheWatcher) watch(ctx context.Context) error {
 func (w *cacheWatcher) invalidate(e *apiv1.Event) {
 	switch e.Type {
 	case apiv1.Event_UNSETTLED, apiv1.Event_STOPPING:
-		w.cache.Invalidate(placement.Identity{Kind: e.Kind, Key: e.Key}, e.Index)
+		id := placement.Identity{Kind: e.Kind, Key: e.Key}
+		w.cache.Invalidate(id, e.Index)
+		w.ends.Notify(id)
 	case apiv1.Event_MEMBER_LEFT, apiv1.Event_MEMBER_EXPIRED:
 		w.cache.InvalidateMember(placement.MemberID(e.Member), e.Index)
+		w.ends.NotifyAll()
 	}
 }
 

@@ -6,9 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/oklog/ulid/v2"
-
-	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
 
@@ -47,20 +44,21 @@ func (e *ReachError) Unwrap() error { return e.Err }
 // deadline, the timeout is 15s or [Config.Timeout], whichever is longer. A dead owner remains the
 // owner until its lease expires, which takes up to 6.25s with the default member TTL.
 //
+// If the kind has no member, or its members are leaving, Reach waits for one for up to 15s, within
+// the same limits, before it returns [ErrNoMember]. It does not wait if a member is full or has
+// failed to activate id.
+//
 // The context passed to f covers all attempts. f may set a shorter timeout for one attempt; only f
 // knows whether a request that timed out is safe to retry.
 //
-// Reach returns a [*ReachError] if it gives up. Other errors from f, Lookup and Place are returned
-// unchanged.
+// Reach returns a [*ReachError] if it gives up. Other errors from f and [Client.Resolve] are
+// returned unchanged.
 func (c *Client) Reach(ctx context.Context, id placement.Identity, f func(ctx context.Context, p Placement) error) error {
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, max(reachTimeout, c.conn.config.Timeout))
-		defer cancel()
-	}
+	ctx, cancel := c.withReachTimeout(ctx)
+	defer cancel()
 	policy := newBackoffPolicy()
 	for attempts := 1; ; attempts++ {
-		p, err := c.resolve(ctx, id)
+		p, err := c.awaitOwner(ctx, id, 0)
 		if err != nil {
 			return err
 		}
@@ -85,47 +83,10 @@ func (c *Client) Reach(ctx context.Context, id placement.Identity, f func(ctx co
 	}
 }
 
-// resolve returns the owner of id, placing it if necessary. It reports to the hooks as a Lookup
-// would, followed by a Place if the identity was new.
-func (c *Client) resolve(ctx context.Context, id placement.Identity) (p Placement, err error) {
-	begin, created := time.Now(), false
-	fetch := func(ctx context.Context) (p Placement, err error) {
-		p, created, err = c.lookUpOrPlace(ctx, id)
-		return p, err
+// withReachTimeout adds the timeout for reaching an owner, unless ctx has a deadline.
+func (c *Client) withReachTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
 	}
-	if c.cache != nil {
-		p, err = c.cache.getOrFetch(ctx, id, &c.cache.resolves, fetch)
-	} else {
-		p, err = fetch(ctx)
-	}
-	hooks := &c.conn.config.Hooks
-	wasAbsent := created || errors.Is(err, ErrNoMember) || errors.Is(err, ErrBlocked) || errors.Is(err, ErrLimit)
-	if hooks.Lookup != nil && wasAbsent {
-		hooks.Lookup(Placement{}, &Error{Reason: apiv1.ReasonNotPlaced, Message: id.String() + " is not placed"}, time.Since(begin))
-	} else if hooks.Lookup != nil {
-		hooks.Lookup(p, err, time.Since(begin))
-	}
-	if hooks.Place != nil && wasAbsent {
-		hooks.Place(p, created, err, time.Since(begin))
-	}
-	return p, err
-}
-
-// lookUpOrPlace makes a Place call that a server treats as a lookup if id is settled.
-func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity) (p Placement, created bool, err error) {
-	for {
-		// An old index saves the round trip for a fresh one. If it is too old, the call is retried.
-		retry := &apiv1.Retry{RequestId: ulid.Make().String(), KnownIndex: c.conn.knownIndex()}
-		req, resp := &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: retry, LookupFirst: true}, &apiv1.PlaceResponse{}
-		if err = c.conn.invokeOwned(ctx, apiv1.Placements_Place_FullMethodName, req, resp); err == nil {
-			c.conn.reachPlaces.Store(resp.Created)
-			return c.addToCache(placementOf(resp.Placement, resp.Read)), resp.Created, nil
-		}
-		// The caller needs an owner now, whatever became of an earlier placement or attempt.
-		var e *Error
-		forgotten := errors.As(err, &e) && e.Metadata["forgotten"] != ""
-		if !forgotten && !errors.Is(err, ErrFenced) || ctx.Err() != nil {
-			return Placement{}, false, err
-		}
-	}
+	return context.WithTimeout(ctx, max(reachTimeout, c.conn.config.Timeout))
 }

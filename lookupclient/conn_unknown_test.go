@@ -97,7 +97,7 @@ func TestClient_PlacedAndRemovedMeanwhile_IsPlacedAgainWhenItIsNeeded(t *testing
 		calls int64
 	}{
 		{"Place", func(c *lookupclient.Client) error { _, _, err := c.Place(ctx, cart(1)); return err }, lookupclient.ErrFenced, 1},
-		{"Reach", func(c *lookupclient.Client) error { return c.Reach(ctx, cart(1), nil) }, lookupclient.ErrNoMember, 3},
+		{"Resolve", func(c *lookupclient.Client) error { _, err := c.Resolve(ctx, cart(1)); return err }, lookupclient.ErrNoMember, 3},
 		{"Ensure", func(c *lookupclient.Client) error {
 			_, err := contract.NewActivator(c).Ensure(ctx, cart(1))
 			return err

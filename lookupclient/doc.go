@@ -40,6 +40,8 @@
 //		return err
 //	})
 //
+// Actor frameworks that retry by themselves use [Client.Resolve] and [Client.ResolveAfter] instead.
+//
 // # Watching
 //
 // [Client.Watch] yields the events of placements, members, locks, kinds and the block list in log
@@ -49,6 +51,8 @@
 //	for u, err := range c.Watch(ctx, lookupclient.WatchConfig{Kind: "cart", Snapshot: true}) {
 //		… // u.Records hold the snapshot, u.Events the changes; save u.Position to resume
 //	}
+//
+// [Client.Members] lists the members, and [Client.WatchMembers] keeps such a list up to date.
 //
 // # Hosting
 //

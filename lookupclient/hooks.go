@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/cache"
 )
 
 // Hooks are callbacks for collecting client metrics. Each may be nil. They run concurrently on the
@@ -24,7 +25,27 @@ type Hooks struct {
 	Gone func(p Placement)
 	// Hedge is called when a lookup was also sent to a second server.
 	Hedge func()
+	// Invalidate is called once for each placement that leaves the cache, after it has left. It may
+	// run on the goroutine of the cache's watch, and then delays later invalidations, so it must
+	// not call [Client.Close]. It is not called for the entries of a client that is closed.
+	Invalidate func(p Placement, why Invalidation)
 }
+
+// Invalidation is the reason why a placement left the cache. It is suitable as a metric's label.
+type Invalidation string
+
+// The reasons for an invalidation.
+const (
+	// InvalidationEnded means that the placement or its member has ended, or that the owner was
+	// asked to stop.
+	InvalidationEnded = Invalidation(cache.Ended)
+	// InvalidationForgotten means that [Client.Forget] was called, also by Reach, Remove or Move.
+	InvalidationForgotten = Invalidation(cache.Forgotten)
+	// InvalidationEvicted means that the cache needed the space. The placement may still exist.
+	InvalidationEvicted = Invalidation(cache.Evicted)
+	// InvalidationReset means that the watch missed events, so the whole cache was discarded.
+	InvalidationReset = Invalidation(cache.Cleared)
+)
 
 // Call describes a finished call to the cluster.
 type Call struct {

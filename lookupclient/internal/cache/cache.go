@@ -35,9 +35,24 @@ type Entry struct {
 	Index uint64
 }
 
+// Cause is the reason why an entry left the cache.
+type Cause string
+
+// The causes.
+const (
+	Ended     Cause = "ended" // invalidated, or replaced by a later epoch
+	Forgotten Cause = "forgotten"
+	Evicted   Cause = "evicted"
+	Cleared   Cause = "reset"
+)
+
 // Cache holds a bounded number of settled placements. Each entry records the log index at which it
 // was read, and information from a later index overrides it. It is safe for concurrent use.
 type Cache struct {
+	// OnDrop, if not nil, is called without locks held for each entry that has left the cache. Set
+	// it before the first use.
+	OnDrop func(Entry, Cause)
+
 	seed   maphash.Seed
 	shards []shard
 }
@@ -106,11 +121,7 @@ func (c *Cache) Get(id placement.Identity) (Entry, bool) {
 	}
 	x := &s.slots[n]
 	x.index |= referencedBit
-	o := x.owner.Value()
-	return Entry{
-		Identity: id, Member: o.member, Address: o.address, Epoch: x.epoch, Draining: o.draining,
-		Index: x.index &^ referencedBit,
-	}, true
+	return x.entry(id), true
 }
 
 // Put caches a placement. It does nothing if the placement may already have ended, or if the cache
@@ -118,62 +129,84 @@ func (c *Cache) Get(id placement.Identity) (Entry, bool) {
 func (c *Cache) Put(p Entry) {
 	s, h := c.locate(p.Identity)
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	if p.Index < s.floor {
+	old := s.put(h, p)
+	s.mu.Unlock()
+	if c.OnDrop == nil || !old.occupied() {
 		return
+	}
+	if !old.is(p.Identity) {
+		c.report(Evicted, old)
+	} else if old.epoch != p.Epoch {
+		c.report(Ended, old)
+	}
+}
+
+// put implements Put. It returns what it overwrote, which may be a free slot.
+func (s *shard) put(h uint64, p Entry) (old slot) {
+	if p.Index < s.floor {
+		return slot{}
 	}
 	n, ok := s.byHash[h]
 	if ok {
 		x := &s.slots[n]
 		if x.is(p.Identity) && (x.epoch > p.Epoch || x.index&^referencedBit > p.Index) {
-			return
+			return slot{}
 		}
 	} else {
 		n = s.allocate()
 		s.byHash[h] = n
 	}
-	s.slots[n] = slot{
+	old, s.slots[n] = s.slots[n], slot{
 		hash: h, kind: unique.Make(p.Identity.Kind), key: p.Identity.Key, epoch: p.Epoch, index: p.Index,
 		owner: unique.Make(owner{p.Member, p.Address, p.Draining}),
 	}
+	return old
 }
 
 // Remove deletes the entry for id if its epoch is at most the given one. An epoch of zero matches
 // any entry.
 func (c *Cache) Remove(id placement.Identity, epoch placement.Epoch) {
 	s, h := c.locate(id)
+	var old slot
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	if n, ok := s.find(h, id); ok && (epoch == 0 || s.slots[n].epoch <= epoch) {
-		s.drop(n)
+		old = s.drop(n)
 	}
+	s.mu.Unlock()
+	c.report(Forgotten, old)
 }
 
 // Invalidate handles a placement that ended or changed at the given log index. It deletes the entry
 // for id if that was read earlier, and rejects equally old entries that arrive later.
 func (c *Cache) Invalidate(id placement.Identity, index uint64) {
 	s, h := c.locate(id)
+	var old slot
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.floor = max(s.floor, index)
 	if n, ok := s.find(h, id); ok && s.slots[n].index&^referencedBit < index {
-		s.drop(n)
+		old = s.drop(n)
 	}
+	s.mu.Unlock()
+	c.report(Ended, old)
 }
 
 // InvalidateMember is like [Cache.Invalidate], for all placements of a member.
 func (c *Cache) InvalidateMember(member placement.MemberID, index uint64) {
 	for i := range c.shards {
 		s := &c.shards[i]
+		var dropped []slot
 		s.mu.Lock()
 		s.floor = max(s.floor, index)
 		for n := range s.slots {
 			x := &s.slots[n]
 			if x.occupied() && x.index&^referencedBit < index && x.owner.Value().member == member {
-				s.drop(int32(n))
+				if old := s.drop(int32(n)); c.OnDrop != nil {
+					dropped = append(dropped, old)
+				}
 			}
 		}
 		s.mu.Unlock()
+		c.report(Ended, dropped...)
 	}
 }
 
@@ -182,8 +215,22 @@ func (c *Cache) Reset(floor uint64) {
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.mu.Lock()
+		dropped := s.slots
 		s.floor, s.byHash, s.slots, s.free, s.hand = floor, map[uint64]int32{}, nil, nil, 0
 		s.mu.Unlock()
+		c.report(Cleared, dropped...)
+	}
+}
+
+// report calls OnDrop for each of the slots that is occupied.
+func (c *Cache) report(why Cause, dropped ...slot) {
+	if c.OnDrop == nil {
+		return
+	}
+	for i := range dropped {
+		if x := &dropped[i]; x.occupied() {
+			c.OnDrop(x.entry(placement.Identity{Kind: x.kind.Value(), Key: x.key}), why)
+		}
 	}
 }
 
@@ -200,6 +247,11 @@ func (c *Cache) size() (n int) {
 
 func (x *slot) occupied() bool { return x.owner != unique.Handle[owner]{} }
 
+func (x *slot) entry(id placement.Identity) Entry {
+	o := x.owner.Value()
+	return Entry{Identity: id, Member: o.member, Address: o.address, Epoch: x.epoch, Draining: o.draining, Index: x.index &^ referencedBit}
+}
+
 func (x *slot) is(id placement.Identity) bool {
 	return x.key == id.Key && x.kind.Value() == id.Kind
 }
@@ -210,13 +262,15 @@ func (s *shard) find(h uint64, id placement.Identity) (int32, bool) {
 	return n, ok && s.slots[n].is(id)
 }
 
-func (s *shard) drop(n int32) {
-	delete(s.byHash, s.slots[n].hash)
-	s.slots[n] = slot{}
+// drop frees a slot and returns what it held.
+func (s *shard) drop(n int32) (old slot) {
+	old, s.slots[n] = s.slots[n], slot{}
+	delete(s.byHash, old.hash)
 	s.free = append(s.free, n)
+	return old
 }
 
-// allocate returns a free slot, evicting an entry if necessary.
+// allocate returns a slot to overwrite. If none is free, the slot still holds the evicted entry.
 func (s *shard) allocate() int32 {
 	if n := len(s.free); n > 0 {
 		i := s.free[n-1]

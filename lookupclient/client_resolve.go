@@ -1,0 +1,163 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+)
+
+// Resolve returns the owner of id, and places id first if it has none. It takes one call to a
+// server, whether id is new or not, and none if its placement is cached. A cached result may be out
+// of date: if the owner is unreachable or rejects the epoch, call [Client.ResolveAfter].
+//
+// Resolve returns the errors of [Client.Place], except [ErrFenced]. It reports to [Hooks] as a
+// Lookup, followed by a Place if the identity was new.
+func (c *Client) Resolve(ctx context.Context, id placement.Identity) (Placement, error) {
+	return c.resolve(ctx, id, 0)
+}
+
+// ResolveAfter waits until id has a placement with an epoch larger than the given one, and returns
+// it. Call it when the activation with that epoch has ended or is ending. It does not end that
+// placement, but places id again once it has ended.
+//
+// ResolveAfter polls with backoff. With [Config.Cache], it also checks as soon as the cache's watch
+// reports the end of the placement. Like [Client.Reach], it waits out a moment without members, and
+// has a timeout of at least 15s if ctx has no deadline.
+//
+// If ctx is done while the old placement exists, the error wraps the context's cause. Otherwise
+// ResolveAfter returns the errors of [Client.Resolve].
+func (c *Client) ResolveAfter(ctx context.Context, id placement.Identity, epoch placement.Epoch) (Placement, error) {
+	ctx, cancel := c.withReachTimeout(ctx)
+	defer cancel()
+	var ended <-chan struct{}
+	if c.cache != nil {
+		var stop func()
+		ended, stop = c.cache.watcher.ends.Subscribe(id) // before the first read, to miss no event
+		defer stop()
+	}
+	backoff := newBackoffPolicy().normal
+	var old Placement
+	for ctx.Err() == nil || old.Epoch == 0 {
+		p, err := c.awaitOwner(ctx, id, epoch)
+		if old.Epoch != 0 && isInterruption(ctx, err) {
+			break
+		}
+		if err != nil || p.Epoch > epoch {
+			return p, err
+		}
+		old = p
+		select {
+		case <-ended:
+			backoff.Reset() // the next server may not have applied the event yet
+		case <-time.After(backoff.NextBackOff()):
+		case <-c.conn.ctx.Done():
+			return Placement{}, errClientClosed
+		case <-ctx.Done():
+		}
+	}
+	return Placement{}, fmt.Errorf("%v is still placed on %s under epoch %d: %w", id, old.Member, old.Epoch, context.Cause(ctx))
+}
+
+// awaitOwner is like resolve, but retries for up to reachTimeout while no member can take id.
+func (c *Client) awaitOwner(ctx context.Context, id placement.Identity, after placement.Epoch) (Placement, error) {
+	p, err := c.resolve(ctx, id, after)
+	if err == nil || !lacksMembers(err) {
+		return p, err
+	}
+	backoff, begin := newBackoffPolicy().normal, time.Now()
+	for attempts := 1; lacksMembers(err) && attempts != c.conn.config.Attempts && time.Since(begin) < reachTimeout; attempts++ {
+		e, _ := errors.AsType[*Error](err)
+		last := *e // a copy, because concurrent callers share the error
+		c.conn.warnings.warn("waiting for a member", e.Reason, "identity", id.String(), "message", e.Message)
+		if h := c.conn.config.Hooks.Retry; h != nil {
+			h(e.Reason)
+		}
+		select {
+		case <-time.After(backoff.NextBackOff()):
+		case <-c.conn.ctx.Done():
+			return Placement{}, errClientClosed
+		case <-ctx.Done():
+			return Placement{}, last.withContextErr(ctx)
+		}
+		if p, err = c.resolve(ctx, id, after); isInterruption(ctx, err) {
+			return Placement{}, last.withContextErr(ctx)
+		}
+	}
+	return p, err
+}
+
+// isInterruption reports whether err only indicates that ctx was done during a call.
+func isInterruption(ctx context.Context, err error) bool {
+	return ctx.Err() != nil && errors.Is(err, ctx.Err())
+}
+
+// lastingExclusions start the explanations of members that are present and cannot take an identity.
+// A retry would repeat a failed activation, or queue callers in front of a full cluster.
+var lastingExclusions = []string{placement.FailureActivation.String(), placement.FailureTimeout.String(), placement.FailureCrash.String(), "is full"}
+
+// lacksMembers reports whether err means that a kind's members are absent or leaving.
+func lacksMembers(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	if !ok || !e.Is(ErrNoMember) {
+		return false
+	}
+	for key, why := range e.Metadata {
+		for _, prefix := range lastingExclusions {
+			if strings.HasPrefix(key, "member.") && strings.HasPrefix(why, prefix) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// resolve implements Resolve. It ignores a cached placement unless its epoch is larger than after.
+func (c *Client) resolve(ctx context.Context, id placement.Identity, after placement.Epoch) (p Placement, err error) {
+	begin, created := time.Now(), false
+	fetch := func(ctx context.Context) (p Placement, err error) {
+		p, created, err = c.lookUpOrPlace(ctx, id)
+		return p, err
+	}
+	if c.cache != nil {
+		p, err = c.cache.getOrFetch(ctx, id, after, &c.cache.resolves, fetch)
+	} else {
+		p, err = fetch(ctx)
+	}
+	hooks := &c.conn.config.Hooks
+	wasAbsent := created || errors.Is(err, ErrNoMember) || errors.Is(err, ErrBlocked) || errors.Is(err, ErrLimit)
+	if hooks.Lookup != nil && wasAbsent {
+		hooks.Lookup(Placement{}, &Error{Reason: apiv1.ReasonNotPlaced, Message: id.String() + " is not placed"}, time.Since(begin))
+	} else if hooks.Lookup != nil {
+		hooks.Lookup(p, err, time.Since(begin))
+	}
+	if hooks.Place != nil && wasAbsent {
+		hooks.Place(p, created, err, time.Since(begin))
+	}
+	return p, err
+}
+
+// lookUpOrPlace makes a Place call that a server treats as a lookup if id is settled.
+func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity) (p Placement, created bool, err error) {
+	for {
+		// An old index saves the round trip for a fresh one. If it is too old, the call is retried.
+		retry := &apiv1.Retry{RequestId: ulid.Make().String(), KnownIndex: c.conn.knownIndex()}
+		req, resp := &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: retry, LookupFirst: true}, &apiv1.PlaceResponse{}
+		if err = c.conn.invokeOwned(ctx, apiv1.Placements_Place_FullMethodName, req, resp); err == nil {
+			c.conn.reachPlaces.Store(resp.Created)
+			return c.addToCache(placementOf(resp.Placement, resp.Read)), resp.Created, nil
+		}
+		// The caller needs an owner now, whatever became of an earlier placement or attempt.
+		var e *Error
+		forgotten := errors.As(err, &e) && e.Metadata["forgotten"] != ""
+		if !forgotten && !errors.Is(err, ErrFenced) || ctx.Err() != nil {
+			return Placement{}, false, err
+		}
+	}
+}
