@@ -253,7 +253,8 @@ func (c *SetKind) append(b []byte) []byte {
 	}
 	b = appendBool(b, 6, c.Unset.Require)
 	b = appendBool(appendUint(b, 7, uint64(s.MemberCapacity)), 8, c.Unset.MemberCapacity)
-	return appendBool(appendUint(b, 9, uint64(s.ConfirmMs)), 10, c.Unset.ConfirmMs)
+	b = appendBool(appendUint(b, 9, uint64(s.ConfirmMs)), 10, c.Unset.ConfirmMs)
+	return appendBool(appendBool(b, 60, s.Rebalance), 61, c.Unset.Rebalance)
 }
 
 func appendSubject(b []byte, s snapshot.Subject) []byte {

@@ -64,6 +64,7 @@ func message(c Command) *commandpb.Command {
 		k := &commandpb.SetKind{
 			Kind: b.Kind, Strategy: b.Settings.Strategy, Attempts: uint32(b.Settings.Attempts), Settle: uint32(b.Settings.Settle), NoRequire: b.Unset.Require,
 			MemberCapacity: b.Settings.MemberCapacity, NoMemberCapacity: b.Unset.MemberCapacity, ConfirmMs: b.Settings.ConfirmMs, NoConfirmMs: b.Unset.ConfirmMs,
+			Rebalance: b.Settings.Rebalance, NoRebalance: b.Unset.Rebalance,
 		}
 		for _, l := range b.Settings.Required() {
 			k.Require = append(k.Require, &commandpb.Label{Name: l.Name, Value: l.Value})
@@ -77,6 +78,11 @@ func message(c Command) *commandpb.Command {
 		m.Body = &commandpb.Command_Unblock{Unblock: &commandpb.Unblock{Member: string(b.Member), Kind: b.Identity.Kind, Key: b.Identity.Key}}
 	case *SetFeatureLevel:
 		m.Body = &commandpb.Command_SetFeatureLevel{SetFeatureLevel: &commandpb.SetFeatureLevel{Level: b.Level}}
+	case *SetRebalancer:
+		s := b.Settings
+		m.Body = &commandpb.Command_SetRebalancer{SetRebalancer: &commandpb.SetRebalancer{
+			Pause: s.Paused, Resume: b.Resume, Rate: s.Rate, AtOnce: s.AtOnce, Within: s.Within, HoldBackMs: s.HoldBackMs, NoHoldBackMs: b.DefaultHoldBack,
+		}}
 	case *LowerLeases:
 		m.Body = &commandpb.Command_LowerLeases{LowerLeases: &commandpb.LowerLeases{ReadLeaseNs: b.ReadLease, MemberTtlNs: b.MemberTTL}}
 	case *Move:
@@ -113,7 +119,7 @@ func oneOfEachLater() []Command {
 	return []Command{
 		{Body: &Fail{id, 9, placement.Failure{Code: placement.FailureTimeout}}}, {Body: &Fail{id, 9, placement.Failure{Code: placement.FailureActivation, Text: "disk full: ü"}}},
 		{Body: &SetKind{"cart", placement.KindSettings{Settle: placement.SettleOnPlace, Require: labels, MemberCapacity: 1000, ConfirmMs: 2500}, KindUnset{}}},
-		{Body: &SetKind{Kind: "cart", Unset: KindUnset{true, true, true}}}, {Body: &SetKind{Kind: "cart", Settings: placement.KindSettings{Settle: placement.SettleOnConfirm}}},
+		{Body: &SetKind{Kind: "cart", Unset: KindUnset{Require: true, MemberCapacity: true, ConfirmMs: true}}}, {Body: &SetKind{Kind: "cart", Settings: placement.KindSettings{Settle: placement.SettleOnConfirm}}},
 		{Body: &Block{Subject: snapshot.Subject{Member: "m1"}, Reason: "bad disk: ü", By: "ops@desk", Until: 1_800_000_000_000}}, {Body: &Block{Subject: snapshot.Subject{Identity: id}}},
 		{Body: &Unblock{snapshot.Subject{Member: "m1"}}}, {Body: &Unblock{snapshot.Subject{Identity: id}}},
 		{Body: &SetFeatureLevel{2}}, {Body: &Move{id, 9, "m1"}}, {Request: snapshot.RequestID{1}, Since: 7, Again: true, Body: &Move{Identity: id, To: "m1"}},
@@ -161,6 +167,7 @@ func TestEncode_IsProtobuf(t *testing.T) {
 	commands = append(commands, oneOfEachDrain()...)
 	commands = append(commands, oneOfEachMove()...)
 	commands = append(commands, oneOfEachLease()...)
+	commands = append(commands, oneOfEachRebalancer()...)
 	for range 500 {
 		c, _ := randomCommand(rng, []placement.Incarnation{1 << 40, 9}, last)
 		commands = append(commands, c)

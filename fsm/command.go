@@ -46,7 +46,7 @@ type Command struct {
 // Body is the operation of a command: [Join], [Leave], [Expire], [Drain], [Place], [Confirm],
 // [Fail], [Release], [Evict], [RegisterServer], [RemoveServer], [SetKind], [Block], [Unblock],
 // [SetFeatureLevel], [Move], [LowerLeases], [OpenSession], [CloseSession], [ExpireSession],
-// [AcquireLock], [ReleaseLock], [BreakLock] or [EndLockDelay].
+// [SetRebalancer], [AcquireLock], [ReleaseLock], [BreakLock] or [EndLockDelay].
 type Body interface {
 	// Validate returns an error if the body is invalid.
 	Validate() error
@@ -169,7 +169,7 @@ type RemoveServer struct{ Name string }
 // SetKind changes the settings of a kind, and registers the kind if it is new. Existing placements
 // do not move. A setting that is zero keeps its value, unless it is listed in Unset.
 //
-// Verdicts: Done, Already, UnknownStrategy, LimitReached.
+// Verdicts: Done, Already, UnknownStrategy, LimitReached, LevelNotReached.
 type SetKind struct {
 	Kind     string
 	Settings placement.KindSettings
@@ -177,7 +177,7 @@ type SetKind struct {
 }
 
 // KindUnset selects settings of a kind to reset to zero. A setting cannot be both set and unset.
-type KindUnset struct{ Require, MemberCapacity, ConfirmMs bool }
+type KindUnset struct{ Require, MemberCapacity, ConfirmMs, Rebalance bool }
 
 // Validate normalizes the member's description and then checks it.
 func (c *Join) Validate() error {
@@ -290,7 +290,7 @@ func (c *SetKind) Validate() error {
 		return errors.New("no setting is given")
 	}
 	if c.Unset.Require && s.Require != ([placement.RequireMax]placement.Label{}) || c.Unset.MemberCapacity && s.MemberCapacity != 0 ||
-		c.Unset.ConfirmMs && s.ConfirmMs != 0 {
+		c.Unset.ConfirmMs && s.ConfirmMs != 0 || c.Unset.Rebalance && s.Rebalance {
 		return errors.New("a setting is given and unset")
 	}
 	return s.Validate()

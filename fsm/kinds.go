@@ -15,6 +15,9 @@ func (m *Machine) applySetKind(b []byte) (Result, error) {
 	if c.Settings.Strategy != "" && !strategySupported(v.Cluster.FeatureLevel, c.Settings.Strategy) {
 		return Result{Verdict: placement.UnknownStrategy}, nil
 	}
+	if (c.Settings.Rebalance || c.Unset.Rebalance) && v.Cluster.FeatureLevel < LifecycleLevel {
+		return Result{Verdict: placement.LevelNotReached}, nil
+	}
 	old := v.KindSettings(c.Kind)
 	next := c.Unset.apply(c.Settings.Over(old))
 	if next == old && v.HasKind(c.Kind) {
@@ -32,6 +35,9 @@ func (m *Machine) applySetKind(b []byte) (Result, error) {
 func (u KindUnset) apply(s placement.KindSettings) placement.KindSettings {
 	if u.Require {
 		s.Require = [placement.RequireMax]placement.Label{}
+	}
+	if u.Rebalance {
+		s.Rebalance = false
 	}
 	if u.MemberCapacity {
 		s.MemberCapacity = 0

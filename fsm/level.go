@@ -24,7 +24,9 @@ const LifecycleLevel = 3
 const firstLevel = 1
 
 // minLevels holds the minimum feature level of each command that was added after firstLevel.
-var minLevels = map[op]uint32{}
+var minLevels = map[op]uint32{
+	opSetRebalancer: LifecycleLevel,
+}
 
 // SetFeatureLevel raises the cluster's feature level. The leader proposes it once all servers have
 // announced support for it. The level is never lowered.

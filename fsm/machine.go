@@ -280,6 +280,8 @@ func (m *Machine) dispatch(c *command) (Result, error) {
 		return m.applyRemoveServer(c.body)
 	case opSetKind:
 		return m.applySetKind(c.body)
+	case opSetRebalancer:
+		return m.applySetRebalancer(c.body)
 	case opOpenSession:
 		return m.applyOpenSession(c.body)
 	case opCloseSession:

@@ -159,7 +159,7 @@ func randomCommand(rng *rand.Rand, lives []placement.Incarnation, last map[place
 			k.Settings.Require[0], k.Settings.Require[1] = placement.Label{}, k.Settings.Require[0]
 			k.Settings.Normalize()
 		case 3:
-			k.Unset = KindUnset{true, true, true}
+			k.Unset = KindUnset{Require: true, MemberCapacity: true, ConfirmMs: true}
 		}
 		c.Body = k
 	case 15, 16:

@@ -79,7 +79,29 @@ type RebalancedMove struct {
 //
 // It makes one pass over the view. It returns [ErrNoState], [ErrFeatureLevel] or a
 // [*RebalanceError].
-func Rebalance(v *snapshot.View, r Rebalancing) (*Rebalanced, error) {
+func Rebalance(v *snapshot.View, r Rebalancing) (*Rebalanced, error) { return rebalance(v, r, nil) }
+
+// RebalanceScope replaces what [Rebalance] would read from the view.
+type RebalanceScope struct {
+	// Weight returns the weight of an eligible member, at most [placement.WeightMax]. A member with
+	// weight zero takes no part.
+	Weight func(*placement.Member) uint32
+	// Movable lists the identities that may be moved, in order of preference. They must be of the
+	// kind, settled and not draining.
+	Movable []placement.OwnedIdentity
+}
+
+// RebalanceIn is like [Rebalance] for the kind r.Kind, but makes no pass over the placements. With
+// no movable identities it only computes the shares. The members in the result have the weights of
+// the scope.
+func RebalanceIn(v *snapshot.View, r Rebalancing, scope RebalanceScope) (*Rebalanced, error) {
+	if r.Kind == "" {
+		return nil, &RebalanceError{"no kind is given"}
+	}
+	return rebalance(v, r, &scope)
+}
+
+func rebalance(v *snapshot.View, r Rebalancing, scope *RebalanceScope) (*Rebalanced, error) {
 	switch {
 	case v.Cluster.ID == "" || v.Index == 0:
 		return nil, ErrNoState
@@ -92,7 +114,7 @@ func Rebalance(v *snapshot.View, r Rebalancing) (*Rebalanced, error) {
 	case r.Kind != "" && !v.HasKind(r.Kind):
 		return nil, &RebalanceError{fmt.Sprintf("there is no kind %.80q", r.Kind)}
 	}
-	b := &rebalancePlanner{Rebalancing: r, view: v, byKind: map[string]*kindBalance{}, loads: map[placement.Incarnation]uint32{}}
+	b := &rebalancePlanner{Rebalancing: r, view: v, scope: scope, byKind: map[string]*kindBalance{}, loads: map[placement.Incarnation]uint32{}}
 	return b.run(), nil
 }
 
@@ -106,7 +128,8 @@ func (e *RebalanceError) Error() string { return "rebalance: " + e.Rule }
 type rebalancePlanner struct {
 	Rebalancing
 	view   *snapshot.View
-	kinds  []*kindBalance // sorted by name
+	scope  *RebalanceScope // nil for the whole view
+	kinds  []*kindBalance  // sorted by name
 	byKind map[string]*kindBalance
 	// loads holds each member's load over all kinds. It includes incoming moves, and also outgoing
 	// ones, which use capacity until they complete.
@@ -128,9 +151,13 @@ func (b *rebalancePlanner) run() *Rebalanced {
 		load := b.view.MemberLoad(m.Incarnation)
 		b.loads[m.Incarnation] = load.Settled + load.Pending
 	}
-	for kind := range b.view.Kinds() {
+	kinds := b.view.Kinds()
+	if b.Kind != "" {
+		kinds = slices.Values([]string{b.Kind})
+	}
+	for kind := range kinds {
 		s := b.view.KindSettings(kind)
-		if b.Kind == kind || b.Kind == "" && s.Strategy != (placement.PreferLocal{}).Name() {
+		if b.Kind != "" || s.Strategy != (placement.PreferLocal{}).Name() {
 			b.kinds = append(b.kinds, b.newKindBalance(kind, s))
 		}
 	}
@@ -143,7 +170,9 @@ func (b *rebalancePlanner) run() *Rebalanced {
 		k.spread.SetShares()
 		uneven = uneven || k.spread.Uneven() > 0
 	}
-	if uneven {
+	if b.scope != nil {
+		b.kinds[0].movable = b.scope.Movable
+	} else if uneven {
 		b.collectMovable()
 	}
 	for _, k := range b.kinds {
@@ -157,11 +186,28 @@ func (b *rebalancePlanner) run() *Rebalanced {
 func (b *rebalancePlanner) newKindBalance(name string, s placement.KindSettings) *kindBalance {
 	k := &kindBalance{name: name, settings: s, indexOf: map[placement.Incarnation]int{}}
 	k.spread = placement.Spread{Strategy: placement.StrategyNamed(s.Strategy), KindCapacity: s.MemberCapacity, Within: b.Within}
-	for i, m := range b.view.Eligible(nil, name) {
-		k.indexOf[m.Incarnation] = i
+	for _, m := range b.view.Eligible(nil, name) {
+		if m = b.weighed(m); m.Weight == 0 {
+			continue
+		}
+		k.indexOf[m.Incarnation] = len(k.spread.Members)
 		k.spread.Members = append(k.spread.Members, placement.SpreadMember{Member: m, Owned: b.view.MemberKindLoad(m.Incarnation, name), Load: b.loads[m.Incarnation]})
 	}
 	return k
+}
+
+// weighed returns m with the weight that the scope gives it.
+func (b *rebalancePlanner) weighed(m *placement.Member) *placement.Member {
+	if b.scope == nil {
+		return m
+	}
+	weight := b.scope.Weight(m)
+	if weight == m.Weight {
+		return m
+	}
+	changed := *m
+	changed.Weight = weight
+	return &changed
 }
 
 // countInFlightMoves returns the moves in progress and counts each identity toward its target.

@@ -311,7 +311,7 @@ func (s *script) command(words []string) (c Command) {
 			} else if v, ok := strings.CutPrefix(w, "confirm="); ok {
 				k.Settings.ConfirmMs = uint32(s.number(v))
 			} else if w == "unset" {
-				k.Unset = KindUnset{true, true, true}
+				k.Unset = KindUnset{Require: true, MemberCapacity: true, ConfirmMs: true}
 			}
 		}
 		c.Body = k

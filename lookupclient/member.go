@@ -34,6 +34,14 @@ type MemberConfig struct {
 	// LeaveRate is the maximum number of activations that Leave stops per second. Zero means no
 	// limit.
 	LeaveRate uint32
+	// Load, if not nil, returns how busy the member is, for the kinds that the leader rebalances.
+	// All members must use the same unit, such as requests per second or bytes of state. The default
+	// is the number of placements.
+	//
+	// The member calls Load about four times per lease, one call at a time, and possibly before Join
+	// has returned. A slow call does not delay the lease. A panic, and a result that is negative, NaN
+	// or above [placement.ReportedLoadMax], are ignored with a warning.
+	Load func() float64
 	// OnChange, if not nil, is called with the number of active activations after it changes. It
 	// must be fast.
 	OnChange func(held int)

@@ -36,6 +36,7 @@ type memberLoop struct {
 	backoff    *backoff.ExponentialBackOff
 	connectAt  time.Duration // earliest time of the next search
 	keepalives lease.Asking
+	load       loadProbe
 	ttl        time.Duration
 	reports    reportQueue
 	leaving    *leaveOp
@@ -279,13 +280,14 @@ func (l *memberLoop) tick() {
 	switch {
 	case !l.keepalives.Outstanding() && now >= requestedAt+l.ttl/4:
 		nonce, _ := l.keepalives.Ask(lease.Instant(now)) // record the time before sending
-		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Keepalive{Keepalive: &apiv1.Keepalive{Nonce: nonce}}})
+		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Keepalive{Keepalive: &apiv1.Keepalive{Nonce: nonce, Load: l.load.take()}}})
 	case l.keepalives.Outstanding() && now >= requestedAt+l.ttl/2:
 		// This server is probably unable to confirm its leadership. Another one may be the leader
 		// now.
 		l.onStreamDown(errors.New("keepalive timed out"))
 		return
 	}
+	l.load.start(l.m)
 	if l.reports.overdue(now) {
 		l.requeueReports()
 	}

@@ -66,6 +66,8 @@ type KindSettings struct {
 	// ConfirmMs is the confirmation timeout in milliseconds, [ConfirmMsMin] to [ConfirmMsMax]. Zero
 	// means the servers' configured activation timeout.
 	ConfirmMs uint32
+	// Rebalance lets the leader move identities of the kind to even out the members.
+	Rebalance bool
 }
 
 // Normalize fills in the defaults and sorts the labels, so that equivalent settings compare equal.
@@ -117,6 +119,7 @@ func (s KindSettings) Over(old KindSettings) KindSettings {
 	if s.ConfirmMs == 0 {
 		s.ConfirmMs = old.ConfirmMs
 	}
+	s.Rebalance = s.Rebalance || old.Rebalance
 	s.sortRequired()
 	return s
 }

@@ -183,10 +183,10 @@ func (c *roleCaller) pipelined(call *apiv1.Call) error {
 
 // wantRoles restates the documented role of each RPC, independently of the server's table.
 var wantRoles = map[role.Role]string{
-	role.Reader:   "Lookup BatchLookup List History Watch ListMembers ListBlocks ListKinds ListSessions GetLock ListLocks Status ServerStatus Discover Exchange",
+	role.Reader:   "Lookup BatchLookup List History Watch ListMembers ListBlocks ListKinds ListSessions GetLock ListLocks Status ServerStatus Discover Exchange GetRebalancer",
 	role.Client:   "Place BatchPlace Remove OpenSession KeepSession CloseSession AcquireLock RenewLock ReleaseLock",
 	role.Member:   "Session",
-	role.Operator: "Move DrainMember ExpireMember Block Unblock SetKind BreakLock",
+	role.Operator: "Move DrainMember ExpireMember Block Unblock SetKind BreakLock SetRebalancer",
 	role.Admin:    "RemoveServer TransferLeadership Save",
 }
 

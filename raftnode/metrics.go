@@ -55,6 +55,7 @@ func newMetrics(n *Node) *metrics {
 	}
 	m.registry.MustRegister(m.calls, m.writes, m.garbage, lookups, misses,
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), (*stateCollector)(m))
+	m.registry.MustRegister(rebalancerCollector{n})
 	return m
 }
 

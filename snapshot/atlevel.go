@@ -17,5 +17,6 @@ func (v *View) AtLevel(level uint32) *View {
 func (v *View) withoutLifecycle() *View {
 	e := NewEditor(v)
 	e.v.Cluster.FeatureLevel = 2
+	e.clearRebalancer()
 	return e.Publish()
 }

@@ -179,12 +179,16 @@ func (d *decoder) decodeHeader() error {
 	if h.Buckets > bucketsMax || c.GetGeneration() > 1<<16-1 {
 		return d.f.corrupt("bucket count or generation in the header is out of range", nil)
 	}
+	rebalancer := rebalancerOf(c.GetRebalancer())
+	if err := rebalancer.Validate(); err != nil {
+		return d.f.corrupt("invalid rebalancer settings", err)
+	}
 	v := &d.e.v
 	v.Index, v.Term, v.Time, v.Barrier, v.results.discardedIndex = h.Index, h.Term, h.TimeMs, h.Barrier, h.ForgottenIndex
 	d.e.SetCluster(Cluster{
 		ID: c.GetId(), Seed: c.GetSeed(), Generation: uint16(c.GetGeneration()), EpochBase: c.GetEpochBase(),
 		FeatureLevel: c.GetFeatureLevel(), MaxReadLease: c.GetMaxReadLeaseNs(), MaxMemberTTL: c.GetMaxMemberTtlNs(),
-		MaxSessionTTL: c.GetMaxSessionTtlNs(),
+		MaxSessionTTL: c.GetMaxSessionTtlNs(), Rebalancer: rebalancer,
 	})
 	d.page = newPageBuilder(&v.table, d.e.v.gen, int(h.Buckets))
 	return nil

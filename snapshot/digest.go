@@ -132,6 +132,9 @@ func foldSettings(x uint64, s *placement.KindSettings) uint64 {
 		return x
 	}
 	x = fold(fold(x, uint64(s.Settle)), uint64(s.MemberCapacity)<<32|uint64(s.ConfirmMs))
+	if s.Rebalance {
+		x = fold(x, 60)
+	}
 	for _, l := range s.Required() {
 		x = foldText(foldText(x, l.Name), l.Value)
 	}
@@ -141,6 +144,7 @@ func foldSettings(x uint64, s *placement.KindSettings) uint64 {
 func (c *Cluster) fold(x uint64) uint64 {
 	x = fold(foldText(x, c.ID), c.Seed)
 	x = fold(fold(x, uint64(c.Generation)), c.EpochBase)
+	x = foldRebalancer(x, c.Rebalancer)
 	return fold(fold(fold(x, uint64(c.FeatureLevel)), c.MaxReadLease), c.MaxMemberTTL)
 }
 

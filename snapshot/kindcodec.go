@@ -9,6 +9,7 @@ import (
 func kindMessage(number int, name string, s *placement.KindSettings) *snapshotpb.Kind {
 	k := &snapshotpb.Kind{
 		Number: uint32(number), Name: name, Strategy: s.Strategy, Attempts: uint32(s.Attempts), MemberCapacity: s.MemberCapacity, ConfirmMs: s.ConfirmMs,
+		Rebalance: s.Rebalance,
 	}
 	if s.Settle != placement.SettleOnConfirm { // omit the default, as files from before this field did
 		k.Settle = uint32(s.Settle)
@@ -23,7 +24,7 @@ func kindMessage(number int, name string, s *placement.KindSettings) *snapshotpb
 func settingsOf(k *snapshotpb.Kind) (s placement.KindSettings, ok bool) {
 	s = placement.KindSettings{
 		Strategy: k.Strategy, Attempts: uint8(min(k.Attempts, 255)), Settle: placement.SettleMode(min(k.Settle, 255)),
-		MemberCapacity: k.MemberCapacity, ConfirmMs: k.ConfirmMs,
+		MemberCapacity: k.MemberCapacity, ConfirmMs: k.ConfirmMs, Rebalance: k.Rebalance,
 	}
 	for i, l := range k.Require {
 		if i == len(s.Require) {

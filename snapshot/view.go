@@ -79,6 +79,8 @@ type Cluster struct {
 	MaxReadLease, MaxMemberTTL uint64
 	// MaxSessionTTL is the longest TTL that any session has had, in nanoseconds.
 	MaxSessionTTL uint64
+	// Rebalancer holds the settings of the leader's rebalancer.
+	Rebalancer placement.RebalancerSettings
 }
 
 // Server is the registration of one server in the Raft group.

@@ -27,7 +27,7 @@ func newRoot(a *cli.App) *cobra.Command {
 			admincmd.Block(a), admincmd.Unblock(a)),
 		inGroup("cluster",
 			admincmd.Status(a), admincmd.Member(a), admincmd.Kind(a), admincmd.Plan(a),
-			admincmd.Rebalance(a), admincmd.Server(a), admincmd.Snapshot(a), admincmd.Bench(a),
+			admincmd.Rebalance(a), admincmd.Rebalancer(a), admincmd.Server(a), admincmd.Snapshot(a), admincmd.Bench(a),
 			admincmd.Explain(a)),
 		inGroup("running",
 			servecmd.Dev(a), servecmd.Demo(a), servecmd.Serve(a), servecmd.Host(a),

@@ -218,6 +218,7 @@ type Command struct {
 	//	*Command_RegisterServer
 	//	*Command_RemoveServer
 	//	*Command_SetKind
+	//	*Command_SetRebalancer
 	//	*Command_OpenSession
 	//	*Command_CloseSession
 	//	*Command_ExpireSession
@@ -409,6 +410,15 @@ func (x *Command) GetSetKind() *SetKind {
 	return nil
 }
 
+func (x *Command) GetSetRebalancer() *SetRebalancer {
+	if x != nil {
+		if x, ok := x.Body.(*Command_SetRebalancer); ok {
+			return x.SetRebalancer
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetOpenSession() *OpenSession {
 	if x != nil {
 		if x, ok := x.Body.(*Command_OpenSession); ok {
@@ -578,6 +588,10 @@ type Command_SetKind struct {
 	SetKind *SetKind `protobuf:"bytes,32,opt,name=set_kind,json=setKind,proto3,oneof"`
 }
 
+type Command_SetRebalancer struct {
+	SetRebalancer *SetRebalancer `protobuf:"bytes,60,opt,name=set_rebalancer,json=setRebalancer,proto3,oneof"`
+}
+
 type Command_OpenSession struct {
 	OpenSession *OpenSession `protobuf:"bytes,40,opt,name=open_session,json=openSession,proto3,oneof"`
 }
@@ -653,6 +667,8 @@ func (*Command_RegisterServer) isCommand_Body() {}
 func (*Command_RemoveServer) isCommand_Body() {}
 
 func (*Command_SetKind) isCommand_Body() {}
+
+func (*Command_SetRebalancer) isCommand_Body() {}
 
 func (*Command_OpenSession) isCommand_Body() {}
 
@@ -1574,8 +1590,11 @@ type SetKind struct {
 	MemberCapacity   uint32 `protobuf:"varint,7,opt,name=member_capacity,json=memberCapacity,proto3" json:"member_capacity,omitempty"`
 	NoMemberCapacity bool   `protobuf:"varint,8,opt,name=no_member_capacity,json=noMemberCapacity,proto3" json:"no_member_capacity,omitempty"`
 	// The confirmation timeout in milliseconds. no_confirm_ms restores the servers' default.
-	ConfirmMs     uint32 `protobuf:"varint,9,opt,name=confirm_ms,json=confirmMs,proto3" json:"confirm_ms,omitempty"`
-	NoConfirmMs   bool   `protobuf:"varint,10,opt,name=no_confirm_ms,json=noConfirmMs,proto3" json:"no_confirm_ms,omitempty"`
+	ConfirmMs   uint32 `protobuf:"varint,9,opt,name=confirm_ms,json=confirmMs,proto3" json:"confirm_ms,omitempty"`
+	NoConfirmMs bool   `protobuf:"varint,10,opt,name=no_confirm_ms,json=noConfirmMs,proto3" json:"no_confirm_ms,omitempty"`
+	// Switch the rebalancer on or off for the kind. Feature level 3.
+	Rebalance     bool `protobuf:"varint,60,opt,name=rebalance,proto3" json:"rebalance,omitempty"`
+	NoRebalance   bool `protobuf:"varint,61,opt,name=no_rebalance,json=noRebalance,proto3" json:"no_rebalance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1676,6 +1695,20 @@ func (x *SetKind) GetConfirmMs() uint32 {
 func (x *SetKind) GetNoConfirmMs() bool {
 	if x != nil {
 		return x.NoConfirmMs
+	}
+	return false
+}
+
+func (x *SetKind) GetRebalance() bool {
+	if x != nil {
+		return x.Rebalance
+	}
+	return false
+}
+
+func (x *SetKind) GetNoRebalance() bool {
+	if x != nil {
+		return x.NoRebalance
 	}
 	return false
 }
@@ -1953,6 +1986,103 @@ func (x *Move) GetTo() string {
 	return ""
 }
 
+// SetRebalancer changes the settings of the leader's rebalancer. A field that is zero keeps its
+// value. Feature level 3.
+type SetRebalancer struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Pause  bool                   `protobuf:"varint,1,opt,name=pause,proto3" json:"pause,omitempty"`
+	Resume bool                   `protobuf:"varint,2,opt,name=resume,proto3" json:"resume,omitempty"`
+	// The maximum number of moves per second, and in progress.
+	Rate   uint32 `protobuf:"varint,3,opt,name=rate,proto3" json:"rate,omitempty"`
+	AtOnce uint32 `protobuf:"varint,4,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
+	// The tolerated deviation from a member's share, in percent.
+	Within uint32 `protobuf:"varint,5,opt,name=within,proto3" json:"within,omitempty"`
+	// The wait before moves start, in milliseconds. no_hold_back_ms restores the default.
+	HoldBackMs    uint32 `protobuf:"varint,6,opt,name=hold_back_ms,json=holdBackMs,proto3" json:"hold_back_ms,omitempty"`
+	NoHoldBackMs  bool   `protobuf:"varint,7,opt,name=no_hold_back_ms,json=noHoldBackMs,proto3" json:"no_hold_back_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetRebalancer) Reset() {
+	*x = SetRebalancer{}
+	mi := &file_fsm_commandpb_command_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetRebalancer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetRebalancer) ProtoMessage() {}
+
+func (x *SetRebalancer) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_commandpb_command_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetRebalancer.ProtoReflect.Descriptor instead.
+func (*SetRebalancer) Descriptor() ([]byte, []int) {
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *SetRebalancer) GetPause() bool {
+	if x != nil {
+		return x.Pause
+	}
+	return false
+}
+
+func (x *SetRebalancer) GetResume() bool {
+	if x != nil {
+		return x.Resume
+	}
+	return false
+}
+
+func (x *SetRebalancer) GetRate() uint32 {
+	if x != nil {
+		return x.Rate
+	}
+	return 0
+}
+
+func (x *SetRebalancer) GetAtOnce() uint32 {
+	if x != nil {
+		return x.AtOnce
+	}
+	return 0
+}
+
+func (x *SetRebalancer) GetWithin() uint32 {
+	if x != nil {
+		return x.Within
+	}
+	return 0
+}
+
+func (x *SetRebalancer) GetHoldBackMs() uint32 {
+	if x != nil {
+		return x.HoldBackMs
+	}
+	return 0
+}
+
+func (x *SetRebalancer) GetNoHoldBackMs() bool {
+	if x != nil {
+		return x.NoHoldBackMs
+	}
+	return false
+}
+
 // LowerLeases records that all leases of previous leaders have expired, so no outstanding lease is
 // longer than the tenure's Start announced.
 type LowerLeases struct {
@@ -1965,7 +2095,7 @@ type LowerLeases struct {
 
 func (x *LowerLeases) Reset() {
 	*x = LowerLeases{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[21]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1977,7 +2107,7 @@ func (x *LowerLeases) String() string {
 func (*LowerLeases) ProtoMessage() {}
 
 func (x *LowerLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[21]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1990,7 +2120,7 @@ func (x *LowerLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LowerLeases.ProtoReflect.Descriptor instead.
 func (*LowerLeases) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{21}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LowerLeases) GetReadLeaseNs() uint64 {
@@ -2019,7 +2149,7 @@ type OpenSession struct {
 
 func (x *OpenSession) Reset() {
 	*x = OpenSession{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[22]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2031,7 +2161,7 @@ func (x *OpenSession) String() string {
 func (*OpenSession) ProtoMessage() {}
 
 func (x *OpenSession) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[22]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2044,7 +2174,7 @@ func (x *OpenSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSession.ProtoReflect.Descriptor instead.
 func (*OpenSession) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{22}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *OpenSession) GetTtlNs() uint64 {
@@ -2078,7 +2208,7 @@ type CloseSession struct {
 
 func (x *CloseSession) Reset() {
 	*x = CloseSession{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[23]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2090,7 +2220,7 @@ func (x *CloseSession) String() string {
 func (*CloseSession) ProtoMessage() {}
 
 func (x *CloseSession) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[23]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2103,7 +2233,7 @@ func (x *CloseSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSession.ProtoReflect.Descriptor instead.
 func (*CloseSession) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{23}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CloseSession) GetSession() uint64 {
@@ -2123,7 +2253,7 @@ type ExpireSession struct {
 
 func (x *ExpireSession) Reset() {
 	*x = ExpireSession{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[24]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2135,7 +2265,7 @@ func (x *ExpireSession) String() string {
 func (*ExpireSession) ProtoMessage() {}
 
 func (x *ExpireSession) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[24]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2148,7 +2278,7 @@ func (x *ExpireSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireSession.ProtoReflect.Descriptor instead.
 func (*ExpireSession) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{24}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ExpireSession) GetSession() uint64 {
@@ -2180,7 +2310,7 @@ type AcquireLock struct {
 
 func (x *AcquireLock) Reset() {
 	*x = AcquireLock{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[25]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2192,7 +2322,7 @@ func (x *AcquireLock) String() string {
 func (*AcquireLock) ProtoMessage() {}
 
 func (x *AcquireLock) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[25]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2205,7 +2335,7 @@ func (x *AcquireLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLock.ProtoReflect.Descriptor instead.
 func (*AcquireLock) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{25}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AcquireLock) GetName() string {
@@ -2273,7 +2403,7 @@ type ReleaseLock struct {
 
 func (x *ReleaseLock) Reset() {
 	*x = ReleaseLock{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[26]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2285,7 +2415,7 @@ func (x *ReleaseLock) String() string {
 func (*ReleaseLock) ProtoMessage() {}
 
 func (x *ReleaseLock) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[26]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2298,7 +2428,7 @@ func (x *ReleaseLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLock.ProtoReflect.Descriptor instead.
 func (*ReleaseLock) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{26}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReleaseLock) GetName() string {
@@ -2347,7 +2477,7 @@ type BreakLock struct {
 
 func (x *BreakLock) Reset() {
 	*x = BreakLock{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[27]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2359,7 +2489,7 @@ func (x *BreakLock) String() string {
 func (*BreakLock) ProtoMessage() {}
 
 func (x *BreakLock) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[27]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2372,7 +2502,7 @@ func (x *BreakLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLock.ProtoReflect.Descriptor instead.
 func (*BreakLock) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{27}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *BreakLock) GetName() string {
@@ -2400,7 +2530,7 @@ type EndLockDelay struct {
 
 func (x *EndLockDelay) Reset() {
 	*x = EndLockDelay{}
-	mi := &file_fsm_commandpb_command_proto_msgTypes[28]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2412,7 +2542,7 @@ func (x *EndLockDelay) String() string {
 func (*EndLockDelay) ProtoMessage() {}
 
 func (x *EndLockDelay) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_commandpb_command_proto_msgTypes[28]
+	mi := &file_fsm_commandpb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2425,7 +2555,7 @@ func (x *EndLockDelay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndLockDelay.ProtoReflect.Descriptor instead.
 func (*EndLockDelay) Descriptor() ([]byte, []int) {
-	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{28}
+	return file_fsm_commandpb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *EndLockDelay) GetName() string {
@@ -2459,7 +2589,7 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\rmember_ttl_ns\x18\x03 \x01(\x04R\vmemberTtlNs\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x04 \x01(\tR\tclusterId\x12\x12\n" +
-	"\x04seed\x18\x05 \x01(\x06R\x04seed\"\xe4\f\n" +
+	"\x04seed\x18\x05 \x01(\x06R\x04seed\"\xae\r\n" +
 	"\aCommand\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12\x1f\n" +
@@ -2480,7 +2610,8 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\x05evict\x18\x14 \x01(\v2\x17.berth.command.v1.EvictH\x00R\x05evict\x12K\n" +
 	"\x0fregister_server\x18\x18 \x01(\v2 .berth.command.v1.RegisterServerH\x00R\x0eregisterServer\x12E\n" +
 	"\rremove_server\x18\x19 \x01(\v2\x1e.berth.command.v1.RemoveServerH\x00R\fremoveServer\x126\n" +
-	"\bset_kind\x18  \x01(\v2\x19.berth.command.v1.SetKindH\x00R\asetKind\x12B\n" +
+	"\bset_kind\x18  \x01(\v2\x19.berth.command.v1.SetKindH\x00R\asetKind\x12H\n" +
+	"\x0eset_rebalancer\x18< \x01(\v2\x1f.berth.command.v1.SetRebalancerH\x00R\rsetRebalancer\x12B\n" +
 	"\fopen_session\x18( \x01(\v2\x1d.berth.command.v1.OpenSessionH\x00R\vopenSession\x12E\n" +
 	"\rclose_session\x18) \x01(\v2\x1e.berth.command.v1.CloseSessionH\x00R\fcloseSession\x12H\n" +
 	"\x0eexpire_session\x18* \x01(\v2\x1f.berth.command.v1.ExpireSessionH\x00R\rexpireSession\x12B\n" +
@@ -2561,7 +2692,7 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\rfeature_level\x18\x06 \x01(\rR\ffeatureLevel\x12\x18\n" +
 	"\aversion\x18\a \x01(\tR\aversion\"\"\n" +
 	"\fRemoveServer\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xd9\x02\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x9a\x03\n" +
 	"\aSetKind\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\bstrategy\x18\x02 \x01(\tR\bstrategy\x12\x1a\n" +
@@ -2575,7 +2706,9 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\n" +
 	"confirm_ms\x18\t \x01(\rR\tconfirmMs\x12\"\n" +
 	"\rno_confirm_ms\x18\n" +
-	" \x01(\bR\vnoConfirmMs\"\xa3\x01\n" +
+	" \x01(\bR\vnoConfirmMs\x12\x1c\n" +
+	"\trebalance\x18< \x01(\bR\trebalance\x12!\n" +
+	"\fno_rebalance\x18= \x01(\bR\vnoRebalance\"\xa3\x01\n" +
 	"\x05Block\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x10\n" +
@@ -2594,7 +2727,16 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x06R\x05epoch\x12\x0e\n" +
-	"\x02to\x18\x04 \x01(\tR\x02to\"U\n" +
+	"\x02to\x18\x04 \x01(\tR\x02to\"\xcb\x01\n" +
+	"\rSetRebalancer\x12\x14\n" +
+	"\x05pause\x18\x01 \x01(\bR\x05pause\x12\x16\n" +
+	"\x06resume\x18\x02 \x01(\bR\x06resume\x12\x12\n" +
+	"\x04rate\x18\x03 \x01(\rR\x04rate\x12\x17\n" +
+	"\aat_once\x18\x04 \x01(\rR\x06atOnce\x12\x16\n" +
+	"\x06within\x18\x05 \x01(\rR\x06within\x12 \n" +
+	"\fhold_back_ms\x18\x06 \x01(\rR\n" +
+	"holdBackMs\x12%\n" +
+	"\x0fno_hold_back_ms\x18\a \x01(\bR\fnoHoldBackMs\"U\n" +
 	"\vLowerLeases\x12\"\n" +
 	"\rread_lease_ns\x18\x01 \x01(\x04R\vreadLeaseNs\x12\"\n" +
 	"\rmember_ttl_ns\x18\x02 \x01(\x04R\vmemberTtlNs\"R\n" +
@@ -2640,7 +2782,7 @@ func file_fsm_commandpb_command_proto_rawDescGZIP() []byte {
 	return file_fsm_commandpb_command_proto_rawDescData
 }
 
-var file_fsm_commandpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_fsm_commandpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_fsm_commandpb_command_proto_goTypes = []any{
 	(*Entry)(nil),           // 0: berth.command.v1.Entry
 	(*Start)(nil),           // 1: berth.command.v1.Start
@@ -2663,14 +2805,15 @@ var file_fsm_commandpb_command_proto_goTypes = []any{
 	(*Unblock)(nil),         // 18: berth.command.v1.Unblock
 	(*SetFeatureLevel)(nil), // 19: berth.command.v1.SetFeatureLevel
 	(*Move)(nil),            // 20: berth.command.v1.Move
-	(*LowerLeases)(nil),     // 21: berth.command.v1.LowerLeases
-	(*OpenSession)(nil),     // 22: berth.command.v1.OpenSession
-	(*CloseSession)(nil),    // 23: berth.command.v1.CloseSession
-	(*ExpireSession)(nil),   // 24: berth.command.v1.ExpireSession
-	(*AcquireLock)(nil),     // 25: berth.command.v1.AcquireLock
-	(*ReleaseLock)(nil),     // 26: berth.command.v1.ReleaseLock
-	(*BreakLock)(nil),       // 27: berth.command.v1.BreakLock
-	(*EndLockDelay)(nil),    // 28: berth.command.v1.EndLockDelay
+	(*SetRebalancer)(nil),   // 21: berth.command.v1.SetRebalancer
+	(*LowerLeases)(nil),     // 22: berth.command.v1.LowerLeases
+	(*OpenSession)(nil),     // 23: berth.command.v1.OpenSession
+	(*CloseSession)(nil),    // 24: berth.command.v1.CloseSession
+	(*ExpireSession)(nil),   // 25: berth.command.v1.ExpireSession
+	(*AcquireLock)(nil),     // 26: berth.command.v1.AcquireLock
+	(*ReleaseLock)(nil),     // 27: berth.command.v1.ReleaseLock
+	(*BreakLock)(nil),       // 28: berth.command.v1.BreakLock
+	(*EndLockDelay)(nil),    // 29: berth.command.v1.EndLockDelay
 }
 var file_fsm_commandpb_command_proto_depIdxs = []int32{
 	2,  // 0: berth.command.v1.Entry.commands:type_name -> berth.command.v1.Command
@@ -2687,26 +2830,27 @@ var file_fsm_commandpb_command_proto_depIdxs = []int32{
 	14, // 11: berth.command.v1.Command.register_server:type_name -> berth.command.v1.RegisterServer
 	15, // 12: berth.command.v1.Command.remove_server:type_name -> berth.command.v1.RemoveServer
 	16, // 13: berth.command.v1.Command.set_kind:type_name -> berth.command.v1.SetKind
-	22, // 14: berth.command.v1.Command.open_session:type_name -> berth.command.v1.OpenSession
-	23, // 15: berth.command.v1.Command.close_session:type_name -> berth.command.v1.CloseSession
-	24, // 16: berth.command.v1.Command.expire_session:type_name -> berth.command.v1.ExpireSession
-	25, // 17: berth.command.v1.Command.acquire_lock:type_name -> berth.command.v1.AcquireLock
-	26, // 18: berth.command.v1.Command.release_lock:type_name -> berth.command.v1.ReleaseLock
-	27, // 19: berth.command.v1.Command.break_lock:type_name -> berth.command.v1.BreakLock
-	28, // 20: berth.command.v1.Command.end_lock_delay:type_name -> berth.command.v1.EndLockDelay
-	17, // 21: berth.command.v1.Command.block:type_name -> berth.command.v1.Block
-	18, // 22: berth.command.v1.Command.unblock:type_name -> berth.command.v1.Unblock
-	8,  // 23: berth.command.v1.Command.set_health:type_name -> berth.command.v1.SetHealth
-	19, // 24: berth.command.v1.Command.set_feature_level:type_name -> berth.command.v1.SetFeatureLevel
-	20, // 25: berth.command.v1.Command.move:type_name -> berth.command.v1.Move
-	21, // 26: berth.command.v1.Command.lower_leases:type_name -> berth.command.v1.LowerLeases
-	4,  // 27: berth.command.v1.Join.labels:type_name -> berth.command.v1.Label
-	4,  // 28: berth.command.v1.SetKind.require:type_name -> berth.command.v1.Label
-	29, // [29:29] is the sub-list for method output_type
-	29, // [29:29] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	21, // 14: berth.command.v1.Command.set_rebalancer:type_name -> berth.command.v1.SetRebalancer
+	23, // 15: berth.command.v1.Command.open_session:type_name -> berth.command.v1.OpenSession
+	24, // 16: berth.command.v1.Command.close_session:type_name -> berth.command.v1.CloseSession
+	25, // 17: berth.command.v1.Command.expire_session:type_name -> berth.command.v1.ExpireSession
+	26, // 18: berth.command.v1.Command.acquire_lock:type_name -> berth.command.v1.AcquireLock
+	27, // 19: berth.command.v1.Command.release_lock:type_name -> berth.command.v1.ReleaseLock
+	28, // 20: berth.command.v1.Command.break_lock:type_name -> berth.command.v1.BreakLock
+	29, // 21: berth.command.v1.Command.end_lock_delay:type_name -> berth.command.v1.EndLockDelay
+	17, // 22: berth.command.v1.Command.block:type_name -> berth.command.v1.Block
+	18, // 23: berth.command.v1.Command.unblock:type_name -> berth.command.v1.Unblock
+	8,  // 24: berth.command.v1.Command.set_health:type_name -> berth.command.v1.SetHealth
+	19, // 25: berth.command.v1.Command.set_feature_level:type_name -> berth.command.v1.SetFeatureLevel
+	20, // 26: berth.command.v1.Command.move:type_name -> berth.command.v1.Move
+	22, // 27: berth.command.v1.Command.lower_leases:type_name -> berth.command.v1.LowerLeases
+	4,  // 28: berth.command.v1.Join.labels:type_name -> berth.command.v1.Label
+	4,  // 29: berth.command.v1.SetKind.require:type_name -> berth.command.v1.Label
+	30, // [30:30] is the sub-list for method output_type
+	30, // [30:30] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_fsm_commandpb_command_proto_init() }
@@ -2727,6 +2871,7 @@ func file_fsm_commandpb_command_proto_init() {
 		(*Command_RegisterServer)(nil),
 		(*Command_RemoveServer)(nil),
 		(*Command_SetKind)(nil),
+		(*Command_SetRebalancer)(nil),
 		(*Command_OpenSession)(nil),
 		(*Command_CloseSession)(nil),
 		(*Command_ExpireSession)(nil),
@@ -2747,7 +2892,7 @@ func file_fsm_commandpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_commandpb_command_proto_rawDesc), len(file_fsm_commandpb_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   29,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -285,6 +285,60 @@ func (Member_State) EnumDescriptor() ([]byte, []int) {
 	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{26, 0}
 }
 
+type KindBalance_State int32
+
+const (
+	KindBalance_STATE_UNSPECIFIED KindBalance_State = 0
+	// Every member is within the tolerance.
+	KindBalance_EVEN KindBalance_State = 1
+	// The kind is uneven, and the rebalancer is waiting or paused.
+	KindBalance_HOLDING KindBalance_State = 2
+	KindBalance_MOVING  KindBalance_State = 3
+)
+
+// Enum value maps for KindBalance_State.
+var (
+	KindBalance_State_name = map[int32]string{
+		0: "STATE_UNSPECIFIED",
+		1: "EVEN",
+		2: "HOLDING",
+		3: "MOVING",
+	}
+	KindBalance_State_value = map[string]int32{
+		"STATE_UNSPECIFIED": 0,
+		"EVEN":              1,
+		"HOLDING":           2,
+		"MOVING":            3,
+	}
+)
+
+func (x KindBalance_State) Enum() *KindBalance_State {
+	p := new(KindBalance_State)
+	*p = x
+	return p
+}
+
+func (x KindBalance_State) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (KindBalance_State) Descriptor() protoreflect.EnumDescriptor {
+	return file_lookupclient_apiv1_berth_proto_enumTypes[4].Descriptor()
+}
+
+func (KindBalance_State) Type() protoreflect.EnumType {
+	return &file_lookupclient_apiv1_berth_proto_enumTypes[4]
+}
+
+func (x KindBalance_State) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use KindBalance_State.Descriptor instead.
+func (KindBalance_State) EnumDescriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{48, 0}
+}
+
 type LockMode_Name int32
 
 const (
@@ -321,11 +375,11 @@ func (x LockMode_Name) String() string {
 }
 
 func (LockMode_Name) Descriptor() protoreflect.EnumDescriptor {
-	return file_lookupclient_apiv1_berth_proto_enumTypes[4].Descriptor()
+	return file_lookupclient_apiv1_berth_proto_enumTypes[5].Descriptor()
 }
 
 func (LockMode_Name) Type() protoreflect.EnumType {
-	return &file_lookupclient_apiv1_berth_proto_enumTypes[4]
+	return &file_lookupclient_apiv1_berth_proto_enumTypes[5]
 }
 
 func (x LockMode_Name) Number() protoreflect.EnumNumber {
@@ -334,7 +388,7 @@ func (x LockMode_Name) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockMode_Name.Descriptor instead.
 func (LockMode_Name) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{55, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{61, 0}
 }
 
 type LockClaim_Loss int32
@@ -372,11 +426,11 @@ func (x LockClaim_Loss) String() string {
 }
 
 func (LockClaim_Loss) Descriptor() protoreflect.EnumDescriptor {
-	return file_lookupclient_apiv1_berth_proto_enumTypes[5].Descriptor()
+	return file_lookupclient_apiv1_berth_proto_enumTypes[6].Descriptor()
 }
 
 func (LockClaim_Loss) Type() protoreflect.EnumType {
-	return &file_lookupclient_apiv1_berth_proto_enumTypes[5]
+	return &file_lookupclient_apiv1_berth_proto_enumTypes[6]
 }
 
 func (x LockClaim_Loss) Number() protoreflect.EnumNumber {
@@ -385,7 +439,7 @@ func (x LockClaim_Loss) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockClaim_Loss.Descriptor instead.
 func (LockClaim_Loss) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{57, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{63, 0}
 }
 
 type LockChange_Type int32
@@ -424,11 +478,11 @@ func (x LockChange_Type) String() string {
 }
 
 func (LockChange_Type) Descriptor() protoreflect.EnumDescriptor {
-	return file_lookupclient_apiv1_berth_proto_enumTypes[6].Descriptor()
+	return file_lookupclient_apiv1_berth_proto_enumTypes[7].Descriptor()
 }
 
 func (LockChange_Type) Type() protoreflect.EnumType {
-	return &file_lookupclient_apiv1_berth_proto_enumTypes[6]
+	return &file_lookupclient_apiv1_berth_proto_enumTypes[7]
 }
 
 func (x LockChange_Type) Number() protoreflect.EnumNumber {
@@ -437,7 +491,7 @@ func (x LockChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockChange_Type.Descriptor instead.
 func (LockChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118, 0}
 }
 
 type SnapshotChange_Type int32
@@ -482,11 +536,11 @@ func (x SnapshotChange_Type) String() string {
 }
 
 func (SnapshotChange_Type) Descriptor() protoreflect.EnumDescriptor {
-	return file_lookupclient_apiv1_berth_proto_enumTypes[7].Descriptor()
+	return file_lookupclient_apiv1_berth_proto_enumTypes[8].Descriptor()
 }
 
 func (SnapshotChange_Type) Type() protoreflect.EnumType {
-	return &file_lookupclient_apiv1_berth_proto_enumTypes[7]
+	return &file_lookupclient_apiv1_berth_proto_enumTypes[8]
 }
 
 func (x SnapshotChange_Type) Number() protoreflect.EnumNumber {
@@ -495,7 +549,7 @@ func (x SnapshotChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotChange_Type.Descriptor instead.
 func (SnapshotChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119, 0}
 }
 
 type RebalanceMove_Outcome int32
@@ -549,11 +603,11 @@ func (x RebalanceMove_Outcome) String() string {
 }
 
 func (RebalanceMove_Outcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_lookupclient_apiv1_berth_proto_enumTypes[8].Descriptor()
+	return file_lookupclient_apiv1_berth_proto_enumTypes[9].Descriptor()
 }
 
 func (RebalanceMove_Outcome) Type() protoreflect.EnumType {
-	return &file_lookupclient_apiv1_berth_proto_enumTypes[8]
+	return &file_lookupclient_apiv1_berth_proto_enumTypes[9]
 }
 
 func (x RebalanceMove_Outcome) Number() protoreflect.EnumNumber {
@@ -562,7 +616,7 @@ func (x RebalanceMove_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RebalanceMove_Outcome.Descriptor instead.
 func (RebalanceMove_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123, 0}
 }
 
 type PlacementEvent_Type int32
@@ -612,11 +666,11 @@ func (x PlacementEvent_Type) String() string {
 }
 
 func (PlacementEvent_Type) Descriptor() protoreflect.EnumDescriptor {
-	return file_lookupclient_apiv1_berth_proto_enumTypes[9].Descriptor()
+	return file_lookupclient_apiv1_berth_proto_enumTypes[10].Descriptor()
 }
 
 func (PlacementEvent_Type) Type() protoreflect.EnumType {
-	return &file_lookupclient_apiv1_berth_proto_enumTypes[9]
+	return &file_lookupclient_apiv1_berth_proto_enumTypes[10]
 }
 
 func (x PlacementEvent_Type) Number() protoreflect.EnumNumber {
@@ -625,7 +679,7 @@ func (x PlacementEvent_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementEvent_Type.Descriptor instead.
 func (PlacementEvent_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126, 0}
 }
 
 type WatchReset_Why int32
@@ -672,11 +726,11 @@ func (x WatchReset_Why) String() string {
 }
 
 func (WatchReset_Why) Descriptor() protoreflect.EnumDescriptor {
-	return file_lookupclient_apiv1_berth_proto_enumTypes[10].Descriptor()
+	return file_lookupclient_apiv1_berth_proto_enumTypes[11].Descriptor()
 }
 
 func (WatchReset_Why) Type() protoreflect.EnumType {
-	return &file_lookupclient_apiv1_berth_proto_enumTypes[10]
+	return &file_lookupclient_apiv1_berth_proto_enumTypes[11]
 }
 
 func (x WatchReset_Why) Number() protoreflect.EnumNumber {
@@ -685,7 +739,7 @@ func (x WatchReset_Why) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchReset_Why.Descriptor instead.
 func (WatchReset_Why) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130, 0}
 }
 
 type Event_Type int32
@@ -817,11 +871,11 @@ func (x Event_Type) String() string {
 }
 
 func (Event_Type) Descriptor() protoreflect.EnumDescriptor {
-	return file_lookupclient_apiv1_berth_proto_enumTypes[11].Descriptor()
+	return file_lookupclient_apiv1_berth_proto_enumTypes[12].Descriptor()
 }
 
 func (Event_Type) Type() protoreflect.EnumType {
-	return &file_lookupclient_apiv1_berth_proto_enumTypes[11]
+	return &file_lookupclient_apiv1_berth_proto_enumTypes[12]
 }
 
 func (x Event_Type) Number() protoreflect.EnumNumber {
@@ -830,7 +884,7 @@ func (x Event_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Type.Descriptor instead.
 func (Event_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132, 0}
 }
 
 type Identity struct {
@@ -3942,6 +3996,8 @@ type Kind struct {
 	MemberCapacity uint32 `protobuf:"varint,7,opt,name=member_capacity,json=memberCapacity,proto3" json:"member_capacity,omitempty"`
 	// How long an owner may take to confirm. If unset, the server's --activation-timeout applies.
 	ConfirmWithin *durationpb.Duration `protobuf:"bytes,8,opt,name=confirm_within,json=confirmWithin,proto3" json:"confirm_within,omitempty"`
+	// The leader moves identities of this kind to even out the members. See the service Rebalancer.
+	Rebalance     bool `protobuf:"varint,60,opt,name=rebalance,proto3" json:"rebalance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4030,6 +4086,13 @@ func (x *Kind) GetConfirmWithin() *durationpb.Duration {
 		return x.ConfirmWithin
 	}
 	return nil
+}
+
+func (x *Kind) GetRebalance() bool {
+	if x != nil {
+		return x.Rebalance
+	}
+	return false
 }
 
 type ListKindsRequest struct {
@@ -4166,6 +4229,8 @@ type SetKindRequest struct {
 	// 100 ms to 10 min. Zero selects the server's --activation-timeout. Unset leaves the setting
 	// unchanged.
 	ConfirmWithin *durationpb.Duration `protobuf:"bytes,9,opt,name=confirm_within,json=confirmWithin,proto3" json:"confirm_within,omitempty"`
+	// Switches the rebalancer on or off for the kind. Unset leaves the setting unchanged.
+	Rebalance     *bool `protobuf:"varint,60,opt,name=rebalance,proto3,oneof" json:"rebalance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4263,6 +4328,13 @@ func (x *SetKindRequest) GetConfirmWithin() *durationpb.Duration {
 	return nil
 }
 
+func (x *SetKindRequest) GetRebalance() bool {
+	if x != nil && x.Rebalance != nil {
+		return *x.Rebalance
+	}
+	return false
+}
+
 type SetKindResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  *Kind                  `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -4324,6 +4396,486 @@ func (x *SetKindResponse) GetRead() *Read {
 	return nil
 }
 
+// RebalancerSettings are the settings in effect, including defaults. They apply to all kinds
+// together.
+type RebalancerSettings struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The rebalancer starts no moves. It completes those in progress.
+	Paused bool `protobuf:"varint,1,opt,name=paused,proto3" json:"paused,omitempty"`
+	// The maximum number of moves started per second.
+	Rate uint32 `protobuf:"varint,2,opt,name=rate,proto3" json:"rate,omitempty"`
+	// The maximum number of moves in progress.
+	AtOnce uint32 `protobuf:"varint,3,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
+	// Moves start if a member deviates from its share by more than this many percent, and stop at half
+	// of that. A deviation of one identity is always allowed.
+	Within uint32 `protobuf:"varint,4,opt,name=within,proto3" json:"within,omitempty"`
+	// How long a kind's members must be unchanged, and the kind uneven, before moves start.
+	HoldBack      *durationpb.Duration `protobuf:"bytes,5,opt,name=hold_back,json=holdBack,proto3" json:"hold_back,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RebalancerSettings) Reset() {
+	*x = RebalancerSettings{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RebalancerSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RebalancerSettings) ProtoMessage() {}
+
+func (x *RebalancerSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RebalancerSettings.ProtoReflect.Descriptor instead.
+func (*RebalancerSettings) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *RebalancerSettings) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+func (x *RebalancerSettings) GetRate() uint32 {
+	if x != nil {
+		return x.Rate
+	}
+	return 0
+}
+
+func (x *RebalancerSettings) GetAtOnce() uint32 {
+	if x != nil {
+		return x.AtOnce
+	}
+	return 0
+}
+
+func (x *RebalancerSettings) GetWithin() uint32 {
+	if x != nil {
+		return x.Within
+	}
+	return 0
+}
+
+func (x *RebalancerSettings) GetHoldBack() *durationpb.Duration {
+	if x != nil {
+		return x.HoldBack
+	}
+	return nil
+}
+
+type GetRebalancerRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of kinds. The default and the maximum are 100.
+	PageSize uint32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The next_page_token of the previous response.
+	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetRebalancerRequest) Reset() {
+	*x = GetRebalancerRequest{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetRebalancerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetRebalancerRequest) ProtoMessage() {}
+
+func (x *GetRebalancerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetRebalancerRequest.ProtoReflect.Descriptor instead.
+func (*GetRebalancerRequest) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *GetRebalancerRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *GetRebalancerRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+type GetRebalancerResponse struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Settings *RebalancerSettings    `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
+	// The number of moves in progress.
+	Moving uint32 `protobuf:"varint,2,opt,name=moving,proto3" json:"moving,omitempty"`
+	// The moves since this leader took over: those that it started, those that settled on their
+	// target, and those that ended in any other way.
+	Started uint64 `protobuf:"varint,3,opt,name=started,proto3" json:"started,omitempty"`
+	Arrived uint64 `protobuf:"varint,4,opt,name=arrived,proto3" json:"arrived,omitempty"`
+	Failed  uint64 `protobuf:"varint,5,opt,name=failed,proto3" json:"failed,omitempty"`
+	// The kinds that have the setting rebalance, sorted by name.
+	Kinds []*KindBalance `protobuf:"bytes,6,rep,name=kinds,proto3" json:"kinds,omitempty"`
+	// Empty on the last page.
+	NextPageToken string `protobuf:"bytes,7,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Read          *Read  `protobuf:"bytes,8,opt,name=read,proto3" json:"read,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetRebalancerResponse) Reset() {
+	*x = GetRebalancerResponse{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetRebalancerResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetRebalancerResponse) ProtoMessage() {}
+
+func (x *GetRebalancerResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetRebalancerResponse.ProtoReflect.Descriptor instead.
+func (*GetRebalancerResponse) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *GetRebalancerResponse) GetSettings() *RebalancerSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *GetRebalancerResponse) GetMoving() uint32 {
+	if x != nil {
+		return x.Moving
+	}
+	return 0
+}
+
+func (x *GetRebalancerResponse) GetStarted() uint64 {
+	if x != nil {
+		return x.Started
+	}
+	return 0
+}
+
+func (x *GetRebalancerResponse) GetArrived() uint64 {
+	if x != nil {
+		return x.Arrived
+	}
+	return 0
+}
+
+func (x *GetRebalancerResponse) GetFailed() uint64 {
+	if x != nil {
+		return x.Failed
+	}
+	return 0
+}
+
+func (x *GetRebalancerResponse) GetKinds() []*KindBalance {
+	if x != nil {
+		return x.Kinds
+	}
+	return nil
+}
+
+func (x *GetRebalancerResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *GetRebalancerResponse) GetRead() *Read {
+	if x != nil {
+		return x.Read
+	}
+	return nil
+}
+
+// KindBalance is the rebalancer's state for one kind.
+type KindBalance struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	State KindBalance_State      `protobuf:"varint,2,opt,name=state,proto3,enum=berth.v1.KindBalance_State" json:"state,omitempty"`
+	// Why the state is HOLDING, human-readable.
+	WaitsFor string `protobuf:"bytes,3,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
+	// The number of members that take part, and how many of them are outside the tolerance.
+	MemberCount uint32 `protobuf:"varint,4,opt,name=member_count,json=memberCount,proto3" json:"member_count,omitempty"`
+	Uneven      uint32 `protobuf:"varint,5,opt,name=uneven,proto3" json:"uneven,omitempty"`
+	// The 100 members that are furthest from their share, sorted by name.
+	Members       []*KindBalance_Member `protobuf:"bytes,6,rep,name=members,proto3" json:"members,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KindBalance) Reset() {
+	*x = KindBalance{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KindBalance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KindBalance) ProtoMessage() {}
+
+func (x *KindBalance) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KindBalance.ProtoReflect.Descriptor instead.
+func (*KindBalance) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *KindBalance) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *KindBalance) GetState() KindBalance_State {
+	if x != nil {
+		return x.State
+	}
+	return KindBalance_STATE_UNSPECIFIED
+}
+
+func (x *KindBalance) GetWaitsFor() string {
+	if x != nil {
+		return x.WaitsFor
+	}
+	return ""
+}
+
+func (x *KindBalance) GetMemberCount() uint32 {
+	if x != nil {
+		return x.MemberCount
+	}
+	return 0
+}
+
+func (x *KindBalance) GetUneven() uint32 {
+	if x != nil {
+		return x.Uneven
+	}
+	return 0
+}
+
+func (x *KindBalance) GetMembers() []*KindBalance_Member {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+type SetRebalancerRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Paused *bool                  `protobuf:"varint,1,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
+	// 1 to 10,000. The default is 100.
+	Rate *uint32 `protobuf:"varint,2,opt,name=rate,proto3,oneof" json:"rate,omitempty"`
+	// 1 to 1,024. The default is 64.
+	AtOnce *uint32 `protobuf:"varint,3,opt,name=at_once,json=atOnce,proto3,oneof" json:"at_once,omitempty"`
+	// 1 to 100. The default is 10.
+	Within *uint32 `protobuf:"varint,4,opt,name=within,proto3,oneof" json:"within,omitempty"`
+	// 100 ms to 24 h. Zero selects the default, three times the leader's --member-ttl.
+	HoldBack      *durationpb.Duration `protobuf:"bytes,5,opt,name=hold_back,json=holdBack,proto3" json:"hold_back,omitempty"`
+	Retry         *Retry               `protobuf:"bytes,6,opt,name=retry,proto3" json:"retry,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetRebalancerRequest) Reset() {
+	*x = SetRebalancerRequest{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetRebalancerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetRebalancerRequest) ProtoMessage() {}
+
+func (x *SetRebalancerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetRebalancerRequest.ProtoReflect.Descriptor instead.
+func (*SetRebalancerRequest) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *SetRebalancerRequest) GetPaused() bool {
+	if x != nil && x.Paused != nil {
+		return *x.Paused
+	}
+	return false
+}
+
+func (x *SetRebalancerRequest) GetRate() uint32 {
+	if x != nil && x.Rate != nil {
+		return *x.Rate
+	}
+	return 0
+}
+
+func (x *SetRebalancerRequest) GetAtOnce() uint32 {
+	if x != nil && x.AtOnce != nil {
+		return *x.AtOnce
+	}
+	return 0
+}
+
+func (x *SetRebalancerRequest) GetWithin() uint32 {
+	if x != nil && x.Within != nil {
+		return *x.Within
+	}
+	return 0
+}
+
+func (x *SetRebalancerRequest) GetHoldBack() *durationpb.Duration {
+	if x != nil {
+		return x.HoldBack
+	}
+	return nil
+}
+
+func (x *SetRebalancerRequest) GetRetry() *Retry {
+	if x != nil {
+		return x.Retry
+	}
+	return nil
+}
+
+type SetRebalancerResponse struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Settings *RebalancerSettings    `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
+	// False if the settings already had these values.
+	Changed       bool  `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"`
+	Read          *Read `protobuf:"bytes,3,opt,name=read,proto3" json:"read,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetRebalancerResponse) Reset() {
+	*x = SetRebalancerResponse{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetRebalancerResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetRebalancerResponse) ProtoMessage() {}
+
+func (x *SetRebalancerResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetRebalancerResponse.ProtoReflect.Descriptor instead.
+func (*SetRebalancerResponse) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *SetRebalancerResponse) GetSettings() *RebalancerSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *SetRebalancerResponse) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
+func (x *SetRebalancerResponse) GetRead() *Read {
+	if x != nil {
+		return x.Read
+	}
+	return nil
+}
+
 // Session is a lease under which a client holds locks.
 type Session struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4346,7 +4898,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4358,7 +4910,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4371,7 +4923,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{45}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Session) GetId() uint64 {
@@ -4438,7 +4990,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4450,7 +5002,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4463,7 +5015,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{46}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *OpenSessionRequest) GetTtl() *durationpb.Duration {
@@ -4504,7 +5056,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4516,7 +5068,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4529,7 +5081,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{47}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *OpenSessionResponse) GetSession() *Session {
@@ -4555,7 +5107,7 @@ type KeepSessionRequest struct {
 
 func (x *KeepSessionRequest) Reset() {
 	*x = KeepSessionRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4567,7 +5119,7 @@ func (x *KeepSessionRequest) String() string {
 func (*KeepSessionRequest) ProtoMessage() {}
 
 func (x *KeepSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4580,7 +5132,7 @@ func (x *KeepSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepSessionRequest.ProtoReflect.Descriptor instead.
 func (*KeepSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{48}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *KeepSessionRequest) GetSession() uint64 {
@@ -4601,7 +5153,7 @@ type KeepSessionResponse struct {
 
 func (x *KeepSessionResponse) Reset() {
 	*x = KeepSessionResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4613,7 +5165,7 @@ func (x *KeepSessionResponse) String() string {
 func (*KeepSessionResponse) ProtoMessage() {}
 
 func (x *KeepSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4626,7 +5178,7 @@ func (x *KeepSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepSessionResponse.ProtoReflect.Descriptor instead.
 func (*KeepSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{49}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *KeepSessionResponse) GetTtl() *durationpb.Duration {
@@ -4654,7 +5206,7 @@ type LostLock struct {
 
 func (x *LostLock) Reset() {
 	*x = LostLock{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4666,7 +5218,7 @@ func (x *LostLock) String() string {
 func (*LostLock) ProtoMessage() {}
 
 func (x *LostLock) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4679,7 +5231,7 @@ func (x *LostLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostLock.ProtoReflect.Descriptor instead.
 func (*LostLock) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{50}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *LostLock) GetName() string {
@@ -4706,7 +5258,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4718,7 +5270,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4731,7 +5283,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{51}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *CloseSessionRequest) GetSession() uint64 {
@@ -4757,7 +5309,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4769,7 +5321,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4782,7 +5334,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{52}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CloseSessionResponse) GetRead() *Read {
@@ -4804,7 +5356,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4816,7 +5368,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4829,7 +5381,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{53}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListSessionsRequest) GetPageSize() uint32 {
@@ -4858,7 +5410,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4870,7 +5422,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4883,7 +5435,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{54}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*Session {
@@ -4915,7 +5467,7 @@ type LockMode struct {
 
 func (x *LockMode) Reset() {
 	*x = LockMode{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4927,7 +5479,7 @@ func (x *LockMode) String() string {
 func (*LockMode) ProtoMessage() {}
 
 func (x *LockMode) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4940,7 +5492,7 @@ func (x *LockMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockMode.ProtoReflect.Descriptor instead.
 func (*LockMode) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{55}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{61}
 }
 
 // Lock is a lock that has a holder or a waiter.
@@ -4960,7 +5512,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4972,7 +5524,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4985,7 +5537,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{56}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Lock) GetName() string {
@@ -5043,7 +5595,7 @@ type LockClaim struct {
 
 func (x *LockClaim) Reset() {
 	*x = LockClaim{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5055,7 +5607,7 @@ func (x *LockClaim) String() string {
 func (*LockClaim) ProtoMessage() {}
 
 func (x *LockClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5068,7 +5620,7 @@ func (x *LockClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockClaim.ProtoReflect.Descriptor instead.
 func (*LockClaim) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{57}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *LockClaim) GetToken() uint64 {
@@ -5153,7 +5705,7 @@ type AcquireLockRequest struct {
 
 func (x *AcquireLockRequest) Reset() {
 	*x = AcquireLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5165,7 +5717,7 @@ func (x *AcquireLockRequest) String() string {
 func (*AcquireLockRequest) ProtoMessage() {}
 
 func (x *AcquireLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5178,7 +5730,7 @@ func (x *AcquireLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLockRequest.ProtoReflect.Descriptor instead.
 func (*AcquireLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{58}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *AcquireLockRequest) GetName() string {
@@ -5268,7 +5820,7 @@ type AcquireLockResponse struct {
 
 func (x *AcquireLockResponse) Reset() {
 	*x = AcquireLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5280,7 +5832,7 @@ func (x *AcquireLockResponse) String() string {
 func (*AcquireLockResponse) ProtoMessage() {}
 
 func (x *AcquireLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5293,7 +5845,7 @@ func (x *AcquireLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLockResponse.ProtoReflect.Descriptor instead.
 func (*AcquireLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{59}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *AcquireLockResponse) GetName() string {
@@ -5350,7 +5902,7 @@ type RenewLockRequest struct {
 
 func (x *RenewLockRequest) Reset() {
 	*x = RenewLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5362,7 +5914,7 @@ func (x *RenewLockRequest) String() string {
 func (*RenewLockRequest) ProtoMessage() {}
 
 func (x *RenewLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5375,7 +5927,7 @@ func (x *RenewLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLockRequest.ProtoReflect.Descriptor instead.
 func (*RenewLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{60}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RenewLockRequest) GetName() string {
@@ -5412,7 +5964,7 @@ type RenewLockResponse struct {
 
 func (x *RenewLockResponse) Reset() {
 	*x = RenewLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5424,7 +5976,7 @@ func (x *RenewLockResponse) String() string {
 func (*RenewLockResponse) ProtoMessage() {}
 
 func (x *RenewLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5437,7 +5989,7 @@ func (x *RenewLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLockResponse.ProtoReflect.Descriptor instead.
 func (*RenewLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{61}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RenewLockResponse) GetToken() uint64 {
@@ -5483,7 +6035,7 @@ type ReleaseLockRequest struct {
 
 func (x *ReleaseLockRequest) Reset() {
 	*x = ReleaseLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5495,7 +6047,7 @@ func (x *ReleaseLockRequest) String() string {
 func (*ReleaseLockRequest) ProtoMessage() {}
 
 func (x *ReleaseLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5508,7 +6060,7 @@ func (x *ReleaseLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLockRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{62}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ReleaseLockRequest) GetName() string {
@@ -5569,7 +6121,7 @@ type ReleaseLockResponse struct {
 
 func (x *ReleaseLockResponse) Reset() {
 	*x = ReleaseLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5581,7 +6133,7 @@ func (x *ReleaseLockResponse) String() string {
 func (*ReleaseLockResponse) ProtoMessage() {}
 
 func (x *ReleaseLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5594,7 +6146,7 @@ func (x *ReleaseLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLockResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{63}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ReleaseLockResponse) GetRead() *Read {
@@ -5616,7 +6168,7 @@ type BreakLockRequest struct {
 
 func (x *BreakLockRequest) Reset() {
 	*x = BreakLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5628,7 +6180,7 @@ func (x *BreakLockRequest) String() string {
 func (*BreakLockRequest) ProtoMessage() {}
 
 func (x *BreakLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5641,7 +6193,7 @@ func (x *BreakLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLockRequest.ProtoReflect.Descriptor instead.
 func (*BreakLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{64}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *BreakLockRequest) GetName() string {
@@ -5680,7 +6232,7 @@ type BreakLockResponse struct {
 
 func (x *BreakLockResponse) Reset() {
 	*x = BreakLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5692,7 +6244,7 @@ func (x *BreakLockResponse) String() string {
 func (*BreakLockResponse) ProtoMessage() {}
 
 func (x *BreakLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5705,7 +6257,7 @@ func (x *BreakLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLockResponse.ProtoReflect.Descriptor instead.
 func (*BreakLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{65}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *BreakLockResponse) GetLock() *Lock {
@@ -5745,7 +6297,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5757,7 +6309,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5770,7 +6322,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{66}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *GetLockRequest) GetName() string {
@@ -5790,7 +6342,7 @@ type GetLockResponse struct {
 
 func (x *GetLockResponse) Reset() {
 	*x = GetLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5802,7 +6354,7 @@ func (x *GetLockResponse) String() string {
 func (*GetLockResponse) ProtoMessage() {}
 
 func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5815,7 +6367,7 @@ func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockResponse.ProtoReflect.Descriptor instead.
 func (*GetLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{67}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *GetLockResponse) GetLock() *Lock {
@@ -5844,7 +6396,7 @@ type ListLocksRequest struct {
 
 func (x *ListLocksRequest) Reset() {
 	*x = ListLocksRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5856,7 +6408,7 @@ func (x *ListLocksRequest) String() string {
 func (*ListLocksRequest) ProtoMessage() {}
 
 func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5869,7 +6421,7 @@ func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksRequest.ProtoReflect.Descriptor instead.
 func (*ListLocksRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{68}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ListLocksRequest) GetPageSize() uint32 {
@@ -5898,7 +6450,7 @@ type ListLocksResponse struct {
 
 func (x *ListLocksResponse) Reset() {
 	*x = ListLocksResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5910,7 +6462,7 @@ func (x *ListLocksResponse) String() string {
 func (*ListLocksResponse) ProtoMessage() {}
 
 func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5923,7 +6475,7 @@ func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksResponse.ProtoReflect.Descriptor instead.
 func (*ListLocksResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{69}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ListLocksResponse) GetLocks() []*Lock {
@@ -5962,7 +6514,7 @@ type Held struct {
 
 func (x *Held) Reset() {
 	*x = Held{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5974,7 +6526,7 @@ func (x *Held) String() string {
 func (*Held) ProtoMessage() {}
 
 func (x *Held) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5987,7 +6539,7 @@ func (x *Held) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Held.ProtoReflect.Descriptor instead.
 func (*Held) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{70}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Held) GetKind() string {
@@ -6041,7 +6593,7 @@ type FromMember struct {
 
 func (x *FromMember) Reset() {
 	*x = FromMember{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6053,7 +6605,7 @@ func (x *FromMember) String() string {
 func (*FromMember) ProtoMessage() {}
 
 func (x *FromMember) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6066,7 +6618,7 @@ func (x *FromMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromMember.ProtoReflect.Descriptor instead.
 func (*FromMember) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{71}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *FromMember) GetMessage() isFromMember_Message {
@@ -6261,7 +6813,7 @@ type Join struct {
 
 func (x *Join) Reset() {
 	*x = Join{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6273,7 +6825,7 @@ func (x *Join) String() string {
 func (*Join) ProtoMessage() {}
 
 func (x *Join) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6286,7 +6838,7 @@ func (x *Join) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Join.ProtoReflect.Descriptor instead.
 func (*Join) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{72}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Join) GetMember() *Member {
@@ -6326,7 +6878,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6338,7 +6890,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6351,7 +6903,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{73}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Resume) GetIncarnation() uint64 {
@@ -6384,15 +6936,18 @@ func (x *Resume) GetMaxActivating() map[string]uint32 {
 
 // Keepalive requests a lease renewal. Only a response with the same nonce renews the lease.
 type Keepalive struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Nonce         uint64                 `protobuf:"varint,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Nonce uint64                 `protobuf:"varint,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// How busy the member is, for the rebalancer: 0 to 1e15, in a unit that all members share. The
+	// leader ignores any other value.
+	Load          *float64 `protobuf:"fixed64,60,opt,name=load,proto3,oneof" json:"load,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Keepalive) Reset() {
 	*x = Keepalive{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6404,7 +6959,7 @@ func (x *Keepalive) String() string {
 func (*Keepalive) ProtoMessage() {}
 
 func (x *Keepalive) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6417,12 +6972,19 @@ func (x *Keepalive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keepalive.ProtoReflect.Descriptor instead.
 func (*Keepalive) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{74}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Keepalive) GetNonce() uint64 {
 	if x != nil {
 		return x.Nonce
+	}
+	return 0
+}
+
+func (x *Keepalive) GetLoad() float64 {
+	if x != nil && x.Load != nil {
+		return *x.Load
 	}
 	return 0
 }
@@ -6437,7 +6999,7 @@ type Confirm struct {
 
 func (x *Confirm) Reset() {
 	*x = Confirm{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6449,7 +7011,7 @@ func (x *Confirm) String() string {
 func (*Confirm) ProtoMessage() {}
 
 func (x *Confirm) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6462,7 +7024,7 @@ func (x *Confirm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Confirm.ProtoReflect.Descriptor instead.
 func (*Confirm) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{75}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Confirm) GetHeld() []*Held {
@@ -6482,7 +7044,7 @@ type Failed struct {
 
 func (x *Failed) Reset() {
 	*x = Failed{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6494,7 +7056,7 @@ func (x *Failed) String() string {
 func (*Failed) ProtoMessage() {}
 
 func (x *Failed) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6507,7 +7069,7 @@ func (x *Failed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failed.ProtoReflect.Descriptor instead.
 func (*Failed) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{76}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Failed) GetFailures() []*Failure {
@@ -6530,7 +7092,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6542,7 +7104,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6555,7 +7117,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{77}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Failure) GetHeld() *Held {
@@ -6591,7 +7153,7 @@ type Released struct {
 
 func (x *Released) Reset() {
 	*x = Released{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6603,7 +7165,7 @@ func (x *Released) String() string {
 func (*Released) ProtoMessage() {}
 
 func (x *Released) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6616,7 +7178,7 @@ func (x *Released) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Released.ProtoReflect.Descriptor instead.
 func (*Released) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{78}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Released) GetHeld() []*Held {
@@ -6644,7 +7206,7 @@ type Drain struct {
 
 func (x *Drain) Reset() {
 	*x = Drain{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6656,7 +7218,7 @@ func (x *Drain) String() string {
 func (*Drain) ProtoMessage() {}
 
 func (x *Drain) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6669,7 +7231,7 @@ func (x *Drain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drain.ProtoReflect.Descriptor instead.
 func (*Drain) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{79}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Drain) GetRate() uint32 {
@@ -6688,7 +7250,7 @@ type Leave struct {
 
 func (x *Leave) Reset() {
 	*x = Leave{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6700,7 +7262,7 @@ func (x *Leave) String() string {
 func (*Leave) ProtoMessage() {}
 
 func (x *Leave) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6713,7 +7275,7 @@ func (x *Leave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leave.ProtoReflect.Descriptor instead.
 func (*Leave) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{80}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{86}
 }
 
 // Starting follows a Resume. It lists the activations that the member is starting and, during the
@@ -6729,7 +7291,7 @@ type Starting struct {
 
 func (x *Starting) Reset() {
 	*x = Starting{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6741,7 +7303,7 @@ func (x *Starting) String() string {
 func (*Starting) ProtoMessage() {}
 
 func (x *Starting) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6754,7 +7316,7 @@ func (x *Starting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Starting.ProtoReflect.Descriptor instead.
 func (*Starting) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{81}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Starting) GetHeld() []*Held {
@@ -6775,7 +7337,7 @@ type Overflow struct {
 
 func (x *Overflow) Reset() {
 	*x = Overflow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6787,7 +7349,7 @@ func (x *Overflow) String() string {
 func (*Overflow) ProtoMessage() {}
 
 func (x *Overflow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6800,7 +7362,7 @@ func (x *Overflow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Overflow.ProtoReflect.Descriptor instead.
 func (*Overflow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{82}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Overflow) GetHeld() []*Held {
@@ -6822,7 +7384,7 @@ type DeclareStopped struct {
 
 func (x *DeclareStopped) Reset() {
 	*x = DeclareStopped{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6834,7 +7396,7 @@ func (x *DeclareStopped) String() string {
 func (*DeclareStopped) ProtoMessage() {}
 
 func (x *DeclareStopped) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6847,7 +7409,7 @@ func (x *DeclareStopped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareStopped.ProtoReflect.Descriptor instead.
 func (*DeclareStopped) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{83}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *DeclareStopped) GetIncarnation() uint64 {
@@ -6870,7 +7432,7 @@ type DeclaredStopped struct {
 
 func (x *DeclaredStopped) Reset() {
 	*x = DeclaredStopped{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6882,7 +7444,7 @@ func (x *DeclaredStopped) String() string {
 func (*DeclaredStopped) ProtoMessage() {}
 
 func (x *DeclaredStopped) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6895,7 +7457,7 @@ func (x *DeclaredStopped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclaredStopped.ProtoReflect.Descriptor instead.
 func (*DeclaredStopped) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{84}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *DeclaredStopped) GetIncarnation() uint64 {
@@ -6940,7 +7502,7 @@ type ToMember struct {
 
 func (x *ToMember) Reset() {
 	*x = ToMember{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6952,7 +7514,7 @@ func (x *ToMember) String() string {
 func (*ToMember) ProtoMessage() {}
 
 func (x *ToMember) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6965,7 +7527,7 @@ func (x *ToMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToMember.ProtoReflect.Descriptor instead.
 func (*ToMember) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{85}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ToMember) GetMessage() isToMember_Message {
@@ -7128,7 +7690,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7140,7 +7702,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7153,7 +7715,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{86}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Welcome) GetIncarnation() uint64 {
@@ -7206,7 +7768,7 @@ type Alive struct {
 
 func (x *Alive) Reset() {
 	*x = Alive{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7218,7 +7780,7 @@ func (x *Alive) String() string {
 func (*Alive) ProtoMessage() {}
 
 func (x *Alive) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7231,7 +7793,7 @@ func (x *Alive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alive.ProtoReflect.Descriptor instead.
 func (*Alive) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{87}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Alive) GetNonce() uint64 {
@@ -7266,7 +7828,7 @@ type Gone struct {
 
 func (x *Gone) Reset() {
 	*x = Gone{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7278,7 +7840,7 @@ func (x *Gone) String() string {
 func (*Gone) ProtoMessage() {}
 
 func (x *Gone) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7291,7 +7853,7 @@ func (x *Gone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gone.ProtoReflect.Descriptor instead.
 func (*Gone) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{88}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Gone) GetReason() string {
@@ -7311,7 +7873,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7323,7 +7885,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7336,7 +7898,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{89}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Activate) GetHeld() []*Held {
@@ -7357,7 +7919,7 @@ type Stop struct {
 
 func (x *Stop) Reset() {
 	*x = Stop{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7369,7 +7931,7 @@ func (x *Stop) String() string {
 func (*Stop) ProtoMessage() {}
 
 func (x *Stop) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7382,7 +7944,7 @@ func (x *Stop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stop.ProtoReflect.Descriptor instead.
 func (*Stop) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{90}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Stop) GetHeld() []*Held {
@@ -7404,7 +7966,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7416,7 +7978,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7429,7 +7991,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{91}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Outcome) GetOutcomes() []*HeldOutcome {
@@ -7451,7 +8013,7 @@ type HeldOutcome struct {
 
 func (x *HeldOutcome) Reset() {
 	*x = HeldOutcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7463,7 +8025,7 @@ func (x *HeldOutcome) String() string {
 func (*HeldOutcome) ProtoMessage() {}
 
 func (x *HeldOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7476,7 +8038,7 @@ func (x *HeldOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldOutcome.ProtoReflect.Descriptor instead.
 func (*HeldOutcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{92}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *HeldOutcome) GetHeld() *Held {
@@ -7511,7 +8073,7 @@ type Redirect struct {
 
 func (x *Redirect) Reset() {
 	*x = Redirect{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7523,7 +8085,7 @@ func (x *Redirect) String() string {
 func (*Redirect) ProtoMessage() {}
 
 func (x *Redirect) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7536,7 +8098,7 @@ func (x *Redirect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redirect.ProtoReflect.Descriptor instead.
 func (*Redirect) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{93}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Redirect) GetServer() string {
@@ -7564,7 +8126,7 @@ type Left struct {
 
 func (x *Left) Reset() {
 	*x = Left{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7576,7 +8138,7 @@ func (x *Left) String() string {
 func (*Left) ProtoMessage() {}
 
 func (x *Left) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7589,7 +8151,7 @@ func (x *Left) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Left.ProtoReflect.Descriptor instead.
 func (*Left) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{94}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Left) GetDraining() bool {
@@ -7607,7 +8169,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7619,7 +8181,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7632,7 +8194,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{95}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{101}
 }
 
 type StatusResponse struct {
@@ -7661,7 +8223,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7673,7 +8235,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7686,7 +8248,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{96}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *StatusResponse) GetCluster() string {
@@ -7813,7 +8375,7 @@ type ServerInfo struct {
 
 func (x *ServerInfo) Reset() {
 	*x = ServerInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7825,7 +8387,7 @@ func (x *ServerInfo) String() string {
 func (*ServerInfo) ProtoMessage() {}
 
 func (x *ServerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7838,7 +8400,7 @@ func (x *ServerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerInfo.ProtoReflect.Descriptor instead.
 func (*ServerInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{97}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ServerInfo) GetName() string {
@@ -7926,7 +8488,7 @@ type ServerStatusRequest struct {
 
 func (x *ServerStatusRequest) Reset() {
 	*x = ServerStatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7938,7 +8500,7 @@ func (x *ServerStatusRequest) String() string {
 func (*ServerStatusRequest) ProtoMessage() {}
 
 func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7951,7 +8513,7 @@ func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusRequest.ProtoReflect.Descriptor instead.
 func (*ServerStatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{98}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{104}
 }
 
 type ServerStatusResponse struct {
@@ -7987,7 +8549,7 @@ type ServerStatusResponse struct {
 
 func (x *ServerStatusResponse) Reset() {
 	*x = ServerStatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7999,7 +8561,7 @@ func (x *ServerStatusResponse) String() string {
 func (*ServerStatusResponse) ProtoMessage() {}
 
 func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8012,7 +8574,7 @@ func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusResponse.ProtoReflect.Descriptor instead.
 func (*ServerStatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{99}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ServerStatusResponse) GetName() string {
@@ -8156,7 +8718,7 @@ type DiscoverRequest struct {
 
 func (x *DiscoverRequest) Reset() {
 	*x = DiscoverRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8168,7 +8730,7 @@ func (x *DiscoverRequest) String() string {
 func (*DiscoverRequest) ProtoMessage() {}
 
 func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8181,7 +8743,7 @@ func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverRequest.ProtoReflect.Descriptor instead.
 func (*DiscoverRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{100}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{106}
 }
 
 type DiscoverResponse struct {
@@ -8194,7 +8756,7 @@ type DiscoverResponse struct {
 
 func (x *DiscoverResponse) Reset() {
 	*x = DiscoverResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8206,7 +8768,7 @@ func (x *DiscoverResponse) String() string {
 func (*DiscoverResponse) ProtoMessage() {}
 
 func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8219,7 +8781,7 @@ func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
 func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{101}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *DiscoverResponse) GetServers() *Servers {
@@ -8242,7 +8804,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8254,7 +8816,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8267,7 +8829,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{102}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Servers) GetAddresses() []string {
@@ -8293,7 +8855,7 @@ type RemoveServerRequest struct {
 
 func (x *RemoveServerRequest) Reset() {
 	*x = RemoveServerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8305,7 +8867,7 @@ func (x *RemoveServerRequest) String() string {
 func (*RemoveServerRequest) ProtoMessage() {}
 
 func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8318,7 +8880,7 @@ func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{103}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *RemoveServerRequest) GetName() string {
@@ -8337,7 +8899,7 @@ type RemoveServerResponse struct {
 
 func (x *RemoveServerResponse) Reset() {
 	*x = RemoveServerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8349,7 +8911,7 @@ func (x *RemoveServerResponse) String() string {
 func (*RemoveServerResponse) ProtoMessage() {}
 
 func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8362,7 +8924,7 @@ func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerResponse.ProtoReflect.Descriptor instead.
 func (*RemoveServerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{104}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *RemoveServerResponse) GetRead() *Read {
@@ -8382,7 +8944,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8394,7 +8956,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8407,7 +8969,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{105}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -8426,7 +8988,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8438,7 +9000,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8451,7 +9013,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{106}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -8472,7 +9034,7 @@ type SaveRequest struct {
 
 func (x *SaveRequest) Reset() {
 	*x = SaveRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8484,7 +9046,7 @@ func (x *SaveRequest) String() string {
 func (*SaveRequest) ProtoMessage() {}
 
 func (x *SaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8497,7 +9059,7 @@ func (x *SaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveRequest.ProtoReflect.Descriptor instead.
 func (*SaveRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{107}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *SaveRequest) GetFeatureLevel() uint32 {
@@ -8516,7 +9078,7 @@ type SaveResponse struct {
 
 func (x *SaveResponse) Reset() {
 	*x = SaveResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8528,7 +9090,7 @@ func (x *SaveResponse) String() string {
 func (*SaveResponse) ProtoMessage() {}
 
 func (x *SaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8541,7 +9103,7 @@ func (x *SaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveResponse.ProtoReflect.Descriptor instead.
 func (*SaveResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *SaveResponse) GetData() []byte {
@@ -8591,7 +9153,7 @@ type SnapshotInfo struct {
 
 func (x *SnapshotInfo) Reset() {
 	*x = SnapshotInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8603,7 +9165,7 @@ func (x *SnapshotInfo) String() string {
 func (*SnapshotInfo) ProtoMessage() {}
 
 func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8616,7 +9178,7 @@ func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *SnapshotInfo) GetFile() string {
@@ -8806,7 +9368,7 @@ type SnapshotRestore struct {
 
 func (x *SnapshotRestore) Reset() {
 	*x = SnapshotRestore{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8818,7 +9380,7 @@ func (x *SnapshotRestore) String() string {
 func (*SnapshotRestore) ProtoMessage() {}
 
 func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8831,7 +9393,7 @@ func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRestore.ProtoReflect.Descriptor instead.
 func (*SnapshotRestore) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SnapshotRestore) GetFrom() *SnapshotInfo {
@@ -8917,7 +9479,7 @@ type SnapshotDiff struct {
 
 func (x *SnapshotDiff) Reset() {
 	*x = SnapshotDiff{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8929,7 +9491,7 @@ func (x *SnapshotDiff) String() string {
 func (*SnapshotDiff) ProtoMessage() {}
 
 func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8942,7 +9504,7 @@ func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *SnapshotDiff) GetFrom() *SnapshotInfo {
@@ -9051,7 +9613,7 @@ type LockChange struct {
 
 func (x *LockChange) Reset() {
 	*x = LockChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9063,7 +9625,7 @@ func (x *LockChange) String() string {
 func (*LockChange) ProtoMessage() {}
 
 func (x *LockChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9076,7 +9638,7 @@ func (x *LockChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChange.ProtoReflect.Descriptor instead.
 func (*LockChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *LockChange) GetType() LockChange_Type {
@@ -9129,7 +9691,7 @@ type SnapshotChange struct {
 
 func (x *SnapshotChange) Reset() {
 	*x = SnapshotChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9141,7 +9703,7 @@ func (x *SnapshotChange) String() string {
 func (*SnapshotChange) ProtoMessage() {}
 
 func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9154,7 +9716,7 @@ func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChange.ProtoReflect.Descriptor instead.
 func (*SnapshotChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *SnapshotChange) GetType() SnapshotChange_Type {
@@ -9249,7 +9811,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9261,7 +9823,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9274,7 +9836,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Plan) GetCluster() string {
@@ -9351,7 +9913,7 @@ type PlanMove struct {
 
 func (x *PlanMove) Reset() {
 	*x = PlanMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9363,7 +9925,7 @@ func (x *PlanMove) String() string {
 func (*PlanMove) ProtoMessage() {}
 
 func (x *PlanMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9376,7 +9938,7 @@ func (x *PlanMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanMove.ProtoReflect.Descriptor instead.
 func (*PlanMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *PlanMove) GetKind() string {
@@ -9449,7 +10011,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9461,7 +10023,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9474,7 +10036,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *Rebalance) GetCluster() string {
@@ -9583,7 +10145,7 @@ type RebalanceMove struct {
 
 func (x *RebalanceMove) Reset() {
 	*x = RebalanceMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9595,7 +10157,7 @@ func (x *RebalanceMove) String() string {
 func (*RebalanceMove) ProtoMessage() {}
 
 func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9608,7 +10170,7 @@ func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceMove.ProtoReflect.Descriptor instead.
 func (*RebalanceMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *RebalanceMove) GetKind() string {
@@ -9686,7 +10248,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9698,7 +10260,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9711,7 +10273,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *HistoryRequest) GetKind() string {
@@ -9751,7 +10313,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9763,7 +10325,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9776,7 +10338,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *HistoryResponse) GetEvents() []*PlacementEvent {
@@ -9836,7 +10398,7 @@ type PlacementEvent struct {
 
 func (x *PlacementEvent) Reset() {
 	*x = PlacementEvent{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9848,7 +10410,7 @@ func (x *PlacementEvent) String() string {
 func (*PlacementEvent) ProtoMessage() {}
 
 func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9861,7 +10423,7 @@ func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementEvent.ProtoReflect.Descriptor instead.
 func (*PlacementEvent) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *PlacementEvent) GetIndex() uint64 {
@@ -9982,7 +10544,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9994,7 +10556,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10007,7 +10569,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *WatchRequest) GetKind() string {
@@ -10086,7 +10648,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10098,7 +10660,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10111,7 +10673,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *WatchResponse) GetReset_() *WatchReset {
@@ -10166,7 +10728,7 @@ type WatchMark struct {
 
 func (x *WatchMark) Reset() {
 	*x = WatchMark{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10178,7 +10740,7 @@ func (x *WatchMark) String() string {
 func (*WatchMark) ProtoMessage() {}
 
 func (x *WatchMark) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10191,7 +10753,7 @@ func (x *WatchMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMark.ProtoReflect.Descriptor instead.
 func (*WatchMark) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *WatchMark) GetIndex() uint64 {
@@ -10241,7 +10803,7 @@ type WatchReset struct {
 
 func (x *WatchReset) Reset() {
 	*x = WatchReset{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10253,7 +10815,7 @@ func (x *WatchReset) String() string {
 func (*WatchReset) ProtoMessage() {}
 
 func (x *WatchReset) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10266,7 +10828,7 @@ func (x *WatchReset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReset.ProtoReflect.Descriptor instead.
 func (*WatchReset) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *WatchReset) GetWhy() WatchReset_Why {
@@ -10299,7 +10861,7 @@ type WatchRecord struct {
 
 func (x *WatchRecord) Reset() {
 	*x = WatchRecord{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10311,7 +10873,7 @@ func (x *WatchRecord) String() string {
 func (*WatchRecord) ProtoMessage() {}
 
 func (x *WatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10324,7 +10886,7 @@ func (x *WatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecord.ProtoReflect.Descriptor instead.
 func (*WatchRecord) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *WatchRecord) GetPlacement() *Placement {
@@ -10424,7 +10986,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10436,7 +10998,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10449,7 +11011,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -10633,7 +11195,7 @@ type CallBatch struct {
 
 func (x *CallBatch) Reset() {
 	*x = CallBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10645,7 +11207,7 @@ func (x *CallBatch) String() string {
 func (*CallBatch) ProtoMessage() {}
 
 func (x *CallBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10658,7 +11220,7 @@ func (x *CallBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallBatch.ProtoReflect.Descriptor instead.
 func (*CallBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *CallBatch) GetCalls() []*Call {
@@ -10694,7 +11256,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10706,7 +11268,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10719,7 +11281,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *Call) GetId() uint64 {
@@ -10785,7 +11347,7 @@ type ResultBatch struct {
 
 func (x *ResultBatch) Reset() {
 	*x = ResultBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10797,7 +11359,7 @@ func (x *ResultBatch) String() string {
 func (*ResultBatch) ProtoMessage() {}
 
 func (x *ResultBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10810,7 +11372,7 @@ func (x *ResultBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultBatch.ProtoReflect.Descriptor instead.
 func (*ResultBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ResultBatch) GetResults() []*CallResult {
@@ -10852,7 +11414,7 @@ type SettledResults struct {
 
 func (x *SettledResults) Reset() {
 	*x = SettledResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10864,7 +11426,7 @@ func (x *SettledResults) String() string {
 func (*SettledResults) ProtoMessage() {}
 
 func (x *SettledResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10877,7 +11439,7 @@ func (x *SettledResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledResults.ProtoReflect.Descriptor instead.
 func (*SettledResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *SettledResults) GetIds() []uint64 {
@@ -10935,7 +11497,7 @@ type CallResult struct {
 
 func (x *CallResult) Reset() {
 	*x = CallResult{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10947,7 +11509,7 @@ func (x *CallResult) String() string {
 func (*CallResult) ProtoMessage() {}
 
 func (x *CallResult) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10960,7 +11522,7 @@ func (x *CallResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResult.ProtoReflect.Descriptor instead.
 func (*CallResult) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *CallResult) GetId() uint64 {
@@ -11044,7 +11606,7 @@ type Explanation_Candidate struct {
 
 func (x *Explanation_Candidate) Reset() {
 	*x = Explanation_Candidate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11056,7 +11618,7 @@ func (x *Explanation_Candidate) String() string {
 func (*Explanation_Candidate) ProtoMessage() {}
 
 func (x *Explanation_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11128,6 +11690,95 @@ func (x *Explanation_Candidate) GetDistance() uint32 {
 	return 0
 }
 
+// Member is a member that takes part.
+type KindBalance_Member struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Weight uint32                 `protobuf:"varint,2,opt,name=weight,proto3" json:"weight,omitempty"`
+	// The identities of the kind that it owns, including those that are moving to it.
+	Owned uint32 `protobuf:"varint,3,opt,name=owned,proto3" json:"owned,omitempty"`
+	// How many it should own, by weight, load and capacity.
+	Share uint32 `protobuf:"varint,4,opt,name=share,proto3" json:"share,omitempty"`
+	// The mean of its recent load figures. Unset if it reports none.
+	Load *float64 `protobuf:"fixed64,5,opt,name=load,proto3,oneof" json:"load,omitempty"`
+	// It recently reported a figure that was negative, not a number or above 1e15.
+	LoadIgnored   bool `protobuf:"varint,6,opt,name=load_ignored,json=loadIgnored,proto3" json:"load_ignored,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KindBalance_Member) Reset() {
+	*x = KindBalance_Member{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KindBalance_Member) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KindBalance_Member) ProtoMessage() {}
+
+func (x *KindBalance_Member) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KindBalance_Member.ProtoReflect.Descriptor instead.
+func (*KindBalance_Member) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{48, 0}
+}
+
+func (x *KindBalance_Member) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *KindBalance_Member) GetWeight() uint32 {
+	if x != nil {
+		return x.Weight
+	}
+	return 0
+}
+
+func (x *KindBalance_Member) GetOwned() uint32 {
+	if x != nil {
+		return x.Owned
+	}
+	return 0
+}
+
+func (x *KindBalance_Member) GetShare() uint32 {
+	if x != nil {
+		return x.Share
+	}
+	return 0
+}
+
+func (x *KindBalance_Member) GetLoad() float64 {
+	if x != nil && x.Load != nil {
+		return *x.Load
+	}
+	return 0
+}
+
+func (x *KindBalance_Member) GetLoadIgnored() bool {
+	if x != nil {
+		return x.LoadIgnored
+	}
+	return false
+}
+
 type SnapshotInfo_KindCount struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -11139,7 +11790,7 @@ type SnapshotInfo_KindCount struct {
 
 func (x *SnapshotInfo_KindCount) Reset() {
 	*x = SnapshotInfo_KindCount{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11151,7 +11802,7 @@ func (x *SnapshotInfo_KindCount) String() string {
 func (*SnapshotInfo_KindCount) ProtoMessage() {}
 
 func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11164,7 +11815,7 @@ func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo_KindCount.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo_KindCount) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115, 0}
 }
 
 func (x *SnapshotInfo_KindCount) GetKind() string {
@@ -11208,7 +11859,7 @@ type SnapshotDiff_Counts struct {
 
 func (x *SnapshotDiff_Counts) Reset() {
 	*x = SnapshotDiff_Counts{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11220,7 +11871,7 @@ func (x *SnapshotDiff_Counts) String() string {
 func (*SnapshotDiff_Counts) ProtoMessage() {}
 
 func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11233,7 +11884,7 @@ func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_Counts.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_Counts) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117, 0}
 }
 
 func (x *SnapshotDiff_Counts) GetName() string {
@@ -11296,7 +11947,7 @@ type SnapshotDiff_KindChange struct {
 
 func (x *SnapshotDiff_KindChange) Reset() {
 	*x = SnapshotDiff_KindChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11308,7 +11959,7 @@ func (x *SnapshotDiff_KindChange) String() string {
 func (*SnapshotDiff_KindChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[141]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11321,7 +11972,7 @@ func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_KindChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_KindChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117, 1}
 }
 
 func (x *SnapshotDiff_KindChange) GetFrom() *Kind {
@@ -11355,7 +12006,7 @@ type SnapshotDiff_FactChange struct {
 
 func (x *SnapshotDiff_FactChange) Reset() {
 	*x = SnapshotDiff_FactChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11367,7 +12018,7 @@ func (x *SnapshotDiff_FactChange) String() string {
 func (*SnapshotDiff_FactChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11380,7 +12031,7 @@ func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_FactChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_FactChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117, 2}
 }
 
 func (x *SnapshotDiff_FactChange) GetWhat() string {
@@ -11434,7 +12085,7 @@ type Plan_Kind struct {
 
 func (x *Plan_Kind) Reset() {
 	*x = Plan_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11446,7 +12097,7 @@ func (x *Plan_Kind) String() string {
 func (*Plan_Kind) ProtoMessage() {}
 
 func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11459,7 +12110,7 @@ func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Kind.ProtoReflect.Descriptor instead.
 func (*Plan_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120, 0}
 }
 
 func (x *Plan_Kind) GetName() string {
@@ -11523,7 +12174,7 @@ type Plan_Member struct {
 
 func (x *Plan_Member) Reset() {
 	*x = Plan_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11535,7 +12186,7 @@ func (x *Plan_Member) String() string {
 func (*Plan_Member) ProtoMessage() {}
 
 func (x *Plan_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[144]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11548,7 +12199,7 @@ func (x *Plan_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Member.ProtoReflect.Descriptor instead.
 func (*Plan_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120, 1}
 }
 
 func (x *Plan_Member) GetName() string {
@@ -11613,7 +12264,7 @@ type Plan_Flow struct {
 
 func (x *Plan_Flow) Reset() {
 	*x = Plan_Flow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11625,7 +12276,7 @@ func (x *Plan_Flow) String() string {
 func (*Plan_Flow) ProtoMessage() {}
 
 func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[145]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11638,7 +12289,7 @@ func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Flow.ProtoReflect.Descriptor instead.
 func (*Plan_Flow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120, 2}
 }
 
 func (x *Plan_Flow) GetFrom() string {
@@ -11678,7 +12329,7 @@ type Rebalance_Kind struct {
 
 func (x *Rebalance_Kind) Reset() {
 	*x = Rebalance_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11690,7 +12341,7 @@ func (x *Rebalance_Kind) String() string {
 func (*Rebalance_Kind) ProtoMessage() {}
 
 func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11703,7 +12354,7 @@ func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Kind.ProtoReflect.Descriptor instead.
 func (*Rebalance_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122, 0}
 }
 
 func (x *Rebalance_Kind) GetName() string {
@@ -11749,7 +12400,7 @@ type Rebalance_Member struct {
 
 func (x *Rebalance_Member) Reset() {
 	*x = Rebalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11761,7 +12412,7 @@ func (x *Rebalance_Member) String() string {
 func (*Rebalance_Member) ProtoMessage() {}
 
 func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11774,7 +12425,7 @@ func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Member.ProtoReflect.Descriptor instead.
 func (*Rebalance_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122, 1}
 }
 
 func (x *Rebalance_Member) GetName() string {
@@ -12121,7 +12772,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x05retry\x18\x04 \x01(\v2\x0f.berth.v1.RetryR\x05retry\"O\n" +
 	"\x0fUnblockResponse\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12\"\n" +
-	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xe2\x02\n" +
+	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\x80\x03\n" +
 	"\x04Kind\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bstrategy\x18\x02 \x01(\tR\bstrategy\x12\x1a\n" +
@@ -12130,7 +12781,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06settle\x18\x05 \x01(\tR\x06settle\x125\n" +
 	"\arequire\x18\x06 \x03(\v2\x1b.berth.v1.Kind.RequireEntryR\arequire\x12'\n" +
 	"\x0fmember_capacity\x18\a \x01(\rR\x0ememberCapacity\x12@\n" +
-	"\x0econfirm_within\x18\b \x01(\v2\x19.google.protobuf.DurationR\rconfirmWithin\x1a:\n" +
+	"\x0econfirm_within\x18\b \x01(\v2\x19.google.protobuf.DurationR\rconfirmWithin\x12\x1c\n" +
+	"\trebalance\x18< \x01(\bR\trebalance\x1a:\n" +
 	"\fRequireEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"N\n" +
@@ -12141,7 +12793,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x11ListKindsResponse\x12$\n" +
 	"\x05kinds\x18\x01 \x03(\v2\x0e.berth.v1.KindR\x05kinds\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\"\n" +
-	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xbb\x03\n" +
+	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xec\x03\n" +
 	"\x0eSetKindRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bstrategy\x18\x02 \x01(\tR\bstrategy\x12\x1a\n" +
@@ -12152,13 +12804,72 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\n" +
 	"no_require\x18\a \x01(\bR\tnoRequire\x12,\n" +
 	"\x0fmember_capacity\x18\b \x01(\rH\x00R\x0ememberCapacity\x88\x01\x01\x12@\n" +
-	"\x0econfirm_within\x18\t \x01(\v2\x19.google.protobuf.DurationR\rconfirmWithin\x1a:\n" +
+	"\x0econfirm_within\x18\t \x01(\v2\x19.google.protobuf.DurationR\rconfirmWithin\x12!\n" +
+	"\trebalance\x18< \x01(\bH\x01R\trebalance\x88\x01\x01\x1a:\n" +
 	"\fRequireEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
-	"\x10_member_capacity\"s\n" +
+	"\x10_member_capacityB\f\n" +
+	"\n" +
+	"_rebalance\"s\n" +
 	"\x0fSetKindResponse\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\v2\x0e.berth.v1.KindR\x04kind\x12\x18\n" +
+	"\achanged\x18\x02 \x01(\bR\achanged\x12\"\n" +
+	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xa9\x01\n" +
+	"\x12RebalancerSettings\x12\x16\n" +
+	"\x06paused\x18\x01 \x01(\bR\x06paused\x12\x12\n" +
+	"\x04rate\x18\x02 \x01(\rR\x04rate\x12\x17\n" +
+	"\aat_once\x18\x03 \x01(\rR\x06atOnce\x12\x16\n" +
+	"\x06within\x18\x04 \x01(\rR\x06within\x126\n" +
+	"\thold_back\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\bholdBack\"R\n" +
+	"\x14GetRebalancerRequest\x12\x1b\n" +
+	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\"\xae\x02\n" +
+	"\x15GetRebalancerResponse\x128\n" +
+	"\bsettings\x18\x01 \x01(\v2\x1c.berth.v1.RebalancerSettingsR\bsettings\x12\x16\n" +
+	"\x06moving\x18\x02 \x01(\rR\x06moving\x12\x18\n" +
+	"\astarted\x18\x03 \x01(\x04R\astarted\x12\x18\n" +
+	"\aarrived\x18\x04 \x01(\x04R\aarrived\x12\x16\n" +
+	"\x06failed\x18\x05 \x01(\x04R\x06failed\x12+\n" +
+	"\x05kinds\x18\x06 \x03(\v2\x15.berth.v1.KindBalanceR\x05kinds\x12&\n" +
+	"\x0fnext_page_token\x18\a \x01(\tR\rnextPageToken\x12\"\n" +
+	"\x04read\x18\b \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xcf\x03\n" +
+	"\vKindBalance\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x121\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x1b.berth.v1.KindBalance.StateR\x05state\x12\x1b\n" +
+	"\twaits_for\x18\x03 \x01(\tR\bwaitsFor\x12!\n" +
+	"\fmember_count\x18\x04 \x01(\rR\vmemberCount\x12\x16\n" +
+	"\x06uneven\x18\x05 \x01(\rR\x06uneven\x126\n" +
+	"\amembers\x18\x06 \x03(\v2\x1c.berth.v1.KindBalance.MemberR\amembers\x1a\xa5\x01\n" +
+	"\x06Member\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06weight\x18\x02 \x01(\rR\x06weight\x12\x14\n" +
+	"\x05owned\x18\x03 \x01(\rR\x05owned\x12\x14\n" +
+	"\x05share\x18\x04 \x01(\rR\x05share\x12\x17\n" +
+	"\x04load\x18\x05 \x01(\x01H\x00R\x04load\x88\x01\x01\x12!\n" +
+	"\fload_ignored\x18\x06 \x01(\bR\vloadIgnoredB\a\n" +
+	"\x05_load\"A\n" +
+	"\x05State\x12\x15\n" +
+	"\x11STATE_UNSPECIFIED\x10\x00\x12\b\n" +
+	"\x04EVEN\x10\x01\x12\v\n" +
+	"\aHOLDING\x10\x02\x12\n" +
+	"\n" +
+	"\x06MOVING\x10\x03\"\x91\x02\n" +
+	"\x14SetRebalancerRequest\x12\x1b\n" +
+	"\x06paused\x18\x01 \x01(\bH\x00R\x06paused\x88\x01\x01\x12\x17\n" +
+	"\x04rate\x18\x02 \x01(\rH\x01R\x04rate\x88\x01\x01\x12\x1c\n" +
+	"\aat_once\x18\x03 \x01(\rH\x02R\x06atOnce\x88\x01\x01\x12\x1b\n" +
+	"\x06within\x18\x04 \x01(\rH\x03R\x06within\x88\x01\x01\x126\n" +
+	"\thold_back\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\bholdBack\x12%\n" +
+	"\x05retry\x18\x06 \x01(\v2\x0f.berth.v1.RetryR\x05retryB\t\n" +
+	"\a_pausedB\a\n" +
+	"\x05_rateB\n" +
+	"\n" +
+	"\b_at_onceB\t\n" +
+	"\a_within\"\x8f\x01\n" +
+	"\x15SetRebalancerResponse\x128\n" +
+	"\bsettings\x18\x01 \x01(\v2\x1c.berth.v1.RebalancerSettingsR\bsettings\x12\x18\n" +
 	"\achanged\x18\x02 \x01(\bR\achanged\x12\"\n" +
 	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xde\x01\n" +
 	"\aSession\x12\x0e\n" +
@@ -12317,9 +13028,11 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x0emax_activating\x18P \x03(\v2#.berth.v1.Resume.MaxActivatingEntryR\rmaxActivating\x1a@\n" +
 	"\x12MaxActivatingEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"!\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"C\n" +
 	"\tKeepalive\x12\x14\n" +
-	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\"-\n" +
+	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\x12\x17\n" +
+	"\x04load\x18< \x01(\x01H\x00R\x04load\x88\x01\x01B\a\n" +
+	"\x05_load\"-\n" +
 	"\aConfirm\x12\"\n" +
 	"\x04held\x18\x01 \x03(\v2\x0e.berth.v1.HeldR\x04held\"7\n" +
 	"\x06Failed\x12-\n" +
@@ -12843,7 +13556,11 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\aUnblock\x12\x18.berth.v1.UnblockRequest\x1a\x19.berth.v1.UnblockResponse\"\x1c\x82\xd3\xe4\x93\x02\x16:\x01*\"\x11/v1/blocks:remove2\xbd\x01\n" +
 	"\x05Kinds\x12W\n" +
 	"\tListKinds\x12\x1a.berth.v1.ListKindsRequest\x1a\x1b.berth.v1.ListKindsResponse\"\x11\x82\xd3\xe4\x93\x02\v\x12\t/v1/kinds\x12[\n" +
-	"\aSetKind\x12\x18.berth.v1.SetKindRequest\x1a\x19.berth.v1.SetKindResponse\"\x1b\x82\xd3\xe4\x93\x02\x15:\x01*2\x10/v1/kinds/{name}2\xb7\x03\n" +
+	"\aSetKind\x12\x18.berth.v1.SetKindRequest\x1a\x19.berth.v1.SetKindResponse\"\x1b\x82\xd3\xe4\x93\x02\x15:\x01*2\x10/v1/kinds/{name}2\xe3\x01\n" +
+	"\n" +
+	"Rebalancer\x12h\n" +
+	"\rGetRebalancer\x12\x1e.berth.v1.GetRebalancerRequest\x1a\x1f.berth.v1.GetRebalancerResponse\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/v1/rebalancer\x12k\n" +
+	"\rSetRebalancer\x12\x1e.berth.v1.SetRebalancerRequest\x1a\x1f.berth.v1.SetRebalancerResponse\"\x19\x82\xd3\xe4\x93\x02\x13:\x01*2\x0e/v1/rebalancer2\xb7\x03\n" +
 	"\bSessions\x12c\n" +
 	"\vOpenSession\x12\x1c.berth.v1.OpenSessionRequest\x1a\x1d.berth.v1.OpenSessionResponse\"\x17\x82\xd3\xe4\x93\x02\x11:\x01*\"\f/v1/sessions\x12r\n" +
 	"\vKeepSession\x12\x1c.berth.v1.KeepSessionRequest\x1a\x1d.berth.v1.KeepSessionResponse\"&\x82\xd3\xe4\x93\x02 :\x01*\"\x1b/v1/sessions/{session}:keep\x12m\n" +
@@ -12880,482 +13597,504 @@ func file_lookupclient_apiv1_berth_proto_rawDescGZIP() []byte {
 	return file_lookupclient_apiv1_berth_proto_rawDescData
 }
 
-var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 12)
-var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 148)
+var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
+var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 155)
 var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(Placement_Phase)(0),               // 0: berth.v1.Placement.Phase
 	(Role_Name)(0),                     // 1: berth.v1.Role.Name
 	(Level_Name)(0),                    // 2: berth.v1.Level.Name
 	(Member_State)(0),                  // 3: berth.v1.Member.State
-	(LockMode_Name)(0),                 // 4: berth.v1.LockMode.Name
-	(LockClaim_Loss)(0),                // 5: berth.v1.LockClaim.Loss
-	(LockChange_Type)(0),               // 6: berth.v1.LockChange.Type
-	(SnapshotChange_Type)(0),           // 7: berth.v1.SnapshotChange.Type
-	(RebalanceMove_Outcome)(0),         // 8: berth.v1.RebalanceMove.Outcome
-	(PlacementEvent_Type)(0),           // 9: berth.v1.PlacementEvent.Type
-	(WatchReset_Why)(0),                // 10: berth.v1.WatchReset.Why
-	(Event_Type)(0),                    // 11: berth.v1.Event.Type
-	(*Identity)(nil),                   // 12: berth.v1.Identity
-	(*Placement)(nil),                  // 13: berth.v1.Placement
-	(*Role)(nil),                       // 14: berth.v1.Role
-	(*Level)(nil),                      // 15: berth.v1.Level
-	(*Read)(nil),                       // 16: berth.v1.Read
-	(*Error)(nil),                      // 17: berth.v1.Error
-	(*LookupRequest)(nil),              // 18: berth.v1.LookupRequest
-	(*LookupResponse)(nil),             // 19: berth.v1.LookupResponse
-	(*Explanation)(nil),                // 20: berth.v1.Explanation
-	(*Hold)(nil),                       // 21: berth.v1.Hold
-	(*BatchLookupRequest)(nil),         // 22: berth.v1.BatchLookupRequest
-	(*BatchLookupResponse)(nil),        // 23: berth.v1.BatchLookupResponse
-	(*LookupResult)(nil),               // 24: berth.v1.LookupResult
-	(*Retry)(nil),                      // 25: berth.v1.Retry
-	(*Near)(nil),                       // 26: berth.v1.Near
-	(*PlaceRequest)(nil),               // 27: berth.v1.PlaceRequest
-	(*PlaceResponse)(nil),              // 28: berth.v1.PlaceResponse
-	(*BatchPlaceRequest)(nil),          // 29: berth.v1.BatchPlaceRequest
-	(*BatchPlaceResponse)(nil),         // 30: berth.v1.BatchPlaceResponse
-	(*PlaceResult)(nil),                // 31: berth.v1.PlaceResult
-	(*RemoveRequest)(nil),              // 32: berth.v1.RemoveRequest
-	(*RemoveResponse)(nil),             // 33: berth.v1.RemoveResponse
-	(*MoveRequest)(nil),                // 34: berth.v1.MoveRequest
-	(*MoveResponse)(nil),               // 35: berth.v1.MoveResponse
-	(*ListRequest)(nil),                // 36: berth.v1.ListRequest
-	(*ListResponse)(nil),               // 37: berth.v1.ListResponse
-	(*Member)(nil),                     // 38: berth.v1.Member
-	(*ListMembersRequest)(nil),         // 39: berth.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 40: berth.v1.ListMembersResponse
-	(*DrainMemberRequest)(nil),         // 41: berth.v1.DrainMemberRequest
-	(*DrainMemberResponse)(nil),        // 42: berth.v1.DrainMemberResponse
-	(*ExpireMemberRequest)(nil),        // 43: berth.v1.ExpireMemberRequest
-	(*ExpireMemberResponse)(nil),       // 44: berth.v1.ExpireMemberResponse
-	(*BlockEntry)(nil),                 // 45: berth.v1.BlockEntry
-	(*ListBlocksRequest)(nil),          // 46: berth.v1.ListBlocksRequest
-	(*ListBlocksResponse)(nil),         // 47: berth.v1.ListBlocksResponse
-	(*BlockRequest)(nil),               // 48: berth.v1.BlockRequest
-	(*BlockResponse)(nil),              // 49: berth.v1.BlockResponse
-	(*UnblockRequest)(nil),             // 50: berth.v1.UnblockRequest
-	(*UnblockResponse)(nil),            // 51: berth.v1.UnblockResponse
-	(*Kind)(nil),                       // 52: berth.v1.Kind
-	(*ListKindsRequest)(nil),           // 53: berth.v1.ListKindsRequest
-	(*ListKindsResponse)(nil),          // 54: berth.v1.ListKindsResponse
-	(*SetKindRequest)(nil),             // 55: berth.v1.SetKindRequest
-	(*SetKindResponse)(nil),            // 56: berth.v1.SetKindResponse
-	(*Session)(nil),                    // 57: berth.v1.Session
-	(*OpenSessionRequest)(nil),         // 58: berth.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),        // 59: berth.v1.OpenSessionResponse
-	(*KeepSessionRequest)(nil),         // 60: berth.v1.KeepSessionRequest
-	(*KeepSessionResponse)(nil),        // 61: berth.v1.KeepSessionResponse
-	(*LostLock)(nil),                   // 62: berth.v1.LostLock
-	(*CloseSessionRequest)(nil),        // 63: berth.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),       // 64: berth.v1.CloseSessionResponse
-	(*ListSessionsRequest)(nil),        // 65: berth.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),       // 66: berth.v1.ListSessionsResponse
-	(*LockMode)(nil),                   // 67: berth.v1.LockMode
-	(*Lock)(nil),                       // 68: berth.v1.Lock
-	(*LockClaim)(nil),                  // 69: berth.v1.LockClaim
-	(*AcquireLockRequest)(nil),         // 70: berth.v1.AcquireLockRequest
-	(*AcquireLockResponse)(nil),        // 71: berth.v1.AcquireLockResponse
-	(*RenewLockRequest)(nil),           // 72: berth.v1.RenewLockRequest
-	(*RenewLockResponse)(nil),          // 73: berth.v1.RenewLockResponse
-	(*ReleaseLockRequest)(nil),         // 74: berth.v1.ReleaseLockRequest
-	(*ReleaseLockResponse)(nil),        // 75: berth.v1.ReleaseLockResponse
-	(*BreakLockRequest)(nil),           // 76: berth.v1.BreakLockRequest
-	(*BreakLockResponse)(nil),          // 77: berth.v1.BreakLockResponse
-	(*GetLockRequest)(nil),             // 78: berth.v1.GetLockRequest
-	(*GetLockResponse)(nil),            // 79: berth.v1.GetLockResponse
-	(*ListLocksRequest)(nil),           // 80: berth.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),          // 81: berth.v1.ListLocksResponse
-	(*Held)(nil),                       // 82: berth.v1.Held
-	(*FromMember)(nil),                 // 83: berth.v1.FromMember
-	(*Join)(nil),                       // 84: berth.v1.Join
-	(*Resume)(nil),                     // 85: berth.v1.Resume
-	(*Keepalive)(nil),                  // 86: berth.v1.Keepalive
-	(*Confirm)(nil),                    // 87: berth.v1.Confirm
-	(*Failed)(nil),                     // 88: berth.v1.Failed
-	(*Failure)(nil),                    // 89: berth.v1.Failure
-	(*Released)(nil),                   // 90: berth.v1.Released
-	(*Drain)(nil),                      // 91: berth.v1.Drain
-	(*Leave)(nil),                      // 92: berth.v1.Leave
-	(*Starting)(nil),                   // 93: berth.v1.Starting
-	(*Overflow)(nil),                   // 94: berth.v1.Overflow
-	(*DeclareStopped)(nil),             // 95: berth.v1.DeclareStopped
-	(*DeclaredStopped)(nil),            // 96: berth.v1.DeclaredStopped
-	(*ToMember)(nil),                   // 97: berth.v1.ToMember
-	(*Welcome)(nil),                    // 98: berth.v1.Welcome
-	(*Alive)(nil),                      // 99: berth.v1.Alive
-	(*Gone)(nil),                       // 100: berth.v1.Gone
-	(*Activate)(nil),                   // 101: berth.v1.Activate
-	(*Stop)(nil),                       // 102: berth.v1.Stop
-	(*Outcome)(nil),                    // 103: berth.v1.Outcome
-	(*HeldOutcome)(nil),                // 104: berth.v1.HeldOutcome
-	(*Redirect)(nil),                   // 105: berth.v1.Redirect
-	(*Left)(nil),                       // 106: berth.v1.Left
-	(*StatusRequest)(nil),              // 107: berth.v1.StatusRequest
-	(*StatusResponse)(nil),             // 108: berth.v1.StatusResponse
-	(*ServerInfo)(nil),                 // 109: berth.v1.ServerInfo
-	(*ServerStatusRequest)(nil),        // 110: berth.v1.ServerStatusRequest
-	(*ServerStatusResponse)(nil),       // 111: berth.v1.ServerStatusResponse
-	(*DiscoverRequest)(nil),            // 112: berth.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),           // 113: berth.v1.DiscoverResponse
-	(*Servers)(nil),                    // 114: berth.v1.Servers
-	(*RemoveServerRequest)(nil),        // 115: berth.v1.RemoveServerRequest
-	(*RemoveServerResponse)(nil),       // 116: berth.v1.RemoveServerResponse
-	(*TransferLeadershipRequest)(nil),  // 117: berth.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 118: berth.v1.TransferLeadershipResponse
-	(*SaveRequest)(nil),                // 119: berth.v1.SaveRequest
-	(*SaveResponse)(nil),               // 120: berth.v1.SaveResponse
-	(*SnapshotInfo)(nil),               // 121: berth.v1.SnapshotInfo
-	(*SnapshotRestore)(nil),            // 122: berth.v1.SnapshotRestore
-	(*SnapshotDiff)(nil),               // 123: berth.v1.SnapshotDiff
-	(*LockChange)(nil),                 // 124: berth.v1.LockChange
-	(*SnapshotChange)(nil),             // 125: berth.v1.SnapshotChange
-	(*Plan)(nil),                       // 126: berth.v1.Plan
-	(*PlanMove)(nil),                   // 127: berth.v1.PlanMove
-	(*Rebalance)(nil),                  // 128: berth.v1.Rebalance
-	(*RebalanceMove)(nil),              // 129: berth.v1.RebalanceMove
-	(*HistoryRequest)(nil),             // 130: berth.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 131: berth.v1.HistoryResponse
-	(*PlacementEvent)(nil),             // 132: berth.v1.PlacementEvent
-	(*WatchRequest)(nil),               // 133: berth.v1.WatchRequest
-	(*WatchResponse)(nil),              // 134: berth.v1.WatchResponse
-	(*WatchMark)(nil),                  // 135: berth.v1.WatchMark
-	(*WatchReset)(nil),                 // 136: berth.v1.WatchReset
-	(*WatchRecord)(nil),                // 137: berth.v1.WatchRecord
-	(*Event)(nil),                      // 138: berth.v1.Event
-	(*CallBatch)(nil),                  // 139: berth.v1.CallBatch
-	(*Call)(nil),                       // 140: berth.v1.Call
-	(*ResultBatch)(nil),                // 141: berth.v1.ResultBatch
-	(*SettledResults)(nil),             // 142: berth.v1.SettledResults
-	(*CallResult)(nil),                 // 143: berth.v1.CallResult
-	nil,                                // 144: berth.v1.Error.MetadataEntry
-	(*Explanation_Candidate)(nil),      // 145: berth.v1.Explanation.Candidate
-	nil,                                // 146: berth.v1.Member.LabelsEntry
-	nil,                                // 147: berth.v1.Kind.RequireEntry
-	nil,                                // 148: berth.v1.SetKindRequest.RequireEntry
-	nil,                                // 149: berth.v1.Join.MaxActivatingEntry
-	nil,                                // 150: berth.v1.Resume.MaxActivatingEntry
-	(*SnapshotInfo_KindCount)(nil),     // 151: berth.v1.SnapshotInfo.KindCount
-	(*SnapshotDiff_Counts)(nil),        // 152: berth.v1.SnapshotDiff.Counts
-	(*SnapshotDiff_KindChange)(nil),    // 153: berth.v1.SnapshotDiff.KindChange
-	(*SnapshotDiff_FactChange)(nil),    // 154: berth.v1.SnapshotDiff.FactChange
-	(*Plan_Kind)(nil),                  // 155: berth.v1.Plan.Kind
-	(*Plan_Member)(nil),                // 156: berth.v1.Plan.Member
-	(*Plan_Flow)(nil),                  // 157: berth.v1.Plan.Flow
-	(*Rebalance_Kind)(nil),             // 158: berth.v1.Rebalance.Kind
-	(*Rebalance_Member)(nil),           // 159: berth.v1.Rebalance.Member
-	(*timestamppb.Timestamp)(nil),      // 160: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 161: google.protobuf.Duration
+	(KindBalance_State)(0),             // 4: berth.v1.KindBalance.State
+	(LockMode_Name)(0),                 // 5: berth.v1.LockMode.Name
+	(LockClaim_Loss)(0),                // 6: berth.v1.LockClaim.Loss
+	(LockChange_Type)(0),               // 7: berth.v1.LockChange.Type
+	(SnapshotChange_Type)(0),           // 8: berth.v1.SnapshotChange.Type
+	(RebalanceMove_Outcome)(0),         // 9: berth.v1.RebalanceMove.Outcome
+	(PlacementEvent_Type)(0),           // 10: berth.v1.PlacementEvent.Type
+	(WatchReset_Why)(0),                // 11: berth.v1.WatchReset.Why
+	(Event_Type)(0),                    // 12: berth.v1.Event.Type
+	(*Identity)(nil),                   // 13: berth.v1.Identity
+	(*Placement)(nil),                  // 14: berth.v1.Placement
+	(*Role)(nil),                       // 15: berth.v1.Role
+	(*Level)(nil),                      // 16: berth.v1.Level
+	(*Read)(nil),                       // 17: berth.v1.Read
+	(*Error)(nil),                      // 18: berth.v1.Error
+	(*LookupRequest)(nil),              // 19: berth.v1.LookupRequest
+	(*LookupResponse)(nil),             // 20: berth.v1.LookupResponse
+	(*Explanation)(nil),                // 21: berth.v1.Explanation
+	(*Hold)(nil),                       // 22: berth.v1.Hold
+	(*BatchLookupRequest)(nil),         // 23: berth.v1.BatchLookupRequest
+	(*BatchLookupResponse)(nil),        // 24: berth.v1.BatchLookupResponse
+	(*LookupResult)(nil),               // 25: berth.v1.LookupResult
+	(*Retry)(nil),                      // 26: berth.v1.Retry
+	(*Near)(nil),                       // 27: berth.v1.Near
+	(*PlaceRequest)(nil),               // 28: berth.v1.PlaceRequest
+	(*PlaceResponse)(nil),              // 29: berth.v1.PlaceResponse
+	(*BatchPlaceRequest)(nil),          // 30: berth.v1.BatchPlaceRequest
+	(*BatchPlaceResponse)(nil),         // 31: berth.v1.BatchPlaceResponse
+	(*PlaceResult)(nil),                // 32: berth.v1.PlaceResult
+	(*RemoveRequest)(nil),              // 33: berth.v1.RemoveRequest
+	(*RemoveResponse)(nil),             // 34: berth.v1.RemoveResponse
+	(*MoveRequest)(nil),                // 35: berth.v1.MoveRequest
+	(*MoveResponse)(nil),               // 36: berth.v1.MoveResponse
+	(*ListRequest)(nil),                // 37: berth.v1.ListRequest
+	(*ListResponse)(nil),               // 38: berth.v1.ListResponse
+	(*Member)(nil),                     // 39: berth.v1.Member
+	(*ListMembersRequest)(nil),         // 40: berth.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 41: berth.v1.ListMembersResponse
+	(*DrainMemberRequest)(nil),         // 42: berth.v1.DrainMemberRequest
+	(*DrainMemberResponse)(nil),        // 43: berth.v1.DrainMemberResponse
+	(*ExpireMemberRequest)(nil),        // 44: berth.v1.ExpireMemberRequest
+	(*ExpireMemberResponse)(nil),       // 45: berth.v1.ExpireMemberResponse
+	(*BlockEntry)(nil),                 // 46: berth.v1.BlockEntry
+	(*ListBlocksRequest)(nil),          // 47: berth.v1.ListBlocksRequest
+	(*ListBlocksResponse)(nil),         // 48: berth.v1.ListBlocksResponse
+	(*BlockRequest)(nil),               // 49: berth.v1.BlockRequest
+	(*BlockResponse)(nil),              // 50: berth.v1.BlockResponse
+	(*UnblockRequest)(nil),             // 51: berth.v1.UnblockRequest
+	(*UnblockResponse)(nil),            // 52: berth.v1.UnblockResponse
+	(*Kind)(nil),                       // 53: berth.v1.Kind
+	(*ListKindsRequest)(nil),           // 54: berth.v1.ListKindsRequest
+	(*ListKindsResponse)(nil),          // 55: berth.v1.ListKindsResponse
+	(*SetKindRequest)(nil),             // 56: berth.v1.SetKindRequest
+	(*SetKindResponse)(nil),            // 57: berth.v1.SetKindResponse
+	(*RebalancerSettings)(nil),         // 58: berth.v1.RebalancerSettings
+	(*GetRebalancerRequest)(nil),       // 59: berth.v1.GetRebalancerRequest
+	(*GetRebalancerResponse)(nil),      // 60: berth.v1.GetRebalancerResponse
+	(*KindBalance)(nil),                // 61: berth.v1.KindBalance
+	(*SetRebalancerRequest)(nil),       // 62: berth.v1.SetRebalancerRequest
+	(*SetRebalancerResponse)(nil),      // 63: berth.v1.SetRebalancerResponse
+	(*Session)(nil),                    // 64: berth.v1.Session
+	(*OpenSessionRequest)(nil),         // 65: berth.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),        // 66: berth.v1.OpenSessionResponse
+	(*KeepSessionRequest)(nil),         // 67: berth.v1.KeepSessionRequest
+	(*KeepSessionResponse)(nil),        // 68: berth.v1.KeepSessionResponse
+	(*LostLock)(nil),                   // 69: berth.v1.LostLock
+	(*CloseSessionRequest)(nil),        // 70: berth.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),       // 71: berth.v1.CloseSessionResponse
+	(*ListSessionsRequest)(nil),        // 72: berth.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),       // 73: berth.v1.ListSessionsResponse
+	(*LockMode)(nil),                   // 74: berth.v1.LockMode
+	(*Lock)(nil),                       // 75: berth.v1.Lock
+	(*LockClaim)(nil),                  // 76: berth.v1.LockClaim
+	(*AcquireLockRequest)(nil),         // 77: berth.v1.AcquireLockRequest
+	(*AcquireLockResponse)(nil),        // 78: berth.v1.AcquireLockResponse
+	(*RenewLockRequest)(nil),           // 79: berth.v1.RenewLockRequest
+	(*RenewLockResponse)(nil),          // 80: berth.v1.RenewLockResponse
+	(*ReleaseLockRequest)(nil),         // 81: berth.v1.ReleaseLockRequest
+	(*ReleaseLockResponse)(nil),        // 82: berth.v1.ReleaseLockResponse
+	(*BreakLockRequest)(nil),           // 83: berth.v1.BreakLockRequest
+	(*BreakLockResponse)(nil),          // 84: berth.v1.BreakLockResponse
+	(*GetLockRequest)(nil),             // 85: berth.v1.GetLockRequest
+	(*GetLockResponse)(nil),            // 86: berth.v1.GetLockResponse
+	(*ListLocksRequest)(nil),           // 87: berth.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),          // 88: berth.v1.ListLocksResponse
+	(*Held)(nil),                       // 89: berth.v1.Held
+	(*FromMember)(nil),                 // 90: berth.v1.FromMember
+	(*Join)(nil),                       // 91: berth.v1.Join
+	(*Resume)(nil),                     // 92: berth.v1.Resume
+	(*Keepalive)(nil),                  // 93: berth.v1.Keepalive
+	(*Confirm)(nil),                    // 94: berth.v1.Confirm
+	(*Failed)(nil),                     // 95: berth.v1.Failed
+	(*Failure)(nil),                    // 96: berth.v1.Failure
+	(*Released)(nil),                   // 97: berth.v1.Released
+	(*Drain)(nil),                      // 98: berth.v1.Drain
+	(*Leave)(nil),                      // 99: berth.v1.Leave
+	(*Starting)(nil),                   // 100: berth.v1.Starting
+	(*Overflow)(nil),                   // 101: berth.v1.Overflow
+	(*DeclareStopped)(nil),             // 102: berth.v1.DeclareStopped
+	(*DeclaredStopped)(nil),            // 103: berth.v1.DeclaredStopped
+	(*ToMember)(nil),                   // 104: berth.v1.ToMember
+	(*Welcome)(nil),                    // 105: berth.v1.Welcome
+	(*Alive)(nil),                      // 106: berth.v1.Alive
+	(*Gone)(nil),                       // 107: berth.v1.Gone
+	(*Activate)(nil),                   // 108: berth.v1.Activate
+	(*Stop)(nil),                       // 109: berth.v1.Stop
+	(*Outcome)(nil),                    // 110: berth.v1.Outcome
+	(*HeldOutcome)(nil),                // 111: berth.v1.HeldOutcome
+	(*Redirect)(nil),                   // 112: berth.v1.Redirect
+	(*Left)(nil),                       // 113: berth.v1.Left
+	(*StatusRequest)(nil),              // 114: berth.v1.StatusRequest
+	(*StatusResponse)(nil),             // 115: berth.v1.StatusResponse
+	(*ServerInfo)(nil),                 // 116: berth.v1.ServerInfo
+	(*ServerStatusRequest)(nil),        // 117: berth.v1.ServerStatusRequest
+	(*ServerStatusResponse)(nil),       // 118: berth.v1.ServerStatusResponse
+	(*DiscoverRequest)(nil),            // 119: berth.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),           // 120: berth.v1.DiscoverResponse
+	(*Servers)(nil),                    // 121: berth.v1.Servers
+	(*RemoveServerRequest)(nil),        // 122: berth.v1.RemoveServerRequest
+	(*RemoveServerResponse)(nil),       // 123: berth.v1.RemoveServerResponse
+	(*TransferLeadershipRequest)(nil),  // 124: berth.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 125: berth.v1.TransferLeadershipResponse
+	(*SaveRequest)(nil),                // 126: berth.v1.SaveRequest
+	(*SaveResponse)(nil),               // 127: berth.v1.SaveResponse
+	(*SnapshotInfo)(nil),               // 128: berth.v1.SnapshotInfo
+	(*SnapshotRestore)(nil),            // 129: berth.v1.SnapshotRestore
+	(*SnapshotDiff)(nil),               // 130: berth.v1.SnapshotDiff
+	(*LockChange)(nil),                 // 131: berth.v1.LockChange
+	(*SnapshotChange)(nil),             // 132: berth.v1.SnapshotChange
+	(*Plan)(nil),                       // 133: berth.v1.Plan
+	(*PlanMove)(nil),                   // 134: berth.v1.PlanMove
+	(*Rebalance)(nil),                  // 135: berth.v1.Rebalance
+	(*RebalanceMove)(nil),              // 136: berth.v1.RebalanceMove
+	(*HistoryRequest)(nil),             // 137: berth.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 138: berth.v1.HistoryResponse
+	(*PlacementEvent)(nil),             // 139: berth.v1.PlacementEvent
+	(*WatchRequest)(nil),               // 140: berth.v1.WatchRequest
+	(*WatchResponse)(nil),              // 141: berth.v1.WatchResponse
+	(*WatchMark)(nil),                  // 142: berth.v1.WatchMark
+	(*WatchReset)(nil),                 // 143: berth.v1.WatchReset
+	(*WatchRecord)(nil),                // 144: berth.v1.WatchRecord
+	(*Event)(nil),                      // 145: berth.v1.Event
+	(*CallBatch)(nil),                  // 146: berth.v1.CallBatch
+	(*Call)(nil),                       // 147: berth.v1.Call
+	(*ResultBatch)(nil),                // 148: berth.v1.ResultBatch
+	(*SettledResults)(nil),             // 149: berth.v1.SettledResults
+	(*CallResult)(nil),                 // 150: berth.v1.CallResult
+	nil,                                // 151: berth.v1.Error.MetadataEntry
+	(*Explanation_Candidate)(nil),      // 152: berth.v1.Explanation.Candidate
+	nil,                                // 153: berth.v1.Member.LabelsEntry
+	nil,                                // 154: berth.v1.Kind.RequireEntry
+	nil,                                // 155: berth.v1.SetKindRequest.RequireEntry
+	(*KindBalance_Member)(nil),         // 156: berth.v1.KindBalance.Member
+	nil,                                // 157: berth.v1.Join.MaxActivatingEntry
+	nil,                                // 158: berth.v1.Resume.MaxActivatingEntry
+	(*SnapshotInfo_KindCount)(nil),     // 159: berth.v1.SnapshotInfo.KindCount
+	(*SnapshotDiff_Counts)(nil),        // 160: berth.v1.SnapshotDiff.Counts
+	(*SnapshotDiff_KindChange)(nil),    // 161: berth.v1.SnapshotDiff.KindChange
+	(*SnapshotDiff_FactChange)(nil),    // 162: berth.v1.SnapshotDiff.FactChange
+	(*Plan_Kind)(nil),                  // 163: berth.v1.Plan.Kind
+	(*Plan_Member)(nil),                // 164: berth.v1.Plan.Member
+	(*Plan_Flow)(nil),                  // 165: berth.v1.Plan.Flow
+	(*Rebalance_Kind)(nil),             // 166: berth.v1.Rebalance.Kind
+	(*Rebalance_Member)(nil),           // 167: berth.v1.Rebalance.Member
+	(*timestamppb.Timestamp)(nil),      // 168: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 169: google.protobuf.Duration
 }
 var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	0,   // 0: berth.v1.Placement.phase:type_name -> berth.v1.Placement.Phase
-	160, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
+	168, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
 	1,   // 2: berth.v1.Read.role:type_name -> berth.v1.Role.Name
 	2,   // 3: berth.v1.Read.level:type_name -> berth.v1.Level.Name
-	161, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
-	161, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
-	144, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
-	161, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	169, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
+	169, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
+	151, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
+	169, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
 	2,   // 8: berth.v1.LookupRequest.level:type_name -> berth.v1.Level.Name
-	161, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
-	13,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
-	16,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
-	20,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
-	160, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
-	160, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
-	160, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
-	160, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
-	145, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
-	160, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
-	21,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
-	161, // 20: berth.v1.Hold.left:type_name -> google.protobuf.Duration
-	161, // 21: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
-	161, // 22: berth.v1.Hold.former:type_name -> google.protobuf.Duration
-	12,  // 23: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
+	169, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	14,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
+	17,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
+	21,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
+	168, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
+	168, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
+	168, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
+	168, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
+	152, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
+	168, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
+	22,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
+	169, // 20: berth.v1.Hold.left:type_name -> google.protobuf.Duration
+	169, // 21: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
+	169, // 22: berth.v1.Hold.former:type_name -> google.protobuf.Duration
+	13,  // 23: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
 	2,   // 24: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
-	161, // 25: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
-	24,  // 26: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
-	16,  // 27: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
-	13,  // 28: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
-	17,  // 29: berth.v1.LookupResult.error:type_name -> berth.v1.Error
-	25,  // 30: berth.v1.PlaceRequest.retry:type_name -> berth.v1.Retry
-	26,  // 31: berth.v1.PlaceRequest.near:type_name -> berth.v1.Near
-	13,  // 32: berth.v1.PlaceResponse.placement:type_name -> berth.v1.Placement
-	16,  // 33: berth.v1.PlaceResponse.read:type_name -> berth.v1.Read
-	12,  // 34: berth.v1.BatchPlaceRequest.identities:type_name -> berth.v1.Identity
-	25,  // 35: berth.v1.BatchPlaceRequest.retry:type_name -> berth.v1.Retry
-	26,  // 36: berth.v1.BatchPlaceRequest.near:type_name -> berth.v1.Near
-	31,  // 37: berth.v1.BatchPlaceResponse.results:type_name -> berth.v1.PlaceResult
-	16,  // 38: berth.v1.BatchPlaceResponse.read:type_name -> berth.v1.Read
-	13,  // 39: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
-	17,  // 40: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
-	25,  // 41: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
-	161, // 42: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
-	13,  // 43: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
-	16,  // 44: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
-	25,  // 45: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
-	161, // 46: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
-	13,  // 47: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
-	16,  // 48: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
+	169, // 25: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	25,  // 26: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
+	17,  // 27: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
+	14,  // 28: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
+	18,  // 29: berth.v1.LookupResult.error:type_name -> berth.v1.Error
+	26,  // 30: berth.v1.PlaceRequest.retry:type_name -> berth.v1.Retry
+	27,  // 31: berth.v1.PlaceRequest.near:type_name -> berth.v1.Near
+	14,  // 32: berth.v1.PlaceResponse.placement:type_name -> berth.v1.Placement
+	17,  // 33: berth.v1.PlaceResponse.read:type_name -> berth.v1.Read
+	13,  // 34: berth.v1.BatchPlaceRequest.identities:type_name -> berth.v1.Identity
+	26,  // 35: berth.v1.BatchPlaceRequest.retry:type_name -> berth.v1.Retry
+	27,  // 36: berth.v1.BatchPlaceRequest.near:type_name -> berth.v1.Near
+	32,  // 37: berth.v1.BatchPlaceResponse.results:type_name -> berth.v1.PlaceResult
+	17,  // 38: berth.v1.BatchPlaceResponse.read:type_name -> berth.v1.Read
+	14,  // 39: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
+	18,  // 40: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
+	26,  // 41: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
+	169, // 42: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
+	14,  // 43: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
+	17,  // 44: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
+	26,  // 45: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
+	169, // 46: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
+	14,  // 47: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
+	17,  // 48: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
 	0,   // 49: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
-	13,  // 50: berth.v1.ListResponse.placements:type_name -> berth.v1.Placement
-	16,  // 51: berth.v1.ListResponse.read:type_name -> berth.v1.Read
-	21,  // 52: berth.v1.ListResponse.hold:type_name -> berth.v1.Hold
-	146, // 53: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
+	14,  // 50: berth.v1.ListResponse.placements:type_name -> berth.v1.Placement
+	17,  // 51: berth.v1.ListResponse.read:type_name -> berth.v1.Read
+	22,  // 52: berth.v1.ListResponse.hold:type_name -> berth.v1.Hold
+	153, // 53: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
 	3,   // 54: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	161, // 55: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
-	38,  // 56: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
-	16,  // 57: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
-	25,  // 58: berth.v1.DrainMemberRequest.retry:type_name -> berth.v1.Retry
-	38,  // 59: berth.v1.DrainMemberResponse.member:type_name -> berth.v1.Member
-	16,  // 60: berth.v1.DrainMemberResponse.read:type_name -> berth.v1.Read
-	161, // 61: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
-	16,  // 62: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
-	160, // 63: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	160, // 64: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
-	45,  // 65: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
-	16,  // 66: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	161, // 67: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
-	25,  // 68: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
-	45,  // 69: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
-	13,  // 70: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
-	16,  // 71: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
-	25,  // 72: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
-	16,  // 73: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
-	147, // 74: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	161, // 75: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
-	52,  // 76: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
-	16,  // 77: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
-	25,  // 78: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
-	148, // 79: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	161, // 80: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
-	52,  // 81: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
-	16,  // 82: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	161, // 83: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	161, // 84: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	161, // 85: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	25,  // 86: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
-	57,  // 87: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
-	16,  // 88: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	161, // 89: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
-	62,  // 90: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
-	25,  // 91: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
-	16,  // 92: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
-	57,  // 93: berth.v1.ListSessionsResponse.sessions:type_name -> berth.v1.Session
-	16,  // 94: berth.v1.ListSessionsResponse.read:type_name -> berth.v1.Read
-	69,  // 95: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
-	4,   // 96: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
-	5,   // 97: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	161, // 98: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
-	4,   // 99: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	161, // 100: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	161, // 101: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
-	25,  // 102: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	161, // 103: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	161, // 104: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
-	16,  // 105: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	161, // 106: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
-	62,  // 107: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
-	25,  // 108: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
-	16,  // 109: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
-	25,  // 110: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
-	68,  // 111: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	161, // 112: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
-	16,  // 113: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
-	68,  // 114: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
-	16,  // 115: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
-	68,  // 116: berth.v1.ListLocksResponse.locks:type_name -> berth.v1.Lock
-	16,  // 117: berth.v1.ListLocksResponse.read:type_name -> berth.v1.Read
-	84,  // 118: berth.v1.FromMember.join:type_name -> berth.v1.Join
-	85,  // 119: berth.v1.FromMember.resume:type_name -> berth.v1.Resume
-	86,  // 120: berth.v1.FromMember.keepalive:type_name -> berth.v1.Keepalive
-	87,  // 121: berth.v1.FromMember.confirm:type_name -> berth.v1.Confirm
-	88,  // 122: berth.v1.FromMember.failed:type_name -> berth.v1.Failed
-	90,  // 123: berth.v1.FromMember.released:type_name -> berth.v1.Released
-	91,  // 124: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
-	92,  // 125: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
-	93,  // 126: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
-	94,  // 127: berth.v1.FromMember.overflow:type_name -> berth.v1.Overflow
-	95,  // 128: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
-	38,  // 129: berth.v1.Join.member:type_name -> berth.v1.Member
-	25,  // 130: berth.v1.Join.retry:type_name -> berth.v1.Retry
-	149, // 131: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
-	150, // 132: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
-	82,  // 133: berth.v1.Confirm.held:type_name -> berth.v1.Held
-	89,  // 134: berth.v1.Failed.failures:type_name -> berth.v1.Failure
-	82,  // 135: berth.v1.Failure.held:type_name -> berth.v1.Held
-	82,  // 136: berth.v1.Released.held:type_name -> berth.v1.Held
-	89,  // 137: berth.v1.Released.crashed:type_name -> berth.v1.Failure
-	82,  // 138: berth.v1.Starting.held:type_name -> berth.v1.Held
-	82,  // 139: berth.v1.Overflow.held:type_name -> berth.v1.Held
-	98,  // 140: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
-	99,  // 141: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
-	100, // 142: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
-	101, // 143: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
-	102, // 144: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
-	103, // 145: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
-	105, // 146: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
-	106, // 147: berth.v1.ToMember.left:type_name -> berth.v1.Left
-	96,  // 148: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
-	161, // 149: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
-	161, // 150: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
-	114, // 151: berth.v1.Alive.servers:type_name -> berth.v1.Servers
-	82,  // 152: berth.v1.Activate.held:type_name -> berth.v1.Held
-	82,  // 153: berth.v1.Stop.held:type_name -> berth.v1.Held
-	104, // 154: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
-	82,  // 155: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
-	109, // 156: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
-	16,  // 157: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
-	21,  // 158: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
-	1,   // 159: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	161, // 160: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
-	1,   // 161: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	160, // 162: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	161, // 163: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	161, // 164: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
-	114, // 165: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
-	16,  // 166: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	151, // 167: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
-	38,  // 168: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
-	52,  // 169: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	121, // 170: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	121, // 171: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	121, // 172: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	152, // 173: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	152, // 174: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	153, // 175: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	154, // 176: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	124, // 177: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	6,   // 178: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	69,  // 179: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	69,  // 180: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	7,   // 181: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	13,  // 182: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	13,  // 183: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	124, // 184: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	153, // 185: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	154, // 186: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	155, // 187: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	156, // 188: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	157, // 189: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	158, // 190: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	129, // 191: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	8,   // 192: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	17,  // 193: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	132, // 194: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	16,  // 195: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	160, // 196: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	9,   // 197: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	11,  // 198: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	136, // 199: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	137, // 200: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	138, // 201: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	135, // 202: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	160, // 203: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	10,  // 204: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	13,  // 205: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	38,  // 206: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	68,  // 207: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	57,  // 208: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	52,  // 209: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	45,  // 210: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	160, // 211: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	11,  // 212: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	38,  // 213: berth.v1.Event.joined:type_name -> berth.v1.Member
-	4,   // 214: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	45,  // 215: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	160, // 216: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	140, // 217: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	18,  // 218: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	27,  // 219: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	70,  // 220: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	74,  // 221: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	143, // 222: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	16,  // 223: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	142, // 224: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	13,  // 225: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	17,  // 226: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	19,  // 227: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	28,  // 228: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	71,  // 229: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	75,  // 230: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	52,  // 231: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	52,  // 232: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	159, // 233: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	18,  // 234: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	22,  // 235: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	27,  // 236: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	29,  // 237: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	32,  // 238: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	34,  // 239: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	36,  // 240: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	130, // 241: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	133, // 242: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	39,  // 243: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	41,  // 244: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	43,  // 245: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	83,  // 246: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	46,  // 247: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	48,  // 248: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	50,  // 249: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	53,  // 250: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	55,  // 251: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	58,  // 252: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	60,  // 253: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	63,  // 254: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	65,  // 255: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	70,  // 256: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	72,  // 257: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	74,  // 258: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	76,  // 259: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	78,  // 260: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	80,  // 261: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	107, // 262: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	110, // 263: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	112, // 264: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	115, // 265: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	117, // 266: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	119, // 267: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	139, // 268: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	19,  // 269: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	23,  // 270: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	28,  // 271: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	30,  // 272: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	33,  // 273: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	35,  // 274: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	37,  // 275: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	131, // 276: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	134, // 277: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	40,  // 278: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	42,  // 279: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	44,  // 280: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	97,  // 281: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	47,  // 282: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	49,  // 283: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	51,  // 284: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	54,  // 285: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	56,  // 286: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	59,  // 287: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	61,  // 288: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	64,  // 289: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	66,  // 290: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	71,  // 291: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	73,  // 292: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	75,  // 293: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	77,  // 294: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	79,  // 295: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	81,  // 296: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	108, // 297: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	111, // 298: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	113, // 299: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	116, // 300: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	118, // 301: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	120, // 302: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	141, // 303: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	269, // [269:304] is the sub-list for method output_type
-	234, // [234:269] is the sub-list for method input_type
-	234, // [234:234] is the sub-list for extension type_name
-	234, // [234:234] is the sub-list for extension extendee
-	0,   // [0:234] is the sub-list for field type_name
+	169, // 55: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	39,  // 56: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
+	17,  // 57: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
+	26,  // 58: berth.v1.DrainMemberRequest.retry:type_name -> berth.v1.Retry
+	39,  // 59: berth.v1.DrainMemberResponse.member:type_name -> berth.v1.Member
+	17,  // 60: berth.v1.DrainMemberResponse.read:type_name -> berth.v1.Read
+	169, // 61: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	17,  // 62: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
+	168, // 63: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	168, // 64: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	46,  // 65: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
+	17,  // 66: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
+	169, // 67: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	26,  // 68: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
+	46,  // 69: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
+	14,  // 70: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
+	17,  // 71: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
+	26,  // 72: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
+	17,  // 73: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
+	154, // 74: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
+	169, // 75: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	53,  // 76: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
+	17,  // 77: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
+	26,  // 78: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
+	155, // 79: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
+	169, // 80: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	53,  // 81: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
+	17,  // 82: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
+	169, // 83: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
+	58,  // 84: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
+	61,  // 85: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
+	17,  // 86: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
+	4,   // 87: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
+	156, // 88: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
+	169, // 89: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
+	26,  // 90: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
+	58,  // 91: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
+	17,  // 92: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
+	169, // 93: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	169, // 94: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	169, // 95: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	26,  // 96: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
+	64,  // 97: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
+	17,  // 98: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
+	169, // 99: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	69,  // 100: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
+	26,  // 101: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
+	17,  // 102: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
+	64,  // 103: berth.v1.ListSessionsResponse.sessions:type_name -> berth.v1.Session
+	17,  // 104: berth.v1.ListSessionsResponse.read:type_name -> berth.v1.Read
+	76,  // 105: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
+	5,   // 106: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
+	6,   // 107: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
+	169, // 108: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	5,   // 109: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
+	169, // 110: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	169, // 111: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	26,  // 112: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
+	169, // 113: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	169, // 114: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	17,  // 115: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
+	169, // 116: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	69,  // 117: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
+	26,  // 118: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
+	17,  // 119: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
+	26,  // 120: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
+	75,  // 121: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
+	169, // 122: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	17,  // 123: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
+	75,  // 124: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
+	17,  // 125: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
+	75,  // 126: berth.v1.ListLocksResponse.locks:type_name -> berth.v1.Lock
+	17,  // 127: berth.v1.ListLocksResponse.read:type_name -> berth.v1.Read
+	91,  // 128: berth.v1.FromMember.join:type_name -> berth.v1.Join
+	92,  // 129: berth.v1.FromMember.resume:type_name -> berth.v1.Resume
+	93,  // 130: berth.v1.FromMember.keepalive:type_name -> berth.v1.Keepalive
+	94,  // 131: berth.v1.FromMember.confirm:type_name -> berth.v1.Confirm
+	95,  // 132: berth.v1.FromMember.failed:type_name -> berth.v1.Failed
+	97,  // 133: berth.v1.FromMember.released:type_name -> berth.v1.Released
+	98,  // 134: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
+	99,  // 135: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
+	100, // 136: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
+	101, // 137: berth.v1.FromMember.overflow:type_name -> berth.v1.Overflow
+	102, // 138: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
+	39,  // 139: berth.v1.Join.member:type_name -> berth.v1.Member
+	26,  // 140: berth.v1.Join.retry:type_name -> berth.v1.Retry
+	157, // 141: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
+	158, // 142: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
+	89,  // 143: berth.v1.Confirm.held:type_name -> berth.v1.Held
+	96,  // 144: berth.v1.Failed.failures:type_name -> berth.v1.Failure
+	89,  // 145: berth.v1.Failure.held:type_name -> berth.v1.Held
+	89,  // 146: berth.v1.Released.held:type_name -> berth.v1.Held
+	96,  // 147: berth.v1.Released.crashed:type_name -> berth.v1.Failure
+	89,  // 148: berth.v1.Starting.held:type_name -> berth.v1.Held
+	89,  // 149: berth.v1.Overflow.held:type_name -> berth.v1.Held
+	105, // 150: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
+	106, // 151: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
+	107, // 152: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
+	108, // 153: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
+	109, // 154: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
+	110, // 155: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
+	112, // 156: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
+	113, // 157: berth.v1.ToMember.left:type_name -> berth.v1.Left
+	103, // 158: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
+	169, // 159: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	169, // 160: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	121, // 161: berth.v1.Alive.servers:type_name -> berth.v1.Servers
+	89,  // 162: berth.v1.Activate.held:type_name -> berth.v1.Held
+	89,  // 163: berth.v1.Stop.held:type_name -> berth.v1.Held
+	111, // 164: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
+	89,  // 165: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
+	116, // 166: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
+	17,  // 167: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
+	22,  // 168: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
+	1,   // 169: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
+	169, // 170: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	1,   // 171: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
+	168, // 172: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	169, // 173: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	169, // 174: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	121, // 175: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
+	17,  // 176: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
+	159, // 177: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	39,  // 178: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
+	53,  // 179: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
+	128, // 180: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	128, // 181: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	128, // 182: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	160, // 183: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	160, // 184: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	161, // 185: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	162, // 186: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	131, // 187: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	7,   // 188: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	76,  // 189: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	76,  // 190: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	8,   // 191: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	14,  // 192: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	14,  // 193: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	131, // 194: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	161, // 195: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	162, // 196: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	163, // 197: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	164, // 198: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	165, // 199: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	166, // 200: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	136, // 201: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	9,   // 202: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	18,  // 203: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	139, // 204: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	17,  // 205: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	168, // 206: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	10,  // 207: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	12,  // 208: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	143, // 209: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	144, // 210: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	145, // 211: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	142, // 212: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	168, // 213: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	11,  // 214: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	14,  // 215: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	39,  // 216: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	75,  // 217: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	64,  // 218: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	53,  // 219: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	46,  // 220: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	168, // 221: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	12,  // 222: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	39,  // 223: berth.v1.Event.joined:type_name -> berth.v1.Member
+	5,   // 224: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	46,  // 225: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	168, // 226: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	147, // 227: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	19,  // 228: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	28,  // 229: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	77,  // 230: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	81,  // 231: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	150, // 232: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	17,  // 233: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	149, // 234: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	14,  // 235: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	18,  // 236: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	20,  // 237: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	29,  // 238: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	78,  // 239: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	82,  // 240: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	53,  // 241: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	53,  // 242: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	167, // 243: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	19,  // 244: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	23,  // 245: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	28,  // 246: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	30,  // 247: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	33,  // 248: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	35,  // 249: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	37,  // 250: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	137, // 251: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	140, // 252: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	40,  // 253: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	42,  // 254: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	44,  // 255: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	90,  // 256: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	47,  // 257: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	49,  // 258: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	51,  // 259: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	54,  // 260: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	56,  // 261: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	59,  // 262: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	62,  // 263: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	65,  // 264: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	67,  // 265: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	70,  // 266: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	72,  // 267: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	77,  // 268: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	79,  // 269: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	81,  // 270: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	83,  // 271: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	85,  // 272: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	87,  // 273: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	114, // 274: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	117, // 275: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	119, // 276: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	122, // 277: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	124, // 278: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	126, // 279: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	146, // 280: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	20,  // 281: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	24,  // 282: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	29,  // 283: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	31,  // 284: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	34,  // 285: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	36,  // 286: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	38,  // 287: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	138, // 288: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	141, // 289: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	41,  // 290: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	43,  // 291: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	45,  // 292: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	104, // 293: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	48,  // 294: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	50,  // 295: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	52,  // 296: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	55,  // 297: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	57,  // 298: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	60,  // 299: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	63,  // 300: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	66,  // 301: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	68,  // 302: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	71,  // 303: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	73,  // 304: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	78,  // 305: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	80,  // 306: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	82,  // 307: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	84,  // 308: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	86,  // 309: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	88,  // 310: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	115, // 311: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	118, // 312: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	120, // 313: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	123, // 314: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	125, // 315: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	127, // 316: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	148, // 317: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	281, // [281:318] is the sub-list for method output_type
+	244, // [244:281] is the sub-list for method input_type
+	244, // [244:244] is the sub-list for extension type_name
+	244, // [244:244] is the sub-list for extension extendee
+	0,   // [0:244] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }
@@ -13364,7 +14103,8 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		return
 	}
 	file_lookupclient_apiv1_berth_proto_msgTypes[43].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[71].OneofWrappers = []any{
+	file_lookupclient_apiv1_berth_proto_msgTypes[49].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[77].OneofWrappers = []any{
 		(*FromMember_Join)(nil),
 		(*FromMember_Resume)(nil),
 		(*FromMember_Keepalive)(nil),
@@ -13377,7 +14117,8 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*FromMember_Overflow)(nil),
 		(*FromMember_DeclareStopped)(nil),
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[85].OneofWrappers = []any{
+	file_lookupclient_apiv1_berth_proto_msgTypes[80].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[91].OneofWrappers = []any{
 		(*ToMember_Welcome)(nil),
 		(*ToMember_Alive)(nil),
 		(*ToMember_Gone)(nil),
@@ -13388,16 +14129,17 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*ToMember_Left)(nil),
 		(*ToMember_DeclaredStopped)(nil),
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[121].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[127].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[143].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lookupclient_apiv1_berth_proto_rawDesc), len(file_lookupclient_apiv1_berth_proto_rawDesc)),
-			NumEnums:      12,
-			NumMessages:   148,
+			NumEnums:      13,
+			NumMessages:   155,
 			NumExtensions: 0,
-			NumServices:   9,
+			NumServices:   10,
 		},
 		GoTypes:           file_lookupclient_apiv1_berth_proto_goTypes,
 		DependencyIndexes: file_lookupclient_apiv1_berth_proto_depIdxs,

@@ -1179,6 +1179,168 @@ var Kinds_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
+	Rebalancer_GetRebalancer_FullMethodName = "/berth.v1.Rebalancer/GetRebalancer"
+	Rebalancer_SetRebalancer_FullMethodName = "/berth.v1.Rebalancer/SetRebalancer"
+)
+
+// RebalancerClient is the client API for Rebalancer service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Rebalancer controls the leader's rebalancer, which moves identities of the kinds that have the
+// setting rebalance until each member is close to its share.
+type RebalancerClient interface {
+	// GetRebalancer returns the settings, and what the rebalancer is doing for each of those kinds.
+	//
+	// Errors: INVALID_ARGUMENT, NO_LEADER.
+	GetRebalancer(ctx context.Context, in *GetRebalancerRequest, opts ...grpc.CallOption) (*GetRebalancerResponse, error)
+	// SetRebalancer pauses or resumes the rebalancer, or changes its settings. Settings that are unset
+	// in the request are unchanged.
+	//
+	// Errors: INVALID_ARGUMENT, UNSUPPORTED_VERSION if some server is too old, OUTCOME_UNKNOWN,
+	// NO_LEADER, OVERLOADED.
+	SetRebalancer(ctx context.Context, in *SetRebalancerRequest, opts ...grpc.CallOption) (*SetRebalancerResponse, error)
+}
+
+type rebalancerClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewRebalancerClient(cc grpc.ClientConnInterface) RebalancerClient {
+	return &rebalancerClient{cc}
+}
+
+func (c *rebalancerClient) GetRebalancer(ctx context.Context, in *GetRebalancerRequest, opts ...grpc.CallOption) (*GetRebalancerResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetRebalancerResponse)
+	err := c.cc.Invoke(ctx, Rebalancer_GetRebalancer_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *rebalancerClient) SetRebalancer(ctx context.Context, in *SetRebalancerRequest, opts ...grpc.CallOption) (*SetRebalancerResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetRebalancerResponse)
+	err := c.cc.Invoke(ctx, Rebalancer_SetRebalancer_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// RebalancerServer is the server API for Rebalancer service.
+// All implementations must embed UnimplementedRebalancerServer
+// for forward compatibility.
+//
+// Rebalancer controls the leader's rebalancer, which moves identities of the kinds that have the
+// setting rebalance until each member is close to its share.
+type RebalancerServer interface {
+	// GetRebalancer returns the settings, and what the rebalancer is doing for each of those kinds.
+	//
+	// Errors: INVALID_ARGUMENT, NO_LEADER.
+	GetRebalancer(context.Context, *GetRebalancerRequest) (*GetRebalancerResponse, error)
+	// SetRebalancer pauses or resumes the rebalancer, or changes its settings. Settings that are unset
+	// in the request are unchanged.
+	//
+	// Errors: INVALID_ARGUMENT, UNSUPPORTED_VERSION if some server is too old, OUTCOME_UNKNOWN,
+	// NO_LEADER, OVERLOADED.
+	SetRebalancer(context.Context, *SetRebalancerRequest) (*SetRebalancerResponse, error)
+	mustEmbedUnimplementedRebalancerServer()
+}
+
+// UnimplementedRebalancerServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedRebalancerServer struct{}
+
+func (UnimplementedRebalancerServer) GetRebalancer(context.Context, *GetRebalancerRequest) (*GetRebalancerResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetRebalancer not implemented")
+}
+func (UnimplementedRebalancerServer) SetRebalancer(context.Context, *SetRebalancerRequest) (*SetRebalancerResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetRebalancer not implemented")
+}
+func (UnimplementedRebalancerServer) mustEmbedUnimplementedRebalancerServer() {}
+func (UnimplementedRebalancerServer) testEmbeddedByValue()                    {}
+
+// UnsafeRebalancerServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to RebalancerServer will
+// result in compilation errors.
+type UnsafeRebalancerServer interface {
+	mustEmbedUnimplementedRebalancerServer()
+}
+
+func RegisterRebalancerServer(s grpc.ServiceRegistrar, srv RebalancerServer) {
+	// If the following call panics, it indicates UnimplementedRebalancerServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Rebalancer_ServiceDesc, srv)
+}
+
+func _Rebalancer_GetRebalancer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetRebalancerRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RebalancerServer).GetRebalancer(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Rebalancer_GetRebalancer_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RebalancerServer).GetRebalancer(ctx, req.(*GetRebalancerRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Rebalancer_SetRebalancer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetRebalancerRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RebalancerServer).SetRebalancer(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Rebalancer_SetRebalancer_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RebalancerServer).SetRebalancer(ctx, req.(*SetRebalancerRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Rebalancer_ServiceDesc is the grpc.ServiceDesc for Rebalancer service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Rebalancer_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "berth.v1.Rebalancer",
+	HandlerType: (*RebalancerServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "GetRebalancer",
+			Handler:    _Rebalancer_GetRebalancer_Handler,
+		},
+		{
+			MethodName: "SetRebalancer",
+			Handler:    _Rebalancer_SetRebalancer_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "lookupclient/apiv1/berth.proto",
+}
+
+const (
 	Sessions_OpenSession_FullMethodName  = "/berth.v1.Sessions/OpenSession"
 	Sessions_KeepSession_FullMethodName  = "/berth.v1.Sessions/KeepSession"
 	Sessions_CloseSession_FullMethodName = "/berth.v1.Sessions/CloseSession"

@@ -143,8 +143,10 @@ type Cluster struct {
 	MaxMemberTtlNs uint64                 `protobuf:"varint,7,opt,name=max_member_ttl_ns,json=maxMemberTtlNs,proto3" json:"max_member_ttl_ns,omitempty"`
 	// The longest TTL that any session has had.
 	MaxSessionTtlNs uint64 `protobuf:"varint,20,opt,name=max_session_ttl_ns,json=maxSessionTtlNs,proto3" json:"max_session_ttl_ns,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Unset if the rebalancer has its defaults. Feature level 3.
+	Rebalancer    *Rebalancer `protobuf:"bytes,60,opt,name=rebalancer,proto3" json:"rebalancer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
@@ -233,6 +235,90 @@ func (x *Cluster) GetMaxSessionTtlNs() uint64 {
 	return 0
 }
 
+func (x *Cluster) GetRebalancer() *Rebalancer {
+	if x != nil {
+		return x.Rebalancer
+	}
+	return nil
+}
+
+// Rebalancer holds the settings of the leader's rebalancer. Zero selects a setting's default.
+type Rebalancer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Paused        bool                   `protobuf:"varint,1,opt,name=paused,proto3" json:"paused,omitempty"`
+	Rate          uint32                 `protobuf:"varint,2,opt,name=rate,proto3" json:"rate,omitempty"`
+	AtOnce        uint32                 `protobuf:"varint,3,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
+	Within        uint32                 `protobuf:"varint,4,opt,name=within,proto3" json:"within,omitempty"`
+	HoldBackMs    uint32                 `protobuf:"varint,5,opt,name=hold_back_ms,json=holdBackMs,proto3" json:"hold_back_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Rebalancer) Reset() {
+	*x = Rebalancer{}
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Rebalancer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Rebalancer) ProtoMessage() {}
+
+func (x *Rebalancer) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Rebalancer.ProtoReflect.Descriptor instead.
+func (*Rebalancer) Descriptor() ([]byte, []int) {
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Rebalancer) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+func (x *Rebalancer) GetRate() uint32 {
+	if x != nil {
+		return x.Rate
+	}
+	return 0
+}
+
+func (x *Rebalancer) GetAtOnce() uint32 {
+	if x != nil {
+		return x.AtOnce
+	}
+	return 0
+}
+
+func (x *Rebalancer) GetWithin() uint32 {
+	if x != nil {
+		return x.Within
+	}
+	return 0
+}
+
+func (x *Rebalancer) GetHoldBackMs() uint32 {
+	if x != nil {
+		return x.HoldBackMs
+	}
+	return 0
+}
+
 // Slot is one member incarnation. Placements refer to their owner by slot number.
 type Slot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -244,7 +330,7 @@ type Slot struct {
 
 func (x *Slot) Reset() {
 	*x = Slot{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[2]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -256,7 +342,7 @@ func (x *Slot) String() string {
 func (*Slot) ProtoMessage() {}
 
 func (x *Slot) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[2]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -269,7 +355,7 @@ func (x *Slot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slot.ProtoReflect.Descriptor instead.
 func (*Slot) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{2}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Slot) GetSlot() uint32 {
@@ -312,7 +398,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[3]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -324,7 +410,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[3]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -337,7 +423,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{3}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Member) GetId() string {
@@ -442,7 +528,7 @@ type KindHealth struct {
 
 func (x *KindHealth) Reset() {
 	*x = KindHealth{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[4]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -454,7 +540,7 @@ func (x *KindHealth) String() string {
 func (*KindHealth) ProtoMessage() {}
 
 func (x *KindHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[4]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -467,7 +553,7 @@ func (x *KindHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindHealth.ProtoReflect.Descriptor instead.
 func (*KindHealth) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{4}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *KindHealth) GetKind() string {
@@ -494,7 +580,7 @@ type Label struct {
 
 func (x *Label) Reset() {
 	*x = Label{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[5]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -506,7 +592,7 @@ func (x *Label) String() string {
 func (*Label) ProtoMessage() {}
 
 func (x *Label) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[5]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -519,7 +605,7 @@ func (x *Label) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Label.ProtoReflect.Descriptor instead.
 func (*Label) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{5}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Label) GetName() string {
@@ -551,14 +637,16 @@ type Kind struct {
 	MemberCapacity uint32 `protobuf:"varint,7,opt,name=member_capacity,json=memberCapacity,proto3" json:"member_capacity,omitempty"`
 	// How long an owner may take to confirm, in milliseconds. Zero means the server's activation
 	// timeout.
-	ConfirmMs     uint32 `protobuf:"varint,8,opt,name=confirm_ms,json=confirmMs,proto3" json:"confirm_ms,omitempty"`
+	ConfirmMs uint32 `protobuf:"varint,8,opt,name=confirm_ms,json=confirmMs,proto3" json:"confirm_ms,omitempty"`
+	// The leader rebalances the kind. Feature level 3.
+	Rebalance     bool `protobuf:"varint,60,opt,name=rebalance,proto3" json:"rebalance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Kind) Reset() {
 	*x = Kind{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[6]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -570,7 +658,7 @@ func (x *Kind) String() string {
 func (*Kind) ProtoMessage() {}
 
 func (x *Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[6]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -583,7 +671,7 @@ func (x *Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Kind.ProtoReflect.Descriptor instead.
 func (*Kind) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{6}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Kind) GetNumber() uint32 {
@@ -642,6 +730,13 @@ func (x *Kind) GetConfirmMs() uint32 {
 	return 0
 }
 
+func (x *Kind) GetRebalance() bool {
+	if x != nil {
+		return x.Rebalance
+	}
+	return false
+}
+
 type Server struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -658,7 +753,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[7]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -670,7 +765,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[7]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -683,7 +778,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{7}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Server) GetName() string {
@@ -752,7 +847,7 @@ type Slots struct {
 
 func (x *Slots) Reset() {
 	*x = Slots{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -764,7 +859,7 @@ func (x *Slots) String() string {
 func (*Slots) ProtoMessage() {}
 
 func (x *Slots) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[8]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -777,7 +872,7 @@ func (x *Slots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slots.ProtoReflect.Descriptor instead.
 func (*Slots) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{8}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Slots) GetSlots() []*Slot {
@@ -796,7 +891,7 @@ type Kinds struct {
 
 func (x *Kinds) Reset() {
 	*x = Kinds{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -808,7 +903,7 @@ func (x *Kinds) String() string {
 func (*Kinds) ProtoMessage() {}
 
 func (x *Kinds) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[9]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -821,7 +916,7 @@ func (x *Kinds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Kinds.ProtoReflect.Descriptor instead.
 func (*Kinds) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{9}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Kinds) GetKinds() []*Kind {
@@ -840,7 +935,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -852,7 +947,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[10]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -865,7 +960,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{10}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Servers) GetServers() []*Server {
@@ -884,7 +979,7 @@ type Results struct {
 
 func (x *Results) Reset() {
 	*x = Results{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -896,7 +991,7 @@ func (x *Results) String() string {
 func (*Results) ProtoMessage() {}
 
 func (x *Results) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[11]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -909,7 +1004,7 @@ func (x *Results) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Results.ProtoReflect.Descriptor instead.
 func (*Results) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{11}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Results) GetResults() []*Result {
@@ -928,7 +1023,7 @@ type Blocks struct {
 
 func (x *Blocks) Reset() {
 	*x = Blocks{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -940,7 +1035,7 @@ func (x *Blocks) String() string {
 func (*Blocks) ProtoMessage() {}
 
 func (x *Blocks) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[12]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -953,7 +1048,7 @@ func (x *Blocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocks.ProtoReflect.Descriptor instead.
 func (*Blocks) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{12}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Blocks) GetBlocks() []*Block {
@@ -972,7 +1067,7 @@ type Moves struct {
 
 func (x *Moves) Reset() {
 	*x = Moves{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -984,7 +1079,7 @@ func (x *Moves) String() string {
 func (*Moves) ProtoMessage() {}
 
 func (x *Moves) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[13]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -997,7 +1092,7 @@ func (x *Moves) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Moves.ProtoReflect.Descriptor instead.
 func (*Moves) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{13}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Moves) GetMoves() []*Move {
@@ -1016,7 +1111,7 @@ type Crashes struct {
 
 func (x *Crashes) Reset() {
 	*x = Crashes{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1028,7 +1123,7 @@ func (x *Crashes) String() string {
 func (*Crashes) ProtoMessage() {}
 
 func (x *Crashes) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[14]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1041,7 +1136,7 @@ func (x *Crashes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Crashes.ProtoReflect.Descriptor instead.
 func (*Crashes) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{14}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Crashes) GetCrashes() []*Crash {
@@ -1066,7 +1161,7 @@ type Crash struct {
 
 func (x *Crash) Reset() {
 	*x = Crash{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1078,7 +1173,7 @@ func (x *Crash) String() string {
 func (*Crash) ProtoMessage() {}
 
 func (x *Crash) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[15]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1091,7 +1186,7 @@ func (x *Crash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Crash.ProtoReflect.Descriptor instead.
 func (*Crash) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{15}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Crash) GetKind() string {
@@ -1143,7 +1238,7 @@ type Block struct {
 
 func (x *Block) Reset() {
 	*x = Block{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1155,7 +1250,7 @@ func (x *Block) String() string {
 func (*Block) ProtoMessage() {}
 
 func (x *Block) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[16]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1168,7 +1263,7 @@ func (x *Block) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Block.ProtoReflect.Descriptor instead.
 func (*Block) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{16}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Block) GetMember() string {
@@ -1240,7 +1335,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1347,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[17]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1360,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{17}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Move) GetKind() string {
@@ -1318,7 +1413,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1330,7 +1425,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[18]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1343,7 +1438,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{18}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Result) GetRequestId() []byte {
@@ -1468,7 +1563,7 @@ type Sessions struct {
 
 func (x *Sessions) Reset() {
 	*x = Sessions{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1480,7 +1575,7 @@ func (x *Sessions) String() string {
 func (*Sessions) ProtoMessage() {}
 
 func (x *Sessions) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1493,7 +1588,7 @@ func (x *Sessions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sessions.ProtoReflect.Descriptor instead.
 func (*Sessions) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{19}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Sessions) GetSessions() []*Session {
@@ -1512,7 +1607,7 @@ type Locks struct {
 
 func (x *Locks) Reset() {
 	*x = Locks{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1524,7 +1619,7 @@ func (x *Locks) String() string {
 func (*Locks) ProtoMessage() {}
 
 func (x *Locks) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1537,7 +1632,7 @@ func (x *Locks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Locks.ProtoReflect.Descriptor instead.
 func (*Locks) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{20}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Locks) GetLocks() []*Lock {
@@ -1562,7 +1657,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1574,7 +1669,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1587,7 +1682,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{21}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Session) GetId() uint64 {
@@ -1641,7 +1736,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1653,7 +1748,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1666,7 +1761,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{22}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Lock) GetName() string {
@@ -1714,7 +1809,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1726,7 +1821,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1739,7 +1834,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{23}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Claim) GetToken() uint64 {
@@ -1796,7 +1891,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1808,7 +1903,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1821,7 +1916,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{24}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Timeline) GetIndexes() []uint64 {
@@ -1851,7 +1946,7 @@ const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\acluster\x18\x05 \x01(\v2\x1a.berth.snapshot.v1.ClusterR\acluster\x12\x18\n" +
 	"\abuckets\x18\x06 \x01(\rR\abuckets\x12\x16\n" +
 	"\x06digest\x18\a \x01(\x06R\x06digest\x12'\n" +
-	"\x0fforgotten_index\x18\b \x01(\x04R\x0eforgottenIndex\"\x94\x02\n" +
+	"\x0fforgotten_index\x18\b \x01(\x04R\x0eforgottenIndex\"\xd3\x02\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04seed\x18\x02 \x01(\x06R\x04seed\x12\x1e\n" +
@@ -1863,7 +1958,18 @@ const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\rfeature_level\x18\x05 \x01(\rR\ffeatureLevel\x12)\n" +
 	"\x11max_read_lease_ns\x18\x06 \x01(\x04R\x0emaxReadLeaseNs\x12)\n" +
 	"\x11max_member_ttl_ns\x18\a \x01(\x04R\x0emaxMemberTtlNs\x12+\n" +
-	"\x12max_session_ttl_ns\x18\x14 \x01(\x04R\x0fmaxSessionTtlNs\"M\n" +
+	"\x12max_session_ttl_ns\x18\x14 \x01(\x04R\x0fmaxSessionTtlNs\x12=\n" +
+	"\n" +
+	"rebalancer\x18< \x01(\v2\x1d.berth.snapshot.v1.RebalancerR\n" +
+	"rebalancer\"\x8b\x01\n" +
+	"\n" +
+	"Rebalancer\x12\x16\n" +
+	"\x06paused\x18\x01 \x01(\bR\x06paused\x12\x12\n" +
+	"\x04rate\x18\x02 \x01(\rR\x04rate\x12\x17\n" +
+	"\aat_once\x18\x03 \x01(\rR\x06atOnce\x12\x16\n" +
+	"\x06within\x18\x04 \x01(\rR\x06within\x12 \n" +
+	"\fhold_back_ms\x18\x05 \x01(\rR\n" +
+	"holdBackMs\"M\n" +
 	"\x04Slot\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x121\n" +
 	"\x06member\x18\x02 \x01(\v2\x19.berth.snapshot.v1.MemberR\x06member\"\x8a\x03\n" +
@@ -1889,7 +1995,7 @@ const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\x06health\x18\x02 \x01(\rR\x06health\"1\n" +
 	"\x05Label\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\xfe\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\x9c\x02\n" +
 	"\x04Kind\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -1899,7 +2005,8 @@ const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\arequire\x18\x06 \x03(\v2\x18.berth.snapshot.v1.LabelR\arequire\x12'\n" +
 	"\x0fmember_capacity\x18\a \x01(\rR\x0ememberCapacity\x12\x1d\n" +
 	"\n" +
-	"confirm_ms\x18\b \x01(\rR\tconfirmMs\"\x80\x02\n" +
+	"confirm_ms\x18\b \x01(\rR\tconfirmMs\x12\x1c\n" +
+	"\trebalance\x18< \x01(\bR\trebalance\"\x80\x02\n" +
 	"\x06Server\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12!\n" +
@@ -1999,55 +2106,57 @@ func file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_snapshotpb_snapshot_proto_rawDescData
 }
 
-var file_snapshot_snapshotpb_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_snapshot_snapshotpb_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_snapshot_snapshotpb_snapshot_proto_goTypes = []any{
 	(*Header)(nil),     // 0: berth.snapshot.v1.Header
 	(*Cluster)(nil),    // 1: berth.snapshot.v1.Cluster
-	(*Slot)(nil),       // 2: berth.snapshot.v1.Slot
-	(*Member)(nil),     // 3: berth.snapshot.v1.Member
-	(*KindHealth)(nil), // 4: berth.snapshot.v1.KindHealth
-	(*Label)(nil),      // 5: berth.snapshot.v1.Label
-	(*Kind)(nil),       // 6: berth.snapshot.v1.Kind
-	(*Server)(nil),     // 7: berth.snapshot.v1.Server
-	(*Slots)(nil),      // 8: berth.snapshot.v1.Slots
-	(*Kinds)(nil),      // 9: berth.snapshot.v1.Kinds
-	(*Servers)(nil),    // 10: berth.snapshot.v1.Servers
-	(*Results)(nil),    // 11: berth.snapshot.v1.Results
-	(*Blocks)(nil),     // 12: berth.snapshot.v1.Blocks
-	(*Moves)(nil),      // 13: berth.snapshot.v1.Moves
-	(*Crashes)(nil),    // 14: berth.snapshot.v1.Crashes
-	(*Crash)(nil),      // 15: berth.snapshot.v1.Crash
-	(*Block)(nil),      // 16: berth.snapshot.v1.Block
-	(*Move)(nil),       // 17: berth.snapshot.v1.Move
-	(*Result)(nil),     // 18: berth.snapshot.v1.Result
-	(*Sessions)(nil),   // 19: berth.snapshot.v1.Sessions
-	(*Locks)(nil),      // 20: berth.snapshot.v1.Locks
-	(*Session)(nil),    // 21: berth.snapshot.v1.Session
-	(*Lock)(nil),       // 22: berth.snapshot.v1.Lock
-	(*Claim)(nil),      // 23: berth.snapshot.v1.Claim
-	(*Timeline)(nil),   // 24: berth.snapshot.v1.Timeline
+	(*Rebalancer)(nil), // 2: berth.snapshot.v1.Rebalancer
+	(*Slot)(nil),       // 3: berth.snapshot.v1.Slot
+	(*Member)(nil),     // 4: berth.snapshot.v1.Member
+	(*KindHealth)(nil), // 5: berth.snapshot.v1.KindHealth
+	(*Label)(nil),      // 6: berth.snapshot.v1.Label
+	(*Kind)(nil),       // 7: berth.snapshot.v1.Kind
+	(*Server)(nil),     // 8: berth.snapshot.v1.Server
+	(*Slots)(nil),      // 9: berth.snapshot.v1.Slots
+	(*Kinds)(nil),      // 10: berth.snapshot.v1.Kinds
+	(*Servers)(nil),    // 11: berth.snapshot.v1.Servers
+	(*Results)(nil),    // 12: berth.snapshot.v1.Results
+	(*Blocks)(nil),     // 13: berth.snapshot.v1.Blocks
+	(*Moves)(nil),      // 14: berth.snapshot.v1.Moves
+	(*Crashes)(nil),    // 15: berth.snapshot.v1.Crashes
+	(*Crash)(nil),      // 16: berth.snapshot.v1.Crash
+	(*Block)(nil),      // 17: berth.snapshot.v1.Block
+	(*Move)(nil),       // 18: berth.snapshot.v1.Move
+	(*Result)(nil),     // 19: berth.snapshot.v1.Result
+	(*Sessions)(nil),   // 20: berth.snapshot.v1.Sessions
+	(*Locks)(nil),      // 21: berth.snapshot.v1.Locks
+	(*Session)(nil),    // 22: berth.snapshot.v1.Session
+	(*Lock)(nil),       // 23: berth.snapshot.v1.Lock
+	(*Claim)(nil),      // 24: berth.snapshot.v1.Claim
+	(*Timeline)(nil),   // 25: berth.snapshot.v1.Timeline
 }
 var file_snapshot_snapshotpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: berth.snapshot.v1.Header.cluster:type_name -> berth.snapshot.v1.Cluster
-	3,  // 1: berth.snapshot.v1.Slot.member:type_name -> berth.snapshot.v1.Member
-	5,  // 2: berth.snapshot.v1.Member.labels:type_name -> berth.snapshot.v1.Label
-	4,  // 3: berth.snapshot.v1.Member.unhealthy:type_name -> berth.snapshot.v1.KindHealth
-	5,  // 4: berth.snapshot.v1.Kind.require:type_name -> berth.snapshot.v1.Label
-	2,  // 5: berth.snapshot.v1.Slots.slots:type_name -> berth.snapshot.v1.Slot
-	6,  // 6: berth.snapshot.v1.Kinds.kinds:type_name -> berth.snapshot.v1.Kind
-	7,  // 7: berth.snapshot.v1.Servers.servers:type_name -> berth.snapshot.v1.Server
-	18, // 8: berth.snapshot.v1.Results.results:type_name -> berth.snapshot.v1.Result
-	16, // 9: berth.snapshot.v1.Blocks.blocks:type_name -> berth.snapshot.v1.Block
-	17, // 10: berth.snapshot.v1.Moves.moves:type_name -> berth.snapshot.v1.Move
-	15, // 11: berth.snapshot.v1.Crashes.crashes:type_name -> berth.snapshot.v1.Crash
-	21, // 12: berth.snapshot.v1.Sessions.sessions:type_name -> berth.snapshot.v1.Session
-	22, // 13: berth.snapshot.v1.Locks.locks:type_name -> berth.snapshot.v1.Lock
-	23, // 14: berth.snapshot.v1.Lock.claims:type_name -> berth.snapshot.v1.Claim
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	2,  // 1: berth.snapshot.v1.Cluster.rebalancer:type_name -> berth.snapshot.v1.Rebalancer
+	4,  // 2: berth.snapshot.v1.Slot.member:type_name -> berth.snapshot.v1.Member
+	6,  // 3: berth.snapshot.v1.Member.labels:type_name -> berth.snapshot.v1.Label
+	5,  // 4: berth.snapshot.v1.Member.unhealthy:type_name -> berth.snapshot.v1.KindHealth
+	6,  // 5: berth.snapshot.v1.Kind.require:type_name -> berth.snapshot.v1.Label
+	3,  // 6: berth.snapshot.v1.Slots.slots:type_name -> berth.snapshot.v1.Slot
+	7,  // 7: berth.snapshot.v1.Kinds.kinds:type_name -> berth.snapshot.v1.Kind
+	8,  // 8: berth.snapshot.v1.Servers.servers:type_name -> berth.snapshot.v1.Server
+	19, // 9: berth.snapshot.v1.Results.results:type_name -> berth.snapshot.v1.Result
+	17, // 10: berth.snapshot.v1.Blocks.blocks:type_name -> berth.snapshot.v1.Block
+	18, // 11: berth.snapshot.v1.Moves.moves:type_name -> berth.snapshot.v1.Move
+	16, // 12: berth.snapshot.v1.Crashes.crashes:type_name -> berth.snapshot.v1.Crash
+	22, // 13: berth.snapshot.v1.Sessions.sessions:type_name -> berth.snapshot.v1.Session
+	23, // 14: berth.snapshot.v1.Locks.locks:type_name -> berth.snapshot.v1.Lock
+	24, // 15: berth.snapshot.v1.Lock.claims:type_name -> berth.snapshot.v1.Claim
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_snapshotpb_snapshot_proto_init() }
@@ -2061,7 +2170,7 @@ func file_snapshot_snapshotpb_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_snapshotpb_snapshot_proto_rawDesc), len(file_snapshot_snapshotpb_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

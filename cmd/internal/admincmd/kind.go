@@ -86,12 +86,15 @@ func (cmd *kindCmd) setKind(ctx context.Context, c *lookupclient.Client, req *ap
 	if err != nil {
 		return err
 	}
+	if req.GetRebalance() && !resp.Kind.GetRebalance() { // an older leader ignores the field
+		return apiv1.Status(apiv1.ReasonUnsupportedVersion, "the leader is too old for --rebalance; the other settings were applied", nil, 0).Err()
+	}
 	return cmd.Printer.Print(resp, func(r *output.Rows) { kindTable(r, resp.Kind) })
 }
 
 func kindTable(r *output.Rows, kinds ...*apiv1.Kind) {
-	r.Row("KIND", "STRATEGY", "ATTEMPTS", "MEMBERS", "SETTLE", "REQUIRE", "MEMBER CAPACITY", "CONFIRM WITHIN")
+	r.Row("KIND", "STRATEGY", "ATTEMPTS", "MEMBERS", "SETTLE", "REQUIRE", "MEMBER CAPACITY", "CONFIRM WITHIN", "REBALANCE")
 	for _, k := range kinds {
-		r.Row(k.Name, k.Strategy, k.Attempts, k.Members, k.Settle, requireText(k.Require), capacityText(k.MemberCapacity), confirmText(k.ConfirmWithin))
+		r.Row(k.Name, k.Strategy, k.Attempts, k.Members, k.Settle, requireText(k.Require), capacityText(k.MemberCapacity), confirmText(k.ConfirmWithin), onOff(k.Rebalance))
 	}
 }

@@ -18,11 +18,12 @@ import (
 // kindFlags holds the flags of berth kind set that need parsing, or for which zero differs from
 // unset.
 type kindFlags struct {
-	command  *cobra.Command
-	settle   string
-	require  []string
-	capacity uint32
-	within   time.Duration
+	command   *cobra.Command
+	settle    string
+	require   []string
+	capacity  uint32
+	within    time.Duration
+	rebalance bool
 }
 
 func (f *kindFlags) addTo(c *cobra.Command) {
@@ -31,6 +32,7 @@ func (f *kindFlags) addTo(c *cobra.Command) {
 	c.Flags().StringArrayVar(&f.require, "require", nil, "label that a member must have, LABEL=VALUE, at most 4; \"none\" clears the labels")
 	c.Flags().Uint32Var(&f.capacity, "member-capacity", 0, "maximum identities of this kind per member (0: no limit)")
 	c.Flags().DurationVar(&f.within, "confirm-within", 0, "time for an owner to confirm, 100ms to 10m (0: use the server's --activation-timeout)")
+	c.Flags().BoolVar(&f.rebalance, "rebalance", false, "let the leader move identities to even out the members; --rebalance=false switches that off")
 }
 
 // applyTo copies the flags that were set into req.
@@ -45,6 +47,9 @@ func (f *kindFlags) applyTo(req *apiv1.SetKindRequest) error {
 	if f.command.Flags().Changed("confirm-within") {
 		req.ConfirmWithin = durationpb.New(f.within)
 	}
+	if f.command.Flags().Changed("rebalance") {
+		req.Rebalance = &f.rebalance
+	}
 	if len(f.require) == 1 && f.require[0] == "none" {
 		req.NoRequire, f.require = true, nil
 	}
@@ -58,7 +63,7 @@ func (f *kindFlags) applyTo(req *apiv1.SetKindRequest) error {
 		}
 		req.Require[label] = value
 	}
-	if req.Strategy == "" && req.Attempts == 0 && req.Settle == "" && !req.NoRequire && req.Require == nil && req.MemberCapacity == nil && req.ConfirmWithin == nil {
+	if req.Strategy == "" && req.Attempts == 0 && req.Settle == "" && !req.NoRequire && req.Require == nil && req.MemberCapacity == nil && req.ConfirmWithin == nil && req.Rebalance == nil {
 		return cli.Usagef("nothing to set: berth kind set --help lists the settings")
 	}
 	return nil
@@ -87,4 +92,11 @@ func confirmText(d *durationpb.Duration) string {
 		return "default"
 	}
 	return fmt.Sprint(d.AsDuration())
+}
+
+func onOff(on bool) string {
+	if on {
+		return "on"
+	}
+	return "off"
 }

@@ -35,7 +35,7 @@ func Rebalance(a *cli.App) *cobra.Command {
 	c.Long = `Move placements until each member owns close to its share of each kind, based on weight and
 capacity. Each move works like berth move: the owner stops and releases the identity, and then the
 new member gets it. A member that joins takes nothing from the others, so this is how it gets its
-share.
+share. To have the leader do this continuously, see berth rebalancer.
 
 Only live members that are eligible for a kind are considered. Nothing moves if every member is
 within --within percent of its share. Kinds with the prefer-local strategy are rebalanced only if

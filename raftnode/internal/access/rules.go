@@ -62,6 +62,9 @@ var needs = map[string]role.Role{
 	apiv1.Kinds_SetKind_FullMethodName:        role.Operator,
 	apiv1.Locks_BreakLock_FullMethodName:      role.Operator,
 
+	apiv1.Rebalancer_GetRebalancer_FullMethodName: role.Reader,
+	apiv1.Rebalancer_SetRebalancer_FullMethodName: role.Operator,
+
 	apiv1.Cluster_RemoveServer_FullMethodName:       role.Admin,
 	apiv1.Cluster_TransferLeadership_FullMethodName: role.Admin,
 	apiv1.Snapshots_Save_FullMethodName:             role.Admin,

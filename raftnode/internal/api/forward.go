@@ -37,6 +37,8 @@ var leaderOnly = map[string]bool{
 	apiv1.Blocks_Unblock_FullMethodName:             true,
 	apiv1.Members_ListMembers_FullMethodName:        false,
 	apiv1.Kinds_SetKind_FullMethodName:              true,
+	apiv1.Rebalancer_GetRebalancer_FullMethodName:   false,
+	apiv1.Rebalancer_SetRebalancer_FullMethodName:   true,
 	apiv1.Sessions_OpenSession_FullMethodName:       true,
 	apiv1.Sessions_KeepSession_FullMethodName:       false,
 	apiv1.Sessions_CloseSession_FullMethodName:      true,

@@ -72,6 +72,9 @@ func kindOf(req *apiv1.SetKindRequest) (*fsm.SetKind, error) {
 		}
 		c.Settings.ConfirmMs, c.Unset.ConfirmMs = uint32(within/time.Millisecond), within == 0
 	}
+	if req.Rebalance != nil {
+		c.Settings.Rebalance, c.Unset.Rebalance = *req.Rebalance, !*req.Rebalance
+	}
 	return c, nil
 }
 
@@ -88,6 +91,9 @@ func (s *Server) SetKind(ctx context.Context, req *apiv1.SetKindRequest) (*apiv1
 	t, err := s.requireLeader()
 	if err != nil {
 		return nil, err
+	}
+	if resp, err := s.prepareRebalance(ctx, t, body); resp != nil || err != nil {
+		return resp, err
 	}
 	command.Body = body
 	r, err := t.propose(ctx, command)

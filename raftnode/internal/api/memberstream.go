@@ -348,6 +348,9 @@ func (m *memberStream) receive() error {
 func (m *memberStream) handleMessage(msg *apiv1.FromMember) error {
 	switch x := msg.Message.(type) {
 	case *apiv1.FromMember_Keepalive:
+		if load := x.Keepalive.Load; load != nil {
+			m.driver.ReportLoad(m.session.Incarnation, *load)
+		}
 		return m.spawn(func() { m.handleKeepalive(x.Keepalive.Nonce) })
 	case *apiv1.FromMember_Confirm:
 		return m.enqueueReport(x.Confirm.Held, func(_ int, id placement.Identity, e placement.Epoch) fsm.Body {

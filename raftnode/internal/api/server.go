@@ -35,6 +35,7 @@ type Server struct {
 	apiv1.UnimplementedPlacementsServer
 	apiv1.UnimplementedMembersServer
 	apiv1.UnimplementedKindsServer
+	apiv1.UnimplementedRebalancerServer
 	apiv1.UnimplementedSessionsServer
 	apiv1.UnimplementedLocksServer
 	apiv1.UnimplementedBlocksServer
@@ -78,6 +79,7 @@ func (s *Server) Register(to grpc.ServiceRegistrar) {
 	apiv1.RegisterPlacementsServer(g, s)
 	apiv1.RegisterMembersServer(g, s)
 	apiv1.RegisterKindsServer(g, s)
+	apiv1.RegisterRebalancerServer(g, s)
 	apiv1.RegisterSessionsServer(g, s)
 	apiv1.RegisterLocksServer(g, s)
 	apiv1.RegisterBlocksServer(g, s)

@@ -29,7 +29,7 @@ var priorityByName = map[protoreflect.Name]priority{
 
 	"confirm": completion, "fail": completion, "release": completion,
 	"release_lock": completion, "close_session": completion, "break_lock": completion,
-	"block": completion, "unblock": completion, "set_kind": completion,
+	"block": completion, "unblock": completion, "set_kind": completion, "set_rebalancer": completion,
 
 	"place": newWork, "move": newWork, "evict": newWork,
 	"open_session": newWork, "acquire_lock": newWork,

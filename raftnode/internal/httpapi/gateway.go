@@ -56,6 +56,7 @@ func newJSONAPI(conn grpc.ClientConnInterface, options ...runtime.ServeMuxOption
 		gateway.RegisterPlacementsHandlerClient(ctx, j.mux, apiv1.NewPlacementsClient(j.conn)),
 		gateway.RegisterMembersHandlerClient(ctx, j.mux, apiv1.NewMembersClient(j.conn)),
 		gateway.RegisterKindsHandlerClient(ctx, j.mux, apiv1.NewKindsClient(j.conn)),
+		gateway.RegisterRebalancerHandlerClient(ctx, j.mux, apiv1.NewRebalancerClient(j.conn)),
 		gateway.RegisterBlocksHandlerClient(ctx, j.mux, apiv1.NewBlocksClient(j.conn)),
 		gateway.RegisterSessionsHandlerClient(ctx, j.mux, apiv1.NewSessionsClient(j.conn)),
 		gateway.RegisterLocksHandlerClient(ctx, j.mux, apiv1.NewLocksClient(j.conn)),

@@ -51,6 +51,7 @@ type Driver struct {
 	pushing       atomic.Bool   // a batch to advance the barrier is in flight
 	pushedRemoval atomic.Uint64 // index of the newest removal that has caused such a batch
 	drain         drainState
+	rebalancer    rebalancer
 	record        recordUpdater
 	backlogs      atomic.Pointer[map[string]map[placement.Incarnation]Backlog] // by kind
 

@@ -1,0 +1,162 @@
+package admincmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+)
+
+// rebalancerCmd implements the subcommands of berth rebalancer.
+type rebalancerCmd struct{ *cli.App }
+
+// Rebalancer returns the command berth rebalancer.
+func Rebalancer(a *cli.App) *cobra.Command {
+	cmd := rebalancerCmd{a}
+	status := cli.NewCommand("status", "Show the settings, and each member's share of the rebalanced kinds", cobra.NoArgs, func(ctx context.Context, _ []string) error {
+		return a.WithClient(func(c *lookupclient.Client) error { return cmd.status(ctx, c) })
+	})
+	setPaused := func(paused bool) func(context.Context, []string) error {
+		return func(ctx context.Context, _ []string) error {
+			return cmd.set(ctx, &apiv1.SetRebalancerRequest{Paused: &paused})
+		}
+	}
+	pause := cli.NewCommand("pause", "Start no more moves; those in progress complete", cobra.NoArgs, setPaused(true))
+	resume := cli.NewCommand("resume", "End a pause", cobra.NoArgs, setPaused(false))
+	set := cmd.newSet()
+	a.AddClientFlags(status, pause, resume, set)
+	c := cli.NewGroup("rebalancer", "Control the leader's automatic rebalancer", status, pause, resume, set)
+	c.Long = `The leader moves identities until each member is close to its share, by weight and reported load.
+It does so only for kinds that have been switched on:
+
+  berth kind set cart --rebalance
+
+To even out the members once instead, use berth rebalance.`
+	return c
+}
+
+func (cmd rebalancerCmd) newSet() *cobra.Command {
+	var c *cobra.Command
+	var rate, atOnce, within uint32
+	var holdBack time.Duration
+	c = cli.NewCommand("set", "Change the budget of moves, the tolerance or the hold-back time", cobra.NoArgs, func(ctx context.Context, _ []string) error {
+		if err := cli.RejectZero(c.Flags(), "rate", "at-once", "within"); err != nil {
+			return err
+		}
+		given := func(flag string, value *uint32) *uint32 {
+			if !c.Flags().Changed(flag) {
+				return nil
+			}
+			return value
+		}
+		req := &apiv1.SetRebalancerRequest{Rate: given("rate", &rate), AtOnce: given("at-once", &atOnce), Within: given("within", &within)}
+		if c.Flags().Changed("hold-back") {
+			req.HoldBack = durationpb.New(holdBack)
+		}
+		if req.Rate == nil && req.AtOnce == nil && req.Within == nil && req.HoldBack == nil {
+			return cli.Usagef("nothing to set: berth rebalancer set --help lists the settings")
+		}
+		return cmd.set(ctx, req)
+	})
+	c.Long = `Change the rebalancer's settings, which apply to all kinds together. Settings that are not given
+keep their values.`
+	c.Example = `  berth rebalancer set --rate 20 --at-once 8
+  berth rebalancer set --within 20 --hold-back 2m`
+	f := c.Flags()
+	limits := func(max, initial int) string { return fmt.Sprintf(", 1 to %d (initially %d)", max, initial) }
+	f.Uint32Var(&rate, "rate", 0, "maximum moves started per second"+limits(placement.RebalanceRateMax, placement.RebalanceRateDefault))
+	f.Uint32Var(&atOnce, "at-once", 0, "maximum moves in progress"+limits(placement.RebalanceAtOnceMax, placement.RebalanceAtOnceDefault))
+	cli.AddAlias(f, "at-once", "parallel")
+	f.Uint32Var(&within, "within", 0, "tolerated deviation from a member's share, in percent"+limits(placement.RebalanceWithinMax, placement.RebalanceWithinDefault))
+	f.DurationVar(&holdBack, "hold-back", 0, "time that members must be unchanged and uneven before moves start, 100ms to 24h (0: three times the server's --member-ttl)")
+	return c
+}
+
+func (cmd rebalancerCmd) set(ctx context.Context, req *apiv1.SetRebalancerRequest) error {
+	return cmd.WithClient(func(c *lookupclient.Client) error {
+		ctx, cancel := context.WithTimeout(ctx, cmd.Timeout)
+		defer cancel()
+		resp, err := apiv1.NewRebalancerClient(c.Conn()).SetRebalancer(ctx, req)
+		if err != nil {
+			return err
+		}
+		return cmd.Printer.Print(resp, func(r *output.Rows) { rebalancerSettingsLine(r, resp.Settings) })
+	})
+}
+
+// status fetches all pages of the status and prints them.
+func (cmd rebalancerCmd) status(ctx context.Context, c *lookupclient.Client) error {
+	var kinds []*apiv1.KindBalance
+	var req apiv1.GetRebalancerRequest
+	for {
+		call, cancel := context.WithTimeout(ctx, cmd.Timeout)
+		resp, err := apiv1.NewRebalancerClient(c.Conn()).GetRebalancer(call, &req)
+		cancel()
+		if err != nil {
+			return err
+		}
+		kinds = append(kinds, resp.Kinds...)
+		if req.PageToken = resp.NextPageToken; req.PageToken == "" {
+			resp.Kinds = kinds
+			return cmd.Printer.Print(resp, func(r *output.Rows) { rebalancerTable(r, resp) })
+		}
+	}
+}
+
+func rebalancerSettingsLine(r *output.Rows, s *apiv1.RebalancerSettings) {
+	state := "not paused"
+	if s.GetPaused() {
+		state = "paused"
+	}
+	r.Line("%s; rate %d/s, %d at once, within %d%%, hold-back %v", state, s.GetRate(), s.GetAtOnce(), s.GetWithin(), s.GetHoldBack().AsDuration())
+}
+
+func rebalancerTable(r *output.Rows, s *apiv1.GetRebalancerResponse) {
+	rebalancerSettingsLine(r, s.Settings)
+	r.Line("moves: %d in progress; under this leader %d started, %d arrived, %d failed", s.Moving, s.Started, s.Arrived, s.Failed)
+	r.Line("")
+	if len(s.Kinds) == 0 {
+		r.Line("no kind is rebalanced: switch one on with berth kind set KIND --rebalance")
+		return
+	}
+	var notes []string
+	r.Row("KIND", "STATE", "MEMBER", "WEIGHT", "LOAD", "OWNS", "SHARE")
+	for _, k := range s.Kinds {
+		state := strings.ToLower(k.State.String())
+		if len(k.Members) == 0 {
+			r.Row(k.Name, state, "", "", "", "", "")
+		}
+		if k.WaitsFor != "" {
+			notes = append(notes, fmt.Sprintf("%s waits for %s", k.Name, k.WaitsFor))
+		}
+		if more := int(k.MemberCount) - len(k.Members); more > 0 {
+			notes = append(notes, fmt.Sprintf("%s has %d more members, which are closer to their shares", k.Name, more))
+		}
+		for _, m := range k.Members {
+			load := ""
+			if m.Load != nil {
+				load = fmt.Sprintf("%.4g", *m.Load)
+			}
+			r.Row(k.Name, state, m.Name, m.Weight, load, humanize.Comma(int64(m.Owned)), humanize.Comma(int64(m.Share)))
+			if m.LoadIgnored {
+				notes = append(notes, fmt.Sprintf("warning: %s of %s reports load figures that are out of range; they are ignored", m.Name, k.Name))
+			}
+		}
+	}
+	if notes != nil {
+		r.Line("")
+	}
+	for _, note := range notes {
+		r.Line("%s", note)
+	}
+}

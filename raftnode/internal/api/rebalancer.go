@@ -1,0 +1,193 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/access"
+	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/rebalance"
+	"github.com/berth/berth/snapshot"
+)
+
+// balanceKindsMax and balanceMembersMax bound a response of GetRebalancer to about a megabyte.
+const balanceKindsMax, balanceMembersMax = 100, 100
+
+// GetRebalancer returns the rebalancer's settings and a page of its kinds.
+func (s *Server) GetRebalancer(ctx context.Context, req *apiv1.GetRebalancerRequest) (*apiv1.GetRebalancerResponse, error) {
+	if req.PageToken != "" && placement.ValidateKind(req.PageToken) != nil {
+		return nil, invalid("invalid page token: must be the next_page_token of GetRebalancer")
+	}
+	t, err := s.requireLeader()
+	if err != nil {
+		return nil, err
+	}
+	v, err := s.readView(ctx)
+	if err != nil {
+		return nil, s.readError(ctx, err)
+	}
+	status := t.driver.RebalancerStatus()
+	resp := &apiv1.GetRebalancerResponse{
+		Settings: rebalancerSettingsMessage(status.Settings), Moving: uint32(status.Moving),
+		Started: status.Started, Arrived: status.Arrived, Failed: status.Failed, Read: s.readInfo(ctx, v),
+	}
+	size, caller := min(pageSize(req.PageSize, balanceKindsMax), balanceKindsMax), access.CallerOf(ctx)
+	for _, k := range status.Kinds {
+		if k.Name <= req.PageToken || !caller.MayUse(k.Name) {
+			continue
+		}
+		if len(resp.Kinds) == size {
+			resp.NextPageToken = resp.Kinds[size-1].Name
+			break
+		}
+		resp.Kinds = append(resp.Kinds, kindBalanceMessage(k))
+	}
+	return resp, nil
+}
+
+func rebalancerSettingsMessage(s placement.RebalancerSettings) *apiv1.RebalancerSettings {
+	return &apiv1.RebalancerSettings{
+		Paused: s.Paused, Rate: s.Rate, AtOnce: s.AtOnce, Within: s.Within, HoldBack: durationpb.New(time.Duration(s.HoldBackMs) * time.Millisecond),
+	}
+}
+
+func kindBalanceMessage(k rebalance.KindStatus) *apiv1.KindBalance {
+	out := &apiv1.KindBalance{
+		Name: k.Name, State: apiv1.KindBalance_EVEN + apiv1.KindBalance_State(k.State), WaitsFor: k.WaitsFor,
+		MemberCount: uint32(len(k.Members)), Uneven: uint32(k.Uneven),
+	}
+	deviation := func(m rebalance.MemberStatus) uint32 { return max(m.Owned, m.Share) - min(m.Owned, m.Share) }
+	members := slices.SortedStableFunc(slices.Values(k.Members), func(a, b rebalance.MemberStatus) int { return cmp.Compare(deviation(b), deviation(a)) })
+	for _, m := range members[:min(len(members), balanceMembersMax)] {
+		x := &apiv1.KindBalance_Member{Name: string(m.Member.ID), Weight: m.Member.Weight, Owned: m.Owned, Share: m.Share, LoadIgnored: m.LoadIgnored}
+		if m.HasLoad {
+			x.Load = &m.Load
+		}
+		out.Members = append(out.Members, x)
+	}
+	slices.SortFunc(out.Members, func(a, b *apiv1.KindBalance_Member) int { return cmp.Compare(a.Name, b.Name) })
+	return out
+}
+
+// rebalancerOf converts a request to a valid SetRebalancer command.
+func rebalancerOf(req *apiv1.SetRebalancerRequest) (*fsm.SetRebalancer, error) {
+	c := &fsm.SetRebalancer{
+		Settings: placement.RebalancerSettings{Paused: req.GetPaused(), Rate: req.GetRate(), AtOnce: req.GetAtOnce(), Within: req.GetWithin()},
+		Resume:   req.Paused != nil && !*req.Paused,
+	}
+	for _, x := range []struct {
+		name  string
+		value *uint32
+		max   int
+	}{{"rate", req.Rate, placement.RebalanceRateMax}, {"at once", req.AtOnce, placement.RebalanceAtOnceMax}, {"within", req.Within, placement.RebalanceWithinMax}} {
+		if x.value != nil && *x.value == 0 {
+			return nil, invalid("invalid %s 0: must be 1 to %d", x.name, x.max)
+		}
+	}
+	if req.HoldBack != nil {
+		const shortest, longest = placement.RebalanceHoldBackMsMin * time.Millisecond, placement.RebalanceHoldBackMsMax * time.Millisecond
+		d := req.HoldBack.AsDuration()
+		if d != 0 && (d < shortest || d > longest || d%time.Millisecond != 0) {
+			return nil, invalid("invalid hold back %v: must be 0, or %v to %v in whole milliseconds", d, shortest, longest)
+		}
+		c.Settings.HoldBackMs, c.DefaultHoldBack = uint32(d/time.Millisecond), d == 0
+	}
+	if err := c.Validate(); err != nil {
+		return nil, invalid("%v", err)
+	}
+	return c, nil
+}
+
+// SetRebalancer changes the rebalancer's settings.
+func (s *Server) SetRebalancer(ctx context.Context, req *apiv1.SetRebalancerRequest) (*apiv1.SetRebalancerResponse, error) {
+	body, err := rebalancerOf(req)
+	if err != nil {
+		return nil, err
+	}
+	command, err := requestOf(req.Retry)
+	if err != nil {
+		return nil, err
+	}
+	t, err := s.requireLeader()
+	if err != nil {
+		return nil, err
+	}
+	if err := t.requireRebalancer(ctx); err != nil {
+		return nil, err
+	}
+	command.Body = body
+	r, err := t.propose(ctx, command)
+	if err != nil {
+		return nil, err
+	}
+	if err := verdictError(placement.Identity{}, &r); err != nil {
+		return nil, err
+	}
+	v := t.group.View()
+	return &apiv1.SetRebalancerResponse{
+		Settings: rebalancerSettingsMessage(rebalance.Effective(v.Cluster.Rebalancer, t.driver.MemberTTL())),
+		Changed:  r.Verdict == placement.Done, Read: s.readInfo(ctx, v),
+	}, nil
+}
+
+// requireRebalancer raises the cluster to the rebalancer's feature level, or returns the call's
+// error.
+func (t leaderHandle) requireRebalancer(ctx context.Context) error {
+	t.awaitRegistrations(ctx)
+	reached, err := t.driver.ReachLevel(ctx, fsm.LifecycleLevel)
+	if err != nil {
+		return outcomeError(err)
+	}
+	if !reached {
+		return verdictError(placement.Identity{}, &fsm.Result{Verdict: placement.LevelNotReached})
+	}
+	return nil
+}
+
+// registrationWait is how long a call waits for the servers of a new cluster to register.
+const registrationWait = 3 * time.Second
+
+// awaitRegistrations waits briefly until all servers have announced their feature level. Otherwise
+// a call right after the bootstrap would be told that they are too old.
+func (t leaderHandle) awaitRegistrations(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, registrationWait)
+	defer cancel()
+	servers := t.group.Servers()
+	_, _ = t.group.Await(ctx, func(v *snapshot.View) bool {
+		return v.Cluster.FeatureLevel >= fsm.LifecycleLevel || !slices.ContainsFunc(servers, func(s group.Server) bool {
+			_, registered := v.Server(s.Name)
+			return !registered
+		})
+	})
+}
+
+// prepareRebalance makes sure that all servers can apply what c says about the setting rebalance.
+// Below the rebalancer's feature level every kind has it off, so switching it off is dropped from c
+// instead of raising the level. If that leaves nothing to do, it returns the call's response.
+func (s *Server) prepareRebalance(ctx context.Context, t leaderHandle, c *fsm.SetKind) (*apiv1.SetKindResponse, error) {
+	if !c.Settings.Rebalance && !c.Unset.Rebalance {
+		return nil, nil
+	}
+	if err := c.Validate(); err != nil {
+		return nil, invalid("%v", err)
+	}
+	if c.Settings.Rebalance {
+		return nil, t.requireRebalancer(ctx)
+	}
+	v, err := s.readView(ctx)
+	if err != nil {
+		return nil, s.readError(ctx, err)
+	}
+	if c.Unset.Rebalance = v.Cluster.FeatureLevel >= fsm.LifecycleLevel; *c != (fsm.SetKind{Kind: c.Kind}) {
+		return nil, nil
+	}
+	return &apiv1.SetKindResponse{Kind: apimsg.Kind(v, c.Kind, apimsg.LiveMembers(v)[c.Kind]), Read: s.readInfo(ctx, v)}, nil
+}

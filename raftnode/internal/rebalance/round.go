@@ -1,0 +1,89 @@
+package rebalance
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/snapshot"
+)
+
+const (
+	// scanMax is how many records one search for movable identities examines. That takes a few
+	// milliseconds.
+	scanMax = 1 << 15
+	// A search stops at candidatesPerMove candidates for each move, but at no fewer than
+	// candidatesMin. With a choice, the planner can follow the kind's strategy.
+	candidatesPerMove, candidatesMin = 8, 256
+	// creditMax is how many moves in a row may fail before a round is abandoned.
+	creditMax = 16
+	// idleSweepsMax is how often the search may reach the end of the index without a move before a
+	// round is abandoned. The first sweep may have been partial.
+	idleSweepsMax = 2
+)
+
+// round is one uninterrupted series of moves of a kind.
+type round struct {
+	weights map[placement.Incarnation]uint32 // nil if no load figures are in use
+	// left is how many more moves the round may start. It begins as the number that makes the kind
+	// exactly even, so a round ends even if new placements keep the kind uneven.
+	left       int
+	credit     int // grows with each move that arrives, and shrinks with each that fails
+	idleSweeps int
+	cursor     snapshot.Cursor // approximate, because it comes from an older view
+}
+
+func newRound(weights map[placement.Incarnation]uint32, members []MemberStatus) *round {
+	r := &round{weights: weights, credit: creditMax}
+	for _, m := range members {
+		r.left += int(m.Owned - min(m.Owned, m.Share))
+	}
+	return r
+}
+
+// nextMoves plans up to n moves of a kind that is in a round.
+func (b *Balancer) nextMoves(in *Input, k *kind, n int) []fsm.RebalancedMove {
+	r, name := k.round, k.status.Name
+	n = min(n, r.left)
+	movable := r.search(in, k, max(candidatesMin, candidatesPerMove*n))
+	// Oldest first: an identity that has just moved, perhaps a hot one, is the last to move again.
+	slices.SortFunc(movable, func(a, b placement.OwnedIdentity) int { return cmp.Compare(a.Epoch, b.Epoch) })
+	begun := 0 // the planner counts them against its limit
+	for m := range in.View.Moves() {
+		if m.Identity.Kind == name && !isBlocked(in.View, m.Identity) {
+			begun++
+		}
+	}
+	moves := plan(in, fsm.Rebalancing{Kind: name, Within: b.settings.Within / 2, Most: begun + n}, r.weights, movable).Moves
+	if r.left -= len(moves); len(moves) > 0 {
+		r.idleSweeps = 0
+	}
+	return moves
+}
+
+// search returns up to n identities of the kind on members that are above their share. It continues
+// where the previous search stopped, and wraps around once.
+func (r *round) search(in *Input, k *kind, n int) (found []placement.OwnedIdentity) {
+	above := map[placement.Incarnation]bool{}
+	for _, m := range k.status.Members {
+		above[m.Member.Incarnation] = m.Owned > m.Share
+	}
+	seen := map[placement.Identity]bool{}
+	take := func(p snapshot.Placement) bool {
+		if len(found) == n || seen[p.Identity] {
+			return false
+		}
+		if e := &p.Entry; above[e.Owner] && !e.Draining {
+			found, seen[p.Identity] = append(found, placement.OwnedIdentity{Identity: p.Identity, Owner: e.Owner, Epoch: e.Epoch}), true
+		}
+		return true
+	}
+	filter := snapshot.Filter{Kind: k.status.Name, Phase: placement.Settled}
+	var done bool
+	if r.cursor, done = in.View.Scan(filter, r.cursor, scanMax, take); done {
+		r.idleSweeps++
+		r.cursor, _ = in.View.Scan(filter, 0, scanMax, take)
+	}
+	return found
+}
