@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"strings"
 	"time"
 
@@ -45,8 +46,13 @@ const ServersMax = bootstrap.FoundersMax
 // Config configures a server. The zero value of each optional field selects its default.
 type Config struct {
 	// Name is the server's permanent name. It may contain letters, digits, '.', '_' and '-'.
-	// Required.
+	// Either Name or Slot is required.
 	Name string
+	// Slot is a name that outlives the data directory, such as that of a pod. With each new
+	// directory, the server takes a new name: the slot, a dot and a random suffix. Once it has caught
+	// up, the leader removes the slot's previous server, unless that still responds, and then
+	// promotes the new one. The server is not ready until then.
+	Slot string
 	// DataDir is the directory for the server's durable state. Open creates it if necessary. If it
 	// exists, its parent may be read-only or unlistable. Required.
 	DataDir string
@@ -111,6 +117,9 @@ type Config struct {
 	RequireRoles bool
 	// Insecure allows the server to listen on non-loopback addresses without TLS.
 	Insecure bool
+	// Pprof serves /debug/pprof/ on the HTTP port to callers with the role admin. If it is nil, that
+	// path is not found.
+	Pprof http.Handler
 	// Version is the version that the server reports. The default is "devel".
 	Version string
 	// TracerProvider receives the spans of API calls whose trace is sampled, from the server that
@@ -219,10 +228,7 @@ func (c Config) Validate() error {
 	invalid := func(field string, value any, rule string, args ...any) {
 		errs = append(errs, &FieldError{Field: field, Value: fmt.Sprint(value), Rule: fmt.Sprintf(rule, args...)})
 	}
-	var bad *placement.MemberError
-	if errors.As(placement.MemberID(c.Name).Validate(), &bad) { // server names follow the rules for member names
-		invalid("Name", c.Name, "%s", bad.Rule)
-	}
+	errs = append(errs, c.nameError())
 	if c.DataDir == "" {
 		invalid("DataDir", c.DataDir, "must be set")
 	}

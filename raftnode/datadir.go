@@ -29,6 +29,7 @@ func (n *Node) openDir() (isNew bool, err error) {
 	if err != nil {
 		return false, n.dirError(err)
 	}
+	n.config.Name = n.config.nameFor(id.Server)
 	if !ok {
 		id = storage.Identity{Server: n.config.Name, Incarnation: ulid.Make().String()}
 	}

@@ -72,6 +72,9 @@ func (n *Node) readinessChecks(ctx context.Context, exclude func(string) bool) [
 		}
 		return true, ""
 	})
+	if n.config.Slot != "" {
+		add("voter", n.checkVoter)
+	}
 	if n.keys != nil {
 		add("certificate", n.checkCertificate)
 	}
@@ -85,6 +88,16 @@ func (n *Node) readinessChecks(ctx context.Context, exclude func(string) bool) [
 		return true, time.Since(begin).Round(10 * time.Microsecond).String()
 	})
 	return list
+}
+
+// Ready returns nil if the checks of /readyz pass, and otherwise describes the first that fails.
+func (n *Node) Ready(ctx context.Context) error {
+	for _, c := range n.readinessChecks(ctx, func(string) bool { return false }) {
+		if !c.ok {
+			return fmt.Errorf("%s: %s", c.name, c.detail)
+		}
+	}
+	return nil
 }
 
 func allOK(list []readinessCheck) bool {

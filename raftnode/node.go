@@ -131,7 +131,7 @@ func (n *Node) openRaftPort() (err error) {
 	c, local := &n.config, localServer{n}
 	election := c.timing().Election
 	n.bootstrap = bootstrap.New(local, bootstrap.Config{
-		Name: c.Name, DataDir: c.DataDir, Join: c.Join, Expect: c.Expect, SavedAddresses: n.dir.LoadAddresses(),
+		Name: c.Name, Slot: c.Slot, DataDir: c.DataDir, Join: c.Join, Expect: c.Expect, SavedAddresses: n.dir.LoadAddresses(),
 		ElectionTimeout: election, Started: n.started, OnGarbage: n.metrics.garbage.Inc, Logger: c.Logger,
 	})
 	n.port, err = port.Open(peer.TLSNetwork{Network: c.Seams.Network, Keys: n.keys}, c.RaftAddress, n.bootstrap)
@@ -152,7 +152,7 @@ func (n *Node) openRaftPort() (err error) {
 	n.readIndex = read.NewIndexBatcher(n.ctx, &n.tasks, n.group, reads)
 	n.readLease = read.NewLeaseRenewer(reads)
 	n.peerService = &peer.Service{
-		Server: local, Name: c.Name, Version: c.Version, Pool: n.peers, Membership: n.membership,
+		Server: local, Name: c.Name, Slot: c.Slot, Version: c.Version, Pool: n.peers, Membership: n.membership,
 		GrantLeases: !c.NoReadLeases, RenewalDelay: min(keepaliveBatchDelay, c.readLease()/8),
 	}
 	return nil

@@ -39,6 +39,9 @@ func (a *App) prepareFlags(c *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
+	if err := applyConfigFile(c.Flags()); err != nil {
+		return err
+	}
 	if err := checkHTTPS(c); err != nil {
 		return err
 	}

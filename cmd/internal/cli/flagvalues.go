@@ -191,7 +191,7 @@ func csvRecord(items []string) (string, error) {
 func checkHTTPS(c *cobra.Command) error {
 	cert := c.Flags().Lookup("tls-cert")
 	var errs []error
-	c.Flags().Visit(func(f *pflag.Flag) {
+	c.Flags().VisitAll(func(f *pflag.Flag) {
 		if v, ok := f.Value.(*lenientValue); !ok || !v.https || cert == nil {
 			return // Of the commands with addresses, only certs has no --tls-cert. It opens no connection.
 		}

@@ -44,7 +44,7 @@ var mayImport = map[string][]string{
 		"internal/mtls", "internal/throttle",
 	},
 	"raftnode/internal/httpapi":    {"raftnode/internal/access", "lookupclient/apiv1", "raftnode/internal/api", "raftnode/internal/gateway", "internal/safetext", "internal/typed"},
-	"raftnode/internal/membership": {"placement", "snapshot", "fsm", "raftnode/internal/api", "raftnode/internal/group", "raftnode/internal/peerv1"},
+	"raftnode/internal/membership": {"internal/throttle", "placement", "snapshot", "fsm", "raftnode/internal/api", "raftnode/internal/group", "raftnode/internal/peerv1"},
 	"raftnode/internal/peer": {
 		"internal/protocodec", "snapshot", "lookupclient/apiv1", "raftnode/lease", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/membership", "raftnode/internal/peerv1",
 		"raftnode/internal/port", "raftnode/internal/storage", "internal/mtls",

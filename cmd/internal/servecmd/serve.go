@@ -1,13 +1,16 @@
 package servecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"os"
 	"runtime"
+	"strings"
 	"time"
 
+	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -25,10 +28,11 @@ func Serve(a *cli.App) *cobra.Command {
 	s := &serveCmd{App: a}
 	var c *cobra.Command
 	c = cli.NewCommand("serve", "Run a server", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		if err := cli.RejectZero(c.Flags(), "member-ttl", "activation-timeout", "max-placements", "read-lease"); err != nil {
-			return err
+		err := cli.RejectZero(c.Flags(), "member-ttl", "activation-timeout", "max-placements", "read-lease")
+		if err == nil {
+			err = s.run(ctx)
 		}
-		return s.run(ctx)
+		return cli.LocateInConfigFile(c.Flags(), err)
 	})
 	c.Long = `Run one server of a cluster. Use the same command line for every start.
 
@@ -37,6 +41,10 @@ the server joins it. Otherwise, once --expect servers with empty data directorie
 other, they bootstrap a new cluster. After that, the data directory determines the cluster, and
 --join only helps to find peers. A --name belongs permanently to its --data-dir: a new disk needs a
 new name.
+
+Use --slot instead of --name if a server must come back by itself after it has lost its disk, as a
+pod does. With each empty data directory it takes a new name, SLOT.SUFFIX, and joins as a non-voter.
+The leader then removes the slot's previous server, and promotes the new one.
 
 Without --join, a server with an empty data directory bootstraps its own cluster. It first waits
 briefly, in case an existing cluster with a server of that --name contacts it. Once other servers
@@ -57,11 +65,14 @@ The server exits with status 1 and a hint if it must not participate: it was rem
 cluster, the cluster knows its name with another data directory, or its data directory belongs to
 another cluster, is in use or is a copy. It exits with status 70 if its disk fails or stalls.`
 	c.Example = `  berth serve --name s1 --data-dir /var/lib/berth
+  berth serve --config /etc/berth/berth.yaml
   berth serve --name s1 --data-dir /var/lib/berth --raft-addr s1.berth:7421 --grpc-addr s1.berth:7420 --http-addr s1.berth:7422 \
               --join s1.berth:7421,s2.berth:7421,s3.berth:7421 --expect 3 \
               --tls-cert certs/s1.crt --tls-key certs/s1.key --tls-ca certs/ca.crt --require-roles`
 	f := c.Flags()
-	f.StringVar(&s.config.Name, "name", "", "permanent name of the server (required)")
+	cli.AddConfigFlag(f)
+	f.StringVar(&s.config.Name, "name", "", "permanent name of the server (required, unless --slot is set)")
+	f.StringVar(&s.config.Slot, "slot", "", "name that outlives the data directory, such as a pod's; a server with a new directory replaces the slot's previous one")
 	f.StringVar(&s.config.DataDir, "data-dir", "", "data directory (required)")
 	f.StringVar(&s.config.RaftAddress, "raft-addr", "127.0.0.1:7421", "listen address for Raft traffic between servers")
 	f.StringVar(&s.config.GRPCAddress, "grpc-addr", "127.0.0.1:7420", "gRPC listen address")
@@ -81,6 +92,7 @@ another cluster, is in use or is a copy. It exits with status 70 if its disk fai
 	f.BoolVar(&s.config.RequireRoles, "require-roles", false, "refuse certificates that have no role; otherwise they have full access")
 	f.StringSliceVar(&s.config.Grants, "grant", nil, "ROLE=PATTERN: give a role to matching certificates that state none; repeatable")
 	f.BoolVar(&s.config.Insecure, "insecure", false, "allow listening on non-loopback addresses without TLS")
+	f.BoolVar(&s.pprof, "pprof", false, "serve Go's profiler at /debug/pprof/ on the HTTP port; with TLS, it needs the role admin")
 	addOTLPFlag(f, &s.otlp)
 	f.StringVar(&s.level, "log-level", "info", "trace, debug, info, warn or error")
 	f.StringVar(&s.format, "log-format", "text", "format of the log on standard error: text or json")
@@ -115,6 +127,7 @@ type serveCmd struct {
 	level, format string
 	leases, otlp  string
 	eof           int
+	pprof         bool
 	telemetry     *telemetry.Telemetry
 }
 
@@ -138,18 +151,35 @@ func (s *serveCmd) run(ctx context.Context) error {
 	}
 	s.config.Version = cli.BuildVersion().Version
 	var err error
-	if s.telemetry, err = startTelemetry(s.otlp, "berth", s.config.Name, func(text string) { s.config.Logger.Warn(text) }); err != nil {
+	if s.telemetry, err = startTelemetry(s.otlp, "berth", s.label(), func(text string) { s.config.Logger.Warn(text) }); err != nil {
 		return err
 	}
 	defer s.telemetry.Close()
 	s.config.TracerProvider = s.telemetry.TracerProvider()
+	if s.pprof {
+		s.config.Pprof = pprofHandler()
+	}
+	floor := reserveHeapFloor()
+	defer runtime.KeepAlive(floor)
+	go followCgroup(ctx, memlimit.FromCgroup, len(floor), s.config.Logger)
 	for {
 		err := s.runNode(ctx)
 		if !errors.Is(err, raftnode.ErrReopen) {
-			return err
+			return s.explainSlot(err)
 		}
 		s.config.Logger.Info("reopening the server", "reason", err)
 	}
+}
+
+// label returns what the operator calls this server.
+func (s *serveCmd) label() string { return cmp.Or(s.config.Name, s.config.Slot) }
+
+// explainSlot amends a hint that asks for another --name, which a server in a slot does not take.
+func (s *serveCmd) explainSlot(err error) error {
+	if refused, ok := errors.AsType[*raftnode.RefusedError](err); ok && s.config.Slot != "" && strings.Contains(refused.Next, "under a new") {
+		refused.Next += "; with --slot, an empty --data-dir is enough: the server takes a new name, and the leader removes the old one"
+	}
+	return err
 }
 
 // newLogger returns the server's logger. hclog writes messages, and some values, unescaped.
@@ -158,7 +188,7 @@ func (s *serveCmd) newLogger(level hclog.Level) hclog.Logger {
 	if s.format == "json" {
 		out.Filter = safetext.JSON
 	}
-	return hclog.New(&hclog.LoggerOptions{Name: s.config.Name, Level: level, Output: out, JSONFormat: s.format == "json"})
+	return hclog.New(&hclog.LoggerOptions{Name: s.label(), Level: level, Output: out, JSONFormat: s.format == "json"})
 }
 
 // closeTimeout bounds a graceful shutdown, including the leadership transfer.
@@ -166,14 +196,16 @@ const closeTimeout = 10 * time.Second
 
 // runNode opens the node and runs it until ctx is done or the node stops.
 func (s *serveCmd) runNode(ctx context.Context) error {
-	defer runtime.KeepAlive(reserveHeapFloor())
-	node, err := raftnode.Open(s.config)
+	node, err := openNode(ctx, s.config)
+	if errors.Is(err, context.Canceled) {
+		return nil
+	}
 	if err != nil {
 		return cli.FlagErrors(err)
 	}
 	s.telemetry.Measure(node.Metrics())
 	self := &apiv1.ServerStatusResponse{
-		Name: s.config.Name, Cluster: node.Cluster(), Version: s.config.Version,
+		Name: node.Name(), Cluster: node.Cluster(), Version: s.config.Version,
 		GrpcAddress: node.GRPCAddr(), HttpAddress: node.HTTPAddr(), RaftAddress: node.RaftAddr(),
 	}
 	err = s.Printer.Print(self, func(r *output.Rows) {
@@ -182,12 +214,17 @@ func (s *serveCmd) runNode(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(err, node.Close(ctx))
 	}
+	systemd := newNotifier(s.config.Logger)
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	go systemd.reportReady(running, node.Ready)
 	select {
 	case <-node.Done():
 		return node.Wait()
 	case <-ctx.Done():
 	}
 	s.config.Logger.Info("shutting down")
+	systemd.send("STOPPING=1")
 	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	return cli.DuringShutdown(node.Close(end))

@@ -16,6 +16,9 @@ import (
 // MetricsMethod stands for /metrics on the HTTP port, which has no RPC.
 const MetricsMethod = "/metrics"
 
+// PprofMethod stands for /debug/pprof/ on the HTTP port.
+const PprofMethod = "/debug/pprof"
+
 // needs holds the least role that may call each method. Only a server may call a method that is
 // missing. Any trusted certificate may call a method that needs [role.None].
 var needs = map[string]role.Role{
@@ -65,6 +68,7 @@ var needs = map[string]role.Role{
 	apiv1.Rebalancer_GetRebalancer_FullMethodName: role.Reader,
 	apiv1.Rebalancer_SetRebalancer_FullMethodName: role.Operator,
 
+	PprofMethod: role.Admin,
 	apiv1.Cluster_RemoveServer_FullMethodName:       role.Admin,
 	apiv1.Cluster_TransferLeadership_FullMethodName: role.Admin,
 	apiv1.Snapshots_Save_FullMethodName:             role.Admin,

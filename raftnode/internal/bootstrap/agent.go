@@ -52,6 +52,8 @@ type Server interface {
 type Config struct {
 	// Name is the server's name.
 	Name string
+	// Slot is the server's slot, or "". A cluster that has had a server in the slot is this server's.
+	Slot string
 	// DataDir is the path of the data directory. It is used only in error messages.
 	DataDir string
 	// Join lists the Raft addresses at which discovery starts.

@@ -95,10 +95,10 @@ func (a *Agent) formOrJoin(delayOver bool) (done bool, err error) {
 		if o.hello.Cluster == "" {
 			continue
 		}
-		// Join only a cluster that has this name or is at a --join address. Any other cluster may
-		// be looking for a server that used to have this address.
+		// Join only a cluster that has this name or slot, or is at a --join address. Any other
+		// cluster may be looking for a server that used to have this address.
 		hasState := len(o.hello.Servers) > 0
-		if o.hello.hasServer(a.config.Name) || o.inJoin && (hasState || len(o.hello.Founders) > 0) {
+		if o.hello.hasServer(a.config.Name) || o.hello.hasSlot(a.config.Slot) || o.inJoin && (hasState || len(o.hello.Founders) > 0) {
 			return a.join(o, peers)
 		}
 		// A peer that has just joined does not know its cluster's servers yet, and Raft's
@@ -183,6 +183,9 @@ func (a *Agent) formWithPeers(peers []observation, delayOver bool) (done bool, e
 // lost its disk would start a second cluster at an address that clients know.
 func (a *Agent) formAlone(mayForm bool) (done bool, err error) {
 	if by := a.probes.lastSender(); by != "" {
+		if a.config.Slot != "" {
+			return false, nil // that cluster's next hello lets this server join it
+		}
 		return false, a.otherDiskError(by)
 	}
 	if !mayForm {

@@ -6,6 +6,7 @@ import (
 	"net"
 
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/raftnode/internal/membership"
 	"github.com/berth/berth/raftnode/internal/port"
 )
 
@@ -31,7 +32,7 @@ func (a *Agent) Greet(kind port.Kind, from *port.Greeting) port.Greeting {
 		return reply
 	}
 	// Only Raft connections count as probes: gRPC keeps redialing a removed server for a while.
-	if kind == port.KindRaft && from.Cluster != reply.Cluster && from.To == name {
+	if kind == port.KindRaft && from.Cluster != reply.Cluster && (from.To == name || membership.InSlot(from.To, a.config.Slot)) {
 		a.probes.record(from.Server)
 	}
 	switch {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/berth/berth/raftnode/internal/membership"
 	"github.com/berth/berth/raftnode/internal/storage"
 )
 
@@ -39,6 +40,17 @@ type hello struct {
 func (h *hello) hasServer(name string) bool {
 	_, ok := h.Servers[name]
 	return ok || slices.ContainsFunc(h.Founders, func(f storage.Founder) bool { return f.Server == name })
+}
+
+// hasSlot reports whether the sender's cluster has, or had, a server in slot.
+func (h *hello) hasSlot(slot string) bool {
+	for name := range h.Servers {
+		if membership.InSlot(name, slot) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(h.Founders, func(f storage.Founder) bool { return membership.InSlot(f.Server, slot) }) ||
+		slices.ContainsFunc(h.RaftServers, func(name string) bool { return membership.InSlot(name, slot) })
 }
 
 // isForming reports whether the sender is trying to form a cluster.

@@ -55,6 +55,8 @@ type Config struct {
 	MuxOptions []runtime.ServeMuxOption
 	// Livez, Readyz and Metrics serve /livez, /readyz and /metrics.
 	Livez, Readyz, Metrics http.Handler
+	// Pprof serves /debug/pprof/. It may be nil.
+	Pprof http.Handler
 	// Browsers checks the host and origin of each request.
 	Browsers *BrowserCheck
 }
@@ -118,6 +120,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.config.Readyz.ServeHTTP(w, r)
 	case path == "/metrics":
 		h.serveMetrics(w, r)
+	case path == "/debug/pprof" || strings.HasPrefix(path, "/debug/pprof/"):
+		h.servePprof(w, r)
 	case path == "/v1/snapshot" && r.Method == http.MethodGet:
 		h.serveSnapshot(w, r)
 	case path == "/v1/snapshot":

@@ -6,7 +6,8 @@
 // state but not in the configuration has been removed, even if the state does not mark it yet.
 //
 // A new server starts as a non-voter and is promoted when it has caught up. The name of a removed
-// server is retired and can never be used again.
+// server is retired and can never be used again. If the new server has a slot, the leader first
+// removes the servers that had the slot before it.
 package membership
 
 import (
@@ -20,6 +21,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/throttle"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/api"
 	"github.com/berth/berth/raftnode/internal/group"
@@ -58,10 +60,13 @@ type Config struct {
 type Manager struct {
 	config   Config
 	changing chan struct{} // semaphore of size one, held during a change
+	warnings *throttle.Limiter[string]
 }
 
 // New returns a Manager.
-func New(c Config) *Manager { return &Manager{config: c, changing: make(chan struct{}, 1)} }
+func New(c Config) *Manager {
+	return &Manager{config: c, changing: make(chan struct{}, 1), warnings: throttle.New[string](time.Minute)}
+}
 
 // InConfiguration reports whether Raft's configuration includes a server.
 func InConfiguration(g *group.Group, name string) bool {
@@ -133,7 +138,17 @@ func (m *Manager) Reconcile(ctx context.Context, g *group.Group) {
 		}
 		m.finishRemovals(ctx, g)
 		for _, s := range g.Servers() {
-			if s.Voter || !m.caughtUp(ctx, g, s.Name) {
+			if s.Voter {
+				continue
+			}
+			p, err := m.progress(ctx, s.Name)
+			if err != nil || p.Index+promoteLagMax < g.View().Index {
+				continue
+			}
+			if err := m.vacateSlot(ctx, g, s.Name, p.Slot); err != nil {
+				if ctx.Err() == nil && m.warnings.Allow(s.Name) {
+					m.config.Logger.Warn("cannot promote a server while another one is in its slot", "server", s.Name, "error", err)
+				}
 				continue
 			}
 			if err := m.promote(ctx, g, s.Name); err == nil {
@@ -173,21 +188,20 @@ func (m *Manager) promote(ctx context.Context, g *group.Group, name string) erro
 	return g.Promote(ctx, name)
 }
 
-func (m *Manager) caughtUp(ctx context.Context, g *group.Group, name string) bool {
-	index, err := m.publishedIndex(ctx, name)
-	return err == nil && index+promoteLagMax >= g.View().Index
-}
-
 // publishedIndex requests the log index of another server's published state.
 func (m *Manager) publishedIndex(ctx context.Context, name string) (uint64, error) {
+	p, err := m.progress(ctx, name)
+	return p.GetIndex(), err
+}
+
+func (m *Manager) progress(ctx context.Context, name string) (*peerv1.ProgressResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, progressTimeout)
 	defer cancel()
 	conn, err := m.config.Conn(name)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	p, err := peerv1.NewPeerClient(conn).Progress(ctx, &peerv1.ProgressRequest{})
-	return p.GetIndex(), err
+	return peerv1.NewPeerClient(conn).Progress(ctx, &peerv1.ProgressRequest{})
 }
 
 // Remove removes a server from Raft's configuration and then retires its name. In the opposite

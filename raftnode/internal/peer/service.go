@@ -44,6 +44,8 @@ type Service struct {
 	// Server is the local server, Name its name and Version the version of its binary.
 	Server        Server
 	Name, Version string
+	// Slot is the server's slot, or "".
+	Slot string
 	// Pool forwards registrations to the leader.
 	Pool *Pool
 	// Membership admits servers if this server is the leader.
@@ -86,7 +88,7 @@ func (s *Service) Progress(ctx context.Context, req *peerv1.ProgressRequest) (*p
 	}
 	return &peerv1.ProgressResponse{
 		Index: v.Index, Term: v.Term, Digest: v.Digest().String(), Version: s.Version,
-		ReadLease: uint64(g.LeaseLeft()),
+		ReadLease: uint64(g.LeaseLeft()), Slot: s.Slot,
 	}, nil
 }
 

@@ -164,7 +164,10 @@ type ProgressResponse struct {
 	Digest  string                 `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	Version string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
 	// Time left on the server's read lease, in nanoseconds, or zero if it has none.
-	ReadLease     uint64 `protobuf:"varint,5,opt,name=read_lease,json=readLease,proto3" json:"read_lease,omitempty"`
+	ReadLease uint64 `protobuf:"varint,5,opt,name=read_lease,json=readLease,proto3" json:"read_lease,omitempty"`
+	// The server's slot, if it has one. The leader removes the slot's other servers before it
+	// promotes this one.
+	Slot          string `protobuf:"bytes,90,opt,name=slot,proto3" json:"slot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -232,6 +235,13 @@ func (x *ProgressResponse) GetReadLease() uint64 {
 		return x.ReadLease
 	}
 	return 0
+}
+
+func (x *ProgressResponse) GetSlot() string {
+	if x != nil {
+		return x.Slot
+	}
+	return ""
 }
 
 type RegisterRequest struct {
@@ -627,14 +637,15 @@ const file_raftnode_internal_peerv1_peer_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\",\n" +
 	"\x0fProgressRequest\x12\x19\n" +
-	"\bat_least\x18\x01 \x01(\x04R\aatLeast\"\x8d\x01\n" +
+	"\bat_least\x18\x01 \x01(\x04R\aatLeast\"\xa1\x01\n" +
 	"\x10ProgressResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x1d\n" +
 	"\n" +
-	"read_lease\x18\x05 \x01(\x04R\treadLease\"\x8d\x02\n" +
+	"read_lease\x18\x05 \x01(\x04R\treadLease\x12\x12\n" +
+	"\x04slot\x18Z \x01(\tR\x04slot\"\x8d\x02\n" +
 	"\x0fRegisterRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12!\n" +

@@ -1,0 +1,101 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/text/encoding/unicode"
+)
+
+// runWithConfig runs a command with a configuration file, and returns its flags or its error.
+func runWithConfig(t *testing.T, content string, args ...string) string {
+	t.Helper()
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("b.yaml", []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	var c *cobra.Command
+	c = NewCommand("serve", "", cobra.NoArgs, func(context.Context, []string) error {
+		for _, name := range []string{"data-dir", "join", "expect", "member-ttl", "insecure"} {
+			fmt.Fprint(&out, c.Flag(name).Value, " ")
+		}
+		return LocateInConfigFile(c.Flags(), RejectZero(c.Flags(), "member-ttl"))
+	})
+	f := c.Flags()
+	AddConfigFlag(f)
+	f.String("data-dir", "", "")
+	f.String("tls-cert", "", "")
+	f.StringSlice("join", nil, "")
+	f.Int("expect", 0, "")
+	AddAlias(f, "expect", "bootstrap-expect")
+	f.Duration("member-ttl", 0, "")
+	f.Bool("insecure", false, "")
+	a := &App{Out: &out, Err: &out}
+	status := a.Execute(context.Background(), a.NewRoot(c), append([]string{"serve", "--config", "b.yaml"}, args...))
+	return fmt.Sprintf("%sstatus %d", &out, status)
+}
+
+const sampleConfig = "# s1\ndata-dir: 007\njoin:\n  - a:1\n  - http://b:1\nexpect: 3\nmember-ttl: 1 min\ninsecure: Yes\n"
+
+func TestConfigFile_Forms(t *testing.T) {
+	crlf := strings.ReplaceAll(sampleConfig, "\n", "\r\n")
+	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(crlf)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, content := range map[string]string{
+		"plain": sampleConfig, "BOM and CRLF": "\ufeff" + crlf, "UTF-16": utf16, "markers": "---\n" + sampleConfig + "---\n",
+		"JSON":   `{"data-dir": "007", "join": ["a:1", "b:1"], "expect": 3, "member-ttl": "60s", "insecure": true}`,
+		"commas": "data-dir: '007'\njoin: a:1, b:1\nbootstrap-expect: '3'\nmember-ttl: 1m\ninsecure: on",
+	} {
+		if got := runWithConfig(t, content); got != "007 [a:1,b:1] 3 1m0s true status 0" {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+	if got := runWithConfig(t, "# nothing\n"); got != " [] 0 0s false status 0" {
+		t.Errorf("only a comment: %s", got)
+	}
+}
+
+func TestConfigFile_Precedence(t *testing.T) {
+	t.Setenv("BERTH_JOIN", "env:1")
+	t.Setenv("BERTH_EXPECT", "4")
+	if got := runWithConfig(t, sampleConfig, "--expect", "5", "--insecure=false"); got != "007 [env:1] 5 1m0s false status 0" {
+		t.Error(got)
+	}
+}
+
+func TestConfigFile_Errors(t *testing.T) {
+	for content, want := range map[string]string{
+		"expect: 3\r\n\r\nfoo: 1":        `b.yaml, line 3: unknown key "foo"`,
+		"foo: 1\ndata_dir: d":            `line 2: unknown key "data_dir"; did you mean data-dir?`,
+		"config: other.yaml":             `line 1: unknown key "config"`,
+		"expect: 3\nbootstrap-expect: 3": "line 2: expect is already set on line 1",
+		"\nexpect: three":                `line 2: invalid expect: "three"`,
+		"member-ttl: 5":                  `line 1: invalid member-ttl: "5"`,
+		"\nmember-ttl: 0":                "b.yaml, line 2: invalid member-ttl 0s: must be greater than 0",
+		"data-dir:":                      "line 1: invalid data-dir: the value is missing",
+		"data-dir: [a, b]":               "line 1: invalid data-dir: want a single value",
+		"join:\n  - a: 1":                "line 1: invalid join: want a single value",
+		"join: https://a:1":              "needs --tls-cert",
+		"expect = 3":                     "line 1: want KEY: VALUE",
+		"join:\n\t- a:1":                 "line 2",
+		"expect: 3\n---\nexpect: 4":      "line 3: the file has a second YAML document",
+		"data-dir: caf\xe9\n":            "UTF-8",
+		strings.Repeat("#", 1<<20+1):     "larger than 1 MiB",
+	} {
+		if got := runWithConfig(t, content); !strings.Contains(got, want) || !strings.HasSuffix(got, "status 2") {
+			t.Errorf("%.40q: %s\nwant %s", content, got, want)
+		}
+	}
+	for path, want := range map[string]string{"none.yaml": `"none.yaml": no such file`, ".": "is a directory"} {
+		if got := runWithConfig(t, "", "--config", path); !strings.Contains(got, want) {
+			t.Errorf("%s: %s", path, got)
+		}
+	}
+}
