@@ -212,7 +212,8 @@ func (c *Drain) append(b []byte) []byte {
 
 func (c *Place) append(b []byte) []byte {
 	b = appendText(appendIdentity(b, c.Identity), 3, string(c.Near.Member))
-	return appendText(appendText(appendText(b, 4, c.Near.Label.Name), 5, c.Near.Label.Value), 6, string(c.Moving))
+	b = appendText(appendText(appendText(b, 4, c.Near.Label.Name), 5, c.Near.Label.Value), 6, string(c.Moving))
+	return appendBool(appendBool(b, 50, c.Keep), 51, c.IfKept)
 }
 
 func (c *Confirm) append(b []byte) []byte {
@@ -254,6 +255,7 @@ func (c *SetKind) append(b []byte) []byte {
 	b = appendBool(b, 6, c.Unset.Require)
 	b = appendBool(appendUint(b, 7, uint64(s.MemberCapacity)), 8, c.Unset.MemberCapacity)
 	b = appendBool(appendUint(b, 9, uint64(s.ConfirmMs)), 10, c.Unset.ConfirmMs)
+	b = appendUint(b, 50, uint64(s.MinMembers))
 	return appendBool(appendBool(b, 60, s.Rebalance), 61, c.Unset.Rebalance)
 }
 

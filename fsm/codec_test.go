@@ -42,6 +42,7 @@ func message(c Command) *commandpb.Command {
 	case *Place:
 		m.Body = &commandpb.Command_Place{Place: &commandpb.Place{
 			Kind: b.Identity.Kind, Key: b.Identity.Key, NearMember: string(b.Near.Member), NearLabel: b.Near.Label.Name, NearValue: b.Near.Label.Value, Moving: string(b.Moving),
+			Keep: b.Keep, IfKept: b.IfKept,
 		}}
 	case *Confirm:
 		m.Body = &commandpb.Command_Confirm{Confirm: &commandpb.Confirm{Kind: b.Identity.Kind, Key: b.Identity.Key, Incarnation: uint64(b.Incarnation), Epoch: uint64(b.Epoch)}}
@@ -65,6 +66,7 @@ func message(c Command) *commandpb.Command {
 			Kind: b.Kind, Strategy: b.Settings.Strategy, Attempts: uint32(b.Settings.Attempts), Settle: uint32(b.Settings.Settle), NoRequire: b.Unset.Require,
 			MemberCapacity: b.Settings.MemberCapacity, NoMemberCapacity: b.Unset.MemberCapacity, ConfirmMs: b.Settings.ConfirmMs, NoConfirmMs: b.Unset.ConfirmMs,
 			Rebalance: b.Settings.Rebalance, NoRebalance: b.Unset.Rebalance,
+			MinMembers: b.Settings.MinMembers,
 		}
 		for _, l := range b.Settings.Required() {
 			k.Require = append(k.Require, &commandpb.Label{Name: l.Name, Value: l.Value})
@@ -211,7 +213,7 @@ func TestEncode_Golden(t *testing.T) {
 	checkGolden(t, "testdata/commands.hex", b.String())
 	for file, commands := range map[string][]Command{
 		"blocks": oneOfEachLater(), "crashes": oneOfEachCrash(), "rates": oneOfEachRate(), "drains": oneOfEachDrain(), "moves": oneOfEachMove(), "firsts": oneOfEachFirst(),
-		"leases": oneOfEachLease(),
+		"leases": oneOfEachLease(), "kept": oneOfEachKeep(),
 	} {
 		b.Reset()
 		for _, c := range commands {

@@ -97,8 +97,9 @@ type Drain struct {
 // Verdicts:
 //   - Done with the new entry, which is Pending, or Settled if the kind settles on placement.
 //   - Already with the existing Pending or Settled entry.
-//   - NotPlaced if Moving is set and that move is no longer in progress.
-//   - Unsettled, Blocked, NoEligibleMember.
+//   - NotPlaced if the condition of Moving or IfKept does not hold.
+//   - Unsettled, Blocked, NoEligibleMember, TooFewMembers.
+//   - LimitReached or LevelNotReached, with Keep.
 type Place struct {
 	Identity placement.Identity
 	// Near is the locality hint for strategies that use one.
@@ -106,6 +107,14 @@ type Place struct {
 	// Moving, if set, makes the command conditional on a move to that member being in progress. It
 	// keeps a client that completes a move from recreating an identity that another client removed.
 	Moving placement.MemberID
+	// Keep also records the identity and Near as kept, if the verdict is Done or Already. The leader
+	// places a kept identity again whenever it has no owner, until an [Evict] removes it. Its
+	// placements need a confirmation even if the kind settles on placement. Keep needs
+	// [LifecycleLevel].
+	Keep bool
+	// IfKept makes the command conditional on the identity being kept, so that the leader cannot undo
+	// a removal. The recorded hint replaces Near. IfKept needs [LifecycleLevel] and excludes Keep.
+	IfKept bool
 }
 
 // Confirm settles the placement that an incarnation was given under an epoch.
@@ -142,15 +151,16 @@ type Release struct {
 }
 
 // Evict asks the owner of an identity to stop and release it. A zero Epoch matches any placement.
-// Unless the verdict is EpochMismatch, it also cancels a [Move] of the identity, even if the owner
-// has already released it.
+// Unless the verdict is EpochMismatch, it also cancels a [Move] of the identity and stops keeping
+// it, even if the owner has already released it.
 //
-// Verdicts: Done or Already with the entry, Unsettled, NotPlaced, EpochMismatch.
+// Verdicts: Done or Already with the entry, Done for an absent identity that was kept, Unsettled,
+// NotPlaced, EpochMismatch.
 type Evict struct {
 	Identity placement.Identity
 	Epoch    placement.Epoch
 	// Drain marks an eviction whose purpose is to empty the owner, not to remove the identity. It
-	// does not cancel a Move.
+	// does not cancel a Move, and a kept identity stays kept.
 	Drain bool
 }
 
@@ -216,10 +226,13 @@ func (c *Drain) Validate() error {
 	return validateIncarnation(c.Incarnation)
 }
 
-// Validate checks the identity, Moving and Near.
+// Validate checks the identity, Moving and Near, and that at most one of Keep and IfKept is set.
 func (c *Place) Validate() error {
 	if err := c.Identity.Validate(); err != nil {
 		return err
+	}
+	if c.Keep && c.IfKept {
+		return errors.New("a Place cannot both keep an identity and depend on its being kept")
 	}
 	if c.Moving != "" {
 		if err := c.Moving.Validate(); err != nil {

@@ -289,6 +289,8 @@ func decodeSetKind(b []byte) (c SetKind, err error) {
 			c.Settings.ConfirmMs = uint32(min(f.value, 1<<32-1)) // clamped, but still invalid
 		case f.is(10, protowire.VarintType):
 			c.Unset.ConfirmMs = f.value != 0
+		case f.is(50, protowire.VarintType):
+			c.Settings.MinMembers = uint32(min(f.value, 1<<32-1)) // clamped, but still invalid
 		case f.is(60, protowire.VarintType):
 			c.Settings.Rebalance = f.value != 0
 		case f.is(61, protowire.VarintType):

@@ -35,6 +35,10 @@ func decodePlace(b []byte) (c Place, err error) {
 			c.Near.Label.Value = f.text()
 		case f.is(6, protowire.BytesType):
 			c.Moving = placement.MemberID(f.text())
+		case f.is(50, protowire.VarintType):
+			c.Keep = f.value != 0
+		case f.is(51, protowire.VarintType):
+			c.IfKept = f.value != 0
 		default:
 			return c, f.unknown("a Place")
 		}

@@ -15,11 +15,12 @@ func (m *Machine) applySetKind(b []byte) (Result, error) {
 	if c.Settings.Strategy != "" && !strategySupported(v.Cluster.FeatureLevel, c.Settings.Strategy) {
 		return Result{Verdict: placement.UnknownStrategy}, nil
 	}
-	if (c.Settings.Rebalance || c.Unset.Rebalance) && v.Cluster.FeatureLevel < LifecycleLevel {
+	if (c.Settings.Rebalance || c.Unset.Rebalance || c.Settings.MinMembers != 0) && v.Cluster.FeatureLevel < LifecycleLevel {
 		return Result{Verdict: placement.LevelNotReached}, nil
 	}
 	old := v.KindSettings(c.Kind)
 	next := c.Unset.apply(c.Settings.Over(old))
+	next.Normalize()
 	if next == old && v.HasKind(c.Kind) {
 		return Result{Verdict: placement.Already}, nil
 	}
@@ -27,6 +28,7 @@ func (m *Machine) applySetKind(b []byte) (Result, error) {
 		return Result{Verdict: placement.LimitReached}, nil
 	}
 	m.plans.settingsChanged(c.Kind)
+	m.resetAwaiting(c.Kind, next.MinMembers != old.MinMembers)
 	m.recordChange(Change{Type: KindChanged, Identity: placement.Identity{Kind: strings.Clone(c.Kind)}})
 	return Result{Verdict: placement.Done}, nil
 }

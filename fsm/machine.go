@@ -30,7 +30,7 @@ type Machine struct {
 	request      snapshot.RequestID // of the current command
 	caller       caller             // of the current command
 	callers      map[string]caller  // see callerNamed
-	canceledMove bool               // the current command canceled a move
+	retainResult bool               // retain the current result although its verdict is not Done
 	spares       [][]Change         // see Reuse
 	aliveCount   int                // number of live incarnations
 
@@ -218,11 +218,11 @@ func (m *Machine) applyCommand(c *command) (Result, error) {
 		}
 		return r, nil
 	}
-	m.canceledMove = false
+	m.retainResult = false
 	r, err := m.execute(c)
 	// Retain the result of a retry even if it changed nothing. The client acts on this result, so
 	// an earlier attempt that is still in flight must have no effect when it arrives.
-	if err == nil && (r.Verdict == placement.Done || m.canceledMove || c.again && r.Verdict != placement.Denied) {
+	if err == nil && (r.Verdict == placement.Done || m.retainResult || c.again && r.Verdict != placement.Denied) {
 		m.edit.Remember(snapshot.Result{
 			Request: c.request, Body: hash, Index: r.Index, Verdict: r.Verdict, Entry: r.Entry, Incarnation: r.Incarnation,
 			Session: r.Session, Token: r.Token, Queued: r.Queued, Scope: m.caller.scope,

@@ -53,6 +53,9 @@ func randomLog(t testing.TB, seed uint64, entries int) []logged {
 		return out
 	}
 	add(EncodeStart(Start{Server: "s1", ClusterID: "C", Seed: seed, MemberTTL: 5e9, Time: 1}))
+	if seed%2 == 1 {
+		add(lifecycleEntry(t, term))
+	}
 	for len(log) < entries {
 		if rng.IntN(40) == 0 {
 			term++
@@ -177,6 +180,7 @@ func randomCommand(rng *rand.Rand, lives []placement.Incarnation, last map[place
 	case 20:
 		c.Body = &LowerLeases{rng.Uint64N(5), 1 + rng.Uint64N(5)}
 	}
+	addRandomKeep(rng, c.Body)
 	return c, id
 }
 

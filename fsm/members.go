@@ -110,6 +110,7 @@ func (m *Machine) aliveMember(inc placement.Incarnation) *placement.Member {
 
 func (m *Machine) rosterChanged(t ChangeType, member *placement.Member) {
 	m.plans.rosterChanged(member.ID)
+	m.updateAwaiting(member)
 	m.recordChange(Change{Type: t, Member: member})
 }
 

@@ -10,6 +10,13 @@ func (m *Machine) applyPlace(b []byte) (Result, error) {
 	if err != nil || c.Validate() != nil {
 		return Result{Verdict: placement.Invalid}, err
 	}
+	if c.Keep || c.IfKept {
+		return m.placeKept(&c), nil
+	}
+	return m.place(&c), nil
+}
+
+func (m *Machine) place(c *Place) Result {
 	r := m.transition(c.Identity, func(e placement.Entry) (placement.Entry, placement.Verdict) {
 		if e.Phase != placement.Absent {
 			return e.Place(m.epoch(), false, nil)
@@ -21,7 +28,10 @@ func (m *Machine) applyPlace(b []byte) (Result, error) {
 			return e, placement.Blocked
 		}
 		p := m.plan(c.Identity.Kind)
-		return e.Place(m.epoch(), p.settings.Settle == placement.SettleOnPlace, func() placement.Choice {
+		if p.settings.MinMembers != 0 && m.edit.View().AwaitsMembers(c.Identity.Kind) {
+			return e, placement.TooFewMembers
+		}
+		return e.Place(m.epoch(), m.settlesOnPlace(p, c), func() placement.Choice {
 			if choice, ok := m.moveTarget(c.Identity); ok {
 				return choice
 			}
@@ -31,7 +41,7 @@ func (m *Machine) applyPlace(b []byte) (Result, error) {
 	if r.Verdict == placement.Done {
 		m.edit.DropMove(c.Identity)
 	}
-	return r, nil
+	return r
 }
 
 func (m *Machine) applyConfirm(b []byte) (Result, error) {
@@ -101,7 +111,12 @@ func (m *Machine) applyEvict(b []byte) (Result, error) {
 		return e.Evict(h.epoch)
 	})
 	if !h.drain && r.Verdict != placement.EpochMismatch {
-		m.canceledMove = m.edit.DropMove(h.identity) // otherwise completing the move would place it again
+		// Otherwise the completion of the move, or the leader, would place it again.
+		moving, kept := m.edit.DropMove(h.identity), m.edit.DropKept(h.identity)
+		m.retainResult = moving || kept
+		if kept && r.Verdict == placement.NotPlaced {
+			r.Verdict = placement.Done
+		}
 	}
 	return r, nil
 }

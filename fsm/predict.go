@@ -108,7 +108,7 @@ func (r *dryRun) commit() error {
 	r.commands = r.commands[:0]
 	for _, x := range out.Results {
 		switch x.Verdict {
-		case placement.Done, placement.NoEligibleMember, placement.Blocked: // a Place may find no owner
+		case placement.Done, placement.NoEligibleMember, placement.TooFewMembers, placement.Blocked: // a Place may find no owner
 		default:
 			return fmt.Errorf("%w: %v", ErrChangeRefused, x.Verdict)
 		}

@@ -28,6 +28,7 @@ var update = flag.Bool("update", false, "rewrite the expected results of the scr
 //	locks      prints the sessions, and the locks with their claims
 //	blocks     prints the blocks and the moves
 //	crashes    prints the crash counts
+//	kept       prints the kept identities, and the kinds that await members
 //	leases     prints the maximum lease durations
 //	restart    continues on a machine that is restored from an encoded snapshot
 //
@@ -35,10 +36,10 @@ var update = flag.Bool("update", false, "rewrite the expected results of the scr
 //
 //	join NAME KIND,… [weight=N] [capacity=N] [zone=Z]
 //	leave INC · expire INC · drain INC [rate=N] · undrain INC
-//	place ID [near=NAME|zone=Z] · confirm ID INC EPOCH · fail ID EPOCH [WHY]
+//	place ID [near=NAME|zone=Z] [keep|if-kept] · confirm ID INC EPOCH · fail ID EPOCH [WHY]
 //	release ID INC EPOCH [crash=WHY] · evict ID [EPOCH [drain]] · move ID NAME [EPOCH]
 //	server NAME INC [level=N] · unserver NAME · level N · lower LEASE TTL
-//	kind NAME [strategy=NAME] [attempts=N] [settle=MODE] [zone=Z] [most=N] [confirm=MS] [unset]
+//	kind NAME [strategy=NAME] [attempts=N] [settle=MODE] [zone=Z] [most=N] [confirm=MS] [min=N] [unset]
 //	block NAME|ID [why=TEXT] [until=MS|lasts=MS] · unblock NAME|ID
 //
 // Any command may end in req=TEXT and retry=INDEX. INC is NAME for a member's latest incarnation,
@@ -121,6 +122,8 @@ func (s *script) line(line string) []string {
 		return s.blocks()
 	case "crashes":
 		return s.crashes()
+	case "kept":
+		return s.kept()
 	case "leases":
 		c := s.m.Publish().Cluster
 		return []string{fmt.Sprintf("read leases of %d s, members' of %d s", c.MaxReadLease/1e9, c.MaxMemberTTL/1e9)}
@@ -250,6 +253,7 @@ func (s *script) command(words []string) (c Command) {
 			} else if v, ok := strings.CutPrefix(w, "moving="); ok {
 				p.Moving = placement.MemberID(v)
 			}
+			p.Keep, p.IfKept = p.Keep || w == "keep", p.IfKept || w == "if-kept"
 		}
 		c.Body = p
 	case "confirm":
@@ -310,6 +314,8 @@ func (s *script) command(words []string) (c Command) {
 				k.Settings.MemberCapacity = uint32(s.number(v))
 			} else if v, ok := strings.CutPrefix(w, "confirm="); ok {
 				k.Settings.ConfirmMs = uint32(s.number(v))
+			} else if v, ok := strings.CutPrefix(w, "min="); ok {
+				k.Settings.MinMembers = uint32(s.number(v))
 			} else if w == "unset" {
 				k.Unset = KindUnset{Require: true, MemberCapacity: true, ConfirmMs: true}
 			}

@@ -236,8 +236,14 @@ func identities(ids []placement.Identity) []*apiv1.Identity {
 //     returned. A new call places it again.
 //   - [ErrUnknown] if id may or may not have been placed. It is safe to retry.
 func (c *Client) Place(ctx context.Context, id placement.Identity) (p Placement, created bool, err error) {
+	return c.PlaceWith(ctx, id, PlaceOptions{})
+}
+
+// PlaceWith is like [Client.Place], with options. With [PlaceOptions.Keep], an identity that already
+// has an owner stays there and becomes kept.
+func (c *Client) PlaceWith(ctx context.Context, id placement.Identity, o PlaceOptions) (p Placement, created bool, err error) {
 	begin := time.Now()
-	req, resp := &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: &apiv1.Retry{}}, &apiv1.PlaceResponse{}
+	req, resp := &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: &apiv1.Retry{}, Near: o.nearMessage(), Keep: o.Keep}, &apiv1.PlaceResponse{}
 	if err = c.conn.invokeOwned(ctx, apiv1.Placements_Place_FullMethodName, req, resp); err == nil {
 		p, created = c.addToCache(placementOf(resp.Placement, resp.Read)), resp.Created
 	}
@@ -260,12 +266,17 @@ func (c *Client) ensurePlaced(ctx context.Context, id placement.Identity) (Place
 // PlaceAll places many identities, [BatchMax] per call, and returns the results in the order of
 // ids. If a whole call fails, PlaceAll returns that error with the results of the earlier calls.
 func (c *Client) PlaceAll(ctx context.Context, ids []placement.Identity) ([]Result, error) {
+	return c.PlaceAllWith(ctx, ids, PlaceOptions{})
+}
+
+// PlaceAllWith is like [Client.PlaceAll], with options that apply to every identity.
+func (c *Client) PlaceAllWith(ctx context.Context, ids []placement.Identity, o PlaceOptions) ([]Result, error) {
 	results := []Result{} // grows only with the responses: under overload many calls are waiting
 	for len(ids) > 0 {
 		part := ids[:min(len(ids), BatchMax)]
 		ids = ids[len(part):]
 		begin := time.Now()
-		placed, err := c.placeBatch(ctx, part)
+		placed, err := c.placeBatch(ctx, part, o)
 		if len(results) == 0 && err == nil {
 			results = slices.Grow(placed, len(ids))
 		} else {
@@ -283,9 +294,9 @@ func (c *Client) PlaceAll(ctx context.Context, ids []placement.Identity) ([]Resu
 
 // placeBatch places ids in one call. It retries the identities that the server rejected because the
 // request's known index was too old; nothing was applied for those.
-func (c *Client) placeBatch(ctx context.Context, ids []placement.Identity) (results []Result, err error) {
-	resp := &apiv1.BatchPlaceResponse{}
-	err = c.conn.invokeOwned(ctx, apiv1.Placements_BatchPlace_FullMethodName, &apiv1.BatchPlaceRequest{Identities: identities(ids)}, resp)
+func (c *Client) placeBatch(ctx context.Context, ids []placement.Identity, o PlaceOptions) (results []Result, err error) {
+	req, resp := &apiv1.BatchPlaceRequest{Identities: identities(ids), Near: o.nearMessage(), Keep: o.Keep}, &apiv1.BatchPlaceResponse{}
+	err = c.conn.invokeOwned(ctx, apiv1.Placements_BatchPlace_FullMethodName, req, resp)
 	if err != nil {
 		return nil, err
 	}
@@ -303,7 +314,7 @@ func (c *Client) placeBatch(ctx context.Context, ids []placement.Identity) (resu
 	if len(late) == 0 || ctx.Err() != nil {
 		return results, err
 	}
-	placed, err := c.placeBatch(ctx, retry)
+	placed, err := c.placeBatch(ctx, retry, o)
 	for n, i := range late {
 		if results[i].Err = err; err == nil {
 			results[i] = placed[n]
@@ -352,6 +363,9 @@ func markOutcomeUnknown(err error, what, waitsFor string) error {
 // Remove asks the owner of id to stop and release it, and waits until the placement is no longer
 // visible on any server. If epoch is not zero, only the placement with that epoch is removed. If
 // waiting is not nil, it is called periodically with a description of what Remove is waiting for.
+//
+// Unless it returns ErrFenced, Remove also stops the cluster from keeping id (see
+// [PlaceOptions.Keep]), even if id has no owner at the moment.
 //
 // If the owner does not stop, Remove waits until ctx is done, so give ctx a deadline. If ctx is
 // done after the removal has started, the error wraps the context's cause, and the removal

@@ -1,6 +1,7 @@
 package lookupclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -94,6 +95,9 @@ func (c *Conn) call(ctx context.Context, method string, args, reply any, opts []
 	first := c.startPipelined(ctx, now, deadline, method, args, reply, opts)
 	if first.call == nil || !c.succeedsQuickly(ctx, first, method, args, reply) {
 		attempts, err = c.callWithRetries(ctx, first, deadline, method, args, reply, opts)
+	}
+	if err == nil {
+		err = cmp.Or(requireKept(args, reply), requireMinMembers(args, reply))
 	}
 	if h := c.config.Hooks.Call; h != nil {
 		h(Call{Method: method, Attempts: attempts, Err: err, Took: time.Since(begin)})

@@ -24,6 +24,9 @@ var (
 	ErrUnsettled = errors.New("not settled")
 	// ErrNoMember indicates that no member is eligible to own the identity.
 	ErrNoMember = errors.New("no eligible member")
+	// ErrTooFewMembers indicates that the kind has yet to reach its minimum of members. Retry once
+	// more have joined. The error also matches [ErrNoMember].
+	ErrTooFewMembers = errors.New("too few members")
 	// ErrBlocked indicates that the identity is on the block list.
 	ErrBlocked = errors.New("blocked")
 	// ErrMemberBlocked indicates that the member is on the block list, or was during this
@@ -119,6 +122,8 @@ func (e *Error) Is(target error) bool {
 		return target == ErrUnsettled
 	case apiv1.ReasonNoEligibleMember:
 		return target == ErrNoMember
+	case apiv1.ReasonTooFewMembers:
+		return target == ErrTooFewMembers || target == ErrNoMember
 	case apiv1.ReasonIdentityBlocked:
 		return target == ErrBlocked
 	case apiv1.ReasonMemberBlocked:

@@ -29,6 +29,10 @@ func (l *memberLoop) activate(h *apiv1.Held) {
 			l.revoke(old, ErrNotOwner)
 			l.stopActivation(old, ErrNotOwner)
 		}
+		if old.Epoch == epoch && h.Kept { // it has become kept since its first order
+			old.kept = true
+			old.kind.recent.remove(old)
+		}
 		return
 	}
 	if l.orphans[id] != nil {
@@ -45,6 +49,7 @@ func (l *memberLoop) activate(h *apiv1.Held) {
 		return
 	}
 	a := &Activation{Identity: id, Epoch: epoch, leaseScope: leaseScope{incarnation: l.incarnation}, kind: kind, state: stateStarting}
+	a.kept = h.Kept
 	a.span = l.m.client.conn.tracing.startActivation(id, epoch)
 	l.activationsMu.Lock()
 	l.activations[id] = a
@@ -90,7 +95,7 @@ func (m *Member) goCallback(f, after func()) {
 // deferOrder postpones an order until the identity's previous activation has stopped. Only the
 // order with the highest epoch is kept.
 func (l *memberLoop) deferOrder(h *apiv1.Held) {
-	if old := l.deferred[keyOfHeld(h).Identity]; old == nil || old.Epoch < h.Epoch {
+	if old := l.deferred[keyOfHeld(h).Identity]; old == nil || old.Epoch < h.Epoch || old.Epoch == h.Epoch && h.Kept {
 		l.deferred[keyOfHeld(h).Identity] = h
 	}
 }

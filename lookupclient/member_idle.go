@@ -26,9 +26,9 @@ type recency struct {
 	used       bool // false until the first request
 }
 
-// add starts to track an activation, if its kind has a limit that needs that.
+// add starts to track an activation, if its kind has a limit that applies to it.
 func (r *recencyList) add(a *Activation) {
-	if a.kind.IdleTimeout == 0 && a.kind.MaxResident == 0 {
+	if a.kept || a.kind.IdleTimeout == 0 && a.kind.MaxResident == 0 {
 		return
 	}
 	r.mu.Lock()

@@ -49,7 +49,8 @@ type Kind struct {
 	// MaxResident is how many activations of the kind the member keeps. Above it, the member
 	// gracefully stops the least recently used ones that have no handler running. It gives a new
 	// activation half a second for its first request, so a burst can exceed the maximum for that
-	// long. For a hard limit, use [MemberConfig.Capacity]. Zero means no limit.
+	// long. For a hard limit, use [MemberConfig.Capacity]. Zero means no limit. Kept identities (see
+	// [PlaceOptions.Keep]) are exempt from this maximum and from IdleTimeout.
 	MaxResident int
 
 	// StopTimeout is how long a stop waits for running handlers, and then again for Deactivate.

@@ -18,6 +18,8 @@ const (
 	// ConfirmMsMin and ConfirmMsMax bound the confirmation timeout. A shorter timeout would expire
 	// before a response could arrive, and after a longer one no caller would still be waiting.
 	ConfirmMsMin, ConfirmMsMax = 100, 600_000
+	// MinMembersMax is the maximum of KindSettings.MinMembers. No cluster has more members.
+	MinMembersMax = 100_000
 )
 
 // SettleMode determines when a placement becomes settled. The values are stored in the log and in
@@ -68,6 +70,10 @@ type KindSettings struct {
 	ConfirmMs uint32
 	// Rebalance lets the leader move identities of the kind to even out the members.
 	Rebalance bool
+	// MinMembers is the number of eligible members that the kind needs before its first identity is
+	// placed. After that, it applies again only once the kind's last member has ended. Zero and one
+	// mean no minimum.
+	MinMembers uint32
 }
 
 // Normalize fills in the defaults and sorts the labels, so that equivalent settings compare equal.
@@ -80,6 +86,9 @@ func (s *KindSettings) Normalize() {
 	}
 	if s.Settle == 0 {
 		s.Settle = SettleOnConfirm
+	}
+	if s.MinMembers == 1 {
+		s.MinMembers = 0
 	}
 	s.sortRequired()
 }
@@ -120,6 +129,9 @@ func (s KindSettings) Over(old KindSettings) KindSettings {
 		s.ConfirmMs = old.ConfirmMs
 	}
 	s.Rebalance = s.Rebalance || old.Rebalance
+	if s.MinMembers == 0 {
+		s.MinMembers = old.MinMembers
+	}
 	s.sortRequired()
 	return s
 }
@@ -159,6 +171,9 @@ func (s *KindSettings) Validate() error {
 	}
 	if int(s.Settle) >= len(settleModes) {
 		return &KindError{"settle", fmt.Sprintf("unknown mode %d", s.Settle)}
+	}
+	if s.MinMembers > MinMembersMax {
+		return &KindError{"min members", fmt.Sprintf("%d exceeds the maximum of %d", s.MinMembers, MinMembersMax)}
 	}
 	ordered := *s
 	ordered.sortRequired()

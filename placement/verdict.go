@@ -1,8 +1,8 @@
 package placement
 
 // Verdict is the result code of a command. Any verdict other than Done means that nothing changed,
-// with one exception: a removal cancels a pending move of its identity even if it finds no
-// placement.
+// with two exceptions. A removal cancels a pending move of its identity, and stops keeping it, even
+// if it finds no placement. A request to keep an identity takes effect even if it is already placed.
 //
 // Snapshots retain the results of requests, so the values must never be renumbered.
 type Verdict uint8
@@ -82,6 +82,9 @@ const (
 	// LockGranted means that a claim that was to be withdrawn from the queue has been granted in
 	// the meantime.
 	LockGranted Verdict = 36
+
+	// TooFewMembers means that the kind has yet to reach its minimum of members.
+	TooFewMembers Verdict = 50
 )
 
 var verdicts = [...]string{
@@ -93,6 +96,7 @@ var verdicts = [...]string{
 	LockMismatch: "lock mismatch", LockLost: "lock lost", LockGranted: "lock granted",
 	Blocked: "blocked", NotBlocked: "not blocked", MemberUnknown: "member unknown", NotEligible: "not eligible",
 	LevelNotReached: "feature level not reached", Barred: "barred", Denied: "denied",
+	TooFewMembers: "too few members",
 }
 
 // String returns the verdict in lower-case words.

@@ -72,7 +72,7 @@ func TestRolesKindsRefused(t *testing.T) {
 					"Placements/BatchLookup": &apiv1.BatchLookupRequest{Identities: batch}, "Placements/BatchPlace": &apiv1.BatchPlaceRequest{Identities: batch},
 					"Placements/Remove": &apiv1.RemoveRequest{Kind: kind, Key: "2"}, "Placements/Move": &apiv1.MoveRequest{Kind: kind, Key: "2", To: "m1"},
 					"Placements/List": &apiv1.ListRequest{Kind: kind}, "Placements/Watch": &apiv1.WatchRequest{Kind: kind},
-					"Placements/History": &apiv1.HistoryRequest{Kind: kind, Key: "1"}, "Kinds/SetKind": &apiv1.SetKindRequest{Name: kind, Attempts: 2},
+					"Placements/ListKept": &apiv1.ListKeptRequest{Kind: kind}, "Placements/History": &apiv1.HistoryRequest{Kind: kind, Key: "1"}, "Kinds/SetKind": &apiv1.SetKindRequest{Name: kind, Attempts: 2},
 					"Blocks/Block": &apiv1.BlockRequest{Kind: kind, Key: "3"}, "Blocks/Unblock": &apiv1.UnblockRequest{Kind: kind, Key: "3"},
 				} {
 					check(method+" "+kind, caller.call(t.Context(), "/berth.v1."+method, req), refused)
@@ -117,6 +117,7 @@ func TestRolesKindsFiltered(t *testing.T) {
 		populate := func(round string) {
 			for _, kind := range []string{"user", "cart"} {
 				place(t, ops, []placement.Identity{{Kind: kind, Key: round + "1"}, {Kind: kind, Key: round + "2"}, {Kind: kind, Key: round + "3"}})
+				must(apiv1.NewPlacementsClient(ops.Conn()).Place(ctx, &apiv1.PlaceRequest{Kind: kind, Key: round + "1", Keep: true}))
 				must(apiv1.NewKindsClient(ops.Conn()).SetKind(ctx, &apiv1.SetKindRequest{Name: kind, Attempts: uint32(len(round))}))
 				must(apiv1.NewBlocksClient(ops.Conn()).Block(ctx, &apiv1.BlockRequest{Kind: kind, Key: round + "-blocked"}))
 			}
@@ -130,6 +131,7 @@ func TestRolesKindsFiltered(t *testing.T) {
 		files := c.issue("shop", mtls.Profile{Role: role.Reader, Kinds: []string{"cart"}})
 		one, other := c.caller(c.Servers[0], files), c.caller(c.Servers[1], files)
 		check("kinds", must(apiv1.NewKindsClient(one).ListKinds(ctx, &apiv1.ListKindsRequest{})))
+		check("kept", must(apiv1.NewPlacementsClient(one).ListKept(ctx, &apiv1.ListKeptRequest{})))
 		check("blocks", must(apiv1.NewBlocksClient(one).ListBlocks(ctx, &apiv1.ListBlocksRequest{})))
 		first, err := apiv1.NewPlacementsClient(one).List(ctx, &apiv1.ListRequest{PageSize: 1, CountMore: true})
 		if check("first page", must(first, err)); first.More != 2 {

@@ -117,6 +117,7 @@ var (
 	descHolders    = desc("read_lease_holders", "Outstanding read leases (leader only).")
 	descRemoval    = desc("removal_waiting_seconds", "How long the oldest pending removal has waited for the barrier (leader only).")
 	descPlacements = desc("placements", "Placements, by phase.", "phase")
+	descKept       = desc("kept_identities", "Kept identities, by whether they have a settled owner.", "settled")
 	descMembers    = desc("members", "Members, by state.", "state")
 	descSessions   = desc("sessions", "Open sessions.")
 	descLocks      = desc("locks", "Locks that have a holder or a waiter.")
@@ -134,7 +135,7 @@ var (
 func (m *stateCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descInfo, descCertExpiry, descLeader, descTerm, descIndex, descBarrier, descLease,
-		descHolders, descRemoval, descPlacements, descMembers, descSessions, descLocks, descClaims,
+		descHolders, descRemoval, descPlacements, descKept, descMembers, descSessions, descLocks, descClaims,
 		descServers, descCommands, descBatches, descWaiting, descWatchers, descSent, descResets,
 	} {
 		ch <- d
@@ -182,6 +183,9 @@ func (m *stateCollector) Collect(ch chan<- prometheus.Metric) {
 	settled, pending := v.Count()
 	gauge(descPlacements, float64(settled), "settled")
 	gauge(descPlacements, float64(pending), "pending")
+	unsettled := v.KeptUnsettled()
+	gauge(descKept, float64(v.KeptCount()-unsettled), "true")
+	gauge(descKept, float64(unsettled), "false")
 	states := map[placement.MemberState]float64{}
 	for member := range v.Members() {
 		states[member.State]++

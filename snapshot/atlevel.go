@@ -18,5 +18,7 @@ func (v *View) withoutLifecycle() *View {
 	e := NewEditor(v)
 	e.v.Cluster.FeatureLevel = 2
 	e.clearRebalancer()
+	e.v.kept = keptTable{}
+	e.dropMinMembers()
 	return e.Publish()
 }

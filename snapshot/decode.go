@@ -91,6 +91,8 @@ func (d *decoder) frame(t frameType, payload []byte) error {
 		return d.decodeMoves(payload)
 	case frameCrashes:
 		return d.decodeCrashes(payload)
+	case frameKept:
+		return d.decodeKept(payload)
 	}
 	return newerFormatError("a frame of type %d", t)
 }
@@ -207,7 +209,7 @@ func (d *decoder) decodeKinds(payload []byte) error {
 			return d.f.corrupt("invalid kind name", err)
 		}
 		s, ok := settingsOf(k)
-		if err := s.Validate(); err != nil || !ok {
+		if err := s.Validate(); err != nil || !ok || k.AwaitsMembers && s.MinMembers == 0 {
 			return d.f.corrupt("invalid kind settings", err)
 		}
 		if placement.StrategyNamed(s.Strategy) == nil {
@@ -216,6 +218,7 @@ func (d *decoder) decodeKinds(payload []byte) error {
 		if err := d.e.SetKind(k.Name, s); err != nil {
 			return d.f.corrupt("too many kinds", err)
 		}
+		d.e.SetAwaitsMembers(k.Name, k.AwaitsMembers)
 	}
 	return nil
 }

@@ -19,11 +19,11 @@ func (d Digest) String() string { return fmt.Sprintf("%016x", uint64(d)) }
 // Digest returns the incrementally maintained digest. Its cost does not depend on the number of
 // placements.
 func (v *View) Digest() Digest {
-	return v.digest(digestSums{records: v.recordsDigest, locks: v.lockTables.digest, blocks: v.blocks.digest, moves: v.moves.digest, marks: v.timeline.digest, crashes: v.crashes.digest})
+	return v.digest(digestSums{records: v.recordsDigest, locks: v.lockTables.digest, blocks: v.blocks.digest, moves: v.moves.digest, marks: v.timeline.digest, crashes: v.crashes.digest, kept: v.kept.digest})
 }
 
 // digestSums holds the sum of the entries' digests for each large table.
-type digestSums struct{ records, locks, blocks, moves, marks, crashes uint64 }
+type digestSums struct{ records, locks, blocks, moves, marks, crashes, kept uint64 }
 
 // RecomputeDigest computes the digest from scratch. A result that differs from [View.Digest]
 // indicates memory corruption or a bug.
@@ -37,6 +37,9 @@ func (v *View) RecomputeDigest() Digest {
 	}
 	for c := range v.Crashes() {
 		sum.crashes += c.digest()
+	}
+	for k := range v.KeptAfter("") {
+		sum.kept += k.digest()
 	}
 	for r := range v.storedRecords() {
 		s := r.value()
@@ -102,6 +105,9 @@ func (v *View) digest(sum digestSums) Digest {
 	for name, s := range v.settings.all() {
 		x = fold(foldText(foldText(x, name), s.Strategy), uint64(s.Attempts))
 		x = foldSettings(x, &s)
+		if v.AwaitsMembers(name) {
+			x = fold(x, 51)
+		}
 	}
 	for s := range v.Servers() {
 		x = s.fold(x)
@@ -122,6 +128,9 @@ func (v *View) digest(sum digestSums) Digest {
 	if n := v.CrashCount(); n > 0 {
 		x = fold(fold(x, uint64(n)|1<<40), sum.crashes)
 	}
+	if n := v.KeptCount(); n > 0 {
+		x = fold(fold(x, uint64(n)|50<<40), sum.kept)
+	}
 	return Digest(x)
 }
 
@@ -132,6 +141,9 @@ func foldSettings(x uint64, s *placement.KindSettings) uint64 {
 		return x
 	}
 	x = fold(fold(x, uint64(s.Settle)), uint64(s.MemberCapacity)<<32|uint64(s.ConfirmMs))
+	if s.MinMembers != 0 {
+		x = fold(x, uint64(s.MinMembers)|50<<40)
+	}
 	if s.Rebalance {
 		x = fold(x, 60)
 	}

@@ -22,6 +22,7 @@ func (v *View) Encode(w io.Writer) error {
 		v.encodeHeader, v.encodeKinds, v.encodeServers, v.encodeSlots, v.encodeResults, v.encodePlacements,
 		v.encodeSessions, v.encodeLocks, v.encodeBlocks, v.encodeMoves, v.encodeTimeline,
 		v.encodeCrashes,
+		v.encodeKept,
 	} {
 		if err := section(f); err != nil {
 			return err
@@ -57,7 +58,9 @@ func (v *View) encodeKinds(f *frameWriter) error {
 	var m snapshotpb.Kinds
 	for i, name := range v.kindNames {
 		s, _ := v.settings.get(name) // zero for the defaults
-		m.Kinds = append(m.Kinds, kindMessage(i, name, &s))
+		k := kindMessage(i, name, &s)
+		k.AwaitsMembers = v.AwaitsMembers(name)
+		m.Kinds = append(m.Kinds, k)
 		if len(m.Kinds) == recordsPerFrame || i == len(v.kindNames)-1 {
 			if err := f.message(frameKinds, &m); err != nil {
 				return err

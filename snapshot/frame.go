@@ -42,6 +42,7 @@ const (
 	frameMoves      frameType = 10
 	frameTimeline   frameType = 12
 	frameCrashes    frameType = 13
+	frameKept       frameType = 50
 	frameEnd        frameType = 255
 )
 

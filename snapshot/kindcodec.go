@@ -11,6 +11,7 @@ func kindMessage(number int, name string, s *placement.KindSettings) *snapshotpb
 		Number: uint32(number), Name: name, Strategy: s.Strategy, Attempts: uint32(s.Attempts), MemberCapacity: s.MemberCapacity, ConfirmMs: s.ConfirmMs,
 		Rebalance: s.Rebalance,
 	}
+	k.MinMembers = s.MinMembers
 	if s.Settle != placement.SettleOnConfirm { // omit the default, as files from before this field did
 		k.Settle = uint32(s.Settle)
 	}
@@ -26,6 +27,7 @@ func settingsOf(k *snapshotpb.Kind) (s placement.KindSettings, ok bool) {
 		Strategy: k.Strategy, Attempts: uint8(min(k.Attempts, 255)), Settle: placement.SettleMode(min(k.Settle, 255)),
 		MemberCapacity: k.MemberCapacity, ConfirmMs: k.ConfirmMs, Rebalance: k.Rebalance,
 	}
+	s.MinMembers = k.MinMembers
 	for i, l := range k.Require {
 		if i == len(s.Require) {
 			return s, false

@@ -53,6 +53,8 @@ type View struct {
 	oldestRemoval uint64 // see OldestRemoval
 	timeline      timeline
 	crashes       crashes
+	kept          keptTable
+	awaiting      *dict[struct{}] // kinds that wait for their minimum of members
 }
 
 // OldestRemoval returns the log index of the oldest removal above the barrier, or zero if there is

@@ -1057,7 +1057,11 @@ type Place struct {
 	NearLabel  string `protobuf:"bytes,4,opt,name=near_label,json=nearLabel,proto3" json:"near_label,omitempty"`
 	NearValue  string `protobuf:"bytes,5,opt,name=near_value,json=nearValue,proto3" json:"near_value,omitempty"`
 	// If set, the command takes effect only if a move to this member is in progress.
-	Moving        string `protobuf:"bytes,6,opt,name=moving,proto3" json:"moving,omitempty"`
+	Moving string `protobuf:"bytes,6,opt,name=moving,proto3" json:"moving,omitempty"`
+	// Also keep the identity, if it has or gets an owner. Feature level 3.
+	Keep bool `protobuf:"varint,50,opt,name=keep,proto3" json:"keep,omitempty"`
+	// The command takes effect only if the identity is kept. Feature level 3.
+	IfKept        bool `protobuf:"varint,51,opt,name=if_kept,json=ifKept,proto3" json:"if_kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1132,6 +1136,20 @@ func (x *Place) GetMoving() string {
 		return x.Moving
 	}
 	return ""
+}
+
+func (x *Place) GetKeep() bool {
+	if x != nil {
+		return x.Keep
+	}
+	return false
+}
+
+func (x *Place) GetIfKept() bool {
+	if x != nil {
+		return x.IfKept
+	}
+	return false
 }
 
 // Confirm settles a placement that was assigned to an incarnation.
@@ -1373,7 +1391,8 @@ type Evict struct {
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Epoch uint64                 `protobuf:"fixed64,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Set if the eviction is part of a drain. Any other eviction cancels a Move of the identity.
+	// Set if the eviction is part of a drain. Any other eviction cancels a Move of the identity, and
+	// stops keeping it.
 	Drain         bool `protobuf:"varint,4,opt,name=drain,proto3" json:"drain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1592,6 +1611,9 @@ type SetKind struct {
 	// The confirmation timeout in milliseconds. no_confirm_ms restores the servers' default.
 	ConfirmMs   uint32 `protobuf:"varint,9,opt,name=confirm_ms,json=confirmMs,proto3" json:"confirm_ms,omitempty"`
 	NoConfirmMs bool   `protobuf:"varint,10,opt,name=no_confirm_ms,json=noConfirmMs,proto3" json:"no_confirm_ms,omitempty"`
+	// The number of eligible members that the kind needs to start. 1 removes the minimum. Feature
+	// level 3.
+	MinMembers uint32 `protobuf:"varint,50,opt,name=min_members,json=minMembers,proto3" json:"min_members,omitempty"`
 	// Switch the rebalancer on or off for the kind. Feature level 3.
 	Rebalance     bool `protobuf:"varint,60,opt,name=rebalance,proto3" json:"rebalance,omitempty"`
 	NoRebalance   bool `protobuf:"varint,61,opt,name=no_rebalance,json=noRebalance,proto3" json:"no_rebalance,omitempty"`
@@ -1697,6 +1719,13 @@ func (x *SetKind) GetNoConfirmMs() bool {
 		return x.NoConfirmMs
 	}
 	return false
+}
+
+func (x *SetKind) GetMinMembers() uint32 {
+	if x != nil {
+		return x.MinMembers
+	}
+	return 0
 }
 
 func (x *SetKind) GetRebalance() bool {
@@ -2649,7 +2678,7 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\tSetHealth\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x06R\vincarnation\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
-	"\x06health\x18\x03 \x01(\rR\x06health\"\xa4\x01\n" +
+	"\x06health\x18\x03 \x01(\rR\x06health\"\xd1\x01\n" +
 	"\x05Place\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1f\n" +
@@ -2659,7 +2688,9 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"near_label\x18\x04 \x01(\tR\tnearLabel\x12\x1d\n" +
 	"\n" +
 	"near_value\x18\x05 \x01(\tR\tnearValue\x12\x16\n" +
-	"\x06moving\x18\x06 \x01(\tR\x06moving\"g\n" +
+	"\x06moving\x18\x06 \x01(\tR\x06moving\x12\x12\n" +
+	"\x04keep\x182 \x01(\bR\x04keep\x12\x17\n" +
+	"\aif_kept\x183 \x01(\bR\x06ifKept\"g\n" +
 	"\aConfirm\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12 \n" +
@@ -2692,7 +2723,7 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\rfeature_level\x18\x06 \x01(\rR\ffeatureLevel\x12\x18\n" +
 	"\aversion\x18\a \x01(\tR\aversion\"\"\n" +
 	"\fRemoveServer\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x9a\x03\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xbb\x03\n" +
 	"\aSetKind\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\bstrategy\x18\x02 \x01(\tR\bstrategy\x12\x1a\n" +
@@ -2706,7 +2737,9 @@ const file_fsm_commandpb_command_proto_rawDesc = "" +
 	"\n" +
 	"confirm_ms\x18\t \x01(\rR\tconfirmMs\x12\"\n" +
 	"\rno_confirm_ms\x18\n" +
-	" \x01(\bR\vnoConfirmMs\x12\x1c\n" +
+	" \x01(\bR\vnoConfirmMs\x12\x1f\n" +
+	"\vmin_members\x182 \x01(\rR\n" +
+	"minMembers\x12\x1c\n" +
 	"\trebalance\x18< \x01(\bR\trebalance\x12!\n" +
 	"\fno_rebalance\x18= \x01(\bR\vnoRebalance\"\xa3\x01\n" +
 	"\x05Block\x12\x16\n" +

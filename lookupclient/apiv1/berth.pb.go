@@ -282,7 +282,7 @@ func (x Member_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Member_State.Descriptor instead.
 func (Member_State) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{26, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{29, 0}
 }
 
 type KindBalance_State int32
@@ -336,7 +336,7 @@ func (x KindBalance_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use KindBalance_State.Descriptor instead.
 func (KindBalance_State) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{48, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{51, 0}
 }
 
 type LockMode_Name int32
@@ -388,7 +388,7 @@ func (x LockMode_Name) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockMode_Name.Descriptor instead.
 func (LockMode_Name) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{61, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{64, 0}
 }
 
 type LockClaim_Loss int32
@@ -439,7 +439,7 @@ func (x LockClaim_Loss) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockClaim_Loss.Descriptor instead.
 func (LockClaim_Loss) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{63, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{66, 0}
 }
 
 type LockChange_Type int32
@@ -491,7 +491,7 @@ func (x LockChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LockChange_Type.Descriptor instead.
 func (LockChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121, 0}
 }
 
 type SnapshotChange_Type int32
@@ -549,7 +549,7 @@ func (x SnapshotChange_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotChange_Type.Descriptor instead.
 func (SnapshotChange_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122, 0}
 }
 
 type RebalanceMove_Outcome int32
@@ -616,7 +616,7 @@ func (x RebalanceMove_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RebalanceMove_Outcome.Descriptor instead.
 func (RebalanceMove_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126, 0}
 }
 
 type PlacementEvent_Type int32
@@ -679,7 +679,7 @@ func (x PlacementEvent_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementEvent_Type.Descriptor instead.
 func (PlacementEvent_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129, 0}
 }
 
 type WatchReset_Why int32
@@ -739,7 +739,7 @@ func (x WatchReset_Why) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchReset_Why.Descriptor instead.
 func (WatchReset_Why) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133, 0}
 }
 
 type Event_Type int32
@@ -884,7 +884,7 @@ func (x Event_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Type.Descriptor instead.
 func (Event_Type) EnumDescriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135, 0}
 }
 
 type Identity struct {
@@ -1531,7 +1531,9 @@ type Explanation struct {
 	Crashes   uint32                 `protobuf:"varint,40,opt,name=crashes,proto3" json:"crashes,omitempty"`
 	LastCrash *timestamppb.Timestamp `protobuf:"bytes,41,opt,name=last_crash,json=lastCrash,proto3" json:"last_crash,omitempty"`
 	// What an incomplete removal is waiting for. Set only if the leader responds.
-	Hold          *Hold `protobuf:"bytes,15,opt,name=hold,proto3" json:"hold,omitempty"`
+	Hold *Hold `protobuf:"bytes,15,opt,name=hold,proto3" json:"hold,omitempty"`
+	// Set if the identity is kept.
+	Kept          *KeptIdentity `protobuf:"bytes,50,opt,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1681,6 +1683,13 @@ func (x *Explanation) GetLastCrash() *timestamppb.Timestamp {
 func (x *Explanation) GetHold() *Hold {
 	if x != nil {
 		return x.Hold
+	}
+	return nil
+}
+
+func (x *Explanation) GetKept() *KeptIdentity {
+	if x != nil {
+		return x.Kept
 	}
 	return nil
 }
@@ -2096,11 +2105,16 @@ type PlaceRequest struct {
 	Retry *Retry                 `protobuf:"bytes,3,opt,name=retry,proto3" json:"retry,omitempty"`
 	Near  *Near                  `protobuf:"bytes,4,opt,name=near,proto3" json:"near,omitempty"`
 	// If the identity is settled, respond as Lookup does: under a read lease, without involving the
-	// leader. The request ID is then neither checked nor recorded. Ignored if retry.again is set.
+	// leader. The request ID is then neither checked nor recorded. Ignored if keep or retry.again is
+	// set.
 	LookupFirst bool `protobuf:"varint,5,opt,name=lookup_first,json=lookupFirst,proto3" json:"lookup_first,omitempty"`
 	// The epoch of a placement that the caller created and could not reach. If its owner has died and
 	// the identity is suspected of that, the call fails with UNSETTLED instead of placing it again.
-	CreatedEpoch  uint64 `protobuf:"varint,70,opt,name=created_epoch,json=createdEpoch,proto3" json:"created_epoch,omitempty"`
+	CreatedEpoch uint64 `protobuf:"varint,70,opt,name=created_epoch,json=createdEpoch,proto3" json:"created_epoch,omitempty"`
+	// Keep the identity running: whenever it loses its owner, the cluster places it again, with the
+	// same near, until it is removed. It is kept from the moment that it has an owner, confirmed or
+	// not. The metadata of a later error of the call has "kept".
+	Keep          bool `protobuf:"varint,50,opt,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2177,12 +2191,22 @@ func (x *PlaceRequest) GetCreatedEpoch() uint64 {
 	return 0
 }
 
+func (x *PlaceRequest) GetKeep() bool {
+	if x != nil {
+		return x.Keep
+	}
+	return false
+}
+
 type PlaceResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Placement *Placement             `protobuf:"bytes,1,opt,name=placement,proto3" json:"placement,omitempty"`
 	// Whether this call made the placement.
-	Created       bool  `protobuf:"varint,2,opt,name=created,proto3" json:"created,omitempty"`
-	Read          *Read `protobuf:"bytes,3,opt,name=read,proto3" json:"read,omitempty"`
+	Created bool  `protobuf:"varint,2,opt,name=created,proto3" json:"created,omitempty"`
+	Read    *Read `protobuf:"bytes,3,opt,name=read,proto3" json:"read,omitempty"`
+	// Acknowledges the request's keep. A leader that predates that field ignores it, and leaves this
+	// one unset.
+	Kept          bool `protobuf:"varint,50,opt,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2238,11 +2262,20 @@ func (x *PlaceResponse) GetRead() *Read {
 	return nil
 }
 
+func (x *PlaceResponse) GetKept() bool {
+	if x != nil {
+		return x.Kept
+	}
+	return false
+}
+
 type BatchPlaceRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Identities    []*Identity            `protobuf:"bytes,1,rep,name=identities,proto3" json:"identities,omitempty"`
-	Retry         *Retry                 `protobuf:"bytes,2,opt,name=retry,proto3" json:"retry,omitempty"`
-	Near          *Near                  `protobuf:"bytes,3,opt,name=near,proto3" json:"near,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Identities []*Identity            `protobuf:"bytes,1,rep,name=identities,proto3" json:"identities,omitempty"`
+	Retry      *Retry                 `protobuf:"bytes,2,opt,name=retry,proto3" json:"retry,omitempty"`
+	Near       *Near                  `protobuf:"bytes,3,opt,name=near,proto3" json:"near,omitempty"`
+	// See PlaceRequest.
+	Keep          bool `protobuf:"varint,50,opt,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2296,6 +2329,13 @@ func (x *BatchPlaceRequest) GetNear() *Near {
 		return x.Near
 	}
 	return nil
+}
+
+func (x *BatchPlaceRequest) GetKeep() bool {
+	if x != nil {
+		return x.Keep
+	}
+	return false
 }
 
 type BatchPlaceResponse struct {
@@ -2358,7 +2398,9 @@ type PlaceResult struct {
 	Error     *Error                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	// The log index of the state that has this placement. The response's index may be higher, and the
 	// placement may have ended by then.
-	Index         uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	Index uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	// See PlaceResponse.
+	Kept          bool `protobuf:"varint,50,opt,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2419,6 +2461,13 @@ func (x *PlaceResult) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *PlaceResult) GetKept() bool {
+	if x != nil {
+		return x.Kept
+	}
+	return false
 }
 
 type RemoveRequest struct {
@@ -2922,6 +2971,228 @@ func (x *ListResponse) GetHold() *Hold {
 	return nil
 }
 
+// KeptIdentity is an identity that the cluster places again whenever it has no owner.
+type KeptIdentity struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The identity and its current placement, which may be ABSENT.
+	Placement *Placement `protobuf:"bytes,1,opt,name=placement,proto3" json:"placement,omitempty"`
+	// The hint that each of its placements gets, if any.
+	Near *Near `protobuf:"bytes,2,opt,name=near,proto3" json:"near,omitempty"`
+	// Since when it is kept, on the replicated clock.
+	Since *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
+	// A human-readable description of what its next placement is waiting for. Empty if it has an
+	// owner.
+	WaitsFor      string `protobuf:"bytes,4,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeptIdentity) Reset() {
+	*x = KeptIdentity{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeptIdentity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeptIdentity) ProtoMessage() {}
+
+func (x *KeptIdentity) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeptIdentity.ProtoReflect.Descriptor instead.
+func (*KeptIdentity) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *KeptIdentity) GetPlacement() *Placement {
+	if x != nil {
+		return x.Placement
+	}
+	return nil
+}
+
+func (x *KeptIdentity) GetNear() *Near {
+	if x != nil {
+		return x.Near
+	}
+	return nil
+}
+
+func (x *KeptIdentity) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *KeptIdentity) GetWaitsFor() string {
+	if x != nil {
+		return x.WaitsFor
+	}
+	return ""
+}
+
+type ListKeptRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Filters, as in ListRequest.
+	Kind      string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Prefix    string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Member    string `protobuf:"bytes,3,opt,name=member,proto3" json:"member,omitempty"`
+	Unsettled bool   `protobuf:"varint,4,opt,name=unsettled,proto3" json:"unsettled,omitempty"`
+	// The default and the maximum are 1,000.
+	PageSize uint32 `protobuf:"varint,5,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The next_page_token of the previous response. Each page may come from a different state.
+	PageToken     string `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListKeptRequest) Reset() {
+	*x = ListKeptRequest{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListKeptRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListKeptRequest) ProtoMessage() {}
+
+func (x *ListKeptRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListKeptRequest.ProtoReflect.Descriptor instead.
+func (*ListKeptRequest) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *ListKeptRequest) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ListKeptRequest) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *ListKeptRequest) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+func (x *ListKeptRequest) GetUnsettled() bool {
+	if x != nil {
+		return x.Unsettled
+	}
+	return false
+}
+
+func (x *ListKeptRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListKeptRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+type ListKeptResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kept  []*KeptIdentity        `protobuf:"bytes,1,rep,name=kept,proto3" json:"kept,omitempty"`
+	// Empty on the last page.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Read          *Read  `protobuf:"bytes,3,opt,name=read,proto3" json:"read,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListKeptResponse) Reset() {
+	*x = ListKeptResponse{}
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListKeptResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListKeptResponse) ProtoMessage() {}
+
+func (x *ListKeptResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListKeptResponse.ProtoReflect.Descriptor instead.
+func (*ListKeptResponse) Descriptor() ([]byte, []int) {
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *ListKeptResponse) GetKept() []*KeptIdentity {
+	if x != nil {
+		return x.Kept
+	}
+	return nil
+}
+
+func (x *ListKeptResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ListKeptResponse) GetRead() *Read {
+	if x != nil {
+		return x.Read
+	}
+	return nil
+}
+
 // Member is one incarnation of a member.
 type Member struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -2954,7 +3225,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[26]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2966,7 +3237,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[26]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2979,7 +3250,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{26}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Member) GetName() string {
@@ -3093,7 +3364,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[27]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3105,7 +3376,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[27]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3118,7 +3389,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{27}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListMembersRequest) GetPageSize() uint32 {
@@ -3150,7 +3421,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[28]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3162,7 +3433,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[28]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3175,7 +3446,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{28}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ListMembersResponse) GetMembers() []*Member {
@@ -3221,7 +3492,7 @@ type DrainMemberRequest struct {
 
 func (x *DrainMemberRequest) Reset() {
 	*x = DrainMemberRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[29]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3233,7 +3504,7 @@ func (x *DrainMemberRequest) String() string {
 func (*DrainMemberRequest) ProtoMessage() {}
 
 func (x *DrainMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[29]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3246,7 +3517,7 @@ func (x *DrainMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainMemberRequest.ProtoReflect.Descriptor instead.
 func (*DrainMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{29}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DrainMemberRequest) GetName() string {
@@ -3289,7 +3560,7 @@ type DrainMemberResponse struct {
 
 func (x *DrainMemberResponse) Reset() {
 	*x = DrainMemberResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[30]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3301,7 +3572,7 @@ func (x *DrainMemberResponse) String() string {
 func (*DrainMemberResponse) ProtoMessage() {}
 
 func (x *DrainMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[30]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3314,7 +3585,7 @@ func (x *DrainMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainMemberResponse.ProtoReflect.Descriptor instead.
 func (*DrainMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{30}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DrainMemberResponse) GetMember() *Member {
@@ -3352,7 +3623,7 @@ type ExpireMemberRequest struct {
 
 func (x *ExpireMemberRequest) Reset() {
 	*x = ExpireMemberRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[31]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3364,7 +3635,7 @@ func (x *ExpireMemberRequest) String() string {
 func (*ExpireMemberRequest) ProtoMessage() {}
 
 func (x *ExpireMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[31]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3377,7 +3648,7 @@ func (x *ExpireMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireMemberRequest.ProtoReflect.Descriptor instead.
 func (*ExpireMemberRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{31}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ExpireMemberRequest) GetName() string {
@@ -3415,7 +3686,7 @@ type ExpireMemberResponse struct {
 
 func (x *ExpireMemberResponse) Reset() {
 	*x = ExpireMemberResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[32]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3427,7 +3698,7 @@ func (x *ExpireMemberResponse) String() string {
 func (*ExpireMemberResponse) ProtoMessage() {}
 
 func (x *ExpireMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[32]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3440,7 +3711,7 @@ func (x *ExpireMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireMemberResponse.ProtoReflect.Descriptor instead.
 func (*ExpireMemberResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{32}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ExpireMemberResponse) GetDone() bool {
@@ -3491,7 +3762,7 @@ type BlockEntry struct {
 
 func (x *BlockEntry) Reset() {
 	*x = BlockEntry{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[33]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3503,7 +3774,7 @@ func (x *BlockEntry) String() string {
 func (*BlockEntry) ProtoMessage() {}
 
 func (x *BlockEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[33]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3516,7 +3787,7 @@ func (x *BlockEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockEntry.ProtoReflect.Descriptor instead.
 func (*BlockEntry) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{33}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *BlockEntry) GetMember() string {
@@ -3587,7 +3858,7 @@ type ListBlocksRequest struct {
 
 func (x *ListBlocksRequest) Reset() {
 	*x = ListBlocksRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[34]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3599,7 +3870,7 @@ func (x *ListBlocksRequest) String() string {
 func (*ListBlocksRequest) ProtoMessage() {}
 
 func (x *ListBlocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[34]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3612,7 +3883,7 @@ func (x *ListBlocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBlocksRequest.ProtoReflect.Descriptor instead.
 func (*ListBlocksRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{34}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ListBlocksRequest) GetPageSize() uint32 {
@@ -3641,7 +3912,7 @@ type ListBlocksResponse struct {
 
 func (x *ListBlocksResponse) Reset() {
 	*x = ListBlocksResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[35]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3653,7 +3924,7 @@ func (x *ListBlocksResponse) String() string {
 func (*ListBlocksResponse) ProtoMessage() {}
 
 func (x *ListBlocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[35]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3666,7 +3937,7 @@ func (x *ListBlocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBlocksResponse.ProtoReflect.Descriptor instead.
 func (*ListBlocksResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{35}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ListBlocksResponse) GetBlocks() []*BlockEntry {
@@ -3709,7 +3980,7 @@ type BlockRequest struct {
 
 func (x *BlockRequest) Reset() {
 	*x = BlockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[36]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3721,7 +3992,7 @@ func (x *BlockRequest) String() string {
 func (*BlockRequest) ProtoMessage() {}
 
 func (x *BlockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[36]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3734,7 +4005,7 @@ func (x *BlockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockRequest.ProtoReflect.Descriptor instead.
 func (*BlockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{36}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BlockRequest) GetMember() string {
@@ -3800,7 +4071,7 @@ type BlockResponse struct {
 
 func (x *BlockResponse) Reset() {
 	*x = BlockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[37]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3812,7 +4083,7 @@ func (x *BlockResponse) String() string {
 func (*BlockResponse) ProtoMessage() {}
 
 func (x *BlockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[37]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3825,7 +4096,7 @@ func (x *BlockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockResponse.ProtoReflect.Descriptor instead.
 func (*BlockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{37}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *BlockResponse) GetBlock() *BlockEntry {
@@ -3868,7 +4139,7 @@ type UnblockRequest struct {
 
 func (x *UnblockRequest) Reset() {
 	*x = UnblockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[38]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3880,7 +4151,7 @@ func (x *UnblockRequest) String() string {
 func (*UnblockRequest) ProtoMessage() {}
 
 func (x *UnblockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[38]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3893,7 +4164,7 @@ func (x *UnblockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockRequest.ProtoReflect.Descriptor instead.
 func (*UnblockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{38}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *UnblockRequest) GetMember() string {
@@ -3935,7 +4206,7 @@ type UnblockResponse struct {
 
 func (x *UnblockResponse) Reset() {
 	*x = UnblockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[39]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3947,7 +4218,7 @@ func (x *UnblockResponse) String() string {
 func (*UnblockResponse) ProtoMessage() {}
 
 func (x *UnblockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[39]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3960,7 +4231,7 @@ func (x *UnblockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockResponse.ProtoReflect.Descriptor instead.
 func (*UnblockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{39}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *UnblockResponse) GetChanged() bool {
@@ -3996,6 +4267,10 @@ type Kind struct {
 	MemberCapacity uint32 `protobuf:"varint,7,opt,name=member_capacity,json=memberCapacity,proto3" json:"member_capacity,omitempty"`
 	// How long an owner may take to confirm. If unset, the server's --activation-timeout applies.
 	ConfirmWithin *durationpb.Duration `protobuf:"bytes,8,opt,name=confirm_within,json=confirmWithin,proto3" json:"confirm_within,omitempty"`
+	// The number of eligible members that the kind needs before it starts. Zero means no minimum.
+	MinMembers uint32 `protobuf:"varint,50,opt,name=min_members,json=minMembers,proto3" json:"min_members,omitempty"`
+	// Whether the kind has not started, so that Place fails with TOO_FEW_MEMBERS.
+	AwaitsMembers bool `protobuf:"varint,51,opt,name=awaits_members,json=awaitsMembers,proto3" json:"awaits_members,omitempty"`
 	// The leader moves identities of this kind to even out the members. See the service Rebalancer.
 	Rebalance     bool `protobuf:"varint,60,opt,name=rebalance,proto3" json:"rebalance,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4004,7 +4279,7 @@ type Kind struct {
 
 func (x *Kind) Reset() {
 	*x = Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[40]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4016,7 +4291,7 @@ func (x *Kind) String() string {
 func (*Kind) ProtoMessage() {}
 
 func (x *Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[40]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4029,7 +4304,7 @@ func (x *Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Kind.ProtoReflect.Descriptor instead.
 func (*Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{40}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Kind) GetName() string {
@@ -4088,6 +4363,20 @@ func (x *Kind) GetConfirmWithin() *durationpb.Duration {
 	return nil
 }
 
+func (x *Kind) GetMinMembers() uint32 {
+	if x != nil {
+		return x.MinMembers
+	}
+	return 0
+}
+
+func (x *Kind) GetAwaitsMembers() bool {
+	if x != nil {
+		return x.AwaitsMembers
+	}
+	return false
+}
+
 func (x *Kind) GetRebalance() bool {
 	if x != nil {
 		return x.Rebalance
@@ -4107,7 +4396,7 @@ type ListKindsRequest struct {
 
 func (x *ListKindsRequest) Reset() {
 	*x = ListKindsRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[41]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4119,7 +4408,7 @@ func (x *ListKindsRequest) String() string {
 func (*ListKindsRequest) ProtoMessage() {}
 
 func (x *ListKindsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[41]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4132,7 +4421,7 @@ func (x *ListKindsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKindsRequest.ProtoReflect.Descriptor instead.
 func (*ListKindsRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{41}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListKindsRequest) GetPageSize() uint32 {
@@ -4161,7 +4450,7 @@ type ListKindsResponse struct {
 
 func (x *ListKindsResponse) Reset() {
 	*x = ListKindsResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[42]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4173,7 +4462,7 @@ func (x *ListKindsResponse) String() string {
 func (*ListKindsResponse) ProtoMessage() {}
 
 func (x *ListKindsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[42]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4186,7 +4475,7 @@ func (x *ListKindsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKindsResponse.ProtoReflect.Descriptor instead.
 func (*ListKindsResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{42}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListKindsResponse) GetKinds() []*Kind {
@@ -4229,6 +4518,10 @@ type SetKindRequest struct {
 	// 100 ms to 10 min. Zero selects the server's --activation-timeout. Unset leaves the setting
 	// unchanged.
 	ConfirmWithin *durationpb.Duration `protobuf:"bytes,9,opt,name=confirm_within,json=confirmWithin,proto3" json:"confirm_within,omitempty"`
+	// Nothing is placed until this many members are eligible, at most 100,000. The kind has then
+	// started, and the minimum applies again only after its last member has ended. Zero and one mean
+	// no minimum. Unset leaves the setting unchanged.
+	MinMembers *uint32 `protobuf:"varint,50,opt,name=min_members,json=minMembers,proto3,oneof" json:"min_members,omitempty"`
 	// Switches the rebalancer on or off for the kind. Unset leaves the setting unchanged.
 	Rebalance     *bool `protobuf:"varint,60,opt,name=rebalance,proto3,oneof" json:"rebalance,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4237,7 +4530,7 @@ type SetKindRequest struct {
 
 func (x *SetKindRequest) Reset() {
 	*x = SetKindRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[43]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4249,7 +4542,7 @@ func (x *SetKindRequest) String() string {
 func (*SetKindRequest) ProtoMessage() {}
 
 func (x *SetKindRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[43]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4262,7 +4555,7 @@ func (x *SetKindRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKindRequest.ProtoReflect.Descriptor instead.
 func (*SetKindRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{43}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SetKindRequest) GetName() string {
@@ -4328,6 +4621,13 @@ func (x *SetKindRequest) GetConfirmWithin() *durationpb.Duration {
 	return nil
 }
 
+func (x *SetKindRequest) GetMinMembers() uint32 {
+	if x != nil && x.MinMembers != nil {
+		return *x.MinMembers
+	}
+	return 0
+}
+
 func (x *SetKindRequest) GetRebalance() bool {
 	if x != nil && x.Rebalance != nil {
 		return *x.Rebalance
@@ -4347,7 +4647,7 @@ type SetKindResponse struct {
 
 func (x *SetKindResponse) Reset() {
 	*x = SetKindResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[44]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4359,7 +4659,7 @@ func (x *SetKindResponse) String() string {
 func (*SetKindResponse) ProtoMessage() {}
 
 func (x *SetKindResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[44]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4372,7 +4672,7 @@ func (x *SetKindResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKindResponse.ProtoReflect.Descriptor instead.
 func (*SetKindResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{44}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SetKindResponse) GetKind() *Kind {
@@ -4417,7 +4717,7 @@ type RebalancerSettings struct {
 
 func (x *RebalancerSettings) Reset() {
 	*x = RebalancerSettings{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4429,7 +4729,7 @@ func (x *RebalancerSettings) String() string {
 func (*RebalancerSettings) ProtoMessage() {}
 
 func (x *RebalancerSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[45]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4442,7 +4742,7 @@ func (x *RebalancerSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalancerSettings.ProtoReflect.Descriptor instead.
 func (*RebalancerSettings) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{45}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RebalancerSettings) GetPaused() bool {
@@ -4492,7 +4792,7 @@ type GetRebalancerRequest struct {
 
 func (x *GetRebalancerRequest) Reset() {
 	*x = GetRebalancerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4504,7 +4804,7 @@ func (x *GetRebalancerRequest) String() string {
 func (*GetRebalancerRequest) ProtoMessage() {}
 
 func (x *GetRebalancerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[46]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4517,7 +4817,7 @@ func (x *GetRebalancerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRebalancerRequest.ProtoReflect.Descriptor instead.
 func (*GetRebalancerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{46}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GetRebalancerRequest) GetPageSize() uint32 {
@@ -4555,7 +4855,7 @@ type GetRebalancerResponse struct {
 
 func (x *GetRebalancerResponse) Reset() {
 	*x = GetRebalancerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4567,7 +4867,7 @@ func (x *GetRebalancerResponse) String() string {
 func (*GetRebalancerResponse) ProtoMessage() {}
 
 func (x *GetRebalancerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[47]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4580,7 +4880,7 @@ func (x *GetRebalancerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRebalancerResponse.ProtoReflect.Descriptor instead.
 func (*GetRebalancerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{47}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GetRebalancerResponse) GetSettings() *RebalancerSettings {
@@ -4657,7 +4957,7 @@ type KindBalance struct {
 
 func (x *KindBalance) Reset() {
 	*x = KindBalance{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4669,7 +4969,7 @@ func (x *KindBalance) String() string {
 func (*KindBalance) ProtoMessage() {}
 
 func (x *KindBalance) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[48]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4682,7 +4982,7 @@ func (x *KindBalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindBalance.ProtoReflect.Descriptor instead.
 func (*KindBalance) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{48}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *KindBalance) GetName() string {
@@ -4745,7 +5045,7 @@ type SetRebalancerRequest struct {
 
 func (x *SetRebalancerRequest) Reset() {
 	*x = SetRebalancerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4757,7 +5057,7 @@ func (x *SetRebalancerRequest) String() string {
 func (*SetRebalancerRequest) ProtoMessage() {}
 
 func (x *SetRebalancerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[49]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4770,7 +5070,7 @@ func (x *SetRebalancerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancerRequest.ProtoReflect.Descriptor instead.
 func (*SetRebalancerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{49}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SetRebalancerRequest) GetPaused() bool {
@@ -4827,7 +5127,7 @@ type SetRebalancerResponse struct {
 
 func (x *SetRebalancerResponse) Reset() {
 	*x = SetRebalancerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4839,7 +5139,7 @@ func (x *SetRebalancerResponse) String() string {
 func (*SetRebalancerResponse) ProtoMessage() {}
 
 func (x *SetRebalancerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[50]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4852,7 +5152,7 @@ func (x *SetRebalancerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRebalancerResponse.ProtoReflect.Descriptor instead.
 func (*SetRebalancerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{50}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SetRebalancerResponse) GetSettings() *RebalancerSettings {
@@ -4898,7 +5198,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4910,7 +5210,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[51]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4923,7 +5223,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{51}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Session) GetId() uint64 {
@@ -4990,7 +5290,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5002,7 +5302,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[52]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5015,7 +5315,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{52}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *OpenSessionRequest) GetTtl() *durationpb.Duration {
@@ -5056,7 +5356,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5068,7 +5368,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[53]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5081,7 +5381,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{53}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *OpenSessionResponse) GetSession() *Session {
@@ -5107,7 +5407,7 @@ type KeepSessionRequest struct {
 
 func (x *KeepSessionRequest) Reset() {
 	*x = KeepSessionRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5119,7 +5419,7 @@ func (x *KeepSessionRequest) String() string {
 func (*KeepSessionRequest) ProtoMessage() {}
 
 func (x *KeepSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[54]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5132,7 +5432,7 @@ func (x *KeepSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepSessionRequest.ProtoReflect.Descriptor instead.
 func (*KeepSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{54}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *KeepSessionRequest) GetSession() uint64 {
@@ -5153,7 +5453,7 @@ type KeepSessionResponse struct {
 
 func (x *KeepSessionResponse) Reset() {
 	*x = KeepSessionResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5165,7 +5465,7 @@ func (x *KeepSessionResponse) String() string {
 func (*KeepSessionResponse) ProtoMessage() {}
 
 func (x *KeepSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[55]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5178,7 +5478,7 @@ func (x *KeepSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepSessionResponse.ProtoReflect.Descriptor instead.
 func (*KeepSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{55}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *KeepSessionResponse) GetTtl() *durationpb.Duration {
@@ -5206,7 +5506,7 @@ type LostLock struct {
 
 func (x *LostLock) Reset() {
 	*x = LostLock{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5218,7 +5518,7 @@ func (x *LostLock) String() string {
 func (*LostLock) ProtoMessage() {}
 
 func (x *LostLock) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[56]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5231,7 +5531,7 @@ func (x *LostLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostLock.ProtoReflect.Descriptor instead.
 func (*LostLock) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{56}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *LostLock) GetName() string {
@@ -5258,7 +5558,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5270,7 +5570,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[57]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5283,7 +5583,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{57}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CloseSessionRequest) GetSession() uint64 {
@@ -5309,7 +5609,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5321,7 +5621,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[58]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5334,7 +5634,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{58}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CloseSessionResponse) GetRead() *Read {
@@ -5356,7 +5656,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5368,7 +5668,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[59]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5381,7 +5681,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{59}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ListSessionsRequest) GetPageSize() uint32 {
@@ -5410,7 +5710,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5422,7 +5722,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[60]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5435,7 +5735,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{60}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*Session {
@@ -5467,7 +5767,7 @@ type LockMode struct {
 
 func (x *LockMode) Reset() {
 	*x = LockMode{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5479,7 +5779,7 @@ func (x *LockMode) String() string {
 func (*LockMode) ProtoMessage() {}
 
 func (x *LockMode) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[61]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5492,7 +5792,7 @@ func (x *LockMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockMode.ProtoReflect.Descriptor instead.
 func (*LockMode) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{61}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{64}
 }
 
 // Lock is a lock that has a holder or a waiter.
@@ -5512,7 +5812,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5524,7 +5824,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[62]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5537,7 +5837,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{62}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Lock) GetName() string {
@@ -5595,7 +5895,7 @@ type LockClaim struct {
 
 func (x *LockClaim) Reset() {
 	*x = LockClaim{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5607,7 +5907,7 @@ func (x *LockClaim) String() string {
 func (*LockClaim) ProtoMessage() {}
 
 func (x *LockClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[63]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5620,7 +5920,7 @@ func (x *LockClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockClaim.ProtoReflect.Descriptor instead.
 func (*LockClaim) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{63}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *LockClaim) GetToken() uint64 {
@@ -5705,7 +6005,7 @@ type AcquireLockRequest struct {
 
 func (x *AcquireLockRequest) Reset() {
 	*x = AcquireLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5717,7 +6017,7 @@ func (x *AcquireLockRequest) String() string {
 func (*AcquireLockRequest) ProtoMessage() {}
 
 func (x *AcquireLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[64]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5730,7 +6030,7 @@ func (x *AcquireLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLockRequest.ProtoReflect.Descriptor instead.
 func (*AcquireLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{64}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *AcquireLockRequest) GetName() string {
@@ -5820,7 +6120,7 @@ type AcquireLockResponse struct {
 
 func (x *AcquireLockResponse) Reset() {
 	*x = AcquireLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5832,7 +6132,7 @@ func (x *AcquireLockResponse) String() string {
 func (*AcquireLockResponse) ProtoMessage() {}
 
 func (x *AcquireLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[65]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5845,7 +6145,7 @@ func (x *AcquireLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireLockResponse.ProtoReflect.Descriptor instead.
 func (*AcquireLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{65}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *AcquireLockResponse) GetName() string {
@@ -5902,7 +6202,7 @@ type RenewLockRequest struct {
 
 func (x *RenewLockRequest) Reset() {
 	*x = RenewLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5914,7 +6214,7 @@ func (x *RenewLockRequest) String() string {
 func (*RenewLockRequest) ProtoMessage() {}
 
 func (x *RenewLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[66]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5927,7 +6227,7 @@ func (x *RenewLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLockRequest.ProtoReflect.Descriptor instead.
 func (*RenewLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{66}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RenewLockRequest) GetName() string {
@@ -5964,7 +6264,7 @@ type RenewLockResponse struct {
 
 func (x *RenewLockResponse) Reset() {
 	*x = RenewLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5976,7 +6276,7 @@ func (x *RenewLockResponse) String() string {
 func (*RenewLockResponse) ProtoMessage() {}
 
 func (x *RenewLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[67]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5989,7 +6289,7 @@ func (x *RenewLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLockResponse.ProtoReflect.Descriptor instead.
 func (*RenewLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{67}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RenewLockResponse) GetToken() uint64 {
@@ -6035,7 +6335,7 @@ type ReleaseLockRequest struct {
 
 func (x *ReleaseLockRequest) Reset() {
 	*x = ReleaseLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6047,7 +6347,7 @@ func (x *ReleaseLockRequest) String() string {
 func (*ReleaseLockRequest) ProtoMessage() {}
 
 func (x *ReleaseLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[68]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6060,7 +6360,7 @@ func (x *ReleaseLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLockRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{68}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ReleaseLockRequest) GetName() string {
@@ -6121,7 +6421,7 @@ type ReleaseLockResponse struct {
 
 func (x *ReleaseLockResponse) Reset() {
 	*x = ReleaseLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6133,7 +6433,7 @@ func (x *ReleaseLockResponse) String() string {
 func (*ReleaseLockResponse) ProtoMessage() {}
 
 func (x *ReleaseLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[69]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6146,7 +6446,7 @@ func (x *ReleaseLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseLockResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{69}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReleaseLockResponse) GetRead() *Read {
@@ -6168,7 +6468,7 @@ type BreakLockRequest struct {
 
 func (x *BreakLockRequest) Reset() {
 	*x = BreakLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6180,7 +6480,7 @@ func (x *BreakLockRequest) String() string {
 func (*BreakLockRequest) ProtoMessage() {}
 
 func (x *BreakLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[70]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6193,7 +6493,7 @@ func (x *BreakLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLockRequest.ProtoReflect.Descriptor instead.
 func (*BreakLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{70}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *BreakLockRequest) GetName() string {
@@ -6232,7 +6532,7 @@ type BreakLockResponse struct {
 
 func (x *BreakLockResponse) Reset() {
 	*x = BreakLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6244,7 +6544,7 @@ func (x *BreakLockResponse) String() string {
 func (*BreakLockResponse) ProtoMessage() {}
 
 func (x *BreakLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[71]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6257,7 +6557,7 @@ func (x *BreakLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakLockResponse.ProtoReflect.Descriptor instead.
 func (*BreakLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{71}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *BreakLockResponse) GetLock() *Lock {
@@ -6297,7 +6597,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6309,7 +6609,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[72]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6322,7 +6622,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{72}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *GetLockRequest) GetName() string {
@@ -6342,7 +6642,7 @@ type GetLockResponse struct {
 
 func (x *GetLockResponse) Reset() {
 	*x = GetLockResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6354,7 +6654,7 @@ func (x *GetLockResponse) String() string {
 func (*GetLockResponse) ProtoMessage() {}
 
 func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[73]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6367,7 +6667,7 @@ func (x *GetLockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockResponse.ProtoReflect.Descriptor instead.
 func (*GetLockResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{73}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *GetLockResponse) GetLock() *Lock {
@@ -6396,7 +6696,7 @@ type ListLocksRequest struct {
 
 func (x *ListLocksRequest) Reset() {
 	*x = ListLocksRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6408,7 +6708,7 @@ func (x *ListLocksRequest) String() string {
 func (*ListLocksRequest) ProtoMessage() {}
 
 func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[74]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6421,7 +6721,7 @@ func (x *ListLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksRequest.ProtoReflect.Descriptor instead.
 func (*ListLocksRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{74}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ListLocksRequest) GetPageSize() uint32 {
@@ -6450,7 +6750,7 @@ type ListLocksResponse struct {
 
 func (x *ListLocksResponse) Reset() {
 	*x = ListLocksResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6462,7 +6762,7 @@ func (x *ListLocksResponse) String() string {
 func (*ListLocksResponse) ProtoMessage() {}
 
 func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[75]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6475,7 +6775,7 @@ func (x *ListLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLocksResponse.ProtoReflect.Descriptor instead.
 func (*ListLocksResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{75}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ListLocksResponse) GetLocks() []*Lock {
@@ -6507,14 +6807,17 @@ type Held struct {
 	Epoch uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// In a member's reports, an increasing number chosen by the member and echoed in the response. It
 	// distinguishes two identical reports that have a different report between them.
-	Nonce         uint64 `protobuf:"varint,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	Nonce uint64 `protobuf:"varint,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// In Activate: the identity is kept, so the member should not stop it for being idle or to make
+	// room.
+	Kept          bool `protobuf:"varint,50,opt,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Held) Reset() {
 	*x = Held{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6526,7 +6829,7 @@ func (x *Held) String() string {
 func (*Held) ProtoMessage() {}
 
 func (x *Held) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[76]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6539,7 +6842,7 @@ func (x *Held) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Held.ProtoReflect.Descriptor instead.
 func (*Held) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{76}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Held) GetKind() string {
@@ -6570,6 +6873,13 @@ func (x *Held) GetNonce() uint64 {
 	return 0
 }
 
+func (x *Held) GetKept() bool {
+	if x != nil {
+		return x.Kept
+	}
+	return false
+}
+
 // FromMember is a message from a member to the leader. The first must be Join or Resume.
 type FromMember struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6593,7 +6903,7 @@ type FromMember struct {
 
 func (x *FromMember) Reset() {
 	*x = FromMember{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6605,7 +6915,7 @@ func (x *FromMember) String() string {
 func (*FromMember) ProtoMessage() {}
 
 func (x *FromMember) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[77]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6618,7 +6928,7 @@ func (x *FromMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromMember.ProtoReflect.Descriptor instead.
 func (*FromMember) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{77}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *FromMember) GetMessage() isFromMember_Message {
@@ -6813,7 +7123,7 @@ type Join struct {
 
 func (x *Join) Reset() {
 	*x = Join{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6825,7 +7135,7 @@ func (x *Join) String() string {
 func (*Join) ProtoMessage() {}
 
 func (x *Join) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[78]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6838,7 +7148,7 @@ func (x *Join) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Join.ProtoReflect.Descriptor instead.
 func (*Join) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{78}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Join) GetMember() *Member {
@@ -6878,7 +7188,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6890,7 +7200,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[79]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6903,7 +7213,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{79}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Resume) GetIncarnation() uint64 {
@@ -6947,7 +7257,7 @@ type Keepalive struct {
 
 func (x *Keepalive) Reset() {
 	*x = Keepalive{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6959,7 +7269,7 @@ func (x *Keepalive) String() string {
 func (*Keepalive) ProtoMessage() {}
 
 func (x *Keepalive) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[80]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6972,7 +7282,7 @@ func (x *Keepalive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keepalive.ProtoReflect.Descriptor instead.
 func (*Keepalive) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{80}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Keepalive) GetNonce() uint64 {
@@ -6999,7 +7309,7 @@ type Confirm struct {
 
 func (x *Confirm) Reset() {
 	*x = Confirm{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7011,7 +7321,7 @@ func (x *Confirm) String() string {
 func (*Confirm) ProtoMessage() {}
 
 func (x *Confirm) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[81]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7024,7 +7334,7 @@ func (x *Confirm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Confirm.ProtoReflect.Descriptor instead.
 func (*Confirm) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{81}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Confirm) GetHeld() []*Held {
@@ -7044,7 +7354,7 @@ type Failed struct {
 
 func (x *Failed) Reset() {
 	*x = Failed{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7056,7 +7366,7 @@ func (x *Failed) String() string {
 func (*Failed) ProtoMessage() {}
 
 func (x *Failed) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[82]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7069,7 +7379,7 @@ func (x *Failed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failed.ProtoReflect.Descriptor instead.
 func (*Failed) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{82}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Failed) GetFailures() []*Failure {
@@ -7092,7 +7402,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7104,7 +7414,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[83]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7117,7 +7427,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{83}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Failure) GetHeld() *Held {
@@ -7153,7 +7463,7 @@ type Released struct {
 
 func (x *Released) Reset() {
 	*x = Released{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7165,7 +7475,7 @@ func (x *Released) String() string {
 func (*Released) ProtoMessage() {}
 
 func (x *Released) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[84]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7178,7 +7488,7 @@ func (x *Released) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Released.ProtoReflect.Descriptor instead.
 func (*Released) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{84}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Released) GetHeld() []*Held {
@@ -7206,7 +7516,7 @@ type Drain struct {
 
 func (x *Drain) Reset() {
 	*x = Drain{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7218,7 +7528,7 @@ func (x *Drain) String() string {
 func (*Drain) ProtoMessage() {}
 
 func (x *Drain) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[85]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7231,7 +7541,7 @@ func (x *Drain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drain.ProtoReflect.Descriptor instead.
 func (*Drain) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{85}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Drain) GetRate() uint32 {
@@ -7250,7 +7560,7 @@ type Leave struct {
 
 func (x *Leave) Reset() {
 	*x = Leave{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7262,7 +7572,7 @@ func (x *Leave) String() string {
 func (*Leave) ProtoMessage() {}
 
 func (x *Leave) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[86]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7275,7 +7585,7 @@ func (x *Leave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leave.ProtoReflect.Descriptor instead.
 func (*Leave) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{86}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{89}
 }
 
 // Starting follows a Resume. It lists the activations that the member is starting and, during the
@@ -7291,7 +7601,7 @@ type Starting struct {
 
 func (x *Starting) Reset() {
 	*x = Starting{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7303,7 +7613,7 @@ func (x *Starting) String() string {
 func (*Starting) ProtoMessage() {}
 
 func (x *Starting) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[87]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7316,7 +7626,7 @@ func (x *Starting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Starting.ProtoReflect.Descriptor instead.
 func (*Starting) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{87}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Starting) GetHeld() []*Held {
@@ -7337,7 +7647,7 @@ type Overflow struct {
 
 func (x *Overflow) Reset() {
 	*x = Overflow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7349,7 +7659,7 @@ func (x *Overflow) String() string {
 func (*Overflow) ProtoMessage() {}
 
 func (x *Overflow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[88]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7362,7 +7672,7 @@ func (x *Overflow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Overflow.ProtoReflect.Descriptor instead.
 func (*Overflow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{88}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Overflow) GetHeld() []*Held {
@@ -7384,7 +7694,7 @@ type DeclareStopped struct {
 
 func (x *DeclareStopped) Reset() {
 	*x = DeclareStopped{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7396,7 +7706,7 @@ func (x *DeclareStopped) String() string {
 func (*DeclareStopped) ProtoMessage() {}
 
 func (x *DeclareStopped) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[89]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7409,7 +7719,7 @@ func (x *DeclareStopped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareStopped.ProtoReflect.Descriptor instead.
 func (*DeclareStopped) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{89}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *DeclareStopped) GetIncarnation() uint64 {
@@ -7432,7 +7742,7 @@ type DeclaredStopped struct {
 
 func (x *DeclaredStopped) Reset() {
 	*x = DeclaredStopped{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7444,7 +7754,7 @@ func (x *DeclaredStopped) String() string {
 func (*DeclaredStopped) ProtoMessage() {}
 
 func (x *DeclaredStopped) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[90]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7457,7 +7767,7 @@ func (x *DeclaredStopped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclaredStopped.ProtoReflect.Descriptor instead.
 func (*DeclaredStopped) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{90}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *DeclaredStopped) GetIncarnation() uint64 {
@@ -7502,7 +7812,7 @@ type ToMember struct {
 
 func (x *ToMember) Reset() {
 	*x = ToMember{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7514,7 +7824,7 @@ func (x *ToMember) String() string {
 func (*ToMember) ProtoMessage() {}
 
 func (x *ToMember) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[91]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7527,7 +7837,7 @@ func (x *ToMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToMember.ProtoReflect.Descriptor instead.
 func (*ToMember) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{91}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ToMember) GetMessage() isToMember_Message {
@@ -7690,7 +8000,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7702,7 +8012,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[92]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7715,7 +8025,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{92}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Welcome) GetIncarnation() uint64 {
@@ -7768,7 +8078,7 @@ type Alive struct {
 
 func (x *Alive) Reset() {
 	*x = Alive{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7780,7 +8090,7 @@ func (x *Alive) String() string {
 func (*Alive) ProtoMessage() {}
 
 func (x *Alive) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[93]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7793,7 +8103,7 @@ func (x *Alive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alive.ProtoReflect.Descriptor instead.
 func (*Alive) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{93}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Alive) GetNonce() uint64 {
@@ -7828,7 +8138,7 @@ type Gone struct {
 
 func (x *Gone) Reset() {
 	*x = Gone{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7840,7 +8150,7 @@ func (x *Gone) String() string {
 func (*Gone) ProtoMessage() {}
 
 func (x *Gone) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[94]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7853,7 +8163,7 @@ func (x *Gone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gone.ProtoReflect.Descriptor instead.
 func (*Gone) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{94}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Gone) GetReason() string {
@@ -7863,7 +8173,8 @@ func (x *Gone) GetReason() string {
 	return ""
 }
 
-// Activate asks the member to start activations.
+// Activate asks the member to start activations. It may name one that the member already has: after
+// a reconnect, or if the identity has become kept.
 type Activate struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Held          []*Held                `protobuf:"bytes,1,rep,name=held,proto3" json:"held,omitempty"`
@@ -7873,7 +8184,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7885,7 +8196,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[95]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7898,7 +8209,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{95}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Activate) GetHeld() []*Held {
@@ -7919,7 +8230,7 @@ type Stop struct {
 
 func (x *Stop) Reset() {
 	*x = Stop{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7931,7 +8242,7 @@ func (x *Stop) String() string {
 func (*Stop) ProtoMessage() {}
 
 func (x *Stop) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[96]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7944,7 +8255,7 @@ func (x *Stop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stop.ProtoReflect.Descriptor instead.
 func (*Stop) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{96}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Stop) GetHeld() []*Held {
@@ -7966,7 +8277,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7978,7 +8289,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[97]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7991,7 +8302,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{97}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Outcome) GetOutcomes() []*HeldOutcome {
@@ -8013,7 +8324,7 @@ type HeldOutcome struct {
 
 func (x *HeldOutcome) Reset() {
 	*x = HeldOutcome{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8025,7 +8336,7 @@ func (x *HeldOutcome) String() string {
 func (*HeldOutcome) ProtoMessage() {}
 
 func (x *HeldOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[98]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8038,7 +8349,7 @@ func (x *HeldOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldOutcome.ProtoReflect.Descriptor instead.
 func (*HeldOutcome) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{98}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *HeldOutcome) GetHeld() *Held {
@@ -8073,7 +8384,7 @@ type Redirect struct {
 
 func (x *Redirect) Reset() {
 	*x = Redirect{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8085,7 +8396,7 @@ func (x *Redirect) String() string {
 func (*Redirect) ProtoMessage() {}
 
 func (x *Redirect) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[99]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8098,7 +8409,7 @@ func (x *Redirect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redirect.ProtoReflect.Descriptor instead.
 func (*Redirect) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{99}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Redirect) GetServer() string {
@@ -8126,7 +8437,7 @@ type Left struct {
 
 func (x *Left) Reset() {
 	*x = Left{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8138,7 +8449,7 @@ func (x *Left) String() string {
 func (*Left) ProtoMessage() {}
 
 func (x *Left) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[100]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8151,7 +8462,7 @@ func (x *Left) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Left.ProtoReflect.Descriptor instead.
 func (*Left) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{100}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Left) GetDraining() bool {
@@ -8169,7 +8480,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8181,7 +8492,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[101]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8194,7 +8505,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{101}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{104}
 }
 
 type StatusResponse struct {
@@ -8216,14 +8527,17 @@ type StatusResponse struct {
 	Sessions uint64 `protobuf:"varint,30,opt,name=sessions,proto3" json:"sessions,omitempty"`
 	Locks    uint64 `protobuf:"varint,31,opt,name=locks,proto3" json:"locks,omitempty"`
 	// What is holding back the barrier, and so delaying removals.
-	Hold          *Hold `protobuf:"bytes,32,opt,name=hold,proto3" json:"hold,omitempty"`
+	Hold *Hold `protobuf:"bytes,32,opt,name=hold,proto3" json:"hold,omitempty"`
+	// The number of kept identities, and how many of them have no settled owner.
+	Kept          uint32 `protobuf:"varint,50,opt,name=kept,proto3" json:"kept,omitempty"`
+	KeptUnsettled uint32 `protobuf:"varint,51,opt,name=kept_unsettled,json=keptUnsettled,proto3" json:"kept_unsettled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8235,7 +8549,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[102]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8248,7 +8562,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{102}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *StatusResponse) GetCluster() string {
@@ -8349,6 +8663,20 @@ func (x *StatusResponse) GetHold() *Hold {
 	return nil
 }
 
+func (x *StatusResponse) GetKept() uint32 {
+	if x != nil {
+		return x.Kept
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetKeptUnsettled() uint32 {
+	if x != nil {
+		return x.KeptUnsettled
+	}
+	return 0
+}
+
 // ServerInfo describes one server as seen by the leader.
 type ServerInfo struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -8375,7 +8703,7 @@ type ServerInfo struct {
 
 func (x *ServerInfo) Reset() {
 	*x = ServerInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8387,7 +8715,7 @@ func (x *ServerInfo) String() string {
 func (*ServerInfo) ProtoMessage() {}
 
 func (x *ServerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[103]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8400,7 +8728,7 @@ func (x *ServerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerInfo.ProtoReflect.Descriptor instead.
 func (*ServerInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{103}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ServerInfo) GetName() string {
@@ -8488,7 +8816,7 @@ type ServerStatusRequest struct {
 
 func (x *ServerStatusRequest) Reset() {
 	*x = ServerStatusRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8500,7 +8828,7 @@ func (x *ServerStatusRequest) String() string {
 func (*ServerStatusRequest) ProtoMessage() {}
 
 func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[104]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8513,7 +8841,7 @@ func (x *ServerStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusRequest.ProtoReflect.Descriptor instead.
 func (*ServerStatusRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{104}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{107}
 }
 
 type ServerStatusResponse struct {
@@ -8549,7 +8877,7 @@ type ServerStatusResponse struct {
 
 func (x *ServerStatusResponse) Reset() {
 	*x = ServerStatusResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8561,7 +8889,7 @@ func (x *ServerStatusResponse) String() string {
 func (*ServerStatusResponse) ProtoMessage() {}
 
 func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[105]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8574,7 +8902,7 @@ func (x *ServerStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerStatusResponse.ProtoReflect.Descriptor instead.
 func (*ServerStatusResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{105}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ServerStatusResponse) GetName() string {
@@ -8718,7 +9046,7 @@ type DiscoverRequest struct {
 
 func (x *DiscoverRequest) Reset() {
 	*x = DiscoverRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8730,7 +9058,7 @@ func (x *DiscoverRequest) String() string {
 func (*DiscoverRequest) ProtoMessage() {}
 
 func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[106]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8743,7 +9071,7 @@ func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverRequest.ProtoReflect.Descriptor instead.
 func (*DiscoverRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{106}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109}
 }
 
 type DiscoverResponse struct {
@@ -8756,7 +9084,7 @@ type DiscoverResponse struct {
 
 func (x *DiscoverResponse) Reset() {
 	*x = DiscoverResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8768,7 +9096,7 @@ func (x *DiscoverResponse) String() string {
 func (*DiscoverResponse) ProtoMessage() {}
 
 func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[107]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8781,7 +9109,7 @@ func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
 func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{107}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *DiscoverResponse) GetServers() *Servers {
@@ -8804,7 +9132,7 @@ type Servers struct {
 
 func (x *Servers) Reset() {
 	*x = Servers{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8816,7 +9144,7 @@ func (x *Servers) String() string {
 func (*Servers) ProtoMessage() {}
 
 func (x *Servers) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[108]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8829,7 +9157,7 @@ func (x *Servers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Servers.ProtoReflect.Descriptor instead.
 func (*Servers) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{108}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Servers) GetAddresses() []string {
@@ -8855,7 +9183,7 @@ type RemoveServerRequest struct {
 
 func (x *RemoveServerRequest) Reset() {
 	*x = RemoveServerRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8867,7 +9195,7 @@ func (x *RemoveServerRequest) String() string {
 func (*RemoveServerRequest) ProtoMessage() {}
 
 func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[109]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8880,7 +9208,7 @@ func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServerRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{109}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *RemoveServerRequest) GetName() string {
@@ -8899,7 +9227,7 @@ type RemoveServerResponse struct {
 
 func (x *RemoveServerResponse) Reset() {
 	*x = RemoveServerResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8911,7 +9239,7 @@ func (x *RemoveServerResponse) String() string {
 func (*RemoveServerResponse) ProtoMessage() {}
 
 func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[110]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8924,7 +9252,7 @@ func (x *RemoveServerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerResponse.ProtoReflect.Descriptor instead.
 func (*RemoveServerResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{110}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *RemoveServerResponse) GetRead() *Read {
@@ -8944,7 +9272,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8956,7 +9284,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[111]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8969,7 +9297,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{111}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -8988,7 +9316,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9000,7 +9328,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[112]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9013,7 +9341,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{112}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *TransferLeadershipResponse) GetLeader() string {
@@ -9034,7 +9362,7 @@ type SaveRequest struct {
 
 func (x *SaveRequest) Reset() {
 	*x = SaveRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9046,7 +9374,7 @@ func (x *SaveRequest) String() string {
 func (*SaveRequest) ProtoMessage() {}
 
 func (x *SaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[113]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9059,7 +9387,7 @@ func (x *SaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveRequest.ProtoReflect.Descriptor instead.
 func (*SaveRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{113}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SaveRequest) GetFeatureLevel() uint32 {
@@ -9078,7 +9406,7 @@ type SaveResponse struct {
 
 func (x *SaveResponse) Reset() {
 	*x = SaveResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9090,7 +9418,7 @@ func (x *SaveResponse) String() string {
 func (*SaveResponse) ProtoMessage() {}
 
 func (x *SaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[114]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9103,7 +9431,7 @@ func (x *SaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveResponse.ProtoReflect.Descriptor instead.
 func (*SaveResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{114}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *SaveResponse) GetData() []byte {
@@ -9144,6 +9472,8 @@ type SnapshotInfo struct {
 	Blocks       uint64 `protobuf:"varint,19,opt,name=blocks,proto3" json:"blocks,omitempty"`
 	Moves        uint64 `protobuf:"varint,20,opt,name=moves,proto3" json:"moves,omitempty"`
 	FeatureLevel uint32 `protobuf:"varint,21,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
+	// The number of kept identities.
+	Kept uint32 `protobuf:"varint,50,opt,name=kept,proto3" json:"kept,omitempty"`
 	// The numbers of open sessions and of locks that have a holder or a waiter.
 	Sessions      uint64 `protobuf:"varint,30,opt,name=sessions,proto3" json:"sessions,omitempty"`
 	Locks         uint64 `protobuf:"varint,31,opt,name=locks,proto3" json:"locks,omitempty"`
@@ -9153,7 +9483,7 @@ type SnapshotInfo struct {
 
 func (x *SnapshotInfo) Reset() {
 	*x = SnapshotInfo{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9165,7 +9495,7 @@ func (x *SnapshotInfo) String() string {
 func (*SnapshotInfo) ProtoMessage() {}
 
 func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[115]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9178,7 +9508,7 @@ func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *SnapshotInfo) GetFile() string {
@@ -9328,6 +9658,13 @@ func (x *SnapshotInfo) GetFeatureLevel() uint32 {
 	return 0
 }
 
+func (x *SnapshotInfo) GetKept() uint32 {
+	if x != nil {
+		return x.Kept
+	}
+	return 0
+}
+
 func (x *SnapshotInfo) GetSessions() uint64 {
 	if x != nil {
 		return x.Sessions
@@ -9368,7 +9705,7 @@ type SnapshotRestore struct {
 
 func (x *SnapshotRestore) Reset() {
 	*x = SnapshotRestore{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9380,7 +9717,7 @@ func (x *SnapshotRestore) String() string {
 func (*SnapshotRestore) ProtoMessage() {}
 
 func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[116]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9393,7 +9730,7 @@ func (x *SnapshotRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRestore.ProtoReflect.Descriptor instead.
 func (*SnapshotRestore) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{116}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *SnapshotRestore) GetFrom() *SnapshotInfo {
@@ -9479,7 +9816,7 @@ type SnapshotDiff struct {
 
 func (x *SnapshotDiff) Reset() {
 	*x = SnapshotDiff{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9491,7 +9828,7 @@ func (x *SnapshotDiff) String() string {
 func (*SnapshotDiff) ProtoMessage() {}
 
 func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[117]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9504,7 +9841,7 @@ func (x *SnapshotDiff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *SnapshotDiff) GetFrom() *SnapshotInfo {
@@ -9613,7 +9950,7 @@ type LockChange struct {
 
 func (x *LockChange) Reset() {
 	*x = LockChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9625,7 +9962,7 @@ func (x *LockChange) String() string {
 func (*LockChange) ProtoMessage() {}
 
 func (x *LockChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[118]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9638,7 +9975,7 @@ func (x *LockChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockChange.ProtoReflect.Descriptor instead.
 func (*LockChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *LockChange) GetType() LockChange_Type {
@@ -9691,7 +10028,7 @@ type SnapshotChange struct {
 
 func (x *SnapshotChange) Reset() {
 	*x = SnapshotChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9703,7 +10040,7 @@ func (x *SnapshotChange) String() string {
 func (*SnapshotChange) ProtoMessage() {}
 
 func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[119]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9716,7 +10053,7 @@ func (x *SnapshotChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChange.ProtoReflect.Descriptor instead.
 func (*SnapshotChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{119}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *SnapshotChange) GetType() SnapshotChange_Type {
@@ -9811,7 +10148,7 @@ type Plan struct {
 
 func (x *Plan) Reset() {
 	*x = Plan{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9823,7 +10160,7 @@ func (x *Plan) String() string {
 func (*Plan) ProtoMessage() {}
 
 func (x *Plan) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[120]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9836,7 +10173,7 @@ func (x *Plan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan.ProtoReflect.Descriptor instead.
 func (*Plan) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Plan) GetCluster() string {
@@ -9913,7 +10250,7 @@ type PlanMove struct {
 
 func (x *PlanMove) Reset() {
 	*x = PlanMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9925,7 +10262,7 @@ func (x *PlanMove) String() string {
 func (*PlanMove) ProtoMessage() {}
 
 func (x *PlanMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[121]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9938,7 +10275,7 @@ func (x *PlanMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanMove.ProtoReflect.Descriptor instead.
 func (*PlanMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{121}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *PlanMove) GetKind() string {
@@ -10011,7 +10348,7 @@ type Rebalance struct {
 
 func (x *Rebalance) Reset() {
 	*x = Rebalance{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10023,7 +10360,7 @@ func (x *Rebalance) String() string {
 func (*Rebalance) ProtoMessage() {}
 
 func (x *Rebalance) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[122]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10036,7 +10373,7 @@ func (x *Rebalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance.ProtoReflect.Descriptor instead.
 func (*Rebalance) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *Rebalance) GetCluster() string {
@@ -10145,7 +10482,7 @@ type RebalanceMove struct {
 
 func (x *RebalanceMove) Reset() {
 	*x = RebalanceMove{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10157,7 +10494,7 @@ func (x *RebalanceMove) String() string {
 func (*RebalanceMove) ProtoMessage() {}
 
 func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[123]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10170,7 +10507,7 @@ func (x *RebalanceMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceMove.ProtoReflect.Descriptor instead.
 func (*RebalanceMove) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *RebalanceMove) GetKind() string {
@@ -10248,7 +10585,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10260,7 +10597,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[124]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10273,7 +10610,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{124}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *HistoryRequest) GetKind() string {
@@ -10313,7 +10650,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10325,7 +10662,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[125]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10338,7 +10675,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *HistoryResponse) GetEvents() []*PlacementEvent {
@@ -10398,7 +10735,7 @@ type PlacementEvent struct {
 
 func (x *PlacementEvent) Reset() {
 	*x = PlacementEvent{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10410,7 +10747,7 @@ func (x *PlacementEvent) String() string {
 func (*PlacementEvent) ProtoMessage() {}
 
 func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[126]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10423,7 +10760,7 @@ func (x *PlacementEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementEvent.ProtoReflect.Descriptor instead.
 func (*PlacementEvent) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{126}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *PlacementEvent) GetIndex() uint64 {
@@ -10544,7 +10881,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10556,7 +10893,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[127]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10569,7 +10906,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{127}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *WatchRequest) GetKind() string {
@@ -10648,7 +10985,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10660,7 +10997,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[128]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10673,7 +11010,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{128}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *WatchResponse) GetReset_() *WatchReset {
@@ -10728,7 +11065,7 @@ type WatchMark struct {
 
 func (x *WatchMark) Reset() {
 	*x = WatchMark{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10740,7 +11077,7 @@ func (x *WatchMark) String() string {
 func (*WatchMark) ProtoMessage() {}
 
 func (x *WatchMark) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[129]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10753,7 +11090,7 @@ func (x *WatchMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMark.ProtoReflect.Descriptor instead.
 func (*WatchMark) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{129}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *WatchMark) GetIndex() uint64 {
@@ -10803,7 +11140,7 @@ type WatchReset struct {
 
 func (x *WatchReset) Reset() {
 	*x = WatchReset{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10815,7 +11152,7 @@ func (x *WatchReset) String() string {
 func (*WatchReset) ProtoMessage() {}
 
 func (x *WatchReset) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[130]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10828,7 +11165,7 @@ func (x *WatchReset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReset.ProtoReflect.Descriptor instead.
 func (*WatchReset) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{130}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *WatchReset) GetWhy() WatchReset_Why {
@@ -10861,7 +11198,7 @@ type WatchRecord struct {
 
 func (x *WatchRecord) Reset() {
 	*x = WatchRecord{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10873,7 +11210,7 @@ func (x *WatchRecord) String() string {
 func (*WatchRecord) ProtoMessage() {}
 
 func (x *WatchRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[131]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10886,7 +11223,7 @@ func (x *WatchRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecord.ProtoReflect.Descriptor instead.
 func (*WatchRecord) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{131}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *WatchRecord) GetPlacement() *Placement {
@@ -10986,7 +11323,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10998,7 +11335,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[132]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11011,7 +11348,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{132}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -11195,7 +11532,7 @@ type CallBatch struct {
 
 func (x *CallBatch) Reset() {
 	*x = CallBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11207,7 +11544,7 @@ func (x *CallBatch) String() string {
 func (*CallBatch) ProtoMessage() {}
 
 func (x *CallBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[133]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11220,7 +11557,7 @@ func (x *CallBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallBatch.ProtoReflect.Descriptor instead.
 func (*CallBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{133}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *CallBatch) GetCalls() []*Call {
@@ -11256,7 +11593,7 @@ type Call struct {
 
 func (x *Call) Reset() {
 	*x = Call{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11268,7 +11605,7 @@ func (x *Call) String() string {
 func (*Call) ProtoMessage() {}
 
 func (x *Call) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[134]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11281,7 +11618,7 @@ func (x *Call) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Call.ProtoReflect.Descriptor instead.
 func (*Call) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{134}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *Call) GetId() uint64 {
@@ -11347,7 +11684,7 @@ type ResultBatch struct {
 
 func (x *ResultBatch) Reset() {
 	*x = ResultBatch{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11359,7 +11696,7 @@ func (x *ResultBatch) String() string {
 func (*ResultBatch) ProtoMessage() {}
 
 func (x *ResultBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[135]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11372,7 +11709,7 @@ func (x *ResultBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultBatch.ProtoReflect.Descriptor instead.
 func (*ResultBatch) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{135}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ResultBatch) GetResults() []*CallResult {
@@ -11414,7 +11751,7 @@ type SettledResults struct {
 
 func (x *SettledResults) Reset() {
 	*x = SettledResults{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11426,7 +11763,7 @@ func (x *SettledResults) String() string {
 func (*SettledResults) ProtoMessage() {}
 
 func (x *SettledResults) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[136]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11439,7 +11776,7 @@ func (x *SettledResults) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledResults.ProtoReflect.Descriptor instead.
 func (*SettledResults) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{136}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *SettledResults) GetIds() []uint64 {
@@ -11497,7 +11834,7 @@ type CallResult struct {
 
 func (x *CallResult) Reset() {
 	*x = CallResult{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11509,7 +11846,7 @@ func (x *CallResult) String() string {
 func (*CallResult) ProtoMessage() {}
 
 func (x *CallResult) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[137]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11522,7 +11859,7 @@ func (x *CallResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallResult.ProtoReflect.Descriptor instead.
 func (*CallResult) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{137}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *CallResult) GetId() uint64 {
@@ -11606,7 +11943,7 @@ type Explanation_Candidate struct {
 
 func (x *Explanation_Candidate) Reset() {
 	*x = Explanation_Candidate{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11618,7 +11955,7 @@ func (x *Explanation_Candidate) String() string {
 func (*Explanation_Candidate) ProtoMessage() {}
 
 func (x *Explanation_Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[139]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11709,7 +12046,7 @@ type KindBalance_Member struct {
 
 func (x *KindBalance_Member) Reset() {
 	*x = KindBalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11721,7 +12058,7 @@ func (x *KindBalance_Member) String() string {
 func (*KindBalance_Member) ProtoMessage() {}
 
 func (x *KindBalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[143]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11734,7 +12071,7 @@ func (x *KindBalance_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindBalance_Member.ProtoReflect.Descriptor instead.
 func (*KindBalance_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{48, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{51, 0}
 }
 
 func (x *KindBalance_Member) GetName() string {
@@ -11790,7 +12127,7 @@ type SnapshotInfo_KindCount struct {
 
 func (x *SnapshotInfo_KindCount) Reset() {
 	*x = SnapshotInfo_KindCount{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11802,7 +12139,7 @@ func (x *SnapshotInfo_KindCount) String() string {
 func (*SnapshotInfo_KindCount) ProtoMessage() {}
 
 func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[146]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11815,7 +12152,7 @@ func (x *SnapshotInfo_KindCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo_KindCount.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo_KindCount) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{115, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{118, 0}
 }
 
 func (x *SnapshotInfo_KindCount) GetKind() string {
@@ -11859,7 +12196,7 @@ type SnapshotDiff_Counts struct {
 
 func (x *SnapshotDiff_Counts) Reset() {
 	*x = SnapshotDiff_Counts{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11871,7 +12208,7 @@ func (x *SnapshotDiff_Counts) String() string {
 func (*SnapshotDiff_Counts) ProtoMessage() {}
 
 func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[147]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11884,7 +12221,7 @@ func (x *SnapshotDiff_Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_Counts.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_Counts) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120, 0}
 }
 
 func (x *SnapshotDiff_Counts) GetName() string {
@@ -11947,7 +12284,7 @@ type SnapshotDiff_KindChange struct {
 
 func (x *SnapshotDiff_KindChange) Reset() {
 	*x = SnapshotDiff_KindChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11959,7 +12296,7 @@ func (x *SnapshotDiff_KindChange) String() string {
 func (*SnapshotDiff_KindChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[148]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11972,7 +12309,7 @@ func (x *SnapshotDiff_KindChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_KindChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_KindChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120, 1}
 }
 
 func (x *SnapshotDiff_KindChange) GetFrom() *Kind {
@@ -11989,13 +12326,13 @@ func (x *SnapshotDiff_KindChange) GetTo() *Kind {
 	return nil
 }
 
-// FactChange is a difference in a block, a server, a move in progress, or a member that is live
-// in both snapshots.
+// FactChange is a difference in a block, a server, a move in progress, a kept identity, or a
+// member that is live in both snapshots.
 type SnapshotDiff_FactChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "block", "member", "move" or "server".
+	// "block", "kept", "member", "move" or "server".
 	What string `protobuf:"bytes,1,opt,name=what,proto3" json:"what,omitempty"`
-	// The blocked member or identity, the member, the identity being moved, or the server.
+	// The blocked member or identity, the member, the kept or moving identity, or the server.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// A human-readable description of the item in each snapshot. Empty if it is absent there.
 	From          string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
@@ -12006,7 +12343,7 @@ type SnapshotDiff_FactChange struct {
 
 func (x *SnapshotDiff_FactChange) Reset() {
 	*x = SnapshotDiff_FactChange{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12018,7 +12355,7 @@ func (x *SnapshotDiff_FactChange) String() string {
 func (*SnapshotDiff_FactChange) ProtoMessage() {}
 
 func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[149]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12031,7 +12368,7 @@ func (x *SnapshotDiff_FactChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotDiff_FactChange.ProtoReflect.Descriptor instead.
 func (*SnapshotDiff_FactChange) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{117, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120, 2}
 }
 
 func (x *SnapshotDiff_FactChange) GetWhat() string {
@@ -12085,7 +12422,7 @@ type Plan_Kind struct {
 
 func (x *Plan_Kind) Reset() {
 	*x = Plan_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12097,7 +12434,7 @@ func (x *Plan_Kind) String() string {
 func (*Plan_Kind) ProtoMessage() {}
 
 func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[150]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12110,7 +12447,7 @@ func (x *Plan_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Kind.ProtoReflect.Descriptor instead.
 func (*Plan_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123, 0}
 }
 
 func (x *Plan_Kind) GetName() string {
@@ -12174,7 +12511,7 @@ type Plan_Member struct {
 
 func (x *Plan_Member) Reset() {
 	*x = Plan_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12186,7 +12523,7 @@ func (x *Plan_Member) String() string {
 func (*Plan_Member) ProtoMessage() {}
 
 func (x *Plan_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[151]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12199,7 +12536,7 @@ func (x *Plan_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Member.ProtoReflect.Descriptor instead.
 func (*Plan_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123, 1}
 }
 
 func (x *Plan_Member) GetName() string {
@@ -12264,7 +12601,7 @@ type Plan_Flow struct {
 
 func (x *Plan_Flow) Reset() {
 	*x = Plan_Flow{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12276,7 +12613,7 @@ func (x *Plan_Flow) String() string {
 func (*Plan_Flow) ProtoMessage() {}
 
 func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[152]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12289,7 +12626,7 @@ func (x *Plan_Flow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plan_Flow.ProtoReflect.Descriptor instead.
 func (*Plan_Flow) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{120, 2}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{123, 2}
 }
 
 func (x *Plan_Flow) GetFrom() string {
@@ -12329,7 +12666,7 @@ type Rebalance_Kind struct {
 
 func (x *Rebalance_Kind) Reset() {
 	*x = Rebalance_Kind{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12341,7 +12678,7 @@ func (x *Rebalance_Kind) String() string {
 func (*Rebalance_Kind) ProtoMessage() {}
 
 func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[153]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12354,7 +12691,7 @@ func (x *Rebalance_Kind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Kind.ProtoReflect.Descriptor instead.
 func (*Rebalance_Kind) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122, 0}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125, 0}
 }
 
 func (x *Rebalance_Kind) GetName() string {
@@ -12400,7 +12737,7 @@ type Rebalance_Member struct {
 
 func (x *Rebalance_Member) Reset() {
 	*x = Rebalance_Member{}
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12412,7 +12749,7 @@ func (x *Rebalance_Member) String() string {
 func (*Rebalance_Member) ProtoMessage() {}
 
 func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[154]
+	mi := &file_lookupclient_apiv1_berth_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12425,7 +12762,7 @@ func (x *Rebalance_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rebalance_Member.ProtoReflect.Descriptor instead.
 func (*Rebalance_Member) Descriptor() ([]byte, []int) {
-	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{122, 1}
+	return file_lookupclient_apiv1_berth_proto_rawDescGZIP(), []int{125, 1}
 }
 
 func (x *Rebalance_Member) GetName() string {
@@ -12541,7 +12878,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x0eLookupResponse\x121\n" +
 	"\tplacement\x18\x01 \x01(\v2\x13.berth.v1.PlacementR\tplacement\x12\"\n" +
 	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\x127\n" +
-	"\vexplanation\x18\x03 \x01(\v2\x15.berth.v1.ExplanationR\vexplanation\"\x8c\a\n" +
+	"\vexplanation\x18\x03 \x01(\v2\x15.berth.v1.ExplanationR\vexplanation\"\xb8\a\n" +
 	"\vExplanation\x12,\n" +
 	"\x03now\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\x12!\n" +
 	"\fplaced_index\x18\x02 \x01(\x04R\vplacedIndex\x12;\n" +
@@ -12565,7 +12902,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\acrashes\x18( \x01(\rR\acrashes\x129\n" +
 	"\n" +
 	"last_crash\x18) \x01(\v2\x1a.google.protobuf.TimestampR\tlastCrash\x12\"\n" +
-	"\x04hold\x18\x0f \x01(\v2\x0e.berth.v1.HoldR\x04hold\x1a\xd3\x01\n" +
+	"\x04hold\x18\x0f \x01(\v2\x0e.berth.v1.HoldR\x04hold\x12*\n" +
+	"\x04kept\x182 \x01(\v2\x16.berth.v1.KeptIdentityR\x04kept\x1a\xd3\x01\n" +
 	"\tCandidate\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1a\n" +
@@ -12605,32 +12943,36 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04Near\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x14\n" +
 	"\x05label\x18\x02 \x01(\tR\x05label\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\tR\x05value\"\xc7\x01\n" +
+	"\x05value\x18\x03 \x01(\tR\x05value\"\xdb\x01\n" +
 	"\fPlaceRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12%\n" +
 	"\x05retry\x18\x03 \x01(\v2\x0f.berth.v1.RetryR\x05retry\x12\"\n" +
 	"\x04near\x18\x04 \x01(\v2\x0e.berth.v1.NearR\x04near\x12!\n" +
 	"\flookup_first\x18\x05 \x01(\bR\vlookupFirst\x12#\n" +
-	"\rcreated_epoch\x18F \x01(\x04R\fcreatedEpoch\"\x80\x01\n" +
+	"\rcreated_epoch\x18F \x01(\x04R\fcreatedEpoch\x12\x12\n" +
+	"\x04keep\x182 \x01(\bR\x04keep\"\x94\x01\n" +
 	"\rPlaceResponse\x121\n" +
 	"\tplacement\x18\x01 \x01(\v2\x13.berth.v1.PlacementR\tplacement\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\bR\acreated\x12\"\n" +
-	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\x92\x01\n" +
+	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\x12\x12\n" +
+	"\x04kept\x182 \x01(\bR\x04kept\"\xa6\x01\n" +
 	"\x11BatchPlaceRequest\x122\n" +
 	"\n" +
 	"identities\x18\x01 \x03(\v2\x12.berth.v1.IdentityR\n" +
 	"identities\x12%\n" +
 	"\x05retry\x18\x02 \x01(\v2\x0f.berth.v1.RetryR\x05retry\x12\"\n" +
-	"\x04near\x18\x03 \x01(\v2\x0e.berth.v1.NearR\x04near\"i\n" +
+	"\x04near\x18\x03 \x01(\v2\x0e.berth.v1.NearR\x04near\x12\x12\n" +
+	"\x04keep\x182 \x01(\bR\x04keep\"i\n" +
 	"\x12BatchPlaceResponse\x12/\n" +
 	"\aresults\x18\x01 \x03(\v2\x15.berth.v1.PlaceResultR\aresults\x12\"\n" +
-	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\x97\x01\n" +
+	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xab\x01\n" +
 	"\vPlaceResult\x121\n" +
 	"\tplacement\x18\x01 \x01(\v2\x13.berth.v1.PlacementR\tplacement\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\bR\acreated\x12%\n" +
 	"\x05error\x18\x03 \x01(\v2\x0f.berth.v1.ErrorR\x05error\x12\x14\n" +
-	"\x05index\x18\x04 \x01(\x04R\x05index\"\xa1\x01\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04kept\x182 \x01(\bR\x04kept\"\xa1\x01\n" +
 	"\rRemoveRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
@@ -12673,7 +13015,24 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\x12\x12\n" +
 	"\x04more\x18\x04 \x01(\x04R\x04more\x12\"\n" +
 	"\rmore_at_least\x18\x05 \x01(\bR\vmoreAtLeast\x12\"\n" +
-	"\x04hold\x18\x06 \x01(\v2\x0e.berth.v1.HoldR\x04hold\"\x81\x05\n" +
+	"\x04hold\x18\x06 \x01(\v2\x0e.berth.v1.HoldR\x04hold\"\xb4\x01\n" +
+	"\fKeptIdentity\x121\n" +
+	"\tplacement\x18\x01 \x01(\v2\x13.berth.v1.PlacementR\tplacement\x12\"\n" +
+	"\x04near\x18\x02 \x01(\v2\x0e.berth.v1.NearR\x04near\x120\n" +
+	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1b\n" +
+	"\twaits_for\x18\x04 \x01(\tR\bwaitsFor\"\xaf\x01\n" +
+	"\x0fListKeptRequest\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x16\n" +
+	"\x06member\x18\x03 \x01(\tR\x06member\x12\x1c\n" +
+	"\tunsettled\x18\x04 \x01(\bR\tunsettled\x12\x1b\n" +
+	"\tpage_size\x18\x05 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x06 \x01(\tR\tpageToken\"\x8a\x01\n" +
+	"\x10ListKeptResponse\x12*\n" +
+	"\x04kept\x18\x01 \x03(\v2\x16.berth.v1.KeptIdentityR\x04kept\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\"\n" +
+	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\x81\x05\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x18\n" +
@@ -12772,7 +13131,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x05retry\x18\x04 \x01(\v2\x0f.berth.v1.RetryR\x05retry\"O\n" +
 	"\x0fUnblockResponse\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12\"\n" +
-	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\x80\x03\n" +
+	"\x04read\x18\x02 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xc8\x03\n" +
 	"\x04Kind\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bstrategy\x18\x02 \x01(\tR\bstrategy\x12\x1a\n" +
@@ -12781,7 +13140,10 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06settle\x18\x05 \x01(\tR\x06settle\x125\n" +
 	"\arequire\x18\x06 \x03(\v2\x1b.berth.v1.Kind.RequireEntryR\arequire\x12'\n" +
 	"\x0fmember_capacity\x18\a \x01(\rR\x0ememberCapacity\x12@\n" +
-	"\x0econfirm_within\x18\b \x01(\v2\x19.google.protobuf.DurationR\rconfirmWithin\x12\x1c\n" +
+	"\x0econfirm_within\x18\b \x01(\v2\x19.google.protobuf.DurationR\rconfirmWithin\x12\x1f\n" +
+	"\vmin_members\x182 \x01(\rR\n" +
+	"minMembers\x12%\n" +
+	"\x0eawaits_members\x183 \x01(\bR\rawaitsMembers\x12\x1c\n" +
 	"\trebalance\x18< \x01(\bR\trebalance\x1a:\n" +
 	"\fRequireEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -12793,7 +13155,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x11ListKindsResponse\x12$\n" +
 	"\x05kinds\x18\x01 \x03(\v2\x0e.berth.v1.KindR\x05kinds\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\"\n" +
-	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xec\x03\n" +
+	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"\xa2\x04\n" +
 	"\x0eSetKindRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bstrategy\x18\x02 \x01(\tR\bstrategy\x12\x1a\n" +
@@ -12804,12 +13166,15 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\n" +
 	"no_require\x18\a \x01(\bR\tnoRequire\x12,\n" +
 	"\x0fmember_capacity\x18\b \x01(\rH\x00R\x0ememberCapacity\x88\x01\x01\x12@\n" +
-	"\x0econfirm_within\x18\t \x01(\v2\x19.google.protobuf.DurationR\rconfirmWithin\x12!\n" +
-	"\trebalance\x18< \x01(\bH\x01R\trebalance\x88\x01\x01\x1a:\n" +
+	"\x0econfirm_within\x18\t \x01(\v2\x19.google.protobuf.DurationR\rconfirmWithin\x12$\n" +
+	"\vmin_members\x182 \x01(\rH\x01R\n" +
+	"minMembers\x88\x01\x01\x12!\n" +
+	"\trebalance\x18< \x01(\bH\x02R\trebalance\x88\x01\x01\x1a:\n" +
 	"\fRequireEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
-	"\x10_member_capacityB\f\n" +
+	"\x10_member_capacityB\x0e\n" +
+	"\f_min_membersB\f\n" +
 	"\n" +
 	"_rebalance\"s\n" +
 	"\x0fSetKindResponse\x12\"\n" +
@@ -12994,12 +13359,13 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x11ListLocksResponse\x12$\n" +
 	"\x05locks\x18\x01 \x03(\v2\x0e.berth.v1.LockR\x05locks\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\"\n" +
-	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"X\n" +
+	"\x04read\x18\x03 \x01(\v2\x0e.berth.v1.ReadR\x04read\"l\n" +
 	"\x04Held\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x14\n" +
-	"\x05nonce\x18\x04 \x01(\x04R\x05nonce\"\xa6\x04\n" +
+	"\x05nonce\x18\x04 \x01(\x04R\x05nonce\x12\x12\n" +
+	"\x04kept\x182 \x01(\bR\x04kept\"\xa6\x04\n" +
 	"\n" +
 	"FromMember\x12$\n" +
 	"\x04join\x18\x01 \x01(\v2\x0e.berth.v1.JoinH\x00R\x04join\x12*\n" +
@@ -13095,7 +13461,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\"\"\n" +
 	"\x04Left\x12\x1a\n" +
 	"\bdraining\x18\x01 \x01(\bR\bdraining\"\x0f\n" +
-	"\rStatusRequest\"\xb8\x03\n" +
+	"\rStatusRequest\"\xf3\x03\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -13111,7 +13477,9 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x04read\x18\v \x01(\v2\x0e.berth.v1.ReadR\x04read\x12\x1a\n" +
 	"\bsessions\x18\x1e \x01(\x04R\bsessions\x12\x14\n" +
 	"\x05locks\x18\x1f \x01(\x04R\x05locks\x12\"\n" +
-	"\x04hold\x18  \x01(\v2\x0e.berth.v1.HoldR\x04hold\"\xea\x02\n" +
+	"\x04hold\x18  \x01(\v2\x0e.berth.v1.HoldR\x04hold\x12\x12\n" +
+	"\x04kept\x182 \x01(\rR\x04kept\x12%\n" +
+	"\x0ekept_unsettled\x183 \x01(\rR\rkeptUnsettled\"\xea\x02\n" +
 	"\n" +
 	"ServerInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
@@ -13168,7 +13536,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\vSaveRequest\x12#\n" +
 	"\rfeature_level\x18\x01 \x01(\rR\ffeatureLevel\"\"\n" +
 	"\fSaveResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xf9\x05\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\x8d\x06\n" +
 	"\fSnapshotInfo\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
@@ -13195,7 +13563,8 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\bsettings\x18\x12 \x03(\v2\x0e.berth.v1.KindR\bsettings\x12\x16\n" +
 	"\x06blocks\x18\x13 \x01(\x04R\x06blocks\x12\x14\n" +
 	"\x05moves\x18\x14 \x01(\x04R\x05moves\x12#\n" +
-	"\rfeature_level\x18\x15 \x01(\rR\ffeatureLevel\x12\x1a\n" +
+	"\rfeature_level\x18\x15 \x01(\rR\ffeatureLevel\x12\x12\n" +
+	"\x04kept\x182 \x01(\rR\x04kept\x12\x1a\n" +
 	"\bsessions\x18\x1e \x01(\x04R\bsessions\x12\x14\n" +
 	"\x05locks\x18\x1f \x01(\x04R\x05locks\x1aS\n" +
 	"\tKindCount\x12\x12\n" +
@@ -13529,7 +13898,7 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"\x06lookup\x18\x05 \x01(\v2\x18.berth.v1.LookupResponseR\x06lookup\x12-\n" +
 	"\x05place\x18\x06 \x01(\v2\x17.berth.v1.PlaceResponseR\x05place\x12@\n" +
 	"\facquire_lock\x18\a \x01(\v2\x1d.berth.v1.AcquireLockResponseR\vacquireLock\x12@\n" +
-	"\frelease_lock\x18\b \x01(\v2\x1d.berth.v1.ReleaseLockResponseR\vreleaseLock2\xa2\a\n" +
+	"\frelease_lock\x18\b \x01(\v2\x1d.berth.v1.ReleaseLockResponseR\vreleaseLock2\xf7\a\n" +
 	"\n" +
 	"Placements\x12c\n" +
 	"\x06Lookup\x12\x17.berth.v1.LookupRequest\x1a\x18.berth.v1.LookupResponse\"&\x82\xd3\xe4\x93\x02 \x12\x1e/v1/placements/{kind}/{key=**}\x12q\n" +
@@ -13539,7 +13908,9 @@ const file_lookupclient_apiv1_berth_proto_rawDesc = "" +
 	"BatchPlace\x12\x1b.berth.v1.BatchPlaceRequest\x1a\x1c.berth.v1.BatchPlaceResponse\"$\x82\xd3\xe4\x93\x02\x1e:\x01*\"\x19/v1/placements:batchPlace\x12m\n" +
 	"\x06Remove\x12\x17.berth.v1.RemoveRequest\x1a\x18.berth.v1.RemoveResponse\"0\x82\xd3\xe4\x93\x02*:\x01*\"%/v1/placements/{kind}/{key=**}:remove\x12e\n" +
 	"\x04Move\x12\x15.berth.v1.MoveRequest\x1a\x16.berth.v1.MoveResponse\".\x82\xd3\xe4\x93\x02(:\x01*\"#/v1/placements/{kind}/{key=**}:move\x12M\n" +
-	"\x04List\x12\x15.berth.v1.ListRequest\x1a\x16.berth.v1.ListResponse\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/v1/placements\x12c\n" +
+	"\x04List\x12\x15.berth.v1.ListRequest\x1a\x16.berth.v1.ListResponse\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/v1/placements\x12S\n" +
+	"\bListKept\x12\x19.berth.v1.ListKeptRequest\x1a\x1a.berth.v1.ListKeptResponse\"\x10\x82\xd3\xe4\x93\x02\n" +
+	"\x12\b/v1/kept\x12c\n" +
 	"\aHistory\x12\x18.berth.v1.HistoryRequest\x1a\x19.berth.v1.HistoryResponse\"#\x82\xd3\xe4\x93\x02\x1d\x12\x1b/v1/history/{kind}/{key=**}\x12X\n" +
 	"\x05Watch\x12\x16.berth.v1.WatchRequest\x1a\x17.berth.v1.WatchResponse\"\x1c\x82\xd3\xe4\x93\x02\x16\x12\x14/v1/placements:watch0\x012\x89\x03\n" +
 	"\aMembers\x12_\n" +
@@ -13598,7 +13969,7 @@ func file_lookupclient_apiv1_berth_proto_rawDescGZIP() []byte {
 }
 
 var file_lookupclient_apiv1_berth_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 155)
+var file_lookupclient_apiv1_berth_proto_msgTypes = make([]protoimpl.MessageInfo, 158)
 var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(Placement_Phase)(0),               // 0: berth.v1.Placement.Phase
 	(Role_Name)(0),                     // 1: berth.v1.Role.Name
@@ -13639,462 +14010,473 @@ var file_lookupclient_apiv1_berth_proto_goTypes = []any{
 	(*MoveResponse)(nil),               // 36: berth.v1.MoveResponse
 	(*ListRequest)(nil),                // 37: berth.v1.ListRequest
 	(*ListResponse)(nil),               // 38: berth.v1.ListResponse
-	(*Member)(nil),                     // 39: berth.v1.Member
-	(*ListMembersRequest)(nil),         // 40: berth.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 41: berth.v1.ListMembersResponse
-	(*DrainMemberRequest)(nil),         // 42: berth.v1.DrainMemberRequest
-	(*DrainMemberResponse)(nil),        // 43: berth.v1.DrainMemberResponse
-	(*ExpireMemberRequest)(nil),        // 44: berth.v1.ExpireMemberRequest
-	(*ExpireMemberResponse)(nil),       // 45: berth.v1.ExpireMemberResponse
-	(*BlockEntry)(nil),                 // 46: berth.v1.BlockEntry
-	(*ListBlocksRequest)(nil),          // 47: berth.v1.ListBlocksRequest
-	(*ListBlocksResponse)(nil),         // 48: berth.v1.ListBlocksResponse
-	(*BlockRequest)(nil),               // 49: berth.v1.BlockRequest
-	(*BlockResponse)(nil),              // 50: berth.v1.BlockResponse
-	(*UnblockRequest)(nil),             // 51: berth.v1.UnblockRequest
-	(*UnblockResponse)(nil),            // 52: berth.v1.UnblockResponse
-	(*Kind)(nil),                       // 53: berth.v1.Kind
-	(*ListKindsRequest)(nil),           // 54: berth.v1.ListKindsRequest
-	(*ListKindsResponse)(nil),          // 55: berth.v1.ListKindsResponse
-	(*SetKindRequest)(nil),             // 56: berth.v1.SetKindRequest
-	(*SetKindResponse)(nil),            // 57: berth.v1.SetKindResponse
-	(*RebalancerSettings)(nil),         // 58: berth.v1.RebalancerSettings
-	(*GetRebalancerRequest)(nil),       // 59: berth.v1.GetRebalancerRequest
-	(*GetRebalancerResponse)(nil),      // 60: berth.v1.GetRebalancerResponse
-	(*KindBalance)(nil),                // 61: berth.v1.KindBalance
-	(*SetRebalancerRequest)(nil),       // 62: berth.v1.SetRebalancerRequest
-	(*SetRebalancerResponse)(nil),      // 63: berth.v1.SetRebalancerResponse
-	(*Session)(nil),                    // 64: berth.v1.Session
-	(*OpenSessionRequest)(nil),         // 65: berth.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),        // 66: berth.v1.OpenSessionResponse
-	(*KeepSessionRequest)(nil),         // 67: berth.v1.KeepSessionRequest
-	(*KeepSessionResponse)(nil),        // 68: berth.v1.KeepSessionResponse
-	(*LostLock)(nil),                   // 69: berth.v1.LostLock
-	(*CloseSessionRequest)(nil),        // 70: berth.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),       // 71: berth.v1.CloseSessionResponse
-	(*ListSessionsRequest)(nil),        // 72: berth.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),       // 73: berth.v1.ListSessionsResponse
-	(*LockMode)(nil),                   // 74: berth.v1.LockMode
-	(*Lock)(nil),                       // 75: berth.v1.Lock
-	(*LockClaim)(nil),                  // 76: berth.v1.LockClaim
-	(*AcquireLockRequest)(nil),         // 77: berth.v1.AcquireLockRequest
-	(*AcquireLockResponse)(nil),        // 78: berth.v1.AcquireLockResponse
-	(*RenewLockRequest)(nil),           // 79: berth.v1.RenewLockRequest
-	(*RenewLockResponse)(nil),          // 80: berth.v1.RenewLockResponse
-	(*ReleaseLockRequest)(nil),         // 81: berth.v1.ReleaseLockRequest
-	(*ReleaseLockResponse)(nil),        // 82: berth.v1.ReleaseLockResponse
-	(*BreakLockRequest)(nil),           // 83: berth.v1.BreakLockRequest
-	(*BreakLockResponse)(nil),          // 84: berth.v1.BreakLockResponse
-	(*GetLockRequest)(nil),             // 85: berth.v1.GetLockRequest
-	(*GetLockResponse)(nil),            // 86: berth.v1.GetLockResponse
-	(*ListLocksRequest)(nil),           // 87: berth.v1.ListLocksRequest
-	(*ListLocksResponse)(nil),          // 88: berth.v1.ListLocksResponse
-	(*Held)(nil),                       // 89: berth.v1.Held
-	(*FromMember)(nil),                 // 90: berth.v1.FromMember
-	(*Join)(nil),                       // 91: berth.v1.Join
-	(*Resume)(nil),                     // 92: berth.v1.Resume
-	(*Keepalive)(nil),                  // 93: berth.v1.Keepalive
-	(*Confirm)(nil),                    // 94: berth.v1.Confirm
-	(*Failed)(nil),                     // 95: berth.v1.Failed
-	(*Failure)(nil),                    // 96: berth.v1.Failure
-	(*Released)(nil),                   // 97: berth.v1.Released
-	(*Drain)(nil),                      // 98: berth.v1.Drain
-	(*Leave)(nil),                      // 99: berth.v1.Leave
-	(*Starting)(nil),                   // 100: berth.v1.Starting
-	(*Overflow)(nil),                   // 101: berth.v1.Overflow
-	(*DeclareStopped)(nil),             // 102: berth.v1.DeclareStopped
-	(*DeclaredStopped)(nil),            // 103: berth.v1.DeclaredStopped
-	(*ToMember)(nil),                   // 104: berth.v1.ToMember
-	(*Welcome)(nil),                    // 105: berth.v1.Welcome
-	(*Alive)(nil),                      // 106: berth.v1.Alive
-	(*Gone)(nil),                       // 107: berth.v1.Gone
-	(*Activate)(nil),                   // 108: berth.v1.Activate
-	(*Stop)(nil),                       // 109: berth.v1.Stop
-	(*Outcome)(nil),                    // 110: berth.v1.Outcome
-	(*HeldOutcome)(nil),                // 111: berth.v1.HeldOutcome
-	(*Redirect)(nil),                   // 112: berth.v1.Redirect
-	(*Left)(nil),                       // 113: berth.v1.Left
-	(*StatusRequest)(nil),              // 114: berth.v1.StatusRequest
-	(*StatusResponse)(nil),             // 115: berth.v1.StatusResponse
-	(*ServerInfo)(nil),                 // 116: berth.v1.ServerInfo
-	(*ServerStatusRequest)(nil),        // 117: berth.v1.ServerStatusRequest
-	(*ServerStatusResponse)(nil),       // 118: berth.v1.ServerStatusResponse
-	(*DiscoverRequest)(nil),            // 119: berth.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),           // 120: berth.v1.DiscoverResponse
-	(*Servers)(nil),                    // 121: berth.v1.Servers
-	(*RemoveServerRequest)(nil),        // 122: berth.v1.RemoveServerRequest
-	(*RemoveServerResponse)(nil),       // 123: berth.v1.RemoveServerResponse
-	(*TransferLeadershipRequest)(nil),  // 124: berth.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 125: berth.v1.TransferLeadershipResponse
-	(*SaveRequest)(nil),                // 126: berth.v1.SaveRequest
-	(*SaveResponse)(nil),               // 127: berth.v1.SaveResponse
-	(*SnapshotInfo)(nil),               // 128: berth.v1.SnapshotInfo
-	(*SnapshotRestore)(nil),            // 129: berth.v1.SnapshotRestore
-	(*SnapshotDiff)(nil),               // 130: berth.v1.SnapshotDiff
-	(*LockChange)(nil),                 // 131: berth.v1.LockChange
-	(*SnapshotChange)(nil),             // 132: berth.v1.SnapshotChange
-	(*Plan)(nil),                       // 133: berth.v1.Plan
-	(*PlanMove)(nil),                   // 134: berth.v1.PlanMove
-	(*Rebalance)(nil),                  // 135: berth.v1.Rebalance
-	(*RebalanceMove)(nil),              // 136: berth.v1.RebalanceMove
-	(*HistoryRequest)(nil),             // 137: berth.v1.HistoryRequest
-	(*HistoryResponse)(nil),            // 138: berth.v1.HistoryResponse
-	(*PlacementEvent)(nil),             // 139: berth.v1.PlacementEvent
-	(*WatchRequest)(nil),               // 140: berth.v1.WatchRequest
-	(*WatchResponse)(nil),              // 141: berth.v1.WatchResponse
-	(*WatchMark)(nil),                  // 142: berth.v1.WatchMark
-	(*WatchReset)(nil),                 // 143: berth.v1.WatchReset
-	(*WatchRecord)(nil),                // 144: berth.v1.WatchRecord
-	(*Event)(nil),                      // 145: berth.v1.Event
-	(*CallBatch)(nil),                  // 146: berth.v1.CallBatch
-	(*Call)(nil),                       // 147: berth.v1.Call
-	(*ResultBatch)(nil),                // 148: berth.v1.ResultBatch
-	(*SettledResults)(nil),             // 149: berth.v1.SettledResults
-	(*CallResult)(nil),                 // 150: berth.v1.CallResult
-	nil,                                // 151: berth.v1.Error.MetadataEntry
-	(*Explanation_Candidate)(nil),      // 152: berth.v1.Explanation.Candidate
-	nil,                                // 153: berth.v1.Member.LabelsEntry
-	nil,                                // 154: berth.v1.Kind.RequireEntry
-	nil,                                // 155: berth.v1.SetKindRequest.RequireEntry
-	(*KindBalance_Member)(nil),         // 156: berth.v1.KindBalance.Member
-	nil,                                // 157: berth.v1.Join.MaxActivatingEntry
-	nil,                                // 158: berth.v1.Resume.MaxActivatingEntry
-	(*SnapshotInfo_KindCount)(nil),     // 159: berth.v1.SnapshotInfo.KindCount
-	(*SnapshotDiff_Counts)(nil),        // 160: berth.v1.SnapshotDiff.Counts
-	(*SnapshotDiff_KindChange)(nil),    // 161: berth.v1.SnapshotDiff.KindChange
-	(*SnapshotDiff_FactChange)(nil),    // 162: berth.v1.SnapshotDiff.FactChange
-	(*Plan_Kind)(nil),                  // 163: berth.v1.Plan.Kind
-	(*Plan_Member)(nil),                // 164: berth.v1.Plan.Member
-	(*Plan_Flow)(nil),                  // 165: berth.v1.Plan.Flow
-	(*Rebalance_Kind)(nil),             // 166: berth.v1.Rebalance.Kind
-	(*Rebalance_Member)(nil),           // 167: berth.v1.Rebalance.Member
-	(*timestamppb.Timestamp)(nil),      // 168: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 169: google.protobuf.Duration
+	(*KeptIdentity)(nil),               // 39: berth.v1.KeptIdentity
+	(*ListKeptRequest)(nil),            // 40: berth.v1.ListKeptRequest
+	(*ListKeptResponse)(nil),           // 41: berth.v1.ListKeptResponse
+	(*Member)(nil),                     // 42: berth.v1.Member
+	(*ListMembersRequest)(nil),         // 43: berth.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 44: berth.v1.ListMembersResponse
+	(*DrainMemberRequest)(nil),         // 45: berth.v1.DrainMemberRequest
+	(*DrainMemberResponse)(nil),        // 46: berth.v1.DrainMemberResponse
+	(*ExpireMemberRequest)(nil),        // 47: berth.v1.ExpireMemberRequest
+	(*ExpireMemberResponse)(nil),       // 48: berth.v1.ExpireMemberResponse
+	(*BlockEntry)(nil),                 // 49: berth.v1.BlockEntry
+	(*ListBlocksRequest)(nil),          // 50: berth.v1.ListBlocksRequest
+	(*ListBlocksResponse)(nil),         // 51: berth.v1.ListBlocksResponse
+	(*BlockRequest)(nil),               // 52: berth.v1.BlockRequest
+	(*BlockResponse)(nil),              // 53: berth.v1.BlockResponse
+	(*UnblockRequest)(nil),             // 54: berth.v1.UnblockRequest
+	(*UnblockResponse)(nil),            // 55: berth.v1.UnblockResponse
+	(*Kind)(nil),                       // 56: berth.v1.Kind
+	(*ListKindsRequest)(nil),           // 57: berth.v1.ListKindsRequest
+	(*ListKindsResponse)(nil),          // 58: berth.v1.ListKindsResponse
+	(*SetKindRequest)(nil),             // 59: berth.v1.SetKindRequest
+	(*SetKindResponse)(nil),            // 60: berth.v1.SetKindResponse
+	(*RebalancerSettings)(nil),         // 61: berth.v1.RebalancerSettings
+	(*GetRebalancerRequest)(nil),       // 62: berth.v1.GetRebalancerRequest
+	(*GetRebalancerResponse)(nil),      // 63: berth.v1.GetRebalancerResponse
+	(*KindBalance)(nil),                // 64: berth.v1.KindBalance
+	(*SetRebalancerRequest)(nil),       // 65: berth.v1.SetRebalancerRequest
+	(*SetRebalancerResponse)(nil),      // 66: berth.v1.SetRebalancerResponse
+	(*Session)(nil),                    // 67: berth.v1.Session
+	(*OpenSessionRequest)(nil),         // 68: berth.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),        // 69: berth.v1.OpenSessionResponse
+	(*KeepSessionRequest)(nil),         // 70: berth.v1.KeepSessionRequest
+	(*KeepSessionResponse)(nil),        // 71: berth.v1.KeepSessionResponse
+	(*LostLock)(nil),                   // 72: berth.v1.LostLock
+	(*CloseSessionRequest)(nil),        // 73: berth.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),       // 74: berth.v1.CloseSessionResponse
+	(*ListSessionsRequest)(nil),        // 75: berth.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),       // 76: berth.v1.ListSessionsResponse
+	(*LockMode)(nil),                   // 77: berth.v1.LockMode
+	(*Lock)(nil),                       // 78: berth.v1.Lock
+	(*LockClaim)(nil),                  // 79: berth.v1.LockClaim
+	(*AcquireLockRequest)(nil),         // 80: berth.v1.AcquireLockRequest
+	(*AcquireLockResponse)(nil),        // 81: berth.v1.AcquireLockResponse
+	(*RenewLockRequest)(nil),           // 82: berth.v1.RenewLockRequest
+	(*RenewLockResponse)(nil),          // 83: berth.v1.RenewLockResponse
+	(*ReleaseLockRequest)(nil),         // 84: berth.v1.ReleaseLockRequest
+	(*ReleaseLockResponse)(nil),        // 85: berth.v1.ReleaseLockResponse
+	(*BreakLockRequest)(nil),           // 86: berth.v1.BreakLockRequest
+	(*BreakLockResponse)(nil),          // 87: berth.v1.BreakLockResponse
+	(*GetLockRequest)(nil),             // 88: berth.v1.GetLockRequest
+	(*GetLockResponse)(nil),            // 89: berth.v1.GetLockResponse
+	(*ListLocksRequest)(nil),           // 90: berth.v1.ListLocksRequest
+	(*ListLocksResponse)(nil),          // 91: berth.v1.ListLocksResponse
+	(*Held)(nil),                       // 92: berth.v1.Held
+	(*FromMember)(nil),                 // 93: berth.v1.FromMember
+	(*Join)(nil),                       // 94: berth.v1.Join
+	(*Resume)(nil),                     // 95: berth.v1.Resume
+	(*Keepalive)(nil),                  // 96: berth.v1.Keepalive
+	(*Confirm)(nil),                    // 97: berth.v1.Confirm
+	(*Failed)(nil),                     // 98: berth.v1.Failed
+	(*Failure)(nil),                    // 99: berth.v1.Failure
+	(*Released)(nil),                   // 100: berth.v1.Released
+	(*Drain)(nil),                      // 101: berth.v1.Drain
+	(*Leave)(nil),                      // 102: berth.v1.Leave
+	(*Starting)(nil),                   // 103: berth.v1.Starting
+	(*Overflow)(nil),                   // 104: berth.v1.Overflow
+	(*DeclareStopped)(nil),             // 105: berth.v1.DeclareStopped
+	(*DeclaredStopped)(nil),            // 106: berth.v1.DeclaredStopped
+	(*ToMember)(nil),                   // 107: berth.v1.ToMember
+	(*Welcome)(nil),                    // 108: berth.v1.Welcome
+	(*Alive)(nil),                      // 109: berth.v1.Alive
+	(*Gone)(nil),                       // 110: berth.v1.Gone
+	(*Activate)(nil),                   // 111: berth.v1.Activate
+	(*Stop)(nil),                       // 112: berth.v1.Stop
+	(*Outcome)(nil),                    // 113: berth.v1.Outcome
+	(*HeldOutcome)(nil),                // 114: berth.v1.HeldOutcome
+	(*Redirect)(nil),                   // 115: berth.v1.Redirect
+	(*Left)(nil),                       // 116: berth.v1.Left
+	(*StatusRequest)(nil),              // 117: berth.v1.StatusRequest
+	(*StatusResponse)(nil),             // 118: berth.v1.StatusResponse
+	(*ServerInfo)(nil),                 // 119: berth.v1.ServerInfo
+	(*ServerStatusRequest)(nil),        // 120: berth.v1.ServerStatusRequest
+	(*ServerStatusResponse)(nil),       // 121: berth.v1.ServerStatusResponse
+	(*DiscoverRequest)(nil),            // 122: berth.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),           // 123: berth.v1.DiscoverResponse
+	(*Servers)(nil),                    // 124: berth.v1.Servers
+	(*RemoveServerRequest)(nil),        // 125: berth.v1.RemoveServerRequest
+	(*RemoveServerResponse)(nil),       // 126: berth.v1.RemoveServerResponse
+	(*TransferLeadershipRequest)(nil),  // 127: berth.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 128: berth.v1.TransferLeadershipResponse
+	(*SaveRequest)(nil),                // 129: berth.v1.SaveRequest
+	(*SaveResponse)(nil),               // 130: berth.v1.SaveResponse
+	(*SnapshotInfo)(nil),               // 131: berth.v1.SnapshotInfo
+	(*SnapshotRestore)(nil),            // 132: berth.v1.SnapshotRestore
+	(*SnapshotDiff)(nil),               // 133: berth.v1.SnapshotDiff
+	(*LockChange)(nil),                 // 134: berth.v1.LockChange
+	(*SnapshotChange)(nil),             // 135: berth.v1.SnapshotChange
+	(*Plan)(nil),                       // 136: berth.v1.Plan
+	(*PlanMove)(nil),                   // 137: berth.v1.PlanMove
+	(*Rebalance)(nil),                  // 138: berth.v1.Rebalance
+	(*RebalanceMove)(nil),              // 139: berth.v1.RebalanceMove
+	(*HistoryRequest)(nil),             // 140: berth.v1.HistoryRequest
+	(*HistoryResponse)(nil),            // 141: berth.v1.HistoryResponse
+	(*PlacementEvent)(nil),             // 142: berth.v1.PlacementEvent
+	(*WatchRequest)(nil),               // 143: berth.v1.WatchRequest
+	(*WatchResponse)(nil),              // 144: berth.v1.WatchResponse
+	(*WatchMark)(nil),                  // 145: berth.v1.WatchMark
+	(*WatchReset)(nil),                 // 146: berth.v1.WatchReset
+	(*WatchRecord)(nil),                // 147: berth.v1.WatchRecord
+	(*Event)(nil),                      // 148: berth.v1.Event
+	(*CallBatch)(nil),                  // 149: berth.v1.CallBatch
+	(*Call)(nil),                       // 150: berth.v1.Call
+	(*ResultBatch)(nil),                // 151: berth.v1.ResultBatch
+	(*SettledResults)(nil),             // 152: berth.v1.SettledResults
+	(*CallResult)(nil),                 // 153: berth.v1.CallResult
+	nil,                                // 154: berth.v1.Error.MetadataEntry
+	(*Explanation_Candidate)(nil),      // 155: berth.v1.Explanation.Candidate
+	nil,                                // 156: berth.v1.Member.LabelsEntry
+	nil,                                // 157: berth.v1.Kind.RequireEntry
+	nil,                                // 158: berth.v1.SetKindRequest.RequireEntry
+	(*KindBalance_Member)(nil),         // 159: berth.v1.KindBalance.Member
+	nil,                                // 160: berth.v1.Join.MaxActivatingEntry
+	nil,                                // 161: berth.v1.Resume.MaxActivatingEntry
+	(*SnapshotInfo_KindCount)(nil),     // 162: berth.v1.SnapshotInfo.KindCount
+	(*SnapshotDiff_Counts)(nil),        // 163: berth.v1.SnapshotDiff.Counts
+	(*SnapshotDiff_KindChange)(nil),    // 164: berth.v1.SnapshotDiff.KindChange
+	(*SnapshotDiff_FactChange)(nil),    // 165: berth.v1.SnapshotDiff.FactChange
+	(*Plan_Kind)(nil),                  // 166: berth.v1.Plan.Kind
+	(*Plan_Member)(nil),                // 167: berth.v1.Plan.Member
+	(*Plan_Flow)(nil),                  // 168: berth.v1.Plan.Flow
+	(*Rebalance_Kind)(nil),             // 169: berth.v1.Rebalance.Kind
+	(*Rebalance_Member)(nil),           // 170: berth.v1.Rebalance.Member
+	(*timestamppb.Timestamp)(nil),      // 171: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 172: google.protobuf.Duration
 }
 var file_lookupclient_apiv1_berth_proto_depIdxs = []int32{
 	0,   // 0: berth.v1.Placement.phase:type_name -> berth.v1.Placement.Phase
-	168, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
+	171, // 1: berth.v1.Placement.since:type_name -> google.protobuf.Timestamp
 	1,   // 2: berth.v1.Read.role:type_name -> berth.v1.Role.Name
 	2,   // 3: berth.v1.Read.level:type_name -> berth.v1.Level.Name
-	169, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
-	169, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
-	151, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
-	169, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
+	172, // 4: berth.v1.Read.lease_left:type_name -> google.protobuf.Duration
+	172, // 5: berth.v1.Read.age:type_name -> google.protobuf.Duration
+	154, // 6: berth.v1.Error.metadata:type_name -> berth.v1.Error.MetadataEntry
+	172, // 7: berth.v1.Error.retry_after:type_name -> google.protobuf.Duration
 	2,   // 8: berth.v1.LookupRequest.level:type_name -> berth.v1.Level.Name
-	169, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	172, // 9: berth.v1.LookupRequest.max_staleness:type_name -> google.protobuf.Duration
 	14,  // 10: berth.v1.LookupResponse.placement:type_name -> berth.v1.Placement
 	17,  // 11: berth.v1.LookupResponse.read:type_name -> berth.v1.Read
 	21,  // 12: berth.v1.LookupResponse.explanation:type_name -> berth.v1.Explanation
-	168, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
-	168, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
-	168, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
-	168, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
-	152, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
-	168, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
+	171, // 13: berth.v1.Explanation.now:type_name -> google.protobuf.Timestamp
+	171, // 14: berth.v1.Explanation.placed_from:type_name -> google.protobuf.Timestamp
+	171, // 15: berth.v1.Explanation.placed_to:type_name -> google.protobuf.Timestamp
+	171, // 16: berth.v1.Explanation.settled:type_name -> google.protobuf.Timestamp
+	155, // 17: berth.v1.Explanation.candidates:type_name -> berth.v1.Explanation.Candidate
+	171, // 18: berth.v1.Explanation.last_crash:type_name -> google.protobuf.Timestamp
 	22,  // 19: berth.v1.Explanation.hold:type_name -> berth.v1.Hold
-	169, // 20: berth.v1.Hold.left:type_name -> google.protobuf.Duration
-	169, // 21: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
-	169, // 22: berth.v1.Hold.former:type_name -> google.protobuf.Duration
-	13,  // 23: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
-	2,   // 24: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
-	169, // 25: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
-	25,  // 26: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
-	17,  // 27: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
-	14,  // 28: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
-	18,  // 29: berth.v1.LookupResult.error:type_name -> berth.v1.Error
-	26,  // 30: berth.v1.PlaceRequest.retry:type_name -> berth.v1.Retry
-	27,  // 31: berth.v1.PlaceRequest.near:type_name -> berth.v1.Near
-	14,  // 32: berth.v1.PlaceResponse.placement:type_name -> berth.v1.Placement
-	17,  // 33: berth.v1.PlaceResponse.read:type_name -> berth.v1.Read
-	13,  // 34: berth.v1.BatchPlaceRequest.identities:type_name -> berth.v1.Identity
-	26,  // 35: berth.v1.BatchPlaceRequest.retry:type_name -> berth.v1.Retry
-	27,  // 36: berth.v1.BatchPlaceRequest.near:type_name -> berth.v1.Near
-	32,  // 37: berth.v1.BatchPlaceResponse.results:type_name -> berth.v1.PlaceResult
-	17,  // 38: berth.v1.BatchPlaceResponse.read:type_name -> berth.v1.Read
-	14,  // 39: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
-	18,  // 40: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
-	26,  // 41: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
-	169, // 42: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
-	14,  // 43: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
-	17,  // 44: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
-	26,  // 45: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
-	169, // 46: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
-	14,  // 47: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
-	17,  // 48: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
-	0,   // 49: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
-	14,  // 50: berth.v1.ListResponse.placements:type_name -> berth.v1.Placement
-	17,  // 51: berth.v1.ListResponse.read:type_name -> berth.v1.Read
-	22,  // 52: berth.v1.ListResponse.hold:type_name -> berth.v1.Hold
-	153, // 53: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
-	3,   // 54: berth.v1.Member.state:type_name -> berth.v1.Member.State
-	169, // 55: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
-	39,  // 56: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
-	17,  // 57: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
-	26,  // 58: berth.v1.DrainMemberRequest.retry:type_name -> berth.v1.Retry
-	39,  // 59: berth.v1.DrainMemberResponse.member:type_name -> berth.v1.Member
-	17,  // 60: berth.v1.DrainMemberResponse.read:type_name -> berth.v1.Read
-	169, // 61: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
-	17,  // 62: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
-	168, // 63: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
-	168, // 64: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
-	46,  // 65: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
-	17,  // 66: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
-	169, // 67: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
-	26,  // 68: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
-	46,  // 69: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
-	14,  // 70: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
-	17,  // 71: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
-	26,  // 72: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
-	17,  // 73: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
-	154, // 74: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
-	169, // 75: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
-	53,  // 76: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
-	17,  // 77: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
-	26,  // 78: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
-	155, // 79: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
-	169, // 80: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
-	53,  // 81: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
-	17,  // 82: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
-	169, // 83: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
-	58,  // 84: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
-	61,  // 85: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
-	17,  // 86: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
-	4,   // 87: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
-	156, // 88: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
-	169, // 89: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
-	26,  // 90: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
-	58,  // 91: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
-	17,  // 92: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
-	169, // 93: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
-	169, // 94: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
-	169, // 95: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	26,  // 96: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
-	64,  // 97: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
-	17,  // 98: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
-	169, // 99: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
-	69,  // 100: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
-	26,  // 101: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
-	17,  // 102: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
-	64,  // 103: berth.v1.ListSessionsResponse.sessions:type_name -> berth.v1.Session
-	17,  // 104: berth.v1.ListSessionsResponse.read:type_name -> berth.v1.Read
-	76,  // 105: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
-	5,   // 106: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
-	6,   // 107: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
-	169, // 108: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
-	5,   // 109: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
-	169, // 110: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
-	169, // 111: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
-	26,  // 112: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
-	169, // 113: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
-	169, // 114: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
-	17,  // 115: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
-	169, // 116: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
-	69,  // 117: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
-	26,  // 118: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
-	17,  // 119: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
-	26,  // 120: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
-	75,  // 121: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
-	169, // 122: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
-	17,  // 123: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
-	75,  // 124: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
-	17,  // 125: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
-	75,  // 126: berth.v1.ListLocksResponse.locks:type_name -> berth.v1.Lock
-	17,  // 127: berth.v1.ListLocksResponse.read:type_name -> berth.v1.Read
-	91,  // 128: berth.v1.FromMember.join:type_name -> berth.v1.Join
-	92,  // 129: berth.v1.FromMember.resume:type_name -> berth.v1.Resume
-	93,  // 130: berth.v1.FromMember.keepalive:type_name -> berth.v1.Keepalive
-	94,  // 131: berth.v1.FromMember.confirm:type_name -> berth.v1.Confirm
-	95,  // 132: berth.v1.FromMember.failed:type_name -> berth.v1.Failed
-	97,  // 133: berth.v1.FromMember.released:type_name -> berth.v1.Released
-	98,  // 134: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
-	99,  // 135: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
-	100, // 136: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
-	101, // 137: berth.v1.FromMember.overflow:type_name -> berth.v1.Overflow
-	102, // 138: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
-	39,  // 139: berth.v1.Join.member:type_name -> berth.v1.Member
-	26,  // 140: berth.v1.Join.retry:type_name -> berth.v1.Retry
-	157, // 141: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
-	158, // 142: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
-	89,  // 143: berth.v1.Confirm.held:type_name -> berth.v1.Held
-	96,  // 144: berth.v1.Failed.failures:type_name -> berth.v1.Failure
-	89,  // 145: berth.v1.Failure.held:type_name -> berth.v1.Held
-	89,  // 146: berth.v1.Released.held:type_name -> berth.v1.Held
-	96,  // 147: berth.v1.Released.crashed:type_name -> berth.v1.Failure
-	89,  // 148: berth.v1.Starting.held:type_name -> berth.v1.Held
-	89,  // 149: berth.v1.Overflow.held:type_name -> berth.v1.Held
-	105, // 150: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
-	106, // 151: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
-	107, // 152: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
-	108, // 153: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
-	109, // 154: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
-	110, // 155: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
-	112, // 156: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
-	113, // 157: berth.v1.ToMember.left:type_name -> berth.v1.Left
-	103, // 158: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
-	169, // 159: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
-	169, // 160: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
-	121, // 161: berth.v1.Alive.servers:type_name -> berth.v1.Servers
-	89,  // 162: berth.v1.Activate.held:type_name -> berth.v1.Held
-	89,  // 163: berth.v1.Stop.held:type_name -> berth.v1.Held
-	111, // 164: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
-	89,  // 165: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
-	116, // 166: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
-	17,  // 167: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
-	22,  // 168: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
-	1,   // 169: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
-	169, // 170: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
-	1,   // 171: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
-	168, // 172: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
-	169, // 173: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
-	169, // 174: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
-	121, // 175: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
-	17,  // 176: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
-	159, // 177: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
-	39,  // 178: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
-	53,  // 179: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
-	128, // 180: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
-	128, // 181: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
-	128, // 182: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
-	160, // 183: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
-	160, // 184: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
-	161, // 185: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	162, // 186: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
-	131, // 187: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
-	7,   // 188: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
-	76,  // 189: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
-	76,  // 190: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
-	8,   // 191: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
-	14,  // 192: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
-	14,  // 193: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
-	131, // 194: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
-	161, // 195: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
-	162, // 196: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
-	163, // 197: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
-	164, // 198: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
-	165, // 199: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
-	166, // 200: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
-	136, // 201: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
-	9,   // 202: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
-	18,  // 203: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
-	139, // 204: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
-	17,  // 205: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
-	168, // 206: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
-	10,  // 207: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
-	12,  // 208: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
-	143, // 209: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
-	144, // 210: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
-	145, // 211: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
-	142, // 212: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
-	168, // 213: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
-	11,  // 214: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
-	14,  // 215: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
-	39,  // 216: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
-	75,  // 217: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
-	64,  // 218: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
-	53,  // 219: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
-	46,  // 220: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
-	168, // 221: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
-	12,  // 222: berth.v1.Event.type:type_name -> berth.v1.Event.Type
-	39,  // 223: berth.v1.Event.joined:type_name -> berth.v1.Member
-	5,   // 224: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
-	46,  // 225: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
-	168, // 226: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
-	147, // 227: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
-	19,  // 228: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
-	28,  // 229: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
-	77,  // 230: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
-	81,  // 231: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
-	150, // 232: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
-	17,  // 233: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
-	149, // 234: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
-	14,  // 235: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
-	18,  // 236: berth.v1.CallResult.error:type_name -> berth.v1.Error
-	20,  // 237: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
-	29,  // 238: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
-	78,  // 239: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
-	82,  // 240: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
-	53,  // 241: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
-	53,  // 242: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
-	167, // 243: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
-	19,  // 244: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
-	23,  // 245: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
-	28,  // 246: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
-	30,  // 247: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
-	33,  // 248: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
-	35,  // 249: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
-	37,  // 250: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
-	137, // 251: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
-	140, // 252: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
-	40,  // 253: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
-	42,  // 254: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
-	44,  // 255: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
-	90,  // 256: berth.v1.Members.Session:input_type -> berth.v1.FromMember
-	47,  // 257: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
-	49,  // 258: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
-	51,  // 259: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
-	54,  // 260: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
-	56,  // 261: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
-	59,  // 262: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
-	62,  // 263: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
-	65,  // 264: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
-	67,  // 265: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
-	70,  // 266: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
-	72,  // 267: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
-	77,  // 268: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
-	79,  // 269: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
-	81,  // 270: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
-	83,  // 271: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
-	85,  // 272: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
-	87,  // 273: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
-	114, // 274: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
-	117, // 275: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
-	119, // 276: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
-	122, // 277: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
-	124, // 278: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
-	126, // 279: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
-	146, // 280: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
-	20,  // 281: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
-	24,  // 282: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
-	29,  // 283: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
-	31,  // 284: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
-	34,  // 285: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
-	36,  // 286: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
-	38,  // 287: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
-	138, // 288: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
-	141, // 289: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
-	41,  // 290: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
-	43,  // 291: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
-	45,  // 292: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
-	104, // 293: berth.v1.Members.Session:output_type -> berth.v1.ToMember
-	48,  // 294: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
-	50,  // 295: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
-	52,  // 296: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
-	55,  // 297: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
-	57,  // 298: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
-	60,  // 299: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
-	63,  // 300: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
-	66,  // 301: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
-	68,  // 302: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
-	71,  // 303: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
-	73,  // 304: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
-	78,  // 305: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
-	80,  // 306: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
-	82,  // 307: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
-	84,  // 308: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
-	86,  // 309: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
-	88,  // 310: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
-	115, // 311: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
-	118, // 312: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
-	120, // 313: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
-	123, // 314: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
-	125, // 315: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
-	127, // 316: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
-	148, // 317: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
-	281, // [281:318] is the sub-list for method output_type
-	244, // [244:281] is the sub-list for method input_type
-	244, // [244:244] is the sub-list for extension type_name
-	244, // [244:244] is the sub-list for extension extendee
-	0,   // [0:244] is the sub-list for field type_name
+	39,  // 20: berth.v1.Explanation.kept:type_name -> berth.v1.KeptIdentity
+	172, // 21: berth.v1.Hold.left:type_name -> google.protobuf.Duration
+	172, // 22: berth.v1.Hold.waited:type_name -> google.protobuf.Duration
+	172, // 23: berth.v1.Hold.former:type_name -> google.protobuf.Duration
+	13,  // 24: berth.v1.BatchLookupRequest.identities:type_name -> berth.v1.Identity
+	2,   // 25: berth.v1.BatchLookupRequest.level:type_name -> berth.v1.Level.Name
+	172, // 26: berth.v1.BatchLookupRequest.max_staleness:type_name -> google.protobuf.Duration
+	25,  // 27: berth.v1.BatchLookupResponse.results:type_name -> berth.v1.LookupResult
+	17,  // 28: berth.v1.BatchLookupResponse.read:type_name -> berth.v1.Read
+	14,  // 29: berth.v1.LookupResult.placement:type_name -> berth.v1.Placement
+	18,  // 30: berth.v1.LookupResult.error:type_name -> berth.v1.Error
+	26,  // 31: berth.v1.PlaceRequest.retry:type_name -> berth.v1.Retry
+	27,  // 32: berth.v1.PlaceRequest.near:type_name -> berth.v1.Near
+	14,  // 33: berth.v1.PlaceResponse.placement:type_name -> berth.v1.Placement
+	17,  // 34: berth.v1.PlaceResponse.read:type_name -> berth.v1.Read
+	13,  // 35: berth.v1.BatchPlaceRequest.identities:type_name -> berth.v1.Identity
+	26,  // 36: berth.v1.BatchPlaceRequest.retry:type_name -> berth.v1.Retry
+	27,  // 37: berth.v1.BatchPlaceRequest.near:type_name -> berth.v1.Near
+	32,  // 38: berth.v1.BatchPlaceResponse.results:type_name -> berth.v1.PlaceResult
+	17,  // 39: berth.v1.BatchPlaceResponse.read:type_name -> berth.v1.Read
+	14,  // 40: berth.v1.PlaceResult.placement:type_name -> berth.v1.Placement
+	18,  // 41: berth.v1.PlaceResult.error:type_name -> berth.v1.Error
+	26,  // 42: berth.v1.RemoveRequest.retry:type_name -> berth.v1.Retry
+	172, // 43: berth.v1.RemoveRequest.wait:type_name -> google.protobuf.Duration
+	14,  // 44: berth.v1.RemoveResponse.placement:type_name -> berth.v1.Placement
+	17,  // 45: berth.v1.RemoveResponse.read:type_name -> berth.v1.Read
+	26,  // 46: berth.v1.MoveRequest.retry:type_name -> berth.v1.Retry
+	172, // 47: berth.v1.MoveRequest.wait:type_name -> google.protobuf.Duration
+	14,  // 48: berth.v1.MoveResponse.placement:type_name -> berth.v1.Placement
+	17,  // 49: berth.v1.MoveResponse.read:type_name -> berth.v1.Read
+	0,   // 50: berth.v1.ListRequest.phase:type_name -> berth.v1.Placement.Phase
+	14,  // 51: berth.v1.ListResponse.placements:type_name -> berth.v1.Placement
+	17,  // 52: berth.v1.ListResponse.read:type_name -> berth.v1.Read
+	22,  // 53: berth.v1.ListResponse.hold:type_name -> berth.v1.Hold
+	14,  // 54: berth.v1.KeptIdentity.placement:type_name -> berth.v1.Placement
+	27,  // 55: berth.v1.KeptIdentity.near:type_name -> berth.v1.Near
+	171, // 56: berth.v1.KeptIdentity.since:type_name -> google.protobuf.Timestamp
+	39,  // 57: berth.v1.ListKeptResponse.kept:type_name -> berth.v1.KeptIdentity
+	17,  // 58: berth.v1.ListKeptResponse.read:type_name -> berth.v1.Read
+	156, // 59: berth.v1.Member.labels:type_name -> berth.v1.Member.LabelsEntry
+	3,   // 60: berth.v1.Member.state:type_name -> berth.v1.Member.State
+	172, // 61: berth.v1.Member.lease_left:type_name -> google.protobuf.Duration
+	42,  // 62: berth.v1.ListMembersResponse.members:type_name -> berth.v1.Member
+	17,  // 63: berth.v1.ListMembersResponse.read:type_name -> berth.v1.Read
+	26,  // 64: berth.v1.DrainMemberRequest.retry:type_name -> berth.v1.Retry
+	42,  // 65: berth.v1.DrainMemberResponse.member:type_name -> berth.v1.Member
+	17,  // 66: berth.v1.DrainMemberResponse.read:type_name -> berth.v1.Read
+	172, // 67: berth.v1.ExpireMemberRequest.wait:type_name -> google.protobuf.Duration
+	17,  // 68: berth.v1.ExpireMemberResponse.read:type_name -> berth.v1.Read
+	171, // 69: berth.v1.BlockEntry.since:type_name -> google.protobuf.Timestamp
+	171, // 70: berth.v1.BlockEntry.until:type_name -> google.protobuf.Timestamp
+	49,  // 71: berth.v1.ListBlocksResponse.blocks:type_name -> berth.v1.BlockEntry
+	17,  // 72: berth.v1.ListBlocksResponse.read:type_name -> berth.v1.Read
+	172, // 73: berth.v1.BlockRequest.lasts:type_name -> google.protobuf.Duration
+	26,  // 74: berth.v1.BlockRequest.retry:type_name -> berth.v1.Retry
+	49,  // 75: berth.v1.BlockResponse.block:type_name -> berth.v1.BlockEntry
+	14,  // 76: berth.v1.BlockResponse.placement:type_name -> berth.v1.Placement
+	17,  // 77: berth.v1.BlockResponse.read:type_name -> berth.v1.Read
+	26,  // 78: berth.v1.UnblockRequest.retry:type_name -> berth.v1.Retry
+	17,  // 79: berth.v1.UnblockResponse.read:type_name -> berth.v1.Read
+	157, // 80: berth.v1.Kind.require:type_name -> berth.v1.Kind.RequireEntry
+	172, // 81: berth.v1.Kind.confirm_within:type_name -> google.protobuf.Duration
+	56,  // 82: berth.v1.ListKindsResponse.kinds:type_name -> berth.v1.Kind
+	17,  // 83: berth.v1.ListKindsResponse.read:type_name -> berth.v1.Read
+	26,  // 84: berth.v1.SetKindRequest.retry:type_name -> berth.v1.Retry
+	158, // 85: berth.v1.SetKindRequest.require:type_name -> berth.v1.SetKindRequest.RequireEntry
+	172, // 86: berth.v1.SetKindRequest.confirm_within:type_name -> google.protobuf.Duration
+	56,  // 87: berth.v1.SetKindResponse.kind:type_name -> berth.v1.Kind
+	17,  // 88: berth.v1.SetKindResponse.read:type_name -> berth.v1.Read
+	172, // 89: berth.v1.RebalancerSettings.hold_back:type_name -> google.protobuf.Duration
+	61,  // 90: berth.v1.GetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
+	64,  // 91: berth.v1.GetRebalancerResponse.kinds:type_name -> berth.v1.KindBalance
+	17,  // 92: berth.v1.GetRebalancerResponse.read:type_name -> berth.v1.Read
+	4,   // 93: berth.v1.KindBalance.state:type_name -> berth.v1.KindBalance.State
+	159, // 94: berth.v1.KindBalance.members:type_name -> berth.v1.KindBalance.Member
+	172, // 95: berth.v1.SetRebalancerRequest.hold_back:type_name -> google.protobuf.Duration
+	26,  // 96: berth.v1.SetRebalancerRequest.retry:type_name -> berth.v1.Retry
+	61,  // 97: berth.v1.SetRebalancerResponse.settings:type_name -> berth.v1.RebalancerSettings
+	17,  // 98: berth.v1.SetRebalancerResponse.read:type_name -> berth.v1.Read
+	172, // 99: berth.v1.Session.ttl:type_name -> google.protobuf.Duration
+	172, // 100: berth.v1.Session.lease_left:type_name -> google.protobuf.Duration
+	172, // 101: berth.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	26,  // 102: berth.v1.OpenSessionRequest.retry:type_name -> berth.v1.Retry
+	67,  // 103: berth.v1.OpenSessionResponse.session:type_name -> berth.v1.Session
+	17,  // 104: berth.v1.OpenSessionResponse.read:type_name -> berth.v1.Read
+	172, // 105: berth.v1.KeepSessionResponse.ttl:type_name -> google.protobuf.Duration
+	72,  // 106: berth.v1.KeepSessionResponse.lost:type_name -> berth.v1.LostLock
+	26,  // 107: berth.v1.CloseSessionRequest.retry:type_name -> berth.v1.Retry
+	17,  // 108: berth.v1.CloseSessionResponse.read:type_name -> berth.v1.Read
+	67,  // 109: berth.v1.ListSessionsResponse.sessions:type_name -> berth.v1.Session
+	17,  // 110: berth.v1.ListSessionsResponse.read:type_name -> berth.v1.Read
+	79,  // 111: berth.v1.Lock.claims:type_name -> berth.v1.LockClaim
+	5,   // 112: berth.v1.LockClaim.mode:type_name -> berth.v1.LockMode.Name
+	6,   // 113: berth.v1.LockClaim.lost:type_name -> berth.v1.LockClaim.Loss
+	172, // 114: berth.v1.LockClaim.left:type_name -> google.protobuf.Duration
+	5,   // 115: berth.v1.AcquireLockRequest.mode:type_name -> berth.v1.LockMode.Name
+	172, // 116: berth.v1.AcquireLockRequest.wait:type_name -> google.protobuf.Duration
+	172, // 117: berth.v1.AcquireLockRequest.delay:type_name -> google.protobuf.Duration
+	26,  // 118: berth.v1.AcquireLockRequest.retry:type_name -> berth.v1.Retry
+	172, // 119: berth.v1.AcquireLockRequest.ttl:type_name -> google.protobuf.Duration
+	172, // 120: berth.v1.AcquireLockResponse.ttl:type_name -> google.protobuf.Duration
+	17,  // 121: berth.v1.AcquireLockResponse.read:type_name -> berth.v1.Read
+	172, // 122: berth.v1.RenewLockResponse.ttl:type_name -> google.protobuf.Duration
+	72,  // 123: berth.v1.RenewLockResponse.lost:type_name -> berth.v1.LostLock
+	26,  // 124: berth.v1.ReleaseLockRequest.retry:type_name -> berth.v1.Retry
+	17,  // 125: berth.v1.ReleaseLockResponse.read:type_name -> berth.v1.Read
+	26,  // 126: berth.v1.BreakLockRequest.retry:type_name -> berth.v1.Retry
+	78,  // 127: berth.v1.BreakLockResponse.lock:type_name -> berth.v1.Lock
+	172, // 128: berth.v1.BreakLockResponse.free_in:type_name -> google.protobuf.Duration
+	17,  // 129: berth.v1.BreakLockResponse.read:type_name -> berth.v1.Read
+	78,  // 130: berth.v1.GetLockResponse.lock:type_name -> berth.v1.Lock
+	17,  // 131: berth.v1.GetLockResponse.read:type_name -> berth.v1.Read
+	78,  // 132: berth.v1.ListLocksResponse.locks:type_name -> berth.v1.Lock
+	17,  // 133: berth.v1.ListLocksResponse.read:type_name -> berth.v1.Read
+	94,  // 134: berth.v1.FromMember.join:type_name -> berth.v1.Join
+	95,  // 135: berth.v1.FromMember.resume:type_name -> berth.v1.Resume
+	96,  // 136: berth.v1.FromMember.keepalive:type_name -> berth.v1.Keepalive
+	97,  // 137: berth.v1.FromMember.confirm:type_name -> berth.v1.Confirm
+	98,  // 138: berth.v1.FromMember.failed:type_name -> berth.v1.Failed
+	100, // 139: berth.v1.FromMember.released:type_name -> berth.v1.Released
+	101, // 140: berth.v1.FromMember.drain:type_name -> berth.v1.Drain
+	102, // 141: berth.v1.FromMember.leave:type_name -> berth.v1.Leave
+	103, // 142: berth.v1.FromMember.starting:type_name -> berth.v1.Starting
+	104, // 143: berth.v1.FromMember.overflow:type_name -> berth.v1.Overflow
+	105, // 144: berth.v1.FromMember.declare_stopped:type_name -> berth.v1.DeclareStopped
+	42,  // 145: berth.v1.Join.member:type_name -> berth.v1.Member
+	26,  // 146: berth.v1.Join.retry:type_name -> berth.v1.Retry
+	160, // 147: berth.v1.Join.max_activating:type_name -> berth.v1.Join.MaxActivatingEntry
+	161, // 148: berth.v1.Resume.max_activating:type_name -> berth.v1.Resume.MaxActivatingEntry
+	92,  // 149: berth.v1.Confirm.held:type_name -> berth.v1.Held
+	99,  // 150: berth.v1.Failed.failures:type_name -> berth.v1.Failure
+	92,  // 151: berth.v1.Failure.held:type_name -> berth.v1.Held
+	92,  // 152: berth.v1.Released.held:type_name -> berth.v1.Held
+	99,  // 153: berth.v1.Released.crashed:type_name -> berth.v1.Failure
+	92,  // 154: berth.v1.Starting.held:type_name -> berth.v1.Held
+	92,  // 155: berth.v1.Overflow.held:type_name -> berth.v1.Held
+	108, // 156: berth.v1.ToMember.welcome:type_name -> berth.v1.Welcome
+	109, // 157: berth.v1.ToMember.alive:type_name -> berth.v1.Alive
+	110, // 158: berth.v1.ToMember.gone:type_name -> berth.v1.Gone
+	111, // 159: berth.v1.ToMember.activate:type_name -> berth.v1.Activate
+	112, // 160: berth.v1.ToMember.stop:type_name -> berth.v1.Stop
+	113, // 161: berth.v1.ToMember.outcome:type_name -> berth.v1.Outcome
+	115, // 162: berth.v1.ToMember.redirect:type_name -> berth.v1.Redirect
+	116, // 163: berth.v1.ToMember.left:type_name -> berth.v1.Left
+	106, // 164: berth.v1.ToMember.declared_stopped:type_name -> berth.v1.DeclaredStopped
+	172, // 165: berth.v1.Welcome.ttl:type_name -> google.protobuf.Duration
+	172, // 166: berth.v1.Alive.ttl:type_name -> google.protobuf.Duration
+	124, // 167: berth.v1.Alive.servers:type_name -> berth.v1.Servers
+	92,  // 168: berth.v1.Activate.held:type_name -> berth.v1.Held
+	92,  // 169: berth.v1.Stop.held:type_name -> berth.v1.Held
+	114, // 170: berth.v1.Outcome.outcomes:type_name -> berth.v1.HeldOutcome
+	92,  // 171: berth.v1.HeldOutcome.held:type_name -> berth.v1.Held
+	119, // 172: berth.v1.StatusResponse.servers:type_name -> berth.v1.ServerInfo
+	17,  // 173: berth.v1.StatusResponse.read:type_name -> berth.v1.Read
+	22,  // 174: berth.v1.StatusResponse.hold:type_name -> berth.v1.Hold
+	1,   // 175: berth.v1.ServerInfo.role:type_name -> berth.v1.Role.Name
+	172, // 176: berth.v1.ServerInfo.read_lease:type_name -> google.protobuf.Duration
+	1,   // 177: berth.v1.ServerStatusResponse.role:type_name -> berth.v1.Role.Name
+	171, // 178: berth.v1.ServerStatusResponse.started:type_name -> google.protobuf.Timestamp
+	172, // 179: berth.v1.ServerStatusResponse.read_lease:type_name -> google.protobuf.Duration
+	172, // 180: berth.v1.ServerStatusResponse.age:type_name -> google.protobuf.Duration
+	124, // 181: berth.v1.DiscoverResponse.servers:type_name -> berth.v1.Servers
+	17,  // 182: berth.v1.RemoveServerResponse.read:type_name -> berth.v1.Read
+	162, // 183: berth.v1.SnapshotInfo.kinds:type_name -> berth.v1.SnapshotInfo.KindCount
+	42,  // 184: berth.v1.SnapshotInfo.members:type_name -> berth.v1.Member
+	56,  // 185: berth.v1.SnapshotInfo.settings:type_name -> berth.v1.Kind
+	131, // 186: berth.v1.SnapshotRestore.from:type_name -> berth.v1.SnapshotInfo
+	131, // 187: berth.v1.SnapshotDiff.from:type_name -> berth.v1.SnapshotInfo
+	131, // 188: berth.v1.SnapshotDiff.to:type_name -> berth.v1.SnapshotInfo
+	163, // 189: berth.v1.SnapshotDiff.kinds:type_name -> berth.v1.SnapshotDiff.Counts
+	163, // 190: berth.v1.SnapshotDiff.members:type_name -> berth.v1.SnapshotDiff.Counts
+	164, // 191: berth.v1.SnapshotDiff.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	165, // 192: berth.v1.SnapshotDiff.facts:type_name -> berth.v1.SnapshotDiff.FactChange
+	134, // 193: berth.v1.SnapshotDiff.locks:type_name -> berth.v1.LockChange
+	7,   // 194: berth.v1.LockChange.type:type_name -> berth.v1.LockChange.Type
+	79,  // 195: berth.v1.LockChange.from:type_name -> berth.v1.LockClaim
+	79,  // 196: berth.v1.LockChange.to:type_name -> berth.v1.LockClaim
+	8,   // 197: berth.v1.SnapshotChange.type:type_name -> berth.v1.SnapshotChange.Type
+	14,  // 198: berth.v1.SnapshotChange.from:type_name -> berth.v1.Placement
+	14,  // 199: berth.v1.SnapshotChange.to:type_name -> berth.v1.Placement
+	134, // 200: berth.v1.SnapshotChange.lock:type_name -> berth.v1.LockChange
+	164, // 201: berth.v1.SnapshotChange.settings:type_name -> berth.v1.SnapshotDiff.KindChange
+	165, // 202: berth.v1.SnapshotChange.fact:type_name -> berth.v1.SnapshotDiff.FactChange
+	166, // 203: berth.v1.Plan.kinds:type_name -> berth.v1.Plan.Kind
+	167, // 204: berth.v1.Plan.members:type_name -> berth.v1.Plan.Member
+	168, // 205: berth.v1.Plan.flows:type_name -> berth.v1.Plan.Flow
+	169, // 206: berth.v1.Rebalance.kinds:type_name -> berth.v1.Rebalance.Kind
+	139, // 207: berth.v1.Rebalance.failures:type_name -> berth.v1.RebalanceMove
+	9,   // 208: berth.v1.RebalanceMove.outcome:type_name -> berth.v1.RebalanceMove.Outcome
+	18,  // 209: berth.v1.RebalanceMove.error:type_name -> berth.v1.Error
+	142, // 210: berth.v1.HistoryResponse.events:type_name -> berth.v1.PlacementEvent
+	17,  // 211: berth.v1.HistoryResponse.read:type_name -> berth.v1.Read
+	171, // 212: berth.v1.PlacementEvent.time:type_name -> google.protobuf.Timestamp
+	10,  // 213: berth.v1.PlacementEvent.type:type_name -> berth.v1.PlacementEvent.Type
+	12,  // 214: berth.v1.WatchRequest.types:type_name -> berth.v1.Event.Type
+	146, // 215: berth.v1.WatchResponse.reset:type_name -> berth.v1.WatchReset
+	147, // 216: berth.v1.WatchResponse.records:type_name -> berth.v1.WatchRecord
+	148, // 217: berth.v1.WatchResponse.events:type_name -> berth.v1.Event
+	145, // 218: berth.v1.WatchResponse.mark:type_name -> berth.v1.WatchMark
+	171, // 219: berth.v1.WatchMark.time:type_name -> google.protobuf.Timestamp
+	11,  // 220: berth.v1.WatchReset.why:type_name -> berth.v1.WatchReset.Why
+	14,  // 221: berth.v1.WatchRecord.placement:type_name -> berth.v1.Placement
+	42,  // 222: berth.v1.WatchRecord.member:type_name -> berth.v1.Member
+	78,  // 223: berth.v1.WatchRecord.lock:type_name -> berth.v1.Lock
+	67,  // 224: berth.v1.WatchRecord.session:type_name -> berth.v1.Session
+	56,  // 225: berth.v1.WatchRecord.kind:type_name -> berth.v1.Kind
+	49,  // 226: berth.v1.WatchRecord.block:type_name -> berth.v1.BlockEntry
+	171, // 227: berth.v1.Event.time:type_name -> google.protobuf.Timestamp
+	12,  // 228: berth.v1.Event.type:type_name -> berth.v1.Event.Type
+	42,  // 229: berth.v1.Event.joined:type_name -> berth.v1.Member
+	5,   // 230: berth.v1.Event.mode:type_name -> berth.v1.LockMode.Name
+	49,  // 231: berth.v1.Event.block:type_name -> berth.v1.BlockEntry
+	171, // 232: berth.v1.Event.until:type_name -> google.protobuf.Timestamp
+	150, // 233: berth.v1.CallBatch.calls:type_name -> berth.v1.Call
+	19,  // 234: berth.v1.Call.lookup:type_name -> berth.v1.LookupRequest
+	28,  // 235: berth.v1.Call.place:type_name -> berth.v1.PlaceRequest
+	80,  // 236: berth.v1.Call.acquire_lock:type_name -> berth.v1.AcquireLockRequest
+	84,  // 237: berth.v1.Call.release_lock:type_name -> berth.v1.ReleaseLockRequest
+	153, // 238: berth.v1.ResultBatch.results:type_name -> berth.v1.CallResult
+	17,  // 239: berth.v1.ResultBatch.read:type_name -> berth.v1.Read
+	152, // 240: berth.v1.ResultBatch.settled:type_name -> berth.v1.SettledResults
+	14,  // 241: berth.v1.SettledResults.templates:type_name -> berth.v1.Placement
+	18,  // 242: berth.v1.CallResult.error:type_name -> berth.v1.Error
+	20,  // 243: berth.v1.CallResult.lookup:type_name -> berth.v1.LookupResponse
+	29,  // 244: berth.v1.CallResult.place:type_name -> berth.v1.PlaceResponse
+	81,  // 245: berth.v1.CallResult.acquire_lock:type_name -> berth.v1.AcquireLockResponse
+	85,  // 246: berth.v1.CallResult.release_lock:type_name -> berth.v1.ReleaseLockResponse
+	56,  // 247: berth.v1.SnapshotDiff.KindChange.from:type_name -> berth.v1.Kind
+	56,  // 248: berth.v1.SnapshotDiff.KindChange.to:type_name -> berth.v1.Kind
+	170, // 249: berth.v1.Rebalance.Kind.members:type_name -> berth.v1.Rebalance.Member
+	19,  // 250: berth.v1.Placements.Lookup:input_type -> berth.v1.LookupRequest
+	23,  // 251: berth.v1.Placements.BatchLookup:input_type -> berth.v1.BatchLookupRequest
+	28,  // 252: berth.v1.Placements.Place:input_type -> berth.v1.PlaceRequest
+	30,  // 253: berth.v1.Placements.BatchPlace:input_type -> berth.v1.BatchPlaceRequest
+	33,  // 254: berth.v1.Placements.Remove:input_type -> berth.v1.RemoveRequest
+	35,  // 255: berth.v1.Placements.Move:input_type -> berth.v1.MoveRequest
+	37,  // 256: berth.v1.Placements.List:input_type -> berth.v1.ListRequest
+	40,  // 257: berth.v1.Placements.ListKept:input_type -> berth.v1.ListKeptRequest
+	140, // 258: berth.v1.Placements.History:input_type -> berth.v1.HistoryRequest
+	143, // 259: berth.v1.Placements.Watch:input_type -> berth.v1.WatchRequest
+	43,  // 260: berth.v1.Members.ListMembers:input_type -> berth.v1.ListMembersRequest
+	45,  // 261: berth.v1.Members.DrainMember:input_type -> berth.v1.DrainMemberRequest
+	47,  // 262: berth.v1.Members.ExpireMember:input_type -> berth.v1.ExpireMemberRequest
+	93,  // 263: berth.v1.Members.Session:input_type -> berth.v1.FromMember
+	50,  // 264: berth.v1.Blocks.ListBlocks:input_type -> berth.v1.ListBlocksRequest
+	52,  // 265: berth.v1.Blocks.Block:input_type -> berth.v1.BlockRequest
+	54,  // 266: berth.v1.Blocks.Unblock:input_type -> berth.v1.UnblockRequest
+	57,  // 267: berth.v1.Kinds.ListKinds:input_type -> berth.v1.ListKindsRequest
+	59,  // 268: berth.v1.Kinds.SetKind:input_type -> berth.v1.SetKindRequest
+	62,  // 269: berth.v1.Rebalancer.GetRebalancer:input_type -> berth.v1.GetRebalancerRequest
+	65,  // 270: berth.v1.Rebalancer.SetRebalancer:input_type -> berth.v1.SetRebalancerRequest
+	68,  // 271: berth.v1.Sessions.OpenSession:input_type -> berth.v1.OpenSessionRequest
+	70,  // 272: berth.v1.Sessions.KeepSession:input_type -> berth.v1.KeepSessionRequest
+	73,  // 273: berth.v1.Sessions.CloseSession:input_type -> berth.v1.CloseSessionRequest
+	75,  // 274: berth.v1.Sessions.ListSessions:input_type -> berth.v1.ListSessionsRequest
+	80,  // 275: berth.v1.Locks.AcquireLock:input_type -> berth.v1.AcquireLockRequest
+	82,  // 276: berth.v1.Locks.RenewLock:input_type -> berth.v1.RenewLockRequest
+	84,  // 277: berth.v1.Locks.ReleaseLock:input_type -> berth.v1.ReleaseLockRequest
+	86,  // 278: berth.v1.Locks.BreakLock:input_type -> berth.v1.BreakLockRequest
+	88,  // 279: berth.v1.Locks.GetLock:input_type -> berth.v1.GetLockRequest
+	90,  // 280: berth.v1.Locks.ListLocks:input_type -> berth.v1.ListLocksRequest
+	117, // 281: berth.v1.Cluster.Status:input_type -> berth.v1.StatusRequest
+	120, // 282: berth.v1.Cluster.ServerStatus:input_type -> berth.v1.ServerStatusRequest
+	122, // 283: berth.v1.Cluster.Discover:input_type -> berth.v1.DiscoverRequest
+	125, // 284: berth.v1.Cluster.RemoveServer:input_type -> berth.v1.RemoveServerRequest
+	127, // 285: berth.v1.Cluster.TransferLeadership:input_type -> berth.v1.TransferLeadershipRequest
+	129, // 286: berth.v1.Snapshots.Save:input_type -> berth.v1.SaveRequest
+	149, // 287: berth.v1.Pipeline.Exchange:input_type -> berth.v1.CallBatch
+	20,  // 288: berth.v1.Placements.Lookup:output_type -> berth.v1.LookupResponse
+	24,  // 289: berth.v1.Placements.BatchLookup:output_type -> berth.v1.BatchLookupResponse
+	29,  // 290: berth.v1.Placements.Place:output_type -> berth.v1.PlaceResponse
+	31,  // 291: berth.v1.Placements.BatchPlace:output_type -> berth.v1.BatchPlaceResponse
+	34,  // 292: berth.v1.Placements.Remove:output_type -> berth.v1.RemoveResponse
+	36,  // 293: berth.v1.Placements.Move:output_type -> berth.v1.MoveResponse
+	38,  // 294: berth.v1.Placements.List:output_type -> berth.v1.ListResponse
+	41,  // 295: berth.v1.Placements.ListKept:output_type -> berth.v1.ListKeptResponse
+	141, // 296: berth.v1.Placements.History:output_type -> berth.v1.HistoryResponse
+	144, // 297: berth.v1.Placements.Watch:output_type -> berth.v1.WatchResponse
+	44,  // 298: berth.v1.Members.ListMembers:output_type -> berth.v1.ListMembersResponse
+	46,  // 299: berth.v1.Members.DrainMember:output_type -> berth.v1.DrainMemberResponse
+	48,  // 300: berth.v1.Members.ExpireMember:output_type -> berth.v1.ExpireMemberResponse
+	107, // 301: berth.v1.Members.Session:output_type -> berth.v1.ToMember
+	51,  // 302: berth.v1.Blocks.ListBlocks:output_type -> berth.v1.ListBlocksResponse
+	53,  // 303: berth.v1.Blocks.Block:output_type -> berth.v1.BlockResponse
+	55,  // 304: berth.v1.Blocks.Unblock:output_type -> berth.v1.UnblockResponse
+	58,  // 305: berth.v1.Kinds.ListKinds:output_type -> berth.v1.ListKindsResponse
+	60,  // 306: berth.v1.Kinds.SetKind:output_type -> berth.v1.SetKindResponse
+	63,  // 307: berth.v1.Rebalancer.GetRebalancer:output_type -> berth.v1.GetRebalancerResponse
+	66,  // 308: berth.v1.Rebalancer.SetRebalancer:output_type -> berth.v1.SetRebalancerResponse
+	69,  // 309: berth.v1.Sessions.OpenSession:output_type -> berth.v1.OpenSessionResponse
+	71,  // 310: berth.v1.Sessions.KeepSession:output_type -> berth.v1.KeepSessionResponse
+	74,  // 311: berth.v1.Sessions.CloseSession:output_type -> berth.v1.CloseSessionResponse
+	76,  // 312: berth.v1.Sessions.ListSessions:output_type -> berth.v1.ListSessionsResponse
+	81,  // 313: berth.v1.Locks.AcquireLock:output_type -> berth.v1.AcquireLockResponse
+	83,  // 314: berth.v1.Locks.RenewLock:output_type -> berth.v1.RenewLockResponse
+	85,  // 315: berth.v1.Locks.ReleaseLock:output_type -> berth.v1.ReleaseLockResponse
+	87,  // 316: berth.v1.Locks.BreakLock:output_type -> berth.v1.BreakLockResponse
+	89,  // 317: berth.v1.Locks.GetLock:output_type -> berth.v1.GetLockResponse
+	91,  // 318: berth.v1.Locks.ListLocks:output_type -> berth.v1.ListLocksResponse
+	118, // 319: berth.v1.Cluster.Status:output_type -> berth.v1.StatusResponse
+	121, // 320: berth.v1.Cluster.ServerStatus:output_type -> berth.v1.ServerStatusResponse
+	123, // 321: berth.v1.Cluster.Discover:output_type -> berth.v1.DiscoverResponse
+	126, // 322: berth.v1.Cluster.RemoveServer:output_type -> berth.v1.RemoveServerResponse
+	128, // 323: berth.v1.Cluster.TransferLeadership:output_type -> berth.v1.TransferLeadershipResponse
+	130, // 324: berth.v1.Snapshots.Save:output_type -> berth.v1.SaveResponse
+	151, // 325: berth.v1.Pipeline.Exchange:output_type -> berth.v1.ResultBatch
+	288, // [288:326] is the sub-list for method output_type
+	250, // [250:288] is the sub-list for method input_type
+	250, // [250:250] is the sub-list for extension type_name
+	250, // [250:250] is the sub-list for extension extendee
+	0,   // [0:250] is the sub-list for field type_name
 }
 
 func init() { file_lookupclient_apiv1_berth_proto_init() }
@@ -14102,9 +14484,9 @@ func file_lookupclient_apiv1_berth_proto_init() {
 	if File_lookupclient_apiv1_berth_proto != nil {
 		return
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[43].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[49].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[77].OneofWrappers = []any{
+	file_lookupclient_apiv1_berth_proto_msgTypes[46].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[52].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[80].OneofWrappers = []any{
 		(*FromMember_Join)(nil),
 		(*FromMember_Resume)(nil),
 		(*FromMember_Keepalive)(nil),
@@ -14117,8 +14499,8 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*FromMember_Overflow)(nil),
 		(*FromMember_DeclareStopped)(nil),
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[80].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[91].OneofWrappers = []any{
+	file_lookupclient_apiv1_berth_proto_msgTypes[83].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[94].OneofWrappers = []any{
 		(*ToMember_Welcome)(nil),
 		(*ToMember_Alive)(nil),
 		(*ToMember_Gone)(nil),
@@ -14129,15 +14511,15 @@ func file_lookupclient_apiv1_berth_proto_init() {
 		(*ToMember_Left)(nil),
 		(*ToMember_DeclaredStopped)(nil),
 	}
-	file_lookupclient_apiv1_berth_proto_msgTypes[127].OneofWrappers = []any{}
-	file_lookupclient_apiv1_berth_proto_msgTypes[143].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[130].OneofWrappers = []any{}
+	file_lookupclient_apiv1_berth_proto_msgTypes[146].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lookupclient_apiv1_berth_proto_rawDesc), len(file_lookupclient_apiv1_berth_proto_rawDesc)),
 			NumEnums:      13,
-			NumMessages:   155,
+			NumMessages:   158,
 			NumExtensions: 0,
 			NumServices:   10,
 		},

@@ -49,6 +49,7 @@ const (
 	Placements_Remove_FullMethodName      = "/berth.v1.Placements/Remove"
 	Placements_Move_FullMethodName        = "/berth.v1.Placements/Move"
 	Placements_List_FullMethodName        = "/berth.v1.Placements/List"
+	Placements_ListKept_FullMethodName    = "/berth.v1.Placements/ListKept"
 	Placements_History_FullMethodName     = "/berth.v1.Placements/History"
 	Placements_Watch_FullMethodName       = "/berth.v1.Placements/Watch"
 )
@@ -68,9 +69,10 @@ type PlacementsClient interface {
 	// Place assigns an owner to an identity, or returns its current owner, and waits until the
 	// placement is settled.
 	//
-	// Errors: UNSETTLED, NO_ELIGIBLE_MEMBER, IDENTITY_BLOCKED, EPOCH_MISMATCH, LIMIT_REACHED,
-	// OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED. EPOCH_MISMATCH means that the placement made by this
-	// request was settled and has since ended; retrying the request does not recreate it.
+	// Errors: UNSETTLED, NO_ELIGIBLE_MEMBER, TOO_FEW_MEMBERS, IDENTITY_BLOCKED, EPOCH_MISMATCH,
+	// LIMIT_REACHED, UNSUPPORTED_VERSION, OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED. EPOCH_MISMATCH means
+	// that the placement made by this request was settled and has since ended; retrying the request
+	// does not recreate it.
 	Place(ctx context.Context, in *PlaceRequest, opts ...grpc.CallOption) (*PlaceResponse, error)
 	// BatchPlace places at most 1,000 identities and waits for all of them. Each identity has its own
 	// result. If the leader is lost during the call, the whole call fails with OUTCOME_UNKNOWN: retry
@@ -78,7 +80,8 @@ type PlacementsClient interface {
 	BatchPlace(ctx context.Context, in *BatchPlaceRequest, opts ...grpc.CallOption) (*BatchPlaceResponse, error)
 	// Remove asks the owner of an identity to stop and release it, and waits briefly. If the removal
 	// is not complete by then, the response describes what it is waiting for. Call again to keep
-	// waiting.
+	// waiting. The cluster also stops keeping the identity, even if it has no owner at the moment,
+	// unless the call fails with EPOCH_MISMATCH.
 	//
 	// Errors: NOT_PLACED, EPOCH_MISMATCH, OUTCOME_UNKNOWN, NO_LEADER.
 	Remove(ctx context.Context, in *RemoveRequest, opts ...grpc.CallOption) (*RemoveResponse, error)
@@ -105,6 +108,9 @@ type PlacementsClient interface {
 	//     then has "evicted"). Retry from the first page.
 	//   - OVERLOADED if the server has no space for a new list.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
+	// ListKept returns the kept identities in pages, sorted by their string form. It includes those
+	// that have no owner at the moment.
+	ListKept(ctx context.Context, in *ListKeptRequest, opts ...grpc.CallOption) (*ListKeptResponse, error)
 	// History returns the recent events of an identity from the responding server's memory. The
 	// history is bounded and goes back no further than the start of that process; the response
 	// reports where it starts. An identity with no retained events yields an empty list, not an
@@ -204,6 +210,16 @@ func (c *placementsClient) List(ctx context.Context, in *ListRequest, opts ...gr
 	return out, nil
 }
 
+func (c *placementsClient) ListKept(ctx context.Context, in *ListKeptRequest, opts ...grpc.CallOption) (*ListKeptResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListKeptResponse)
+	err := c.cc.Invoke(ctx, Placements_ListKept_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *placementsClient) History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(HistoryResponse)
@@ -248,9 +264,10 @@ type PlacementsServer interface {
 	// Place assigns an owner to an identity, or returns its current owner, and waits until the
 	// placement is settled.
 	//
-	// Errors: UNSETTLED, NO_ELIGIBLE_MEMBER, IDENTITY_BLOCKED, EPOCH_MISMATCH, LIMIT_REACHED,
-	// OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED. EPOCH_MISMATCH means that the placement made by this
-	// request was settled and has since ended; retrying the request does not recreate it.
+	// Errors: UNSETTLED, NO_ELIGIBLE_MEMBER, TOO_FEW_MEMBERS, IDENTITY_BLOCKED, EPOCH_MISMATCH,
+	// LIMIT_REACHED, UNSUPPORTED_VERSION, OUTCOME_UNKNOWN, NO_LEADER, OVERLOADED. EPOCH_MISMATCH means
+	// that the placement made by this request was settled and has since ended; retrying the request
+	// does not recreate it.
 	Place(context.Context, *PlaceRequest) (*PlaceResponse, error)
 	// BatchPlace places at most 1,000 identities and waits for all of them. Each identity has its own
 	// result. If the leader is lost during the call, the whole call fails with OUTCOME_UNKNOWN: retry
@@ -258,7 +275,8 @@ type PlacementsServer interface {
 	BatchPlace(context.Context, *BatchPlaceRequest) (*BatchPlaceResponse, error)
 	// Remove asks the owner of an identity to stop and release it, and waits briefly. If the removal
 	// is not complete by then, the response describes what it is waiting for. Call again to keep
-	// waiting.
+	// waiting. The cluster also stops keeping the identity, even if it has no owner at the moment,
+	// unless the call fails with EPOCH_MISMATCH.
 	//
 	// Errors: NOT_PLACED, EPOCH_MISMATCH, OUTCOME_UNKNOWN, NO_LEADER.
 	Remove(context.Context, *RemoveRequest) (*RemoveResponse, error)
@@ -285,6 +303,9 @@ type PlacementsServer interface {
 	//     then has "evicted"). Retry from the first page.
 	//   - OVERLOADED if the server has no space for a new list.
 	List(context.Context, *ListRequest) (*ListResponse, error)
+	// ListKept returns the kept identities in pages, sorted by their string form. It includes those
+	// that have no owner at the moment.
+	ListKept(context.Context, *ListKeptRequest) (*ListKeptResponse, error)
 	// History returns the recent events of an identity from the responding server's memory. The
 	// history is bounded and goes back no further than the start of that process; the response
 	// reports where it starts. An identity with no retained events yields an empty list, not an
@@ -334,6 +355,9 @@ func (UnimplementedPlacementsServer) Move(context.Context, *MoveRequest) (*MoveR
 }
 func (UnimplementedPlacementsServer) List(context.Context, *ListRequest) (*ListResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method List not implemented")
+}
+func (UnimplementedPlacementsServer) ListKept(context.Context, *ListKeptRequest) (*ListKeptResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListKept not implemented")
 }
 func (UnimplementedPlacementsServer) History(context.Context, *HistoryRequest) (*HistoryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method History not implemented")
@@ -488,6 +512,24 @@ func _Placements_List_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Placements_ListKept_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListKeptRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementsServer).ListKept(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placements_ListKept_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementsServer).ListKept(ctx, req.(*ListKeptRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Placements_History_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(HistoryRequest)
 	if err := dec(in); err != nil {
@@ -551,6 +593,10 @@ var Placements_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "List",
 			Handler:    _Placements_List_Handler,
+		},
+		{
+			MethodName: "ListKept",
+			Handler:    _Placements_ListKept_Handler,
 		},
 		{
 			MethodName: "History",

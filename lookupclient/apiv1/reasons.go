@@ -23,6 +23,7 @@ const (
 	ReasonLockLost           Reason = "LOCK_LOST"
 	ReasonLockNotFound       Reason = "LOCK_NOT_FOUND"
 	ReasonNoEligibleMember   Reason = "NO_ELIGIBLE_MEMBER"
+	ReasonTooFewMembers      Reason = "TOO_FEW_MEMBERS"
 	ReasonIdentityBlocked    Reason = "IDENTITY_BLOCKED"
 	ReasonMemberExpired      Reason = "MEMBER_EXPIRED"
 	ReasonMemberUnknown      Reason = "MEMBER_UNKNOWN"
@@ -76,7 +77,7 @@ var reasons = []ReasonInfo{
 		"Check berth status and the metric berth_proposals_waiting.",
 		"Retry with backoff and fewer concurrent calls. Use BatchPlace to place many identities in one call."},
 	{ReasonLimitReached, codes.ResourceExhausted, false,
-		"The cluster has reached its limit of placements, members, kinds, blocks, moves, sessions or lock claims. Nothing was changed.",
+		"The cluster has reached its limit of placements, kept identities, members, kinds, blocks, moves, sessions or lock claims. Nothing was changed.",
 		"The error names the limit. See berth status, berth member list, berth block list and berth lock list.",
 		"Remove what is no longer needed. For more placements, start the servers with a larger --max-placements. The other limits are fixed."},
 	{ReasonOutcomeUnknown, codes.Unknown, true,
@@ -103,6 +104,10 @@ var reasons = []ReasonInfo{
 		"No member is eligible for the identity. Either no live member hosts the kind and has spare capacity, or every candidate failed.",
 		"berth member list shows the kinds, state and load of each member. The error lists why each candidate failed.",
 		"Start a member that hosts the kind: berth host --name NAME --kinds KIND, or Client.Join in your program. For a draining or blocked member, use berth member undrain or berth member unblock."},
+	{ReasonTooFewMembers, codes.FailedPrecondition, true,
+		"The kind has a minimum of members and has not reached it yet, so none of its identities is placed. Nothing was changed.",
+		"The error has the numbers of eligible and required members. See berth kind list and berth member list.",
+		"Start more members that host the kind, and retry. To start with fewer, lower the minimum: berth kind set KIND --min-members N."},
 	{ReasonIdentityBlocked, codes.FailedPrecondition, false,
 		"The identity is on the block list, so it is not placed. Either an operator blocked it, or berth blocked it temporarily after repeated crashes. Nothing was changed.",
 		"The error has the block's reason, author (berth, for a crash loop) and expiry. See berth block list and berth lookup KIND/KEY --history.",

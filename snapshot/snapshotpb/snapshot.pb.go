@@ -638,6 +638,10 @@ type Kind struct {
 	// How long an owner may take to confirm, in milliseconds. Zero means the server's activation
 	// timeout.
 	ConfirmMs uint32 `protobuf:"varint,8,opt,name=confirm_ms,json=confirmMs,proto3" json:"confirm_ms,omitempty"`
+	// The number of eligible members that the kind needs to start, or zero, and whether it is waiting
+	// for them. Feature level 3.
+	MinMembers    uint32 `protobuf:"varint,50,opt,name=min_members,json=minMembers,proto3" json:"min_members,omitempty"`
+	AwaitsMembers bool   `protobuf:"varint,51,opt,name=awaits_members,json=awaitsMembers,proto3" json:"awaits_members,omitempty"`
 	// The leader rebalances the kind. Feature level 3.
 	Rebalance     bool `protobuf:"varint,60,opt,name=rebalance,proto3" json:"rebalance,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -728,6 +732,20 @@ func (x *Kind) GetConfirmMs() uint32 {
 		return x.ConfirmMs
 	}
 	return 0
+}
+
+func (x *Kind) GetMinMembers() uint32 {
+	if x != nil {
+		return x.MinMembers
+	}
+	return 0
+}
+
+func (x *Kind) GetAwaitsMembers() bool {
+	if x != nil {
+		return x.AwaitsMembers
+	}
+	return false
 }
 
 func (x *Kind) GetRebalance() bool {
@@ -1384,6 +1402,146 @@ func (x *Move) GetTo() string {
 	return ""
 }
 
+// KeptIdentities is a frame payload. Feature level 3.
+type KeptIdentities struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kept          []*Kept                `protobuf:"bytes,1,rep,name=kept,proto3" json:"kept,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeptIdentities) Reset() {
+	*x = KeptIdentities{}
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeptIdentities) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeptIdentities) ProtoMessage() {}
+
+func (x *KeptIdentities) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeptIdentities.ProtoReflect.Descriptor instead.
+func (*KeptIdentities) Descriptor() ([]byte, []int) {
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *KeptIdentities) GetKept() []*Kept {
+	if x != nil {
+		return x.Kept
+	}
+	return nil
+}
+
+// Kept is an identity that the leader places again whenever it has no owner.
+type Kept struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Key   string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	// The locality hint for its placements.
+	NearMember string `protobuf:"bytes,3,opt,name=near_member,json=nearMember,proto3" json:"near_member,omitempty"`
+	NearLabel  string `protobuf:"bytes,4,opt,name=near_label,json=nearLabel,proto3" json:"near_label,omitempty"`
+	NearValue  string `protobuf:"bytes,5,opt,name=near_value,json=nearValue,proto3" json:"near_value,omitempty"`
+	// The epoch of the command that made it kept, and the replicated clock at that time.
+	Epoch         uint64 `protobuf:"fixed64,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	SinceMs       uint64 `protobuf:"varint,7,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Kept) Reset() {
+	*x = Kept{}
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Kept) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Kept) ProtoMessage() {}
+
+func (x *Kept) ProtoReflect() protoreflect.Message {
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Kept.ProtoReflect.Descriptor instead.
+func (*Kept) Descriptor() ([]byte, []int) {
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Kept) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Kept) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Kept) GetNearMember() string {
+	if x != nil {
+		return x.NearMember
+	}
+	return ""
+}
+
+func (x *Kept) GetNearLabel() string {
+	if x != nil {
+		return x.NearLabel
+	}
+	return ""
+}
+
+func (x *Kept) GetNearValue() string {
+	if x != nil {
+		return x.NearValue
+	}
+	return ""
+}
+
+func (x *Kept) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Kept) GetSinceMs() uint64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
 // Result is the retained result of one request.
 type Result struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -1413,7 +1571,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1425,7 +1583,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[19]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1438,7 +1596,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{19}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Result) GetRequestId() []byte {
@@ -1563,7 +1721,7 @@ type Sessions struct {
 
 func (x *Sessions) Reset() {
 	*x = Sessions{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1575,7 +1733,7 @@ func (x *Sessions) String() string {
 func (*Sessions) ProtoMessage() {}
 
 func (x *Sessions) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[20]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1588,7 +1746,7 @@ func (x *Sessions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sessions.ProtoReflect.Descriptor instead.
 func (*Sessions) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{20}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Sessions) GetSessions() []*Session {
@@ -1607,7 +1765,7 @@ type Locks struct {
 
 func (x *Locks) Reset() {
 	*x = Locks{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1619,7 +1777,7 @@ func (x *Locks) String() string {
 func (*Locks) ProtoMessage() {}
 
 func (x *Locks) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[21]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1632,7 +1790,7 @@ func (x *Locks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Locks.ProtoReflect.Descriptor instead.
 func (*Locks) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{21}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Locks) GetLocks() []*Lock {
@@ -1657,7 +1815,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1669,7 +1827,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[22]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1682,7 +1840,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{22}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Session) GetId() uint64 {
@@ -1736,7 +1894,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1748,7 +1906,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[23]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1761,7 +1919,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{23}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Lock) GetName() string {
@@ -1809,7 +1967,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1821,7 +1979,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[24]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1834,7 +1992,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{24}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Claim) GetToken() uint64 {
@@ -1891,7 +2049,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1903,7 +2061,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[25]
+	mi := &file_snapshot_snapshotpb_snapshot_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1916,7 +2074,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{25}
+	return file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Timeline) GetIndexes() []uint64 {
@@ -1995,7 +2153,7 @@ const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\x06health\x18\x02 \x01(\rR\x06health\"1\n" +
 	"\x05Label\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\x9c\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xe4\x02\n" +
 	"\x04Kind\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -2005,7 +2163,10 @@ const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\arequire\x18\x06 \x03(\v2\x18.berth.snapshot.v1.LabelR\arequire\x12'\n" +
 	"\x0fmember_capacity\x18\a \x01(\rR\x0ememberCapacity\x12\x1d\n" +
 	"\n" +
-	"confirm_ms\x18\b \x01(\rR\tconfirmMs\x12\x1c\n" +
+	"confirm_ms\x18\b \x01(\rR\tconfirmMs\x12\x1f\n" +
+	"\vmin_members\x182 \x01(\rR\n" +
+	"minMembers\x12%\n" +
+	"\x0eawaits_members\x183 \x01(\bR\rawaitsMembers\x12\x1c\n" +
 	"\trebalance\x18< \x01(\bR\trebalance\"\x80\x02\n" +
 	"\x06Server\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
@@ -2047,7 +2208,20 @@ const file_snapshot_snapshotpb_snapshot_proto_rawDesc = "" +
 	"\x04Move\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x0e\n" +
-	"\x02to\x18\x03 \x01(\tR\x02to\"\x9e\x03\n" +
+	"\x02to\x18\x03 \x01(\tR\x02to\"=\n" +
+	"\x0eKeptIdentities\x12+\n" +
+	"\x04kept\x18\x01 \x03(\v2\x17.berth.snapshot.v1.KeptR\x04kept\"\xbc\x01\n" +
+	"\x04Kept\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12\x1f\n" +
+	"\vnear_member\x18\x03 \x01(\tR\n" +
+	"nearMember\x12\x1d\n" +
+	"\n" +
+	"near_label\x18\x04 \x01(\tR\tnearLabel\x12\x1d\n" +
+	"\n" +
+	"near_value\x18\x05 \x01(\tR\tnearValue\x12\x14\n" +
+	"\x05epoch\x18\x06 \x01(\x06R\x05epoch\x12\x19\n" +
+	"\bsince_ms\x18\a \x01(\x04R\asinceMs\"\x9e\x03\n" +
 	"\x06Result\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x12\x1b\n" +
@@ -2106,34 +2280,36 @@ func file_snapshot_snapshotpb_snapshot_proto_rawDescGZIP() []byte {
 	return file_snapshot_snapshotpb_snapshot_proto_rawDescData
 }
 
-var file_snapshot_snapshotpb_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_snapshot_snapshotpb_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_snapshot_snapshotpb_snapshot_proto_goTypes = []any{
-	(*Header)(nil),     // 0: berth.snapshot.v1.Header
-	(*Cluster)(nil),    // 1: berth.snapshot.v1.Cluster
-	(*Rebalancer)(nil), // 2: berth.snapshot.v1.Rebalancer
-	(*Slot)(nil),       // 3: berth.snapshot.v1.Slot
-	(*Member)(nil),     // 4: berth.snapshot.v1.Member
-	(*KindHealth)(nil), // 5: berth.snapshot.v1.KindHealth
-	(*Label)(nil),      // 6: berth.snapshot.v1.Label
-	(*Kind)(nil),       // 7: berth.snapshot.v1.Kind
-	(*Server)(nil),     // 8: berth.snapshot.v1.Server
-	(*Slots)(nil),      // 9: berth.snapshot.v1.Slots
-	(*Kinds)(nil),      // 10: berth.snapshot.v1.Kinds
-	(*Servers)(nil),    // 11: berth.snapshot.v1.Servers
-	(*Results)(nil),    // 12: berth.snapshot.v1.Results
-	(*Blocks)(nil),     // 13: berth.snapshot.v1.Blocks
-	(*Moves)(nil),      // 14: berth.snapshot.v1.Moves
-	(*Crashes)(nil),    // 15: berth.snapshot.v1.Crashes
-	(*Crash)(nil),      // 16: berth.snapshot.v1.Crash
-	(*Block)(nil),      // 17: berth.snapshot.v1.Block
-	(*Move)(nil),       // 18: berth.snapshot.v1.Move
-	(*Result)(nil),     // 19: berth.snapshot.v1.Result
-	(*Sessions)(nil),   // 20: berth.snapshot.v1.Sessions
-	(*Locks)(nil),      // 21: berth.snapshot.v1.Locks
-	(*Session)(nil),    // 22: berth.snapshot.v1.Session
-	(*Lock)(nil),       // 23: berth.snapshot.v1.Lock
-	(*Claim)(nil),      // 24: berth.snapshot.v1.Claim
-	(*Timeline)(nil),   // 25: berth.snapshot.v1.Timeline
+	(*Header)(nil),         // 0: berth.snapshot.v1.Header
+	(*Cluster)(nil),        // 1: berth.snapshot.v1.Cluster
+	(*Rebalancer)(nil),     // 2: berth.snapshot.v1.Rebalancer
+	(*Slot)(nil),           // 3: berth.snapshot.v1.Slot
+	(*Member)(nil),         // 4: berth.snapshot.v1.Member
+	(*KindHealth)(nil),     // 5: berth.snapshot.v1.KindHealth
+	(*Label)(nil),          // 6: berth.snapshot.v1.Label
+	(*Kind)(nil),           // 7: berth.snapshot.v1.Kind
+	(*Server)(nil),         // 8: berth.snapshot.v1.Server
+	(*Slots)(nil),          // 9: berth.snapshot.v1.Slots
+	(*Kinds)(nil),          // 10: berth.snapshot.v1.Kinds
+	(*Servers)(nil),        // 11: berth.snapshot.v1.Servers
+	(*Results)(nil),        // 12: berth.snapshot.v1.Results
+	(*Blocks)(nil),         // 13: berth.snapshot.v1.Blocks
+	(*Moves)(nil),          // 14: berth.snapshot.v1.Moves
+	(*Crashes)(nil),        // 15: berth.snapshot.v1.Crashes
+	(*Crash)(nil),          // 16: berth.snapshot.v1.Crash
+	(*Block)(nil),          // 17: berth.snapshot.v1.Block
+	(*Move)(nil),           // 18: berth.snapshot.v1.Move
+	(*KeptIdentities)(nil), // 19: berth.snapshot.v1.KeptIdentities
+	(*Kept)(nil),           // 20: berth.snapshot.v1.Kept
+	(*Result)(nil),         // 21: berth.snapshot.v1.Result
+	(*Sessions)(nil),       // 22: berth.snapshot.v1.Sessions
+	(*Locks)(nil),          // 23: berth.snapshot.v1.Locks
+	(*Session)(nil),        // 24: berth.snapshot.v1.Session
+	(*Lock)(nil),           // 25: berth.snapshot.v1.Lock
+	(*Claim)(nil),          // 26: berth.snapshot.v1.Claim
+	(*Timeline)(nil),       // 27: berth.snapshot.v1.Timeline
 }
 var file_snapshot_snapshotpb_snapshot_proto_depIdxs = []int32{
 	1,  // 0: berth.snapshot.v1.Header.cluster:type_name -> berth.snapshot.v1.Cluster
@@ -2145,18 +2321,19 @@ var file_snapshot_snapshotpb_snapshot_proto_depIdxs = []int32{
 	3,  // 6: berth.snapshot.v1.Slots.slots:type_name -> berth.snapshot.v1.Slot
 	7,  // 7: berth.snapshot.v1.Kinds.kinds:type_name -> berth.snapshot.v1.Kind
 	8,  // 8: berth.snapshot.v1.Servers.servers:type_name -> berth.snapshot.v1.Server
-	19, // 9: berth.snapshot.v1.Results.results:type_name -> berth.snapshot.v1.Result
+	21, // 9: berth.snapshot.v1.Results.results:type_name -> berth.snapshot.v1.Result
 	17, // 10: berth.snapshot.v1.Blocks.blocks:type_name -> berth.snapshot.v1.Block
 	18, // 11: berth.snapshot.v1.Moves.moves:type_name -> berth.snapshot.v1.Move
 	16, // 12: berth.snapshot.v1.Crashes.crashes:type_name -> berth.snapshot.v1.Crash
-	22, // 13: berth.snapshot.v1.Sessions.sessions:type_name -> berth.snapshot.v1.Session
-	23, // 14: berth.snapshot.v1.Locks.locks:type_name -> berth.snapshot.v1.Lock
-	24, // 15: berth.snapshot.v1.Lock.claims:type_name -> berth.snapshot.v1.Claim
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	20, // 13: berth.snapshot.v1.KeptIdentities.kept:type_name -> berth.snapshot.v1.Kept
+	24, // 14: berth.snapshot.v1.Sessions.sessions:type_name -> berth.snapshot.v1.Session
+	25, // 15: berth.snapshot.v1.Locks.locks:type_name -> berth.snapshot.v1.Lock
+	26, // 16: berth.snapshot.v1.Lock.claims:type_name -> berth.snapshot.v1.Claim
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_snapshot_snapshotpb_snapshot_proto_init() }
@@ -2170,7 +2347,7 @@ func file_snapshot_snapshotpb_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_snapshot_snapshotpb_snapshot_proto_rawDesc), len(file_snapshot_snapshotpb_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   26,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -44,10 +44,15 @@ Strategies:
   protoactor-go/1   compatible with protoactor-go; ignores weights
 
 With --settle on-place, an identity is settled as soon as it has an owner, and the owner activates
-it on first use.`
+it on first use.
+
+With --min-members, nothing is placed until that many members are eligible, so that the first one to
+start does not get every identity. Once the kind has started, it continues with fewer. The minimum
+applies again after its last member has ended.`
 	set.Example = `  berth kind set cart --strategy least-loaded
   berth kind set cart --strategy rendezvous --attempts 3
   berth kind set cart --require zone=a --require disk=ssd --member-capacity 10000 --confirm-within 2s
+  berth kind set cart --min-members 3
   berth kind set cart --require none --member-capacity 0 --confirm-within 0s`
 	set.Flags().StringVar(&req.Strategy, "strategy", "", "strategy for choosing the owner: "+strings.Join(placement.StrategyNames(), ", "))
 	set.Flags().Uint32Var(&req.Attempts, "attempts", 0, "number of candidates to try before a placement fails, 1 to 16")
@@ -93,8 +98,8 @@ func (cmd *kindCmd) setKind(ctx context.Context, c *lookupclient.Client, req *ap
 }
 
 func kindTable(r *output.Rows, kinds ...*apiv1.Kind) {
-	r.Row("KIND", "STRATEGY", "ATTEMPTS", "MEMBERS", "SETTLE", "REQUIRE", "MEMBER CAPACITY", "CONFIRM WITHIN", "REBALANCE")
+	r.Row("KIND", "STRATEGY", "ATTEMPTS", "MEMBERS", "SETTLE", "REQUIRE", "MEMBER CAPACITY", "CONFIRM WITHIN", "REBALANCE", "MIN MEMBERS")
 	for _, k := range kinds {
-		r.Row(k.Name, k.Strategy, k.Attempts, k.Members, k.Settle, requireText(k.Require), capacityText(k.MemberCapacity), confirmText(k.ConfirmWithin), onOff(k.Rebalance))
+		r.Row(k.Name, k.Strategy, k.Attempts, k.Members, k.Settle, requireText(k.Require), capacityText(k.MemberCapacity), confirmText(k.ConfirmWithin), onOff(k.Rebalance), minMembersText(k))
 	}
 }

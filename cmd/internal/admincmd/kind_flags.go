@@ -9,6 +9,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/cmd/internal/cli"
@@ -24,6 +25,7 @@ type kindFlags struct {
 	capacity  uint32
 	within    time.Duration
 	rebalance bool
+	minimum   uint32
 }
 
 func (f *kindFlags) addTo(c *cobra.Command) {
@@ -31,6 +33,7 @@ func (f *kindFlags) addTo(c *cobra.Command) {
 	c.Flags().StringVar(&f.settle, "settle", "", "when a placement is settled: on-confirm or on-place")
 	c.Flags().StringArrayVar(&f.require, "require", nil, "label that a member must have, LABEL=VALUE, at most 4; \"none\" clears the labels")
 	c.Flags().Uint32Var(&f.capacity, "member-capacity", 0, "maximum identities of this kind per member (0: no limit)")
+	c.Flags().Uint32Var(&f.minimum, "min-members", 0, "eligible members that the kind needs before anything is placed (0: no minimum)")
 	c.Flags().DurationVar(&f.within, "confirm-within", 0, "time for an owner to confirm, 100ms to 10m (0: use the server's --activation-timeout)")
 	c.Flags().BoolVar(&f.rebalance, "rebalance", false, "let the leader move identities to even out the members; --rebalance=false switches that off")
 }
@@ -43,6 +46,9 @@ func (f *kindFlags) applyTo(req *apiv1.SetKindRequest) error {
 	req.Settle = f.settle
 	if f.command.Flags().Changed("member-capacity") {
 		req.MemberCapacity = &f.capacity
+	}
+	if f.command.Flags().Changed("min-members") {
+		req.MinMembers = &f.minimum
 	}
 	if f.command.Flags().Changed("confirm-within") {
 		req.ConfirmWithin = durationpb.New(f.within)
@@ -63,7 +69,7 @@ func (f *kindFlags) applyTo(req *apiv1.SetKindRequest) error {
 		}
 		req.Require[label] = value
 	}
-	if req.Strategy == "" && req.Attempts == 0 && req.Settle == "" && !req.NoRequire && req.Require == nil && req.MemberCapacity == nil && req.ConfirmWithin == nil && req.Rebalance == nil {
+	if proto.Equal(req, &apiv1.SetKindRequest{Name: req.Name}) {
 		return cli.Usagef("nothing to set: berth kind set --help lists the settings")
 	}
 	return nil
@@ -85,6 +91,16 @@ func capacityText(n uint32) string {
 		return "unlimited"
 	}
 	return humanize.Comma(int64(n))
+}
+
+func minMembersText(k *apiv1.Kind) string {
+	switch {
+	case k.MinMembers == 0:
+		return "none"
+	case k.AwaitsMembers:
+		return fmt.Sprintf("%d, waiting", k.MinMembers)
+	}
+	return fmt.Sprint(k.MinMembers)
 }
 
 func confirmText(d *durationpb.Duration) string {

@@ -15,6 +15,7 @@ import (
 // kindSettings converts a kind's settings to their API message.
 func kindSettings(name string, s placement.KindSettings) *apiv1.Kind {
 	k := &apiv1.Kind{Name: name, Strategy: s.Strategy, Attempts: uint32(s.Attempts), Settle: s.Settle.String(), MemberCapacity: s.MemberCapacity, Rebalance: s.Rebalance}
+	k.MinMembers = s.MinMembers
 	for _, l := range s.Required() {
 		if k.Require == nil {
 			k.Require = map[string]string{}
@@ -52,9 +53,9 @@ func settingsChanged(from, to *snapshot.View) (list []*apiv1.SnapshotDiff_KindCh
 }
 
 func settingsHeader(r *output.Rows) {
-	r.Row("KIND", "STRATEGY", "ATTEMPTS", "SETTLE", "REQUIRE", "MEMBER CAPACITY", "CONFIRM WITHIN", "REBALANCE")
+	r.Row("KIND", "STRATEGY", "ATTEMPTS", "SETTLE", "REQUIRE", "MEMBER CAPACITY", "CONFIRM WITHIN", "REBALANCE", "MIN MEMBERS")
 }
 
 func settingsRow(r *output.Rows, k *apiv1.Kind) {
-	r.Row(k.Name, k.Strategy, k.Attempts, k.Settle, requireText(k.Require), capacityText(k.MemberCapacity), confirmText(k.ConfirmWithin), onOff(k.Rebalance))
+	r.Row(k.Name, k.Strategy, k.Attempts, k.Settle, requireText(k.Require), capacityText(k.MemberCapacity), confirmText(k.ConfirmWithin), onOff(k.Rebalance), minMembersText(k))
 }

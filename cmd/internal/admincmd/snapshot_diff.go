@@ -22,8 +22,8 @@ func snapshotDiffCommand(a *cli.App) *cobra.Command {
 		return d.run(args[0], args[1])
 	})
 	c.Long = `Show which identities were placed, removed and moved between two snapshots, by kind and by member.
-Also show changes to lock holders, kind settings, members, servers, blocks and moves in progress.
-With -o jsonl, each change is one line. No cluster is needed.`
+Also show changes to lock holders, kind settings, members, servers, blocks, kept identities and moves
+in progress. With -o jsonl, each change is one line. No cluster is needed.`
 	c.Example = `  berth snapshot diff before.berth after.berth
   berth snapshot diff before.berth after.berth -o jsonl | jq 'select(.type=="MOVED")'`
 	c.Flags().BoolVar(&d.exitCode, "exit-code", false, "exit with status 1 if the snapshots differ")

@@ -17,8 +17,8 @@ import (
 // fact identifies a record of a snapshot other than a placement, a lock or a kind.
 type fact struct{ what, name string }
 
-// facts returns a description of each block, member, move in progress and server. The descriptions
-// appear in the JSON output.
+// facts returns a description of each block, kept identity, member, move in progress and server.
+// The descriptions appear in the JSON output.
 func facts(v *snapshot.View) map[fact]string {
 	all := map[fact]string{}
 	for b := range v.Blocks() {
@@ -30,6 +30,9 @@ func facts(v *snapshot.View) map[fact]string {
 			until = time.UnixMilli(int64(b.Until)).UTC().Format(time.RFC3339)
 		}
 		all[fact{"block", name}] = fmt.Sprintf("by %s until %s: %s", b.By, until, b.Reason)
+	}
+	for k := range v.KeptAfter("") {
+		all[fact{"kept", k.Identity.String()}] = "since " + time.UnixMilli(int64(k.Since)).UTC().Format(time.RFC3339)
 	}
 	for _, m := range v.Roster.All() {
 		all[fact{"member", string(m.ID)}] = fmt.Sprintf("%v, weight %d, capacity %s", m.State, m.Weight, capacityText(m.Capacity))

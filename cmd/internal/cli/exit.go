@@ -40,7 +40,8 @@ func ExitStatus(r apiv1.Reason) int {
 		return ExitUsage
 	case apiv1.ReasonNotPlaced, apiv1.ReasonLockNotFound, apiv1.ReasonMemberUnknown:
 		return ExitNotFound
-	case apiv1.ReasonNoLeader, apiv1.ReasonNoQuorum, apiv1.ReasonUnreachable, apiv1.ReasonOverloaded, apiv1.ReasonTooStale:
+	case apiv1.ReasonNoLeader, apiv1.ReasonNoQuorum, apiv1.ReasonUnreachable, apiv1.ReasonOverloaded, apiv1.ReasonTooStale,
+		apiv1.ReasonTooFewMembers:
 		return ExitUnavailable
 	case apiv1.ReasonEpochMismatch, apiv1.ReasonLockHeld, apiv1.ReasonLockLost, apiv1.ReasonMemberExpired:
 		return ExitLost

@@ -22,6 +22,7 @@ const pageMax = 1000
 func List(a *cli.App) *cobra.Command {
 	l := &listCmd{App: a}
 	var phase string
+	var kept bool
 	c := cli.NewCommand("list", "List placements", cobra.NoArgs, func(ctx context.Context, _ []string) error {
 		if phase != "" {
 			p, ok := apiv1.Placement_Phase_value[strings.ToUpper(phase)]
@@ -35,14 +36,21 @@ func List(a *cli.App) *cobra.Command {
 		}
 		return a.WithClient(func(c *lookupclient.Client) error {
 			l.client, l.api = c, apiv1.NewPlacementsClient(c.Conn())
+			if kept {
+				return l.runKept(ctx)
+			}
 			return l.run(ctx)
 		})
 	})
 	c.Long = `List placements. All pages are read at the same log index, so the list is consistent. The server
 that returned the first page retains that state for one minute. After that, further pages fail with
-INDEX_COMPACTED and the list has to be restarted.`
+INDEX_COMPACTED and the list has to be restarted.
+
+With --kept, list the identities that were placed with --keep, sorted. That includes those that have
+no owner, with what each is waiting for. Each page may then come from a later state.`
 	c.Example = `  berth list --kind cart --member host-2
   berth list --unsettled
+  berth list --kept
   berth list --kind cart --prefix eu/
   berth list --all -o jsonl | jq -r .placement.member | sort | uniq -c`
 	c.Flags().StringVar(&l.req.Kind, "kind", "", "only this kind")
@@ -50,6 +58,7 @@ INDEX_COMPACTED and the list has to be restarted.`
 	c.Flags().StringVar(&phase, "phase", "", "only this phase: pending, settled, tombstone")
 	c.Flags().StringVar(&l.req.Prefix, "prefix", "", "only keys with this prefix")
 	c.Flags().BoolVar(&l.req.Unsettled, "unsettled", false, "only placements that are not settled")
+	c.Flags().BoolVar(&kept, "kept", false, "only kept identities, including those without an owner")
 	c.Flags().Uint32Var(&l.limit, "limit", 50, "maximum number of placements to show")
 	c.Flags().BoolVar(&l.showAll, "all", false, "show all placements")
 	c.Flags().StringVar(&l.req.PageToken, "page", "", "page token from a previous list with the same filters")

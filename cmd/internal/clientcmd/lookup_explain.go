@@ -85,6 +85,11 @@ func explainTable(r *output.Rows, resp *apiv1.LookupResponse, took time.Duration
 	if x.MovingTo != "" {
 		fact("moving", "to %s", x.MovingTo)
 	}
+	if k := x.Kept; k != nil && k.WaitsFor != "" {
+		fact("kept", "since %s; waiting for %s", ago(k.Since, k.Since, x.Now), k.WaitsFor)
+	} else if k != nil {
+		fact("kept", "since %s", ago(k.Since, k.Since, x.Now))
+	}
 	if x.Crashes > 0 {
 		fact("crashes", "%d in a row, the last %s", x.Crashes, ago(x.LastCrash, x.LastCrash, x.Now))
 	}

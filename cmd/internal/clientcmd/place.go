@@ -21,10 +21,10 @@ func Place(a *cli.App) *cobra.Command {
 	var ids cli.IdentitySource
 	var total int64
 	var near string
-	var quiet bool
+	var quiet, keep bool
 	c := cli.NewCommand("place ID…", "Assign owners to identities, or show their current owners", nil, func(ctx context.Context, args []string) error {
 		return a.WithClient(func(c *lookupclient.Client) error {
-			p := &placeCmd{App: a, api: apiv1.NewPlacementsClient(c.Conn()), total: total, near: cli.ParseNear(near), quiet: quiet}
+			p := &placeCmd{App: a, api: apiv1.NewPlacementsClient(c.Conn()), total: total, near: cli.ParseNear(near), quiet: quiet, keep: keep}
 			return p.run(ctx, ids, args)
 		})
 	})
@@ -35,13 +35,18 @@ With --stdin, identities are placed in batches of up to 1,000. Every placement t
 been acknowledged. Running the same input again shows which identities were already placed.
 
 With --near, kinds with the prefer-local strategy (see berth kind set) are placed on that member, or
-on a member with that label, if it has capacity.`
+on a member with that label, if it has capacity.
+
+With --keep, the identities are always on: whenever one loses its owner, the cluster places it
+again, until you run berth remove. berth list --kept shows them.`
 	c.Example = `  berth place cart/42 room/lobby
   berth place cart/42 --near zone=a
+  berth place --keep scheduler/main
   find . -name '*.go' | sed 's|^|file/|' | berth place --stdin --literal -o jsonl > placed.jsonl`
 	ids.AddFlags(c)
 	c.Flags().Int64Var(&total, "total", 0, "with --stdin: expected number of identities, for the progress bar")
 	c.Flags().StringVar(&near, "near", "", "origin of the request: a member NAME, or LABEL=VALUE of the nearby members")
+	c.Flags().BoolVar(&keep, "keep", false, "place the identities again whenever they lose their owner, until they are removed")
 	c.Flags().BoolVarP(&quiet, "quiet", "q", false, "do not print the placements")
 	a.AddClientFlags(c)
 	return c
@@ -53,6 +58,7 @@ type placeCmd struct {
 	api      apiv1.PlacementsClient
 	total    int64
 	quiet    bool
+	keep     bool
 	near     *apiv1.Near
 	all      apiv1.BatchPlaceResponse // accumulates the single document of -o json
 	header   bool
@@ -89,20 +95,20 @@ func (p *placeCmd) run(ctx context.Context, from cli.IdentitySource, args []stri
 func (p *placeCmd) placeOne(ctx context.Context, id placement.Identity) error {
 	ctx, cancel := context.WithTimeout(ctx, p.Timeout)
 	defer cancel()
-	resp, err := p.api.Place(ctx, &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Near: p.near})
+	resp, err := p.api.Place(ctx, &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Near: p.near, Keep: p.keep})
 	if err != nil || p.quiet {
 		return err
 	}
 	return p.Printer.Print(resp, func(r *output.Rows) {
 		placeHeader(r)
-		placeRow(r, resp.Placement, resp.Created)
+		placeRow(r, resp.Placement, resp.Created, resp.Kept)
 	})
 }
 
 func (p *placeCmd) placeBatch(ctx context.Context, ids []placement.Identity) (*apiv1.BatchPlaceResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.Timeout)
 	defer cancel()
-	return p.api.BatchPlace(ctx, &apiv1.BatchPlaceRequest{Identities: identityMessages(ids), Near: p.near})
+	return p.api.BatchPlace(ctx, &apiv1.BatchPlaceRequest{Identities: identityMessages(ids), Near: p.near, Keep: p.keep})
 }
 
 func (p *placeCmd) placeStream(ctx context.Context, from cli.IdentitySource) error {
@@ -161,7 +167,7 @@ func (p *placeCmd) printBatch(resp *apiv1.BatchPlaceResponse) error {
 		}
 		for _, r := range resp.Results {
 			if r.Error == nil {
-				placeRow(rows, r.Placement, r.Created)
+				placeRow(rows, r.Placement, r.Created, r.Kept)
 			}
 		}
 	})
@@ -183,7 +189,7 @@ func jsonLines(resp *apiv1.BatchPlaceResponse) []any {
 		if lines[i] = r; r.Error == nil {
 			read := proto.CloneOf(resp.Read)
 			read.Index = r.Index
-			lines[i] = &apiv1.PlaceResponse{Placement: r.Placement, Created: r.Created, Read: read}
+			lines[i] = &apiv1.PlaceResponse{Placement: r.Placement, Created: r.Created, Kept: r.Kept, Read: read}
 		}
 	}
 	return lines
@@ -191,10 +197,15 @@ func jsonLines(resp *apiv1.BatchPlaceResponse) []any {
 
 func placeHeader(r *output.Rows) { r.Row("IDENTITY", "PHASE", "MEMBER", "ADDRESS", "EPOCH", "OUTCOME") }
 
-func placeRow(r *output.Rows, p *apiv1.Placement, created bool) {
+func placeRow(r *output.Rows, p *apiv1.Placement, created, kept bool) {
 	outcome := "already placed, nothing changed"
-	if created {
+	switch {
+	case created && kept:
+		outcome = "placed, kept"
+	case created:
 		outcome = "placed"
+	case kept:
+		outcome = "already placed, kept"
 	}
 	r.Row(p.Kind+"/"+p.Key, phaseText(p.Phase), p.Member, p.Address, p.Epoch, outcome)
 }

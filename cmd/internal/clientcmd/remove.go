@@ -44,7 +44,8 @@ func Remove(a *cli.App) *cobra.Command {
 	c.Long = `Ask the owner of an identity to stop and release it, and wait until no server can return the
 placement. An identity becomes free only when its owner releases it or the owner's lease expires:
 berth never takes it from a member that may still act. The command reports what it is waiting for.
-If it stops waiting, the removal continues.
+If it stops waiting, the removal continues. An identity that was placed with --keep is no longer
+kept, even if it has no owner at the moment.
 
 Several identities are removed concurrently, and --wait applies to each. An identity that is not
 placed, or whose owner does not release it in time, is reported and does not stop the others. Any

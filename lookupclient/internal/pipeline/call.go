@@ -180,7 +180,7 @@ func (c *Call) copyResponse(response any) bool {
 		}
 	case *apiv1.PlaceResponse:
 		if r := c.result.Place; r != nil {
-			*to = apiv1.PlaceResponse{Placement: r.Placement, Created: r.Created, Read: read(r.Read)}
+			*to = apiv1.PlaceResponse{Placement: r.Placement, Created: r.Created, Kept: r.Kept, Read: read(r.Read)}
 			return true
 		}
 	case *apiv1.AcquireLockResponse:

@@ -32,6 +32,7 @@ var needs = map[string]role.Role{
 	apiv1.Placements_Lookup_FullMethodName:      role.Reader,
 	apiv1.Placements_BatchLookup_FullMethodName: role.Reader,
 	apiv1.Placements_List_FullMethodName:        role.Reader,
+	apiv1.Placements_ListKept_FullMethodName:    role.Reader,
 	apiv1.Placements_History_FullMethodName:     role.Reader,
 	apiv1.Placements_Watch_FullMethodName:       role.Reader,
 	apiv1.Members_ListMembers_FullMethodName:    role.Reader,

@@ -42,6 +42,7 @@ func (s *Server) Status(ctx context.Context, _ *apiv1.StatusRequest) (*apiv1.Sta
 		Cluster: s.backend.Cluster(), Leader: s.backend.Self().Name, Term: t.driver.Tenure().Term,
 		Settled: uint64(settled), Pending: uint64(pending), Servers: s.serverInfos(ctx, t.group, v), Read: s.readInfo(ctx, v),
 		Sessions: uint64(v.SessionCount()), Locks: uint64(v.LockCount()), Hold: holdMessage(t.group, v),
+		Kept: uint32(v.KeptCount()), KeptUnsettled: uint32(v.KeptUnsettled()),
 	}
 	for m := range v.Members() {
 		switch m.State {

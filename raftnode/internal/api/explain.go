@@ -32,6 +32,9 @@ func (s *Server) explain(v *snapshot.View, id placement.Identity) *apiv1.Explana
 	if m, ok := v.Move(id); ok {
 		x.MovingTo = string(m.To)
 	}
+	if k, ok := v.Kept(id); ok {
+		x.Kept = newKeptDescriber(v).message(&k)
+	}
 	if c, ok := v.Crash(id); ok {
 		x.Crashes, x.LastCrash = c.Count, apimsg.Timestamp(c.Last)
 	}

@@ -65,6 +65,12 @@ func kindOf(req *apiv1.SetKindRequest) (*fsm.SetKind, error) {
 	if req.MemberCapacity != nil {
 		c.Settings.MemberCapacity, c.Unset.MemberCapacity = *req.MemberCapacity, *req.MemberCapacity == 0
 	}
+	if req.MinMembers != nil {
+		if *req.MinMembers > placement.MinMembersMax {
+			return nil, invalid("invalid min members %d: must be 0 to %d", *req.MinMembers, placement.MinMembersMax)
+		}
+		c.Settings.MinMembers = max(1, *req.MinMembers) // zero would leave the setting unchanged
+	}
 	if req.ConfirmWithin != nil {
 		within := req.ConfirmWithin.AsDuration()
 		if within%time.Millisecond != 0 || within < 0 || within > placement.ConfirmMsMax*time.Millisecond {
@@ -92,7 +98,7 @@ func (s *Server) SetKind(ctx context.Context, req *apiv1.SetKindRequest) (*apiv1
 	if err != nil {
 		return nil, err
 	}
-	if resp, err := s.prepareRebalance(ctx, t, body); resp != nil || err != nil {
+	if resp, err := s.prepareLifecycleSettings(ctx, t, body); resp != nil || err != nil {
 		return resp, err
 	}
 	command.Body = body
@@ -110,4 +116,33 @@ func (s *Server) SetKind(ctx context.Context, req *apiv1.SetKindRequest) (*apiv1
 	return &apiv1.SetKindResponse{
 		Kind: apimsg.Kind(v, req.Name, apimsg.LiveMembers(v)[req.Name]), Changed: r.Verdict == placement.Done, Read: s.readInfo(ctx, v),
 	}, nil
+}
+
+// prepareLifecycleSettings makes sure that all servers can apply what c says about the settings of
+// [fsm.LifecycleLevel]. Below that level every kind has them off, so switching one off is dropped
+// from c instead of raising the level. If that leaves nothing to do, it returns the call's response.
+func (s *Server) prepareLifecycleSettings(ctx context.Context, t leaderHandle, c *fsm.SetKind) (*apiv1.SetKindResponse, error) {
+	if !c.Settings.Rebalance && !c.Unset.Rebalance && c.Settings.MinMembers == 0 {
+		return nil, nil
+	}
+	if err := c.Validate(); err != nil {
+		return nil, invalid("%v", err)
+	}
+	if c.Settings.Rebalance {
+		return nil, t.requireLifecycleLevel(ctx, "the rebalancer")
+	}
+	if c.Settings.MinMembers > 1 {
+		return nil, t.requireLifecycleLevel(ctx, "a minimum of members")
+	}
+	v, err := s.readView(ctx)
+	if err != nil {
+		return nil, s.readError(ctx, err)
+	}
+	if v.Cluster.FeatureLevel < fsm.LifecycleLevel {
+		c.Unset.Rebalance, c.Settings.MinMembers = false, 0
+	}
+	if *c != (fsm.SetKind{Kind: c.Kind}) {
+		return nil, nil
+	}
+	return &apiv1.SetKindResponse{Kind: apimsg.Kind(v, c.Kind, apimsg.LiveMembers(v)[c.Kind]), Read: s.readInfo(ctx, v)}, nil
 }

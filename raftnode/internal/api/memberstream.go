@@ -285,6 +285,11 @@ func (m *memberStream) sendOrders(orders []leader.Order) error {
 	if orders[0].Stop {
 		return m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Stop{Stop: &apiv1.Stop{Held: list}}}, false)
 	}
+	if v := m.group.View(); v.KeptCount() > 0 {
+		for i, o := range orders {
+			_, list[i].Kept = v.Kept(o.Identity)
+		}
+	}
 	return m.send(&apiv1.ToMember{Message: &apiv1.ToMember_Activate{Activate: &apiv1.Activate{Held: list}}}, false)
 }
 

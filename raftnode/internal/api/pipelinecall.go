@@ -78,6 +78,8 @@ func (c *pipelineCall) batchable() bool {
 		return false
 	}
 	switch c.method {
+	case placeMethod:
+		return !c.message.Place.Keep
 	case acquireMethod:
 		return c.message.AcquireLock.Session != 0
 	case releaseMethod:

@@ -24,7 +24,7 @@ func nearOf(n *apiv1.Near) (placement.Near, error) {
 
 // newPlaceOp validates a request.
 func (s *Server) newPlaceOp(req *apiv1.PlaceRequest) (p placeOp, err error) {
-	p.server = s
+	p.server, p.keep = s, keepStateOf(req.Keep)
 	if p.id, err = identityOf(req.Kind, req.Key); err != nil {
 		return p, err
 	}
@@ -32,7 +32,7 @@ func (s *Server) newPlaceOp(req *apiv1.PlaceRequest) (p placeOp, err error) {
 		return p, err
 	}
 	p.command, err = requestOf(req.Retry)
-	p.command.Body = &fsm.Place{Identity: p.id, Near: p.near}
+	p.command.Body = &fsm.Place{Identity: p.id, Near: p.near, Keep: req.Keep}
 	return p, err
 }
 
@@ -43,6 +43,9 @@ func (s *Server) Place(ctx context.Context, req *apiv1.PlaceRequest) (*apiv1.Pla
 		return nil, err
 	}
 	if p.leaderHandle, err = s.requireLeader(); err != nil {
+		return nil, err
+	}
+	if err := p.allowKeep(ctx, req.Keep); err != nil {
 		return nil, err
 	}
 	admitted, err := s.admission.admit(ctx, p.leaderHandle, p.near, p.id)
@@ -66,16 +69,16 @@ func (p *placeOp) finish(ctx context.Context) (*apiv1.PlaceResponse, error) {
 	o, err := p.settle(within)
 	endSpan(span, err)
 	if err != nil {
-		return nil, err
+		return nil, p.markKept(err)
 	}
 	return &apiv1.PlaceResponse{
-		Placement: placementMessage(p.id, o.entry, o.owner), Created: p.created(o.entry), Read: p.server.readInfo(ctx, o.view),
+		Placement: placementMessage(p.id, o.entry, o.owner), Created: p.created(o.entry), Kept: p.keep == keepRecorded, Read: p.server.readInfo(ctx, o.view),
 	}, nil
 }
 
 // looksUpFirst reports whether req may be served as a lookup.
 func looksUpFirst(req *apiv1.PlaceRequest) bool {
-	return req.GetLookupFirst() && !req.Retry.GetAgain()
+	return req.GetLookupFirst() && !req.Keep && !req.Retry.GetAgain()
 }
 
 // lookUpFirst serves req as a lookup, if it asks for that and its identity is settled. Otherwise it
@@ -114,6 +117,9 @@ func (s *Server) BatchPlace(ctx context.Context, req *apiv1.BatchPlaceRequest) (
 	if err != nil {
 		return nil, err
 	}
+	if err := t.allowKeep(ctx, req.Keep); err != nil {
+		return nil, err
+	}
 	if base.Caller, err = t.commandCaller(ctx); err != nil {
 		return nil, outcomeError(err)
 	}
@@ -130,9 +136,9 @@ func (s *Server) BatchPlace(ctx context.Context, req *apiv1.BatchPlaceRequest) (
 	results := make([]*apiv1.PlaceResult, len(ids))
 	ops, commands := make([]placeOp, len(ids)), make([][]byte, 0, len(ids))
 	for i, id := range ids {
-		ops[i] = placeOp{leaderHandle: t, server: s, id: id, command: base}
+		ops[i] = placeOp{leaderHandle: t, server: s, id: id, keep: keepStateOf(req.Keep), command: base}
 		ops[i].command.Request = itemRequest(base.Request, i)
-		ops[i].command.Body = &fsm.Place{Identity: id, Near: near}
+		ops[i].command.Body = &fsm.Place{Identity: id, Near: near, Keep: req.Keep}
 		encoded, err := ops[i].encodeItem(quota)
 		if err != nil {
 			results[i] = &apiv1.PlaceResult{Error: itemError(err)}
@@ -175,11 +181,13 @@ func (p *placeOp) finishItem(ctx context.Context, outcome *group.Outcome) (*apiv
 	var o observation
 	err := p.handleResult(outcome.Result, outcome.Err)
 	if err == nil {
-		o, err = p.settle(ctx)
+		if o, err = p.settle(ctx); err != nil {
+			err = p.markKept(err)
+		}
 	}
 	switch {
 	case err == nil:
-		return &apiv1.PlaceResult{Placement: placementMessage(p.id, o.entry, o.owner), Created: p.created(o.entry), Index: o.view.Index}, nil
+		return &apiv1.PlaceResult{Placement: placementMessage(p.id, o.entry, o.owner), Created: p.created(o.entry), Kept: p.keep == keepRecorded, Index: o.view.Index}, nil
 	case retryableAtNextLeader(err) && ctx.Err() == nil:
 		return nil, fail(apiv1.ReasonOutcomeUnknown, nil, "outcome unknown for %v and possibly other identities: %s", p.id, status.Convert(err).Message())
 	}

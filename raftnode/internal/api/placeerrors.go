@@ -2,7 +2,9 @@ package api
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -18,6 +20,21 @@ func identityBlocked(v *snapshot.View, id placement.Identity) error {
 		return fail(apiv1.ReasonIdentityBlocked, data, "%v was blocked at the time of the request", id)
 	}
 	return fail(apiv1.ReasonIdentityBlocked, data, "%v is blocked%s", id, describeBlock(&b, data))
+}
+
+// retryTooFewMembers is the retry hint of TOO_FEW_MEMBERS.
+const retryTooFewMembers = 500 * time.Millisecond
+
+// tooFewMembers returns TOO_FEW_MEMBERS, with the numbers of eligible and required members.
+func tooFewMembers(v *snapshot.View, id placement.Identity) error {
+	have, need := len(v.Eligible(nil, id.Kind)), int(v.KindSettings(id.Kind).MinMembers)
+	data := identityData(id)
+	data["members"], data["minMembers"] = strconv.Itoa(have), strconv.Itoa(need)
+	why := fmt.Sprintf("the kind %s is waiting for %d eligible members, and has %d", id.Kind, need, have)
+	if !v.AwaitsMembers(id.Kind) { // it has started since
+		why = fmt.Sprintf("the kind %s had too few members at the time of the request", id.Kind)
+	}
+	return apiv1.Status(apiv1.ReasonTooFewMembers, fmt.Sprintf("cannot place %v yet: %s; nothing was changed", id, why), data, retryTooFewMembers).Err()
 }
 
 // noEligible returns NO_ELIGIBLE_MEMBER, with the reason why each member was not chosen.

@@ -14,7 +14,8 @@ import (
 // placeState is what an attempt knows from the result of its latest Place command.
 //
 // The state machine records a result under the request ID if the command created a placement, or if
-// it is a retry. A later command with the same ID changes nothing and replays that result.
+// it is a retry. It also records Already for a command that keeps the identity. A later
+// command with the same ID changes nothing and replays that result.
 //
 //	verdict     not recorded     recorded now        replayed
 //	Done        -                creator             replayedCreator
@@ -85,6 +86,7 @@ type placeOp struct {
 	server  *Server
 	id      placement.Identity
 	near    placement.Near
+	keep    keepState
 	command fsm.Command
 	state   placeState
 	epoch   placement.Epoch // of the placement that the request created or found
@@ -110,14 +112,18 @@ func (p *placeOp) handleResult(r fsm.Result, err error) error {
 	if err != nil {
 		return p.failed(err)
 	}
-	p.applied = p.applied || r.Verdict == placement.Done
+	p.applied = p.applied || r.Verdict == placement.Done || p.keep == keepRequested && r.Verdict == placement.Already
 	if !r.Remembered && p.command.Since != 0 {
 		// No result was recorded before this index, and the next command may come much later.
 		p.command.Since = r.Index + 1
 	}
 	switch r.Verdict {
 	case placement.Done, placement.Already:
-		p.state, p.epoch = stateAfter(&r, p.command.Again), r.Entry.Epoch
+		p.state, p.epoch = stateAfter(&r, p.command.Again || p.keep == keepRequested), r.Entry.Epoch
+		if p.keep == keepRequested {
+			// Further commands of this request must not undo a removal.
+			p.keep, p.command.Body = keepRecorded, &fsm.Place{Identity: p.id, IfKept: true}
+		}
 		return nil
 	case placement.Unsettled:
 		p.state = stateAfter(&r, p.command.Again)
@@ -126,6 +132,14 @@ func (p *placeOp) handleResult(r fsm.Result, err error) error {
 		return noEligible(p.group.View(), p.id, p.driver.Failures(p.id))
 	case placement.Blocked:
 		return identityBlocked(p.group.View(), p.id)
+	case placement.TooFewMembers:
+		return tooFewMembers(p.group.View(), p.id)
+	case placement.LimitReached:
+		return tooManyKept(p.id)
+	case placement.NotPlaced:
+		if p.keep == keepRecorded {
+			return fail(apiv1.ReasonEpochMismatch, identityData(p.id), "the request made %v kept, and it has been removed since", p.id)
+		}
 	}
 	return verdictError(p.id, &r)
 }
@@ -161,6 +175,9 @@ func (p *placeOp) next(e placement.Entry, index uint64, history placementHistory
 		if p.state == recordedRemoval ||
 			!own && p.command.Again && p.state.isCreator() && !history.Lived(p.id, p.epoch, index) {
 			return stepPropose
+		}
+		if p.keep == keepRequested {
+			return stepPropose // another request placed it, so it is not kept yet
 		}
 		return stepRespond
 	case placement.Absent:

@@ -12,10 +12,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/access"
-	"github.com/berth/berth/raftnode/internal/apimsg"
-	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/rebalance"
-	"github.com/berth/berth/snapshot"
 )
 
 // balanceKindsMax and balanceMembersMax bound a response of GetRebalancer to about a megabyte.
@@ -120,7 +117,7 @@ func (s *Server) SetRebalancer(ctx context.Context, req *apiv1.SetRebalancerRequ
 	if err != nil {
 		return nil, err
 	}
-	if err := t.requireRebalancer(ctx); err != nil {
+	if err := t.requireLifecycleLevel(ctx, "the rebalancer"); err != nil {
 		return nil, err
 	}
 	command.Body = body
@@ -136,58 +133,4 @@ func (s *Server) SetRebalancer(ctx context.Context, req *apiv1.SetRebalancerRequ
 		Settings: rebalancerSettingsMessage(rebalance.Effective(v.Cluster.Rebalancer, t.driver.MemberTTL())),
 		Changed:  r.Verdict == placement.Done, Read: s.readInfo(ctx, v),
 	}, nil
-}
-
-// requireRebalancer raises the cluster to the rebalancer's feature level, or returns the call's
-// error.
-func (t leaderHandle) requireRebalancer(ctx context.Context) error {
-	t.awaitRegistrations(ctx)
-	reached, err := t.driver.ReachLevel(ctx, fsm.LifecycleLevel)
-	if err != nil {
-		return outcomeError(err)
-	}
-	if !reached {
-		return verdictError(placement.Identity{}, &fsm.Result{Verdict: placement.LevelNotReached})
-	}
-	return nil
-}
-
-// registrationWait is how long a call waits for the servers of a new cluster to register.
-const registrationWait = 3 * time.Second
-
-// awaitRegistrations waits briefly until all servers have announced their feature level. Otherwise
-// a call right after the bootstrap would be told that they are too old.
-func (t leaderHandle) awaitRegistrations(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, registrationWait)
-	defer cancel()
-	servers := t.group.Servers()
-	_, _ = t.group.Await(ctx, func(v *snapshot.View) bool {
-		return v.Cluster.FeatureLevel >= fsm.LifecycleLevel || !slices.ContainsFunc(servers, func(s group.Server) bool {
-			_, registered := v.Server(s.Name)
-			return !registered
-		})
-	})
-}
-
-// prepareRebalance makes sure that all servers can apply what c says about the setting rebalance.
-// Below the rebalancer's feature level every kind has it off, so switching it off is dropped from c
-// instead of raising the level. If that leaves nothing to do, it returns the call's response.
-func (s *Server) prepareRebalance(ctx context.Context, t leaderHandle, c *fsm.SetKind) (*apiv1.SetKindResponse, error) {
-	if !c.Settings.Rebalance && !c.Unset.Rebalance {
-		return nil, nil
-	}
-	if err := c.Validate(); err != nil {
-		return nil, invalid("%v", err)
-	}
-	if c.Settings.Rebalance {
-		return nil, t.requireRebalancer(ctx)
-	}
-	v, err := s.readView(ctx)
-	if err != nil {
-		return nil, s.readError(ctx, err)
-	}
-	if c.Unset.Rebalance = v.Cluster.FeatureLevel >= fsm.LifecycleLevel; *c != (fsm.SetKind{Kind: c.Kind}) {
-		return nil, nil
-	}
-	return &apiv1.SetKindResponse{Kind: apimsg.Kind(v, c.Kind, apimsg.LiveMembers(v)[c.Kind]), Read: s.readInfo(ctx, v)}, nil
 }

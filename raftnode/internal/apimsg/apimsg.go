@@ -82,6 +82,7 @@ func Kind(v *snapshot.View, name string, members uint32) *apiv1.Kind {
 		Name: name, Strategy: k.Strategy, Attempts: uint32(k.Attempts), Members: members, Settle: k.Settle.String(), MemberCapacity: k.MemberCapacity,
 		Rebalance: k.Rebalance,
 	}
+	out.MinMembers, out.AwaitsMembers = k.MinMembers, v.AwaitsMembers(name)
 	for _, l := range k.Required() {
 		if out.Require == nil {
 			out.Require = map[string]string{}

@@ -1,6 +1,6 @@
 // Package leader does the leader's background work. It renews the leases of members and lock
-// sessions, orders owners to activate and stop identities, expires those that do not respond, and
-// advances the barrier so that removals complete.
+// sessions, orders owners to activate and stop identities, expires those that do not respond, places
+// kept identities that have no owner, and advances the barrier so that removals complete.
 //
 // A [Driver] lives for one tenure, which is one uninterrupted period of leadership. It follows the
 // state machine's changes, and resynchronizes from a whole view if it has missed some. It reacts by

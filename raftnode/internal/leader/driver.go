@@ -52,6 +52,7 @@ type Driver struct {
 	pushedRemoval atomic.Uint64 // index of the newest removal that has caused such a batch
 	drain         drainState
 	rebalancer    rebalancer
+	keeper        keeper
 	record        recordUpdater
 	backlogs      atomic.Pointer[map[string]map[placement.Incarnation]Backlog] // by kind
 

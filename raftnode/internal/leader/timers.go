@@ -32,6 +32,7 @@ func (d *Driver) runTimers(ctx context.Context) {
 		d.pushBarrier(ctx) // a read lease that held it back may have expired
 		d.drainStep(ctx)
 		d.rebalanceStep(ctx, now)
+		d.startKeepStep(ctx)
 		d.updateRecord(ctx, now)
 		if due := d.takeExpired(now); len(due) > 0 {
 			d.tasks.Go(func() { d.expire(ctx, due) })

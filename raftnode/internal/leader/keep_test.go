@@ -1,0 +1,137 @@
+package leader
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/placement"
+	"github.com/berth/berth/snapshot"
+)
+
+// begunKeeping returns a tenure that starts with n kept identities and no member.
+func begunKeeping(t *testing.T, n int) (*state, *Driver) {
+	return begun(t, func(s *state) {
+		s.do(&fsm.RegisterServer{Server: snapshot.Server{Name: "s1", Incarnation: "x", FeatureLevel: fsm.LifecycleLevel}})
+		s.do(&fsm.SetFeatureLevel{Level: fsm.LifecycleLevel})
+		inc := s.join("first")
+		for i := range n {
+			s.do(&fsm.Place{Identity: id(i), Keep: true})
+		}
+		s.do(&fsm.Leave{Incarnation: inc})
+	})
+}
+
+// keepFor runs the keeper's steps for a while, and calls after following each.
+func (s *state) keepFor(d *Driver, duration time.Duration, after func()) {
+	for range duration / clockTick {
+		d.keepStep(s.t.Context())
+		if after != nil {
+			after()
+		}
+		s.now = s.now.Add(clockTick)
+	}
+}
+
+func TestKeeper_ProposesNothingWhileWaiting(t *testing.T) {
+	s, d := begunKeeping(t, 2)
+	expect := func(when string, proposals, placed int) {
+		t.Helper()
+		s.keepFor(d, time.Second, nil)
+		if _, pending := s.view.Count(); s.asked != proposals || pending != placed {
+			t.Fatalf("%s: %d proposals and %d placements, want %d and %d", when, s.asked, pending, proposals, placed)
+		}
+	}
+	expect("without a member", 0, 0)
+	s.do(&fsm.SetKind{Kind: "file", Settings: placement.KindSettings{MinMembers: 2, MemberCapacity: 1}})
+	s.join("a")
+	expect("below the minimum", 0, 0)
+	s.do(&fsm.SetKind{Kind: "file", Settings: placement.KindSettings{MinMembers: 1}})
+	expect("with room for one", 1, 1)
+	blocked := snapshot.Subject{Identity: id(1)}
+	s.do(&fsm.Block{Subject: blocked})
+	s.join("b")
+	expect("while blocked", 1, 1)
+	s.do(&fsm.Unblock{Subject: blocked})
+	expect("at last", 2, 2)
+}
+
+func TestKeeper_BacksOff(t *testing.T) {
+	s, d := begunKeeping(t, 1)
+	inc := s.join("a")
+	var times []time.Duration
+	begin := s.now
+	release := func() {
+		if e, _ := s.view.Lookup(id(0)); e.Owner != 0 {
+			times = append(times, s.now.Sub(begin))
+			s.do(&fsm.Release{Identity: id(0), Incarnation: inc, Epoch: e.Epoch})
+		}
+	}
+	s.keepFor(d, 40*time.Second, release)
+	const ms = time.Millisecond
+	if want := []time.Duration{0, 300 * ms, 800 * ms, 1800 * ms, 3800 * ms, 7800 * ms, 15800 * ms, 25800 * ms, 35800 * ms}; !slices.Equal(times, want) {
+		t.Errorf("placed at %v, want %v", times, want)
+	}
+	s.keepFor(d, keepDelayMax+keepDelayReset, nil)
+	release()
+	times, begin = nil, s.now
+	if s.keepFor(d, 500*ms, release); !slices.Equal(times, []time.Duration{0, 300 * ms}) {
+		t.Errorf("after a stable period, placed at %v", times)
+	}
+}
+
+func TestKeeper_RetriesFailedProposal(t *testing.T) {
+	s, d := begunKeeping(t, 1)
+	s.join("a")
+	s.refuse = errors.New("queue full")
+	s.keepFor(d, clockTick, nil)
+	s.refuse = nil
+	if s.keepFor(d, time.Second, nil); s.asked != 2 {
+		t.Errorf("%d proposals", s.asked)
+	}
+	if _, pending := s.view.Count(); pending != 1 {
+		t.Errorf("%d placements", pending)
+	}
+}
+
+func TestKeeper_PacesMany(t *testing.T) {
+	const n = keepScan + 500
+	s, d := begunKeeping(t, n)
+	for _, name := range []string{"a", "b", "c", "d"} {
+		s.join(name)
+	}
+	placed := 0
+	s.keepFor(d, 4*time.Second, func() {
+		_, pending := s.view.Count()
+		if pending-placed > 4*keepPerMember {
+			t.Fatalf("one step placed %d", pending-placed)
+		}
+		placed = pending
+	})
+	if placed != n {
+		t.Errorf("%d of %d are placed", placed, n)
+	}
+}
+
+// The owner of a placement that is older than its record is notified once per session.
+func TestKeeper_NotifiesOwner(t *testing.T) {
+	s, d := begunKeeping(t, 0)
+	inc := s.join("a")
+	older := s.do(&fsm.Place{Identity: id(1)}).Entry.Epoch
+	s.do(&fsm.Confirm{Identity: id(1), Incarnation: inc, Epoch: older})
+	s.do(&fsm.Place{Identity: id(1), Keep: true})
+	s.do(&fsm.Confirm{Identity: id(2), Incarnation: inc, Epoch: s.do(&fsm.Place{Identity: id(2), Keep: true}).Entry.Epoch})
+	s.feed(d)
+	for range 2 {
+		session, err := d.Attach(inc)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.keepFor(d, time.Second, nil)
+		if got, want := orders(t, session), []Order{{Identity: id(1), Epoch: older}}; !slices.Equal(got, want) {
+			t.Errorf("orders %v, want %v", got, want)
+		}
+	}
+}

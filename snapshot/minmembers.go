@@ -1,0 +1,28 @@
+package snapshot
+
+// AwaitsMembers reports whether a kind has yet to reach its minimum of members, so that none of its
+// identities may be placed. See [placement.KindSettings.MinMembers].
+func (v *View) AwaitsMembers(kind string) bool {
+	_, ok := v.awaiting.get(kind)
+	return ok
+}
+
+// SetAwaitsMembers sets what [View.AwaitsMembers] reports for a kind that has a minimum of members.
+func (e *Editor) SetAwaitsMembers(kind string, awaits bool) {
+	if awaits {
+		e.v.awaiting = e.v.awaiting.with(kind, struct{}{})
+	} else {
+		e.v.awaiting = e.v.awaiting.without(kind)
+	}
+}
+
+// dropMinMembers removes every kind's minimum of members.
+func (e *Editor) dropMinMembers() {
+	e.v.awaiting = nil
+	for name, s := range e.v.settings.all() {
+		if s.MinMembers != 0 {
+			s.MinMembers = 0
+			_ = e.SetKind(name, s) // the kind exists, so it cannot exceed the limit
+		}
+	}
+}
