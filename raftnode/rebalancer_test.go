@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -30,16 +33,17 @@ type fleet struct {
 	client      *lookupclient.Client
 	members     map[string]*lookupclient.Member
 	activations atomic.Int64
+	log         *os.File // the client's
 }
 
 func newFleet(t *testing.T, c *raftnodetest.Cluster) *fleet {
 	c.Leader(nil)
-	config := lookupclient.Config{Dial: c.Network.Host("fleet").Dial}
+	log := orPanic(os.Create(filepath.Join(t.TempDir(), "log")))
+	config := lookupclient.Config{Dial: c.Network.Host("fleet").Dial, Logger: slog.New(slog.NewTextHandler(log, nil))}
 	for _, s := range c.Servers {
 		config.Servers = append(config.Servers, s.Name+":7420")
 	}
-	f := &fleet{t: t, client: orPanic(lookupclient.Open(config)), members: map[string]*lookupclient.Member{}}
-	return f
+	return &fleet{t: t, log: log, client: orPanic(lookupclient.Open(config)), members: map[string]*lookupclient.Member{}}
 }
 
 func fleetClock() time.Duration { return time.Duration(raftnodetest.Now()) }
@@ -48,7 +52,7 @@ func (f *fleet) close() {
 	for _, m := range f.members {
 		m.Close()
 	}
-	_ = f.client.Close()
+	_, _ = f.client.Close(), f.log.Close()
 }
 
 func (f *fleet) join(name string, load func() float64) {
@@ -216,6 +220,9 @@ func TestRebalancer_Load(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(30 * time.Second)
+		if log := string(orPanic(os.ReadFile(f.log.Name()))); !strings.Contains(log, "load figure is ignored") {
+			t.Errorf("no warning in %q", log)
+		}
 		for _, m := range f.status().Kinds[0].Members {
 			share := uint32(100)
 			if m.Name == "busy" {

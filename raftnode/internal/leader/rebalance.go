@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/placement"
@@ -11,9 +12,13 @@ import (
 	"github.com/berth/berth/raftnode/lease"
 )
 
-// rebalanceRestFactor is how many times longer the rebalancer rests than it has computed, so that it
-// takes at most a tenth of one core however many kinds and members there are.
-const rebalanceRestFactor = 9
+const (
+	// rebalanceRestFactor is how many times longer the rebalancer rests than it has computed, so that
+	// it takes a tenth of one core if there are very many kinds and members.
+	rebalanceRestFactor = 9
+	// rebalanceRestMax bounds that rest. A step also seems long if the process was paused during it.
+	rebalanceRestMax = 2 * time.Second
+)
 
 // rebalancer runs a [rebalance.Balancer]. Neither keepalives nor the timer goroutine wait for it.
 type rebalancer struct {
@@ -63,7 +68,7 @@ func (d *Driver) rebalanceStep(ctx context.Context, now lease.Instant) {
 		d.withBalancer(func(b *rebalance.Balancer, in rebalance.Input) {
 			list, wait := b.Step(in)
 			end := d.config.Now()
-			r.next.Store(int64(max(now.Add(wait), in.Now.Add((1+rebalanceRestFactor)*end.Sub(in.Now)))))
+			r.next.Store(int64(max(now.Add(wait), end.Add(min(rebalanceRestFactor*end.Sub(in.Now), rebalanceRestMax)))))
 			commands = list
 		})
 		if len(commands) > 0 { // the next step reads their outcome from the view

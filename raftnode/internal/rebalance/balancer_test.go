@@ -159,6 +159,19 @@ func TestBalancer_FailingTarget(t *testing.T) {
 	w.wantOwned("b", 1425, 1500)
 }
 
+// Failures add up over rounds, each of which is too short to be abandoned.
+func TestBalancer_FailingShortRounds(t *testing.T) {
+	w := newWorld(t, "cart")
+	w.join(0, "a")
+	w.place("cart", 10)
+	w.join(0, "b")
+	w.refusing = "b"
+	w.run(20 * time.Minute)
+	if n := w.run(20 * time.Minute); n > 2*creditMax {
+		t.Errorf("%d moves in the second 20 min", n)
+	}
+}
+
 // A small kind is found in an index that takes several searches.
 func TestBalancer_SparseKind(t *testing.T) {
 	w := newWorld(t, "cart")

@@ -11,8 +11,12 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// doublingsMax is how often a backoff doubles.
-const doublingsMax = 6
+const (
+	// doublingsMax is how often a backoff doubles.
+	doublingsMax = 6
+	// creditMax is how many moves of a kind may fail in a row before it backs off.
+	creditMax = 16
+)
 
 // kind is the state of one rebalanced kind.
 type kind struct {
@@ -23,7 +27,9 @@ type kind struct {
 	uneven    bool
 	unevenAt  lease.Instant // when uneven became true
 	restUntil lease.Instant // no round starts earlier
-	setbacks  int           // consecutive rounds that could not finish
+	restsFor  string        // why
+	backoffs  int           // since moves last arrived reliably
+	credit    int           // grows with each move that arrives, and shrinks with each that fails
 	round     *round        // nil unless the kind is Moving
 }
 
@@ -36,14 +42,20 @@ type host struct {
 // observe brings the kind's state up to date, and starts or ends a round.
 func (b *Balancer) observe(in *Input, k *kind) {
 	obstacle := b.obstacle(in, k)
-	if k.round != nil {
-		switch r := k.round; {
+	if k.credit <= 0 || k.round != nil && k.round.idleSweeps >= idleSweepsMax {
+		k.backoffs++
+		k.restUntil, k.restsFor = in.Now.Add(b.holdBack()<<min(k.backoffs, doublingsMax)), "a backoff, because moves failed or nothing could move"
+		k.round, k.credit = nil, creditMax
+	}
+	if r := k.round; r != nil {
+		switch {
 		case obstacle != "":
 			k.round = nil
-		case r.credit <= 0 || r.idleSweeps >= idleSweepsMax:
-			b.endRound(in, k, true)
 		case r.left <= 0 || b.measure(in, k, r.weights, b.settings.Within/2) == 0:
-			b.endRound(in, k, false)
+			k.round, k.uneven = nil, false
+			if r.weights != nil { // one window for the figures to catch up, and one to collect them
+				k.restUntil, k.restsFor = in.Now.Add(2*b.window()), "load figures that reflect the latest moves"
+			}
 		default:
 			k.status.State, k.status.WaitsFor = Moving, ""
 			return
@@ -53,7 +65,7 @@ func (b *Balancer) observe(in *Input, k *kind) {
 	members := slices.DeleteFunc(v.Eligible(nil, name), in.Skipped)
 	weights := b.figures.weights(members, func(m *placement.Member) uint32 { return v.MemberKindLoad(m.Incarnation, name) })
 	if b.measure(in, k, weights, b.settings.Within) == 0 {
-		k.uneven, k.setbacks = false, 0
+		k.uneven = false
 		k.status.State, k.status.WaitsFor = Even, ""
 		return
 	}
@@ -63,10 +75,8 @@ func (b *Balancer) observe(in *Input, k *kind) {
 	k.status.State, k.status.WaitsFor = Holding, obstacle
 	switch {
 	case obstacle != "":
-	case in.Now < k.restUntil && k.setbacks > 0:
-		k.status.WaitsFor = "a backoff, because moves failed or nothing could move" + left(in.Now, k.restUntil)
 	case in.Now < k.restUntil:
-		k.status.WaitsFor = "load figures that reflect the latest moves" + left(in.Now, k.restUntil)
+		k.status.WaitsFor = k.restsFor + left(in.Now, k.restUntil)
 	case in.Now < k.unevenAt.Add(b.holdBack()):
 		k.status.WaitsFor = "the imbalance to last" + left(in.Now, k.unevenAt.Add(b.holdBack()))
 	default:
@@ -102,7 +112,7 @@ func (b *Balancer) obstacle(in *Input, k *kind) (waitsFor string) {
 	}
 	if !slices.Equal(hosts, k.hosts) {
 		k.hosts, k.changedAt = hosts, in.Now
-		k.restUntil, k.setbacks = 0, 0 // what made moves fail may be gone
+		k.restUntil, k.backoffs = 0, 0 // what made moves fail may be gone
 	}
 	switch quiet := k.changedAt.Add(b.holdBack()); {
 	case b.settings.Paused:
@@ -113,16 +123,16 @@ func (b *Balancer) obstacle(in *Input, k *kind) (waitsFor string) {
 	return waitsFor
 }
 
-// endRound ends the kind's round. After a setback, the wait for the next one doubles.
-func (b *Balancer) endRound(in *Input, k *kind, setback bool) {
+// recordOutcome counts a move of the kind that has ended.
+func (k *kind) recordOutcome(arrived bool) {
 	switch {
-	case setback:
-		k.setbacks++
-		k.restUntil = in.Now.Add(b.holdBack() << min(k.setbacks, doublingsMax))
-	case k.round.weights != nil: // one window for the figures to catch up, and one to collect them
-		k.setbacks, k.restUntil = 0, in.Now.Add(2*b.window())
+	case !arrived:
+		k.credit--
+	case k.credit < creditMax:
+		k.credit++
+	default:
+		k.backoffs = 0
 	}
-	k.round, k.uneven = nil, false
 }
 
 // measure records the kind's distribution in its status, and returns the number of members that are
@@ -164,7 +174,7 @@ func (b *Balancer) syncKinds(v *snapshot.View) {
 	for name := range v.RebalancedKinds() {
 		k := old[name]
 		if k == nil {
-			k = &kind{status: KindStatus{Name: name}}
+			k = &kind{status: KindStatus{Name: name}, credit: creditMax}
 		}
 		b.kinds, b.byName[name] = append(b.kinds, k), k
 	}

@@ -70,14 +70,12 @@ func (b *Balancer) advanceMoves(v *snapshot.View, now lease.Instant) (places []f
 }
 
 func (b *Balancer) recordOutcome(kind string, arrived bool) {
-	score := -1
 	if arrived {
 		b.counts.Arrived++
-		score = 1
 	} else {
 		b.counts.Failed++
 	}
-	if k := b.byName[kind]; k != nil && k.round != nil {
-		k.round.credit = min(k.round.credit+score, creditMax)
+	if k := b.byName[kind]; k != nil {
+		k.recordOutcome(arrived)
 	}
 }

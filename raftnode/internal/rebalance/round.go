@@ -16,8 +16,6 @@ const (
 	// A search stops at candidatesPerMove candidates for each move, but at no fewer than
 	// candidatesMin. With a choice, the planner can follow the kind's strategy.
 	candidatesPerMove, candidatesMin = 8, 256
-	// creditMax is how many moves in a row may fail before a round is abandoned.
-	creditMax = 16
 	// idleSweepsMax is how often the search may reach the end of the index without a move before a
 	// round is abandoned. The first sweep may have been partial.
 	idleSweepsMax = 2
@@ -29,13 +27,12 @@ type round struct {
 	// left is how many more moves the round may start. It begins as the number that makes the kind
 	// exactly even, so a round ends even if new placements keep the kind uneven.
 	left       int
-	credit     int // grows with each move that arrives, and shrinks with each that fails
 	idleSweeps int
 	cursor     snapshot.Cursor // approximate, because it comes from an older view
 }
 
 func newRound(weights map[placement.Incarnation]uint32, members []MemberStatus) *round {
-	r := &round{weights: weights, credit: creditMax}
+	r := &round{weights: weights}
 	for _, m := range members {
 		r.left += int(m.Owned - min(m.Owned, m.Share))
 	}
