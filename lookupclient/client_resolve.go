@@ -145,6 +145,7 @@ func (c *Client) resolve(ctx context.Context, id placement.Identity, after place
 
 // lookUpOrPlace makes a Place call that a server treats as a lookup if id is settled.
 func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity) (p Placement, created bool, err error) {
+	notePlacing(ctx, id)
 	for {
 		// An old index saves the round trip for a fresh one. If it is too old, the call is retried.
 		retry := &apiv1.Retry{RequestId: ulid.Make().String(), KnownIndex: c.conn.knownIndex()}

@@ -80,6 +80,7 @@
 //	err = m.Leave(ctx) // releases everything without waiting for the lease
 //
 // A member whose lease has expired rejoins automatically, as a new incarnation that owns nothing.
+// [MemberConfig.OnLeaseLost] reports that, and [MemberConfig.NoRejoin] prevents it.
 // If [Member.Done] closes without a call to Leave or Close, the member has stopped permanently, for
 // example because the cluster was restored. Restart the process then.
 //

@@ -45,6 +45,13 @@ type MemberConfig struct {
 	// OnChange, if not nil, is called with the number of active activations after it changes. It
 	// must be fast.
 	OnChange func(held int)
+	// OnLeaseLost, if not nil, is called each time the member loses its lease, or the cluster ends
+	// its incarnation. By then no activation may act, but their callbacks may still be running. It
+	// runs on its own goroutine, for which Close does not wait, and may call the member's methods.
+	OnLeaseLost func()
+	// NoRejoin makes the member stop in those cases instead of joining again. [Member.Done] then
+	// closes, and [Member.Err] returns [ErrLeaseLost].
+	NoRejoin bool
 	// Now replaces [BootClock] in tests. It returns the time since an arbitrary fixed point.
 	Now func() time.Duration
 }
@@ -78,20 +85,19 @@ func (c *MemberConfig) validate() error {
 // activations before another member can be chosen, and rejoins as a new incarnation. It is safe for
 // concurrent use.
 type Member struct {
-	client        *Client
-	config        MemberConfig
-	ctx           context.Context
-	cancel        context.CancelCauseFunc
-	tasks         sync.WaitGroup
-	joined        chan struct{} // closed at the first Welcome
-	done          chan struct{} // closed when the loop has exited
-	eventsDone    chan struct{} // closed when the loop no longer handles events
-	leave         chan *leaveOp
-	events        chan func()
-	activateSlots fifoSemaphore           // limits concurrent calls of Kind.Activate
-	loop          *memberLoop             // its fields belong to its goroutine, except for activations
-	stopSearch    atomic.Bool             // makes the current search dial no further servers
-	firstLeave    atomic.Pointer[leaveOp] // nil before Leave is called
+	client     *Client
+	config     MemberConfig
+	ctx        context.Context
+	cancel     context.CancelCauseFunc
+	tasks      sync.WaitGroup
+	joined     chan struct{} // closed at the first Welcome
+	done       chan struct{} // closed when the loop has exited
+	eventsDone chan struct{} // closed when the loop no longer handles events
+	leave      chan *leaveOp
+	events     chan func()
+	loop       *memberLoop             // its fields belong to its goroutine, except for activations
+	stopSearch atomic.Bool             // makes the current search dial no further servers
+	firstLeave atomic.Pointer[leaveOp] // nil before Leave is called
 
 	mu          sync.Mutex
 	state       MemberState
@@ -103,6 +109,9 @@ type Member struct {
 type MemberState struct {
 	// Incarnation is the current incarnation, or zero while the member is not joined.
 	Incarnation placement.Incarnation
+	// Previous is this member's last incarnation that lost its lease, or zero. See
+	// [Member.DeclareStopped].
+	Previous placement.Incarnation
 	// Server is the server that the member is connected to, or empty while it is disconnected.
 	Server string
 	// Held is the number of active activations.
@@ -132,7 +141,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	}
 	x := &Member{
 		client: c, config: config, joined: make(chan struct{}), done: make(chan struct{}), leave: make(chan *leaveOp),
-		events: make(chan func(), 1024), eventsDone: make(chan struct{}), activateSlots: fifoSemaphore{free: MaxConcurrentActivations},
+		events: make(chan func(), 1024), eventsDone: make(chan struct{}),
 	}
 	x.ctx, x.cancel = context.WithCancelCause(context.Background())
 	x.loop = newMemberLoop(x)
@@ -189,8 +198,9 @@ func (m *Member) State() MemberState {
 // Done returns a channel that is closed when the member has stopped.
 func (m *Member) Done() <-chan struct{} { return m.done }
 
-// Err returns why the member stopped on its own: [ErrClusterMismatch], [ErrInvalid] or
-// [ErrPermissionDenied]. It returns nil while the member is running, and after Leave or Close.
+// Err returns why the member stopped on its own: [ErrClusterMismatch], [ErrInvalid],
+// [ErrPermissionDenied] or, with [MemberConfig.NoRejoin], [ErrLeaseLost]. It returns nil while the
+// member is running, and after Leave or Close.
 func (m *Member) Err() error {
 	if err := context.Cause(m.ctx); !errors.Is(err, ErrClosed) {
 		return err

@@ -1,6 +1,7 @@
 package lookupclient
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -58,20 +59,31 @@ func (l *memberLoop) activate(h *apiv1.Held) {
 		l.onActivateReturned(a, nil)
 		return
 	}
-	spanCtx := contextWithSpan(a.context(), a.span)
-	ticket := l.m.activateSlots.enqueue()
+	ticket := kind.pool.enqueue()
+	spanCtx := context.WithValue(contextWithSpan(a.context(), a.span), ticketKey{}, ticket)
 	err := errNoReturn
 	l.m.goCallback(func() {
 		select {
 		case <-ticket.granted:
+			if ticket.overflow {
+				l.m.post(func() { l.reportOverflow(a) })
+			}
 			err = kind.Activate(spanCtx, a)
 		case <-spanCtx.Done():
 			err = a.endCause()
 		}
 	}, func() {
-		l.m.activateSlots.release(ticket)
+		ticket.release()
 		l.m.post(func() { l.onActivateReturned(a, err) })
 	})
+}
+
+// reportOverflow tells the leader that an activation has left the queue out of order.
+func (l *memberLoop) reportOverflow(a *Activation) {
+	if a.overflow = true; l.stream != nil && l.isCurrent(a) {
+		held := []*apiv1.Held{{Kind: a.Identity.Kind, Key: a.Identity.Key, Epoch: uint64(a.Epoch)}}
+		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Overflow{Overflow: &apiv1.Overflow{Held: held}}})
+	}
 }
 
 // errNoReturn is the failure of an activation whose Kind.Activate called runtime.Goexit.
@@ -114,6 +126,9 @@ func (l *memberLoop) verifyOwnership() {
 		switch a.state {
 		case stateStarting:
 			starting = append(starting, a)
+			if a.overflow {
+				l.reportOverflow(a)
+			}
 		case stateActive:
 			active = append(active, a)
 		}

@@ -74,7 +74,7 @@ func newHosting(t *testing.T, seed uint64) *hosting {
 	}
 	epoch := time.Now()
 	m := &Member{
-		client: &Client{conn: &Conn{}}, events: make(chan func(), 100), activateSlots: fifoSemaphore{free: Activating},
+		client: &Client{conn: &Conn{}}, events: make(chan func(), 100),
 		config: MemberConfig{Name: "m", Kinds: map[string]Kind{"cart": kind}, Now: func() time.Duration { return time.Since(epoch) + time.Hour }},
 	}
 	m.ctx, m.cancel = context.WithCancelCause(t.Context())

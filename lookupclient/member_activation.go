@@ -68,6 +68,7 @@ type Activation struct {
 	stopRequested bool       // a stop was requested, possibly before it became active
 	running       bool       // Kind.Run has not returned
 	kept          bool       // the identity is always-on, so it is never idle or evicted
+	overflow      bool       // Kind.Activate was started beyond the limit
 	superseded    bool       // the cluster has abandoned its epoch
 	span          trace.Span // covers the startup; nil afterwards, or without tracing
 }

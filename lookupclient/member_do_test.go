@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/lookuptest"
 	"github.com/berth/berth/placement"
 )
 
@@ -412,4 +413,20 @@ func TestDo_LosesNoUpdate(t *testing.T) {
 			}
 		}
 	})
+}
+
+func BenchmarkDo(b *testing.B) {
+	c := lookuptest.Start(b, lookuptest.Config{Servers: 1})
+	m, err := c.Client().Join(b.Context(), lookupclient.MemberConfig{Name: "a", Address: "a:1", Kinds: map[string]lookupclient.Kind{"cart": {Serial: true, IdleTimeout: time.Hour}}})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer m.Close()
+	p, _, err := c.Client().Place(b.Context(), cart(1))
+	for b.ReportAllocs(); err == nil && b.Loop(); {
+		err = m.Do(b.Context(), p.Identity, p.Epoch, noWork)
+	}
+	if err != nil {
+		b.Fatal(err)
+	}
 }

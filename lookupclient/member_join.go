@@ -54,6 +54,7 @@ func (l *memberLoop) firstMessage() *apiv1.FromMember {
 	if l.incarnation != nil {
 		return &apiv1.FromMember{Message: &apiv1.FromMember_Resume{Resume: &apiv1.Resume{
 			Incarnation: uint64(l.incarnation.id), Nonce: uint64(time.Now().UnixNano()), Cluster: l.m.client.conn.Cluster(),
+			MaxActivating: l.activationLimits(),
 		}}}
 	}
 	c, d := &l.m.config, l.m.config.description()
@@ -64,6 +65,8 @@ func (l *memberLoop) firstMessage() *apiv1.FromMember {
 	return &apiv1.FromMember{Message: &apiv1.FromMember_Join{Join: &apiv1.Join{
 		Member: &apiv1.Member{Name: string(d.ID), Address: d.Address, Kinds: d.Kinds, Labels: c.Labels, Weight: c.Weight, Capacity: c.Capacity},
 		Retry:  &apiv1.Retry{RequestId: l.join.RequestId, KnownIndex: l.join.KnownIndex, Again: again},
+
+		MaxActivating: l.activationLimits(),
 	}}}
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
 
@@ -19,8 +20,8 @@ type Kind struct {
 	// Activate prepares an activation, for example by loading its state. It must have no external
 	// side effects other than raising a fence to a.Epoch, because another member may have been
 	// chosen in the meantime. If it returns an error, the identity goes to the next candidate, with
-	// the error text as the reason. ctx is canceled when the result is no longer needed. Up to
-	// [MaxConcurrentActivations] calls run concurrently, started in the order of placement.
+	// the error text as the reason. ctx is canceled when the result is no longer needed. It may
+	// reach other identities, and should pass ctx to those calls.
 	Activate func(ctx context.Context, a *Activation) error
 	// Run is called on its own goroutine once the cluster has confirmed that this member owns the
 	// identity. It must return when a.Context() is done. If it returns earlier, the activation
@@ -31,9 +32,16 @@ type Kind struct {
 	// [Member.Do] and Run have returned. In a graceful stop, the member releases the identity only
 	// after Deactivate has returned. Free what Activate prepared, and save state if d.LeaseHeld is
 	// true. A panic in Deactivate is logged, and counts as a crash of the activation.
-	//
-	// Up to [MaxConcurrentActivations] calls for one kind run concurrently.
 	Deactivate func(a *Activation, d Deactivation)
+
+	// MaxActivating is how many calls of Activate run concurrently, started in the order of
+	// placement, and also how many calls of Deactivate. Each kind has its own queue, so a slow kind
+	// does not delay the others. Default: [MaxConcurrentActivations].
+	//
+	// If all these calls of Activate stall, they may be waiting for queued ones. The member then
+	// starts a growing number of additional calls, until the stall ends. It begins after 1.25s, or
+	// after 100ms if the calls are known to wait for identities of this kind.
+	MaxActivating int
 
 	// Serial makes [Member.Do] run one handler at a time for each activation, in order of arrival.
 	Serial bool
@@ -60,7 +68,7 @@ type Kind struct {
 	StopTimeout time.Duration
 }
 
-// MaxConcurrentActivations is how many calls of [Kind.Activate] a member runs concurrently.
+// MaxConcurrentActivations is the default of [Kind.MaxActivating].
 const MaxConcurrentActivations = placement.ActivatingMax
 
 // Activating is the original name of [MaxConcurrentActivations].
@@ -77,6 +85,7 @@ const (
 // validate returns an error for each limit that is out of range.
 func (k *Kind) validate() error {
 	return errors.Join(
+		checkRange("MaxActivating", k.MaxActivating, 1, apiv1.ActivatingLimitMax),
 		checkRange("MaxQueued", k.MaxQueued, 1, 1_000_000),
 		checkRange("QueueTimeout", k.QueueTimeout, kindTimeoutMin, time.Hour),
 		checkRange("IdleTimeout", k.IdleTimeout, kindTimeoutMin, 365*24*time.Hour),
@@ -97,6 +106,7 @@ func checkRange[T int | time.Duration](field string, value, low, high T) error {
 type hostedKind struct {
 	Kind
 	loop   *memberLoop
+	pool   activatePool
 	recent recencyList
 
 	// Owned by the member's loop.
@@ -104,9 +114,19 @@ type hostedKind struct {
 	deactivateQueue []*Activation // activations that wait for one of them to return
 }
 
-func newHostedKind(l *memberLoop, k Kind) *hostedKind {
+func newHostedKind(l *memberLoop, name string, k Kind) *hostedKind {
+	k.MaxActivating = cmp.Or(k.MaxActivating, MaxConcurrentActivations)
 	k.MaxQueued = cmp.Or(k.MaxQueued, defaultMaxQueued)
 	k.QueueTimeout = cmp.Or(k.QueueTimeout, defaultQueueTimeout)
 	k.StopTimeout = cmp.Or(k.StopTimeout, defaultStopTimeout)
-	return &hostedKind{Kind: k, loop: l}
+	return &hostedKind{Kind: k, loop: l, pool: activatePool{kind: name, limit: k.MaxActivating}}
+}
+
+// activationLimits returns the concurrency of each kind, for the leader.
+func (l *memberLoop) activationLimits() map[string]uint32 {
+	limits := map[string]uint32{}
+	for name, k := range l.kinds {
+		limits[name] = uint32(k.MaxActivating)
+	}
+	return limits
 }

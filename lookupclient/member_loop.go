@@ -44,6 +44,10 @@ type memberLoop struct {
 	held       int
 	lost       int
 	fenced     <-chan struct{} // closed when the incarnation ends
+
+	previous     placement.Incarnation // the last incarnation that lost its lease
+	declarations []*declaration
+	abandonedAt  time.Time // when the loop last gave up on a callback of an orphan
 }
 
 func newMemberLoop(m *Member) *memberLoop {
@@ -56,7 +60,7 @@ func newMemberLoop(m *Member) *memberLoop {
 		kinds: map[string]*hostedKind{}, stopWaits: map[*Activation]*stopWait{},
 	}
 	for name, kind := range m.config.Kinds {
-		l.kinds[name] = newHostedKind(l, kind)
+		l.kinds[name] = newHostedKind(l, name, kind)
 	}
 	return l
 }
@@ -140,7 +144,7 @@ func (l *memberLoop) drainEvents() {
 func (l *memberLoop) publish() {
 	l.m.mu.Lock()
 	before := l.m.state.Held
-	l.m.state, l.m.incarnation = MemberState{Held: l.held, Lost: l.lost}, l.incarnation
+	l.m.state, l.m.incarnation = MemberState{Held: l.held, Lost: l.lost, Previous: l.previous}, l.incarnation
 	s := &l.m.state
 	if l.incarnation != nil {
 		s.Incarnation = l.incarnation.id
@@ -187,9 +191,10 @@ func (l *memberLoop) onLeaseExpired() {
 	if l.incarnation == nil || l.m.ctx.Err() != nil {
 		return
 	}
-	l.lost++
-	l.m.client.conn.config.Logger.Warn("member lost its lease and is stopping all activations", "member", l.m.config.Name, "incarnation", l.incarnation.id, "held", l.held)
+	id, held := l.incarnation.id, l.held
 	l.endIncarnation(ErrLeaseLost)
+	l.onLeaseLost(id)
+	l.m.client.conn.config.Logger.Warn("member lost its lease and is stopping all activations", "member", l.m.config.Name, "incarnation", id, "held", held)
 	l.closeStream()
 	l.connect()
 }
@@ -199,10 +204,11 @@ func (l *memberLoop) handleGone() {
 	if l.incarnation == nil {
 		return
 	}
-	if l.leaving == nil { // a leaving member expects this
-		l.lost++
-	}
+	id := l.incarnation.id
 	l.endIncarnation(ErrLeaseLost)
+	if l.leaving == nil { // a leaving member expects this
+		l.onLeaseLost(id)
+	}
 }
 
 // endIncarnation ends the incarnation and discards its state. Activations with a running callback
@@ -253,6 +259,8 @@ func (l *memberLoop) handleMessage(msg *apiv1.ToMember) {
 		l.handleGone()
 		l.closeStream()
 		l.connect()
+	case *apiv1.ToMember_DeclaredStopped:
+		l.handleDeclared(x.DeclaredStopped)
 	case *apiv1.ToMember_Redirect:
 		l.closeStream()
 		l.connect()
@@ -271,7 +279,9 @@ func (l *memberLoop) tick() {
 	l.checkStopWaits()
 	for _, k := range l.kinds {
 		l.passivate(k)
+		k.pool.checkStall()
 	}
+	l.sendDeclarations()
 	if l.stream == nil {
 		l.connect()
 		return

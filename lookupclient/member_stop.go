@@ -109,7 +109,7 @@ func (l *memberLoop) onRunReturned(a *Activation) {
 // startDeactivations calls Kind.Deactivate for queued activations. The limit keeps a member that
 // leaves from sending all its state to a database at the same moment, and timing out.
 func (l *memberLoop) startDeactivations(k *hostedKind) {
-	for len(k.deactivateQueue) > 0 && k.deactivating < MaxConcurrentActivations {
+	for len(k.deactivateQueue) > 0 && k.deactivating < k.MaxActivating {
 		a := k.deactivateQueue[0]
 		k.deactivateQueue[0], k.deactivateQueue = nil, k.deactivateQueue[1:]
 		k.deactivating++
@@ -178,6 +178,9 @@ func (l *memberLoop) checkStopWaits() {
 func (l *memberLoop) recordAbandoned(a *Activation, callback string) {
 	text := callback + " did not return within the stop timeout of " + a.kind.StopTimeout.String()
 	a.failure.CompareAndSwap(nil, &text)
+	if !l.isCurrent(a) {
+		l.abandonedAt = time.Now()
+	}
 	l.m.tasks.Go(func() { // a slow logger must not hold up the lease
 		l.m.client.conn.warnings.warn("activation did not stop in time", "", "identity", a.Identity.String(), "error", text)
 	})

@@ -157,11 +157,12 @@ func TestKind_BadLimits(t *testing.T) {
 	}
 	defer c.Close()
 	for field, kinds := range map[string][]lookupclient.Kind{
-		"IdleTimeout":  {{IdleTimeout: -1}, {IdleTimeout: 30}, {IdleTimeout: math.MaxInt64}},
-		"StopTimeout":  {{StopTimeout: -time.Second}, {StopTimeout: 2 * time.Hour}},
-		"QueueTimeout": {{QueueTimeout: -time.Second}},
-		"MaxResident":  {{MaxResident: -1}, {MaxResident: math.MaxInt}},
-		"MaxQueued":    {{MaxQueued: -1}},
+		"IdleTimeout":   {{IdleTimeout: -1}, {IdleTimeout: 30}, {IdleTimeout: math.MaxInt64}},
+		"StopTimeout":   {{StopTimeout: -time.Second}, {StopTimeout: 2 * time.Hour}},
+		"QueueTimeout":  {{QueueTimeout: -time.Second}},
+		"MaxResident":   {{MaxResident: -1}, {MaxResident: math.MaxInt}},
+		"MaxActivating": {{MaxActivating: -1}, {MaxActivating: 10_001}},
+		"MaxQueued":     {{MaxQueued: -1}},
 	} {
 		for _, kind := range kinds {
 			_, err := c.Join(t.Context(), lookupclient.MemberConfig{Name: "a", Address: "a:1", Kinds: map[string]lookupclient.Kind{"cart": kind}})

@@ -21,7 +21,7 @@ const (
 	MemberLabelsMax = 32
 	// LabelBytesMax is the maximum length of a label's name or value, in bytes.
 	LabelBytesMax = 64
-	// ActivatingMax is the number of activations that a member starts concurrently.
+	// ActivatingMax is how many activations of one kind a member starts concurrently by default.
 	ActivatingMax = 64
 	// WeightDefault is the default weight. It is large enough to be halved several times.
 	WeightDefault = 100

@@ -74,6 +74,14 @@ func (m *Members) Expire(now Instant) []placement.Incarnation {
 	return due
 }
 
+// Surrender marks an incarnation to expire before its lease does. Call it only if its holder has
+// certainly stopped. It ignores an incarnation that is not in the table.
+func (m *Members) Surrender(inc placement.Incarnation) {
+	if _, ok := m.deadlines[inc]; ok {
+		m.expiring[inc] = true
+	}
+}
+
 // Expiring returns, in ascending order, the incarnations that are marked but have not ended yet.
 // The caller uses it to retry expiry proposals that were rejected.
 func (m *Members) Expiring() []placement.Incarnation {

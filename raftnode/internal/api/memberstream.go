@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -116,6 +117,8 @@ type memberStream struct {
 	reports  reportQueue
 	deferred chan deferredOutcome
 
+	declaring atomic.Bool // a DeclareStopped is being handled
+
 	mu     sync.Mutex // guards stream.Send and closed
 	closed bool       // the final message was sent
 
@@ -138,7 +141,10 @@ var errStreamClosed = errors.New("the member stream is closed")
 // handshake handles the member's Join or Resume, attaches it to the driver, and sends the Welcome.
 func (m *memberStream) handshake(first *apiv1.FromMember) error {
 	inc, ttl, nonce := placement.Incarnation(0), time.Duration(0), uint64(0)
-	var err error
+	limits, err := activationLimits(first)
+	if err != nil {
+		return err
+	}
 	switch x := first.Message.(type) {
 	case *apiv1.FromMember_Join:
 		inc, ttl, err = m.join(x.Join)
@@ -153,6 +159,7 @@ func (m *memberStream) handshake(first *apiv1.FromMember) error {
 		return invalid("a session must start with join or resume")
 	}
 	if err == nil {
+		m.driver.SetActivationLimits(inc, limits)
 		m.session, err = m.driver.Attach(inc)
 	}
 	if errors.Is(err, leader.ErrGone) {
@@ -367,6 +374,10 @@ func (m *memberStream) handleMessage(msg *apiv1.FromMember) error {
 		return m.handleFailures(x.Failed.Failures)
 	case *apiv1.FromMember_Starting:
 		return m.handleStarting(x.Starting.Held)
+	case *apiv1.FromMember_Overflow:
+		return m.handleOverflow(x.Overflow.GetHeld())
+	case *apiv1.FromMember_DeclareStopped:
+		m.handleDeclareStopped(placement.Incarnation(x.DeclareStopped.GetIncarnation()))
 	case *apiv1.FromMember_Drain:
 		return m.spawn(func() { m.drainOrLeave(&fsm.Drain{Incarnation: m.session.Incarnation, Rate: x.Drain.GetRate()}, true) })
 	case *apiv1.FromMember_Leave:

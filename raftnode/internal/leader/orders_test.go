@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"maps"
 	"testing"
 	"time"
 
@@ -77,5 +78,34 @@ func TestDrain_WindowGrows(t *testing.T) {
 		}
 		s.doAll(want, func(i int) fsm.Body { return releases[i] })
 		s.feed(d)
+	}
+}
+
+// A new leader learns a member's limits after it has queued the orders. An activation that the
+// member starts out of order has its timeout from then on, and frees no slot when it ends.
+func TestOverdue_LimitsAndOverflow(t *testing.T) {
+	var inc placement.Incarnation
+	s, d := begun(t, func(s *state) { inc = s.join("a") })
+	s.doAll(5, func(i int) fsm.Body { return &fsm.Place{Identity: id(i)} })
+	s.feed(d)
+	d.SetActivationLimits(inc, map[string]uint32{id(0).Kind: 1})
+	s.now = s.now.Add(time.Second)
+	for _, n := range []int{3, 4} {
+		e, _ := s.view.Lookup(id(n))
+		d.Overflowed(inc, id(n), e.Epoch)
+	}
+	d.Overflowed(inc, id(2), 1) // another epoch
+	s.confirm(d, 4, 5)
+	for _, want := range []map[placement.Identity]placement.Failure{
+		{id(0): failureTimeout, id(1): failureNotAttempted, id(2): failureNotAttempted},
+		{id(3): failureTimeout},
+	} {
+		got := map[placement.Identity]placement.Failure{}
+		for _, late := range d.takeOverdue(s.now.Add(activate - time.Second)) {
+			got[late.id] = late.why
+		}
+		if s.now = s.now.Add(time.Second); !maps.Equal(got, want) {
+			t.Errorf("timed out: %v, want %v", got, want)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"iter"
 	"sync/atomic"
 	"time"
 
@@ -26,8 +27,9 @@ const (
 type Backlog struct {
 	each    time.Duration // how long the member takes for one activation
 	timeout time.Duration // the kind's confirmation timeout
+	limit   int           // how many activations the member runs concurrently
 	// length is the number of activations that wait, or negative if the member has free slots. It
-	// includes what was admitted since the last clock tick. The member's kinds share it.
+	// includes what was admitted since the last clock tick. Kinds that share a queue share it.
 	length *atomic.Int64
 }
 
@@ -36,7 +38,7 @@ func (b Backlog) Saturation() Saturation {
 	if b.length == nil {
 		return 0
 	}
-	wait := b.each * time.Duration(max(0, b.length.Load())) / placement.ActivatingMax
+	wait := b.each * time.Duration(max(0, b.length.Load())) / time.Duration(b.limit)
 	return Saturation(min(4*wait/b.timeout, 2))
 }
 
@@ -66,27 +68,39 @@ func (d *Driver) updateBacklogs(now lease.Instant) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for inc, m := range d.mu.orders.byOwner {
+		for _, q := range m.queues {
+			for kind, b := range q.backlogs(now) {
+				if byKind[kind] == nil {
+					byKind[kind] = map[placement.Incarnation]Backlog{}
+				}
+				b.timeout = d.confirmTimeout(v, kind)
+				byKind[kind][inc] = b
+			}
+			q.decay()
+		}
+	}
+	d.backlogs.Store(&byKind)
+}
+
+// backlogs yields the queue's backlog for each kind that is held up in it, possibly repeatedly.
+func (q *activationQueue) backlogs(now lease.Instant) iter.Seq2[string, Backlog] {
+	return func(yield func(string, Backlog) bool) {
 		var b Backlog
 		kind := ""
-		for o := range ordersIn(&m.started, &m.waiting) {
+		for o := range ordersIn(&q.started, &q.waiting) {
 			if now.Sub(o.added) < clockTick {
-				break
+				return
 			}
 			if o.Identity.Kind == kind {
 				continue
 			}
 			if b.length == nil {
-				b = Backlog{each: m.timePerActivation(now), length: new(atomic.Int64)}
-				b.Add(m.started.Len() + m.waiting.Len() - placement.ActivatingMax)
+				b = Backlog{each: q.timePerActivation(now), limit: q.limit, length: new(atomic.Int64)}
+				b.Add(q.started.Len() + q.waiting.Len() - q.limit)
 			}
-			kind = o.Identity.Kind
-			if byKind[kind] == nil {
-				byKind[kind] = map[placement.Incarnation]Backlog{}
+			if kind = o.Identity.Kind; !yield(kind, b) {
+				return
 			}
-			b.timeout = d.confirmTimeout(v, kind)
-			byKind[kind][inc] = b
 		}
-		m.decay()
 	}
-	d.backlogs.Store(&byKind)
 }

@@ -144,7 +144,7 @@ func (d *Driver) takeOverdue(now lease.Instant) (out []overdueActivation) {
 	defer d.mu.Unlock()
 	for inc, m := range d.mu.orders.byOwner {
 		owner := v.Incarnation(inc)
-		for o := range ordersIn(&m.started, &m.waiting) {
+		for o := range ordersIn(m.activationLists()...) {
 			why := failureTimeout
 			switch {
 			case o.failed || len(out) == placement.BatchCommandsMax:
@@ -153,7 +153,7 @@ func (d *Driver) takeOverdue(now lease.Instant) (out []overdueActivation) {
 				why = failureOwnerBlocked // it may no longer confirm
 			case now < o.since.Add(d.confirmTimeout(v, o.Identity.Kind)):
 				continue
-			case o.list == &m.waiting:
+			case o.queued():
 				why = failureNotAttempted
 			}
 			o.failed = true

@@ -1,0 +1,150 @@
+package lookupclient_test
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+)
+
+func TestLeaseLost_NoticeAndRejoin(t *testing.T) {
+	for name, c := range map[string]struct{ noRejoin, expired bool }{
+		"partition": {}, "partition, no rejoin": {noRejoin: true}, "expired": {expired: true}, "expired, no rejoin": {true, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 1, func(t *testing.T, w *world) {
+				var notices atomic.Int32
+				m := w.member("a", func(config *lookupclient.MemberConfig) {
+					config.NoRejoin, config.OnLeaseLost = c.noRejoin, func() { notices.Add(1) }
+				})
+				client := w.client("client")
+				synctest.Wait()
+				first := m.State().Incarnation
+				if !c.expired {
+					w.isolate("a", true)
+				} else if _, err := apiv1.NewMembersClient(client.Conn()).ExpireMember(t.Context(), &apiv1.ExpireMemberRequest{Name: "a"}); err != nil {
+					t.Fatal(err)
+				}
+				until(t, "it is notified", func() bool { return notices.Load() > 0 })
+				w.isolate("a", false)
+				time.Sleep(15 * time.Second)
+				_, _, err := client.Place(t.Context(), cart(1))
+				if c.noRejoin {
+					if <-m.Done(); !errors.Is(m.Err(), lookupclient.ErrLeaseLost) || !errors.Is(err, lookupclient.ErrNoMember) {
+						t.Errorf("the member's error: %v; place: %v", m.Err(), err)
+					}
+				} else if previous := m.State().Previous; errors.Join(err, m.Leave(t.Context())) != nil || previous != first {
+					t.Errorf("place: %v; previous incarnation %d, want %d", err, previous, first)
+				}
+				if synctest.Wait(); notices.Load() != 1 {
+					t.Errorf("%d notices", notices.Load())
+				}
+			})
+		})
+	}
+}
+
+func TestDeclareStopped_AfterRestart(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, w *world) {
+		old, c := w.member("a", nil), w.client("client")
+		before, _, err := c.Place(t.Context(), cart(1))
+		if err != nil {
+			t.Fatal(err)
+		}
+		stranger, m := w.member("b", nil), w.member("a", nil)
+		synctest.Wait()
+		previous := old.State().Incarnation
+		for what, inc := range map[string]placement.Incarnation{"another name": stranger.State().Incarnation, "itself": m.State().Incarnation, "a later one": 1 << 60} {
+			if err := m.DeclareStopped(t.Context(), inc); !errors.Is(err, lookupclient.ErrInvalid) {
+				t.Errorf("%s: %v", what, err)
+			}
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		if err := m.DeclareStopped(ctx, previous); !errors.Is(err, context.DeadlineExceeded) || old.State().Held != 1 {
+			t.Fatalf("an incarnation that is connected: %v, %+v", err, old.State())
+		}
+
+		old.Close()
+		begin := time.Now()
+		for _, inc := range []placement.Incarnation{previous, previous, 0} {
+			if err := m.DeclareStopped(t.Context(), inc); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if p, _, err := c.Place(t.Context(), cart(1)); err != nil || p.Epoch <= before.Epoch || time.Since(begin) > time.Second {
+			t.Errorf("after %v: %+v, %v", time.Since(begin), p, err)
+		}
+	})
+}
+
+// The member declares its own incarnation stopped only after that incarnation's callbacks return.
+func TestDeclareStopped_WaitsForCallbacks(t *testing.T) {
+	release := func(*lookupclient.Activation, lookupclient.Deactivation) { time.Sleep(3 * time.Second) }
+	rehearse(t, lookupclient.Kind{Deactivate: release}, func(t *testing.T, l *scriptLeader, joined func() *lookupclient.Member) {
+		s := <-l.sessions
+		s.hear()
+		s.say(welcome(1))
+		s.say(activate(&apiv1.Held{Kind: "cart", Key: "1", Epoch: 7}))
+		s.say(outcome(s.hear().GetConfirm().Held[0], true))
+		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_Gone{Gone: &apiv1.Gone{}}})
+		begin := time.Now()
+		s = <-l.sessions
+		s.hear()
+		s.say(welcome(2))
+		m, result := joined(), make(chan error, 1)
+		go func() { result <- m.DeclareStopped(t.Context(), m.State().Previous) }()
+		for range 2 { // it is repeated until the leader responds
+			if got := s.hear(); got.GetDeclareStopped().GetIncarnation() != 1 || time.Since(begin) < 3*time.Second {
+				t.Fatalf("after %v: %v", time.Since(begin), got)
+			}
+		}
+		s.say(&apiv1.ToMember{Message: &apiv1.ToMember_DeclaredStopped{DeclaredStopped: &apiv1.DeclaredStopped{Incarnation: 1}}})
+		if err := <-result; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// A new leader assumes a full lease for an incarnation that has in fact expired during the outage.
+// With the declaration, it waits only for the read leases that its predecessor may have granted.
+func TestDeclareStopped_AfterOutage(t *testing.T) {
+	gap := func(declare bool) (took time.Duration) {
+		bubble(t, 3, func(t *testing.T, w *world) {
+			var m atomic.Pointer[lookupclient.Member]
+			m.Store(w.member("a", func(c *lookupclient.MemberConfig) {
+				if declare {
+					c.OnLeaseLost = func() { _ = m.Load().DeclareStopped(t.Context(), m.Load().State().Previous) }
+				}
+			}))
+			c := w.client("client")
+			before, _, err := c.Place(t.Context(), cart(1))
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, cut := range []bool{true, false} {
+				time.Sleep(10 * time.Second)
+				for _, s := range w.c.Servers {
+					w.isolate(s.Host, cut)
+				}
+			}
+			until(t, "it has rejoined", func() bool { return m.Load().State().Server != "" })
+			c = w.client("other") // the first one may still be backing off
+			took = until(t, "it has a new owner", func() bool {
+				p, _, err := c.Place(t.Context(), cart(1))
+				return err == nil && p.Epoch > before.Epoch
+			})
+		})
+		return took
+	}
+	with, without := gap(true), gap(false)
+	if with > without-1500*time.Millisecond {
+		t.Errorf("the identity was free %v after the member rejoined, and %v without the declaration", with, without)
+	}
+}
