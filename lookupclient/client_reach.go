@@ -88,5 +88,6 @@ func (c *Client) withReachTimeout(ctx context.Context) (context.Context, context
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
 	}
-	return context.WithTimeout(ctx, max(reachTimeout, c.conn.config.Timeout))
+	timeout := newLazyTimeout(ctx, max(reachTimeout, c.conn.config.Timeout))
+	return timeout, timeout.close
 }

@@ -21,10 +21,8 @@ type requestGate struct {
 
 // request is one call of Member.Do. It is also the handler's context.
 type request struct {
-	context.Context
+	lazyContext
 	activation *Activation
-	cancel     context.CancelCauseFunc
-	stopWatch  func() bool // stops watching the incarnation
 
 	prev, next *request      // nil outside the gate's list
 	turn       chan struct{} // non-nil while the request waits; closed when it may run or is rejected
@@ -32,26 +30,28 @@ type request struct {
 
 func newRequest(ctx context.Context, a *Activation) *request {
 	r := &request{activation: a}
-	r.Context, r.cancel = context.WithCancelCause(ctx)
-	// The member's loop could be held up, so it must not be the one to report a lost lease.
-	r.stopWatch = context.AfterFunc(a.incarnation.ctx, r.endWithLease)
+	r.parent, r.source = ctx, r
 	return r
 }
 
-func (r *request) endWithLease() { r.cancel(context.Cause(r.activation.incarnation.ctx)) }
-
-func (r *request) close() {
-	r.stopWatch()
-	r.cancel(nil)
+func (r *request) derive(parent context.Context) (context.Context, context.CancelCauseFunc) {
+	ctx, cancel := context.WithCancelCause(parent)
+	// The member's loop could be held up, so it must not be the one to report a lost lease.
+	lease := r.activation.incarnation.ctx
+	stopWatch := context.AfterFunc(lease, func() { cancel(context.Cause(lease)) })
+	return ctx, func(cause error) {
+		stopWatch()
+		cancel(cause)
+	}
 }
 
 // Err reads the clock, like the Err method of an activation's context.
 func (r *request) Err() error {
 	if inc := r.activation.incarnation; inc.remaining() <= 0 {
 		inc.cancel(ErrLeaseLost)
-		r.endWithLease()
+		r.cancel(context.Cause(inc.ctx))
 	}
-	return r.Context.Err()
+	return r.current(false).Err()
 }
 
 // requestKey is the context key for the innermost request to an activation.
@@ -62,7 +62,7 @@ func (r *request) Value(key any) any {
 	if key == (requestKey{r.activation}) {
 		return r
 	}
-	return r.Context.Value(key)
+	return r.lazyContext.Value(key)
 }
 
 func (g *requestGate) add(r *request) {
@@ -120,7 +120,7 @@ func (a *Activation) admit(r *request) error {
 func (a *Activation) enqueue(r *request) (turn <-chan struct{}, err error) {
 	var outer *request
 	if a.kind.Serial {
-		outer, _ = r.Context.Value(requestKey{a}).(*request)
+		outer, _ = r.parent.Value(requestKey{a}).(*request)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -1,0 +1,46 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// A lazyTimeout ends like a context from WithTimeout, whether or not its timer was started.
+func TestLazyTimeout(t *testing.T) {
+	cause := errors.New("cause")
+	for _, started := range []bool{false, true} {
+		for _, want := range []error{context.DeadlineExceeded, context.Canceled, cause} {
+			synctest.Test(t, func(t *testing.T) {
+				parent, cancel := context.WithCancelCause(t.Context())
+				defer cancel(nil)
+				c := newLazyTimeout(parent, time.Second)
+				defer c.close()
+				if c.Err() != nil || context.Cause(c) != nil || c.derived != nil {
+					t.Fatalf("new context: %v; timer started: %t", c.Err(), c.derived != nil)
+				}
+				var ctx context.Context = c
+				if started {
+					child, cancel := context.WithCancel(c)
+					defer cancel()
+					ctx = child
+				}
+				switch want {
+				case context.DeadlineExceeded:
+					time.Sleep(time.Second)
+					synctest.Wait()
+				case context.Canceled:
+					c.close()
+				default:
+					cancel(cause)
+				}
+				if got := context.Cause(ctx); got != want {
+					t.Errorf("started %t: cause %v, want %v", started, got, want)
+				}
+				<-ctx.Done()
+			})
+		}
+	}
+}
