@@ -23,6 +23,10 @@ var mayImport = map[string][]string{
 	"lookupclient/internal/pipeline": {"lookupclient/apiv1"},
 	"lookupclient/internal/cache":    {"placement"},
 
+	"lookupclient/internal/route": {"placement"},
+	"lookupclient/httproute":      {"placement", "lookupclient", "lookupclient/internal/route"},
+	"lookupclient/grpcroute":      {"placement", "lookupclient", "lookupclient/internal/route"},
+
 	"placement":                nil,
 	"placement/placementtest":  {"placement"},
 	"snapshot":                 {"placement", "snapshot/snapshotpb"},

@@ -1,0 +1,126 @@
+// Package route is the protocol that packages httproute and grpcroute share. It encodes the header
+// that accompanies a routed request, and counts hops across nested calls of either transport.
+//
+// An owner marks a request as not handled by echoing its attempt ID. The ID is random, and is
+// removed before the application's handler runs. Neither a handler nor the response to a nested
+// call can therefore produce a marker that the sender accepts.
+package route
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/berth/berth/placement"
+)
+
+// HopsMax is how often a request may be forwarded or nested. It is far above the depth of a sane
+// call graph, and low enough that a loop holds few connections.
+const HopsMax = 16
+
+// attemptBytesMax limits the attempt ID, which an owner echoes.
+const attemptBytesMax = 64
+
+// The public packages export and document these errors.
+var (
+	ErrNotHandled = errors.New("the request was not handled")
+	ErrLoop       = fmt.Errorf("routing loop: more than %d hops", HopsMax)
+	ErrInvalid    = errors.New("invalid route")
+)
+
+// Route is the routing header of a request. Its text is "kind/key;epoch=N;attempt=ID;hops=N". It is
+// one header because each one adds measurably to a call over loopback.
+type Route struct {
+	Identity placement.Identity
+	Epoch    placement.Epoch
+	Attempt  string
+	Hops     int // before this one
+}
+
+// Encode returns the header for a new attempt, and the attempt's ID.
+func Encode(id placement.Identity, epoch placement.Epoch, hops int) (header, attempt string) {
+	b := make([]byte, 0, 128)
+	b = append(append(append(b, id.Kind...), '/'), EscapeKey(id.Key)...)
+	b = strconv.AppendUint(append(b, ";epoch="...), uint64(epoch), 10)
+	if hops > 0 {
+		b = strconv.AppendInt(append(b, ";hops="...), int64(hops), 10)
+	}
+	b = append(b, ";attempt="...)
+	start := len(b)
+	header = string(strconv.AppendUint(b, rand.Uint64(), 32))
+	return header, header[start:]
+}
+
+// Parse parses the values of the header. It ignores unknown parameters. The error wraps ErrInvalid
+// or is ErrLoop, and the result then has the Attempt if there is a valid one.
+func Parse(values []string) (r Route, err error) {
+	if len(values) != 1 || strings.Contains(values[0], ",") { // a proxy may join repeated headers
+		return r, fmt.Errorf("%w: there must be exactly one", ErrInvalid)
+	}
+	identity, parameters, _ := strings.Cut(values[0], ";")
+	epoch, hops := "", "0"
+	for parameter := range strings.SplitSeq(parameters, ";") {
+		switch name, value, _ := strings.Cut(strings.TrimSpace(parameter), "="); {
+		case name == "epoch":
+			epoch = value
+		case name == "hops":
+			hops = value
+		case name == "attempt" && len(value) <= attemptBytesMax:
+			r.Attempt = value
+		}
+	}
+	text, err := url.PathUnescape(identity)
+	if err != nil {
+		return r, fmt.Errorf("%w: identity %.80q: must be percent-encoded", ErrInvalid, identity)
+	}
+	if r.Identity, err = placement.ParseIdentity(text); err != nil {
+		return r, fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	n, err := strconv.ParseUint(epoch, 10, 64)
+	if err != nil || n == 0 { // Member.Do would take zero for any epoch
+		return r, fmt.Errorf("%w: epoch %.80q: must be a positive decimal number", ErrInvalid, epoch)
+	}
+	r.Epoch = placement.Epoch(n)
+	if r.Hops, err = strconv.Atoi(hops); err != nil || r.Hops < 0 {
+		return r, fmt.Errorf("%w: hops %.80q: must be a decimal number that is not negative", ErrInvalid, hops)
+	}
+	if r.Hops >= HopsMax {
+		return r, ErrLoop
+	}
+	return r, nil
+}
+
+// Marks reports whether the values of a response's marker show that the attempt was not handled.
+func Marks(marker []string, attempt string) bool { return len(marker) == 1 && marker[0] == attempt }
+
+type hopsKey struct{}
+
+// Enter returns the context in which to serve or forward the request. It counts the request's hops.
+func (r Route) Enter(ctx context.Context) context.Context {
+	return context.WithValue(ctx, hopsKey{}, r.Hops+1)
+}
+
+// Begin checks that a request may be sent to id, and returns the hops that ctx has made. The error
+// wraps ErrInvalid or is ErrLoop.
+func Begin(ctx context.Context, id placement.Identity) (hops int, err error) {
+	if err := id.Validate(); err != nil {
+		return 0, fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	if hops, _ = ctx.Value(hopsKey{}).(int); hops >= HopsMax {
+		return 0, ErrLoop
+	}
+	return hops, nil
+}
+
+// EscapeKey percent-encodes a key as one segment of a URL path. The result is printable ASCII
+// without spaces, commas and semicolons, so it is also valid in the header.
+func EscapeKey(key string) string {
+	if key == "." || key == ".." { // clients and servers remove such segments
+		return strings.Repeat("%2E", len(key))
+	}
+	return url.PathEscape(key)
+}

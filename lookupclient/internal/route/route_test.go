@@ -1,0 +1,30 @@
+package route
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/berth/berth/placement"
+)
+
+func FuzzRoute(f *testing.F) {
+	for _, key := range []string{"42", ".", "..", "/", "a/b", " a,b ", "%2F", "100%", "1;epoch=2", "ü\u2028", "+?#;\"", strings.Repeat("é", 256)} {
+		f.Add(key, uint64(1<<64-1))
+	}
+	f.Fuzz(func(t *testing.T, key string, epoch uint64) {
+		id := placement.Identity{Kind: "cart", Key: key}
+		header, attempt := Encode(id, placement.Epoch(epoch), 3)
+		if strings.ContainsFunc(header, func(r rune) bool { return r <= ' ' || r > '~' }) {
+			t.Errorf("%q is encoded as %q", key, header)
+		}
+		got, err := Parse([]string{header})
+		if id.Validate() != nil || epoch == 0 {
+			if !errors.Is(err, ErrInvalid) {
+				t.Errorf("%s: %v", header, err)
+			}
+		} else if want := (Route{id, placement.Epoch(epoch), attempt, 3}); err != nil || got != want {
+			t.Errorf("%s: %+v, %v; want %+v", header, got, err, want)
+		}
+	})
+}
