@@ -8,6 +8,7 @@ HOURS    ?= 1
 SEED     ?= 0
 CACHE    := .ci/cache
 DRIVERS  := lookupclient/fence/drivers
+CART     := lookupclient/examples/cart
 # Many tests wait for real time to pass, so run more of them concurrently than there are processors, the longest first.
 # make lint runs go vet.
 JOBS     := $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
@@ -45,11 +46,12 @@ FAILED := .ci/failed
 test: ## run the tests that any user can run: about 5 minutes on 2 cores
 	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
 	$(GO) test -count=1 $(ATONCE) -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ $(ALL)
+	$(GO) -C $(CART) test -count=1 .
 	@rm -rf $(FAILED)/$@
 	@echo "make test passed. The tests that need root, PostgreSQL or Redis are in: make test-system"
 
 # System tests are the tests in files named *_system_test.go, which have the build tag "system".
-SYSTEM_FILES = $(shell find . -name '.?*' -prune -o -name '*_system_test.go' -print)
+SYSTEM_FILES = $(shell find . -name '.?*' -prune -o -path ./$(CART) -prune -o -name '*_system_test.go' -print)
 SYSTEM_TESTS = $(shell sed -n 's/^func \(Test[A-Za-z0-9_]*\).*testing\.T.*/\1/p' $(SYSTEM_FILES) | paste -s -d '|' -)
 
 test-system: ## run the tests that need root on Linux, PostgreSQL or Redis; installs what they need on Debian
@@ -64,8 +66,9 @@ test-system: ## run the tests that need root on Linux, PostgreSQL or Redis; inst
 compat: ## check that the tree is compatible with every released commit: see docs/compatibility.md
 	$(GO) -C .ci/compat test -count=1 -parallel 16 .
 
-testdrivers: databases # the part of test-system that tests fencing in real databases
+testdrivers: databases # the part of test-system that tests fencing and the example in real databases
 	$(GO) -C $(DRIVERS) test -count=1 ./...
+	$(GO) -C $(CART) test -count=1 -tags system -run PostgreSQL .
 
 databases:
 	@$(call install,command -v redis-server && ls /usr/lib/postgresql/*/bin/initdb,redis-server postgresql)

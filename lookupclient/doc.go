@@ -40,6 +40,8 @@
 //		return err
 //	})
 //
+// Packages httproute and grpcroute do this for HTTP and gRPC, on the caller's and the owner's side.
+//
 // Actor frameworks that retry by themselves use [Client.Resolve] and [Client.ResolveAfter] instead.
 //
 // # Watching
@@ -69,7 +71,7 @@
 //		Kinds: map[string]lookupclient.Kind{"cart": {
 //			Serial: true, // one request at a time
 //			Activate: func(ctx context.Context, a *lookupclient.Activation) (err error) {
-//				a.Value, err = claimAndLoad(ctx, a.Identity, a.Epoch) // raises the fence as it reads
+//				a.Value, err = claimAndLoad(ctx, a.Identity, a.Epoch) // see package fence
 //				return err
 //			},
 //		}},

@@ -6,12 +6,13 @@ import (
 	"fmt"
 	"log"
 	"os"
-	"sync"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/fence"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
 )
@@ -28,32 +29,41 @@ func Example() {
 	defer client.Close()
 	ctx := context.Background()
 
-	// Host carts. Activate loads a cart's state before any request is routed here.
+	// Host carts. Activate claims a cart as it loads it, so no earlier owner can write afterwards.
+	store := fence.NewStore[[]string](1000) // in production, fence.ClaimSQL or fence.ClaimRedis
 	member, err := client.Join(ctx, lookupclient.MemberConfig{
 		Name: "shop-1", Address: "10.0.0.7:8080",
-		Kinds: map[string]lookupclient.Kind{"cart": {Activate: func(_ context.Context, a *lookupclient.Activation) error {
-			a.Value = load(a.Identity)
-			return nil
-		}}},
+		Kinds: map[string]lookupclient.Kind{"cart": {
+			Serial: true, // one request at a time for each cart
+			Activate: func(_ context.Context, a *lookupclient.Activation) error {
+				items, err := store.Claim(a.Identity.String(), a.Epoch)
+				a.Value = &items
+				return err
+			},
+		}},
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
 
-	// The owner's request handler.
+	// The owner's request handler. Do checks the epoch, and a move waits until it has returned.
 	add := func(ctx context.Context, id placement.Identity, epoch placement.Epoch, item string) error {
-		a, err := member.Activation(ctx, id, epoch) // checks that this member owns the cart
-		if err != nil {
-			return err // ErrGone: the owner has changed
-		}
-		a.Value.(*basket).add(item)
-		return nil
+		return member.Do(ctx, id, epoch, func(_ context.Context, a *lookupclient.Activation) error {
+			items := a.Value.(*[]string)
+			*items = append(slices.Clip(*items), item)
+			if err := store.Write(id.String(), a.Epoch, *items); err != nil {
+				a.Stop() // the next request loads the cart again
+				return err
+			}
+			fmt.Println(id, "has", *items)
+			return nil
+		})
 	}
 
 	// Any process can call a cart's owner. Reach places the cart if it has none.
 	id := placement.Identity{Kind: "cart", Key: "42"}
 	err = client.Reach(ctx, id, func(ctx context.Context, p lookupclient.Placement) error {
-		return add(ctx, p.Identity, p.Epoch, "apples") // in production, an RPC to p.Address
+		return add(ctx, p.Identity, p.Epoch, "apples") // over a network, use httproute or grpcroute
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -76,24 +86,8 @@ func Example() {
 	// free again: true
 }
 
-// basket is the state of a cart, which its owner keeps in memory.
-type basket struct {
-	id    placement.Identity
-	mu    sync.Mutex
-	items []string
-}
-
-func load(id placement.Identity) *basket { return &basket{id: id} }
-
-func (c *basket) add(item string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.items = append(c.items, item)
-	fmt.Println(c.id, "has", c.items)
-}
-
-// An activation checks its lease right before it writes to a resource, and sends its epoch with the
-// write.
+// Background work checks the lease right before it writes to a resource, and sends its epoch with
+// the write. Requests run in [lookupclient.Member.Do] instead.
 func ExampleActivation_Check() {
 	servers, stop := exampleCluster()
 	defer stop()

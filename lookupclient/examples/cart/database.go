@@ -1,0 +1,73 @@
+package main
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"net/url"
+	"os"
+	"path/filepath"
+
+	_ "github.com/lib/pq"
+	_ "modernc.org/sqlite"
+
+	"github.com/berth/berth/lookupclient/fence"
+)
+
+// openSQLite opens a database file that several processes on one machine can share.
+func openSQLite(path string) (*sql.DB, error) {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return nil, err
+	}
+	db, err := sql.Open("sqlite", "file:"+url.PathEscape(path)+"?_pragma=busy_timeout(10000)&_txlock=immediate")
+	if err == nil {
+		db.SetMaxOpenConns(1) // SQLite has one writer at a time
+	}
+	return db, err
+}
+
+func openPostgres(source string) (*sql.DB, error) {
+	db, err := sql.Open("postgres", source)
+	if err == nil {
+		db.SetMaxOpenConns(16)
+		db.SetMaxIdleConns(16)
+	}
+	return db, err
+}
+
+// createTables creates the tables unless they exist. Several processes may call it concurrently.
+func createTables(ctx context.Context, db *sql.DB) error {
+	if _, err := db.ExecContext(ctx, fence.TableSQL); err != nil {
+		return err
+	}
+	const create = "CREATE TABLE IF NOT EXISTS carts (name TEXT PRIMARY KEY, items TEXT NOT NULL)"
+	_, err := db.ExecContext(ctx, create)
+	if err != nil { // PostgreSQL fails if another session has just created the table
+		_, err = db.ExecContext(ctx, create)
+	}
+	return err
+}
+
+// selectCart returns the stored cart, or an empty one.
+func selectCart(ctx context.Context, tx *sql.Tx, key string) (*cart, error) {
+	c, items := &cart{items: []string{}}, []byte{}
+	err := tx.QueryRowContext(ctx, "SELECT items FROM carts WHERE name = $1", key).Scan(&items)
+	if errors.Is(err, sql.ErrNoRows) {
+		return c, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return c, json.Unmarshal(items, &c.items)
+}
+
+// updateCart replaces the stored cart.
+func updateCart(ctx context.Context, tx *sql.Tx, key string, items []string) error {
+	text, err := json.Marshal(items)
+	if err != nil {
+		return err
+	}
+	_, err = tx.ExecContext(ctx, "INSERT INTO carts (name, items) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET items = excluded.items", key, string(text))
+	return err
+}

@@ -1,0 +1,145 @@
+// Command cart is a shopping cart service whose processes share the carts through berth. Each cart
+// is in the memory of exactly one process, and every process accepts requests for every cart. No
+// acknowledged change is lost when a process is replaced or killed. File berth.go has the code that
+// uses berth, and docs/tutorial.md explains it.
+//
+//	go run .                                                # one process with its own berth server
+//	go run . -berth 127.0.0.1:7420 -listen 127.0.0.1:8081   # one of several
+//
+//	curl -d apples localhost:8080/carts/42    # add an item
+//	curl localhost:8080/carts/42              # show the cart
+//	curl -X DELETE localhost:8080/carts/42    # empty it
+package main
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/raftnode"
+)
+
+var (
+	servers  = flag.String("berth", "", "comma-separated addresses of berth servers (default: run a private server in this process)")
+	listen   = flag.String("listen", "127.0.0.1:8080", "address for clients and for the other processes")
+	name     = flag.String("name", "", "member name, unique among the processes (default: the host name and the port)")
+	dataDir  = flag.String("data", "cart-data", "directory for the SQLite database and the private server")
+	postgres = flag.String("postgres", "", "PostgreSQL connection string (default: use SQLite)")
+)
+
+const (
+	startTimeout = 30 * time.Second
+	stopTimeout  = 30 * time.Second
+)
+
+func main() {
+	log.SetFlags(0)
+	if flag.Parse(); flag.NArg() > 0 {
+		log.Fatalf("cart: unexpected argument %q: see -help", flag.Arg(0))
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // a second signal ends the process immediately
+	if err := run(ctx); err != nil {
+		log.Fatal("cart: ", err)
+	}
+}
+
+// run serves until ctx is done.
+func run(ctx context.Context) error {
+	listener, err := net.Listen("tcp", *listen)
+	if err != nil {
+		return err
+	}
+	defer listener.Close()
+	cluster, dir := *servers, *dataDir
+	if cluster == "" {
+		// Epochs of different clusters are not comparable, so this one gets its own database.
+		dir = filepath.Join(dir, "private")
+		node, err := raftnode.Open(raftnode.Config{
+			Name: "private", DataDir: filepath.Join(dir, "berth"), Timing: "local",
+			RaftAddress: "127.0.0.1:0", GRPCAddress: "127.0.0.1:0", HTTPAddress: "127.0.0.1:0",
+		})
+		if err != nil {
+			return fmt.Errorf("start a private server (for several processes, use -berth): %w", err)
+		}
+		defer node.Close(context.Background())
+		cluster = node.GRPCAddr()
+	}
+
+	starting, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	db, err := openDatabase(starting, dir)
+	if err != nil {
+		return fmt.Errorf("open the database: %w", err)
+	}
+	defer db.Close()
+	client, err := lookupclient.Open(lookupclient.Config{Servers: strings.Split(cluster, ","), Cache: 100_000})
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	s := &shop{name: cmp.Or(*name, defaultName(listener)), db: db}
+	member, carts, err := s.join(starting, client, listener.Addr().String())
+	if err != nil {
+		return err
+	}
+	log.Printf("%s serves http://%s/carts/", s.name, listener.Addr())
+	return serve(ctx, listener, member, carts)
+}
+
+// serve runs the HTTP server until ctx is done or the member has stopped.
+func serve(ctx context.Context, listener net.Listener, member *lookupclient.Member, carts http.Handler) error {
+	mux := http.NewServeMux()
+	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodDelete} {
+		mux.Handle(method+" /carts/{key...}", carts)
+	}
+	// Without timeouts, a slow client could keep its cart busy.
+	server := &http.Server{Handler: mux, ReadTimeout: 5 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute}
+	failed := make(chan error, 1)
+	go func() { failed <- server.Serve(listener) }()
+	var err error
+	select {
+	case <-ctx.Done():
+	case err = <-failed:
+	case <-member.Done():
+		return errors.Join(member.Err(), server.Close())
+	}
+	// Leave first: the server must keep rejecting and forwarding requests while the carts move.
+	stopping, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	defer cancel()
+	return errors.Join(err, member.Leave(stopping), server.Shutdown(stopping))
+}
+
+func openDatabase(ctx context.Context, dir string) (db *sql.DB, err error) {
+	if *postgres != "" {
+		db, err = openPostgres(*postgres)
+	} else {
+		db, err = openSQLite(filepath.Join(dir, "carts.db"))
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := createTables(ctx, db); err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
+	return db, nil
+}
+
+// defaultName returns a member name that is the same after a restart.
+func defaultName(listener net.Listener) string {
+	host, _ := os.Hostname()
+	return fmt.Sprintf("%.50s-%d", cmp.Or(host, "cart"), listener.Addr().(*net.TCPAddr).Port)
+}

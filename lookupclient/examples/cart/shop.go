@@ -1,0 +1,75 @@
+package main
+
+import (
+	"database/sql"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/berth/berth/lookupclient"
+)
+
+const (
+	itemBytesMax = 256
+	itemsMax     = 1000
+)
+
+// shop is the service in one process.
+type shop struct {
+	name string
+	db   *sql.DB
+}
+
+// cart is the state that an owner keeps in memory. It needs no mutex, because its kind is serial.
+type cart struct{ items []string }
+
+// cartView is the response to every successful request.
+type cartView struct {
+	Cart  string   `json:"cart"`
+	Items []string `json:"items"`
+	Owner string   `json:"owner"`
+	Epoch uint64   `json:"epoch,string"`
+}
+
+// serve handles a request on the cart's owner. It responds only after a change has been saved.
+func (s *shop) serve(w http.ResponseWriter, r *http.Request, a *lookupclient.Activation) {
+	c := a.Value.(*cart)
+	items := c.items
+	switch r.Method {
+	case http.MethodPost:
+		item, ok := readItem(r.Body)
+		if !ok {
+			http.Error(w, fmt.Sprintf("the body must be an item: 1 to %d bytes of UTF-8", itemBytesMax), http.StatusBadRequest)
+			return
+		}
+		if len(items) >= itemsMax {
+			http.Error(w, fmt.Sprintf("the cart is full: it has %d items", itemsMax), http.StatusConflict)
+			return
+		}
+		items = append(slices.Clip(items), item)
+	case http.MethodDelete:
+		items = []string{}
+	}
+	if len(items) != len(c.items) {
+		if err := s.save(r.Context(), a, items); err != nil {
+			log.Printf("save %q: %v", a.Identity.Key, err)
+			http.Error(w, "the change may not have been saved", http.StatusInternalServerError)
+			return
+		}
+		c.items = items
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(cartView{a.Identity.Key, items, s.name, uint64(a.Epoch)}) // fails only if the client has left
+}
+
+// readItem returns the item in a request's body, and reports whether it is valid.
+func readItem(body io.Reader) (string, bool) {
+	b, err := io.ReadAll(io.LimitReader(body, itemBytesMax+1))
+	item := strings.TrimSpace(string(b))
+	return item, err == nil && len(b) <= itemBytesMax && item != "" && utf8.ValidString(item)
+}
