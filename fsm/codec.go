@@ -45,6 +45,8 @@ const (
 	opReleaseLock   op = 45
 	opBreakLock     op = 46
 	opEndLockDelay  op = 47
+
+	opSetHealth op = 70
 )
 
 func (*Join) op() op            { return opJoin }

@@ -26,6 +26,7 @@ const firstLevel = 1
 // minLevels holds the minimum feature level of each command that was added after firstLevel.
 var minLevels = map[op]uint32{
 	opSetRebalancer: LifecycleLevel,
+	opSetHealth:     LifecycleLevel,
 }
 
 // SetFeatureLevel raises the cluster's feature level. The leader proposes it once all servers have

@@ -302,6 +302,8 @@ func (m *Machine) dispatch(c *command) (Result, error) {
 		return m.applyUnblock(c.body)
 	case opSetFeatureLevel:
 		return m.applySetFeatureLevel(c.body)
+	case opSetHealth:
+		return m.applySetHealth(c.body)
 	case opMove:
 		return m.applyMove(c.body)
 	case opLowerLeases:

@@ -40,6 +40,7 @@ func (m *Machine) place(c *Place) Result {
 	})
 	if r.Verdict == placement.Done {
 		m.edit.DropMove(c.Identity)
+		m.endProbe(r.Owner, c.Identity.Kind)
 	}
 	return r
 }
@@ -75,6 +76,9 @@ func (m *Machine) applyFail(b []byte) (Result, error) {
 	})
 	if len(m.out.Changes) > n {
 		m.out.Changes[n].Failed = &c.Failure
+	}
+	if r.Verdict == placement.Done {
+		m.endProbe(r.Owner, c.Identity.Kind)
 	}
 	if r.Verdict == placement.Done && r.Entry.Phase == placement.Absent { // the last candidate failed
 		m.recordCrash(c.Identity, before, c.Failure)
@@ -159,7 +163,7 @@ func cloneIdentity(id placement.Identity) placement.Identity {
 
 // choose calls the kind's strategy to choose an owner. q's strings may alias the log entry.
 func (m *Machine) choose(p *plan, q placement.Query) placement.Choice {
-	c := p.strategy.Choose(m.prepareQuery(p, q), p.candidates)
+	c := p.choose(m.prepareQuery(p, q))
 	m.clearQuery()
 	return c
 }

@@ -13,6 +13,8 @@ type plan struct {
 	strategy   placement.Strategy
 	settings   placement.KindSettings
 	applied    int // length of the prefix of planCache.changed that candidates reflects
+
+	healthy, unhealthy []*placement.Member // the candidates, split; see splitByHealth
 }
 
 // planCache caches a plan per kind. It logs roster changes, and each plan applies them lazily on
@@ -57,6 +59,9 @@ func (m *Machine) plan(kind string) *plan {
 		for _, name := range m.plans.changed[p.applied:] {
 			p.updateMember(kind, name, v.Roster.Find(name))
 		}
+		if p.applied < len(m.plans.changed) && v.Cluster.FeatureLevel >= LifecycleLevel {
+			p.splitByHealth(kind)
+		}
 		p.applied = len(m.plans.changed)
 		return p
 	}
@@ -69,6 +74,9 @@ func (m *Machine) plan(kind string) *plan {
 		m.plans.drop()
 	}
 	p.candidates, p.applied = v.Eligible(nil, kind), len(m.plans.changed)
+	if v.Cluster.FeatureLevel >= LifecycleLevel {
+		p.splitByHealth(kind)
+	}
 	m.plans.byKind[strings.Clone(kind)] = p
 	return p
 }

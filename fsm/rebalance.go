@@ -69,7 +69,7 @@ type RebalancedMove struct {
 }
 
 // Rebalance plans the moves that bring each member close to its share of each kind, by weight and
-// capacity. Only members that are eligible for a kind take part; drains and blocks empty the
+// capacity. Only healthy members that are eligible for a kind take part; drains and blocks empty
 // others. Pending placements are not moved, nor are those that are already being evicted, which
 // includes blocked identities.
 //
@@ -186,7 +186,7 @@ func (b *rebalancePlanner) run() *Rebalanced {
 func (b *rebalancePlanner) newKindBalance(name string, s placement.KindSettings) *kindBalance {
 	k := &kindBalance{name: name, settings: s, indexOf: map[placement.Incarnation]int{}}
 	k.spread = placement.Spread{Strategy: placement.StrategyNamed(s.Strategy), KindCapacity: s.MemberCapacity, Within: b.Within}
-	for _, m := range b.view.Eligible(nil, name) {
+	for _, m := range healthyMembers(b.view, name) {
 		if m = b.weighed(m); m.Weight == 0 {
 			continue
 		}

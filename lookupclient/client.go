@@ -33,6 +33,7 @@ func Open(c Config) (*Client, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
+	placeTimeout := cmp.Or(c.Timeout, apiv1.PlaceTimeoutDefault)
 	c = c.withDefaults()
 	c.Servers, _ = c.serverAddresses() // validated above
 	c.Logger = slog.New(safeHandler{c.Logger.Handler()})
@@ -40,6 +41,7 @@ func Open(c Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	conn.placeTimeout = placeTimeout
 	client := &Client{conn: conn, api: apiv1.NewPlacementsClient(conn), leases: &leasePoller{}}
 	if c.Cache > 0 {
 		client.cache = newLookupCache(client, c.Cache)
@@ -231,7 +233,7 @@ func identities(ids []placement.Identity) []*apiv1.Identity {
 //
 // Besides [ErrNoMember], [ErrLimit], [ErrUnavailable], [ErrOverloaded] and [ErrInvalid], it
 // returns:
-//   - [ErrUnsettled] if the owner did not confirm in time.
+//   - [ErrUnsettled] if the owner did not confirm in time, or died while it activated id.
 //   - [ErrFenced] if id was placed, but was removed or its activation finished before Place
 //     returned. A new call places it again.
 //   - [ErrUnknown] if id may or may not have been placed. It is safe to retry.

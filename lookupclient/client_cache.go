@@ -87,8 +87,12 @@ func (r *lookupCache) getOrFetch(
 	}
 	r.start()
 	if _, ok := ctx.Deadline(); !ok {
+		timeout := r.client.conn.config.Timeout
+		if flights == &r.resolves {
+			timeout = r.client.conn.placeTimeout
+		}
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, r.client.conn.config.Timeout)
+		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
 	p, shared, err := flights.Do(ctx, id, func() (Placement, error) { return fetch(ctx) })

@@ -51,14 +51,18 @@ func (e *ReachError) Unwrap() error { return e.Err }
 // The context passed to f covers all attempts. f may set a shorter timeout for one attempt; only f
 // knows whether a request that timed out is safe to retry.
 //
+// If Reach has placed id and that owner dies before f succeeds, id may have killed it. Reach then
+// returns [ErrUnsettled] instead of placing id on another member.
+//
 // Reach returns a [*ReachError] if it gives up. Other errors from f and [Client.Resolve] are
 // returned unchanged.
 func (c *Client) Reach(ctx context.Context, id placement.Identity, f func(ctx context.Context, p Placement) error) error {
 	ctx, cancel := c.withReachTimeout(ctx)
 	defer cancel()
 	policy := newBackoffPolicy()
+	var own placement.Epoch
 	for attempts := 1; ; attempts++ {
-		p, err := c.awaitOwner(ctx, id, 0)
+		p, err := c.awaitOwner(ctx, id, 0, &own)
 		if err != nil {
 			return err
 		}

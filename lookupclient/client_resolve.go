@@ -20,7 +20,7 @@ import (
 // Resolve returns the errors of [Client.Place], except [ErrFenced]. It reports to [Hooks] as a
 // Lookup, followed by a Place if the identity was new.
 func (c *Client) Resolve(ctx context.Context, id placement.Identity) (Placement, error) {
-	return c.resolve(ctx, id, 0)
+	return c.resolve(ctx, id, 0, new(placement.Epoch))
 }
 
 // ResolveAfter waits until id has a placement with an epoch larger than the given one, and returns
@@ -45,7 +45,7 @@ func (c *Client) ResolveAfter(ctx context.Context, id placement.Identity, epoch 
 	backoff := newBackoffPolicy().normal
 	var old Placement
 	for ctx.Err() == nil || old.Epoch == 0 {
-		p, err := c.awaitOwner(ctx, id, epoch)
+		p, err := c.awaitOwner(ctx, id, epoch, new(placement.Epoch))
 		if old.Epoch != 0 && isInterruption(ctx, err) {
 			break
 		}
@@ -66,8 +66,8 @@ func (c *Client) ResolveAfter(ctx context.Context, id placement.Identity, epoch 
 }
 
 // awaitOwner is like resolve, but retries for up to reachTimeout while no member can take id.
-func (c *Client) awaitOwner(ctx context.Context, id placement.Identity, after placement.Epoch) (Placement, error) {
-	p, err := c.resolve(ctx, id, after)
+func (c *Client) awaitOwner(ctx context.Context, id placement.Identity, after placement.Epoch, own *placement.Epoch) (Placement, error) {
+	p, err := c.resolve(ctx, id, after, own)
 	if err == nil || !lacksMembers(err) {
 		return p, err
 	}
@@ -86,7 +86,7 @@ func (c *Client) awaitOwner(ctx context.Context, id placement.Identity, after pl
 		case <-ctx.Done():
 			return Placement{}, last.withContextErr(ctx)
 		}
-		if p, err = c.resolve(ctx, id, after); isInterruption(ctx, err) {
+		if p, err = c.resolve(ctx, id, after, own); isInterruption(ctx, err) {
 			return Placement{}, last.withContextErr(ctx)
 		}
 	}
@@ -119,10 +119,13 @@ func lacksMembers(err error) bool {
 }
 
 // resolve implements Resolve. It ignores a cached placement unless its epoch is larger than after.
-func (c *Client) resolve(ctx context.Context, id placement.Identity, after placement.Epoch) (p Placement, err error) {
+// own is the epoch of the last placement that the caller created, and resolve updates it.
+func (c *Client) resolve(ctx context.Context, id placement.Identity, after placement.Epoch, own *placement.Epoch) (p Placement, err error) {
 	begin, created := time.Now(), false
 	fetch := func(ctx context.Context) (p Placement, err error) {
-		p, created, err = c.lookUpOrPlace(ctx, id)
+		if p, created, err = c.lookUpOrPlace(ctx, id, *own); created {
+			*own = p.Epoch
+		}
 		return p, err
 	}
 	if c.cache != nil {
@@ -144,12 +147,12 @@ func (c *Client) resolve(ctx context.Context, id placement.Identity, after place
 }
 
 // lookUpOrPlace makes a Place call that a server treats as a lookup if id is settled.
-func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity) (p Placement, created bool, err error) {
+func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity, own placement.Epoch) (p Placement, created bool, err error) {
 	notePlacing(ctx, id)
 	for {
 		// An old index saves the round trip for a fresh one. If it is too old, the call is retried.
 		retry := &apiv1.Retry{RequestId: ulid.Make().String(), KnownIndex: c.conn.knownIndex()}
-		req, resp := &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: retry, LookupFirst: true}, &apiv1.PlaceResponse{}
+		req, resp := &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: retry, LookupFirst: true, CreatedEpoch: uint64(own)}, &apiv1.PlaceResponse{}
 		if err = c.conn.invokeOwned(ctx, apiv1.Placements_Place_FullMethodName, req, resp); err == nil {
 			c.conn.reachPlaces.Store(resp.Created)
 			return c.addToCache(placementOf(resp.Placement, resp.Read)), resp.Created, nil

@@ -37,6 +37,9 @@ type Config struct {
 	// Timeout limits a call whose context has no deadline. Default: 5s; maximum: 1m. It does not
 	// limit [Client.Remove], [Client.Move] or [Session.Acquire], which make several calls and wait
 	// until their context is done.
+	//
+	// For calls that may place an identity, the default is 15s, so that a second member is tried if
+	// the first does not confirm.
 	Timeout time.Duration
 	// GiveUpAfter makes a call fail with [ErrUnavailable] once no server has been reachable for
 	// this long. By default, the call is retried until its context is done.

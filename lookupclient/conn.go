@@ -37,6 +37,8 @@ import (
 // [*Error]. Each write gets a request ID, so it is applied at most once however often it is
 // retried.
 type Conn struct {
+	placeTimeout time.Duration // replaces config.Timeout for calls that may place an identity
+
 	config  Config
 	keys    *mtls.Keys // nil without TLS
 	cc      *grpc.ClientConn

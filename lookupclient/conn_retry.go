@@ -79,11 +79,20 @@ func (c *Conn) invokeOwned(ctx context.Context, method string, args, reply any, 
 	return c.tracing.call(ctx, method, args, reply, func(ctx context.Context) error { return c.call(ctx, method, args, reply, opts) })
 }
 
+// defaultTimeout returns the timeout of a request whose context has no deadline.
+func (c *Conn) defaultTimeout(args any) time.Duration {
+	switch args.(type) {
+	case *apiv1.PlaceRequest, *apiv1.BatchPlaceRequest:
+		return c.placeTimeout
+	}
+	return c.config.Timeout
+}
+
 func (c *Conn) call(ctx context.Context, method string, args, reply any, opts []grpc.CallOption) (err error) {
 	begin := time.Now()
 	deadline, ok := ctx.Deadline()
 	if !ok {
-		deadline = begin.Add(c.config.Timeout)
+		deadline = begin.Add(c.defaultTimeout(args))
 	}
 	now := begin
 	if req, ok := args.(apiv1.Retried); ok && req.GetRetry().GetRequestId() == "" {

@@ -528,6 +528,7 @@ func TestMember_PassedOver_ActivateIsToldToEnd(t *testing.T) {
 		if n := hang.Load(); n != 0 {
 			t.Errorf("a second later %d calls of Activate are still running", n)
 		}
+		time.Sleep(10 * time.Second) // until the unhealthy member is probed
 		begin := time.Now()
 		p, _, err := c.Place(ctx, cart(1000))
 		if took := time.Since(begin); err != nil || p.Member != "a" || took > time.Second {
@@ -560,6 +561,9 @@ func TestMember_PassedOverWithoutASession_ActivateIsToldToEnd(t *testing.T) {
 				})
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
+				if _, _, err := c.Place(ctx, cart(1)); !errors.Is(err, lookupclient.ErrUnsettled) { // it looks like a death
+					t.Fatalf("the first call: %v", err)
+				}
 				if p, _, err := c.Place(ctx, cart(1)); err != nil || p.Member != "b" || hang.Load() != 1 {
 					t.Fatalf("%+v, %v, %d calls of Activate are still running", p, err, hang.Load())
 				}
@@ -578,13 +582,13 @@ func TestMember_PassedOverWithoutASession_ActivateIsToldToEnd(t *testing.T) {
 	}
 }
 
-// A chosen member dies before it confirms, shortly after it failed to activate the same identity.
+// A chosen member expires before it confirms, shortly after it failed to activate the same identity.
 // The call must not fail for that, because another member can take the identity.
 func TestMember_DiesBeforeItConfirms_FormerFailuresAreOver(t *testing.T) {
 	patient := func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }
 	bubbleWith(t, 3, patient, func(t *testing.T, w *world) {
 		var refused atomic.Bool
-		a := w.member("a", func(c *lookupclient.MemberConfig) {
+		w.member("a", func(c *lookupclient.MemberConfig) {
 			c.Kinds["cart"] = lookupclient.Kind{Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
 				if refused.CompareAndSwap(false, true) {
 					return errors.New("no memory")
@@ -602,7 +606,7 @@ func TestMember_DiesBeforeItConfirms_FormerFailuresAreOver(t *testing.T) {
 		go func() {
 			time.Sleep(time.Second)
 			w.member("b", nil)
-			a.Close()
+			w.isolate("a", true)
 		}()
 		if p, _, err := c.Place(ctx, cart(1)); err != nil || p.Member != "b" {
 			t.Errorf("place: %+v, %v", p, err)

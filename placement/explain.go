@@ -19,6 +19,9 @@ const (
 	ExcludedByLabel
 	// ExcludedByCapacity means that the member is at its own capacity or at the kind's.
 	ExcludedByCapacity
+	// ExcludedByHealth means that the member is [Unhealthy] for the kind, and another is eligible.
+	// Only [Explain] reports it.
+	ExcludedByHealth Exclusion = 70
 )
 
 // Candidate is a strategy's evaluation of one member.
@@ -54,8 +57,12 @@ type scorer interface{ score(*Query, *Member) uint64 }
 func Explain(s Strategy, q *Query, settings *KindSettings, members []*Member) []Candidate {
 	var unranked []*Member
 	var list, excluded []Candidate
+	skips := q.skipsUnhealthy(settings, members)
 	for _, m := range members {
 		c := Candidate{Member: m, Load: q.Load(m), Distance: q.Near.distance(m), Excluded: q.Excluded(settings, m)}
+		if c.Excluded == 0 && skips && m.Health(q.Identity.Kind) == Unhealthy {
+			c.Excluded = ExcludedByHealth
+		}
 		if x, ok := s.(scorer); ok && c.Excluded == 0 {
 			c.Score = x.score(q, m)
 		}

@@ -137,6 +137,9 @@ type Member struct {
 	// Caller is the authenticated caller that joined. Only it may resume the incarnation, or join
 	// under its name while it is alive. It is empty if the incarnation belongs to no caller.
 	Caller string
+	// Unhealthy lists the kinds for which the member is not [Healthy], sorted. It is empty in a Join
+	// and once the incarnation has ended.
+	Unhealthy []KindHealth
 }
 
 // Normalize sorts the kinds and labels, removes duplicate kinds and fills in the default weight, so

@@ -119,6 +119,8 @@ var (
 	descPlacements = desc("placements", "Placements, by phase.", "phase")
 	descKept       = desc("kept_identities", "Kept identities, by whether they have a settled owner.", "settled")
 	descMembers    = desc("members", "Members, by state.", "state")
+	descUnhealthy  = desc("members_unhealthy", "Members that are skipped for at least one kind, because they failed to activate it.")
+	descSuspects   = desc("suspects", "Identities that are suspected of killing their member (leader only).")
 	descSessions   = desc("sessions", "Open sessions.")
 	descLocks      = desc("locks", "Locks that have a holder or a waiter.")
 	descClaims     = desc("lock_claims", "Claims on all locks, both held and waiting.")
@@ -136,6 +138,7 @@ func (m *stateCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descInfo, descCertExpiry, descLeader, descTerm, descIndex, descBarrier, descLease,
 		descHolders, descRemoval, descPlacements, descKept, descMembers, descSessions, descLocks, descClaims,
+		descUnhealthy, descSuspects,
 		descServers, descCommands, descBatches, descWaiting, descWatchers, descSent, descResets,
 	} {
 		ch <- d
@@ -187,9 +190,16 @@ func (m *stateCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(descKept, float64(v.KeptCount()-unsettled), "true")
 	gauge(descKept, float64(unsettled), "false")
 	states := map[placement.MemberState]float64{}
+	unhealthy, suspects := 0, 0
 	for member := range v.Members() {
 		states[member.State]++
+		unhealthy += min(1, len(member.Unhealthy))
 	}
+	if d := n.driver(); d != nil {
+		suspects = d.Suspects()
+	}
+	gauge(descUnhealthy, float64(unhealthy))
+	gauge(descSuspects, float64(suspects))
 	for s := placement.MemberLive; s.Known(); s++ { // including states with no members
 		gauge(descMembers, states[s], s.String())
 	}

@@ -332,8 +332,8 @@ func (n *Node) runTenure(g *group.Group, t *group.Tenure, feed *group.Feed) {
 	d := leader.New(t, g, leader.Config{
 		MemberTTL: n.config.MemberTTL, ReadLease: n.config.readLease(),
 		Patience:          min(keepaliveBatchDelay, n.config.MemberTTL/8),
-		ActivationTimeout: n.config.ActivationTimeout,
-		Level:             n.config.Seams.FeatureLevel, Now: n.config.Seams.Now,
+		ActivationTimeout: n.config.ActivationTimeout, Logger: n.config.Logger,
+		Level: n.config.Seams.FeatureLevel, Now: n.config.Seams.Now,
 	})
 	n.mu.Lock()
 	if t.Context().Err() != nil {

@@ -16,6 +16,7 @@ func (v *View) AtLevel(level uint32) *View {
 // withoutLifecycle converts a state from level 3 to level 2.
 func (v *View) withoutLifecycle() *View {
 	e := NewEditor(v)
+	e.clearHealth()
 	e.v.Cluster.FeatureLevel = 2
 	e.clearRebalancer()
 	e.v.kept = keptTable{}

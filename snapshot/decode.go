@@ -261,6 +261,9 @@ func (d *decoder) slot(s *snapshotpb.Slot) error {
 	if err := m.Validate(); err != nil {
 		return d.f.corrupt("invalid member", err)
 	}
+	if !decodeHealth(m, s.Member.Unhealthy) {
+		return d.f.corrupt("invalid health of a member", nil)
+	}
 	alive := m.State.Alive()
 	if s.Member.State > 255 || !m.State.Known() || alive != (m.Ended == 0) || !alive && m.Ended <= v.Barrier || m.Ended > v.Index ||
 		m.Drained && m.State != placement.MemberBlocked && m.State != placement.MemberSuperseded ||

@@ -59,7 +59,7 @@ func (e *Editor) End(inc placement.Incarnation, state placement.MemberState) *pl
 	m := *s.member
 	m.State, m.Ended = state, e.v.Index
 	s.member = &m
-	m.Drained, m.DrainRate = false, 0
+	m.Drained, m.DrainRate, m.Unhealthy = false, 0, nil
 	e.mutableRoster().Drop(m.ID, inc)
 	if e.v.Roster.Find(m.ID) == nil {
 		e.dropMovesTo(m.ID)

@@ -49,7 +49,7 @@ func stateMutants() []Mutant {
 		},
 		{
 			Name: "map-order-in-apply", About: "the choice of an owner depends on map iteration order", Checkers: divergence,
-			patches: []patch{{"fsm/placements.go", "	c := p.strategy.Choose(m.prepareQuery(p, q), p.candidates)\n", "	c := p.strategy.Choose(m.prepareQuery(p, q), p.candidates)\n	for _, x := range map[int]*placement.Member{0: p.candidates[0], 1: p.candidates[len(p.candidates)-1]} {\n		c.Owner = x.Incarnation\n		break\n	}\n"}},
+			patches: []patch{{"fsm/placements.go", "	c := p.choose(m.prepareQuery(p, q))\n", "	c := p.choose(m.prepareQuery(p, q))\n	for _, x := range map[int]*placement.Member{0: p.candidates[0], 1: p.candidates[len(p.candidates)-1]} {\n		c.Owner = x.Incarnation\n		break\n	}\n"}},
 		},
 		{
 			Name: "snapshot-changes", About: "a snapshot shares memory with the live state while it is written", Checkers: append([]string{"progress"}, divergence...),

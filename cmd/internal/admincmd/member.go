@@ -53,6 +53,9 @@ func memberTable(r *output.Rows, members ...*apiv1.Member) {
 		if m.State == apiv1.Member_UNSPECIFIED {
 			state = "gone"
 		}
+		if len(m.UnhealthyKinds) > 0 {
+			state += ", unhealthy for " + strings.Join(m.UnhealthyKinds, ",")
+		}
 		row(m.Caller, m.Name, m.Address, state, leaseLeft(m), humanize.Comma(int64(m.Settled)), humanize.Comma(int64(m.Pending)),
 			strings.Join(m.Kinds, ","), m.Weight, capacity, m.Incarnation)
 	}

@@ -24,6 +24,19 @@ func (a *App) AddClientFlags(cs ...*cobra.Command) {
 	}
 }
 
+// SetDefaultTimeout gives one command its own default for --timeout. Call it after
+// [App.AddClientFlags].
+func (a *App) SetDefaultTimeout(c *cobra.Command, d time.Duration) {
+	flag, run := c.Flags().Lookup("timeout"), c.RunE
+	flag.DefValue = d.String()
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if !flag.Changed { // all commands share the variable, so it cannot be set any earlier
+			a.Timeout = d
+		}
+		return run(c, args)
+	}
+}
+
 // AddTLSFlags adds the flags for the process's certificate, its key and the CAs that it trusts.
 func AddTLSFlags(f *pflag.FlagSet, files *lookupclient.TLSFiles) {
 	f.StringVar(&files.Cert, "tls-cert", "", "TLS certificate file in PEM format; see berth certs (default: no encryption)")

@@ -49,6 +49,7 @@ again, until you run berth remove. berth list --kept shows them.`
 	c.Flags().BoolVar(&keep, "keep", false, "place the identities again whenever they lose their owner, until they are removed")
 	c.Flags().BoolVarP(&quiet, "quiet", "q", false, "do not print the placements")
 	a.AddClientFlags(c)
+	a.SetDefaultTimeout(c, apiv1.PlaceTimeoutDefault)
 	return c
 }
 

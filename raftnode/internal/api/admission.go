@@ -204,11 +204,18 @@ func checkOwners(t leaderHandle, limit leader.Saturation, near placement.Near, i
 func likelyOwner(v *snapshot.View, id placement.Identity, near placement.Near) placement.Incarnation {
 	q, settings := queryOf(v, id, placement.Epoch(v.Index)) // any epoch will do for a random strategy
 	q.Near = near
-	var eligible []*placement.Member
+	var eligible, unhealthy []*placement.Member
 	for m := range v.Members() {
-		if q.Excluded(settings, m) == 0 {
+		switch {
+		case q.Excluded(settings, m) != 0:
+		case m.Health(id.Kind) == placement.Unhealthy:
+			unhealthy = append(unhealthy, m)
+		default:
 			eligible = append(eligible, m)
 		}
+	}
+	if len(eligible) == 0 {
+		eligible = unhealthy
 	}
 	if len(eligible) == 0 {
 		return 0

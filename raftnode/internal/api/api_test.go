@@ -185,7 +185,7 @@ func TestServer_NoCluster_SaysSoInTime(t *testing.T) {
 			}
 			begin := time.Now()
 			_, err := s.Unary(ctx, &apiv1.PlaceRequest{Kind: "file", Key: "a"}, info, handle)
-			if took := time.Since(begin); reasonOf(err) != apiv1.ReasonNoLeader || limit != 0 && took >= limit || took > budgetDefault {
+			if took := time.Since(begin); reasonOf(err) != apiv1.ReasonNoLeader || limit != 0 && took >= limit || took > apiv1.PlaceTimeoutDefault {
 				t.Errorf("with %v: %v after %v", limit, err, took)
 			}
 			cancel()

@@ -119,6 +119,10 @@ func withBudget(ctx context.Context, margin time.Duration) (context.Context, con
 // budget by the request's wait time.
 func withRequestBudget(ctx context.Context, req any, margin time.Duration) (context.Context, context.CancelFunc) {
 	d := budgetDefault
+	switch req.(type) {
+	case *apiv1.PlaceRequest, *apiv1.BatchPlaceRequest:
+		d = apiv1.PlaceTimeoutDefault
+	}
 	if w, ok := req.(interface{ GetWait() *durationpb.Duration }); ok {
 		d = min(budgetMax, d+min(max(0, w.GetWait().AsDuration()), budgetMax))
 	}

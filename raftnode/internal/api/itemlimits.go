@@ -27,6 +27,7 @@ var itemLimits = map[protoreflect.FullName]itemLimit{
 	"berth.v1.ExpireMemberRequest.incarnations": {maxItems: heldMax, noun: "incarnations"},
 	"berth.v1.SetKindRequest.require":           {maxItems: placement.RequireMax, noun: "labels", distinct: true},
 	"berth.v1.Member.kinds":                     {maxItems: placement.MemberKindsMax, noun: "kinds", distinct: true},
+	"berth.v1.Member.unhealthy_kinds":           {maxItems: placement.MemberKindsMax, noun: "kinds"},
 	"berth.v1.Member.labels":                    {maxItems: placement.MemberLabelsMax, noun: "labels", distinct: true},
 	"berth.v1.Confirm.held":                     heldLimit,
 	"berth.v1.Failed.failures":                  {maxItems: heldMax, noun: "failures in one message"},

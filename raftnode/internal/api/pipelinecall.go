@@ -79,7 +79,7 @@ func (c *pipelineCall) batchable() bool {
 	}
 	switch c.method {
 	case placeMethod:
-		return !c.message.Place.Keep
+		return !c.message.Place.Keep && c.message.Place.CreatedEpoch == 0
 	case acquireMethod:
 		return c.message.AcquireLock.Session != 0
 	case releaseMethod:

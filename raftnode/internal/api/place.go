@@ -25,6 +25,7 @@ func nearOf(n *apiv1.Near) (placement.Near, error) {
 // newPlaceOp validates a request.
 func (s *Server) newPlaceOp(req *apiv1.PlaceRequest) (p placeOp, err error) {
 	p.server, p.keep = s, keepStateOf(req.Keep)
+	p.createdEpoch = placement.Epoch(req.CreatedEpoch)
 	if p.id, err = identityOf(req.Kind, req.Key); err != nil {
 		return p, err
 	}

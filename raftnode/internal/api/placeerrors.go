@@ -37,6 +37,28 @@ func tooFewMembers(v *snapshot.View, id placement.Identity) error {
 	return apiv1.Status(apiv1.ReasonTooFewMembers, fmt.Sprintf("cannot place %v yet: %s; nothing was changed", id, why), data, retryTooFewMembers).Err()
 }
 
+// checkSuspect returns UNSETTLED if the call has placed the identity, and that owner has died in a
+// way that the identity may have caused. One call must not take down a second member.
+func (p *placeOp) checkSuspect() error {
+	epoch := p.createdEpoch
+	if p.state.isCreator() {
+		epoch = p.epoch
+	}
+	if epoch == 0 {
+		return nil
+	}
+	member := p.driver.DiedWith(p.id, epoch)
+	if member == "" {
+		return nil
+	}
+	if e, _ := p.group.View().Lookup(p.id); e.Epoch > epoch {
+		return nil // another call has placed it since
+	}
+	data := identityData(p.id)
+	data["member"], data["suspected"] = string(member), "true"
+	return fail(apiv1.ReasonUnsettled, data, "%v has no settled owner: %s died while or just after activating it, so this call does not try another member", p.id, member)
+}
+
 // noEligible returns NO_ELIGIBLE_MEMBER, with the reason why each member was not chosen.
 func noEligible(v *snapshot.View, id placement.Identity, failures []leader.Failure) error {
 	data := identityData(id)

@@ -90,6 +90,8 @@ type placeOp struct {
 	command fsm.Command
 	state   placeState
 	epoch   placement.Epoch // of the placement that the request created or found
+	// createdEpoch is that of a placement that the caller created with an earlier request, or zero.
+	createdEpoch placement.Epoch
 	// applied is set once any command of the request has changed the state. From then on no error
 	// may say that nothing was changed.
 	applied bool
@@ -97,6 +99,9 @@ type placeOp struct {
 
 // propose proposes the command and handles its result.
 func (p *placeOp) propose(ctx context.Context) (err error) {
+	if err := p.checkSuspect(); err != nil {
+		return err
+	}
 	if p.command.Caller, err = p.commandCaller(ctx); err != nil {
 		return p.failed(err)
 	}
@@ -267,6 +272,9 @@ func (p *placeOp) awaitChange(ctx context.Context, o *observation) error {
 
 // proposeAgain proposes the command again, unless every candidate has just failed.
 func (p *placeOp) proposeAgain(ctx context.Context, o *observation) error {
+	if err := p.checkSuspect(); err != nil {
+		return err
+	}
 	if o.entry.Phase == placement.Absent && !p.state.awaitsRemoval() {
 		if failures := p.driver.Failures(p.id); len(failures) > 0 {
 			return noEligible(o.view, p.id, failures)

@@ -66,6 +66,9 @@ func Member(m *placement.Member, load snapshot.Load) *apiv1.Member {
 	if m.State.Alive() {
 		out.Settled, out.Pending = load.Settled, load.Pending
 	}
+	for _, k := range m.Unhealthy {
+		out.UnhealthyKinds = append(out.UnhealthyKinds, k.Kind)
+	}
 	for _, l := range m.Labels {
 		if out.Labels == nil {
 			out.Labels = map[string]string{}

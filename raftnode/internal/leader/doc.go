@@ -11,6 +11,9 @@
 // member reconnects. [Driver.Keepalive] renews a member's lease after confirming leadership.
 // [Driver.Watch] notifies a waiting call that an identity may have changed.
 //
+// The driver also finds identities that kill their process, and members that cannot activate a kind.
+// The evidence for both starts empty in each tenure.
+//
 // # Goroutines
 //
 // [Driver.Run] uses one goroutine for changes, one for timers, and one for each proposal in flight.

@@ -3,6 +3,7 @@ package leader
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -29,6 +30,14 @@ type Config struct {
 	Level uint32
 	// Now reads the lease clock.
 	Now func() lease.Instant
+	// Logger receives the driver's findings about members and identities. It may be nil.
+	Logger Logger
+}
+
+// Logger takes a message and pairs of names and values.
+type Logger interface {
+	Info(msg string, args ...any)
+	Warn(msg string, args ...any)
 }
 
 // Proposer is what a [Driver] needs from the Raft group.
@@ -55,6 +64,12 @@ type Driver struct {
 	keeper        keeper
 	record        recordUpdater
 	backlogs      atomic.Pointer[map[string]map[placement.Incarnation]Backlog] // by kind
+
+	// The mutex guards these, too.
+	health   healthTracker
+	deaths   deathTracker
+	trials   map[placement.Incarnation]*trialQueue
+	diverted []Order // suspects to pass to their next candidates
 
 	mu struct {
 		sync.Mutex
@@ -86,6 +101,10 @@ func New(t *group.Tenure, g Proposer, c Config) *Driver {
 	d.mu.sessions = map[placement.Incarnation]*Session{}
 	d.drain.windows = map[placement.Incarnation]*stopWindow{}
 	d.mu.orders = newOrderBook()
+	d.deaths, d.trials = newDeathTracker(), map[placement.Incarnation]*trialQueue{}
+	if c.Logger == nil {
+		d.config.Logger = slog.New(slog.DiscardHandler)
+	}
 	d.mu.watches, d.mu.removing = map[placement.Identity]*watchLink{}, map[placement.Identity]struct{}{}
 	d.mu.failures = map[placement.Identity][]Failure{}
 	d.mu.proposed = map[placement.Incarnation]bool{}
@@ -100,6 +119,7 @@ func New(t *group.Tenure, g Proposer, c Config) *Driver {
 		}
 	}
 	d.mu.members = lease.NewMembers(now, time.Duration(v.Cluster.MaxMemberTTL), c.MemberTTL, alive)
+	d.resyncHealthLocked(v)
 	d.resyncLocksLocked(v, now) // no lock needed: d is not shared yet
 	return d
 }
@@ -168,6 +188,7 @@ func (d *Driver) resync(v *snapshot.View) {
 			d.orderLocked(p.Identity, p.Entry, now)
 		}
 	}
+	d.resyncHealthLocked(v)
 	d.resyncLocksLocked(v, now)
 	d.wakeAllLocked()
 }
@@ -185,6 +206,11 @@ func (d *Driver) applyChanges(changes []fsm.Change) {
 			d.mu.members.Joined(c.Member.Incarnation, now)
 		case fsm.MemberChanged:
 			d.drain.changed.Store(true)
+			d.trackHealthLocked(c.Member)
+		case fsm.BlockRemoved:
+			if c.Cause == fsm.CauseUnblock {
+				delete(d.deaths.suspects, c.Block.Identity)
+			}
 		case fsm.MemberEnded:
 			d.memberEndedLocked(c.Member.Incarnation)
 		case fsm.PlacementChanged:
@@ -196,6 +222,8 @@ func (d *Driver) applyChanges(changes []fsm.Change) {
 			if c.Cause != fsm.CauseFail { // only a failure continues the same placement with another candidate
 				delete(d.mu.failures, c.Identity)
 			}
+			d.observeHealthLocked(c, now)
+			d.observeSuspectsLocked(c, now)
 			if needsOrder(c.Entry) {
 				d.orderLocked(c.Identity, c.Entry, now)
 			}
@@ -211,11 +239,18 @@ func (d *Driver) applyChanges(changes []fsm.Change) {
 // needsOrder reports whether the owner of a placement has to activate or stop it.
 func needsOrder(e placement.Entry) bool { return e.Phase == placement.Pending || e.Draining }
 
-// orderLocked records an order for the owner of e, and sends it if the owner is attached.
+// orderLocked orders the owner of e to activate or stop it. The order for a suspect may have to wait.
 func (d *Driver) orderLocked(id placement.Identity, e placement.Entry, now lease.Instant) {
 	order := Order{id, e.Epoch, e.Draining}
-	d.mu.orders.add(e.Owner, order, now)
-	if s := d.mu.sessions[e.Owner]; s != nil {
+	if !d.holdsOrderLocked(order, e.Owner, now) {
+		d.sendOrderLocked(order, e.Owner, now)
+	}
+}
+
+// sendOrderLocked records an order, and sends it if the owner is attached.
+func (d *Driver) sendOrderLocked(order Order, owner placement.Incarnation, now lease.Instant) {
+	d.mu.orders.add(owner, order, now)
+	if s := d.mu.sessions[owner]; s != nil {
 		s.add(order)
 	}
 }
@@ -233,6 +268,8 @@ func (d *Driver) memberEndedLocked(inc placement.Incarnation) {
 	d.drain.changed.Store(true)
 	delete(d.mu.proposed, inc)
 	delete(d.mu.ended, inc)
+	delete(d.deaths.disconnected, inc)
+	delete(d.trials, inc)
 	if s := d.mu.sessions[inc]; s != nil {
 		s.end(ErrGone)
 	}
@@ -260,6 +297,7 @@ func (d *Driver) Attach(inc placement.Incarnation) (*Session, error) {
 	}
 	s := newSession(inc, all...)
 	d.mu.sessions[inc] = s
+	delete(d.deaths.disconnected, inc)
 	return s, nil
 }
 
@@ -269,6 +307,9 @@ func (d *Driver) Detach(s *Session) {
 	defer d.mu.Unlock()
 	if d.mu.sessions[s.Incarnation] == s {
 		delete(d.mu.sessions, s.Incarnation)
+		if !s.ended() {
+			d.disconnectedLocked(s)
+		}
 	}
 }
 

@@ -96,7 +96,7 @@ func (d *Driver) withBalancer(f func(*rebalance.Balancer, rebalance.Input)) *reb
 	}
 	f(r.balancer, rebalance.Input{
 		View: d.group.View(), Now: d.config.Now(), Connected: d.Attached,
-		Skipped: func(*placement.Member) bool { return false },
+		Skipped: func(m *placement.Member) bool { return len(m.Unhealthy) > 0 },
 	})
 	status := r.balancer.Status()
 	r.status.Store(status)

@@ -27,6 +27,8 @@ type Session struct {
 	// Incarnation identifies the member.
 	Incarnation placement.Incarnation
 
+	recent recentActivations // guarded by the driver's mutex
+
 	mu     sync.Mutex
 	orders []Order
 	limit  int // maximum length of orders
@@ -68,6 +70,13 @@ func (s *Session) end(err error) {
 	}
 	s.mu.Unlock()
 	s.notify()
+}
+
+// ended reports whether the leader has ended the session.
+func (s *Session) ended() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.err != nil
 }
 
 func (s *Session) notify() {

@@ -34,6 +34,9 @@ func (d *Driver) runTimers(ctx context.Context) {
 		d.rebalanceStep(ctx, now)
 		d.startKeepStep(ctx)
 		d.updateRecord(ctx, now)
+		d.healthStep(ctx, now)
+		d.trialStep(ctx, now)
+		d.sweepSuspects(now)
 		if due := d.takeExpired(now); len(due) > 0 {
 			d.tasks.Go(func() { d.expire(ctx, due) })
 		}
@@ -60,6 +63,7 @@ func (d *Driver) takeExpired(now lease.Instant) (due []placement.Incarnation) {
 		if !d.mu.proposed[inc] && len(due) < placement.BatchCommandsMax {
 			d.mu.proposed[inc] = true
 			due = append(due, inc)
+			d.diedLocked(inc, now)
 		}
 	}
 	return due
@@ -85,6 +89,7 @@ func proposeCommands[T any](ctx context.Context, p Proposer, items []T, command 
 
 // expire proposes the expiry of incarnations.
 func (d *Driver) expire(ctx context.Context, due []placement.Incarnation) {
+	d.proposeVerdicts(ctx)
 	d.proposeEnds(ctx, due, func(inc placement.Incarnation) fsm.Body { return &fsm.Expire{Incarnation: inc} })
 }
 
@@ -156,12 +161,17 @@ func (d *Driver) takeOverdue(now lease.Instant) (out []overdueActivation) {
 			case o.queued():
 				why = failureNotAttempted
 			}
+			if why != failureOwnerBlocked && d.abandonsLocked(o, now) {
+				why = failureOwnerDied
+			}
 			o.failed = true
 			out = append(out, overdueActivation{o.Identity, o, why})
 		}
 	}
 	for _, l := range out {
-		d.failureLocked(l.id, l.o.owner, l.why)
+		if l.why != failureOwnerDied {
+			d.failureLocked(l.id, l.o.owner, l.why)
+		}
 	}
 	for id, f := range d.mu.failures {
 		if now >= f[len(f)-1].at.Add(failureRetention) {
@@ -187,9 +197,21 @@ var (
 	failureOwnerBlocked = placement.Failure{Code: placement.FailureRefused, Text: "the member is blocked"}
 )
 
-// proposeFailures proposes a Fail command for each overdue activation.
+// failureOwnerDied marks an activation that is removed instead of passed on. It is never proposed.
+var failureOwnerDied = placement.Failure{Text: "the member died"}
+
+// command returns the command that ends the activation.
+func (l overdueActivation) command() fsm.Body {
+	if l.why == failureOwnerDied {
+		return &fsm.Evict{Identity: l.id, Epoch: l.o.Epoch, Drain: true}
+	}
+	return &fsm.Fail{Identity: l.id, Epoch: l.o.Epoch, Failure: l.why}
+}
+
+// proposeFailures proposes a command for each overdue activation.
 func (d *Driver) proposeFailures(ctx context.Context, list []overdueActivation) {
-	outcomes, err := proposeEach(ctx, d.group, list, func(l overdueActivation) fsm.Body { return &fsm.Fail{Identity: l.id, Epoch: l.o.Epoch, Failure: l.why} })
+	d.proposeVerdicts(ctx)
+	outcomes, err := proposeEach(ctx, d.group, list, overdueActivation.command)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for i, l := range list {

@@ -1,0 +1,272 @@
+package lookupclient_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
+)
+
+var poison = placement.Identity{Kind: "cart", Key: "poison"}
+
+// fleet is a set of members that die like processes: the connection closes, and nothing is reported.
+type fleet struct {
+	w *world
+	// inActivate and inRun are called for the poison identity, with a function that kills the member.
+	inActivate, inRun func(die func())
+
+	deaths atomic.Int32
+	mu     sync.Mutex
+	alive  map[placement.MemberID]*lookupclient.Member
+}
+
+func (f *fleet) start(w *world, n int) *fleet {
+	f.w, f.alive = w, map[placement.MemberID]*lookupclient.Member{}
+	for i := range n {
+		f.join(placement.MemberID(fmt.Sprint("m", i)))
+	}
+	return f
+}
+
+func (f *fleet) join(name placement.MemberID) {
+	linger := func(ctx context.Context) {
+		<-ctx.Done()
+		time.Sleep(10 * time.Millisecond) // until the stream is closed
+	}
+	m := f.w.member(string(name), func(c *lookupclient.MemberConfig) {
+		c.Kinds["cart"] = lookupclient.Kind{
+			Activate: func(ctx context.Context, a *lookupclient.Activation) error {
+				time.Sleep(5 * time.Millisecond)
+				if a.Identity == poison && f.inActivate != nil {
+					f.inActivate(func() { f.kill(name); linger(ctx) })
+				}
+				return nil
+			},
+			Run: func(a *lookupclient.Activation) {
+				if a.Identity == poison && f.inRun != nil {
+					f.inRun(func() { f.kill(name) })
+				}
+				linger(a.Context())
+			},
+		}
+	})
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.alive[name] = m
+}
+
+func (f *fleet) kill(name placement.MemberID) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if m := f.alive[name]; m != nil {
+		f.alive[name] = nil
+		f.deaths.Add(1)
+		go m.Close()
+	}
+}
+
+func (f *fleet) isAlive(name placement.MemberID) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.alive[name] != nil
+}
+
+// restart waits until the leases of dead members have expired, and starts them again.
+func (f *fleet) restart() {
+	time.Sleep(9 * time.Second)
+	for i := range len(f.alive) {
+		if name := placement.MemberID(fmt.Sprint("m", i)); !f.isAlive(name) {
+			f.join(name)
+		}
+	}
+}
+
+func (w *world) blocks(c *lookupclient.Client) []*apiv1.BlockEntry {
+	w.t.Helper()
+	resp, err := apiv1.NewBlocksClient(c.Conn()).ListBlocks(w.t.Context(), &apiv1.ListBlocksRequest{})
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return resp.Blocks
+}
+
+func immediately(die func()) { die() }
+
+func TestPoison_OneCallKillsOneMember(t *testing.T) {
+	place := func(ctx context.Context, _ *fleet, c *lookupclient.Client) error {
+		_, _, err := c.Place(ctx, poison)
+		return err
+	}
+	batch := func(ctx context.Context, _ *fleet, c *lookupclient.Client) error {
+		results, err := c.PlaceAll(ctx, append(carts(500), poison))
+		if err != nil {
+			return err
+		}
+		return results[500].Err
+	}
+	reach := func(ctx context.Context, f *fleet, c *lookupclient.Client) error {
+		return c.Reach(ctx, poison, func(_ context.Context, p lookupclient.Placement) error {
+			if time.Sleep(time.Millisecond); !f.isAlive(p.Member) {
+				return lookupclient.ErrGone
+			}
+			return nil
+		})
+	}
+	for _, tc := range []struct {
+		name  string
+		fleet *fleet
+		call  func(context.Context, *fleet, *lookupclient.Client) error
+	}{
+		{"Place", &fleet{inActivate: immediately}, place},
+		{"PlaceAll", &fleet{inActivate: immediately}, batch},
+		{"Reach", &fleet{inActivate: immediately}, reach},
+		{"Reach, in Run", &fleet{inRun: immediately}, reach},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			bubble(t, 1, func(t *testing.T, w *world) {
+				f := tc.fleet.start(w, 4)
+				ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second)
+				defer cancel()
+				err := tc.call(ctx, f, w.client("client"))
+				if e, _ := errors.AsType[*lookupclient.Error](err); !errors.Is(err, lookupclient.ErrUnsettled) || e.Metadata["suspected"] == "" {
+					t.Errorf("the call returned %v", err)
+				}
+				time.Sleep(15 * time.Second)
+				if n := f.deaths.Load(); n != 1 {
+					t.Errorf("%d members died", n)
+				}
+			})
+		})
+	}
+}
+
+func TestPoison_BlockedAfterThreeDeaths(t *testing.T) {
+	for _, tc := range []struct {
+		name               string
+		fleet              *fleet
+		members, neighbors int
+		byRequest          bool
+	}{
+		{"in Activate", &fleet{inActivate: immediately}, 3, 45, false},
+		{"in Activate, one member", &fleet{inActivate: immediately}, 1, 45, false},
+		{"in Run", &fleet{inRun: immediately}, 3, 45, false},
+		{"later", &fleet{inRun: func(die func()) { time.Sleep(time.Second); die() }}, 3, 9, false},
+		{"by a request to an old activation", &fleet{}, 3, 30, true},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			bubble(t, 1, func(t *testing.T, w *world) {
+				f, c := tc.fleet.start(w, tc.members), w.client("client")
+				ids := append(carts(tc.neighbors), poison)
+				if tc.byRequest {
+					_, _ = c.PlaceAll(t.Context(), ids)
+					time.Sleep(10 * time.Second)
+				}
+				for range 3 {
+					var calls sync.WaitGroup
+					for _, id := range ids {
+						calls.Go(func() {
+							if p, _, err := c.Place(t.Context(), id); err == nil && id == poison && tc.byRequest {
+								f.kill(p.Member)
+							}
+						})
+					}
+					calls.Wait()
+					f.restart()
+				}
+				results, err := c.PlaceAll(t.Context(), ids)
+				if err != nil {
+					t.Fatal(err)
+				}
+				for i, r := range results {
+					if ids[i] == poison && !errors.Is(r.Err, lookupclient.ErrBlocked) || ids[i] != poison && r.Err != nil {
+						t.Errorf("%v: %v", ids[i], r.Err)
+					}
+				}
+				blocks := w.blocks(c)
+				if n := f.deaths.Load(); n != 3 || len(blocks) != 1 || !strings.Contains(blocks[0].Reason, "3 of its owners died in a row") {
+					t.Errorf("%d deaths, blocks: %v", n, blocks)
+				}
+			})
+		})
+	}
+}
+
+func TestPoison_AlwaysOn(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, w *world) {
+		f, c := (&fleet{inActivate: immediately}).start(w, 5), w.client("client")
+		_, _ = apiv1.NewPlacementsClient(c.Conn()).Place(t.Context(), &apiv1.PlaceRequest{Kind: poison.Kind, Key: poison.Key, Keep: true})
+		time.Sleep(time.Minute)
+		if n, blocks := f.deaths.Load(), w.blocks(c); n != 3 || len(blocks) != 1 {
+			t.Errorf("%d deaths, blocks: %v", n, blocks)
+		}
+	})
+}
+
+// Each kill hits the member that has just taken over the identities of the previous one.
+func TestPoison_OrdinaryDeathsBlockNothing(t *testing.T) {
+	for _, uptime := range []time.Duration{0, 6 * time.Second} {
+		t.Run(uptime.String(), func(t *testing.T) {
+			bubble(t, 1, func(t *testing.T, w *world) {
+				f, c := new(fleet).start(w, 1), w.client("client")
+				for round := range 4 {
+					begin := time.Now()
+					results, err := c.PlaceAll(t.Context(), carts(300))
+					if err != nil {
+						t.Fatal(err)
+					}
+					for _, r := range results {
+						if r.Err != nil {
+							t.Fatalf("after %d deaths: %v", round, r.Err)
+						}
+					}
+					limit := time.Second
+					if uptime == 0 && round == 3 { // three such deaths look like poison
+						limit = 5 * time.Second
+					}
+					if took := time.Since(begin); took > limit {
+						t.Errorf("after %d deaths, the recovery took %v", round, took)
+					}
+					time.Sleep(uptime)
+					f.kill("m0")
+					f.restart()
+				}
+				if blocks := w.blocks(c); len(blocks) > 0 {
+					t.Errorf("blocks: %v", blocks)
+				}
+			})
+		})
+	}
+}
+
+func TestPoison_InnocentCallsSucceed(t *testing.T) {
+	for name, fault := range map[string]func(*fleet){
+		"placed on a dead member": func(f *fleet) { f.kill("m0"); time.Sleep(time.Second) },
+		"partitioned in Activate": func(f *fleet) { time.AfterFunc(3*time.Millisecond, func() { f.w.isolate("m0", true) }) },
+		"reconnected in Activate": func(f *fleet) { time.AfterFunc(3*time.Millisecond, func() { f.w.c.Network.Reset("m0") }) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 1, func(t *testing.T, w *world) {
+				f, c := new(fleet).start(w, 2), w.client("client")
+				defer w.isolate("m0", false)
+				fault(f)
+				results, err := c.PlaceAll(t.Context(), carts(20))
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, r := range results {
+					if r.Err != nil {
+						t.Error(r.Err)
+					}
+				}
+			})
+		})
+	}
+}
