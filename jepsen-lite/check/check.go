@@ -43,6 +43,8 @@ const (
 	WorkDrain      = "drain"
 	// WorkSummon marks a run whose members activate identities on demand.
 	WorkSummon = "summon"
+	// WorkCounter marks a run whose members host counters.
+	WorkCounter = "counter"
 	// WorkLog marks a run that retains its complete log, so the history must be checked against
 	// that log (see judge.Timeline).
 	WorkLog = "log"
@@ -65,6 +67,8 @@ var checkers = []checker{
 	{"linearizable", WorkLookup, checkLinearizable},
 	{"owner", WorkActivation, checkOwner},
 	{"fence", WorkActivation, checkFence},
+	{"updates", WorkCounter, checkUpdates},
+	{"passivation", WorkCounter, checkPassivation},
 	{"lock", WorkLock, checkLock},
 	{"durable", WorkLookup, checkDurable},
 	{"replicas", "", checkReplicas},

@@ -88,6 +88,9 @@ func TestRun_OneLookInTheTimeOfAnother_ProvesNothing(t *testing.T) {
 	}
 }
 
+// needsCounters reports whether a checker is idle on generated histories, which have no counters.
+func needsCounters(x Result) bool { return x.Checker == "updates" || x.Checker == "passivation" }
+
 // Every checker accepts valid histories, with and without the log.
 func TestRun_RandomValidHistories_AllAccept(t *testing.T) {
 	for seed := range uint64(24) {
@@ -98,13 +101,13 @@ func TestRun_RandomValidHistories_AllAccept(t *testing.T) {
 			t.Errorf("%+v: %s", c, r.Valid)
 		}
 		for _, x := range r.Checkers {
-			if x.Valid != True || x.Looked == 0 {
+			if !needsCounters(x) && (x.Valid != True || x.Looked == 0) {
 				t.Errorf("%+v: %s says %s after %d: %s %v", c, x.Checker, x.Valid, x.Looked, x.Why, x.Ops)
 			}
 		}
 		h, _ := history.FromEvents(w.Events)
 		for _, x := range Run(h, Options{}).Checkers {
-			if want := x.Checker != "log" && x.Checker != "requests"; (x.Valid == True) != want {
+			if want := x.Checker != "log" && x.Checker != "requests" && !needsCounters(x); (x.Valid == True) != want {
 				t.Errorf("%+v, without the log: %s says %s: %s", c, x.Checker, x.Valid, x.Why)
 			}
 		}

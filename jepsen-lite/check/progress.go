@@ -55,7 +55,7 @@ const (
 	watchMessage history.F = "watch message"
 	// onDemandActivation is the pseudo-operation for an activation that a member started itself.
 	// The history has no call for it. It shows as a hold on an identity that no operation refers
-	// to.
+	// to, other than a counter.
 	onDemandActivation history.F = "activation on demand"
 )
 
@@ -225,7 +225,7 @@ func (x *goalSet) observeOnDemand(h *history.History, healed int64) {
 	}
 	for i := range h.Holds { // one activation can have several consecutive holds
 		b := &h.Holds[i].V
-		if of := epochKey(b.Identity, b.Epoch); !asked[b.Identity] && !known[of] {
+		if of := epochKey(b.Identity, b.Epoch); !asked[b.Identity] && !history.IsCounter(b.Identity) && !known[of] {
 			if known[of] = true; b.From >= healed {
 				x.reached(goal{f: onDemandActivation}, b.From)
 			}

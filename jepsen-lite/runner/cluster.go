@@ -122,7 +122,7 @@ func newCluster(r *run) (*cluster, error) {
 		kinds += "," + workload.FloodKind
 	}
 	for i := range c.Members {
-		m, err := k.newWorker(fmt.Sprintf("m%d", i+1), "member", "--kinds", kinds, "--summons", summonedKind, "--servers", strings.Join(first, ","))
+		m, err := k.newWorker(fmt.Sprintf("m%d", i+1), "member", append(c.counterArgs(), "--kinds", kinds, "--summons", summonedKind, "--servers", strings.Join(first, ","))...)
 		if err != nil {
 			return k, err
 		}

@@ -58,6 +58,8 @@ type Config struct {
 	Version, Commit string
 	// Note receives progress messages. It may be nil.
 	Note func(format string, args ...any)
+
+	counters bool // the binary can host counters
 }
 
 func (c *Config) withDefaults() {

@@ -26,6 +26,15 @@ func TestRun_LocksUnfenced_AreFound(t *testing.T) {
 	passes(t, expected(t, "locks-unfenced"))
 }
 
+func TestRun_LostUpdates_AreFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	c := expected(t, "updates-unclaimed")
+	c.Duration = DurationMin
+	passes(t, c)
+}
+
 func TestVerdict_NothingFoundThatHadToBe_SaysSo(t *testing.T) {
 	for _, x := range []struct {
 		valid        check.Valid

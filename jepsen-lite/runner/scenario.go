@@ -23,6 +23,9 @@ type Scenario struct {
 	// Unfenced makes the fenced resource accept every write, and makes lock holders write without
 	// checking that they still hold the lock.
 	Unfenced bool
+	// Unclaimed makes members load counters without raising their fence, and serve requests outside
+	// of their activations.
+	Unclaimed bool
 	// Stale makes clients use stale reads and treat the results as current.
 	Stale bool
 	// Readers adds one client for each server that only sends lookups to that server.
@@ -261,6 +264,8 @@ func Scenarios() []Scenario {
 			Unfenced: true, Breaks: []string{"fence"}, Faults: []nemesis.Fault{unsafeFault(nemesis.Pause, nemesis.Locker)}},
 		{Name: "stale-lookups", About: "servers are partitioned and clients treat stale reads as current; the checkers must find them", Servers: 3,
 			Readers: true, Stale: true, Breaks: staleReadCheckers, Faults: []nemesis.Fault{unsafeFault(nemesis.CutPeers, nemesis.Follower), unsafeFault(nemesis.CutPeers, nemesis.Leader)}},
+		{Name: "updates-unclaimed", About: "members load state without raising its fence, and release it while they write; the checkers must find the lost updates", Servers: 3,
+			Unclaimed: true, Breaks: []string{"updates"}},
 		{Name: "turmoil", About: "crashes and pauses, two at a time", Servers: 3, Together: true, Faults: concatFaults(crashes, pauses)},
 	}
 }

@@ -33,6 +33,9 @@ func newJournal() *journal {
 // now returns the virtual time since the start of the run, in nanoseconds.
 func (j *journal) now() int64 { return int64(time.Since(j.begin)) }
 
+// Now implements workload.TimedJournal.
+func (j *journal) Now() int64 { return j.now() }
+
 // Record adds an event.
 func (j *journal) Record(e history.Event) {
 	j.mu.Lock()

@@ -40,7 +40,9 @@ type Plan struct {
 	// long.
 	Latency time.Duration
 	Tail    int
-	Faults  []Fault
+	// Counters adds the counters to the workload. For Unclaimed, see [workload.CounterHost].
+	Counters, Unclaimed bool
+	Faults              []Fault
 }
 
 // Fault is a fault of the given Kind that starts at time At and lasts for For.
@@ -178,7 +180,7 @@ const LengthDefault = time.Minute
 // PlanOf returns the plan for a seed. The plan depends only on the seed.
 func PlanOf(seed uint64) Plan {
 	r := rand.New(rand.NewPCG(seed, 1))
-	p := Plan{Seed: seed, Servers: 3, Members: 2 + r.IntN(2), Clients: 3, Lockers: 2, Length: LengthDefault, Rates: map[string]int64{}}
+	p := Plan{Seed: seed, Servers: 3, Members: 2 + r.IntN(2), Clients: 3, Lockers: 2, Length: LengthDefault, Counters: hasCounters(seed), Rates: map[string]int64{}}
 	if r.IntN(4) == 0 {
 		p.Servers = 5
 	}

@@ -79,6 +79,9 @@ func Run(t *testing.T, p Plan) *Outcome {
 		if p.SnapshotEntries == 0 {
 			work = append(work, check.WorkLog)
 		}
+		if p.Counters {
+			work = append(work, check.WorkCounter)
+		}
 		if p.hasBlocks() {
 			work = append(work, check.WorkBlock)
 		}
@@ -177,6 +180,9 @@ func (w *world) run() {
 	for _, m := range w.hosts("m", w.Members) {
 		w.revive(m)
 	}
+	if w.Counters {
+		w.setUpCounters()
+	}
 	begin := time.Now()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -210,6 +216,9 @@ func (w *world) run() {
 		all.Go(func() { w.pollStatus(ctx, s) })
 		all.Go(func() { w.exportLoop(ctx, s) })
 	}
+	if w.Counters {
+		w.startCounters()
+	}
 	w.phase(history.PhaseFaults)
 	w.injectFaults(begin)
 	time.Sleep(time.Until(begin.Add(w.Length)))
@@ -217,7 +226,11 @@ func (w *world) run() {
 	w.healed.Store(true)
 	healed := time.Now()
 	w.coverage.Anew()
+	w.counters.Anew()
 	time.Sleep(healedDuration)
+	if w.Counters {
+		w.awaitCounters(healed)
+	}
 	w.eventually(healed, "members activate identities by themselves", func(context.Context) error {
 		if !w.summoned.Load() {
 			return errors.New("no member has done so")

@@ -34,6 +34,7 @@ type world struct {
 	// coverage wraps the journal, and tracks which kinds of operation have succeeded.
 	coverage    *workload.Coverage
 	resource    *fencedResource
+	counters    *workload.CounterStore
 	healed      atomic.Bool                 // all faults have ended
 	delayedHold atomic.Pointer[delayedHold] // the newest one, until it ends or is broken
 	summoned    atomic.Bool                 // a member has activated an identity by itself since then
@@ -58,7 +59,8 @@ type world struct {
 
 // member is a running member and its client.
 type member struct {
-	client *lookupclient.Client
+	client   *lookupclient.Client
+	counters *workload.CounterHost
 	*lookupclient.Member
 }
 
@@ -87,7 +89,7 @@ func newWorld(t *testing.T, p Plan) *world {
 		up: map[string]*raftnode.Node{}, active: map[placement.Identity]placement.Epoch{},
 		roster: roster{logKeepers: []string{p.Keeper}, leaving: map[string]bool{}, removed: map[string]bool{}},
 	}
-	w.coverage = workload.NewCoverage(w.journal)
+	w.coverage, w.counters = workload.NewCoverage(w.journal), workload.NewCounterStore(w.journal)
 	for _, s := range p.hosts("s", p.Servers+p.Spares) {
 		w.disks[s] = &atomic.Int64{}
 	}
@@ -246,6 +248,10 @@ func (w *world) join(name string) *member {
 	}
 	for _, kind := range kinds {
 		config.Kinds[kind] = lookupclient.Kind{Run: func(a *lookupclient.Activation) { w.runActivation(name, a) }}
+	}
+	if w.Counters {
+		m.counters = &workload.CounterHost{Name: name, Database: w.counters, Journal: w.journal, Unclaimed: w.Unclaimed}
+		m.counters.AddKinds(config.Kinds)
 	}
 	if w.hasOverload() {
 		config.Kinds[workload.FloodKind] = workload.SlowKind(floodActivation)

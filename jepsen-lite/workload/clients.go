@@ -34,6 +34,8 @@ type ClientsConfig struct {
 	// Summoned is the kind that members activate on demand (see [MemberConfig.Summons]). If it is
 	// set, an additional client removes and moves those identities.
 	Summoned string
+	// Counters adds a client that places and moves counters (see [MemberConfig.Counters]).
+	Counters bool
 	// Readers adds one client per server that only sends lookups, and only to that server.
 	Readers bool
 	// Stale sets [Caller.Stale] for all clients.
@@ -187,6 +189,9 @@ func (w *Clients) Run(ctx context.Context) (err error) {
 			all = append(all, func() { w.dismissLoop(ctx, c, w.random(6*seedStride)) })
 		}
 	}
+	if w.config.Counters {
+		all = append(all, func() { w.shuffleLoop(ctx, shared, w.random(7*seedStride)) })
+	}
 	// One watcher per server uses only that server. Of two more, one starts from a snapshot and one
 	// filters for the pinned identities.
 	for i, s := range w.config.Servers {
@@ -250,6 +255,14 @@ func (w *Clients) dismissLoop(ctx context.Context, c *lookupclient.Client, r *ra
 	for ctx.Err() == nil {
 		Dismiss(ctx, r, c, w.config.Summoned, w.config.Members)
 		sleep(ctx, time.Duration(r.Int64N(int64(summonIntervalMax))))
+	}
+}
+
+// shuffleLoop places and moves counters until ctx is done.
+func (w *Clients) shuffleLoop(ctx context.Context, c *lookupclient.Client, r *rand.Rand) {
+	for ctx.Err() == nil {
+		ShuffleCounter(ctx, r, c, w.config.Members)
+		sleep(ctx, time.Duration(r.Int64N(int64(CounterIntervalMax))))
 	}
 }
 

@@ -17,8 +17,8 @@ import (
 // index have the same hash. Their snapshot files may still differ, because each server numbers
 // slots and buckets independently and frees obsolete data at its own pace.
 //
-// Request results are covered only by the digest, which was recomputed from them when the file was
-// decoded.
+// Request results and the data of feature level 3 are covered only by the digest, which was
+// recomputed from them when the file was decoded.
 func contentHash(v *snapshot.View) string {
 	h := sha256.New()
 	_, _ = fmt.Fprintln(h, v.Index, v.Term, v.Time, v.Barrier, v.OldestRemoval(), v.ForgottenIndex(), v.Cluster, v.Digest())

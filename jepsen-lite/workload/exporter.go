@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"time"
 
@@ -90,7 +91,8 @@ func Export(ctx context.Context, rec Journal, server string, conn grpc.ClientCon
 
 // Save returns the whole state of the server behind conn as a snapshot file.
 func Save(ctx context.Context, conn grpc.ClientConnInterface) ([]byte, error) {
-	stream, err := apiv1.NewSnapshotsClient(conn).Save(ctx, &apiv1.SaveRequest{})
+	// The checkers need the state itself, not a conversion to a lower feature level.
+	stream, err := apiv1.NewSnapshotsClient(conn).Save(ctx, &apiv1.SaveRequest{FeatureLevel: math.MaxUint32})
 	if err != nil {
 		return nil, err
 	}

@@ -16,6 +16,12 @@ const (
 	recordInterval = 50 * time.Millisecond
 )
 
+// TimedJournal records events, and has the clock that stamps them. [history.Recorder] implements it.
+type TimedJournal interface {
+	Record(history.Event)
+	Now() int64
+}
+
 // holdTracker records the intervals in which one owner considered itself the owner. It is not safe
 // for concurrent use.
 //
@@ -23,7 +29,7 @@ const (
 // the first to the start of the second, however long that is. Only such intervals are recorded, so
 // two overlapping holds prove that there were two owners.
 type holdTracker struct {
-	rec  *history.Recorder
+	rec  TimedJournal
 	hold history.Hold // From is zero until the first successful check
 }
 

@@ -20,6 +20,8 @@ type MemberConfig struct {
 	Kinds   []string
 	// Summons, if set, is the one of Kinds whose identities the member activates on demand.
 	Summons string
+	// Counters makes the member host counters. For Unclaimed, see [CounterHost].
+	Counters, Unclaimed bool
 	// Resource is the socket path of the [Resource].
 	Resource string
 	// Dir is the directory for the history files. Start is the value of [history.Now] at the start
@@ -61,6 +63,10 @@ func RunMember(ctx context.Context, c MemberConfig, joined func()) (err error) {
 			kinds[k] = SlowKind(floodActivation)
 		}
 	}
+	counters := &CounterHost{Name: c.Name, Database: writer, Journal: file.Recorder, Unclaimed: c.Unclaimed}
+	if c.Counters {
+		counters.AddKinds(kinds)
+	}
 	m, err := client.Join(ctx, lookupclient.MemberConfig{Name: placement.MemberID(c.Name), Address: c.Name + ":1", Kinds: kinds})
 	if err != nil {
 		if ctx.Err() != nil {
@@ -71,12 +77,15 @@ func RunMember(ctx context.Context, c MemberConfig, joined func()) (err error) {
 	defer m.Close() // before the file closes, so that all holds are recorded
 	o.member.Store(m)
 	joined()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	loopCtx, stop := context.WithCancel(ctx)
+	defer stop()
 	if c.Summons != "" {
-		var wg sync.WaitGroup
-		defer wg.Wait()
-		summonCtx, stop := context.WithCancel(ctx)
-		defer stop()
-		wg.Go(func() { summonLoop(summonCtx, m, c.Summons) })
+		wg.Go(func() { summonLoop(loopCtx, m, c.Summons) })
+	}
+	for i := 0; c.Counters && i < CounterCallers(c.Unclaimed); i++ {
+		wg.Go(func() { counterLoop(loopCtx, m, counters, i) })
 	}
 	select {
 	case <-ctx.Done():
@@ -102,6 +111,15 @@ func summonLoop(ctx context.Context, m *lookupclient.Member, kind string) {
 	for ctx.Err() == nil {
 		Summon(ctx, r, m, kind)
 		sleep(ctx, time.Duration(r.Int64N(int64(summonIntervalMax))))
+	}
+}
+
+// counterLoop sends requests to the counters on m until ctx is done.
+func counterLoop(ctx context.Context, m *lookupclient.Member, h *CounterHost, caller int) {
+	r := rand.New(rand.NewPCG(uint64(m.State().Incarnation), uint64(caller+1)))
+	for ctx.Err() == nil {
+		h.Increment(ctx, r, m)
+		sleep(ctx, time.Duration(r.Int64N(int64(CounterIntervalMax))))
 	}
 }
 

@@ -2,7 +2,6 @@ package workload
 
 import (
 	"bufio"
-	"errors"
 	"fmt"
 	"net"
 	"strconv"
@@ -18,8 +17,12 @@ import (
 //
 // It listens on a Unix socket, which is reachable from every network namespace and unaffected by
 // network faults. A request is the line "NAME WRITER TOKEN VALUE", and the response is "accepted"
-// or "refused".
+// or "refused". For [Resource.Counters], the requests are "load NAME TOKEN" and "store NAME WRITER
+// TOKEN VALUE". The response to an accepted load is the value.
 type Resource struct {
+	// Counters holds the counters.
+	Counters *CounterStore
+
 	rec      *history.Recorder
 	unfenced bool
 	listener net.Listener
@@ -44,7 +47,7 @@ func ListenResource(path string, rec *history.Recorder, unfenced bool) (*Resourc
 	if err != nil {
 		return nil, fmt.Errorf("resource: %w", err)
 	}
-	r := &Resource{rec: rec, unfenced: unfenced, listener: l}
+	r := &Resource{Counters: NewCounterStore(rec), rec: rec, unfenced: unfenced, listener: l}
 	r.mu.tokens, r.mu.turns, r.mu.conns = map[string]uint64{}, map[string]int{}, map[net.Conn]bool{}
 	r.group.Go(r.accept)
 	return r, nil
@@ -79,22 +82,44 @@ func (r *Resource) serve(c net.Conn) {
 		_ = c.Close()
 	}()
 	for lines := bufio.NewScanner(c); lines.Scan(); {
-		f := strings.Fields(lines.Text())
-		if len(f) != 4 {
+		answer, ok := r.respond(lines.Text())
+		if !ok {
 			return
 		}
-		token, err := strconv.ParseUint(f[2], 10, 64)
-		if err != nil {
-			return
-		}
-		answer := "refused\n"
-		if r.decide(history.Write{Resource: f[0], Writer: f[1], Token: token, Value: f[3]}) {
-			answer = "accepted\n"
-		}
-		if _, err := c.Write([]byte(answer)); err != nil {
+		if _, err := fmt.Fprintln(c, answer); err != nil {
 			return
 		}
 	}
+}
+
+// The responses of a resource, other than a counter's value.
+const accepted, refused = "accepted", "refused"
+
+// respond handles one request. It returns false if the request is malformed.
+func (r *Resource) respond(request string) (answer string, ok bool) {
+	f, ok := strings.Fields(request), true
+	number := func(i int) uint64 {
+		n, err := strconv.ParseUint(f[i], 10, 64)
+		ok = ok && err == nil
+		return n
+	}
+	switch {
+	case len(f) == 4:
+		if token := number(2); ok && r.decide(history.Write{Resource: f[0], Writer: f[1], Token: token, Value: f[3]}) {
+			return accepted, true
+		}
+	case len(f) == 3 && f[0] == "load":
+		if value, err := r.Counters.Load(f[1], number(2)); err == nil {
+			return strconv.FormatUint(value, 10), ok
+		}
+	case len(f) == 5 && f[0] == "store":
+		if token, value := number(3), number(4); ok && r.Counters.Store(f[1], f[2], token, value) == nil {
+			return accepted, true
+		}
+	default:
+		ok = false
+	}
+	return refused, ok
 }
 
 // decide accepts or rejects a write, and records it.
@@ -127,60 +152,5 @@ func (r *Resource) Close() error {
 	}
 	r.mu.Unlock()
 	r.group.Wait()
-	return err
-}
-
-// Writer is one process's connection to a [Resource]. It is safe for concurrent use.
-type Writer struct {
-	path string
-
-	mu struct {
-		sync.Mutex
-		conn  net.Conn
-		lines *bufio.Reader
-		wrote uint64
-	}
-}
-
-// NewWriter returns a writer for the resource at path.
-func NewWriter(path string) *Writer { return &Writer{path: path} }
-
-// Write sends a write on behalf of writer and reports whether the resource accepted it. After an
-// error the outcome is unknown.
-func (w *Writer) Write(resource, writer string, token uint64) (accepted bool, err error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.mu.conn == nil {
-		c, err := net.Dial("unix", w.path)
-		if err != nil {
-			return false, err
-		}
-		w.mu.conn, w.mu.lines = c, bufio.NewReader(c)
-	}
-	w.mu.wrote++
-	_, err = fmt.Fprintf(w.mu.conn, "%s %s %d %s.%d\n", resource, writer, token, writer, w.mu.wrote)
-	if err == nil {
-		var answer string
-		if answer, err = w.mu.lines.ReadString('\n'); err == nil {
-			return answer == "accepted\n", nil
-		}
-	}
-	_ = w.mu.conn.Close()
-	w.mu.conn = nil
-	return false, err
-}
-
-// Close closes the connection.
-func (w *Writer) Close() error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.mu.conn == nil {
-		return nil
-	}
-	err := w.mu.conn.Close()
-	w.mu.conn = nil
-	if errors.Is(err, net.ErrClosed) {
-		return nil
-	}
 	return err
 }

@@ -50,6 +50,8 @@ func processCommands(a *cli.App) []*cobra.Command {
 	}
 	member.Flags().StringSliceVar(&m.Kinds, "kinds", nil, "kinds to host")
 	member.Flags().StringVar(&m.Summons, "summons", "", "kind whose identities the member activates on its own")
+	member.Flags().BoolVar(&m.Counters, "counters", false, "host counters, and send them requests")
+	member.Flags().BoolVar(&m.Unclaimed, "unclaimed", false, "load counters without raising their fence, which loses updates")
 	f := locker.Flags()
 	f.StringSliceVar(&l.Locks, "locks", nil, "locks to compete for")
 	f.StringSliceVar(&l.Careless, "careless", nil, "lock holders that each keep one contended lock and write without checking that they still hold it")

@@ -1,0 +1,137 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/berth/berth/jepsen-lite/history"
+	"github.com/berth/berth/jepsen-lite/nemesis"
+	"github.com/berth/berth/jepsen-lite/workload"
+	"github.com/berth/berth/placement"
+)
+
+// runPhases runs the phases in which the workload is active: steady, faults and healed.
+func (r *run) runPhases(ctx context.Context) error {
+	r.phase(history.PhaseSteady)
+	for n := 0; n < steadyTries && (r.report.SteadyRate < steadyRateMin || !r.clients.Kept()); n++ {
+		_, before := r.clients.Counts()
+		if err := sleep(ctx, steadyWindow); err != nil {
+			return err
+		}
+		_, done := r.clients.Counts()
+		r.report.SteadyRate = float64(done-before) / steadyWindow.Seconds()
+	}
+	r.config.Note("steady: %.0f operations per second", r.report.SteadyRate)
+	if r.report.SteadyRate < steadyRateMin {
+		return fmt.Errorf("%w: %.0f operations per second, need at least %d", ErrNoLoad, r.report.SteadyRate, steadyRateMin)
+	}
+	if !r.clients.Kept() {
+		return fmt.Errorf("%w: not every member owns its pinned identity after %v", ErrNoLoad, steadyTries*steadyWindow)
+	}
+	if out := nemesis.LeftOut(r.config.Scenario.Faults, r.report.Steps); len(out) > 0 {
+		names := make([]string, len(out))
+		for i, f := range out {
+			names[i] = f.String()
+		}
+		r.config.Note("%v is too short for: %s", r.config.Duration, strings.Join(names, ", "))
+	}
+	r.phase(history.PhaseFaults)
+	err := r.injectFaults(ctx)
+	if err = errors.Join(err, r.heal()); err != nil {
+		return err
+	}
+	r.phase(history.PhaseHealed)
+	begin := time.Now()
+	r.retryRemovals(ctx)
+	if err := r.awaitReady(ctx, healTimeout, "the cluster did not recover"); err != nil {
+		return err
+	}
+	r.config.Note("recovered after %.2fs", time.Since(begin).Seconds())
+	if err := r.probe(ctx); err != nil {
+		return err
+	}
+	r.clients.Again()
+	r.resource.Counters.Anew()
+	before := r.handovers()
+	if err := sleep(ctx, healedDuration); err != nil {
+		return err
+	}
+	waiting, cancel := context.WithTimeout(ctx, healTimeout)
+	defer cancel()
+	if !r.await(waiting, func() bool { return len(r.missingProgress(before)) == 0 }) && ctx.Err() == nil {
+		return fmt.Errorf("%v after all faults ended, still waiting until %s", healedDuration+healTimeout, strings.Join(r.missingProgress(before), ", and until "))
+	}
+	return ctx.Err()
+}
+
+// handovers returns how often each lock and each self-activated identity has changed owner so far.
+func (r *run) handovers() map[string]int {
+	n := map[string]int{}
+	for _, name := range lockNames {
+		n[name] = r.resource.Turns(name)
+	}
+	for _, id := range workload.Summoned(summonedKind) {
+		n[id.String()] = r.resource.Turns(id.String())
+	}
+	return n
+}
+
+// missingProgress lists what has not yet worked since the faults ended. before is the result of
+// handovers at that time.
+func (r *run) missingProgress(before map[string]int) (list []string) {
+	now := r.handovers()
+	for _, name := range lockNames {
+		if r.config.Lockers > 0 && now[name] < before[name]+minHandovers {
+			list = append(list, "lock "+name+" changes owner")
+		}
+	}
+	if !slices.ContainsFunc(workload.Summoned(summonedKind), func(id placement.Identity) bool { return now[id.String()] > before[id.String()] }) {
+		list = append(list, "members activate identities by themselves")
+	}
+	if r.config.counters {
+		list = append(list, r.resource.Counters.Awaited(r.Members())...)
+	}
+	if !r.clients.Covered() {
+		list = append(list, "every kind of operation succeeds")
+	}
+	if !r.clients.Kept() {
+		list = append(list, "every member owns its pinned identity")
+	}
+	return list
+}
+
+// awaitReady waits until the cluster is ready. On timeout, the error starts with what and lists the
+// servers that are not running.
+func (r *run) awaitReady(ctx context.Context, timeout time.Duration, what string) error {
+	waiting, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if r.ready(waiting) {
+		return nil
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	err := fmt.Errorf("%s within %v", what, timeout)
+	for _, s := range r.currentServers() {
+		if !s.Runs() {
+			err = fmt.Errorf("%w; %s exited (%s): %s", err, s.Name, s.How(), s.Tail(600))
+		}
+	}
+	return err
+}
+
+// heal ends all link, disk and clock faults, resumes paused processes, and restarts stopped ones.
+func (r *run) heal() error {
+	errs := []error{r.healLinks()}
+	for _, s := range r.currentServers() {
+		errs = append(errs, s.healDisk())
+	}
+	for _, name := range slices.Concat(r.Servers(), namesOf(r.nonServers())) {
+		errs = append(errs, r.resume(name), r.ensureRunning(name), r.applyClock(name, nemesis.ClockFault{}))
+	}
+	return errors.Join(errs...)
+}
