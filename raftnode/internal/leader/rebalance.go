@@ -94,10 +94,7 @@ func (d *Driver) withBalancer(f func(*rebalance.Balancer, rebalance.Input)) *reb
 			r.balancer.Report(report)
 		}
 	}
-	f(r.balancer, rebalance.Input{
-		View: d.group.View(), Now: d.config.Now(), Connected: d.Attached,
-		Skipped: func(m *placement.Member) bool { return len(m.Unhealthy) > 0 },
-	})
+	f(r.balancer, rebalance.Input{View: d.group.View(), Now: d.config.Now(), Connected: d.Attached})
 	status := r.balancer.Status()
 	r.status.Store(status)
 	return status

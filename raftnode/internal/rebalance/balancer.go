@@ -29,8 +29,6 @@ type Input struct {
 	// Connected reports whether a member has a stream to the leader. If one has none, it may be
 	// dead, and its kinds wait.
 	Connected func(placement.Incarnation) bool
-	// Skipped reports whether an eligible member takes no part.
-	Skipped func(*placement.Member) bool
 }
 
 // Balancer is the rebalancer's state for one tenure. It is not safe for concurrent use.

@@ -108,7 +108,9 @@ func TestBalancer_Holds(t *testing.T) {
 
 func TestBalancer_ExcludedMember(t *testing.T) {
 	for name, exclude := range map[string]func(*world){
-		"skipped":  func(w *world) { w.skipped = "c" },
+		"unhealthy": func(w *world) {
+			w.do(&fsm.SetHealth{Incarnation: w.incarnation("c"), Kind: "cart", Health: placement.Unhealthy})
+		},
 		"draining": func(w *world) { w.do(&fsm.Drain{Incarnation: w.incarnation("c")}) },
 		"blocked":  func(w *world) { w.do(&fsm.Block{Subject: snapshot.Subject{Member: "c"}}) },
 	} {

@@ -62,7 +62,7 @@ func (b *Balancer) observe(in *Input, k *kind) {
 		}
 	}
 	name, v := k.status.Name, in.View
-	members := slices.DeleteFunc(v.Eligible(nil, name), in.Skipped)
+	members := slices.DeleteFunc(v.Eligible(nil, name), func(m *placement.Member) bool { return m.Health(name) != placement.Healthy })
 	weights := b.figures.weights(members, func(m *placement.Member) uint32 { return v.MemberKindLoad(m.Incarnation, name) })
 	if b.measure(in, k, weights, b.settings.Within) == 0 {
 		k.uneven = false
@@ -103,7 +103,7 @@ func (b *Balancer) obstacle(in *Input, k *kind) (waitsFor string) {
 		case waitsFor != "":
 		case m.State.Leaving() && v.MemberKindLoad(m.Incarnation, name) > 0:
 			waitsFor = fmt.Sprintf("%s to drain", m.ID)
-		case m.State != placement.MemberLive || in.Skipped(m):
+		case m.State != placement.MemberLive || m.Health(name) != placement.Healthy: // it takes no part
 		case !in.Connected(m.Incarnation):
 			waitsFor = fmt.Sprintf("%s to connect to the leader", m.ID)
 		case b.figures[m.Incarnation].gathering(in.Now, b.window()):
@@ -153,10 +153,7 @@ func (b *Balancer) measure(in *Input, k *kind, weights map[placement.Incarnation
 // in it takes no part.
 func plan(in *Input, r fsm.Rebalancing, weights map[placement.Incarnation]uint32, movable []placement.OwnedIdentity) *fsm.Rebalanced {
 	p, err := fsm.RebalanceIn(in.View, r, fsm.RebalanceScope{Movable: movable, Weight: func(m *placement.Member) uint32 {
-		switch {
-		case in.Skipped(m):
-			return 0
-		case weights == nil:
+		if weights == nil {
 			return m.Weight
 		}
 		return weights[m.Incarnation]

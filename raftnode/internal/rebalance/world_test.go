@@ -29,8 +29,8 @@ type world struct {
 	placed   int
 	moves    []*fsm.Move // all that the balancer has returned
 
-	load                           func(*placement.Member) (figure float64, ok bool)
-	skipped, away, refusing, stuck placement.MemberID
+	load                  func(*placement.Member) (figure float64, ok bool)
+	away, refusing, stuck placement.MemberID
 }
 
 func newWorld(t *testing.T, kinds ...string) *world {
@@ -138,7 +138,6 @@ func (w *world) step() {
 	commands, wait := w.balancer.Step(Input{
 		View: w.view, Now: w.now,
 		Connected: func(inc placement.Incarnation) bool { return w.view.Incarnation(inc).ID != w.away },
-		Skipped:   func(m *placement.Member) bool { return m.ID == w.skipped },
 	})
 	w.nextStep = w.now.Add(wait)
 	for _, c := range commands {
