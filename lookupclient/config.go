@@ -22,6 +22,9 @@ type Config struct {
 	// Servers are gRPC addresses (host:port) of servers in the cluster. One is enough; with more,
 	// the client can start while one is down. Default: [DefaultServer].
 	//
+	// A host name stands for all of its IP addresses. It is resolved again every 30s while the
+	// client is in use, and whenever a connection fails.
+	//
 	// The client discovers the remaining servers from the cluster. It uses them while fewer than
 	// two of Servers are reachable or, if Servers has one entry, while that one is unreachable.
 	//
@@ -71,6 +74,9 @@ type Config struct {
 	Logger *slog.Logger
 	// Dial replaces the TCP dialer. It is meant for tests.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
+	// LookupHost replaces DNS for the names in Servers that have several IP addresses. It is meant
+	// for tests. If only Dial is set, the client resolves nothing and passes the names to Dial.
+	LookupHost func(ctx context.Context, host string) ([]string, error)
 }
 
 // TLSFiles holds the paths of PEM files. Cert and Key are the client's certificate and private key,

@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"net"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -21,10 +22,10 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/resolver/manual"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/berth/berth/internal/dnsname"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/protocodec"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -144,15 +145,7 @@ func newConn(c Config) (*Conn, error) {
 		hedgeBudget: hedgeBudget{refunds: make(chan struct{})},
 		warnings:    newWarnings(c.Logger), tracing: newTracing(c.TracerProvider),
 	}
-	r := manual.NewBuilderWithScheme("berth")
-	conn.endpoints = balancer.NewEndpointSet(balancer.EndpointConfig{
-		Servers: c.Servers, ServersOnly: c.ServersOnly, Discover: conn.discoverServers,
-		OnChange: func() {
-			conn.retainServers(conn.endpoints.All())
-			r.UpdateState(conn.endpoints.ResolverState())
-		},
-	})
-	r.InitialState(conn.endpoints.ResolverState())
+	r := conn.initEndpoints()
 	opts := append(conn.dialOptions(conn.conns), grpc.WithResolvers(r), grpc.WithDefaultServiceConfig(balancer.ServiceConfig))
 	if conn.cc, err = grpc.NewClient("berth:///servers", opts...); err != nil {
 		return nil, err
@@ -165,15 +158,16 @@ func newConn(c Config) (*Conn, error) {
 
 // dial connects to a server, and records the result.
 func (c *Conn) dial(ctx context.Context, address string) (conn net.Conn, err error) {
+	name, target := dnsname.Split(address)
 	if c.config.Dial != nil {
-		conn, err = c.config.Dial(ctx, address)
+		conn, err = c.config.Dial(ctx, target)
 	} else {
 		var d net.Dialer
-		conn, err = d.DialContext(ctx, "tcp", address)
+		conn, err = d.DialContext(ctx, "tcp", target)
 	}
 	if err == nil {
 		c.warnings.reloadFailed(c.keys.Reload())
-		conn, err = c.keys.Client(ctx, conn, address, "h2")
+		conn, err = c.keys.Client(ctx, conn, name, "h2")
 	}
 	if err == nil && c.keys != nil {
 		c.dials.connected(address)
@@ -239,7 +233,8 @@ func (c *Conn) retainServers(keep []string) {
 // then close the connection.
 func (c *Conn) connectTo(address string) (*grpc.ClientConn, *balancer.ConnTracker, error) {
 	conns := balancer.NewConnTracker()
-	conn, err := grpc.NewClient("passthrough:///"+address, c.dialOptions(conns)...)
+	name, _ := dnsname.Split(address)
+	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(address), append(c.dialOptions(conns), grpc.WithAuthority(name))...)
 	return conn, conns, err
 }
 

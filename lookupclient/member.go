@@ -21,7 +21,8 @@ type MemberConfig struct {
 	// the newer one supersedes the older, which gets no more placements.
 	Name placement.MemberID
 	// Address is the host:port at which clients reach the member's activations. berth returns it in
-	// lookups, and never dials it. It is required.
+	// lookups, and never dials it. It is required. A wildcard host, as in ":8080" or "[::]:8080", is
+	// replaced by an IP address of this machine, with a warning; see [Member.Address].
 	Address string
 	// Kinds are the kinds that the member hosts, by name. At least one is required.
 	Kinds map[string]Kind
@@ -133,6 +134,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	if c.conn.closed.Load() {
 		return nil, errClientClosed
 	}
+	c.replaceWildcard(ctx, &config)
 	if err := config.validate(); err != nil {
 		return nil, &Error{Reason: apiv1.ReasonInvalidArgument, Message: err.Error(), err: err}
 	}

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -73,7 +74,8 @@ type Config struct {
 	// if it listens on a loopback address without TLS.
 	AllowedHosts []string
 	// Join lists Raft addresses of the cluster's servers, and may include this server's own.
-	// Discovery begins with them on every start.
+	// Discovery begins with them on every start. A host name stands for all of its IP addresses,
+	// and is resolved again every two seconds.
 	Join []string
 	// Expect is the number of servers that form a new cluster, from 1 to [ServersMax]. A server
 	// with an empty data directory waits until it sees that many. If Expect is 1, the server first
@@ -146,6 +148,9 @@ type Network = port.Network
 type Seams struct {
 	// Network replaces TCP on all three ports.
 	Network Network
+	// LookupHost replaces DNS for the names in Join that have several IP addresses. If only Network
+	// is set, the server resolves nothing and passes the names to Network.
+	LookupHost func(ctx context.Context, host string) ([]string, error)
 	// Now replaces the lease clock.
 	Now func() lease.Instant
 	// Intercept is called before each Raft message is sent to another server, and again, with
@@ -194,6 +199,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Logger == nil {
 		c.Logger = hclog.NewNullLogger()
+	}
+	if c.Seams.Network == nil && c.Seams.LookupHost == nil {
+		c.Seams.LookupHost = net.DefaultResolver.LookupHost
 	}
 	if c.Seams.Network == nil {
 		c.Seams.Network = port.TCP{}

@@ -131,7 +131,7 @@ func (n *Node) openRaftPort() (err error) {
 	c, local := &n.config, localServer{n}
 	election := c.timing().Election
 	n.bootstrap = bootstrap.New(local, bootstrap.Config{
-		Name: c.Name, Slot: c.Slot, DataDir: c.DataDir, Join: c.Join, Expect: c.Expect, SavedAddresses: n.dir.LoadAddresses(),
+		Name: c.Name, Slot: c.Slot, DataDir: c.DataDir, Join: c.Join, Lookup: c.Seams.LookupHost, Expect: c.Expect, SavedAddresses: n.dir.LoadAddresses(),
 		ElectionTimeout: election, Started: n.started, OnGarbage: n.metrics.garbage.Inc, Logger: c.Logger,
 	})
 	n.port, err = port.Open(peer.TLSNetwork{Network: c.Seams.Network, Keys: n.keys}, c.RaftAddress, n.bootstrap)

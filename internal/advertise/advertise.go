@@ -1,7 +1,7 @@
 // Package advertise determines the address at which other processes reach a port of this process.
 // Servers and members register that address, and lookups return it. The package knows only the
-// local host name. If other machines cannot resolve that name, the operator must supply a different
-// one with a flag.
+// local host name and IP addresses. If other machines cannot reach those, the operator must supply
+// a different host.
 package advertise
 
 import (

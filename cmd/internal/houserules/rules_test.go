@@ -19,7 +19,7 @@ const module = "github.com/berth/berth"
 // mayImport lists the packages of this module that each package may import outside its tests. An
 // entry that ends in "/" matches all packages below it. Every package must have a row.
 var mayImport = map[string][]string{
-	"lookupclient/internal/balancer": {"lookupclient/apiv1"},
+	"lookupclient/internal/balancer": {"lookupclient/apiv1", "internal/dnsname"},
 	"lookupclient/internal/pipeline": {"lookupclient/apiv1"},
 	"lookupclient/internal/cache":    {"placement"},
 
@@ -35,7 +35,7 @@ var mayImport = map[string][]string{
 	"fsm/commandpb":            nil,
 	"raftnode/lease":           {"placement"},
 	"lookupclient/apiv1":       nil,
-	"lookupclient":             {"internal/protocodec", "placement", "lookupclient/apiv1", "lookupclient/internal/", "raftnode/lease", "internal/bootclock", "internal/mtls", "internal/safetext", "internal/throttle", "internal/typed"},
+	"lookupclient":             {"internal/protocodec", "placement", "lookupclient/apiv1", "lookupclient/internal/", "raftnode/lease", "internal/advertise", "internal/dnsname", "internal/bootclock", "internal/mtls", "internal/safetext", "internal/throttle", "internal/typed"},
 	"lookupclient/contract":    {"placement", "lookupclient", "lookupclient/apiv1"},
 	"lookupclient/fence":       {"placement"},
 	"lookupclient/lookuptest":  {"lookupclient", "lookupclient/apiv1", "raftnode", "raftnode/lease", "raftnode/raftnodetest"},
@@ -45,13 +45,13 @@ var mayImport = map[string][]string{
 	},
 	"raftnode/internal/bootstrap": {
 		"snapshot", "fsm", "raftnode/internal/group", "raftnode/internal/membership", "raftnode/internal/peerv1", "raftnode/internal/port", "raftnode/internal/storage",
-		"internal/mtls", "internal/throttle",
+		"internal/dnsname", "internal/mtls", "internal/throttle",
 	},
 	"raftnode/internal/httpapi":    {"raftnode/internal/access", "lookupclient/apiv1", "raftnode/internal/api", "raftnode/internal/gateway", "internal/safetext", "internal/typed"},
 	"raftnode/internal/membership": {"internal/throttle", "placement", "snapshot", "fsm", "raftnode/internal/api", "raftnode/internal/group", "raftnode/internal/peerv1"},
 	"raftnode/internal/peer": {
 		"internal/protocodec", "snapshot", "lookupclient/apiv1", "raftnode/lease", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/membership", "raftnode/internal/peerv1",
-		"raftnode/internal/port", "raftnode/internal/storage", "internal/mtls",
+		"raftnode/internal/port", "raftnode/internal/storage", "internal/dnsname", "internal/mtls",
 	},
 	"raftnode/internal/read":          {"snapshot", "raftnode/lease", "raftnode/internal/group", "raftnode/internal/peerv1"},
 	"raftnode/internal/port":          nil,
@@ -77,6 +77,7 @@ var mayImport = map[string][]string{
 	"cmd/internal/bench":        {"placement", "lookupclient", "lookupclient/apiv1"},
 	"cmd/internal/telemetry":    {"internal/throttle", "internal/typed"},
 	"internal/advertise":        nil,
+	"internal/dnsname":          nil,
 	"internal/freeport":         nil,
 	"internal/protocodec":       nil,
 	"internal/bootclock":        nil,

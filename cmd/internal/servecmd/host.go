@@ -134,7 +134,7 @@ func (h *hostCmd) serveMember(ctx context.Context, c *lookupclient.Client, addre
 		return cli.MemberFlagError(err)
 	}
 	h.member.Store(m)
-	state := m.State()
+	state, address := m.State(), m.Address()
 	self := &apiv1.Member{
 		Name: h.name, Address: address, Kinds: h.kinds, Labels: h.labels, Weight: h.weight, Capacity: h.capacity,
 		Incarnation: uint64(state.Incarnation), State: apiv1.Member_LIVE,

@@ -1,12 +1,15 @@
 package balancer
 
 import (
+	"maps"
 	"slices"
 
 	"google.golang.org/grpc/attributes"
 	grpcbalancer "google.golang.org/grpc/balancer"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/resolver"
+
+	"github.com/berth/berth/internal/dnsname"
 )
 
 // ResolverState returns the state to pass to gRPC. It lists the configured addresses, and has an
@@ -51,6 +54,10 @@ type subConnState struct {
 func (b *fallbackBalancer) UpdateClientConnState(s grpcbalancer.ClientConnState) error {
 	b.state = s
 	b.endpoints, _ = s.ResolverState.Attributes.Value(endpointsKey{}).(*EndpointSet)
+	if b.endpoints != nil { // DNS may supply new addresses for as long as the client lives
+		known := b.endpoints.All()
+		maps.DeleteFunc(b.subConns, func(address string, _ *subConnState) bool { return !slices.Contains(known, address) })
+	}
 	b.updateFallback()
 	return b.connect()
 }
@@ -107,7 +114,7 @@ const reachableMin = 2
 // only one is configured, whether it is unreachable. An address whose server was replaced does not
 // count.
 func (b *fallbackBalancer) needsFallback() bool {
-	configured, reachable := b.endpoints.config.Servers, 0
+	configured, reachable := b.endpoints.Configured(), 0
 	for _, a := range configured {
 		if x := b.subConns[a]; (x == nil || !x.failed) && !b.endpoints.replaced(a) {
 			reachable++
@@ -135,7 +142,8 @@ func (c *stateTrackingConn) NewSubConn(to []resolver.Address, o grpcbalancer.New
 }
 
 // resolverAddress converts a server address for gRPC, which sends ServerName as the :authority of
-// each call. TLS does not depend on ServerName: the dialer verifies the host that it connects to.
+// each call. TLS does not depend on ServerName: the dialer verifies the same host.
 func resolverAddress(address string) resolver.Address {
-	return resolver.Address{Addr: address, ServerName: address}
+	name, _ := dnsname.Split(address)
+	return resolver.Address{Addr: address, ServerName: name}
 }

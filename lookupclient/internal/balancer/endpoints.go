@@ -1,6 +1,8 @@
 package balancer
 
 import (
+	"context"
+	"math"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -8,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/internal/dnsname"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
@@ -26,6 +29,8 @@ type EndpointConfig struct {
 	Servers []string
 	// ServersOnly disables discovery.
 	ServersOnly bool
+	// Lookup resolves the host names in Servers. If it is nil, they are left to the dialer.
+	Lookup dnsname.Lookup
 	// Discover fetches the server list. ok is false if no server responded. The list may be nil
 	// even if ok is true.
 	Discover func() (s *apiv1.Servers, ok bool)
@@ -40,9 +45,12 @@ type EndpointConfig struct {
 // concurrent use.
 type EndpointSet struct {
 	config EndpointConfig
+	ctx    context.Context // for lookups; canceled by Close
+	cancel context.CancelFunc
 
 	start       time.Time
 	nextRefresh atomic.Int64 // as time since start
+	nextResolve atomic.Int64 // likewise
 	useFallback atomic.Bool  // too few configured servers are reachable
 	tasks       sync.WaitGroup
 
@@ -55,16 +63,29 @@ type EndpointSet struct {
 	discovered []string
 	inCluster  map[string]bool // whether a configured address is still listed; absent if it never was
 	foreign    map[string]bool // discovered or replaced addresses where another cluster responded
+
+	configured []string            // config.Servers, with the names in pinned expanded
+	pinned     map[string][]string // the endpoints of each name that stands for several servers
+	resolving  bool
+	resolved   chan struct{} // closed when the latest lookups have finished; nil before the first
+	resolvedAt time.Time     // when they started
 }
 
 // NewEndpointSet returns a set that holds only the configured addresses.
 func NewEndpointSet(c EndpointConfig) *EndpointSet {
-	return &EndpointSet{config: c, start: time.Now(), inCluster: map[string]bool{}, foreign: map[string]bool{}}
+	e := &EndpointSet{
+		config: c, start: time.Now(), inCluster: map[string]bool{}, foreign: map[string]bool{}, configured: c.Servers, pinned: map[string][]string{},
+	}
+	e.ctx, e.cancel = context.WithCancel(context.Background())
+	if !e.HasNames() {
+		e.nextResolve.Store(math.MaxInt64)
+	}
+	return e
 }
 
 // usableConfigured returns the configured addresses, without the skipped ones. The caller must not
 // modify the result.
-func (e *EndpointSet) usableConfigured() []string { return e.withoutForeign(&e.config.Servers) }
+func (e *EndpointSet) usableConfigured() []string { return e.withoutForeign(&e.configured) }
 
 // Discovered returns the discovered addresses, without the skipped ones. The caller must not modify
 // the result.
@@ -95,22 +116,26 @@ func (e *EndpointSet) replacedLocked(address string) bool {
 func (e *EndpointSet) All() []string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return slices.Concat(e.config.Servers, e.discovered)
+	return slices.Concat(e.configured, e.discovered)
 }
 
 // InUse returns the number of servers that calls can currently go to.
 func (e *EndpointSet) InUse() int {
 	if e.useFallback.Load() {
-		return len(e.config.Servers) + len(e.Discovered())
+		return len(e.Configured()) + len(e.Discovered())
 	}
-	return len(e.config.Servers)
+	return len(e.Configured())
 }
 
 // MaybeRefresh starts a refresh if one is due. Call it whenever a server responds, so that an idle
 // client sends no requests.
 func (e *EndpointSet) MaybeRefresh() {
-	if int64(time.Since(e.start)) >= e.nextRefresh.Load() {
+	now := int64(time.Since(e.start))
+	if now >= e.nextRefresh.Load() {
 		e.refresh()
+	}
+	if now >= e.nextResolve.Load() {
+		e.Resolve()
 	}
 }
 
@@ -245,5 +270,6 @@ func (e *EndpointSet) Close() {
 	e.mu.Lock()
 	e.closed = true
 	e.mu.Unlock()
+	e.cancel()
 	e.tasks.Wait()
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/berth/berth/internal/dnsname"
 	"github.com/berth/berth/internal/throttle"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/port"
@@ -58,6 +59,8 @@ type Config struct {
 	DataDir string
 	// Join lists the Raft addresses at which discovery starts.
 	Join []string
+	// Lookup resolves the host names in Join. If it is nil, they are left to the dialer.
+	Lookup dnsname.Lookup
 	// Expect is the number of servers that form a new cluster. If it is zero, the server only
 	// joins.
 	Expect int

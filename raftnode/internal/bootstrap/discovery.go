@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/dnsname"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/raftnode/internal/membership"
 	"github.com/berth/berth/raftnode/internal/port"
@@ -33,7 +34,7 @@ func (a *Agent) Discover(ctx context.Context) {
 	for {
 		var tasks sync.WaitGroup
 		for _, address := range a.candidateAddresses() {
-			tasks.Go(func() { a.probe(ctx, address) })
+			tasks.Go(func() { a.probeAll(ctx, address) })
 		}
 		tasks.Wait()
 		a.checkForeignCluster(&foreign)
@@ -84,12 +85,32 @@ func (a *Agent) candidateAddresses() []string {
 	return slices.DeleteFunc(slices.Compact(all), func(address string) bool { return address == "" || address == a.address })
 }
 
-// probe exchanges hellos with the server at address.
+// probeAll exchanges hellos with the server at address. A host name in --join is resolved again,
+// and stands for all of its IP addresses.
+func (a *Agent) probeAll(ctx context.Context, address string) {
+	ctx, cancel := context.WithTimeout(ctx, helloTimeout) // slow DNS must not prolong the round
+	defer cancel()
+	endpoints := []string{address}
+	if slices.Contains(a.config.Join, address) {
+		if pinned, several := a.config.Lookup.Expand(ctx, address); several {
+			endpoints = pinned
+		}
+		a.peers.setJoinEndpoints(address, endpoints)
+	}
+	var tasks sync.WaitGroup
+	for _, endpoint := range endpoints {
+		tasks.Go(func() { a.probe(ctx, endpoint) })
+	}
+	tasks.Wait()
+}
+
+// probe exchanges hellos with the server at address, which may be pinned to an IP address.
 func (a *Agent) probe(ctx context.Context, address string) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	reply, err := a.port.Hello(ctx, address, a.encodeHello(false))
-	inJoin := slices.Contains(a.config.Join, address)
+	name, _ := dnsname.Split(address)
+	inJoin := slices.Contains(a.config.Join, name)
 	if inJoin {
 		a.peers.recordJoinResult(address, err)
 	}
@@ -206,7 +227,7 @@ func (a *Agent) foreignPeer() (_ observation, found bool) {
 		if !o.inJoin || c == "" || c == own {
 			continue
 		}
-		if servers[c]++; servers[c] >= 2 && 2*servers[c] >= len(a.config.Join) {
+		if servers[c]++; servers[c] >= 2 && 2*servers[c] >= a.peers.joinCount(a.config.Join) {
 			return o, true
 		}
 	}

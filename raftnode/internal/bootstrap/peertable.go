@@ -23,11 +23,12 @@ const (
 
 // peerTable records the servers that this server has exchanged handshakes with, in any cluster.
 type peerTable struct {
-	mu           sync.Mutex
-	observations map[string]observation // by server name
-	lastAddress  map[string]string      // by server name
-	heardOwn     time.Time              // last hello from this server's cluster; zero if none
-	joinErrors   map[string]string      // by --join address, if its last probe failed
+	mu            sync.Mutex
+	observations  map[string]observation // by server name
+	lastAddress   map[string]string      // by server name
+	heardOwn      time.Time              // last hello from this server's cluster; zero if none
+	joinErrors    map[string]string      // by --join endpoint, if its last probe failed
+	joinEndpoints map[string][]string    // by --join address
 }
 
 // observation is the result of one handshake with a server.
@@ -40,7 +41,7 @@ type observation struct {
 
 // newPeerTable returns a table that starts with the given addresses, by server name.
 func newPeerTable(addresses map[string]string) *peerTable {
-	t := &peerTable{observations: map[string]observation{}, lastAddress: map[string]string{}, joinErrors: map[string]string{}}
+	t := &peerTable{observations: map[string]observation{}, lastAddress: map[string]string{}, joinErrors: map[string]string{}, joinEndpoints: map[string][]string{}}
 	maps.Copy(t.lastAddress, addresses)
 	return t
 }
@@ -138,6 +139,29 @@ func (t *peerTable) heardSince(since time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.heardOwn.After(since)
+}
+
+// setJoinEndpoints records what a --join address stands for, and drops the errors of endpoints
+// that it no longer has.
+func (t *peerTable) setJoinEndpoints(address string, endpoints []string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, old := range t.joinEndpoints[address] {
+		if !slices.Contains(endpoints, old) {
+			delete(t.joinErrors, old)
+		}
+	}
+	t.joinEndpoints[address] = endpoints
+}
+
+// joinCount returns the number of endpoints that the --join addresses stand for.
+func (t *peerTable) joinCount(join []string) (n int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, address := range join {
+		n += max(1, len(t.joinEndpoints[address]))
+	}
+	return n
 }
 
 // recordJoinResult records the result of probing a --join address.

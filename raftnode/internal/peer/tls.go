@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 
+	"github.com/berth/berth/internal/dnsname"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/raftnode/internal/port"
 )
@@ -25,9 +26,10 @@ func (n TLSNetwork) Listen(address string) (net.Listener, error) {
 	return n.Keys.Listener(l, mtls.Servers), nil
 }
 
-// Dial implements [port.Network].
-func (n TLSNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
-	c, err := n.Network.Dial(ctx, address)
+// Dial implements [port.Network]. It also accepts the pinned endpoints of package [dnsname].
+func (n TLSNetwork) Dial(ctx context.Context, endpoint string) (net.Conn, error) {
+	address, target := dnsname.Split(endpoint)
+	c, err := n.Network.Dial(ctx, target)
 	if err != nil {
 		return nil, err
 	}

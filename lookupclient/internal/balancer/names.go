@@ -1,0 +1,96 @@
+package balancer
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/berth/berth/internal/dnsname"
+)
+
+const (
+	// A host name is resolved again every resolveMax while the client is in use, and at most every
+	// resolveMin while connections fail.
+	resolveMin, resolveMax = time.Second, 30 * time.Second
+	// resolveWait is how long a caller waits for DNS before it uses the addresses that are known.
+	resolveWait = 300 * time.Millisecond
+	// resolveTimeout limits one lookup.
+	resolveTimeout = 10 * time.Second
+)
+
+// HasNames reports whether any configured address has a host name that the set resolves.
+func (e *EndpointSet) HasNames() bool {
+	return e.config.Lookup != nil && slices.ContainsFunc(e.config.Servers, dnsname.IsName)
+}
+
+// Resolve starts to resolve the configured host names, unless that was done very recently. It does
+// not block. The channel is closed when the latest lookups have finished, and is nil if there were
+// none.
+func (e *EndpointSet) Resolve() <-chan struct{} {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.closed || e.resolving || e.resolved != nil && time.Since(e.resolvedAt) < resolveMin || !e.HasNames() {
+		return e.resolved
+	}
+	done := make(chan struct{})
+	e.resolving, e.resolved, e.resolvedAt = true, done, time.Now()
+	e.nextResolve.Store(int64(time.Since(e.start) + resolveMax))
+	e.tasks.Go(func() {
+		defer close(done)
+		var lookups sync.WaitGroup
+		for _, address := range e.config.Servers {
+			lookups.Go(func() { e.resolveName(address) })
+		}
+		lookups.Wait()
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		e.resolving = false
+	})
+	return done
+}
+
+// AwaitNames calls Resolve, and waits briefly for the result.
+func (e *EndpointSet) AwaitNames(ctx context.Context) {
+	if done := e.Resolve(); done != nil {
+		select {
+		case <-done:
+		case <-time.After(resolveWait):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// resolveName updates the endpoints of one configured address. If the lookup fails, they stay. Once
+// a name has had several addresses, its endpoints remain pinned, so that a connection survives when
+// the other addresses disappear.
+func (e *EndpointSet) resolveName(address string) {
+	ctx, cancel := context.WithTimeout(e.ctx, resolveTimeout)
+	defer cancel()
+	endpoints, several := e.config.Lookup.Expand(ctx, address)
+	e.mu.Lock()
+	before := e.pinned[address]
+	changed := len(endpoints) > 0 && (several || before != nil) && !slices.Equal(endpoints, before)
+	if changed {
+		e.pinned[address], e.configured = endpoints, nil
+		for _, a := range e.config.Servers {
+			if list := e.pinned[a]; list != nil {
+				e.configured = append(e.configured, list...)
+			} else {
+				e.configured = append(e.configured, a)
+			}
+		}
+	}
+	e.mu.Unlock()
+	if changed {
+		e.config.OnChange()
+	}
+}
+
+// Configured returns the endpoints of the configured addresses, in the form of package [dnsname].
+// The caller must not modify the result.
+func (e *EndpointSet) Configured() []string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.configured
+}
