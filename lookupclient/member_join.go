@@ -147,6 +147,9 @@ func (l *memberLoop) handleWelcome(s *memberStream, w *apiv1.Welcome) bool {
 	default:
 		return false // the resumed incarnation has ended in the meantime
 	}
+	if s.relayed {
+		l.m.client.conn.warnings.warn("member cannot reach the leader at its advertised address, and uses a relay", "", "member", l.m.config.Name, "leader", s.server, "relay", s.address)
+	}
 	l.stream, l.ttl = s, ttl
 	l.keepalives.Began(lease.Instant(s.requestedAt))
 	l.backoff.Reset()

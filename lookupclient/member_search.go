@@ -8,6 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/balancer"
 )
@@ -23,11 +27,20 @@ const (
 // leaderSearch is the state of one search for the leader.
 type leaderSearch struct {
 	results       chan dialResult
-	pending       map[string]bool  // attempts in flight, by address; true if it follows a redirect
-	errs          map[string]error // by address
-	foreignErr    error            // set if a server of another cluster responded
-	sawOwnCluster bool             // a server of the member's own cluster responded
-	reached       bool             // a server responded that is not known to be in another cluster
+	pending       map[route]searchAttempt // attempts in flight
+	errs          map[string]error        // by address
+	foreignErr    error                   // set if a server of another cluster responded
+	sawOwnCluster bool                    // a server of the member's own cluster responded
+	reached       bool                    // a server responded that is not known to be in another cluster
+
+	relays        []route // through the followers that have redirected the member; not tried yet
+	leaderRefused bool    // the leader responded with an error
+}
+
+// searchAttempt is an attempt in flight.
+type searchAttempt struct {
+	started    time.Time
+	redirected bool // it follows a redirect
 }
 
 // dial searches for the leader, and returns the first stream that a server accepts.
@@ -38,41 +51,54 @@ type leaderSearch struct {
 // configured server has responded. The server at prevAddress comes last in its group, because it
 // may have become unresponsive.
 //
+// If every direct attempt has failed or is overdue, it asks a follower to relay the stream.
+//
 // The error is ErrClusterMismatch only if another cluster responded and the member's own did not.
 // One wrong address must not stop a member whose cluster is available.
 func (m *Member) dial(first *apiv1.FromMember, prevAddress string) (*memberStream, error) {
 	ctx, cancel := context.WithCancel(m.ctx)
-	x := leaderSearch{results: make(chan dialResult), pending: map[string]bool{}, errs: map[string]error{}}
+	x := leaderSearch{results: make(chan dialResult), pending: map[route]searchAttempt{}, errs: map[string]error{}}
 	defer func() {
 		cancel()
 		m.tasks.Go(x.closeRest)
 	}()
-	try := func(address string, redirected bool) bool {
-		if _, requestedAt := x.pending[address]; requestedAt || address == "" || m.ctx.Err() != nil || m.stopSearch.Load() {
+	turns := semaphore.NewWeighted(turnWeight)
+	try := func(r route, redirected bool) bool {
+		if _, inFlight := x.pending[r]; inFlight || r.address == "" || m.ctx.Err() != nil || m.stopSearch.Load() {
 			return false
 		}
-		x.pending[address] = redirected
-		m.tasks.Go(func() { x.results <- m.dialOne(ctx, address, first) })
+		x.pending[r] = searchAttempt{time.Now(), redirected}
+		m.tasks.Go(func() { x.results <- m.dialOne(ctx, r, turns, first) })
 		return true
 	}
 	endpoints := m.client.conn.endpoints
-	list, others := moveToEnd(m.client.conn.config.Servers, prevAddress), moveToEnd(endpoints.Discovered(), prevAddress)
-	next, wait, started := list, dialStagger, false
+	endpoints.AwaitNames(ctx)
+	list, others := moveToEnd(endpoints.Configured(), prevAddress), moveToEnd(endpoints.Discovered(), prevAddress)
+	next, wait, started, begin := list, dialStagger, false, time.Now()
 	for {
 		if len(next) == 0 && !x.reached {
 			list, next, others = slices.Concat(list, others), others, nil
 		}
 		for ; !started && len(next) > 0; next = next[1:] {
-			started = try(next[0], false)
+			started = try(route{address: next[0]}, false)
+		}
+		started = false
+		var relayDue <-chan time.Time
+		if delay, ok := x.nextRelay(); ok && len(next) == 0 {
+			if delay == 0 {
+				try(x.relays[0], false)
+				x.relays = x.relays[1:]
+				continue
+			}
+			relayDue = time.After(delay)
 		}
 		if len(x.pending) == 0 {
 			return nil, x.err()
 		}
-		started = false
 		select {
 		case d := <-x.results:
-			redirected := x.pending[d.address]
-			delete(x.pending, d.address)
+			redirected := x.pending[d.route].redirected
+			delete(x.pending, d.route)
 			if d.stream != nil {
 				return d.stream, nil
 			}
@@ -80,7 +106,15 @@ func (m *Member) dial(first *apiv1.FromMember, prevAddress string) (*memberStrea
 				return nil, d.err // every server would respond the same way
 			}
 			x.record(d, endpoints)
-			started = !redirected && try(d.leader, true)
+			if d.relayTo != "" {
+				if time.Since(begin) >= streamOpenTimeout {
+					continue // servers that disagree about the leader must not prolong the search
+				}
+				wait = dialStagger // an attempt that hangs must not delay the news of an election
+			}
+			x.considerRelay(d)
+			started = !redirected && (d.relayTo == "" || d.relayTo != d.leaderName) && try(route{address: d.leader}, true)
+		case <-relayDue:
 		case <-time.After(wait):
 			if len(next) == 0 && wait < streamOpenTimeout {
 				next, wait = list, 2*wait
@@ -143,28 +177,41 @@ func moveToEnd(servers []string, last string) []string {
 // dialResult is the result of an attempt on one server: a stream, a redirect to the leader, or an
 // error. ownCluster indicates that the server belongs to the member's cluster.
 type dialResult struct {
-	address    string
+	route
 	stream     *memberStream
-	leader     string
+	leader     string // the address in a redirect
+	leaderName string
 	ownCluster bool
 	err        error
 }
 
 // dialOne opens a stream to one server, and exchanges the first message. The search context limits
 // only this exchange, not the returned stream.
-func (m *Member) dialOne(search context.Context, address string, first *apiv1.FromMember) dialResult {
-	d := dialResult{address: address}
-	conn, conns, err := m.client.conn.connectTo(address)
+func (m *Member) dialOne(search context.Context, r route, turns *semaphore.Weighted, first *apiv1.FromMember) (d dialResult) {
+	d.route = r
+	conn, conns, err := m.client.conn.connectTo(r.address)
 	if err != nil {
 		d.err = err
 		return d
 	}
 	ctx, cancel := context.WithCancel(m.ctx)
+	if r.relayTo != "" {
+		ctx = metadata.AppendToOutgoingContext(ctx, apiv1.RelayHeader, r.relayTo)
+	}
 	search, cancelSearch := context.WithTimeout(search, streamOpenTimeout)
 	defer cancelSearch()
 	defer context.AfterFunc(search, cancel)()
 	s := &memberStream{conn: conn, conns: conns, cancel: cancel, inbox: make(chan *apiv1.ToMember), down: make(chan error, 1), signal: make(chan struct{}, 1), lastSent: map[string]time.Duration{}}
 	if s.rpc, err = apiv1.NewMembersClient(conn).Session(m.client.conn.withClusterID(ctx)); err == nil {
+		release := takeTurn(search, turns, r)
+		defer func() {
+			if d.stream == nil { // after a success, the other attempts wait until they are canceled
+				release()
+			}
+		}()
+		err = status.FromContextError(search.Err()).Err()
+	}
+	if err == nil {
 		s.requestedAt = m.config.Now()
 		if err = s.rpc.Send(first); err == nil || err.Error() == "EOF" {
 			s.firstResponse, err = s.rpc.Recv()
@@ -178,12 +225,12 @@ func (m *Member) dialOne(search context.Context, address string, first *apiv1.Fr
 		d.err = toError(err, false)
 		return d
 	}
-	if r := s.firstResponse.GetRedirect(); r != nil {
+	if to := s.firstResponse.GetRedirect(); to != nil {
 		s.close()
-		d.leader = r.Address
+		d.leader, d.leaderName = to.Address, to.Server
 		return d
 	}
-	s.server, s.address = address, address
+	s.server, s.address, s.relayed = r.address, r.address, r.relayTo != ""
 	if w := s.firstResponse.GetWelcome(); w != nil {
 		s.server = w.Server
 	}

@@ -15,6 +15,7 @@ import (
 type memberStream struct {
 	server        string // the server's name, or its address if it sent no name
 	address       string
+	relayed       bool          // the member asked the server at address for a relay
 	requestedAt   time.Duration // just before the first message was sent, by the member's clock
 	firstResponse *apiv1.ToMember
 	inbox         chan *apiv1.ToMember

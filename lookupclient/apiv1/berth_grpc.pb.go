@@ -646,9 +646,11 @@ type MembersClient interface {
 	ExpireMember(ctx context.Context, in *ExpireMemberRequest, opts ...grpc.CallOption) (*ExpireMemberResponse, error)
 	// Session is a member's stream to the leader. The member uses it to join, renew its lease,
 	// receive requests to start and stop activations, and report the results. A server that is not
-	// the leader responds with Redirect.
+	// the leader responds with Redirect. If the member cannot reach the leader, it calls that server
+	// again with the leader's name in the metadata berth-relay-to, and the server relays the stream.
 	//
-	// Errors: MEMBER_BLOCKED, INVALID_ARGUMENT, LIMIT_REACHED, CLUSTER_MISMATCH, OUTCOME_UNKNOWN.
+	// Errors: MEMBER_BLOCKED, INVALID_ARGUMENT, LIMIT_REACHED, CLUSTER_MISMATCH, OUTCOME_UNKNOWN,
+	// NO_LEADER (the relay failed).
 	Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[FromMember, ToMember], error)
 }
 
@@ -729,9 +731,11 @@ type MembersServer interface {
 	ExpireMember(context.Context, *ExpireMemberRequest) (*ExpireMemberResponse, error)
 	// Session is a member's stream to the leader. The member uses it to join, renew its lease,
 	// receive requests to start and stop activations, and report the results. A server that is not
-	// the leader responds with Redirect.
+	// the leader responds with Redirect. If the member cannot reach the leader, it calls that server
+	// again with the leader's name in the metadata berth-relay-to, and the server relays the stream.
 	//
-	// Errors: MEMBER_BLOCKED, INVALID_ARGUMENT, LIMIT_REACHED, CLUSTER_MISMATCH, OUTCOME_UNKNOWN.
+	// Errors: MEMBER_BLOCKED, INVALID_ARGUMENT, LIMIT_REACHED, CLUSTER_MISMATCH, OUTCOME_UNKNOWN,
+	// NO_LEADER (the relay failed).
 	Session(grpc.BidiStreamingServer[FromMember, ToMember]) error
 	mustEmbedUnimplementedMembersServer()
 }

@@ -50,7 +50,7 @@ func (s *Server) Session(stream grpc.BidiStreamingServer[apiv1.FromMember, apiv1
 	}
 	t, err := s.requireLeader()
 	if err != nil {
-		return s.redirect(stream)
+		return s.relayOrRedirect(stream, first)
 	}
 	m := &memberStream{server: s, leaderHandle: t, stream: stream, ctx: ctx, cancel: cancel, slots: make(chan struct{}, requestsInFlight), deferred: make(chan deferredOutcome, deferredOutcomesMax)}
 	defer m.tasks.Wait()
@@ -217,8 +217,8 @@ func (m *memberStream) join(j *apiv1.Join) (placement.Incarnation, time.Duration
 	if err != nil {
 		return 0, 0, err
 	}
-	if !c.Again {
-		c.Since = 0 // a Join is never forwarded, so its first attempt cannot arrive late
+	if !c.Again && !isRelayed(m.ctx) {
+		c.Since = 0 // no other server has held the first attempt, so it cannot arrive late
 	}
 	ctx, cancel := context.WithTimeout(m.ctx, proposalTimeout)
 	defer cancel()

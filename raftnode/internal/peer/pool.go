@@ -60,7 +60,8 @@ type PoolConfig struct {
 // a new one.
 //
 // Forwarded batches of placements use a separate bulk connection. They can fill it for seconds, and
-// read leases, session keepalives and single calls must not queue behind them.
+// read leases, session keepalives and single calls must not queue behind them. Relayed member
+// streams have a third connection, so that they neither wait behind calls nor delay them.
 type Pool struct {
 	config PoolConfig
 	ctx    context.Context
@@ -74,8 +75,17 @@ type Pool struct {
 
 type clientKey struct {
 	server string
-	bulk   bool
+	lane   lane
 }
+
+// lane selects one of the connections to a server.
+type lane uint8
+
+const (
+	callLane lane = iota
+	bulkLane
+	memberLane
+)
 
 // client is one gRPC connection to a server.
 type client struct {
@@ -160,6 +170,10 @@ func (p *Pool) connect(key clientKey) (*grpc.ClientConn, error) {
 			defer slow.Stop()
 			return invoke(ctx, method, req, reply, cc, opts...)
 		}),
+		grpc.WithStreamInterceptor(func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+			p.probeLiveness(c) // the member may be back because its previous stream stalled
+			return open(ctx, desc, cc, method, opts...)
+		}),
 		grpc.WithIdleTimeout(idleTimeout),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(apiv1.AnswerBytesMax)),
 		// A dead machine does not close its connections. Without keepalives, gRPC would keep using
@@ -206,7 +220,7 @@ func (p *Pool) probeLiveness(c *client) {
 	})
 }
 
-// forwarder is a connection to a server that sends batches of placements over the bulk connection.
+// forwarder is a connection to a server that selects the lane for each call.
 type forwarder struct {
 	*grpc.ClientConn
 	pool   *Pool
@@ -218,11 +232,20 @@ func (f forwarder) Invoke(ctx context.Context, method string, req, reply any, op
 	conn := f.ClientConn
 	if method == apiv1.Placements_BatchPlace_FullMethodName {
 		var err error
-		if conn, err = f.pool.connect(clientKey{f.server, true}); err != nil {
+		if conn, err = f.pool.connect(clientKey{f.server, bulkLane}); err != nil {
 			return status.Error(codes.Unavailable, err.Error())
 		}
 	}
 	return conn.Invoke(ctx, method, req, reply, opts...)
+}
+
+// NewStream implements [grpc.ClientConnInterface]. Only member streams are forwarded.
+func (f forwarder) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	conn, err := f.pool.connect(clientKey{f.server, memberLane})
+	if err != nil {
+		return nil, status.Error(codes.Unavailable, err.Error())
+	}
+	return conn.NewStream(ctx, desc, method, opts...)
 }
 
 // countingConn counts the bytes that it has read.

@@ -1,0 +1,67 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+// This file has the part of a leaderSearch that falls back to a relay through a follower.
+
+const (
+	// relayDelay is how long an attempt may be in flight before the search also tries a relay. It
+	// lets a distant leader respond, and leaves a member time to renew its lease after an election.
+	relayDelay = 500 * time.Millisecond
+	// turnWait is how long a direct attempt waits for its turn, because the one ahead of it may hang.
+	// A relayed attempt waits twice as long: the one ahead of it has reached a server directly.
+	turnWait = time.Second
+	// turnWeight is the weight of a relayed attempt. A direct one has weight 1.
+	turnWeight = 1 << 20
+)
+
+// route is a way to the leader: an endpoint, and the name of the leader if the server at that
+// endpoint is to relay the stream.
+type route struct{ address, relayTo string }
+
+// considerRelay updates the relays to try after an attempt that yielded no stream.
+func (x *leaderSearch) considerRelay(d dialResult) {
+	if d.leaderName != "" && d.leaderName != d.relayTo {
+		x.relays = slices.DeleteFunc(x.relays, func(r route) bool { return r.address == d.address })
+		x.relays = append(x.relays, route{d.address, d.leaderName})
+	}
+	// Followers refuse a member for only these reasons. Any other comes from the leader, and a
+	// relay would merely repeat it.
+	if reason, _, _ := apiv1.ReasonOf(d.err); reason != "" && d.relayTo == "" && !errors.Is(d.err, ErrClusterMismatch) && !errors.Is(d.err, ErrPermissionDenied) {
+		x.leaderRefused = true
+	}
+}
+
+// nextRelay returns how long to wait before the first of x.relays is tried. ok is false if there is
+// none to try.
+func (x *leaderSearch) nextRelay() (wait time.Duration, ok bool) {
+	for _, a := range x.pending {
+		wait = max(wait, relayDelay-time.Since(a.started))
+	}
+	return wait, len(x.relays) > 0 && !x.leaderRefused
+}
+
+// takeTurn keeps a relayed attempt from exchanging its first message while another attempt does.
+// The leader keeps only the stream that arrives last, but the member keeps the one that responds
+// first. On a slow network they could otherwise disagree every time.
+func takeTurn(ctx context.Context, turns *semaphore.Weighted, r route) (release func()) {
+	weight, wait := int64(1), turnWait
+	if r.relayTo != "" {
+		weight, wait = turnWeight, 2*turnWait
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	if turns.Acquire(ctx, weight) != nil {
+		return func() {}
+	}
+	return func() { turns.Release(weight) }
+}
