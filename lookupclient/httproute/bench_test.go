@@ -14,7 +14,8 @@ import (
 
 // BenchmarkWarmCache compares a routed call with a direct one. Both use the same connection, server
 // and handler; the direct call runs no berth code on either side. They alternate, so that other
-// load affects both alike. The ratio is that of the median times.
+// load affects both alike. It reports the ratio of the median times, and that of the first
+// percentiles, which other load disturbs less.
 func BenchmarkWarmCache(b *testing.B) {
 	serve := func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -43,12 +44,11 @@ func BenchmarkWarmCache(b *testing.B) {
 		directTimes = append(directTimes, measure(directURL, client.Do))
 		routedTimes = append(routedTimes, measure(routedURL, routed))
 	}
-	b.ReportMetric(median(directTimes), "direct-ns/call")
-	b.ReportMetric(median(routedTimes), "routed-ns/call")
-	b.ReportMetric(median(routedTimes)/median(directTimes), "routed/direct")
-}
-
-func median(times []time.Duration) float64 {
-	slices.Sort(times)
-	return float64(times[len(times)/2])
+	slices.Sort(directTimes)
+	slices.Sort(routedTimes)
+	median, fast := len(directTimes)/2, len(directTimes)/100
+	b.ReportMetric(float64(directTimes[median]), "direct-ns/call")
+	b.ReportMetric(float64(routedTimes[median]), "routed-ns/call")
+	b.ReportMetric(float64(routedTimes[median])/float64(directTimes[median]), "routed/direct")
+	b.ReportMetric(float64(routedTimes[fast])/float64(directTimes[fast]), "p1-routed/direct")
 }
