@@ -57,6 +57,13 @@ func (s *spoiled) placedWhileBlocked(after uint64) {
 	s.events = slices.Insert(s.events, i, history.Event{At: at, Invoke: &call}, history.Event{At: at, OK: &a})
 }
 
+// beforeTeardown inserts an event at the end of the run.
+func (s *spoiled) beforeTeardown(e history.Event) {
+	i := s.find(func(e *history.Event) bool { return e.Phase != nil && e.Phase.Name == history.PhaseTeardown })
+	e.At = s.events[i].At
+	s.events = slices.Insert(s.events, i, e)
+}
+
 // placed returns a Place that created a placement which a lookup also saw.
 func (s *spoiled) placed() *history.Op {
 	i := slices.IndexFunc(s.ops, func(made history.Op) bool {
@@ -664,6 +671,14 @@ var corruptions = []struct {
 	}},
 	{"the leak check is missing", "processes", func(s *spoiled) {
 		s.events = slices.DeleteFunc(s.events, func(e history.Event) bool { return e.Leaks != nil })
+	}},
+	{"a counter is overwritten", "updates", func(s *spoiled) {
+		for _, token := range []uint64{1 << 40, 1<<40 + 1} {
+			s.beforeTeardown(history.Event{Write: &history.Write{Resource: "counter/1", Writer: "m1", Token: token, Accepted: true, Value: "1"}})
+		}
+	}},
+	{"an always-on identity is passivated", "passivation", func(s *spoiled) {
+		s.beforeTeardown(history.Event{Hold: &history.Hold{Identity: "always-on/1", Member: "m1", Epoch: 1 << 40, From: 1, To: 2, Ended: true, Why: history.Passivated}})
 	}},
 	{"the run is interrupted", "run", func(s *spoiled) { s.events = s.events[:len(s.events)-1] }},
 	{"the test itself fails", "run", func(s *spoiled) { s.events[len(s.events)-1].End.Error = "no space left" }},
