@@ -1,8 +1,10 @@
 package api
 
 import (
+	"crypto/sha256"
 	"math"
 
+	"github.com/google/uuid"
 	"github.com/oklog/ulid/v2"
 
 	"github.com/berth/berth/fsm"
@@ -15,11 +17,9 @@ func requestOf(r *apiv1.Retry) (c fsm.Command, err error) {
 	if r.GetRequestId() == "" {
 		return c, nil
 	}
-	id, err := ulid.ParseStrict(r.RequestId)
-	if err != nil || id == (ulid.ULID{}) { // zero means no request ID
-		return c, invalid("invalid request ID %.40q: must be a nonzero ULID", r.RequestId)
+	if c.Request = parseRequestID(r.RequestId); c.Request == (snapshot.RequestID{}) {
+		return c, invalid("invalid request ID %.48q: must be a nonzero ULID or UUID", r.RequestId)
 	}
-	c.Request = snapshot.RequestID(id)
 	if r.KnownIndex == math.MaxUint64 {
 		return c, invalid("invalid known index %d: out of range", r.KnownIndex)
 	}
@@ -27,6 +27,23 @@ func requestOf(r *apiv1.Retry) (c fsm.Command, err error) {
 		c.Since = r.KnownIndex + 1
 	}
 	return c, nil
+}
+
+// parseRequestID parses a ULID or a UUID. It returns zero if text is neither, or is all zeros.
+//
+// A UUID is hashed, because itemRequest and [snapshot.RequestID.Next] derive IDs by changing bytes
+// 6 to 8. Those are random in a ULID, but a UUIDv7 may have its counter there. Every server must
+// compute the same hash, so it can never change.
+func parseRequestID(text string) snapshot.RequestID {
+	if id, err := ulid.ParseStrict(text); err == nil {
+		return snapshot.RequestID(id)
+	}
+	id, err := uuid.Parse(text)
+	if err != nil || id == uuid.Nil || uuid.Validate(text) != nil { // Parse ignores what encloses a UUID
+		return snapshot.RequestID{}
+	}
+	sum := sha256.Sum256(id[:])
+	return snapshot.RequestID(sum[:16])
 }
 
 // itemRequest derives the request ID of one item from that of its batch.
