@@ -19,6 +19,7 @@ type (
 		// and it does not require any member to exist. The lock ends when it is released or used,
 		// or when it has gone unused for a time that the implementation chooses. That time is at
 		// most [SpawnLockStaleMax], which bounds how long a crashed holder can block other callers.
+		// A replicated store may start that time again when its leader changes.
 		//
 		// It returns [ErrNotGranted] if another caller holds the lock or an activation of id is
 		// stored.
@@ -55,6 +56,9 @@ type (
 		// RemoveMember removes all activations of a member and bars it: Store rejects the member
 		// for at least [MemberBarredMin]. An unknown member is barred too. RemoveMember is
 		// idempotent.
+		//
+		// It need not be atomic: until it returns nil, Load may find some of the activations. After
+		// an error, call it again.
 		RemoveMember(ctx context.Context, member MemberID) error
 	}
 

@@ -11,7 +11,7 @@
 //					return placementtest.Instance{Locker: c, Storage: c}
 //				}}
 //			},
-//			Bubble: synctest.Test, // omit if the store is a separate process
+//			Bubble: synctest.Test, // if the store is a separate process, set Parallel instead
 //		})
 //	}
 //

@@ -22,6 +22,12 @@ var memory = placementtest.Factory{
 
 func TestMemory(t *testing.T) { placementtest.Run(t, memory) }
 
+func TestMemory_Parallel(t *testing.T) {
+	f := placementtest.Failing(memory, 1)
+	f.Parallel = true
+	placementtest.Run(t, f)
+}
+
 // The suite also passes if one call in five fails.
 func TestMemory_CallsFail(t *testing.T) {
 	if testing.Short() {

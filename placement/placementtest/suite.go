@@ -18,6 +18,9 @@ type Factory struct {
 	// Bubble, if not nil, runs each case. Use synctest.Test for implementations that work in
 	// virtual time.
 	Bubble func(t *testing.T, f func(t *testing.T))
+	// Parallel runs the cases as parallel subtests, so New is called concurrently. Use it for a store
+	// that runs in real time, where some cases wait for half a minute.
+	Parallel bool
 	// Resolver, if not nil, replaces [NewResolver] in [ClusterCases]. Use it to test a framework
 	// adapter that resolves identities through a Locker and a Storage.
 	Resolver func(placement.Locker, placement.Storage, *Hosts) placement.Activator
@@ -75,13 +78,18 @@ func Run(t *testing.T, f Factory) {
 	}
 	for _, c := range cases {
 		t.Run(c.Name, func(t *testing.T) {
+			if f.Parallel {
+				t.Parallel()
+			}
 			bubble(t, func(t *testing.T) { c.Run(t, f) })
 		})
 	}
 	if i := f.injector; i != nil {
-		if t.Logf("%d failures were injected", i.injected.Load()); i.injected.Load() == 0 {
-			t.Error("no failure was injected")
-		}
+		t.Cleanup(func() { // runs after parallel cases too
+			if t.Logf("%d failures were injected", i.injected.Load()); i.injected.Load() == 0 {
+				t.Error("no failure was injected")
+			}
+		})
 	}
 }
 
