@@ -1972,7 +1972,8 @@ func (x *LookupResult) GetError() *Error {
 // Retry makes a write safe to retry after an unknown outcome.
 type Retry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A ULID that identifies the request across attempts. If empty, the server generates one.
+	// A ULID or a UUID that identifies the request across attempts. If empty, the server generates
+	// one. A leader that predates UUIDs rejects them with INVALID_ARGUMENT.
 	RequestId string `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Set on every attempt but the first.
 	Again bool `protobuf:"varint,2,opt,name=again,proto3" json:"again,omitempty"`
@@ -7172,7 +7173,8 @@ func (x *Join) GetMaxActivating() map[string]uint32 {
 	return nil
 }
 
-// Resume continues an incarnation after a lost connection or a leader change.
+// Resume continues an incarnation after a lost connection or a leader change. The member must not
+// resume an incarnation whose lease has expired on its own clock.
 type Resume struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Incarnation uint64                 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
@@ -7244,7 +7246,8 @@ func (x *Resume) GetMaxActivating() map[string]uint32 {
 	return nil
 }
 
-// Keepalive requests a lease renewal. Only a response with the same nonce renews the lease.
+// Keepalive requests a lease renewal. Send one every quarter of the TTL, each with a new nonce.
+// Only a response with the same nonce renews the lease.
 type Keepalive struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Nonce uint64                 `protobuf:"varint,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
@@ -7451,7 +7454,8 @@ func (x *Failure) GetRefused() bool {
 	return false
 }
 
-// Released reports that activations have stopped permanently.
+// Released reports that activations have stopped permanently. Another member may start them as soon
+// as it is sent.
 type Released struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Held  []*Held                `protobuf:"bytes,1,rep,name=held,proto3" json:"held,omitempty"`
@@ -7551,7 +7555,8 @@ func (x *Drain) GetRate() uint32 {
 	return 0
 }
 
-// Leave reports that all of the member's activations have stopped.
+// Leave reports that all of the member's activations have stopped. Other members may start them as
+// soon as it is sent.
 type Leave struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -7986,7 +7991,8 @@ func (*ToMember_Left) isToMember_Message() {}
 
 func (*ToMember_DeclaredStopped) isToMember_Message() {}
 
-// Welcome is the response to Join and Resume. The lease starts when the member sent the request.
+// Welcome is the response to Join and Resume. The lease lasts for ttl from when the member sent the
+// request. If it expires before it is renewed, the member must stop all its activations.
 type Welcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Incarnation   uint64                 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
@@ -8063,9 +8069,9 @@ func (x *Welcome) GetNonce() uint64 {
 	return 0
 }
 
-// Alive is the response to Keepalive. The lease starts when the member sent the request. A ttl of
-// zero means that the lease is not extended: the member is blocked, will be asked to stop its
-// activations, and will end.
+// Alive is the response to Keepalive. The lease lasts for ttl from when the member sent the request,
+// not from when the response arrives. A ttl of zero means that the lease is not extended: the member
+// is blocked, will be asked to stop its activations, and will end.
 type Alive struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Nonce uint64                 `protobuf:"varint,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
@@ -8128,7 +8134,7 @@ func (x *Alive) GetServers() *Servers {
 }
 
 // Gone reports that the incarnation has ended or cannot be renewed. The member must stop all its
-// activations and join again.
+// activations and join again. It must also do so if its lease expires and no Gone arrives.
 type Gone struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -10721,7 +10727,8 @@ type PlacementEvent struct {
 	Epoch       uint64 `protobuf:"varint,8,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The command that caused the event: place, confirm, fail, evict, release, leave or expire.
 	Cause string `protobuf:"bytes,9,opt,name=cause,proto3" json:"cause,omitempty"`
-	// The request ID of the command, if any.
+	// The request ID of the command, if any, as a ULID. For a UUID, it is the first half of the
+	// SHA-256 hash of the UUID's 16 bytes.
 	RequestId string `protobuf:"bytes,10,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// For PLACED, how the owner was chosen.
 	Reason string `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -11287,7 +11294,8 @@ type Event struct {
 	// The command that caused the event, such as place, confirm, fail, evict, release, leave or
 	// expire. It is "none" if no command caused it.
 	Cause string `protobuf:"bytes,9,opt,name=cause,proto3" json:"cause,omitempty"`
-	// The request ID of the command, if any.
+	// The request ID of the command, if any, as a ULID. For a UUID, it is the first half of the
+	// SHA-256 hash of the UUID's 16 bytes.
 	RequestId string `protobuf:"bytes,10,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// For PLACED and MOVED, how the owner was chosen. For BLOCK_ADDED and RETRY_THROTTLED, the reason
 	// for the block. For LOCK_LOST, how the lock was lost.

@@ -649,6 +649,20 @@ type MembersClient interface {
 	// the leader responds with Redirect. If the member cannot reach the leader, it calls that server
 	// again with the leader's name in the metadata berth-relay-to, and the server relays the stream.
 	//
+	// An identity has one owner only if every member follows these rules. The cluster cannot enforce
+	// them. docs/member-protocol.md specifies the whole protocol.
+	//   - Measure the lease from just before sending the Join, Resume or Keepalive that obtained it,
+	//     on a clock that is never set and keeps running while the process or machine is paused.
+	//   - Self-fence: when the lease expires, stop all activations immediately. Do not wait for a
+	//     message, because a member that is cut off gets none. The cluster then gives its identities
+	//     to other members.
+	//   - Check the lease immediately before each side effect. A timer alone fires too late after a
+	//     pause. Pass the epoch to the resource, so that it can reject a write that was delayed.
+	//   - Never resume or renew an incarnation whose lease has expired. Join again, with no
+	//     activations, and ignore all messages for the old incarnation.
+	//   - An activation may act only after an Outcome has accepted its Confirm.
+	//   - Send Released or Leave only after the activations have stopped.
+	//
 	// Errors: MEMBER_BLOCKED, INVALID_ARGUMENT, LIMIT_REACHED, CLUSTER_MISMATCH, OUTCOME_UNKNOWN,
 	// NO_LEADER (the relay failed).
 	Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[FromMember, ToMember], error)
@@ -733,6 +747,20 @@ type MembersServer interface {
 	// receive requests to start and stop activations, and report the results. A server that is not
 	// the leader responds with Redirect. If the member cannot reach the leader, it calls that server
 	// again with the leader's name in the metadata berth-relay-to, and the server relays the stream.
+	//
+	// An identity has one owner only if every member follows these rules. The cluster cannot enforce
+	// them. docs/member-protocol.md specifies the whole protocol.
+	//   - Measure the lease from just before sending the Join, Resume or Keepalive that obtained it,
+	//     on a clock that is never set and keeps running while the process or machine is paused.
+	//   - Self-fence: when the lease expires, stop all activations immediately. Do not wait for a
+	//     message, because a member that is cut off gets none. The cluster then gives its identities
+	//     to other members.
+	//   - Check the lease immediately before each side effect. A timer alone fires too late after a
+	//     pause. Pass the epoch to the resource, so that it can reject a write that was delayed.
+	//   - Never resume or renew an incarnation whose lease has expired. Join again, with no
+	//     activations, and ignore all messages for the old incarnation.
+	//   - An activation may act only after an Outcome has accepted its Confirm.
+	//   - Send Released or Leave only after the activations have stopped.
 	//
 	// Errors: MEMBER_BLOCKED, INVALID_ARGUMENT, LIMIT_REACHED, CLUSTER_MISMATCH, OUTCOME_UNKNOWN,
 	// NO_LEADER (the relay failed).
@@ -1404,7 +1432,9 @@ const (
 // Sessions manages lock sessions. A session is a lease under which a client holds locks. The client
 // renews it every quarter of its TTL, and measures the lease from the time it sent the last
 // successful renewal. Once that lease expires, the client must treat all its locks as lost,
-// whatever a server reports.
+// whatever a server reports. It must check the lease immediately before each side effect, on a clock
+// that is never set and keeps running while the process or machine is paused, and pass the lock's
+// token to the resource.
 type SessionsClient interface {
 	// OpenSession opens a session.
 	//
@@ -1479,7 +1509,9 @@ func (c *sessionsClient) ListSessions(ctx context.Context, in *ListSessionsReque
 // Sessions manages lock sessions. A session is a lease under which a client holds locks. The client
 // renews it every quarter of its TTL, and measures the lease from the time it sent the last
 // successful renewal. Once that lease expires, the client must treat all its locks as lost,
-// whatever a server reports.
+// whatever a server reports. It must check the lease immediately before each side effect, on a clock
+// that is never set and keeps running while the process or machine is paused, and pass the lock's
+// token to the resource.
 type SessionsServer interface {
 	// OpenSession opens a session.
 	//

@@ -1,6 +1,6 @@
-// Command protogen generates Go code from the project's .proto files. It needs only the Go
-// toolchain: the compiler is a library and the plugins are tools of this module. All are pinned in
-// its go.mod, so the output is identical on every machine.
+// Command protogen generates Go code and the OpenAPI document from the project's .proto files. It
+// needs only the Go toolchain: the compiler is a library and the plugins are tools of this module.
+// All are pinned in its go.mod, so the output is identical on every machine.
 //
 //	go -C .ci/tools run ./protogen
 package main
@@ -35,21 +35,24 @@ type job struct {
 
 type plugin struct {
 	tool, options string
-	// If dir is set, the output goes to dir as package pkg, instead of next to the .proto file.
-	dir, pkg string
+	// If dir is set, the output goes to dir instead of next to the .proto file.
+	dir string
+	// If edit is set, it changes the output before it is written.
+	edit func(content string) (string, error)
 }
 
 var (
 	messages = plugin{tool: "protoc-gen-go", options: "module=" + module}
 	services = plugin{tool: "protoc-gen-go-grpc", options: "module=" + module}
-	gateway  = plugin{tool: "protoc-gen-grpc-gateway", options: "module=" + module + ",standalone=true", dir: "raftnode/internal/gateway", pkg: "gateway"}
+	gateway  = plugin{tool: "protoc-gen-grpc-gateway", options: "module=" + module + ",standalone=true", dir: "raftnode/internal/gateway", edit: renamePackage("gateway")}
+	openAPI  = plugin{tool: "protoc-gen-openapiv3", dir: "raftnode/internal/gateway", edit: completeOpenAPI}
 )
 
 var jobs = []job{
 	{"snapshot/snapshotpb/snapshot.proto", []plugin{messages}},
 	{"fsm/commandpb/command.proto", []plugin{messages}},
 	{"raftnode/internal/peerv1/peer.proto", []plugin{messages, services}},
-	{"lookupclient/apiv1/berth.proto", []plugin{messages, services, gateway}},
+	{"lookupclient/apiv1/berth.proto", []plugin{messages, services, gateway, openAPI}},
 }
 
 func main() {
@@ -155,14 +158,25 @@ func (p plugin) run(root string, request *pluginpb.CodeGeneratorRequest) error {
 func (p plugin) write(root, name, content string) error {
 	if p.dir != "" {
 		name = filepath.Join(p.dir, filepath.Base(name))
-		_, after, _ := strings.Cut(content, "\npackage ")
-		before, _, _ := strings.Cut(content, "\npackage ")
-		_, rest, _ := strings.Cut(after, "\n")
-		content = before + "\npackage " + p.pkg + "\n" + rest
+	}
+	if p.edit != nil {
+		var err error
+		if content, err = p.edit(content); err != nil {
+			return err
+		}
 	}
 	path := filepath.Join(root, name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
 	return os.WriteFile(path, []byte(content), 0o644)
+}
+
+// renamePackage returns an edit that changes the package clause of a Go file.
+func renamePackage(name string) func(string) (string, error) {
+	return func(content string) (string, error) {
+		before, after, _ := strings.Cut(content, "\npackage ")
+		_, rest, _ := strings.Cut(after, "\n")
+		return before + "\npackage " + name + "\n" + rest, nil
+	}
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/api"
+	"github.com/berth/berth/raftnode/internal/gateway"
 )
 
 const (
@@ -128,6 +129,9 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.json.fail(w, r, routingError(r, http.StatusMethodNotAllowed))
 	case strings.HasPrefix(path, "/v1/"):
 		h.json.ServeHTTP(w, r)
+	case path == "/openapi.json":
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = io.WriteString(w, gateway.OpenAPI)
 	case path == "/":
 		h.serveIndex(w)
 	default:
@@ -173,6 +177,7 @@ func (h *handler) serveIndex(w http.ResponseWriter) {
 		"GET  /v1/locks                        list locks, holders and waiters\n" +
 		"GET  /v1/cluster                      show the status of the servers\n" +
 		"GET  /v1/snapshot                     download the state as a snapshot file\n" +
+		"GET  /openapi.json                    describe the whole API\n" +
 		"GET  /livez /readyz?verbose /metrics\n"))
 }
 
