@@ -45,6 +45,7 @@ func newJSONAPI(conn grpc.ClientConnInterface, options ...runtime.ServeMuxOption
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, &compactJSON{}),
 		runtime.WithUnescapingMode(runtime.UnescapingModeAllCharacters),
 		runtime.WithErrorHandler(writeError),
+		runtime.WithStreamErrorHandler(streamError),
 		runtime.WithRoutingErrorHandler(writeRoutingError),
 		runtime.WithDisablePathLengthFallback(), // never treat a POST as another method
 		runtime.WithOutgoingHeaderMatcher(func(string) (string, bool) { return "", false }),
@@ -120,6 +121,7 @@ func (j *jsonAPI) prepare(next runtime.HandlerFunc) runtime.HandlerFunc {
 		}
 		if b.method.IsStreamingServer() {
 			disableProxyBuffering(w)
+			r = r.WithContext(context.WithValue(r.Context(), streamHeaderKey{}, w.Header()))
 		}
 		next(w, r, pathValues)
 	}
@@ -150,21 +152,38 @@ func writeError(ctx context.Context, mux *runtime.ServeMux, m runtime.Marshaler,
 	if errors.As(err, &form) {
 		err = form.Err
 	}
-	reason, _, retry := apiv1.ReasonOf(err)
-	if reason == "" && (form != nil || status.Code(err) == codes.InvalidArgument) {
-		reason = apiv1.ReasonInvalidArgument
-		err = apiv1.Status(reason, status.Convert(err).Message(), nil, 0).Err()
+	if reason, _, _ := apiv1.ReasonOf(err); reason == "" && (form != nil || status.Code(err) == codes.InvalidArgument) {
+		err = apiv1.Status(apiv1.ReasonInvalidArgument, status.Convert(err).Message(), nil, 0).Err()
 	}
+	setErrorHeaders(w.Header(), err)
 	if err = api.FitError(err); form != nil {
 		err = &runtime.HTTPStatusError{HTTPStatus: form.HTTPStatus, Err: err}
 	}
-	if reason != "" {
-		w.Header().Set("Berth-Reason", string(reason))
-		if retry > 0 {
-			w.Header().Set("Retry-After", "1") // HTTP allows only whole seconds
-		}
-	}
 	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)
+}
+
+// streamHeaderKey is the context key of a stream's response header.
+type streamHeaderKey struct{}
+
+// streamError returns the last message of a stream that has failed. The gateway does not call
+// writeError for it. The headers take effect only if it is also the first message.
+func streamError(ctx context.Context, err error) *status.Status {
+	if header, ok := ctx.Value(streamHeaderKey{}).(http.Header); ok {
+		setErrorHeaders(header, err)
+	}
+	return status.Convert(err)
+}
+
+// setErrorHeaders sets Berth-Reason and Retry-After, if err has a reason and a retry hint.
+func setErrorHeaders(header http.Header, err error) {
+	reason, _, retry := apiv1.ReasonOf(err)
+	if reason == "" {
+		return
+	}
+	header.Set("Berth-Reason", string(reason))
+	if retry > 0 {
+		header.Set("Retry-After", "1") // HTTP allows only whole seconds
+	}
 }
 
 // outcomeConn reports a write that failed without a reason as OUTCOME_UNKNOWN. Otherwise a server
