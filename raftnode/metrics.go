@@ -13,6 +13,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/api"
 	"github.com/berth/berth/raftnode/internal/group"
 )
@@ -25,6 +26,7 @@ type metrics struct {
 	calls    *prometheus.HistogramVec
 	writes   *prometheus.HistogramVec
 	garbage  prometheus.Counter
+	shed     prometheus.Counter
 	lookups  [5]prometheus.Counter // by api.Path
 }
 
@@ -42,6 +44,9 @@ func newMetrics(n *Node) *metrics {
 		garbage: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "berth_raft_port_garbage_total", Help: "Connections to the Raft port that did not come from a berth server.",
 		}),
+		shed: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "berth_requests_shed_total", Help: "Calls that this server answered with OVERLOADED. A batch counts once.",
+		}),
 	}
 	lookups := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "berth_lookups_total", Help: "Lookups, by read path: lease, leader or stale. A batch counts once.",
@@ -53,7 +58,7 @@ func newMetrics(n *Node) *metrics {
 		api.ByLease: lookups.WithLabelValues("lease"), api.ByLeader: lookups.WithLabelValues("leader"), api.ByStale: lookups.WithLabelValues("stale"),
 		api.NoLease: misses.WithLabelValues("no_lease"), api.NotSettled: misses.WithLabelValues("not_settled"),
 	}
-	m.registry.MustRegister(m.calls, m.writes, m.garbage, lookups, misses,
+	m.registry.MustRegister(m.calls, m.writes, m.garbage, m.shed, lookups, misses, placementCollector{n},
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), (*stateCollector)(m))
 	m.registry.MustRegister(rebalancerCollector{n})
 	return m
@@ -64,7 +69,15 @@ func newMetrics(n *Node) *metrics {
 func (n *Node) Metrics() prometheus.Gatherer { return n.metrics.registry }
 
 func (m *metrics) handler() http.Handler {
-	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4, Timeout: 5 * time.Second})
+	options := promhttp.HandlerOpts{MaxRequestsInFlight: 4, Timeout: 5 * time.Second}
+	all, limited := promhttp.HandlerFor(m.registry, options), promhttp.HandlerFor(withoutKinds(m.registry), options)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if len(access.CallerOf(r.Context()).Kinds) > 0 {
+			limited.ServeHTTP(w, r)
+			return
+		}
+		all.ServeHTTP(w, r)
+	})
 }
 
 // observeWrite records the duration of a durable write.
@@ -91,6 +104,9 @@ func (m *metrics) observeCalls(method string, err error, took time.Duration, n i
 			reason = string(r)
 		} else {
 			reason = status.Code(err).String()
+		}
+		if reason == string(apiv1.ReasonOverloaded) {
+			m.shed.Add(float64(n))
 		}
 	}
 	histogram := m.calls.WithLabelValues(method, reason)

@@ -183,6 +183,9 @@ func TestLimits_ByteBudget(t *testing.T) {
 		if metrics := string(w.get("/metrics").body); !strings.Contains(metrics, `reason="OVERLOADED"`) {
 			t.Error("the rejected call is not counted")
 		}
+		if values, _ := metricsOf(t, w); values["berth_requests_shed_total"] != 1 {
+			t.Errorf("%v calls count as shed, want 1", values["berth_requests_shed_total"])
+		}
 		time.Sleep(15 * time.Second) // several member leases
 		w.call("POST", "/v1/placements/file/a:place", "{}").ok()
 		if r, _, err := client.Place(t.Context(), file("b")); err != nil || r.Member != "m1" {
