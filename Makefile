@@ -29,7 +29,7 @@ install = if ! { $(1); } >/dev/null 2>&1; then \
 	fi
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-system compat testdrivers databases emulator test32 race race-full seeds lint lintjs jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen soak faults mutants verify verify-full clean
+.PHONY: help build demo test test-system test-console compat testdrivers databases emulator test32 race race-full seeds lint lintjs jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen soak faults mutants verify verify-full clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -58,9 +58,14 @@ test-system: ## run the tests that need root on Linux, PostgreSQL or Redis; inst
 	@test "$$(uname -s) $$(id -u)" = "Linux 0" || { echo "make test-system must run as root on Linux: it creates network namespaces and mounts"; exit 1; }
 	@$(call install,command -v unshare && command -v setpriv && command -v mount && command -v nginx,util-linux mount nginx-light)
 	@$(MAKE) --no-print-directory testdrivers
+	@$(MAKE) --no-print-directory test-console
 	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
 	$(GO) test -count=1 $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '^($(SYSTEM_TESTS))$$' $(sort $(dir $(SYSTEM_FILES)))
 	@rm -rf $(FAILED)/$@
+
+test-console: build jstools ## run the part of test-system that tests the web console in Chromium; needs Node.js 20 or later
+	@$(call install,command -v $${CHROMIUM:-chromium},chromium)
+	node --test --test-concurrency 3 --test-reporter spec $(JS)/console/*.test.js
 
 # The checks mostly wait, so all of them run at the same time.
 compat: ## check that the tree is compatible with every released commit: see docs/compatibility.md

@@ -138,7 +138,7 @@ func (n *Node) initHTTP(s *servers) (err error) {
 	handler, err := httpapi.New(httpapi.Config{
 		Name: n.config.Name, Cluster: n.Cluster, API: n.api, Guard: n.guard, Conn: s.gateway, MuxOptions: n.tracing.gatewayOptions(),
 		Livez: http.HandlerFunc(serveLivez), Readyz: http.HandlerFunc(n.serveReadyz), Metrics: n.metrics.handler(),
-		Browsers: httpapi.NewBrowserCheck(n.httpHosts()), Pprof: n.config.Pprof,
+		Browsers: httpapi.NewBrowserCheck(n.httpHosts()), Pprof: n.config.Pprof, Console: n.consoleHandler(),
 	})
 	if err != nil {
 		return err

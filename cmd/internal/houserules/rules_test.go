@@ -59,6 +59,8 @@ var mayImport = map[string][]string{
 	"raftnode/internal/events":        {"placement", "snapshot", "fsm"},
 	"raftnode/internal/group":         {"placement", "snapshot", "fsm", "fsm/commandpb", "raftnode/lease", "raftnode/internal/events", "raftnode/internal/rafttransport", "raftnode/internal/storage"},
 	"raftnode/internal/worker":        nil,
+	"raftnode/internal/kindload":      {"snapshot"},
+	"raftnode/internal/console":       {"placement", "snapshot", "raftnode/internal/access", "raftnode/internal/kindload"},
 	"raftnode/internal/rafttransport": {"raftnode/internal/worker"},
 	"raftnode/internal/leader":        {"placement", "snapshot", "fsm", "raftnode/lease", "raftnode/internal/group", "raftnode/internal/rebalance"},
 	"raftnode/internal/rebalance":     {"placement", "snapshot", "fsm", "raftnode/lease"},

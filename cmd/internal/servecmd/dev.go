@@ -130,6 +130,7 @@ func (d *devCmd) printReady(s localcluster.State) error {
 		return err
 	}
 	d.Logf("\ndata and logs in %s; loopback only, no encryption", s.Directory)
+	d.Logf("web console at http://%s/console/", s.Servers[0].HTTP)
 	if d.dir != "" {
 		d.Logf("\n  export BERTH_SERVER=%s", safetext.Shell(strings.Join(s.Addresses(), ",")))
 	}

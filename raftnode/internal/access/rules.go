@@ -19,6 +19,9 @@ const MetricsMethod = "/metrics"
 // PprofMethod stands for /debug/pprof/ on the HTTP port.
 const PprofMethod = "/debug/pprof"
 
+// ConsoleMethod stands for the web console's own paths on the HTTP port.
+const ConsoleMethod = "/console"
+
 // needs holds the least role that may call each method. Only a server may call a method that is
 // missing. Any trusted certificate may call a method that needs [role.None].
 var needs = map[string]role.Role{
@@ -29,6 +32,7 @@ var needs = map[string]role.Role{
 	reflectionalphapb.ServerReflection_ServerReflectionInfo_FullMethodName: role.None,
 
 	MetricsMethod:                               role.Reader,
+	ConsoleMethod:                               role.Reader,
 	apiv1.Placements_Lookup_FullMethodName:      role.Reader,
 	apiv1.Placements_BatchLookup_FullMethodName: role.Reader,
 	apiv1.Placements_List_FullMethodName:        role.Reader,

@@ -1,5 +1,5 @@
 // Package httpapi serves a server's HTTP port. It translates JSON requests into the gRPC calls of
-// berth.proto with grpc-gateway, streams snapshots, and routes health and metrics requests.
+// berth.proto with grpc-gateway, streams snapshots, and routes the remaining requests.
 //
 // On top of the gateway it limits the size of bodies, rejects unknown query parameters, accepts
 // enums and durations as people type them, and supports keys that end in a slash. docs/api.md
@@ -56,6 +56,8 @@ type Config struct {
 	MuxOptions []runtime.ServeMuxOption
 	// Livez, Readyz and Metrics serve /livez, /readyz and /metrics.
 	Livez, Readyz, Metrics http.Handler
+	// Console serves /console and the paths below it.
+	Console http.Handler
 	// Pprof serves /debug/pprof/. It may be nil.
 	Pprof http.Handler
 	// Browsers checks the host and origin of each request.
@@ -120,7 +122,9 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case path == "/readyz":
 		h.config.Readyz.ServeHTTP(w, r)
 	case path == "/metrics":
-		h.serveMetrics(w, r)
+		h.serveGuarded(w, r, access.MetricsMethod, h.config.Metrics)
+	case path == "/console" || strings.HasPrefix(path, "/console/"):
+		h.serveGuarded(w, r, access.ConsoleMethod, h.config.Console)
 	case path == "/debug/pprof" || strings.HasPrefix(path, "/debug/pprof/"):
 		h.servePprof(w, r)
 	case path == "/v1/snapshot" && r.Method == http.MethodGet:
@@ -135,7 +139,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case path == "/":
 		h.serveIndex(w)
 	default:
-		http.Error(w, "not found; try /v1/cluster, /readyz?verbose or /metrics", http.StatusNotFound)
+		http.Error(w, "not found; try /console/, /v1/cluster, /readyz?verbose or /metrics", http.StatusNotFound)
 	}
 }
 
@@ -178,12 +182,14 @@ func (h *handler) serveIndex(w http.ResponseWriter) {
 		"GET  /v1/cluster                      show the status of the servers\n" +
 		"GET  /v1/snapshot                     download the state as a snapshot file\n" +
 		"GET  /openapi.json                    describe the whole API\n" +
+		"GET  /console/                        open the web console\n" +
 		"GET  /livez /readyz?verbose /metrics\n"))
 }
 
-func (h *handler) serveMetrics(w http.ResponseWriter, r *http.Request) {
-	err := h.config.Guard.Do(r.Context(), access.MetricsMethod, nil, func() error {
-		h.config.Metrics.ServeHTTP(w, r)
+// serveGuarded passes a request to next if the caller has the role that method needs.
+func (h *handler) serveGuarded(w http.ResponseWriter, r *http.Request, method string, next http.Handler) {
+	err := h.config.Guard.Do(r.Context(), method, nil, func() error {
+		next.ServeHTTP(w, r)
 		return nil
 	})
 	if err != nil {

@@ -1,0 +1,57 @@
+// The console while servers fail.
+
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { Sandbox, place, until } from "./harness.js";
+
+const box = new Sandbox();
+after(() => box.close());
+
+test("killed and stalled servers", async (t) => {
+  const servers = await box.dev("--hosts", "1");
+  const { stdout } = await box.berth("status", "-o", "json", "--server", servers[0].grpc);
+  const leaderName = JSON.parse(stdout).leader;
+  const [leader, follower, third] = servers.toSorted((a, b) => Number(b.name === leaderName) - Number(a.name === leaderName));
+  const atLeader = await box.open(`http://${leader.http}/console/`);
+  const events = await box.open(`http://${leader.http}/console/#/events?kind=cart&types=settled`);
+  const atFollower = await box.open(`http://${follower.http}/console/`);
+  await place(leader, "cart", ["before"]);
+  await events.sees("td", "cart/before");
+  await atLeader.sees(".verdict", "Healthy");
+  await atFollower.sees(".verdict", "Healthy");
+
+  await t.test("the leader is killed", async () => {
+    process.kill(leader.pid, "SIGKILL");
+    await atFollower.sees(".verdict", `Degraded ${leader.name} is not reachable`);
+    await atFollower.sees("#freshness", "Live");
+    for (const tab of [atLeader, events]) {
+      await tab.sees("#banner", new RegExp(`Stale: this is the state at [\\d:]+\\. Cannot reach ${leader.name}`));
+      await tab.sees("#freshness", "Stale for");
+    }
+    await atLeader.sees(".verdict", "Unknown");
+    await atLeader.sees("tbody", leader.grpc); // the last data stays
+    const link = atLeader.page.locator("#banner").getByRole("link", { name: follower.name });
+    assert.equal(await link.getAttribute("href"), `http://${follower.http}/console/`);
+  });
+
+  await place(follower, "cart", ["meanwhile"]);
+  const restarted = box.start(...leader.args.slice(1));
+
+  await t.test("it returns, and the tail misses and repeats nothing", async () => {
+    await atLeader.sees(".verdict", "Healthy");
+    await until(async () => (await atLeader.page.locator("#banner").textContent()) === "");
+    await events.sees("td", "cart/meanwhile");
+    assert.deepEqual(await events.page.locator("tbody td:nth-child(3)").allTextContents(), ["cart/meanwhile", "cart/before"]);
+  });
+
+  await t.test("a server stalls, and the last one has no quorum", async () => {
+    restarted.kill("SIGSTOP");
+    process.kill(third.pid, "SIGKILL");
+    await atFollower.sees(".verdict", "No quorum");
+    await atFollower.sees("#banner", /Stale.*NO_QUORUM: /);
+    await atLeader.sees("#banner", new RegExp(`Stale.*${leader.name} at \\S+ does not respond`));
+    await events.sees("#banner", /Stale.*does not respond/);
+  });
+
+  for (const tab of [atLeader, events, atFollower]) await tab.check();
+});

@@ -1,0 +1,217 @@
+// Each page, against a cluster of three servers and three members.
+
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+import { Sandbox, numbered, place, post, until } from "./harness.js";
+
+const markup = `<img src=x onerror="alert(1)"><b>&amp;</b>`;
+
+const box = new Sandbox();
+/** @type {import("./harness.js").Server} */
+let server;
+/** @type {Awaited<ReturnType<typeof place>>} */
+let carts;
+
+/** @type {Sandbox["open"]} */
+const open = (hash, options) => box.open(`http://${server.http}/console${hash}`, options);
+
+before(async () => {
+  [server] = await box.dev();
+  carts = await place(server, "cart", numbered(120));
+  await place(server, "room", numbered(30));
+});
+after(() => box.close());
+
+test("overview", async () => {
+  const { page, sees, check } = await open("");
+  await sees(".verdict", /Healthy s\d leads 3 servers/);
+  await sees(".tile", /Settled placements150/);
+  await sees(".tile", /Live members3/);
+  assert.equal(await page.locator("tbody tr").count(), 3);
+  let round = 0;
+  await until(async () => {
+    await place(server, "file", [`f${round++}`]);
+    const legends = (await page.locator(".legend").allTextContents()).join("\n");
+    return /commands [1-9].*\n.*place [1-9].*\n.*place [\d.]+ m?s\nmedian [\d.]+ m?s/.test(legends);
+  });
+  await check();
+});
+
+test("identity", async () => {
+  const { page, sees, check } = await open("/#/identity");
+  await sees(".note", "50 placements");
+  await page.getByRole("button", { name: "Search further" }).click();
+  await sees(".note", "100 placements");
+
+  /** @param {string} text */
+  const search = async (text) => {
+    await page.getByLabel("Identity, kind").fill(text);
+    await page.keyboard.press("Enter");
+  };
+  await search("  cart/11 ");
+  await sees("dl", new RegExp(`Owner${carts[11].member} live.*Epoch${carts[11].epoch}WhyIt ranked first`));
+  await sees("[aria-label=Candidates] tbody tr:first-child", `${carts[11].member} (owner)`);
+  await sees("[aria-label=History] tbody", /settled.*placed/);
+  await sees(".note", "11 placements"); // 11 and 110 to 119
+  await post(server, "placements/cart/11:remove", {});
+  await sees("dl", "It has no owner");
+  await sees("[aria-label=History] tbody tr:first-child", "removed");
+
+  await search("room");
+  await sees(".note", "30 placements");
+  await search("Room/7");
+  await sees(".note", "Did you mean room/7?");
+  await search("no kind/7");
+  await sees(".problem", "a kind is an ASCII letter or digit");
+  await check();
+});
+
+test("locks", async () => {
+  const lock = "locks/jobs/nightly:acquire";
+  const first = await post(server, lock, { holder: "worker-1", ttl: "5m" });
+  const { session } = await post(server, "sessions", { holder: "worker-2", ttl: "5m" });
+  await post(server, lock, { session: session.id, stay: true });
+  const { page, sees, check } = await open("/#/locks");
+  await sees("tr", /jobs\/nightlyexclusiveworker-1worker-2/);
+  await page.getByRole("link", { name: "jobs/nightly" }).click();
+  await sees("tr", `holdsworker-1exclusive${first.token}`);
+  await sees("tr", "waitsworker-2");
+  await post(server, "locks/jobs/nightly:release", { session: first.session });
+  await sees("tr", "holdsworker-2");
+  await post(server, "locks/jobs/nightly:release", { session: session.id });
+  await sees(".empty", "This lock is free");
+  await check();
+});
+
+test("events", async () => {
+  const { page, sees, go, check } = await open("/#/events?kind=room&prefix=live&types=settled");
+  await sees(".empty", "No recent event matches");
+  await place(server, "cart", ["live-cart"]);
+  await place(server, "room", ["elsewhere", "live-1"]);
+  await sees("tbody", "room/live-1");
+  assert.equal(await page.locator("tbody tr").count(), 1);
+
+  await page.getByRole("button", { name: "Pause" }).click();
+  await place(server, "room", numbered(600, "live-many-"));
+  await sees("h2", "Paused: more than 500 new events");
+  assert.equal(await page.locator("tbody tr").count(), 1);
+  await page.getByRole("button", { name: "Resume" }).click();
+  assert.equal(await page.locator("tbody tr").count(), 500);
+
+  await go("#/events?kind=no+kind");
+  await sees(".problem", /rejected the filter.*a kind is an ASCII letter/);
+  await check();
+});
+
+test("users' text stays text", async () => {
+  const keys = [markup, "..", ".", "a/../b//c/", "100% ?x=1&y#z+", "%41", "x:place", "é 日本語", "gpj.\u202Eexe"];
+  const placements = await place(server, "device", keys);
+  for (const name of [markup, ".."]) await post(server, `locks%2F${encodeURIComponent(name)}:acquire`, { holder: markup, ttl: "5m" });
+  await post(server, "blocks", { kind: "device", key: "blocked", reason: markup });
+  box.start("host", "--server", server.grpc, "--name", "marked", "--kinds", "other", "--label", "note=<b>bold</b>");
+
+  const { page, sees, go, check } = await open("/#/events?kind=device");
+  const noMarkup = async () => assert.equal(await page.locator("main img, main :is(td, dd, h2) b").count(), 0);
+  await sees("td", `device/${markup}`);
+  await noMarkup();
+  for (const { key, epoch } of placements) {
+    const shown = `device/${key.replace("\u202E", "\uFFFD")}`;
+    await go("#/identity?q=device");
+    await page.getByRole("link", { name: shown, exact: true }).click();
+    await sees("h2", `${shown} settled`);
+    await sees("dd", epoch);
+    await sees("[aria-label=History]", `epoch ${epoch}`);
+    await noMarkup();
+  }
+  for (const [hash, selector, text] of [
+    ["#/identity?id=device/blocked", "dd", markup],
+    ["#/locks", "tr", `${markup}exclusive${markup}`],
+    [`#/locks?name=${encodeURIComponent(markup)}`, "tr", `holds${markup}`],
+    ["#/locks?name=..", "tr", `holds${markup}`],
+    ["#/members", "td", "note=<b>bold</b>"],
+    [`#/members?name=${encodeURIComponent(markup)}`, ".empty", markup],
+  ]) {
+    await go(hash);
+    await sees(selector, text);
+    await noMarkup();
+  }
+  await check();
+});
+
+test("the security policy stops markup and other origins", async () => {
+  const { page, problems } = await open("/");
+  await assert.rejects(page.evaluate(`document.body.innerHTML = "<b></b>"`), /TrustedHTML/);
+  await assert.rejects(page.evaluate(`fetch("http://${server.http.replace("127.0.0.1", "localhost")}/livez", {mode: "no-cors"})`));
+  await until(async () => problems.some((p) => p.includes("connect-src")));
+  await page.close();
+});
+
+test("keyboard and a narrow window", async () => {
+  const { page, sees, go, check } = await open("/", { viewport: { width: 360, height: 700 }, colorScheme: "dark" });
+  await sees(".verdict", "Healthy");
+  for (const key of ["Tab", "Tab", "Tab", "Enter"]) await page.keyboard.press(key);
+  await sees("h1", "Identity");
+  await page.keyboard.press("/");
+  await page.keyboard.type("cart/5\n");
+  await sees("h2", "cart/5 settled");
+  assert.equal(await page.locator(":focus").getAttribute("name"), "q");
+
+  await page.locator("dd a").focus();
+  await page.waitForResponse(/v1\/history/);
+  await page.waitForResponse(/v1\/history/);
+  assert.equal(await page.locator(":focus").textContent(), carts[5].member, "a refresh moved the focus");
+
+  for (const hash of ["#/overview", "#/members", "#/identity?q=cart/5", "#/locks", "#/events"]) {
+    await go(hash);
+    await sees("tbody tr", /./);
+    assert.equal(await page.evaluate("document.documentElement.scrollWidth"), 360, `${hash} is too wide`);
+  }
+  await check();
+});
+
+test("members", async () => {
+  const { page, sees, go, check } = await open("/#/members?name=host");
+  await sees(".legend", /cart 120.*room 632/);
+  await page.getByRole("link", { name: "cart" }).click();
+  await sees(".legend", /^cart 120$/);
+  const counts = await page.locator("tbody td:nth-child(4)").allTextContents();
+  assert.equal(counts.reduce((sum, n) => sum + Number(n), 0), 120);
+  await sees("tr", /host-1.*live.*\d m?s$/);
+
+  await go("#/members");
+  await post(server, "members/host-2:drain", { rate: 10 });
+  await sees("tbody tr:first-child", /host-2.*draining[1-9]\d* of \d+ released.*about \d.* left \(limit 10\/s\)/);
+  await post(server, "members/host-2:drain", {});
+  await sees("tbody tr:first-child", "drained: nothing left");
+  await check();
+});
+
+test("a flood of events is skipped, and the tail continues", async () => {
+  const { page, sees, go, check } = await open("/");
+  await page.clock.setFixedTime(Date.now()); // so that all events arrive within one second
+  await go("#/events?prefix=flood");
+  await sees(".empty", "No recent event matches");
+  for (const batch of numbered(3, "flood-")) await place(server, "file", numbered(850, `${batch}-`));
+  await sees(".gap", "there were too many to show");
+  let round = 0;
+  await until(async () => {
+    await place(server, "file", [`flood-over-${round++}`]);
+    return (await page.locator("tbody").innerText()).includes("flood-over");
+  });
+  await check();
+});
+
+test("rates and quantiles", async () => {
+  /** @type {(commands: number, buckets: number[]) => string} */
+  const scrape = (commands, buckets) =>
+    [`berth_commands_applied_total ${commands}`, ...["0.1", "0.2", "+Inf"].map((le, i) => `berth_disk_write_duration_seconds_bucket{what="a",le="${le}"} ${buckets[i]}`)].join("\n");
+  const { page, check } = await open("/");
+  /** @type {(from: string, to: string) => Promise<Record<string, number>>} */
+  const difference = (from, to) =>
+    page.evaluate(`import("./metrics.js").then((m) => m.difference(m.parseMetrics(${JSON.stringify(from)}), m.parseMetrics(${JSON.stringify(to)}), 2))`);
+  const [first, second] = [scrape(10, [50, 50, 50]), scrape(1e3, [130, 150, 150])];
+  const { commands, diskMedian, diskLatency, lookupLatency } = await difference(first, second);
+  assert.deepEqual([commands, diskMedian.toFixed(4), diskLatency.toFixed(4), lookupLatency], [495, "0.0625", "0.1950", NaN]);
+  assert.deepEqual(await difference(second, first), {}, "a restart must leave a gap");
+  await check();
+});

@@ -1,0 +1,74 @@
+// The console of a server with TLS and roles.
+
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { after, before, test } from "node:test";
+import { Sandbox, until } from "./harness.js";
+
+const box = new Sandbox();
+let origin = "";
+
+/** @param {string} name */
+const tls = (name) => ["--tls-cert", `certs/${name}.crt`, "--tls-key", `certs/${name}.key`, "--tls-ca", "certs/ca.crt"];
+
+/**
+ * Opens the console with a certificate. The browser does not know the test's CA.
+ * @param {string} name
+ */
+function openAs(name) {
+  const file = join(box.dir, "certs", name);
+  const clientCertificates = name ? [{ origin, certPath: `${file}.crt`, keyPath: `${file}.key` }] : [];
+  return box.open(`${origin}/console/#/members`, { ignoreHTTPSErrors: true, clientCertificates });
+}
+
+before(async () => {
+  await box.berth("certs", "s1", "--host", "127.0.0.1");
+  await box.berth("certs", "host", "--role", "member");
+  await box.berth("certs", "reader", "--role", "reader");
+  await box.berth("certs", "carts", "--role", "reader", "--kinds", "cart");
+  await box.berth("certs", "nobody");
+
+  // berth dev has no TLS, but it finds free ports.
+  const [{ args, grpc, http }] = await box.dev("--servers", "1", "--hosts", "0");
+  await box.berth("dev", "stop", "--data-dir", "dev");
+  origin = `https://${http}`;
+  box.start(...args.slice(1), ...tls("s1"), "--require-roles");
+  box.start("host", "--server", grpc, "--name", "shop", "--kinds", "cart,secret", ...tls("host"));
+  for (const id of ["secret/1", "cart/1"]) await until(() => box.berth("place", id, "--server", grpc, ...tls("host")));
+});
+after(() => box.close());
+
+test("a browser without a certificate or a role is told so", async () => {
+  for (const [name, message] of [["", "a client certificate signed by a CA"], ["nobody", "has no role, but /console needs role reader"]]) {
+    const { page, sees } = await openAs(name);
+    await sees("body", message);
+    assert.equal(await page.locator("nav").count(), 0);
+    await page.close();
+  }
+});
+
+test("a reader sees every page", async () => {
+  const { sees, go, check } = await openAs("reader");
+  await sees(".legend", /^cart 1secret 1$/);
+  for (const [hash, text] of [["#/overview", "Healthy"], ["#/identity?id=secret/1", "Ownershop"], ["#/locks", "No lock has"], ["#/events", "secret/1"]]) {
+    await go(hash);
+    await sees("main", text);
+    await sees("#freshness", "Live");
+  }
+  await check();
+});
+
+test("a reader that is limited to kinds sees only those", async () => {
+  const { page, sees, go, check } = await openAs("carts");
+  await sees(".legend", /^cart 1other kinds 1$/);
+  for (const hash of ["#/identity", "#/events"]) {
+    await go(hash);
+    await sees("tbody", "cart/1");
+    assert.doesNotMatch(await page.locator("main").innerText(), /secret/);
+  }
+  for (const hash of ["#/identity?id=secret/1", "#/events?kind=secret"]) {
+    await go(hash);
+    await sees("#banner", /Cannot load this page.*PERMISSION_DENIED.*limited to the kinds cart/);
+  }
+  await check();
+});

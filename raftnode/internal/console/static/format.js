@@ -1,0 +1,66 @@
+// Converts the API's values to text.
+
+const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
+const short = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+const precise = new Intl.NumberFormat("en", { maximumSignificantDigits: 2 });
+
+/**
+ * Formats a count. The API omits zeros, and sends large numbers as strings.
+ * @param {number | string | undefined} n
+ */
+export const count = (n) => whole.format(Number(n ?? 0));
+
+/** @param {number} n */
+export const compact = (n) => short.format(n < 10 ? Math.round(n * 10) / 10 : n);
+
+/**
+ * @param {number | string | undefined} n
+ * @param {string} noun
+ */
+export const plural = (n, noun) => `${count(n)} ${noun}${Number(n) === 1 ? "" : "s"}`;
+
+/**
+ * Parses a duration of the API, such as "1.5s".
+ * @param {string | undefined} text
+ */
+export const seconds = (text) => parseFloat(text ?? "0");
+
+/** @param {number} s seconds */
+export function duration(s) {
+  if (s <= 0) return "0 s";
+  if (s < 0.995) return `${precise.format(s * 1000)} ms`;
+  if (s < 9.95) return `${s.toFixed(1)} s`;
+  if (s < 120) return `${Math.round(s)} s`;
+  if (s < 7200) return `${Math.round(s / 60)} min`;
+  if (s < 172800) return `${Math.round(s / 3600)} h`;
+  return `${Math.round(s / 86400)} days`;
+}
+
+/**
+ * Formats the time of day in the browser's time zone.
+ * @param {string | number} time
+ */
+export const clock = (time) => new Date(time).toTimeString().slice(0, 8);
+
+/**
+ * Formats a time to the millisecond, with its date unless that is today.
+ * @param {string | undefined} time
+ */
+export function timestamp(time) {
+  if (!time) return "";
+  const d = new Date(time);
+  const date = d.toDateString() === new Date().toDateString() ? "" : `${d.toLocaleDateString("en-CA")} `;
+  return `${date}${clock(time)}.${String(d.getMilliseconds()).padStart(3, "0")}`;
+}
+
+/**
+ * Turns an enum value into words.
+ * @param {string | undefined} value
+ */
+export const words = (value) => String(value ?? "unknown").toLowerCase().replaceAll("_", " ");
+
+/**
+ * Capitalizes a server's message and ends it with a period.
+ * @param {string} text
+ */
+export const sentence = (text) => text.replace(/^[a-z](?=[a-z]* )/, (c) => c.toUpperCase()).replace(/\.?$/, ".");

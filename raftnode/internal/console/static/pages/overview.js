@@ -1,0 +1,98 @@
+// The overview: a verdict, totals, the servers and plots.
+
+import { serverName } from "../api.js";
+import { h, patch } from "../dom.js";
+import { isStale } from "../feed.js";
+import { compact, count, duration, plural, seconds, sentence } from "../format.js";
+import { drawPlot } from "../plot.js";
+import { badge, card, consoleLink, href, muted, note, table, userText } from "../widgets.js";
+
+/** @import {Context, Page} from "../main.js" */
+/** @import {Server, Status} from "../types.js" */
+
+// A removal normally waits for at most one read lease, which is 3 s by default.
+const slowRemovalSeconds = 10;
+
+/**
+ * @param {Context} context
+ * @returns {Page}
+ */
+export function openOverview({ root, status, metrics }) {
+  const line = root.appendChild(h("div", { role: "status" }));
+  const body = root.appendChild(h("div", { class: "data" }));
+  return {
+    sources: [status, metrics],
+    render() {
+      const points = metrics.value ?? [];
+      const [tone, word, detail] = verdict(status, !isStale(metrics) && (points.at(-1)?.values.shed ?? 0) > 0);
+      patch(line, h("p", { class: `verdict ${tone}` }, h("span", { class: `dot ${tone}` }), h("strong", {}, word), " ", h("span", {}, detail)));
+      const s = status.value;
+      patch(body, s && totals(s), s && servers(s), h("div", { class: "plots" }, plots().map((plot) => drawPlot(plot, points))));
+    },
+  };
+}
+
+/**
+ * Judges the cluster. Without a fresh status it never claims that the cluster is healthy.
+ * @param {Context["status"]} status
+ * @param {boolean} shedding
+ * @returns {[tone: string, word: string, detail: string]}
+ */
+function verdict(status, shedding) {
+  const s = status.value;
+  switch (status.error?.reason) {
+    case "NO_QUORUM":
+      return ["bad", "No quorum", `${serverName} cannot reach a majority of the servers.`];
+    case "NO_LEADER":
+      return ["bad", "No leader", `${serverName} has no contact with a leader.`];
+  }
+  if (isStale(status)) return ["plain", "Unknown", "The console cannot read the cluster's status."];
+  if (!s) return ["plain", "Loading", ""];
+  const problems = [...(s.problems ?? [])];
+  if (seconds(s.hold?.waited) > slowRemovalSeconds) problems.push(`removals are waiting for ${s.hold?.server ?? "read leases to expire"}`);
+  if (shedding) problems.push(`${serverName} is rejecting calls as overloaded`);
+  if (problems.length > 0) return [s.healthy ? "warn" : "bad", s.healthy ? "Degraded" : "Unhealthy", sentence(problems.join("; "))];
+  return ["good", "Healthy", `${s.leader} leads ${plural(s.servers.length, "server")}, and none has a problem.`];
+}
+
+/** @param {Status} s */
+function totals(s) {
+  /** @type {(label: string, value: string | number | undefined, detail: string, link: string) => Node} */
+  const tile = (label, value, detail, link) => h("a", { class: "card tile", href: link }, h("span", {}, label), h("b", {}, count(value)), muted(detail));
+  return h(
+    "div",
+    { class: "tiles" },
+    tile("Settled placements", s.settled, "confirmed by their owners", href("identity")),
+    tile("Pending placements", s.pending, "being activated", href("identity", { phase: "pending" })),
+    tile("Live members", s.membersLive, `${count(s.membersDraining)} draining`, href("members")),
+    tile("Locks in use", s.locks, plural(s.sessions, "open session"), href("locks")),
+  );
+}
+
+/** @returns {import("../plot.js").Plot[]} */
+function plots() {
+  const scope = `on ${serverName || "this server"}`;
+  const rate = { format: compact, least: 2 };
+  const latency = { format: duration, least: 0.001 };
+  return [
+    { title: "Writes per second", scope: "whole cluster", lines: [["commands", "commands"]], ...rate },
+    { title: "Calls per second", scope, lines: [["lookups", "lookup"], ["places", "place"], ["locks", "lock"], ["shed", "shed"]], ...rate },
+    { title: "Call latency, 99th percentile", scope, lines: [["lookupLatency", "lookup"], ["placeLatency", "place"]], ...latency },
+    { title: "Disk write latency", scope, lines: [["diskMedian", "median"], ["diskLatency", "99th percentile"]], ...latency },
+  ];
+}
+
+/** @param {Status} s */
+function servers(s) {
+  /** @type {import("../widgets.js").Column<Server>[]} */
+  const columns = [
+    ["Server", (x) => (x.name === serverName ? [userText(x.name), muted(" (this one)")] : consoleLink(x)), "nowrap"],
+    ["Role", (x) => badge(x.role)],
+    ["From the leader", (x) => badge(x.reachable ? "reachable" : "unreachable")],
+    ["Log index", (x) => (x.reachable ? count(x.index) : "–"), "number"],
+    ["Behind", (x) => (x.reachable ? count(x.behind) : "–"), "number"],
+    ["gRPC address", (x) => userText(x.grpcAddress), "nowrap"],
+    ["Version", (x) => userText(x.version), "nowrap"],
+  ];
+  return card("Servers", table("Servers", columns, s.servers), note("Cluster ", userText(s.cluster), `, term ${s.term}.`));
+}

@@ -1,0 +1,103 @@
+// Searches the placements. A search runs once and is not refreshed, because it scans the index.
+
+import { asApiError, getJSON, query } from "../api.js";
+import { h, patch } from "../dom.js";
+import { clock, plural, sentence } from "../format.js";
+import { badge, empty, href, identityLink, memberLink, note, table, userText } from "../widgets.js";
+
+/** @import {Placement} from "../types.js" */
+
+const pageSize = 50;
+const rowsMax = 1000;
+// One call scans at most 100,000 placements. After this many calls, the search waits for the user.
+const callsMax = 25;
+
+/** @type {import("../widgets.js").Column<Placement>[]} */
+const columns = [
+  ["Identity", identityLink, "grow"],
+  ["Phase", (p) => badge(p.phase)],
+  ["Owner", (p) => memberLink(p.member), "nowrap"],
+  ["Epoch", (p) => p.epoch, "number"],
+];
+
+/**
+ * Decides what text means: a kind with the start of a key, a kind, or the start of a key of any
+ * kind. similar is a kind that differs from the one in text only in letter case.
+ * @param {string} text
+ * @param {AbortSignal} signal
+ * @returns {Promise<{kind?: string, prefix?: string, similar?: string}>}
+ */
+async function interpret(text, signal) {
+  if (!text) return {};
+  /** @type {{kinds?: {name: string}[]}} */
+  const { kinds = [] } = await getJSON("v1/kinds", signal);
+  const [, first, rest] = /^([^/]*)(?:\/(.*))?$/s.exec(text) ?? [];
+  if (kinds.some((k) => k.name === first)) return { kind: first, prefix: rest };
+  const similar = kinds.find((k) => k.name.toLowerCase() === first.toLowerCase())?.name;
+  return first && rest !== undefined ? { kind: first, prefix: rest, similar } : { prefix: text, similar };
+}
+
+/**
+ * Starts a search, and returns the element that shows its results.
+ * @param {string} text
+ * @param {URLSearchParams} params
+ * @param {AbortSignal} signal
+ */
+export function startSearch(text, params, signal) {
+  const results = h("div");
+  const button = h("button", { hidden: true }, "Search further");
+  const started = clock(Date.now());
+  /** @type {Placement[]} */
+  const found = [];
+  /** @type {Awaited<ReturnType<typeof interpret>> | undefined} */
+  let meaning;
+  let pageToken = "";
+  let busy = false;
+
+  async function scan() {
+    meaning ??= await interpret(text, signal);
+    const filter = { kind: meaning.kind, prefix: meaning.prefix, member: params.get("member") ?? "", phase: params.get("phase") ?? "" };
+    const wanted = found.length + pageSize;
+    for (let i = 0; i === 0 || (pageToken && i < callsMax && found.length < wanted); i++) {
+      /** @type {{placements?: Placement[], nextPageToken?: string}} */
+      const page = await getJSON(`v1/placements${query({ ...filter, pageSize: wanted - found.length, pageToken })}`, signal);
+      found.push(...(page.placements ?? []));
+      pageToken = page.nextPageToken ?? "";
+      show("");
+    }
+  }
+
+  async function searchFurther() {
+    if (busy) return;
+    busy = true;
+    show("");
+    const problem = await scan().then(
+      () => "",
+      (error) => {
+        pageToken = "";
+        return `The search failed. ${sentence(asApiError(error).message)}`;
+      },
+    );
+    busy = false;
+    show(problem);
+  }
+
+  /** @param {string} problem */
+  function show(problem) {
+    const similar = meaning?.similar && meaning.similar + text.slice(meaning.similar.length);
+    const nothing = busy ? "Searching…" : pageToken ? "No match so far. Part of the placements is still to be searched." : "No placement matches.";
+    patch(
+      results,
+      h("h2", {}, text ? ["Placements that match ", userText(text)] : "Placements"),
+      found.length > 0 ? table("Placements", columns, found) : !problem && empty(nothing),
+      problem && h("p", { class: "problem", role: "alert" }, problem),
+      similar && note("Letter case matters. Did you mean ", h("a", { href: href("identity", { q: similar }) }, userText(similar)), "?"),
+      found.length > 0 && note(`${plural(found.length, "placement")} at ${started}, in no particular order.`, pageToken && " There may be more."),
+    );
+    button.hidden = !pageToken || found.length >= rowsMax;
+  }
+
+  button.addEventListener("click", searchFurther);
+  void searchFurther();
+  return h("section", { class: "card" }, results, button);
+}
