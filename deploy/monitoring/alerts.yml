@@ -1,0 +1,139 @@
+# Prometheus alert rules for berth. docs/alerts.md says what to do about each alert.
+#
+# The servers of one cluster must share their job and namespace labels, and two clusters must differ
+# in one of them. Outside Kubernetes, namespace may be missing.
+groups:
+  - name: berth
+    rules:
+      - alert: BerthDown
+        expr: |
+          max by (namespace, job) (max_over_time(berth_leads[1d]))
+          unless on (namespace, job) berth_leads
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No server of {{ $labels.job }} reports metrics."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthdown
+
+      - alert: BerthNoLeader
+        expr: max by (namespace, job) (berth_leads) == 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has no leader."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthnoleader
+
+      - alert: BerthServerMissing
+        expr: |
+          max by (namespace, job) (berth_raft_servers{voter="true"})
+          - count by (namespace, job) (berth_leads) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} of the voters of {{ $labels.job }} report no metrics."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthservermissing
+
+      - alert: BerthServerBehind
+        expr: |
+          berth_published_index < on (namespace, job) group_left ()
+          max by (namespace, job) (berth_published_index offset 1m)
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is more than a minute behind the other servers."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthserverbehind
+
+      - alert: BerthLeaderUnstable
+        expr: sum by (namespace, job) (resets(berth_leads[15m])) > 3
+        labels:
+          severity: warning
+        annotations:
+          summary: "The leader of {{ $labels.job }} changed {{ $value }} times in 15 minutes."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthleaderunstable
+
+      - alert: BerthNoLiveMembers
+        expr: |
+          max by (namespace, job) (berth_members{state="live"}) == 0
+          and max by (namespace, job) (max_over_time(berth_members{state="live"}[1d])) > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has no live member."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthnolivemembers
+
+      - alert: BerthMemberExpired
+        expr: max by (namespace, job) (increase(berth_member_events_total{event="expired"}[10m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "A member of {{ $labels.job }} lost its lease."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthmemberexpired
+
+      - alert: BerthActivationsSlow
+        expr: max by (namespace, job) (berth_oldest_pending_seconds) > 3
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Placements of {{ $labels.job }} stay pending for {{ $value | humanizeDuration }}."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthactivationsslow
+
+      - alert: BerthRemovalsStuck
+        expr: max by (namespace, job) (berth_removal_waiting_seconds) > 30
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A removal in {{ $labels.job }} has waited for {{ $value | humanizeDuration }}."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthremovalsstuck
+
+      - alert: BerthRebalancerHolding
+        expr: max by (namespace, job) (berth_rebalancer_kinds{state="holding"}) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} uneven kinds of {{ $labels.job }} are not being rebalanced."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthrebalancerholding
+
+      - alert: BerthSheddingLoad
+        expr: sum by (namespace, job) (rate(berth_requests_shed_total[2m])) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} rejects {{ $value | humanize }} calls a second as overloaded."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthsheddingload
+
+      - alert: BerthDiskSlow
+        expr: |
+          histogram_quantile(0.99,
+            sum by (namespace, job, instance, le) (rate(berth_disk_write_duration_seconds_bucket[5m]))) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "One in 100 disk writes of {{ $labels.instance }} takes {{ $value | humanizeDuration }} or longer."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthdiskslow
+
+      - alert: BerthCertificateExpiring
+        expr: berth_tls_certificate_end_timestamp_seconds - time() < 14 * 24 * 3600
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A certificate in the chain of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthcertificateexpiring
+
+      - alert: BerthCertificateUnusable
+        expr: increase(berth_tls_reload_failures_total[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its changed TLS files."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthcertificateunusable

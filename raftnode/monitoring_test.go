@@ -1,0 +1,100 @@
+package raftnode_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
+)
+
+var (
+	metricSelector = regexp.MustCompile(`\b((?:berth|process|go)_\w+)(\{[^}]*\})?`)
+	labelMatcher   = regexp.MustCompile(`(\w+)(=~|!~|!=|=)("[^"]*")`)
+	// targetLabels are added by Prometheus.
+	targetLabels = []string{"namespace", "job", "instance"}
+)
+
+// unknownSeries returns the selectors in text that match none of the series. It compares the values
+// of labels only for the operator =.
+func unknownSeries(text string, series map[string]float64) (unknown []string) {
+	for _, m := range metricSelector.FindAllStringSubmatch(text, -1) {
+		found := false
+		for s := range series {
+			name, labels, _ := strings.Cut(s, "{")
+			found = found || name == m[1] && !slices.ContainsFunc(labelMatcher.FindAllStringSubmatch(m[2], -1), func(l []string) bool {
+				want := "," + l[1] + "="
+				if l[2] == "=" {
+					want += l[3]
+				}
+				return !slices.Contains(targetLabels, l[1]) && !strings.Contains(","+labels, want)
+			})
+		}
+		if !found {
+			unknown = append(unknown, m[0])
+		}
+	}
+	return unknown
+}
+
+func repositoryFile(t *testing.T, name string) string {
+	t.Helper()
+	b, err := os.ReadFile("../" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(b)
+}
+
+// A server exports every series that the alert rules, the dashboard and their manual name.
+func TestMonitoring_MetricsExist(t *testing.T) {
+	withRoles(t, 1, nil, func(t *testing.T, c *roleCluster) {
+		defer placeKinds(t, c.Cluster, c.dialer(c.issue("m1", mtls.Profile{Role: role.Member}), "h2"), 1)()
+		s := c.Servers[0]
+		w := &web{t, c.caller(s, c.issue("operator", mtls.Profile{Role: role.Operator})).web, "https://" + s.Host + ":7422"}
+		w.call("PATCH", "/v1/kinds/k0", `{"rebalance":true}`).ok()
+		time.Sleep(5 * time.Second) // the rebalancer has metrics after its first round
+		series, _ := metricsOf(t, w)
+
+		var dashboard any
+		if err := json.Unmarshal([]byte(repositoryFile(t, "deploy/monitoring/dashboard.json")), &dashboard); err != nil {
+			t.Fatal(err)
+		}
+		for name, text := range map[string]string{
+			"the dashboard": fmt.Sprint(dashboard),
+			"the rules":     repositoryFile(t, "deploy/monitoring/alerts.yml"),
+			"the manual":    repositoryFile(t, "docs/alerts.md"),
+		} {
+			if unknown := unknownSeries(text, series); len(unknown) > 0 || !metricSelector.MatchString(text) {
+				t.Errorf("%s: no metric is named, or these do not exist: %q", name, unknown)
+			}
+		}
+
+		wrong := []string{"berth_lead", `berth_members{state="alive"}`, `berth_members{phase!="x"}`}
+		if got := unknownSeries(strings.Join(wrong, " ")+` berth_members{job="x", state="live"}`, series); !slices.Equal(got, wrong) {
+			t.Errorf("the check finds %q, want %q", got, wrong)
+		}
+	})
+}
+
+// Each alert has a section in the manual, and links to it.
+func TestMonitoring_AlertsHaveSections(t *testing.T) {
+	names := func(pattern, text string) (list []string) {
+		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+			list = append(list, strings.ToLower(m[1]))
+		}
+		return list
+	}
+	rules := repositoryFile(t, "deploy/monitoring/alerts.yml")
+	alerts, links := names(`- alert: (\w+)`, rules), names(`runbook_url: \S+/alerts\.md#(\w+)`, rules)
+	sections := names(`(?m)^## (Berth\w+)$`, repositoryFile(t, "docs/alerts.md"))
+	if len(alerts) == 0 || !slices.Equal(alerts, links) || !slices.Equal(alerts, sections) {
+		t.Errorf("alerts:   %q\nlinks:    %q\nsections: %q", alerts, links, sections)
+	}
+}
