@@ -101,6 +101,24 @@ groups:
           summary: "{{ $value }} uneven kinds of {{ $labels.job }} are not being rebalanced."
           runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthrebalancerholding
 
+      - alert: BerthKeptNotRunning
+        expr: max by (namespace, job) (berth_kept_identities{settled="false"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} always-on identities of {{ $labels.job }} have no settled owner."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthkeptnotrunning
+
+      - alert: BerthMemberUnhealthy
+        expr: max by (namespace, job) (berth_members_unhealthy) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} members of {{ $labels.job }} fail to activate a kind."
+          runbook_url: https://github.com/berth/berth/blob/main/docs/alerts.md#berthmemberunhealthy
+
       - alert: BerthSheddingLoad
         expr: sum by (namespace, job) (rate(berth_requests_shed_total[2m])) > 0
         for: 5m
