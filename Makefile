@@ -29,13 +29,16 @@ install = if ! { $(1); } >/dev/null 2>&1; then \
 	fi
 
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-system test-console compat testdrivers databases emulator test32 race race-full seeds lint lintjs jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen soak faults mutants verify verify-full clean
+.PHONY: help build dist demo test test-system test-console test-deploy compat testdrivers databases emulator test32 race race-full seeds lint lintjs lintsh shellcheck jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen soak faults mutants verify verify-full clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: ## build bin/berth
 	$(GO) build -o bin/berth ./cmd/berth
+
+dist: ## build archives, Debian packages and an image of the last commit in dist/; TARGETS=linux/amd64 builds fewer
+	$(GO) -C deploy/tools run ./dist -repository "$(CURDIR)" -out "$(CURDIR)/dist" -targets "$(TARGETS)"
 
 demo: build ## run the demo: place real files, kill the leader, and verify that nothing was lost
 	./bin/berth demo
@@ -66,6 +69,20 @@ test-system: ## run the tests that need root on Linux, PostgreSQL or Redis; inst
 test-console: build jstools ## run the part of test-system that tests the web console in Chromium; needs Node.js 20 or later
 	@$(call install,command -v $${CHROMIUM:-chromium},chromium)
 	node --test --test-concurrency 3 --test-reporter spec $(JS)/console/*.test.js
+
+KUBE_PACKAGES := kubernetes-helm kubernetes-server kubernetes-client etcd
+KUBE          := $(CURDIR)/$(CACHE)/kubernetes
+
+test-deploy: ## test the installations and the Helm chart: about five minutes, ten more the first time, root, Linux; see docs/kubernetes.md
+	@test "$$(uname -s) $$(id -u)" = "Linux 0" || { echo "make test-deploy must run as root on Linux: it creates namespaces and mounts"; exit 1; }
+	@$(call install,command -v ip && command -v setpriv && command -v openssl && command -v adduser && command -v dpkg && ls /lib/systemd/systemd,iproute2 util-linux openssl adduser dpkg systemd)
+	@export PATH="$$PATH:$(KUBE)/bin"; \
+	missing=$$(for program in helm kubectl kube-apiserver kube-controller-manager etcd; do command -v $$program >/dev/null || echo $$program; done); \
+	if [ -n "$$missing" ]; then \
+		command -v micromamba >/dev/null || { echo "make $@: not on PATH:" $$missing; echo "conda-forge has them in the packages $(KUBE_PACKAGES). With micromamba on PATH, this target installs them."; exit 1; }; \
+		micromamba create --yes --quiet --prefix "$(KUBE)" --override-channels --channel conda-forge $(KUBE_PACKAGES) || exit 1; \
+	fi; \
+	set -x; $(GO) -C deploy/tools test -count=1 ./dist && $(GO) -C deploy/tools test -count=1 -timeout 1h -v ./deploytest -run '$(RUN)'
 
 # The checks mostly wait, so all of them run at the same time.
 compat: ## check that the tree is compatible with every released commit: see docs/compatibility.md
@@ -122,7 +139,7 @@ TAGS    := system,determinism
 # Programs that tests build. The pattern ./... skips them.
 TESTDATA := ./jepsen-lite/clockskew/testdata/measure .ci/compat/testdata/client
 
-lint: $(CACHE)/staticcheck lintjs ## run gofmt, vet, staticcheck and go mod tidy on all modules, lint the JavaScript, and build for macOS and Windows
+lint: $(CACHE)/staticcheck lintjs lintsh ## run gofmt, vet, staticcheck and go mod tidy on all modules, lint the JavaScript and shell scripts, and build for macOS and Windows
 	@bad=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$bad" || { echo "gofmt would change: $$bad"; exit 1; }
 	@bad=$$(git grep -lE '^//go:build.*\bsystem\b' -- '*.go' ':!*_system_test.go'); test -z "$$bad" || { echo "make test-system runs only files named *_system_test.go, not: $$bad"; exit 1; }
 	@set -e; for module in $(MODULES); do ( \
@@ -147,6 +164,12 @@ jstools: $(JS)/node_modules/.package-lock.json
 $(JS)/node_modules/.package-lock.json: $(JS)/package-lock.json
 	@command -v npm >/dev/null || { echo "the JavaScript linters and the console's tests need Node.js 20 or later, with npm"; exit 1; }
 	cd $(JS) && npm ci --ignore-scripts --no-audit --no-fund
+
+lintsh: shellcheck # the part of lint that checks shell scripts
+	shellcheck $$(git grep -lE '^#!(/bin/|/usr/bin/env )(ba)?sh' -- .ci/run deploy)
+
+shellcheck:
+	@$(call install,command -v shellcheck,shellcheck)
 
 $(CACHE)/staticcheck: .ci/tools/go.mod .ci/tools/go.sum
 	$(GO) -C .ci/tools build -o ../cache/staticcheck honnef.co/go/tools/cmd/staticcheck
@@ -230,7 +253,7 @@ verify: ## run what CI runs: about 15 minutes, root, Linux
 	.ci/run
 
 verify-full: ## run the checks that are too slow for CI: several hours, root, Linux
-	$(MAKE) --no-print-directory -j 1 --keep-going race-full test32 determinism fuzz model overlap mutants jepsen soak
+	$(MAKE) --no-print-directory -j 1 --keep-going race-full test32 determinism fuzz model overlap mutants test-deploy jepsen soak
 
 clean: ## remove build output, caches and fault test results
-	rm -rf bin $(CACHE) .ci/faults $(FAILED)
+	rm -rf bin dist $(CACHE) .ci/faults $(FAILED)

@@ -1,0 +1,19 @@
+# The settings of berth.service. The keys are the flags in `berth serve --help`.
+#
+# As it is, this file runs a cluster of one server that only this machine can reach. For a cluster
+# of several, edit it before the first start: the data directory records the name and the cluster.
+
+name: s1
+data-dir: /var/lib/berth
+
+# raft-addr: s1.berth:7421
+# grpc-addr: s1.berth:7420
+# http-addr: s1.berth:7422
+# join: [s1.berth:7421, s2.berth:7421, s3.berth:7421]
+# expect: 3
+
+# The user berth must be able to read these files.
+# tls-cert: /etc/berth/s1.crt
+# tls-key: /etc/berth/s1.key
+# tls-ca: /etc/berth/ca.crt
+# require-roles: true

@@ -1,0 +1,31 @@
+{{- if .Values.serviceMonitor.enabled }}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: {{ include "berth.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "berth.labels" . | nindent 4 }}
+    {{- with .Values.serviceMonitor.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  jobLabel: app.kubernetes.io/name
+  # Both Services lead to every pod. Selecting both would scrape each server twice.
+  selector:
+    matchLabels: {{- include "berth.selector" . | nindent 6 }}
+      app.kubernetes.io/component: headless
+  endpoints:
+    - port: http
+      path: /metrics
+      interval: {{ .Values.serviceMonitor.interval }}
+      {{- if not .Values.insecure }}
+      {{- $issued := ternary "" (printf "%s-metrics" (include "berth.name" .)) (empty .Values.tls.certManager.issuerRef) }}
+      {{- $secret := default $issued .Values.serviceMonitor.secretName | required "set serviceMonitor.secretName to a Secret with a certificate for the role reader: /metrics needs one" | quote }}
+      scheme: https
+      tlsConfig:
+        serverName: {{ include "berth.host" . }}
+        ca:
+          secret: {name: {{ $secret }}, key: ca.crt}
+        cert:
+          secret: {name: {{ $secret }}, key: tls.crt}
+        keySecret: {name: {{ $secret }}, key: tls.key}
+      {{- end }}
+{{- end }}

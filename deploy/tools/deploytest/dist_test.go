@@ -1,0 +1,87 @@
+//go:build linux
+
+package deploytest
+
+import (
+	"debug/elf"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"testing"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/layout"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/validate"
+)
+
+func TestDist_Checksums(t *testing.T) {
+	cmd := exec.Command("sha256sum", "--check", "--strict", "SHA256SUMS")
+	cmd.Dir = filepath.Join(scratch, "dist")
+	wantText(t, must(t, cmd), ".tar.gz: OK", ".deb: OK", "_oci.tar: OK")
+}
+
+// The second build differs in its directory, time, time zone, umask and Go settings.
+func TestDist_Reproducible(t *testing.T) {
+	dir := t.TempDir()
+	source, out := filepath.Join(dir, "another clone"), filepath.Join(dir, "out")
+	must(t, exec.Command("git", "clone", "--quiet", repository, source))
+	check(t, os.WriteFile(filepath.Join(source, "cmd/berth/uncommitted.go"), []byte("not Go"), 0o644))
+	cmd := exec.Command("sh", append([]string{"-c", `umask 077; exec "$@"`, "sh"}, distCommand(source, out).Args...)...)
+	cmd.Env = append(os.Environ(), "TZ=Asia/Tokyo", "GOFLAGS=-tags=unrelated")
+	must(t, cmd)
+	patterns := []string{"*_linux_" + runtime.GOARCH + ".tar.gz", "*_" + runtime.GOARCH + ".deb"}
+	if *prebuilt == "" { // otherwise the image may have other targets too
+		patterns = append(patterns, "*_oci.tar", "SHA256SUMS")
+	}
+	for _, pattern := range patterns {
+		first := distFile(t, pattern)
+		must(t, exec.Command("cmp", first, filepath.Join(out, filepath.Base(first))))
+	}
+}
+
+func TestDist_Image(t *testing.T) {
+	root, config := unpackImage(t)
+	if config.User != "65532:65532" {
+		t.Errorf("the image runs as %q", config.User)
+	}
+	program, err := elf.Open(filepath.Join(root, config.Entrypoint[0]))
+	check(t, err)
+	defer func() { _ = program.Close() }()
+	if slices.ContainsFunc(program.Progs, func(p *elf.Prog) bool { return p.Type == elf.PT_INTERP }) {
+		t.Error("the binary is not static")
+	}
+	version := must(t, exec.Command("chroot", "--userspec", config.User, root, config.Entrypoint[0], "version"))
+	wantText(t, version, "berth v"+config.Labels["org.opencontainers.image.version"], "("+headCommit(t)[:12])
+}
+
+// unpackImage validates the image archive, and extracts the image for this machine.
+func unpackImage(t *testing.T) (root string, _ v1.Config) {
+	t.Helper()
+	dir, root := t.TempDir(), t.TempDir()
+	must(t, exec.Command("tar", "-xf", distFile(t, "*_oci.tar"), "-C", dir))
+	top, err := layout.ImageIndexFromPath(dir)
+	check(t, err)
+	check(t, validate.Index(top))
+	manifest, err := top.IndexManifest()
+	check(t, err)
+	platforms, err := top.ImageIndex(manifest.Manifests[0].Digest)
+	check(t, err)
+	manifest, err = platforms.IndexManifest()
+	check(t, err)
+	i := slices.IndexFunc(manifest.Manifests, func(d v1.Descriptor) bool { return d.Platform.Architecture == runtime.GOARCH })
+	if i < 0 {
+		t.Fatalf("there is no image for %s", runtime.GOARCH)
+	}
+	image, err := platforms.Image(manifest.Manifests[i].Digest)
+	check(t, err)
+	config, err := image.ConfigFile()
+	check(t, err)
+	extract := exec.Command("tar", "-x", "--numeric-owner", "-C", root)
+	extract.Stdin = mutate.Extract(image)
+	must(t, extract)
+	check(t, os.Chmod(root, 0o755))
+	return root, config.Config
+}

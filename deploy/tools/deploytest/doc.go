@@ -1,0 +1,8 @@
+// Package deploytest tests what users install: the files of make dist, go install, and the Helm
+// chart. Run it with make test-deploy, as root on Linux. The binaries come from the last commit, and
+// the chart from the working tree.
+//
+// The tests run in their own network, mount and PID namespaces, so they reach no other host and leave
+// no process or mount behind. The chart is installed in a real Kubernetes control plane. There is no
+// kubelet, scheduler or cluster DNS: the tests play those parts.
+package deploytest

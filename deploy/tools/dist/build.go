@@ -1,0 +1,62 @@
+package main
+
+import (
+	"debug/buildinfo"
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"strings"
+	"time"
+)
+
+// binary is berth, compiled for one target.
+type binary struct {
+	path, os, arch string
+	// version is what Go derives from git, without the "v": a tag, or else a pseudo-version.
+	version, commit string
+	time            time.Time // of the commit
+}
+
+// clone checks out the last commit of repository in dir.
+func clone(repository, dir string) error {
+	changes, err := exec.Command("git", "-C", repository, "status", "--porcelain").CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("%s must be a git repository, because the version comes from the commit: %w: %s", repository, err, changes)
+	}
+	if len(changes) > 0 {
+		log.Print("building the last commit, without your uncommitted changes")
+	}
+	out, err := exec.Command("git", "clone", "--quiet", "--config", "core.autocrlf=false", "--", repository, dir).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("git clone: %w: %s", err, out)
+	}
+	return nil
+}
+
+// build compiles a static binary at path.
+func build(source, path, target string) (*binary, error) {
+	b := &binary{path: path}
+	b.os, b.arch, _ = strings.Cut(target, "/")
+	cmd := exec.Command("go", "build", "-trimpath", "-buildvcs=true", "-ldflags=-s -w", "-o", path, "./cmd/berth")
+	cmd.Dir, cmd.Stderr = source, os.Stderr
+	// An empty variable would not override a value from go env -w.
+	cmd.Env = append(os.Environ(), "GOOS="+b.os, "GOARCH="+b.arch, "CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0",
+		"GOFLAGS=-mod=readonly", "GOEXPERIMENT=,", "GOFIPS140=off", "GOWORK=off")
+	if err := cmd.Run(); err != nil {
+		return nil, fmt.Errorf("go build for %s: %w", target, err)
+	}
+	info, err := buildinfo.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	settings := map[string]string{}
+	for _, s := range info.Settings {
+		settings[s.Key] = s.Value
+	}
+	b.version, b.commit = strings.TrimPrefix(info.Main.Version, "v"), settings["vcs.revision"]
+	if b.time, err = time.Parse(time.RFC3339, settings["vcs.time"]); err != nil {
+		return nil, fmt.Errorf("the binary does not record its commit: %w", err)
+	}
+	return b, nil
+}
