@@ -25,6 +25,8 @@
  * @property {number} [membersDraining]
  * @property {string} [settled]
  * @property {string} [pending]
+ * @property {number} [kept]
+ * @property {number} [keptUnsettled]
  * @property {string} [sessions]
  * @property {string} [locks]
  * @property {boolean} [healthy]
@@ -76,6 +78,7 @@
  * @property {string} [movingTo]
  * @property {number} [crashes]
  * @property {string} [lastCrash]
+ * @property {{since?: string, waitsFor?: string}} [kept]
  */
 
 /**

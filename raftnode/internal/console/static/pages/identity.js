@@ -45,7 +45,7 @@ export function openIdentity({ root, params, signal }) {
   const fields = [
     { name: "q", label: "Identity, kind or start of a key", hint: "cart/42" },
     { name: "member", label: "Owner", hint: "any member" },
-    { name: "phase", label: "State", options: [["", "Any"], ["settled", "Settled"], ["pending", "Pending"], ["tombstone", "Being removed"]] },
+    { name: "phase", label: "State", options: [["", "Any"], ["settled", "Settled"], ["pending", "Pending"], ["tombstone", "Being removed"], ["kept", "Kept running"]] },
   ];
   const details = h("div", { class: "data" });
   root.append(form("identity", new URLSearchParams({ ...Object.fromEntries(params), q: text }), fields, "Search"), details);
@@ -77,7 +77,7 @@ function draw(data) {
   if (typeof data === "string") return h("p", { class: "problem" }, data);
   const [{ placement: p, explanation: x }, history] = data;
   const summary = card([userText(`${p.kind}/${p.key}`), " ", badge(p.phase), p.draining && [" ", badge("stopping")]], ownerFacts(p, x));
-  if (p.phase === "ABSENT" && !history.events) return summary;
+  if (p.phase === "ABSENT" && !history.events && !x.kept) return summary;
   return [h("div", { class: "pair" }, summary, candidates(p, x)), historyCard(history)];
 }
 
@@ -93,6 +93,7 @@ function ownerFacts(p, x) {
     ["Why", p.member && p.reason && [reasons.get(p.reason) ?? p.reason, p.attempt ? ` ${plural(p.attempt, "candidate")} failed before it.` : null]],
     ["Placed", p.member && placedTime(x)],
     ["Confirmed", p.phase === "PENDING" ? "not yet" : timestamp(x.settled)],
+    ["Kept running", x.kept && [`since ${timestamp(x.kept.since)}`, x.kept.waitsFor && h("small", {}, `Waiting: ${x.kept.waitsFor}`)]],
     ["Moving to", memberLink(x.movingTo)],
     ["Crashes", x.crashes && `${x.crashes} in a row, the last at ${timestamp(x.lastCrash)}`],
     ["Blocked", x.blocked && (x.blocked === "-" ? "No reason was given." : h("bdi", {}, x.blocked))],

@@ -64,6 +64,7 @@ function totals(s) {
     { class: "tiles" },
     tile("Settled placements", s.settled, "confirmed by their owners", href("identity")),
     tile("Pending placements", s.pending, "being activated", href("identity", { phase: "pending" })),
+    s.kept ? tile("Kept running", s.kept, `${count(s.keptUnsettled)} without a settled owner`, href("identity", { phase: "kept" })) : null,
     tile("Live members", s.membersLive, `${count(s.membersDraining)} draining`, href("members")),
     tile("Locks in use", s.locks, plural(s.sessions, "open session"), href("locks")),
   );

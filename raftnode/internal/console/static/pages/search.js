@@ -56,12 +56,13 @@ export function startSearch(text, params, signal) {
 
   async function scan() {
     meaning ??= await interpret(text, signal);
-    const filter = { kind: meaning.kind, prefix: meaning.prefix, member: params.get("member") ?? "", phase: params.get("phase") ?? "" };
+    const kept = params.get("phase") === "kept"; // these have a list of their own, which includes those without an owner
+    const filter = { kind: meaning.kind, prefix: meaning.prefix, member: params.get("member") ?? "", phase: kept ? "" : (params.get("phase") ?? "") };
     const wanted = found.length + pageSize;
     for (let i = 0; i === 0 || (pageToken && i < callsMax && found.length < wanted); i++) {
-      /** @type {{placements?: Placement[], nextPageToken?: string}} */
-      const page = await getJSON(`v1/placements${query({ ...filter, pageSize: wanted - found.length, pageToken })}`, signal);
-      found.push(...(page.placements ?? []));
+      /** @type {{placements?: Placement[], kept?: {placement: Placement}[], nextPageToken?: string}} */
+      const page = await getJSON(`v1/${kept ? "kept" : "placements"}${query({ ...filter, pageSize: wanted - found.length, pageToken })}`, signal);
+      found.push(...(page.placements ?? page.kept?.map((k) => k.placement) ?? []));
       pageToken = page.nextPageToken ?? "";
       show("");
     }
