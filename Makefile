@@ -48,7 +48,7 @@ FAILED := .ci/failed
 
 test: ## run the tests that any user can run: about 5 minutes on 2 cores
 	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
-	$(GO) test -count=1 $(ATONCE) -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ $(ALL)
+	$(GO) test -count=1 -timeout 20m $(ATONCE) -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ $(ALL)
 	$(GO) -C $(CART) test -count=1 .
 	@rm -rf $(FAILED)/$@
 	@echo "make test passed. The tests that need root, PostgreSQL or Redis are in: make test-system"

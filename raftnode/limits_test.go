@@ -85,7 +85,11 @@ func invokeAny(conn *grpc.ClientConn, method protoreflect.MethodDescriptor, req 
 func TestOversizedPage(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		const n = 1001
-		place(t, client, files(0, n))
+		for batch := range slices.Chunk(files(0, n), 500) {
+			if _, err := client.PlaceAllWith(t.Context(), batch, lookupclient.PlaceOptions{Keep: true}); err != nil {
+				t.Fatal(err)
+			}
+		}
 		name := func(i int) string { return fmt.Sprint("n", i) }
 		proposeAll(t, c, n-1, func(i int) fsm.Body { // m1 and its kind already exist
 			return &fsm.Join{Member: placement.Member{ID: placement.MemberID(name(i)), Address: "a:1", Kinds: []string{name(i)}}}
@@ -103,7 +107,7 @@ func TestOversizedPage(t *testing.T) {
 		paged := 0
 		eachMethod(func(method protoreflect.MethodDescriptor) {
 			in, out := method.Input().Fields(), method.Output().Fields()
-			if in.ByName("page_size") == nil {
+			if in.ByName("page_size") == nil || method.Name() == "GetRebalancer" { // it has smaller pages
 				return
 			}
 			paged++

@@ -11,7 +11,7 @@ func TestExitStatus(t *testing.T) {
 	want := map[int][]apiv1.Reason{
 		ExitUsage:       {apiv1.ReasonInvalidArgument},
 		ExitNotFound:    {apiv1.ReasonNotPlaced, apiv1.ReasonLockNotFound, apiv1.ReasonMemberUnknown},
-		ExitUnavailable: {apiv1.ReasonNoLeader, apiv1.ReasonNoQuorum, apiv1.ReasonUnreachable, apiv1.ReasonOverloaded, apiv1.ReasonTooStale},
+		ExitUnavailable: {apiv1.ReasonNoLeader, apiv1.ReasonNoQuorum, apiv1.ReasonUnreachable, apiv1.ReasonOverloaded, apiv1.ReasonTooStale, apiv1.ReasonTooFewMembers},
 		ExitLost:        {apiv1.ReasonEpochMismatch, apiv1.ReasonLockHeld, apiv1.ReasonLockLost, apiv1.ReasonMemberExpired},
 		ExitUnsettled:   {apiv1.ReasonUnsettled},
 		ExitNotAllowed:  {apiv1.ReasonUnauthenticated, apiv1.ReasonPermissionDenied},
