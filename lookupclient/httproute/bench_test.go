@@ -1,6 +1,9 @@
 package httproute_test
 
 import (
+	"bytes"
+	"context"
+	"encoding/json"
 	"io"
 	"net/http"
 	"slices"
@@ -17,10 +20,45 @@ import (
 // load affects both alike. It reports the ratio of the median times, and that of the first
 // percentiles, which other load disturbs less.
 func BenchmarkWarmCache(b *testing.B) {
-	serve := func(w http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body)
-		_, _ = io.WriteString(w, "ok")
-	}
+	// The cheapest call that net/http can make: no headers, no deadline and no work.
+	b.Run("empty", func(b *testing.B) {
+		compareCalls(b, func(w http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body)
+			_, _ = io.WriteString(w, "ok")
+		}, func(url string, do doFunc) bool {
+			req, _ := http.NewRequest(http.MethodPost, url, strings.NewReader("apples"))
+			resp, err := read(do(req))
+			return err == nil && resp.body == "ok"
+		})
+	})
+	// A call with a timeout, whose request and response are one small JSON object.
+	b.Run("json", func(b *testing.B) {
+		type item struct {
+			Name  string
+			Count int
+		}
+		compareCalls(b, func(w http.ResponseWriter, r *http.Request) {
+			var x item
+			_ = json.NewDecoder(r.Body).Decode(&x)
+			w.Header().Set("Content-Type", "application/json")
+			_ = json.NewEncoder(w).Encode(x)
+		}, func(url string, do doFunc) bool {
+			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+			defer cancel()
+			sent, got := item{"apples", 3}, item{}
+			body, _ := json.Marshal(sent)
+			req, _ := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
+			req.Header.Set("Content-Type", "application/json")
+			resp, err := read(do(req))
+			return err == nil && json.Unmarshal([]byte(resp.body), &got) == nil && got == sent
+		})
+	})
+}
+
+type doFunc func(*http.Request) (*http.Response, error)
+
+// compareCalls times call, which reports whether it succeeded, with and without routing.
+func compareCalls(b *testing.B, serve http.HandlerFunc, call func(url string, do doFunc) bool) {
 	s := newService(b, lookupclient.Kind{}, nil)
 	_, owner, _ := s.place(b, "42")
 	owner.mux.HandleFunc("/direct/{key}", serve)
@@ -30,11 +68,10 @@ func BenchmarkWarmCache(b *testing.B) {
 	router := &httproute.Router{Client: s.router.Client, Transport: client.Transport}
 	routed := func(req *http.Request) (*http.Response, error) { return router.Do(cart("42"), req) }
 
-	measure := func(url string, do func(*http.Request) (*http.Response, error)) time.Duration {
+	measure := func(url string, do doFunc) time.Duration {
 		begin := time.Now()
-		req, _ := http.NewRequest(http.MethodPost, url, strings.NewReader("apples"))
-		if resp, err := read(do(req)); err != nil || resp.body != "ok" {
-			b.Fatal(resp, err)
+		if !call(url, do) {
+			b.Fatal("the call failed:", url)
 		}
 		return time.Since(begin)
 	}
