@@ -19,7 +19,8 @@ var poison = placement.Identity{Kind: "cart", Key: "poison"}
 
 // fleet is a set of members that die like processes: the connection closes, and nothing is reported.
 type fleet struct {
-	w *world
+	w    *world
+	size int
 	// inActivate and inRun are called for the poison identity, with a function that kills the member.
 	inActivate, inRun func(die func())
 
@@ -29,7 +30,7 @@ type fleet struct {
 }
 
 func (f *fleet) start(w *world, n int) *fleet {
-	f.w, f.alive = w, map[placement.MemberID]*lookupclient.Member{}
+	f.w, f.size, f.alive = w, n, map[placement.MemberID]*lookupclient.Member{}
 	for i := range n {
 		f.join(placement.MemberID(fmt.Sprint("m", i)))
 	}
@@ -82,7 +83,7 @@ func (f *fleet) isAlive(name placement.MemberID) bool {
 // restart waits until the leases of dead members have expired, and starts them again.
 func (f *fleet) restart() {
 	time.Sleep(9 * time.Second)
-	for i := range len(f.alive) {
+	for i := range f.size {
 		if name := placement.MemberID(fmt.Sprint("m", i)); !f.isAlive(name) {
 			f.join(name)
 		}

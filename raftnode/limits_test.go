@@ -183,7 +183,11 @@ func eachStringField(m protoreflect.Message, text string, f func(protoreflect.Fi
 		value, before := protoreflect.ValueOfString(text), m.Get(field)
 		switch isString := field.Kind() == protoreflect.StringKind; {
 		case field.IsMap():
-			m.Mutable(field).Map().Set(value.MapKey(), value)
+			key := value.MapKey()
+			if field.MapValue().Kind() != protoreflect.StringKind {
+				value = m.Mutable(field).Map().NewValue()
+			}
+			m.Mutable(field).Map().Set(key, value)
 			f(field)
 		case field.IsList() && isString:
 			m.Mutable(field).List().Append(value)
