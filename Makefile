@@ -9,6 +9,8 @@ SEED     ?= 0
 CACHE    := .ci/cache
 DRIVERS  := lookupclient/fence/drivers
 CART     := lookupclient/examples/cart
+NODE     := lookupclient/examples/node
+ETCD     := lookupclient/contract/etcdstore
 # Many tests wait for real time to pass, so run more of them concurrently than there are processors, the longest first.
 # make lint runs go vet.
 JOBS     := $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
@@ -29,7 +31,7 @@ install = if ! { $(1); } >/dev/null 2>&1; then \
 	fi
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist demo test test-system test-console test-deploy compat testdrivers databases emulator test32 race race-full seeds lint lintjs lintsh shellcheck jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen soak faults mutants verify verify-full clean
+.PHONY: help build dist demo test test-system test-console test-node test-etcd test-deploy compat testdrivers databases emulator test32 race race-full seeds lint lintjs lintsh shellcheck jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen soak faults mutants verify verify-full clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -54,7 +56,7 @@ test: ## run the tests that any user can run: about 5 minutes on 2 cores
 	@echo "make test passed. The tests that need root, PostgreSQL or Redis are in: make test-system"
 
 # System tests are the tests in files named *_system_test.go, which have the build tag "system".
-SYSTEM_FILES = $(shell find . -name '.?*' -prune -o -path ./$(CART) -prune -o -name '*_system_test.go' -print)
+SYSTEM_FILES = $(shell find . -name '.?*' -prune -o -path ./$(CART) -prune -o -path ./$(ETCD) -prune -o -name '*_system_test.go' -print)
 SYSTEM_TESTS = $(shell sed -n 's/^func \(Test[A-Za-z0-9_]*\).*testing\.T.*/\1/p' $(SYSTEM_FILES) | paste -s -d '|' -)
 
 test-system: ## run the tests that need root on Linux, PostgreSQL or Redis; installs what they need on Debian
@@ -62,6 +64,7 @@ test-system: ## run the tests that need root on Linux, PostgreSQL or Redis; inst
 	@$(call install,command -v unshare && command -v setpriv && command -v mount && command -v nginx,util-linux mount nginx-light)
 	@$(MAKE) --no-print-directory testdrivers
 	@$(MAKE) --no-print-directory test-console
+	@$(MAKE) --no-print-directory -j 1 test-node test-etcd
 	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
 	$(GO) test -count=1 $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '^($(SYSTEM_TESTS))$$' $(sort $(dir $(SYSTEM_FILES)))
 	@rm -rf $(FAILED)/$@
@@ -69,6 +72,13 @@ test-system: ## run the tests that need root on Linux, PostgreSQL or Redis; inst
 test-console: build jstools ## run the part of test-system that tests the web console in Chromium; needs Node.js 20 or later
 	@$(call install,command -v $${CHROMIUM:-chromium},chromium)
 	node --test --test-concurrency 3 --test-reporter spec $(JS)/console/*.test.js
+
+test-node: build jstools ## run the part of test-system that tests the Node.js member against real servers
+	node --test --test-timeout 300000 --test-reporter spec $(NODE)/test/*.test.js
+
+# The cases mostly wait, so many run at the same time.
+test-etcd: ## run the part of test-system that tests the etcd store against a real etcd, which it builds
+	$(GO) -C $(ETCD) test -count=1 -tags system -parallel 8 -timeout 20m .
 
 KUBE_PACKAGES := kubernetes-helm kubernetes-server kubernetes-client etcd
 KUBE          := $(CURDIR)/$(CACHE)/kubernetes
@@ -159,11 +169,11 @@ lintjs: jstools # the part of lint that checks JavaScript: eslint, and tsc on it
 	$(JS)/node_modules/.bin/eslint --config $(JS)/eslint.config.js --max-warnings 0 $$(git ls-files '*.js' '*.mjs')
 	@set -ex; for project in $(JS)/tsconfig*.json; do $(JS)/node_modules/.bin/tsc --project $$project; done
 
-jstools: $(JS)/node_modules/.package-lock.json
+jstools: $(JS)/node_modules/.package-lock.json $(NODE)/node_modules/.package-lock.json
 
-$(JS)/node_modules/.package-lock.json: $(JS)/package-lock.json
-	@command -v npm >/dev/null || { echo "the JavaScript linters and the console's tests need Node.js 20 or later, with npm"; exit 1; }
-	cd $(JS) && npm ci --ignore-scripts --no-audit --no-fund
+%/node_modules/.package-lock.json: %/package-lock.json
+	@command -v npm >/dev/null || { echo "the JavaScript linters and tests need Node.js 20 or later, with npm"; exit 1; }
+	cd $* && npm ci --ignore-scripts --no-audit --no-fund
 
 lintsh: shellcheck # the part of lint that checks shell scripts
 	shellcheck $$(git grep -lE '^#!(/bin/|/usr/bin/env )(ba)?sh' -- .ci/run deploy)
