@@ -11,6 +11,7 @@ DRIVERS  := lookupclient/fence/drivers
 CART     := lookupclient/examples/cart
 NODE     := lookupclient/examples/node
 ETCD     := lookupclient/contract/etcdstore
+ACTOR    := lookupclient/protoactor
 # Many tests wait for real time to pass, so run more of them concurrently than there are processors, the longest first.
 # make lint runs go vet.
 JOBS     := $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
@@ -31,7 +32,7 @@ install = if ! { $(1); } >/dev/null 2>&1; then \
 	fi
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist demo test test-system test-console test-node test-etcd test-deploy compat testdrivers databases emulator test32 race race-full seeds lint lintjs lintsh shellcheck jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen soak faults mutants verify verify-full clean
+.PHONY: help build dist demo test test-system test-console test-node test-etcd test-protoactor test-deploy compat testdrivers databases emulator test32 race race-full seeds lint lintjs lintsh shellcheck jstools gen gencheck fuzz model sim bench bench10m churn overlap peers growth determinism jepsen soak faults mutants verify verify-full clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -64,7 +65,7 @@ test-system: ## run the tests that need root on Linux, PostgreSQL or Redis; inst
 	@$(call install,command -v unshare && command -v setpriv && command -v mount && command -v nginx,util-linux mount nginx-light)
 	@$(MAKE) --no-print-directory testdrivers
 	@$(MAKE) --no-print-directory test-console
-	@$(MAKE) --no-print-directory -j 1 test-node test-etcd
+	@$(MAKE) --no-print-directory -j 1 test-node test-etcd test-protoactor
 	@rm -rf $(FAILED)/$@ && mkdir -p $(FAILED)/$@
 	$(GO) test -count=1 $(ATONCE) -tags system -artifacts -outputdir $(CURDIR)/$(FAILED)/$@ -run '^($(SYSTEM_TESTS))$$' $(sort $(dir $(SYSTEM_FILES)))
 	@rm -rf $(FAILED)/$@
@@ -101,6 +102,10 @@ compat: ## check that the tree is compatible with every released commit: see doc
 testdrivers: databases # the part of test-system that tests fencing and the example in real databases
 	$(GO) -C $(DRIVERS) test -count=1 ./...
 	$(GO) -C $(CART) test -count=1 -tags system -run PostgreSQL .
+
+# protoactor-go has data races of its own, which the suppressions list. The tests mostly wait.
+test-protoactor: build ## run the part of test-system that tests the protoactor-go adapter, with the race detector; Linux
+	GORACE="suppressions=$(CURDIR)/$(ACTOR)/testdata/races.txt atexit_sleep_ms=10" $(GO) -C $(ACTOR) test -count=1 -race -vet=off -parallel 8 .
 
 databases:
 	@$(call install,command -v redis-server && ls /usr/lib/postgresql/*/bin/initdb,redis-server postgresql)

@@ -1,6 +1,7 @@
 // Command protogen generates Go code and the OpenAPI document from the project's .proto files. It
 // needs only the Go toolchain: the compiler is a library and the plugins are tools of this module.
-// All are pinned in its go.mod, so the output is identical on every machine.
+// All are pinned in its go.mod, so the output is identical on every machine. The plugin for grains
+// is a tool of the protoactor-go adapter's module, so that it has the framework's version.
 //
 //	go -C .ci/tools run ./protogen
 package main
@@ -39,6 +40,8 @@ type plugin struct {
 	dir string
 	// If edit is set, it changes the output before it is written.
 	edit func(content string) (string, error)
+	// home is the directory of the module that pins the tool, if that is not this module.
+	home string
 }
 
 var (
@@ -46,6 +49,7 @@ var (
 	services = plugin{tool: "protoc-gen-go-grpc", options: "module=" + module}
 	gateway  = plugin{tool: "protoc-gen-grpc-gateway", options: "module=" + module + ",standalone=true", dir: "raftnode/internal/gateway", edit: renamePackage("gateway")}
 	openAPI  = plugin{tool: "protoc-gen-openapiv3", dir: "raftnode/internal/gateway", edit: completeOpenAPI}
+	grains   = plugin{tool: "protoc-gen-go-grain", options: "module=" + module, home: "lookupclient/protoactor"}
 )
 
 var jobs = []job{
@@ -53,6 +57,7 @@ var jobs = []job{
 	{"fsm/commandpb/command.proto", []plugin{messages}},
 	{"raftnode/internal/peerv1/peer.proto", []plugin{messages, services}},
 	{"lookupclient/apiv1/berth.proto", []plugin{messages, services, gateway, openAPI}},
+	{"lookupclient/protoactor/example/counter/counter.proto", []plugin{messages, grains}},
 }
 
 func main() {
@@ -134,6 +139,9 @@ func (p plugin) run(root string, request *pluginpb.CodeGeneratorRequest) error {
 		return err
 	}
 	cmd := exec.Command("go", "tool", p.tool)
+	if p.home != "" {
+		cmd.Dir = filepath.Join(root, p.home)
+	}
 	cmd.Stdin = bytes.NewReader(in)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()

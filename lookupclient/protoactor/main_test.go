@@ -1,0 +1,219 @@
+//go:build linux
+
+package protoactor_test
+
+import (
+	"bufio"
+	"cmp"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"github.com/asynkron/protoactor-go/cluster"
+	"github.com/asynkron/protoactor-go/cluster/identitylookup/disthash"
+	"github.com/asynkron/protoactor-go/remote"
+
+	"github.com/berth/berth/internal/freeport"
+	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/lookupclient/protoactor"
+)
+
+// These tests run protoactor-go on berth processes. `make test-protoactor` builds berth and runs them.
+
+// memberVariable makes the test binary run as a member. Its value is the lookup and the servers.
+const memberVariable = "PROTOACTOR_TEST_MEMBER"
+
+func TestMain(m *testing.M) {
+	if lookup, servers, ok := strings.Cut(os.Getenv(memberVariable), " "); ok {
+		runMember(lookup, strings.Split(servers, ","))
+		return
+	}
+	os.Exit(m.Run())
+}
+
+const (
+	// onBerth and onStock name the two lookups, and the clusters that use them.
+	onBerth = "berth"
+	onStock = "stock"
+
+	memberTTL = 5 * time.Second // berth's default
+	// waitLimit limits the waits that end much sooner unless the test fails.
+	waitLimit = 45 * time.Second
+)
+
+func await(t testing.TB, what string, done func() bool) {
+	t.Helper()
+	for begin := time.Now(); !done(); time.Sleep(20 * time.Millisecond) {
+		if time.Since(begin) > waitLimit {
+			t.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
+// process is a child process that is killed at the end of the test.
+type process struct {
+	cmd    *exec.Cmd
+	exited chan struct{}
+}
+
+// startProcess passes each line of the output to onLine, and fails the test at a data race.
+func startProcess(t testing.TB, cmd *exec.Cmd, onLine func(string)) *process {
+	t.Helper()
+	var stderr strings.Builder
+	cmd.Stderr, cmd.SysProcAttr = &stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	stdout, err := cmd.StdoutPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		t.Fatalf("%v: run these tests with make test-protoactor", err)
+	}
+	p := &process{cmd, make(chan struct{})}
+	go func() {
+		defer close(p.exited)
+		for lines := bufio.NewScanner(stdout); lines.Scan(); {
+			onLine(lines.Text())
+		}
+		_ = cmd.Wait()
+	}()
+	t.Cleanup(func() {
+		p.kill()
+		if text := stderr.String(); strings.Contains(text, "DATA RACE") || strings.Contains(text, "\ngoroutine ") {
+			t.Errorf("%s reported:\n%s", cmd, text)
+		} else if t.Failed() {
+			t.Logf("%s ended with:\n%s", cmd, text[max(0, len(text)-2000):])
+		}
+	})
+	return p
+}
+
+func (p *process) kill() {
+	_ = p.cmd.Process.Kill() // it may have exited
+	<-p.exited
+}
+
+// servers is a berth cluster of three processes.
+type servers struct {
+	t         testing.TB
+	addresses []string
+	args      [3][]string
+	processes [3]*process
+}
+
+func berthCommand(args ...string) *exec.Cmd {
+	return exec.Command(cmp.Or(os.Getenv("TEST_BERTH"), "../../bin/berth"), args...)
+}
+
+func startServers(t testing.TB, flags ...string) *servers {
+	t.Helper()
+	s, dir := &servers{t: t}, t.TempDir()
+	raft := []string{freeport.Address(t), freeport.Address(t), freeport.Address(t)}
+	for i := range s.args {
+		name := fmt.Sprint("s", i)
+		s.addresses = append(s.addresses, freeport.Address(t))
+		s.args[i] = []string{
+			"serve", "--name", name, "--data-dir", filepath.Join(dir, name), "--log-level", "warn", "--expect", "3", "--join", strings.Join(raft, ","),
+			"--raft-addr", raft[i], "--grpc-addr", s.addresses[i], "--http-addr", freeport.Address(t),
+		}
+		s.args[i] = append(s.args[i], flags...)
+		s.start(i)
+	}
+	s.run("status", "--wait", waitLimit.String())
+	return s
+}
+
+func (s *servers) start(i int) {
+	s.processes[i] = startProcess(s.t, berthCommand(s.args[i]...), func(string) {})
+}
+
+// run runs a berth command against the servers, and returns its output.
+func (s *servers) run(args ...string) string {
+	s.t.Helper()
+	out, err := berthCommand(append(args, "--server", strings.Join(s.addresses, ","))...).CombinedOutput()
+	if err != nil {
+		s.t.Fatalf("berth %q: %v\n%s", args, err, out)
+	}
+	return string(out)
+}
+
+func (s *servers) config() protoactor.Config {
+	return protoactor.Config{Client: lookupclient.Config{Servers: s.addresses}}
+}
+
+// newCluster returns a cluster that has not been started. If its name is onStock, it uses
+// protoactor-go's own lookup and context. It still has berth as its provider, so that both lookups
+// have the same failure detector.
+func newCluster(name string, config protoactor.Config, kinds ...*cluster.Kind) *cluster.Cluster {
+	network := remote.Configure("127.0.0.1", 0)
+	network.EndpointWriterQueueSize = 1024 // the initial size; the default takes 16 MB for each peer
+	c := cluster.Configure(name, nil, nil, network, cluster.WithKinds(kinds...), protoactor.WithBerth(config))
+	if name == onStock {
+		c.IdentityLookup, c.ClusterContextProducer = disthash.New(), cluster.Configure(name, nil, nil, nil).ClusterContextProducer
+	}
+	system := newSystem()
+	system.EventStream.Subscribe(func(event any) {
+		if topology, ok := event.(*cluster.ClusterTopology); ok {
+			topologies.Store(system, topology)
+		}
+	})
+	return cluster.New(system, c)
+}
+
+// topologies has the last topology event of each actor system. Reading a MemberList is a data race.
+var topologies sync.Map
+
+func membersOf(c *cluster.Cluster) []*cluster.Member {
+	value, _ := topologies.Load(c.ActorSystem)
+	topology, _ := value.(*cluster.ClusterTopology)
+	return topology.GetMembers()
+}
+
+// memberAt returns the member at an address in the topology of c, or nil.
+func memberAt(c *cluster.Cluster, address string) *cluster.Member {
+	for _, m := range membersOf(c) {
+		if m.Address() == address {
+			return m
+		}
+	}
+	return nil
+}
+
+func newSystem() *actor.ActorSystem {
+	return actor.NewActorSystem(actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
+		return slog.New(slog.DiscardHandler)
+	}))
+}
+
+func startClient(t testing.TB, name string, config protoactor.Config) *cluster.Cluster {
+	c := newCluster(name, config)
+	c.StartClient()
+	t.Cleanup(func() { protoactor.Shutdown(c) })
+	return c
+}
+
+// startMembers starts members in this process. They leave before the servers stop.
+func startMembers(t testing.TB, count int, name string, config protoactor.Config, kinds ...*cluster.Kind) []*cluster.Cluster {
+	var members []*cluster.Cluster
+	var starts sync.WaitGroup
+	for range count {
+		c := newCluster(name, config, kinds...)
+		members = append(members, c)
+		starts.Go(c.StartMember)
+		t.Cleanup(func() {
+			if !c.ActorSystem.IsStopped() {
+				c.Shutdown(false) // saves the two seconds that a graceful shutdown sleeps
+			}
+			_ = c.Config.ClusterProvider.Shutdown(false)
+		})
+	}
+	starts.Wait()
+	return members
+}
