@@ -247,12 +247,17 @@ func TestMember_LeaderWasLearned_HasASessionAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer m.Close()
+		isolate := func(cut bool) {
+			for _, s := range w.c.Servers { // any follower would relay the stream
+				w.c.Network.Isolate("m", cut, s.Host)
+			}
+		}
 		for range 3 {
 			until(t, "its session is with the leader", func() bool { return m.State().Server == leader.Name })
 			time.Sleep(5 * time.Second)
-			w.c.Network.Isolate("m", true, leader.Host)
+			isolate(true)
 			until(t, "its session has ended", func() bool { return m.State().Server == "" })
-			w.c.Network.Isolate("m", false, leader.Host)
+			isolate(false)
 		}
 		until(t, "it has a session again", func() bool { return m.State().Server == leader.Name })
 		if w.c.Leader(nil) != leader {
