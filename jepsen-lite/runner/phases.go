@@ -55,7 +55,7 @@ func (r *run) runPhases(ctx context.Context) error {
 		return err
 	}
 	r.clients.Again()
-	r.resource.Counters.Anew()
+	r.resource.Counters.ResetWriters()
 	before := r.handovers()
 	if err := sleep(ctx, healedDuration); err != nil {
 		return err
@@ -93,7 +93,7 @@ func (r *run) missingProgress(before map[string]int) (list []string) {
 		list = append(list, "members activate identities by themselves")
 	}
 	if r.config.counters {
-		list = append(list, r.resource.Counters.Awaited(r.Members())...)
+		list = append(list, r.resource.Counters.MissingProgress(r.Members())...)
 	}
 	if !r.clients.Covered() {
 		list = append(list, "every kind of operation succeeds")

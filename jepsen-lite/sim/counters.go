@@ -52,7 +52,7 @@ func (w *world) startCounters() {
 // awaitCounters waits until the always-on counters run, on all members.
 func (w *world) awaitCounters(healed time.Time) {
 	w.eventually(healed, "always-on identities run on all members", func(context.Context) error {
-		if list := w.counters.Awaited(w.hosts("m", w.Members)); len(list) > 0 {
+		if list := w.counters.MissingProgress(w.hosts("m", w.Members)); len(list) > 0 {
 			return errors.New("waiting until " + strings.Join(list, ", and until "))
 		}
 		return nil

@@ -226,7 +226,7 @@ func (w *world) run() {
 	w.healed.Store(true)
 	healed := time.Now()
 	w.coverage.Anew()
-	w.counters.Anew()
+	w.counters.ResetWriters()
 	time.Sleep(healedDuration)
 	if w.Counters {
 		w.awaitCounters(healed)

@@ -32,7 +32,7 @@ type CounterStore struct {
 type storedCounter struct {
 	guard  fence.Guard
 	value  uint64
-	writer string // of the last write since Anew
+	writer string // of the last write since ResetWriters
 }
 
 // NewCounterStore returns a store in which every counter is zero.
@@ -71,8 +71,8 @@ func (s *CounterStore) Store(name, writer string, token, value uint64) error {
 	return err
 }
 
-// Anew forgets who has written so far. Call it when the faults have ended.
-func (s *CounterStore) Anew() {
+// ResetWriters clears the last writer of each counter. Call it when the faults have ended.
+func (s *CounterStore) ResetWriters() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.counters {
@@ -80,9 +80,9 @@ func (s *CounterStore) Anew() {
 	}
 }
 
-// Awaited lists what the cluster has yet to achieve by itself since Anew: every always-on counter
+// MissingProgress lists the conditions not met since ResetWriters: every always-on counter
 // must run, and the rebalancer must give each member one of them.
-func (s *CounterStore) Awaited(members []string) (list []string) {
+func (s *CounterStore) MissingProgress(members []string) (list []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	owners := map[string]bool{}
