@@ -30,7 +30,7 @@ func checkProto(t *testing.T, release, tree *version) {
 func protoFacts(t *testing.T, root fs.FS) facts {
 	sources, paths := map[string]string{}, []string{}
 	must(t, fs.WalkDir(root, ".", func(path string, d fs.DirEntry, err error) error {
-		if err == nil && d.IsDir() && path != "." && strings.HasPrefix(d.Name(), ".") {
+		if err == nil && d.IsDir() && path != "." && (strings.HasPrefix(d.Name(), ".") || d.Name() == "node_modules") {
 			return fs.SkipDir
 		}
 		if err == nil && strings.HasSuffix(path, ".proto") {
