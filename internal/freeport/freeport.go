@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"os"
 	"strconv"
 	"sync"
 	"syscall"
@@ -30,7 +31,7 @@ const (
 type Ports struct {
 	First, Count int
 
-	claims []net.Listener
+	claims []*os.File // listening sockets
 	once   sync.Once
 }
 
@@ -41,13 +42,23 @@ type Ports struct {
 func Take(count int) (*Ports, error) {
 	var err error
 	for range portTries {
-		p := &Ports{First: portsLow + rand.IntN(portsHigh-portsLow-count), Count: count}
-		if err = p.claim(); err == nil {
+		var p *Ports
+		if p, err = Reserve(portsLow+rand.IntN(portsHigh-portsLow-count), count); err == nil {
 			return p, nil
 		}
-		p.Close()
 	}
 	return nil, fmt.Errorf("no %d consecutive free ports between %d and %d: %w", count, portsLow, portsHigh, err)
+}
+
+// Reserve reserves the count ports from first, like [Take]. It fails if one of them is in use or
+// reserved.
+func Reserve(first, count int) (*Ports, error) {
+	p := &Ports{First: first, Count: count}
+	if err := p.claim(); err != nil {
+		p.Close()
+		return nil, err
+	}
+	return p, nil
 }
 
 // Address returns an unused loopback host:port that is reserved until the test ends. It fails the
@@ -66,11 +77,15 @@ func Address(t interface {
 	return net.JoinHostPort(loopback, strconv.Itoa(p.First))
 }
 
-// Close releases the ports.
+// Files returns the files that hold the reservation. If child processes inherit them, the ports
+// stay reserved until the last of those has exited.
+func (p *Ports) Files() []*os.File { return p.claims }
+
+// Close releases this process's reservation.
 func (p *Ports) Close() {
 	p.once.Do(func() {
-		for _, l := range p.claims {
-			_ = l.Close() // it never accepted a connection
+		for _, f := range p.claims {
+			_ = f.Close() // it never accepted a connection
 		}
 	})
 }
@@ -83,7 +98,12 @@ func (p *Ports) claim() error {
 			return err
 		}
 		if l != nil {
-			p.claims = append(p.claims, l)
+			f, err := l.(*net.TCPListener).File()
+			_ = l.Close() // f is a duplicate
+			if err != nil {
+				return err
+			}
+			p.claims = append(p.claims, f)
 		}
 		if l, err = listen(loopback, port); err != nil {
 			return err

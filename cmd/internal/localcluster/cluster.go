@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
@@ -65,6 +66,7 @@ type Cluster struct {
 	// The processes inherit the read end of a pipe and exit at EOF, so they exit with this process
 	// even if it is killed.
 	pipe, inherited *os.File
+	ports           *freeport.Ports // the processes inherit the reservation; nil unless the port is PortAny
 }
 
 // ErrRunning means that the directory's cluster is already running.
@@ -115,10 +117,21 @@ func (c *Config) startProcesses() (*Cluster, error) {
 		return nil, err
 	}
 	started := &Cluster{state: s}
+	if c.Port == PortAny {
+		started.ports, err = s.reservePorts()
+	} else {
+		err = c.choosePorts(s)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := c.assignCommands(s); err != nil {
+		return started, err
+	}
 	return started, started.launch(c)
 }
 
-// prepare loads or creates the cluster's state, and assigns ports and command lines.
+// prepare loads or creates the cluster's state.
 func (c *Config) prepare() (*State, error) {
 	s, err := Load(c.Dir)
 	if err == nil && s.Ephemeral && c.Ephemeral && !s.IsRunning() { // left behind by a crash
@@ -144,12 +157,14 @@ func (c *Config) prepare() (*State, error) {
 		return nil, fmt.Errorf("the cluster in %s has %d servers, not %d: use the same number, or choose another directory", c.Dir, len(s.Servers), c.Servers)
 	}
 	s.Ephemeral = c.Ephemeral // overrides the setting of the previous start
-	if err := c.choosePorts(s); err != nil {
-		return nil, err
-	}
+	return s, nil
+}
+
+// assignCommands assigns command lines to the servers, which must have ports, and to the members.
+func (c *Config) assignCommands(s *State) error {
 	berth, err := executable()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	var raft []string
 	for _, x := range s.Servers {
@@ -171,7 +186,7 @@ func (c *Config) prepare() (*State, error) {
 		s.Hosts = append(s.Hosts, Host{Name: name, Args: append([]string{berth, "host", "--name", name,
 			"--server", strings.Join(s.Addresses(), ","), "--kinds", strings.Join(c.Kinds, ",")}, sharedFlags...)})
 	}
-	return s, nil
+	return nil
 }
 
 // launch starts the processes.
@@ -187,8 +202,12 @@ func (c *Cluster) launch(config *Config) error {
 		}
 		c.inherited, c.pipe = r, w
 	}
+	var reservation []*os.File
+	if c.ports != nil {
+		reservation = c.ports.Files()
+	}
 	process := func(name string, args []string) *Process {
-		return &Process{Name: name, Args: args, log: filepath.Join(c.state.Directory, name+".log"), pipe: c.inherited}
+		return &Process{Name: name, Args: args, log: filepath.Join(c.state.Directory, name+".log"), pipe: c.inherited, reservation: reservation}
 	}
 	for i := range c.state.Servers {
 		x := &c.state.Servers[i]
@@ -375,6 +394,9 @@ func (c *Cluster) stop() {
 		if f != nil {
 			_ = f.Close()
 		}
+	}
+	if c.ports != nil {
+		c.ports.Close()
 	}
 }
 

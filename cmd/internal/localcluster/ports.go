@@ -66,33 +66,55 @@ func checkFree(list []int) error {
 	return nil
 }
 
-// choosePorts assigns ports to the servers. They keep their previous ports if all are free.
-func (c *Config) choosePorts(s *State) error {
-	if c.Port != PortAny && c.FixedPort {
-		return s.assignPorts(c.Port)
-	}
-	var previous []int
+// assignedPorts returns the ports of the servers, or nil if they have none yet.
+func (s *State) assignedPorts() []int {
+	var list []int
 	for _, x := range s.Servers {
 		for _, a := range []string{x.GRPC, x.Raft, x.HTTP} {
 			if _, p, err := net.SplitHostPort(a); err == nil {
 				n, _ := strconv.Atoi(p)
-				previous = append(previous, n)
+				list = append(list, n)
 			}
 		}
 	}
+	if len(list) != 3*len(s.Servers) {
+		return nil
+	}
+	return list
+}
+
+// reservePorts assigns any free ports to the servers, preferably their previous ones, and reserves
+// them. The reservation must outlast every server: the others keep contacting one that is down, and
+// a new server of another cluster with its name and port would conclude that it has lost its disk.
+func (s *State) reservePorts() (*freeport.Ports, error) {
+	if previous := s.assignedPorts(); previous != nil {
+		first := slices.Min(previous)
+		if p, err := freeport.Reserve(first, slices.Max(previous)-first+1); err == nil {
+			return p, nil
+		}
+	}
+	p, err := freeport.Take(portsPerServer * len(s.Servers))
+	if err != nil {
+		return nil, err
+	}
+	if err := s.assignPorts(p.First); err != nil {
+		p.Close()
+		return nil, err
+	}
+	return p, nil
+}
+
+// choosePorts assigns ports from c.Port to the servers. Unless the port is fixed, they keep their
+// previous ports if all are free.
+func (c *Config) choosePorts(s *State) error {
+	if c.FixedPort {
+		return s.assignPorts(c.Port)
+	}
 	var first error
-	if len(previous) == 3*len(s.Servers) {
+	if previous := s.assignedPorts(); previous != nil {
 		if first = checkFree(previous); first == nil {
 			return nil
 		}
-	}
-	if c.Port == PortAny {
-		// reserved until this process exits, by when the servers have bound them
-		p, err := freeport.Take(portsPerServer * len(s.Servers))
-		if err != nil {
-			return err
-		}
-		return s.assignPorts(p.First)
 	}
 	for base := range portStepsMax {
 		base = c.Port + portStep*base

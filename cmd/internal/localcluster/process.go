@@ -24,12 +24,13 @@ func alive(pid int) bool {
 type Process struct {
 	Name string
 	// Args is the command line, starting with the binary.
-	Args []string
-	log  string
-	pipe *os.File // reaches EOF when the parent exits; nil if the process is detached
-	cmd  *exec.Cmd
-	done chan struct{}
-	err  error
+	Args        []string
+	log         string
+	pipe        *os.File   // reaches EOF when the parent exits; nil if the process is detached
+	reservation []*os.File // keeps the cluster's ports reserved while the process runs
+	cmd         *exec.Cmd
+	done        chan struct{}
+	err         error
 }
 
 // logBytesMax is the size above which a log is rotated at the next start.
@@ -59,6 +60,7 @@ func (p *Process) start() error {
 	} else {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	}
+	cmd.ExtraFiles = append(cmd.ExtraFiles, p.reservation...)
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", p.Name, err)
 	}
