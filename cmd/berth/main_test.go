@@ -7,11 +7,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/berth/berth/cmd/internal/localcluster"
+	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/scratch"
 )
 
@@ -84,6 +86,14 @@ func runScripts(t *testing.T, dir string) {
 			e.Setenv("XDG_DATA_HOME", filepath.Join(e.WorkDir, "xdg"))
 			e.Setenv("UNDETECTED", undetected)
 			e.Setenv("PATH", filepath.Dir(executable)+string(os.PathListSeparator)+os.Getenv("PATH"))
+			// A script's servers contact their peers even after berth dev stop, so $PORT stays
+			// reserved until the script ends.
+			ports, err := freeport.Take(portsPerScript)
+			if err != nil {
+				return err
+			}
+			e.Setenv("PORT", strconv.Itoa(ports.First))
+			e.Defer(ports.Close)
 			e.Defer(func() { stopClusters(e) })
 			return nil
 		},

@@ -48,14 +48,14 @@ async function listen(server) {
 export async function startCluster(memberTTL) {
   await access(berth); // `make build` creates it
   const dir = await mkdtemp(join(tmpdir(), "berth-node-"));
-  const reservations = Array.from({ length: 6 }, () => createServer());
+  const reservations = Array.from({ length: 9 }, () => createServer());
   const addresses = await Promise.all(reservations.map(listen));
   await Promise.all(reservations.map((server) => once(server.close(), "close")));
-  const [servers, raft] = [addresses.slice(0, 3), addresses.slice(3)];
+  const [servers, raft, http] = [addresses.slice(0, 3), addresses.slice(3, 6), addresses.slice(6)];
   const processes = servers.map((address, i) => {
     const flags = {
       name: `s${i}`, "data-dir": join(dir, `s${i}`), expect: 3, join: raft, "member-ttl": `${memberTTL}ms`, "log-level": "error",
-      "grpc-addr": address, "raft-addr": raft[i], "http-addr": "127.0.0.1:0",
+      "grpc-addr": address, "raft-addr": raft[i], "http-addr": http[i],
     };
     const child = spawn(berth, ["serve", ...Object.entries(flags).map(([name, value]) => `--${name}=${value}`)], { stdio: ["ignore", "ignore", "inherit"] });
     process.once("exit", () => child.kill("SIGKILL"));
