@@ -1,0 +1,95 @@
+package lookupclient
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/balancer"
+)
+
+// NewStream opens a stream to any healthy server. Streams are not retried. A stream ends with
+// [io.EOF] or an [*Error].
+func (c *Conn) NewStream(ctx context.Context, d *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	c.prober.ProbeUnhealthy()
+	r := &balancer.Route{Stats: c.stats}
+	s, err := c.cc.NewStream(c.withClusterID(r.Context(ctx)), d, method, append(opts, grpc.WaitForReady(false))...)
+	if err != nil {
+		return nil, c.streamError(ctx, r.WrapError(err))
+	}
+	return &clientStream{ClientStream: s, conn: c, route: r, callerCtx: ctx}, nil
+}
+
+// streamError converts the error of a stream to this package's errors.
+func (c *Conn) streamError(ctx context.Context, err error) error {
+	if c.closed.Load() {
+		return errClientClosed
+	}
+	return c.classify(ctx, err, false).withContextErr(ctx)
+}
+
+// clientStream wraps a gRPC stream so that it returns this package's errors.
+type clientStream struct {
+	grpc.ClientStream
+	conn           *Conn
+	route          *balancer.Route
+	callerCtx      context.Context // not the stream's own context, which gRPC cancels on any error
+	clusterChecked bool
+}
+
+// SendMsg implements [grpc.ClientStream].
+func (s *clientStream) SendMsg(m any) error {
+	err := s.ClientStream.SendMsg(m)
+	if err == nil || err == io.EOF {
+		return err
+	}
+	return s.conn.streamError(s.callerCtx, markInvalidRequest(m, err))
+}
+
+// markInvalidRequest marks err as unsent if no server can have accepted the request, because it
+// contains invalid UTF-8 or is too large. gRPC reports both with codes that a failed response can
+// have too.
+func markInvalidRequest(request any, err error) error {
+	m, ok := request.(proto.Message)
+	if !ok {
+		return err
+	}
+	switch status.Code(err) {
+	case codes.Internal:
+		if _, why := proto.Marshal(m); why != nil {
+			return balancer.MarkUnsent(status.Error(codes.InvalidArgument, why.Error()))
+		}
+	case codes.ResourceExhausted:
+		if proto.Size(m) > apiv1.RequestBytesMax {
+			return balancer.MarkUnsent(err)
+		}
+	}
+	return err
+}
+
+// RecvMsg implements [grpc.ClientStream].
+func (s *clientStream) RecvMsg(m any) error {
+	err := s.ClientStream.RecvMsg(m)
+	if err == nil && !s.clusterChecked {
+		s.clusterChecked = true
+		_, err = s.conn.checkStreamClusterID(s.ClientStream)
+	}
+	if err == nil {
+		s.conn.endpoints.MaybeRefresh()
+	}
+	if err == nil || err == io.EOF {
+		return err
+	}
+	err = s.conn.streamError(s.callerCtx, s.conn.skipForeignCluster(s.route.Server(), s.route.WrapError(err)))
+	var e *Error
+	if server := s.route.Server(); server != "" && errors.As(err, &e) && e.Reason == apiv1.ReasonNoLeader {
+		s.conn.stats.MarkUnhealthy(server) // open the next stream on another server
+	}
+	return err
+}
