@@ -101,7 +101,7 @@ func (r *release) step(name string) {
 	r.takeHistory()
 }
 
-// wantHistory checks which pods the step created, and that all but so many kept running.
+// wantHistory checks which pods the step created, and that at least fewestRunning kept running.
 func (r *release) wantHistory(fewestRunning int, created ...string) {
 	r.t.Helper()
 	h := r.takeHistory()
