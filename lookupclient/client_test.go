@@ -182,8 +182,10 @@ func TestClient_PlaceAndLookup_OnEveryServer(t *testing.T) {
 		if err != nil || created || p.Epoch != results[7].Placement.Epoch {
 			t.Errorf("placed again: %+v, %t, %v", p, created, err)
 		}
+		// A client's lookups go to one random server for 250 ms at a time.
 		served := map[string]bool{}
-		for range 20 {
+		for n := 0; n < 100 && len(served) < 3; n++ {
+			time.Sleep(250 * time.Millisecond)
 			got, err := c.Lookup(ctx, cart(7))
 			if err != nil || got.Epoch != p.Epoch || got.Member != p.Member || got.Address != string(p.Member)+":9000" {
 				t.Fatalf("lookup: %+v, %v", got, err)
