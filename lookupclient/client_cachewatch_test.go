@@ -16,13 +16,15 @@ import (
 )
 
 // A leaving member releases so much that sending the events takes longer than the watch's idle
-// timeout. The cache still catches up, and is used again.
+// timeout, and responses queue behind them. The cache still catches up, and is used again.
 func TestCache_MuchEndsAtOnce_SlowLink_CatchesUp(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	bubble(t, 3, func(t *testing.T, w *world) {
-		const many, rate = 3000, 5 << 10 // bytes per second
+		// The network delivers each write of up to 32 KiB whole. At a much lower rate, pings would
+		// time out behind one, and break the connection. Long keys make the events slow instead.
+		const many, keyBytes, rate = 3000, 500, 32 << 10 // bytes per second
 		var slow atomic.Bool
 		var sent atomic.Int64
 		synctest.Wait()
@@ -36,7 +38,11 @@ func TestCache_MuchEndsAtOnce_SlowLink_CatchesUp(t *testing.T) {
 		m := w.member("m", nil)
 		c, other := w.caching("client", func(c *lookupclient.Config) { c.Cache = 100 * many }), w.client("other")
 		ctx := context.Background()
-		if _, err := other.PlaceAll(ctx, carts(many)); err != nil {
+		ids := carts(many)
+		for i := range ids {
+			ids[i].Key += strings.Repeat("x", keyBytes-len(ids[i].Key))
+		}
+		if _, err := other.PlaceAll(ctx, ids); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Second)
@@ -45,17 +51,20 @@ func TestCache_MuchEndsAtOnce_SlowLink_CatchesUp(t *testing.T) {
 			t.Fatal(err)
 		}
 		until(t, "the member has ended", func() bool {
-			_, err := other.Lookup(ctx, cart(1))
+			_, err := other.Lookup(ctx, ids[1])
 			return errors.Is(err, lookupclient.ErrNotPlaced)
 		})
 		w.member("n", nil)
-		if _, _, err := other.Place(ctx, cart(1)); err != nil {
+		if _, _, err := other.Place(ctx, ids[1]); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(20 * time.Second)
 		for begin := time.Now(); time.Since(begin) < 3*time.Minute; time.Sleep(time.Second) {
-			_, _ = c.Lookup(ctx, cart(1))
-			if p, err := c.Lookup(ctx, cart(1)); err == nil && p.Cached {
+			_, _ = c.Lookup(ctx, ids[1])
+			if p, err := c.Lookup(ctx, ids[1]); err == nil && p.Cached {
+				if n := sent.Load(); n > many*keyBytes*5/4 {
+					t.Errorf("the client was sent %d bytes, so it got some events twice", n)
+				}
 				return
 			}
 		}

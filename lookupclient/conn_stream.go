@@ -81,6 +81,7 @@ func (s *clientStream) RecvMsg(m any) error {
 		_, err = s.conn.checkStreamClusterID(s.ClientStream)
 	}
 	if err == nil {
+		s.conn.stats.ObserveMessage(s.route.Server())
 		s.conn.endpoints.MaybeRefresh()
 	}
 	if err == nil || err == io.EOF {

@@ -206,8 +206,12 @@ func (p *Prober) Probe(address string) {
 // probeOnce sends one health check to a server. If the server is not ready, or sends no response of
 // any kind within probeTimeout, its calls fail over. If it sends none within deadConnTimeout, its
 // connection is closed. gRPC then reconnects, and the waiting calls are retried.
+//
+// A stream's messages also keep the connection open. On a slow link the responses queue behind
+// them, and a watch that is cut off starts its snapshot or log entry again, so it might never finish.
 func (p *Prober) probeOnce(address string) {
-	conn, responses := p.conns.newest(address), p.stats.responseCount(address)
+	conn := p.conns.newest(address)
+	responses, messages := p.stats.received(address)
 	type result struct {
 		ready bool
 		err   error
@@ -222,7 +226,7 @@ func (p *Prober) probeOnce(address string) {
 		case x := <-done:
 			switch code := status.Code(x.err); {
 			case code == codes.DeadlineExceeded:
-				if p.stats.responseCount(address) == responses { // otherwise it is slow, but alive
+				if r, m := p.stats.received(address); r == responses && m == messages { // otherwise it is slow, but alive
 					_ = conn.Close()
 				}
 			// the connection or the client is already closed
@@ -234,7 +238,7 @@ func (p *Prober) probeOnce(address string) {
 			}
 			return
 		case <-time.After(probeTimeout):
-			if p.stats.responseCount(address) == responses {
+			if r, _ := p.stats.received(address); r == responses {
 				p.avoidServer(address)
 			}
 		}

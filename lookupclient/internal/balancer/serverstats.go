@@ -37,6 +37,7 @@ type serverStat struct {
 	stalls       int           // times that it was marked unhealthy since it last served a lookup
 	servedLookup bool
 	responses    uint64 // number of responses of any kind
+	messages     uint64 // number of messages of watches and other streams
 }
 
 // NewServerStats returns an empty ServerStats.
@@ -143,11 +144,22 @@ func (st *ServerStats) ObserveResponse(address string, ready bool) {
 	}
 }
 
-// responseCount returns the number of responses received from a server.
-func (st *ServerStats) responseCount(address string) uint64 {
+// ObserveMessage records a message on a stream. It shows that the connection is alive, but not that
+// calls get a timely response.
+func (st *ServerStats) ObserveMessage(address string) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	return st.get(address).responses
+	if x := st.servers[address]; x != nil { // a stream can outlast Retain
+		x.messages++
+	}
+}
+
+// received returns the numbers of responses and of stream messages from a server.
+func (st *ServerStats) received(address string) (responses, messages uint64) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	x := st.get(address)
+	return x.responses, x.messages
 }
 
 // MarkUnhealthy records that a server has stalled a lookup or is not ready. The picker avoids the
