@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"slices"
@@ -17,14 +15,10 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/metadata"
 
-	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/scratch"
-	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
 )
 
@@ -165,64 +159,6 @@ func leaderOf(b *testing.B, processes []*process) (leader *process, others []*pr
 	return nil, nil
 }
 
-// acknowledged writes until one of the servers acknowledges a write. The cluster has no members, so
-// the placement is rejected. But it is the state machine that rejects it, so its entry is committed
-// like any other.
-func acknowledged(b *testing.B, servers []*process) (at time.Time) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	var tasks sync.WaitGroup
-	var done atomic.Bool
-	for _, s := range servers {
-		tasks.Go(func() {
-			for ctx.Err() == nil {
-				_, err := apiv1.NewPlacementsClient(s.conn).Place(ctx, &apiv1.PlaceRequest{Kind: "cart", Key: "1"})
-				if r, _, _ := apiv1.ReasonOf(err); r == apiv1.ReasonNoEligibleMember {
-					done.Store(true)
-					cancel()
-				}
-			}
-		})
-	}
-	<-ctx.Done()
-	at = time.Now()
-	tasks.Wait()
-	if !done.Load() {
-		b.Error("nothing was acknowledged for a minute")
-	}
-	return at
-}
-
-// BenchmarkFailover kills the leader of three processes twenty times. It reports the time until a
-// client of the other servers gets a write acknowledged.
-func BenchmarkFailover(b *testing.B) {
-	const kills = 20
-	var processes []*process
-	for _, s := range benchServers(b) {
-		p := &process{benchServer: s}
-		p.start(b)
-		defer p.kill()
-		processes = append(processes, p)
-	}
-	var took []time.Duration
-	b.ResetTimer()
-	for range kills {
-		leader, others := leaderOf(b, processes)
-		acknowledged(b, others)
-		time.Sleep(rand.N(500 * time.Millisecond)) // a random point between two heartbeats
-		begin := time.Now()
-		leader.kill()
-		took = append(took, acknowledged(b, others).Sub(begin))
-		leader.start(b)
-	}
-	b.StopTimer()
-	leaderOf(b, processes)
-	for _, p := range []int{50, 90, 100} {
-		reportPercentile(b, took, p, time.Millisecond, "ms")
-	}
-	b.ReportMetric(0, "ns/op")
-}
-
 func reportPercentile(b *testing.B, took []time.Duration, p int, unit time.Duration, name string) {
 	if len(took) == 0 {
 		return
@@ -235,12 +171,8 @@ func reportPercentile(b *testing.B, took []time.Duration, p int, unit time.Durat
 	b.ReportMetric(float64(d)/float64(unit), name)
 }
 
-// load runs do b.N times, spread over concurrent callers, and reports throughput and latency.
-func load(b *testing.B, callers, each int, do func(n int) error) {
-	loadOf(b, "lookups/s", callers, each, do)
-}
-
-// loadOf is like load, with another unit.
+// loadOf calls do b.N times, spread over concurrent callers, and reports latency and throughput.
+// Each call counts as each operations.
 func loadOf(b *testing.B, unit string, callers, each int, do func(n int) error) {
 	took := make([][]time.Duration, callers)
 	var next atomic.Int64
@@ -265,112 +197,6 @@ func loadOf(b *testing.B, unit string, callers, each int, do func(n int) error) 
 	reportPercentile(b, all, 50, time.Microsecond, "us")
 	reportPercentile(b, all, 99, time.Microsecond, "us")
 	b.ReportMetric(0, "ns/op")
-}
-
-const benchIdentities = 10_000
-
-func benchKey(n int) string {
-	n %= benchIdentities
-	return fmt.Sprintf("%08x-0000-4000-8000-%012x", uint32(n*2654435761), n)
-}
-
-// BenchmarkLookup measures linearizable lookups of settled identities:
-//   - index: in the server's process, with ReadIndex.
-//   - grpc: over gRPC, under a read lease.
-//   - proved: over gRPC, with ReadIndex.
-//   - batch: 64 per gRPC call, under a read lease.
-//   - ping: the baseline, a one-byte round trip over TCP.
-func BenchmarkLookup(b *testing.B) {
-	outer := b // its cleanup closes the servers
-	nodes := map[string]*raftnode.Node{}
-	start := func() {
-		if len(nodes) > 0 {
-			return
-		}
-		nodes["leader"], nodes["follower"] = lookupCluster(outer)
-	}
-	b.Run("ping/callers=1", benchPing)
-	for _, at := range []string{"leader", "follower"} {
-		for _, callers := range []int{1, 64, 512} {
-			b.Run(fmt.Sprintf("index/%s/callers=%d", at, callers), func(b *testing.B) {
-				start()
-				load(b, callers, 1, func(n int) error {
-					v, err := nodes[at].FreshView(context.Background())
-					if err != nil {
-						return err
-					}
-					if e, _ := v.Lookup(placement.Identity{Kind: "cart", Key: benchKey(n)}); e.Phase != placement.Settled {
-						return fmt.Errorf("%s is %v", benchKey(n), e.Phase)
-					}
-					return nil
-				})
-			})
-		}
-		for _, level := range []apiv1.Level_Name{apiv1.Level_LEASED, apiv1.Level_LEADER} {
-			name := map[apiv1.Level_Name]string{apiv1.Level_LEASED: "grpc", apiv1.Level_LEADER: "proved"}[level]
-			for _, callers := range []int{1, 64, 512} {
-				b.Run(fmt.Sprintf("%s/%s/callers=%d", name, at, callers), func(b *testing.B) {
-					start()
-					conn := dial(b, nodes[at].GRPCAddr())
-					defer conn.Close()
-					client := apiv1.NewPlacementsClient(conn)
-					load(b, callers, 1, func(n int) error {
-						_, err := client.Lookup(context.Background(), &apiv1.LookupRequest{Kind: "cart", Key: benchKey(n), Level: level})
-						return err
-					})
-				})
-			}
-		}
-		b.Run(fmt.Sprintf("batch/%s/callers=64", at), func(b *testing.B) {
-			start()
-			conn := dial(b, nodes[at].GRPCAddr())
-			defer conn.Close()
-			client := apiv1.NewPlacementsClient(conn)
-			load(b, 64, 64, func(n int) error {
-				req := &apiv1.BatchLookupRequest{}
-				for i := range 64 {
-					req.Identities = append(req.Identities, &apiv1.Identity{Kind: "cart", Key: benchKey(n*64 + i)})
-				}
-				_, err := client.BatchLookup(context.Background(), req)
-				return err
-			})
-		})
-	}
-}
-
-// BenchmarkClientLookup compares the client's Lookup, which batches concurrent lookups, with one
-// call for each.
-func BenchmarkClientLookup(b *testing.B) {
-	_, follower := lookupCluster(b)
-	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{follower.GRPCAddr()}})
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer client.Close()
-	api := apiv1.NewPlacementsClient(client.Conn())
-	for _, callers := range []int{1, 8, 64, 512} {
-		b.Run(fmt.Sprintf("batching/callers=%d", callers), func(b *testing.B) {
-			load(b, callers, 1, func(n int) error {
-				_, err := client.Lookup(context.Background(), placement.Identity{Kind: "cart", Key: benchKey(n)})
-				return err
-			})
-		})
-		b.Run(fmt.Sprintf("alone/callers=%d", callers), func(b *testing.B) {
-			load(b, callers, 1, func(n int) error {
-				_, err := api.Lookup(context.Background(), &apiv1.LookupRequest{Kind: "cart", Key: benchKey(n)}, grpc.Header(&metadata.MD{}))
-				return err
-			})
-		})
-	}
-}
-
-// lookupCluster starts three servers in this process and settles identities. The servers stop with
-// the benchmark.
-func lookupCluster(b *testing.B) (leader, follower *raftnode.Node) {
-	b.Helper()
-	leader, follower = benchCluster(b)
-	settle(b, leader)
-	return leader, follower
 }
 
 // benchCluster starts three servers in this process, which stop with the benchmark. change may
@@ -408,71 +234,4 @@ func benchCluster(b *testing.B, change ...func(*raftnode.Config)) (leader, follo
 		}
 	}
 	return leader, follower
-}
-
-func settle(b *testing.B, leader *raftnode.Node) {
-	b.Helper()
-	propose := func(bodies []fsm.Body) []fsm.Result {
-		var commands [][]byte
-		for _, body := range bodies {
-			command, err := fsm.Encode(fsm.Command{Body: body})
-			if err != nil {
-				b.Fatal(err)
-			}
-			commands = append(commands, command)
-		}
-		outcomes, err := leader.Group().ProposeAll(context.Background(), commands)
-		if err != nil {
-			b.Fatal(err)
-		}
-		var results []fsm.Result
-		for _, o := range outcomes {
-			if o.Err != nil || o.Result.Verdict != placement.Done {
-				b.Fatalf("%v, %v", o.Result.Verdict, o.Err)
-			}
-			results = append(results, o.Result)
-		}
-		return results
-	}
-	propose([]fsm.Body{&fsm.Join{Member: placement.Member{ID: "m", Address: "h:1", Kinds: []string{"cart"}}}})
-	for at := 0; at < benchIdentities; at += 500 {
-		var places, confirms []fsm.Body
-		for n := at; n < at+500; n++ {
-			places = append(places, &fsm.Place{Identity: placement.Identity{Kind: "cart", Key: benchKey(n)}})
-		}
-		for i, r := range propose(places) {
-			id := placement.Identity{Kind: "cart", Key: benchKey(at + i)}
-			confirms = append(confirms, &fsm.Confirm{Identity: id, Incarnation: r.Entry.Owner, Epoch: r.Entry.Epoch})
-		}
-		propose(confirms)
-	}
-}
-
-func benchPing(b *testing.B) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer l.Close()
-	go func() {
-		c, err := l.Accept()
-		if err != nil {
-			return
-		}
-		// returns when the connection closes; the wrapper prevents splice
-		_, _ = io.Copy(c, struct{ io.Reader }{c})
-	}()
-	c, err := net.Dial("tcp", l.Addr().String())
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer c.Close()
-	load(b, 1, 1, func(int) error {
-		var x [1]byte
-		if _, err := c.Write(x[:]); err != nil {
-			return err
-		}
-		_, err := io.ReadFull(c, x[:])
-		return err
-	})
 }
