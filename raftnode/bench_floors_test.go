@@ -17,8 +17,8 @@ import (
 // These benchmarks measure the throughput of the basic operations. They run three servers in one
 // process, with real disks and TCP.
 
-// numbered makes identities and names unique.
-var numbered atomic.Uint64
+// nextName makes identities and names unique.
+var nextName atomic.Uint64
 
 // proposeEach proposes commands in one call, and returns an error unless all are applied.
 func proposeEach(leader *raftnode.Node, bodies ...fsm.Body) ([]fsm.Result, error) {
@@ -44,8 +44,8 @@ func proposeEach(leader *raftnode.Node, bodies ...fsm.Body) ([]fsm.Result, error
 	return results, nil
 }
 
-// hosts joins n members that host carts. Carts settle as soon as they are placed.
-func hosts(b *testing.B, leader *raftnode.Node, n int) {
+// joinCartHosts joins n members that host carts. Carts settle as soon as they are placed.
+func joinCartHosts(b *testing.B, leader *raftnode.Node, n int) {
 	b.Helper()
 	bodies := []fsm.Body{&fsm.SetKind{Kind: "cart", Settings: placement.KindSettings{Settle: placement.SettleOnPlace}}}
 	for i := range n {
@@ -54,6 +54,21 @@ func hosts(b *testing.B, leader *raftnode.Node, n int) {
 	if _, err := proposeEach(leader, bodies...); err != nil {
 		b.Fatal(err)
 	}
+}
+
+// placeNew places n new identities in one call.
+func placeNew(client apiv1.PlacementsClient, n int) error {
+	req := &apiv1.BatchPlaceRequest{}
+	for range n {
+		req.Identities = append(req.Identities, &apiv1.Identity{Kind: "cart", Key: strconv.FormatUint(nextName.Add(1), 10)})
+	}
+	resp, err := client.BatchPlace(context.Background(), req)
+	for _, r := range resp.GetResults() {
+		if !r.Created {
+			return fmt.Errorf("got %v, want a new placement", r)
+		}
+	}
+	return err
 }
 
 // BenchmarkAcquire measures committed acquisitions per second:
@@ -66,8 +81,8 @@ func BenchmarkAcquire(b *testing.B) {
 	var leader *raftnode.Node
 	start := func() {
 		if leader == nil {
-			leader, _ = benchCluster(outer)
-			hosts(outer, leader, 3)
+			leader = benchCluster(outer)
+			joinCartHosts(outer, leader, 3)
 		}
 	}
 	for _, each := range []int{1, 64, 1000} {
@@ -80,19 +95,7 @@ func BenchmarkAcquire(b *testing.B) {
 				conn := dial(b, leader.GRPCAddr())
 				defer conn.Close()
 				client := apiv1.NewPlacementsClient(conn)
-				loadOf(b, "acquired/s", callers, each, func(int) error {
-					req := &apiv1.BatchPlaceRequest{}
-					for range each {
-						req.Identities = append(req.Identities, &apiv1.Identity{Kind: "cart", Key: strconv.FormatUint(numbered.Add(1), 10)})
-					}
-					resp, err := client.BatchPlace(context.Background(), req)
-					for _, r := range resp.GetResults() {
-						if !r.Created {
-							return fmt.Errorf("%v", r)
-						}
-					}
-					return err
-				})
+				runLoad(b, "acquired/s", callers, each, func(int) error { return placeNew(client, each) })
 			})
 		}
 	}
@@ -108,11 +111,11 @@ func BenchmarkAcquire(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
-			loadOf(b, "acquired/s", callers, each, func(n int) error {
+			runLoad(b, "acquired/s", callers, each, func(n int) error {
 				session := sessions[n%callers].Session
 				take, give := make([]fsm.Body, each), make([]fsm.Body, each)
 				for i := range each {
-					name := "lock-" + strconv.FormatUint(numbered.Add(1), 10)
+					name := "lock-" + strconv.FormatUint(nextName.Add(1), 10)
 					take[i] = &fsm.AcquireLock{Name: name, Session: session, Mode: placement.LockExclusive}
 					give[i] = &fsm.ReleaseLock{Name: name, Session: session}
 				}
@@ -133,8 +136,8 @@ func BenchmarkAcquire(b *testing.B) {
 			b.Fatal(err)
 		}
 		session, locks := uint64(opened[0].Session), apiv1.NewLocksClient(conn)
-		loadOf(b, "acquired/s", 512, 1, func(int) error {
-			name := "lock-" + strconv.FormatUint(numbered.Add(1), 10)
+		runLoad(b, "acquired/s", 512, 1, func(int) error {
+			name := "lock-" + strconv.FormatUint(nextName.Add(1), 10)
 			if _, err := locks.AcquireLock(context.Background(), &apiv1.AcquireLockRequest{Name: name, Session: session}); err != nil {
 				return err
 			}
@@ -147,12 +150,12 @@ func BenchmarkAcquire(b *testing.B) {
 // BenchmarkTopology measures committed member changes per second in a cluster with 128 members.
 // Each caller joins a member, waits for the result, and then makes it leave.
 func BenchmarkTopology(b *testing.B) {
-	leader, _ := benchCluster(b)
-	hosts(b, leader, 128)
+	leader := benchCluster(b)
+	joinCartHosts(b, leader, 128)
 	for _, callers := range []int{64, 512} {
 		b.Run(fmt.Sprint("callers=", callers), func(b *testing.B) {
-			loadOf(b, "changes/s", callers, 2, func(int) error {
-				name := placement.MemberID("j" + strconv.FormatUint(numbered.Add(1), 10))
+			runLoad(b, "changes/s", callers, 2, func(int) error {
+				name := placement.MemberID("j" + strconv.FormatUint(nextName.Add(1), 10))
 				joined, err := proposeEach(leader, &fsm.Join{Member: placement.Member{ID: name, Address: "h:1", Kinds: []string{"cart"}}})
 				if err != nil {
 					return err
@@ -167,8 +170,8 @@ func BenchmarkTopology(b *testing.B) {
 // BenchmarkOwners measures the time to assign 10,000 identities to 128 members. Each placement is
 // committed, through concurrent BatchPlace calls of 1,000 identities.
 func BenchmarkOwners(b *testing.B) {
-	leader, _ := benchCluster(b)
-	hosts(b, leader, 128)
+	leader := benchCluster(b)
+	joinCartHosts(b, leader, 128)
 	conn := dial(b, leader.GRPCAddr())
 	defer conn.Close()
 	client := apiv1.NewPlacementsClient(conn)
@@ -177,19 +180,7 @@ func BenchmarkOwners(b *testing.B) {
 		begin := time.Now()
 		errs := make(chan error, 10)
 		for range cap(errs) {
-			go func() {
-				req := &apiv1.BatchPlaceRequest{}
-				for range 1000 {
-					req.Identities = append(req.Identities, &apiv1.Identity{Kind: "cart", Key: strconv.FormatUint(numbered.Add(1), 10)})
-				}
-				resp, err := client.BatchPlace(context.Background(), req)
-				for _, r := range resp.GetResults() {
-					if err == nil && !r.Created {
-						err = fmt.Errorf("%v", r)
-					}
-				}
-				errs <- err
-			}()
+			go func() { errs <- placeNew(client, 1000) }()
 		}
 		for range cap(errs) {
 			if err := <-errs; err != nil {

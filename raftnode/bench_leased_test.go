@@ -138,28 +138,13 @@ func leasedWriter(ctx context.Context, b *testing.B, leader *raftnode.Node, writ
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	for at := *leasedIdentities + int(rand.Uint32()); ; at += 100 {
-		var commands [][]byte
-		for i := range 100 {
-			c, err := fsm.Encode(fsm.Command{Body: &fsm.Place{Identity: placement.Identity{Kind: "shipment", Key: leasedKey(at + i)}}})
-			if err != nil {
-				b.Error(err)
-				return
-			}
-			commands = append(commands, c)
+		places := make([]fsm.Body, 100)
+		for i := range places {
+			places[i] = &fsm.Place{Identity: placement.Identity{Kind: "shipment", Key: leasedKey(at + i)}}
 		}
-		outcomes, err := leader.Group().ProposeAll(ctx, commands)
-		if ctx.Err() != nil {
-			return
-		}
-		if err != nil {
+		if _, err := proposeEach(leader, places...); err != nil {
 			b.Error(err)
 			return
-		}
-		for _, o := range outcomes {
-			if o.Err != nil || o.Result.Verdict != placement.Done {
-				b.Errorf("%v, %v", o.Result.Verdict, o.Err)
-				return
-			}
 		}
 		written.Add(100)
 		select {
@@ -181,16 +166,7 @@ func leasedCluster(b *testing.B, n int) (follower, leader *raftnode.Node) {
 	var nodes []*raftnode.Node
 	for _, s := range servers {
 		s.MemberTTL = 10 * time.Second // a restored cluster waits 1.25 times this long before it starts
-		node, err := raftnode.Open(s.config())
-		if err != nil {
-			b.Fatal(err)
-		}
-		b.Cleanup(func() {
-			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-			defer cancel()
-			_ = node.Close(ctx)
-		})
-		nodes = append(nodes, node)
+		nodes = append(nodes, openBenchNode(b, s))
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var keeper sync.WaitGroup

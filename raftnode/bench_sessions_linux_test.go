@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -52,7 +51,7 @@ func benchSessions(b *testing.B, client *lookupclient.Client, n int) []*lookupcl
 // BenchmarkLockHandOver measures the time from the start of a release until the next waiter's call
 // returns, for various numbers of waiters.
 func BenchmarkLockHandOver(b *testing.B) {
-	leader, _ := benchCluster(b)
+	leader := benchCluster(b)
 	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{leader.GRPCAddr()}})
 	if err != nil {
 		b.Fatal(err)
@@ -147,14 +146,7 @@ func cpuOf(b *testing.B, pid int) time.Duration {
 // each. It also reports how many sessions one CPU can sustain, given a TTL of 15s and a keepalive
 // every 3.75s.
 func BenchmarkSessionsKept(b *testing.B) {
-	var processes []*process
-	for _, s := range benchServers(b) {
-		p := &process{benchServer: s}
-		p.start(b)
-		defer p.kill()
-		processes = append(processes, p)
-	}
-	leader, _ := leaderOf(b, processes)
+	leader, _ := benchProcesses(b)
 	api := apiv1.NewSessionsClient(leader.conn)
 	const callers = 4096
 	ids := make([]uint64, callers)
@@ -173,24 +165,12 @@ func BenchmarkSessionsKept(b *testing.B) {
 	if b.Failed() {
 		return
 	}
-	var next atomic.Int64
 	before := cpuOf(b, leader.cmd.Process.Pid)
-	b.ResetTimer()
-	for i := range ids {
-		tasks.Go(func() {
-			for next.Add(1) <= int64(b.N) {
-				if _, err := api.KeepSession(context.Background(), &apiv1.KeepSessionRequest{Session: ids[i]}); err != nil {
-					b.Error(err)
-					return
-				}
-			}
-		})
-	}
-	tasks.Wait()
-	b.StopTimer()
+	runLoad(b, "keeps/s", callers, 1, func(n int) error {
+		_, err := api.KeepSession(context.Background(), &apiv1.KeepSessionRequest{Session: ids[n%callers]})
+		return err
+	})
 	used := max(cpuOf(b, leader.cmd.Process.Pid)-before, 10*time.Millisecond)
-	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "keeps/s")
 	b.ReportMetric(float64(b.N)/used.Seconds(), "keeps/cpu-s")
 	b.ReportMetric(float64(b.N)/used.Seconds()*3.75, "sessions/core")
-	b.ReportMetric(0, "ns/op")
 }

@@ -171,9 +171,9 @@ func reportPercentile(b *testing.B, took []time.Duration, p int, unit time.Durat
 	b.ReportMetric(float64(d)/float64(unit), name)
 }
 
-// loadOf calls do b.N times, spread over concurrent callers, and reports latency and throughput.
+// runLoad calls do b.N times, spread over concurrent callers, and reports latency and throughput.
 // Each call counts as each operations.
-func loadOf(b *testing.B, unit string, callers, each int, do func(n int) error) {
+func runLoad(b *testing.B, unit string, callers, each int, do func(n int) error) {
 	took := make([][]time.Duration, callers)
 	var next atomic.Int64
 	var tasks sync.WaitGroup
@@ -199,39 +199,31 @@ func loadOf(b *testing.B, unit string, callers, each int, do func(n int) error) 
 	b.ReportMetric(0, "ns/op")
 }
 
-// benchCluster starts three servers in this process, which stop with the benchmark. change may
-// modify each server's Config.
-func benchCluster(b *testing.B, change ...func(*raftnode.Config)) (leader, follower *raftnode.Node) {
+// openBenchNode starts a server in this process, which stops with the benchmark.
+func openBenchNode(b *testing.B, s *benchServer) *raftnode.Node {
+	b.Helper()
+	n, err := raftnode.Open(s.config())
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		defer cancel()
+		_ = n.Close(ctx)
+	})
+	return n
+}
+
+// benchCluster starts three servers in this process, and returns the leader.
+func benchCluster(b *testing.B) *raftnode.Node {
 	b.Helper()
 	var nodes []*raftnode.Node
 	for _, s := range benchServers(b) {
-		config := s.config()
-		for _, f := range change {
-			f(&config)
-		}
-		n, err := raftnode.Open(config)
-		if err != nil {
-			b.Fatal(err)
-		}
-		b.Cleanup(func() {
-			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-			defer cancel()
-			_ = n.Close(ctx)
-		})
-		nodes = append(nodes, n)
+		nodes = append(nodes, openBenchNode(b, s))
 	}
-	for leader == nil {
-		time.Sleep(time.Millisecond)
-		for _, n := range nodes {
-			if n.Leads() {
-				leader = n
-			}
+	for ; ; time.Sleep(time.Millisecond) {
+		if i := slices.IndexFunc(nodes, (*raftnode.Node).IsLeader); i >= 0 {
+			return nodes[i]
 		}
 	}
-	for _, n := range nodes {
-		if n != leader {
-			follower = n
-		}
-	}
-	return leader, follower
 }

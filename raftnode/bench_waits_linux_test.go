@@ -15,49 +15,20 @@ import (
 // These benchmarks run three servers in child processes, and a member in this process.
 
 // benchProcesses starts three servers and waits until they agree on a leader.
-func benchProcesses(b *testing.B, memberTTL time.Duration) (all []*process, leader *process, others []*process, servers []string) {
+func benchProcesses(b *testing.B) (leader *process, others []*process) {
 	b.Helper()
+	var all []*process
 	for _, s := range benchServers(b) {
-		s.MemberTTL = memberTTL
 		p := &process{benchServer: s}
 		p.start(b)
 		b.Cleanup(p.kill)
-		all, servers = append(all, p), append(servers, s.GRPC)
+		all = append(all, p)
 	}
-	leader, others = leaderOf(b, all)
-	return all, leader, others, servers
+	return leaderOf(b, all)
 }
 
-func benchClient(b *testing.B, c lookupclient.Config) *lookupclient.Client {
-	b.Helper()
-	client, err := lookupclient.Open(c)
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() { _ = client.Close() })
-	return client
-}
-
-// benchMember joins a member that hosts carts, whose activations do no work.
-func benchMember(b *testing.B, client *lookupclient.Client, run func(*lookupclient.Activation)) {
-	b.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
-	m, err := client.Join(ctx, lookupclient.MemberConfig{Name: "m1", Address: "h:1", Kinds: map[string]lookupclient.Kind{"cart": {Run: run}}})
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-		defer cancel()
-		_ = m.Leave(ctx)
-	})
-}
-
-func untilEnd(a *lookupclient.Activation) { <-a.Context().Done() }
-
-// benchLease repeats a lookup until the server serves it under its own read lease.
-func benchLease(b *testing.B, p *process, id placement.Identity) {
+// awaitOwnLease repeats a lookup until the server serves it under its own read lease.
+func awaitOwnLease(b *testing.B, p *process, id placement.Identity) {
 	b.Helper()
 	for begin := time.Now(); time.Since(begin) < 30*time.Second; time.Sleep(5 * time.Millisecond) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -75,10 +46,19 @@ func benchLease(b *testing.B, p *process, id placement.Identity) {
 // leases. The variant "stopped" first pauses one with SIGSTOP, so the removal waits for the rest of
 // its lease.
 func BenchmarkRemoval(b *testing.B) {
-	_, leader, others, _ := benchProcesses(b, 0)
-	client := benchClient(b, lookupclient.Config{Servers: []string{leader.GRPC}, Timeout: 30 * time.Second})
-	benchMember(b, client, untilEnd)
-	ctx := context.Background()
+	leader, others := benchProcesses(b)
+	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{leader.GRPC}, Timeout: 30 * time.Second})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer client.Close()
+	ctx := b.Context()
+	cart := lookupclient.Kind{Run: func(a *lookupclient.Activation) { <-a.Context().Done() }}
+	m, err := client.Join(ctx, lookupclient.MemberConfig{Name: "m1", Address: "h:1", Kinds: map[string]lookupclient.Kind{"cart": cart}})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer m.Close()
 	stay := placement.Identity{Kind: "cart", Key: "stays"}
 	if _, _, err := client.Place(ctx, stay); err != nil {
 		b.Fatal(err)
@@ -98,7 +78,7 @@ func BenchmarkRemoval(b *testing.B) {
 					b.Fatal(err)
 				}
 				for _, p := range others {
-					benchLease(b, p, stay)
+					awaitOwnLease(b, p, stay)
 				}
 				if stopped {
 					_ = others[0].cmd.Process.Signal(syscall.SIGSTOP)

@@ -3,7 +3,6 @@ package raftnode_test
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -46,15 +44,7 @@ func benchWatch(b *testing.B, watchers int) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	propose := func(bodies ...fsm.Body) {
-		var commands [][]byte
-		for _, body := range bodies {
-			c, err := fsm.Encode(fsm.Command{Body: body})
-			if err != nil {
-				b.Fatal(err)
-			}
-			commands = append(commands, c)
-		}
-		if _, err := n.Group().ProposeAll(ctx, commands); err != nil {
+		if _, err := proposeEach(n, bodies...); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -66,10 +56,7 @@ func benchWatch(b *testing.B, watchers int) {
 	var got atomic.Int64
 	var conns []*grpc.ClientConn
 	for range 16 {
-		conn, err := grpc.NewClient("passthrough:///"+n.GRPCAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-		if err != nil {
-			b.Fatal(err)
-		}
+		conn := dial(b, n.GRPCAddr())
 		defer conn.Close()
 		conns = append(conns, conn)
 	}
@@ -129,9 +116,8 @@ func benchWatch(b *testing.B, watchers int) {
 		caughtUp()
 		took = append(took, time.Since(begin))
 	}
-	slices.Sort(took)
-	b.ReportMetric(float64(took[len(took)/2].Microseconds())/1000, "p50-ms")
-	b.ReportMetric(float64(took[len(took)-1].Microseconds())/1000, "max-ms")
+	reportPercentile(b, took, 50, time.Millisecond, "ms")
+	reportPercentile(b, took, 100, time.Millisecond, "ms")
 }
 
 // processorTime returns the CPU time that this process has used.
