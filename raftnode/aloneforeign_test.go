@@ -12,7 +12,7 @@ import (
 
 // A cluster shrinks to one server, which leads without hearing from any peer. It must keep running
 // when another cluster takes over the removed servers' addresses, which are still in its --join.
-func TestNode_LastServerLeads_RemovedOnesAddressesAreAnotherClusters_GoesOn(t *testing.T) {
+func TestForeignCluster_AtRemovedServersAddresses(t *testing.T) {
 	var first string
 	bubble(t, 3, func(c *raftnode.Config) {
 		switch c.Name {
@@ -54,7 +54,7 @@ func TestNode_LastServerLeads_RemovedOnesAddressesAreAnotherClusters_GoesOn(t *t
 
 // A cluster has only ever had one server. Another cluster takes over a --join address that was
 // reserved for its second server.
-func TestNode_OnlyServerLeads_JoinHasAnotherClustersAddress_GoesOn(t *testing.T) {
+func TestForeignCluster_AtJoinAddressOfSingleServer(t *testing.T) {
 	bubble(t, 1, func(c *raftnode.Config) {
 		if c.Expect = 1; c.Name == "x" {
 			c.Join = nil

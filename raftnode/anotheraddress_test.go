@@ -14,7 +14,7 @@ import (
 // There are two unrelated clusters. One has a single server that has long been in use. The other
 // loses a machine, and its address is reassigned to that single server, as happens with pods. Both
 // servers have the same name, because they come from the same manifest.
-func TestNode_AnotherClustersAddressIsReused_ServerInUseGoesOn(t *testing.T) {
+func TestForeignCluster_ProbesReusedAddress(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // The list of members may exceed gRPC's default message limit of 4 MiB.
-func TestMembers_SayMuch_AreListedByEveryServer(t *testing.T) {
+func TestListMembers_LargeResponse(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -89,7 +89,7 @@ func serves(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client, 
 }
 
 // On every port, malformed input closes the connection promptly and allocates little memory.
-func TestBadInput_EveryPort_ConnectionEnds(t *testing.T) {
+func TestBadInput_ClosesConnection(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -192,7 +192,7 @@ func TestBadInput_EveryPort_ConnectionEnds(t *testing.T) {
 
 // A sender controls the lengths in Raft's messages, so memory is allocated only for data that has
 // arrived.
-func TestBadInput_HugeLengthInARaftMessage_TakesNoMemory(t *testing.T) {
+func TestBadInput_HugeRaftMessageLength(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
 		text := func(s string) string { return string([]byte{byte(0xa0 + len(s))}) + s }
@@ -228,7 +228,7 @@ func TestBadInput_HugeLengthInARaftMessage_TakesNoMemory(t *testing.T) {
 }
 
 // The Raft port limits the number and duration of concurrent handshakes.
-func TestBadInput_ManySilentConnections_ServersGoOn(t *testing.T) {
+func TestBadInput_ManyIdleConnections(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
 		const strangers, listened = 300, 256
@@ -266,7 +266,7 @@ func TestBadInput_ManySilentConnections_ServersGoOn(t *testing.T) {
 }
 
 // A server neither retains nor dials an unbounded number of names from hellos.
-func TestBadInput_HellosUnderManyNames_AreForgotten(t *testing.T) {
+func TestBadInput_HellosWithManyNames(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -300,7 +300,7 @@ func TestBadInput_HellosUnderManyNames_AreForgotten(t *testing.T) {
 }
 
 // A page token may name any server. An unknown server is not dialed, and no state is kept for it.
-func TestBadInput_PageTokensOfManyServers_LeaveNothing(t *testing.T) {
+func TestBadInput_PageTokensOfUnknownServers(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		s := c.Leader(nil)
 		api := apiv1.NewPlacementsClient(c.Dial("client", s))
@@ -319,7 +319,7 @@ func TestBadInput_PageTokensOfManyServers_LeaveNothing(t *testing.T) {
 
 // A server closes cleanly while unidentified clients hold connections to all its ports. A leaked
 // goroutine would keep the bubble from ending.
-func TestBadInput_CloseWithStrangersConnected_LeavesNothing(t *testing.T) {
+func TestClose_WithUnidentifiedConnections(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)
 		ready(t, c, s)
@@ -351,7 +351,7 @@ func TestBadInput_CloseWithStrangersConnected_LeavesNothing(t *testing.T) {
 }
 
 // The error for an invalid request names the rule that it breaks.
-func TestBadInput_Requests_NameTheRule(t *testing.T) {
+func TestBadInput_Requests(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		s := c.Leader(nil)
 		conn := c.Dial("client", s)
@@ -561,7 +561,7 @@ func pageToken(t *testing.T, token string, cursor uint64) string {
 }
 
 // A member that breaks a rule loses its stream, and nothing else.
-func TestBadInput_Sessions_NameTheRule(t *testing.T) {
+func TestBadInput_MemberStream(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()

@@ -139,7 +139,7 @@ func kept(t *testing.T, when string, client *lookupclient.Client, want []lookupc
 }
 
 // A jump of a follower's clock has no effect.
-func TestClock_FollowerJumps_NothingHappens(t *testing.T) {
+func TestClock_FollowerJumpIsHarmless(t *testing.T) {
 	for _, jump := range []time.Duration{time.Hour, -time.Hour} {
 		clockSite(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, _ map[string]*lookupclient.Member) {
 			placed := placeAll(t, client, 20)
@@ -156,7 +156,7 @@ func TestClock_FollowerJumps_NothingHappens(t *testing.T) {
 // all leases have expired. It expires the members through the log, and they are notified
 // immediately. New placements have larger epochs, no acknowledged change is undone, and an expired
 // member gets no further activations.
-func TestClock_LeaderJumpsAhead_MembersExpireInOrder(t *testing.T) {
+func TestClock_LeaderJumpExpiresMembers(t *testing.T) {
 	clockSite(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member) {
 		placed := placeAll(t, client, 20)
 		before := map[string]placement.Incarnation{"a": members["a"].State().Incarnation, "b": members["b"].State().Incarnation}
@@ -187,7 +187,7 @@ func TestClock_LeaderJumpsAhead_MembersExpireInOrder(t *testing.T) {
 
 // A partitioned member stops by its own clock. When the leader's clock then jumps, the member's
 // identities can be placed again immediately.
-func TestClock_LeaderJumpsAhead_CutOffMemberHasEnded(t *testing.T) {
+func TestClock_LeaderJumpWithPartitionedMember(t *testing.T) {
 	clockSite(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member) {
 		placed := placeAll(t, client, 20)
 		// wait until the members know their placements
@@ -221,7 +221,7 @@ func TestClock_LeaderJumpsAhead_CutOffMemberHasEnded(t *testing.T) {
 }
 
 // The real lease clock never goes backwards. If the leader's does, leases only get longer.
-func TestClock_LeaderJumpsBack_NobodyIsTakenAnything(t *testing.T) {
+func TestClock_LeaderJumpBackKeepsPlacements(t *testing.T) {
 	clockSite(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member) {
 		placed := placeAll(t, client, 20)
 		l := c.Leader(nil)
@@ -246,7 +246,7 @@ func TestClock_LeaderJumpsBack_NobodyIsTakenAnything(t *testing.T) {
 }
 
 // A member whose clock jumps ahead stops by itself, before any other member owns its identities.
-func TestClock_MemberJumpsAhead_EndsByItself(t *testing.T) {
+func TestClock_MemberJumpEndsItsLease(t *testing.T) {
 	clockSite(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member) {
 		placed := placeAll(t, client, 20)
 		clocks.of("a").Store(int64(time.Hour))
@@ -269,7 +269,7 @@ func TestClock_MemberJumpsAhead_EndsByItself(t *testing.T) {
 }
 
 // All clocks jump repeatedly while leaders change. Nothing hangs, and the servers converge.
-func TestClock_AllJump_ServersAgree(t *testing.T) {
+func TestClock_ServersConvergeAfterJumps(t *testing.T) {
 	clockSite(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, _ map[string]*lookupclient.Member) {
 		for round, jump := range []time.Duration{time.Hour, -time.Hour, 6 * time.Second, -6 * time.Second, 100 * time.Hour} {
 			placeAll(t, client, 10)
@@ -294,7 +294,7 @@ func TestClock_AllJump_ServersAgree(t *testing.T) {
 // The servers used to grant longer leases. The first leader after the change waits for those, but
 // later leaders do not: they expire a dead member after its actual TTL, and removals complete at
 // the usual speed.
-func TestClock_LeasesWereLongerOnce_AreWaitedForOnce(t *testing.T) {
+func TestClock_LongerOldLeasesAreAwaitedOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

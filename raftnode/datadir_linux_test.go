@@ -16,7 +16,7 @@ import (
 
 // A server whose disk stalls during startup logs what it is waiting for. A named pipe without a
 // writer simulates the stall.
-func TestOpen_DiskHangs_SaysSo(t *testing.T) {
+func TestOpen_LogsStalledDisk(t *testing.T) {
 	dir := t.TempDir()
 	pipe := filepath.Join(dir, "server.json")
 	if err := unix.Mkfifo(pipe, 0o600); err != nil {

@@ -76,7 +76,7 @@ func (l lateListener) Addr() net.Addr {
 
 // A server that is contacted as soon as it listens, before it knows its own address, still becomes
 // a founder with that address.
-func TestNode_FoundWhileItOpens_SaysWhereItIs(t *testing.T) {
+func TestBootstrap_ContactedWhileOpening(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, func(config *raftnode.Config) {
 			if config.Name == "s2" {
@@ -104,7 +104,7 @@ func founder(name string) map[string]any {
 
 // The test plays the other servers while a cluster forms. The enclosing handshake is filled in at a
 // different moment than the hello, so its cluster ID must be ignored.
-func TestNode_Forming_TheHelloDecides(t *testing.T) {
+func TestBootstrap_FormsFromHellos(t *testing.T) {
 	const cluster = "abcdefghijklmnopqrst"
 	for _, tt := range []struct {
 		name string
@@ -168,7 +168,7 @@ func TestNode_Forming_TheHelloDecides(t *testing.T) {
 }
 
 // Every rejected handshake names its reason.
-func TestNode_Greet_EveryRefusal(t *testing.T) {
+func TestHandshake_RejectionReasons(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		agree(t, c, 3)
@@ -244,7 +244,7 @@ func (c noHelloConn) Write(b []byte) (int, error) {
 }
 
 // A removed server that gets no hellos stops at the latest when its connections are rejected.
-func TestNode_RemovedServer_NoHellos_EndsWhenItIsRefused(t *testing.T) {
+func TestRemovedServer_StopsWhenRejected(t *testing.T) {
 	var on atomic.Bool
 	bubble(t, 3, func(c *raftnode.Config) { c.Seams.Network = noHellos{c.Seams.Network, &on} }, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
@@ -268,7 +268,7 @@ func TestNode_RemovedServer_NoHellos_EndsWhenItIsRefused(t *testing.T) {
 }
 
 // A running server that no longer gets entries learns of its removal from a peer's hello.
-func TestNode_RemovedServer_HelloSaysSo(t *testing.T) {
+func TestRemovedServer_StopsOnHello(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)
 		hello := func(cluster string) {
@@ -290,7 +290,7 @@ func TestNode_RemovedServer_HelloSaysSo(t *testing.T) {
 
 // A Join address now belongs to another cluster. Servers that still reach their own cluster keep
 // running, with or without a leader.
-func TestNode_JoinHasAnotherClustersAddress_TheOwnClusterGoesOn(t *testing.T) {
+func TestForeignCluster_AtJoinAddress(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -343,7 +343,7 @@ func TestNode_JoinHasAnotherClustersAddress_TheOwnClusterGoesOn(t *testing.T) {
 
 // After a partition heals, a server may hear from the other cluster before its own. That must not
 // stop it.
-func TestNode_JoinHasAnotherClustersAddress_CutOffServerGoesOn(t *testing.T) {
+func TestForeignCluster_HeardFirstAfterPartition(t *testing.T) {
 	bubble(t, 3, func(c *raftnode.Config) {
 		if c.Name == "x" {
 			c.Join, c.Expect = nil, 1
@@ -386,7 +386,7 @@ func (d dials) Dial(ctx context.Context, address string) (net.Conn, error) {
 }
 
 // Servers eventually stop dialing a removed server, whose address may have been reassigned.
-func TestNode_RemovedServer_IsLeftAlone(t *testing.T) {
+func TestRemovedServer_IsNotDialed(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -423,7 +423,7 @@ func TestNode_RemovedServer_IsLeftAlone(t *testing.T) {
 
 // A joining server gets the list of all founders, and a restarted server has the state of its last
 // snapshot until there is a leader. Both may include a removed server.
-func TestNode_RemovedServer_IsInAnOldState_IsLeftAlone(t *testing.T) {
+func TestRemovedServer_IsNotDialedFromOldState(t *testing.T) {
 	var n atomic.Int64
 	bubble(t, 4, func(c *raftnode.Config) {
 		c.Seams.Network = dials{c.Seams.Network, "s4", &n}
@@ -493,7 +493,7 @@ func (n nameless) Dial(ctx context.Context, address string) (net.Conn, error) {
 
 // The name of a server that has not started yet may not resolve for a long time, and that of a
 // replaced server never will.
-func TestNode_HostIsUnknown_OneWarningAMinute(t *testing.T) {
+func TestDiscovery_ThrottlesUnknownHostWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		c := raftnodetest.NewCluster(t, 0, func(config *raftnode.Config) {
@@ -512,7 +512,7 @@ func TestNode_HostIsUnknown_OneWarningAMinute(t *testing.T) {
 
 // A server that listens on all interfaces advertises its machine's name, which other servers may be
 // unable to resolve.
-func TestNode_OthersDoNotKnowTheAdvertisedHost_IsToldWhatToDo(t *testing.T) {
+func TestDiscovery_HintsAtUnresolvableAdvertise(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		c := raftnodetest.NewCluster(t, 0, func(config *raftnode.Config) {
@@ -535,7 +535,7 @@ func TestNode_OthersDoNotKnowTheAdvertisedHost_IsToldWhatToDo(t *testing.T) {
 }
 
 // A server's HTTP port behaves like this, because it waits for the end of a line.
-func TestNode_JoinIsAPortThatSaysNothing_OneWarningAMinute(t *testing.T) {
+func TestDiscovery_ThrottlesUnresponsivePortWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		c := raftnodetest.NewCluster(t, 0, func(config *raftnode.Config) {
@@ -568,7 +568,7 @@ func TestNode_JoinIsAPortThatSaysNothing_OneWarningAMinute(t *testing.T) {
 
 // A founder is killed before it learns that the cluster has formed. When it restarts, a server that
 // joined later responds first, and does not have the founder in its state.
-func TestNode_FounderHearsOfItsClusterLate_IsAFounder(t *testing.T) {
+func TestBootstrap_ServerKilledWhileForming(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, func(c *raftnode.Config) {
 			c.Join = []string{"joins:7421", "s1:7421", "s2:7421", "s3:7421"}

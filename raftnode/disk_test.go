@@ -20,7 +20,7 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-func TestDisk_MissingDataDir_IsMade(t *testing.T) {
+func TestDataDir_CreatedIfMissing(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "var", "lib", "berth")
 	bubble(t, 1, func(c *raftnode.Config) { c.DataDir = dir }, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
@@ -31,7 +31,7 @@ func TestDisk_MissingDataDir_IsMade(t *testing.T) {
 	})
 }
 
-func TestDisk_UnusableDataDir_IsRefused(t *testing.T) {
+func TestDataDir_RejectsUnusablePath(t *testing.T) {
 	temp := t.TempDir()
 	file := filepath.Join(temp, "file")
 	if err := os.WriteFile(file, []byte("x"), 0o600); err != nil {
@@ -71,7 +71,7 @@ func TestDisk_UnusableDataDir_IsRefused(t *testing.T) {
 	}
 }
 
-func TestDisk_StoreInTheWay_IsRefused(t *testing.T) {
+func TestDataDir_RejectsWrongFileType(t *testing.T) {
 	for _, name := range []string{"log.db", "vote.db", "snapshots"} {
 		synctest.Test(t, func(t *testing.T) {
 			c := raftnodetest.NewCluster(t, 0, nil)
@@ -169,7 +169,7 @@ func startDamaged(t *testing.T, what, dir string, n int) (refused error) {
 }
 
 // A corrupt file may stop the server, but a running server never lacks an acknowledged write.
-func TestDisk_DamagedFile_RefusedOrNothingLost(t *testing.T) {
+func TestDisk_CorruptFile(t *testing.T) {
 	const placed = 5
 	whole := filledDir(t, placed)
 	if err := startDamaged(t, "nothing", copyDir(t, whole), placed); err != nil {
@@ -234,7 +234,7 @@ func TestDisk_DamagedFile_RefusedOrNothingLost(t *testing.T) {
 }
 
 // Whichever byte is flipped, the server either fails to start or has all its data.
-func TestDisk_FlippedByte_RefusedOrNothingLost(t *testing.T) {
+func TestDisk_FlippedByte(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -276,7 +276,7 @@ func TestDisk_FlippedByte_RefusedOrNothingLost(t *testing.T) {
 }
 
 // A corrupt snapshot is skipped in favor of an older one, or of the log alone.
-func TestDisk_DamagedSnapshot_NothingLost(t *testing.T) {
+func TestDisk_CorruptSnapshot(t *testing.T) {
 	const placed = 5
 	dir := t.TempDir()
 	snapshots := func() []string {

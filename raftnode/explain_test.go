@@ -42,7 +42,7 @@ func propose(t *testing.T, c *raftnodetest.Cluster, body fsm.Body) fsm.Result {
 
 // An explanation says since when an identity is placed: exactly while the events are retained, and
 // approximately afterwards. It also says whether each member is eligible.
-func TestExplain_SinceWhenAndWhoElse(t *testing.T) {
+func TestExplain_AgeAndCandidates(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // A deposed leader that does not know it yet must not report a member or server as unknown.
-func TestMembers_FormerLeader_DoesNotSayThatTheyAreUnknown(t *testing.T) {
+func TestDeposedLeader_DoesNotReportUnknown(t *testing.T) {
 	// The deposed leader has longer timeouts than the others. Its heartbeats are up to 400 ms apart,
 	// so followers with the profile "local" would replace it before the test isolates it.
 	bubble(t, 3, func(c *raftnode.Config) {
@@ -74,7 +74,7 @@ func TestMembers_FormerLeader_DoesNotSayThatTheyAreUnknown(t *testing.T) {
 
 // A member rejoins, and then a caller that got no response retries its drain request. The retry
 // must not drain the new incarnation, and still counts as the same request.
-func TestMembers_DrainAskedForAgain_MemberHasJoinedAgain_SaysSo(t *testing.T) {
+func TestDrainMember_RetryAfterRejoin(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		join := func() {

@@ -22,7 +22,7 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-func TestForward_FollowerOverHTTP_SaysSo(t *testing.T) {
+func TestHTTP_ReportsForwarder(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		for _, s := range c.Servers {
@@ -63,7 +63,7 @@ func TestForward_FollowerOverHTTP_SaysSo(t *testing.T) {
 	})
 }
 
-func TestForward_FollowerOverGRPC_SaysSo(t *testing.T) {
+func TestForward_ReportsForwarder(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
@@ -89,7 +89,7 @@ func TestForward_FollowerOverGRPC_SaysSo(t *testing.T) {
 
 // The leader's machine disappears without closing its connections. A follower that is waiting for
 // its response retries with the next leader.
-func TestForward_LeaderVanishes_TheNextOneIsAsked(t *testing.T) {
+func TestForward_RetriesAtNextLeader(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
@@ -121,7 +121,7 @@ func TestForward_LeaderVanishes_TheNextOneIsAsked(t *testing.T) {
 }
 
 // Any server accepts a page token, and forwards the request to the server that holds the list.
-func TestForward_PagesOfAList_FromAnyServer(t *testing.T) {
+func TestForward_ListPagesFromAnyServer(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -179,7 +179,7 @@ func TestForward_PagesOfAList_FromAnyServer(t *testing.T) {
 }
 
 // Two servers that each take the other for the leader must not forward a call back and forth.
-func TestForward_ForwardedCallAtAFollower_IsRefused(t *testing.T) {
+func TestForward_NeverTwice(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
@@ -217,7 +217,7 @@ func TestForward_ForwardedCallAtAFollower_IsRefused(t *testing.T) {
 
 // A change that is unsafe to retry still succeeds if the leader died before the change was sent:
 // the follower sends it to the next leader.
-func TestForward_LeaderIsGoneBefore_NothingIsUnknown(t *testing.T) {
+func TestForward_UnsentCallGoesToNextLeader(t *testing.T) {
 	for name, change := range map[string]func(context.Context, apiv1.ClusterClient, *raftnodetest.Server) error{
 		"remove": func(ctx context.Context, c apiv1.ClusterClient, gone *raftnodetest.Server) error {
 			_, err := c.RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: gone.Name})
@@ -335,7 +335,7 @@ func peerConn(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) *gr
 // A partitioned follower serves reads within a second after the partition heals. It does not wait
 // for TCP's retransmission on its connection to the leader, which comes later the longer the
 // partition lasted.
-func TestReads_FollowerHeals_AnswersWithinASecond(t *testing.T) {
+func TestReads_ResumeSoonAfterPartition(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -33,7 +33,7 @@ func healthOf(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, ser
 	return resp.Status.String()
 }
 
-func TestHealth_MajorityIsGone_NotReadyButAlive(t *testing.T) {
+func TestHealth_WithoutQuorum(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		for _, s := range c.Servers {
 			ready(t, c, s)
@@ -111,7 +111,7 @@ func TestHealth_MajorityIsGone_NotReadyButAlive(t *testing.T) {
 	})
 }
 
-func TestHealth_ServerWaitsForACluster_NotReadyButAlive(t *testing.T) {
+func TestHealth_BeforeBootstrap(t *testing.T) {
 	bubble(t, 0, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Add("s1")
 		c.Add("s2") // never started
@@ -297,7 +297,7 @@ func TestMetrics_AfterAPlacement(t *testing.T) {
 }
 
 // An alert on missing members needs a sample even if there are no members.
-func TestMetrics_NoMembers_IsZero(t *testing.T) {
+func TestMetrics_ZeroMembers(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		values, _ := metricsOf(t, memoryWeb(t, c, c.Leader(nil)))
 		for _, state := range []string{"live", "draining", "blocked"} {

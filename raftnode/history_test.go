@@ -34,7 +34,7 @@ func told(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, key str
 
 // Every server returns the same history, including all changes acknowledged before the request. A
 // server that started from a snapshot reports that earlier events are missing.
-func TestHistory_EveryServerTells(t *testing.T) {
+func TestHistory_SameOnEveryServer(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()

@@ -198,7 +198,7 @@ func (w *web) proof(a answer, servedBy, role, level string) {
 	}
 }
 
-func TestHTTP_Placement_PlacedLookedUpRemoved(t *testing.T) {
+func TestHTTP_PlaceLookupRemove(t *testing.T) {
 	n := tcpServer(t, "s1")
 	c, _, leave := hostFiles(t, nil, nil, n.GRPCAddr())
 	defer leave()
@@ -263,7 +263,7 @@ func TestHTTP_Placement_PlacedLookedUpRemoved(t *testing.T) {
 	}
 }
 
-func TestHTTP_Keys_AreTheBytesOfThePath(t *testing.T) {
+func TestHTTP_KeyEscaping(t *testing.T) {
 	n := tcpServer(t, "s1")
 	c, _, leave := hostFiles(t, nil, nil, n.GRPCAddr())
 	defer leave()
@@ -315,7 +315,7 @@ func TestHTTP_Keys_AreTheBytesOfThePath(t *testing.T) {
 	}
 }
 
-func TestHTTP_Faults_HaveStatusAndReason(t *testing.T) {
+func TestHTTP_ErrorStatusAndReason(t *testing.T) {
 	n := tcpServer(t, "s1")
 	_, _, leave := hostFiles(t, nil, nil, n.GRPCAddr())
 	defer leave()
@@ -600,7 +600,7 @@ func site(t *testing.T, servers int, change func(*raftnode.Config), f func(*test
 
 // All HTTP calls share one gRPC connection. Calls that wait, for example for a lock, must not block
 // others, one of which may release that lock.
-func TestHTTP_ManyCallsWait_OthersAreAnswered(t *testing.T) {
+func TestGateway_WaitingCallsDoNotBlockOthers(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		ctx, cancel := context.WithCancel(t.Context())

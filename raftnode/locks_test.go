@@ -34,7 +34,7 @@ func locksOf(c *raftnodetest.Cluster, s *raftnodetest.Server) (apiv1.SessionsCli
 
 // Every server accepts every lock call and forwards it to the leader. The JSON matches the gRPC
 // messages.
-func TestLocks_HTTP_OnEveryServer(t *testing.T) {
+func TestHTTP_LocksOnEveryServer(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		var last string
 		for _, s := range c.Servers {
@@ -85,7 +85,7 @@ func TestLocks_HTTP_OnEveryServer(t *testing.T) {
 }
 
 // Lists resume after the last name or number, and keep no state on the server.
-func TestLocks_Lists_PageByPage(t *testing.T) {
+func TestLocks_ListPaging(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx := context.Background()
 		sessions, locks := locksOf(c, c.Others(c.Leader(nil))[0])
@@ -148,7 +148,7 @@ func TestLocks_Lists_PageByPage(t *testing.T) {
 }
 
 // A waiter keeps its place in the queue across a change of leader, and its request is applied once.
-func TestLocks_LeaderChanges_WaitGoesOn(t *testing.T) {
+func TestLocks_WaitSurvivesFailover(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -203,7 +203,7 @@ func TestLocks_LeaderChanges_WaitGoesOn(t *testing.T) {
 
 // A waiter that loses its connection and retries keeps its place. One that does not retry soon
 // loses it.
-func TestLocks_ConnectionBreaks_PlaceIsKept(t *testing.T) {
+func TestLocks_WaitSurvivesReconnect(t *testing.T) {
 	for name, opened := range map[string]bool{"session of its own": true, "session for the lock": false} {
 		t.Run(name, func(t *testing.T) {
 			site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
@@ -271,7 +271,7 @@ func TestLocks_ConnectionBreaks_PlaceIsKept(t *testing.T) {
 }
 
 // Two calls wait for the same claim. The one that times out first does not withdraw it.
-func TestLocks_TwoCallsWaitForOneClaim_TheShorterGivesNothingUp(t *testing.T) {
+func TestLocks_TimeoutKeepsSharedClaim(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -309,7 +309,7 @@ func TestLocks_TwoCallsWaitForOneClaim_TheShorterGivesNothingUp(t *testing.T) {
 // A caller that disconnects leaves nothing behind. Its place in the queue does not outlast its
 // deadline, and a lock that is granted later is not left with a session that no client knows. A
 // caller that retries in time keeps what it was granted.
-func TestLocks_CallerGoesAway_LeavesNothing(t *testing.T) {
+func TestLocks_DisconnectLeavesNoClaim(t *testing.T) {
 	const id = "01JD3VXK5N8Y2T3B4C5D6E7F8G"
 	for name, tt := range map[string]struct {
 		deadline time.Duration // of the call that disconnects after a second
@@ -384,7 +384,7 @@ func TestLocks_CallerGoesAway_LeavesNothing(t *testing.T) {
 
 // A server may notice a lost connection only after the call has been retried on another one. The
 // retry keeps what it was granted.
-func TestLocks_CallIsMadeAgainBeforeTheFirstIsGone_LockStays(t *testing.T) {
+func TestLocks_OverlappingRetryKeepsLock(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -423,7 +423,7 @@ func TestLocks_CallIsMadeAgainBeforeTheFirstIsGone_LockStays(t *testing.T) {
 
 // A session that is opened for a lock is renewed while the call waits, so the new holder has nearly
 // the whole TTL.
-func TestLocks_WaitIsLongerThanTheTTL_SessionIsKept(t *testing.T) {
+func TestLocks_WaitRenewsSession(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 		defer cancel()
@@ -451,7 +451,7 @@ func TestLocks_WaitIsLongerThanTheTTL_SessionIsKept(t *testing.T) {
 }
 
 // A call without a deadline, such as an HTTP call, waits for as long as it requested.
-func TestLocks_NoDeadline_WaitIsWhatWasAskedFor(t *testing.T) {
+func TestHTTP_LockWaitWithoutDeadline(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -474,7 +474,7 @@ func TestLocks_NoDeadline_WaitIsWhatWasAskedFor(t *testing.T) {
 
 // Renewing one lock renews the session, so the response reports the session's other locks that were
 // broken.
-func TestLocks_RenewOne_IsToldOfTheOthersThatWereBroken(t *testing.T) {
+func TestLocks_RenewReportsBrokenLocks(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -506,7 +506,7 @@ func TestLocks_RenewOne_IsToldOfTheOthersThatWereBroken(t *testing.T) {
 }
 
 // A release with a wrong name or token is rejected, and the session keeps its locks.
-func TestLocks_ReleaseIsRefused_SessionStays(t *testing.T) {
+func TestLocks_RejectedReleaseKeepsSession(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -546,7 +546,7 @@ func TestLocks_ReleaseIsRefused_SessionStays(t *testing.T) {
 
 // A release that also closes the session makes two changes. If the deadline passes after the first,
 // the error must not claim that nothing changed.
-func TestLocks_ReleasedAndNotClosed_OutcomeIsUnknown(t *testing.T) {
+func TestLocks_PartialReleaseIsUnknownOutcome(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -601,7 +601,7 @@ func TestLocks_ReleasedAndNotClosed_OutcomeIsUnknown(t *testing.T) {
 }
 
 // The error for an invalid lock call names the rule that it breaks.
-func TestLocks_BadInput_NamesTheRule(t *testing.T) {
+func TestLocks_InvalidRequests(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx := context.Background()
 		sessions, locks := locksOf(c, c.Leader(nil))
@@ -677,7 +677,7 @@ func TestLocks_BadInput_NamesTheRule(t *testing.T) {
 
 // Sessions and locks that a restore keeps get their full TTL in the new cluster, and then expire.
 // Dropped ones are gone immediately.
-func TestLocks_RestoredAndKept_HaveTheFullTime(t *testing.T) {
+func TestLocks_RestoredSessionsGetWholeTTL(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(50, 1)
 	e.SetCluster(snapshot.Cluster{ID: "old", Seed: 1, FeatureLevel: 1, MaxMemberTTL: uint64(time.Second)})
@@ -717,7 +717,7 @@ func TestLocks_RestoredAndKept_HaveTheFullTime(t *testing.T) {
 
 // Ten thousand calls wait for one lock, and are granted it in the order of their tokens. The lock's
 // description stays bounded in size.
-func TestLocks_TenThousandWaiters_InTheirOrder(t *testing.T) {
+func TestLocks_ManyWaitersInOrder(t *testing.T) {
 	n := uint32(longtest.Rounds(10_000, 500))
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
@@ -787,7 +787,7 @@ func TestLocks_TenThousandWaiters_InTheirOrder(t *testing.T) {
 
 // ULIDs from one millisecond may be consecutive. The IDs that a call derives for its own steps must
 // not collide with the next call's ID.
-func TestLocks_RequestIDsFollowEachOther_CallsAreApart(t *testing.T) {
+func TestLocks_SequentialULIDs(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		sessions, locks := locksOf(c, c.Leader(nil))
 		request := func(n byte) *apiv1.Retry { return &apiv1.Retry{RequestId: ulid.ULID{0: 1, 15: n}.String()} }
@@ -820,7 +820,7 @@ func TestLocks_RequestIDsFollowEachOther_CallsAreApart(t *testing.T) {
 // Queuing a claim is a change, so a leader that loses its tenure while the call waits must report
 // an unknown outcome. A call that waits for an existing claim changes nothing, so it is safe to
 // retry even if its result is no longer retained.
-func TestLocks_LeaderIsCutOffWhileACallWaits_OutcomeIsUnknown(t *testing.T) {
+func TestLocks_LeaderPartitionedDuringWait(t *testing.T) {
 	for name, tt := range map[string]struct {
 		waits bool // the claim already exists
 		want  apiv1.Reason
@@ -865,7 +865,7 @@ func TestLocks_LeaderIsCutOffWhileACallWaits_OutcomeIsUnknown(t *testing.T) {
 
 // A duplicate of a call that opened a session for a lock may arrive long after the response, under
 // another leader. The session is in use, so the duplicate must not close it.
-func TestLocks_CallComesLateAfterAFailover_SessionStays(t *testing.T) {
+func TestLocks_LateDuplicateKeepsSession(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		_, locks := locksOf(c, c.Others(l)[0])

@@ -32,7 +32,7 @@ func (s *leaving) Recv() (*apiv1.FromMember, error) {
 func (s *leaving) Send(*apiv1.ToMember) error { return errors.New("the transport is closing") }
 
 // A member that disconnects before its welcome message is not left attached.
-func TestSession_GoneBeforeItIsWelcomed_HasNoSession(t *testing.T) {
+func TestMemberStream_DisconnectBeforeWelcome(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)
 		ctx, cancel := context.WithCancel(context.Background())

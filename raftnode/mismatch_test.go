@@ -15,7 +15,7 @@ import (
 
 // Every response names its cluster, and a call that expects another cluster is rejected before it
 // has any effect.
-func TestClusterMismatch_EveryCallIsRefused(t *testing.T) {
+func TestClusterMismatch_RejectsEveryCall(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		cluster := c.Leader(nil).Node.Cluster()
 		for _, s := range c.Servers {

@@ -111,7 +111,7 @@ func forget(t *testing.T, dir string) {
 
 // However the newest snapshot is corrupted, an older one and the log restore everything. If the log
 // does not reach back far enough, the server fails with a hint.
-func TestDisk_NewestSnapshotBad_OlderOneAndLogOrARefusal(t *testing.T) {
+func TestDisk_FallsBackToOlderSnapshot(t *testing.T) {
 	const placed = 9
 	whole := twoSnapshots(t, placed)
 	found, err := filepath.Glob(filepath.Join(whole, "snapshots", "*-*-*"))

@@ -66,7 +66,7 @@ func agree(t *testing.T, c *raftnodetest.Cluster, servers int) {
 	t.Fatal("the servers do not agree")
 }
 
-func TestNode_ThreeServers_FormACluster(t *testing.T) {
+func TestBootstrap_ThreeServers(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		begin := time.Now()
 		l := c.Leader(nil)
@@ -88,7 +88,7 @@ func TestNode_ThreeServers_FormACluster(t *testing.T) {
 
 // A status without problems lists all servers, so a caller that waits for a healthy cluster can
 // rely on the list.
-func TestNode_Status_ServerIsNotRegistered_IsAProblem(t *testing.T) {
+func TestStatus_ReportsUnregisteredServer(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		for {
 			resp, missing := statusOf(t, c, c.Leader(nil)), ""
@@ -109,7 +109,7 @@ func TestNode_Status_ServerIsNotRegistered_IsAProblem(t *testing.T) {
 }
 
 // Servers form one cluster even if they start far apart, in any order.
-func TestNode_StartedOneByOne_FormOneCluster(t *testing.T) {
+func TestBootstrap_StaggeredStart(t *testing.T) {
 	for _, order := range [][]int{{0, 1, 2}, {2, 1, 0}, {1, 2, 0}} {
 		synctest.Test(t, func(t *testing.T) {
 			c := raftnodetest.NewCluster(t, 0, nil)
@@ -128,7 +128,7 @@ func TestNode_StartedOneByOne_FormOneCluster(t *testing.T) {
 }
 
 // --join only seeds discovery: one server that all others know is enough, and so is a chain.
-func TestNode_JoinNamesOneServer_FormOneCluster(t *testing.T) {
+func TestBootstrap_OneJoinAddress(t *testing.T) {
 	for _, join := range []map[string]string{{"s1": "s1", "s2": "s1", "s3": "s1", "s4": "s1"}, {"s1": "s2", "s2": "s3", "s3": "s4", "s4": "s4"}} {
 		bubble(t, 4, func(c *raftnode.Config) { c.Join, c.Expect = []string{join[c.Name] + ":7421"}, 4 }, func(t *testing.T, c *raftnodetest.Cluster) {
 			c.Leader(nil)
@@ -139,7 +139,7 @@ func TestNode_JoinNamesOneServer_FormOneCluster(t *testing.T) {
 
 // One server may form the cluster and announce it before the others have seen that they could. They
 // must still become founders.
-func TestNode_FormingIsSeenHalfway_AllAreFounders(t *testing.T) {
+func TestBootstrap_CrossingHellos(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -164,7 +164,7 @@ func TestNode_FormingIsSeenHalfway_AllAreFounders(t *testing.T) {
 
 // A handshake is filled in at a different moment than its hello. A server without a cluster decides
 // by the hello only.
-func TestNode_GreetingAndHelloDiffer_HelloDecides(t *testing.T) {
+func TestBootstrap_HelloOverridesHandshake(t *testing.T) {
 	for _, tt := range []struct{ greeting, hello string }{{"k", ""}, {"", "k"}} {
 		bubble(t, 0, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 			s := c.Add("s1")
@@ -188,7 +188,7 @@ func TestNode_GreetingAndHelloDiffer_HelloDecides(t *testing.T) {
 	}
 }
 
-func TestNode_FourthServer_JoinsAndIsPromoted(t *testing.T) {
+func TestJoin_PromotesNewServer(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		late := c.Add("s4")
@@ -213,7 +213,7 @@ func TestNode_FourthServer_JoinsAndIsPromoted(t *testing.T) {
 
 // A server reports that it is a voter only when it is one, because an operator who replaces servers
 // removes the next old one at that point.
-func TestNode_JoinsFromAfar_HasNoVoteBeforeItIsGivenOne(t *testing.T) {
+func TestJoin_ReportsVoterOnlyAfterPromotion(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		late := c.Add("s4")
@@ -237,7 +237,7 @@ func TestNode_JoinsFromAfar_HasNoVoteBeforeItIsGivenOne(t *testing.T) {
 	})
 }
 
-func TestNode_RestartWithTheSameConfig_KeepsItsPlace(t *testing.T) {
+func TestRestart_KeepsCluster(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		cluster := c.Leader(nil).Node.Cluster()
 		for range 3 {
@@ -255,7 +255,7 @@ func TestNode_RestartWithTheSameConfig_KeepsItsPlace(t *testing.T) {
 	})
 }
 
-func TestNode_AllServersMoved_FormAgain(t *testing.T) {
+func TestRestart_AllAddressesChange(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		for _, s := range c.Servers {
@@ -286,7 +286,7 @@ func TestNode_AllServersMoved_FormAgain(t *testing.T) {
 }
 
 // Join has the original addresses, none of which is still in use when the last server moves.
-func TestNode_ServersMoveOneByOne_JoinIsAsItWas_FindEachOther(t *testing.T) {
+func TestRestart_AddressesChangeOneByOne(t *testing.T) {
 	join := func(c *raftnode.Config) { c.Join = []string{"s1:7421", "s2:7421", "s3:7421"} }
 	bubble(t, 3, join, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
@@ -305,7 +305,7 @@ func TestNode_ServersMoveOneByOne_JoinIsAsItWas_FindEachOther(t *testing.T) {
 	})
 }
 
-func TestNode_OthersAreDown_LogIsShort(t *testing.T) {
+func TestLog_ThrottledWhilePeersAreDown(t *testing.T) {
 	var log bytes.Buffer
 	listen := func(c *raftnode.Config) {
 		if c.Name == "s1" {
@@ -325,7 +325,7 @@ func TestNode_OthersAreDown_LogIsShort(t *testing.T) {
 }
 
 // None of the servers is a founder or at a Join address.
-func TestNode_AllServersWereReplaced_StartAgain_FindEachOther(t *testing.T) {
+func TestRestart_AfterReplacingAllServers(t *testing.T) {
 	join := func(c *raftnode.Config) { c.Join, c.Expect = []string{"s1:7421", "s2:7421", "s3:7421"}, 3 }
 	bubble(t, 3, join, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
@@ -365,7 +365,7 @@ func refusal(t *testing.T, s *raftnodetest.Server, want error, next string) {
 	}
 }
 
-func TestNode_WipedDisk_IsRefused(t *testing.T) {
+func TestWipedDisk_IsRejected(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		agree(t, c, 3)
@@ -392,7 +392,7 @@ func TestNode_WipedDisk_IsRefused(t *testing.T) {
 	})
 }
 
-func TestNode_AllDisksWiped_FormAnotherCluster(t *testing.T) {
+func TestWipedDisk_AllServersFormNewCluster(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		cluster := c.Leader(nil).Node.Cluster()
 		for _, s := range c.Servers {
@@ -410,7 +410,7 @@ func TestNode_AllDisksWiped_FormAnotherCluster(t *testing.T) {
 	})
 }
 
-func TestNode_RemovedServer_EndsAndStaysOut(t *testing.T) {
+func TestRemovedServer_StopsAndCannotRejoin(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		agree(t, c, 3)
@@ -434,7 +434,7 @@ func TestNode_RemovedServer_EndsAndStaysOut(t *testing.T) {
 // If a founder is removed before it has registered, the state has no incarnation for its name. It
 // must still get ErrRemoved and not ErrOtherDisk, whether it learns of the removal from its own
 // state or from a hello before it has a cluster.
-func TestNode_FounderIsRemovedBeforeItHasRegistered_IsToldSo(t *testing.T) {
+func TestRemovedServer_BeforeRegistration(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		out := c.Others(l)[0]
@@ -456,7 +456,7 @@ func TestNode_FounderIsRemovedBeforeItHasRegistered_IsToldSo(t *testing.T) {
 // A removal is interrupted after the server has left Raft's configuration, before its name is
 // retired. The leader finishes the removal, and the server does not undo it, whether it is running
 // or restarts later.
-func TestNode_RemovalIsCutShort_ServerStaysOut(t *testing.T) {
+func TestRemoveServer_FinishesAfterInterruption(t *testing.T) {
 	for name, tt := range map[string]struct{ joined, down bool }{"a founder": {}, "one that joined later": {joined: true}, "one that is down": {down: true}} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
@@ -494,7 +494,7 @@ func TestNode_RemovalIsCutShort_ServerStaysOut(t *testing.T) {
 
 // If the cluster has no room for another name, the new server is not added to Raft's configuration
 // either, and logs why.
-func TestNode_NamesOfServersRunOut_NewOneStaysOut(t *testing.T) {
+func TestJoin_RejectedWhenNamesRunOut(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -533,7 +533,7 @@ func TestNode_NamesOfServersRunOut_NewOneStaysOut(t *testing.T) {
 
 // One of three servers is down, and an operator removes another. The remaining two would have no
 // quorum.
-func TestNode_ServerIsNeeded_IsNotRemoved(t *testing.T) {
+func TestRemoveServer_PreservesQuorum(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		agree(t, c, 3)
 		l := c.Leader(nil)
@@ -562,7 +562,7 @@ func TestNode_ServerIsNeeded_IsNotRemoved(t *testing.T) {
 
 // If the caller cancels before all voters have responded, the quorum check is inconclusive and the
 // server stays.
-func TestNode_RemovalIsGivenUpWhileTheOthersAreAsked_ServerStays(t *testing.T) {
+func TestRemoveServer_CanceledDuringQuorumCheck(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		agree(t, c, 3)
 		l := c.Leader(nil)
@@ -583,7 +583,7 @@ func TestNode_RemovalIsGivenUpWhileTheOthersAreAsked_ServerStays(t *testing.T) {
 	})
 }
 
-func TestNode_LeaderIsRemoved_AnotherLeads(t *testing.T) {
+func TestRemoveServer_Leader(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		agree(t, c, 3)
@@ -599,7 +599,7 @@ func TestNode_LeaderIsRemoved_AnotherLeads(t *testing.T) {
 	})
 }
 
-func TestNode_ForeignDataDir_IsRefused(t *testing.T) {
+func TestDataDir_RejectsOtherCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := raftnodetest.NewCluster(t, 3, nil)
 		defer a.Close()
@@ -618,7 +618,7 @@ func TestNode_ForeignDataDir_IsRefused(t *testing.T) {
 
 // Deleting only the files of a data directory leaves the snapshot directories. A new server must
 // not use them.
-func TestNode_SnapshotsOfAFormerServer_AreRefused(t *testing.T) {
+func TestDataDir_RejectsLeftoverSnapshots(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)
 		if err := s.Node.Group().TakeSnapshot(); err != nil {
@@ -637,7 +637,7 @@ func TestNode_SnapshotsOfAFormerServer_AreRefused(t *testing.T) {
 	})
 }
 
-func TestNode_DataDirOfAnotherName_IsRefused(t *testing.T) {
+func TestDataDir_RejectsOtherName(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		c.Servers[0].Kill()
@@ -649,7 +649,7 @@ func TestNode_DataDirOfAnotherName_IsRefused(t *testing.T) {
 	})
 }
 
-func TestNode_DataDirInUse_IsRefused(t *testing.T) {
+func TestDataDir_RejectsSecondProcess(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Add("s1")
 		s.Dir, s.Host = c.Servers[0].Dir, "elsewhere"
@@ -661,7 +661,7 @@ func TestNode_DataDirInUse_IsRefused(t *testing.T) {
 
 // A copy of a server's data directory would vote a second time. So would the directory that is left
 // behind when a server is moved.
-func TestNode_CopyOfARunningServersDataDir_Ends(t *testing.T) {
+func TestDataDir_RejectsCopyOfRunningServer(t *testing.T) {
 	for _, moved := range []bool{false, true} {
 		bubble(t, 3, func(c *raftnode.Config) { c.Join = []string{"s1:7421", "s2:7421", "s3:7421"} }, func(t *testing.T, c *raftnodetest.Cluster) {
 			first := c.Others(c.Leader(nil))[0]
@@ -691,7 +691,7 @@ func TestNode_CopyOfARunningServersDataDir_Ends(t *testing.T) {
 	}
 }
 
-func TestNode_TruncatedLog_IsRefused(t *testing.T) {
+func TestDataDir_RejectsTruncatedLog(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		agree(t, c, 3)
@@ -705,7 +705,7 @@ func TestNode_TruncatedLog_IsRefused(t *testing.T) {
 	})
 }
 
-func TestNode_TwoServersOfOneName_AreRefused(t *testing.T) {
+func TestBootstrap_RejectsDuplicateName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, nil)
 		defer c.Close()
@@ -722,7 +722,7 @@ func TestNode_TwoServersOfOneName_AreRefused(t *testing.T) {
 	})
 }
 
-func TestNode_MoreServersThanExpected_AreRefused(t *testing.T) {
+func TestBootstrap_MoreServersThanExpected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, func(c *raftnode.Config) { c.Expect = 2 })
 		defer c.Close()
@@ -754,7 +754,7 @@ func TestNode_MoreServersThanExpected_AreRefused(t *testing.T) {
 
 // A server that is closed while it opens its stores releases them, so the same process can open
 // them again.
-func TestNode_ClosedWhileItOpens_OpensAgain(t *testing.T) {
+func TestClose_WhileOpeningReleasesStores(t *testing.T) {
 	var opening atomic.Bool
 	bubble(t, 1, func(config *raftnode.Config) {
 		config.Seams.Write = func(string) error {
@@ -821,7 +821,7 @@ func (d *brokenDisk) mend() {
 
 // A disk that fails or stalls makes the server's process exit. The other servers continue, and the
 // server can rejoin once the disk works again.
-func TestNode_FailingDisk_EndsTheServerAndTheOthersGoOn(t *testing.T) {
+func TestDiskFailure_ExitsProcess(t *testing.T) {
 	type end struct {
 		code int
 		at   time.Time
@@ -881,7 +881,7 @@ func TestNode_FailingDisk_EndsTheServerAndTheOthersGoOn(t *testing.T) {
 }
 
 // With KeepProcess, a server whose disk fails returns the error and a hint.
-func TestNode_FailingDisk_ProcessStays_SaysWhy(t *testing.T) {
+func TestDiskFailure_KeepProcessReturnsError(t *testing.T) {
 	d := &brokenDisk{}
 	keep := func(c *raftnode.Config) { d.change(c); c.Seams.KeepProcess = true }
 	bubble(t, 3, keep, func(t *testing.T, c *raftnodetest.Cluster) {
@@ -902,7 +902,7 @@ func TestNode_FailingDisk_ProcessStays_SaysWhy(t *testing.T) {
 	})
 }
 
-func TestNode_Close_LeaderHandsOver(t *testing.T) {
+func TestClose_TransfersLeadership(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		agree(t, c, 3)
@@ -916,7 +916,7 @@ func TestNode_Close_LeaderHandsOver(t *testing.T) {
 }
 
 // Dead machines never respond, and a closing leader has only two seconds to transfer leadership.
-func TestNode_Close_OthersHaveVanished_LeaderHandsOver(t *testing.T) {
+func TestClose_TransferSkipsDeadServers(t *testing.T) {
 	bubble(t, 5, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		agree(t, c, 5)
 		l := c.Leader(nil)
@@ -937,7 +937,7 @@ func TestNode_Close_OthersHaveVanished_LeaderHandsOver(t *testing.T) {
 }
 
 // Soon after the leader is killed, a client of another server gets a write acknowledged.
-func TestNode_Failover_LAN(t *testing.T) {
+func TestFailover_LANLatency(t *testing.T) {
 	var took []time.Duration
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		for range longtest.Rounds(60, 15) {
@@ -976,7 +976,7 @@ func TestNode_Failover_LAN(t *testing.T) {
 	}
 }
 
-func TestNode_TransferLeadership(t *testing.T) {
+func TestTransferLeadership_ToNamedServer(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		agree(t, c, 3)
@@ -1011,7 +1011,7 @@ func slow(c *raftnodetest.Cluster, d time.Duration) {
 
 // A follower that forwarded a transfer waits for the old leader's response, even though another
 // server leads by then.
-func TestNode_LeaderHandsOver_FollowerThatWasAskedSaysSo(t *testing.T) {
+func TestTransferLeadership_ThroughFollower(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		agree(t, c, 3)
@@ -1033,7 +1033,7 @@ func TestNode_LeaderHandsOver_FollowerThatWasAskedSaysSo(t *testing.T) {
 }
 
 // The leader abandons a transfer whose target responds slowly, but the target is elected anyway.
-func TestNode_SuccessorHearsOfItLate_LeadershipGoesOver(t *testing.T) {
+func TestTransferLeadership_SlowTarget(t *testing.T) {
 	for _, remove := range []bool{false, true} {
 		var l *raftnodetest.Server
 		var late func(to string)
@@ -1077,7 +1077,7 @@ func refused(err error) bool {
 }
 
 // If the deadline passes after a transfer has begun, the error must not claim that nothing changed.
-func TestNode_DeadlineComesDuringATransfer_OutcomeIsUnknown(t *testing.T) {
+func TestTransferLeadership_DeadlineIsUnknownOutcome(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -1105,7 +1105,7 @@ func TestNode_DeadlineComesDuringATransfer_OutcomeIsUnknown(t *testing.T) {
 }
 
 // If the deadline passes halfway through a removal, the error must not claim that nothing changed.
-func TestNode_DeadlineComesDuringARemoval_OutcomeIsUnknown(t *testing.T) {
+func TestRemoveServer_DeadlineIsUnknownOutcome(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -1131,7 +1131,7 @@ func TestNode_DeadlineComesDuringARemoval_OutcomeIsUnknown(t *testing.T) {
 	}
 }
 
-func TestConfig_Validate_ReportsEveryFault(t *testing.T) {
+func TestConfig_ValidateReportsAllErrors(t *testing.T) {
 	c := raftnode.Config{
 		Name: "a b", RaftAddress: "nowhere", GRPCAddress: "10.1.2.3:1", Advertise: "h\xf6st", Join: []string{"x"}, Expect: 10, Timing: "slow",
 		MemberTTL: time.Millisecond, ActivationTimeout: time.Millisecond, PlacementsMax: -1,
@@ -1161,7 +1161,7 @@ func TestConfig_Validate_ReportsEveryFault(t *testing.T) {
 // A server that joined later loses its disk. The first peer that it finds does not know the old
 // incarnation yet, because it applies its log only once there is a leader. The empty disk has lost
 // the entries that it acknowledged, so its vote must not elect a leader.
-func TestNode_WipedDisk_NobodyKnowsItYet_GivesNoVote(t *testing.T) {
+func TestWipedDisk_DoesNotVoteBeforeDetection(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		agree(t, c, 3)
 		for _, s := range c.Servers {
@@ -1210,7 +1210,7 @@ func TestNode_WipedDisk_NobodyKnowsItYet_GivesNoVote(t *testing.T) {
 
 // The server that formed a cluster alone restarts with the same command line and an empty disk,
 // while the others keep running. It has no Join addresses, but the others probe it.
-func TestNode_WipedDiskOfTheFirstServer_IsRefused(t *testing.T) {
+func TestWipedDisk_FirstServerIsRejected(t *testing.T) {
 	bubble(t, 3, func(c *raftnode.Config) {
 		c.Expect, c.Join = 0, nil
 		if c.Name != "s1" {
@@ -1231,7 +1231,7 @@ func TestNode_WipedDiskOfTheFirstServer_IsRefused(t *testing.T) {
 
 // A server forms its own cluster even at an address where another cluster had a server with a
 // different name.
-func TestNode_AloneAtAFormerServersAddress_FormsItsOwnCluster(t *testing.T) {
+func TestBootstrap_AtOtherClustersOldAddress(t *testing.T) {
 	bubble(t, 1, func(c *raftnode.Config) {
 		if c.Name == "x" {
 			c.Expect, c.Join = 0, nil
@@ -1252,7 +1252,7 @@ func TestNode_AloneAtAFormerServersAddress_FormsItsOwnCluster(t *testing.T) {
 // Only one server of a cluster is left. It joined later, has no quorum, and has restarted. It keeps
 // probing the founder's address. A server with another name at that address ignores it, but the
 // founder with an empty disk is rejected.
-func TestNode_StrayOfAnotherClusterAsks_FormsItsOwnCluster(t *testing.T) {
+func TestBootstrap_ProbedByStrayServer(t *testing.T) {
 	for _, name := range []string{"x", "s1"} {
 		bubble(t, 2, func(c *raftnode.Config) {
 			if c.Join, c.Expect = nil, 1; c.Name == "s2" {
@@ -1278,7 +1278,7 @@ func TestNode_StrayOfAnotherClusterAsks_FormsItsOwnCluster(t *testing.T) {
 }
 
 // A server that only joins does not become a founder, even if it starts first.
-func TestNode_JoinerIsThereBeforeTheCluster_ClusterFormsWithoutIt(t *testing.T) {
+func TestBootstrap_ExcludesJoinOnlyServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, func(c *raftnode.Config) {
 			if c.Expect = 2; c.Name == "late" {
@@ -1299,7 +1299,7 @@ func TestNode_JoinerIsThereBeforeTheCluster_ClusterFormsWithoutIt(t *testing.T) 
 }
 
 // A waiting server logs the addresses that do not respond, for as long as they do not.
-func TestNode_NobodyAnswersAtJoin_IsSaid(t *testing.T) {
+func TestDiscovery_LogsUnresponsiveAddresses(t *testing.T) {
 	var log bytes.Buffer
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, func(c *raftnode.Config) {
@@ -1317,7 +1317,7 @@ func TestNode_NobodyAnswersAtJoin_IsSaid(t *testing.T) {
 
 // Another cluster probes its former server at an address that now belongs to a new cluster. A
 // server joins only the cluster at its Join addresses.
-func TestNode_AtAFormerServersAddress_JoinsWhomItWasTold(t *testing.T) {
+func TestJoin_IgnoresUnlistedCluster(t *testing.T) {
 	bubble(t, 3, func(c *raftnode.Config) {
 		if c.Name == "x" || c.Name == "y" {
 			c.Expect, c.Join = 2, []string{"x:7421", "y:7421"}
@@ -1355,7 +1355,7 @@ func TestNode_AtAFormerServersAddress_JoinsWhomItWasTold(t *testing.T) {
 
 // A founder may first hear of its cluster from a server that has just joined and does not know the
 // cluster's servers yet.
-func TestNode_FounderHearsOfItsClusterByAJoiner_IsAFounder(t *testing.T) {
+func TestBootstrap_LearnsClusterFromJoiner(t *testing.T) {
 	for _, late := range []time.Duration{0, 60 * time.Millisecond, 120 * time.Millisecond, 240 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
 			c := raftnodetest.NewCluster(t, 0, func(c *raftnode.Config) {

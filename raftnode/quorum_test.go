@@ -16,7 +16,7 @@ import (
 
 // All servers are up but cannot elect a leader. Every waiting caller gets that reason, not a
 // missing quorum, however many callers there are.
-func TestReads_NoLeader_ManyWait_NobodyIsToldThatAMajorityIsMissing(t *testing.T) {
+func TestReads_NoLeaderIsNotNoQuorum(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -58,7 +58,7 @@ func TestReads_NoLeader_ManyWait_NobodyIsToldThatAMajorityIsMissing(t *testing.T
 // The first server of a restored cluster waits before it leads, and admits no server until then.
 // The servers with empty disks must report what they are waiting for. They must not report a
 // missing quorum or suggest a restore.
-func TestReads_RestoredClusterWaits_OthersSayWhatFor(t *testing.T) {
+func TestReads_ReportRestoreWait(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		c.Restore(c.Save())

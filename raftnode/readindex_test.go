@@ -56,7 +56,7 @@ func (h *held) release() {
 
 // A lagging follower does not serve a lookup from its stale state. It waits for all writes
 // acknowledged before the lookup.
-func TestReads_FollowerIsBehind_AnswersWhenItHasCaughtUp(t *testing.T) {
+func TestReads_LaggingFollowerWaits(t *testing.T) {
 	h := &held{}
 	site(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		defer h.release()
@@ -106,7 +106,7 @@ func TestReads_FollowerIsBehind_AnswersWhenItHasCaughtUp(t *testing.T) {
 }
 
 // No call on any server reports a placement as settled before its owner has confirmed it.
-func TestReads_Pending_IsNotSettled(t *testing.T) {
+func TestReads_PendingIsUnsettled(t *testing.T) {
 	slow := func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }
 	site(t, 3, slow, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -203,7 +203,7 @@ func TestReads_Pending_IsNotSettled(t *testing.T) {
 // A server with a read lease serves a settled-only lookup immediately, without contacting any peer.
 // It reports nothing about an identity that is not settled locally, which may be settled by now.
 // Without a lease it contacts the leader, and can then report that an identity is not placed.
-func TestReads_SettledOnly_LeaseHolderAsksNobody(t *testing.T) {
+func TestReads_SettledOnlyIsLocalUnderLease(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -239,7 +239,7 @@ func TestReads_SettledOnly_LeaseHolderAsksNobody(t *testing.T) {
 
 // A partitioned server detects the missing quorum and reports it before the caller's deadline, even
 // though its probes time out instead of failing.
-func TestReads_CutOff_SaysThatAMajorityIsMissingInTime(t *testing.T) {
+func TestReads_ReportNoQuorumBeforeDeadline(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Others(c.Leader(nil))[0]
 		s.Isolate(true)
@@ -267,7 +267,7 @@ func TestReads_CutOff_SaysThatAMajorityIsMissingInTime(t *testing.T) {
 
 // A read at a log index that does not exist fails quickly, regardless of the caller's deadline and
 // with or without a leader. A read at an index that is still being replicated waits for it.
-func TestReads_IndexThatNeverComes_IsRefusedSoon(t *testing.T) {
+func TestReads_FutureIndexFailsFast(t *testing.T) {
 	h := &held{}
 	site(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		defer h.release()

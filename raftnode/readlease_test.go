@@ -66,7 +66,7 @@ func removeFile(t *testing.T, api apiv1.PlacementsClient, key string) (took time
 }
 
 // A partitioned server keeps serving lookups locally until its read lease expires, and no longer.
-func TestReadLease_FollowerIsCutOff_AnswersUntilItEnds(t *testing.T) {
+func TestReadLease_ServesInPartitionUntilExpiry(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
@@ -110,7 +110,7 @@ func TestReadLease_FollowerIsCutOff_AnswersUntilItEnds(t *testing.T) {
 // A read lease is measured from before the request that confirms it was sent, both on a follower
 // (H1) and on the leader (S8). With slow links, each lease is therefore one round trip shorter when
 // it arrives.
-func TestReadLease_SlowLinks_IsCountedFromTheRequest(t *testing.T) {
+func TestReadLease_MeasuredFromRequest(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		const late = 100 * time.Millisecond
 		l := c.Leader(nil)
@@ -147,7 +147,7 @@ func reasonOf(err error) apiv1.Reason {
 
 // Distant servers get read leases even during writes. A holder must have published what was due
 // when its request arrived, not what is due a round trip later, after the leadership check.
-func TestReadLease_FarAway_OthersWrite_IsGranted(t *testing.T) {
+func TestReadLease_GrantedOverWANDuringWrites(t *testing.T) {
 	site(t, 3, func(c *raftnode.Config) { c.Timing = "wan" }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		for _, a := range c.Servers {
@@ -187,7 +187,7 @@ func TestReadLease_FarAway_OthersWrite_IsGranted(t *testing.T) {
 }
 
 // A drain completes only when no server can return the member as the owner of what it released.
-func TestReadLease_Drained_IsCompleteWhenNobodyAnswersOtherwise(t *testing.T) {
+func TestReadLease_DrainWaitsForHolders(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
@@ -227,7 +227,7 @@ func TestReadLease_Drained_IsCompleteWhenNobodyAnswersOtherwise(t *testing.T) {
 
 // A removal waits for every lease holder: one round trip if all respond, and until its lease
 // expires for a partitioned one. The holders that it waits for are visible.
-func TestReadLease_Removal_WaitsForHolders(t *testing.T) {
+func TestReadLease_RemovalWaitsForHolders(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault)) // previous leaders' leases have expired
@@ -286,7 +286,7 @@ func TestReadLease_Removal_WaitsForHolders(t *testing.T) {
 
 // While removals wait for a partitioned holder, the members that released those placements keep
 // their leases and get new placements.
-func TestReadLease_RemovalsWait_NothingElseDoes(t *testing.T) {
+func TestReadLease_WaitingRemovalsBlockNothing(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
@@ -325,7 +325,7 @@ func TestReadLease_RemovalsWait_NothingElseDoes(t *testing.T) {
 
 // A server that keeps lagging gets no renewal, so it delays removals only until its current lease
 // expires.
-func TestReadLease_HolderIsBehind_IsNotRenewed(t *testing.T) {
+func TestReadLease_LaggingHolderIsNotRenewed(t *testing.T) {
 	h := &held{}
 	site(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		defer h.release()
@@ -366,7 +366,7 @@ func removeFileAgain(t *testing.T, api apiv1.PlacementsClient) time.Duration {
 }
 
 // Leases from the previous leader stay valid during the election, so lookups are not interrupted.
-func TestReadLease_LeaderIsKilled_LookUpsGoOn(t *testing.T) {
+func TestReadLease_SurvivesFailover(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
@@ -404,7 +404,7 @@ func TestReadLease_LeaderIsKilled_LookUpsGoOn(t *testing.T) {
 }
 
 // A restarted server is a new holder: what it had published before the restart does not count (H5).
-func TestReadLease_ServerStartsAgain_IsAnotherHolder(t *testing.T) {
+func TestReadLease_RestartedServerIsNewHolder(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
@@ -422,7 +422,7 @@ func TestReadLease_ServerStartsAgain_IsAnotherHolder(t *testing.T) {
 }
 
 // Without read leases, each lookup contacts the leader, and removals wait for no server.
-func TestReadLease_Off_EachLookUpAsksTheLeader(t *testing.T) {
+func TestReadLease_Disabled(t *testing.T) {
 	off := func(c *raftnode.Config) { c.NoReadLeases = true }
 	site(t, 3, off, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
@@ -480,7 +480,7 @@ func (c *slowAnswersConn) Read(b []byte) (int, error) {
 
 // If a server publishes a removal while its first read lease is in flight, the removal waits only
 // for that lease to arrive, not for the next renewal.
-func TestReadLease_RemovalWhileTheFirstIsOnItsWay_IsAcknowledged(t *testing.T) {
+func TestReadLease_RemovalDuringFirstGrant(t *testing.T) {
 	const late = 20 * time.Millisecond
 	site(t, 3, func(c *raftnode.Config) { c.Seams.Network = slowAnswers{c.Seams.Network, late} }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
@@ -503,7 +503,7 @@ func TestReadLease_RemovalWhileTheFirstIsOnItsWay_IsAcknowledged(t *testing.T) {
 
 // A read lease expires later for the leader than for its holder. A removal between those times does
 // not wait for a holder that has published it.
-func TestReadLease_RemovalWhenItHasJustEnded_IsAcknowledged(t *testing.T) {
+func TestReadLease_RemovalJustAfterExpiry(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -523,7 +523,7 @@ func TestReadLease_RemovalWhenItHasJustEnded_IsAcknowledged(t *testing.T) {
 }
 
 // Read leases do not grow the log of an idle cluster.
-func TestReadLease_NobodyReads_NothingIsWritten(t *testing.T) {
+func TestReadLease_IdleClusterWritesNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -543,7 +543,7 @@ func TestReadLease_NobodyReads_NothingIsWritten(t *testing.T) {
 
 // A stale read reports its maximum age. It fails if the state is older, or at a lower index, than
 // the caller allows.
-func TestReadLevels_Stale_SaysItsAgeAndKeepsItsBounds(t *testing.T) {
+func TestReads_StaleAgeAndBounds(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
@@ -608,7 +608,7 @@ func TestReadLevels_Stale_SaysItsAgeAndKeepsItsBounds(t *testing.T) {
 // Lookups on any server are linearizable under partitions, kills and lag. A lookup never returns an
 // owner whose removal was acknowledged before it began, or one older than an earlier lookup
 // returned.
-func TestReadLease_Turmoil_LookUpsAreLinearizable(t *testing.T) {
+func TestReadLease_LinearizableUnderFaults(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		(&turmoil{t: t, c: c, random: rand.New(rand.NewPCG(0, 1))}).run(client)
 	})
@@ -756,7 +756,7 @@ func cutOffWithALease(t *testing.T, c *raftnodetest.Cluster, follower *raftnodet
 
 // Once any caller, including the owner, learns that a placement has ended, no server may still
 // return it.
-func TestReadLease_ReleasedByItsOwner_NobodyIsToldBeforeAllSeeIt(t *testing.T) {
+func TestReadLease_LeaveWaitsForHolders(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
 		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault))
@@ -799,7 +799,7 @@ func TestReadLease_ReleasedByItsOwner_NobodyIsToldBeforeAllSeeIt(t *testing.T) {
 
 // The response to a release says that the identity is free, so it waits for a partitioned server
 // that still returns the old owner.
-func TestReadLease_Released_IsAnsweredWhenAllSeeIt(t *testing.T) {
+func TestReadLease_ReleaseWaitsForHolders(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault))
@@ -858,7 +858,7 @@ func TestReadLease_Released_IsAnsweredWhenAllSeeIt(t *testing.T) {
 
 // Placements that a member never activated end when it leaves. Once the leave is acknowledged, no
 // server may still return them.
-func TestReadLease_MemberLeavesWithWhatItNeverBegan_IsToldWhenAllSeeIt(t *testing.T) {
+func TestReadLease_LeaveWithoutActivationWaits(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
 		propose(t, c, &fsm.SetKind{Kind: "room", Settings: placement.KindSettings{Settle: placement.SettleOnPlace}})

@@ -67,7 +67,7 @@ func place(t *testing.T, c *lookupclient.Client, ids []placement.Identity) []loo
 // A restored cluster has the snapshot's placements and a new ID. It starts when all leases of the
 // old cluster must have expired. Other servers join it and become voters, and its epochs are larger
 // than all that the old cluster issued.
-func TestRestore_NewClusterGoesOn(t *testing.T) {
+func TestRestore_StartsNewCluster(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		old := c.Leader(nil).Node.Cluster()
 		client, leave := hosted(t, c)
@@ -184,7 +184,7 @@ func TestRestore_NewClusterGoesOn(t *testing.T) {
 }
 
 // A server that is stopped while it waits for the old leases starts the whole wait again.
-func TestRestore_EndedWhileItWaits_WaitsAgain(t *testing.T) {
+func TestRestore_RestartRepeatsWait(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		c.Restore(c.Save())
@@ -211,7 +211,7 @@ func TestRestore_EndedWhileItWaits_WaitsAgain(t *testing.T) {
 }
 
 // A server of the old cluster that still has its disk cannot join the restored cluster.
-func TestRestore_OldServer_IsRefused(t *testing.T) {
+func TestRestore_RejectsOldServer(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		agree(t, c, 3)
@@ -229,7 +229,7 @@ func TestRestore_OldServer_IsRefused(t *testing.T) {
 
 // Two of three disks are lost. The third was up to date, so its snapshot and log hold every
 // acknowledged write. A cluster restored from it has all of them, and issues larger epochs.
-func TestReadState_MajorityLost_ClusterOfTheDiskThatIsLeft(t *testing.T) {
+func TestReadState_RecoversFromLastDisk(t *testing.T) {
 	bubble(t, 3, func(c *raftnode.Config) { c.Seams.SnapshotEntries = 8 }, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		time.Sleep(time.Second) // all servers register, which sets the feature level
@@ -280,7 +280,7 @@ func TestReadState_MajorityLost_ClusterOfTheDiskThatIsLeft(t *testing.T) {
 	})
 }
 
-func TestReadState_NoState_Refused(t *testing.T) {
+func TestReadState_EmptyDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, nil)
 		defer c.Close()
@@ -295,7 +295,7 @@ func TestReadState_NoState_Refused(t *testing.T) {
 }
 
 // If a newer version wrote the data, the error says so instead of reporting corruption.
-func TestReadState_OfANewerVersion_SaysSo(t *testing.T) {
+func TestReadState_NewerVersion(t *testing.T) {
 	whole := twoSnapshots(t, 3)
 	for name, change := range map[string]func(dir string){
 		"a command": func(dir string) {
@@ -335,7 +335,7 @@ func TestReadState_OfANewerVersion_SaysSo(t *testing.T) {
 }
 
 // If the log on the only remaining disk is corrupt, the error says where to find an older state.
-func TestReadState_LogIsDamaged_OlderStateIsNamed(t *testing.T) {
+func TestReadState_CorruptLogNamesSnapshots(t *testing.T) {
 	dir := copyDir(t, twoSnapshots(t, 6))
 	if err := os.Truncate(filepath.Join(dir, "log.db"), 5*4096); err != nil {
 		t.Fatal(err)
@@ -363,7 +363,7 @@ func TestReadState_LogIsDamaged_OlderStateIsNamed(t *testing.T) {
 }
 
 // The disk of a lost machine may be mounted read-only elsewhere.
-func TestReadState_DiskIsForReadingAlone_SaysSo(t *testing.T) {
+func TestReadState_ReadOnlyDisk(t *testing.T) {
 	for _, cause := range []error{syscall.EROFS, syscall.EACCES} {
 		var r *raftnode.RefusedError
 		if err := raftnode.EndedError("/mnt/s1", fmt.Errorf("open data directory: %w", cause)); !errors.As(err, &r) || !strings.Contains(r.Next, "read a copy of /mnt/s1") {
@@ -415,7 +415,7 @@ func TestRestore_Refusals(t *testing.T) {
 }
 
 // A directory from an interrupted restore is rejected with a hint.
-func TestRestore_Unfinished_IsRefused(t *testing.T) {
+func TestRestore_RejectsInterruptedRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, nil)
 		defer c.Close()
@@ -432,7 +432,7 @@ func TestRestore_Unfinished_IsRefused(t *testing.T) {
 
 // Lock holders of the previous cluster may have longer leases than its members. Only locks wait for
 // those, unless the operator asserts that the holders have stopped.
-func TestRestore_SessionsLongerThanMembers_LocksAloneWait(t *testing.T) {
+func TestRestore_OnlyLocksWaitForSessionTTL(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(5, 1)
 	e.SetCluster(snapshot.Cluster{ID: "C", Seed: 1, FeatureLevel: 1, MaxMemberTTL: uint64(5 * time.Second)})
@@ -472,7 +472,7 @@ func TestRestore_SessionsLongerThanMembers_LocksAloneWait(t *testing.T) {
 // A lock that was granted after the snapshot gets no second holder while the first may still rely
 // on it. A lock in the snapshot keeps its lock-delay. Both hold across a change of leader. A caller
 // either waits or gets an error that explains the delay.
-func TestRestore_LockGrantedAfterTheFile_HasNoSecondHolder(t *testing.T) {
+func TestRestore_WaitsForLocksMissingFromSnapshot(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -532,7 +532,7 @@ func TestRestore_LockGrantedAfterTheFile_HasNoSecondHolder(t *testing.T) {
 
 // An operator who did not pass HoldersEnded can end the wait later, by releasing the lock that
 // represents the previous cluster's locks.
-func TestRestore_FormerHoldersAreReleased_LocksAreGranted(t *testing.T) {
+func TestRestore_OperatorEndsLockWait(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		c.Restore(c.Save())

@@ -15,7 +15,7 @@ import (
 // Two servers formed the cluster, and three joined later. Both founders lose their disks at the
 // same time, which five servers tolerate. They restart with their usual command lines, whose --join
 // names only the two, while the others keep running.
-func TestNode_WipedDisksOfAllFounders_AreRefused(t *testing.T) {
+func TestWipedDisk_BootstrapServersFormNoNewCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -58,7 +58,7 @@ func TestNode_WipedDisksOfAllFounders_AreRefused(t *testing.T) {
 
 // The same with three servers, two of which are founders. The quorum is lost, and the third server
 // has the only copy of the state. It must not be told to discard that for an empty cluster.
-func TestNode_WipedDisksOfAllFounders_LastCopyIsKept(t *testing.T) {
+func TestWipedDisk_LastCopyKeepsRunning(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -99,7 +99,7 @@ func TestNode_WipedDisksOfAllFounders_LastCopyIsKept(t *testing.T) {
 // The first server formed the cluster alone and has no --join. All servers lose power, and the
 // first one also loses its disk. It restarts before the others, so no peer probes it, and it forms
 // a second cluster at an address that clients know.
-func TestNode_WipedFirstServerIsStartedFirst_OthersLeadAndItEnds(t *testing.T) {
+func TestWipedDisk_FirstServerStartsFirst(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -149,7 +149,7 @@ func TestNode_WipedFirstServerIsStartedFirst_OthersLeadAndItEnds(t *testing.T) {
 
 // A cluster is restored on its first server while the old servers still run and have a leader. A
 // restore is deliberate, so the restored server keeps running.
-func TestRestore_OldClusterGoesOn_RestoredOneDoesToo(t *testing.T) {
+func TestRestore_WhileOldClusterRuns(t *testing.T) {
 	bubble(t, 3, func(c *raftnode.Config) {
 		if c.Join, c.Expect = nil, 1; c.Name != "s1" {
 			c.Join, c.Expect = []string{"s1:7421"}, 0
@@ -174,7 +174,7 @@ func TestRestore_OldClusterGoesOn_RestoredOneDoesToo(t *testing.T) {
 
 // All servers of a cluster move, and the first one starts late. Until then the others probe its old
 // address, where the only server of a new cluster now has the same name.
-func TestNode_AnotherClusterMoves_ServerAtAnOldAddressGoesOn(t *testing.T) {
+func TestForeignCluster_ProbesItsOldAddress(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

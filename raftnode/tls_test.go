@@ -35,7 +35,7 @@ func issuer(t *testing.T, valid time.Duration) func(name string, hosts ...string
 }
 
 // A cluster keeps running after its original certificates expire, if they were replaced in time.
-func TestTLS_CertificatesAreReplaced_ClusterGoesOn(t *testing.T) {
+func TestTLS_CertificateRotation(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -104,7 +104,7 @@ func secured(t *testing.T, f func(t *testing.T, c *raftnodetest.Cluster, issue f
 
 // A client with no certificate, or with one from an untrusted CA, can reach only the health probes.
 // A client certificate is not accepted on the Raft port.
-func TestTLS_WrongCertificates_AreRefused(t *testing.T) {
+func TestTLS_RejectsWrongCertificates(t *testing.T) {
 	secured(t, func(t *testing.T, c *raftnodetest.Cluster, issue func(name string, hosts ...string) mtls.Files) {
 		c.Leader(nil)
 		dial := c.Network.Host("m1").Dial
@@ -161,7 +161,7 @@ func TestTLS_WrongCertificates_AreRefused(t *testing.T) {
 }
 
 // A server whose certificate clients would reject is not ready, and says why.
-func TestTLS_CertificateIsOfAnotherHost_IsNotReady(t *testing.T) {
+func TestTLS_NotReadyWithWrongHost(t *testing.T) {
 	secured(t, func(t *testing.T, c *raftnodetest.Cluster, issue func(name string, hosts ...string) mtls.Files) {
 		c.Leader(nil)
 		web := &http.Client{Transport: &http.Transport{

@@ -106,7 +106,7 @@ func traced(t *testing.T, f func(*testing.T, *raftnodetest.Cluster, recording)) 
 	site(t, 3, func(c *raftnode.Config) { c.TracerProvider = r.provider(c.Name) }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) { f(t, c, r) })
 }
 
-func TestTracing_PlaceOnAFollower_IsOneTrace(t *testing.T) {
+func TestTracing_ForwardedPlaceIsOneTrace(t *testing.T) {
 	traced(t, func(t *testing.T, c *raftnodetest.Cluster, r recording) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
@@ -165,7 +165,7 @@ func TestTracing_PlaceOnAFollower_IsOneTrace(t *testing.T) {
 }
 
 // A lookup's span records the server, the read level, and why no lease was used.
-func TestTracing_Lookup_SaysHowItWasAnswered(t *testing.T) {
+func TestTracing_LookupAttributes(t *testing.T) {
 	traced(t, func(t *testing.T, c *raftnodetest.Cluster, r recording) {
 		f := c.Others(c.Leader(nil))[0]
 		client := r.client(t, c, f)
@@ -203,7 +203,7 @@ func TestTracing_Lookup_SaysHowItWasAnswered(t *testing.T) {
 }
 
 // An HTTP request continues the trace in its header.
-func TestTracing_HTTP_GoesOnWithTheTrace(t *testing.T) {
+func TestTracing_HTTPContinuesTrace(t *testing.T) {
 	traced(t, func(t *testing.T, c *raftnodetest.Cluster, r recording) {
 		const id = "0af7651916cd43dd8448eb211c80319c"
 		w := memoryWeb(t, c, c.Leader(nil))
@@ -225,7 +225,7 @@ func TestTracing_HTTP_GoesOnWithTheTrace(t *testing.T) {
 }
 
 // Only unary API calls are traced, not streams or the servers' internal calls.
-func TestTracing_Idle_HasNoSpans(t *testing.T) {
+func TestTracing_NoSpansWhenIdle(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -257,7 +257,7 @@ func TestTracing_Idle_HasNoSpans(t *testing.T) {
 }
 
 // Without a provider there are no spans, even if the program has a global one.
-func TestTracing_NoProvider_NothingIsTraced(t *testing.T) {
+func TestTracing_NoSpansWithoutProvider(t *testing.T) {
 	before := otel.GetTracerProvider()
 	defer otel.SetTracerProvider(before)
 	r := newRecording()
@@ -281,7 +281,7 @@ func TestTracing_NoProvider_NothingIsTraced(t *testing.T) {
 }
 
 // A call whose trace is not sampled creates no spans, on any server.
-func TestTracing_NotSampled_HasNoSpans(t *testing.T) {
+func TestTracing_NoSpansIfNotSampled(t *testing.T) {
 	traced(t, func(t *testing.T, c *raftnodetest.Cluster, r recording) {
 		l := c.Leader(nil)
 		never := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(r.SpanRecorder), sdktrace.WithSampler(sdktrace.NeverSample()))

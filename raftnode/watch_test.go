@@ -44,7 +44,7 @@ func next(t *testing.T, stream grpc.ServerStreamingClient[apiv1.WatchResponse]) 
 
 // If a watcher requests events from before the snapshot that a server started from, the server
 // either reports that or sends a snapshot. It then streams the later events.
-func TestWatch_ServerBeganWithASnapshot_SaysSo(t *testing.T) {
+func TestWatch_CompactedIndex(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -111,7 +111,7 @@ func TestWatch_ServerBeganWithASnapshot_SaysSo(t *testing.T) {
 }
 
 // The JSON API serves the stream with one line per message, and reports its errors.
-func TestWatch_HTTP_IsALineEach(t *testing.T) {
+func TestHTTP_WatchSendsJSONLines(t *testing.T) {
 	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -167,7 +167,7 @@ func TestWatch_HTTP_IsALineEach(t *testing.T) {
 
 // A stopping server closes its streams, so that watchers move to another server. Streams do not
 // delay the shutdown.
-func TestWatch_ServerStops_StreamsEnd(t *testing.T) {
+func TestWatch_EndsOnShutdown(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		s := c.Others(c.Leader(nil))[0]
 		stream := watch(t, c, s, &apiv1.WatchRequest{})
@@ -194,7 +194,7 @@ func TestWatch_ServerStops_StreamsEnd(t *testing.T) {
 }
 
 // A mark reports each log index within a second, whether or not more entries follow.
-func TestWatch_LogMovesAndStops_MarkComesWithinASecond(t *testing.T) {
+func TestWatch_MarksIndexWithinASecond(t *testing.T) {
 	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)
 		time.Sleep(5 * time.Second)
@@ -232,7 +232,7 @@ func (s *paused) SendMsg(any) error {
 }
 
 // A slow watcher that resumes reading during an election keeps its stream.
-func TestWatch_ReaderGoesOnDuringAnElection_StreamGoesOn(t *testing.T) {
+func TestWatch_SlowReaderSurvivesElection(t *testing.T) {
 	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Others(c.Leader(nil))[0]
 		time.Sleep(5 * time.Second)

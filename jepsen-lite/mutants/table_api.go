@@ -13,7 +13,7 @@ func apiMutants() []Mutant {
 		},
 		{
 			Name: "revealed-early", About: "a member's release is acknowledged before all servers see it (S7)", Checkers: staleRead,
-			Package: "raftnode", Test: "TestReadLease_Released_IsAnsweredWhenAllSeeIt",
+			Package: "raftnode", Test: "TestReadLease_ReleaseWaitsForHolders",
 			patches: []patch{{"raftnode/internal/api/memberreports.go", "group.Complete(m.group.View(), removed)", "true"}},
 			Gap:     "in the simulation, a member never passes that acknowledgment on to a client",
 		},

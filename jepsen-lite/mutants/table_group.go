@@ -5,7 +5,7 @@ func groupMutants() []Mutant {
 	return []Mutant{
 		{
 			Name: "own-lease-from-the-proof", About: "the leader counts its own read lease from the commit of a pulse instead of its proposal (S8)", Checkers: staleRead,
-			Package: "raftnode", Test: "TestReadLease_SlowLinks_IsCountedFromTheRequest",
+			Package: "raftnode", Test: "TestReadLease_MeasuredFromRequest",
 			patches: []patch{{"raftnode/internal/group/readlease.go", "own, ok := p.Tenure.ownLease(p.T0)", "own, ok := p.Tenure.ownLease(g.config.Now())"}},
 			Gap:     "an acknowledgment must be delayed for longer than an election takes, and by then the followers have started one",
 		},

@@ -28,7 +28,7 @@ func nodeMutants() []Mutant {
 		},
 		{
 			Name: "holder-over-restarts", About: "a restarted server keeps its read-lease holder ID, so the leader still counts what it had published before the restart (H5)", Checkers: staleRead,
-			Package: "raftnode", Test: "TestReadLease_ServerStartsAgain_IsAnotherHolder",
+			Package: "raftnode", Test: "TestReadLease_RestartedServerIsNewHolder",
 			patches: []patch{{readLease, "max(1, rand.Uint64())", "rand.Uint64()&0 + uint64(c.Name[len(c.Name)-1])"}},
 			Gap:     "an acknowledgement from before the restart must arrive when the restarted server already has a lease but has not yet published as much; the model checker finds it, as rule S5 incarnation",
 		},
