@@ -10,7 +10,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -37,12 +36,10 @@ import (
 // roleCluster is a cluster with TLS, its CA and its log.
 type roleCluster struct {
 	*raftnodetest.Cluster
+	logText
 	t         *testing.T
 	authority *mtls.Authority
 	cleanups  []func()
-
-	mu  sync.Mutex
-	log strings.Builder
 }
 
 func withRoles(t *testing.T, servers int, change func(*raftnode.Config), f func(*testing.T, *roleCluster)) {
@@ -76,18 +73,8 @@ func formingWithRoles(t *testing.T, servers int, change func(*raftnode.Config), 
 	})
 }
 
-func (r *roleCluster) Write(p []byte) (int, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.log.Write(p)
-}
-
-// logged returns how many lines of the log match a pattern.
-func (r *roleCluster) logged(pattern string) int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return len(regexp.MustCompile(pattern).FindAllString(r.log.String(), -1))
-}
+// cleanup registers f to run before the cluster is closed.
+func (r *roleCluster) cleanup(f func()) { r.cleanups = append(r.cleanups, f) }
 
 func (r *roleCluster) issue(name string, p mtls.Profile) mtls.Files {
 	files, err := r.authority.IssueProfile(name, time.Hour, p)
@@ -130,6 +117,9 @@ func (r *roleCluster) caller(s *raftnodetest.Server, files mtls.Files) *roleCall
 	r.cleanups = append(r.cleanups, web.CloseIdleConnections, func() { _ = conn.Close() })
 	return &roleCaller{conn, r.t, web, s.Host, http.Header{}}
 }
+
+// httpClient returns a client of the server's HTTP port with the caller's certificate.
+func (c *roleCaller) httpClient() *web { return newWeb(c.t, c.web, "https://"+c.server+":7422") }
 
 // call sends one request to any method, and returns the error of the first response.
 func (c *roleCaller) call(ctx context.Context, method string, req proto.Message) error {

@@ -24,7 +24,7 @@ func (r *roleCluster) client(name string, p mtls.Profile) *lookupclient.Client {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	r.cleanups = append(r.cleanups, func() { _ = client.Close() })
+	r.cleanup(func() { _ = client.Close() })
 	return client
 }
 
@@ -34,10 +34,10 @@ func (r *roleCluster) join(client *lookupclient.Client, name string, kinds ...st
 		config.Kinds[kind] = lookupclient.Kind{}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	r.cleanups = append(r.cleanups, cancel)
+	r.cleanup(cancel)
 	member, err := client.Join(ctx, config)
 	if err == nil {
-		r.cleanups = append(r.cleanups, func() { member.Close() })
+		r.cleanup(func() { member.Close() })
 	}
 	return errors.Join(err, ctx.Err())
 }

@@ -15,11 +15,11 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// greet opens a member stream as the caller shop, and returns the first response. A follower relays
-// the stream.
-func (r *roleCluster) greet(s *raftnodetest.Server, p mtls.Profile, first *apiv1.FromMember) (grpc.BidiStreamingClient[apiv1.FromMember, apiv1.ToMember], *apiv1.Welcome, error) {
+// openMemberStream opens a member stream as the caller shop, and returns the first response. A
+// follower relays the stream.
+func openMemberStream(r *roleCluster, s *raftnodetest.Server, p mtls.Profile, first *apiv1.FromMember) (grpc.BidiStreamingClient[apiv1.FromMember, apiv1.ToMember], *apiv1.Welcome, error) {
 	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(context.Background(), apiv1.RelayHeader, r.Leader(nil).Name))
-	r.cleanups = append(r.cleanups, cancel)
+	r.cleanup(cancel)
 	stream := orPanic(apiv1.NewMembersClient(r.caller(s, r.issue("shop", p))).Session(ctx))
 	_ = stream.Send(first) // Recv returns the status
 	m, err := stream.Recv()
@@ -34,23 +34,23 @@ func TestRolesResume(t *testing.T) {
 	withRoles(t, 3, nil, func(t *testing.T, c *roleCluster) {
 		time.Sleep(time.Second)
 		leader, narrowed := c.Leader(nil), mtls.Profile{Role: role.Member, Kinds: []string{"cart"}}
-		_, joined, err := c.greet(leader, mtls.Profile{Role: role.Member}, joinHosting("cart", "order"))
+		_, joined, err := openMemberStream(c, leader, mtls.Profile{Role: role.Member}, joinHosting("cart", "order"))
 		if joined == nil {
 			t.Fatal(err)
 		}
 		resume := &apiv1.FromMember{Message: &apiv1.FromMember_Resume{Resume: &apiv1.Resume{Incarnation: joined.Incarnation, Cluster: joined.Cluster}}}
 		for _, s := range []*raftnodetest.Server{leader, c.Others(leader)[0]} {
-			_, _, err := c.greet(s, narrowed, resume)
+			_, _, err := openMemberStream(c, s, narrowed, resume)
 			wantReason(t, "fewer kinds at "+s.Name, err, apiv1.ReasonPermissionDenied, `hosts kind "order"`)
-			_, _, err = c.greet(s, mtls.Profile{Role: role.Client}, resume)
+			_, _, err = openMemberStream(c, s, mtls.Profile{Role: role.Client}, resume)
 			wantReason(t, "a lower role at "+s.Name, err, apiv1.ReasonPermissionDenied, "needs role member")
-			if _, welcome, err := c.greet(s, mtls.Profile{Role: role.Member, Kinds: []string{"cart", "order"}}, resume); welcome == nil {
+			if _, welcome, err := openMemberStream(c, s, mtls.Profile{Role: role.Member, Kinds: []string{"cart", "order"}}, resume); welcome == nil {
 				t.Errorf("all its kinds at %s: got %v, want a Welcome", s.Name, err)
 			}
 		}
 
 		// Declaring the incarnation stopped would free its orders before its lease has expired.
-		stream, _, err := c.greet(leader, narrowed, joinHosting("cart"))
+		stream, _, err := openMemberStream(c, leader, narrowed, joinHosting("cart"))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -33,7 +33,7 @@ func TestRelay_CallerAndRoles(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r.cleanups = append(r.cleanups, func() { _ = c.Close() })
+			r.cleanup(func() { _ = c.Close() })
 			return c
 		}
 		ann := relayed("ann", mtls.Profile{Role: role.Member, Kinds: []string{"cart"}})

@@ -59,13 +59,13 @@ func TestHTTP_Hosts(t *testing.T) {
 				}
 				client := &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
 				for host := range strings.FieldsSeq(tt.served) {
-					if a := (&web{t, client, "http://" + host}).get("/metrics"); a.status != http.StatusOK {
+					if a := newWeb(t, client, "http://"+host).get("/metrics"); a.status != http.StatusOK {
 						t.Errorf("%s: %s", host, a.body)
 					}
 				}
 				for host := range strings.FieldsSeq(tt.refused) {
 					for _, path := range []string{"/v1/snapshot", "/v1/cluster", "/metrics", "/readyz", "/"} {
-						a := (&web{t, client, "http://" + host}).get(path)
+						a := newWeb(t, client, "http://"+host).get(path)
 						message, _ := a.failed(http.StatusForbidden, apiv1.ReasonPermissionDenied)
 						if !strings.Contains(message, "--allowed-hosts") || a.header.Get("Berth-Served-By") != "" {
 							t.Errorf("%s%s: %s, %v", host, path, message, a.header)

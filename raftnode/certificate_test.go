@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -37,10 +38,14 @@ func (l *logText) Write(p []byte) (int, error) {
 	return l.text.Write(p)
 }
 
-func (l *logText) count(s string) int {
+// count returns how often s occurs in the log.
+func (l *logText) count(s string) int { return l.logged(regexp.QuoteMeta(s)) }
+
+// logged returns how often a regular expression matches in the log.
+func (l *logText) logged(pattern string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return strings.Count(l.text.String(), s)
+	return len(regexp.MustCompile(pattern).FindAllString(l.text.String(), -1))
 }
 
 // withUsages replaces the extended key usages of a certificate from [issuer].

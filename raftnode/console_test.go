@@ -26,7 +26,7 @@ func joinWithKinds(t *testing.T, c *raftnodetest.Cluster, dial func(context.Cont
 		t.Fatal(err)
 	}
 	m, err := client.Join(t.Context(), lookupclient.MemberConfig{
-		Name: "m1", Address: "m1:9000", Kinds: kinds, Now: func() time.Duration { return time.Duration(raftnodetest.Now()) },
+		Name: "m1", Address: "m1:9000", Kinds: kinds, Now: virtualNow,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -128,7 +128,7 @@ func TestConsole_Roles(t *testing.T) {
 	withRoles(t, 1, nil, func(t *testing.T, c *roleCluster) {
 		defer placeKinds(t, c.Cluster, c.dialer(c.issue("m1", mtls.Profile{Role: role.Member}), "h2"), 3)()
 		as := func(name string, p mtls.Profile) *web {
-			return &web{t, c.caller(c.Servers[0], c.issue(name, p)).web, "https://" + c.Servers[0].Host + ":7422"}
+			return c.caller(c.Servers[0], c.issue(name, p)).httpClient()
 		}
 		for _, path := range []string{"/console/", "/console/loads"} {
 			as("no-role", mtls.Profile{}).get(path).failed(403, apiv1.ReasonPermissionDenied)

@@ -59,7 +59,7 @@ func withFailoverCluster(t *testing.T, servers int, test func(c *failoverCluster
 		var err error
 		c.member, err = host.Join(t.Context(), lookupclient.MemberConfig{
 			Name: "m1", Address: "member:1", Kinds: map[string]lookupclient.Kind{"cart": {}},
-			Now: func() time.Duration { return time.Duration(raftnodetest.Now()) },
+			Now: virtualNow,
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -75,6 +75,9 @@ type web struct {
 	base   string
 }
 
+// newWeb returns a client that sends requests to the URL base.
+func newWeb(t *testing.T, client *http.Client, base string) *web { return &web{t, client, base} }
+
 func tcpWeb(t *testing.T, n *raftnode.Node) *web {
 	transport := &http.Transport{}
 	t.Cleanup(transport.CloseIdleConnections)
@@ -592,7 +595,7 @@ func site(t *testing.T, servers int, change func(*raftnode.Config), f func(*test
 			addresses = append(addresses, s.Node.GRPCAddr())
 		}
 		host := c.Network.Host("m1")
-		client, _, leave := hostFiles(t, host.Dial, func() time.Duration { return time.Duration(raftnodetest.Now()) }, addresses...)
+		client, _, leave := hostFiles(t, host.Dial, virtualNow, addresses...)
 		defer leave()
 		f(t, c, client)
 	})

@@ -15,7 +15,7 @@ func TestHTTP_WatchErrorHeaders(t *testing.T) {
 		s := c.Leader(nil)
 		expect := func(p mtls.Profile, query string, status int, reason apiv1.Reason) http.Header {
 			t.Helper()
-			w := &web{t, c.caller(s, c.issue("caller", p)).web, "https://" + s.Host + ":7422"}
+			w := c.caller(s, c.issue("caller", p)).httpClient()
 			a := w.get("/v1/placements:watch" + query)
 			if a.status != status || a.header.Get("Berth-Reason") != string(reason) || at(a.json(), "error", "details", "0", "reason") != string(reason) {
 				t.Errorf("%s: want %d, %s; got %d, %v: %s", a.call, status, reason, a.status, a.header, a.body)

@@ -21,13 +21,15 @@ import (
 
 // mixedCluster is a cluster of three servers that simulate versions by their feature levels.
 type mixedCluster struct {
-	*roleCluster // for its log; there is no TLS
-	levels       map[string]uint32
+	*raftnodetest.Cluster
+	logText
+	t      *testing.T
+	levels map[string]uint32
 }
 
 // withLevels runs f once the servers have formed a cluster and registered.
 func withLevels(t *testing.T, s1, s2, s3 uint32, f func(*testing.T, *mixedCluster)) {
-	c := &mixedCluster{&roleCluster{}, map[string]uint32{"s1": s1, "s2": s2, "s3": s3}}
+	c := &mixedCluster{levels: map[string]uint32{"s1": s1, "s2": s2, "s3": s3}}
 	bubble(t, 3, func(config *raftnode.Config) {
 		config.Seams.FeatureLevel = c.levels[config.Name]
 		config.Logger = hclog.New(&hclog.LoggerOptions{Name: config.Name, Output: c})

@@ -96,7 +96,7 @@ func TestMonitoring_MetricsExist(t *testing.T) {
 	withRoles(t, 1, func(c *raftnode.Config) { c.BackupAgeMax = time.Hour }, func(t *testing.T, c *roleCluster) {
 		defer placeKinds(t, c.Cluster, c.dialer(c.issue("m1", mtls.Profile{Role: role.Member}), "h2"), 1)()
 		s := c.Servers[0]
-		w := &web{t, c.caller(s, c.issue("operator", mtls.Profile{Role: role.Operator})).web, "https://" + s.Host + ":7422"}
+		w := c.caller(s, c.issue("operator", mtls.Profile{Role: role.Operator})).httpClient()
 		w.call("PATCH", "/v1/kinds/k0", `{"rebalance":true}`).ok()
 		time.Sleep(5 * time.Second) // the rebalancer has metrics after its first round
 		series, types := metricsOf(t, w)

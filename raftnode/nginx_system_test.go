@@ -42,7 +42,7 @@ func behindNginx(t *testing.T, address string) *web {
 			}
 		}
 	}
-	return &web{t, &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: 30 * time.Second}, "http://nginx"}
+	return newWeb(t, &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: 30 * time.Second}, "http://nginx")
 }
 
 func TestNginx(t *testing.T) {

@@ -113,7 +113,7 @@ func TestReads_PendingIsUnsettled(t *testing.T) {
 		defer cancel()
 		ready := make(chan struct{})
 		m, err := client.Join(ctx, lookupclient.MemberConfig{
-			Name: "slow", Address: "slow:1", Now: func() time.Duration { return time.Duration(raftnodetest.Now()) },
+			Name: "slow", Address: "slow:1", Now: virtualNow,
 			Kinds: map[string]lookupclient.Kind{"cart": {Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
 				select {
 				case <-ready:
@@ -207,7 +207,7 @@ func TestReads_SettledOnlyIsLocalUnderLease(t *testing.T) {
 	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		m, err := client.Join(ctx, lookupclient.MemberConfig{Name: "m", Address: "m:1", Now: func() time.Duration { return time.Duration(raftnodetest.Now()) },
+		m, err := client.Join(ctx, lookupclient.MemberConfig{Name: "m", Address: "m:1", Now: virtualNow,
 			Kinds: map[string]lookupclient.Kind{"cart": {}}})
 		if err != nil {
 			t.Fatal(err)

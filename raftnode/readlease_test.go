@@ -722,7 +722,7 @@ func (u *turmoil) read(ctx context.Context, s *raftnodetest.Server) {
 func ownsRoom(t *testing.T, c *raftnodetest.Cluster, leader *raftnodetest.Server, client *lookupclient.Client) *lookupclient.Member {
 	t.Helper()
 	m, err := client.Join(t.Context(), lookupclient.MemberConfig{
-		Name: "m2", Address: "m2:1", Now: func() time.Duration { return time.Duration(raftnodetest.Now()) },
+		Name: "m2", Address: "m2:1", Now: virtualNow,
 		Kinds: map[string]lookupclient.Kind{"room": {}},
 	})
 	if err == nil {

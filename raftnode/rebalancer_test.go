@@ -46,8 +46,6 @@ func newFleet(t *testing.T, c *raftnodetest.Cluster) *fleet {
 	return &fleet{t: t, log: log, client: orPanic(lookupclient.Open(config)), members: map[string]*lookupclient.Member{}}
 }
 
-func fleetClock() time.Duration { return time.Duration(raftnodetest.Now()) }
-
 func (f *fleet) close() {
 	for _, m := range f.members {
 		m.Close()
@@ -57,7 +55,7 @@ func (f *fleet) close() {
 
 func (f *fleet) join(name string, load func() float64) {
 	f.members[name] = orPanic(f.client.Join(f.t.Context(), lookupclient.MemberConfig{
-		Name: placement.MemberID(name), Address: name + ":1", Now: fleetClock, Load: load,
+		Name: placement.MemberID(name), Address: name + ":1", Now: virtualNow, Load: load,
 		Kinds: map[string]lookupclient.Kind{"cart": {Activate: func(context.Context, *lookupclient.Activation) error {
 			f.activations.Add(1)
 			time.Sleep(20 * time.Millisecond)

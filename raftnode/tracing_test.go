@@ -110,6 +110,7 @@ func TestTracing_ForwardedPlaceIsOneTrace(t *testing.T) {
 	traced(t, func(t *testing.T, c *raftnodetest.Cluster, r recording) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
+		term := statusOf(t, c, l).Term
 		c.Network.Delay(f.Host, l.Host, time.Millisecond) // so that no two spans start at the same time
 		client := r.client(t, c, f)
 		defer client.Close()
@@ -155,7 +156,6 @@ func TestTracing_ForwardedPlaceIsOneTrace(t *testing.T) {
 			}
 		}
 		// The command's log entry precedes the state that served the response.
-		_, term := l.Node.Group().Leader()
 		replicate := r.of(t, l.Name, "replicate", trace.SpanKindInternal)
 		commit := r.of(t, l.Name, "commit", trace.SpanKindInternal)
 		if i := replicate[apiv1.SpanIndex]; i == "" || i != commit[apiv1.SpanIndex] || i != r.of(t, l.Name, "apply", trace.SpanKindInternal)[apiv1.SpanIndex] || replicate[apiv1.SpanTerm] != fmt.Sprint(term) || replicate["berth.batch.bytes"] == "" {

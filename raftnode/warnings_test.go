@@ -123,7 +123,7 @@ func TestWarnings_TLSFiles(t *testing.T) {
 				t.Fatal(err)
 			}
 			wantWarnings(t, status, want...)
-			wantMetric(t, &web{t, reader.web, "https://" + s.Host + ":7422"}, "berth_tls_files_usable", usable)
+			wantMetric(t, reader.httpClient(), "berth_tls_files_usable", usable)
 		}
 		if err := os.Truncate(files[s.Name].Key, 0); err != nil {
 			t.Fatal(err)
