@@ -17,52 +17,30 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 )
-
-func (r *roleCluster) client(name string, p mtls.Profile) *lookupclient.Client {
-	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420", "s2:7420", "s3:7420"}, TLS: r.issue(name, p), Dial: r.Network.Host(name).Dial})
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	r.cleanup(func() { _ = client.Close() })
-	return client
-}
-
-func (r *roleCluster) join(client *lookupclient.Client, name string, kinds ...string) error {
-	config := lookupclient.MemberConfig{Name: placement.MemberID(name), Address: name + ":1", Now: virtualNow, Kinds: map[string]lookupclient.Kind{}}
-	for _, kind := range kinds {
-		config.Kinds[kind] = lookupclient.Kind{}
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	r.cleanup(cancel)
-	member, err := client.Join(ctx, config)
-	if err == nil {
-		r.cleanup(func() { member.Close() })
-	}
-	return errors.Join(err, ctx.Err())
-}
 
 func TestRolesKindsRefused(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	withRoles(t, 3, nil, func(t *testing.T, c *roleCluster) {
-		if err := c.join(c.client("host", mtls.Profile{Role: role.Member}), "m1", "cart", "user"); err != nil {
+	nodetest.WithRoles(t, 3, nil, func(t *testing.T, c *nodetest.RoleCluster) {
+		if err := c.Join(c.Client("host", mtls.Profile{Role: role.Member}), "m1", "cart", "user"); err != nil {
 			t.Fatal(err)
 		}
 		limited := mtls.Profile{Role: role.Admin, Kinds: []string{"cart"}}
 		begin := time.Now()
-		if err := c.join(c.client("shop", limited), "m2", "cart", "user"); !errors.Is(err, lookupclient.ErrPermissionDenied) || time.Since(begin) > time.Second {
+		if err := c.Join(c.Client("shop", limited), "m2", "cart", "user"); !errors.Is(err, lookupclient.ErrPermissionDenied) || time.Since(begin) > time.Second {
 			t.Errorf("join with another kind: %v after %v", err, time.Since(begin))
 		}
-		if err := c.join(c.client("shop", limited), "m2", "cart"); err != nil {
+		if err := c.Join(c.Client("shop", limited), "m2", "cart"); err != nil {
 			t.Errorf("join with its own kind: %v", err)
 		}
-		if _, _, err := c.client("all", mtls.Profile{Role: role.Client}).Place(t.Context(), placement.Identity{Kind: "user", Key: "1"}); err != nil {
+		if _, _, err := c.Client("all", mtls.Profile{Role: role.Client}).Place(t.Context(), placement.Identity{Kind: "user", Key: "1"}); err != nil {
 			t.Fatal(err)
 		}
 		for _, s := range c.Servers {
-			caller := c.caller(s, c.issue("shop", limited))
+			caller := c.Caller(s, c.Issue("shop", limited))
 			check := func(what any, err error, refused bool) {
 				if (status.Code(err) == codes.PermissionDenied) != refused {
 					t.Errorf("%s: %v: %v", s.Name, what, err)
@@ -78,11 +56,11 @@ func TestRolesKindsRefused(t *testing.T) {
 					"Placements/ListKept": &apiv1.ListKeptRequest{Kind: kind}, "Placements/History": &apiv1.HistoryRequest{Kind: kind, Key: "1"}, "Kinds/SetKind": &apiv1.SetKindRequest{Name: kind, Attempts: 2},
 					"Blocks/Block": &apiv1.BlockRequest{Kind: kind, Key: "3"}, "Blocks/Unblock": &apiv1.UnblockRequest{Kind: kind, Key: "3"},
 				} {
-					check(method+" "+kind, caller.call(t.Context(), "/berth.v1."+method, req), refused)
+					check(method+" "+kind, caller.Call(t.Context(), "/berth.v1."+method, req), refused)
 				}
-				check("pipelined lookup of "+kind, caller.pipelined(&apiv1.Call{Lookup: &apiv1.LookupRequest{Kind: kind, Key: "1"}}), refused)
-				check("pipelined place of "+kind, caller.pipelined(&apiv1.Call{Place: &apiv1.PlaceRequest{Kind: kind, Key: "1", LookupFirst: true}}), refused)
-				if code, _ := caller.fetch("GET", "/v1/placements/"+kind+"/1/", ""); (code == 403) != refused {
+				check("pipelined lookup of "+kind, caller.CallPipelined(&apiv1.Call{Lookup: &apiv1.LookupRequest{Kind: kind, Key: "1"}}), refused)
+				check("pipelined place of "+kind, caller.CallPipelined(&apiv1.Call{Place: &apiv1.PlaceRequest{Kind: kind, Key: "1", LookupFirst: true}}), refused)
+				if code, _ := caller.Fetch("GET", "/v1/placements/"+kind+"/1/", ""); (code == 403) != refused {
 					t.Errorf("HTTP lookup of %s: status %d", kind, code)
 				}
 			}
@@ -94,10 +72,10 @@ func TestRolesKindsRefused(t *testing.T) {
 				"Cluster/RemoveServer": &apiv1.RemoveServerRequest{Name: "s3"}, "Cluster/TransferLeadership": &apiv1.TransferLeadershipRequest{},
 				"Cluster/FinalizeUpgrade": &apiv1.FinalizeUpgradeRequest{}, "Rebalancer/SetRebalancer": &apiv1.SetRebalancerRequest{Paused: new(true)},
 			} {
-				check(method, caller.call(t.Context(), "/berth.v1."+method, req), true)
+				check(method, caller.Call(t.Context(), "/berth.v1."+method, req), true)
 			}
-			check("lock", caller.call(t.Context(), apiv1.Locks_AcquireLock_FullMethodName, &apiv1.AcquireLockRequest{Name: s.Name}), false)
-			if code, _ := caller.fetch("GET", "/v1/snapshot", ""); code != 403 {
+			check("lock", caller.Call(t.Context(), apiv1.Locks_AcquireLock_FullMethodName, &apiv1.AcquireLockRequest{Name: s.Name}), false)
+			if code, _ := caller.Fetch("GET", "/v1/snapshot", ""); code != 403 {
 				t.Errorf("HTTP snapshot: status %d", code)
 			}
 		}
@@ -105,7 +83,7 @@ func TestRolesKindsRefused(t *testing.T) {
 }
 
 func TestRolesKindsFiltered(t *testing.T) {
-	withRoles(t, 3, nil, func(t *testing.T, c *roleCluster) {
+	nodetest.WithRoles(t, 3, nil, func(t *testing.T, c *nodetest.RoleCluster) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		must := func(m proto.Message, err error) string {
@@ -115,13 +93,13 @@ func TestRolesKindsFiltered(t *testing.T) {
 			}
 			return fmt.Sprint(m)
 		}
-		ops := c.client("ops", mtls.Profile{Role: role.Operator})
-		if err := c.join(ops, "m1", "cart", "user"); err != nil {
+		ops := c.Client("ops", mtls.Profile{Role: role.Operator})
+		if err := c.Join(ops, "m1", "cart", "user"); err != nil {
 			t.Fatal(err)
 		}
 		populate := func(round string) {
 			for _, kind := range []string{"user", "cart"} {
-				place(t, ops, []placement.Identity{{Kind: kind, Key: round + "1"}, {Kind: kind, Key: round + "2"}, {Kind: kind, Key: round + "3"}})
+				nodetest.PlaceAll(t, ops, []placement.Identity{{Kind: kind, Key: round + "1"}, {Kind: kind, Key: round + "2"}, {Kind: kind, Key: round + "3"}})
 				must(apiv1.NewPlacementsClient(ops.Conn()).Place(ctx, &apiv1.PlaceRequest{Kind: kind, Key: round + "1", Keep: true}))
 				must(apiv1.NewKindsClient(ops.Conn()).SetKind(ctx, &apiv1.SetKindRequest{Name: kind, Attempts: uint32(len(round))}))
 				must(apiv1.NewBlocksClient(ops.Conn()).Block(ctx, &apiv1.BlockRequest{Kind: kind, Key: round + "-blocked"}))
@@ -133,8 +111,8 @@ func TestRolesKindsFiltered(t *testing.T) {
 			}
 		}
 		populate("a")
-		files := c.issue("shop", mtls.Profile{Role: role.Reader, Kinds: []string{"cart"}})
-		one, other := c.caller(c.Servers[0], files), c.caller(c.Servers[1], files)
+		files := c.Issue("shop", mtls.Profile{Role: role.Reader, Kinds: []string{"cart"}})
+		one, other := c.Caller(c.Servers[0], files), c.Caller(c.Servers[1], files)
 		check("kinds", must(apiv1.NewKindsClient(one).ListKinds(ctx, &apiv1.ListKindsRequest{})))
 		check("kept", must(apiv1.NewPlacementsClient(one).ListKept(ctx, &apiv1.ListKeptRequest{})))
 		check("blocks", must(apiv1.NewBlocksClient(one).ListBlocks(ctx, &apiv1.ListBlocksRequest{})))

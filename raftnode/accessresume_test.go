@@ -12,15 +12,16 @@ import (
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
 // openMemberStream opens a member stream as the caller shop, and returns the first response. A
 // follower relays the stream.
-func openMemberStream(r *roleCluster, s *raftnodetest.Server, p mtls.Profile, first *apiv1.FromMember) (grpc.BidiStreamingClient[apiv1.FromMember, apiv1.ToMember], *apiv1.Welcome, error) {
+func openMemberStream(r *nodetest.RoleCluster, s *raftnodetest.Server, p mtls.Profile, first *apiv1.FromMember) (grpc.BidiStreamingClient[apiv1.FromMember, apiv1.ToMember], *apiv1.Welcome, error) {
 	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(context.Background(), apiv1.RelayHeader, r.Leader(nil).Name))
-	r.cleanup(cancel)
-	stream := orPanic(apiv1.NewMembersClient(r.caller(s, r.issue("shop", p))).Session(ctx))
+	r.Cleanup(cancel)
+	stream := nodetest.Must(apiv1.NewMembersClient(r.Caller(s, r.Issue("shop", p))).Session(ctx))
 	_ = stream.Send(first) // Recv returns the status
 	m, err := stream.Recv()
 	return stream, m.GetWelcome(), err
@@ -31,7 +32,7 @@ func joinHosting(kinds ...string) *apiv1.FromMember {
 }
 
 func TestRolesResume(t *testing.T) {
-	withRoles(t, 3, nil, func(t *testing.T, c *roleCluster) {
+	nodetest.WithRoles(t, 3, nil, func(t *testing.T, c *nodetest.RoleCluster) {
 		time.Sleep(time.Second)
 		leader, narrowed := c.Leader(nil), mtls.Profile{Role: role.Member, Kinds: []string{"cart"}}
 		_, joined, err := openMemberStream(c, leader, mtls.Profile{Role: role.Member}, joinHosting("cart", "order"))
@@ -41,9 +42,9 @@ func TestRolesResume(t *testing.T) {
 		resume := &apiv1.FromMember{Message: &apiv1.FromMember_Resume{Resume: &apiv1.Resume{Incarnation: joined.Incarnation, Cluster: joined.Cluster}}}
 		for _, s := range []*raftnodetest.Server{leader, c.Others(leader)[0]} {
 			_, _, err := openMemberStream(c, s, narrowed, resume)
-			wantReason(t, "fewer kinds at "+s.Name, err, apiv1.ReasonPermissionDenied, `hosts kind "order"`)
+			nodetest.WantReason(t, "fewer kinds at "+s.Name, err, apiv1.ReasonPermissionDenied, `hosts kind "order"`)
 			_, _, err = openMemberStream(c, s, mtls.Profile{Role: role.Client}, resume)
-			wantReason(t, "a lower role at "+s.Name, err, apiv1.ReasonPermissionDenied, "needs role member")
+			nodetest.WantReason(t, "a lower role at "+s.Name, err, apiv1.ReasonPermissionDenied, "needs role member")
 			if _, welcome, err := openMemberStream(c, s, mtls.Profile{Role: role.Member, Kinds: []string{"cart", "order"}}, resume); welcome == nil {
 				t.Errorf("all its kinds at %s: got %v, want a Welcome", s.Name, err)
 			}
@@ -65,24 +66,24 @@ func TestRolesRestoreWait(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	withRoles(t, 3, nil, func(t *testing.T, c *roleCluster) {
+	nodetest.WithRoles(t, 3, nil, func(t *testing.T, c *nodetest.RoleCluster) {
 		time.Sleep(time.Second)
-		c.Restore(orPanic(c.Leader(nil).Node.FreshView(t.Context())))
+		c.Restore(nodetest.Must(c.Leader(nil).Node.FreshView(t.Context())))
 		leader := c.Leader(nil)
 		time.Sleep(5 * time.Second)
-		name, wait, _ := fsm.FormerHolders(orPanic(leader.Node.FreshView(t.Context())))
+		name, wait, _ := fsm.FormerHolders(nodetest.Must(leader.Node.FreshView(t.Context())))
 		release := &apiv1.ReleaseLockRequest{Name: name, Session: uint64(wait.Session)}
 		for _, s := range []*raftnodetest.Server{leader, c.Others(leader)[0]} {
-			limited := c.caller(s, c.issue("ops", mtls.Profile{Role: role.Operator, Kinds: []string{"cart"}}))
+			limited := c.Caller(s, c.Issue("ops", mtls.Profile{Role: role.Operator, Kinds: []string{"cart"}}))
 			for way, err := range map[string]error{
-				"release": limited.call(t.Context(), apiv1.Locks_ReleaseLock_FullMethodName, release),
-				"close":   limited.call(t.Context(), apiv1.Sessions_CloseSession_FullMethodName, &apiv1.CloseSessionRequest{Session: release.Session}),
-				"renew":   limited.call(t.Context(), apiv1.Sessions_KeepSession_FullMethodName, &apiv1.KeepSessionRequest{Session: release.Session}),
+				"release": limited.Call(t.Context(), apiv1.Locks_ReleaseLock_FullMethodName, release),
+				"close":   limited.Call(t.Context(), apiv1.Sessions_CloseSession_FullMethodName, &apiv1.CloseSessionRequest{Session: release.Session}),
+				"renew":   limited.Call(t.Context(), apiv1.Sessions_KeepSession_FullMethodName, &apiv1.KeepSessionRequest{Session: release.Session}),
 			} {
-				wantReason(t, way+" at "+s.Name, err, apiv1.ReasonPermissionDenied, "affects every kind")
+				nodetest.WantReason(t, way+" at "+s.Name, err, apiv1.ReasonPermissionDenied, "affects every kind")
 			}
 		}
-		if err := c.caller(leader, c.issue("ops", mtls.Profile{Role: role.Operator})).call(t.Context(), apiv1.Locks_ReleaseLock_FullMethodName, release); err != nil {
+		if err := c.Caller(leader, c.Issue("ops", mtls.Profile{Role: role.Operator})).Call(t.Context(), apiv1.Locks_ReleaseLock_FullMethodName, release); err != nil {
 			t.Errorf("an operator of all kinds: %v", err)
 		}
 	})

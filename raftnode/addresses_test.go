@@ -15,16 +15,17 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
 // The leader sees the member as the caller of a relayed stream, and not the follower.
 func TestRelay_CallerAndRoles(t *testing.T) {
-	withRoles(t, 3, nil, func(t *testing.T, r *roleCluster) {
+	nodetest.WithRoles(t, 3, nil, func(t *testing.T, r *nodetest.RoleCluster) {
 		time.Sleep(5 * time.Second) // all servers register
 		only := r.Others(r.Leader(nil))[0].Host + ":7420"
 		relayed := func(name string, p mtls.Profile) *lookupclient.Client {
-			c, err := lookupclient.Open(lookupclient.Config{Servers: []string{only}, TLS: r.issue(name, p), Dial: func(ctx context.Context, address string) (net.Conn, error) {
+			c, err := lookupclient.Open(lookupclient.Config{Servers: []string{only}, TLS: r.Issue(name, p), Dial: func(ctx context.Context, address string) (net.Conn, error) {
 				if address != only {
 					return nil, errors.New("connection refused")
 				}
@@ -33,11 +34,11 @@ func TestRelay_CallerAndRoles(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r.cleanup(func() { _ = c.Close() })
+			r.Cleanup(func() { _ = c.Close() })
 			return c
 		}
 		ann := relayed("ann", mtls.Profile{Role: role.Member, Kinds: []string{"cart"}})
-		if err := r.join(ann, "m1", "cart"); err != nil {
+		if err := r.Join(ann, "m1", "cart"); err != nil {
 			t.Fatal(err)
 		}
 		list, err := apiv1.NewMembersClient(ann.Conn()).ListMembers(t.Context(), &apiv1.ListMembersRequest{})
@@ -45,15 +46,15 @@ func TestRelay_CallerAndRoles(t *testing.T) {
 			t.Errorf("members: %v, %v", list, err)
 		}
 		for want, err := range map[string]error{
-			`belongs to "ann", not to "bob"`: r.join(relayed("bob", mtls.Profile{Role: role.Member}), "m1", "cart"),
-			"needs role member":              r.join(relayed("eve", mtls.Profile{Role: role.Client}), "m2", "cart"),
-			"is limited to the kinds":        r.join(ann, "m3", "room"),
+			`belongs to "ann", not to "bob"`: r.Join(relayed("bob", mtls.Profile{Role: role.Member}), "m1", "cart"),
+			"needs role member":              r.Join(relayed("eve", mtls.Profile{Role: role.Client}), "m2", "cart"),
+			"is limited to the kinds":        r.Join(ann, "m3", "room"),
 		} {
 			if !errors.Is(err, lookupclient.ErrPermissionDenied) || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want %q", err, want)
 			}
 		}
-		if n := r.logged(`refused: caller=bob .*method=Session`); n != 1 {
+		if n := r.Logged(`refused: caller=bob .*method=Session`); n != 1 {
 			t.Errorf("bob's refusal was logged %d times", n)
 		}
 	})
@@ -99,9 +100,9 @@ func (n namedNetwork) Dial(ctx context.Context, address string) (net.Conn, error
 func withSharedName(t *testing.T, f func(t *testing.T, c *raftnodetest.Cluster, dns *sharedName, open func(address string) *lookupclient.Client)) {
 	dns := &sharedName{ips: []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}}
 	var issue func(name string, hosts ...string) mtls.Files
-	bubble(t, 3, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 		if issue == nil {
-			issue = issuer(t, time.Hour)
+			issue = nodetest.NewIssuer(t, time.Hour)
 		}
 		c.TLS, c.Join, c.Expect = issue(c.Name, c.Name, "berth"), []string{"berth:7421"}, 3
 		c.Seams.Network, c.Seams.LookupHost = namedNetwork{c.Seams.Network, dns}, dns.lookup
@@ -159,7 +160,7 @@ func TestSharedName_Client(t *testing.T) {
 		client, begin := open("berth:7420"), time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		m, err := client.Join(ctx, lookupclient.MemberConfig{Name: "m", Address: "m:1", Now: virtualNow, Kinds: map[string]lookupclient.Kind{"cart": {}}})
+		m, err := client.Join(ctx, lookupclient.MemberConfig{Name: "m", Address: "m:1", Now: nodetest.MemberNow, Kinds: map[string]lookupclient.Kind{"cart": {}}})
 		if err != nil {
 			t.Fatal(err)
 		}

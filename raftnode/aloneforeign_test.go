@@ -7,6 +7,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -14,7 +15,7 @@ import (
 // when another cluster takes over the removed servers' addresses, which are still in its --join.
 func TestForeignCluster_AtRemovedServersAddresses(t *testing.T) {
 	var first string
-	bubble(t, 3, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 		switch c.Name {
 		case "x":
 			c.Join, c.Expect = nil, 1
@@ -24,7 +25,7 @@ func TestForeignCluster_AtRemovedServersAddresses(t *testing.T) {
 			c.Join, c.Expect = []string{"s1:7421", "s2:7421", "s3:7421"}, 3
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		time.Sleep(5 * time.Second) // all servers have registered
 		l := c.Leader(nil)
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -55,7 +56,7 @@ func TestForeignCluster_AtRemovedServersAddresses(t *testing.T) {
 // A cluster has only ever had one server. Another cluster takes over a --join address that was
 // reserved for its second server.
 func TestForeignCluster_AtJoinAddressOfSingleServer(t *testing.T) {
-	bubble(t, 1, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 1, func(c *raftnode.Config) {
 		if c.Expect = 1; c.Name == "x" {
 			c.Join = nil
 		} else {

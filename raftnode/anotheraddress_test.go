@@ -8,6 +8,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -18,12 +19,12 @@ func TestForeignCluster_ProbesReusedAddress(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	bubble(t, 3, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 		if strings.HasPrefix(c.RaftAddress, "elsewhere") || c.Expect > 3 {
 			c.Join, c.Expect = nil, 1
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		x := c.Add("s1")
 		x.Host = "elsewhere"
 		x.Start()

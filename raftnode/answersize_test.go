@@ -9,6 +9,7 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -17,7 +18,7 @@ func TestListMembers_LargeResponse(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		kinds := make([]string, placement.MemberKindsMax)
 		for i := range kinds {
 			kinds[i] = fmt.Sprintf("%04d%s", i, strings.Repeat("k", 56))
@@ -37,7 +38,7 @@ func TestListMembers_LargeResponse(t *testing.T) {
 			t.Errorf("%d members, %v", len(resp.GetMembers()), err)
 		}
 		for _, s := range c.Servers {
-			if list, _ := memoryWeb(t, c, s).get("/v1/members").ok()["members"].([]any); len(list) < members {
+			if list, _ := nodetest.HTTP(t, c, s).Get("/v1/members").OK()["members"].([]any); len(list) < members {
 				t.Errorf("%s: %d members", s.Name, len(list))
 			}
 		}

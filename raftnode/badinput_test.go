@@ -25,6 +25,7 @@ import (
 	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -78,12 +79,12 @@ func serves(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client, 
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	p, _, err := client.Place(ctx, file(key))
+	p, _, err := client.Place(ctx, nodetest.File(key))
 	if err != nil {
 		t.Errorf("place after %s: %v", key, err)
 		return
 	}
-	if q, err := client.Lookup(ctx, file(key)); err != nil || q.Epoch != p.Epoch {
+	if q, err := client.Lookup(ctx, nodetest.File(key)); err != nil || q.Epoch != p.Epoch {
 		t.Errorf("look up after %s: %+v, %v", key, q, err)
 	}
 }
@@ -93,16 +94,16 @@ func TestBadInput_ClosesConnection(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
-		good := newcomer(l)
+		good := nodetest.NewServerFields(l)
 		with := func(field, value string) map[string]any {
-			m := newcomer(l)
+			m := nodetest.NewServerFields(l)
 			m[field] = value
 			return m
 		}
 		half := func(b []byte) []byte { return b[:len(b)/2] }
-		raft := func(b string) []byte { return append(greeting(1, kindRaft, good), b...) }
+		raft := func(b string) []byte { return append(nodetest.Handshake(1, nodetest.KindRaft, good), b...) }
 		const (
 			greetingBound = 5*time.Second + time.Second
 			headerBound   = 5*time.Second + time.Second
@@ -120,33 +121,33 @@ func TestBadInput_ClosesConnection(t *testing.T) {
 			{"7421", "TLS", clientHello, 0, ""},
 			{"7421", "HTTP", []byte("GET / HTTP/1.1\r\nHost: s1\r\n\r\n"), 0, ""},
 			{"7421", "HTTP/2", []byte(http2Preface), 0, ""},
-			{"7421", "another version", greeting(2, kindRaft, good), 0, ""},
-			{"7421", "kind 0", greeting(1, 0, good), 0, ""},
-			{"7421", "kind 4", greeting(1, 4, good), 0, ""},
+			{"7421", "another version", nodetest.Handshake(2, nodetest.KindRaft, good), 0, ""},
+			{"7421", "kind 0", nodetest.Handshake(1, 0, good), 0, ""},
+			{"7421", "kind 4", nodetest.Handshake(1, 4, good), 0, ""},
 			{"7421", "the largest length", []byte("BRTH\x01\x01\xff\xff\xff\xff{"), 0, ""},
 			{"7421", "a length and silence", []byte("BRTH\x01\x01\x00\x00\x70\x00{"), greetingBound, ""},
 			{"7421", "half a header", []byte("BRTH\x01"), greetingBound, ""},
-			{"7421", "half a greeting", half(greeting(1, kindRaft, good)), greetingBound, ""},
+			{"7421", "half a greeting", half(nodetest.Handshake(1, nodetest.KindRaft, good)), greetingBound, ""},
 			{"7421", "no JSON", []byte("BRTH\x01\x01\x00\x00\x00\x04nope"), 0, ""},
 			{"7421", "a JSON list", []byte("BRTH\x01\x01\x00\x00\x00\x02[]"), 0, ""},
 			{"7421", "a deep list", fmt.Appendf([]byte("BRTH\x01\x03\x00\x00\x4e\x20"), "%s", strings.Repeat("[", 20_000)), 0, ""},
 			{"7421", "JSON null", []byte("BRTH\x01\x01\x00\x00\x00\x04null"), 0, "other cluster"},
-			{"7421", "another cluster", greeting(1, kindRaft, with("cluster", "x")), 0, "other cluster"},
-			{"7421", "another cluster's call", greeting(1, kindPeer, with("cluster", "x")), 0, "other cluster"},
-			{"7421", "another server", greeting(1, kindRaft, with("to", "x")), 0, "other server"},
-			{"7421", "another disk", greeting(1, kindRaft, with("server", c.Others(l)[0].Name)), 0, "other disk"},
-			{"7421", "a hello that is none", greeting(1, kindHello, map[string]any{"server": "x", "hello": []int{1}}), 0, l.Node.Cluster()},
+			{"7421", "another cluster", nodetest.Handshake(1, nodetest.KindRaft, with("cluster", "x")), 0, "other cluster"},
+			{"7421", "another cluster's call", nodetest.Handshake(1, nodetest.KindPeer, with("cluster", "x")), 0, "other cluster"},
+			{"7421", "another server", nodetest.Handshake(1, nodetest.KindRaft, with("to", "x")), 0, "other server"},
+			{"7421", "another disk", nodetest.Handshake(1, nodetest.KindRaft, with("server", c.Others(l)[0].Name)), 0, "other disk"},
+			{"7421", "a hello that is none", nodetest.Handshake(1, nodetest.KindHello, map[string]any{"server": "x", "hello": []int{1}}), 0, l.Node.Cluster()},
 			{"7421", "noise for Raft", raft(string(noise(64 << 10))), 0, ""},
 			{"7421", "an unknown message for Raft", raft("\xff"), 0, ""},
 			{"7421", "text for Raft", raft("\x00GET / HTTP/1.1\r\n\r\n"), 0, ""},
-			{"7421", "noise for gRPC", append(greeting(1, kindPeer, good), noise(64<<10)...), 0, ""},
-			{"7421", "silence for gRPC", greeting(1, kindPeer, good), prefaceBound, ""},
+			{"7421", "noise for gRPC", append(nodetest.Handshake(1, nodetest.KindPeer, good), noise(64<<10)...), 0, ""},
+			{"7421", "silence for gRPC", nodetest.Handshake(1, nodetest.KindPeer, good), prefaceBound, ""},
 
 			{"7420", "nothing", nil, prefaceBound, ""},
 			{"7420", "noise", noise(64 << 10), 0, ""},
 			{"7420", "TLS", clientHello, 0, ""},
 			{"7420", "HTTP", []byte("GET /v1/cluster HTTP/1.1\r\nHost: s1\r\n\r\n"), 0, ""},
-			{"7420", "a greeting", greeting(1, kindRaft, good), 0, ""},
+			{"7420", "a greeting", nodetest.Handshake(1, nodetest.KindRaft, good), 0, ""},
 			{"7420", "half a preface", []byte(http2Preface[:9]), prefaceBound, ""},
 			{"7420", "a preface and silence", []byte(http2Preface), prefaceBound, ""},
 			{"7420", "a preface and noise", append([]byte(http2Preface), noise(64<<10)...), 0, ""},
@@ -157,7 +158,7 @@ func TestBadInput_ClosesConnection(t *testing.T) {
 			// the server rejects it without reading all of it, so the reply may be lost
 			{"7422", "noise", noise(64 << 10), 0, ""},
 			{"7422", "TLS", clientHello, headerBound, ""},
-			{"7422", "a greeting", greeting(1, kindRaft, good), headerBound, ""},
+			{"7422", "a greeting", nodetest.Handshake(1, nodetest.KindRaft, good), headerBound, ""},
 			{"7422", "HTTP/2", []byte(http2Preface), 0, ""},
 			{"7422", "half a header", []byte("GET / HTT"), headerBound, ""},
 			{"7422", "a header without end", []byte("GET / HTTP/1.1\r\nHost: s1\r\nX: " + strings.Repeat("x", 1<<20)), headerBound, "431 Request Header Fields Too Large"},
@@ -184,7 +185,7 @@ func TestBadInput_ClosesConnection(t *testing.T) {
 		if got := c.Leader(nil); got != l {
 			t.Errorf("%s leads, and not %s any more", got.Name, l.Name)
 		}
-		if m, _ := metricsOf(t, memoryWeb(t, c, l)); m["berth_raft_port_garbage_total"] < 13 {
+		if m, _ := nodetest.Scrape(t, nodetest.HTTP(t, c, l)); m["berth_raft_port_garbage_total"] < 13 {
 			t.Errorf("%v connections were counted as garbage", m["berth_raft_port_garbage_total"])
 		}
 	})
@@ -193,7 +194,7 @@ func TestBadInput_ClosesConnection(t *testing.T) {
 // A sender controls the lengths in Raft's messages, so memory is allocated only for data that has
 // arrived.
 func TestBadInput_HugeRaftMessageLength(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
 		text := func(s string) string { return string([]byte{byte(0xa0 + len(s))}) + s }
 		for name, message := range map[string]string{
@@ -208,10 +209,10 @@ func TestBadInput_HugeRaftMessageLength(t *testing.T) {
 				t.Fatal(err)
 			}
 			before := allocated()
-			if _, err := conn.Write(greeting(1, kindRaft, newcomer(l))); err != nil {
+			if _, err := conn.Write(nodetest.Handshake(1, nodetest.KindRaft, nodetest.NewServerFields(l))); err != nil {
 				t.Fatal(err)
 			}
-			if reply, err := readReply(conn); err != nil || reply["refused"] != nil {
+			if reply, err := nodetest.ReadHandshakeReply(conn); err != nil || reply["refused"] != nil {
 				t.Fatalf("greeting: %v, %v", reply, err)
 			}
 			if _, err := conn.Write([]byte(message)); err != nil {
@@ -229,7 +230,7 @@ func TestBadInput_HugeRaftMessageLength(t *testing.T) {
 
 // The Raft port limits the number and duration of concurrent handshakes.
 func TestBadInput_ManyIdleConnections(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
 		const strangers, listened = 300, 256
 		begin := time.Now()
@@ -270,7 +271,7 @@ func TestBadInput_HellosWithManyNames(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
 		hello := map[string]any{"cluster": l.Node.Cluster(), "removed": []string{strings.Repeat("x", 28<<10)}}
 		live := func() uint64 {
@@ -282,7 +283,7 @@ func TestBadInput_HellosWithManyNames(t *testing.T) {
 		before, tasks := live(), runtime.NumGoroutine()
 		for i := range longtest.Rounds(2000, 300) {
 			g := map[string]any{"cluster": l.Node.Cluster(), "server": fmt.Sprint("x", i), "incarnation": "x", "address": fmt.Sprintf("nowhere:%d", i), "hello": hello}
-			if _, _, err := send(t, c, l.Host+":7421", greeting(1, kindHello, g)); err != nil {
+			if _, _, err := send(t, c, l.Host+":7421", nodetest.Handshake(1, nodetest.KindHello, g)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -301,7 +302,7 @@ func TestBadInput_HellosWithManyNames(t *testing.T) {
 
 // A page token may name any server. An unknown server is not dialed, and no state is kept for it.
 func TestBadInput_PageTokensOfUnknownServers(t *testing.T) {
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		s := c.Leader(nil)
 		api := apiv1.NewPlacementsClient(c.Dial("client", s))
 		for i := range 10 {
@@ -320,9 +321,9 @@ func TestBadInput_PageTokensOfUnknownServers(t *testing.T) {
 // A server closes cleanly while unidentified clients hold connections to all its ports. A leaked
 // goroutine would keep the bubble from ending.
 func TestClose_WithUnidentifiedConnections(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)
-		ready(t, c, s)
+		nodetest.AwaitReady(t, c, s)
 		var reading sync.WaitGroup
 		for port, b := range map[string][]byte{
 			"7420": []byte(http2Preface), "7421": []byte("BRTH\x01"), "7422": []byte("POST /v1/placements:batchPlace HTTP/1.1\r\nHost: s1\r\nContent-Length: 100\r\n\r\n{"),
@@ -352,7 +353,7 @@ func TestClose_WithUnidentifiedConnections(t *testing.T) {
 
 // The error for an invalid request names the rule that it breaks.
 func TestBadInput_Requests(t *testing.T) {
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		s := c.Leader(nil)
 		conn := c.Dial("client", s)
 		api, cluster := apiv1.NewPlacementsClient(conn), apiv1.NewClusterClient(conn)
@@ -512,7 +513,7 @@ func TestBadInput_Requests(t *testing.T) {
 		if data["rule"] != "the key is empty" {
 			t.Errorf("metadata %v", data)
 		}
-		if r, _, err := client.Place(ctx, file("b")); err != nil || r.Member != "m1" {
+		if r, _, err := client.Place(ctx, nodetest.File("b")); err != nil || r.Member != "m1" {
 			t.Errorf("place: %+v, %v", r, err)
 		}
 		for what, method := range map[string]string{"a unary call": "Placements/Lookup", "a stream": "Members/Session"} {
@@ -562,7 +563,7 @@ func pageToken(t *testing.T, token string, cursor uint64) string {
 
 // A member that breaks a rule loses its stream, and nothing else.
 func TestBadInput_MemberStream(t *testing.T) {
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		api := apiv1.NewMembersClient(c.Dial("client", c.Leader(nil)))
@@ -624,7 +625,7 @@ func TestBadInput_MemberStream(t *testing.T) {
 			cancel()
 		}
 		// Reports about other members' placements have no effect.
-		p, _, err := client.Place(ctx, file("a"))
+		p, _, err := client.Place(ctx, nodetest.File("a"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -657,7 +658,7 @@ func TestBadInput_MemberStream(t *testing.T) {
 				}
 			}
 		}
-		if q, err := client.Lookup(ctx, file("a")); err != nil || q.Epoch != p.Epoch || q.Member != "m1" {
+		if q, err := client.Lookup(ctx, nodetest.File("a")); err != nil || q.Epoch != p.Epoch || q.Member != "m1" {
 			t.Errorf("afterwards: %+v, %v", q, err)
 		}
 		failOthers(ctx, t, c, stream)

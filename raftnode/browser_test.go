@@ -11,13 +11,14 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
 func TestHTTP_CrossOriginChangesNothing(t *testing.T) {
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
-		w := memoryWeb(t, c, c.Servers[0])
-		w.call("POST", "/v1/placements/file/a:place", "{}", "Origin", w.base, "Sec-Fetch-Site", "same-origin").ok()
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+		w := nodetest.HTTP(t, c, c.Servers[0])
+		w.Do("POST", "/v1/placements/file/a:place", "{}", "Origin", w.BaseURL, "Sec-Fetch-Site", "same-origin").OK()
 		for _, headers := range [][]string{
 			{"Origin", "https://page.example", "Sec-Fetch-Site", "cross-site"},
 			{"Origin", "http://s1:8080", "Sec-Fetch-Site", "same-site"},
@@ -26,10 +27,10 @@ func TestHTTP_CrossOriginChangesNothing(t *testing.T) {
 		} {
 			for _, call := range []string{"POST /v1/placements/file/a:remove", "POST /v1/placements/file/b/:place", "PATCH /v1/kinds/file"} {
 				method, path, _ := strings.Cut(call, " ")
-				w.call(method, path, "{}", headers...).failed(http.StatusForbidden, apiv1.ReasonPermissionDenied)
+				w.Do(method, path, "{}", headers...).WantError(http.StatusForbidden, apiv1.ReasonPermissionDenied)
 			}
-			a := w.call("GET", "/v1/placements/file/a", "", headers...)
-			if a.ok(); a.header.Get("Access-Control-Allow-Origin") != "" {
+			a := w.Do("GET", "/v1/placements/file/a", "", headers...)
+			if a.OK(); a.Header.Get("Access-Control-Allow-Origin") != "" {
 				t.Error("another origin may read the response")
 			}
 		}
@@ -48,7 +49,7 @@ func TestHTTP_Hosts(t *testing.T) {
 		{"other address with names", "s1", []string{"proxy.example"}, "advertised proxy.example", "page.example"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			bubble(t, 0, func(c *raftnode.Config) {
+			nodetest.WithCluster(t, 0, func(c *raftnode.Config) {
 				c.Advertise, c.AllowedHosts, c.Join = "advertised", tt.allowed, nil
 			}, func(t *testing.T, c *raftnodetest.Cluster) {
 				s := c.Add("s1")
@@ -59,16 +60,16 @@ func TestHTTP_Hosts(t *testing.T) {
 				}
 				client := &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
 				for host := range strings.FieldsSeq(tt.served) {
-					if a := newWeb(t, client, "http://"+host).get("/metrics"); a.status != http.StatusOK {
-						t.Errorf("%s: %s", host, a.body)
+					if a := nodetest.NewHTTPClient(t, client, "http://"+host).Get("/metrics"); a.Status != http.StatusOK {
+						t.Errorf("%s: %s", host, a.Body)
 					}
 				}
 				for host := range strings.FieldsSeq(tt.refused) {
 					for _, path := range []string{"/v1/snapshot", "/v1/cluster", "/metrics", "/readyz", "/"} {
-						a := newWeb(t, client, "http://"+host).get(path)
-						message, _ := a.failed(http.StatusForbidden, apiv1.ReasonPermissionDenied)
-						if !strings.Contains(message, "--allowed-hosts") || a.header.Get("Berth-Served-By") != "" {
-							t.Errorf("%s%s: %s, %v", host, path, message, a.header)
+						a := nodetest.NewHTTPClient(t, client, "http://"+host).Get(path)
+						message, _ := a.WantError(http.StatusForbidden, apiv1.ReasonPermissionDenied)
+						if !strings.Contains(message, "--allowed-hosts") || a.Header.Get("Berth-Served-By") != "" {
+							t.Errorf("%s%s: %s, %v", host, path, message, a.Header)
 						}
 					}
 				}

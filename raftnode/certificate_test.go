@@ -1,20 +1,16 @@
 package raftnode_test
 
 import (
-	"context"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"log/slog"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -23,32 +19,11 @@ import (
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// logText collects a log.
-type logText struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (l *logText) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
-}
-
-// count returns how often s occurs in the log.
-func (l *logText) count(s string) int { return l.logged(regexp.QuoteMeta(s)) }
-
-// logged returns how often a regular expression matches in the log.
-func (l *logText) logged(pattern string) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(regexp.MustCompile(pattern).FindAllString(l.text.String(), -1))
-}
-
-// withUsages replaces the extended key usages of a certificate from [issuer].
+// withUsages replaces the extended key usages of a certificate from [nodetest.NewIssuer].
 func withUsages(t *testing.T, f mtls.Files, usages ...x509.ExtKeyUsage) mtls.Files {
 	t.Helper()
 	own, err := tls.LoadX509KeyPair(f.Cert, f.Key)
@@ -70,13 +45,6 @@ func withUsages(t *testing.T, f mtls.Files, usages ...x509.ExtKeyUsage) mtls.Fil
 	return f
 }
 
-// probeWeb returns a client like a kubelet's probe, which verifies no certificate.
-func probeWeb(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) *web {
-	dial := func(ctx context.Context, _, a string) (net.Conn, error) { return c.Network.Host("probe").Dial(ctx, a) }
-	transport := &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
-	return &web{t, &http.Client{Transport: transport}, "https://" + s.Host + ":7422"}
-}
-
 func reloadFailures(t *testing.T, n *raftnode.Node) float64 {
 	t.Helper()
 	families, err := n.Metrics().Gather()
@@ -93,11 +61,11 @@ func reloadFailures(t *testing.T, n *raftnode.Node) float64 {
 // host cannot join it, unless it has the role server.
 func TestTLS_NoExtendedKeyUsage(t *testing.T) {
 	var issue func(string, ...string) mtls.Files
-	var log logText
-	bubble(t, 2, func(c *raftnode.Config) {
+	var log nodetest.Log
+	nodetest.WithCluster(t, 2, func(c *raftnode.Config) {
 		c.Expect, c.Join = 2, c.Join[:2]
 		if issue == nil {
-			issue = issuer(t, time.Hour)
+			issue = nodetest.NewIssuer(t, time.Hour)
 		}
 		c.TLS, c.Logger = withUsages(t, issue(c.Name, c.Name)), hclog.New(&hclog.LoggerOptions{Output: &log})
 		c.Grants = []string{"server=s3"}
@@ -108,13 +76,13 @@ func TestTLS_NoExtendedKeyUsage(t *testing.T) {
 		granted := c.Add("s3")
 		granted.Start()
 		time.Sleep(5 * time.Second)
-		if a := probeWeb(t, c, leader).get("/readyz"); a.status != http.StatusOK {
-			t.Errorf("%s", a.body)
+		if a := nodetest.HTTPProbe(t, c, leader).Get("/readyz"); a.Status != http.StatusOK {
+			t.Errorf("%s", a.Body)
 		}
 		if granted.Node.Cluster() != leader.Node.Cluster() {
 			t.Error("the server with a granted role did not join")
 		}
-		if shop.Node.Cluster() != "" || log.count("has no extended key usage") == 0 {
+		if shop.Node.Cluster() != "" || log.Count("has no extended key usage") == 0 {
 			t.Errorf("the unlisted host is in cluster %q, or its rejection is not logged", shop.Node.Cluster())
 		}
 	})
@@ -123,9 +91,9 @@ func TestTLS_NoExtendedKeyUsage(t *testing.T) {
 func TestTLS_ReportsUnusableFiles(t *testing.T) {
 	var issue func(string, ...string) mtls.Files
 	var files mtls.Files
-	var log logText
-	bubble(t, 1, func(c *raftnode.Config) {
-		issue = issuer(t, time.Minute)
+	var log nodetest.Log
+	nodetest.WithCluster(t, 1, func(c *raftnode.Config) {
+		issue = nodetest.NewIssuer(t, time.Minute)
 		files = withUsages(t, issue("s1", "s1"), x509.ExtKeyUsageServerAuth)
 		c.TLS, c.Logger = files, hclog.New(&hclog.LoggerOptions{Output: &log})
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
@@ -156,20 +124,20 @@ func TestTLS_ReportsUnusableFiles(t *testing.T) {
 		} {
 			step.do()
 			time.Sleep(5 * time.Second)
-			if a := probeWeb(t, c, s).get("/readyz?verbose"); a.status != step.status || !strings.Contains(string(a.body), step.cause) {
-				t.Errorf("%s: status %d: %s", step.name, a.status, a.body)
+			if a := nodetest.HTTPProbe(t, c, s).Get("/readyz?verbose"); a.Status != step.status || !strings.Contains(string(a.Body), step.cause) {
+				t.Errorf("%s: status %d: %s", step.name, a.Status, a.Body)
 			}
-			if errs, failures := log.count("[ERROR]"), reloadFailures(t, s.Node); errs != step.errors || failures != float64(step.failures) || log.count(step.cause) == 0 {
-				t.Errorf("%s: %d errors, %v failures, %d times %q", step.name, errs, failures, log.count(step.cause), step.cause)
+			if errs, failures := log.Count("[ERROR]"), reloadFailures(t, s.Node); errs != step.errors || failures != float64(step.failures) || log.Count(step.cause) == 0 {
+				t.Errorf("%s: %d errors, %v failures, %d times %q", step.name, errs, failures, log.Count(step.cause), step.cause)
 			}
 		}
 	})
 }
 
 func TestTLS_ClientWarnsOfBadRenewal(t *testing.T) {
-	secured(t, func(t *testing.T, c *raftnodetest.Cluster, issue func(string, ...string) mtls.Files) {
+	nodetest.WithTLS(t, func(t *testing.T, c *raftnodetest.Cluster, issue func(string, ...string) mtls.Files) {
 		c.Leader(nil)
-		var log logText
+		var log nodetest.Log
 		files := issue("shop")
 		client, err := lookupclient.Open(lookupclient.Config{
 			Servers: []string{"s1:7420"}, TLS: files, Dial: c.Network.Host("m1").Dial, Logger: slog.New(slog.NewTextHandler(&log, nil)),
@@ -182,8 +150,8 @@ func TestTLS_ClientWarnsOfBadRenewal(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Network.Break("s1")
-		if _, err := client.Lookup(t.Context(), file("1")); !errors.Is(err, lookupclient.ErrNotPlaced) || log.count("the file is empty") != 1 {
-			t.Errorf("%v, with %d warnings", err, log.count("the file is empty"))
+		if _, err := client.Lookup(t.Context(), nodetest.File("1")); !errors.Is(err, lookupclient.ErrNotPlaced) || log.Count("the file is empty") != 1 {
+			t.Errorf("%v, with %d warnings", err, log.Count("the file is empty"))
 		}
 	})
 }

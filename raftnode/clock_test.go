@@ -14,6 +14,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/raftnode/raftnodetest"
 	"github.com/berth/berth/snapshot"
@@ -109,7 +110,7 @@ func placeAll(t *testing.T, client *lookupclient.Client, n int) []lookupclient.P
 	defer cancel()
 	var ids []placement.Identity
 	for i := range n {
-		ids = append(ids, file(fmt.Sprint(i)))
+		ids = append(ids, nodetest.File(fmt.Sprint(i)))
 	}
 	results, err := client.PlaceAll(ctx, ids)
 	if err != nil {
@@ -286,7 +287,7 @@ func TestClock_ServersConvergeAfterJumps(t *testing.T) {
 			time.Sleep(10 * time.Second)
 		}
 		placed := placeAll(t, client, 10)
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		kept(t, "in the end", client, placed)
 	})
 }
@@ -299,7 +300,7 @@ func TestClock_LongerOldLeasesAreAwaitedOnce(t *testing.T) {
 		t.Skip("slow")
 	}
 	longer := true
-	bubble(t, 3, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 		if longer {
 			c.MemberTTL, c.ReadLease = time.Minute, 30*time.Second
 		}
@@ -342,6 +343,6 @@ func TestClock_LongerOldLeasesAreAwaitedOnce(t *testing.T) {
 		if got := expires("b"); got > lease.Stretch(raftnode.MemberTTLDefault)+5*time.Second {
 			t.Errorf("the next one waits for %v", got)
 		}
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 	})
 }

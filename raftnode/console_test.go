@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -14,47 +13,12 @@ import (
 	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// joinWithKinds joins a member to the cluster's first server. The caller must call stop.
-func joinWithKinds(t *testing.T, c *raftnodetest.Cluster, dial func(context.Context, string) (net.Conn, error), kinds map[string]lookupclient.Kind) (client *lookupclient.Client, stop func()) {
-	t.Helper()
-	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{c.Servers[0].Node.GRPCAddr()}, Timeout: 20 * time.Second, Dial: dial})
-	if err != nil {
-		t.Fatal(err)
-	}
-	m, err := client.Join(t.Context(), lookupclient.MemberConfig{
-		Name: "m1", Address: "m1:9000", Kinds: kinds, Now: virtualNow,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return client, func() {
-		m.Close()
-		_ = client.Close()
-	}
-}
-
-// placeKinds hosts the kinds k0 to k(n-1), and gives each one placement, and the last one three.
-func placeKinds(t *testing.T, c *raftnodetest.Cluster, dial func(context.Context, string) (net.Conn, error), n int) (stop func()) {
-	t.Helper()
-	kinds, last := map[string]lookupclient.Kind{}, fmt.Sprint("k", n-1)
-	ids := []placement.Identity{{Kind: last, Key: "b"}, {Kind: last, Key: "c"}}
-	for i := range n {
-		kinds[fmt.Sprint("k", i)] = lookupclient.Kind{}
-		ids = append(ids, placement.Identity{Kind: fmt.Sprint("k", i), Key: "a"})
-	}
-	client, stop := joinWithKinds(t, c, dial, kinds)
-	if _, err := client.PlaceAll(t.Context(), ids); err != nil {
-		t.Fatal(err)
-	}
-	return stop
-}
-
 // consoleLoads returns the response of /console/loads, with the only member's incarnation left out.
-func consoleLoads(t *testing.T, w *web, query string) string {
+func consoleLoads(t *testing.T, w *nodetest.HTTPClient, query string) string {
 	t.Helper()
 	var loads struct {
 		Kinds []struct {
@@ -64,9 +28,9 @@ func consoleLoads(t *testing.T, w *web, query string) string {
 		Members map[string][]int
 		Rest    map[string]int
 	}
-	a := w.get("/console/loads" + query)
-	if err := json.Unmarshal(a.body, &loads); err != nil || len(loads.Members) != 1 {
-		t.Fatalf("%s: %v: %s", a.call, err, a.body)
+	a := w.Get("/console/loads" + query)
+	if err := json.Unmarshal(a.Body, &loads); err != nil || len(loads.Members) != 1 {
+		t.Fatalf("%s: %v: %s", a.Request, err, a.Body)
 	}
 	var text string
 	for incarnation, counts := range loads.Members {
@@ -76,9 +40,9 @@ func consoleLoads(t *testing.T, w *web, query string) string {
 }
 
 func TestConsole_Files(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-		w := memoryWeb(t, c, c.Leader(nil))
-		w.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		w := nodetest.HTTP(t, c, c.Leader(nil))
+		w.Client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 		for _, tt := range []struct {
 			method, path string
 			status       int
@@ -95,22 +59,22 @@ func TestConsole_Files(t *testing.T) {
 			{"GET", "/console/../console.go", 404, "text/plain"},
 			{"POST", "/console/", 405, "text/plain"},
 		} {
-			a := w.call(tt.method, tt.path, "")
-			if a.status != tt.status || !strings.HasPrefix(a.header.Get("Content-Type"), tt.contentType) ||
-				!strings.HasPrefix(a.header.Get("Content-Security-Policy"), "default-src 'none';") {
-				t.Errorf("%s: %d, %v", a.call, a.status, a.header)
+			a := w.Do(tt.method, tt.path, "")
+			if a.Status != tt.status || !strings.HasPrefix(a.Header.Get("Content-Type"), tt.contentType) ||
+				!strings.HasPrefix(a.Header.Get("Content-Security-Policy"), "default-src 'none';") {
+				t.Errorf("%s: %d, %v", a.Request, a.Status, a.Header)
 			}
 		}
-		if to := w.get("/console").header.Get("Location"); to != "console/" {
+		if to := w.Get("/console").Header.Get("Location"); to != "console/" {
 			t.Errorf("/console redirects to %q", to)
 		}
 	})
 }
 
 func TestConsole_Loads(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-		w := memoryWeb(t, c, c.Leader(nil))
-		defer placeKinds(t, c, c.Network.Host("m1").Dial, 10)()
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		w := nodetest.HTTP(t, c, c.Leader(nil))
+		defer nodetest.PlaceKinds(t, c, c.Network.Host("m1").Dial, 10)()
 		for query, want := range map[string]string{
 			"":           "[{k9 3} {k0 1} {k1 1} {k2 1} {k3 1} {k4 1} {k5 1} {k6 1}] [3 1 1 1 1 1 1 1] 2",
 			"?kind=k8":   "[{k8 1}] [1] 0",
@@ -125,13 +89,13 @@ func TestConsole_Loads(t *testing.T) {
 
 // Neither the console nor the metrics show a caller the counts of kinds that it may not use.
 func TestConsole_Roles(t *testing.T) {
-	withRoles(t, 1, nil, func(t *testing.T, c *roleCluster) {
-		defer placeKinds(t, c.Cluster, c.dialer(c.issue("m1", mtls.Profile{Role: role.Member}), "h2"), 3)()
-		as := func(name string, p mtls.Profile) *web {
-			return c.caller(c.Servers[0], c.issue(name, p)).httpClient()
+	nodetest.WithRoles(t, 1, nil, func(t *testing.T, c *nodetest.RoleCluster) {
+		defer nodetest.PlaceKinds(t, c.Cluster, c.Dialer(c.Issue("m1", mtls.Profile{Role: role.Member}), "h2"), 3)()
+		as := func(name string, p mtls.Profile) *nodetest.HTTPClient {
+			return c.Caller(c.Servers[0], c.Issue(name, p)).HTTP()
 		}
 		for _, path := range []string{"/console/", "/console/loads"} {
-			as("no-role", mtls.Profile{}).get(path).failed(403, apiv1.ReasonPermissionDenied)
+			as("no-role", mtls.Profile{}).Get(path).WantError(403, apiv1.ReasonPermissionDenied)
 		}
 		reader, limited := as("reader", mtls.Profile{Role: role.Reader}), as("limited", mtls.Profile{Role: role.Reader, Kinds: []string{"k1"}})
 		if got, want := consoleLoads(t, reader, ""), "[{k2 3} {k0 1} {k1 1}] [3 1 1] 0"; got != want {
@@ -140,8 +104,8 @@ func TestConsole_Roles(t *testing.T) {
 		if got, want := consoleLoads(t, limited, "")+consoleLoads(t, limited, "?kind=k2"), "[{k1 1}] [1] 4[] [] 0"; got != want {
 			t.Errorf("a limited reader: got %s, want %s", got, want)
 		}
-		for w, want := range map[*web]bool{reader: true, limited: false} {
-			if _, types := metricsOf(t, w); (types["berth_kind_placements"] != "") != want || types["berth_placements"] == "" {
+		for w, want := range map[*nodetest.HTTPClient]bool{reader: true, limited: false} {
+			if _, types := nodetest.Scrape(t, w); (types["berth_kind_placements"] != "") != want || types["berth_placements"] == "" {
 				t.Errorf("want berth_kind_placements: %t, got %v", want, types)
 			}
 		}
@@ -149,10 +113,10 @@ func TestConsole_Roles(t *testing.T) {
 }
 
 func TestMetrics_KindPlacements(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-		w := memoryWeb(t, c, c.Leader(nil))
-		defer placeKinds(t, c, c.Network.Host("m1").Dial, 105)()
-		values, _ := metricsOf(t, w)
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		w := nodetest.HTTP(t, c, c.Leader(nil))
+		defer nodetest.PlaceKinds(t, c, c.Network.Host("m1").Dial, 105)()
+		values, _ := nodetest.Scrape(t, w)
 		series, sum := 0, 0.0
 		for name, v := range values {
 			if strings.HasPrefix(name, "berth_kind_placements{") {
@@ -167,17 +131,17 @@ func TestMetrics_KindPlacements(t *testing.T) {
 }
 
 func TestMetrics_OldestPending(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-		w := memoryWeb(t, c, c.Leader(nil))
-		client, stop := joinWithKinds(t, c, c.Network.Host("m1").Dial, map[string]lookupclient.Kind{"file": {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		w := nodetest.HTTP(t, c, c.Leader(nil))
+		client, stop := nodetest.JoinWithKinds(t, c, c.Network.Host("m1").Dial, map[string]lookupclient.Kind{"file": {
 			Activate: func(context.Context, *lookupclient.Activation) error { time.Sleep(3 * time.Second); return nil },
 		}})
 		defer stop()
-		place := func(key string) { go func() { _, _, _ = client.Place(t.Context(), file(key)) }() }
+		place := func(key string) { go func() { _, _, _ = client.Place(t.Context(), nodetest.File(key)) }() }
 		expect := func(after time.Duration, want float64) {
 			t.Helper()
 			time.Sleep(after)
-			values, _ := metricsOf(t, w)
+			values, _ := nodetest.Scrape(t, w)
 			if got, ok := values["berth_oldest_pending_seconds"]; !ok || got < want-0.3 || got > want+0.3 {
 				t.Errorf("the age is %v (%t), want %v", got, ok, want)
 			}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/internal/port"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
@@ -30,10 +31,10 @@ func greet(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, kind b
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if _, err := conn.Write(greeting(1, kind, fields)); err != nil {
+	if _, err := conn.Write(nodetest.Handshake(1, kind, fields)); err != nil {
 		t.Fatal(err)
 	}
-	reply, err := readReply(conn)
+	reply, err := nodetest.ReadHandshakeReply(conn)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,10 +49,10 @@ func tell(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, kind by
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if _, err := conn.Write(greeting(1, kind, fields)); err != nil {
+	if _, err := conn.Write(nodetest.Handshake(1, kind, fields)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := readReply(conn); err != nil && err != io.EOF {
+	if _, err := nodetest.ReadHandshakeReply(conn); err != nil && err != io.EOF {
 		t.Fatal(err)
 	}
 }
@@ -89,7 +90,7 @@ func TestBootstrap_ContactedWhileOpening(t *testing.T) {
 		c.Servers[0].Start()
 		c.Servers[1].Start()
 		c.Leader(nil)
-		agree(t, c, 2)
+		nodetest.AwaitConvergence(t, c, 2)
 		for _, s := range c.Servers {
 			if list := s.Node.FounderAddresses(); slices.Contains(list, "") || len(list) != 2 {
 				t.Errorf("the founders, as %s has them, are at %q", s.Name, list)
@@ -142,11 +143,11 @@ func TestBootstrap_FormsFromHellos(t *testing.T) {
 			hello := func(server, cluster string, hello map[string]any) {
 				fields := founder(server)
 				fields["cluster"], fields["hello"] = cluster, hello
-				greet(t, c, s, kindHello, fields)
+				greet(t, c, s, nodetest.KindHello, fields)
 			}
 			time.Sleep(2 * time.Second) // no cluster has probed it
 			self := founder("s1")
-			self["incarnation"] = greet(t, c, s, kindHello, map[string]any{"server": "client", "incarnation": "x", "address": "client:1"})["incarnation"]
+			self["incarnation"] = greet(t, c, s, nodetest.KindHello, map[string]any{"server": "client", "incarnation": "x", "address": "client:1"})["incarnation"]
 			tt.say(hello, []any{self, founder("s2"), founder("s3")})
 			time.Sleep(500 * time.Millisecond)
 			got := s.Node.Cluster()
@@ -169,11 +170,11 @@ func TestBootstrap_FormsFromHellos(t *testing.T) {
 
 // Every rejected handshake names its reason.
 func TestHandshake_RejectionReasons(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		out := c.Others(l)[0]
-		self := greet(t, c, out, kindHello, map[string]any{"server": "client", "incarnation": "x", "address": "client:1"})
+		self := greet(t, c, out, nodetest.KindHello, map[string]any{"server": "client", "incarnation": "x", "address": "client:1"})
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if _, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: out.Name}); err != nil {
@@ -203,9 +204,9 @@ func TestHandshake_RejectionReasons(t *testing.T) {
 			{l, out.Name, self["incarnation"], l.Name, cluster, "removed"},
 			{l, out.Name, "x", l.Name, cluster, "removed"},
 		} {
-			for _, kind := range []byte{kindRaft, kindPeer} {
+			for _, kind := range []byte{nodetest.KindRaft, nodetest.KindPeer} {
 				reply := greet(t, c, tt.at, kind, map[string]any{"cluster": tt.of, "server": tt.server, "incarnation": tt.disk, "address": "client:1", "to": tt.to})
-				if r := at(reply, "refused"); at(r, "reason") != tt.want || at(r, "by") != tt.at.Name {
+				if r := nodetest.Field(reply, "refused"); nodetest.Field(r, "reason") != tt.want || nodetest.Field(r, "by") != tt.at.Name {
 					t.Errorf("%s, kind %d: %v, want %q", tt.server, kind, reply, tt.want)
 				}
 			}
@@ -237,7 +238,7 @@ type noHelloConn struct {
 
 // Write passes on everything except a hello.
 func (c noHelloConn) Write(b []byte) (int, error) {
-	if c.on.Load() && bytes.HasPrefix(b, []byte("BRTH")) && len(b) > 5 && b[5] == kindHello {
+	if c.on.Load() && bytes.HasPrefix(b, []byte("BRTH")) && len(b) > 5 && b[5] == nodetest.KindHello {
 		return 0, errNoHello
 	}
 	return c.Conn.Write(b)
@@ -246,9 +247,9 @@ func (c noHelloConn) Write(b []byte) (int, error) {
 // A removed server that gets no hellos stops at the latest when its connections are rejected.
 func TestRemovedServer_StopsWhenRejected(t *testing.T) {
 	var on atomic.Bool
-	bubble(t, 3, func(c *raftnode.Config) { c.Seams.Network = noHellos{c.Seams.Network, &on} }, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) { c.Seams.Network = noHellos{c.Seams.Network, &on} }, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		out := c.Others(l)[0]
 		out.Kill()
 		on.Store(true)
@@ -263,18 +264,18 @@ func TestRemovedServer_StopsWhenRejected(t *testing.T) {
 			t.Errorf("it does not say who told it: %v", err)
 		}
 		out.Stop()
-		agree(t, c, 2)
+		nodetest.AwaitConvergence(t, c, 2)
 	})
 }
 
 // A running server that no longer gets entries learns of its removal from a peer's hello.
 func TestRemovedServer_StopsOnHello(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)
 		hello := func(cluster string) {
 			fields := founder("s9")
 			fields["cluster"], fields["hello"] = cluster, map[string]any{"cluster": cluster, "removed": []string{"s8", s.Name}}
-			tell(t, c, s, kindHello, fields)
+			tell(t, c, s, nodetest.KindHello, fields)
 		}
 		hello("another")
 		time.Sleep(time.Minute)
@@ -294,14 +295,14 @@ func TestForeignCluster_AtJoinAddress(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	bubble(t, 3, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 		if c.Name == "x" {
 			c.Join, c.Expect = nil, 1
 		} else {
 			c.Join, c.Expect = []string{"s1:7421", "s2:7421", "s3:7421", "x:7421"}, 3
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		own := slices.Clone(c.Servers)
 		x := c.Add("x")
 		x.Start()
@@ -337,21 +338,21 @@ func TestForeignCluster_AtJoinAddress(t *testing.T) {
 			time.Sleep(13 * time.Second) // longer than the timeout for a foreign data directory
 			alive("all were started again, one by one")
 		}
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 	})
 }
 
 // After a partition heals, a server may hear from the other cluster before its own. That must not
 // stop it.
 func TestForeignCluster_HeardFirstAfterPartition(t *testing.T) {
-	bubble(t, 3, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 		if c.Name == "x" {
 			c.Join, c.Expect = nil, 1
 		} else {
 			c.Join, c.Expect = []string{"s1:7421", "s2:7421", "s3:7421", "x:7421"}, 3
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		s := c.Servers[0]
 		for _, o := range c.Servers[1:] {
 			c.Network.Delay(o.Host, s.Host, 5*time.Millisecond)
@@ -367,7 +368,7 @@ func TestForeignCluster_HeardFirstAfterPartition(t *testing.T) {
 			t.Fatalf("%s ended: %v", s.Name, s.Node.Wait())
 		default:
 		}
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 	})
 }
 
@@ -391,14 +392,14 @@ func TestRemovedServer_IsNotDialed(t *testing.T) {
 		t.Skip("slow")
 	}
 	var n atomic.Int64
-	bubble(t, 4, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 4, func(c *raftnode.Config) {
 		c.Seams.Network = dials{c.Seams.Network, "s4", &n}
 		c.Join = []string{"s1:7421", "s2:7421", "s3:7421"}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
-		agree(t, c, 4)
+		nodetest.AwaitConvergence(t, c, 4)
 		c.Servers[3].Kill()
 		l := c.Leader(nil)
-		statusOf(t, c, l) // this dials the server that is down
+		nodetest.Status(t, c, l) // this dials the server that is down
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if _, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: "s4"}); err != nil {
@@ -425,13 +426,13 @@ func TestRemovedServer_IsNotDialed(t *testing.T) {
 // snapshot until there is a leader. Both may include a removed server.
 func TestRemovedServer_IsNotDialedFromOldState(t *testing.T) {
 	var n atomic.Int64
-	bubble(t, 4, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 4, func(c *raftnode.Config) {
 		c.Seams.Network = dials{c.Seams.Network, "s4", &n}
 		if c.Join = []string{"s1:7421", "s2:7421", "s3:7421"}; c.Name == "s5" {
 			c.Expect = 0
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
-		agree(t, c, 4)
+		nodetest.AwaitConvergence(t, c, 4)
 		time.Sleep(5 * time.Second) // all servers have registered
 		left := c.Servers[:3]
 		for _, s := range left {
@@ -474,7 +475,7 @@ func TestRemovedServer_IsNotDialedFromOldState(t *testing.T) {
 		if n := n.Load(); n != 0 {
 			t.Errorf("%d connections were asked for by one that joined", n)
 		}
-		agree(t, c, 4)
+		nodetest.AwaitConvergence(t, c, 4)
 	})
 }
 
@@ -598,7 +599,7 @@ func TestBootstrap_ServerKilledWhileForming(t *testing.T) {
 		c.Add("joins").Start()
 		time.Sleep(5 * time.Second)
 		s3.Start()
-		agree(t, c, 4)
+		nodetest.AwaitConvergence(t, c, 4)
 		if names := s3.Node.Founders(); !slices.Equal(names, []string{"s1", "s2", "s3"}) {
 			t.Errorf("the founders are %v", names)
 		}

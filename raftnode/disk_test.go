@@ -17,12 +17,13 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
 func TestDataDir_CreatedIfMissing(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "var", "lib", "berth")
-	bubble(t, 1, func(c *raftnode.Config) { c.DataDir = dir }, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, func(c *raftnode.Config) { c.DataDir = dir }, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		fi, err := os.Stat(dir)
 		if err != nil || fi.Mode().Perm() != 0o700 {
@@ -113,9 +114,9 @@ func copyDir(t *testing.T, from string) string {
 func filledDir(t *testing.T, n int) string {
 	t.Helper()
 	dir, whole := t.TempDir(), filepath.Join(t.TempDir(), "data")
-	site(t, 1, func(c *raftnode.Config) { c.DataDir = dir }, func(t *testing.T, _ *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 1, func(c *raftnode.Config) { c.DataDir = dir }, func(t *testing.T, _ *raftnodetest.Cluster, client *lookupclient.Client) {
 		for i := range n {
-			if _, _, err := client.Place(context.Background(), file(fmt.Sprint(i))); err != nil {
+			if _, _, err := client.Place(context.Background(), nodetest.File(fmt.Sprint(i))); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -286,9 +287,9 @@ func TestDisk_CorruptSnapshot(t *testing.T) {
 		}
 		return list
 	}
-	site(t, 1, func(c *raftnode.Config) { c.DataDir = dir }, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 1, func(c *raftnode.Config) { c.DataDir = dir }, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		for i := range placed {
-			if _, _, err := client.Place(context.Background(), file(fmt.Sprint(i))); err != nil {
+			if _, _, err := client.Place(context.Background(), nodetest.File(fmt.Sprint(i))); err != nil {
 				t.Fatal(err)
 			}
 		}

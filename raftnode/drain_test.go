@@ -17,6 +17,7 @@ import (
 
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -64,15 +65,15 @@ func TestDrain_IdleConnection(t *testing.T) {
 			defer idleConn(t, c, tt.address, "").Close()
 			wantQuickStop(t, s)
 		}
-		t.Run(tt.name, func(t *testing.T) { bubble(t, 1, nil, run) })
+		t.Run(tt.name, func(t *testing.T) { nodetest.WithCluster(t, 1, nil, run) })
 		if tt.text == "" {
 			t.Run(tt.name+", TLS", func(t *testing.T) {
-				secured(t, func(t *testing.T, c *raftnodetest.Cluster, _ func(string, ...string) mtls.Files) { run(t, c) })
+				nodetest.WithTLS(t, func(t *testing.T, c *raftnodetest.Cluster, _ func(string, ...string) mtls.Files) { run(t, c) })
 			})
 		}
 	}
 	t.Run("gRPC, health watch", func(t *testing.T) {
-		bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 			s := c.Leader(nil)
 			watch, err := healthpb.NewHealthClient(c.Dial("idle", s)).Watch(t.Context(), &healthpb.HealthCheckRequest{})
 			if err == nil {
@@ -88,7 +89,7 @@ func TestDrain_IdleConnection(t *testing.T) {
 
 // Calls in flight on both ports get their responses, and neither port waits for the other.
 func TestDrain_CallsFinish(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)
 		conn := c.Dial("client", s)
 		locks := apiv1.NewLocksClient(conn)

@@ -9,6 +9,7 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 	"github.com/berth/berth/snapshot"
 )
@@ -46,7 +47,7 @@ func TestExplain_AgeAndCandidates(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
 		defer cancel()
 		id := placement.Identity{Kind: "file", Key: "a"}
@@ -84,7 +85,7 @@ func TestExplain_AgeAndCandidates(t *testing.T) {
 		}
 		s.Stop()
 		s.Start()
-		ready(t, c, s)
+		nodetest.AwaitReady(t, c, s)
 		_, x := why(t, c, s, id)
 		between("from a snapshot", x, 3*time.Second)
 		if x.SettledIndex != 0 || x.PlacedIndex == 0 {

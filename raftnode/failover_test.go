@@ -17,6 +17,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -59,7 +60,7 @@ func withFailoverCluster(t *testing.T, servers int, test func(c *failoverCluster
 		var err error
 		c.member, err = host.Join(t.Context(), lookupclient.MemberConfig{
 			Name: "m1", Address: "member:1", Kinds: map[string]lookupclient.Kind{"cart": {}},
-			Now: virtualNow,
+			Now: nodetest.MemberNow,
 		})
 		if err != nil {
 			t.Fatal(err)

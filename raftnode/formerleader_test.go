@@ -10,6 +10,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 	"github.com/berth/berth/snapshot"
 )
@@ -18,7 +19,7 @@ import (
 func TestDeposedLeader_DoesNotReportUnknown(t *testing.T) {
 	// The deposed leader has longer timeouts than the others. Its heartbeats are up to 400 ms apart,
 	// so followers with the profile "local" would replace it before the test isolates it.
-	bubble(t, 3, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 		if c.Timing = "lan"; c.Name == "s1" {
 			c.Timing = "wan"
 		}
@@ -34,7 +35,7 @@ func TestDeposedLeader_DoesNotReportUnknown(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		conn := c.Dial("client", former)
-		if _, err := apiv1.NewMembersClient(conn).DrainMember(ctx, &apiv1.DrainMemberRequest{Name: "m1"}); reasonOf(err) != apiv1.ReasonMemberUnknown {
+		if _, err := apiv1.NewMembersClient(conn).DrainMember(ctx, &apiv1.DrainMemberRequest{Name: "m1"}); nodetest.Reason(err) != apiv1.ReasonMemberUnknown {
 			t.Fatalf("before it joins: %v", err)
 		}
 		former.Isolate(true)
@@ -58,13 +59,13 @@ func TestDeposedLeader_DoesNotReportUnknown(t *testing.T) {
 		var tasks sync.WaitGroup
 		tasks.Go(func() {
 			_, err := apiv1.NewMembersClient(conn).DrainMember(within, &apiv1.DrainMemberRequest{Name: "m1"})
-			if r := reasonOf(err); r != apiv1.ReasonNoLeader && r != apiv1.ReasonNoQuorum {
+			if r := nodetest.Reason(err); r != apiv1.ReasonNoLeader && r != apiv1.ReasonNoQuorum {
 				t.Errorf("of the member: %v", err)
 			}
 		})
 		tasks.Go(func() {
 			_, err := apiv1.NewClusterClient(conn).RemoveServer(within, &apiv1.RemoveServerRequest{Name: late.Name})
-			if r := reasonOf(err); r != apiv1.ReasonNoLeader && r != apiv1.ReasonNoQuorum {
+			if r := nodetest.Reason(err); r != apiv1.ReasonNoLeader && r != apiv1.ReasonNoQuorum {
 				t.Errorf("of the server: %v", err)
 			}
 		})
@@ -75,7 +76,7 @@ func TestDeposedLeader_DoesNotReportUnknown(t *testing.T) {
 // A member rejoins, and then a caller that got no response retries its drain request. The retry
 // must not drain the new incarnation, and still counts as the same request.
 func TestDrainMember_RetryAfterRejoin(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		join := func() {
 			b, err := fsm.Encode(fsm.Command{Body: &fsm.Join{Member: placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"file"}}}})
@@ -98,7 +99,7 @@ func TestDrainMember_RetryAfterRejoin(t *testing.T) {
 			t.Errorf("again: %v, %v", again, err)
 		}
 		join()
-		if _, err := api.DrainMember(t.Context(), req); reasonOf(err) != apiv1.ReasonMemberExpired {
+		if _, err := api.DrainMember(t.Context(), req); nodetest.Reason(err) != apiv1.ReasonMemberExpired {
 			t.Errorf("again, when it has joined again: %v", err)
 		}
 		if m := l.Node.Group().View().Roster.Find("m1"); m.State != placement.MemberLive {

@@ -2,10 +2,7 @@ package raftnode_test
 
 import (
 	"context"
-	"encoding/binary"
-	"encoding/json"
 	"fmt"
-	"io"
 	"net"
 	"strings"
 	"sync"
@@ -19,52 +16,53 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
 func TestHTTP_ReportsForwarder(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		for _, s := range c.Servers {
-			w := memoryWeb(t, c, s)
+			w := nodetest.HTTP(t, c, s)
 			forwardedBy, readRole := any(nil), "LEADER"
 			if s != l {
 				forwardedBy, readRole = s.Name, "FOLLOWER"
 			}
 			key := "/v1/placements/file/by/" + s.Name
-			for _, a := range []answer{
-				w.call("POST", key+":place", ""),
-				w.call("POST", "/v1/placements:batchPlace", `{"identities":[{"kind":"file","key":"x"}]}`),
-				w.get("/v1/members"), w.get("/v1/cluster"),
-				w.call("PATCH", "/v1/kinds/cart", `{"attempts":5}`),
-				w.call("POST", key+":remove", ""),
+			for _, a := range []nodetest.Response{
+				w.Do("POST", key+":place", ""),
+				w.Do("POST", "/v1/placements:batchPlace", `{"identities":[{"kind":"file","key":"x"}]}`),
+				w.Get("/v1/members"), w.Get("/v1/cluster"),
+				w.Do("PATCH", "/v1/kinds/cart", `{"attempts":5}`),
+				w.Do("POST", key+":remove", ""),
 			} {
-				if got := at(a.ok(), "read", "forwardedBy"); got != forwardedBy {
-					t.Errorf("%s at %s: forwarded by %v, want %v", a.call, s.Name, got, forwardedBy)
+				if got := nodetest.Field(a.OK(), "read", "forwardedBy"); got != forwardedBy {
+					t.Errorf("%s at %s: forwarded by %v, want %v", a.Request, s.Name, got, forwardedBy)
 				}
-				w.proof(a, l.Name, "LEADER", "LEADER")
-				if got := a.header.Get("Berth-Served-By"); got != s.Name {
-					t.Errorf("%s at %s: header says %q", a.call, s.Name, got)
+				w.WantRead(a, l.Name, "LEADER", "LEADER")
+				if got := a.Header.Get("Berth-Served-By"); got != s.Name {
+					t.Errorf("%s at %s: header says %q", a.Request, s.Name, got)
 				}
 			}
-			w.call("POST", "/v1/placements/file/x:place", "").ok()
-			for _, a := range []answer{
-				w.get("/v1/placements/file/x?level=LEADER"), w.get("/v1/placements"), w.get("/v1/kinds"),
-				w.call("POST", "/v1/placements:batchLookup", `{"identities":[{"kind":"file","key":"x"}],"level":"LEADER"}`),
+			w.Do("POST", "/v1/placements/file/x:place", "").OK()
+			for _, a := range []nodetest.Response{
+				w.Get("/v1/placements/file/x?level=LEADER"), w.Get("/v1/placements"), w.Get("/v1/kinds"),
+				w.Do("POST", "/v1/placements:batchLookup", `{"identities":[{"kind":"file","key":"x"}],"level":"LEADER"}`),
 			} {
-				if got := at(a.ok(), "read", "forwardedBy"); got != nil {
-					t.Errorf("%s at %s: forwarded by %v, want nobody", a.call, s.Name, got)
+				if got := nodetest.Field(a.OK(), "read", "forwardedBy"); got != nil {
+					t.Errorf("%s at %s: forwarded by %v, want nobody", a.Request, s.Name, got)
 				}
-				w.proof(a, s.Name, readRole, "LEADER")
+				w.WantRead(a, s.Name, readRole, "LEADER")
 			}
 			// The leader's error is passed through unchanged.
-			w.call("POST", "/v1/placements/cart/1:place", "").failed(400, apiv1.ReasonNoEligibleMember)
+			w.Do("POST", "/v1/placements/cart/1:place", "").WantError(400, apiv1.ReasonNoEligibleMember)
 		}
 	})
 }
 
 func TestForward_ReportsForwarder(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -90,7 +88,7 @@ func TestForward_ReportsForwarder(t *testing.T) {
 // The leader's machine disappears without closing its connections. A follower that is waiting for
 // its response retries with the next leader.
 func TestForward_RetriesAtNextLeader(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		place, look := apiv1.NewPlacementsClient(c.Dial("client", f)), apiv1.NewPlacementsClient(c.Dial("client", f))
@@ -122,7 +120,7 @@ func TestForward_RetriesAtNextLeader(t *testing.T) {
 
 // Any server accepts a page token, and forwards the request to the server that holds the list.
 func TestForward_ListPagesFromAnyServer(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		want := 40
@@ -180,7 +178,7 @@ func TestForward_ListPagesFromAnyServer(t *testing.T) {
 
 // Two servers that each take the other for the leader must not forward a call back and forth.
 func TestForward_NeverTwice(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		conn := peerConn(t, c, f)
@@ -228,8 +226,8 @@ func TestForward_UnsentCallGoesToNextLeader(t *testing.T) {
 			return err
 		},
 	} {
-		bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-			agree(t, c, 3)
+		nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+			nodetest.AwaitConvergence(t, c, 3)
 			l := c.Leader(nil)
 			client := apiv1.NewClusterClient(c.Dial("client", c.Others(l)[0]))
 			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
@@ -250,63 +248,24 @@ func TestForward_UnsentCallGoesToNextLeader(t *testing.T) {
 }
 
 func TestForward_OverTCP(t *testing.T) {
-	s1 := tcpServer(t, "s1")
-	_, _, leave := hostFiles(t, nil, nil, s1.GRPCAddr())
+	s1 := nodetest.StartTCPServer(t, "s1")
+	_, _, leave := nodetest.JoinFileHost(t, nil, nil, s1.GRPCAddr())
 	defer leave()
-	s2 := tcpServer(t, "s2", s1.RaftAddr())
+	s2 := nodetest.StartTCPServer(t, "s2", s1.RaftAddr())
 	// Once a server belongs to a cluster, its calls wait until it knows the leader.
-	for a := tcpWeb(t, s2).call("POST", "/v1/placements/file/a:place", ""); ; a = tcpWeb(t, s2).call("POST", "/v1/placements/file/a:place", "") {
-		if a.status == 503 && strings.Contains(string(a.body), "does not belong to a cluster yet") {
+	for a := nodetest.HTTPOverTCP(t, s2).Do("POST", "/v1/placements/file/a:place", ""); ; a = nodetest.HTTPOverTCP(t, s2).Do("POST", "/v1/placements/file/a:place", "") {
+		if a.Status == 503 && strings.Contains(string(a.Body), "does not belong to a cluster yet") {
 			continue // each call waits for ten seconds
 		}
-		if at(a.ok(), "read", "forwardedBy") != "s2" || at(a.json(), "read", "servedBy") != "s1" {
-			t.Errorf("place: %s", a.body)
+		if nodetest.Field(a.OK(), "read", "forwardedBy") != "s2" || nodetest.Field(a.JSON(), "read", "servedBy") != "s1" {
+			t.Errorf("place: %s", a.Body)
 		}
 		break
 	}
-	resp, err := apiv1.NewPlacementsClient(dialTCP(t, s2.GRPCAddr())).Remove(context.Background(), &apiv1.RemoveRequest{Kind: "file", Key: "a"})
+	resp, err := apiv1.NewPlacementsClient(nodetest.DialTCP(t, s2.GRPCAddr())).Remove(context.Background(), &apiv1.RemoveRequest{Kind: "file", Key: "a"})
 	if err != nil || resp.Read.ForwardedBy != "s2" || resp.Read.ServedBy != "s1" {
 		t.Errorf("remove: %v, %v", resp, err)
 	}
-}
-
-// The kinds of connection to a Raft port.
-const (
-	kindRaft  = 1
-	kindPeer  = 2
-	kindHello = 3
-)
-
-// greeting encodes the handshake of a connection to a Raft port.
-func greeting(version, kind byte, fields map[string]any) []byte {
-	payload, err := json.Marshal(fields)
-	if err != nil {
-		panic(err)
-	}
-	b := append([]byte("BRTH"), version, kind)
-	return append(binary.BigEndian.AppendUint32(b, uint32(len(payload))), payload...)
-}
-
-// readReply reads the reply to a handshake.
-func readReply(conn io.Reader) (map[string]any, error) {
-	var h [10]byte
-	if _, err := io.ReadFull(conn, h[:]); err != nil {
-		return nil, err
-	}
-	if string(h[:4]) != "BRTH" {
-		return nil, fmt.Errorf("the reply begins with %q", h)
-	}
-	payload := make([]byte, binary.BigEndian.Uint32(h[6:]))
-	if _, err := io.ReadFull(conn, payload); err != nil {
-		return nil, err
-	}
-	reply := map[string]any{}
-	return reply, json.Unmarshal(payload, &reply)
-}
-
-// newcomer returns the handshake fields of a server that the cluster does not know yet.
-func newcomer(s *raftnodetest.Server) map[string]any {
-	return map[string]any{"cluster": s.Node.Cluster(), "server": "newcomer", "incarnation": "x", "address": "client:1", "to": s.Name}
 }
 
 // peerConn returns a gRPC connection to a server's Raft port.
@@ -318,10 +277,10 @@ func peerConn(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) *gr
 			if err != nil {
 				return nil, err
 			}
-			if _, err := conn.Write(greeting(1, kindPeer, newcomer(s))); err != nil {
+			if _, err := conn.Write(nodetest.Handshake(1, nodetest.KindPeer, nodetest.NewServerFields(s))); err != nil {
 				return nil, err
 			}
-			if reply, err := readReply(conn); err != nil || reply["refused"] != nil {
+			if reply, err := nodetest.ReadHandshakeReply(conn); err != nil || reply["refused"] != nil {
 				return nil, fmt.Errorf("greeting: %v, %v", reply, err)
 			}
 			return conn, nil
@@ -339,8 +298,8 @@ func TestReads_ResumeSoonAfterPartition(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
-		if _, _, err := client.Place(context.Background(), file("a")); err != nil {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+		if _, _, err := client.Place(context.Background(), nodetest.File("a")); err != nil {
 			t.Fatal(err)
 		}
 		for _, outage := range []time.Duration{2 * time.Second, 5 * time.Second, 9 * time.Second, 20 * time.Second, 50 * time.Second} {

@@ -15,7 +15,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -23,10 +22,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode"
-	"github.com/berth/berth/raftnode/raftnodetest"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 )
 
 // rawCodec sends and receives bytes unchanged.
@@ -53,40 +50,6 @@ func unaryMethods() (list []protoreflect.MethodDescriptor) {
 		}
 	}
 	return list
-}
-
-// memoryServer starts one server on an in-memory network, with a member m1 that hosts the kind
-// file.
-func memoryServer(f *testing.F) (*raftnodetest.Network, *grpc.ClientConn) {
-	network := raftnodetest.NewNetwork()
-	n, err := raftnode.Open(raftnode.Config{
-		Name: "s1", DataDir: f.TempDir(), RaftAddress: "s1:7421", GRPCAddress: "s1:7420", HTTPAddress: "s1:7422", Insecure: true,
-		Seams: raftnode.Seams{Network: network.Host("s1"), KeepProcess: true},
-	})
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Cleanup(func() {
-		if err := n.Close(context.Background()); err != nil {
-			f.Error(err)
-		}
-	})
-	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420"}, Timeout: 20 * time.Second, Dial: network.Host("m1").Dial})
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Cleanup(func() { _ = client.Close() })
-	m, err := client.Join(context.Background(), lookupclient.MemberConfig{Name: "m1", Address: "m1:1", Kinds: map[string]lookupclient.Kind{"file": {}}})
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Cleanup(m.Close)
-	conn, err := grpc.NewClient("passthrough:///s1:7420", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(network.Host("client").Dial))
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Cleanup(func() { _ = conn.Close() })
-	return network, conn
 }
 
 // typed reports whether an error has a known reason and the matching status code.
@@ -136,7 +99,7 @@ func FuzzRequests(f *testing.F) {
 			}
 		}
 	}
-	_, conn := memoryServer(f)
+	_, conn := nodetest.StartFuzzServer(f)
 	f.Fuzz(func(t *testing.T, method byte, request []byte) {
 		m := methods[int(method)%len(methods)]
 		name := fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name())
@@ -182,7 +145,7 @@ func FuzzSession(f *testing.F) {
 		f.Add(b, false)
 		f.Add(b, true)
 	}
-	_, conn := memoryServer(f)
+	_, conn := nodetest.StartFuzzServer(f)
 	hello, err := proto.Marshal(&apiv1.FromMember{Message: &apiv1.FromMember_Join{Join: &apiv1.Join{Member: &apiv1.Member{Name: "m2", Address: "m2:1", Kinds: []string{"cart"}}}}})
 	if err != nil {
 		f.Fatal(err)
@@ -230,7 +193,7 @@ func FuzzPaths(f *testing.F) {
 		f.Add("POST", path, `{"identities":[{"kind":"file","key":"a"}]}`)
 		f.Add("DELETE", path, "{")
 	}
-	network, _ := memoryServer(f)
+	network, _ := nodetest.StartFuzzServer(f)
 	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(10 * time.Millisecond) { // real time
 		conn, err := network.Host("client").Dial(f.Context(), "s1:7422")
 		if err != nil {

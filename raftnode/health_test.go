@@ -1,12 +1,9 @@
 package raftnode_test
 
 import (
-	"bufio"
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -18,6 +15,7 @@ import (
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -34,24 +32,24 @@ func healthOf(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, ser
 }
 
 func TestHealth_WithoutQuorum(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		for _, s := range c.Servers {
-			ready(t, c, s)
+			nodetest.AwaitReady(t, c, s)
 		}
 		l := c.Leader(nil)
 		time.Sleep(2 * time.Second) // the health service is updated every second
 		for _, s := range c.Servers {
-			w := memoryWeb(t, c, s)
-			if a := w.get("/livez"); a.status != 200 || string(a.body) != "ok\n" {
-				t.Errorf("%s: livez %d, %q", s.Name, a.status, a.body)
+			w := nodetest.HTTP(t, c, s)
+			if a := w.Get("/livez"); a.Status != 200 || string(a.Body) != "ok\n" {
+				t.Errorf("%s: livez %d, %q", s.Name, a.Status, a.Body)
 			}
-			if a := w.get("/readyz"); a.status != 200 || string(a.body) != "readyz check passed\n" {
-				t.Errorf("%s: readyz %d, %q", s.Name, a.status, a.body)
+			if a := w.Get("/readyz"); a.Status != 200 || string(a.Body) != "readyz check passed\n" {
+				t.Errorf("%s: readyz %d, %q", s.Name, a.Status, a.Body)
 			}
-			a := w.get("/readyz?verbose")
+			a := w.Get("/readyz?verbose")
 			for _, line := range []string{"[+]cluster ok: " + s.Node.Cluster(), "[+]leader ok: " + l.Name + ", term ", "[+]registered ok", "[+]lookup ok: ", "readyz check passed"} {
-				if !strings.Contains(string(a.body), line) {
-					t.Errorf("%s: %q is not in %q", s.Name, line, a.body)
+				if !strings.Contains(string(a.Body), line) {
+					t.Errorf("%s: %q is not in %q", s.Name, line, a.Body)
 				}
 			}
 			for _, service := range []string{"", "ready", "berth.v1.Placements"} {
@@ -68,22 +66,22 @@ func TestHealth_WithoutQuorum(t *testing.T) {
 			s.Stop()
 		}
 		time.Sleep(5 * time.Second)
-		w := memoryWeb(t, c, l)
-		if a := w.get("/livez"); a.status != 200 {
-			t.Errorf("livez without a majority: %d, %s", a.status, a.body)
+		w := nodetest.HTTP(t, c, l)
+		if a := w.Get("/livez"); a.Status != 200 {
+			t.Errorf("livez without a majority: %d, %s", a.Status, a.Body)
 		}
 		begin := time.Now()
-		a := w.get("/readyz")
+		a := w.Get("/readyz")
 		if took := time.Since(begin); took > 2*time.Second {
 			t.Errorf("readyz took %v", took)
 		}
 		for _, line := range []string{"[+]cluster ok", "[-]leader failed: none, term ", "[-]lookup failed: ", "readyz check failed"} {
-			if a.status != 503 || !strings.Contains(string(a.body), line) {
-				t.Errorf("readyz without a majority: %d, %q is not in %q", a.status, line, a.body)
+			if a.Status != 503 || !strings.Contains(string(a.Body), line) {
+				t.Errorf("readyz without a majority: %d, %q is not in %q", a.Status, line, a.Body)
 			}
 		}
-		if a := w.get("/readyz?exclude=lookup&exclude=leader"); a.status != 200 {
-			t.Errorf("readyz without what fails: %d, %s", a.status, a.body)
+		if a := w.Get("/readyz?exclude=lookup&exclude=leader"); a.Status != 200 {
+			t.Errorf("readyz without what fails: %d, %s", a.Status, a.Body)
 		}
 		for service, want := range map[string]string{"": "SERVING", "ready": "NOT_SERVING", "berth.v1.Placements": "NOT_SERVING"} {
 			if got := healthOf(t, c, l, service); got != want {
@@ -92,58 +90,58 @@ func TestHealth_WithoutQuorum(t *testing.T) {
 		}
 
 		// Calls report the missing quorum in time. Calls that need no quorum succeed.
-		a = w.get("/v1/server")
-		if r := at(a.ok(), "role"); r != "FOLLOWER" || at(a.json(), "leader") != nil {
-			t.Errorf("server: %s", a.body)
+		a = w.Get("/v1/server")
+		if r := nodetest.Field(a.OK(), "role"); r != "FOLLOWER" || nodetest.Field(a.JSON(), "leader") != nil {
+			t.Errorf("server: %s", a.Body)
 		}
 		for _, path := range []string{"/v1/placements/file/a", "/v1/placements", "/v1/members", "/v1/cluster", "/v1/snapshot"} {
 			begin := time.Now()
-			a := w.get(path)
-			a.failed(503, apiv1.ReasonNoQuorum)
-			if took := time.Since(begin); took > 11*time.Second || a.header.Get("Retry-After") != "1" {
-				t.Errorf("%s: after %v, Retry-After %q", path, took, a.header.Get("Retry-After"))
+			a := w.Get(path)
+			a.WantError(503, apiv1.ReasonNoQuorum)
+			if took := time.Since(begin); took > 11*time.Second || a.Header.Get("Retry-After") != "1" {
+				t.Errorf("%s: after %v, Retry-After %q", path, took, a.Header.Get("Retry-After"))
 			}
 		}
-		w.call("POST", "/v1/placements/file/a:place", "").failed(503, apiv1.ReasonNoQuorum)
+		w.Do("POST", "/v1/placements/file/a:place", "").WantError(503, apiv1.ReasonNoQuorum)
 
 		c.Servers[slices.IndexFunc(c.Servers, func(s *raftnodetest.Server) bool { return s != l })].Start()
-		ready(t, c, l)
+		nodetest.AwaitReady(t, c, l)
 	})
 }
 
 func TestHealth_BeforeBootstrap(t *testing.T) {
-	bubble(t, 0, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 0, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Add("s1")
 		c.Add("s2") // never started
 		s.Start()
 		time.Sleep(3 * time.Second)
-		w := memoryWeb(t, c, s)
-		if a := w.get("/livez"); a.status != 200 {
-			t.Errorf("livez: %d", a.status)
+		w := nodetest.HTTP(t, c, s)
+		if a := w.Get("/livez"); a.Status != 200 {
+			t.Errorf("livez: %d", a.Status)
 		}
-		if a := w.get("/readyz"); a.status != 503 || !strings.Contains(string(a.body), "[-]cluster failed: the server is waiting for the others") {
-			t.Errorf("readyz: %d, %s", a.status, a.body)
+		if a := w.Get("/readyz"); a.Status != 503 || !strings.Contains(string(a.Body), "[-]cluster failed: the server is waiting for the others") {
+			t.Errorf("readyz: %d, %s", a.Status, a.Body)
 		}
-		if a := w.get("/v1/server"); at(a.ok(), "role") != "FORMING" || at(a.json(), "cluster") != nil {
-			t.Errorf("server: %s", a.body)
+		if a := w.Get("/v1/server"); nodetest.Field(a.OK(), "role") != "FORMING" || nodetest.Field(a.JSON(), "cluster") != nil {
+			t.Errorf("server: %s", a.Body)
 		}
 		for _, path := range []string{"/v1/placements/file/a", "/v1/cluster", "/v1/snapshot"} {
-			w.get(path).failed(503, apiv1.ReasonNoLeader)
+			w.Get(path).WantError(503, apiv1.ReasonNoLeader)
 		}
 		if got := healthOf(t, c, s, "ready"); got != "NOT_SERVING" {
 			t.Errorf("health: %s", got)
 		}
-		if a := w.get("/metrics"); a.status != 200 || !strings.Contains(string(a.body), `berth_build_info{cluster="",server="s1"`) {
-			t.Errorf("metrics: %d, %s", a.status, a.body)
+		if a := w.Get("/metrics"); a.Status != 200 || !strings.Contains(string(a.Body), `berth_build_info{cluster="",server="s1"`) {
+			t.Errorf("metrics: %d, %s", a.Status, a.Body)
 		}
 	})
 }
 
 func TestReflection_ListsTheServices(t *testing.T) {
-	n := tcpServer(t, "s1")
+	n := nodetest.StartTCPServer(t, "s1")
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	stream, err := reflectionpb.NewServerReflectionClient(dialTCP(t, n.GRPCAddr())).ServerReflectionInfo(ctx)
+	stream, err := reflectionpb.NewServerReflectionClient(nodetest.DialTCP(t, n.GRPCAddr())).ServerReflectionInfo(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,64 +169,15 @@ func TestReflection_ListsTheServices(t *testing.T) {
 	}
 }
 
-// sample matches one sample in the text format of metrics.
-var sample = regexp.MustCompile(`^([a-zA-Z_:][a-zA-Z0-9_:]*)(\{[^}]*\})? (\S+)$`)
-
-// metricsOf scrapes a server and returns the values by name and labels, and the types by name. It
-// checks that each metric has its help and type before its samples.
-func metricsOf(t *testing.T, w *web) (values map[string]float64, types map[string]string) {
-	t.Helper()
-	a := w.get("/metrics")
-	if a.status != 200 || !strings.HasPrefix(a.header.Get("Content-Type"), "text/plain") {
-		t.Fatalf("metrics: %d, %v", a.status, a.header)
-	}
-	values, types = map[string]float64{}, map[string]string{}
-	help := map[string]bool{}
-	lines := bufio.NewScanner(strings.NewReader(string(a.body)))
-	for lines.Scan() {
-		line := lines.Text()
-		if rest, ok := strings.CutPrefix(line, "# HELP "); ok {
-			name, text, _ := strings.Cut(rest, " ")
-			help[name] = text != ""
-			continue
-		}
-		if rest, ok := strings.CutPrefix(line, "# TYPE "); ok {
-			name, kind, _ := strings.Cut(rest, " ")
-			types[name] = kind
-			continue
-		}
-		m := sample.FindStringSubmatch(line)
-		if m == nil {
-			t.Errorf("metrics: %q is no sample", line)
-			continue
-		}
-		v, err := strconv.ParseFloat(m[3], 64)
-		if err != nil {
-			t.Errorf("metrics: %q: %v", line, err)
-		}
-		base := m[1]
-		for _, suffix := range []string{"_bucket", "_sum", "_count"} {
-			if cut, ok := strings.CutSuffix(m[1], suffix); ok && (types[cut] == "histogram" || types[cut] == "summary") {
-				base = cut
-			}
-		}
-		if !help[base] || types[base] == "" {
-			t.Errorf("metrics: %s has no help or no type", base)
-		}
-		values[m[1]+m[2]] = v
-	}
-	return values, types
-}
-
 func TestMetrics_AfterAPlacement(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
-		w := memoryWeb(t, c, l)
+		w := nodetest.HTTP(t, c, l)
 		for _, key := range []string{"a", "b/secret"} {
-			w.call("POST", "/v1/placements/file/"+key+":place", "").ok()
+			w.Do("POST", "/v1/placements/file/"+key+":place", "").OK()
 		}
-		w.get("/v1/placements/file/nobody").failed(404, apiv1.ReasonNotPlaced)
-		before, types := metricsOf(t, w)
+		w.Get("/v1/placements/file/nobody").WantError(404, apiv1.ReasonNotPlaced)
+		before, types := nodetest.Scrape(t, w)
 		for name, want := range map[string]float64{
 			fmt.Sprintf(`berth_build_info{cluster=%q,server=%q,version="devel"}`, l.Node.Cluster(), l.Name): 1,
 			"berth_leads":                       1,
@@ -274,10 +223,10 @@ func TestMetrics_AfterAPlacement(t *testing.T) {
 			}
 		}
 
-		if _, _, err := client.Place(context.Background(), file("c")); err != nil {
+		if _, _, err := client.Place(context.Background(), nodetest.File("c")); err != nil {
 			t.Fatal(err)
 		}
-		after, _ := metricsOf(t, w)
+		after, _ := nodetest.Scrape(t, w)
 		for name, was := range before {
 			if base, _, _ := strings.Cut(name, "{"); types[base] == "counter" && after[name] < was {
 				t.Errorf("the counter %s went from %v to %v", name, was, after[name])
@@ -289,7 +238,7 @@ func TestMetrics_AfterAPlacement(t *testing.T) {
 
 		// A follower has the same state, and reports that it is not the leader.
 		time.Sleep(time.Second)
-		follower, _ := metricsOf(t, memoryWeb(t, c, c.Others(l)[0]))
+		follower, _ := nodetest.Scrape(t, nodetest.HTTP(t, c, c.Others(l)[0]))
 		if follower["berth_leads"] != 0 || follower[`berth_placements{phase="settled"}`] != 3 || follower["berth_raft_term"] != after["berth_raft_term"] {
 			t.Errorf("the follower leads %v, has %v placements in term %v", follower["berth_leads"], follower[`berth_placements{phase="settled"}`], follower["berth_raft_term"])
 		}
@@ -298,8 +247,8 @@ func TestMetrics_AfterAPlacement(t *testing.T) {
 
 // An alert on missing members needs a sample even if there are no members.
 func TestMetrics_ZeroMembers(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-		values, _ := metricsOf(t, memoryWeb(t, c, c.Leader(nil)))
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		values, _ := nodetest.Scrape(t, nodetest.HTTP(t, c, c.Leader(nil)))
 		for _, state := range []string{"live", "draining", "blocked"} {
 			if n, ok := values[`berth_members{state="`+state+`"}`]; !ok || n != 0 {
 				t.Errorf("members that are %s: %v, %t", state, n, ok)

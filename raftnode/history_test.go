@@ -10,6 +10,7 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -35,7 +36,7 @@ func told(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, key str
 // Every server returns the same history, including all changes acknowledged before the request. A
 // server that started from a snapshot reports that earlier events are missing.
 func TestHistory_SameOnEveryServer(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		id := placement.Identity{Kind: "file", Key: "a/b"}
@@ -77,7 +78,7 @@ func TestHistory_SameOnEveryServer(t *testing.T) {
 		}
 		s.Stop()
 		s.Start()
-		ready(t, c, s)
+		nodetest.AwaitReady(t, c, s)
 		events, h := told(t, c, s, id.Key)
 		if h.AfterIndex < at || len(events) != 0 {
 			t.Errorf("after a start from a snapshot at %d: %q after %d", at, events, h.AfterIndex)

@@ -5,12 +5,13 @@ import (
 	"testing"
 
 	"github.com/berth/berth/lookupclient"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
 func TestHTTP_ProxyHeaders(t *testing.T) {
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
-		w := memoryWeb(t, c, c.Servers[0])
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+		w := nodetest.HTTP(t, c, c.Servers[0])
 		for _, tt := range []struct {
 			method, path string
 			status       int
@@ -30,8 +31,8 @@ func TestHTTP_ProxyHeaders(t *testing.T) {
 			{"GET", "/readyz", 200, false},
 			{"GET", "/metrics", 200, false},
 		} {
-			req, _ := http.NewRequest(tt.method, w.base+tt.path, nil)
-			resp, err := w.client.Do(req)
+			req, _ := http.NewRequest(tt.method, w.BaseURL+tt.path, nil)
+			resp, err := w.Client.Do(req)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -45,10 +46,10 @@ func TestHTTP_ProxyHeaders(t *testing.T) {
 
 // The settings of a kind are strings in the API, but enums for people.
 func TestHTTP_KindSettingsInAnyCase(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-		a := memoryWeb(t, c, c.Leader(nil)).call("PATCH", "/v1/kinds/Cart", `{"strategy":"LEAST_LOADED","settle":"On-Place","confirmWithin":"1m"}`)
-		if k := at(a.ok(), "kind"); at(k, "name") != "Cart" || at(k, "strategy") != "least-loaded" || at(k, "settle") != "on-place" || at(k, "confirmWithin") != "60s" {
-			t.Errorf("%s", a.body)
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		a := nodetest.HTTP(t, c, c.Leader(nil)).Do("PATCH", "/v1/kinds/Cart", `{"strategy":"LEAST_LOADED","settle":"On-Place","confirmWithin":"1m"}`)
+		if k := nodetest.Field(a.OK(), "kind"); nodetest.Field(k, "name") != "Cart" || nodetest.Field(k, "strategy") != "least-loaded" || nodetest.Field(k, "settle") != "on-place" || nodetest.Field(k, "confirmWithin") != "60s" {
+			t.Errorf("%s", a.Body)
 		}
 	})
 }

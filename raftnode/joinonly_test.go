@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -23,7 +24,7 @@ func TestSlot_ReusedAddress(t *testing.T) {
 		"no join":       {nil, []string{"s1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, 3, func(c *raftnode.Config) {
+			nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 				c.Join, c.Expect = []string{"s1:7421", "s2:7421", "s3:7421"}, 3
 				if c.Name[0] == 't' {
 					c.Name, c.Join, c.Expect = "s"+c.Name[1:], tt.join, len(tt.hosts)
@@ -59,7 +60,7 @@ func TestSlot_ReusedAddress(t *testing.T) {
 func TestJoinCluster(t *testing.T) {
 	const other = "aaaaaaaaaaaaaaaaaaaa"
 	want := other
-	bubble(t, 1, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 1, func(c *raftnode.Config) {
 		if c.Expect = 1; c.Name == "s2" {
 			c.JoinCluster = want
 		}

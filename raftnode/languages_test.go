@@ -6,13 +6,14 @@ import (
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
 // The counter of these UUIDv7s is in the bytes from which a call derives the IDs of its steps.
 func TestLocks_SequentialUUIDs(t *testing.T) {
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
-		_, locks := locksOf(c, c.Leader(nil))
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+		_, locks := nodetest.LockClients(c, c.Leader(nil))
 		tokens := map[int]uint64{}
 		for _, again := range []bool{false, true} {
 			for n := range 8 {
@@ -28,15 +29,15 @@ func TestLocks_SequentialUUIDs(t *testing.T) {
 }
 
 func TestHTTP_OpenAPI(t *testing.T) {
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
-		w := memoryWeb(t, c, c.Leader(nil))
-		a := w.get("/openapi.json")
-		paths, _ := a.ok()["paths"].(map[string]any)
-		if a.header.Get("Content-Type") != "application/json" || paths["/v1/snapshot"] == nil || paths["/v1/cluster"] == nil {
-			t.Errorf("content type %q, %d paths", a.header.Get("Content-Type"), len(paths))
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+		w := nodetest.HTTP(t, c, c.Leader(nil))
+		a := w.Get("/openapi.json")
+		paths, _ := a.OK()["paths"].(map[string]any)
+		if a.Header.Get("Content-Type") != "application/json" || paths["/v1/snapshot"] == nil || paths["/v1/cluster"] == nil {
+			t.Errorf("content type %q, %d paths", a.Header.Get("Content-Type"), len(paths))
 		}
-		if a := w.get("/v1/snapshot"); a.header.Get("Content-Type") != "application/octet-stream" {
-			t.Errorf("the snapshot has the content type %q", a.header.Get("Content-Type"))
+		if a := w.Get("/v1/snapshot"); a.Header.Get("Content-Type") != "application/octet-stream" {
+			t.Errorf("the snapshot has the content type %q", a.Header.Get("Content-Type"))
 		}
 	})
 }

@@ -16,13 +16,14 @@ import (
 	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
 // mixedCluster is a cluster of three servers that simulate versions by their feature levels.
 type mixedCluster struct {
 	*raftnodetest.Cluster
-	logText
+	nodetest.Log
 	t      *testing.T
 	levels map[string]uint32
 }
@@ -30,7 +31,7 @@ type mixedCluster struct {
 // withLevels runs f once the servers have formed a cluster and registered.
 func withLevels(t *testing.T, s1, s2, s3 uint32, f func(*testing.T, *mixedCluster)) {
 	c := &mixedCluster{levels: map[string]uint32{"s1": s1, "s2": s2, "s3": s3}}
-	bubble(t, 3, func(config *raftnode.Config) {
+	nodetest.WithCluster(t, 3, func(config *raftnode.Config) {
 		config.Seams.FeatureLevel = c.levels[config.Name]
 		config.Logger = hclog.New(&hclog.LoggerOptions{Name: config.Name, Output: c})
 	}, func(t *testing.T, cluster *raftnodetest.Cluster) {
@@ -57,7 +58,7 @@ func (c *mixedCluster) restartAt(level uint32, servers ...*raftnodetest.Server) 
 
 func (c *mixedCluster) wantLevel(when string, want uint32) *apiv1.StatusResponse {
 	c.t.Helper()
-	s := statusOf(c.t, c.Cluster, c.Leader(nil))
+	s := nodetest.Status(c.t, c.Cluster, c.Leader(nil))
 	if s.FeatureLevel != want {
 		c.t.Fatalf("%s: got feature level %d, want %d", when, s.FeatureLevel, want)
 	}
@@ -72,7 +73,7 @@ func (c *mixedCluster) finalize() (*apiv1.FinalizeUpgradeResponse, error) {
 // wantGauge checks a metric of the first server. label is the value of its only label, or "".
 func (c *mixedCluster) wantGauge(name, label string, want float64) {
 	c.t.Helper()
-	for _, family := range orPanic(c.Servers[0].Node.Metrics().Gather()) {
+	for _, family := range nodetest.Must(c.Servers[0].Node.Metrics().Gather()) {
 		for _, m := range family.Metric {
 			if family.GetName() == name && (label == "" || m.Label[0].GetValue() == label) {
 				if got := m.Gauge.GetValue(); got != want {
@@ -83,13 +84,6 @@ func (c *mixedCluster) wantGauge(name, label string, want float64) {
 		}
 	}
 	c.t.Errorf("%s %s is missing", name, label)
-}
-
-func wantReason(t *testing.T, what string, err error, reason apiv1.Reason, text string) {
-	t.Helper()
-	if got, _, _ := apiv1.ReasonOf(err); got != reason || !strings.Contains(fmt.Sprint(err), text) {
-		t.Errorf("%s: got %v, want %s with %q", what, err, reason, text)
-	}
 }
 
 func TestLevel_NewCluster(t *testing.T) {
@@ -118,14 +112,14 @@ func TestLevel_Finalize(t *testing.T) {
 			t.Errorf("during the upgrade: got %v, want %v", got, want)
 		}
 		_, err := c.finalize()
-		wantReason(t, "during the upgrade", err, apiv1.ReasonUnsupportedVersion, "s3")
+		nodetest.WantReason(t, "during the upgrade", err, apiv1.ReasonUnsupportedVersion, "s3")
 
 		c.restartAt(fsm.FeatureLevel, c.Servers[2])
 		want.WaitsFor = nil
 		if s := c.wantLevel("after the upgrade", 1); !proto.Equal(s.PendingUpgrade, want) || len(s.Problems) > 0 {
 			t.Errorf("after the upgrade: got %v, want %v and no problems", s, want)
 		}
-		if n := c.logged(`not final.*berth upgrade finalize.*feature_level=1 .*would_enable=.*the rebalancer`); n != 3 {
+		if n := c.Logged(`not final.*berth upgrade finalize.*feature_level=1 .*would_enable=.*the rebalancer`); n != 3 {
 			t.Errorf("got %d log lines about finalizing, want one of each server", n)
 		}
 		c.wantGauge("berth_feature_level", "", 1)
@@ -133,11 +127,11 @@ func TestLevel_Finalize(t *testing.T) {
 		c.wantGauge("berth_feature_enabled", "the rebalancer", 0)
 
 		c.restartAt(fsm.LifecycleLevel, c.Servers[2])
-		if n := c.logged(`not final.*supported=3`); n != 0 {
+		if n := c.Logged(`not final.*supported=3`); n != 0 {
 			t.Errorf("after a downgrade: got %d log lines that advise finalizing, want none", n)
 		}
 		_, err = c.finalize()
-		wantReason(t, "after a downgrade", err, apiv1.ReasonUnsupportedVersion, "s3")
+		nodetest.WantReason(t, "after a downgrade", err, apiv1.ReasonUnsupportedVersion, "s3")
 		c.restartAt(fsm.FeatureLevel, c.Servers[2])
 
 		for _, want := range []*apiv1.FinalizeUpgradeResponse{{PreviousFeatureLevel: 1, Enabled: all}, {PreviousFeatureLevel: fsm.FeatureLevel}} {
@@ -150,7 +144,7 @@ func TestLevel_Finalize(t *testing.T) {
 		if got := c.wantLevel("after finalizing", fsm.FeatureLevel).PendingUpgrade; got != nil {
 			t.Errorf("after finalizing: got %v, want no pending upgrade", got)
 		}
-		if n := c.logged(`raised the feature level.*from=1 .*berth upgrade finalize`); n != 1 {
+		if n := c.Logged(`raised the feature level.*from=1 .*berth upgrade finalize`); n != 1 {
 			t.Errorf("got %d log lines about the new level, want 1", n)
 		}
 		c.wantGauge("berth_feature_level", "", fsm.FeatureLevel)
@@ -161,7 +155,7 @@ func TestLevel_Finalize(t *testing.T) {
 func TestLevel_FirstUse(t *testing.T) {
 	withLevels(t, 1, 1, 1, func(t *testing.T, c *mixedCluster) {
 		c.restartAt(fsm.FeatureLevel, c.Servers...)
-		orPanic(apiv1.NewKindsClient(c.Dial("client", c.Servers[0])).SetKind(t.Context(), &apiv1.SetKindRequest{Name: "cart", Rebalance: new(true)}))
+		nodetest.Must(apiv1.NewKindsClient(c.Dial("client", c.Servers[0])).SetKind(t.Context(), &apiv1.SetKindRequest{Name: "cart", Rebalance: new(true)}))
 		c.settle()
 		c.wantLevel("after using the rebalancer", fsm.LifecycleLevel)
 	})
@@ -211,7 +205,7 @@ func TestLevel_OldServer(t *testing.T) {
 		s3.Stop()
 		wantStop("from a snapshot", s3)
 		wantStop("as a new server", c.Add("s4"))
-		if s := statusOf(t, c.Cluster, s3); len(s.Servers) != 4 || c.logged(`too old for the cluster: server=s4`) != 1 {
+		if s := nodetest.Status(t, c.Cluster, s3); len(s.Servers) != 4 || c.Logged(`too old for the cluster: server=s4`) != 1 {
 			t.Errorf("got %v, want a logged rejection of s4, and s4 as a server once it is upgraded", s.Servers)
 		}
 	})
@@ -220,7 +214,7 @@ func TestLevel_OldServer(t *testing.T) {
 func TestLevel_OldLeader(t *testing.T) {
 	withLevels(t, 1, fsm.FeatureLevel, fsm.FeatureLevel, func(t *testing.T, c *mixedCluster) {
 		follower := c.Dial("client", c.Servers[1])
-		orPanic(apiv1.NewClusterClient(follower).TransferLeadership(t.Context(), &apiv1.TransferLeadershipRequest{To: "s1"}))
+		nodetest.Must(apiv1.NewClusterClient(follower).TransferLeadership(t.Context(), &apiv1.TransferLeadershipRequest{To: "s1"}))
 		c.settle()
 		for _, tt := range []struct {
 			method string
@@ -235,7 +229,7 @@ func TestLevel_OldLeader(t *testing.T) {
 			{apiv1.Cluster_FinalizeUpgrade_FullMethodName, &apiv1.FinalizeUpgradeRequest{}},
 		} {
 			err := follower.Invoke(t.Context(), tt.method, tt.req, &emptypb.Empty{})
-			wantReason(t, fmt.Sprint(tt.method, " ", tt.req), err, apiv1.ReasonUnsupportedVersion, "leader s1 is too old")
+			nodetest.WantReason(t, fmt.Sprint(tt.method, " ", tt.req), err, apiv1.ReasonUnsupportedVersion, "leader s1 is too old")
 		}
 		if _, err := apiv1.NewKindsClient(follower).SetKind(t.Context(), &apiv1.SetKindRequest{Name: "cart", Attempts: 2, Rebalance: new(false)}); err != nil {
 			t.Errorf("a request that the old leader satisfies: %v", err)
@@ -254,19 +248,19 @@ func isolateFounder(c *raftnodetest.Cluster) *raftnodetest.Server {
 }
 
 func TestLevel_FirstOwners(t *testing.T) {
-	formingWithRoles(t, 3, nil, func(t *testing.T, c *roleCluster) {
+	nodetest.WithRolesForming(t, 3, nil, func(t *testing.T, c *nodetest.RoleCluster) {
 		shop := mtls.Profile{Role: role.Member}
-		leader := c.caller(isolateFounder(c.Cluster), c.issue("shop", shop))
-		wantReason(t, "a session", leader.call(t.Context(), apiv1.Sessions_OpenSession_FullMethodName, &apiv1.OpenSessionRequest{Holder: "h"}),
+		leader := c.Caller(isolateFounder(c.Cluster), c.Issue("shop", shop))
+		nodetest.WantReason(t, "a session", leader.Call(t.Context(), apiv1.Sessions_OpenSession_FullMethodName, &apiv1.OpenSessionRequest{Holder: "h"}),
 			apiv1.ReasonNoLeader, "Start or remove: s3")
-		wantReason(t, "a lock", leader.call(t.Context(), apiv1.Locks_AcquireLock_FullMethodName, &apiv1.AcquireLockRequest{Name: "job", Holder: "h"}),
+		nodetest.WantReason(t, "a lock", leader.Call(t.Context(), apiv1.Locks_AcquireLock_FullMethodName, &apiv1.AcquireLockRequest{Name: "job", Holder: "h"}),
 			apiv1.ReasonNoLeader, "Start or remove: s3")
 
 		time.AfterFunc(10*time.Second, func() { c.Servers[2].Isolate(false) })
-		if err := c.join(c.client("shop", shop), "m1", "cart"); err != nil {
+		if err := c.Join(c.Client("shop", shop), "m1", "cart"); err != nil {
 			t.Fatal(err)
 		}
-		v := orPanic(c.Leader(nil).Node.FreshView(t.Context()))
+		v := nodetest.Must(c.Leader(nil).Node.FreshView(t.Context()))
 		if got := v.Roster.Find("m1").Caller; got != "shop" || v.Cluster.FeatureLevel != fsm.FeatureLevel {
 			t.Errorf("got owner %q at level %d, want shop at level %d", got, v.Cluster.FeatureLevel, fsm.FeatureLevel)
 		}
@@ -276,7 +270,7 @@ func TestLevel_FirstOwners(t *testing.T) {
 // The cluster was formed by an old version, and one founder first registers after the upgrade.
 func TestLevel_LateFounder(t *testing.T) {
 	level := uint32(1)
-	bubble(t, 3, func(c *raftnode.Config) { c.Seams.FeatureLevel = level }, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) { c.Seams.FeatureLevel = level }, func(t *testing.T, c *raftnodetest.Cluster) {
 		isolateFounder(c)
 		time.Sleep(3 * time.Second)
 		level = fsm.FeatureLevel
@@ -288,7 +282,7 @@ func TestLevel_LateFounder(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		c.Servers[2].Isolate(false)
 		time.Sleep(15 * time.Second)
-		if s := statusOf(t, c, c.Leader(nil)); s.FeatureLevel != 1 || s.PendingUpgrade == nil || len(s.PendingUpgrade.WaitsFor) > 0 {
+		if s := nodetest.Status(t, c, c.Leader(nil)); s.FeatureLevel != 1 || s.PendingUpgrade == nil || len(s.PendingUpgrade.WaitsFor) > 0 {
 			t.Errorf("got %v, want level 1 with an upgrade that can be finalized", s)
 		}
 	})

@@ -8,10 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/dynamicpb"
@@ -20,21 +17,10 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 	"github.com/berth/berth/snapshot"
 )
-
-// strictConn connects with the default limits of gRPC in other languages: 8 KiB of metadata and,
-// as in Go, 4 MiB a message. The caller closes it.
-func strictConn(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) *grpc.ClientConn {
-	t.Helper()
-	conn, err := grpc.NewClient("passthrough:///"+s.Node.GRPCAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(c.Network.Host("client").Dial), grpc.WithMaxHeaderListSize(8<<10))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return conn
-}
 
 func proposeAll(t *testing.T, c *raftnodetest.Cluster, n int, body func(i int) fsm.Body) []fsm.Result {
 	t.Helper()
@@ -59,36 +45,14 @@ func proposeAll(t *testing.T, c *raftnodetest.Cluster, n int, body func(i int) f
 	return results
 }
 
-func eachMethod(f func(protoreflect.MethodDescriptor)) {
-	services := apiv1.File_lookupclient_apiv1_berth_proto.Services()
-	for i := range services.Len() {
-		for k := range services.Get(i).Methods().Len() {
-			f(services.Get(i).Methods().Get(k))
-		}
-	}
-}
-
-// invokeAny calls a method of any shape with one request, and returns its first response.
-func invokeAny(conn *grpc.ClientConn, method protoreflect.MethodDescriptor, req proto.Message) (*dynamicpb.Message, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-	defer cancel()
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, fmt.Sprintf("/%s/%s", method.Parent().FullName(), method.Name()))
-	if err != nil {
-		return nil, err
-	}
-	_ = stream.SendMsg(req) // RecvMsg returns the error
-	resp := dynamicpb.NewMessage(method.Output())
-	return resp, stream.RecvMsg(resp)
-}
-
 // Every method with a page size serves 1,000 items to a caller that wants more, then the rest.
 func TestOversizedPage(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		const n = 1001
-		for batch := range slices.Chunk(files(0, n), 500) {
+		for batch := range slices.Chunk(nodetest.Files(0, n), 500) {
 			if _, err := client.PlaceAllWith(t.Context(), batch, lookupclient.PlaceOptions{Keep: true}); err != nil {
 				t.Fatal(err)
 			}
@@ -100,7 +64,7 @@ func TestOversizedPage(t *testing.T) {
 		proposeAll(t, c, n, func(i int) fsm.Body {
 			return &fsm.Block{Subject: snapshot.Subject{Identity: placement.Identity{Kind: "other", Key: name(i)}}}
 		})
-		conn := strictConn(t, c, c.Servers[0])
+		conn := nodetest.DialStrict(t, c, c.Servers[0])
 		defer conn.Close()
 		for i := range n {
 			if _, err := apiv1.NewLocksClient(conn).AcquireLock(t.Context(), &apiv1.AcquireLockRequest{Name: name(i), Holder: "me"}); err != nil {
@@ -108,7 +72,7 @@ func TestOversizedPage(t *testing.T) {
 			}
 		}
 		paged := 0
-		eachMethod(func(method protoreflect.MethodDescriptor) {
+		nodetest.EachMethod(func(method protoreflect.MethodDescriptor) {
 			in, out := method.Input().Fields(), method.Output().Fields()
 			if in.ByName("page_size") == nil || method.Name() == "GetRebalancer" { // it has smaller pages
 				return
@@ -119,7 +83,7 @@ func TestOversizedPage(t *testing.T) {
 				req.Set(in.ByName("page_size"), protoreflect.ValueOfUint32(size))
 				var pages []int
 				for token := "-"; token != "" && len(pages) < 3; {
-					resp, err := invokeAny(conn, method, req)
+					resp, err := nodetest.InvokeAny(conn, method, req)
 					if err != nil {
 						t.Fatalf("%s: %v", method.Name(), err)
 					}
@@ -134,14 +98,14 @@ func TestOversizedPage(t *testing.T) {
 		if paged < 6 {
 			t.Errorf("only %d methods have a page size", paged)
 		}
-		if a := memoryWeb(t, c, c.Servers[0]).get("/v1/history/file/1?limit=99999999999"); at(a.ok(), "events", "0") == nil {
-			t.Errorf("history: %s", a.body)
+		if a := nodetest.HTTP(t, c, c.Servers[0]).Get("/v1/history/file/1?limit=99999999999"); nodetest.Field(a.OK(), "events", "0") == nil {
+			t.Errorf("history: %s", a.Body)
 		}
 	})
 }
 
 func TestListMembers_PagesFit(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		kinds := make([]string, placement.MemberKindsMax)
 		for i := range kinds {
 			kinds[i] = fmt.Sprintf("%064d", i)
@@ -156,7 +120,7 @@ func TestListMembers_PagesFit(t *testing.T) {
 		for ofOneName := range slices.Chunk(want, 8) {
 			slices.Sort(ofOneName) // two entries in flight can commit in either order
 		}
-		conn := strictConn(t, c, c.Servers[0])
+		conn := nodetest.DialStrict(t, c, c.Servers[0])
 		defer conn.Close()
 		api, pages := apiv1.NewMembersClient(conn), 0
 		for req := (&apiv1.ListMembersRequest{PageSize: 1000}); pages == 0 || req.PageToken != ""; pages++ {
@@ -213,12 +177,12 @@ func eachStringField(m protoreflect.Message, text string, f func(protoreflect.Fi
 
 // No string in any request makes an error too large, or gets a direction character into it.
 func TestErrors_EveryStringField(t *testing.T) {
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
-		place(t, client, files(1, 2))
-		conn := strictConn(t, c, c.Servers[0])
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+		nodetest.PlaceAll(t, client, nodetest.Files(1, 2))
+		conn := nodetest.DialStrict(t, c, c.Servers[0])
 		defer conn.Close()
 		failures := 0
-		eachMethod(func(method protoreflect.MethodDescriptor) {
+		nodetest.EachMethod(func(method protoreflect.MethodDescriptor) {
 			for _, text := range []string{"a\u202eb", strings.Repeat("\u202e", placement.KeyBytesMax/3), strings.Repeat("é\u202e", 4000)} {
 				req := dynamicpb.NewMessage(method.Input())
 				for name, valid := range map[protoreflect.Name]string{"kind": "file", "key": "1", "name": "n", "holder": "me"} {
@@ -227,7 +191,7 @@ func TestErrors_EveryStringField(t *testing.T) {
 					}
 				}
 				eachStringField(req, text, func(field protoreflect.FieldDescriptor) {
-					_, err := invokeAny(conn, method, req)
+					_, err := nodetest.InvokeAny(conn, method, req)
 					if err == nil {
 						return
 					}
@@ -246,19 +210,19 @@ func TestErrors_EveryStringField(t *testing.T) {
 
 // The largest error: every attempt fails with a long reason, for the longest names.
 func TestErrors_AllCandidatesFail(t *testing.T) {
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		kind := strings.Repeat("k", placement.KindBytesMax)
 		fails := lookupclient.Kind{Activate: func(context.Context, *lookupclient.Activation) error { return errors.New(strings.Repeat("é", 300)) }}
 		for i := range placement.AttemptsMax {
 			m, err := client.Join(t.Context(), lookupclient.MemberConfig{
-				Name: placement.MemberID(fmt.Sprintf("%064d", i)), Address: "a:1", Now: virtualNow, Kinds: map[string]lookupclient.Kind{kind: fails},
+				Name: placement.MemberID(fmt.Sprintf("%064d", i)), Address: "a:1", Now: nodetest.MemberNow, Kinds: map[string]lookupclient.Kind{kind: fails},
 			})
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer m.Close()
 		}
-		conn := strictConn(t, c, c.Servers[0])
+		conn := nodetest.DialStrict(t, c, c.Servers[0])
 		defer conn.Close()
 		if _, err := apiv1.NewKindsClient(conn).SetKind(t.Context(), &apiv1.SetKindRequest{Name: kind, Attempts: placement.AttemptsMax}); err != nil {
 			t.Fatal(err)

@@ -22,73 +22,68 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 	"github.com/berth/berth/snapshot"
 )
 
-// locksOf returns clients for the session and lock services of one server.
-func locksOf(c *raftnodetest.Cluster, s *raftnodetest.Server) (apiv1.SessionsClient, apiv1.LocksClient) {
-	conn := c.Dial("client", s)
-	return apiv1.NewSessionsClient(conn), apiv1.NewLocksClient(conn)
-}
-
 // Every server accepts every lock call and forwards it to the leader. The JSON matches the gRPC
 // messages.
 func TestHTTP_LocksOnEveryServer(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		var last string
 		for _, s := range c.Servers {
-			w := memoryWeb(t, c, s)
+			w := nodetest.HTTP(t, c, s)
 			name := "jobs/" + s.Name + " nightly"
 			path := "/v1/locks/" + url.PathEscape(name)
-			w.get(path).failed(404, apiv1.ReasonLockNotFound)
-			a := w.call("POST", path+":acquire", `{"holder":"curl","ttl":"20s"}`).ok()
+			w.Get(path).WantError(404, apiv1.ReasonLockNotFound)
+			a := w.Do("POST", path+":acquire", `{"holder":"curl","ttl":"20s"}`).OK()
 			session, token := fmt.Sprint(a["session"]), fmt.Sprint(a["token"])
-			if a["held"] != true || a["name"] != name || a["ttl"] != "20s" || !positive(a["token"]) || !positive(a["session"]) {
+			if a["held"] != true || a["name"] != name || a["ttl"] != "20s" || !nodetest.IsPositive(a["token"]) || !nodetest.IsPositive(a["session"]) {
 				t.Errorf("acquired: %v", a)
 			}
 			if len(token) < len(last) || len(token) == len(last) && token <= last {
 				t.Errorf("token %s after %s", token, last)
 			}
 			last = token
-			_, data := w.call("POST", path+":acquire", `{"holder":"another"}`).failed(400, apiv1.ReasonLockHeld)
+			_, data := w.Do("POST", path+":acquire", `{"holder":"another"}`).WantError(400, apiv1.ReasonLockHeld)
 			if data["holder"] != "curl" || data["session"] != session || data["token"] != token || data["lock"] != name {
 				t.Errorf("held: %v", data)
 			}
-			got := w.get(path).ok()
-			if at(got, "lock", "claims", "0", "holder") != "curl" || at(got, "lock", "claims", "0", "held") != true || at(got, "lock", "claims", "0", "mode") != "EXCLUSIVE" || at(got, "read", "role") != "LEADER" {
+			got := w.Get(path).OK()
+			if nodetest.Field(got, "lock", "claims", "0", "holder") != "curl" || nodetest.Field(got, "lock", "claims", "0", "held") != true || nodetest.Field(got, "lock", "claims", "0", "mode") != "EXCLUSIVE" || nodetest.Field(got, "read", "role") != "LEADER" {
 				t.Errorf("got: %v", got)
 			}
-			if list := w.get("/v1/sessions?pageSize=1000").ok(); at(list, "sessions", "0", "holder") != "curl" || at(list, "sessions", "1") != nil {
+			if list := w.Get("/v1/sessions?pageSize=1000").OK(); nodetest.Field(list, "sessions", "0", "holder") != "curl" || nodetest.Field(list, "sessions", "1") != nil {
 				t.Errorf("the sessions that failed to get the lock are there still: %v", list)
 			}
-			if r := w.call("POST", path+":renew", `{"session":"`+session+`"}`).ok(); r["ttl"] != "20s" || r["token"] != token {
+			if r := w.Do("POST", path+":renew", `{"session":"`+session+`"}`).OK(); r["ttl"] != "20s" || r["token"] != token {
 				t.Errorf("renewed: %v", r)
 			}
-			w.call("POST", "/v1/sessions/"+session+":keep", "{}").ok()
-			b := w.call("POST", path+":break", "{}").ok()
-			if b["changed"] != true || at(b, "lock", "claims", "0", "lost") != "BROKEN" || b["freeIn"] == nil {
+			w.Do("POST", "/v1/sessions/"+session+":keep", "{}").OK()
+			b := w.Do("POST", path+":break", "{}").OK()
+			if b["changed"] != true || nodetest.Field(b, "lock", "claims", "0", "lost") != "BROKEN" || b["freeIn"] == nil {
 				t.Errorf("broken: %v", b)
 			}
-			if k := w.call("POST", "/v1/sessions/"+session+":keep", "{}").ok(); at(k, "lost", "0", "name") != name || at(k, "lost", "0", "token") != token {
+			if k := w.Do("POST", "/v1/sessions/"+session+":keep", "{}").OK(); nodetest.Field(k, "lost", "0", "name") != name || nodetest.Field(k, "lost", "0", "token") != token {
 				t.Errorf("kept: %v", k)
 			}
-			w.call("POST", path+":renew", `{"session":"`+session+`"}`).failed(409, apiv1.ReasonLockLost)
-			w.call("POST", path+":acquire", `{"session":"`+session+`"}`).failed(409, apiv1.ReasonLockLost)
-			w.call("POST", path+":release", `{"session":"`+session+`"}`).ok()
-			w.call("POST", path+":release", `{"session":"`+session+`"}`).failed(404, apiv1.ReasonLockNotFound)
-			w.call("DELETE", "/v1/sessions/"+session, "").ok()
-			w.call("DELETE", "/v1/sessions/"+session, "").failed(409, apiv1.ReasonLockLost)
-			w.get("/v1/locks?nonsense=1").failed(400, apiv1.ReasonInvalidArgument)
+			w.Do("POST", path+":renew", `{"session":"`+session+`"}`).WantError(409, apiv1.ReasonLockLost)
+			w.Do("POST", path+":acquire", `{"session":"`+session+`"}`).WantError(409, apiv1.ReasonLockLost)
+			w.Do("POST", path+":release", `{"session":"`+session+`"}`).OK()
+			w.Do("POST", path+":release", `{"session":"`+session+`"}`).WantError(404, apiv1.ReasonLockNotFound)
+			w.Do("DELETE", "/v1/sessions/"+session, "").OK()
+			w.Do("DELETE", "/v1/sessions/"+session, "").WantError(409, apiv1.ReasonLockLost)
+			w.Get("/v1/locks?nonsense=1").WantError(400, apiv1.ReasonInvalidArgument)
 		}
 	})
 }
 
 // Lists resume after the last name or number, and keep no state on the server.
 func TestLocks_ListPaging(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx := context.Background()
-		sessions, locks := locksOf(c, c.Others(c.Leader(nil))[0])
+		sessions, locks := nodetest.LockClients(c, c.Others(c.Leader(nil))[0])
 		var ids []uint64
 		for i := range 5 {
 			s, err := sessions.OpenSession(ctx, &apiv1.OpenSessionRequest{Holder: fmt.Sprint("h", i)})
@@ -104,7 +99,7 @@ func TestLocks_ListPaging(t *testing.T) {
 				}
 			}
 		}
-		m, _ := metricsOf(t, memoryWeb(t, c, c.Leader(nil)))
+		m, _ := nodetest.Scrape(t, nodetest.HTTP(t, c, c.Leader(nil)))
 		status, err := apiv1.NewClusterClient(c.Dial("client", c.Leader(nil))).Status(ctx, &apiv1.StatusRequest{})
 		if m["berth_sessions"] != 5 || m["berth_locks"] != 25 || m["berth_lock_claims"] != 37 || err != nil || status.Sessions != 5 || status.Locks != 25 {
 			t.Errorf("counted: %v sessions, %v locks, %v claims; %v, %v", m["berth_sessions"], m["berth_locks"], m["berth_lock_claims"], status, err)
@@ -149,7 +144,7 @@ func TestLocks_ListPaging(t *testing.T) {
 
 // A waiter keeps its place in the queue across a change of leader, and its request is applied once.
 func TestLocks_WaitSurvivesFailover(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		conn := client.Conn()
@@ -206,7 +201,7 @@ func TestLocks_WaitSurvivesFailover(t *testing.T) {
 func TestLocks_WaitSurvivesReconnect(t *testing.T) {
 	for name, opened := range map[string]bool{"session of its own": true, "session for the lock": false} {
 		t.Run(name, func(t *testing.T) {
-			site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+			nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 				ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 				defer cancel()
 				sessions, locks := apiv1.NewSessionsClient(client.Conn()), apiv1.NewLocksClient(client.Conn())
@@ -272,10 +267,10 @@ func TestLocks_WaitSurvivesReconnect(t *testing.T) {
 
 // Two calls wait for the same claim. The one that times out first does not withdraw it.
 func TestLocks_TimeoutKeepsSharedClaim(t *testing.T) {
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		sessions, locks := locksOf(c, c.Leader(nil))
+		sessions, locks := nodetest.LockClients(c, c.Leader(nil))
 		var ids []uint64
 		for range 2 {
 			s, err := sessions.OpenSession(ctx, &apiv1.OpenSessionRequest{Holder: "h", Ttl: durationpb.New(2 * time.Minute)})
@@ -328,10 +323,10 @@ func TestLocks_DisconnectLeavesNoClaim(t *testing.T) {
 		"it asks again and waits":      {deadline: time.Minute, release: 4 * time.Second, again: 300 * time.Millisecond, after: 5 * time.Second, claims: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+			nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
-				sessions, locks := locksOf(c, c.Leader(nil))
+				sessions, locks := nodetest.LockClients(c, c.Leader(nil))
 				ask := func(ctx context.Context, wait time.Duration, again bool) (*apiv1.AcquireLockResponse, error) {
 					return locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{
 						Name: "one", Holder: "second", Ttl: durationpb.New(2 * time.Minute), Wait: durationpb.New(wait),
@@ -385,10 +380,10 @@ func TestLocks_DisconnectLeavesNoClaim(t *testing.T) {
 // A server may notice a lost connection only after the call has been retried on another one. The
 // retry keeps what it was granted.
 func TestLocks_OverlappingRetryKeepsLock(t *testing.T) {
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		sessions, locks := locksOf(c, c.Leader(nil))
+		sessions, locks := nodetest.LockClients(c, c.Leader(nil))
 		first, err := locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "one", Holder: "first", Ttl: durationpb.New(2 * time.Minute)})
 		if err != nil {
 			t.Fatal(err)
@@ -424,7 +419,7 @@ func TestLocks_OverlappingRetryKeepsLock(t *testing.T) {
 // A session that is opened for a lock is renewed while the call waits, so the new holder has nearly
 // the whole TTL.
 func TestLocks_WaitRenewsSession(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 		defer cancel()
 		locks := apiv1.NewLocksClient(client.Conn())
@@ -455,19 +450,19 @@ func TestHTTP_LockWaitWithoutDeadline(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		for _, s := range []*raftnodetest.Server{l, c.Others(l)[0]} {
-			w := memoryWeb(t, c, s)
-			first := w.call("POST", "/v1/locks/one:acquire", `{"holder":"first","ttl":"200s"}`).ok()
+			w := nodetest.HTTP(t, c, s)
+			first := w.Do("POST", "/v1/locks/one:acquire", `{"holder":"first","ttl":"200s"}`).OK()
 			for _, wait := range []time.Duration{5 * time.Second, 50 * time.Second} {
 				begin := time.Now()
-				w.call("POST", "/v1/locks/one:acquire", fmt.Sprintf(`{"holder":"second","wait":"%ds"}`, wait/time.Second)).failed(400, apiv1.ReasonLockHeld)
+				w.Do("POST", "/v1/locks/one:acquire", fmt.Sprintf(`{"holder":"second","wait":"%ds"}`, wait/time.Second)).WantError(400, apiv1.ReasonLockHeld)
 				if took := time.Since(begin); took < wait || took > wait+time.Second {
 					t.Errorf("%s gave up after %v, not %v", s.Name, took, wait)
 				}
 			}
-			w.call("DELETE", fmt.Sprint("/v1/sessions/", first["session"]), "").ok()
+			w.Do("DELETE", fmt.Sprint("/v1/sessions/", first["session"]), "").OK()
 		}
 	})
 }
@@ -475,10 +470,10 @@ func TestHTTP_LockWaitWithoutDeadline(t *testing.T) {
 // Renewing one lock renews the session, so the response reports the session's other locks that were
 // broken.
 func TestLocks_RenewReportsBrokenLocks(t *testing.T) {
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		_, locks := locksOf(c, c.Leader(nil))
+		_, locks := nodetest.LockClients(c, c.Leader(nil))
 		one, err := locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "one", Holder: "h"})
 		if err != nil {
 			t.Fatal(err)
@@ -507,10 +502,10 @@ func TestLocks_RenewReportsBrokenLocks(t *testing.T) {
 
 // A release with a wrong name or token is rejected, and the session keeps its locks.
 func TestLocks_RejectedReleaseKeepsSession(t *testing.T) {
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		_, locks := locksOf(c, c.Leader(nil))
+		_, locks := nodetest.LockClients(c, c.Leader(nil))
 		if _, err := locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "weekly", Holder: "another"}); err != nil {
 			t.Fatal(err)
 		}
@@ -550,9 +545,9 @@ func TestLocks_PartialReleaseIsUnknownOutcome(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
-		sessions, locks := locksOf(c, l)
+		sessions, locks := nodetest.LockClients(c, l)
 		open := func() uint64 {
 			s, err := sessions.OpenSession(t.Context(), &apiv1.OpenSessionRequest{Holder: "h"})
 			if err != nil {
@@ -602,9 +597,9 @@ func TestLocks_PartialReleaseIsUnknownOutcome(t *testing.T) {
 
 // The error for an invalid lock call names the rule that it breaks.
 func TestLocks_InvalidRequests(t *testing.T) {
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx := context.Background()
-		sessions, locks := locksOf(c, c.Leader(nil))
+		sessions, locks := nodetest.LockClients(c, c.Leader(nil))
 		open := func(r *apiv1.OpenSessionRequest) func() error {
 			return func() error { _, err := sessions.OpenSession(ctx, r); return err }
 		}
@@ -687,11 +682,11 @@ func TestLocks_RestoredSessionsGetWholeTTL(t *testing.T) {
 		e.AddClaim("nightly", 0, placement.Claim{Token: placement.Epoch(4100 + i), Session: 4096 + i, Mode: placement.LockExclusive})
 	}
 	e.Grant("nightly")
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		c.RestoreKeepingLocks(e.Publish())
 		s := c.Leader(nil)
-		sessions, locks := locksOf(c, s)
+		sessions, locks := nodetest.LockClients(c, s)
 		begin := time.Now()
 		got, err := locks.GetLock(context.Background(), &apiv1.GetLockRequest{Name: "nightly"})
 		if err != nil || got.Lock.Held != 1 || got.Lock.Waiting != 1 || got.Lock.Claims[0].Token != 4100 {
@@ -719,10 +714,10 @@ func TestLocks_RestoredSessionsGetWholeTTL(t *testing.T) {
 // description stays bounded in size.
 func TestLocks_ManyWaitersInOrder(t *testing.T) {
 	n := uint32(longtest.Rounds(10_000, 500))
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 		defer cancel()
-		sessions, locks := locksOf(c, c.Leader(nil))
+		sessions, locks := nodetest.LockClients(c, c.Leader(nil))
 		ids := make([]uint64, n)
 		var tasks sync.WaitGroup
 		for i := range ids {
@@ -788,8 +783,8 @@ func TestLocks_ManyWaitersInOrder(t *testing.T) {
 // ULIDs from one millisecond may be consecutive. The IDs that a call derives for its own steps must
 // not collide with the next call's ID.
 func TestLocks_SequentialULIDs(t *testing.T) {
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
-		sessions, locks := locksOf(c, c.Leader(nil))
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+		sessions, locks := nodetest.LockClients(c, c.Leader(nil))
 		request := func(n byte) *apiv1.Retry { return &apiv1.Retry{RequestId: ulid.ULID{0: 1, 15: n}.String()} }
 		seen := map[uint64]bool{}
 		for n := range byte(16) {
@@ -826,9 +821,9 @@ func TestLocks_LeaderPartitionedDuringWait(t *testing.T) {
 		want  apiv1.Reason
 	}{"the claim is made": {false, apiv1.ReasonOutcomeUnknown}, "the claim is there": {true, apiv1.ReasonNoQuorum}} {
 		t.Run(name, func(t *testing.T) {
-			site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+			nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 				l := c.Leader(nil)
-				sessions, locks := locksOf(c, l)
+				sessions, locks := nodetest.LockClients(c, l)
 				ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 				defer cancel()
 				var ids []uint64
@@ -866,9 +861,9 @@ func TestLocks_LeaderPartitionedDuringWait(t *testing.T) {
 // A duplicate of a call that opened a session for a lock may arrive long after the response, under
 // another leader. The session is in use, so the duplicate must not close it.
 func TestLocks_LateDuplicateKeepsSession(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
-		_, locks := locksOf(c, c.Others(l)[0])
+		_, locks := nodetest.LockClients(c, c.Others(l)[0])
 		call := func() (*apiv1.AcquireLockResponse, error) {
 			return locks.AcquireLock(t.Context(), &apiv1.AcquireLockRequest{
 				Name: "one", Holder: "h", Ttl: durationpb.New(time.Minute), Retry: &apiv1.Retry{RequestId: "01ARZ3NDEKTSV4RRFFQ69G5FAV"},
@@ -888,7 +883,7 @@ func TestLocks_LateDuplicateKeepsSession(t *testing.T) {
 		l.Kill()
 		c.Leader(l)
 		time.Sleep(time.Second)
-		if r, err := call(); reasonOf(err) != apiv1.ReasonLockLost {
+		if r, err := call(); nodetest.Reason(err) != apiv1.ReasonLockLost {
 			t.Errorf("the late one: %v, %v", r, err)
 		}
 		if r, err := locks.AcquireLock(t.Context(), &apiv1.AcquireLockRequest{Name: "two", Holder: "other"}); err == nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 	"github.com/berth/berth/snapshot"
 )
@@ -65,7 +66,7 @@ func (m *memberLines) take(server string) []string {
 // leaves and by expiries.
 func memberCounts(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) (counts []float64) {
 	t.Helper()
-	values, _ := metricsOf(t, memoryWeb(t, c, s))
+	values, _ := nodetest.Scrape(t, nodetest.HTTP(t, c, s))
 	for _, series := range []string{
 		`events_total{event="joined"}`, `events_total{event="left"}`, `events_total{event="expired"}`, `events_total{event="blocked"}`,
 		`placements_lost_total{event="left"}`, `placements_lost_total{event="expired"}`,
@@ -88,19 +89,19 @@ func TestMemberLog(t *testing.T) {
 		t.Skip("slow")
 	}
 	log := &memberLines{lines: map[string][]string{}}
-	bubble(t, 3, log.configure, func(t *testing.T, c *raftnodetest.Cluster) {
-		agree(t, c, 3)
+	nodetest.WithCluster(t, 3, log.configure, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.AwaitConvergence(t, c, 3)
 		client, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420", "s2:7420", "s3:7420"}, Dial: c.Network.Host("m").Dial})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer client.Close()
 		join := func(name placement.MemberID, owns int) *lookupclient.Member {
-			m, err := client.Join(t.Context(), lookupclient.MemberConfig{Name: name, Address: "a:1", Now: virtualNow, Kinds: map[string]lookupclient.Kind{"file": {}}})
+			m, err := client.Join(t.Context(), lookupclient.MemberConfig{Name: name, Address: "a:1", Now: nodetest.MemberNow, Kinds: map[string]lookupclient.Kind{"file": {}}})
 			if err != nil {
 				t.Fatal(err)
 			}
-			place(t, client, files(0, owns))
+			nodetest.PlaceAll(t, client, nodetest.Files(0, owns))
 			return m
 		}
 		// want checks the new lines and the counters of every server.
@@ -123,7 +124,7 @@ func TestMemberLog(t *testing.T) {
 		time.Sleep(10 * time.Second)
 
 		m = join("b", 2)
-		_, owner := c.Leader(nil).Node.Group().View().Lookup(file("0"))
+		_, owner := c.Leader(nil).Node.Group().View().Lookup(nodetest.File("0"))
 		c.Network.Isolate("m", true, "s1", "s2", "s3") // or the member may join again before Close
 		proposeAll(t, c, 1, func(int) fsm.Body { return &fsm.Leave{Incarnation: owner.Incarnation} })
 		m.Close()
@@ -132,7 +133,7 @@ func TestMemberLog(t *testing.T) {
 
 		m = join("c", 4)
 		proposeAll(t, c, 2, func(i int) fsm.Body { // blocking an identity is not a member event
-			return &fsm.Block{Subject: []snapshot.Subject{{Member: "c"}, {Identity: file("x")}}[i], Reason: "a\u202eb"}
+			return &fsm.Block{Subject: []snapshot.Subject{{Member: "c"}, {Identity: nodetest.File("x")}}[i], Reason: "a\u202eb"}
 		})
 		want("block", []float64{3, 2, 1, 1, 2, 3}, "member joined c", "member blocked c 4 a\ufffdb", "member left c 0")
 		m.Close()
@@ -144,7 +145,7 @@ func TestMemberLog(t *testing.T) {
 			s.Start()
 		}
 		c.Add("s4").Start()
-		agree(t, c, 4)
+		nodetest.AwaitConvergence(t, c, 4)
 		want("restart, and a new server", []float64{0, 0, 0, 0, 0, 0})
 		proposeAll(t, c, 1, func(int) fsm.Body { return joinCommand("d") })
 		want("after the restart", []float64{1, 0, 1, 0, 0, 0}, "member joined d", "member expired d 0")
@@ -154,8 +155,8 @@ func TestMemberLog(t *testing.T) {
 // A server does not report what happened while it was down, however many requests that takes.
 func TestMemberLog_CatchUp(t *testing.T) {
 	log := &memberLines{lines: map[string][]string{}}
-	bubble(t, 3, log.configure, func(t *testing.T, c *raftnodetest.Cluster) {
-		agree(t, c, 3)
+	nodetest.WithCluster(t, 3, log.configure, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.AwaitConvergence(t, c, 3)
 		follower := c.Others(c.Leader(nil))[0]
 		follower.Stop()
 		for i := range 300 {
@@ -163,7 +164,7 @@ func TestMemberLog_CatchUp(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		follower.Start()
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		time.Sleep(time.Second) // the leader's next request shows that nothing is missing
 		proposeAll(t, c, 1, func(int) fsm.Body { return joinCommand("new") })
 		time.Sleep(time.Second)
@@ -177,7 +178,7 @@ func TestMemberLog_CatchUp(t *testing.T) {
 func TestMemberLog_SlowLog(t *testing.T) {
 	log := &memberLines{lines: map[string][]string{}}
 	configure := func(c *raftnode.Config) { log.stall = make(chan struct{}); log.configure(c) }
-	bubble(t, 1, configure, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, configure, func(t *testing.T, c *raftnodetest.Cluster) {
 		const blocks = 5000
 		proposeAll(t, c, blocks, func(i int) fsm.Body {
 			return &fsm.Block{Subject: snapshot.Subject{Member: placement.MemberID(fmt.Sprint("m", i))}}

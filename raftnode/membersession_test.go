@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -33,7 +34,7 @@ func (s *leaving) Send(*apiv1.ToMember) error { return errors.New("the transport
 
 // A member that disconnects before its welcome message is not left attached.
 func TestMemberStream_DisconnectBeforeWelcome(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()

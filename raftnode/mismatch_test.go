@@ -10,13 +10,14 @@ import (
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
 // Every response names its cluster, and a call that expects another cluster is rejected before it
 // has any effect.
 func TestClusterMismatch_RejectsEveryCall(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		cluster := c.Leader(nil).Node.Cluster()
 		for _, s := range c.Servers {
 			conn := c.Dial("client", s)
@@ -78,18 +79,18 @@ func TestClusterMismatch_RejectsEveryCall(t *testing.T) {
 				}
 			}
 
-			w := memoryWeb(t, c, s)
+			w := nodetest.HTTP(t, c, s)
 			key := "/v1/placements/file/" + s.Name
-			w.call("POST", key+":place", "", "Berth-Cluster", "another").failed(400, apiv1.ReasonClusterMismatch)
-			w.get(key).failed(404, apiv1.ReasonNotPlaced) // nothing was placed
-			w.call("GET", "/v1/snapshot", "", "Berth-Cluster", "another").failed(400, apiv1.ReasonClusterMismatch)
-			a := w.call("POST", key+":place", "", "Berth-Cluster", cluster)
-			a.ok()
-			if got := a.header.Get("Berth-Cluster"); got != cluster {
+			w.Do("POST", key+":place", "", "Berth-Cluster", "another").WantError(400, apiv1.ReasonClusterMismatch)
+			w.Get(key).WantError(404, apiv1.ReasonNotPlaced) // nothing was placed
+			w.Do("GET", "/v1/snapshot", "", "Berth-Cluster", "another").WantError(400, apiv1.ReasonClusterMismatch)
+			a := w.Do("POST", key+":place", "", "Berth-Cluster", cluster)
+			a.OK()
+			if got := a.Header.Get("Berth-Cluster"); got != cluster {
 				t.Errorf("HTTP at %s: the answer is of %q", s.Name, got)
 			}
-			if a := w.call("GET", "/livez", "", "Berth-Cluster", "another"); a.status != 200 {
-				t.Errorf("/livez: %d %s", a.status, a.body)
+			if a := w.Do("GET", "/livez", "", "Berth-Cluster", "another"); a.Status != 200 {
+				t.Errorf("/livez: %d %s", a.Status, a.Body)
 			}
 		}
 	})

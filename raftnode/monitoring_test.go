@@ -13,6 +13,7 @@ import (
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 )
 
 var (
@@ -93,13 +94,13 @@ func checkReference(t *testing.T, series map[string]float64, types map[string]st
 
 // A server exports every series that the alert rules, the dashboard and the manual name.
 func TestMonitoring_MetricsExist(t *testing.T) {
-	withRoles(t, 1, func(c *raftnode.Config) { c.BackupAgeMax = time.Hour }, func(t *testing.T, c *roleCluster) {
-		defer placeKinds(t, c.Cluster, c.dialer(c.issue("m1", mtls.Profile{Role: role.Member}), "h2"), 1)()
+	nodetest.WithRoles(t, 1, func(c *raftnode.Config) { c.BackupAgeMax = time.Hour }, func(t *testing.T, c *nodetest.RoleCluster) {
+		defer nodetest.PlaceKinds(t, c.Cluster, c.Dialer(c.Issue("m1", mtls.Profile{Role: role.Member}), "h2"), 1)()
 		s := c.Servers[0]
-		w := c.caller(s, c.issue("operator", mtls.Profile{Role: role.Operator})).httpClient()
-		w.call("PATCH", "/v1/kinds/k0", `{"rebalance":true}`).ok()
+		w := c.Caller(s, c.Issue("operator", mtls.Profile{Role: role.Operator})).HTTP()
+		w.Do("PATCH", "/v1/kinds/k0", `{"rebalance":true}`).OK()
 		time.Sleep(5 * time.Second) // the rebalancer has metrics after its first round
-		series, types := metricsOf(t, w)
+		series, types := nodetest.Scrape(t, w)
 		checkReference(t, series, types)
 
 		var dashboard any

@@ -16,6 +16,7 @@ import (
 
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
@@ -25,9 +26,9 @@ import (
 func twoSnapshots(t *testing.T, n int) string {
 	t.Helper()
 	dir := t.TempDir()
-	site(t, 1, func(c *raftnode.Config) { c.DataDir = dir }, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 1, func(c *raftnode.Config) { c.DataDir = dir }, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		for i := range n {
-			if _, _, err := client.Place(context.Background(), file(fmt.Sprint(i))); err != nil {
+			if _, _, err := client.Place(context.Background(), nodetest.File(fmt.Sprint(i))); err != nil {
 				t.Fatal(err)
 			}
 			if i == n/3 || i == 2*n/3 {

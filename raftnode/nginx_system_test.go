@@ -16,10 +16,11 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 )
 
 // behindNginx starts nginx with a bare proxy_pass to address, and returns a client of it.
-func behindNginx(t *testing.T, address string) *web {
+func behindNginx(t *testing.T, address string) *nodetest.HTTPClient {
 	t.Helper()
 	dir := t.TempDir()
 	socket, config := filepath.Join(dir, "s"), filepath.Join(dir, "nginx.conf")
@@ -42,28 +43,28 @@ func behindNginx(t *testing.T, address string) *web {
 			}
 		}
 	}
-	return newWeb(t, &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: 30 * time.Second}, "http://nginx")
+	return nodetest.NewHTTPClient(t, &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: 30 * time.Second}, "http://nginx")
 }
 
 func TestNginx(t *testing.T) {
-	n := tcpServer(t, "s1")
-	_, _, leave := hostFiles(t, nil, nil, n.GRPCAddr())
+	n := nodetest.StartTCPServer(t, "s1")
+	_, _, leave := nodetest.JoinFileHost(t, nil, nil, n.GRPCAddr())
 	defer leave()
 	w := behindNginx(t, n.HTTPAddr())
 
-	watch, err := w.client.Get(w.base + "/v1/placements:watch?kind=file&types=settled")
+	watch, err := w.Client.Get(w.BaseURL + "/v1/placements:watch?kind=file&types=settled")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer watch.Body.Close()
-	w.get("/v1/placements/file/a//b").failed(http.StatusNotFound, apiv1.ReasonNotPlaced)
-	w.call("POST", "/v1/placements/file/a//b:place", "{}").ok()
+	w.Get("/v1/placements/file/a//b").WantError(http.StatusNotFound, apiv1.ReasonNotPlaced)
+	w.Do("POST", "/v1/placements/file/a//b:place", "{}").OK()
 	for lines := bufio.NewScanner(watch.Body); !strings.Contains(lines.Text(), `"key":"a//b"`); {
 		if !lines.Scan() {
 			t.Fatalf("the event did not arrive: %v", lines.Err())
 		}
 	}
-	if a := w.get("/v1/snapshot"); a.status != http.StatusOK || len(a.body) == 0 || a.header.Get("Cache-Control") != "no-store" {
-		t.Errorf("snapshot: %d, %d bytes, %v", a.status, len(a.body), a.header)
+	if a := w.Get("/v1/snapshot"); a.Status != http.StatusOK || len(a.Body) == 0 || a.Header.Get("Cache-Control") != "no-store" {
+		t.Errorf("snapshot: %d, %d bytes, %v", a.Status, len(a.Body), a.Header)
 	}
 }

@@ -25,56 +25,20 @@ import (
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 	"github.com/berth/berth/snapshot"
 )
 
-func bubble(t *testing.T, n int, change func(*raftnode.Config), f func(*testing.T, *raftnodetest.Cluster)) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		c := raftnodetest.NewCluster(t, n, change)
-		defer c.Close()
-		f(t, c)
-	})
-}
-
-func statusOf(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) *apiv1.StatusResponse {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
-	resp, err := apiv1.NewClusterClient(c.Dial("client", s)).Status(ctx, &apiv1.StatusRequest{})
-	if err != nil {
-		t.Fatalf("status by %s: %v", s.Name, err)
-	}
-	return resp
-}
-
-// agree waits until the status shows the same digest and index for all servers.
-func agree(t *testing.T, c *raftnodetest.Cluster, servers int) {
-	t.Helper()
-	for range 1000 {
-		resp := statusOf(t, c, c.Leader(nil))
-		digests := map[string]int{}
-		for _, s := range resp.Servers {
-			digests[fmt.Sprint(s.Index, s.Digest)]++
-		}
-		if len(resp.Servers) == servers && len(digests) == 1 {
-			return
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	t.Fatal("the servers do not agree")
-}
-
 func TestBootstrap_ThreeServers(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		begin := time.Now()
 		l := c.Leader(nil)
 		if took := time.Since(begin); took > 4*time.Second {
 			t.Errorf("formed after %v", took)
 		}
 		for _, s := range c.Servers {
-			resp := statusOf(t, c, s)
+			resp := nodetest.Status(t, c, s)
 			if resp.Leader != l.Name || !resp.Healthy || len(resp.Servers) != 3 || resp.Cluster != l.Node.Cluster() {
 				t.Errorf("%s: status %v", s.Name, resp)
 			}
@@ -82,16 +46,16 @@ func TestBootstrap_ThreeServers(t *testing.T) {
 				t.Errorf("%s: forwarded by %q", s.Name, resp.Read.ForwardedBy)
 			}
 		}
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 	})
 }
 
 // A status without problems lists all servers, so a caller that waits for a healthy cluster can
 // rely on the list.
 func TestStatus_ReportsUnregisteredServer(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		for {
-			resp, missing := statusOf(t, c, c.Leader(nil)), ""
+			resp, missing := nodetest.Status(t, c, c.Leader(nil)), ""
 			for _, s := range resp.Servers {
 				if s.GrpcAddress == "" {
 					missing = s.Name
@@ -122,7 +86,7 @@ func TestBootstrap_StaggeredStart(t *testing.T) {
 				time.Sleep(1357 * time.Millisecond)
 			}
 			c.Leader(nil)
-			agree(t, c, 3)
+			nodetest.AwaitConvergence(t, c, 3)
 		})
 	}
 }
@@ -130,9 +94,9 @@ func TestBootstrap_StaggeredStart(t *testing.T) {
 // --join only seeds discovery: one server that all others know is enough, and so is a chain.
 func TestBootstrap_OneJoinAddress(t *testing.T) {
 	for _, join := range []map[string]string{{"s1": "s1", "s2": "s1", "s3": "s1", "s4": "s1"}, {"s1": "s2", "s2": "s3", "s3": "s4", "s4": "s4"}} {
-		bubble(t, 4, func(c *raftnode.Config) { c.Join, c.Expect = []string{join[c.Name] + ":7421"}, 4 }, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.WithCluster(t, 4, func(c *raftnode.Config) { c.Join, c.Expect = []string{join[c.Name] + ":7421"}, 4 }, func(t *testing.T, c *raftnodetest.Cluster) {
 			c.Leader(nil)
-			agree(t, c, 4)
+			nodetest.AwaitConvergence(t, c, 4)
 		})
 	}
 }
@@ -144,12 +108,12 @@ func TestBootstrap_CrossingHellos(t *testing.T) {
 		t.Skip("slow")
 	}
 	for i := 0; i < 30; i += longtest.Rounds(1, 3) {
-		bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 			// Use links with different delays, so that hellos cross.
 			c.Network.Delay("s1", "s2", time.Duration(i*3)*time.Millisecond)
 			c.Network.Delay("s2", "s3", time.Duration(i*5)*time.Millisecond)
 			l := c.Leader(nil)
-			agree(t, c, 3)
+			nodetest.AwaitConvergence(t, c, 3)
 			for _, s := range c.Servers {
 				if names := s.Node.Founders(); !slices.Equal(names, []string{"s1", "s2", "s3"}) {
 					t.Errorf("round %d: the founders, as %s has them, are %v", i, s.Name, names)
@@ -166,7 +130,7 @@ func TestBootstrap_CrossingHellos(t *testing.T) {
 // by the hello only.
 func TestBootstrap_HelloOverridesHandshake(t *testing.T) {
 	for _, tt := range []struct{ greeting, hello string }{{"k", ""}, {"", "k"}} {
-		bubble(t, 0, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.WithCluster(t, 0, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 			s := c.Add("s1")
 			c.Add("s2")
 			s.Start() // it waits for s2
@@ -177,7 +141,7 @@ func TestBootstrap_HelloOverridesHandshake(t *testing.T) {
 			if tt.hello != "" {
 				g["hello"] = map[string]any{"cluster": tt.hello, "servers": map[string]string{"s2": "x"}}
 			}
-			if _, _, err := send(t, c, "s1:7421", greeting(1, kindHello, g)); err != nil {
+			if _, _, err := send(t, c, "s1:7421", nodetest.Handshake(1, nodetest.KindHello, g)); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Second)
@@ -189,12 +153,12 @@ func TestBootstrap_HelloOverridesHandshake(t *testing.T) {
 }
 
 func TestJoin_PromotesNewServer(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		late := c.Add("s4")
 		late.Start()
 		for range 600 {
-			resp := statusOf(t, c, c.Leader(nil))
+			resp := nodetest.Status(t, c, c.Leader(nil))
 			voters := 0
 			for _, s := range resp.Servers {
 				if s.Role == apiv1.Role_LEADER || s.Role == apiv1.Role_FOLLOWER {
@@ -202,7 +166,7 @@ func TestJoin_PromotesNewServer(t *testing.T) {
 				}
 			}
 			if voters == 4 {
-				agree(t, c, 4)
+				nodetest.AwaitConvergence(t, c, 4)
 				return
 			}
 			time.Sleep(50 * time.Millisecond)
@@ -214,10 +178,10 @@ func TestJoin_PromotesNewServer(t *testing.T) {
 // A server reports that it is a voter only when it is one, because an operator who replaces servers
 // removes the next old one at that point.
 func TestJoin_ReportsVoterOnlyAfterPromotion(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		late := c.Add("s4")
-		slow(c, 20*time.Millisecond)
+		nodetest.DelayLinks(c, 20*time.Millisecond)
 		late.Start()
 		client := apiv1.NewClusterClient(c.Dial("client", late))
 		for range 30000 {
@@ -226,7 +190,7 @@ func TestJoin_ReportsVoterOnlyAfterPromotion(t *testing.T) {
 			if err != nil || s.Role != apiv1.Role_FOLLOWER {
 				continue
 			}
-			for _, x := range statusOf(t, c, l).Servers {
+			for _, x := range nodetest.Status(t, c, l).Servers {
 				if x.Name == late.Name && x.Role == apiv1.Role_FOLLOWER {
 					return
 				}
@@ -238,7 +202,7 @@ func TestJoin_ReportsVoterOnlyAfterPromotion(t *testing.T) {
 }
 
 func TestRestart_KeepsCluster(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		cluster := c.Leader(nil).Node.Cluster()
 		for range 3 {
 			for _, s := range c.Servers {
@@ -250,13 +214,13 @@ func TestRestart_KeepsCluster(t *testing.T) {
 			if l := c.Leader(nil); l.Node.Cluster() != cluster {
 				t.Errorf("the cluster is %s, was %s", l.Node.Cluster(), cluster)
 			}
-			agree(t, c, 3)
+			nodetest.AwaitConvergence(t, c, 3)
 		}
 	})
 }
 
 func TestRestart_AllAddressesChange(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		for _, s := range c.Servers {
 			s.Kill()
@@ -269,14 +233,14 @@ func TestRestart_AllAddressesChange(t *testing.T) {
 		}
 		c.Leader(nil)
 		for range 500 {
-			resp, moved := statusOf(t, c, c.Leader(nil)), 0
+			resp, moved := nodetest.Status(t, c, c.Leader(nil)), 0
 			for _, s := range resp.Servers {
 				if strings.HasPrefix(s.GrpcAddress, "moved") {
 					moved++
 				}
 			}
 			if moved == 3 {
-				agree(t, c, 3)
+				nodetest.AwaitConvergence(t, c, 3)
 				return
 			}
 			time.Sleep(20 * time.Millisecond)
@@ -288,7 +252,7 @@ func TestRestart_AllAddressesChange(t *testing.T) {
 // Join has the original addresses, none of which is still in use when the last server moves.
 func TestRestart_AddressesChangeOneByOne(t *testing.T) {
 	join := func(c *raftnode.Config) { c.Join = []string{"s1:7421", "s2:7421", "s3:7421"} }
-	bubble(t, 3, join, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, join, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		for _, s := range c.Servers {
 			time.Sleep(5 * time.Second) // all servers know each other's addresses
@@ -297,7 +261,7 @@ func TestRestart_AddressesChangeOneByOne(t *testing.T) {
 			s.Start()
 		}
 		time.Sleep(5 * time.Second)
-		for _, s := range statusOf(t, c, c.Leader(nil)).Servers {
+		for _, s := range nodetest.Status(t, c, c.Leader(nil)).Servers {
 			if !s.Reachable || !strings.HasPrefix(s.RaftAddress, "moved-") {
 				t.Errorf("%s is known at %s, reachable %v", s.Name, s.RaftAddress, s.Reachable)
 			}
@@ -312,7 +276,7 @@ func TestLog_ThrottledWhilePeersAreDown(t *testing.T) {
 			c.Logger = hclog.New(&hclog.LoggerOptions{Output: &log})
 		}
 	}
-	bubble(t, 3, listen, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, listen, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		c.Servers[1].Stop()
 		time.Sleep(time.Minute)
@@ -327,7 +291,7 @@ func TestLog_ThrottledWhilePeersAreDown(t *testing.T) {
 // None of the servers is a founder or at a Join address.
 func TestRestart_AfterReplacingAllServers(t *testing.T) {
 	join := func(c *raftnode.Config) { c.Join, c.Expect = []string{"s1:7421", "s2:7421", "s3:7421"}, 3 }
-	bubble(t, 3, join, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, join, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		for i, old := range c.Servers[:3] {
 			c.Add(fmt.Sprint("s", i+4)).Start()
@@ -366,9 +330,9 @@ func refusal(t *testing.T, s *raftnodetest.Server, want error, next string) {
 }
 
 func TestWipedDisk_IsRejected(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		time.Sleep(2 * time.Second) // all servers have registered
 		wiped := c.Others(l)[0]
 		wiped.Kill()
@@ -388,12 +352,12 @@ func TestWipedDisk_IsRejected(t *testing.T) {
 		if _, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: wiped.Name}); err != nil {
 			t.Fatal(err)
 		}
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 	})
 }
 
 func TestWipedDisk_AllServersFormNewCluster(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		cluster := c.Leader(nil).Node.Cluster()
 		for _, s := range c.Servers {
 			s.Kill()
@@ -411,9 +375,9 @@ func TestWipedDisk_AllServersFormNewCluster(t *testing.T) {
 }
 
 func TestRemovedServer_StopsAndCannotRejoin(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		out := c.Others(l)[0]
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -435,7 +399,7 @@ func TestRemovedServer_StopsAndCannotRejoin(t *testing.T) {
 // must still get ErrRemoved and not ErrOtherDisk, whether it learns of the removal from its own
 // state or from a hello before it has a cluster.
 func TestRemovedServer_BeforeRegistration(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		out := c.Others(l)[0]
 		bar, err := fsm.Encode(fsm.Command{Body: &fsm.RemoveServer{Name: out.Name}})
@@ -459,14 +423,14 @@ func TestRemovedServer_BeforeRegistration(t *testing.T) {
 func TestRemoveServer_FinishesAfterInterruption(t *testing.T) {
 	for name, tt := range map[string]struct{ joined, down bool }{"a founder": {}, "one that joined later": {joined: true}, "one that is down": {down: true}} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-				agree(t, c, 3)
+			nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+				nodetest.AwaitConvergence(t, c, 3)
 				time.Sleep(2 * time.Second) // all servers have registered
 				out := c.Others(c.Leader(nil))[0]
 				if tt.joined {
 					out = c.Add("s4")
 					out.Start()
-					agree(t, c, 4)
+					nodetest.AwaitConvergence(t, c, 4)
 					time.Sleep(5 * time.Second) // it has been promoted
 				}
 				l := c.Leader(out)
@@ -504,8 +468,8 @@ func TestJoin_RejectedWhenNamesRunOut(t *testing.T) {
 			c.Logger = hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Warn})
 		}
 	}
-	bubble(t, 1, logged, func(t *testing.T, c *raftnodetest.Cluster) {
-		agree(t, c, 1)
+	nodetest.WithCluster(t, 1, logged, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.AwaitConvergence(t, c, 1)
 		g := c.Leader(nil).Node.Group()
 		var gone [][]byte
 		for i := range snapshot.ServersMax - g.View().ServerCount() {
@@ -534,8 +498,8 @@ func TestJoin_RejectedWhenNamesRunOut(t *testing.T) {
 // One of three servers is down, and an operator removes another. The remaining two would have no
 // quorum.
 func TestRemoveServer_PreservesQuorum(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-		agree(t, c, 3)
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.AwaitConvergence(t, c, 3)
 		l := c.Leader(nil)
 		down, other := c.Others(l)[0], c.Others(l)[1]
 		down.Kill()
@@ -563,8 +527,8 @@ func TestRemoveServer_PreservesQuorum(t *testing.T) {
 // If the caller cancels before all voters have responded, the quorum check is inconclusive and the
 // server stays.
 func TestRemoveServer_CanceledDuringQuorumCheck(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-		agree(t, c, 3)
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.AwaitConvergence(t, c, 3)
 		l := c.Leader(nil)
 		vanished, other := c.Others(l)[0], c.Others(l)[1]
 		vanished.Isolate(true)
@@ -584,9 +548,9 @@ func TestRemoveServer_CanceledDuringQuorumCheck(t *testing.T) {
 }
 
 func TestRemoveServer_Leader(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if _, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: l.Name}); err != nil {
@@ -595,7 +559,7 @@ func TestRemoveServer_Leader(t *testing.T) {
 		refusal(t, l, raftnode.ErrRemoved, "")
 		l.Stop()
 		c.Leader(l)
-		agree(t, c, 2)
+		nodetest.AwaitConvergence(t, c, 2)
 	})
 }
 
@@ -619,7 +583,7 @@ func TestDataDir_RejectsOtherCluster(t *testing.T) {
 // Deleting only the files of a data directory leaves the snapshot directories. A new server must
 // not use them.
 func TestDataDir_RejectsLeftoverSnapshots(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)
 		if err := s.Node.Group().TakeSnapshot(); err != nil {
 			t.Fatal(err)
@@ -638,7 +602,7 @@ func TestDataDir_RejectsLeftoverSnapshots(t *testing.T) {
 }
 
 func TestDataDir_RejectsOtherName(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		c.Servers[0].Kill()
 		s := c.Add("other")
@@ -650,7 +614,7 @@ func TestDataDir_RejectsOtherName(t *testing.T) {
 }
 
 func TestDataDir_RejectsSecondProcess(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Add("s1")
 		s.Dir, s.Host = c.Servers[0].Dir, "elsewhere"
 		if err := s.TryStart(); !errors.Is(err, raftnode.ErrDataDir) || !strings.Contains(err.Error(), "in use by process") {
@@ -663,9 +627,9 @@ func TestDataDir_RejectsSecondProcess(t *testing.T) {
 // behind when a server is moved.
 func TestDataDir_RejectsCopyOfRunningServer(t *testing.T) {
 	for _, moved := range []bool{false, true} {
-		bubble(t, 3, func(c *raftnode.Config) { c.Join = []string{"s1:7421", "s2:7421", "s3:7421"} }, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.WithCluster(t, 3, func(c *raftnode.Config) { c.Join = []string{"s1:7421", "s2:7421", "s3:7421"} }, func(t *testing.T, c *raftnodetest.Cluster) {
 			first := c.Others(c.Leader(nil))[0]
-			agree(t, c, 3)
+			nodetest.AwaitConvergence(t, c, 3)
 			second := c.Add(first.Name)
 			second.Host, second.Dir = "elsewhere", filepath.Join(second.Dir, "copy")
 			first.Stop() // to get a consistent copy
@@ -686,15 +650,15 @@ func TestDataDir_RejectsCopyOfRunningServer(t *testing.T) {
 				t.Errorf("moved %t: the first one ended as well: %v", moved, first.Node.Wait())
 			default:
 			}
-			agree(t, c, 3)
+			nodetest.AwaitConvergence(t, c, 3)
 		})
 	}
 }
 
 func TestDataDir_RejectsTruncatedLog(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		hurt := c.Others(l)[0]
 		hurt.Kill()
 		if err := os.Truncate(filepath.Join(hurt.Dir, "log.db"), 10_000); err != nil {
@@ -756,7 +720,7 @@ func TestBootstrap_MoreServersThanExpected(t *testing.T) {
 // them again.
 func TestClose_WhileOpeningReleasesStores(t *testing.T) {
 	var opening atomic.Bool
-	bubble(t, 1, func(config *raftnode.Config) {
+	nodetest.WithCluster(t, 1, func(config *raftnode.Config) {
 		config.Seams.Write = func(string) error {
 			if opening.CompareAndSwap(false, true) {
 				time.Sleep(time.Second)
@@ -837,9 +801,9 @@ func TestDiskFailure_ExitsProcess(t *testing.T) {
 		{"the leader's hangs", true, true, 5 * time.Second, 5 * time.Second},
 	} {
 		d := &brokenDisk{}
-		bubble(t, 3, d.change, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.WithCluster(t, 3, d.change, func(t *testing.T, c *raftnodetest.Cluster) {
 			l := c.Leader(nil)
-			agree(t, c, 3)
+			nodetest.AwaitConvergence(t, c, 3)
 			hurt := l
 			if !tt.leads {
 				hurt = c.Others(l)[0]
@@ -870,12 +834,12 @@ func TestDiskFailure_ExitsProcess(t *testing.T) {
 			if err := <-written; err != nil && !tt.leads {
 				t.Errorf("%s: what the leader wrote meanwhile: %v", tt.name, err)
 			}
-			statusOf(t, c, c.Leader(hurt))
+			nodetest.Status(t, c, c.Leader(hurt))
 			if len(ends) != 0 {
 				t.Errorf("%s: the process was ended more than once", tt.name)
 			}
 			hurt.Start()
-			agree(t, c, 3)
+			nodetest.AwaitConvergence(t, c, 3)
 		})
 	}
 }
@@ -884,9 +848,9 @@ func TestDiskFailure_ExitsProcess(t *testing.T) {
 func TestDiskFailure_KeepProcessReturnsError(t *testing.T) {
 	d := &brokenDisk{}
 	keep := func(c *raftnode.Config) { d.change(c); c.Seams.KeepProcess = true }
-	bubble(t, 3, keep, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, keep, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		defer d.mend()
 		d.damage(l.Name, false)
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -898,14 +862,14 @@ func TestDiskFailure_KeepProcessReturnsError(t *testing.T) {
 		}
 		d.mend()
 		l.Stop()
-		statusOf(t, c, c.Leader(l))
+		nodetest.Status(t, c, c.Leader(l))
 	})
 }
 
 func TestClose_TransfersLeadership(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		begin := time.Now()
 		l.Stop()
 		c.Leader(l)
@@ -917,8 +881,8 @@ func TestClose_TransfersLeadership(t *testing.T) {
 
 // Dead machines never respond, and a closing leader has only two seconds to transfer leadership.
 func TestClose_TransferSkipsDeadServers(t *testing.T) {
-	bubble(t, 5, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-		agree(t, c, 5)
+	nodetest.WithCluster(t, 5, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.AwaitConvergence(t, c, 5)
 		l := c.Leader(nil)
 		for _, s := range c.Others(l)[:2] {
 			s.Isolate(true)
@@ -939,10 +903,10 @@ func TestClose_TransferSkipsDeadServers(t *testing.T) {
 // Soon after the leader is killed, a client of another server gets a write acknowledged.
 func TestFailover_LANLatency(t *testing.T) {
 	var took []time.Duration
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		for range longtest.Rounds(60, 15) {
 			l := c.Leader(nil)
-			agree(t, c, 3)
+			nodetest.AwaitConvergence(t, c, 3)
 			client := apiv1.NewPlacementsClient(c.Dial("client", c.Others(l)[0]))
 			time.Sleep(777 * time.Millisecond)
 			begin := time.Now()
@@ -977,9 +941,9 @@ func TestFailover_LANLatency(t *testing.T) {
 }
 
 func TestTransferLeadership_ToNamedServer(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		to := c.Others(l)[1]
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
@@ -1000,22 +964,13 @@ func TestTransferLeadership_ToNamedServer(t *testing.T) {
 	})
 }
 
-// slow delays all traffic between servers by d.
-func slow(c *raftnodetest.Cluster, d time.Duration) {
-	for _, from := range c.Servers {
-		for _, to := range c.Others(from) {
-			c.Network.Delay(from.Host, to.Host, d)
-		}
-	}
-}
-
 // A follower that forwarded a transfer waits for the old leader's response, even though another
 // server leads by then.
 func TestTransferLeadership_ThroughFollower(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
-		agree(t, c, 3)
-		slow(c, 5*time.Millisecond)
+		nodetest.AwaitConvergence(t, c, 3)
+		nodetest.DelayLinks(c, 5*time.Millisecond)
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 		defer cancel()
 		for range 20 {
@@ -1025,7 +980,7 @@ func TestTransferLeadership_ThroughFollower(t *testing.T) {
 			}
 			l = c.Leader(l)
 		}
-		slow(c, 50*time.Millisecond)
+		nodetest.DelayLinks(c, 50*time.Millisecond)
 		if _, err := apiv1.NewClusterClient(c.Dial("client", c.Others(l)[0])).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: l.Name}); err != nil {
 			t.Errorf("removal of the leader %s: %v", l.Name, err)
 		}
@@ -1046,10 +1001,10 @@ func TestTransferLeadership_SlowTarget(t *testing.T) {
 				return nil
 			}
 		}
-		bubble(t, 3, change, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.WithCluster(t, 3, change, func(t *testing.T, c *raftnodetest.Cluster) {
 			l = c.Leader(nil)
-			agree(t, c, 3)
-			slow(c, 50*time.Millisecond)
+			nodetest.AwaitConvergence(t, c, 3)
+			nodetest.DelayLinks(c, 50*time.Millisecond)
 			late = func(to string) {
 				c.Network.Delay(l.Host, to, 260*time.Millisecond)
 				time.AfterFunc(400*time.Millisecond, func() { c.Network.Delay(l.Host, to, 50*time.Millisecond) })
@@ -1073,7 +1028,7 @@ func TestTransferLeadership_SlowTarget(t *testing.T) {
 
 // refused reports whether an error guarantees that nothing changed.
 func refused(err error) bool {
-	return reasonOf(err) != "" && reasonOf(err) != apiv1.ReasonOutcomeUnknown
+	return nodetest.Reason(err) != "" && nodetest.Reason(err) != apiv1.ReasonOutcomeUnknown
 }
 
 // If the deadline passes after a transfer has begun, the error must not claim that nothing changed.
@@ -1081,16 +1036,16 @@ func TestTransferLeadership_DeadlineIsUnknownOutcome(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-		agree(t, c, 3)
-		slow(c, 40*time.Millisecond)
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.AwaitConvergence(t, c, 3)
+		nodetest.DelayLinks(c, 40*time.Millisecond)
 		unknown := 0
 		for limit := 100 * time.Millisecond; limit < time.Second; limit += 20 * time.Millisecond {
 			l := c.Leader(nil)
 			ctx, cancel := context.WithTimeout(context.Background(), limit)
 			_, err := apiv1.NewClusterClient(c.Dial("client", l)).TransferLeadership(ctx, &apiv1.TransferLeadershipRequest{})
 			cancel()
-			if reasonOf(err) == apiv1.ReasonOutcomeUnknown {
+			if nodetest.Reason(err) == apiv1.ReasonOutcomeUnknown {
 				unknown++
 			}
 			time.Sleep(5 * time.Second)
@@ -1111,14 +1066,14 @@ func TestRemoveServer_DeadlineIsUnknownOutcome(t *testing.T) {
 	}
 	unknown := 0
 	for limit := 160 * time.Millisecond; limit < 480*time.Millisecond; limit += 20 * time.Millisecond {
-		bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 			l := c.Leader(nil)
-			agree(t, c, 3)
-			slow(c, 40*time.Millisecond)
+			nodetest.AwaitConvergence(t, c, 3)
+			nodetest.DelayLinks(c, 40*time.Millisecond)
 			ctx, cancel := context.WithTimeout(context.Background(), limit)
 			defer cancel()
 			_, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: c.Others(l)[0].Name})
-			if reasonOf(err) == apiv1.ReasonOutcomeUnknown {
+			if nodetest.Reason(err) == apiv1.ReasonOutcomeUnknown {
 				unknown++
 			}
 			if left := len(l.Node.Group().Servers()); refused(err) && left < 3 {
@@ -1162,8 +1117,8 @@ func TestConfig_ValidateReportsAllErrors(t *testing.T) {
 // incarnation yet, because it applies its log only once there is a leader. The empty disk has lost
 // the entries that it acknowledged, so its vote must not elect a leader.
 func TestWipedDisk_DoesNotVoteBeforeDetection(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-		agree(t, c, 3)
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.AwaitConvergence(t, c, 3)
 		for _, s := range c.Servers {
 			if err := s.Node.Group().TakeSnapshot(); err != nil {
 				t.Fatal(err)
@@ -1171,7 +1126,7 @@ func TestWipedDisk_DoesNotVoteBeforeDetection(t *testing.T) {
 		}
 		wiped := c.Add("s4")
 		wiped.Start()
-		agree(t, c, 4)
+		nodetest.AwaitConvergence(t, c, 4)
 		time.Sleep(5 * time.Second) // it has been promoted
 		l := c.Leader(nil)
 		behind, out := c.Others(l, wiped)[0], c.Others(l, wiped)[1]
@@ -1182,7 +1137,7 @@ func TestWipedDisk_DoesNotVoteBeforeDetection(t *testing.T) {
 		}
 		refusal(t, out, raftnode.ErrRemoved, "")
 		out.Stop()
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 
 		behind.Isolate(true)
 		if r := propose(t, c, &fsm.Join{Member: placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"cart"}}}); r.Verdict != placement.Done {
@@ -1211,13 +1166,13 @@ func TestWipedDisk_DoesNotVoteBeforeDetection(t *testing.T) {
 // The server that formed a cluster alone restarts with the same command line and an empty disk,
 // while the others keep running. It has no Join addresses, but the others probe it.
 func TestWipedDisk_FirstServerIsRejected(t *testing.T) {
-	bubble(t, 3, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 		c.Expect, c.Join = 0, nil
 		if c.Name != "s1" {
 			c.Join = []string{"s1:7421"}
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		time.Sleep(5 * time.Second) // all servers are voters
 		first := c.Servers[0]
 		first.Kill()
@@ -1232,7 +1187,7 @@ func TestWipedDisk_FirstServerIsRejected(t *testing.T) {
 // A server forms its own cluster even at an address where another cluster had a server with a
 // different name.
 func TestBootstrap_AtOtherClustersOldAddress(t *testing.T) {
-	bubble(t, 1, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 1, func(c *raftnode.Config) {
 		if c.Name == "x" {
 			c.Expect, c.Join = 0, nil
 		} else {
@@ -1254,12 +1209,12 @@ func TestBootstrap_AtOtherClustersOldAddress(t *testing.T) {
 // founder with an empty disk is rejected.
 func TestBootstrap_ProbedByStrayServer(t *testing.T) {
 	for _, name := range []string{"x", "s1"} {
-		bubble(t, 2, func(c *raftnode.Config) {
+		nodetest.WithCluster(t, 2, func(c *raftnode.Config) {
 			if c.Join, c.Expect = nil, 1; c.Name == "s2" {
 				c.Join, c.Expect = []string{"s1:7421"}, 0
 			}
 		}, func(t *testing.T, c *raftnodetest.Cluster) {
-			agree(t, c, 2)
+			nodetest.AwaitConvergence(t, c, 2)
 			time.Sleep(5 * time.Second) // both servers are voters
 			first, stray := c.Servers[0], c.Servers[1]
 			stray.Stop()
@@ -1291,7 +1246,7 @@ func TestBootstrap_ExcludesJoinOnlyServer(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		a.Start()
 		b.Start()
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		if names := a.Node.Founders(); !slices.Equal(names, []string{"s1", "s2"}) {
 			t.Errorf("the founders are %v", names)
 		}
@@ -1318,14 +1273,14 @@ func TestDiscovery_LogsUnresponsiveAddresses(t *testing.T) {
 // Another cluster probes its former server at an address that now belongs to a new cluster. A
 // server joins only the cluster at its Join addresses.
 func TestJoin_IgnoresUnlistedCluster(t *testing.T) {
-	bubble(t, 3, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 		if c.Name == "x" || c.Name == "y" {
 			c.Expect, c.Join = 2, []string{"x:7421", "y:7421"}
 		} else {
 			c.Expect, c.Join = 3, []string{"s1:7421", "s2:7421", "s3:7421", "x:7421", "y:7421"}
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		for _, s := range c.Servers[1:] { // so that there is always a recent probe
 			s.Stop()
 			time.Sleep(700 * time.Millisecond)
@@ -1372,7 +1327,7 @@ func TestBootstrap_LearnsClusterFromJoiner(t *testing.T) {
 			b.Start()
 			time.Sleep(3 * time.Second)
 			c.Network.Delay("s1", "s2", 0)
-			agree(t, c, 3)
+			nodetest.AwaitConvergence(t, c, 3)
 			for _, s := range []*raftnodetest.Server{a, b} {
 				if names := s.Node.Founders(); !slices.Equal(names, []string{"s1", "s2"}) {
 					t.Errorf("%v late: the founders are %v, says %s", late, names, s.Name)

@@ -20,6 +20,7 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 	"github.com/berth/berth/snapshot"
 )
@@ -36,7 +37,7 @@ type ownerCluster struct {
 // withOwners runs f on a cluster. levels overrides the feature levels of its servers, by name.
 func withOwners(t *testing.T, levels map[string]uint32, f func(t *testing.T, c *ownerCluster)) {
 	c, dir := &ownerCluster{t: t}, t.TempDir()
-	bubble(t, 3, func(config *raftnode.Config) {
+	nodetest.WithCluster(t, 3, func(config *raftnode.Config) {
 		if c.ca == nil {
 			var err error
 			c.ca, _, err = mtls.OpenAuthority(dir)
@@ -105,7 +106,7 @@ func (c *ownerCluster) openSession(client *lookupclient.Client) *apiv1.Session {
 }
 
 func (c *ownerCluster) join(client *lookupclient.Client) (*lookupclient.Member, error) {
-	return client.Join(c.ctx, lookupclient.MemberConfig{Name: "m1", Address: "m1:1", Now: virtualNow, Kinds: map[string]lookupclient.Kind{
+	return client.Join(c.ctx, lookupclient.MemberConfig{Name: "m1", Address: "m1:1", Now: nodetest.MemberNow, Kinds: map[string]lookupclient.Kind{
 		"file": {Run: func(a *lookupclient.Activation) { <-a.Context().Done() }},
 	}})
 }
@@ -243,7 +244,7 @@ func TestOwnership_MemberAndEvents(t *testing.T) {
 		m, err := c.join(ann)
 		c.check(err)
 		defer m.Close()
-		place(t, bob, files(0, 1))
+		nodetest.PlaceAll(t, bob, nodetest.Files(0, 1))
 		_, err = c.join(bob)
 		c.denied("join", err)
 		list, err := members.ListMembers(c.ctx, &apiv1.ListMembersRequest{})
@@ -271,7 +272,7 @@ func TestOwnership_MemberAndEvents(t *testing.T) {
 		c.check(err)
 		defer next.Close()
 
-		history, err := apiv1.NewPlacementsClient(ops.Conn()).History(c.ctx, &apiv1.HistoryRequest{Kind: "file", Key: files(0, 1)[0].Key})
+		history, err := apiv1.NewPlacementsClient(ops.Conn()).History(c.ctx, &apiv1.HistoryRequest{Kind: "file", Key: nodetest.Files(0, 1)[0].Key})
 		if c.check(err); history.Events[0].Caller != "bob" {
 			t.Errorf("history %v", history.Events)
 		}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -59,7 +60,7 @@ func acquireCall(id uint64, wait time.Duration) *apiv1.Call {
 
 // Any server runs calls that have neither a request ID nor a timeout, as it does unary ones.
 func TestPipeline_MinimalCalls(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		p := openRawPipeline(t, c, c.Others(c.Leader(nil))[0])
 		got := p.exchange(callsOf(
 			acquireCall(1, 0),
@@ -80,7 +81,7 @@ func TestPipeline_MinimalCalls(t *testing.T) {
 }
 
 func TestPipeline_Cancel(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		p := openRawPipeline(t, c, c.Leader(nil))
 		p.exchange(callsOf(acquireCall(1, 0)), 1)
 		p.exchange(callsOf(acquireCall(2, 10*time.Second)), 0)
@@ -94,7 +95,7 @@ func TestPipeline_Cancel(t *testing.T) {
 }
 
 func TestPipeline_ProtocolErrors(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		tooMany := callsOf()
 		for id := range uint64(apiv1.BatchMax + 1) {
 			tooMany.Calls = append(tooMany.Calls, &apiv1.Call{Id: id})
@@ -119,7 +120,7 @@ func TestPipeline_ProtocolErrors(t *testing.T) {
 // A server that stops finishes the calls that it has started, declines later ones, and ends the
 // stream with status OK. An idle stream does not delay it.
 func TestPipeline_ServerStops(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Others(c.Leader(nil))[0]
 		busy, idle := openRawPipeline(t, c, s), openRawPipeline(t, c, s)
 		busy.exchange(callsOf(acquireCall(1, 0)), 1)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -29,7 +30,7 @@ func TestReads_NoLeaderIsNotNoQuorum(t *testing.T) {
 			return nil
 		}
 	}
-	bubble(t, 3, change, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, change, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Others(c.Leader(nil))[0]
 		mute.Store(true)
 		defer mute.Store(false)
@@ -45,7 +46,7 @@ func TestReads_NoLeaderIsNotNoQuorum(t *testing.T) {
 				_, err := client.Lookup(ctx, &apiv1.LookupRequest{Kind: "cart", Key: "1"})
 				mu.Lock()
 				defer mu.Unlock()
-				reasons[reasonOf(err)]++
+				reasons[nodetest.Reason(err)]++
 			})
 		}
 		calls.Wait()
@@ -59,7 +60,7 @@ func TestReads_NoLeaderIsNotNoQuorum(t *testing.T) {
 // The servers with empty disks must report what they are waiting for. They must not report a
 // missing quorum or suggest a restore.
 func TestReads_ReportRestoreWait(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		c.Restore(c.Save())
 		time.Sleep(2 * time.Second)
@@ -67,11 +68,11 @@ func TestReads_ReportRestoreWait(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			_, err := apiv1.NewPlacementsClient(c.Dial("client", s)).Lookup(ctx, &apiv1.LookupRequest{Kind: "cart", Key: "1"})
 			cancel()
-			if reasonOf(err) != apiv1.ReasonNoLeader || !strings.Contains(err.Error(), "was restored") {
+			if nodetest.Reason(err) != apiv1.ReasonNoLeader || !strings.Contains(err.Error(), "was restored") {
 				t.Errorf("%s: %v", s.Name, err)
 			}
-			if a := memoryWeb(t, c, s).get("/readyz"); !strings.Contains(string(a.body), "was restored") {
-				t.Errorf("%s: readyz says %s", s.Name, a.body)
+			if a := nodetest.HTTP(t, c, s).Get("/readyz"); !strings.Contains(string(a.Body), "was restored") {
+				t.Errorf("%s: readyz says %s", s.Name, a.Body)
 			}
 		}
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -58,15 +59,15 @@ func (h *held) release() {
 // acknowledged before the lookup.
 func TestReads_LaggingFollowerWaits(t *testing.T) {
 	h := &held{}
-	site(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		defer h.release()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		old, _, err := client.Place(ctx, file("a"))
+		old, _, err := client.Place(ctx, nodetest.File("a"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		l := c.Leader(nil)
 		behind := c.Others(l)[0]
 		h.hold(behind.Name)
@@ -82,7 +83,7 @@ func TestReads_LaggingFollowerWaits(t *testing.T) {
 			}
 			want[key] = r.Placement.Epoch
 		}
-		if e, _ := behind.Node.Group().View().Lookup(file("a")); e.Epoch != old.Epoch {
+		if e, _ := behind.Node.Group().View().Lookup(nodetest.File("a")); e.Epoch != old.Epoch {
 			t.Fatalf("the follower has the epoch %d, and is not behind", e.Epoch)
 		}
 		atFollower := apiv1.NewPlacementsClient(c.Dial("client", behind))
@@ -108,12 +109,12 @@ func TestReads_LaggingFollowerWaits(t *testing.T) {
 // No call on any server reports a placement as settled before its owner has confirmed it.
 func TestReads_PendingIsUnsettled(t *testing.T) {
 	slow := func(c *raftnode.Config) { c.ActivationTimeout = time.Minute }
-	site(t, 3, slow, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, slow, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		ready := make(chan struct{})
 		m, err := client.Join(ctx, lookupclient.MemberConfig{
-			Name: "slow", Address: "slow:1", Now: virtualNow,
+			Name: "slow", Address: "slow:1", Now: nodetest.MemberNow,
 			Kinds: map[string]lookupclient.Kind{"cart": {Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
 				select {
 				case <-ready:
@@ -167,11 +168,11 @@ func TestReads_PendingIsUnsettled(t *testing.T) {
 			} else if e := all.Results[0].Error; e.Metadata["member"] != "slow" || e.Metadata["since"] == "" || e.RetryAfter.AsDuration() <= 0 {
 				t.Errorf("lookup of a batch by %s: %v", s.Name, e)
 			}
-			w := memoryWeb(t, c, s)
-			w.get("/v1/placements/cart/1").failed(http.StatusServiceUnavailable, apiv1.ReasonUnsettled)
-			a := w.call("POST", "/v1/placements:batchLookup", batch)
-			if r := at(a.ok(), "results", "0"); at(r, "placement") != nil || at(r, "error", "reason") != string(apiv1.ReasonUnsettled) {
-				t.Errorf("lookup of a batch by %s over HTTP: %s", s.Name, a.body)
+			w := nodetest.HTTP(t, c, s)
+			w.Get("/v1/placements/cart/1").WantError(http.StatusServiceUnavailable, apiv1.ReasonUnsettled)
+			a := w.Do("POST", "/v1/placements:batchLookup", batch)
+			if r := nodetest.Field(a.OK(), "results", "0"); nodetest.Field(r, "placement") != nil || nodetest.Field(r, "error", "reason") != string(apiv1.ReasonUnsettled) {
+				t.Errorf("lookup of a batch by %s over HTTP: %s", s.Name, a.Body)
 			}
 		}
 		short, end := context.WithTimeout(ctx, 2*time.Second)
@@ -204,10 +205,10 @@ func TestReads_PendingIsUnsettled(t *testing.T) {
 // It reports nothing about an identity that is not settled locally, which may be settled by now.
 // Without a lease it contacts the leader, and can then report that an identity is not placed.
 func TestReads_SettledOnlyIsLocalUnderLease(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		m, err := client.Join(ctx, lookupclient.MemberConfig{Name: "m", Address: "m:1", Now: virtualNow,
+		m, err := client.Join(ctx, lookupclient.MemberConfig{Name: "m", Address: "m:1", Now: nodetest.MemberNow,
 			Kinds: map[string]lookupclient.Kind{"cart": {}}})
 		if err != nil {
 			t.Fatal(err)
@@ -240,7 +241,7 @@ func TestReads_SettledOnlyIsLocalUnderLease(t *testing.T) {
 // A partitioned server detects the missing quorum and reports it before the caller's deadline, even
 // though its probes time out instead of failing.
 func TestReads_ReportNoQuorumBeforeDeadline(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Others(c.Leader(nil))[0]
 		s.Isolate(true)
 		time.Sleep(10 * time.Second)
@@ -269,14 +270,14 @@ func TestReads_ReportNoQuorumBeforeDeadline(t *testing.T) {
 // with or without a leader. A read at an index that is still being replicated waits for it.
 func TestReads_FutureIndexFailsFast(t *testing.T) {
 	h := &held{}
-	site(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		defer h.release()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		if _, _, err := client.Place(ctx, file("a")); err != nil {
+		if _, _, err := client.Place(ctx, nodetest.File("a")); err != nil {
 			t.Fatal(err)
 		}
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		l := c.Leader(nil)
 		behind := c.Others(l)[0]
 		ask := func(s *raftnodetest.Server, level apiv1.Level_Name, index uint64) (time.Duration, error) {
@@ -286,7 +287,7 @@ func TestReads_FutureIndexFailsFast(t *testing.T) {
 		}
 		for _, s := range []*raftnodetest.Server{l, behind} {
 			for _, level := range []apiv1.Level_Name{apiv1.Level_LEASED, apiv1.Level_LEADER, apiv1.Level_STALE} {
-				if took, err := ask(s, level, 1<<60); reasonOf(err) != apiv1.ReasonTooStale || took > time.Second {
+				if took, err := ask(s, level, 1<<60); nodetest.Reason(err) != apiv1.ReasonTooStale || took > time.Second {
 					t.Errorf("%s, %v: %v after %v", s.Name, level, err, took)
 				}
 			}
@@ -310,7 +311,7 @@ func TestReads_FutureIndexFailsFast(t *testing.T) {
 		// The same without a leader.
 		behind.Isolate(true)
 		time.Sleep(10 * time.Second)
-		if took, err := ask(behind, apiv1.Level_STALE, 1<<60); reasonOf(err) != apiv1.ReasonTooStale || took > time.Second {
+		if took, err := ask(behind, apiv1.Level_STALE, 1<<60); nodetest.Reason(err) != apiv1.ReasonTooStale || took > time.Second {
 			t.Errorf("cut off: %v after %v", err, took)
 		}
 	})

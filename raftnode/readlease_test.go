@@ -20,6 +20,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/internal/port"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/raftnode/raftnodetest"
@@ -67,7 +68,7 @@ func removeFile(t *testing.T, api apiv1.PlacementsClient, key string) (took time
 
 // A partitioned server keeps serving lookups locally until its read lease expires, and no longer.
 func TestReadLease_ServesInPartitionUntilExpiry(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		api := apiv1.NewPlacementsClient(c.Dial("client", f))
@@ -101,7 +102,7 @@ func TestReadLease_ServesInPartitionUntilExpiry(t *testing.T) {
 		// Only settled placements are served under a lease.
 		f.Isolate(false)
 		leased(t, api, "a")
-		if r, err := looks(t.Context(), api, "other"); reasonOf(err) != apiv1.ReasonNotPlaced {
+		if r, err := looks(t.Context(), api, "other"); nodetest.Reason(err) != apiv1.ReasonNotPlaced {
 			t.Errorf("an identity that is nowhere: %v, %v", r, err)
 		}
 	})
@@ -111,7 +112,7 @@ func TestReadLease_ServesInPartitionUntilExpiry(t *testing.T) {
 // (H1) and on the leader (S8). With slow links, each lease is therefore one round trip shorter when
 // it arrives.
 func TestReadLease_MeasuredFromRequest(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		const late = 100 * time.Millisecond
 		l := c.Leader(nil)
 		for _, f := range c.Others(l) {
@@ -140,15 +141,10 @@ func TestReadLease_MeasuredFromRequest(t *testing.T) {
 	})
 }
 
-func reasonOf(err error) apiv1.Reason {
-	r, _, _ := apiv1.ReasonOf(err)
-	return r
-}
-
 // Distant servers get read leases even during writes. A holder must have published what was due
 // when its request arrived, not what is due a round trip later, after the leadership check.
 func TestReadLease_GrantedOverWANDuringWrites(t *testing.T) {
-	site(t, 3, func(c *raftnode.Config) { c.Timing = "wan" }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, func(c *raftnode.Config) { c.Timing = "wan" }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		for _, a := range c.Servers {
 			for _, b := range c.Servers {
@@ -188,7 +184,7 @@ func TestReadLease_GrantedOverWANDuringWrites(t *testing.T) {
 
 // A drain completes only when no server can return the member as the owner of what it released.
 func TestReadLease_DrainWaitsForHolders(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		api := apiv1.NewPlacementsClient(c.Dial("client", f))
@@ -228,7 +224,7 @@ func TestReadLease_DrainWaitsForHolders(t *testing.T) {
 // A removal waits for every lease holder: one round trip if all respond, and until its lease
 // expires for a partitioned one. The holders that it waits for are visible.
 func TestReadLease_RemovalWaitsForHolders(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault)) // previous leaders' leases have expired
 		f := c.Others(l)[0]
@@ -265,7 +261,7 @@ func TestReadLease_RemovalWaitsForHolders(t *testing.T) {
 		if err != nil || r.Placement.Epoch != old || r.Read.Level != apiv1.Level_LEASED {
 			t.Errorf("the holder that is cut off: %v, %v", r, err)
 		}
-		if r, err := looks(t.Context(), atLeader, "a"); reasonOf(err) != apiv1.ReasonUnsettled {
+		if r, err := looks(t.Context(), atLeader, "a"); nodetest.Reason(err) != apiv1.ReasonUnsettled {
 			t.Errorf("the removal shows before it is complete: %v, %v", r, err)
 		}
 		list, err := atLeader.List(t.Context(), &apiv1.ListRequest{Unsettled: true})
@@ -287,7 +283,7 @@ func TestReadLease_RemovalWaitsForHolders(t *testing.T) {
 // While removals wait for a partitioned holder, the members that released those placements keep
 // their leases and get new placements.
 func TestReadLease_WaitingRemovalsBlockNothing(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		atLeader, atFollower := apiv1.NewPlacementsClient(c.Dial("client", l)), apiv1.NewPlacementsClient(c.Dial("client", f))
@@ -309,7 +305,7 @@ func TestReadLease_WaitingRemovalsBlockNothing(t *testing.T) {
 		if took := time.Since(begin); took > 100*time.Millisecond {
 			t.Errorf("a placement takes %v while removals wait", took)
 		}
-		if r, err := looks(t.Context(), atLeader, "0"); reasonOf(err) != apiv1.ReasonUnsettled {
+		if r, err := looks(t.Context(), atLeader, "0"); nodetest.Reason(err) != apiv1.ReasonUnsettled {
 			t.Errorf("no removal waits: %v, %v", r, err)
 		}
 		// The member is notified as soon as the removals complete, and can own the identities
@@ -327,7 +323,7 @@ func TestReadLease_WaitingRemovalsBlockNothing(t *testing.T) {
 // expires.
 func TestReadLease_LaggingHolderIsNotRenewed(t *testing.T) {
 	h := &held{}
-	site(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		defer h.release()
 		l := c.Leader(nil)
 		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault))
@@ -367,7 +363,7 @@ func removeFileAgain(t *testing.T, api apiv1.PlacementsClient) time.Duration {
 
 // Leases from the previous leader stay valid during the election, so lookups are not interrupted.
 func TestReadLease_SurvivesFailover(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		api := apiv1.NewPlacementsClient(c.Dial("client", f))
@@ -395,7 +391,7 @@ func TestReadLease_SurvivesFailover(t *testing.T) {
 		next.Kill()
 		l.Start()
 		third := c.Leader(next)
-		s := statusOf(t, c, third)
+		s := nodetest.Status(t, c, third)
 		if s.Hold.GetFormer().AsDuration() <= 0 {
 			t.Errorf("a tenure that has just begun says of what it waits for: %v", s.Hold)
 		}
@@ -405,7 +401,7 @@ func TestReadLease_SurvivesFailover(t *testing.T) {
 
 // A restarted server is a new holder: what it had published before the restart does not count (H5).
 func TestReadLease_RestartedServerIsNewHolder(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		placeFile(t, apiv1.NewPlacementsClient(c.Dial("client", l)), "a")
@@ -424,7 +420,7 @@ func TestReadLease_RestartedServerIsNewHolder(t *testing.T) {
 // Without read leases, each lookup contacts the leader, and removals wait for no server.
 func TestReadLease_Disabled(t *testing.T) {
 	off := func(c *raftnode.Config) { c.NoReadLeases = true }
-	site(t, 3, off, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, off, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		api := apiv1.NewPlacementsClient(c.Dial("client", f))
@@ -482,7 +478,7 @@ func (c *slowAnswersConn) Read(b []byte) (int, error) {
 // for that lease to arrive, not for the next renewal.
 func TestReadLease_RemovalDuringFirstGrant(t *testing.T) {
 	const late = 20 * time.Millisecond
-	site(t, 3, func(c *raftnode.Config) { c.Seams.Network = slowAnswers{c.Seams.Network, late} }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, func(c *raftnode.Config) { c.Seams.Network = slowAnswers{c.Seams.Network, late} }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault)) // previous leaders' leases have expired
 		f := c.Others(l)[0]
@@ -507,7 +503,7 @@ func TestReadLease_RemovalJustAfterExpiry(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		atLeader, atFollower := apiv1.NewPlacementsClient(c.Dial("client", l)), apiv1.NewPlacementsClient(c.Dial("client", f))
@@ -527,7 +523,7 @@ func TestReadLease_IdleClusterWritesNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		api := apiv1.NewPlacementsClient(c.Dial("client", c.Others(l)[0]))
 		_, _ = looks(t.Context(), api, "a")
@@ -544,7 +540,7 @@ func TestReadLease_IdleClusterWritesNothing(t *testing.T) {
 // A stale read reports its maximum age. It fails if the state is older, or at a lower index, than
 // the caller allows.
 func TestReads_StaleAgeAndBounds(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		api := apiv1.NewPlacementsClient(c.Dial("client", f))
@@ -570,7 +566,7 @@ func TestReads_StaleAgeAndBounds(t *testing.T) {
 		if age := r.GetRead().GetAge().AsDuration(); err != nil || age < 7*time.Second || age > 8*time.Second {
 			t.Errorf("cut off for seven seconds: %v, %v", r, err)
 		}
-		if r, err := stale(5*time.Second, 0); reasonOf(err) != apiv1.ReasonTooStale {
+		if r, err := stale(5*time.Second, 0); nodetest.Reason(err) != apiv1.ReasonTooStale {
 			t.Errorf("a state of seven seconds, five allowed: %v, %v", r, err)
 		}
 		if r, err := stale(time.Minute, 0); err != nil {
@@ -583,7 +579,7 @@ func TestReads_StaleAgeAndBounds(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r, err := stale(0, seen.Read.Index); reasonOf(err) != apiv1.ReasonTooStale {
+		if r, err := stale(0, seen.Read.Index); nodetest.Reason(err) != apiv1.ReasonTooStale {
 			t.Errorf("at index %d, which it has not: %v, %v", seen.Read.Index, r, err)
 		}
 		f.Isolate(false)
@@ -595,7 +591,7 @@ func TestReads_StaleAgeAndBounds(t *testing.T) {
 			{Kind: "file", Key: "a", Level: 7}, {Kind: "file", Key: "a", MaxStaleness: durationpb.New(time.Second)},
 			{Kind: "file", Key: "a", Level: apiv1.Level_STALE, MaxStaleness: durationpb.New(-time.Second)},
 		} {
-			if r, err := api.Lookup(t.Context(), bad); reasonOf(err) != apiv1.ReasonInvalidArgument {
+			if r, err := api.Lookup(t.Context(), bad); nodetest.Reason(err) != apiv1.ReasonInvalidArgument {
 				t.Errorf("%v: %v, %v", bad, r, err)
 			}
 		}
@@ -609,7 +605,7 @@ func TestReads_StaleAgeAndBounds(t *testing.T) {
 // owner whose removal was acknowledged before it began, or one older than an earlier lookup
 // returned.
 func TestReadLease_LinearizableUnderFaults(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		(&turmoil{t: t, c: c, random: rand.New(rand.NewPCG(0, 1))}).run(client)
 	})
 }
@@ -674,11 +670,11 @@ func (u *turmoil) strike() {
 func (u *turmoil) write(ctx context.Context, client *lookupclient.Client) {
 	for ctx.Err() == nil {
 		step, cancel := context.WithTimeout(ctx, 10*time.Second)
-		p, _, err := client.Place(step, file("x"))
+		p, _, err := client.Place(step, nodetest.File("x"))
 		if err == nil {
 			u.note(uint64(p.Epoch), 0, 0, 0)
 			time.Sleep(time.Duration(rand.IntN(200)) * time.Millisecond) // a removal may take no time
-			if err = client.Remove(step, file("x"), p.Epoch, nil); err == nil {
+			if err = client.Remove(step, nodetest.File("x"), p.Epoch, nil); err == nil {
 				u.mu.Lock()
 				u.gone = max(u.gone, uint64(p.Epoch))
 				u.removed++
@@ -722,7 +718,7 @@ func (u *turmoil) read(ctx context.Context, s *raftnodetest.Server) {
 func ownsRoom(t *testing.T, c *raftnodetest.Cluster, leader *raftnodetest.Server, client *lookupclient.Client) *lookupclient.Member {
 	t.Helper()
 	m, err := client.Join(t.Context(), lookupclient.MemberConfig{
-		Name: "m2", Address: "m2:1", Now: virtualNow,
+		Name: "m2", Address: "m2:1", Now: nodetest.MemberNow,
 		Kinds: map[string]lookupclient.Kind{"room": {}},
 	})
 	if err == nil {
@@ -757,7 +753,7 @@ func cutOffWithALease(t *testing.T, c *raftnodetest.Cluster, follower *raftnodet
 // Once any caller, including the owner, learns that a placement has ended, no server may still
 // return it.
 func TestReadLease_LeaveWaitsForHolders(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
 		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault))
 		f := c.Others(l)[0]
@@ -800,7 +796,7 @@ func TestReadLease_LeaveWaitsForHolders(t *testing.T) {
 // The response to a release says that the identity is free, so it waits for a partitioned server
 // that still returns the old owner.
 func TestReadLease_ReleaseWaitsForHolders(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault))
 		f := c.Others(l)[0]
@@ -859,7 +855,7 @@ func TestReadLease_ReleaseWaitsForHolders(t *testing.T) {
 // Placements that a member never activated end when it leaves. Once the leave is acknowledged, no
 // server may still return them.
 func TestReadLease_LeaveWithoutActivationWaits(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
 		propose(t, c, &fsm.SetKind{Kind: "room", Settings: placement.KindSettings{Settle: placement.SettleOnPlace}})
 		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault))

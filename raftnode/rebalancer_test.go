@@ -23,6 +23,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 	"github.com/berth/berth/snapshot"
 )
@@ -38,12 +39,12 @@ type fleet struct {
 
 func newFleet(t *testing.T, c *raftnodetest.Cluster) *fleet {
 	c.Leader(nil)
-	log := orPanic(os.Create(filepath.Join(t.TempDir(), "log")))
+	log := nodetest.Must(os.Create(filepath.Join(t.TempDir(), "log")))
 	config := lookupclient.Config{Dial: c.Network.Host("fleet").Dial, Logger: slog.New(slog.NewTextHandler(log, nil))}
 	for _, s := range c.Servers {
 		config.Servers = append(config.Servers, s.Name+":7420")
 	}
-	return &fleet{t: t, log: log, client: orPanic(lookupclient.Open(config)), members: map[string]*lookupclient.Member{}}
+	return &fleet{t: t, log: log, client: nodetest.Must(lookupclient.Open(config)), members: map[string]*lookupclient.Member{}}
 }
 
 func (f *fleet) close() {
@@ -54,8 +55,8 @@ func (f *fleet) close() {
 }
 
 func (f *fleet) join(name string, load func() float64) {
-	f.members[name] = orPanic(f.client.Join(f.t.Context(), lookupclient.MemberConfig{
-		Name: placement.MemberID(name), Address: name + ":1", Now: virtualNow, Load: load,
+	f.members[name] = nodetest.Must(f.client.Join(f.t.Context(), lookupclient.MemberConfig{
+		Name: placement.MemberID(name), Address: name + ":1", Now: nodetest.MemberNow, Load: load,
 		Kinds: map[string]lookupclient.Kind{"cart": {Activate: func(context.Context, *lookupclient.Activation) error {
 			f.activations.Add(1)
 			time.Sleep(20 * time.Millisecond)
@@ -71,7 +72,7 @@ func (f *fleet) place(n int) {
 		for i := from; i < min(n, from+500); i++ {
 			req.Identities = append(req.Identities, &apiv1.Identity{Kind: "cart", Key: fmt.Sprint(i)})
 		}
-		for _, r := range orPanic(apiv1.NewPlacementsClient(f.client.Conn()).BatchPlace(f.t.Context(), req)).Results {
+		for _, r := range nodetest.Must(apiv1.NewPlacementsClient(f.client.Conn()).BatchPlace(f.t.Context(), req)).Results {
 			if r.Error != nil {
 				f.t.Fatal(r.Error)
 			}
@@ -90,7 +91,7 @@ func (f *fleet) set(req *apiv1.SetRebalancerRequest) error {
 }
 
 func (f *fleet) status() *apiv1.GetRebalancerResponse {
-	return orPanic(apiv1.NewRebalancerClient(f.client.Conn()).GetRebalancer(f.t.Context(), &apiv1.GetRebalancerRequest{}))
+	return nodetest.Must(apiv1.NewRebalancerClient(f.client.Conn()).GetRebalancer(f.t.Context(), &apiv1.GetRebalancerRequest{}))
 }
 
 // running returns how many activations each member runs, and their sum.
@@ -110,7 +111,7 @@ func TestRebalancer_RollingUpdate(t *testing.T) {
 	if !longtest.Full() {
 		total = 1000
 	}
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		f, names := newFleet(t, c), []string{"a", "b", "c"}
 		defer f.close()
 		for _, name := range names {
@@ -156,7 +157,7 @@ func TestRebalancer_RollingUpdate(t *testing.T) {
 
 // The settings, a pause and the moves in progress outlast the leader.
 func TestRebalancer_LeaderChange(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		f := newFleet(t, c)
 		defer f.close()
 		f.join("a", nil)
@@ -173,7 +174,7 @@ func TestRebalancer_LeaderChange(t *testing.T) {
 			t.Fatal(err)
 		}
 		old := c.Leader(nil)
-		orPanic(old.Node.Group().Await(t.Context(), func(v *snapshot.View) bool { return v.MoveCount() > 0 }))
+		nodetest.Must(old.Node.Group().Await(t.Context(), func(v *snapshot.View) bool { return v.MoveCount() > 0 }))
 		if err := f.set(&apiv1.SetRebalancerRequest{Paused: proto.Bool(true)}); err != nil {
 			t.Fatal(err)
 		}
@@ -191,7 +192,7 @@ func TestRebalancer_LeaderChange(t *testing.T) {
 			t.Errorf("the members run %v", counts)
 		}
 		found := false
-		for _, family := range orPanic(c.Leader(old).Node.Metrics().Gather()) {
+		for _, family := range nodetest.Must(c.Leader(old).Node.Metrics().Gather()) {
 			if family.GetName() == "berth_rebalancer_moves_total" {
 				found = family.Metric[0].Counter.GetValue() == float64(f.status().Arrived)
 			}
@@ -204,7 +205,7 @@ func TestRebalancer_LeaderChange(t *testing.T) {
 
 // Figures reach the leader. A Load that fails or hangs costs its member nothing.
 func TestRebalancer_Load(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		f, hung := newFleet(t, c), make(chan struct{})
 		defer f.close()
 		defer close(hung)
@@ -218,7 +219,7 @@ func TestRebalancer_Load(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(30 * time.Second)
-		if log := string(orPanic(os.ReadFile(f.log.Name()))); !strings.Contains(log, "load figure is ignored") {
+		if log := string(nodetest.Must(os.ReadFile(f.log.Name()))); !strings.Contains(log, "load figure is ignored") {
 			t.Errorf("no warning in %q", log)
 		}
 		for _, m := range f.status().Kinds[0].Members {
@@ -236,7 +237,7 @@ func TestRebalancer_Load(t *testing.T) {
 
 func TestRebalancer_Refusals(t *testing.T) {
 	level := map[string]uint32{"s3": fsm.CallerLevel}
-	bubble(t, 3, func(c *raftnode.Config) { c.Seams.FeatureLevel = level[c.Name] }, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) { c.Seams.FeatureLevel = level[c.Name] }, func(t *testing.T, c *raftnodetest.Cluster) {
 		f := newFleet(t, c)
 		defer f.close()
 		want := func(err error, reason apiv1.Reason, text string) {
@@ -270,11 +271,4 @@ func TestRebalancer_Refusals(t *testing.T) {
 			}
 		}
 	})
-}
-
-func orPanic[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }

@@ -18,29 +18,9 @@ import (
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
-
-const batchLookupPath = "/v1/placements:batchLookup"
-
-// dialWeb connects a simulated host to the HTTP port of s1.
-func dialWeb(t *testing.T, c *raftnodetest.Cluster, host string) net.Conn {
-	t.Helper()
-	conn, err := c.Network.Host(host).Dial(t.Context(), "s1:7422")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = conn.SetDeadline(time.Now().Add(5 * time.Minute))
-	return conn
-}
-
-// stall sends a request's header and the start of its body, and nothing more.
-func stall(t *testing.T, conn net.Conn, path, framing, start string) {
-	t.Helper()
-	if _, err := fmt.Fprintf(conn, "POST %s HTTP/1.1\r\nHost: x\r\n%s\r\n\r\n%s", path, framing, start); err != nil {
-		t.Fatal(err)
-	}
-}
 
 // finalStatus returns the status of the response on conn, after which the server must close it.
 func finalStatus(t *testing.T, conn net.Conn) int {
@@ -59,20 +39,20 @@ func finalStatus(t *testing.T, conn net.Conn) int {
 }
 
 func TestHTTP_StalledBody(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		for _, tt := range []struct {
 			path, framing, start string
 			status               int
 			within               time.Duration
 		}{
-			{batchLookupPath, "Content-Length: 10", "{", 408, 31 * time.Second},
-			{batchLookupPath, "Transfer-Encoding: chunked", "5\r\n{", 408, 31 * time.Second},
+			{nodetest.BatchLookupPath, "Content-Length: 10", "{", 408, 31 * time.Second},
+			{nodetest.BatchLookupPath, "Transfer-Encoding: chunked", "5\r\n{", 408, 31 * time.Second},
 			{"/v1/placements/a/%FF:place", "Content-Length: 10", "{", 408, 31 * time.Second},
-			{batchLookupPath, "Content-Length: 5000000", "{", 413, 2 * time.Second},
+			{nodetest.BatchLookupPath, "Content-Length: 5000000", "{", 413, 2 * time.Second},
 		} {
-			conn, start := dialWeb(t, c, "client"), time.Now()
-			stall(t, conn, tt.path, tt.framing, tt.start)
+			conn, start := nodetest.DialHTTP(t, c, "client"), time.Now()
+			nodetest.SendPartialRequest(t, conn, tt.path, tt.framing, tt.start)
 			if status := finalStatus(t, conn); status != tt.status || time.Since(start) > tt.within {
 				t.Errorf("%+v: %d after %v", tt, status, time.Since(start))
 			}
@@ -82,10 +62,10 @@ func TestHTTP_StalledBody(t *testing.T) {
 
 // The timeout of a body does not end a response that takes longer.
 func TestHTTP_WatchOutlivesBodyTimeout(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		for _, rest := range []string{"\r\n", "Content-Length: 2\r\n\r\n{}"} {
-			conn := dialWeb(t, c, "client")
+			conn := nodetest.DialHTTP(t, c, "client")
 			_, _ = io.WriteString(conn, "GET /v1/placements:watch HTTP/1.1\r\nHost: x\r\n"+rest)
 			lines := bufio.NewScanner(conn)
 			for start := time.Now(); time.Since(start) < 45*time.Second; {
@@ -99,7 +79,7 @@ func TestHTTP_WatchOutlivesBodyTimeout(t *testing.T) {
 }
 
 func TestTLS_AnonymousBodyIsNotRead(t *testing.T) {
-	secured(t, func(t *testing.T, c *raftnodetest.Cluster, issue func(string, ...string) mtls.Files) {
+	nodetest.WithTLS(t, func(t *testing.T, c *raftnodetest.Cluster, issue func(string, ...string) mtls.Files) {
 		c.Leader(nil)
 		authorities, err := os.ReadFile(issue("shop").CA)
 		if err != nil {
@@ -107,9 +87,9 @@ func TestTLS_AnonymousBodyIsNotRead(t *testing.T) {
 		}
 		config := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "s1"}
 		config.RootCAs.AppendCertsFromPEM(authorities)
-		for path, want := range map[string]int{batchLookupPath: 401, "/livez": 200} {
-			conn, start := tls.Client(dialWeb(t, c, "client"), config), time.Now()
-			stall(t, conn, path, "Content-Length: 1000", "{")
+		for path, want := range map[string]int{nodetest.BatchLookupPath: 401, "/livez": 200} {
+			conn, start := tls.Client(nodetest.DialHTTP(t, c, "client"), config), time.Now()
+			nodetest.SendPartialRequest(t, conn, path, "Content-Length: 1000", "{")
 			if status := finalStatus(t, conn); status != want || time.Since(start) > time.Second {
 				t.Errorf("%s: %d after %v", path, status, time.Since(start))
 			}
@@ -120,21 +100,21 @@ func TestTLS_AnonymousBodyIsNotRead(t *testing.T) {
 // Each list ends in a syntax error that the decoder would report, which shows that the limit is
 // checked first.
 func TestHTTP_ItemLimits(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-		w := memoryWeb(t, c, c.Leader(nil))
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		w := nodetest.HTTP(t, c, c.Leader(nil))
 		for _, tt := range []struct{ verb, path, body, want string }{
-			{"POST", batchLookupPath, `{"identities":[` + strings.Repeat("{},", 1001), "1001 identities"},
+			{"POST", nodetest.BatchLookupPath, `{"identities":[` + strings.Repeat("{},", 1001), "1001 identities"},
 			{"POST", "/v1/placements:batchPlace", `{"near":{},"identities":[` + strings.Repeat("{},", 1001), "1001 identities"},
 			{"POST", "/v1/members/m:expire", `{"incarnations":[` + strings.Repeat("1,", 1001), "1001 incarnations"},
 			{"PATCH", "/v1/kinds/k", `{"require":{` + strings.Repeat(`"a":"b",`, 5), "5 labels"},
 		} {
-			if message, _ := w.call(tt.verb, tt.path, tt.body).failed(400, apiv1.ReasonInvalidArgument); !strings.Contains(message, tt.want) {
+			if message, _ := w.Do(tt.verb, tt.path, tt.body).WantError(400, apiv1.ReasonInvalidArgument); !strings.Contains(message, tt.want) {
 				t.Errorf("%s: %s", tt.path, message)
 			}
 		}
 		for size, want := range map[int]int{4096: 200, 4097: 200, 4 << 20: 200, 4<<20 + 1: 413} {
 			body := strings.NewReader("{" + strings.Repeat(" ", size-2) + "}")
-			resp, err := w.client.Post(w.base+batchLookupPath, "application/json", io.NopCloser(body)) // chunked
+			resp, err := w.Client.Post(w.BaseURL+nodetest.BatchLookupPath, "application/json", io.NopCloser(body)) // chunked
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -147,8 +127,8 @@ func TestHTTP_ItemLimits(t *testing.T) {
 
 // Stalled bodies exhaust the budget that gRPC shares. Only large requests notice.
 func TestLimits_ByteBudget(t *testing.T) {
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
-		w := memoryWeb(t, c, c.Servers[0])
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+		w := nodetest.HTTP(t, c, c.Servers[0])
 		large := func() apiv1.Reason {
 			ids := slices.Repeat([]*apiv1.Identity{{Kind: "file", Key: "a"}}, 1000)
 			_, err := apiv1.NewPlacementsClient(c.Servers[0].Node.Gateway()).BatchLookup(t.Context(), &apiv1.BatchLookupRequest{Identities: ids})
@@ -156,9 +136,9 @@ func TestLimits_ByteBudget(t *testing.T) {
 			return reason
 		}
 		hog := func(host string) {
-			conn := dialWeb(t, c, host)
+			conn := nodetest.DialHTTP(t, c, host)
 			t.Cleanup(func() { _ = conn.Close() })
-			stall(t, conn, batchLookupPath, "Content-Length: 4194304", "{")
+			nodetest.SendPartialRequest(t, conn, nodetest.BatchLookupPath, "Content-Length: 4194304", "{")
 			time.Sleep(50 * time.Millisecond)
 			synctest.Wait()
 		}
@@ -176,23 +156,23 @@ func TestLimits_ByteBudget(t *testing.T) {
 			t.Errorf("with the budget exhausted: %q", reason)
 		}
 		padded := "{" + strings.Repeat(" ", 100_000) + "}"
-		w.call("POST", batchLookupPath, padded).failed(429, apiv1.ReasonOverloaded)
+		w.Do("POST", nodetest.BatchLookupPath, padded).WantError(429, apiv1.ReasonOverloaded)
 		if took := time.Since(start); took > time.Second {
 			t.Errorf("the rejections took %v", took)
 		}
-		if metrics := string(w.get("/metrics").body); !strings.Contains(metrics, `reason="OVERLOADED"`) {
+		if metrics := string(w.Get("/metrics").Body); !strings.Contains(metrics, `reason="OVERLOADED"`) {
 			t.Error("the rejected call is not counted")
 		}
-		if values, _ := metricsOf(t, w); values["berth_requests_shed_total"] != 1 {
+		if values, _ := nodetest.Scrape(t, w); values["berth_requests_shed_total"] != 1 {
 			t.Errorf("%v calls count as shed, want 1", values["berth_requests_shed_total"])
 		}
 		time.Sleep(15 * time.Second) // several member leases
-		w.call("POST", "/v1/placements/file/a:place", "{}").ok()
-		if r, _, err := client.Place(t.Context(), file("b")); err != nil || r.Member != "m1" {
+		w.Do("POST", "/v1/placements/file/a:place", "{}").OK()
+		if r, _, err := client.Place(t.Context(), nodetest.File("b")); err != nil || r.Member != "m1" {
 			t.Errorf("place: %+v, %v", r, err)
 		}
 		time.Sleep(20 * time.Second) // the bodies time out
-		w.call("POST", batchLookupPath, padded).ok()
+		w.Do("POST", nodetest.BatchLookupPath, padded).OK()
 		if reason := large(); reason != "" {
 			t.Errorf("afterwards: %s", reason)
 		}

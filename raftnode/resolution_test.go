@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -51,7 +52,7 @@ func TestDNSOutage_ServersElect(t *testing.T) {
 	for _, hangs := range []bool{false, true} {
 		t.Run(fmt.Sprint("hangs=", hangs), func(t *testing.T) {
 			var down atomic.Bool
-			bubble(t, 3, func(c *raftnode.Config) { c.Seams.Network = flakyDNS{c.Seams.Network, &down, hangs} }, func(t *testing.T, c *raftnodetest.Cluster) {
+			nodetest.WithCluster(t, 3, func(c *raftnode.Config) { c.Seams.Network = flakyDNS{c.Seams.Network, &down, hangs} }, func(t *testing.T, c *raftnodetest.Cluster) {
 				leader := c.Leader(nil)
 				time.Sleep(3 * time.Second)
 				down.Store(true)
@@ -96,8 +97,8 @@ func TestLoopback_IsReported(t *testing.T) {
 		{"s1:7421", "127.0.1.1", "127.0.1.2", ""},
 		{"s1:7421", "10.0.0.1", "10.0.0.2", ""},
 	} {
-		var log logText
-		bubble(t, 1, func(c *raftnode.Config) {
+		var log nodetest.Log
+		nodetest.WithCluster(t, 1, func(c *raftnode.Config) {
 			c.RaftAddress, c.Join, c.Expect = tt.listen, []string{"s2:7421"}, 2
 			c.Logger, c.Seams.Network = hclog.New(&hclog.LoggerOptions{Output: &log}), boundTo{c.Seams.Network, tt.own}
 			appears := time.Now().Add(time.Second)
@@ -109,7 +110,7 @@ func TestLoopback_IsReported(t *testing.T) {
 			}
 		}, func(t *testing.T, c *raftnodetest.Cluster) {
 			time.Sleep(12 * time.Second)
-			cause, logged := c.Servers[0].Node.Ready(t.Context()).Error(), log.count("other machines cannot reach")
+			cause, logged := c.Servers[0].Node.Ready(t.Context()).Error(), log.Count("other machines cannot reach")
 			if !strings.Contains(cause, tt.want) || strings.Contains(cause, "loopback") != (tt.want != "") || logged != min(1, len(tt.want)) {
 				t.Errorf("%+v: not ready because %q, with %d log lines", tt, cause, logged)
 			}

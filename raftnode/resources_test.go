@@ -16,6 +16,7 @@ import (
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -38,7 +39,7 @@ func metricSum(t *testing.T, n *raftnode.Node, name string) (sum float64) {
 func TestSnapshot_ShortageIsRetried(t *testing.T) {
 	var short atomic.Bool
 	short.Store(true)
-	bubble(t, 1, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 1, func(c *raftnode.Config) {
 		c.Seams.SnapshotEntries = 1
 		c.Seams.Write = func(what string) error {
 			if what == "write snapshot" && short.Load() {
@@ -78,7 +79,7 @@ func (q *recordingQueue) record(call string) {
 func TestLogQueue_FlushedBeforeExit(t *testing.T) {
 	var q recordingQueue
 	defer raftnode.SetExit(func(int) { q.record("exit") })()
-	bubble(t, 1, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 1, func(c *raftnode.Config) {
 		c.LogQueue, c.Seams.KeepProcess = &q, false
 		c.Seams.Write = func(what string) error {
 			if what == "append to log" {
@@ -102,7 +103,7 @@ func TestConnectionLimit_SparesMembers(t *testing.T) {
 	const limit, leaked = 8, 30
 	config := raftnode.Config{
 		Name: "s1", DataDir: t.TempDir(), RaftAddress: "127.0.0.1:0", GRPCAddress: "127.0.0.1:0", HTTPAddress: "127.0.0.1:0",
-		Timing: "local", MemberTTL: time.Hour, ConnectionsMax: limit, TLS: issuer(t, time.Hour)("s1", "127.0.0.1"),
+		Timing: "local", MemberTTL: time.Hour, ConnectionsMax: limit, TLS: nodetest.NewIssuer(t, time.Hour)("s1", "127.0.0.1"),
 	}
 	keys, err := mtls.Open(config.TLS)
 	if err != nil {

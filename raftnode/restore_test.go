@@ -21,13 +21,12 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/raftnode/raftnodetest"
 	"github.com/berth/berth/snapshot"
 )
-
-func virtualNow() time.Duration { return time.Duration(raftnodetest.Now()) }
 
 // hosted returns a client of the cluster and joins a member m1.
 func hosted(t *testing.T, c *raftnodetest.Cluster) (*lookupclient.Client, func()) {
@@ -36,49 +35,25 @@ func hosted(t *testing.T, c *raftnodetest.Cluster) (*lookupclient.Client, func()
 	for _, s := range c.Servers {
 		servers = append(servers, s.Host+":7420")
 	}
-	client, _, leave := hostFiles(t, c.Network.Host("m1").Dial, virtualNow, servers...)
+	client, _, leave := nodetest.JoinFileHost(t, c.Network.Host("m1").Dial, nodetest.MemberNow, servers...)
 	return client, leave
-}
-
-func files(from, to int) (ids []placement.Identity) {
-	for i := from; i < to; i++ {
-		ids = append(ids, file(fmt.Sprint(i)))
-	}
-	return ids
-}
-
-// place places identities, and fails the test on any error.
-func place(t *testing.T, c *lookupclient.Client, ids []placement.Identity) []lookupclient.Result {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	results, err := c.PlaceAll(ctx, ids)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i, r := range results {
-		if r.Err != nil {
-			t.Fatalf("place %v: %v", ids[i], r.Err)
-		}
-	}
-	return results
 }
 
 // A restored cluster has the snapshot's placements and a new ID. It starts when all leases of the
 // old cluster must have expired. Other servers join it and become voters, and its epochs are larger
 // than all that the old cluster issued.
 func TestRestore_StartsNewCluster(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		old := c.Leader(nil).Node.Cluster()
 		client, leave := hosted(t, c)
-		before := place(t, client, files(0, 20))
+		before := nodetest.PlaceAll(t, client, nodetest.Files(0, 20))
 		v := c.Save()
-		after := place(t, client, files(20, 40)) // these are not in the snapshot
+		after := nodetest.PlaceAll(t, client, nodetest.Files(20, 40)) // these are not in the snapshot
 		highest := after[0].Placement.Epoch
 		for _, r := range after {
 			highest = max(highest, r.Placement.Epoch)
 		}
-		if err := client.Remove(context.Background(), file("3"), 0, nil); err != nil {
+		if err := client.Remove(context.Background(), nodetest.File("3"), 0, nil); err != nil {
 			t.Fatal(err)
 		}
 		leave()
@@ -97,7 +72,7 @@ func TestRestore_StartsNewCluster(t *testing.T) {
 		defer leave()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		now, err := client.LookupAll(ctx, files(0, 40))
+		now, err := client.LookupAll(ctx, nodetest.Files(0, 40))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -109,7 +84,7 @@ func TestRestore_StartsNewCluster(t *testing.T) {
 				t.Errorf("%d: %+v, and was %+v", i, r, before[i])
 			}
 		}
-		for i, r := range place(t, client, files(20, 40)) {
+		for i, r := range nodetest.PlaceAll(t, client, nodetest.Files(20, 40)) {
 			if r.Placement.Epoch <= highest {
 				t.Errorf("%d is placed under epoch %#x, the old cluster had made %#x", i, r.Placement.Epoch, highest)
 			}
@@ -128,7 +103,7 @@ func TestRestore_StartsNewCluster(t *testing.T) {
 			t.Errorf("members: %v", members.Members)
 		}
 		for {
-			if _, err := client.Lookup(ctx, file("1")); errors.Is(err, lookupclient.ErrNotPlaced) {
+			if _, err := client.Lookup(ctx, nodetest.File("1")); errors.Is(err, lookupclient.ErrNotPlaced) {
 				break
 			}
 			time.Sleep(50 * time.Millisecond)
@@ -136,16 +111,16 @@ func TestRestore_StartsNewCluster(t *testing.T) {
 		if took := time.Since(led); took < lease.Stretch(raftnode.MemberTTLDefault)-100*time.Millisecond || took > 9*time.Second {
 			t.Errorf("what the former m1 owned is free %v after the new cluster had a leader", took)
 		}
-		for i, r := range place(t, client, files(0, 20)) {
+		for i, r := range nodetest.PlaceAll(t, client, nodetest.Files(0, 20)) {
 			if r.Placement.Epoch <= highest {
 				t.Errorf("%d is placed again under epoch %#x, the old cluster had made %#x", i, r.Placement.Epoch, highest)
 			}
 		}
 		// The other servers become voters, so any two of the three are a majority.
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		for {
 			voters := 0
-			for _, s := range statusOf(t, c, l).Servers {
+			for _, s := range nodetest.Status(t, c, l).Servers {
 				if s.Role != apiv1.Role_NONVOTER {
 					voters++
 				}
@@ -158,7 +133,7 @@ func TestRestore_StartsNewCluster(t *testing.T) {
 		l.Kill()
 		c.Leader(l)
 		l.Start()
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		// A second restore increases the generation again. Only the first start waits.
 		w := c.Save()
 		if w.Cluster.Generation != 1 || v.Cluster.Generation != 0 {
@@ -185,7 +160,7 @@ func TestRestore_StartsNewCluster(t *testing.T) {
 
 // A server that is stopped while it waits for the old leases starts the whole wait again.
 func TestRestore_RestartRepeatsWait(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		c.Restore(c.Save())
 		s := c.Servers[0]
@@ -199,9 +174,9 @@ func TestRestore_RestartRepeatsWait(t *testing.T) {
 		if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonNoLeader || !strings.Contains(err.Error(), "previous cluster") {
 			t.Errorf("while it waits: %v", err)
 		}
-		w := memoryWeb(t, c, s)
-		if a := w.get("/readyz"); a.status != 503 || !strings.Contains(string(a.body), "previous cluster") || strings.Contains(string(a.body), "form a cluster") {
-			t.Errorf("readyz while it waits: %d, %s", a.status, a.body)
+		w := nodetest.HTTP(t, c, s)
+		if a := w.Get("/readyz"); a.Status != 503 || !strings.Contains(string(a.Body), "previous cluster") || strings.Contains(string(a.Body), "form a cluster") {
+			t.Errorf("readyz while it waits: %d, %s", a.Status, a.Body)
 		}
 		c.Leader(nil)
 		if took := time.Since(begin); took < lease.Stretch(raftnode.MemberTTLDefault) {
@@ -212,13 +187,13 @@ func TestRestore_RestartRepeatsWait(t *testing.T) {
 
 // A server of the old cluster that still has its disk cannot join the restored cluster.
 func TestRestore_RejectsOldServer(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		disk := c.Servers[1].Dir
 		c.Restore(c.Save())
 		c.Leader(nil)
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		back := c.Servers[1]
 		back.Stop()
 		back.Dir = disk
@@ -230,15 +205,15 @@ func TestRestore_RejectsOldServer(t *testing.T) {
 // Two of three disks are lost. The third was up to date, so its snapshot and log hold every
 // acknowledged write. A cluster restored from it has all of them, and issues larger epochs.
 func TestReadState_RecoversFromLastDisk(t *testing.T) {
-	bubble(t, 3, func(c *raftnode.Config) { c.Seams.SnapshotEntries = 8 }, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) { c.Seams.SnapshotEntries = 8 }, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		time.Sleep(time.Second) // all servers register, which sets the feature level
 		client, leave := hosted(t, c)
 		var before []lookupclient.Result
 		for i := range 20 {
-			before = append(before, place(t, client, files(i, i+1))...)
+			before = append(before, nodetest.PlaceAll(t, client, nodetest.Files(i, i+1))...)
 		}
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		want := c.Save()
 		left := c.Servers[2]
 		if _, err := raftnode.ReadState(left.Dir, nil); !errors.Is(err, storage.ErrInUse) {
@@ -265,7 +240,7 @@ func TestReadState_RecoversFromLastDisk(t *testing.T) {
 		defer leave()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		now, err := client.LookupAll(ctx, files(0, 20))
+		now, err := client.LookupAll(ctx, nodetest.Files(0, 20))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -274,7 +249,7 @@ func TestReadState_RecoversFromLastDisk(t *testing.T) {
 				t.Errorf("%d: %+v, and was %+v", i, r, before[i])
 			}
 		}
-		if r := place(t, client, files(20, 21))[0]; r.Placement.Epoch>>48 != 1 {
+		if r := nodetest.PlaceAll(t, client, nodetest.Files(20, 21))[0]; r.Placement.Epoch>>48 != 1 {
 			t.Errorf("the new cluster gives epoch %#x", r.Placement.Epoch)
 		}
 	})
@@ -476,9 +451,9 @@ func TestRestore_WaitsForLocksMissingFromSnapshot(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		ctx := t.Context()
-		_, locks := locksOf(c, c.Leader(nil))
+		_, locks := nodetest.LockClients(c, c.Leader(nil))
 		const delay = time.Minute
 		if _, err := locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "graceful", Holder: "old", Delay: durationpb.New(delay)}); err != nil {
 			t.Fatal(err)
@@ -490,13 +465,13 @@ func TestRestore_WaitsForLocksMissingFromSnapshot(t *testing.T) {
 		c.Restore(file)
 		begin := time.Now()
 		l := c.Leader(nil)
-		agree(t, c, 3)
-		sessions, locks := locksOf(c, l)
+		nodetest.AwaitConvergence(t, c, 3)
+		sessions, locks := nodetest.LockClients(c, l)
 		_, err := locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "nightly", Holder: "new"})
-		if reasonOf(err) != apiv1.ReasonLockHeld || !strings.Contains(err.Error(), "was restored") {
+		if nodetest.Reason(err) != apiv1.ReasonLockHeld || !strings.Contains(err.Error(), "was restored") {
 			t.Errorf("asked at once: %v", err)
 		}
-		if _, err := locks.GetLock(ctx, &apiv1.GetLockRequest{Name: "nightly"}); reasonOf(err) != apiv1.ReasonLockHeld {
+		if _, err := locks.GetLock(ctx, &apiv1.GetLockRequest{Name: "nightly"}); nodetest.Reason(err) != apiv1.ReasonLockHeld {
 			t.Errorf("looked at: %v", err)
 		}
 		opened, err := sessions.OpenSession(ctx, &apiv1.OpenSessionRequest{Holder: "new", Ttl: durationpb.New(placement.SessionTTLMax)})
@@ -510,13 +485,13 @@ func TestRestore_WaitsForLocksMissingFromSnapshot(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		l.Kill()
 		led := c.Leader(l)
-		_, locks = locksOf(c, led)
+		_, locks = nodetest.LockClients(c, led)
 		for {
 			got, err := locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "nightly", Holder: "new", Wait: durationpb.New(50 * time.Second)})
 			if err == nil && got.Held {
 				break
 			}
-			if reasonOf(err) != apiv1.ReasonLockHeld {
+			if nodetest.Reason(err) != apiv1.ReasonLockHeld {
 				t.Fatal(err)
 			}
 		}
@@ -533,10 +508,10 @@ func TestRestore_WaitsForLocksMissingFromSnapshot(t *testing.T) {
 // An operator who did not pass HoldersEnded can end the wait later, by releasing the lock that
 // represents the previous cluster's locks.
 func TestRestore_OperatorEndsLockWait(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		c.Restore(c.Save())
-		_, locks := locksOf(c, c.Leader(nil))
+		_, locks := nodetest.LockClients(c, c.Leader(nil))
 		granted := make(chan error, 1)
 		go func() {
 			_, err := locks.AcquireLock(t.Context(), &apiv1.AcquireLockRequest{Name: "nightly", Holder: "new", Wait: durationpb.New(30 * time.Second)})

@@ -11,6 +11,7 @@ import (
 	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 )
 
 func revoke(t *testing.T, a *mtls.Authority, files mtls.Files) {
@@ -38,17 +39,17 @@ func useCRL(c *raftnode.Config) {
 }
 
 func TestRevoke_ClosesClientConnections(t *testing.T) {
-	withRoles(t, 1, useCRL, func(t *testing.T, c *roleCluster) {
+	nodetest.WithRoles(t, 1, useCRL, func(t *testing.T, c *nodetest.RoleCluster) {
 		s, ended := c.Servers[0], make(chan string, 4)
 		files := map[string]mtls.Files{}
 		for _, name := range []string{"alice", "bob"} {
-			files[name] = c.issue(name, mtls.Profile{Role: role.Reader})
-			caller := c.caller(s, files[name])
+			files[name] = c.Issue(name, mtls.Profile{Role: role.Reader})
+			caller := c.Caller(s, files[name])
 			stream, err := apiv1.NewPlacementsClient(caller).Watch(t.Context(), &apiv1.WatchRequest{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			resp, err := caller.web.Get("https://s1:7422/v1/placements:watch")
+			resp, err := caller.RawHTTP.Get("https://s1:7422/v1/placements:watch")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -67,18 +68,18 @@ func TestRevoke_ClosesClientConnections(t *testing.T) {
 		if len(ended) != 0 {
 			t.Fatalf("%s's stream ended before the revocation", <-ended)
 		}
-		revoke(t, c.authority, files["alice"])
+		revoke(t, c.Authority, files["alice"])
 		if n := len(ended); n != 2 || <-ended != "alice" || <-ended != "alice" {
 			t.Errorf("got %d ended streams, want alice's two", n)
 		}
-		again := c.caller(s, files["alice"])
-		if _, err := again.web.Get("https://s1:7422/v1/cluster"); err == nil {
+		again := c.Caller(s, files["alice"])
+		if _, err := again.RawHTTP.Get("https://s1:7422/v1/cluster"); err == nil {
 			t.Error("HTTP accepts the revoked certificate")
 		}
 		if _, err := apiv1.NewClusterClient(again).Status(t.Context(), &apiv1.StatusRequest{}); err == nil {
 			t.Error("gRPC accepts the revoked certificate")
 		}
-		if n := c.logged(`closed the connections of a revoked certificate: connections=2 .*CN=alice`); n != 1 {
+		if n := c.Logged(`closed the connections of a revoked certificate: connections=2 .*CN=alice`); n != 1 {
 			t.Errorf("got %d log lines about the closed connections, want 1", n)
 		}
 	})
@@ -87,17 +88,17 @@ func TestRevoke_ClosesClientConnections(t *testing.T) {
 // The revoked server does not know the list, so the others must close both directions.
 func TestRevoke_IsolatesServer(t *testing.T) {
 	var files mtls.Files
-	withRoles(t, 3, func(c *raftnode.Config) {
+	nodetest.WithRoles(t, 3, func(c *raftnode.Config) {
 		if c.Name == "s3" {
 			files = c.TLS
 		} else {
 			useCRL(c)
 		}
-	}, func(t *testing.T, c *roleCluster) {
+	}, func(t *testing.T, c *nodetest.RoleCluster) {
 		time.Sleep(3 * time.Second)
-		revoke(t, c.authority, files)
+		revoke(t, c.Authority, files)
 		time.Sleep(5 * time.Second)
-		reader := c.caller(c.Servers[0], c.issue("reader", mtls.Profile{Role: role.Reader}))
+		reader := c.Caller(c.Servers[0], c.Issue("reader", mtls.Profile{Role: role.Reader}))
 		s, err := apiv1.NewClusterClient(reader).Status(t.Context(), &apiv1.StatusRequest{})
 		if got, want := strings.Join(s.GetProblems(), "; "), "s3 is not reachable from the leader"; err != nil || got != want {
 			t.Errorf("got problems %q and error %v, want %q", got, err, want)

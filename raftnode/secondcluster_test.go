@@ -9,6 +9,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -20,13 +21,13 @@ func TestWipedDisk_BootstrapServersFormNoNewCluster(t *testing.T) {
 		t.Skip("slow")
 	}
 	for _, after := range []time.Duration{0, 300 * time.Millisecond, 700 * time.Millisecond, 1100 * time.Millisecond, 1500 * time.Millisecond} {
-		bubble(t, 5, func(c *raftnode.Config) {
+		nodetest.WithCluster(t, 5, func(c *raftnode.Config) {
 			c.Join = []string{"s1:7421", "s2:7421"}
 			if c.Expect = 0; c.Name == "s1" || c.Name == "s2" {
 				c.Expect = 2
 			}
 		}, func(t *testing.T, c *raftnodetest.Cluster) {
-			agree(t, c, 5)
+			nodetest.AwaitConvergence(t, c, 5)
 			time.Sleep(5 * time.Second) // all servers are voters
 			cluster := c.Leader(nil).Node.Cluster()
 			founders := c.Servers[:2]
@@ -63,13 +64,13 @@ func TestWipedDisk_LastCopyKeepsRunning(t *testing.T) {
 		t.Skip("slow")
 	}
 	for _, after := range []time.Duration{0, 500 * time.Millisecond, 1000 * time.Millisecond, 1500 * time.Millisecond} {
-		bubble(t, 3, func(c *raftnode.Config) {
+		nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 			c.Join = []string{"s1:7421", "s2:7421"}
 			if c.Expect = 2; c.Name == "s3" {
 				c.Expect = 0
 			}
 		}, func(t *testing.T, c *raftnodetest.Cluster) {
-			agree(t, c, 3)
+			nodetest.AwaitConvergence(t, c, 3)
 			time.Sleep(5 * time.Second) // all servers are voters
 			for _, s := range c.Servers[:2] {
 				s.Kill()
@@ -104,12 +105,12 @@ func TestWipedDisk_FirstServerStartsFirst(t *testing.T) {
 		t.Skip("slow")
 	}
 	for _, servers := range []int{2, 3} {
-		bubble(t, servers, func(c *raftnode.Config) {
+		nodetest.WithCluster(t, servers, func(c *raftnode.Config) {
 			if c.Join, c.Expect = nil, 1; c.Name != "s1" {
 				c.Join, c.Expect = []string{"s1:7421"}, 0
 			}
 		}, func(t *testing.T, c *raftnodetest.Cluster) {
-			agree(t, c, servers)
+			nodetest.AwaitConvergence(t, c, servers)
 			time.Sleep(5 * time.Second) // all servers are voters
 			for _, s := range c.Servers {
 				s.Kill()
@@ -150,12 +151,12 @@ func TestWipedDisk_FirstServerStartsFirst(t *testing.T) {
 // A cluster is restored on its first server while the old servers still run and have a leader. A
 // restore is deliberate, so the restored server keeps running.
 func TestRestore_WhileOldClusterRuns(t *testing.T) {
-	bubble(t, 3, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 		if c.Join, c.Expect = nil, 1; c.Name != "s1" {
 			c.Join, c.Expect = []string{"s1:7421"}, 0
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		time.Sleep(5 * time.Second) // all servers are voters
 		v := c.Save()
 		first := c.Servers[0]
@@ -178,12 +179,12 @@ func TestForeignCluster_ProbesItsOldAddress(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	bubble(t, 3, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 		if c.RaftAddress == "s1:7421" && c.Expect > 3 {
 			c.Join, c.Expect = nil, 1
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
-		agree(t, c, 3)
+		nodetest.AwaitConvergence(t, c, 3)
 		time.Sleep(5 * time.Second) // they have saved each other's addresses
 		moved := slices.Clone(c.Servers)
 		for _, s := range moved {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -31,7 +32,7 @@ func wipe(t *testing.T, servers ...*raftnodetest.Server) {
 // votersOf returns the sorted names of the voters, according to the leader.
 func votersOf(t *testing.T, c *raftnodetest.Cluster) (names []string) {
 	t.Helper()
-	for _, s := range statusOf(t, c, c.Leader(nil)).Servers {
+	for _, s := range nodetest.Status(t, c, c.Leader(nil)).Servers {
 		if s.Role != apiv1.Role_NONVOTER {
 			names = append(names, s.Name)
 		}
@@ -46,7 +47,7 @@ func wantOnlyRunningVoters(t *testing.T, c *raftnodetest.Cluster, cluster string
 	t.Helper()
 	var names []string
 	for _, s := range c.Others() {
-		ready(t, c, s)
+		nodetest.AwaitReady(t, c, s)
 		if s.Node.Cluster() != cluster {
 			t.Fatalf("%s is in cluster %s, want %s", s.Name, s.Node.Cluster(), cluster)
 		}
@@ -55,7 +56,7 @@ func wantOnlyRunningVoters(t *testing.T, c *raftnodetest.Cluster, cluster string
 	if got := votersOf(t, c); !slices.Equal(got, names) {
 		t.Fatalf("the voters are %v, want %v", got, names)
 	}
-	agree(t, c, len(names))
+	nodetest.AwaitConvergence(t, c, len(names))
 }
 
 func formedSlots(t *testing.T, c *raftnodetest.Cluster) (cluster string) {
@@ -68,7 +69,7 @@ func formedSlots(t *testing.T, c *raftnodetest.Cluster) (cluster string) {
 func TestSlot_LostDisks(t *testing.T) {
 	for _, size := range []int{3, 5} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			bubble(t, size, inSlot, func(t *testing.T, c *raftnodetest.Cluster) {
+			nodetest.WithCluster(t, size, inSlot, func(t *testing.T, c *raftnodetest.Cluster) {
 				cluster := formedSlots(t, c)
 				leader := c.Leader(nil)
 				lost := append(c.Others(leader)[:size/2-1], leader)
@@ -95,7 +96,7 @@ func TestSlot_LostDisks(t *testing.T) {
 
 // The survivor has the only copy of the state. The others must neither outvote it nor start over.
 func TestSlot_LostMajority(t *testing.T) {
-	bubble(t, 3, inSlot, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, inSlot, func(t *testing.T, c *raftnodetest.Cluster) {
 		cluster := formedSlots(t, c)
 		lost, survivor := c.Servers[:2], c.Servers[2]
 		wipe(t, lost...)
@@ -122,7 +123,7 @@ func TestSlot_LostMajority(t *testing.T) {
 
 // The cluster grew from one server, whose settings still describe a cluster of one.
 func TestSlot_FounderDoesNotStartOver(t *testing.T) {
-	bubble(t, 3, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 		if c.Join, c.Expect = []string{"s1:7421"}, 0; c.Name == "s1" {
 			c.Expect = 1
 		}
@@ -139,7 +140,7 @@ func TestSlot_FounderDoesNotStartOver(t *testing.T) {
 }
 
 func TestSlot_RunningServerIsNotReplaced(t *testing.T) {
-	bubble(t, 3, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 		if inSlot(c); c.Slot == "twin" {
 			c.Slot, c.Expect = "s3", 0
 		}
@@ -148,7 +149,7 @@ func TestSlot_RunningServerIsNotReplaced(t *testing.T) {
 		voters := votersOf(t, c)
 		twin := c.Add("twin")
 		twin.Start()
-		agree(t, c, 4)
+		nodetest.AwaitConvergence(t, c, 4)
 		time.Sleep(5 * time.Second)
 		if got := votersOf(t, c); !slices.Equal(got, voters) {
 			t.Errorf("the voters are %v, want %v", got, voters)
@@ -165,7 +166,7 @@ func TestSlot_RunningServerIsNotReplaced(t *testing.T) {
 
 // A restore names the first server after its slot.
 func TestSlot_AdoptsItsOwnName(t *testing.T) {
-	bubble(t, 3, inSlot, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, inSlot, func(t *testing.T, c *raftnodetest.Cluster) {
 		formedSlots(t, c)
 		c.Restore(c.Save())
 		cluster := formedSlots(t, c)

@@ -16,23 +16,9 @@ import (
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
-
-// issuer returns a function that issues certificates with the given validity.
-func issuer(t *testing.T, valid time.Duration) func(name string, hosts ...string) mtls.Files {
-	a, _, err := mtls.OpenAuthority(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return func(name string, hosts ...string) mtls.Files {
-		f, err := a.Issue(name, valid, hosts...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return f
-	}
-}
 
 // A cluster keeps running after its original certificates expire, if they were replaced in time.
 func TestTLS_CertificateRotation(t *testing.T) {
@@ -41,9 +27,9 @@ func TestTLS_CertificateRotation(t *testing.T) {
 	}
 	const valid = time.Minute
 	var issue func(name string, hosts ...string) mtls.Files
-	bubble(t, 3, func(c *raftnode.Config) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 		if issue == nil {
-			issue = issuer(t, valid)
+			issue = nodetest.NewIssuer(t, valid)
 		}
 		c.TLS, c.Insecure = issue(c.Name, c.Name), false
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
@@ -55,14 +41,14 @@ func TestTLS_CertificateRotation(t *testing.T) {
 		defer client.Close()
 		ctx, cancel := context.WithTimeout(context.Background(), 5*valid)
 		defer cancel()
-		member, err := client.Join(ctx, lookupclient.MemberConfig{Name: "m1", Address: "m1:1", Now: virtualNow, Kinds: map[string]lookupclient.Kind{
+		member, err := client.Join(ctx, lookupclient.MemberConfig{Name: "m1", Address: "m1:1", Now: nodetest.MemberNow, Kinds: map[string]lookupclient.Kind{
 			"file": {Run: func(a *lookupclient.Activation) { <-a.Context().Done() }},
 		}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer member.Close()
-		before := place(t, client, files(0, 5))
+		before := nodetest.PlaceAll(t, client, nodetest.Files(0, 5))
 		time.Sleep(valid / 2)
 		for _, name := range []string{"s1", "s2", "s3"} {
 			issue(name, name)
@@ -72,7 +58,7 @@ func TestTLS_CertificateRotation(t *testing.T) {
 		for _, host := range []string{"s1", "s2", "s3"} {
 			c.Network.Break(host)
 		}
-		for i, r := range place(t, client, files(0, 10)) {
+		for i, r := range nodetest.PlaceAll(t, client, nodetest.Files(0, 10)) {
 			if i < len(before) && r.Placement.Epoch != before[i].Placement.Epoch {
 				t.Errorf("%v was placed again: %+v, and was %+v", r.Placement.Identity, r, before[i])
 			}
@@ -82,7 +68,7 @@ func TestTLS_CertificateRotation(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := one.Lookup(ctx, file("9")); err != nil {
+			if _, err := one.Lookup(ctx, nodetest.File("9")); err != nil {
 				t.Errorf("%s: %v", server, err)
 			}
 			_ = one.Close()
@@ -90,30 +76,18 @@ func TestTLS_CertificateRotation(t *testing.T) {
 	})
 }
 
-// secured runs f with a single-server cluster that uses TLS. issue creates more certificates from
-// the same CA.
-func secured(t *testing.T, f func(t *testing.T, c *raftnodetest.Cluster, issue func(name string, hosts ...string) mtls.Files)) {
-	var issue func(name string, hosts ...string) mtls.Files
-	bubble(t, 1, func(c *raftnode.Config) {
-		if issue == nil {
-			issue = issuer(t, time.Hour)
-		}
-		c.TLS = issue(c.Name, c.Name)
-	}, func(t *testing.T, c *raftnodetest.Cluster) { f(t, c, issue) })
-}
-
 // A client with no certificate, or with one from an untrusted CA, can reach only the health probes.
 // A client certificate is not accepted on the Raft port.
 func TestTLS_RejectsWrongCertificates(t *testing.T) {
-	secured(t, func(t *testing.T, c *raftnodetest.Cluster, issue func(name string, hosts ...string) mtls.Files) {
+	nodetest.WithTLS(t, func(t *testing.T, c *raftnodetest.Cluster, issue func(name string, hosts ...string) mtls.Files) {
 		c.Leader(nil)
 		dial := c.Network.Host("m1").Dial
-		for name, files := range map[string]mtls.Files{"none": {}, "a stranger's": issuer(t, time.Hour)("shop"), "": issue("shop")} {
+		for name, files := range map[string]mtls.Files{"none": {}, "a stranger's": nodetest.NewIssuer(t, time.Hour)("shop"), "": issue("shop")} {
 			client, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420"}, TLS: files, GiveUpAfter: time.Second, Dial: dial})
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, err = client.Lookup(context.Background(), file("1"))
+			_, err = client.Lookup(context.Background(), nodetest.File("1"))
 			if want := lookupclient.ErrUnavailable; name != "" && !errors.Is(err, want) || name == "" && !errors.Is(err, lookupclient.ErrNotPlaced) {
 				t.Errorf("certificate %q: %v", name, err)
 			}
@@ -162,7 +136,7 @@ func TestTLS_RejectsWrongCertificates(t *testing.T) {
 
 // A server whose certificate clients would reject is not ready, and says why.
 func TestTLS_NotReadyWithWrongHost(t *testing.T) {
-	secured(t, func(t *testing.T, c *raftnodetest.Cluster, issue func(name string, hosts ...string) mtls.Files) {
+	nodetest.WithTLS(t, func(t *testing.T, c *raftnodetest.Cluster, issue func(name string, hosts ...string) mtls.Files) {
 		c.Leader(nil)
 		web := &http.Client{Transport: &http.Transport{
 			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {

@@ -20,6 +20,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -103,14 +104,14 @@ func (r recording) client(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest
 // traced runs f with a traced cluster.
 func traced(t *testing.T, f func(*testing.T, *raftnodetest.Cluster, recording)) {
 	r := newRecording()
-	site(t, 3, func(c *raftnode.Config) { c.TracerProvider = r.provider(c.Name) }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) { f(t, c, r) })
+	nodetest.WithMember(t, 3, func(c *raftnode.Config) { c.TracerProvider = r.provider(c.Name) }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) { f(t, c, r) })
 }
 
 func TestTracing_ForwardedPlaceIsOneTrace(t *testing.T) {
 	traced(t, func(t *testing.T, c *raftnodetest.Cluster, r recording) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
-		term := statusOf(t, c, l).Term
+		term := nodetest.Status(t, c, l).Term
 		c.Network.Delay(f.Host, l.Host, time.Millisecond) // so that no two spans start at the same time
 		client := r.client(t, c, f)
 		defer client.Close()
@@ -206,9 +207,9 @@ func TestTracing_LookupAttributes(t *testing.T) {
 func TestTracing_HTTPContinuesTrace(t *testing.T) {
 	traced(t, func(t *testing.T, c *raftnodetest.Cluster, r recording) {
 		const id = "0af7651916cd43dd8448eb211c80319c"
-		w := memoryWeb(t, c, c.Leader(nil))
-		w.call("POST", "/v1/placements/file/a:place", "", "traceparent", "00-"+id+"-b7ad6b7169203331-01").ok()
-		w.call("POST", "/v1/placements/file/b:place", "", "traceparent", "garbage").ok()
+		w := nodetest.HTTP(t, c, c.Leader(nil))
+		w.Do("POST", "/v1/placements/file/a:place", "", "traceparent", "00-"+id+"-b7ad6b7169203331-01").OK()
+		w.Do("POST", "/v1/placements/file/b:place", "", "traceparent", "garbage").OK()
 		time.Sleep(time.Second)
 		of := map[string]string{}
 		for _, s := range r.Ended() {
@@ -262,7 +263,7 @@ func TestTracing_NoSpansWithoutProvider(t *testing.T) {
 	defer otel.SetTracerProvider(before)
 	r := newRecording()
 	otel.SetTracerProvider(r.provider("anybody"))
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		within, span := r.provider("caller").Tracer("test").Start(t.Context(), "the caller's own")
 		for range 3 { // on each server
 			if _, _, err := client.Place(within, placement.Identity{Kind: "file", Key: "a"}); err != nil {

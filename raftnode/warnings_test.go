@@ -14,6 +14,7 @@ import (
 	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
@@ -29,9 +30,9 @@ func wantWarnings(t *testing.T, s *apiv1.StatusResponse, want ...string) {
 	}
 }
 
-func wantMetric(t *testing.T, w *web, series string, want float64) {
+func wantMetric(t *testing.T, w *nodetest.HTTPClient, series string, want float64) {
 	t.Helper()
-	values, _ := metricsOf(t, w)
+	values, _ := nodetest.Scrape(t, w)
 	if got, ok := values[series]; !ok || got != want {
 		t.Errorf("%s: got %v (present: %v), want %v", series, got, ok, want)
 	}
@@ -46,42 +47,42 @@ func anyFollower(c *raftnodetest.Cluster) *raftnodetest.Server {
 }
 
 func TestWarnings_FailingPlacements(t *testing.T) {
-	bubble(t, 3, func(c *raftnode.Config) { c.PlacementsMax = 5 }, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) { c.PlacementsMax = 5 }, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := anyFollower(c)
-		w := memoryWeb(t, c, s)
-		wantWarnings(t, statusOf(t, c, s))
-		stop := placeKinds(t, c, c.Network.Host("m1").Dial, 2)
-		wantWarnings(t, statusOf(t, c, s), "PLACEMENT_LIMIT: the cluster is 80% full")
+		w := nodetest.HTTP(t, c, s)
+		wantWarnings(t, nodetest.Status(t, c, s))
+		stop := nodetest.PlaceKinds(t, c, c.Network.Host("m1").Dial, 2)
+		wantWarnings(t, nodetest.Status(t, c, s), "PLACEMENT_LIMIT: the cluster is 80% full")
 		wantMetric(t, w, "berth_placements_limit", 5)
 
-		w.call("POST", "/v1/placements/k0/b:place", "{}").ok()
+		w.Do("POST", "/v1/placements/k0/b:place", "{}").OK()
 		batch := &apiv1.BatchPlaceRequest{}
 		for i := range 20 {
 			batch.Identities = append(batch.Identities, &apiv1.Identity{Kind: "k0", Key: fmt.Sprint(i)})
-			w.get("/v1/placements/k0/absent") // NOT_PLACED is no failure
+			w.Get("/v1/placements/k0/absent") // NOT_PLACED is no failure
 		}
 		if _, err := apiv1.NewPlacementsClient(c.Dial("client", s)).BatchPlace(t.Context(), batch); err != nil {
 			t.Fatal(err)
 		}
-		status := statusOf(t, c, s)
+		status := nodetest.Status(t, c, s)
 		wantWarnings(t, status, "the cluster is full", "of the Place requests failed in the past 5 minutes (20 of 25), mostly with LIMIT_REACHED")
 		if f := status.Failures; len(f) != 1 || f[0].Kind != "k0" || f[0].Count != 20 {
 			t.Errorf("got failures %v, want 20 of k0", f)
 		}
 		wantMetric(t, w, `berth_requests_total{method="Place",result="LIMIT_REACHED"}`, 20)
 
-		w.call("POST", "/v1/blocks", `{"kind":"k0","key":"x","by":"berth"}`).ok()
-		w.call("POST", "/v1/blocks", `{"kind":"k0","key":"y","by":"ann"}`).ok()
+		w.Do("POST", "/v1/blocks", `{"kind":"k0","key":"x","by":"berth"}`).OK()
+		w.Do("POST", "/v1/blocks", `{"kind":"k0","key":"y","by":"ann"}`).OK()
 		stop()
 		time.Sleep(15 * time.Second)
-		wantWarnings(t, statusOf(t, c, s), "the kind k0 has no eligible member", "the kind k1 has no", "FAILING_REQUESTS", "AUTOMATIC_BLOCKS: berth has blocked 1 ")
+		wantWarnings(t, nodetest.Status(t, c, s), "the kind k0 has no eligible member", "the kind k1 has no", "FAILING_REQUESTS", "AUTOMATIC_BLOCKS: berth has blocked 1 ")
 		wantMetric(t, w, `berth_kind_eligible_members{kind="k1"}`, 0)
 		wantMetric(t, w, `berth_blocks{by="berth"}`, 1)
 	})
 }
 
 func TestWarnings_OldBackup(t *testing.T) {
-	bubble(t, 3, func(c *raftnode.Config) { c.BackupAgeMax = 30 * time.Second }, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) { c.BackupAgeMax = 30 * time.Second }, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := anyFollower(c)
 		save := func(req *apiv1.SaveRequest) {
 			stream, err := apiv1.NewSnapshotsClient(c.Dial("client", s)).Save(t.Context(), req)
@@ -92,29 +93,29 @@ func TestWarnings_OldBackup(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		wantWarnings(t, statusOf(t, c, s))
+		wantWarnings(t, nodetest.Status(t, c, s))
 		time.Sleep(30 * time.Second)
 		save(&apiv1.SaveRequest{Transient: true})
-		wantWarnings(t, statusOf(t, c, s), "OLD_BACKUP")
+		wantWarnings(t, nodetest.Status(t, c, s), "OLD_BACKUP")
 		save(&apiv1.SaveRequest{})
 		due := time.Now().Add(30 * time.Second)
 		s.Stop()
 		s.Start()
 		time.Sleep(10 * time.Second)
-		wantWarnings(t, statusOf(t, c, s))
-		wantMetric(t, memoryWeb(t, c, s), "berth_backup_due_timestamp_seconds", float64(due.Unix()))
+		wantWarnings(t, nodetest.Status(t, c, s))
+		wantMetric(t, nodetest.HTTP(t, c, s), "berth_backup_due_timestamp_seconds", float64(due.Unix()))
 		time.Sleep(21 * time.Second)
-		wantWarnings(t, statusOf(t, c, s), "the last one is from")
-		memoryWeb(t, c, s).get("/v1/snapshot")
-		wantWarnings(t, statusOf(t, c, s))
+		wantWarnings(t, nodetest.Status(t, c, s), "the last one is from")
+		nodetest.HTTP(t, c, s).Get("/v1/snapshot")
+		wantWarnings(t, nodetest.Status(t, c, s))
 	})
 }
 
 func TestWarnings_TLSFiles(t *testing.T) {
 	files := map[string]mtls.Files{}
-	withRoles(t, 2, func(c *raftnode.Config) { files[c.Name] = c.TLS }, func(t *testing.T, c *roleCluster) {
+	nodetest.WithRoles(t, 2, func(c *raftnode.Config) { files[c.Name] = c.TLS }, func(t *testing.T, c *nodetest.RoleCluster) {
 		s := anyFollower(c.Cluster)
-		reader := c.caller(s, c.issue("reader", mtls.Profile{Role: role.Reader}))
+		reader := c.Caller(s, c.Issue("reader", mtls.Profile{Role: role.Reader}))
 		check := func(usable float64, want ...string) {
 			t.Helper()
 			time.Sleep(3 * time.Second)
@@ -123,26 +124,26 @@ func TestWarnings_TLSFiles(t *testing.T) {
 				t.Fatal(err)
 			}
 			wantWarnings(t, status, want...)
-			wantMetric(t, reader.httpClient(), "berth_tls_files_usable", usable)
+			wantMetric(t, reader.HTTP(), "berth_tls_files_usable", usable)
 		}
 		if err := os.Truncate(files[s.Name].Key, 0); err != nil {
 			t.Fatal(err)
 		}
 		check(0, "TLS_FILES: "+s.Name+" has a problem")
-		c.issue(s.Name, mtls.Profile{Hosts: []string{s.Name}, Role: role.Server})
+		c.Issue(s.Name, mtls.Profile{Hosts: []string{s.Name}, Role: role.Server})
 		check(1)
 
 		for path, want := range map[string]string{"/console/": "text/html", "/v1/cluster": "application/json"} {
-			a := probeWeb(t, c.Cluster, s).call("GET", path, "", "Accept", "text/html")
-			if got := a.header.Get("Content-Type"); a.status != http.StatusUnauthorized || !strings.HasPrefix(got, want) {
-				t.Errorf("%s without a certificate: got %d and %s, want 401 and %s", path, a.status, got, want)
+			a := nodetest.HTTPProbe(t, c.Cluster, s).Do("GET", path, "", "Accept", "text/html")
+			if got := a.Header.Get("Content-Type"); a.Status != http.StatusUnauthorized || !strings.HasPrefix(got, want) {
+				t.Errorf("%s without a certificate: got %d and %s, want 401 and %s", path, a.Status, got, want)
 			}
 		}
 	})
 }
 
 func TestServerStatus_ListsServersWithoutMajority(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		anyFollower(c)
 		c.Servers[1].Stop()
 		c.Servers[2].Stop()
@@ -157,15 +158,15 @@ func TestServerStatus_ListsServersWithoutMajority(t *testing.T) {
 			t.Errorf("got %q in %v, %v; want %q and a generation", got, s, err, want)
 		}
 		_, err = client.Status(t.Context(), &apiv1.StatusRequest{})
-		wantReason(t, "Status", err, apiv1.ReasonNoQuorum, "this server is not the leader")
+		nodetest.WantReason(t, "Status", err, apiv1.ReasonNoQuorum, "this server is not the leader")
 	})
 }
 
 func TestListLocks_Prefix(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)
 		for _, name := range []string{"a", "job", "job/1", "job/2", "jot"} {
-			memoryWeb(t, c, s).call("POST", "/v1/locks/"+name+":acquire", `{"holder":"h","ttl":"1m"}`).ok()
+			nodetest.HTTP(t, c, s).Do("POST", "/v1/locks/"+name+":acquire", `{"holder":"h","ttl":"1m"}`).OK()
 		}
 		var got []string
 		for req := (&apiv1.ListLocksRequest{Prefix: "job", PageSize: 1}); len(got) < 5; {

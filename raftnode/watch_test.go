@@ -17,35 +17,14 @@ import (
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
-
-// watch opens an event stream on a server.
-func watch(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, req *apiv1.WatchRequest) grpc.ServerStreamingClient[apiv1.WatchResponse] {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
-	t.Cleanup(cancel)
-	stream, err := apiv1.NewPlacementsClient(c.Dial("client", s)).Watch(ctx, req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return stream
-}
-
-// next returns the next message of interest.
-func next(t *testing.T, stream grpc.ServerStreamingClient[apiv1.WatchResponse]) *apiv1.WatchResponse {
-	t.Helper()
-	m, err := stream.Recv()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return m
-}
 
 // If a watcher requests events from before the snapshot that a server started from, the server
 // either reports that or sends a snapshot. It then streams the later events.
 func TestWatch_CompactedIndex(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		for i := range 5 {
@@ -60,24 +39,24 @@ func TestWatch_CompactedIndex(t *testing.T) {
 		at := s.Node.Group().View().Index
 		s.Stop()
 		s.Start()
-		ready(t, c, s)
+		nodetest.AwaitReady(t, c, s)
 		since := uint64(1)
-		stream := watch(t, c, s, &apiv1.WatchRequest{Since: &since})
+		stream := nodetest.OpenWatch(t, c, s, &apiv1.WatchRequest{Since: &since})
 		_, err := stream.Recv()
 		reason, data, _ := apiv1.ReasonOf(err)
 		oldest, _ := strconv.ParseUint(data["oldest"], 10, 64)
 		if reason != apiv1.ReasonIndexCompacted || oldest == 0 || oldest > at {
 			t.Fatalf("behind 1: %v, %v; want the oldest, up to %d", err, data, at)
 		}
-		if m := next(t, watch(t, c, s, &apiv1.WatchRequest{Since: &oldest})); m.Mark == nil && len(m.Events) == 0 {
+		if m := nodetest.RecvWatch(t, nodetest.OpenWatch(t, c, s, &apiv1.WatchRequest{Since: &oldest})); m.Mark == nil && len(m.Events) == 0 {
 			t.Errorf("behind the oldest comes %v", m)
 		}
-		stream = watch(t, c, s, &apiv1.WatchRequest{Since: &since, Snapshot: true, Kind: "file"})
-		m, n := next(t, stream), 0
+		stream = nodetest.OpenWatch(t, c, s, &apiv1.WatchRequest{Since: &since, Snapshot: true, Kind: "file"})
+		m, n := nodetest.RecvWatch(t, stream), 0
 		if m.Reset_.GetWhy() != apiv1.WatchReset_COMPACTED || m.Reset_.Index < at {
 			t.Errorf("behind 1 comes %v", m)
 		}
-		for ; m.Mark == nil; m = next(t, stream) {
+		for ; m.Mark == nil; m = nodetest.RecvWatch(t, stream) {
 			for _, r := range m.Records {
 				if r.Placement != nil {
 					n++
@@ -102,7 +81,7 @@ func TestWatch_CompactedIndex(t *testing.T) {
 			t.Fatal(err)
 		}
 		for len(m.Events) == 0 {
-			m = next(t, stream)
+			m = nodetest.RecvWatch(t, stream)
 		}
 		if e := m.Events[0]; e.Type != apiv1.Event_PLACED || e.Key != "late" {
 			t.Errorf("then comes %v", e)
@@ -112,15 +91,15 @@ func TestWatch_CompactedIndex(t *testing.T) {
 
 // The JSON API serves the stream with one line per message, and reports its errors.
 func TestHTTP_WatchSendsJSONLines(t *testing.T) {
-	site(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		w := memoryWeb(t, c, c.Servers[0])
-		req, err := http.NewRequestWithContext(ctx, "GET", w.base+"/v1/placements:watch?snapshot=true&kind=file&types=PLACED&types=SETTLED", nil)
+		w := nodetest.HTTP(t, c, c.Servers[0])
+		req, err := http.NewRequestWithContext(ctx, "GET", w.BaseURL+"/v1/placements:watch?snapshot=true&kind=file&types=PLACED&types=SETTLED", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		resp, err := w.client.Do(req)
+		resp, err := w.Client.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -153,12 +132,12 @@ func TestHTTP_WatchSendsJSONLines(t *testing.T) {
 			"/v1/placements:watch?since=123456789": "does not exist yet", "/v1/placements:watch?types=3333": "not a valid value",
 			"/v1/placements:watch?prefix=" + strings.Repeat("x", placement.KeyBytesMax+1): "invalid prefix", "/v1/placements:watch?kind=" + strings.Repeat("x", placement.KindBytesMax+1): "the kind has",
 		} {
-			if got := w.get(path); got.status != http.StatusBadRequest || !strings.Contains(string(got.body), want) || !strings.Contains(string(got.body), `"reason":"INVALID_ARGUMENT"`) {
-				t.Errorf("%.60s: %d %v %s, want %q", path, got.status, got.header, got.body, want)
+			if got := w.Get(path); got.Status != http.StatusBadRequest || !strings.Contains(string(got.Body), want) || !strings.Contains(string(got.Body), `"reason":"INVALID_ARGUMENT"`) {
+				t.Errorf("%.60s: %d %v %s, want %q", path, got.Status, got.Header, got.Body, want)
 			}
 		}
 		for _, want := range []string{"berth_watch_clients ", "berth_watch_events_sent_total ", "berth_watch_resets_total 0"} {
-			if body := string(w.get("/metrics").body); !strings.Contains(body, want) {
+			if body := string(w.Get("/metrics").Body); !strings.Contains(body, want) {
 				t.Errorf("the metrics have no %s", want)
 			}
 		}
@@ -168,10 +147,10 @@ func TestHTTP_WatchSendsJSONLines(t *testing.T) {
 // A stopping server closes its streams, so that watchers move to another server. Streams do not
 // delay the shutdown.
 func TestWatch_EndsOnShutdown(t *testing.T) {
-	site(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		s := c.Others(c.Leader(nil))[0]
-		stream := watch(t, c, s, &apiv1.WatchRequest{})
-		next(t, stream)
+		stream := nodetest.OpenWatch(t, c, s, &apiv1.WatchRequest{})
+		nodetest.RecvWatch(t, stream)
 		ended := make(chan error)
 		go func() {
 			for {
@@ -195,11 +174,11 @@ func TestWatch_EndsOnShutdown(t *testing.T) {
 
 // A mark reports each log index within a second, whether or not more entries follow.
 func TestWatch_MarksIndexWithinASecond(t *testing.T) {
-	bubble(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)
 		time.Sleep(5 * time.Second)
-		stream := watch(t, c, s, &apiv1.WatchRequest{Types: []apiv1.Event_Type{apiv1.Event_LOCK_LOST}})
-		next(t, stream)
+		stream := nodetest.OpenWatch(t, c, s, &apiv1.WatchRequest{Types: []apiv1.Event_Type{apiv1.Event_LOCK_LOST}})
+		nodetest.RecvWatch(t, stream)
 		time.Sleep(300 * time.Millisecond)
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -208,7 +187,7 @@ func TestWatch_MarksIndexWithinASecond(t *testing.T) {
 			t.Fatal(err)
 		}
 		begin := time.Now()
-		for m := next(t, stream); m.Mark.GetIndex() < resp.Read.Index; m = next(t, stream) {
+		for m := nodetest.RecvWatch(t, stream); m.Mark.GetIndex() < resp.Read.Index; m = nodetest.RecvWatch(t, stream) {
 		}
 		if took := time.Since(begin); took > time.Second {
 			t.Errorf("the mark comes after %v", took)
@@ -233,7 +212,7 @@ func (s *paused) SendMsg(any) error {
 
 // A slow watcher that resumes reading during an election keeps its stream.
 func TestWatch_SlowReaderSurvivesElection(t *testing.T) {
-	bubble(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Others(c.Leader(nil))[0]
 		time.Sleep(5 * time.Second)
 		ctx, cancel := context.WithCancel(context.Background())

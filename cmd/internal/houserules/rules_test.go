@@ -40,6 +40,9 @@ var mayImport = map[string][]string{
 	"lookupclient/fence":       {"placement"},
 	"lookupclient/lookuptest":  {"lookupclient", "lookupclient/apiv1", "raftnode", "raftnode/lease", "raftnode/raftnodetest"},
 	"raftnode/internal/peerv1": nil,
+	"raftnode/internal/nodetest": {
+		"placement", "lookupclient", "lookupclient/apiv1", "raftnode", "raftnode/raftnodetest", "internal/mtls", "internal/role",
+	},
 	"raftnode/internal/gateway": {
 		"lookupclient/apiv1",
 	},
