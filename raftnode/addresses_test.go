@@ -10,55 +10,12 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/mtls"
-	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
-	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
-
-// The leader sees the member as the caller of a relayed stream, and not the follower.
-func TestRelay_CallerAndRoles(t *testing.T) {
-	nodetest.WithRoles(t, 3, nil, func(t *testing.T, r *nodetest.RoleCluster) {
-		time.Sleep(5 * time.Second) // all servers register
-		only := r.Others(r.Leader(nil))[0].Host + ":7420"
-		relayed := func(name string, p mtls.Profile) *lookupclient.Client {
-			c, err := lookupclient.Open(lookupclient.Config{Servers: []string{only}, TLS: r.Issue(name, p), Dial: func(ctx context.Context, address string) (net.Conn, error) {
-				if address != only {
-					return nil, errors.New("connection refused")
-				}
-				return r.Network.Host(name).Dial(ctx, address)
-			}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			r.Cleanup(func() { _ = c.Close() })
-			return c
-		}
-		ann := relayed("ann", mtls.Profile{Role: role.Member, Kinds: []string{"cart"}})
-		if err := r.Join(ann, "m1", "cart"); err != nil {
-			t.Fatal(err)
-		}
-		list, err := apiv1.NewMembersClient(ann.Conn()).ListMembers(t.Context(), &apiv1.ListMembersRequest{})
-		if err != nil || len(list.Members) != 1 || list.Members[0].Caller != "ann" {
-			t.Errorf("members: %v, %v", list, err)
-		}
-		for want, err := range map[string]error{
-			`belongs to "ann", not to "bob"`: r.Join(relayed("bob", mtls.Profile{Role: role.Member}), "m1", "cart"),
-			"needs role member":              r.Join(relayed("eve", mtls.Profile{Role: role.Client}), "m2", "cart"),
-			"is limited to the kinds":        r.Join(ann, "m3", "room"),
-		} {
-			if !errors.Is(err, lookupclient.ErrPermissionDenied) || !strings.Contains(err.Error(), want) {
-				t.Errorf("got %v, want %q", err, want)
-			}
-		}
-		if n := r.Logged(`refused: caller=bob .*method=Session`); n != 1 {
-			t.Errorf("bob's refusal was logged %d times", n)
-		}
-	})
-}
 
 // sharedName is the DNS of a cluster whose server sN has the IP address 10.0.0.N.
 type sharedName struct {

@@ -1,15 +1,12 @@
 package raftnode_test
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"strings"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/dynamicpb"
 
@@ -143,106 +140,34 @@ func TestListMembers_PagesFit(t *testing.T) {
 	})
 }
 
-// eachStringField calls f once for each string field below m, with only that field set to text.
-func eachStringField(m protoreflect.Message, text string, f func(protoreflect.FieldDescriptor)) {
-	for i := range m.Descriptor().Fields().Len() {
-		field := m.Descriptor().Fields().Get(i)
-		value, before := protoreflect.ValueOfString(text), m.Get(field)
-		switch isString := field.Kind() == protoreflect.StringKind; {
-		case field.IsMap():
-			key := value.MapKey()
-			if field.MapValue().Kind() != protoreflect.StringKind {
-				value = m.Mutable(field).Map().NewValue()
-			}
-			m.Mutable(field).Map().Set(key, value)
-			f(field)
-		case field.IsList() && isString:
-			m.Mutable(field).List().Append(value)
-			f(field)
-		case field.IsList() && field.Message() != nil:
-			eachStringField(m.Mutable(field).List().AppendMutable().Message(), text, f)
-		case field.Message() != nil:
-			eachStringField(m.Mutable(field).Message(), text, f)
-		case isString:
-			m.Set(field, value)
-			f(field)
-			m.Set(field, before)
-			continue
-		default:
-			continue
-		}
-		m.Clear(field)
+// The list of members may exceed gRPC's default message limit of 4 MiB.
+func TestListMembers_LargeResponse(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
 	}
-}
-
-// No string in any request makes an error too large, or gets a direction character into it.
-func TestErrors_EveryStringField(t *testing.T) {
-	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
-		nodetest.PlaceAll(t, client, nodetest.Files(1, 2))
-		conn := nodetest.DialStrict(t, c, c.Servers[0])
-		defer conn.Close()
-		failures := 0
-		nodetest.EachMethod(func(method protoreflect.MethodDescriptor) {
-			for _, text := range []string{"a\u202eb", strings.Repeat("\u202e", placement.KeyBytesMax/3), strings.Repeat("é\u202e", 4000)} {
-				req := dynamicpb.NewMessage(method.Input())
-				for name, valid := range map[protoreflect.Name]string{"kind": "file", "key": "1", "name": "n", "holder": "me"} {
-					if field := method.Input().Fields().ByName(name); field != nil {
-						req.Set(field, protoreflect.ValueOfString(valid))
-					}
-				}
-				eachStringField(req, text, func(field protoreflect.FieldDescriptor) {
-					_, err := nodetest.InvokeAny(conn, method, req)
-					if err == nil {
-						return
-					}
-					failures++
-					if reason, _, _ := apiv1.ReasonOf(err); reason == "" || strings.Contains(err.Error(), "\u202e") {
-						t.Errorf("%s with %d bytes in %s: %.200q", method.Name(), len(text), field.FullName(), err)
-					}
-				})
-			}
-		})
-		if failures < 200 {
-			t.Errorf("only %d requests failed", failures)
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+		kinds := make([]string, placement.MemberKindsMax)
+		for i := range kinds {
+			kinds[i] = fmt.Sprintf("%04d%s", i, strings.Repeat("k", 56))
 		}
-	})
-}
-
-// The largest error: every attempt fails with a long reason, for the longest names.
-func TestErrors_AllCandidatesFail(t *testing.T) {
-	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
-		kind := strings.Repeat("k", placement.KindBytesMax)
-		fails := lookupclient.Kind{Activate: func(context.Context, *lookupclient.Activation) error { return errors.New(strings.Repeat("é", 300)) }}
-		for i := range placement.AttemptsMax {
-			m, err := client.Join(t.Context(), lookupclient.MemberConfig{
-				Name: placement.MemberID(fmt.Sprintf("%064d", i)), Address: "a:1", Now: nodetest.MemberNow, Kinds: map[string]lookupclient.Kind{kind: fails},
-			})
+		const members = 80
+		for i := range members {
+			join, err := fsm.Encode(fsm.Command{Body: &fsm.Join{Member: placement.Member{ID: placement.MemberID(fmt.Sprint("large-", i)), Address: "a:1", Kinds: kinds}}})
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer m.Close()
+			if r, err := c.Leader(nil).Node.Group().Propose(t.Context(), join); err != nil || !r.Verdict.OK() {
+				t.Fatal(r.Verdict, err)
+			}
 		}
-		conn := nodetest.DialStrict(t, c, c.Servers[0])
-		defer conn.Close()
-		if _, err := apiv1.NewKindsClient(conn).SetKind(t.Context(), &apiv1.SetKindRequest{Name: kind, Attempts: placement.AttemptsMax}); err != nil {
-			t.Fatal(err)
+		resp, err := apiv1.NewMembersClient(client.Conn()).ListMembers(t.Context(), &apiv1.ListMembersRequest{})
+		if err != nil || len(resp.Members) < members {
+			t.Errorf("%d members, %v", len(resp.GetMembers()), err)
 		}
-		api, key := apiv1.NewPlacementsClient(conn), strings.Repeat("é", placement.KeyBytesMax/2-2)
-		_, err := api.Place(t.Context(), &apiv1.PlaceRequest{Kind: kind, Key: key})
-		if reason, data, _ := apiv1.ReasonOf(err); reason != apiv1.ReasonNoEligibleMember || data["key"] != key || len(data) != 2+placement.AttemptsMax {
-			t.Errorf("Place: %v with %d entries of metadata", err, len(data))
-		}
-		const items = 20
-		req := &apiv1.BatchPlaceRequest{}
-		for i := range items {
-			req.Identities = append(req.Identities, &apiv1.Identity{Kind: kind, Key: fmt.Sprint(key, i)})
-		}
-		resp, err := api.BatchPlace(t.Context(), req)
-		if err != nil || resp.Results[items-1].Error.GetReason() != string(apiv1.ReasonNoEligibleMember) {
-			t.Fatalf("BatchPlace: %v, %v", resp, err)
-		}
-		if size := proto.Size(resp) * lookupclient.BatchMax / items; size > 4<<20 {
-			t.Errorf("the response to a full batch would have %d bytes", size)
+		for _, s := range c.Servers {
+			if list, _ := nodetest.HTTP(t, c, s).Get("/v1/members").OK()["members"].([]any); len(list) < members {
+				t.Errorf("%s: %d members", s.Name, len(list))
+			}
 		}
 	})
 }

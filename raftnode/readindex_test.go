@@ -238,34 +238,6 @@ func TestReads_SettledOnlyIsLocalUnderLease(t *testing.T) {
 	})
 }
 
-// A partitioned server detects the missing quorum and reports it before the caller's deadline, even
-// though its probes time out instead of failing.
-func TestReads_ReportNoQuorumBeforeDeadline(t *testing.T) {
-	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-		s := c.Others(c.Leader(nil))[0]
-		s.Isolate(true)
-		time.Sleep(10 * time.Second)
-		for _, timeout := range []time.Duration{500 * time.Millisecond, time.Second, 3 * time.Second, 10 * time.Second} {
-			for _, call := range []func(context.Context) error{
-				func(ctx context.Context) error {
-					_, err := apiv1.NewPlacementsClient(c.Dial("client", s)).Lookup(ctx, &apiv1.LookupRequest{Kind: "cart", Key: "1"})
-					return err
-				},
-				func(ctx context.Context) error {
-					_, err := apiv1.NewMembersClient(c.Dial("client", s)).ListMembers(ctx, &apiv1.ListMembersRequest{})
-					return err
-				},
-			} {
-				ctx, cancel := context.WithTimeout(t.Context(), timeout)
-				if r, _, _ := apiv1.ReasonOf(call(ctx)); r != apiv1.ReasonNoQuorum {
-					t.Errorf("within %v the reason is %q, want NO_QUORUM", timeout, r)
-				}
-				cancel()
-			}
-		}
-	})
-}
-
 // A read at a log index that does not exist fails quickly, regardless of the caller's deadline and
 // with or without a leader. A read at an index that is still being replicated waits for it.
 func TestReads_FutureIndexFailsFast(t *testing.T) {

@@ -68,7 +68,8 @@ type recordingQueue struct {
 }
 
 func (q *recordingQueue) Dropped() (server, audit uint64) { return 5, 2 }
-func (q *recordingQueue) Flush()                          { q.record("flush") }
+
+func (q *recordingQueue) Flush() { q.record("flush") }
 
 func (q *recordingQueue) record(call string) {
 	q.mu.Lock()

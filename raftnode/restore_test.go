@@ -17,6 +17,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -532,6 +534,33 @@ func TestRestore_OperatorEndsLockWait(t *testing.T) {
 		}
 		if err := <-granted; err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+func TestRolesRestoreWait(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	nodetest.WithRoles(t, 3, nil, func(t *testing.T, c *nodetest.RoleCluster) {
+		time.Sleep(time.Second)
+		c.Restore(nodetest.Must(c.Leader(nil).Node.FreshView(t.Context())))
+		leader := c.Leader(nil)
+		time.Sleep(5 * time.Second)
+		name, wait, _ := fsm.FormerHolders(nodetest.Must(leader.Node.FreshView(t.Context())))
+		release := &apiv1.ReleaseLockRequest{Name: name, Session: uint64(wait.Session)}
+		for _, s := range []*raftnodetest.Server{leader, c.Others(leader)[0]} {
+			limited := c.Caller(s, c.Issue("ops", mtls.Profile{Role: role.Operator, Kinds: []string{"cart"}}))
+			for way, err := range map[string]error{
+				"release": limited.Call(t.Context(), apiv1.Locks_ReleaseLock_FullMethodName, release),
+				"close":   limited.Call(t.Context(), apiv1.Sessions_CloseSession_FullMethodName, &apiv1.CloseSessionRequest{Session: release.Session}),
+				"renew":   limited.Call(t.Context(), apiv1.Sessions_KeepSession_FullMethodName, &apiv1.KeepSessionRequest{Session: release.Session}),
+			} {
+				nodetest.WantReason(t, way+" at "+s.Name, err, apiv1.ReasonPermissionDenied, "affects every kind")
+			}
+		}
+		if err := c.Caller(leader, c.Issue("ops", mtls.Profile{Role: role.Operator})).Call(t.Context(), apiv1.Locks_ReleaseLock_FullMethodName, release); err != nil {
+			t.Errorf("an operator of all kinds: %v", err)
 		}
 	})
 }

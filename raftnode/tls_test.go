@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/mtls"
+	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/raftnode/internal/nodetest"
@@ -163,4 +164,37 @@ func TestTLS_NotReadyWithWrongHost(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestRolesRaftPort(t *testing.T) {
+	for _, require := range []bool{false, true} {
+		nodetest.WithRoles(t, 1, func(c *raftnode.Config) {
+			c.RequireRoles, c.Grants = require, []string{"server=*.berth", "client=*.shop", "reader=*.berth"}
+		}, func(t *testing.T, c *nodetest.RoleCluster) {
+			for _, tt := range []struct {
+				host  string
+				role  role.Role
+				kinds []string
+				want  bool
+			}{
+				{"x", role.Server, nil, true}, {"x", role.Admin, nil, false}, {"x", role.None, nil, !require}, {"x", role.Server, []string{"cart"}, false},
+				{"s2.berth", role.None, nil, true}, {"s2.berth", role.Member, nil, false}, {"web.shop", role.None, nil, false},
+			} {
+				conn, err := c.Dialer(c.Issue("peer", mtls.Profile{Hosts: []string{tt.host}, Role: tt.role, Kinds: tt.kinds}))(t.Context(), "s1:7421")
+				if err == nil {
+					_, err = conn.Read(make([]byte, 1)) // an admitted peer times out on its greeting
+					_ = conn.Close()
+				}
+				if mtls.Failed(err) == tt.want {
+					t.Errorf("require roles %t, %+v: %v", require, tt, err)
+				}
+			}
+			if c.Logged(`Raft port.*has role admin, but the Raft port needs role server`) != 1 {
+				t.Error("the refusal was not logged")
+			}
+			if warned := c.Logged(`without a role has full access`) > 0; warned == require {
+				t.Errorf("require roles %t: warned %t", require, warned)
+			}
+		})
+	}
 }

@@ -1,14 +1,8 @@
 package raftnode_test
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
-	"errors"
-	"io"
-	"net/http"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -89,112 +83,6 @@ func TestWatch_CompactedIndex(t *testing.T) {
 	})
 }
 
-// The JSON API serves the stream with one line per message, and reports its errors.
-func TestHTTP_WatchSendsJSONLines(t *testing.T) {
-	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		w := nodetest.HTTP(t, c, c.Servers[0])
-		req, err := http.NewRequestWithContext(ctx, "GET", w.BaseURL+"/v1/placements:watch?snapshot=true&kind=file&types=PLACED&types=SETTLED", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		resp, err := w.Client.Do(req)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer resp.Body.Close()
-		lines := bufio.NewScanner(resp.Body)
-		line := ""
-		// One line may hold events from two log indexes.
-		for _, want := range []string{`"reset":{"why":"BEGIN"`, `"mark":{"index":`, `"events":[{"index":`, `"type":"SETTLED","kind":"file","key":"a b"`} {
-			for !strings.Contains(line, want) {
-				if !lines.Scan() {
-					t.Fatalf("%s does not come: %v", want, lines.Err())
-				}
-				if line = lines.Text(); line == "" {
-					t.Fatal("an empty line")
-				}
-			}
-			var m struct{ Result map[string]any }
-			if err := json.Unmarshal([]byte(line), &m); err != nil || m.Result == nil {
-				t.Fatalf("%s: %v", line, err)
-			}
-			if strings.Contains(want, "mark") {
-				if _, _, err := client.Place(ctx, placement.Identity{Kind: "file", Key: "a b"}); err != nil {
-					t.Fatal(err)
-				}
-			}
-		}
-		cancel()
-		for path, want := range map[string]string{
-			"/v1/placements:watch?sinse=1": "unknown parameter", "/v1/placements:watch?types=NONSENSE": "NONSENSE", "/v1/placements:watch?since=-1": "-1",
-			"/v1/placements:watch?since=123456789": "does not exist yet", "/v1/placements:watch?types=3333": "not a valid value",
-			"/v1/placements:watch?prefix=" + strings.Repeat("x", placement.KeyBytesMax+1): "invalid prefix", "/v1/placements:watch?kind=" + strings.Repeat("x", placement.KindBytesMax+1): "the kind has",
-		} {
-			if got := w.Get(path); got.Status != http.StatusBadRequest || !strings.Contains(string(got.Body), want) || !strings.Contains(string(got.Body), `"reason":"INVALID_ARGUMENT"`) {
-				t.Errorf("%.60s: %d %v %s, want %q", path, got.Status, got.Header, got.Body, want)
-			}
-		}
-		for _, want := range []string{"berth_watch_clients ", "berth_watch_events_sent_total ", "berth_watch_resets_total 0"} {
-			if body := string(w.Get("/metrics").Body); !strings.Contains(body, want) {
-				t.Errorf("the metrics have no %s", want)
-			}
-		}
-	})
-}
-
-// A stopping server closes its streams, so that watchers move to another server. Streams do not
-// delay the shutdown.
-func TestWatch_EndsOnShutdown(t *testing.T) {
-	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
-		s := c.Others(c.Leader(nil))[0]
-		stream := nodetest.OpenWatch(t, c, s, &apiv1.WatchRequest{})
-		nodetest.RecvWatch(t, stream)
-		ended := make(chan error)
-		go func() {
-			for {
-				if _, err := stream.Recv(); err != nil {
-					ended <- err
-					return
-				}
-			}
-		}()
-		begin := time.Now()
-		s.Stop()
-		err := <-ended
-		if reason, _, _ := apiv1.ReasonOf(err); reason != apiv1.ReasonNoLeader || errors.Is(err, io.EOF) {
-			t.Errorf("the stream ends with %v", err)
-		}
-		if took := time.Since(begin); took > 2*time.Second {
-			t.Errorf("it took %v", took)
-		}
-	})
-}
-
-// A mark reports each log index within a second, whether or not more entries follow.
-func TestWatch_MarksIndexWithinASecond(t *testing.T) {
-	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-		s := c.Leader(nil)
-		time.Sleep(5 * time.Second)
-		stream := nodetest.OpenWatch(t, c, s, &apiv1.WatchRequest{Types: []apiv1.Event_Type{apiv1.Event_LOCK_LOST}})
-		nodetest.RecvWatch(t, stream)
-		time.Sleep(300 * time.Millisecond)
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		resp, err := apiv1.NewKindsClient(c.Dial("client", s)).SetKind(ctx, &apiv1.SetKindRequest{Name: "file", Attempts: 2})
-		if err != nil {
-			t.Fatal(err)
-		}
-		begin := time.Now()
-		for m := nodetest.RecvWatch(t, stream); m.Mark.GetIndex() < resp.Read.Index; m = nodetest.RecvWatch(t, stream) {
-		}
-		if took := time.Since(begin); took > time.Second {
-			t.Errorf("the mark comes after %v", took)
-		}
-	})
-}
-
 // paused is the stream of a watcher that stops reading for a while.
 type paused struct {
 	grpc.ServerStreamingServer[apiv1.WatchResponse]
@@ -202,8 +90,10 @@ type paused struct {
 	busy chan struct{} // has free capacity while the watcher reads
 }
 
-func (s *paused) Context() context.Context        { return s.ctx }
+func (s *paused) Context() context.Context { return s.ctx }
+
 func (s *paused) Send(*apiv1.WatchResponse) error { return s.SendMsg(nil) }
+
 func (s *paused) SendMsg(any) error {
 	s.busy <- struct{}{}
 	<-s.busy

@@ -1,6 +1,6 @@
 //go:build system && linux
 
-package raftnode_test
+package httpapi_test
 
 import (
 	"bufio"

@@ -1,4 +1,4 @@
-package raftnode_test
+package api_test
 
 import (
 	"context"

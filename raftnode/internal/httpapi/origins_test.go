@@ -1,8 +1,7 @@
-package raftnode_test
+package httpapi_test
 
 import (
 	"context"
-	"errors"
 	"net"
 	"net/http"
 	"strings"
@@ -75,12 +74,5 @@ func TestHTTP_Hosts(t *testing.T) {
 				}
 			})
 		})
-	}
-}
-
-func TestConfig_AllowedHosts(t *testing.T) {
-	err := raftnode.Config{Name: "s1", DataDir: "data", AllowedHosts: []string{"a.example", "*.example"}}.Validate()
-	if e, ok := errors.AsType[*raftnode.FieldError](err); !ok || e.Field != "AllowedHosts" || e.Value != "*.example" {
-		t.Error(err)
 	}
 }

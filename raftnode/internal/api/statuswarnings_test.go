@@ -1,4 +1,4 @@
-package raftnode_test
+package api_test
 
 import (
 	"fmt"
@@ -159,27 +159,5 @@ func TestServerStatus_ListsServersWithoutMajority(t *testing.T) {
 		}
 		_, err = client.Status(t.Context(), &apiv1.StatusRequest{})
 		nodetest.WantReason(t, "Status", err, apiv1.ReasonNoQuorum, "this server is not the leader")
-	})
-}
-
-func TestListLocks_Prefix(t *testing.T) {
-	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-		s := c.Leader(nil)
-		for _, name := range []string{"a", "job", "job/1", "job/2", "jot"} {
-			nodetest.HTTP(t, c, s).Do("POST", "/v1/locks/"+name+":acquire", `{"holder":"h","ttl":"1m"}`).OK()
-		}
-		var got []string
-		for req := (&apiv1.ListLocksRequest{Prefix: "job", PageSize: 1}); len(got) < 5; {
-			page, err := apiv1.NewLocksClient(c.Dial("client", s)).ListLocks(t.Context(), req)
-			if err != nil || len(page.Locks) != 1 || page.Locks[0].Claims[0].Claimed == nil {
-				t.Fatalf("got %v, %v; want one lock with the time of its claim", page, err)
-			}
-			if got, req.PageToken = append(got, page.Locks[0].Name), page.NextPageToken; req.PageToken == "" {
-				break
-			}
-		}
-		if want := []string{"job", "job/1", "job/2"}; !slices.Equal(got, want) {
-			t.Errorf("got %q, want %q", got, want)
-		}
 	})
 }

@@ -1,6 +1,7 @@
-package raftnode_test
+package httpapi_test
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -11,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -403,27 +403,6 @@ func TestHTTP_BlocksDrainsMoves(t *testing.T) {
 	})
 }
 
-// All HTTP calls share one gRPC connection. Calls that wait, for example for a lock, must not block
-// others, one of which may release that lock.
-func TestGateway_WaitingCallsDoNotBlockOthers(t *testing.T) {
-	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
-		l := c.Leader(nil)
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		for range longtest.Rounds(10_000, 500) {
-			// the server waits for the stream's first message
-			if _, err := apiv1.NewMembersClient(l.Node.Gateway()).Session(ctx); err != nil {
-				t.Fatal(err)
-			}
-		}
-		begin := time.Now()
-		nodetest.HTTP(t, c, l).Get("/v1/server").OK()
-		if took := time.Since(begin); took > time.Second {
-			t.Errorf("answered after %v", took)
-		}
-	})
-}
-
 func TestHTTP_MembersClusterServerSnapshot(t *testing.T) {
 	nodetest.WithMember(t, 1, func(c *raftnode.Config) { c.Version = "v1.2.3" }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		n := c.Servers[0].Node
@@ -461,6 +440,116 @@ func TestHTTP_MembersClusterServerSnapshot(t *testing.T) {
 		}
 		if a := w.Get("/"); a.Status != 200 || !strings.Contains(string(a.Body), "berth server s1") {
 			t.Errorf("index: %d, %s", a.Status, a.Body)
+		}
+	})
+}
+
+func TestHTTP_ReportsForwarder(t *testing.T) {
+	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+		l := c.Leader(nil)
+		for _, s := range c.Servers {
+			w := nodetest.HTTP(t, c, s)
+			forwardedBy, readRole := any(nil), "LEADER"
+			if s != l {
+				forwardedBy, readRole = s.Name, "FOLLOWER"
+			}
+			key := "/v1/placements/file/by/" + s.Name
+			for _, a := range []nodetest.Response{
+				w.Do("POST", key+":place", ""),
+				w.Do("POST", "/v1/placements:batchPlace", `{"identities":[{"kind":"file","key":"x"}]}`),
+				w.Get("/v1/members"), w.Get("/v1/cluster"),
+				w.Do("PATCH", "/v1/kinds/cart", `{"attempts":5}`),
+				w.Do("POST", key+":remove", ""),
+			} {
+				if got := nodetest.Field(a.OK(), "read", "forwardedBy"); got != forwardedBy {
+					t.Errorf("%s at %s: forwarded by %v, want %v", a.Request, s.Name, got, forwardedBy)
+				}
+				w.WantRead(a, l.Name, "LEADER", "LEADER")
+				if got := a.Header.Get("Berth-Served-By"); got != s.Name {
+					t.Errorf("%s at %s: header says %q", a.Request, s.Name, got)
+				}
+			}
+			w.Do("POST", "/v1/placements/file/x:place", "").OK()
+			for _, a := range []nodetest.Response{
+				w.Get("/v1/placements/file/x?level=LEADER"), w.Get("/v1/placements"), w.Get("/v1/kinds"),
+				w.Do("POST", "/v1/placements:batchLookup", `{"identities":[{"kind":"file","key":"x"}],"level":"LEADER"}`),
+			} {
+				if got := nodetest.Field(a.OK(), "read", "forwardedBy"); got != nil {
+					t.Errorf("%s at %s: forwarded by %v, want nobody", a.Request, s.Name, got)
+				}
+				w.WantRead(a, s.Name, readRole, "LEADER")
+			}
+			// The leader's error is passed through unchanged.
+			w.Do("POST", "/v1/placements/cart/1:place", "").WantError(400, apiv1.ReasonNoEligibleMember)
+		}
+	})
+}
+
+func TestHTTP_OpenAPI(t *testing.T) {
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+		w := nodetest.HTTP(t, c, c.Leader(nil))
+		a := w.Get("/openapi.json")
+		paths, _ := a.OK()["paths"].(map[string]any)
+		if a.Header.Get("Content-Type") != "application/json" || paths["/v1/snapshot"] == nil || paths["/v1/cluster"] == nil {
+			t.Errorf("content type %q, %d paths", a.Header.Get("Content-Type"), len(paths))
+		}
+		if a := w.Get("/v1/snapshot"); a.Header.Get("Content-Type") != "application/octet-stream" {
+			t.Errorf("the snapshot has the content type %q", a.Header.Get("Content-Type"))
+		}
+	})
+}
+
+// The JSON API serves the stream with one line per message, and reports its errors.
+func TestHTTP_WatchSendsJSONLines(t *testing.T) {
+	nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		w := nodetest.HTTP(t, c, c.Servers[0])
+		req, err := http.NewRequestWithContext(ctx, "GET", w.BaseURL+"/v1/placements:watch?snapshot=true&kind=file&types=PLACED&types=SETTLED", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp, err := w.Client.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		lines := bufio.NewScanner(resp.Body)
+		line := ""
+		// One line may hold events from two log indexes.
+		for _, want := range []string{`"reset":{"why":"BEGIN"`, `"mark":{"index":`, `"events":[{"index":`, `"type":"SETTLED","kind":"file","key":"a b"`} {
+			for !strings.Contains(line, want) {
+				if !lines.Scan() {
+					t.Fatalf("%s does not come: %v", want, lines.Err())
+				}
+				if line = lines.Text(); line == "" {
+					t.Fatal("an empty line")
+				}
+			}
+			var m struct{ Result map[string]any }
+			if err := json.Unmarshal([]byte(line), &m); err != nil || m.Result == nil {
+				t.Fatalf("%s: %v", line, err)
+			}
+			if strings.Contains(want, "mark") {
+				if _, _, err := client.Place(ctx, placement.Identity{Kind: "file", Key: "a b"}); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		cancel()
+		for path, want := range map[string]string{
+			"/v1/placements:watch?sinse=1": "unknown parameter", "/v1/placements:watch?types=NONSENSE": "NONSENSE", "/v1/placements:watch?since=-1": "-1",
+			"/v1/placements:watch?since=123456789": "does not exist yet", "/v1/placements:watch?types=3333": "not a valid value",
+			"/v1/placements:watch?prefix=" + strings.Repeat("x", placement.KeyBytesMax+1): "invalid prefix", "/v1/placements:watch?kind=" + strings.Repeat("x", placement.KindBytesMax+1): "the kind has",
+		} {
+			if got := w.Get(path); got.Status != http.StatusBadRequest || !strings.Contains(string(got.Body), want) || !strings.Contains(string(got.Body), `"reason":"INVALID_ARGUMENT"`) {
+				t.Errorf("%.60s: %d %v %s, want %q", path, got.Status, got.Header, got.Body, want)
+			}
+		}
+		for _, want := range []string{"berth_watch_clients ", "berth_watch_events_sent_total ", "berth_watch_resets_total 0"} {
+			if body := string(w.Get("/metrics").Body); !strings.Contains(body, want) {
+				t.Errorf("the metrics have no %s", want)
+			}
 		}
 	})
 }

@@ -1,7 +1,10 @@
-package raftnode_test
+package api_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"regexp"
 	"slices"
@@ -10,6 +13,7 @@ import (
 	"time"
 
 	"google.golang.org/genproto/googleapis/api/annotations"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
@@ -20,8 +24,8 @@ import (
 
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/role"
+	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
@@ -137,39 +141,6 @@ func TestRolesIgnoreClientHeaders(t *testing.T) {
 	})
 }
 
-func TestRolesRaftPort(t *testing.T) {
-	for _, require := range []bool{false, true} {
-		nodetest.WithRoles(t, 1, func(c *raftnode.Config) {
-			c.RequireRoles, c.Grants = require, []string{"server=*.berth", "client=*.shop", "reader=*.berth"}
-		}, func(t *testing.T, c *nodetest.RoleCluster) {
-			for _, tt := range []struct {
-				host  string
-				role  role.Role
-				kinds []string
-				want  bool
-			}{
-				{"x", role.Server, nil, true}, {"x", role.Admin, nil, false}, {"x", role.None, nil, !require}, {"x", role.Server, []string{"cart"}, false},
-				{"s2.berth", role.None, nil, true}, {"s2.berth", role.Member, nil, false}, {"web.shop", role.None, nil, false},
-			} {
-				conn, err := c.Dialer(c.Issue("peer", mtls.Profile{Hosts: []string{tt.host}, Role: tt.role, Kinds: tt.kinds}))(t.Context(), "s1:7421")
-				if err == nil {
-					_, err = conn.Read(make([]byte, 1)) // an admitted peer times out on its greeting
-					_ = conn.Close()
-				}
-				if mtls.Failed(err) == tt.want {
-					t.Errorf("require roles %t, %+v: %v", require, tt, err)
-				}
-			}
-			if c.Logged(`Raft port.*has role admin, but the Raft port needs role server`) != 1 {
-				t.Error("the refusal was not logged")
-			}
-			if warned := c.Logged(`without a role has full access`) > 0; warned == require {
-				t.Errorf("require roles %t: warned %t", require, warned)
-			}
-		})
-	}
-}
-
 func TestRolesAudit(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -203,6 +174,93 @@ func TestRolesAudit(t *testing.T) {
 			if got := c.Logged(pattern); got != want {
 				t.Errorf("%d lines match %s, want %d", got, pattern, want)
 			}
+		}
+	})
+}
+
+// openMemberStream opens a member stream as the caller shop, and returns the first response. A
+// follower relays the stream.
+func openMemberStream(r *nodetest.RoleCluster, s *raftnodetest.Server, p mtls.Profile, first *apiv1.FromMember) (grpc.BidiStreamingClient[apiv1.FromMember, apiv1.ToMember], *apiv1.Welcome, error) {
+	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(context.Background(), apiv1.RelayHeader, r.Leader(nil).Name))
+	r.Cleanup(cancel)
+	stream := nodetest.Must(apiv1.NewMembersClient(r.Caller(s, r.Issue("shop", p))).Session(ctx))
+	_ = stream.Send(first) // Recv returns the status
+	m, err := stream.Recv()
+	return stream, m.GetWelcome(), err
+}
+
+func joinHosting(kinds ...string) *apiv1.FromMember {
+	return &apiv1.FromMember{Message: &apiv1.FromMember_Join{Join: &apiv1.Join{Member: &apiv1.Member{Name: "m1", Address: "m1:1", Weight: 1, Kinds: kinds}}}}
+}
+
+func TestRolesResume(t *testing.T) {
+	nodetest.WithRoles(t, 3, nil, func(t *testing.T, c *nodetest.RoleCluster) {
+		time.Sleep(time.Second)
+		leader, narrowed := c.Leader(nil), mtls.Profile{Role: role.Member, Kinds: []string{"cart"}}
+		_, joined, err := openMemberStream(c, leader, mtls.Profile{Role: role.Member}, joinHosting("cart", "order"))
+		if joined == nil {
+			t.Fatal(err)
+		}
+		resume := &apiv1.FromMember{Message: &apiv1.FromMember_Resume{Resume: &apiv1.Resume{Incarnation: joined.Incarnation, Cluster: joined.Cluster}}}
+		for _, s := range []*raftnodetest.Server{leader, c.Others(leader)[0]} {
+			_, _, err := openMemberStream(c, s, narrowed, resume)
+			nodetest.WantReason(t, "fewer kinds at "+s.Name, err, apiv1.ReasonPermissionDenied, `hosts kind "order"`)
+			_, _, err = openMemberStream(c, s, mtls.Profile{Role: role.Client}, resume)
+			nodetest.WantReason(t, "a lower role at "+s.Name, err, apiv1.ReasonPermissionDenied, "needs role member")
+			if _, welcome, err := openMemberStream(c, s, mtls.Profile{Role: role.Member, Kinds: []string{"cart", "order"}}, resume); welcome == nil {
+				t.Errorf("all its kinds at %s: got %v, want a Welcome", s.Name, err)
+			}
+		}
+
+		// Declaring the incarnation stopped would free its orders before its lease has expired.
+		stream, _, err := openMemberStream(c, leader, narrowed, joinHosting("cart"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_DeclareStopped{DeclareStopped: &apiv1.DeclareStopped{Incarnation: joined.Incarnation}}})
+		if got, err := stream.Recv(); got.GetDeclaredStopped().GetReason() != string(apiv1.ReasonPermissionDenied) {
+			t.Errorf("DeclareStopped: got %v, %v, want PERMISSION_DENIED", got, err)
+		}
+	})
+}
+
+// The leader sees the member as the caller of a relayed stream, and not the follower.
+func TestRelay_CallerAndRoles(t *testing.T) {
+	nodetest.WithRoles(t, 3, nil, func(t *testing.T, r *nodetest.RoleCluster) {
+		time.Sleep(5 * time.Second) // all servers register
+		only := r.Others(r.Leader(nil))[0].Host + ":7420"
+		relayed := func(name string, p mtls.Profile) *lookupclient.Client {
+			c, err := lookupclient.Open(lookupclient.Config{Servers: []string{only}, TLS: r.Issue(name, p), Dial: func(ctx context.Context, address string) (net.Conn, error) {
+				if address != only {
+					return nil, errors.New("connection refused")
+				}
+				return r.Network.Host(name).Dial(ctx, address)
+			}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			r.Cleanup(func() { _ = c.Close() })
+			return c
+		}
+		ann := relayed("ann", mtls.Profile{Role: role.Member, Kinds: []string{"cart"}})
+		if err := r.Join(ann, "m1", "cart"); err != nil {
+			t.Fatal(err)
+		}
+		list, err := apiv1.NewMembersClient(ann.Conn()).ListMembers(t.Context(), &apiv1.ListMembersRequest{})
+		if err != nil || len(list.Members) != 1 || list.Members[0].Caller != "ann" {
+			t.Errorf("members: %v, %v", list, err)
+		}
+		for want, err := range map[string]error{
+			`belongs to "ann", not to "bob"`: r.Join(relayed("bob", mtls.Profile{Role: role.Member}), "m1", "cart"),
+			"needs role member":              r.Join(relayed("eve", mtls.Profile{Role: role.Client}), "m2", "cart"),
+			"is limited to the kinds":        r.Join(ann, "m3", "room"),
+		} {
+			if !errors.Is(err, lookupclient.ErrPermissionDenied) || !strings.Contains(err.Error(), want) {
+				t.Errorf("got %v, want %q", err, want)
+			}
+		}
+		if n := r.Logged(`refused: caller=bob .*method=Session`); n != 1 {
+			t.Errorf("bob's refusal was logged %d times", n)
 		}
 	})
 }

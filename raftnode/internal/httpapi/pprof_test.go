@@ -1,4 +1,4 @@
-package raftnode_test
+package httpapi_test
 
 import (
 	"net/http"

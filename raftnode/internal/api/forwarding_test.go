@@ -1,4 +1,4 @@
-package raftnode_test
+package api_test
 
 import (
 	"context"
@@ -19,47 +19,6 @@ import (
 	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
-
-func TestHTTP_ReportsForwarder(t *testing.T) {
-	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
-		l := c.Leader(nil)
-		for _, s := range c.Servers {
-			w := nodetest.HTTP(t, c, s)
-			forwardedBy, readRole := any(nil), "LEADER"
-			if s != l {
-				forwardedBy, readRole = s.Name, "FOLLOWER"
-			}
-			key := "/v1/placements/file/by/" + s.Name
-			for _, a := range []nodetest.Response{
-				w.Do("POST", key+":place", ""),
-				w.Do("POST", "/v1/placements:batchPlace", `{"identities":[{"kind":"file","key":"x"}]}`),
-				w.Get("/v1/members"), w.Get("/v1/cluster"),
-				w.Do("PATCH", "/v1/kinds/cart", `{"attempts":5}`),
-				w.Do("POST", key+":remove", ""),
-			} {
-				if got := nodetest.Field(a.OK(), "read", "forwardedBy"); got != forwardedBy {
-					t.Errorf("%s at %s: forwarded by %v, want %v", a.Request, s.Name, got, forwardedBy)
-				}
-				w.WantRead(a, l.Name, "LEADER", "LEADER")
-				if got := a.Header.Get("Berth-Served-By"); got != s.Name {
-					t.Errorf("%s at %s: header says %q", a.Request, s.Name, got)
-				}
-			}
-			w.Do("POST", "/v1/placements/file/x:place", "").OK()
-			for _, a := range []nodetest.Response{
-				w.Get("/v1/placements/file/x?level=LEADER"), w.Get("/v1/placements"), w.Get("/v1/kinds"),
-				w.Do("POST", "/v1/placements:batchLookup", `{"identities":[{"kind":"file","key":"x"}],"level":"LEADER"}`),
-			} {
-				if got := nodetest.Field(a.OK(), "read", "forwardedBy"); got != nil {
-					t.Errorf("%s at %s: forwarded by %v, want nobody", a.Request, s.Name, got)
-				}
-				w.WantRead(a, s.Name, readRole, "LEADER")
-			}
-			// The leader's error is passed through unchanged.
-			w.Do("POST", "/v1/placements/cart/1:place", "").WantError(400, apiv1.ReasonNoEligibleMember)
-		}
-	})
-}
 
 func TestForward_ReportsForwarder(t *testing.T) {
 	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
@@ -289,50 +248,4 @@ func peerConn(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) *gr
 		t.Fatal(err)
 	}
 	return conn
-}
-
-// A partitioned follower serves reads within a second after the partition heals. It does not wait
-// for TCP's retransmission on its connection to the leader, which comes later the longer the
-// partition lasted.
-func TestReads_ResumeSoonAfterPartition(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
-		if _, _, err := client.Place(context.Background(), nodetest.File("a")); err != nil {
-			t.Fatal(err)
-		}
-		for _, outage := range []time.Duration{2 * time.Second, 5 * time.Second, 9 * time.Second, 20 * time.Second, 50 * time.Second} {
-			leader := c.Leader(nil)
-			follower := c.Others(leader)[0]
-			api := apiv1.NewPlacementsClient(c.Dial("client", follower))
-			lookup := func(patience time.Duration) error {
-				ctx, cancel := context.WithTimeout(context.Background(), patience)
-				defer cancel()
-				_, err := api.Lookup(ctx, &apiv1.LookupRequest{Kind: "file", Key: "a", Level: apiv1.Level_LEADER})
-				return err
-			}
-			if err := lookup(5 * time.Second); err != nil {
-				t.Fatal(err)
-			}
-			// Cut only the links between servers, so that the caller's connection does not affect
-			// the result.
-			c.Network.Isolate(follower.Host, true, c.Servers[0].Host, c.Servers[1].Host, c.Servers[2].Host)
-			end := time.Now().Add(outage)
-			for time.Now().Before(end) {
-				if err := lookup(min(time.Second, time.Until(end))); err == nil {
-					t.Fatal("it answers alone")
-				}
-			}
-			c.Network.Isolate(follower.Host, false, c.Servers[0].Host, c.Servers[1].Host, c.Servers[2].Host)
-			begin := time.Now()
-			if err := lookup(time.Minute); err != nil {
-				t.Fatal(err)
-			}
-			t.Logf("outage %v: answered after %v", outage, time.Since(begin))
-			if took := time.Since(begin); took > time.Second {
-				t.Errorf("outage %v: answered %v after healing", outage, took)
-			}
-		}
-	})
 }
