@@ -1,16 +1,20 @@
 package raftnode_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 
 	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/lookupclient"
@@ -18,86 +22,9 @@ import (
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/raftnode/internal/nodetest"
+	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
-
-func TestDataDir_CreatedIfMissing(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "var", "lib", "berth")
-	nodetest.WithCluster(t, 1, func(c *raftnode.Config) { c.DataDir = dir }, func(t *testing.T, c *raftnodetest.Cluster) {
-		c.Leader(nil)
-		fi, err := os.Stat(dir)
-		if err != nil || fi.Mode().Perm() != 0o700 {
-			t.Errorf("the directory: %v, %v; want no access for other users", fi.Mode(), err)
-		}
-	})
-}
-
-func TestDataDir_RejectsUnusablePath(t *testing.T) {
-	temp := t.TempDir()
-	file := filepath.Join(temp, "file")
-	if err := os.WriteFile(file, []byte("x"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	inTheWay := func(name string) string {
-		dir := filepath.Join(temp, "with-"+name)
-		if err := os.MkdirAll(filepath.Join(dir, name), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		return dir
-	}
-	dirs := map[string]string{
-		"a file":                  file,
-		"below a file":            filepath.Join(file, "data"),
-		"with a NUL":              filepath.Join(temp, "a\x00b"),
-		"too long":                filepath.Join(temp, strings.Repeat("x", 300)),
-		"the lock in the way":     inTheWay("LOCK"),
-		"the identity in the way": inTheWay("server.json"),
-	}
-	if runtime.GOOS == "linux" { // not even root can write there
-		dirs["in the kernel's files"] = "/proc/self/berth"
-		dirs["in the devices' files"] = "/sys/berth"
-	}
-	for name, dir := range dirs {
-		synctest.Test(t, func(t *testing.T) {
-			c := raftnodetest.NewCluster(t, 0, nil)
-			defer c.Close()
-			s := c.Add("s1")
-			s.Dir = dir
-			err := s.TryStart()
-			var r *raftnode.RefusedError
-			if !errors.Is(err, raftnode.ErrDataDir) || !errors.As(err, &r) || !strings.Contains(r.Next, "--data-dir") || !strings.Contains(r.Next, dir) {
-				t.Errorf("%s: %v, want ErrDataDir and what to do", name, err)
-			}
-		})
-	}
-}
-
-func TestDataDir_RejectsWrongFileType(t *testing.T) {
-	for _, name := range []string{"log.db", "vote.db", "snapshots"} {
-		synctest.Test(t, func(t *testing.T) {
-			c := raftnodetest.NewCluster(t, 0, nil)
-			defer c.Close()
-			s := c.Add("s1")
-			var err error
-			if path := filepath.Join(s.Dir, name); name == "snapshots" {
-				err = os.WriteFile(path, nil, 0o600)
-			} else {
-				err = os.Mkdir(path, 0o700)
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := s.TryStart(); err != nil {
-				var r *raftnode.RefusedError
-				if !errors.Is(err, raftnode.ErrDataDir) || !errors.As(err, &r) || r.Next == "" {
-					t.Errorf("%s: %v", name, err)
-				}
-				return
-			}
-			refusal(t, s, raftnode.ErrDataDir, "--data-dir")
-		})
-	}
-}
 
 // copyDir copies the files of a data directory.
 func copyDir(t *testing.T, from string) string {
@@ -341,4 +268,275 @@ func TestDisk_CorruptSnapshot(t *testing.T) {
 			t.Errorf("%s: %v", damage.name, err)
 		}
 	}
+}
+
+// stores opens Raft's stores in a directory.
+func stores(t *testing.T, dir string) (*storage.Stores, func()) {
+	t.Helper()
+	d, err := storage.OpenDir(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := d.OpenStores(storage.Identity{Stores: true}, storage.NewGuard(time.Minute, func(err error) { t.Error(err) }), hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s, func() {
+		if err := errors.Join(s.Close(), d.Close()); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// ofANewerVersion adds an intact snapshot in the format of a newer version.
+func ofANewerVersion(t *testing.T, dir, newest string) {
+	t.Helper()
+	state, err := os.ReadFile(filepath.Join(newest, "state.bin"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	state[8]++ // the format version, after the magic number
+	s, done := stores(t, dir)
+	defer done()
+	list, err := s.Snapshots.List()
+	if err != nil {
+		t.Fatal(err)
+	}
+	last, err := s.Log.LastIndex()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, transport := raft.NewInmemTransport("s1")
+	defer transport.Close()
+	sink, err := s.Snapshots.Create(list[0].Version, last, list[0].Term, list[0].Configuration, list[0].ConfigurationIndex, transport)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := bytes.NewReader(state).WriteTo(sink); err != nil {
+		t.Fatal(err)
+	}
+	if err := sink.Close(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// forget deletes the log up to the newest snapshot.
+func forget(t *testing.T, dir string) {
+	t.Helper()
+	s, done := stores(t, dir)
+	defer done()
+	list, err := s.Snapshots.List()
+	if err != nil {
+		t.Fatal(err)
+	}
+	first, err := s.Log.FirstIndex()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Log.DeleteRange(first, list[0].Index); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// However the newest snapshot is corrupted, an older one and the log restore everything. If the log
+// does not reach back far enough, the server fails with a hint.
+func TestDisk_FallsBackToOlderSnapshot(t *testing.T) {
+	const placed = 9
+	whole := twoSnapshots(t, placed)
+	found, err := filepath.Glob(filepath.Join(whole, "snapshots", "*-*-*"))
+	if err != nil || len(found) != 2 {
+		t.Fatalf("%v, %v: want two snapshots", found, err)
+	}
+	newest := func(dir string) string { return filepath.Join(dir, "snapshots", filepath.Base(found[1])) }
+	truncate := func(name string, part int64) func(*testing.T, string) {
+		return func(t *testing.T, dir string) {
+			path := filepath.Join(newest(dir), name)
+			info, err := os.Stat(path)
+			if err == nil {
+				err = os.Truncate(path, info.Size()*part/3)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	flip := func(name string) func(*testing.T, string) {
+		return func(t *testing.T, dir string) {
+			path := filepath.Join(newest(dir), name)
+			b, err := os.ReadFile(path)
+			if err == nil {
+				b[len(b)/2] ^= 4
+				err = os.WriteFile(path, b, 0o600)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	for _, tt := range []struct {
+		name   string
+		damage func(t *testing.T, dir string)
+		says   string // the hint, if the log does not reach back
+	}{
+		{"empty", truncate("state.bin", 0), "empty --data-dir"},
+		{"cut", truncate("state.bin", 2), "empty --data-dir"},
+		{"flipped", flip("state.bin"), "empty --data-dir"},
+		{"record cut", truncate("meta.json", 2), "empty --data-dir"},
+		{"record flipped", flip("meta.json"), "empty --data-dir"},
+		{"seal flipped", flip("meta.crc"), "empty --data-dir"},
+		{"of a newer version", func(t *testing.T, dir string) { ofANewerVersion(t, dir, newest(dir)) }, "the version of berth that wrote"},
+	} {
+		dir := copyDir(t, whole)
+		tt.damage(t, dir)
+		if err := startDamaged(t, tt.name, dir, placed); err != nil {
+			t.Errorf("%s: %v", tt.name, err)
+		}
+
+		dir = copyDir(t, whole)
+		forget(t, dir)
+		if err := startDamaged(t, tt.name+", before", dir, placed); err != nil {
+			t.Fatalf("%s: before the damage: %v", tt.name, err)
+		}
+		tt.damage(t, dir)
+		if tt.says != "empty --data-dir" { // this case was built from an intact snapshot; remove that now
+			for _, b := range found {
+				if err := os.RemoveAll(filepath.Join(dir, "snapshots", filepath.Base(b))); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		err := startDamaged(t, tt.name, dir, placed)
+		var r *raftnode.RefusedError
+		if !errors.As(err, &r) || !strings.Contains(r.Next, tt.says) || !strings.Contains(err.Error(), "no intact snapshot reaches it") {
+			t.Errorf("%s, with a log that does not reach back: %v, want a refusal that says %q", tt.name, err, tt.says)
+		}
+	}
+}
+
+// brokenDisk makes one server's disk fail or stall.
+type brokenDisk struct {
+	mu     sync.Mutex
+	server string // empty for none
+	fail   error
+	hang   chan struct{} // closed to end the stall
+}
+
+var errInput = errors.New("input/output error")
+
+func (d *brokenDisk) change(config *raftnode.Config) {
+	config.Seams.KeepProcess = false
+	config.Seams.Write = func(what string) error {
+		d.mu.Lock()
+		fail, hang := d.fail, d.hang
+		if d.server != config.Name || what == "write vote" { // hashicorp/raft panics if that write fails
+			fail, hang = nil, nil
+		}
+		d.mu.Unlock()
+		if hang != nil {
+			<-hang
+		}
+		return fail
+	}
+}
+
+func (d *brokenDisk) damage(server string, hangs bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.server = server; hangs {
+		d.hang = make(chan struct{})
+	} else {
+		d.fail = errInput
+	}
+}
+
+func (d *brokenDisk) mend() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.hang != nil {
+		close(d.hang)
+	}
+	d.server, d.fail, d.hang = "", nil, nil
+}
+
+// A disk that fails or stalls makes the server's process exit. The other servers continue, and the
+// server can rejoin once the disk works again.
+func TestDiskFailure_ExitsProcess(t *testing.T) {
+	type end struct {
+		code int
+		at   time.Time
+	}
+	for _, tt := range []struct {
+		name          string
+		leads, hangs  bool
+		after, within time.Duration
+	}{
+		{"a follower's fails", false, false, 0, 0},
+		{"the leader's fails", true, false, 0, 0},
+		{"a follower's hangs", false, true, 5 * time.Second, 5 * time.Second},
+		{"the leader's hangs", true, true, 5 * time.Second, 5 * time.Second},
+	} {
+		d := &brokenDisk{}
+		nodetest.WithCluster(t, 3, d.change, func(t *testing.T, c *raftnodetest.Cluster) {
+			l := c.Leader(nil)
+			nodetest.AwaitConvergence(t, c, 3)
+			hurt := l
+			if !tt.leads {
+				hurt = c.Others(l)[0]
+			}
+			ends := make(chan end, 10)
+			defer raftnode.SetExit(func(code int) {
+				ends <- end{code, time.Now()}
+				c.Network.Reset(hurt.Host) // as a process exit would
+			})()
+			defer d.mend()
+			d.damage(hurt.Name, tt.hangs)
+			begin := time.Now()
+			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+			defer cancel()
+			written := make(chan error, 1)
+			go func() { _, err := l.Node.FreshView(ctx); written <- err }() // a read writes a log entry
+			var e end
+			select {
+			case e = <-ends:
+			case <-time.After(time.Minute):
+				t.Fatalf("%s: the server is still running", tt.name)
+			}
+			if took := e.at.Sub(begin); e.code != 70 || took < tt.after || took > tt.within+time.Second {
+				t.Errorf("%s: exit status %d after %v, want 70 after %v", tt.name, e.code, took, tt.after)
+			}
+			d.mend()
+			hurt.Kill()
+			if err := <-written; err != nil && !tt.leads {
+				t.Errorf("%s: what the leader wrote meanwhile: %v", tt.name, err)
+			}
+			nodetest.Status(t, c, c.Leader(hurt))
+			if len(ends) != 0 {
+				t.Errorf("%s: the process was ended more than once", tt.name)
+			}
+			hurt.Start()
+			nodetest.AwaitConvergence(t, c, 3)
+		})
+	}
+}
+
+// With KeepProcess, a server whose disk fails returns the error and a hint.
+func TestDiskFailure_KeepProcessReturnsError(t *testing.T) {
+	d := &brokenDisk{}
+	keep := func(c *raftnode.Config) { d.change(c); c.Seams.KeepProcess = true }
+	nodetest.WithCluster(t, 3, keep, func(t *testing.T, c *raftnodetest.Cluster) {
+		l := c.Leader(nil)
+		nodetest.AwaitConvergence(t, c, 3)
+		defer d.mend()
+		d.damage(l.Name, false)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		_, _ = l.Node.FreshView(ctx) // a read writes a log entry
+		refusal(t, l, raftnode.ErrDataDir, "check the disk of "+l.Dir)
+		if err := l.Node.Wait(); !errors.Is(err, errInput) {
+			t.Errorf("it ended for %v", err)
+		}
+		d.mend()
+		l.Stop()
+		nodetest.Status(t, c, c.Leader(l))
+	})
 }

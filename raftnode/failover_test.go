@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -268,4 +270,44 @@ func TestHandover_SuccessorIsLost(t *testing.T) {
 		}
 		c.first.Isolate(false)
 	})
+}
+
+// Soon after the leader is killed, a client of another server gets a write acknowledged.
+func TestFailover_LANLatency(t *testing.T) {
+	var took []time.Duration
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		for range longtest.Rounds(60, 15) {
+			l := c.Leader(nil)
+			nodetest.AwaitConvergence(t, c, 3)
+			client := apiv1.NewPlacementsClient(c.Dial("client", c.Others(l)[0]))
+			time.Sleep(777 * time.Millisecond)
+			begin := time.Now()
+			killed := make(chan struct{})
+			go func() {
+				l.Kill()
+				close(killed)
+			}()
+			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+			// There are no members, so the state machine rejects the placement. Its entry is
+			// committed like any other.
+			_, err := client.Place(ctx, &apiv1.PlaceRequest{Kind: "cart", Key: "1"})
+			cancel()
+			if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonNoEligibleMember {
+				t.Fatalf("place: %v", err)
+			}
+			took = append(took, time.Since(begin))
+			<-killed
+			l.Start()
+		}
+	})
+	slices.Sort(took)
+	p50, p90, most := took[(len(took)-1)/2], took[(len(took)-1)*9/10], took[len(took)-1]
+	t.Logf("failover p50 %v, p90 %v, max %v", p50, p90, most)
+	judged := p90
+	if !longtest.Full() {
+		judged = p50 // fifteen samples are too few for p90
+	}
+	if judged > 1500*time.Millisecond {
+		t.Errorf("%v, want under 1.5s", judged)
+	}
 }

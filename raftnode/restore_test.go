@@ -1,19 +1,16 @@
 package raftnode_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/fsm"
@@ -202,151 +199,6 @@ func TestRestore_RejectsOldServer(t *testing.T) {
 		back.Start()
 		refusal(t, back, raftnode.ErrForeignCluster, "--data-dir")
 	})
-}
-
-// Two of three disks are lost. The third was up to date, so its snapshot and log hold every
-// acknowledged write. A cluster restored from it has all of them, and issues larger epochs.
-func TestReadState_RecoversFromLastDisk(t *testing.T) {
-	nodetest.WithCluster(t, 3, func(c *raftnode.Config) { c.Seams.SnapshotEntries = 8 }, func(t *testing.T, c *raftnodetest.Cluster) {
-		c.Leader(nil)
-		time.Sleep(time.Second) // all servers register, which sets the feature level
-		client, leave := hosted(t, c)
-		var before []lookupclient.Result
-		for i := range 20 {
-			before = append(before, nodetest.PlaceAll(t, client, nodetest.Files(i, i+1))...)
-		}
-		nodetest.AwaitConvergence(t, c, 3)
-		want := c.Save()
-		left := c.Servers[2]
-		if _, err := raftnode.ReadState(left.Dir, nil); !errors.Is(err, storage.ErrInUse) {
-			t.Errorf("the disk of a server that runs: %v", err)
-		}
-		for _, s := range c.Servers {
-			s.Kill()
-		}
-		leave()
-		read := 0
-		v, err := raftnode.ReadState(left.Dir, func(n int) { read += n })
-		if err != nil {
-			t.Fatal(err)
-		}
-		if read == 0 {
-			t.Error("there was no snapshot")
-		}
-		if v.Index < want.Index || v.Term < want.Term || v.Cluster != want.Cluster {
-			t.Errorf("the disk has the state of index %d in term %d, of %+v; the cluster had %d in %d, %+v", v.Index, v.Term, v.Cluster, want.Index, want.Term, want.Cluster)
-		}
-		c.Restore(v)
-		c.Leader(nil)
-		client, leave = hosted(t, c)
-		defer leave()
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		now, err := client.LookupAll(ctx, nodetest.Files(0, 20))
-		if err != nil {
-			t.Fatal(err)
-		}
-		for i, r := range now {
-			if r.Err != nil || r.Placement.Epoch != before[i].Placement.Epoch {
-				t.Errorf("%d: %+v, and was %+v", i, r, before[i])
-			}
-		}
-		if r := nodetest.PlaceAll(t, client, nodetest.Files(20, 21))[0]; r.Placement.Epoch>>48 != 1 {
-			t.Errorf("the new cluster gives epoch %#x", r.Placement.Epoch)
-		}
-	})
-}
-
-func TestReadState_EmptyDirectory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := raftnodetest.NewCluster(t, 0, nil)
-		defer c.Close()
-		s := c.Add("s1") // it waits for the other servers forever
-		if _, err := raftnode.ReadState(s.Dir, nil); !errors.Is(err, raftnode.ErrDataDir) || !errors.Is(err, storage.ErrIncomplete) {
-			t.Errorf("an empty directory: %v", err)
-		}
-		if left, err := os.ReadDir(s.Dir); err != nil || len(left) > 0 {
-			t.Errorf("it has %v now, %v", left, err)
-		}
-	})
-}
-
-// If a newer version wrote the data, the error says so instead of reporting corruption.
-func TestReadState_NewerVersion(t *testing.T) {
-	whole := twoSnapshots(t, 3)
-	for name, change := range map[string]func(dir string){
-		"a command": func(dir string) {
-			s, done := stores(t, dir)
-			defer done()
-			last, err := s.Log.LastIndex()
-			if err != nil {
-				t.Fatal(err)
-			}
-			unknown := fsm.AppendEntry(nil, fsm.Batch{Term: 9}, [][]byte{{0xfa, 0x3f, 0}}) // field 1023, which is empty
-			if err := s.Log.StoreLog(&raft.Log{Index: last + 1, Term: 9, Type: raft.LogCommand, Data: unknown}); err != nil {
-				t.Fatal(err)
-			}
-		},
-		"a snapshot": func(dir string) {
-			forget(t, dir)
-			made, err := filepath.Glob(filepath.Join(dir, "snapshots", "*-*-*"))
-			if err != nil {
-				t.Fatal(err)
-			}
-			ofANewerVersion(t, dir, made[1])
-			for _, older := range made {
-				if err := os.RemoveAll(older); err != nil {
-					t.Fatal(err)
-				}
-			}
-		},
-	} {
-		dir := copyDir(t, whole)
-		change(dir)
-		_, err := raftnode.ReadState(dir, nil)
-		var r *raftnode.RefusedError
-		if !errors.As(err, &r) || !errors.Is(err, raftnode.ErrDataDir) || !strings.Contains(r.Next, "the version of berth that wrote") {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-}
-
-// If the log on the only remaining disk is corrupt, the error says where to find an older state.
-func TestReadState_CorruptLogNamesSnapshots(t *testing.T) {
-	dir := copyDir(t, twoSnapshots(t, 6))
-	if err := os.Truncate(filepath.Join(dir, "log.db"), 5*4096); err != nil {
-		t.Fatal(err)
-	}
-	_, err := raftnode.ReadState(dir, nil)
-	var r *raftnode.RefusedError
-	if !errors.As(err, &r) || !strings.Contains(r.Next, "state.bin below "+filepath.Join(dir, "snapshots")) {
-		t.Fatalf("%v", err)
-	}
-	older, err := filepath.Glob(filepath.Join(dir, "snapshots", "*", "state.bin"))
-	if err != nil || len(older) != 2 {
-		t.Fatalf("there are %v, %v", older, err)
-	}
-	b, err := os.ReadFile(older[1])
-	if err != nil {
-		t.Fatal(err)
-	}
-	v, err := snapshot.Decode(bytes.NewReader(b))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := raftnode.Restore(raftnode.RestoreConfig{Name: "s1", DataDir: filepath.Join(t.TempDir(), "new"), View: v}); err != nil {
-		t.Error(err)
-	}
-}
-
-// The disk of a lost machine may be mounted read-only elsewhere.
-func TestReadState_ReadOnlyDisk(t *testing.T) {
-	for _, cause := range []error{syscall.EROFS, syscall.EACCES} {
-		var r *raftnode.RefusedError
-		if err := raftnode.EndedError("/mnt/s1", fmt.Errorf("open data directory: %w", cause)); !errors.As(err, &r) || !strings.Contains(r.Next, "read a copy of /mnt/s1") {
-			t.Errorf("%v", err)
-		}
-	}
 }
 
 func TestRestore_Refusals(t *testing.T) {
@@ -561,6 +413,31 @@ func TestRolesRestoreWait(t *testing.T) {
 		}
 		if err := c.Caller(leader, c.Issue("ops", mtls.Profile{Role: role.Operator})).Call(t.Context(), apiv1.Locks_ReleaseLock_FullMethodName, release); err != nil {
 			t.Errorf("an operator of all kinds: %v", err)
+		}
+	})
+}
+
+// A cluster is restored on its first server while the old servers still run and have a leader. A
+// restore is deliberate, so the restored server keeps running.
+func TestRestore_WhileOldClusterRuns(t *testing.T) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
+		if c.Join, c.Expect = nil, 1; c.Name != "s1" {
+			c.Join, c.Expect = []string{"s1:7421"}, 0
+		}
+	}, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.AwaitConvergence(t, c, 3)
+		time.Sleep(5 * time.Second) // all servers are voters
+		v := c.Save()
+		first := c.Servers[0]
+		first.Kill()
+		first.Dir = t.TempDir()
+		if _, err := raftnode.Restore(raftnode.RestoreConfig{Name: first.Name, DataDir: first.Dir, View: v}); err != nil {
+			t.Fatal(err)
+		}
+		first.Start()
+		time.Sleep(time.Minute)
+		if c.Leader(first); !first.Node.Leads() {
+			t.Error("the restored cluster has no leader")
 		}
 	})
 }

@@ -194,3 +194,49 @@ func TestSlot_Invalid(t *testing.T) {
 		}
 	}
 }
+
+// A server of one cluster is down, and a new cluster's server in the same slot gets its address.
+func TestSlot_ReusedAddress(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	for name, tt := range map[string]struct {
+		join  []string
+		hosts []string
+	}{
+		"three servers": {[]string{"s1:7421", "t2:7421", "t3:7421"}, []string{"s1", "t2", "t3"}},
+		"no join":       {nil, []string{"s1"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
+				c.Join, c.Expect = []string{"s1:7421", "s2:7421", "s3:7421"}, 3
+				if c.Name[0] == 't' {
+					c.Name, c.Join, c.Expect = "s"+c.Name[1:], tt.join, len(tt.hosts)
+				}
+				inSlot(c)
+			}, func(t *testing.T, c *raftnodetest.Cluster) {
+				cluster, voters := formedSlots(t, c), votersOf(t, c)
+				down := c.Servers[0]
+				down.Stop()
+				for i, host := range tt.hosts {
+					s := c.Add([]string{"t1", "t2", "t3"}[i])
+					s.Host = host
+					s.Start()
+				}
+				time.Sleep(15 * time.Second)
+				down.Host = "moved"
+				down.Start()
+				time.Sleep(15 * time.Second)
+				for _, s := range c.Servers[3:] {
+					if got := s.Node.Cluster(); got == "" || got == cluster {
+						t.Errorf("%s is in cluster %q, want a new one", s.Name, got)
+					}
+					s.Stop()
+				}
+				if got := votersOf(t, c); !slices.Equal(got, voters) || down.Node.Ready(t.Context()) != nil {
+					t.Errorf("the voters are %v, want %v and all of them ready", got, voters)
+				}
+			})
+		})
+	}
+}

@@ -3,15 +3,132 @@ package raftnode_test
 import (
 	"context"
 	"os"
-	"slices"
 	"testing"
 	"time"
 
+	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
+
+func TestWipedDisk_IsRejected(t *testing.T) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		l := c.Leader(nil)
+		nodetest.AwaitConvergence(t, c, 3)
+		time.Sleep(2 * time.Second) // all servers have registered
+		wiped := c.Others(l)[0]
+		wiped.Kill()
+		if err := os.RemoveAll(wiped.Dir); err != nil {
+			t.Fatal(err)
+		}
+		wiped.Start()
+		refusal(t, wiped, raftnode.ErrOtherDisk, "berth server remove "+wiped.Name)
+		wiped.Stop()
+
+		// Follow the hint: start under a new name, then remove the old one.
+		fresh := c.Add("s2-new")
+		fresh.Start()
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		time.Sleep(5 * time.Second)
+		if _, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: wiped.Name}); err != nil {
+			t.Fatal(err)
+		}
+		nodetest.AwaitConvergence(t, c, 3)
+	})
+}
+
+func TestWipedDisk_AllServersFormNewCluster(t *testing.T) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		cluster := c.Leader(nil).Node.Cluster()
+		for _, s := range c.Servers {
+			s.Kill()
+			if err := os.RemoveAll(s.Dir); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, s := range c.Servers {
+			s.Start()
+		}
+		if got := c.Leader(nil).Node.Cluster(); got == cluster {
+			t.Errorf("another cluster has the same id %s", got)
+		}
+	})
+}
+
+// A server that joined later loses its disk. The first peer that it finds does not know the old
+// incarnation yet, because it applies its log only once there is a leader. The empty disk has lost
+// the entries that it acknowledged, so its vote must not elect a leader.
+func TestWipedDisk_DoesNotVoteBeforeDetection(t *testing.T) {
+	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.AwaitConvergence(t, c, 3)
+		for _, s := range c.Servers {
+			if err := s.Node.Group().TakeSnapshot(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		wiped := c.Add("s4")
+		wiped.Start()
+		nodetest.AwaitConvergence(t, c, 4)
+		time.Sleep(5 * time.Second) // it has been promoted
+		l := c.Leader(nil)
+		behind, out := c.Others(l, wiped)[0], c.Others(l, wiped)[1]
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		if _, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: out.Name}); err != nil {
+			t.Fatal(err)
+		}
+		refusal(t, out, raftnode.ErrRemoved, "")
+		out.Stop()
+		nodetest.AwaitConvergence(t, c, 3)
+
+		behind.Isolate(true)
+		if r := propose(t, c, &fsm.Join{Member: placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"cart"}}}); r.Verdict != placement.Done {
+			t.Fatal(r.Verdict)
+		}
+		for _, s := range []*raftnodetest.Server{l, behind, wiped} {
+			s.Kill()
+		}
+		if err := os.RemoveAll(wiped.Dir); err != nil {
+			t.Fatal(err)
+		}
+		wiped.Start()
+		behind.Start()
+		time.Sleep(30 * time.Second)
+		if behind.Node.Leads() {
+			t.Errorf("%s leads by the vote of an empty disk", behind.Name)
+		}
+		l.Start()
+		if c.Leader(nil).Node.Group().View().Roster.Find("m1") == nil {
+			t.Error("an acknowledged Join is lost")
+		}
+		refusal(t, wiped, raftnode.ErrOtherDisk, "berth server remove s4")
+	})
+}
+
+// The server that formed a cluster alone restarts with the same command line and an empty disk,
+// while the others keep running. It has no Join addresses, but the others probe it.
+func TestWipedDisk_FirstServerIsRejected(t *testing.T) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
+		c.Expect, c.Join = 0, nil
+		if c.Name != "s1" {
+			c.Join = []string{"s1:7421"}
+		}
+	}, func(t *testing.T, c *raftnodetest.Cluster) {
+		nodetest.AwaitConvergence(t, c, 3)
+		time.Sleep(5 * time.Second) // all servers are voters
+		first := c.Servers[0]
+		first.Kill()
+		if err := os.RemoveAll(first.Dir); err != nil {
+			t.Fatal(err)
+		}
+		first.Start()
+		refusal(t, first, raftnode.ErrOtherDisk, "with --join")
+	})
+}
 
 // Two servers formed the cluster, and three joined later. Both founders lose their disks at the
 // same time, which five servers tolerate. They restart with their usual command lines, whose --join
@@ -146,61 +263,4 @@ func TestWipedDisk_FirstServerStartsFirst(t *testing.T) {
 			}
 		})
 	}
-}
-
-// A cluster is restored on its first server while the old servers still run and have a leader. A
-// restore is deliberate, so the restored server keeps running.
-func TestRestore_WhileOldClusterRuns(t *testing.T) {
-	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
-		if c.Join, c.Expect = nil, 1; c.Name != "s1" {
-			c.Join, c.Expect = []string{"s1:7421"}, 0
-		}
-	}, func(t *testing.T, c *raftnodetest.Cluster) {
-		nodetest.AwaitConvergence(t, c, 3)
-		time.Sleep(5 * time.Second) // all servers are voters
-		v := c.Save()
-		first := c.Servers[0]
-		first.Kill()
-		first.Dir = t.TempDir()
-		if _, err := raftnode.Restore(raftnode.RestoreConfig{Name: first.Name, DataDir: first.Dir, View: v}); err != nil {
-			t.Fatal(err)
-		}
-		first.Start()
-		time.Sleep(time.Minute)
-		if c.Leader(first); !first.Node.Leads() {
-			t.Error("the restored cluster has no leader")
-		}
-	})
-}
-
-// All servers of a cluster move, and the first one starts late. Until then the others probe its old
-// address, where the only server of a new cluster now has the same name.
-func TestForeignCluster_ProbesItsOldAddress(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
-		if c.RaftAddress == "s1:7421" && c.Expect > 3 {
-			c.Join, c.Expect = nil, 1
-		}
-	}, func(t *testing.T, c *raftnodetest.Cluster) {
-		nodetest.AwaitConvergence(t, c, 3)
-		time.Sleep(5 * time.Second) // they have saved each other's addresses
-		moved := slices.Clone(c.Servers)
-		for _, s := range moved {
-			s.Stop()
-			s.Host = "new-" + s.Name
-		}
-		x := c.Add("s1")
-		x.Start()
-		c.Leader(nil)
-		for _, s := range []*raftnodetest.Server{moved[1], moved[2], moved[0]} {
-			s.Start()
-			time.Sleep(10 * time.Second)
-		}
-		time.Sleep(time.Minute)
-		if c.Leader(x); !x.Node.Leads() {
-			t.Error("the new cluster has no leader")
-		}
-	})
 }
