@@ -109,7 +109,7 @@ func TestSharedName_Client(t *testing.T) {
 	withSharedName(t, func(t *testing.T, c *raftnodetest.Cluster, dns *sharedName, open func(string) *lookupclient.Client) {
 		id := placement.Identity{Kind: "cart", Key: "1"}
 		if _, err := open("alias:7420").Lookup(t.Context(), id); !errors.Is(err, lookupclient.ErrUnavailable) || !strings.Contains(err.Error(), "not alias") {
-			t.Errorf("a name that the certificates lack: %v", err)
+			t.Errorf("a name that the certificates lack: got %v, want ErrUnavailable that names alias", err)
 		}
 		c.Network.Isolate("s1", true, "s2", "s3", "shop")
 		time.Sleep(3 * time.Second)
@@ -123,7 +123,7 @@ func TestSharedName_Client(t *testing.T) {
 		}
 		defer m.Close()
 		if _, _, err := client.Place(ctx, id); err != nil || time.Since(begin) > time.Second {
-			t.Fatalf("the first address hangs: %v after %v", err, time.Since(begin))
+			t.Fatalf("Place while the first address hangs: got %v after %v, want success within 1s", err, time.Since(begin))
 		}
 		m.Close()
 
@@ -135,7 +135,7 @@ func TestSharedName_Client(t *testing.T) {
 		dns.set("10.0.0.1", "10.0.0.3")
 		c.Servers[1].Kill()
 		if p, err := client.LookupAt(t.Context(), id, lookupclient.Read{Level: lookupclient.Stale}); err != nil || p.ServedBy != "s3" {
-			t.Errorf("after the addresses changed: %+v, %v", p, err)
+			t.Errorf("after the addresses changed: got %+v, %v, want a response from s3", p, err)
 		}
 	})
 }

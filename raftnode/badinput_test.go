@@ -78,7 +78,7 @@ func serves(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client, 
 		return
 	}
 	if q, err := client.Lookup(ctx, nodetest.File(key)); err != nil || q.Epoch != p.Epoch {
-		t.Errorf("look up after %s: %+v, %v", key, q, err)
+		t.Errorf("look up after %s: got %+v, %v, want epoch %d", key, q, err, p.Epoch)
 	}
 }
 
@@ -164,22 +164,22 @@ func TestBadInput_ClosesConnection(t *testing.T) {
 			before := allocated()
 			reply, took, err := send(t, c, l.Host+":"+tt.port, tt.bytes)
 			if err != nil || took > tt.bound+time.Second {
-				t.Errorf("port %s, %s: after %v: %v, want the end within %v", tt.port, tt.name, took, err, tt.bound)
+				t.Errorf("port %s, %s: after %v: %v, want a close within %v", tt.port, tt.name, took, err, tt.bound)
 			}
 			if !bytes.Contains(reply, []byte(tt.reply)) {
-				t.Errorf("port %s, %s: %.300q came back, want %q in it", tt.port, tt.name, reply, tt.reply)
+				t.Errorf("port %s, %s: got %.300q, want %q in it", tt.port, tt.name, reply, tt.reply)
 			}
 			// The cluster itself allocates less than a megabyte a second.
 			if used := allocated() - before; used > 64<<20+uint64(took.Seconds())<<20 {
-				t.Errorf("port %s, %s: %d MiB were allocated", tt.port, tt.name, used>>20)
+				t.Errorf("port %s, %s: %d MiB were allocated, want at most 64 MiB and 1 MiB a second", tt.port, tt.name, used>>20)
 			}
 		}
 		serves(t, c, client, "the garbage")
 		if got := c.Leader(nil); got != l {
-			t.Errorf("%s leads, and not %s any more", got.Name, l.Name)
+			t.Errorf("got leader %s, want %s", got.Name, l.Name)
 		}
 		if m, _ := nodetest.Scrape(t, nodetest.HTTP(t, c, l)); m["berth_raft_port_garbage_total"] < 13 {
-			t.Errorf("%v connections were counted as garbage", m["berth_raft_port_garbage_total"])
+			t.Errorf("%v connections were counted as garbage, want at least 13", m["berth_raft_port_garbage_total"])
 		}
 	})
 }
@@ -206,14 +206,14 @@ func TestBadInput_HugeRaftMessageLength(t *testing.T) {
 				t.Fatal(err)
 			}
 			if reply, err := nodetest.ReadHandshakeReply(conn); err != nil || reply["refused"] != nil {
-				t.Fatalf("greeting: %v, %v", reply, err)
+				t.Fatalf("handshake: got %v, %v, want it accepted", reply, err)
 			}
 			if _, err := conn.Write([]byte(message)); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Second)
 			if used := allocated() - before; used > 64<<20 {
-				t.Errorf("%s: %d MiB were allocated", name, used>>20)
+				t.Errorf("%s: %d MiB were allocated, want at most 64", name, used>>20)
 			}
 			_ = conn.Close()
 		}
@@ -246,15 +246,15 @@ func TestBadInput_ManyIdleConnections(t *testing.T) {
 			case took < time.Second:
 				atOnce++
 			case took > 6*time.Second:
-				t.Errorf("a silent connection was kept for %v", took)
+				t.Errorf("an idle connection stayed open for %v, want at most 6s", took)
 			}
 		}
 		// The servers' own hellos use slots too.
 		if atOnce < strangers-listened || atOnce > strangers-listened+8 {
-			t.Errorf("%d of %d connections were closed at once, want those over %d", atOnce, strangers, listened)
+			t.Errorf("%d of %d connections were closed immediately, want those over %d", atOnce, strangers, listened)
 		}
 		if got := c.Leader(nil); got != l {
-			t.Errorf("%s leads, and not %s any more", got.Name, l.Name)
+			t.Errorf("got leader %s, want %s", got.Name, l.Name)
 		}
 	})
 }
@@ -283,10 +283,10 @@ func TestBadInput_HellosWithManyNames(t *testing.T) {
 		c.Network.Cut(l.Host, "nowhere", true) // dials to that host block
 		time.Sleep(4500 * time.Millisecond)
 		if n := runtime.NumGoroutine() - tasks; n > 1000 {
-			t.Errorf("%d goroutines more than before", n)
+			t.Errorf("%d goroutines more than before, want at most 1000", n)
 		}
 		if after := live(); after > before+16<<20 {
-			t.Errorf("the heap has grown by %d MiB", (after-before)>>20)
+			t.Errorf("the heap has grown by %d MiB, want at most 16", (after-before)>>20)
 		}
 		c.Network.Cut(l.Host, "nowhere", false)
 		serves(t, c, client, "the hellos")
@@ -302,11 +302,11 @@ func TestBadInput_PageTokensOfUnknownServers(t *testing.T) {
 			token := base64.RawURLEncoding.EncodeToString(append(make([]byte, 28), fmt.Sprint("x", i)...))
 			_, err := api.List(t.Context(), &apiv1.ListRequest{PageToken: token})
 			if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonIndexCompacted {
-				t.Errorf("a page of x%d: %v", i, err)
+				t.Errorf("a page of x%d: got %v, want INDEX_COMPACTED", i, err)
 			}
 		}
 		if n := s.Node.Acquaintances(); n != 0 {
-			t.Errorf("%d connections are kept for servers that there are not", n)
+			t.Errorf("got %d connections to unknown servers, want 0", n)
 		}
 	})
 }
@@ -339,7 +339,7 @@ func TestClose_WithUnidentifiedConnections(t *testing.T) {
 		s.Stop()
 		reading.Wait()
 		if took := time.Since(begin); took > 6*time.Second {
-			t.Errorf("closed after %v", took)
+			t.Errorf("closed after %v, want at most 6s", took)
 		}
 	})
 }

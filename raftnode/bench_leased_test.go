@@ -101,7 +101,7 @@ func BenchmarkLeased(b *testing.B) {
 				begin := time.Now()
 				for _, id := range ids {
 					if e, ok := follower.LeasedLookup(id); !ok || e.Phase != placement.Settled {
-						b.Fatalf("%v is %v, under a lease: %v", id, e.Phase, ok)
+						b.Fatalf("%v: got phase %v and valid lease %v, want settled under a lease", id, e.Phase, ok)
 					}
 				}
 				middle := time.Now()
@@ -110,7 +110,7 @@ func BenchmarkLeased(b *testing.B) {
 					o, ok := peer[text]
 					mu.RUnlock()
 					if !ok || o.phase != 2 {
-						b.Fatal(text)
+						b.Fatalf("%s is not settled in the map", text)
 					}
 				}
 				end := time.Now()
@@ -199,6 +199,6 @@ func leasedCluster(b *testing.B, n int) (follower, leader *raftnode.Node) {
 			return follower, leader
 		}
 	}
-	b.Fatal("no server that follows has the state and a read lease within two minutes")
+	b.Fatal("no follower has the state and a read lease after two minutes")
 	return nil, nil
 }

@@ -20,15 +20,15 @@ func TestBootstrap_ThreeServers(t *testing.T) {
 		begin := time.Now()
 		l := c.Leader(nil)
 		if took := time.Since(begin); took > 4*time.Second {
-			t.Errorf("formed after %v", took)
+			t.Errorf("formed after %v, want at most 4s", took)
 		}
 		for _, s := range c.Servers {
 			resp := nodetest.Status(t, c, s)
 			if resp.Leader != l.Name || !resp.Healthy || len(resp.Servers) != 3 || resp.Cluster != l.Node.Cluster() {
-				t.Errorf("%s: status %v", s.Name, resp)
+				t.Errorf("%s: status %v, want three healthy servers led by %s", s.Name, resp, l.Name)
 			}
 			if want := s != l; (resp.Read.ForwardedBy == s.Name) != want {
-				t.Errorf("%s: forwarded by %q", s.Name, resp.Read.ForwardedBy)
+				t.Errorf("%s: forwarded by %q, want forwarding: %t", s.Name, resp.Read.ForwardedBy, want)
 			}
 		}
 		nodetest.AwaitConvergence(t, c, 3)
@@ -79,7 +79,7 @@ func TestBootstrap_CrossingHellos(t *testing.T) {
 			nodetest.AwaitConvergence(t, c, 3)
 			for _, s := range c.Servers {
 				if names := s.Node.Founders(); !slices.Equal(names, []string{"s1", "s2", "s3"}) {
-					t.Errorf("round %d: the founders, as %s has them, are %v", i, s.Name, names)
+					t.Errorf("round %d: %s has the bootstrap servers %v, want s1 to s3", i, s.Name, names)
 				}
 			}
 			// Any two of the three are a majority.
@@ -109,7 +109,7 @@ func TestBootstrap_HelloOverridesHandshake(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 			if got := s.Node.Cluster(); got != tt.hello {
-				t.Errorf("the greeting is of cluster %q, the hello of %q: the server is of %q", tt.greeting, tt.hello, got)
+				t.Errorf("handshake with cluster %q, hello with %q: got cluster %q, want that of the hello", tt.greeting, tt.hello, got)
 			}
 		})
 	}
@@ -157,7 +157,7 @@ func TestBootstrap_MoreServersThanExpected(t *testing.T) {
 		}
 		// Either two formed the cluster and the third joined it, or all three fail.
 		if ended != 0 && ended != 3 {
-			t.Errorf("%d of 3 servers refuse", ended)
+			t.Errorf("%d of 3 servers stopped, want none or all", ended)
 		}
 	})
 }
@@ -177,7 +177,7 @@ func TestBootstrap_AtOtherClustersOldAddress(t *testing.T) {
 		x.Start()
 		c.Leader(l)
 		if x.Node.Cluster() == l.Node.Cluster() {
-			t.Error("it joined a cluster that it was not told of")
+			t.Error("x joined a cluster that is not in its Join")
 		}
 	})
 }
@@ -204,7 +204,7 @@ func TestBootstrap_ProbedByStrayServer(t *testing.T) {
 			if name == first.Name {
 				refusal(t, x, raftnode.ErrOtherDisk, "with --join")
 			} else if c.Leader(nil) != x {
-				t.Error("the server that was left leads")
+				t.Error("the stray server is the leader, want x")
 			}
 		})
 	}
@@ -226,7 +226,7 @@ func TestBootstrap_ExcludesJoinOnlyServer(t *testing.T) {
 		b.Start()
 		nodetest.AwaitConvergence(t, c, 3)
 		if names := a.Node.Founders(); !slices.Equal(names, []string{"s1", "s2"}) {
-			t.Errorf("the founders are %v", names)
+			t.Errorf("got bootstrap servers %v, want s1 and s2", names)
 		}
 	})
 }
@@ -253,7 +253,7 @@ func TestBootstrap_LearnsClusterFromJoiner(t *testing.T) {
 			nodetest.AwaitConvergence(t, c, 3)
 			for _, s := range []*raftnodetest.Server{a, b} {
 				if names := s.Node.Founders(); !slices.Equal(names, []string{"s1", "s2"}) {
-					t.Errorf("%v late: the founders are %v, says %s", late, names, s.Name)
+					t.Errorf("delay %v: got bootstrap servers %v from %s, want s1 and s2", late, names, s.Name)
 				}
 			}
 		})
@@ -296,7 +296,7 @@ func TestBootstrap_ContactedWhileOpening(t *testing.T) {
 		nodetest.AwaitConvergence(t, c, 2)
 		for _, s := range c.Servers {
 			if list := s.Node.FounderAddresses(); slices.Contains(list, "") || len(list) != 2 {
-				t.Errorf("the founders, as %s has them, are at %q", s.Name, list)
+				t.Errorf("%s has the bootstrap addresses %q, want two nonempty ones", s.Name, list)
 			}
 		}
 	})
@@ -361,11 +361,11 @@ func TestBootstrap_FormsFromHellos(t *testing.T) {
 				return
 			}
 			if names := s.Node.Founders(); !slices.Equal(names, []string{"s1", "s2", "s3"}) {
-				t.Errorf("%s: the founders are %v", tt.name, names)
+				t.Errorf("%s: got bootstrap servers %v, want s1 to s3", tt.name, names)
 			}
 			// A founder's Raft configuration has all founders, even if the others never start.
 			if g := s.Node.Group(); g == nil || len(g.Servers()) != 3 {
-				t.Errorf("%s: its group is not formed of the founders", tt.name)
+				t.Errorf("%s: the Raft configuration does not have the three bootstrap servers", tt.name)
 			}
 		})
 	}
@@ -396,7 +396,7 @@ func TestBootstrap_ServerKilledWhileForming(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		if s3.Node.Cluster() != "" {
-			t.Fatal("it has heard of the cluster already")
+			t.Fatal("s3 learned the cluster's ID before the test could kill it")
 		}
 		s3.Kill()
 		hears(0)
@@ -405,7 +405,7 @@ func TestBootstrap_ServerKilledWhileForming(t *testing.T) {
 		s3.Start()
 		nodetest.AwaitConvergence(t, c, 4)
 		if names := s3.Node.Founders(); !slices.Equal(names, []string{"s1", "s2", "s3"}) {
-			t.Errorf("the founders are %v", names)
+			t.Errorf("got bootstrap servers %v, want s1 to s3", names)
 		}
 	})
 }

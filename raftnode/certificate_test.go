@@ -77,7 +77,7 @@ func TestTLS_NoExtendedKeyUsage(t *testing.T) {
 		granted.Start()
 		time.Sleep(5 * time.Second)
 		if a := nodetest.HTTPProbe(t, c, leader).Get("/readyz"); a.Status != http.StatusOK {
-			t.Errorf("%s", a.Body)
+			t.Errorf("/readyz: got %s, want status 200", a.Body)
 		}
 		if granted.Node.Cluster() != leader.Node.Cluster() {
 			t.Error("the server with a granted role did not join")
@@ -125,10 +125,10 @@ func TestTLS_ReportsUnusableFiles(t *testing.T) {
 			step.do()
 			time.Sleep(5 * time.Second)
 			if a := nodetest.HTTPProbe(t, c, s).Get("/readyz?verbose"); a.Status != step.status || !strings.Contains(string(a.Body), step.cause) {
-				t.Errorf("%s: status %d: %s", step.name, a.Status, a.Body)
+				t.Errorf("%s: status %d: got %s, want %d with %q", step.name, a.Status, a.Body, step.status, step.cause)
 			}
 			if errs, failures := log.Count("[ERROR]"), reloadFailures(t, s.Node); errs != step.errors || failures != float64(step.failures) || log.Count(step.cause) == 0 {
-				t.Errorf("%s: %d errors, %v failures, %d times %q", step.name, errs, failures, log.Count(step.cause), step.cause)
+				t.Errorf("%s: got %d errors, %v failures, %d times %q, want %d errors, %d failures and the cause", step.name, errs, failures, log.Count(step.cause), step.cause, step.errors, step.failures)
 			}
 		}
 	})
@@ -151,7 +151,7 @@ func TestTLS_ClientWarnsOfBadRenewal(t *testing.T) {
 		}
 		c.Network.Break("s1")
 		if _, err := client.Lookup(t.Context(), nodetest.File("1")); !errors.Is(err, lookupclient.ErrNotPlaced) || log.Count("the file is empty") != 1 {
-			t.Errorf("%v, with %d warnings", err, log.Count("the file is empty"))
+			t.Errorf("Lookup: got %v and %d warnings, want ErrNotPlaced and 1", err, log.Count("the file is empty"))
 		}
 	})
 }

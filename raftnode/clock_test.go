@@ -55,7 +55,7 @@ func (o *owners) kind(name string) lookupclient.Kind {
 	return lookupclient.Kind{Run: func(a *lookupclient.Activation) {
 		o.mu.Lock()
 		if other := o.who[a.Identity]; other != "" {
-			o.t.Errorf("%v is acted on by %s and by %s at once", a.Identity, other, name)
+			o.t.Errorf("%v is active on both %s and %s", a.Identity, other, name)
 		}
 		o.who[a.Identity] = name
 		o.mu.Unlock()
@@ -134,7 +134,7 @@ func kept(t *testing.T, when string, client *lookupclient.Client, want []lookupc
 	for _, p := range want {
 		got, err := client.Lookup(ctx, p.Identity)
 		if err != nil || got.Epoch != p.Epoch || got.Member != p.Member {
-			t.Errorf("%s: %v is with %s under %d, %v; was with %s under %d", when, p.Identity, got.Member, got.Epoch, err, p.Member, p.Epoch)
+			t.Errorf("%s: %v: got owner %s at epoch %d, %v; want %s at epoch %d", when, p.Identity, got.Member, got.Epoch, err, p.Member, p.Epoch)
 		}
 	}
 }
@@ -167,7 +167,7 @@ func TestClock_LeaderJumpExpiresMembers(t *testing.T) {
 		for name, m := range members {
 			for m.State().Incarnation == before[name] || m.State().Incarnation == 0 {
 				if time.Since(begin) > 20*time.Second {
-					t.Fatalf("%s is still running as %d", name, m.State().Incarnation)
+					t.Fatalf("%s is still running as %d, want a new incarnation", name, m.State().Incarnation)
 				}
 				time.Sleep(10 * time.Millisecond)
 			}
@@ -175,13 +175,13 @@ func TestClock_LeaderJumpExpiresMembers(t *testing.T) {
 		again := placeAll(t, client, 20)
 		for i := range again {
 			if again[i].Epoch <= placed[i].Epoch {
-				t.Errorf("%v: epoch %d after %d", again[i].Identity, again[i].Epoch, placed[i].Epoch)
+				t.Errorf("%v: got epoch %d, want more than %d", again[i].Identity, again[i].Epoch, placed[i].Epoch)
 			}
 		}
 		time.Sleep(20 * time.Second)
 		kept(t, "afterwards", client, again)
 		if got := c.Leader(nil); got != l {
-			t.Errorf("%s leads, and not %s any more", got.Name, l.Name)
+			t.Errorf("got leader %s, want %s", got.Name, l.Name)
 		}
 	})
 }
@@ -201,7 +201,7 @@ func TestClock_LeaderJumpWithPartitionedMember(t *testing.T) {
 		begin := time.Now()
 		for members["a"].State().Held != 0 {
 			if time.Since(begin) > 6*time.Second {
-				t.Fatalf("a holds %d after %v", members["a"].State().Held, time.Since(begin))
+				t.Fatalf("a holds %d activations after %v, want 0", members["a"].State().Held, time.Since(begin))
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
@@ -210,7 +210,7 @@ func TestClock_LeaderJumpWithPartitionedMember(t *testing.T) {
 		again := placeAll(t, client, 20)
 		for i := range again {
 			if again[i].Member != "b" || again[i].Epoch <= placed[i].Epoch {
-				t.Errorf("%v: with %s under %d, was under %d", again[i].Identity, again[i].Member, again[i].Epoch, placed[i].Epoch)
+				t.Errorf("%v: got owner %s at epoch %d, want b at an epoch above %d", again[i].Identity, again[i].Member, again[i].Epoch, placed[i].Epoch)
 			}
 		}
 		for _, s := range c.Servers {
@@ -236,7 +236,7 @@ func TestClock_LeaderJumpBackKeepsPlacements(t *testing.T) {
 			t.Errorf("remove: %v", err)
 		}
 		if _, created, err := client.Place(ctx, placed[0].Identity); err != nil || !created {
-			t.Errorf("place: created %t, %v", created, err)
+			t.Errorf("place: created %t, %v, want a new placement", created, err)
 		}
 		// The next leader's clock is correct, and unaffected by the previous leader's.
 		l.Kill()
@@ -254,7 +254,7 @@ func TestClock_MemberJumpEndsItsLease(t *testing.T) {
 		begin := time.Now()
 		for members["a"].State().Lost == 0 {
 			if time.Since(begin) > 10*time.Second {
-				t.Fatal("a goes on")
+				t.Fatal("a has not lost its lease 10s after its clock jumped")
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
@@ -263,7 +263,7 @@ func TestClock_MemberJumpEndsItsLease(t *testing.T) {
 		for _, p := range placed {
 			q, _, err := client.Place(ctx, p.Identity)
 			if err != nil || p.Member == "b" && q.Epoch != p.Epoch || q.Epoch < p.Epoch {
-				t.Errorf("%v: %+v, %v; was %+v", p.Identity, q, err, p)
+				t.Errorf("%v: got %+v, %v after %+v; want no lower epoch, and the same one on b", p.Identity, q, err, p)
 			}
 		}
 	})
@@ -337,11 +337,11 @@ func TestClock_LongerOldLeasesAreAwaitedOnce(t *testing.T) {
 			return time.Since(begin)
 		}
 		if got := expires("a"); got < lease.Stretch(time.Minute) {
-			t.Errorf("the first leader since waits for %v, and leases of a minute may last still", got)
+			t.Errorf("the first leader waited %v, want at least the old lease of a minute", got)
 		}
 		time.Sleep(5 * time.Second)
 		if got := expires("b"); got > lease.Stretch(raftnode.MemberTTLDefault)+5*time.Second {
-			t.Errorf("the next one waits for %v", got)
+			t.Errorf("the second leader waited %v, want about the default lease", got)
 		}
 		nodetest.AwaitConvergence(t, c, 3)
 	})

@@ -34,13 +34,13 @@ func TestOpen_LogsStalledDisk(t *testing.T) {
 	defer hangs.Stop()
 	b := make([]byte, 4096)
 	if n, err := said.Read(b); err != nil || !strings.Contains(string(b[:n]), "still opening the data directory") {
-		t.Errorf("it says %q, %v", b[:n], err)
+		t.Errorf("got log %q, %v, want a line about the data directory", b[:n], err)
 	}
 	go func() { _, _ = io.Copy(io.Discard, said) }()
 	if err := os.WriteFile(pipe, []byte("no identity"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-over; err == nil {
-		t.Error("it started")
+		t.Error("Open succeeded with a corrupt server.json")
 	}
 }

@@ -50,7 +50,7 @@ func TestDataDir_RejectsLeftoverSnapshots(t *testing.T) {
 			}
 		}
 		if err := s.TryStart(); !errors.Is(err, raftnode.ErrDataDir) || !strings.Contains(err.Error(), "there are snapshots, but no server.json") {
-			t.Errorf("start: %v", err)
+			t.Errorf("start: got %v, want ErrDataDir about the snapshots", err)
 		}
 	})
 }
@@ -62,7 +62,7 @@ func TestDataDir_RejectsOtherName(t *testing.T) {
 		s := c.Add("other")
 		s.Dir = c.Servers[0].Dir
 		if err := s.TryStart(); !errors.Is(err, raftnode.ErrDataDir) || !strings.Contains(err.Error(), "--name s1") {
-			t.Errorf("start: %v", err)
+			t.Errorf("start: got %v, want ErrDataDir with the hint --name s1", err)
 		}
 	})
 }
@@ -72,7 +72,7 @@ func TestDataDir_RejectsSecondProcess(t *testing.T) {
 		s := c.Add("s1")
 		s.Dir, s.Host = c.Servers[0].Dir, "elsewhere"
 		if err := s.TryStart(); !errors.Is(err, raftnode.ErrDataDir) || !strings.Contains(err.Error(), "in use by process") {
-			t.Errorf("start: %v", err)
+			t.Errorf("start: got %v, want ErrDataDir about the other process", err)
 		}
 	})
 }
@@ -168,7 +168,7 @@ func TestDataDir_RejectsUnusablePath(t *testing.T) {
 			err := s.TryStart()
 			var r *raftnode.RefusedError
 			if !errors.Is(err, raftnode.ErrDataDir) || !errors.As(err, &r) || !strings.Contains(r.Next, "--data-dir") || !strings.Contains(r.Next, dir) {
-				t.Errorf("%s: %v, want ErrDataDir and what to do", name, err)
+				t.Errorf("%s: %v, want ErrDataDir with a hint", name, err)
 			}
 		})
 	}
@@ -192,7 +192,7 @@ func TestDataDir_RejectsWrongFileType(t *testing.T) {
 			if err := s.TryStart(); err != nil {
 				var r *raftnode.RefusedError
 				if !errors.Is(err, raftnode.ErrDataDir) || !errors.As(err, &r) || r.Next == "" {
-					t.Errorf("%s: %v", name, err)
+					t.Errorf("%s: got %v, want ErrDataDir with a hint", name, err)
 				}
 				return
 			}
@@ -216,7 +216,7 @@ func TestHint_QuotesDataDir(t *testing.T) {
 		_, words, _ := strings.Cut(refusal.Next, "--data-dir ")
 		out, err := exec.Command("sh", "-c", `printf '%s\n' `+words).Output()
 		if got := strings.Split(string(out), "\n"); err != nil || !slices.Equal(got, []string{dir, "again", ""}) {
-			t.Errorf("%s: the shell makes %q of it, %v", refusal.Next, got, err)
+			t.Errorf("%s: the shell parsed %q, %v; want the directory as one word", refusal.Next, got, err)
 		}
 	}
 }

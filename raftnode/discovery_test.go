@@ -134,7 +134,7 @@ func TestDiscovery_HintsAtUnresolvableAdvertise(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		c.Close()
 		if !strings.Contains(log.String(), "--advertise") || !strings.Contains(log.String(), "address=vm2:7421") {
-			t.Errorf("it says\n%.1000s", log.String())
+			t.Errorf("the log lacks a hint about --advertise and vm2:\n%.1000s", log.String())
 		}
 	})
 }
@@ -184,6 +184,6 @@ func TestDiscovery_LogsUnresponsiveAddresses(t *testing.T) {
 		time.Sleep(11 * time.Second)
 	})
 	if !strings.Contains(log.String(), `silent=["nobody:7421: `) {
-		t.Errorf("it said:\n%s", &log)
+		t.Errorf("the log lacks the unresponsive address:\n%s", &log)
 	}
 }

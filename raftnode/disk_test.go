@@ -75,14 +75,14 @@ func startDamaged(t *testing.T, what, dir string, n int) (refused error) {
 				break
 			}
 			if time.Since(begin) > time.Minute {
-				t.Errorf("%s: neither refused nor leading after a minute", what)
+				t.Errorf("%s: the server has neither stopped nor become leader after a minute", what)
 				return
 			}
 		}
 		if refused != nil {
 			var r *raftnode.RefusedError
 			if !errors.Is(refused, raftnode.ErrDataDir) || !errors.As(refused, &r) || !strings.Contains(r.Next, dir) {
-				t.Errorf("%s: %v, want a refusal that says what to do", what, refused)
+				t.Errorf("%s: %v, want ErrDataDir with a hint", what, refused)
 			}
 			return
 		}
@@ -90,7 +90,7 @@ func startDamaged(t *testing.T, what, dir string, n int) (refused error) {
 		defer cancel()
 		resp, err := apiv1.NewPlacementsClient(c.Dial("client", s)).List(ctx, &apiv1.ListRequest{Phase: apiv1.Placement_SETTLED, PageSize: 1000})
 		if err != nil || len(resp.Placements) != n {
-			t.Errorf("%s: %d placements, %v; want all %d that were acknowledged", what, len(resp.GetPlacements()), err, n)
+			t.Errorf("%s: %d placements, %v; want all %d acknowledged ones", what, len(resp.GetPlacements()), err, n)
 		}
 	})
 	return refused
@@ -156,7 +156,7 @@ func TestDisk_CorruptFile(t *testing.T) {
 			t.Fatalf("%s: %v", tt.name, err)
 		}
 		if err := startDamaged(t, tt.name, dir, placed); (err != nil) != tt.refused {
-			t.Errorf("%s: %v, refused should be %t", tt.name, err, tt.refused)
+			t.Errorf("%s: got %v, want an error: %t", tt.name, err, tt.refused)
 		}
 	}
 }
@@ -198,7 +198,7 @@ func TestDisk_FlippedByte(t *testing.T) {
 		// The two bbolt files have free pages with stale data, and the journal stores everything
 		// twice.
 		if name == "server.json" && refused != flips || refused < flips/4 && name != "log.journal" || refused > 0 && name == "log.journal" {
-			t.Errorf("%s: %d of %d flips were refused", name, refused, flips)
+			t.Errorf("%s: %d of %d flips were rejected; want all for server.json, none for the journal, and otherwise at least a quarter", name, refused, flips)
 		}
 	}
 }
@@ -242,7 +242,7 @@ func TestDisk_CorruptSnapshot(t *testing.T) {
 		time.Sleep(5 * time.Second) // the snapshot is complete
 	})
 	if n := len(snapshots()); n != 1 {
-		t.Fatalf("%d snapshots", n)
+		t.Fatalf("got %d snapshots, want 1", n)
 	}
 	at := snapshots()[0]
 	for _, damage := range []struct {
@@ -408,7 +408,7 @@ func TestDisk_FallsBackToOlderSnapshot(t *testing.T) {
 		err := startDamaged(t, tt.name, dir, placed)
 		var r *raftnode.RefusedError
 		if !errors.As(err, &r) || !strings.Contains(r.Next, tt.says) || !strings.Contains(err.Error(), "no intact snapshot reaches it") {
-			t.Errorf("%s, with a log that does not reach back: %v, want a refusal that says %q", tt.name, err, tt.says)
+			t.Errorf("%s, with a log that does not reach back: %v, want the hint %q", tt.name, err, tt.says)
 		}
 	}
 }
@@ -507,11 +507,11 @@ func TestDiskFailure_ExitsProcess(t *testing.T) {
 			d.mend()
 			hurt.Kill()
 			if err := <-written; err != nil && !tt.leads {
-				t.Errorf("%s: what the leader wrote meanwhile: %v", tt.name, err)
+				t.Errorf("%s: read on the healthy leader: %v", tt.name, err)
 			}
 			nodetest.Status(t, c, c.Leader(hurt))
 			if len(ends) != 0 {
-				t.Errorf("%s: the process was ended more than once", tt.name)
+				t.Errorf("%s: exit was called more than once", tt.name)
 			}
 			hurt.Start()
 			nodetest.AwaitConvergence(t, c, 3)
@@ -533,7 +533,7 @@ func TestDiskFailure_KeepProcessReturnsError(t *testing.T) {
 		_, _ = l.Node.FreshView(ctx) // a read writes a log entry
 		refusal(t, l, raftnode.ErrDataDir, "check the disk of "+l.Dir)
 		if err := l.Node.Wait(); !errors.Is(err, errInput) {
-			t.Errorf("it ended for %v", err)
+			t.Errorf("Wait: got %v, want the disk's error", err)
 		}
 		d.mend()
 		l.Stop()

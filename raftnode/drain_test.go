@@ -39,7 +39,7 @@ func wantQuickStop(t *testing.T, s *raftnodetest.Server) {
 	synctest.Wait()
 	begin := time.Now()
 	if s.Stop(); time.Since(begin) > 500*time.Millisecond {
-		t.Errorf("the server took %v to stop", time.Since(begin))
+		t.Errorf("the server took %v to stop, want at most 500ms", time.Since(begin))
 	}
 }
 
@@ -112,12 +112,12 @@ func TestDrain_CallsFinish(t *testing.T) {
 			t.Error("the gRPC client got no GOAWAY")
 		}
 		if reason, _, _ := apiv1.ReasonOf(<-waited); reason == "" {
-			t.Error("the gRPC call was cut off")
+			t.Error("the gRPC call was interrupted, want a response with a reason")
 		}
 		time.Sleep(time.Second)
 		_, _ = io.WriteString(slow, `{"holder":"me"}`)
 		if resp, err := http.ReadResponse(bufio.NewReader(slow), nil); err != nil || resp.StatusCode != http.StatusOK {
-			t.Errorf("the HTTP request: %v, %v", resp, err)
+			t.Errorf("the HTTP request: got %v, %v, want status 200", resp, err)
 		}
 		<-stopped
 	})

@@ -22,7 +22,7 @@ func why(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, id place
 		t.Fatalf("%s: %v", s.Name, err)
 	}
 	if resp.Read.GetServedBy() != s.Name || resp.Explanation == nil {
-		t.Fatalf("%s: %v", s.Name, resp)
+		t.Fatalf("%s: got %v, want an explanation from this server", s.Name, resp)
 	}
 	return resp.Placement, resp.Explanation
 }
@@ -63,20 +63,20 @@ func TestExplain_AgeAndCandidates(t *testing.T) {
 			t.Helper()
 			from, to := x.PlacedFrom.AsTime(), x.PlacedTo.AsTime()
 			if from.After(after) || to.Before(before.Truncate(time.Millisecond)) || to.Sub(from) > slack {
-				t.Errorf("%s: it was placed between %v and %v, and is said to have been between %v and %v", what, before, after, from, to)
+				t.Errorf("%s: placed between %v and %v, but the explanation has %v to %v", what, before, after, from, to)
 			}
 			if now := x.Now.AsTime(); time.Since(now) > 5*time.Second || now.After(time.Now()) {
-				t.Errorf("%s: now is %v, and is said to be %v", what, time.Now(), now)
+				t.Errorf("%s: the time is %v, but the explanation has %v", what, time.Now(), now)
 			}
 		}
 		for _, s := range c.Servers {
 			got, x := why(t, c, s, id)
 			between(s.Name, x, 0)
 			if got.Epoch != uint64(p.Epoch) || x.SettledIndex <= x.PlacedIndex || x.Settled.AsTime().Before(x.PlacedFrom.AsTime()) || x.OwnerState != "live" || x.Strategy != "rendezvous" {
-				t.Errorf("%s: %v, %v", s.Name, got, x)
+				t.Errorf("%s: got %v, %v, want a settled placement with a live owner, by rendezvous", s.Name, got, x)
 			}
 			if len(x.Candidates) != 1 || x.Candidates[0].Member != "m1" || x.Candidates[0].Rank != 1 || x.Candidates[0].Load != 1 || x.Members != 1 {
-				t.Errorf("%s: the candidates are %v", s.Name, x.Candidates)
+				t.Errorf("%s: the candidates are %v, want only m1, with rank 1 and load 1", s.Name, x.Candidates)
 			}
 		}
 		s := c.Others(c.Leader(nil))[0]
@@ -89,7 +89,7 @@ func TestExplain_AgeAndCandidates(t *testing.T) {
 		_, x := why(t, c, s, id)
 		between("from a snapshot", x, 3*time.Second)
 		if x.SettledIndex != 0 || x.PlacedIndex == 0 {
-			t.Errorf("from a snapshot: %v", x)
+			t.Errorf("from a snapshot: got %v, want only the index of the placement", x)
 		}
 
 		// Each ineligible member has a reason.
@@ -111,13 +111,13 @@ func TestExplain_AgeAndCandidates(t *testing.T) {
 		propose(t, c, &fsm.Block{Subject: snapshot.Subject{Identity: room}, Reason: "poison"})
 		got, x := why(t, c, c.Servers[0], placement.Identity{Kind: "room", Key: "2"})
 		if got.Phase != apiv1.Placement_ABSENT || x.PlacedIndex != 0 || x.OwnerState != "" {
-			t.Errorf("nobody's: %v, %v", got, x)
+			t.Errorf("absent identity: got %v, %v, want no placement and no owner", got, x)
 		}
 		said := map[string]string{}
 		for _, c := range x.Candidates {
 			said[c.Member] = c.Excluded
 			if (c.Rank == 1) != (c.Member == "free") {
-				t.Errorf("%s has rank %d", c.Member, c.Rank)
+				t.Errorf("%s has rank %d, want rank 1 only for free", c.Member, c.Rank)
 			}
 		}
 		for member, want := range map[string]string{
@@ -128,7 +128,7 @@ func TestExplain_AgeAndCandidates(t *testing.T) {
 			}
 		}
 		if _, x := why(t, c, c.Servers[0], room); x.Blocked != "poison" || x.OwnerState != "live" {
-			t.Errorf("a blocked identity: %v", x)
+			t.Errorf("a blocked identity: got %v, want the reason poison and a live owner", x)
 		}
 	})
 }

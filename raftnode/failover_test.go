@@ -293,7 +293,7 @@ func TestFailover_LANLatency(t *testing.T) {
 			_, err := client.Place(ctx, &apiv1.PlaceRequest{Kind: "cart", Key: "1"})
 			cancel()
 			if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonNoEligibleMember {
-				t.Fatalf("place: %v", err)
+				t.Fatalf("place: got %v, want NO_ELIGIBLE_MEMBER", err)
 			}
 			took = append(took, time.Since(begin))
 			<-killed
@@ -308,6 +308,6 @@ func TestFailover_LANLatency(t *testing.T) {
 		judged = p50 // fifteen samples are too few for p90
 	}
 	if judged > 1500*time.Millisecond {
-		t.Errorf("%v, want under 1.5s", judged)
+		t.Errorf("failover took %v, want under 1.5s", judged)
 	}
 }

@@ -45,7 +45,7 @@ func TestForeignCluster_AtRemovedServersAddresses(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		if x, y := c.Servers[3].Node.Cluster(), c.Servers[4].Node.Cluster(); x != y || x == l.Node.Cluster() {
-			t.Fatalf("the other cluster is %q and %q", x, y)
+			t.Fatalf("x and y are in the clusters %q and %q, want the same new one", x, y)
 		}
 		select {
 		case <-l.Node.Done():
@@ -95,7 +95,7 @@ func TestForeignCluster_ProbesReusedAddress(t *testing.T) {
 		c.Leader(nil)
 		time.Sleep(10 * time.Second)
 		if !x.Node.Leads() {
-			t.Fatal("it does not lead")
+			t.Fatal("the single server is not the leader")
 		}
 		if _, err := apiv1.NewSessionsClient(c.Dial("client", x)).OpenSession(context.Background(), &apiv1.OpenSessionRequest{Holder: "somebody"}); err != nil {
 			t.Fatal(err)

@@ -32,7 +32,7 @@ func TestGateway_WaitingCallsDoNotBlockOthers(t *testing.T) {
 		begin := time.Now()
 		nodetest.HTTP(t, c, l).Get("/v1/server").OK()
 		if took := time.Since(begin); took > time.Second {
-			t.Errorf("answered after %v", took)
+			t.Errorf("answered after %v, want at most 1s", took)
 		}
 	})
 }
@@ -58,19 +58,19 @@ func TestLimits_ByteBudget(t *testing.T) {
 			hog("greedy")
 		}
 		if reason := large(); reason != "" {
-			t.Errorf("beside one greedy host: %s", reason)
+			t.Errorf("with one greedy host: got %s, want success", reason)
 		}
 		for i := range 8 {
 			hog(fmt.Sprint("host", i))
 		}
 		start := time.Now()
 		if reason := large(); reason != apiv1.ReasonOverloaded {
-			t.Errorf("with the budget exhausted: %q", reason)
+			t.Errorf("with the budget exhausted: got %q, want OVERLOADED", reason)
 		}
 		padded := "{" + strings.Repeat(" ", 100_000) + "}"
 		w.Do("POST", nodetest.BatchLookupPath, padded).WantError(429, apiv1.ReasonOverloaded)
 		if took := time.Since(start); took > time.Second {
-			t.Errorf("the rejections took %v", took)
+			t.Errorf("the rejections took %v, want at most 1s", took)
 		}
 		if metrics := string(w.Get("/metrics").Body); !strings.Contains(metrics, `reason="OVERLOADED"`) {
 			t.Error("the rejected call is not counted")
@@ -81,12 +81,12 @@ func TestLimits_ByteBudget(t *testing.T) {
 		time.Sleep(15 * time.Second) // several member leases
 		w.Do("POST", "/v1/placements/file/a:place", "{}").OK()
 		if r, _, err := client.Place(t.Context(), nodetest.File("b")); err != nil || r.Member != "m1" {
-			t.Errorf("place: %+v, %v", r, err)
+			t.Errorf("place: got %+v, %v, want the owner m1", r, err)
 		}
 		time.Sleep(20 * time.Second) // the bodies time out
 		w.Do("POST", nodetest.BatchLookupPath, padded).OK()
 		if reason := large(); reason != "" {
-			t.Errorf("afterwards: %s", reason)
+			t.Errorf("after the bodies timed out: got %s, want success", reason)
 		}
 	})
 }

@@ -39,10 +39,10 @@ func TestHealth_WithoutQuorum(t *testing.T) {
 		for _, s := range c.Servers {
 			w := nodetest.HTTP(t, c, s)
 			if a := w.Get("/livez"); a.Status != 200 || string(a.Body) != "ok\n" {
-				t.Errorf("%s: livez %d, %q", s.Name, a.Status, a.Body)
+				t.Errorf("%s: livez %d, %q, want 200", s.Name, a.Status, a.Body)
 			}
 			if a := w.Get("/readyz"); a.Status != 200 || string(a.Body) != "readyz check passed\n" {
-				t.Errorf("%s: readyz %d, %q", s.Name, a.Status, a.Body)
+				t.Errorf("%s: readyz %d, %q, want 200", s.Name, a.Status, a.Body)
 			}
 			a := w.Get("/readyz?verbose")
 			for _, line := range []string{"[+]cluster ok: " + s.Node.Cluster(), "[+]leader ok: " + l.Name + ", term ", "[+]registered ok", "[+]lookup ok: ", "readyz check passed"} {
@@ -52,11 +52,11 @@ func TestHealth_WithoutQuorum(t *testing.T) {
 			}
 			for _, service := range []string{"", "ready", "berth.v1.Placements"} {
 				if got := healthOf(t, c, s, service); got != "SERVING" {
-					t.Errorf("%s: health of %q is %s", s.Name, service, got)
+					t.Errorf("%s: health of %q is %s, want SERVING", s.Name, service, got)
 				}
 			}
 			if got := healthOf(t, c, s, "nonsense"); got != codes.NotFound.String() {
-				t.Errorf("%s: health of nonsense is %s", s.Name, got)
+				t.Errorf("%s: health of an unknown service: got %s, want NotFound", s.Name, got)
 			}
 		}
 
@@ -66,12 +66,12 @@ func TestHealth_WithoutQuorum(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		w := nodetest.HTTP(t, c, l)
 		if a := w.Get("/livez"); a.Status != 200 {
-			t.Errorf("livez without a majority: %d, %s", a.Status, a.Body)
+			t.Errorf("livez without a majority: got %d, %s, want 200", a.Status, a.Body)
 		}
 		begin := time.Now()
 		a := w.Get("/readyz")
 		if took := time.Since(begin); took > 2*time.Second {
-			t.Errorf("readyz took %v", took)
+			t.Errorf("readyz took %v, want at most 2s", took)
 		}
 		for _, line := range []string{"[+]cluster ok", "[-]leader failed: none, term ", "[-]lookup failed: ", "readyz check failed"} {
 			if a.Status != 503 || !strings.Contains(string(a.Body), line) {
@@ -79,7 +79,7 @@ func TestHealth_WithoutQuorum(t *testing.T) {
 			}
 		}
 		if a := w.Get("/readyz?exclude=lookup&exclude=leader"); a.Status != 200 {
-			t.Errorf("readyz without what fails: %d, %s", a.Status, a.Body)
+			t.Errorf("/readyz without the failing checks: got %d, %s, want 200", a.Status, a.Body)
 		}
 		for service, want := range map[string]string{"": "SERVING", "ready": "NOT_SERVING", "berth.v1.Placements": "NOT_SERVING"} {
 			if got := healthOf(t, c, l, service); got != want {
@@ -90,14 +90,14 @@ func TestHealth_WithoutQuorum(t *testing.T) {
 		// Calls report the missing quorum in time. Calls that need no quorum succeed.
 		a = w.Get("/v1/server")
 		if r := nodetest.Field(a.OK(), "role"); r != "FOLLOWER" || nodetest.Field(a.JSON(), "leader") != nil {
-			t.Errorf("server: %s", a.Body)
+			t.Errorf("server: got %s, want a follower without a leader", a.Body)
 		}
 		for _, path := range []string{"/v1/placements/file/a", "/v1/placements", "/v1/members", "/v1/cluster", "/v1/snapshot"} {
 			begin := time.Now()
 			a := w.Get(path)
 			a.WantError(503, apiv1.ReasonNoQuorum)
 			if took := time.Since(begin); took > 11*time.Second || a.Header.Get("Retry-After") != "1" {
-				t.Errorf("%s: after %v, Retry-After %q", path, took, a.Header.Get("Retry-After"))
+				t.Errorf("%s: after %v, Retry-After %q, want at most 11s and 1", path, took, a.Header.Get("Retry-After"))
 			}
 		}
 		w.Do("POST", "/v1/placements/file/a:place", "").WantError(503, apiv1.ReasonNoQuorum)
@@ -115,22 +115,22 @@ func TestHealth_BeforeBootstrap(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		w := nodetest.HTTP(t, c, s)
 		if a := w.Get("/livez"); a.Status != 200 {
-			t.Errorf("livez: %d", a.Status)
+			t.Errorf("livez: got %d, want 200", a.Status)
 		}
 		if a := w.Get("/readyz"); a.Status != 503 || !strings.Contains(string(a.Body), "[-]cluster failed: the server is waiting for the others") {
-			t.Errorf("readyz: %d, %s", a.Status, a.Body)
+			t.Errorf("readyz: got %d, %s, want 503 with a failed cluster check", a.Status, a.Body)
 		}
 		if a := w.Get("/v1/server"); nodetest.Field(a.OK(), "role") != "FORMING" || nodetest.Field(a.JSON(), "cluster") != nil {
-			t.Errorf("server: %s", a.Body)
+			t.Errorf("server: got %s, want FORMING without a cluster", a.Body)
 		}
 		for _, path := range []string{"/v1/placements/file/a", "/v1/cluster", "/v1/snapshot"} {
 			w.Get(path).WantError(503, apiv1.ReasonNoLeader)
 		}
 		if got := healthOf(t, c, s, "ready"); got != "NOT_SERVING" {
-			t.Errorf("health: %s", got)
+			t.Errorf("health: got %s, want NOT_SERVING", got)
 		}
 		if a := w.Get("/metrics"); a.Status != 200 || !strings.Contains(string(a.Body), `berth_build_info{cluster="",server="s1"`) {
-			t.Errorf("metrics: %d, %s", a.Status, a.Body)
+			t.Errorf("metrics: got %d, %s, want 200 with berth_build_info", a.Status, a.Body)
 		}
 	})
 }
@@ -163,6 +163,6 @@ func TestReflection_ListsTheServices(t *testing.T) {
 		t.Fatal(err)
 	}
 	if resp, err = stream.Recv(); err != nil || len(resp.GetFileDescriptorResponse().GetFileDescriptorProto()) == 0 {
-		t.Errorf("the file of berth.v1.Placements: %v, %v", resp, err)
+		t.Errorf("the file of berth.v1.Placements: got %v, %v, want a file descriptor", resp, err)
 	}
 }

@@ -22,11 +22,11 @@ func told(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, key str
 		t.Fatalf("%s: %v", s.Name, err)
 	}
 	if h.Read.ServedBy != s.Name {
-		t.Errorf("%s: %v", s.Name, h.Read)
+		t.Errorf("%s: got %v, want a local read", s.Name, h.Read)
 	}
 	for _, e := range h.Events {
 		if at := e.Time.AsTime(); time.Since(at) < 0 || time.Since(at) > time.Hour {
-			t.Errorf("%s: %v is said to be at %v", s.Name, e, at)
+			t.Errorf("%s: %v has the time %v, want one in the past hour", s.Name, e, at)
 		}
 		events = append(events, fmt.Sprintf("%d %v %s by %s, epoch %d", e.Index, e.Type, e.Member, e.Cause, e.Epoch))
 	}
@@ -51,7 +51,7 @@ func TestHistory_SameOnEveryServer(t *testing.T) {
 			first, h := told(t, c, c.Servers[round], id.Key)
 			for _, s := range c.Servers {
 				if events, _ := told(t, c, s, id.Key); !slices.Equal(events, first) {
-					t.Errorf("%s tells %q, %s %q", s.Name, events, c.Servers[round].Name, first)
+					t.Errorf("%s returns %q, but %s returns %q", s.Name, events, c.Servers[round].Name, first)
 				}
 			}
 			var types []apiv1.PlacementEvent_Type
@@ -81,13 +81,13 @@ func TestHistory_SameOnEveryServer(t *testing.T) {
 		nodetest.AwaitReady(t, c, s)
 		events, h := told(t, c, s, id.Key)
 		if h.AfterIndex < at || len(events) != 0 {
-			t.Errorf("after a start from a snapshot at %d: %q after %d", at, events, h.AfterIndex)
+			t.Errorf("after a start from a snapshot at %d: got %q after %d, want no events, and at least that index", at, events, h.AfterIndex)
 		}
 		if _, _, err := client.Place(ctx, id); err != nil {
 			t.Fatal(err)
 		}
 		if events, again := told(t, c, s, id.Key); again.AfterIndex != h.AfterIndex || len(events) != 2 {
-			t.Errorf("then: %q after %d", events, again.AfterIndex)
+			t.Errorf("after another placement: got %q after index %d, want two events after %d", events, again.AfterIndex, h.AfterIndex)
 		}
 	})
 }

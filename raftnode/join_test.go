@@ -37,7 +37,7 @@ func TestJoin_PromotesNewServer(t *testing.T) {
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
-		t.Fatal("the fourth server was not given a vote in half a minute")
+		t.Fatal("s4 is not a voter after 30s")
 	})
 }
 
@@ -61,9 +61,9 @@ func TestJoin_ReportsVoterOnlyAfterPromotion(t *testing.T) {
 					return
 				}
 			}
-			t.Fatalf("it says that it has a vote, and for the leader it has none: %v", s)
+			t.Fatalf("s4 reports that it is a voter, but the leader does not: %v", s)
 		}
-		t.Fatal("it was given no vote in half a minute")
+		t.Fatal("s4 is not a voter after 30s")
 	})
 }
 
@@ -97,11 +97,11 @@ func TestJoin_RejectedWhenNamesRunOut(t *testing.T) {
 		out.Start()
 		time.Sleep(50 * time.Second)
 		if s := g.Servers(); len(s) != 1 {
-			t.Errorf("the group has %v", s)
+			t.Errorf("got Raft servers %v, want only s1", s)
 		}
 		out.Stop()
 		if n := strings.Count(log.String(), "1024 server names"); n != 1 {
-			t.Errorf("it says so %d times in a minute:\n%.1000s", n, log.String())
+			t.Errorf("the limit was logged %d times, want 1:\n%.1000s", n, log.String())
 		}
 	})
 }
@@ -130,16 +130,16 @@ func TestJoin_IgnoresUnlistedCluster(t *testing.T) {
 		y.Start()
 		time.Sleep(5 * time.Second)
 		if got := x.Node.Cluster(); got != "" {
-			t.Errorf("it joined %s, which is at none of its Join addresses", got)
+			t.Errorf("x joined %s, which is at none of its Join addresses", got)
 		}
 		c.Network.Cut("x", "y", false)
 		c.Network.Cut("y", "x", false)
 		time.Sleep(5 * time.Second)
 		if !x.Node.Leads() && !y.Node.Leads() {
-			t.Error("they form no cluster")
+			t.Error("neither x nor y is a leader")
 		}
 		if x.Node.Cluster() != y.Node.Cluster() || x.Node.Cluster() == other {
-			t.Errorf("clusters %s and %s; the other one is %s", x.Node.Cluster(), y.Node.Cluster(), other)
+			t.Errorf("x and y are in the clusters %s and %s, want the same one and not %s", x.Node.Cluster(), y.Node.Cluster(), other)
 		}
 	})
 }

@@ -35,7 +35,7 @@ func proposeAll(t *testing.T, c *raftnodetest.Cluster, n int, body func(i int) f
 	var results []fsm.Result
 	for _, o := range outcomes {
 		if o.Err != nil || !o.Result.Verdict.OK() {
-			t.Fatal(o.Result.Verdict, o.Err)
+			t.Fatalf("proposal: got %v, %v, want it applied", o.Result.Verdict, o.Err)
 		}
 		results = append(results, o.Result)
 	}
@@ -88,15 +88,15 @@ func TestOversizedPage(t *testing.T) {
 					req.Set(in.ByName("page_token"), protoreflect.ValueOfString(token))
 				}
 				if !slices.Equal(pages, []int{1000, 1}) {
-					t.Errorf("%s with page size %d: pages of %v", method.Name(), size, pages)
+					t.Errorf("%s with page size %d: pages of %v, want [1000 1]", method.Name(), size, pages)
 				}
 			}
 		})
 		if paged < 6 {
-			t.Errorf("only %d methods have a page size", paged)
+			t.Errorf("only %d methods have a page size, want at least 6", paged)
 		}
 		if a := nodetest.HTTP(t, c, c.Servers[0]).Get("/v1/history/file/1?limit=99999999999"); nodetest.Field(a.OK(), "events", "0") == nil {
-			t.Errorf("history: %s", a.Body)
+			t.Errorf("history: got %s, want an event", a.Body)
 		}
 	})
 }
@@ -135,7 +135,7 @@ func TestListMembers_PagesFit(t *testing.T) {
 		}
 		_, err := api.ListMembers(t.Context(), &apiv1.ListMembersRequest{PageToken: "m1"})
 		if reason, _, _ := apiv1.ReasonOf(err); reason != apiv1.ReasonInvalidArgument {
-			t.Errorf("a made-up token: %v", err)
+			t.Errorf("a made-up token: got %v, want INVALID_ARGUMENT", err)
 		}
 	})
 }
@@ -162,11 +162,11 @@ func TestListMembers_LargeResponse(t *testing.T) {
 		}
 		resp, err := apiv1.NewMembersClient(client.Conn()).ListMembers(t.Context(), &apiv1.ListMembersRequest{})
 		if err != nil || len(resp.Members) < members {
-			t.Errorf("%d members, %v", len(resp.GetMembers()), err)
+			t.Errorf("%d members, %v, want at least %d", len(resp.GetMembers()), err, members)
 		}
 		for _, s := range c.Servers {
 			if list, _ := nodetest.HTTP(t, c, s).Get("/v1/members").OK()["members"].([]any); len(list) < members {
-				t.Errorf("%s: %d members", s.Name, len(list))
+				t.Errorf("%s: got %d members, want at least %d", s.Name, len(list), members)
 			}
 		}
 	})

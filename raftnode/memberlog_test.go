@@ -169,7 +169,7 @@ func TestMemberLog_CatchUp(t *testing.T) {
 		proposeAll(t, c, 1, func(int) fsm.Body { return joinCommand("new") })
 		time.Sleep(time.Second)
 		if got := log.take(follower.Name); !slices.Equal(got, []string{"member joined new"}) {
-			t.Errorf("%d lines: %.10q", len(got), got)
+			t.Errorf("%d lines: got %.10q, want only the new member's", len(got), got)
 		}
 	})
 }
@@ -184,13 +184,13 @@ func TestMemberLog_SlowLog(t *testing.T) {
 			return &fsm.Block{Subject: snapshot.Subject{Member: placement.MemberID(fmt.Sprint("m", i))}}
 		})
 		if got := memberCounts(t, c, c.Servers[0])[3]; got != blocks {
-			t.Errorf("%v blocks were counted", got)
+			t.Errorf("%v blocks were counted, want %d", got, blocks)
 		}
 		close(log.stall)
 		c.Servers[0].Stop()
 		lines := log.take("s1")
 		if last := lines[len(lines)-1]; !strings.HasSuffix(last, fmt.Sprint("too slow ", blocks-len(lines)+1)) {
-			t.Errorf("the last of %d lines: %s", len(lines), last)
+			t.Errorf("the last of %d lines: got %s, want the number of dropped lines", len(lines), last)
 		}
 	})
 }

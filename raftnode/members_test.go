@@ -45,14 +45,14 @@ func TestMemberStream_DisconnectBeforeWelcome(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
 		if err := s.Node.ServeMember(&leaving{ctx: ctx}); err == nil {
-			t.Fatal("it was welcomed")
+			t.Fatal("the stream succeeded although its welcome message failed")
 		}
 		m := s.Node.Group().View().Roster.Find("m1")
 		if m == nil {
-			t.Fatal("it has not joined")
+			t.Fatal("m1 has not joined")
 		}
 		if s.Node.HasSession(m.Incarnation) {
-			t.Error("it has a session")
+			t.Error("m1 is still attached to the leader")
 		}
 	})
 }
@@ -78,7 +78,7 @@ func TestDeposedLeader_DoesNotReportUnknown(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		conn := c.Dial("client", former)
 		if _, err := apiv1.NewMembersClient(conn).DrainMember(ctx, &apiv1.DrainMemberRequest{Name: "m1"}); nodetest.Reason(err) != apiv1.ReasonMemberUnknown {
-			t.Fatalf("before it joins: %v", err)
+			t.Fatalf("drain before the join: got %v, want MEMBER_UNKNOWN", err)
 		}
 		former.Isolate(true)
 		l := c.Leader(former)
@@ -94,7 +94,7 @@ func TestDeposedLeader_DoesNotReportUnknown(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !former.Node.Leads() {
-			t.Fatal("the former leader knows that it leads no more")
+			t.Fatal("the deposed leader stepped down before the test could call it")
 		}
 		within, end := context.WithTimeout(ctx, 5*time.Second)
 		defer end()
@@ -102,13 +102,13 @@ func TestDeposedLeader_DoesNotReportUnknown(t *testing.T) {
 		tasks.Go(func() {
 			_, err := apiv1.NewMembersClient(conn).DrainMember(within, &apiv1.DrainMemberRequest{Name: "m1"})
 			if r := nodetest.Reason(err); r != apiv1.ReasonNoLeader && r != apiv1.ReasonNoQuorum {
-				t.Errorf("of the member: %v", err)
+				t.Errorf("DrainMember: got %v, want NO_LEADER or NO_QUORUM", err)
 			}
 		})
 		tasks.Go(func() {
 			_, err := apiv1.NewClusterClient(conn).RemoveServer(within, &apiv1.RemoveServerRequest{Name: late.Name})
 			if r := nodetest.Reason(err); r != apiv1.ReasonNoLeader && r != apiv1.ReasonNoQuorum {
-				t.Errorf("of the server: %v", err)
+				t.Errorf("RemoveServer: got %v, want NO_LEADER or NO_QUORUM", err)
 			}
 		})
 		tasks.Wait()
@@ -134,18 +134,18 @@ func TestDrainMember_RetryAfterRejoin(t *testing.T) {
 		join()
 		first, err := api.DrainMember(t.Context(), req)
 		if err != nil || !first.Changed {
-			t.Fatal(first, err)
+			t.Fatalf("drain: got %v, %v, want a change", first, err)
 		}
 		req.Retry.Again, req.Retry.KnownIndex = true, first.Read.Index-1
 		if again, err := api.DrainMember(t.Context(), req); err != nil || !again.Changed {
-			t.Errorf("again: %v, %v", again, err)
+			t.Errorf("retry: got %v, %v, want the first result", again, err)
 		}
 		join()
 		if _, err := api.DrainMember(t.Context(), req); nodetest.Reason(err) != apiv1.ReasonMemberExpired {
-			t.Errorf("again, when it has joined again: %v", err)
+			t.Errorf("retry after the rejoin: got %v, want MEMBER_EXPIRED", err)
 		}
 		if m := l.Node.Group().View().Roster.Find("m1"); m.State != placement.MemberLive {
-			t.Errorf("its new life is %v", m.State)
+			t.Errorf("the new incarnation is %v, want live", m.State)
 		}
 	})
 }

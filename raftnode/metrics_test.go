@@ -26,7 +26,7 @@ func TestMetrics_KindPlacements(t *testing.T) {
 		}
 		largest, rest := values[`berth_kind_placements{kind="k104"}`], values[`berth_kind_placements{kind="(other)"}`]
 		if series != 101 || sum != 107 || largest != 3 || rest != 5 {
-			t.Errorf("%d series with %v placements; the largest kind has %v, and the rest %v", series, sum, largest, rest)
+			t.Errorf("%d series with %v placements; the largest kind has %v, and the rest %v, want 101, 107, 3 and 5", series, sum, largest, rest)
 		}
 	})
 }
@@ -98,11 +98,11 @@ func TestMetrics_AfterAPlacement(t *testing.T) {
 			}
 		}
 		if before["berth_barrier_index"] > before["berth_published_index"] {
-			t.Errorf("the barrier %v is beyond what is published, %v", before["berth_barrier_index"], before["berth_published_index"])
+			t.Errorf("got barrier %v, want at most the published index %v", before["berth_barrier_index"], before["berth_published_index"])
 		}
 		for name, kind := range types {
 			if strings.HasSuffix(name, "_total") != (kind == "counter") && strings.HasPrefix(name, "berth_") {
-				t.Errorf("%s is a %s", name, kind)
+				t.Errorf("%s is a %s, want the suffix _total on counters only", name, kind)
 			}
 		}
 		for name := range before {
@@ -121,14 +121,14 @@ func TestMetrics_AfterAPlacement(t *testing.T) {
 			}
 		}
 		if after[`berth_placements{phase="settled"}`] != 3 || after["berth_published_index"] <= before["berth_published_index"] {
-			t.Errorf("after another placement: %v settled at %v", after[`berth_placements{phase="settled"}`], after["berth_published_index"])
+			t.Errorf("after another placement: got %v settled at %v, want 3 at a higher index", after[`berth_placements{phase="settled"}`], after["berth_published_index"])
 		}
 
 		// A follower has the same state, and reports that it is not the leader.
 		time.Sleep(time.Second)
 		follower, _ := nodetest.Scrape(t, nodetest.HTTP(t, c, c.Others(l)[0]))
 		if follower["berth_leads"] != 0 || follower[`berth_placements{phase="settled"}`] != 3 || follower["berth_raft_term"] != after["berth_raft_term"] {
-			t.Errorf("the follower leads %v, has %v placements in term %v", follower["berth_leads"], follower[`berth_placements{phase="settled"}`], follower["berth_raft_term"])
+			t.Errorf("follower: got berth_leads %v and %v placements in term %v, want 0 and 3 in the leader's term", follower["berth_leads"], follower[`berth_placements{phase="settled"}`], follower["berth_raft_term"])
 		}
 	})
 }
@@ -139,7 +139,7 @@ func TestMetrics_ZeroMembers(t *testing.T) {
 		values, _ := nodetest.Scrape(t, nodetest.HTTP(t, c, c.Leader(nil)))
 		for _, state := range []string{"live", "draining", "blocked"} {
 			if n, ok := values[`berth_members{state="`+state+`"}`]; !ok || n != 0 {
-				t.Errorf("members that are %s: %v, %t", state, n, ok)
+				t.Errorf("%s members: got %v (present: %t), want 0", state, n, ok)
 			}
 		}
 	})

@@ -32,7 +32,7 @@ func TestStatus_ReportsUnregisteredServer(t *testing.T) {
 				return
 			}
 			if missing != "" && !strings.Contains(strings.Join(resp.Problems, "\n"), missing) {
-				t.Fatalf("where %s is is not known, and the problems are %q", missing, resp.Problems)
+				t.Fatalf("%s is not registered, but the problems %q do not name it", missing, resp.Problems)
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
@@ -50,7 +50,7 @@ func TestRestart_KeepsCluster(t *testing.T) {
 				s.Start()
 			}
 			if l := c.Leader(nil); l.Node.Cluster() != cluster {
-				t.Errorf("the cluster is %s, was %s", l.Node.Cluster(), cluster)
+				t.Errorf("got cluster %s, want %s", l.Node.Cluster(), cluster)
 			}
 			nodetest.AwaitConvergence(t, c, 3)
 		}
@@ -101,7 +101,7 @@ func TestRestart_AddressesChangeOneByOne(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		for _, s := range nodetest.Status(t, c, c.Leader(nil)).Servers {
 			if !s.Reachable || !strings.HasPrefix(s.RaftAddress, "moved-") {
-				t.Errorf("%s is known at %s, reachable %v", s.Name, s.RaftAddress, s.Reachable)
+				t.Errorf("%s is known at %s, reachable %v, want reachable at its new address", s.Name, s.RaftAddress, s.Reachable)
 			}
 		}
 	})
@@ -122,7 +122,7 @@ func TestLog_ThrottledWhilePeersAreDown(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 	})
 	if n := bytes.Count(log.Bytes(), []byte("\n")); n > 60 || !strings.Contains(log.String(), "failed to make requestVote RPC") {
-		t.Errorf("%d lines in three minutes, the last of them:\n%s", n, log.Bytes()[max(0, log.Len()-2000):])
+		t.Errorf("got %d log lines, want at most 60 that include the failed vote requests:\n%s", n, log.Bytes()[max(0, log.Len()-2000):])
 	}
 }
 
@@ -182,7 +182,7 @@ func TestClose_TransfersLeadership(t *testing.T) {
 		l.Stop()
 		c.Leader(l)
 		if took := time.Since(begin); took > 500*time.Millisecond {
-			t.Errorf("another server leads %v after the leader was asked to stop", took)
+			t.Errorf("another server leads %v after the leader was asked to stop, want at most 500ms", took)
 		}
 	})
 }
@@ -197,13 +197,13 @@ func TestClose_TransferSkipsDeadServers(t *testing.T) {
 		}
 		time.Sleep(20 * time.Second)
 		if c.Leader(nil) != l {
-			t.Fatal("it leads no more")
+			t.Fatal("the leader changed before the test could stop it")
 		}
 		_, before := l.Node.Group().Leader()
 		next := c.Others(l)[2]
 		l.Stop()
 		if name, term := next.Node.Group().Leader(); name == "" || name == l.Name || term == before {
-			t.Errorf("%q leads in term %d, and %s did in term %d", name, term, l.Name, before)
+			t.Errorf("got leader %q in term %d, want a successor of %s after term %d", name, term, l.Name, before)
 		}
 	})
 }
@@ -232,11 +232,11 @@ func TestTransferLeadership_DeadlineIsUnknownOutcome(t *testing.T) {
 			}
 			time.Sleep(5 * time.Second)
 			if next := c.Leader(nil); refused(err) && next != l {
-				t.Errorf("within %v: %v, and %s leads after %s", limit, err, next.Name, l.Name)
+				t.Errorf("timeout %v: %v claims no change, but %s has replaced %s", limit, err, next.Name, l.Name)
 			}
 		}
 		if unknown == 0 {
-			t.Error("no deadline came during a transfer")
+			t.Error("no deadline passed during a transfer")
 		}
 	})
 }

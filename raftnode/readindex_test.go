@@ -73,7 +73,7 @@ func TestReads_LaggingFollowerWaits(t *testing.T) {
 		h.hold(behind.Name)
 		atLeader := apiv1.NewPlacementsClient(c.Dial("client", l))
 		if r, err := atLeader.Remove(ctx, &apiv1.RemoveRequest{Kind: "file", Key: "a"}); err != nil || !r.Done {
-			t.Fatalf("remove: %v, %v", r, err)
+			t.Fatalf("remove: got %v, %v, want done", r, err)
 		}
 		want := map[string]uint64{}
 		for _, key := range []string{"a", "b"} {
@@ -84,7 +84,7 @@ func TestReads_LaggingFollowerWaits(t *testing.T) {
 			want[key] = r.Placement.Epoch
 		}
 		if e, _ := behind.Node.Group().View().Lookup(nodetest.File("a")); e.Epoch != old.Epoch {
-			t.Fatalf("the follower has the epoch %d, and is not behind", e.Epoch)
+			t.Fatalf("the follower has epoch %d, want the old one", e.Epoch)
 		}
 		atFollower := apiv1.NewPlacementsClient(c.Dial("client", behind))
 		var answers sync.WaitGroup
@@ -96,7 +96,7 @@ func TestReads_LaggingFollowerWaits(t *testing.T) {
 					t.Errorf("lookup of %s: %v, %v; want the epoch %d, the old one is %d", key, r, err, epoch, old.Epoch)
 				}
 				if took := time.Since(begin); took < time.Second {
-					t.Errorf("the follower answered about %s after %v, and had nothing until a second had passed", key, took)
+					t.Errorf("the follower served %s after %v, before it got the entries at 1s", key, took)
 				}
 			})
 		}
@@ -148,47 +148,47 @@ func TestReads_PendingIsUnsettled(t *testing.T) {
 		const batch = `{"identities":[{"kind":"cart","key":"1"}]}`
 		for _, s := range c.Servers {
 			if e, _ := s.Node.Group().View().Lookup(id); e.Phase != placement.Pending {
-				t.Fatalf("%s has %+v, and nothing that is pending", s.Name, e)
+				t.Fatalf("%s has %+v, want a pending placement", s.Name, e)
 			}
 			api := apiv1.NewPlacementsClient(c.Dial("client", s))
 			got, err := api.Lookup(ctx, &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key})
 			if told("lookup by "+s.Name, err); got != nil {
-				t.Errorf("lookup by %s: %v", s.Name, got)
+				t.Errorf("lookup by %s: got %v, want no response", s.Name, got)
 			}
 			// A later caller gets the age of the placement, not the age of its own call.
 			short, end := context.WithTimeout(ctx, time.Second)
 			made, err := api.Place(short, &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key})
 			end()
 			if told("place by "+s.Name, err); made != nil {
-				t.Errorf("place by %s: %v", s.Name, made)
+				t.Errorf("place by %s: got %v, want no response", s.Name, made)
 			}
 			all, err := api.BatchLookup(ctx, &apiv1.BatchLookupRequest{Identities: []*apiv1.Identity{{Kind: id.Kind, Key: id.Key}}})
 			if err != nil || all.Results[0].Placement != nil || all.Results[0].Error.GetReason() != string(apiv1.ReasonUnsettled) {
-				t.Errorf("lookup of a batch by %s: %v, %v", s.Name, all, err)
+				t.Errorf("lookup of a batch by %s: got %v, %v, want UNSETTLED", s.Name, all, err)
 			} else if e := all.Results[0].Error; e.Metadata["member"] != "slow" || e.Metadata["since"] == "" || e.RetryAfter.AsDuration() <= 0 {
-				t.Errorf("lookup of a batch by %s: %v", s.Name, e)
+				t.Errorf("lookup of a batch by %s: got %v, want the member slow, the time of the placement and a retry delay", s.Name, e)
 			}
 			w := nodetest.HTTP(t, c, s)
 			w.Get("/v1/placements/cart/1").WantError(http.StatusServiceUnavailable, apiv1.ReasonUnsettled)
 			a := w.Do("POST", "/v1/placements:batchLookup", batch)
 			if r := nodetest.Field(a.OK(), "results", "0"); nodetest.Field(r, "placement") != nil || nodetest.Field(r, "error", "reason") != string(apiv1.ReasonUnsettled) {
-				t.Errorf("lookup of a batch by %s over HTTP: %s", s.Name, a.Body)
+				t.Errorf("lookup of a batch by %s over HTTP: got %s, want UNSETTLED", s.Name, a.Body)
 			}
 		}
 		short, end := context.WithTimeout(ctx, 2*time.Second)
 		defer end()
 		p, refused := client.Lookup(short, id)
 		if !errors.Is(refused, lookupclient.ErrUnsettled) {
-			t.Fatalf("lookup by the client: %+v, %v", p, refused)
+			t.Fatalf("lookup by the client: got %+v, %v, want ErrUnsettled", p, refused)
 		}
 		all, err := client.LookupAll(ctx, []placement.Identity{id})
 		if err != nil || !errors.Is(all[0].Err, lookupclient.ErrUnsettled) {
-			t.Fatalf("lookup of a batch by the client: %+v, %v", all, err)
+			t.Fatalf("lookup of a batch by the client: got %+v, %v, want ErrUnsettled", all, err)
 		}
 		for _, err := range []error{refused, all[0].Err} {
 			var e *lookupclient.Error
 			if !errors.As(err, &e) || e.Member() != "slow" || e.Since().Sub(begun).Abs() > 100*time.Millisecond || e.RetryAfter <= 0 {
-				t.Errorf("the client's error is %+v", e)
+				t.Errorf("the client's error is %+v, want the member slow, the time of the placement and a retry delay", e)
 			}
 		}
 		close(ready)
@@ -196,7 +196,7 @@ func TestReads_PendingIsUnsettled(t *testing.T) {
 			t.Errorf("place: %v", err)
 		}
 		if p, err := client.Lookup(ctx, id); err != nil || p.Member != "slow" {
-			t.Errorf("after it confirmed: %+v, %v", p, err)
+			t.Errorf("after it confirmed: got %+v, %v, want the owner slow", p, err)
 		}
 	})
 }
@@ -224,7 +224,7 @@ func TestReads_SettledOnlyIsLocalUnderLease(t *testing.T) {
 			begin := time.Now()
 			resp, err := api.BatchLookup(ctx, &apiv1.BatchLookupRequest{Identities: []*apiv1.Identity{{Kind: "cart", Key: "1"}, {Kind: "cart", Key: "2"}}, SettledOnly: true})
 			if took := time.Since(begin); err != nil || took > 10*time.Millisecond {
-				t.Fatalf("%v, %v, after %v", resp, err, took)
+				t.Fatalf("BatchLookup: got %v, %v after %v, want success within 10ms", resp, err, took)
 			}
 			if a, b := resp.Results[0].Placement, resp.Results[1]; a.GetMember() != "m" || b.Placement != nil || b.Error.GetReason() != string(absent) || resp.Read.Level != level {
 				t.Errorf("want %v and %s: %v", level, absent, resp)
@@ -260,7 +260,7 @@ func TestReads_FutureIndexFailsFast(t *testing.T) {
 		for _, s := range []*raftnodetest.Server{l, behind} {
 			for _, level := range []apiv1.Level_Name{apiv1.Level_LEASED, apiv1.Level_LEADER, apiv1.Level_STALE} {
 				if took, err := ask(s, level, 1<<60); nodetest.Reason(err) != apiv1.ReasonTooStale || took > time.Second {
-					t.Errorf("%s, %v: %v after %v", s.Name, level, err, took)
+					t.Errorf("%s, %v: got %v after %v, want TOO_STALE within 1s", s.Name, level, err, took)
 				}
 			}
 		}
@@ -271,20 +271,20 @@ func TestReads_FutureIndexFailsFast(t *testing.T) {
 			t.Fatal(err)
 		}
 		if has := behind.Node.Group().View().Index; has >= seen.Read.Index {
-			t.Fatalf("%s has index %d, and is not behind %d", behind.Name, has, seen.Read.Index)
+			t.Fatalf("%s has index %d, want less than %d", behind.Name, has, seen.Read.Index)
 		}
 		go func() {
 			time.Sleep(100 * time.Millisecond)
 			h.release()
 		}()
 		if took, err := ask(behind, apiv1.Level_STALE, seen.Read.Index); err != nil || took < 100*time.Millisecond {
-			t.Errorf("an index that is late: %v after %v", err, took)
+			t.Errorf("delayed index: got %v after %v, want success after at least 100ms", err, took)
 		}
 		// The same without a leader.
 		behind.Isolate(true)
 		time.Sleep(10 * time.Second)
 		if took, err := ask(behind, apiv1.Level_STALE, 1<<60); nodetest.Reason(err) != apiv1.ReasonTooStale || took > time.Second {
-			t.Errorf("cut off: %v after %v", err, took)
+			t.Errorf("in a partition: got %v after %v, want TOO_STALE within 1s", err, took)
 		}
 	})
 }

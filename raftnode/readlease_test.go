@@ -42,7 +42,7 @@ func leased(t *testing.T, api apiv1.PlacementsClient, key string) *apiv1.LookupR
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
-	t.Fatal("no lookup is answered under a lease")
+	t.Fatal("no lookup was served under a lease in 5s")
 	return nil
 }
 
@@ -61,7 +61,7 @@ func removeFile(t *testing.T, api apiv1.PlacementsClient, key string) (took time
 	begin := time.Now()
 	r, err := api.Remove(t.Context(), &apiv1.RemoveRequest{Kind: "file", Key: key, Wait: durationpb.New(9 * time.Second)})
 	if err != nil || !r.Done {
-		t.Fatalf("remove: %v, %v", r, err)
+		t.Fatalf("remove: got %v, %v, want done", r, err)
 	}
 	return time.Since(begin)
 }
@@ -76,7 +76,7 @@ func TestReadLease_ServesInPartitionUntilExpiry(t *testing.T) {
 		r := leased(t, api, "a")
 		if r.Read.ServedBy != f.Name || r.Read.Role != apiv1.Role_FOLLOWER || r.Read.GrantedBy != l.Name || r.Read.GrantedTerm != r.Read.Term ||
 			r.Read.Floor == 0 || r.Read.Floor > r.Read.Index || r.Read.LeaseLeft.AsDuration() <= 0 || r.Placement.Epoch != epoch {
-			t.Errorf("the answer is %v", r)
+			t.Errorf("got %v, want epoch %d under a lease from %s", r, epoch, l.Name)
 		}
 		f.Isolate(true)
 		cut := time.Now()
@@ -85,25 +85,25 @@ func TestReadLease_ServesInPartitionUntilExpiry(t *testing.T) {
 			r, err := looks(t.Context(), api, "a")
 			switch {
 			case err == nil && r.Read.Level != apiv1.Level_LEASED:
-				t.Fatalf("cut off, %s answers by %v", f.Name, r.Read)
+				t.Fatalf("partitioned %s served %v, want a leased read", f.Name, r.Read)
 			case err == nil:
 				last = time.Now()
 				if left := r.Read.LeaseLeft.AsDuration(); left <= 0 || left > raftnode.ReadLeaseDefault {
-					t.Fatalf("%v of the lease are left", left)
+					t.Fatalf("got %v left of the lease, want up to the default lease", left)
 				}
 			case last.IsZero():
-				t.Fatalf("cut off, with a lease: %v", err)
+				t.Fatalf("first lookup in the partition: %v", err)
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
 		if held := last.Sub(cut); held < raftnode.ReadLeaseDefault/2 || held > raftnode.ReadLeaseDefault {
-			t.Errorf("it answered for %v, and a lease lasts %v", held, raftnode.ReadLeaseDefault)
+			t.Errorf("the follower served lookups for %v, want between half and all of %v", held, raftnode.ReadLeaseDefault)
 		}
 		// Only settled placements are served under a lease.
 		f.Isolate(false)
 		leased(t, api, "a")
 		if r, err := looks(t.Context(), api, "other"); nodetest.Reason(err) != apiv1.ReasonNotPlaced {
-			t.Errorf("an identity that is nowhere: %v, %v", r, err)
+			t.Errorf("absent identity: got %v, %v, want NOT_PLACED", r, err)
 		}
 	})
 }
@@ -132,11 +132,11 @@ func TestReadLease_MeasuredFromRequest(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 			}
 			if most := raftnode.ReadLeaseDefault - 2*late; answers < 250 || longest > most || longest < most/2 {
-				t.Errorf("%s: %d of 500 lookups are answered under a lease, of which %v are left at most, want up to %v", s.Name, answers, longest, most)
+				t.Errorf("%s: %d of 500 lookups were served under a lease with at most %v left, want at least 250 and up to %v", s.Name, answers, longest, most)
 			}
 		}
 		if c.Leader(nil) != l {
-			t.Error("there is another leader")
+			t.Error("the leader has changed")
 		}
 	})
 }
@@ -177,7 +177,7 @@ func TestReadLease_GrantedOverWANDuringWrites(t *testing.T) {
 		cancel()
 		tasks.Wait()
 		if leased < 40 {
-			t.Errorf("%d of 50 lookups were answered under a lease", leased)
+			t.Errorf("%d of 50 lookups were served under a lease, want at least 40", leased)
 		}
 	})
 }
@@ -210,14 +210,14 @@ func TestReadLease_DrainWaitsForHolders(t *testing.T) {
 				continue
 			}
 			if r, err := looks(t.Context(), api, "a"); err == nil {
-				t.Errorf("%s answers %v, by %v", f.Name, r.Placement, r.Read)
+				t.Errorf("%s returns %v (%v) after the drain completed, want an error", f.Name, r.Placement, r.Read)
 			}
 			if waited == 0 {
-				t.Error("no server could have returned the old owner")
+				t.Error("the drain did not wait for the partitioned lease holder")
 			}
 			return
 		}
-		t.Fatal("it is not complete")
+		t.Fatal("the drain has not completed after 10s")
 	})
 }
 
@@ -241,7 +241,7 @@ func TestReadLease_RemovalWaitsForHolders(t *testing.T) {
 				leased(t, atFollower, "a")
 			}
 			if took := removeFile(t, atLeader, "a"); took > 5*time.Millisecond {
-				t.Errorf("with every holder there a removal takes %v", took)
+				t.Errorf("with all holders reachable, a removal took %v, want at most 5ms", took)
 			}
 		}
 		old := placeFile(t, atLeader, "a")
@@ -259,23 +259,23 @@ func TestReadLease_RemovalWaitsForHolders(t *testing.T) {
 		time.Sleep(time.Second)
 		r, err := looks(t.Context(), atFollower, "a")
 		if err != nil || r.Placement.Epoch != old || r.Read.Level != apiv1.Level_LEASED {
-			t.Errorf("the holder that is cut off: %v, %v", r, err)
+			t.Errorf("partitioned holder: got %v, %v, want the old epoch under its lease", r, err)
 		}
 		if r, err := looks(t.Context(), atLeader, "a"); nodetest.Reason(err) != apiv1.ReasonUnsettled {
-			t.Errorf("the removal shows before it is complete: %v, %v", r, err)
+			t.Errorf("lookup on the leader during the removal: got %v, %v, want UNSETTLED", r, err)
 		}
 		list, err := atLeader.List(t.Context(), &apiv1.ListRequest{Unsettled: true})
 		if err != nil || len(list.Placements) != 1 || list.Hold.GetServer() != f.Name || list.Hold.GetLeft().AsDuration() <= 0 || list.Hold.GetWaited().AsDuration() < 900*time.Millisecond {
-			t.Errorf("what waits is not shown: %v, %v", list, err)
+			t.Errorf("List: got %v, %v, want one unsettled placement that waits for %s", list, err, f.Name)
 		}
 		if err := <-removed; err != nil {
 			t.Error(err)
 		}
 		if took := time.Since(cut); took < time.Second || time.Since(cut) > lease.Stretch(raftnode.ReadLeaseDefault)+200*time.Millisecond {
-			t.Errorf("the removal took %v", took)
+			t.Errorf("the removal took %v, want between 1s and one lease", took)
 		}
 		if r, err := looks(t.Context(), atFollower, "a"); err == nil {
-			t.Errorf("after the removal was complete the holder answered %v", r)
+			t.Errorf("the holder returns %v after the removal completed, want an error", r)
 		}
 	})
 }
@@ -303,10 +303,10 @@ func TestReadLease_WaitingRemovalsBlockNothing(t *testing.T) {
 		begin := time.Now()
 		placeFile(t, atLeader, "new")
 		if took := time.Since(begin); took > 100*time.Millisecond {
-			t.Errorf("a placement takes %v while removals wait", took)
+			t.Errorf("a placement took %v while removals waited, want at most 100ms", took)
 		}
 		if r, err := looks(t.Context(), atLeader, "0"); nodetest.Reason(err) != apiv1.ReasonUnsettled {
-			t.Errorf("no removal waits: %v, %v", r, err)
+			t.Errorf("lookup on the leader during the removal: got %v, %v, want UNSETTLED", r, err)
 		}
 		// The member is notified as soon as the removals complete, and can own the identities
 		// again.
@@ -314,7 +314,7 @@ func TestReadLease_WaitingRemovalsBlockNothing(t *testing.T) {
 			placeFile(t, atLeader, fmt.Sprint(i))
 		}
 		if took := time.Since(cut); took > lease.Stretch(raftnode.ReadLeaseDefault)+200*time.Millisecond {
-			t.Errorf("all are placed again after %v", took)
+			t.Errorf("all are placed again after %v, want about one lease", took)
 		}
 	})
 }
@@ -346,10 +346,10 @@ func TestReadLease_LaggingHolderIsNotRenewed(t *testing.T) {
 		})
 		took := removeFile(t, atLeader, "a")
 		if limit := lease.Grace + lease.Stretch(raftnode.ReadLeaseDefault) + 500*time.Millisecond; took < time.Second || took > limit {
-			t.Errorf("the removal took %v, at most %v is allowed", took, limit)
+			t.Errorf("the removal took %v, want between 1s and %v", took, limit)
 		}
 		if next := removeFileAgain(t, atLeader); next > 300*time.Millisecond {
-			t.Errorf("the next removal took %v, and the lagging server has no lease", next)
+			t.Errorf("the next removal took %v, want at most 300ms because the lagging server has no lease", next)
 		}
 		close(stop)
 		reads.Wait()
@@ -382,7 +382,7 @@ func TestReadLease_SurvivesFailover(t *testing.T) {
 			time.Sleep(5 * time.Millisecond)
 		}
 		if slowest > 50*time.Millisecond {
-			t.Errorf("a lookup took %v", slowest)
+			t.Errorf("a lookup took %v, want at most 50ms", slowest)
 		}
 		// The new leader does not know which leases were granted, so its removals wait for any that
 		// may have been.
@@ -393,7 +393,7 @@ func TestReadLease_SurvivesFailover(t *testing.T) {
 		third := c.Leader(next)
 		s := nodetest.Status(t, c, third)
 		if s.Hold.GetFormer().AsDuration() <= 0 {
-			t.Errorf("a tenure that has just begun says of what it waits for: %v", s.Hold)
+			t.Errorf("the new leader reports %v, want a wait for its predecessor's leases", s.Hold)
 		}
 		_ = atNext
 	})
@@ -412,7 +412,7 @@ func TestReadLease_RestartedServerIsNewHolder(t *testing.T) {
 		f.Start()
 		leased(t, apiv1.NewPlacementsClient(c.Dial("client", f)), "a")
 		if after := holders(); before != 1 || after != 2 {
-			t.Errorf("%d had a read lease, and %d after one of them started again, whose former lease may last still", before, after)
+			t.Errorf("got %d lease holders before the restart and %d after it, want 1 and 2", before, after)
 		}
 	})
 }
@@ -427,16 +427,16 @@ func TestReadLease_Disabled(t *testing.T) {
 		placeFile(t, api, "a")
 		for range 20 {
 			if r, err := looks(t.Context(), api, "a"); err != nil || r.Read.Level != apiv1.Level_LEADER {
-				t.Fatalf("without leases: %v, %v", r, err)
+				t.Fatalf("without leases: got %v, %v, want the level LEADER", r, err)
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
 		if took := removeFile(t, apiv1.NewPlacementsClient(c.Dial("client", l)), "a"); took > 100*time.Millisecond {
-			t.Errorf("a removal took %v", took)
+			t.Errorf("a removal took %v, want at most 100ms", took)
 		}
 		f.Isolate(true)
 		if r, err := looks(t.Context(), api, "a"); err == nil {
-			t.Errorf("cut off it answered %v", r)
+			t.Errorf("the partitioned follower returns %v, want an error", r)
 		}
 	})
 }
@@ -489,10 +489,10 @@ func TestReadLease_RemovalDuringFirstGrant(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		if f.Node.Group().ReadLease() != nil {
-			t.Fatal("the lease is there already")
+			t.Fatal("the lease arrived before the test could remove the placement")
 		}
 		if took := removeFile(t, atLeader, "a"); took > 5*late {
-			t.Errorf("the removal took %v", took)
+			t.Errorf("the removal took %v, want at most %v", took, 5*late)
 		}
 	})
 }
@@ -513,7 +513,7 @@ func TestReadLease_RemovalJustAfterExpiry(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		if took := removeFile(t, atLeader, "a"); took > 5*time.Millisecond {
-			t.Errorf("the removal took %v", took)
+			t.Errorf("the removal took %v, want at most 5ms", took)
 		}
 	})
 }
@@ -558,19 +558,19 @@ func TestReads_StaleAgeAndBounds(t *testing.T) {
 		// The server gets a leadership confirmation if it needs one to bound the age.
 		r, err := stale(100*time.Millisecond, 0)
 		if err != nil || r.Read.Level != apiv1.Level_STALE || r.Read.Age == nil || r.Read.Age.AsDuration() > 100*time.Millisecond {
-			t.Errorf("a stale lookup: %v, %v", r, err)
+			t.Errorf("a stale lookup: got %v, %v, want the level STALE and an age of at most 100ms", r, err)
 		}
 		f.Isolate(true)
 		time.Sleep(7 * time.Second)
 		r, err = stale(0, 0)
 		if age := r.GetRead().GetAge().AsDuration(); err != nil || age < 7*time.Second || age > 8*time.Second {
-			t.Errorf("cut off for seven seconds: %v, %v", r, err)
+			t.Errorf("after a partition of 7s: got %v, %v, want an age of 7s to 8s", r, err)
 		}
 		if r, err := stale(5*time.Second, 0); nodetest.Reason(err) != apiv1.ReasonTooStale {
-			t.Errorf("a state of seven seconds, five allowed: %v, %v", r, err)
+			t.Errorf("age 7s with a limit of 5s: got %v, %v, want TOO_STALE", r, err)
 		}
 		if r, err := stale(time.Minute, 0); err != nil {
-			t.Errorf("a state of seven seconds, a minute allowed: %v, %v", r, err)
+			t.Errorf("age 7s with a limit of 1m: got %v, %v, want success", r, err)
 		}
 		// The other servers make progress.
 		other := apiv1.NewPlacementsClient(c.Dial("client", l))
@@ -580,23 +580,23 @@ func TestReads_StaleAgeAndBounds(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r, err := stale(0, seen.Read.Index); nodetest.Reason(err) != apiv1.ReasonTooStale {
-			t.Errorf("at index %d, which it has not: %v, %v", seen.Read.Index, r, err)
+			t.Errorf("at the missing index %d: got %v, %v, want TOO_STALE", seen.Read.Index, r, err)
 		}
 		f.Isolate(false)
 		time.Sleep(2 * time.Second)
 		if r, err := stale(0, seen.Read.Index); err != nil || r.Read.Index < seen.Read.Index {
-			t.Errorf("at index %d, healed: %v, %v", seen.Read.Index, r, err)
+			t.Errorf("at index %d, healed: got %v, %v, want at least that index", seen.Read.Index, r, err)
 		}
 		for _, bad := range []*apiv1.LookupRequest{
 			{Kind: "file", Key: "a", Level: 7}, {Kind: "file", Key: "a", MaxStaleness: durationpb.New(time.Second)},
 			{Kind: "file", Key: "a", Level: apiv1.Level_STALE, MaxStaleness: durationpb.New(-time.Second)},
 		} {
 			if r, err := api.Lookup(t.Context(), bad); nodetest.Reason(err) != apiv1.ReasonInvalidArgument {
-				t.Errorf("%v: %v, %v", bad, r, err)
+				t.Errorf("%v: got %v, %v, want INVALID_ARGUMENT", bad, r, err)
 			}
 		}
 		if r, err := api.Lookup(t.Context(), &apiv1.LookupRequest{Kind: "file", Key: "a", Level: apiv1.Level_LEADER, MinIndex: seen.Read.Index}); err != nil || r.Read.Level != apiv1.Level_LEADER {
-			t.Errorf("by the leader: %v, %v", r, err)
+			t.Errorf("by the leader: got %v, %v, want the level LEADER", r, err)
 		}
 	})
 }
@@ -692,7 +692,7 @@ func (u *turmoil) note(epoch, seen, gone uint64, by apiv1.Level_Name) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if epoch < seen || epoch <= gone {
-		u.t.Errorf("a lookup by %v shows the epoch %d; before it began %d was shown and %d was removed", by, epoch, seen, gone)
+		u.t.Errorf("a %v lookup returned epoch %d, but before it began %d was returned and %d was removed", by, epoch, seen, gone)
 	}
 	u.seen = max(u.seen, epoch)
 	if by == apiv1.Level_LEASED {
@@ -774,14 +774,14 @@ func TestReadLease_LeaveWaitsForHolders(t *testing.T) {
 					t.Errorf("leave: %v", err)
 				}
 				if r, err := room(); err == nil {
-					t.Errorf("it has left, and %s answers %v", f.Name, r)
+					t.Errorf("%s returns %v after the leave, want an error", f.Name, r)
 				}
 				members, err := apiv1.NewMembersClient(c.Dial("client", l)).ListMembers(t.Context(), &apiv1.ListMembersRequest{})
 				if err != nil || slices.ContainsFunc(members.Members, func(m *apiv1.Member) bool { return m.Name == "m2" && m.State != apiv1.Member_LEFT }) {
-					t.Errorf("the members are %v, %v", members, err)
+					t.Errorf("the members are %v, %v, want m2 to have left", members, err)
 				}
 				if shown == 0 {
-					t.Error("the follower had no lease, so nothing was shown")
+					t.Error("the follower had no lease, so the test proves nothing")
 				}
 				return
 			case <-time.After(20 * time.Millisecond):
@@ -842,12 +842,12 @@ func TestReadLease_ReleaseWaitsForHolders(t *testing.T) {
 		outcome("confirm")
 		room := cutOffWithALease(t, c, f)
 		if _, err := room(); err != nil {
-			t.Fatalf("the follower has no lease, so nothing is shown: %v", err)
+			t.Fatalf("the follower has no lease, so the test proves nothing: %v", err)
 		}
 		send(&apiv1.FromMember{Message: &apiv1.FromMember_Released{Released: &apiv1.Released{Held: held}}})
 		outcome("release")
 		if r, err := room(); err == nil {
-			t.Errorf("it is released, and %s answers %v", f.Name, r)
+			t.Errorf("%s returns %v after the release, want an error", f.Name, r)
 		}
 	})
 }
@@ -870,7 +870,7 @@ func TestReadLease_LeaveWithoutActivationWaits(t *testing.T) {
 		took := time.Since(begin)
 		r, err := room()
 		if err == nil {
-			t.Errorf("it has left after %v, and %s answers %v", took, f.Name, r)
+			t.Errorf("the leave took %v and %s still returns %v, want an error", took, f.Name, r)
 		}
 		t.Logf("left after %v; the follower says %v", took, err)
 	})

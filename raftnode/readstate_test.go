@@ -39,7 +39,7 @@ func TestReadState_RecoversFromLastDisk(t *testing.T) {
 		want := c.Save()
 		left := c.Servers[2]
 		if _, err := raftnode.ReadState(left.Dir, nil); !errors.Is(err, storage.ErrInUse) {
-			t.Errorf("the disk of a server that runs: %v", err)
+			t.Errorf("ReadState of a running server: got %v, want ErrInUse", err)
 		}
 		for _, s := range c.Servers {
 			s.Kill()
@@ -51,10 +51,10 @@ func TestReadState_RecoversFromLastDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		if read == 0 {
-			t.Error("there was no snapshot")
+			t.Error("ReadState read no snapshot")
 		}
 		if v.Index < want.Index || v.Term < want.Term || v.Cluster != want.Cluster {
-			t.Errorf("the disk has the state of index %d in term %d, of %+v; the cluster had %d in %d, %+v", v.Index, v.Term, v.Cluster, want.Index, want.Term, want.Cluster)
+			t.Errorf("got index %d in term %d of %+v, want at least %d in term %d of %+v", v.Index, v.Term, v.Cluster, want.Index, want.Term, want.Cluster)
 		}
 		c.Restore(v)
 		c.Leader(nil)
@@ -68,11 +68,11 @@ func TestReadState_RecoversFromLastDisk(t *testing.T) {
 		}
 		for i, r := range now {
 			if r.Err != nil || r.Placement.Epoch != before[i].Placement.Epoch {
-				t.Errorf("%d: %+v, and was %+v", i, r, before[i])
+				t.Errorf("placement %d: got %+v, want %+v", i, r, before[i])
 			}
 		}
 		if r := nodetest.PlaceAll(t, client, nodetest.Files(20, 21))[0]; r.Placement.Epoch>>48 != 1 {
-			t.Errorf("the new cluster gives epoch %#x", r.Placement.Epoch)
+			t.Errorf("got epoch %#x, want one of generation 1", r.Placement.Epoch)
 		}
 	})
 }
@@ -83,10 +83,10 @@ func TestReadState_EmptyDirectory(t *testing.T) {
 		defer c.Close()
 		s := c.Add("s1") // it waits for the other servers forever
 		if _, err := raftnode.ReadState(s.Dir, nil); !errors.Is(err, raftnode.ErrDataDir) || !errors.Is(err, storage.ErrIncomplete) {
-			t.Errorf("an empty directory: %v", err)
+			t.Errorf("an empty directory: got %v, want ErrDataDir and ErrIncomplete", err)
 		}
 		if left, err := os.ReadDir(s.Dir); err != nil || len(left) > 0 {
-			t.Errorf("it has %v now, %v", left, err)
+			t.Errorf("the directory has %v, %v, want it empty", left, err)
 		}
 	})
 }
@@ -126,7 +126,7 @@ func TestReadState_NewerVersion(t *testing.T) {
 		_, err := raftnode.ReadState(dir, nil)
 		var r *raftnode.RefusedError
 		if !errors.As(err, &r) || !errors.Is(err, raftnode.ErrDataDir) || !strings.Contains(r.Next, "the version of berth that wrote") {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrDataDir with a hint about the version", name, err)
 		}
 	}
 }
@@ -140,11 +140,11 @@ func TestReadState_CorruptLogNamesSnapshots(t *testing.T) {
 	_, err := raftnode.ReadState(dir, nil)
 	var r *raftnode.RefusedError
 	if !errors.As(err, &r) || !strings.Contains(r.Next, "state.bin below "+filepath.Join(dir, "snapshots")) {
-		t.Fatalf("%v", err)
+		t.Fatalf("got %v, want a hint that names the snapshots", err)
 	}
 	older, err := filepath.Glob(filepath.Join(dir, "snapshots", "*", "state.bin"))
 	if err != nil || len(older) != 2 {
-		t.Fatalf("there are %v, %v", older, err)
+		t.Fatalf("got snapshots %v, %v, want 2", older, err)
 	}
 	b, err := os.ReadFile(older[1])
 	if err != nil {
@@ -164,7 +164,7 @@ func TestReadState_ReadOnlyDisk(t *testing.T) {
 	for _, cause := range []error{syscall.EROFS, syscall.EACCES} {
 		var r *raftnode.RefusedError
 		if err := raftnode.EndedError("/mnt/s1", fmt.Errorf("open data directory: %w", cause)); !errors.As(err, &r) || !strings.Contains(r.Next, "read a copy of /mnt/s1") {
-			t.Errorf("%v", err)
+			t.Errorf("got %v, want a hint to read a copy", err)
 		}
 	}
 }

@@ -133,7 +133,7 @@ func TestRebalancer_RollingUpdate(t *testing.T) {
 			f.join(name, nil)
 		}
 		if n := f.status().Started; n != 0 {
-			t.Errorf("%d moves during the update", n)
+			t.Errorf("%d moves during the update, want 0", n)
 		}
 		before, _ := f.running(names...)
 		low, high := int(math.Ceil(0.9*float64(total)/3)), int(1.1*float64(total)/3)
@@ -150,7 +150,7 @@ func TestRebalancer_RollingUpdate(t *testing.T) {
 			t.Errorf("want %d in total, %d to %d each, and at most 1.2 times the fewest moves", total, low, high)
 		}
 		if s := f.status(); s.Kinds[0].State != apiv1.KindBalance_EVEN || int(s.Arrived) != moves || s.Failed != 0 {
-			t.Errorf("status %v", s)
+			t.Errorf("status %v, want EVEN, %d arrived moves and no failures", s, moves)
 		}
 	})
 }
@@ -168,7 +168,7 @@ func TestRebalancer_LeaderChange(t *testing.T) {
 		}
 		time.Sleep(3 * time.Second)
 		if s := f.status(); s.Started != 0 || len(s.Kinds) != 0 {
-			t.Fatalf("it is not off by default: %v", s)
+			t.Fatalf("got %v, want the rebalancer off by default", s)
 		}
 		if err := f.switchTo(true); err != nil {
 			t.Fatal(err)
@@ -182,14 +182,14 @@ func TestRebalancer_LeaderChange(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		counts, sum := f.running("a", "b")
 		if s := f.status(); sum != 200 || counts[1] == 0 || s.Started != 0 || s.Arrived == 0 || !s.Settings.Paused || s.Settings.Rate != 30 {
-			t.Fatalf("the members run %v; status %v", counts, s)
+			t.Fatalf("the members run %v; status %v, want 200 activations on both, earlier moves finished, and the pause and rate kept", counts, s)
 		}
 		if err := f.set(&apiv1.SetRebalancerRequest{Paused: proto.Bool(false)}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Second)
 		if counts, sum := f.running("a", "b"); sum != 200 || counts[1] < 95 {
-			t.Errorf("the members run %v", counts)
+			t.Errorf("the members run %v, want 200 in total, and at least 95 on b", counts)
 		}
 		found := false
 		for _, family := range nodetest.Must(c.Leader(old).Node.Metrics().Gather()) {
@@ -229,7 +229,7 @@ func TestRebalancer_Load(t *testing.T) {
 			}
 			s := f.members[m.Name].State()
 			if m.Share != share || s.Lost != 0 || s.Held < int(share)*9/10 || m.GetLoad() != map[string]float64{"busy": 1000, "calm": 1}[m.Name] {
-				t.Errorf("%v; %+v", m, s)
+				t.Errorf("got %v with state %+v, want share %d, its reported load and no lost lease", m, s, share)
 			}
 		}
 	})
@@ -263,11 +263,11 @@ func TestRebalancer_Refusals(t *testing.T) {
 			want(f.set(req), apiv1.ReasonInvalidArgument, text)
 		}
 		if err := f.switchTo(false); err != nil || len(f.status().Kinds) != 0 || c.Save().Cluster.FeatureLevel != fsm.CallerLevel {
-			t.Errorf("%v; level %d after calls that need no higher one", err, c.Save().Cluster.FeatureLevel)
+			t.Errorf("switching off: got %v and level %d, want success at the same level", err, c.Save().Cluster.FeatureLevel)
 		}
 		for _, on := range []bool{true, false} {
 			if err := f.switchTo(on); err != nil || (len(f.status().Kinds) == 1) != on {
-				t.Errorf("switch to %v: %v; %v", on, err, f.status())
+				t.Errorf("switch to %v: got %v; %v, want the kind listed only if it is on", on, err, f.status())
 			}
 		}
 	})

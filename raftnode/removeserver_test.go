@@ -44,7 +44,7 @@ type noHellos struct {
 	on *atomic.Bool
 }
 
-var errNoHello = errors.New("no hello goes out")
+var errNoHello = errors.New("hello dropped")
 
 // Dial returns a connection that fails hellos.
 func (n noHellos) Dial(ctx context.Context, address string) (net.Conn, error) {
@@ -85,7 +85,7 @@ func TestRemovedServer_StopsWhenRejected(t *testing.T) {
 		out.Start()
 		refusal(t, out, raftnode.ErrRemoved, "under a new --name")
 		if err := out.Node.Wait(); !strings.Contains(fmt.Sprint(err), "according to s") {
-			t.Errorf("it does not say who told it: %v", err)
+			t.Errorf("got %v, want the name of the server that reported the removal", err)
 		}
 		out.Stop()
 		nodetest.AwaitConvergence(t, c, 2)
@@ -150,7 +150,7 @@ func TestRemovedServer_IsNotDialed(t *testing.T) {
 		n.Store(0)
 		time.Sleep(time.Minute)
 		if n := n.Load(); n != 0 {
-			t.Errorf("%d connections were asked for in a minute", n)
+			t.Errorf("got %d dials to the removed server in a minute, want 0", n)
 		}
 		for _, s := range c.Servers[:3] { // a restarted server has not applied the removal from its log yet
 			s.Stop()
@@ -158,7 +158,7 @@ func TestRemovedServer_IsNotDialed(t *testing.T) {
 			time.Sleep(5 * time.Second)
 		}
 		if n := n.Load(); n != 0 {
-			t.Errorf("%d connections were asked for when the others were started again", n)
+			t.Errorf("got %d dials to the removed server after restarts, want 0", n)
 		}
 	})
 }
@@ -198,7 +198,7 @@ func TestRemovedServer_IsNotDialedFromOldState(t *testing.T) {
 			left[0].Kill()
 		}
 		if n := n.Load(); n != 0 {
-			t.Errorf("%d connections were asked for by one that was back before the others", n)
+			t.Errorf("got %d dials to the removed server from a server without a quorum, want 0", n)
 		}
 		for _, s := range left {
 			s.Start()
@@ -214,7 +214,7 @@ func TestRemovedServer_IsNotDialedFromOldState(t *testing.T) {
 		x.Start()
 		time.Sleep(10 * time.Second)
 		if n := n.Load(); n != 0 {
-			t.Errorf("%d connections were asked for by one that joined", n)
+			t.Errorf("got %d dials to the removed server from a new server, want 0", n)
 		}
 		nodetest.AwaitConvergence(t, c, 4)
 	})
@@ -226,12 +226,12 @@ func refusal(t *testing.T, s *raftnodetest.Server, want error, next string) {
 	select {
 	case <-s.Node.Done():
 	case <-time.After(time.Minute):
-		t.Fatalf("%s goes on, want %v", s.Name, want)
+		t.Fatalf("%s is still running, want %v", s.Name, want)
 	}
 	err := s.Node.Wait()
 	var r *raftnode.RefusedError
 	if !errors.Is(err, want) || !errors.As(err, &r) || !strings.Contains(r.Next, next) {
-		t.Errorf("%s ended with %v, want %v and %q", s.Name, err, want, next)
+		t.Errorf("%s stopped with %v, want %v and %q", s.Name, err, want, next)
 	}
 }
 
@@ -251,7 +251,7 @@ func TestRemovedServer_StopsAndCannotRejoin(t *testing.T) {
 		refusal(t, out, raftnode.ErrRemoved, "under a new --name")
 		_, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: "nobody"})
 		if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonInvalidArgument {
-			t.Errorf("removal of nobody: %v", err)
+			t.Errorf("removal of an unknown server: got %v, want INVALID_ARGUMENT", err)
 		}
 	})
 }
@@ -310,7 +310,7 @@ func TestRemoveServer_FinishesAfterInterruption(t *testing.T) {
 				out.Start()
 				refusal(t, out, raftnode.ErrRemoved, "under a new --name")
 				if s := l.Node.Group().Servers(); slices.ContainsFunc(s, func(x group.Server) bool { return x.Name == out.Name }) {
-					t.Errorf("the group has it again: %v", s)
+					t.Errorf("got Raft servers %v, want them without %s", s, out.Name)
 				}
 			})
 		})
@@ -332,7 +332,7 @@ func TestRemoveServer_PreservesQuorum(t *testing.T) {
 			return err
 		}
 		if r, _, _ := apiv1.ReasonOf(remove(other.Name)); r != apiv1.ReasonInvalidArgument {
-			t.Errorf("removal of a server that is needed: %v", r)
+			t.Errorf("removal that would lose the quorum: got %v, want INVALID_ARGUMENT", r)
 		}
 		time.Sleep(10 * time.Second)
 		if !l.Node.Leads() {
@@ -359,11 +359,11 @@ func TestRemoveServer_CanceledDuringQuorumCheck(t *testing.T) {
 		defer cancel()
 		_, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: other.Name})
 		if err == nil {
-			t.Error("it was removed")
+			t.Error("RemoveServer succeeded, want an error")
 		}
 		time.Sleep(10 * time.Second)
 		if got := c.Leader(nil); got != l || len(l.Node.Group().Servers()) != 3 {
-			t.Errorf("%s leads, with %v", got.Name, l.Node.Group().Servers())
+			t.Errorf("got leader %s and servers %v, want both unchanged", got.Name, l.Node.Group().Servers())
 		}
 		vanished.Isolate(false)
 	})
@@ -403,11 +403,11 @@ func TestRemoveServer_DeadlineIsUnknownOutcome(t *testing.T) {
 				unknown++
 			}
 			if left := len(l.Node.Group().Servers()); refused(err) && left < 3 {
-				t.Errorf("within %v: %v, and %d servers are left", limit, err, left)
+				t.Errorf("timeout %v: %v claims no change, but %d of 3 servers are left", limit, err, left)
 			}
 		})
 	}
 	if unknown == 0 {
-		t.Error("no deadline came during a removal")
+		t.Error("no deadline passed during a removal")
 	}
 }

@@ -61,10 +61,10 @@ func TestRestore_StartsNewCluster(t *testing.T) {
 		begin := time.Now()
 		l := c.Leader(nil)
 		if took := time.Since(begin); took < lease.Stretch(raftnode.MemberTTLDefault) || took > 10*time.Second {
-			t.Errorf("the restored cluster has a leader after %v", took)
+			t.Errorf("the restored cluster has a leader after %v, want between one lease and 10s", took)
 		}
 		if l != c.Servers[0] || l.Node.Cluster() == old {
-			t.Errorf("%s leads cluster %s, the old one was %s", l.Name, l.Node.Cluster(), old)
+			t.Errorf("%s leads cluster %s, want s1 and another cluster than %s", l.Name, l.Node.Cluster(), old)
 		}
 		led := time.Now()
 		client, leave = hosted(t, c)
@@ -78,14 +78,14 @@ func TestRestore_StartsNewCluster(t *testing.T) {
 		for i, r := range now {
 			switch {
 			case i >= 20 && !errors.Is(r.Err, lookupclient.ErrNotPlaced):
-				t.Errorf("%d, which was placed after the file was made: %+v", i, r)
+				t.Errorf("placement %d is not in the snapshot: got %+v, want ErrNotPlaced", i, r)
 			case i < 20 && (r.Err != nil || r.Placement.Epoch != before[i].Placement.Epoch || r.Placement.Member != before[i].Placement.Member):
-				t.Errorf("%d: %+v, and was %+v", i, r, before[i])
+				t.Errorf("placement %d: got %+v, want %+v", i, r, before[i])
 			}
 		}
 		for i, r := range nodetest.PlaceAll(t, client, nodetest.Files(20, 40)) {
 			if r.Placement.Epoch <= highest {
-				t.Errorf("%d is placed under epoch %#x, the old cluster had made %#x", i, r.Placement.Epoch, highest)
+				t.Errorf("placement %d: got epoch %#x, want more than the old cluster's %#x", i, r.Placement.Epoch, highest)
 			}
 		}
 		// The previous incarnation of m1 coexists with the new one, and keeps its placements until
@@ -99,7 +99,7 @@ func TestRestore_StartsNewCluster(t *testing.T) {
 			states[m.State]++
 		}
 		if states[apiv1.Member_LIVE] != 1 || states[apiv1.Member_SUPERSEDED] != 1 {
-			t.Errorf("members: %v", members.Members)
+			t.Errorf("members: got %v, want one live and one superseded", members.Members)
 		}
 		for {
 			if _, err := client.Lookup(ctx, nodetest.File("1")); errors.Is(err, lookupclient.ErrNotPlaced) {
@@ -108,11 +108,11 @@ func TestRestore_StartsNewCluster(t *testing.T) {
 			time.Sleep(50 * time.Millisecond)
 		}
 		if took := time.Since(led); took < lease.Stretch(raftnode.MemberTTLDefault)-100*time.Millisecond || took > 9*time.Second {
-			t.Errorf("what the former m1 owned is free %v after the new cluster had a leader", took)
+			t.Errorf("the old incarnation's placements ended %v after the election, want between one lease and 9s", took)
 		}
 		for i, r := range nodetest.PlaceAll(t, client, nodetest.Files(0, 20)) {
 			if r.Placement.Epoch <= highest {
-				t.Errorf("%d is placed again under epoch %#x, the old cluster had made %#x", i, r.Placement.Epoch, highest)
+				t.Errorf("placement %d: got epoch %#x, want more than the old cluster's %#x", i, r.Placement.Epoch, highest)
 			}
 		}
 		// The other servers become voters, so any two of the three are a majority.
@@ -136,12 +136,12 @@ func TestRestore_StartsNewCluster(t *testing.T) {
 		// A second restore increases the generation again. Only the first start waits.
 		w := c.Save()
 		if w.Cluster.Generation != 1 || v.Cluster.Generation != 0 {
-			t.Errorf("generations %d and %d", v.Cluster.Generation, w.Cluster.Generation)
+			t.Errorf("generations %d and %d, want 0 and 1", v.Cluster.Generation, w.Cluster.Generation)
 		}
 		c.Restore(w)
 		first := c.Leader(nil)
 		if got := c.Save().Cluster; got.Generation != 2 || got.ID != first.Node.Cluster() || got.ID == w.Cluster.ID {
-			t.Errorf("restored again: %+v", got)
+			t.Errorf("restored again: got %+v, want generation 2 and a new ID", got)
 		}
 		for _, s := range c.Servers {
 			s.Kill()
@@ -152,7 +152,7 @@ func TestRestore_StartsNewCluster(t *testing.T) {
 		}
 		c.Leader(nil)
 		if took := time.Since(begin); took > 5*time.Second {
-			t.Errorf("the second start took %v", took)
+			t.Errorf("the second start took %v, want at most 5s", took)
 		}
 	})
 }
@@ -171,15 +171,15 @@ func TestRestore_RestartRepeatsWait(t *testing.T) {
 		defer cancel()
 		_, err := apiv1.NewClusterClient(c.Dial("client", s)).Status(ctx, &apiv1.StatusRequest{})
 		if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonNoLeader || !strings.Contains(err.Error(), "previous cluster") {
-			t.Errorf("while it waits: %v", err)
+			t.Errorf("Status during the wait: got %v, want NO_LEADER about the previous cluster", err)
 		}
 		w := nodetest.HTTP(t, c, s)
 		if a := w.Get("/readyz"); a.Status != 503 || !strings.Contains(string(a.Body), "previous cluster") || strings.Contains(string(a.Body), "form a cluster") {
-			t.Errorf("readyz while it waits: %d, %s", a.Status, a.Body)
+			t.Errorf("/readyz during the wait: got %d, %s, want 503 about the previous cluster", a.Status, a.Body)
 		}
 		c.Leader(nil)
 		if took := time.Since(begin); took < lease.Stretch(raftnode.MemberTTLDefault) {
-			t.Errorf("it leads after %v", took)
+			t.Errorf("the server became leader after %v, want at least one lease", took)
 		}
 	})
 }
@@ -233,13 +233,13 @@ func TestRestore_Refusals(t *testing.T) {
 	_, err := raftnode.Restore(raftnode.RestoreConfig{Name: "a b", View: good})
 	var field *raftnode.FieldError
 	if list, ok := err.(interface{ Unwrap() []error }); !ok || len(list.Unwrap()) != 2 || !errors.As(err, &field) || field.Field != "Name" {
-		t.Errorf("a bad name and no directory: %v", err)
+		t.Errorf("a bad name and no directory: got %v, want two errors, the first for Name", err)
 	}
 	if v, err := raftnode.Restore(raftnode.RestoreConfig{Name: "s1", DataDir: filepath.Join(full, "c"), View: good, DryRun: true}); err != nil || v.Cluster.Generation != 1 {
-		t.Errorf("dry run: %v", err)
+		t.Errorf("dry run: got %v, want generation 1", err)
 	}
 	if entries, err := os.ReadDir(full); err != nil || len(entries) != 1 {
-		t.Errorf("the directory has %v, %v", entries, err)
+		t.Errorf("the directory has %v, %v, want it unchanged", entries, err)
 	}
 }
 
@@ -254,7 +254,7 @@ func TestRestore_RejectsInterruptedRestore(t *testing.T) {
 		}
 		var refused *raftnode.RefusedError
 		if err := s.TryStart(); !errors.As(err, &refused) || !errors.Is(err, raftnode.ErrDataDir) {
-			t.Errorf("started with %v", err)
+			t.Errorf("start: got %v, want ErrDataDir with a hint", err)
 		}
 	})
 }
@@ -276,12 +276,12 @@ func TestRestore_OnlyLocksWaitForSessionTTL(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, there := v.Lock("nightly"); there != keep {
-				t.Errorf("with locks kept: %t, it is there: %t", keep, there)
+				t.Errorf("KeepLocks %t: the lock exists: %t", keep, there)
 			}
 			_, c, waits := fsm.FormerHolders(v)
 			s, _ := v.Session(c.Session)
 			if waits == ended || waits && (s.TTL != placement.SessionTTLMax || c.Delay != time.Minute) {
-				t.Errorf("the holders have ended: %t, and locks wait: %t, for %v and %v", ended, waits, s.TTL, c.Delay)
+				t.Errorf("HoldersEnded %t: got wait %t with TTL %v and delay %v; want the longest TTL and 1m unless the holders have ended", ended, waits, s.TTL, c.Delay)
 			}
 			d, err := storage.OpenDir(path)
 			if err != nil {
@@ -323,10 +323,10 @@ func TestRestore_WaitsForLocksMissingFromSnapshot(t *testing.T) {
 		sessions, locks := nodetest.LockClients(c, l)
 		_, err := locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "nightly", Holder: "new"})
 		if nodetest.Reason(err) != apiv1.ReasonLockHeld || !strings.Contains(err.Error(), "was restored") {
-			t.Errorf("asked at once: %v", err)
+			t.Errorf("AcquireLock: got %v, want LOCK_HELD about the restore", err)
 		}
 		if _, err := locks.GetLock(ctx, &apiv1.GetLockRequest{Name: "nightly"}); nodetest.Reason(err) != apiv1.ReasonLockHeld {
-			t.Errorf("looked at: %v", err)
+			t.Errorf("GetLock: got %v, want LOCK_HELD", err)
 		}
 		opened, err := sessions.OpenSession(ctx, &apiv1.OpenSessionRequest{Holder: "new", Ttl: durationpb.New(placement.SessionTTLMax)})
 		if err != nil {
@@ -334,7 +334,7 @@ func TestRestore_WaitsForLocksMissingFromSnapshot(t *testing.T) {
 		}
 		staying := &apiv1.AcquireLockRequest{Name: "nightly", Session: opened.Session.Id, Wait: durationpb.New(time.Second), Stay: true}
 		if got, err := locks.AcquireLock(ctx, staying); err != nil || got.Held {
-			t.Errorf("the caller that kept waiting: %v, %v", got, err)
+			t.Errorf("the caller that kept waiting: got %v, %v, want a waiting claim", got, err)
 		}
 		time.Sleep(10 * time.Second)
 		l.Kill()
@@ -351,10 +351,10 @@ func TestRestore_WaitsForLocksMissingFromSnapshot(t *testing.T) {
 		}
 		least := lease.Stretch(placement.SessionTTLMax) + lease.Stretch(delay)
 		if took := time.Since(begin); took < least || took > least+30*time.Second {
-			t.Errorf("a lock is granted %v after the old servers ended, want %v and little more", took, least)
+			t.Errorf("a lock was granted %v after the restore, want slightly more than %v", took, least)
 		}
 		if v := c.Save(); v.LockCount() != 1 {
-			t.Errorf("there are %d locks", v.LockCount())
+			t.Errorf("got %d locks, want 1", v.LockCount())
 		}
 	})
 }
@@ -374,7 +374,7 @@ func TestRestore_OperatorEndsLockWait(t *testing.T) {
 		time.Sleep(time.Second)
 		list, err := locks.ListLocks(t.Context(), &apiv1.ListLocksRequest{})
 		if err != nil || len(list.Locks) != 1 {
-			t.Fatalf("%v, %v", list, err)
+			t.Fatalf("ListLocks: got %v, %v, want one lock", list, err)
 		}
 		former := list.Locks[0]
 		_, err = locks.AcquireLock(t.Context(), &apiv1.AcquireLockRequest{Name: "nightly", Holder: "hasty"})

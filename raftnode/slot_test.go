@@ -79,7 +79,7 @@ func TestSlot_LostDisks(t *testing.T) {
 					s.Start()
 				}
 				if name := leader.Node.Name(); name == before || !strings.HasPrefix(name, leader.Name+".") {
-					t.Errorf("%s came back as %s", before, name)
+					t.Errorf("%s came back as %s, want a new name in the same slot", before, name)
 				}
 				wantOnlyRunningVoters(t, c, cluster)
 
@@ -87,7 +87,7 @@ func TestSlot_LostDisks(t *testing.T) {
 				leader.Stop()
 				leader.Start()
 				if leader.Node.Name() != before {
-					t.Errorf("%s restarted as %s", before, leader.Node.Name())
+					t.Errorf("%s restarted as %s, want the same name", before, leader.Node.Name())
 				}
 			})
 		})
@@ -155,7 +155,7 @@ func TestSlot_RunningServerIsNotReplaced(t *testing.T) {
 			t.Errorf("the voters are %v, want %v", got, voters)
 		}
 		if err := twin.Node.Ready(context.Background()); err == nil || !strings.Contains(err.Error(), "slot s3") {
-			t.Errorf("the twin's readiness: %v", err)
+			t.Errorf("the twin's readiness: got %v, want an error about slot s3", err)
 		}
 		c.Servers[2].Kill()
 		wantOnlyRunningVoters(t, c, cluster)
@@ -171,7 +171,7 @@ func TestSlot_AdoptsItsOwnName(t *testing.T) {
 		c.Restore(c.Save())
 		cluster := formedSlots(t, c)
 		if name := c.Servers[0].Node.Name(); name != "s1" {
-			t.Errorf("the restored server is %s", name)
+			t.Errorf("the restored server is %s, want s1", name)
 		}
 		wipe(t, c.Servers[0])
 		c.Servers[0].Start()
@@ -181,7 +181,7 @@ func TestSlot_AdoptsItsOwnName(t *testing.T) {
 		c.Servers[2].Stop()
 		c.Servers[2].Dir = c.Servers[1].Dir
 		if err := c.Servers[2].TryStart(); !errors.Is(err, raftnode.ErrDataDir) {
-			t.Errorf("start on another slot's directory: %v", err)
+			t.Errorf("start on another slot's directory: got %v, want ErrDataDir", err)
 		}
 	})
 }
@@ -190,7 +190,7 @@ func TestSlot_Invalid(t *testing.T) {
 	for _, c := range []raftnode.Config{{Slot: "a", Name: "a"}, {Slot: "a.b"}, {Slot: "a b"}, {Slot: strings.Repeat("a", 58)}} {
 		c.DataDir = "d"
 		if field, ok := errors.AsType[*raftnode.FieldError](c.Validate()); !ok || field.Field != "Slot" {
-			t.Errorf("slot %q, name %q: %v", c.Slot, c.Name, c.Validate())
+			t.Errorf("slot %q, name %q: got %v, want an error for Slot", c.Slot, c.Name, c.Validate())
 		}
 	}
 }

@@ -61,7 +61,7 @@ func TestTLS_CertificateRotation(t *testing.T) {
 		}
 		for i, r := range nodetest.PlaceAll(t, client, nodetest.Files(0, 10)) {
 			if i < len(before) && r.Placement.Epoch != before[i].Placement.Epoch {
-				t.Errorf("%v was placed again: %+v, and was %+v", r.Placement.Identity, r, before[i])
+				t.Errorf("%v was placed again: got %+v, want %+v", r.Placement.Identity, r, before[i])
 			}
 		}
 		for _, server := range []string{"s1:7420", "s2:7420", "s3:7420"} {
@@ -90,7 +90,7 @@ func TestTLS_RejectsWrongCertificates(t *testing.T) {
 			}
 			_, err = client.Lookup(context.Background(), nodetest.File("1"))
 			if want := lookupclient.ErrUnavailable; name != "" && !errors.Is(err, want) || name == "" && !errors.Is(err, lookupclient.ErrNotPlaced) {
-				t.Errorf("certificate %q: %v", name, err)
+				t.Errorf("certificate %q: got %v, want ErrNotPlaced with the valid one, and otherwise ErrUnavailable", name, err)
 			}
 			_ = client.Close()
 		}
@@ -123,13 +123,13 @@ func TestTLS_RejectsWrongCertificates(t *testing.T) {
 			body, _ := io.ReadAll(r.Body)
 			_ = r.Body.Close()
 			if strings.HasPrefix(tt.path, "/readyz") && !strings.Contains(string(body), "[+]certificate ok: expires at 2000-01-01T01:0") {
-				t.Errorf("readyz: %s", body)
+				t.Errorf("readyz: got %s, want the certificate's expiry", body)
 			}
 			if tt.path == "/metrics" && tt.want == 200 && !strings.Contains(string(body), "\nberth_tls_certificate_end_timestamp_seconds 9.4668") {
-				t.Error("no metric says when the certificate ends")
+				t.Error("the metrics lack the certificate's expiry")
 			}
 			if r.StatusCode != tt.want || tt.want == 401 && !strings.Contains(string(body), "certificate") {
-				t.Errorf("%s with %d certificates: %d %s", tt.path, len(tt.shown), r.StatusCode, body)
+				t.Errorf("%s with %d certificates: got %d %s, want %d", tt.path, len(tt.shown), r.StatusCode, body, tt.want)
 			}
 		}
 	})
@@ -160,7 +160,7 @@ func TestTLS_NotReadyWithWrongHost(t *testing.T) {
 			body, _ := io.ReadAll(r.Body)
 			_ = r.Body.Close()
 			if !strings.Contains(string(body), tt.want) {
-				t.Errorf("with a certificate for %v: %s", tt.hosts, body)
+				t.Errorf("with a certificate for %v: got %s, want %q", tt.hosts, body, tt.want)
 			}
 		}
 	})
@@ -193,7 +193,7 @@ func TestRolesRaftPort(t *testing.T) {
 				t.Error("the refusal was not logged")
 			}
 			if warned := c.Logged(`without a role has full access`) > 0; warned == require {
-				t.Errorf("require roles %t: warned %t", require, warned)
+				t.Errorf("require roles %t: warned %t, want a warning only if roles are optional", require, warned)
 			}
 		})
 	}

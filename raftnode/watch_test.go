@@ -40,15 +40,15 @@ func TestWatch_CompactedIndex(t *testing.T) {
 		reason, data, _ := apiv1.ReasonOf(err)
 		oldest, _ := strconv.ParseUint(data["oldest"], 10, 64)
 		if reason != apiv1.ReasonIndexCompacted || oldest == 0 || oldest > at {
-			t.Fatalf("behind 1: %v, %v; want the oldest, up to %d", err, data, at)
+			t.Fatalf("since index 1: got %v, %v; want INDEX_COMPACTED with an oldest index up to %d", err, data, at)
 		}
 		if m := nodetest.RecvWatch(t, nodetest.OpenWatch(t, c, s, &apiv1.WatchRequest{Since: &oldest})); m.Mark == nil && len(m.Events) == 0 {
-			t.Errorf("behind the oldest comes %v", m)
+			t.Errorf("since the oldest index: got %v, want a mark or events", m)
 		}
 		stream = nodetest.OpenWatch(t, c, s, &apiv1.WatchRequest{Since: &since, Snapshot: true, Kind: "file"})
 		m, n := nodetest.RecvWatch(t, stream), 0
 		if m.Reset_.GetWhy() != apiv1.WatchReset_COMPACTED || m.Reset_.Index < at {
-			t.Errorf("behind 1 comes %v", m)
+			t.Errorf("since index 1: got %v, want a reset for COMPACTED", m)
 		}
 		for ; m.Mark == nil; m = nodetest.RecvWatch(t, stream) {
 			for _, r := range m.Records {
@@ -58,13 +58,13 @@ func TestWatch_CompactedIndex(t *testing.T) {
 			}
 		}
 		if n != 5 || m.Mark.Index < at || m.Mark.ServedBy != s.Name {
-			t.Errorf("a snapshot has %d placements, and then comes %v", n, m)
+			t.Errorf("got a snapshot of %d placements and then %v, want 5 and a mark", n, m)
 		}
 		// The client skips a server that lacks the position in favor of one that has it.
 		for range 4 {
 			for u, err := range client.Watch(ctx, lookupclient.WatchConfig{Since: &lookupclient.Position{Index: 1}, Snapshot: true}) {
 				if err != nil || u.Reset != 0 || u.ServedBy == s.Name && u.Position.Index == 1 {
-					t.Fatalf("behind 1 the client is given %v, %v", u, err)
+					t.Fatalf("client since index 1: got %v, %v, want events from another server", u, err)
 				}
 				if len(u.Events) > 0 {
 					break
@@ -78,7 +78,7 @@ func TestWatch_CompactedIndex(t *testing.T) {
 			m = nodetest.RecvWatch(t, stream)
 		}
 		if e := m.Events[0]; e.Type != apiv1.Event_PLACED || e.Key != "late" {
-			t.Errorf("then comes %v", e)
+			t.Errorf("got %v, want the placement of late", e)
 		}
 	})
 }
@@ -119,7 +119,7 @@ func TestWatch_SlowReaderSurvivesElection(t *testing.T) {
 		s.Isolate(false)
 		select {
 		case err := <-ended:
-			t.Errorf("it ends with %v", err)
+			t.Errorf("the stream ended with %v, want it open", err)
 		default:
 		}
 		cancel()

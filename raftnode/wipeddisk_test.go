@@ -54,7 +54,7 @@ func TestWipedDisk_AllServersFormNewCluster(t *testing.T) {
 			s.Start()
 		}
 		if got := c.Leader(nil).Node.Cluster(); got == cluster {
-			t.Errorf("another cluster has the same id %s", got)
+			t.Errorf("the new cluster has the old ID %s", got)
 		}
 	})
 }
@@ -87,7 +87,7 @@ func TestWipedDisk_DoesNotVoteBeforeDetection(t *testing.T) {
 
 		behind.Isolate(true)
 		if r := propose(t, c, &fsm.Join{Member: placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"cart"}}}); r.Verdict != placement.Done {
-			t.Fatal(r.Verdict)
+			t.Fatalf("Join: got %v, want Done", r.Verdict)
 		}
 		for _, s := range []*raftnodetest.Server{l, behind, wiped} {
 			s.Kill()
@@ -166,7 +166,7 @@ func TestWipedDisk_BootstrapServersFormNoNewCluster(t *testing.T) {
 					t.Logf("%v: %s ended: %v", after, s.Name, s.Node.Wait())
 				default:
 					if got := s.Node.Cluster(); got != cluster {
-						t.Errorf("%v: %s is in cluster %q, leader %v; the others are in %s", after, s.Name, got, s.Node.Leads(), cluster)
+						t.Errorf("%v: %s is in cluster %q (leader: %v), want %s", after, s.Name, got, s.Node.Leads(), cluster)
 					}
 				}
 			}
@@ -207,7 +207,7 @@ func TestWipedDisk_LastCopyKeepsRunning(t *testing.T) {
 			}
 			for _, s := range c.Servers[:2] {
 				if s.Node.Cluster() != "" {
-					t.Errorf("%s is of an empty cluster, leads %v", s.Name, s.Node.Leads())
+					t.Errorf("%s has formed an empty cluster (leader: %v)", s.Name, s.Node.Leads())
 				}
 			}
 		})

@@ -94,7 +94,7 @@ func (c *ownerCluster) denied(what string, err error) {
 	c.t.Helper()
 	var e *lookupclient.Error
 	if !errors.Is(err, lookupclient.ErrPermissionDenied) || !errors.As(err, &e) || e.Attempts > 1 || !strings.Contains(e.Message, `belongs to "ann", not to "bob"`) {
-		c.t.Errorf("%s: %v", what, err)
+		c.t.Errorf("%s: got %v, want ErrPermissionDenied that names ann, at the first attempt", what, err)
 	}
 }
 
@@ -159,7 +159,7 @@ func TestOwnership_Session(t *testing.T) {
 			c.check(err)
 			list, err := apiv1.NewSessionsClient(conn).ListSessions(c.ctx, &apiv1.ListSessionsRequest{})
 			if c.check(err); list.Sessions[0].Caller != "ann" || list.Sessions[0].Claims != 1 {
-				t.Errorf("%s: sessions %v", when, list.Sessions)
+				t.Errorf("%s: sessions %v, want ann's, with one claim", when, list.Sessions)
 			}
 		}
 		verify("at first")
@@ -170,7 +170,7 @@ func TestOwnership_Session(t *testing.T) {
 		verify("after a failover")
 
 		if v := c.save(0); v.Cluster.FeatureLevel != 1 || v.SessionCount() != 1 {
-			t.Errorf("a client of level 1 got level %d with %d sessions", v.Cluster.FeatureLevel, v.SessionCount())
+			t.Errorf("a client of level 1 got level %d with %d sessions, want 1 and 1", v.Cluster.FeatureLevel, v.SessionCount())
 		}
 		old.Start()
 		c.RestoreKeepingLocks(c.save(fsm.FeatureLevel))
@@ -183,7 +183,7 @@ func TestOwnership_Session(t *testing.T) {
 		_, closeErr := apiv1.NewSessionsClient(bob).CloseSession(c.ctx, &apiv1.CloseSessionRequest{Session: uint64(wait.Session)})
 		_, err = apiv1.NewLocksClient(bob).ReleaseLock(c.ctx, &apiv1.ReleaseLockRequest{Name: name, Session: uint64(wait.Session)})
 		if !errors.Is(err, lookupclient.ErrPermissionDenied) || !errors.Is(closeErr, lookupclient.ErrPermissionDenied) {
-			t.Errorf("a member ends the wait: release: %v; close: %v", err, closeErr)
+			t.Errorf("a member ends the wait: release: %v; close: %v, want ErrPermissionDenied for both", err, closeErr)
 		}
 		_, err = apiv1.NewLocksClient(c.as("ops", c.Leader(nil)).Conn()).ReleaseLock(c.ctx, &apiv1.ReleaseLockRequest{Name: name, Session: uint64(wait.Session)})
 		c.check(err)
@@ -249,7 +249,7 @@ func TestOwnership_MemberAndEvents(t *testing.T) {
 		c.denied("join", err)
 		list, err := members.ListMembers(c.ctx, &apiv1.ListMembersRequest{})
 		if c.check(err); len(list.Members) != 1 || list.Members[0].Caller != "ann" {
-			t.Fatalf("members %v", list.Members)
+			t.Fatalf("members %v, want one, of the caller ann", list.Members)
 		}
 		stream, err := apiv1.NewMembersClient(bob.Conn()).Session(c.ctx)
 		c.check(err)
@@ -258,12 +258,12 @@ func TestOwnership_MemberAndEvents(t *testing.T) {
 		}}}))
 		_, err = stream.Recv()
 		if reason, data, _ := apiv1.ReasonOf(err); reason != apiv1.ReasonPermissionDenied || data["owner"] != "ann" {
-			t.Errorf("resume: %v", err)
+			t.Errorf("resume: got %v, want PERMISSION_DENIED with the owner ann", err)
 		}
 
 		block, err := apiv1.NewBlocksClient(ops.Conn()).Block(c.ctx, &apiv1.BlockRequest{Member: "m2", By: "a note"})
 		if c.check(err); block.Block.Caller != "ops" || block.Block.By != "a note" {
-			t.Errorf("block %v", block.Block)
+			t.Errorf("block %v, want the caller ops and the note", block.Block)
 		}
 		m.Close()
 		_, err = members.ExpireMember(c.ctx, &apiv1.ExpireMemberRequest{Name: "m1", Wait: durationpb.New(10 * time.Second)})
@@ -274,7 +274,7 @@ func TestOwnership_MemberAndEvents(t *testing.T) {
 
 		history, err := apiv1.NewPlacementsClient(ops.Conn()).History(c.ctx, &apiv1.HistoryRequest{Kind: "file", Key: nodetest.Files(0, 1)[0].Key})
 		if c.check(err); history.Events[0].Caller != "bob" {
-			t.Errorf("history %v", history.Events)
+			t.Errorf("history %v, want the caller bob", history.Events)
 		}
 		time.Sleep(time.Second)
 		mu.Lock()
@@ -296,14 +296,14 @@ func TestOwnership_Upgrade(t *testing.T) {
 		ann := c.as("ann", c.Servers...)
 		before := c.openSession(ann)
 		if level := c.save(fsm.FeatureLevel).Cluster.FeatureLevel; before.Caller != "" || level != 1 {
-			t.Errorf("with an old server: level %d, session %v", level, before)
+			t.Errorf("with an old server: level %d, session %v, want level 1 and no caller", level, before)
 		}
 		delete(levels, "s3")
 		c.Servers[2].Stop()
 		c.Servers[2].Start()
 		time.Sleep(10 * time.Second)
 		if after := c.openSession(ann); after.Caller != "ann" {
-			t.Errorf("after the upgrade: session %v", after)
+			t.Errorf("after the upgrade: session %v, want the caller ann", after)
 		}
 		_, err := apiv1.NewSessionsClient(c.as("bob", c.Servers...).Conn()).CloseSession(c.ctx, &apiv1.CloseSessionRequest{Session: before.Id})
 		c.check(err)

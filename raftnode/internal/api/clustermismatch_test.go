@@ -71,10 +71,10 @@ func TestClusterMismatch_RejectsEveryCall(t *testing.T) {
 					cancel()
 					r, data, _ := apiv1.ReasonOf(err)
 					if refused := r == apiv1.ReasonClusterMismatch; refused != (expected == "another") || refused && data["cluster"] != cluster {
-						t.Errorf("%s at %s, expecting %q: %v, %v", name, s.Name, expected, err, data)
+						t.Errorf("%s at %s, expecting %q: got %v, %v, want CLUSTER_MISMATCH only for another cluster", name, s.Name, expected, err, data)
 					}
 					if got := header.Get(apiv1.ClusterHeader); len(got) != 1 || got[0] != cluster {
-						t.Errorf("%s at %s, expecting %q: the answer is of %q", name, s.Name, expected, got)
+						t.Errorf("%s at %s, expecting %q: got cluster header %q, want %s", name, s.Name, expected, got, cluster)
 					}
 				}
 			}
@@ -87,10 +87,10 @@ func TestClusterMismatch_RejectsEveryCall(t *testing.T) {
 			a := w.Do("POST", key+":place", "", "Berth-Cluster", cluster)
 			a.OK()
 			if got := a.Header.Get("Berth-Cluster"); got != cluster {
-				t.Errorf("HTTP at %s: the answer is of %q", s.Name, got)
+				t.Errorf("HTTP at %s: got cluster header %q, want %s", s.Name, got, cluster)
 			}
 			if a := w.Do("GET", "/livez", "", "Berth-Cluster", "another"); a.Status != 200 {
-				t.Errorf("/livez: %d %s", a.Status, a.Body)
+				t.Errorf("/livez: got %d %s, want 200", a.Status, a.Body)
 			}
 		}
 	})

@@ -72,13 +72,13 @@ func TestErrors_EveryStringField(t *testing.T) {
 					}
 					failures++
 					if reason, _, _ := apiv1.ReasonOf(err); reason == "" || strings.Contains(err.Error(), "\u202e") {
-						t.Errorf("%s with %d bytes in %s: %.200q", method.Name(), len(text), field.FullName(), err)
+						t.Errorf("%s with %d bytes in %s: got %.200q, want a reason and no direction character", method.Name(), len(text), field.FullName(), err)
 					}
 				})
 			}
 		})
 		if failures < 200 {
-			t.Errorf("only %d requests failed", failures)
+			t.Errorf("only %d requests failed, want at least 200", failures)
 		}
 	})
 }
@@ -105,7 +105,7 @@ func TestErrors_AllCandidatesFail(t *testing.T) {
 		api, key := apiv1.NewPlacementsClient(conn), strings.Repeat("é", placement.KeyBytesMax/2-2)
 		_, err := api.Place(t.Context(), &apiv1.PlaceRequest{Kind: kind, Key: key})
 		if reason, data, _ := apiv1.ReasonOf(err); reason != apiv1.ReasonNoEligibleMember || data["key"] != key || len(data) != 2+placement.AttemptsMax {
-			t.Errorf("Place: %v with %d entries of metadata", err, len(data))
+			t.Errorf("Place: got %v with %d entries of metadata, want NO_ELIGIBLE_MEMBER with the key and each attempt", err, len(data))
 		}
 		const items = 20
 		req := &apiv1.BatchPlaceRequest{}
@@ -114,10 +114,10 @@ func TestErrors_AllCandidatesFail(t *testing.T) {
 		}
 		resp, err := api.BatchPlace(t.Context(), req)
 		if err != nil || resp.Results[items-1].Error.GetReason() != string(apiv1.ReasonNoEligibleMember) {
-			t.Fatalf("BatchPlace: %v, %v", resp, err)
+			t.Fatalf("BatchPlace: got %v, %v, want NO_ELIGIBLE_MEMBER for each item", resp, err)
 		}
 		if size := proto.Size(resp) * lookupclient.BatchMax / items; size > 4<<20 {
-			t.Errorf("the response to a full batch would have %d bytes", size)
+			t.Errorf("the response to a full batch would have %d bytes, want at most 4 MiB", size)
 		}
 	})
 }

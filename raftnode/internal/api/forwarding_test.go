@@ -31,15 +31,15 @@ func TestForward_ReportsForwarder(t *testing.T) {
 		api := apiv1.NewPlacementsClient(c.Dial("client", f))
 		placed, err := api.Place(ctx, &apiv1.PlaceRequest{Kind: "file", Key: "a"})
 		if err != nil || placed.Read.ForwardedBy != f.Name || placed.Read.ServedBy != l.Name {
-			t.Errorf("place: %v, %v", placed, err)
+			t.Errorf("place: got %v, %v, want it forwarded by %s to %s", placed, err, f.Name, l.Name)
 		}
 		found, err := api.Lookup(ctx, &apiv1.LookupRequest{Kind: "file", Key: "a"})
 		if err != nil || found.Read.ForwardedBy != "" || found.Read.ServedBy != f.Name || found.Read.Role != apiv1.Role_FOLLOWER || found.Read.Index < placed.Read.Index {
-			t.Errorf("lookup: %v, %v", found, err)
+			t.Errorf("lookup: got %v, %v, want a local read on %s that includes the placement", found, err, f.Name)
 		}
 		status, err := apiv1.NewClusterClient(c.Dial("client", l)).Status(ctx, &apiv1.StatusRequest{})
 		if err != nil || status.Read.ForwardedBy != "" {
-			t.Errorf("status by the leader: %v, %v", status.GetRead(), err)
+			t.Errorf("status by the leader: got %v, %v, want no forwarding", status.GetRead(), err)
 		}
 	})
 }
@@ -64,14 +64,14 @@ func TestForward_RetriesAtNextLeader(t *testing.T) {
 				t.Errorf("lookup: %v", err)
 			}
 			if took := time.Since(begin); took > 2500*time.Millisecond {
-				t.Errorf("the lookup took %v", took)
+				t.Errorf("the lookup took %v, want at most 2.5s", took)
 			}
 		})
 		if _, err := place.Place(ctx, &apiv1.PlaceRequest{Kind: "file", Key: "after"}); err != nil {
 			t.Errorf("place: %v", err)
 		}
 		if took := time.Since(begin); took > 2500*time.Millisecond {
-			t.Errorf("the placement took %v", took)
+			t.Errorf("the placement took %v, want at most 2.5s", took)
 		}
 		tasks.Wait()
 	})
@@ -102,7 +102,7 @@ func TestForward_ListPagesFromAnyServer(t *testing.T) {
 				holder = resp.Read.ServedBy
 			}
 			if by := c.Servers[page%3].Name; resp.Read.ServedBy != holder || by != holder && resp.Read.ForwardedBy != by {
-				t.Errorf("page %d of %s: %v", page, by, resp.Read)
+				t.Errorf("page %d of %s: got %v, want it served by %s", page, by, resp.Read, holder)
 			}
 			for _, p := range resp.Placements {
 				if found[p.Key] {
@@ -130,7 +130,7 @@ func TestForward_ListPagesFromAnyServer(t *testing.T) {
 		c.Servers[0].Kill()
 		_, err = servers[1].List(ctx, &apiv1.ListRequest{PageSize: 3, PageToken: first.NextPageToken})
 		if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonIndexCompacted {
-			t.Errorf("the keeper is gone: %v", err)
+			t.Errorf("next page after its server was killed: got %v, want INDEX_COMPACTED", err)
 		}
 	})
 }
@@ -155,11 +155,11 @@ func TestForward_NeverTwice(t *testing.T) {
 		_, transfer := apiv1.NewClusterClient(conn).TransferLeadership(ctx, &apiv1.TransferLeadershipRequest{})
 		for name, err := range map[string]error{"place": place, "batch": batch, "remove": remove, "members": members, "status": status, "remove server": out, "transfer": transfer} {
 			if r, _, retry := apiv1.ReasonOf(err); r != apiv1.ReasonNoLeader || retry == 0 {
-				t.Errorf("%s: %v, want NO_LEADER and when to ask again", name, err)
+				t.Errorf("%s: %v, want NO_LEADER with a retry delay", name, err)
 			}
 		}
 		if took := time.Since(begin); took > time.Second {
-			t.Errorf("refused after %v", took)
+			t.Errorf("the rejections took %v, want at most 1s", took)
 		}
 
 		// The leader accepts the call and reports who forwarded it.
@@ -167,7 +167,7 @@ func TestForward_NeverTwice(t *testing.T) {
 		defer at.Close()
 		resp, err := apiv1.NewPlacementsClient(at).Place(ctx, &apiv1.PlaceRequest{Kind: "file", Key: "a"})
 		if err != nil || resp.Read.ForwardedBy != l.Name {
-			t.Errorf("at the leader: %v, %v", resp, err)
+			t.Errorf("at the leader: got %v, %v, want the forwarder %s", resp, err, l.Name)
 		}
 	})
 }
@@ -217,13 +217,13 @@ func TestForward_OverTCP(t *testing.T) {
 			continue // each call waits for ten seconds
 		}
 		if nodetest.Field(a.OK(), "read", "forwardedBy") != "s2" || nodetest.Field(a.JSON(), "read", "servedBy") != "s1" {
-			t.Errorf("place: %s", a.Body)
+			t.Errorf("place: got %s, want it forwarded by s2 to s1", a.Body)
 		}
 		break
 	}
 	resp, err := apiv1.NewPlacementsClient(nodetest.DialTCP(t, s2.GRPCAddr())).Remove(context.Background(), &apiv1.RemoveRequest{Kind: "file", Key: "a"})
 	if err != nil || resp.Read.ForwardedBy != "s2" || resp.Read.ServedBy != "s1" {
-		t.Errorf("remove: %v, %v", resp, err)
+		t.Errorf("remove: got %v, %v, want it forwarded by s2 to s1", resp, err)
 	}
 }
 
@@ -240,7 +240,7 @@ func peerConn(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) *gr
 				return nil, err
 			}
 			if reply, err := nodetest.ReadHandshakeReply(conn); err != nil || reply["refused"] != nil {
-				return nil, fmt.Errorf("greeting: %v, %v", reply, err)
+				return nil, fmt.Errorf("handshake: %v, %v", reply, err)
 			}
 			return conn, nil
 		}))

@@ -114,11 +114,11 @@ func FuzzRequests(f *testing.F) {
 		switch badRequest := proto.Unmarshal(request, in) != nil; {
 		case badRequest:
 			if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonInvalidArgument {
-				t.Errorf("%s with bytes that are no request: %v", name, err)
+				t.Errorf("%s with a malformed request: got %v, want INVALID_ARGUMENT", name, err)
 			}
 		case err == nil:
 			if err := proto.Unmarshal(answer, output.New().Interface()); err != nil {
-				t.Errorf("%s: the answer is none: %v", name, err)
+				t.Errorf("%s: malformed response: %v", name, err)
 			}
 		case !typed(err):
 			t.Errorf("%s %v: %v has no reason", name, in, err)

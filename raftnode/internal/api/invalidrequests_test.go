@@ -173,20 +173,20 @@ func TestBadInput_Requests(t *testing.T) {
 		for _, cursor := range []uint64{0, 1, math.MaxUint64, 1 << 63, 0xdeadbeef} {
 			first, err := api.List(ctx, &apiv1.ListRequest{PageSize: 1})
 			if err != nil || first.NextPageToken == "" {
-				t.Fatalf("list: %v, %v", first, err)
+				t.Fatalf("list: got %v, %v, want a next page", first, err)
 			}
 			made := pageToken(t, first.NextPageToken, cursor)
 			if resp, err := api.List(ctx, &apiv1.ListRequest{PageToken: made}); err != nil || len(resp.Placements) > 2 {
-				t.Errorf("cursor %x: %v, %v", cursor, resp, err)
+				t.Errorf("cursor %x: got %v, %v, want at most 2 placements", cursor, resp, err)
 			}
 		}
 		// The rule is also in the metadata, for programs.
 		_, data, _ := apiv1.ReasonOf(lookup("file", "")())
 		if data["rule"] != "the key is empty" {
-			t.Errorf("metadata %v", data)
+			t.Errorf("metadata %v, want the rule", data)
 		}
 		if r, _, err := client.Place(ctx, nodetest.File("b")); err != nil || r.Member != "m1" {
-			t.Errorf("place: %+v, %v", r, err)
+			t.Errorf("place: got %+v, %v, want the owner m1", r, err)
 		}
 		for what, method := range map[string]string{"a unary call": "Placements/Lookup", "a stream": "Members/Session"} {
 			for size, want := range map[int]string{-1: "decode", 5 << 20: "at most 4194304 are allowed"} {
@@ -198,7 +198,7 @@ func TestBadInput_Requests(t *testing.T) {
 		}
 		// gRPC itself rejects a request of twice the limit.
 		if _, err := apiv1.NewPlacementsClient(client.Conn()).Lookup(ctx, &apiv1.LookupRequest{Kind: "file", Key: strings.Repeat("x", 9<<20)}); !errors.Is(err, lookupclient.ErrInvalid) {
-			t.Errorf("a request of 9 MiB: %v", err)
+			t.Errorf("a request of 9 MiB: got %v, want ErrInvalid", err)
 		}
 	})
 }
@@ -227,7 +227,7 @@ func pageToken(t *testing.T, token string, cursor uint64) string {
 	t.Helper()
 	b, err := base64.RawURLEncoding.DecodeString(token)
 	if err != nil || len(b) < 24 {
-		t.Fatalf("token %q: %v", token, err)
+		t.Fatalf("token %q: got %v, want at least 24 bytes", token, err)
 	}
 	binary.BigEndian.PutUint64(b[16:], cursor)
 	return base64.RawURLEncoding.EncodeToString(b)
@@ -326,12 +326,12 @@ func TestBadInput_MemberStream(t *testing.T) {
 			if o := m.GetOutcome(); o != nil {
 				answers++
 				if o.Outcomes[0].Ok || o.Outcomes[0].Reason != string(apiv1.ReasonEpochMismatch) {
-					t.Errorf("a report about another's: %v", o)
+					t.Errorf("report about another member's placement: got %v, want EPOCH_MISMATCH", o)
 				}
 			}
 		}
 		if q, err := client.Lookup(ctx, nodetest.File("a")); err != nil || q.Epoch != p.Epoch || q.Member != "m1" {
-			t.Errorf("afterwards: %+v, %v", q, err)
+			t.Errorf("afterwards: got %+v, %v, want the placement unchanged", q, err)
 		}
 		failOthers(ctx, t, c, stream)
 	})
@@ -383,11 +383,11 @@ func failOthers(ctx context.Context, t *testing.T, c *raftnodetest.Cluster, stre
 		if o := m.GetOutcome(); o != nil {
 			answers++
 			if o.Outcomes[0].Ok {
-				t.Errorf("a report about another's: %v", o)
+				t.Errorf("report about another member's placement: got %v, want a rejection", o)
 			}
 		}
 	}
 	if after := look(); before.Phase != apiv1.Placement_PENDING || after.Phase != before.Phase || after.Epoch != before.Epoch {
-		t.Errorf("before: %v, after: %v", before, after)
+		t.Errorf("before: %v, after: %v, want the same pending placement", before, after)
 	}
 }

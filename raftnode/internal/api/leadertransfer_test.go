@@ -25,16 +25,16 @@ func TestTransferLeadership_ToNamedServer(t *testing.T) {
 		client := apiv1.NewClusterClient(c.Dial("client", c.Others(l)[0]))
 		resp, err := client.TransferLeadership(ctx, &apiv1.TransferLeadershipRequest{To: to.Name})
 		if err != nil || resp.Leader != to.Name {
-			t.Fatalf("transfer: %v, %v", resp, err)
+			t.Fatalf("transfer: got %v, %v, want the leader %s", resp, err, to.Name)
 		}
 		for !to.Node.Leads() {
 			time.Sleep(time.Millisecond)
 		}
 		if resp, err := client.TransferLeadership(ctx, &apiv1.TransferLeadershipRequest{To: to.Name}); err != nil || resp.Leader != to.Name || !to.Node.Leads() {
-			t.Errorf("transfer to who leads already: %v, %v", resp, err)
+			t.Errorf("transfer to the current leader: got %v, %v, want no change", resp, err)
 		}
 		if _, err := client.TransferLeadership(ctx, &apiv1.TransferLeadershipRequest{To: "nobody"}); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("transfer to nobody: %v", err)
+			t.Errorf("transfer to an unknown server: got %v, want InvalidArgument", err)
 		}
 	})
 }
@@ -51,7 +51,7 @@ func TestTransferLeadership_ThroughFollower(t *testing.T) {
 		for range 20 {
 			resp, err := apiv1.NewClusterClient(c.Dial("client", c.Others(l)[0])).TransferLeadership(ctx, &apiv1.TransferLeadershipRequest{})
 			if err != nil || resp.Leader == l.Name {
-				t.Fatalf("transfer from %s: %v, %v", l.Name, resp, err)
+				t.Fatalf("transfer from %s: got %v, %v, want another leader", l.Name, resp, err)
 			}
 			l = c.Leader(l)
 		}
@@ -95,7 +95,7 @@ func TestTransferLeadership_SlowTarget(t *testing.T) {
 			}
 			resp, err := client.TransferLeadership(ctx, &apiv1.TransferLeadershipRequest{})
 			if err != nil || resp.Leader == l.Name {
-				t.Errorf("transfer from %s: %v, %v", l.Name, resp, err)
+				t.Errorf("transfer from %s: got %v, %v, want another leader", l.Name, resp, err)
 			}
 		})
 	}

@@ -36,7 +36,7 @@ func TestLocks_ListPaging(t *testing.T) {
 		for i := range 5 {
 			s, err := sessions.OpenSession(ctx, &apiv1.OpenSessionRequest{Holder: fmt.Sprint("h", i)})
 			if err != nil || s.Session.Ttl.AsDuration() != 15*time.Second {
-				t.Fatalf("%v, %v", s, err)
+				t.Fatalf("OpenSession: got %v, %v, want a TTL of 15s", s, err)
 			}
 			ids = append(ids, s.Session.Id)
 		}
@@ -50,7 +50,7 @@ func TestLocks_ListPaging(t *testing.T) {
 		m, _ := nodetest.Scrape(t, nodetest.HTTP(t, c, c.Leader(nil)))
 		status, err := apiv1.NewClusterClient(c.Dial("client", c.Leader(nil))).Status(ctx, &apiv1.StatusRequest{})
 		if m["berth_sessions"] != 5 || m["berth_locks"] != 25 || m["berth_lock_claims"] != 37 || err != nil || status.Sessions != 5 || status.Locks != 25 {
-			t.Errorf("counted: %v sessions, %v locks, %v claims; %v, %v", m["berth_sessions"], m["berth_locks"], m["berth_lock_claims"], status, err)
+			t.Errorf("counted: got %v sessions, %v locks, %v claims; %v, %v, want 5, 25 and 37 in metrics and status", m["berth_sessions"], m["berth_locks"], m["berth_lock_claims"], status, err)
 		}
 		var names []string
 		for req := (&apiv1.ListLocksRequest{PageSize: 10}); ; {
@@ -61,7 +61,7 @@ func TestLocks_ListPaging(t *testing.T) {
 			for _, x := range l.Locks {
 				names = append(names, x.Name)
 				if x.Held != 1 || int(x.Waiting) != (len(names)-1)%2 || len(x.Claims) != int(x.Held+x.Waiting) || x.Claims[0].Left.AsDuration() <= 0 {
-					t.Errorf("%v", x)
+					t.Errorf("got %v, want one holder with time left, and a waiter on every second lock", x)
 				}
 			}
 			if req.PageToken = l.NextPageToken; req.PageToken == "" {
@@ -69,7 +69,7 @@ func TestLocks_ListPaging(t *testing.T) {
 			}
 		}
 		if len(names) != 25 || names[24] != "n24" {
-			t.Errorf("the locks are %q", names)
+			t.Errorf("the locks are %q, want n00 to n24", names)
 		}
 		var seen []uint64
 		for req := (&apiv1.ListSessionsRequest{PageSize: 2}); ; {
@@ -129,16 +129,16 @@ func TestLocks_WaitSurvivesFailover(t *testing.T) {
 		}
 		g := <-waits
 		if g.err != nil || g.resp.Session != second || !g.resp.Held {
-			t.Fatalf("the second: %v, %v", g.resp, g.err)
+			t.Fatalf("second waiter: got %v, %v, want the lock", g.resp, g.err)
 		}
 		if v := c.Save(); v.ClaimCount() != 2 {
-			t.Errorf("%d claims, want 2: somebody asked twice", v.ClaimCount())
+			t.Errorf("%d claims, want 2: a retry must not add one", v.ClaimCount())
 		}
 		if _, err := locks.ReleaseLock(ctx, &apiv1.ReleaseLockRequest{Name: "one", Session: second}); err != nil {
 			t.Fatal(err)
 		}
 		if g := <-waits; g.err != nil || g.resp.Session != third {
-			t.Fatalf("the third: %v, %v", g.resp, g.err)
+			t.Fatalf("third waiter: got %v, %v, want the lock", g.resp, g.err)
 		}
 		l.Start()
 	})
@@ -196,7 +196,7 @@ func TestLocks_WaitSurvivesReconnect(t *testing.T) {
 				}
 				goes()
 				if err := <-gone; !errors.Is(err, context.Canceled) && status.Code(err) != codes.Canceled {
-					t.Errorf("the third: %v", err)
+					t.Errorf("third waiter: got %v, want Canceled", err)
 				}
 				time.Sleep(2 * time.Second)
 				if v := c.Save(); v.ClaimCount() != 2 {
@@ -206,7 +206,7 @@ func TestLocks_WaitSurvivesReconnect(t *testing.T) {
 					t.Fatal(err)
 				}
 				if g := <-waits; g.err != nil || !g.resp.Held {
-					t.Errorf("the second: %v, %v", g.resp, g.err)
+					t.Errorf("second waiter: got %v, %v, want the lock", g.resp, g.err)
 				}
 			})
 		})
@@ -237,14 +237,14 @@ func TestLocks_TimeoutKeepsSharedClaim(t *testing.T) {
 		}()
 		time.Sleep(time.Second)
 		if _, err := locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "one", Session: ids[1], Wait: durationpb.New(3 * time.Second)}); status.Code(err) == codes.OK || !strings.Contains(err.Error(), "held by") {
-			t.Errorf("the shorter: %v", err)
+			t.Errorf("shorter wait: got %v, want an error that names the holder", err)
 		}
 		time.Sleep(time.Second)
 		if _, err := locks.ReleaseLock(ctx, &apiv1.ReleaseLockRequest{Name: "one", Session: ids[0]}); err != nil {
 			t.Fatal(err)
 		}
 		if err := <-long; err != nil {
-			t.Errorf("the longer: %v", err)
+			t.Errorf("longer wait: %v", err)
 		}
 	})
 }
@@ -294,7 +294,7 @@ func TestLocks_DisconnectLeavesNoClaim(t *testing.T) {
 				time.Sleep(time.Second)
 				goes()
 				if err := <-gone; status.Code(err) != codes.Canceled {
-					t.Errorf("who went away: %v", err)
+					t.Errorf("canceled call: got %v, want Canceled", err)
 				}
 				begin := time.Now()
 				var work sync.WaitGroup
@@ -311,7 +311,7 @@ func TestLocks_DisconnectLeavesNoClaim(t *testing.T) {
 						time.Sleep(tt.again)
 						wait := cmp.Or(tt.wait, 40*time.Second)
 						if resp, err := ask(ctx, wait, true); (err == nil) != (tt.wait == 0) || err == nil && !resp.Held {
-							t.Errorf("asking again: %v, %v", resp, err)
+							t.Errorf("retry: got %v, %v, want the lock: %t", resp, err, tt.wait == 0)
 						}
 					})
 				}
@@ -354,7 +354,7 @@ func TestLocks_OverlappingRetryKeepsLock(t *testing.T) {
 		})
 		r, err := ask(ctx, true)
 		if err != nil || !r.Held {
-			t.Fatalf("the second call: %v, %v", r, err)
+			t.Fatalf("the second call: got %v, %v, want the lock", r, err)
 		}
 		gone.Wait()
 		time.Sleep(3 * time.Second)
@@ -388,7 +388,7 @@ func TestLocks_WaitRenewsSession(t *testing.T) {
 		begin := time.Now()
 		ask(time.Minute, 50*time.Second)
 		if took := time.Since(begin); took < 9*time.Second || took > 14*time.Second {
-			t.Errorf("the lock was given on after %v, though it was not renewed and its TTL is 10 s", took)
+			t.Errorf("the next waiter got the lock after %v, want about the TTL of 10s", took)
 		}
 	})
 }
@@ -460,7 +460,7 @@ func TestLocks_RejectedReleaseKeepsSession(t *testing.T) {
 			t.Error(err)
 		}
 		if v := c.Save(); v.SessionCount() != 1 || v.LockCount() != 1 {
-			t.Errorf("%d sessions and %d locks are left, want those of another one", v.SessionCount(), v.LockCount())
+			t.Errorf("%d sessions and %d locks are left, want only the other holder's", v.SessionCount(), v.LockCount())
 		}
 	})
 }
@@ -508,7 +508,7 @@ func TestLocks_PartialReleaseIsUnknownOutcome(t *testing.T) {
 			r, _, _ := apiv1.ReasonOf(err)
 			_, got := locks.GetLock(t.Context(), &apiv1.GetLockRequest{Name: "n"})
 			if err != nil && got != nil && r != apiv1.ReasonOutcomeUnknown {
-				t.Errorf("within %v: %v, and the lock was released", d, err)
+				t.Errorf("within %v: got %v, and the lock was released, want OUTCOME_UNKNOWN", d, err)
 			}
 			between = err != nil && strings.Contains(err.Error(), "partly applied")
 			if _, err := sessions.CloseSession(t.Context(), &apiv1.CloseSessionRequest{Session: id}); err != nil && got == nil {
@@ -516,7 +516,7 @@ func TestLocks_PartialReleaseIsUnknownOutcome(t *testing.T) {
 			}
 		}
 		if !between {
-			t.Error("no call ended between the release and the end of the session")
+			t.Error("no deadline passed between the release and the close of the session")
 		}
 	})
 }
@@ -591,7 +591,7 @@ func TestLocks_InvalidRequests(t *testing.T) {
 			}
 		}
 		if v := c.Save(); v.SessionCount() != 0 || v.LockCount() != 0 {
-			t.Errorf("%d sessions and %d locks are left of it", v.SessionCount(), v.LockCount())
+			t.Errorf("got %d sessions and %d locks, want none", v.SessionCount(), v.LockCount())
 		}
 	})
 }
@@ -617,7 +617,7 @@ func TestLocks_RestoredSessionsGetWholeTTL(t *testing.T) {
 		got, err := locks.GetLock(context.Background(), &apiv1.GetLockRequest{Name: "nightly"})
 		if err != nil || got.Lock.Held != 1 || got.Lock.Waiting != 1 || got.Lock.Claims[0].Token != 4100 {
 			b, _ := json.Marshal(got)
-			t.Fatalf("%s, %v", b, err)
+			t.Fatalf("GetLock: got %s, %v, want the holder 4100 and one waiter", b, err)
 		}
 		for time.Since(begin) < 2*ttl { // keep the second session alive
 			if _, err := sessions.KeepSession(context.Background(), &apiv1.KeepSessionRequest{Session: 4097}); err != nil {
@@ -626,12 +626,12 @@ func TestLocks_RestoredSessionsGetWholeTTL(t *testing.T) {
 			l, _ := c.Save().Lock("nightly")
 			claim, _, _ := l.Claim(4100)
 			if over := claim.Token == 0; over && time.Since(begin) < ttl || !over && time.Since(begin) > ttl*5/4+2*time.Second {
-				t.Fatalf("after %v, the first session has expired: %t", time.Since(begin), over)
+				t.Fatalf("after %v, the first session has expired: got %t, want expiry shortly after %v", time.Since(begin), over, ttl)
 			}
 			time.Sleep(time.Second)
 		}
 		if _, held, _ := c.Save().ClaimOf(4097, "nightly"); !held {
-			t.Error("the next one does not hold it")
+			t.Error("the second session does not hold the lock")
 		}
 	})
 }
@@ -667,12 +667,12 @@ func TestLocks_ManyWaitersInOrder(t *testing.T) {
 			tasks.Go(func() {
 				resp, err := locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "one", Session: id, Wait: durationpb.New(time.Minute)})
 				if err != nil || !resp.Held {
-					t.Errorf("acquire: %v, %v", resp, err)
+					t.Errorf("acquire: got %v, %v, want the lock", resp, err)
 					return
 				}
 				mu.Lock()
 				if resp.Token <= last {
-					t.Errorf("token %d was let in behind %d", resp.Token, last)
+					t.Errorf("token %d was granted after %d, want increasing tokens", resp.Token, last)
 				}
 				last, holders = resp.Token, holders+1
 				mu.Unlock()
@@ -691,17 +691,17 @@ func TestLocks_ManyWaitersInOrder(t *testing.T) {
 			lock = resp.Lock
 		}
 		if lock.Held != 1 || len(lock.Claims) != 100 {
-			t.Errorf("it is held by %d, and shows %d claims", lock.Held, len(lock.Claims))
+			t.Errorf("got %d holders and %d listed claims, want 1 and 100", lock.Held, len(lock.Claims))
 		}
 		if _, err := locks.ReleaseLock(ctx, &apiv1.ReleaseLockRequest{Name: "one", Session: ids[0], Token: first.Token}); err != nil {
 			t.Fatal(err)
 		}
 		tasks.Wait()
 		if holders != n {
-			t.Errorf("%d had it", holders)
+			t.Errorf("%d sessions got the lock, want %d", holders, n)
 		}
 		if v := c.Save(); v.LockCount() != 0 || v.ClaimCount() != 0 {
-			t.Errorf("%d locks and %d claims are left", v.LockCount(), v.ClaimCount())
+			t.Errorf("%d locks and %d claims are left, want none", v.LockCount(), v.ClaimCount())
 		}
 	})
 }
@@ -731,7 +731,7 @@ func TestLocks_SequentialULIDs(t *testing.T) {
 				session = resp.Session
 			}
 			if seen[session] {
-				t.Errorf("call %d was given the session of another one", n)
+				t.Errorf("call %d got the session of another call", n)
 			}
 			seen[session] = true
 		}
@@ -761,7 +761,7 @@ func TestLocks_LeaderPartitionedDuringWait(t *testing.T) {
 					ids = append(ids, s.Session.Id)
 				}
 				if r, err := locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{Name: "n", Session: ids[0]}); err != nil || !r.Held {
-					t.Fatalf("%v, %v", r, err)
+					t.Fatalf("first session: got %v, %v, want the lock", r, err)
 				}
 				ask := func(wait time.Duration) (*apiv1.AcquireLockResponse, error) {
 					return locks.AcquireLock(ctx, &apiv1.AcquireLockRequest{
@@ -770,7 +770,7 @@ func TestLocks_LeaderPartitionedDuringWait(t *testing.T) {
 				}
 				if tt.waits {
 					if r, err := ask(10 * time.Millisecond); err != nil || r.Held {
-						t.Fatalf("%v, %v", r, err)
+						t.Fatalf("second session: got %v, %v, want a waiting claim", r, err)
 					}
 				}
 				time.AfterFunc(100*time.Millisecond, func() { l.Isolate(true) })
@@ -810,10 +810,10 @@ func TestLocks_LateDuplicateKeepsSession(t *testing.T) {
 		c.Leader(l)
 		time.Sleep(time.Second)
 		if r, err := call(); nodetest.Reason(err) != apiv1.ReasonLockLost {
-			t.Errorf("the late one: %v, %v", r, err)
+			t.Errorf("late duplicate: got %v, %v, want LOCK_LOST", r, err)
 		}
 		if r, err := locks.AcquireLock(t.Context(), &apiv1.AcquireLockRequest{Name: "two", Holder: "other"}); err == nil {
-			t.Errorf("another one holds the lock with the token %d, and its holder was given it with %d for a minute", r.Token, two.Token)
+			t.Errorf("another caller got the lock with token %d while token %d is valid", r.Token, two.Token)
 		}
 		l.Start()
 	})

@@ -70,10 +70,10 @@ func TestReads_ReportRestoreWait(t *testing.T) {
 			_, err := apiv1.NewPlacementsClient(c.Dial("client", s)).Lookup(ctx, &apiv1.LookupRequest{Kind: "cart", Key: "1"})
 			cancel()
 			if nodetest.Reason(err) != apiv1.ReasonNoLeader || !strings.Contains(err.Error(), "was restored") {
-				t.Errorf("%s: %v", s.Name, err)
+				t.Errorf("%s: got %v, want NO_LEADER about the restore", s.Name, err)
 			}
 			if a := nodetest.HTTP(t, c, s).Get("/readyz"); !strings.Contains(string(a.Body), "was restored") {
-				t.Errorf("%s: readyz says %s", s.Name, a.Body)
+				t.Errorf("%s: /readyz returns %s, want it to mention the restore", s.Name, a.Body)
 			}
 		}
 	})
@@ -109,7 +109,7 @@ func TestReads_ResumeSoonAfterPartition(t *testing.T) {
 			end := time.Now().Add(outage)
 			for time.Now().Before(end) {
 				if err := lookup(min(time.Second, time.Until(end))); err == nil {
-					t.Fatal("it answers alone")
+					t.Fatal("the partitioned follower served a linearizable lookup")
 				}
 			}
 			c.Network.Isolate(follower.Host, false, c.Servers[0].Host, c.Servers[1].Host, c.Servers[2].Host)
@@ -119,7 +119,7 @@ func TestReads_ResumeSoonAfterPartition(t *testing.T) {
 			}
 			t.Logf("outage %v: answered after %v", outage, time.Since(begin))
 			if took := time.Since(begin); took > time.Second {
-				t.Errorf("outage %v: answered %v after healing", outage, took)
+				t.Errorf("outage %v: answered %v after healing, want at most 1s", outage, took)
 			}
 		}
 	})

@@ -28,7 +28,7 @@ func openRawPipeline(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Serv
 		t.Fatal(err)
 	}
 	if first, err := stream.Recv(); err != nil || len(first.Results) > 0 {
-		t.Fatalf("first message: %v, %v", first, err)
+		t.Fatalf("first message: got %v, %v, want no results", first, err)
 	}
 	return rawPipeline{stream, t}
 }
@@ -69,13 +69,13 @@ func TestPipeline_MinimalCalls(t *testing.T) {
 			&apiv1.Call{Id: 4}, // as a request of a later version appears
 		), 4)
 		if r := got[1].AcquireLock; !r.GetHeld() || r.Read.GetForwardedBy() == "" {
-			t.Errorf("acquire: %v", got[1])
+			t.Errorf("acquire: got %v, want the lock, through forwarding", got[1])
 		}
 		if r := got[2]; r.Error.GetReason() != string(apiv1.ReasonNotPlaced) || codes.Code(r.Code) != codes.NotFound {
-			t.Errorf("lookup: %v", r)
+			t.Errorf("lookup: got %v, want NOT_PLACED", r)
 		}
 		if got[3].Error.GetReason() != string(apiv1.ReasonInvalidArgument) || !got[4].Declined {
-			t.Errorf("invalid call: %v; unknown call: %v", got[3], got[4])
+			t.Errorf("invalid call: %v; unknown call: %v, want INVALID_ARGUMENT and declined", got[3], got[4])
 		}
 	})
 }
@@ -89,7 +89,7 @@ func TestPipeline_Cancel(t *testing.T) {
 		begin := time.Now()
 		got := p.exchange(&apiv1.CallBatch{Cancel: []uint64{2, 99}}, 1)
 		if got[2].GetError() == nil || time.Since(begin) > 2*time.Second {
-			t.Errorf("got %v after %v", got, time.Since(begin))
+			t.Errorf("got %v after %v, want an error for call 2 within 2s", got, time.Since(begin))
 		}
 	})
 }
@@ -111,7 +111,7 @@ func TestPipeline_ProtocolErrors(t *testing.T) {
 				_, err = p.Recv()
 			}
 			if reason, _, _ := apiv1.ReasonOf(err); reason != apiv1.ReasonInvalidArgument {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: got %v, want INVALID_ARGUMENT", name, err)
 			}
 		}
 	})
@@ -129,18 +129,18 @@ func TestPipeline_ServerStops(t *testing.T) {
 		begin, stopped := time.Now(), make(chan struct{})
 		go func() { s.Stop(); close(stopped) }()
 		if _, err := idle.Recv(); err != io.EOF {
-			t.Errorf("idle stream: %v", err)
+			t.Errorf("idle stream: got %v, want EOF", err)
 		}
 		synctest.Wait()
 		got := busy.exchange(callsOf(acquireCall(3, 0)), 2)
 		if got[2].GetError().GetReason() != string(apiv1.ReasonLockHeld) || !got[3].GetDeclined() {
-			t.Errorf("results: %v", got)
+			t.Errorf("results: got %v, want LOCK_HELD for call 2, and call 3 declined", got)
 		}
 		if _, err := busy.Recv(); err != io.EOF {
-			t.Errorf("busy stream: %v", err)
+			t.Errorf("busy stream: got %v, want EOF", err)
 		}
 		if <-stopped; time.Since(begin) > 2*time.Second {
-			t.Errorf("stopping took %v", time.Since(begin))
+			t.Errorf("stopping took %v, want at most 2s", time.Since(begin))
 		}
 	})
 }

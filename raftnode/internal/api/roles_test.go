@@ -80,7 +80,7 @@ func TestRolesEveryRPC(t *testing.T) {
 					}
 				}
 				if code, _ := caller.Fetch("GET", "/metrics", ""); (code == http.StatusOK) != (held >= role.Reader) {
-					t.Errorf("/metrics as %v: status %d", held, code)
+					t.Errorf("/metrics as %v: status %d, want 200 only from role reader up", held, code)
 				}
 				if err := caller.Call(t.Context(), healthpb.Health_Check_FullMethodName, &healthpb.HealthCheckRequest{}); err != nil {
 					t.Errorf("health check as %v: %v", held, err)
@@ -98,7 +98,7 @@ func tryRPC(t *testing.T, c *nodetest.Caller, held role.Role, m protoreflect.Met
 	check := func(way string, err error) {
 		code := status.Code(err)
 		if (code == codes.PermissionDenied) != wantDenied || code == codes.Unavailable || code == codes.DeadlineExceeded || code == codes.Unimplemented {
-			t.Errorf("%s over %s on %s as %v: %v", name, way, c.Host, held, err)
+			t.Errorf("%s over %s on %s as %v: got %v, want denied: %t", name, way, c.Host, held, err, wantDenied)
 		}
 		if want := fmt.Sprintf(`caller "as-%v" has role %[1]v, but %s needs role %v`, held, name, need); held >= role.Reader && held < need && !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s over %s: got %v, want %s", name, way, err, want)
@@ -114,7 +114,7 @@ func tryRPC(t *testing.T, c *nodetest.Caller, held role.Role, m protoreflect.Met
 	if verb, path := httpRoute(m); verb != "" {
 		code, reason := c.Fetch(verb, path, body)
 		if denied := code == http.StatusForbidden && (reason == "PERMISSION_DENIED" || m.IsStreamingServer()); denied != wantDenied || code >= 500 {
-			t.Errorf("%s %s on %s as %v: %d %s", verb, path, c.Host, held, code, reason)
+			t.Errorf("%s %s on %s as %v: got %d %s, want denied: %t", verb, path, c.Host, held, code, reason, wantDenied)
 		}
 	}
 	call := (&apiv1.Call{}).ProtoReflect()
@@ -131,12 +131,12 @@ func TestRolesIgnoreClientHeaders(t *testing.T) {
 		caller := c.Caller(c.Servers[0], c.Issue("viewer", mtls.Profile{Role: role.Reader}))
 		ctx := metadata.NewOutgoingContext(t.Context(), metadata.MD{"berth-caller-bin": {"a:1", "alice", "admin"}, "berth-forwarded-by": {"s2"}})
 		if err := caller.Call(ctx, apiv1.Kinds_SetKind_FullMethodName, &apiv1.SetKindRequest{Name: "cart"}); !strings.Contains(fmt.Sprint(err), `"viewer" has role reader`) {
-			t.Errorf("gRPC: %v", err)
+			t.Errorf("gRPC: got %v, want a denial for the role reader", err)
 		}
 		encoded := []string{"YTox", "YWxpY2U=", "YWRtaW4="}
 		caller.HTTPHeader = http.Header{"Berth-Caller-Bin": encoded, "Grpc-Metadata-Berth-Caller-Bin": encoded}
 		if code, _ := caller.Fetch("PATCH", "/v1/kinds/cart", "{}"); code != http.StatusForbidden {
-			t.Errorf("HTTP: status %d", code)
+			t.Errorf("HTTP: status %d, want 403", code)
 		}
 	})
 }
@@ -248,7 +248,7 @@ func TestRelay_CallerAndRoles(t *testing.T) {
 		}
 		list, err := apiv1.NewMembersClient(ann.Conn()).ListMembers(t.Context(), &apiv1.ListMembersRequest{})
 		if err != nil || len(list.Members) != 1 || list.Members[0].Caller != "ann" {
-			t.Errorf("members: %v, %v", list, err)
+			t.Errorf("members: got %v, %v, want one, of the caller ann", list, err)
 		}
 		for want, err := range map[string]error{
 			`belongs to "ann", not to "bob"`: r.Join(relayed("bob", mtls.Profile{Role: role.Member}), "m1", "cart"),
@@ -260,7 +260,7 @@ func TestRelay_CallerAndRoles(t *testing.T) {
 			}
 		}
 		if n := r.Logged(`refused: caller=bob .*method=Session`); n != 1 {
-			t.Errorf("bob's refusal was logged %d times", n)
+			t.Errorf("bob's refusal was logged %d times, want 1", n)
 		}
 	})
 }

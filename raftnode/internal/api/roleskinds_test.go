@@ -31,7 +31,7 @@ func TestRolesKindsRefused(t *testing.T) {
 		limited := mtls.Profile{Role: role.Admin, Kinds: []string{"cart"}}
 		begin := time.Now()
 		if err := c.Join(c.Client("shop", limited), "m2", "cart", "user"); !errors.Is(err, lookupclient.ErrPermissionDenied) || time.Since(begin) > time.Second {
-			t.Errorf("join with another kind: %v after %v", err, time.Since(begin))
+			t.Errorf("join with another kind: got %v after %v, want ErrPermissionDenied within 1s", err, time.Since(begin))
 		}
 		if err := c.Join(c.Client("shop", limited), "m2", "cart"); err != nil {
 			t.Errorf("join with its own kind: %v", err)
@@ -43,7 +43,7 @@ func TestRolesKindsRefused(t *testing.T) {
 			caller := c.Caller(s, c.Issue("shop", limited))
 			check := func(what any, err error, refused bool) {
 				if (status.Code(err) == codes.PermissionDenied) != refused {
-					t.Errorf("%s: %v: %v", s.Name, what, err)
+					t.Errorf("%s: %v: %v, want denied: %t", s.Name, what, err, refused)
 				}
 			}
 			for kind, refused := range map[string]bool{"cart": false, "user": true} {
@@ -61,7 +61,7 @@ func TestRolesKindsRefused(t *testing.T) {
 				check("pipelined lookup of "+kind, caller.CallPipelined(&apiv1.Call{Lookup: &apiv1.LookupRequest{Kind: kind, Key: "1"}}), refused)
 				check("pipelined place of "+kind, caller.CallPipelined(&apiv1.Call{Place: &apiv1.PlaceRequest{Kind: kind, Key: "1", LookupFirst: true}}), refused)
 				if code, _ := caller.Fetch("GET", "/v1/placements/"+kind+"/1/", ""); (code == 403) != refused {
-					t.Errorf("HTTP lookup of %s: status %d", kind, code)
+					t.Errorf("HTTP lookup of %s: status %d, want denied: %t", kind, code, refused)
 				}
 			}
 			for method, req := range map[string]proto.Message{
@@ -76,7 +76,7 @@ func TestRolesKindsRefused(t *testing.T) {
 			}
 			check("lock", caller.Call(t.Context(), apiv1.Locks_AcquireLock_FullMethodName, &apiv1.AcquireLockRequest{Name: s.Name}), false)
 			if code, _ := caller.Fetch("GET", "/v1/snapshot", ""); code != 403 {
-				t.Errorf("HTTP snapshot: status %d", code)
+				t.Errorf("HTTP snapshot: status %d, want 403", code)
 			}
 		}
 	})
@@ -107,7 +107,7 @@ func TestRolesKindsFiltered(t *testing.T) {
 		}
 		check := func(what, text string) {
 			if !strings.Contains(text, `"cart"`) || strings.Contains(text, `"user"`) {
-				t.Errorf("%s: %s", what, text)
+				t.Errorf("%s: got %s, want the kind cart only", what, text)
 			}
 		}
 		populate("a")

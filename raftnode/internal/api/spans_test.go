@@ -119,7 +119,7 @@ func TestTracing_ForwardedPlaceIsOneTrace(t *testing.T) {
 		_, _ = client.LookupAll(t.Context(), []placement.Identity{{Kind: "file", Key: "a"}})
 		p, created, err := client.Place(t.Context(), placement.Identity{Kind: "file", Key: "a"})
 		if err != nil || !created {
-			t.Fatal(created, err)
+			t.Fatalf("Place: got created %t, %v, want a new placement", created, err)
 		}
 		time.Sleep(time.Second) // a server's span ends after its response
 		const call = "berth.v1.Placements/Place"
@@ -160,7 +160,7 @@ func TestTracing_ForwardedPlaceIsOneTrace(t *testing.T) {
 		replicate := r.of(t, l.Name, "replicate", trace.SpanKindInternal)
 		commit := r.of(t, l.Name, "commit", trace.SpanKindInternal)
 		if i := replicate[apiv1.SpanIndex]; i == "" || i != commit[apiv1.SpanIndex] || i != r.of(t, l.Name, "apply", trace.SpanKindInternal)[apiv1.SpanIndex] || replicate[apiv1.SpanTerm] != fmt.Sprint(term) || replicate["berth.batch.bytes"] == "" {
-			t.Errorf("replicate: %v, commit: %v", replicate, commit)
+			t.Errorf("replicate: %v, commit: %v, want the same index on replicate, commit and apply, the term and the batch size", replicate, commit)
 		}
 	})
 }
@@ -183,22 +183,22 @@ func TestTracing_LookupAttributes(t *testing.T) {
 			return r.of(t, f.Name, call, trace.SpanKindServer)
 		}
 		if got := look(id, lookupclient.Leased); got["berth.lease_miss"] != "no_lease" || got[apiv1.SpanLevel] != "LEADER" { // the first read has no lease
-			t.Errorf("the first: %v", got)
+			t.Errorf("first lookup: got %v, want no_lease and the level LEADER", got)
 		}
 		want := strings.ReplaceAll("client internal berth.Lookup\n  client client CALL\n    "+f.Name+" server CALL\n", "CALL", call)
 		if got := look(id, lookupclient.Leased); got["berth.lease_miss"] != "" || got[apiv1.SpanLevel] != "LEASED" || got[apiv1.SpanServedBy] != f.Name || r.trace(t, "berth.Lookup") != want {
-			t.Errorf("with a lease: %v\n%s", got, r.trace(t, "berth.Lookup"))
+			t.Errorf("with a lease: got %v, want a local read at the level LEASED; trace:\n%s", got, r.trace(t, "berth.Lookup"))
 		}
 		want += "      " + f.Name + " internal read index\n"
 		if got := look(id, lookupclient.Leader); got[apiv1.SpanLevel] != "LEADER" || r.trace(t, "berth.Lookup") != want {
-			t.Errorf("by the leader: %v\n%s", got, r.trace(t, "berth.Lookup"))
+			t.Errorf("at the level LEADER: got %v, want that level and a span for the read index; trace:\n%s", got, r.trace(t, "berth.Lookup"))
 		}
 		id.Key = "b"
 		if got := look(id, lookupclient.Leased); got["berth.lease_miss"] != "not_settled" || got[apiv1.SpanReason] != "NOT_PLACED" {
-			t.Errorf("what is not placed: %v", got)
+			t.Errorf("absent identity: got %v, want not_settled and NOT_PLACED", got)
 		}
 		if got := r.of(t, "client", "berth.Lookup", trace.SpanKindInternal); got[apiv1.SpanReason] != "NOT_PLACED" || got["status"] != "Error" {
-			t.Errorf("the client says %v", got)
+			t.Errorf("client span: got %v, want an error with NOT_PLACED", got)
 		}
 	})
 }
@@ -220,7 +220,7 @@ func TestTracing_HTTPContinuesTrace(t *testing.T) {
 			}
 		}
 		if of["file/a"] != id || of["file/b"] == id || of["file/b"] == "" {
-			t.Errorf("the traces are %v", of)
+			t.Errorf("the traces are %v, want %s for file/a and a new one for file/b", of, id)
 		}
 	})
 }
@@ -249,10 +249,10 @@ func TestTracing_NoSpansWhenIdle(t *testing.T) {
 			}
 		}
 		for _, s := range r.Ended() {
-			t.Errorf("%s (%v)", s.Name(), s.SpanKind())
+			t.Errorf("unexpected span %s (%v)", s.Name(), s.SpanKind())
 		}
 		if n := len(r.Started()); n > 0 {
-			t.Errorf("%d spans were begun", n)
+			t.Errorf("got %d started spans, want 0", n)
 		}
 	})
 }
@@ -276,7 +276,7 @@ func TestTracing_NoSpansWithoutProvider(t *testing.T) {
 		span.End()
 		time.Sleep(time.Second)
 		if n := len(r.Started()); n != 1 {
-			t.Errorf("%d spans were begun", n)
+			t.Errorf("got %d started spans, want only the caller's", n)
 		}
 	})
 }
@@ -297,7 +297,7 @@ func TestTracing_NoSpansIfNotSampled(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if n := len(r.Started()); n > 0 {
-			t.Errorf("%d spans were begun", n)
+			t.Errorf("got %d started spans, want 0", n)
 		}
 	})
 }

@@ -33,10 +33,10 @@ func TestWatch_EndsOnShutdown(t *testing.T) {
 		s.Stop()
 		err := <-ended
 		if reason, _, _ := apiv1.ReasonOf(err); reason != apiv1.ReasonNoLeader || errors.Is(err, io.EOF) {
-			t.Errorf("the stream ends with %v", err)
+			t.Errorf("the stream ends with %v, want NO_LEADER", err)
 		}
 		if took := time.Since(begin); took > 2*time.Second {
-			t.Errorf("it took %v", took)
+			t.Errorf("the shutdown took %v, want at most 2s", took)
 		}
 	})
 }
@@ -59,7 +59,7 @@ func TestWatch_MarksIndexWithinASecond(t *testing.T) {
 		for m := nodetest.RecvWatch(t, stream); m.Mark.GetIndex() < resp.Read.Index; m = nodetest.RecvWatch(t, stream) {
 		}
 		if took := time.Since(begin); took > time.Second {
-			t.Errorf("the mark comes after %v", took)
+			t.Errorf("the mark arrived after %v, want at most 1s", took)
 		}
 	})
 }

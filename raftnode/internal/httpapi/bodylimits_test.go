@@ -87,7 +87,7 @@ func TestTLS_AnonymousBodyIsNotRead(t *testing.T) {
 			conn, start := tls.Client(nodetest.DialHTTP(t, c, "client"), config), time.Now()
 			nodetest.SendPartialRequest(t, conn, path, "Content-Length: 1000", "{")
 			if status := finalStatus(t, conn); status != want || time.Since(start) > time.Second {
-				t.Errorf("%s: %d after %v", path, status, time.Since(start))
+				t.Errorf("%s: got %d after %v, want %d within 1s", path, status, time.Since(start), want)
 			}
 		}
 	})
@@ -105,7 +105,7 @@ func TestHTTP_ItemLimits(t *testing.T) {
 			{"PATCH", "/v1/kinds/k", `{"require":{` + strings.Repeat(`"a":"b",`, 5), "5 labels"},
 		} {
 			if message, _ := w.Do(tt.verb, tt.path, tt.body).WantError(400, apiv1.ReasonInvalidArgument); !strings.Contains(message, tt.want) {
-				t.Errorf("%s: %s", tt.path, message)
+				t.Errorf("%s: got %s, want %q", tt.path, message, tt.want)
 			}
 		}
 		for size, want := range map[int]int{4096: 200, 4097: 200, 4 << 20: 200, 4<<20 + 1: 413} {
@@ -115,7 +115,7 @@ func TestHTTP_ItemLimits(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _ = resp.Body.Close(); resp.StatusCode != want {
-				t.Errorf("%d bytes of unknown length: %s", size, resp.Status)
+				t.Errorf("%d bytes of unknown length: got %s, want %d", size, resp.Status, want)
 			}
 		}
 	})

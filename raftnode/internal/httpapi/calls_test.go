@@ -30,16 +30,16 @@ func TestHTTP_PlaceLookupRemove(t *testing.T) {
 
 	a := w.Get(path)
 	if _, data := a.WantError(http.StatusNotFound, apiv1.ReasonNotPlaced); data["kind"] != "file" || data["key"] != "src/fmt/print.go" {
-		t.Errorf("the error names %v", data)
+		t.Errorf("the error names %v, want the kind and key", data)
 	}
 	if a.Header.Get("Berth-Served-By") != "s1" || a.Header.Get("Retry-After") != "" {
-		t.Errorf("headers of an error that trying again does not better: %v", a.Header)
+		t.Errorf("got headers %v, want Berth-Served-By and no Retry-After", a.Header)
 	}
 
 	a = w.Do("POST", path+":place", "")
 	if p := nodetest.Field(a.OK(), "placement"); nodetest.Field(p, "kind") != "file" || nodetest.Field(p, "key") != "src/fmt/print.go" || nodetest.Field(p, "phase") != "SETTLED" || nodetest.Field(p, "member") != "m1" ||
 		nodetest.Field(p, "address") != "m1.example:9000" || !nodetest.IsPositive(nodetest.Field(p, "epoch")) || !nodetest.IsPositive(nodetest.Field(p, "incarnation")) || nodetest.Field(a.JSON(), "created") != true {
-		t.Errorf("placed: %s", a.Body)
+		t.Errorf("placed: got %s, want a new settled placement on m1", a.Body)
 	}
 	w.WantRead(a, "s1", "LEADER", "LEADER")
 	epoch := nodetest.Field(a.JSON(), "placement", "epoch")
@@ -59,7 +59,7 @@ func TestHTTP_PlaceLookupRemove(t *testing.T) {
 	// Placing again returns the existing placement. curl -d sends this content type.
 	a = w.Do("POST", path+":place", "{}", "Content-Type", "application/x-www-form-urlencoded")
 	if nodetest.Field(a.OK(), "created") != nil || nodetest.Field(a.JSON(), "placement", "epoch") != epoch {
-		t.Errorf("placed again: %s", a.Body)
+		t.Errorf("placed again: got %s, want the existing placement", a.Body)
 	}
 
 	_, data := w.Do("POST", path+":remove", `{"epoch":"1"}`).WantError(http.StatusConflict, apiv1.ReasonEpochMismatch)
@@ -68,7 +68,7 @@ func TestHTTP_PlaceLookupRemove(t *testing.T) {
 	}
 	a = w.Do("POST", path+":remove", fmt.Sprintf(`{"epoch":%q,"wait":"10s"}`, epoch))
 	if nodetest.Field(a.OK(), "done") != true {
-		t.Errorf("removed: %s", a.Body)
+		t.Errorf("removed: got %s, want done", a.Body)
 	}
 	w.WantRead(a, "s1", "LEADER", "LEADER")
 	w.Get(path).WantError(http.StatusNotFound, apiv1.ReasonNotPlaced)
@@ -79,10 +79,10 @@ func TestHTTP_PlaceLookupRemove(t *testing.T) {
 	first := w.Do("POST", path+":place", retry)
 	second := w.Do("POST", path+":place", retry)
 	if nodetest.Field(first.OK(), "created") != true || nodetest.Field(second.OK(), "created") != true || nodetest.Field(first.JSON(), "placement", "epoch") != nodetest.Field(second.JSON(), "placement", "epoch") {
-		t.Errorf("one request twice: %s and %s", first.Body, second.Body)
+		t.Errorf("one request twice: got %s and %s, want the same new placement", first.Body, second.Body)
 	}
 	if p, err := c.Lookup(context.Background(), placement.Identity{Kind: "file", Key: "src/fmt/print.go"}); err != nil || fmt.Sprint(uint64(p.Epoch)) != nodetest.Field(first.JSON(), "placement", "epoch") {
-		t.Errorf("by gRPC: %+v, %v", p, err)
+		t.Errorf("by gRPC: got %+v, %v, want the same epoch", p, err)
 	}
 }
 
@@ -129,11 +129,11 @@ func TestHTTP_KeyEscaping(t *testing.T) {
 			t.Errorf("look up %q: %s, want the key %q", tt.path, a.Body, tt.key)
 		}
 		if p, err := c.Lookup(context.Background(), placement.Identity{Kind: "file", Key: tt.key}); err != nil || p.Identity.Key != tt.key {
-			t.Errorf("%q by gRPC: %+v, %v", tt.key, p, err)
+			t.Errorf("%q by gRPC: got %+v, %v, want the same key", tt.key, p, err)
 		}
 		a = w.Do("POST", "/v1/placements/file/"+tt.path+":remove", "")
 		if nodetest.Field(a.OK(), "done") != true {
-			t.Errorf("remove %q: %s", tt.path, a.Body)
+			t.Errorf("remove %q: got %s, want done", tt.path, a.Body)
 		}
 	}
 }
@@ -217,7 +217,7 @@ func TestHTTP_ErrorStatusAndReason(t *testing.T) {
 		}
 	}
 	if a := w.Get("/nothing"); a.Status != 404 || !strings.Contains(string(a.Body), "/v1/cluster") {
-		t.Errorf("unknown path: %d, %s", a.Status, a.Body)
+		t.Errorf("unknown path: got %d, %s, want 404 and a list of paths", a.Status, a.Body)
 	}
 	// A POST without :place must not be treated as a lookup.
 	w.Do("POST", "/v1/placements/file/x", "{}", "Content-Type", "application/x-www-form-urlencoded").WantError(405, apiv1.ReasonInvalidArgument)
@@ -236,12 +236,12 @@ func TestHTTP_BatchesAndLists(t *testing.T) {
 	r := a.OK()
 	if nodetest.Field(r, "results", "0", "created") != true || nodetest.Field(r, "results", "1", "placement", "key") != "b/c" || nodetest.Field(r, "results", "2", "error", "reason") != "NO_ELIGIBLE_MEMBER" ||
 		nodetest.Field(r, "results", "3", "error", "reason") != "INVALID_ARGUMENT" || nodetest.Field(r, "results", "4", "placement", "epoch") != nodetest.Field(r, "results", "0", "placement", "epoch") {
-		t.Errorf("batch: %s", a.Body)
+		t.Errorf("batch: got %s, want two placements, two errors and a duplicate of the first", a.Body)
 	}
 	w.WantRead(a, "s1", "LEADER", "LEADER")
 	a = w.Do("POST", "/v1/placements:batchLookup", `{"identities":[{"kind":"file","key":"a"},{"kind":"file","key":"z"}]}`)
 	if nodetest.Field(a.OK(), "results", "0", "placement", "member") != "m1" || nodetest.Field(a.JSON(), "results", "1", "error", "reason") != "NOT_PLACED" || nodetest.Field(a.JSON(), "results", "1", "error", "metadata", "key") != "z" {
-		t.Errorf("batch: %s", a.Body)
+		t.Errorf("batch: got %s, want m1 for a, and NOT_PLACED for z", a.Body)
 	}
 	for i := range 5 {
 		w.Do("POST", fmt.Sprintf("/v1/placements/file/%d:place", i), "").OK()
@@ -260,7 +260,7 @@ func TestHTTP_BatchesAndLists(t *testing.T) {
 		if page == 0 {
 			index = nodetest.Field(a.JSON(), "read", "index")
 		} else if nodetest.Field(a.JSON(), "read", "index") != index {
-			t.Errorf("page %d is as of %v, the first as of %v", page, nodetest.Field(a.JSON(), "read", "index"), index)
+			t.Errorf("page %d: got index %v, want the first page's %v", page, nodetest.Field(a.JSON(), "read", "index"), index)
 		}
 		token, _ = nodetest.Field(a.JSON(), "nextPageToken").(string)
 		w.Do("POST", fmt.Sprintf("/v1/placements/file/later%d:place", page), "").OK()
@@ -291,7 +291,7 @@ func TestHTTP_BatchesAndLists(t *testing.T) {
 	}
 	a = w.Get("/v1/placements?pageSize=4&countMore=true")
 	if nodetest.Field(a.OK(), "more") != "6" || nodetest.Field(a.JSON(), "moreAtLeast") != nil {
-		t.Errorf("4 of 10: %s", a.Body)
+		t.Errorf("4 of 10: got %s, want exactly 6 more", a.Body)
 	}
 }
 
@@ -300,35 +300,35 @@ func TestHTTP_Kinds(t *testing.T) {
 		w := nodetest.HTTP(t, c, c.Servers[0])
 		a := w.Get("/v1/kinds")
 		if k := nodetest.Field(a.OK(), "kinds", "0"); nodetest.Field(k, "name") != "file" || nodetest.Field(k, "strategy") != "rendezvous" || nodetest.Field(k, "attempts") != json.Number("3") || nodetest.Field(k, "members") != json.Number("1") {
-			t.Errorf("a kind without settings: %s", a.Body)
+			t.Errorf("a kind without settings: got %s, want the defaults", a.Body)
 		}
 		w.WantRead(a, "s1", "LEADER", "LEADER")
 
 		// Fields that are not set keep their values.
 		a = w.Do("PATCH", "/v1/kinds/file", `{"strategy":"prefer-local"}`)
 		if k := nodetest.Field(a.OK(), "kind"); nodetest.Field(a.JSON(), "changed") != true || nodetest.Field(k, "strategy") != "prefer-local" || nodetest.Field(k, "attempts") != json.Number("3") || nodetest.Field(k, "members") != json.Number("1") {
-			t.Errorf("set: %s", a.Body)
+			t.Errorf("set: got %s, want prefer-local and still 3 attempts", a.Body)
 		}
 		w.WantRead(a, "s1", "LEADER", "LEADER")
 		a = w.Do("PATCH", "/v1/kinds/file", `{"attempts":5}`)
 		if k := nodetest.Field(a.OK(), "kind"); nodetest.Field(k, "strategy") != "prefer-local" || nodetest.Field(k, "attempts") != json.Number("5") {
-			t.Errorf("set: %s", a.Body)
+			t.Errorf("set: got %s, want still prefer-local and 5 attempts", a.Body)
 		}
 		if a = w.Do("PATCH", "/v1/kinds/file", `{"attempts":5,"strategy":"prefer-local"}`); nodetest.Field(a.OK(), "changed") != nil {
-			t.Errorf("set again: %s", a.Body)
+			t.Errorf("set again: got %s, want no change", a.Body)
 		}
 		retry := `{"strategy":"least-loaded","retry":{"requestId":"01JD3VXK5N8Y2T3B4C5D6E7F8G"}}`
 		if a = w.Do("PATCH", "/v1/kinds/later", retry); nodetest.Field(a.OK(), "changed") != true {
-			t.Errorf("set: %s", a.Body)
+			t.Errorf("set: got %s, want a change", a.Body)
 		}
 		if a = w.Do("PATCH", "/v1/kinds/later", retry); nodetest.Field(a.OK(), "changed") != true {
-			t.Errorf("the same request again: %s", a.Body)
+			t.Errorf("the same request again: got %s, want the first result", a.Body)
 		}
 		w.Do("PATCH", "/v1/kinds/other", retry).WantError(400, apiv1.ReasonInvalidArgument)
 
 		a = w.Do("POST", "/v1/placements/file/near:place", `{"near":{"label":"zone","value":"a"}}`)
 		if r := nodetest.Field(a.OK(), "placement", "reason"); r != "only-eligible" {
-			t.Errorf("place: %s", a.Body)
+			t.Errorf("place: got %s, want the reason only-eligible", a.Body)
 		}
 		var names []string
 		token := ""
@@ -339,7 +339,7 @@ func TestHTTP_Kinds(t *testing.T) {
 				names = append(names, fmt.Sprint(nodetest.Field(k, "name"), " ", nodetest.Field(k, "strategy"), " ", nodetest.Field(k, "attempts")))
 			}
 			if token, _ = nodetest.Field(a.JSON(), "nextPageToken").(string); len(list) > 1 || page > 9 {
-				t.Fatalf("page %d: %s", page, a.Body)
+				t.Fatalf("page %d: got %s, want one kind on each of a few pages", page, a.Body)
 			}
 		}
 		if want := []string{"file prefer-local 5", "later least-loaded 3"}; !slices.Equal(names, want) {
@@ -356,13 +356,13 @@ func TestHTTP_BlocksDrainsMoves(t *testing.T) {
 		w.Do("POST", "/v1/placements/file/a:place", "{}").OK()
 		a := w.Do("POST", "/v1/placements/file/a:move", `{"to":"m1"}`)
 		if nodetest.Field(a.OK(), "done") != true || nodetest.Field(a.JSON(), "placement", "member") != "m1" {
-			t.Errorf("move to where it is: %s", a.Body)
+			t.Errorf("move to the current owner: got %s, want done on m1", a.Body)
 		}
 		w.Do("POST", "/v1/placements/file/a:move", `{"to":"nobody"}`).WantError(404, apiv1.ReasonMemberUnknown)
 
 		a = w.Do("POST", "/v1/blocks", `{"kind":"file","key":"a","reason":"poison","by":"ops","lasts":"3600s"}`)
 		if b := nodetest.Field(a.OK(), "block"); nodetest.Field(a.JSON(), "changed") != true || nodetest.Field(b, "key") != "a" || nodetest.Field(b, "by") != "ops" || nodetest.Field(b, "until") == nil || nodetest.Field(a.JSON(), "placement", "draining") != true {
-			t.Errorf("block: %s", a.Body)
+			t.Errorf("block: got %s, want the new block and a draining placement", a.Body)
 		}
 		for range 100 {
 			if a = w.Get("/v1/placements/file/a"); a.Status == 404 {
@@ -375,30 +375,30 @@ func TestHTTP_BlocksDrainsMoves(t *testing.T) {
 		w.Do("POST", "/v1/blocks", `{"member":"m7"}`).OK()
 		a = w.Get("/v1/blocks?pageSize=1")
 		if nodetest.Field(a.OK(), "blocks", "0", "member") != "m7" || nodetest.Field(a.JSON(), "nextPageToken") == nil {
-			t.Errorf("blocks: %s", a.Body)
+			t.Errorf("blocks: got %s, want m7 and a next page", a.Body)
 		}
 		if a = w.Do("POST", "/v1/blocks:remove", `{"kind":"file","key":"a"}`); nodetest.Field(a.OK(), "changed") != true {
-			t.Errorf("unblock: %s", a.Body)
+			t.Errorf("unblock: got %s, want a change", a.Body)
 		}
 		w.Do("POST", "/v1/placements/file/a:place", "{}").OK()
 
 		if a = w.Do("POST", "/v1/members/m1:drain", "{}"); nodetest.Field(a.OK(), "member", "state") != "DRAINING" || nodetest.Field(a.JSON(), "changed") != true {
-			t.Errorf("drain: %s", a.Body)
+			t.Errorf("drain: got %s, want a change to DRAINING", a.Body)
 		}
 		w.Do("POST", "/v1/placements/file/b:place", "{}").WantError(400, apiv1.ReasonNoEligibleMember)
 		if a = w.Do("POST", "/v1/members/m1:drain", `{"off":true}`); nodetest.Field(a.OK(), "member", "state") != "LIVE" {
-			t.Errorf("undrain: %s", a.Body)
+			t.Errorf("undrain: got %s, want LIVE", a.Body)
 		}
 		if a = w.Do("POST", "/v1/members/m1:expire", `{"wait":"10s"}`); nodetest.Field(a.OK(), "done") != true || nodetest.Field(a.JSON(), "incarnations", "0") == nil {
-			t.Errorf("expire: %s", a.Body)
+			t.Errorf("expire: got %s, want done and the incarnation", a.Body)
 		}
 		if a = w.Do("PATCH", "/v1/kinds/file", `{"settle":"on-place","require":{"zone":"a"},"memberCapacity":7,"confirmWithin":"2s"}`); nodetest.Field(a.OK(), "kind", "settle") != "on-place" ||
 			nodetest.Field(a.JSON(), "kind", "require", "zone") != "a" || nodetest.Field(a.JSON(), "kind", "memberCapacity") != json.Number("7") || nodetest.Field(a.JSON(), "kind", "confirmWithin") != "2s" {
-			t.Errorf("set: %s", a.Body)
+			t.Errorf("set: got %s, want the given settings", a.Body)
 		}
 		if a = w.Do("PATCH", "/v1/kinds/file", `{"noRequire":true,"memberCapacity":0,"confirmWithin":"0s"}`); nodetest.Field(a.OK(), "kind", "require") != nil ||
 			nodetest.Field(a.JSON(), "kind", "memberCapacity") != nil || nodetest.Field(a.JSON(), "kind", "confirmWithin") != nil || nodetest.Field(a.JSON(), "kind", "settle") != "on-place" {
-			t.Errorf("unset: %s", a.Body)
+			t.Errorf("unset: got %s, want only settle to remain", a.Body)
 		}
 	})
 }
@@ -412,7 +412,7 @@ func TestHTTP_MembersClusterServerSnapshot(t *testing.T) {
 		a := w.Get("/v1/members")
 		if m := nodetest.Field(a.OK(), "members", "0"); nodetest.Field(m, "name") != "m1" || !nodetest.IsPositive(nodetest.Field(m, "incarnation")) || nodetest.Field(m, "state") != "LIVE" || nodetest.Field(m, "kinds", "0") != "file" ||
 			nodetest.Field(m, "labels", "zone") != "a" || nodetest.Field(m, "settled") != json.Number("1") || nodetest.Field(m, "leaseLeft") == nil || nodetest.Field(m, "address") != "m1.example:9000" {
-			t.Errorf("members: %s", a.Body)
+			t.Errorf("members: got %s, want the live m1 with its labels, lease and one placement", a.Body)
 		}
 		w.WantRead(a, "s1", "LEADER", "LEADER")
 
@@ -420,26 +420,26 @@ func TestHTTP_MembersClusterServerSnapshot(t *testing.T) {
 		if c := a.OK(); nodetest.Field(c, "cluster") != n.Cluster() || nodetest.Field(c, "leader") != "s1" || nodetest.Field(c, "healthy") != true || nodetest.Field(c, "settled") != "1" || nodetest.Field(c, "membersLive") != json.Number("1") ||
 			nodetest.Field(c, "servers", "0", "name") != "s1" || nodetest.Field(c, "servers", "0", "role") != "LEADER" || nodetest.Field(c, "servers", "0", "reachable") != true ||
 			nodetest.Field(c, "servers", "0", "httpAddress") != n.HTTPAddr() || nodetest.Field(c, "servers", "0", "version") != "v1.2.3" || nodetest.Field(c, "problems") != nil {
-			t.Errorf("cluster: %s", a.Body)
+			t.Errorf("cluster: got %s, want a healthy s1 with one member and one placement", a.Body)
 		}
 		w.WantRead(a, "s1", "LEADER", "LEADER")
 
 		a = w.Get("/v1/server")
 		if s := a.OK(); nodetest.Field(s, "name") != "s1" || nodetest.Field(s, "role") != "LEADER" || nodetest.Field(s, "leader") != "s1" || nodetest.Field(s, "cluster") != n.Cluster() || !nodetest.IsPositive(nodetest.Field(s, "index")) ||
 			nodetest.Field(s, "grpcAddress") != n.GRPCAddr() || nodetest.Field(s, "raftAddress") != n.RaftAddr() || nodetest.Field(s, "incarnation") == nil || nodetest.Field(s, "digest") == nil {
-			t.Errorf("server: %s", a.Body)
+			t.Errorf("server: got %s, want the leader s1 with its addresses, index and digest", a.Body)
 		}
 
 		a = w.Get("/v1/snapshot")
 		v, err := snapshot.Decode(bytes.NewReader(a.Body))
 		if err != nil || a.Header.Get("Content-Type") != "application/octet-stream" {
-			t.Fatalf("snapshot: %v, %v", err, a.Header)
+			t.Fatalf("snapshot: got %v, %v, want a valid file as application/octet-stream", err, a.Header)
 		}
 		if e, owner := v.Lookup(placement.Identity{Kind: "file", Key: "a"}); e.Phase != placement.Settled || owner == nil || owner.ID != "m1" {
-			t.Errorf("the snapshot has %+v of %+v", e, owner)
+			t.Errorf("the snapshot has %+v of %+v, want a settled placement on m1", e, owner)
 		}
 		if a := w.Get("/"); a.Status != 200 || !strings.Contains(string(a.Body), "berth server s1") {
-			t.Errorf("index: %d, %s", a.Status, a.Body)
+			t.Errorf("index: got %d, %s, want 200 and the server's name", a.Status, a.Body)
 		}
 	})
 }
@@ -466,7 +466,7 @@ func TestHTTP_ReportsForwarder(t *testing.T) {
 				}
 				w.WantRead(a, l.Name, "LEADER", "LEADER")
 				if got := a.Header.Get("Berth-Served-By"); got != s.Name {
-					t.Errorf("%s at %s: header says %q", a.Request, s.Name, got)
+					t.Errorf("%s at %s: got Berth-Served-By %q, want this server", a.Request, s.Name, got)
 				}
 			}
 			w.Do("POST", "/v1/placements/file/x:place", "").OK()
@@ -475,7 +475,7 @@ func TestHTTP_ReportsForwarder(t *testing.T) {
 				w.Do("POST", "/v1/placements:batchLookup", `{"identities":[{"kind":"file","key":"x"}],"level":"LEADER"}`),
 			} {
 				if got := nodetest.Field(a.OK(), "read", "forwardedBy"); got != nil {
-					t.Errorf("%s at %s: forwarded by %v, want nobody", a.Request, s.Name, got)
+					t.Errorf("%s at %s: forwarded by %v, want no forwarding", a.Request, s.Name, got)
 				}
 				w.WantRead(a, s.Name, readRole, "LEADER")
 			}
@@ -491,10 +491,10 @@ func TestHTTP_OpenAPI(t *testing.T) {
 		a := w.Get("/openapi.json")
 		paths, _ := a.OK()["paths"].(map[string]any)
 		if a.Header.Get("Content-Type") != "application/json" || paths["/v1/snapshot"] == nil || paths["/v1/cluster"] == nil {
-			t.Errorf("content type %q, %d paths", a.Header.Get("Content-Type"), len(paths))
+			t.Errorf("content type %q, %d paths, want JSON with /v1/snapshot and /v1/cluster", a.Header.Get("Content-Type"), len(paths))
 		}
 		if a := w.Get("/v1/snapshot"); a.Header.Get("Content-Type") != "application/octet-stream" {
-			t.Errorf("the snapshot has the content type %q", a.Header.Get("Content-Type"))
+			t.Errorf("the snapshot has the content type %q, want application/octet-stream", a.Header.Get("Content-Type"))
 		}
 	})
 }
@@ -520,15 +520,15 @@ func TestHTTP_WatchSendsJSONLines(t *testing.T) {
 		for _, want := range []string{`"reset":{"why":"BEGIN"`, `"mark":{"index":`, `"events":[{"index":`, `"type":"SETTLED","kind":"file","key":"a b"`} {
 			for !strings.Contains(line, want) {
 				if !lines.Scan() {
-					t.Fatalf("%s does not come: %v", want, lines.Err())
+					t.Fatalf("the stream ended before %s: %v", want, lines.Err())
 				}
 				if line = lines.Text(); line == "" {
-					t.Fatal("an empty line")
+					t.Fatal("the stream has an empty line")
 				}
 			}
 			var m struct{ Result map[string]any }
 			if err := json.Unmarshal([]byte(line), &m); err != nil || m.Result == nil {
-				t.Fatalf("%s: %v", line, err)
+				t.Fatalf("%s: got %v, want JSON with a result", line, err)
 			}
 			if strings.Contains(want, "mark") {
 				if _, _, err := client.Place(ctx, placement.Identity{Kind: "file", Key: "a b"}); err != nil {

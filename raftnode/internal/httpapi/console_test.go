@@ -27,7 +27,7 @@ func consoleLoads(t *testing.T, w *nodetest.HTTPClient, query string) string {
 	}
 	a := w.Get("/console/loads" + query)
 	if err := json.Unmarshal(a.Body, &loads); err != nil || len(loads.Members) != 1 {
-		t.Fatalf("%s: %v: %s", a.Request, err, a.Body)
+		t.Fatalf("%s: %v: %s, want the loads of one member", a.Request, err, a.Body)
 	}
 	var text string
 	for incarnation, counts := range loads.Members {
@@ -59,11 +59,11 @@ func TestConsole_Files(t *testing.T) {
 			a := w.Do(tt.method, tt.path, "")
 			if a.Status != tt.status || !strings.HasPrefix(a.Header.Get("Content-Type"), tt.contentType) ||
 				!strings.HasPrefix(a.Header.Get("Content-Security-Policy"), "default-src 'none';") {
-				t.Errorf("%s: %d, %v", a.Request, a.Status, a.Header)
+				t.Errorf("%s: got %d, %v, want %d, %q and a Content-Security-Policy", a.Request, a.Status, a.Header, tt.status, tt.contentType)
 			}
 		}
 		if to := w.Get("/console").Header.Get("Location"); to != "console/" {
-			t.Errorf("/console redirects to %q", to)
+			t.Errorf("/console redirects to %q, want console/", to)
 		}
 	})
 }

@@ -61,7 +61,7 @@ func FuzzPaths(f *testing.F) {
 		defer conn.Close()
 		status, err := request(conn, fmt.Sprintf("%s %s HTTP/1.1\r\nHost: s1\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s", method, path, len(body), body), method)
 		if err != nil || status >= 500 {
-			t.Errorf("%q %q %q: %d, %v", method, path, body, status, err)
+			t.Errorf("%q %q %q: got %d, %v, want a status below 500", method, path, body, status, err)
 		}
 	})
 }

@@ -41,7 +41,7 @@ func TestHTTP_ProxyHeaders(t *testing.T) {
 			}
 			_ = resp.Body.Close()
 			if h := resp.Header; resp.StatusCode != tt.status || h.Get("Cache-Control") != "no-store" || (h.Get("X-Accel-Buffering") == "no") != tt.stream {
-				t.Errorf("%s %s: %d, %v", tt.method, tt.path, resp.StatusCode, h)
+				t.Errorf("%s %s: got %d, %v, want %d, no-store, and buffering off: %t", tt.method, tt.path, resp.StatusCode, h, tt.status, tt.stream)
 			}
 		}
 	})
@@ -52,7 +52,7 @@ func TestHTTP_KindSettingsInAnyCase(t *testing.T) {
 	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		a := nodetest.HTTP(t, c, c.Leader(nil)).Do("PATCH", "/v1/kinds/Cart", `{"strategy":"LEAST_LOADED","settle":"On-Place","confirmWithin":"1m"}`)
 		if k := nodetest.Field(a.OK(), "kind"); nodetest.Field(k, "name") != "Cart" || nodetest.Field(k, "strategy") != "least-loaded" || nodetest.Field(k, "settle") != "on-place" || nodetest.Field(k, "confirmWithin") != "60s" {
-			t.Errorf("%s", a.Body)
+			t.Errorf("got %s, want the settings in canonical form and the name unchanged", a.Body)
 		}
 	})
 }

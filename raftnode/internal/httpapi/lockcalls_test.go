@@ -25,33 +25,33 @@ func TestHTTP_LocksOnEveryServer(t *testing.T) {
 			a := w.Do("POST", path+":acquire", `{"holder":"curl","ttl":"20s"}`).OK()
 			session, token := fmt.Sprint(a["session"]), fmt.Sprint(a["token"])
 			if a["held"] != true || a["name"] != name || a["ttl"] != "20s" || !nodetest.IsPositive(a["token"]) || !nodetest.IsPositive(a["session"]) {
-				t.Errorf("acquired: %v", a)
+				t.Errorf("acquired: got %v, want the lock with its name, TTL, token and session", a)
 			}
 			if len(token) < len(last) || len(token) == len(last) && token <= last {
-				t.Errorf("token %s after %s", token, last)
+				t.Errorf("got token %s, want more than %s", token, last)
 			}
 			last = token
 			_, data := w.Do("POST", path+":acquire", `{"holder":"another"}`).WantError(400, apiv1.ReasonLockHeld)
 			if data["holder"] != "curl" || data["session"] != session || data["token"] != token || data["lock"] != name {
-				t.Errorf("held: %v", data)
+				t.Errorf("held: got %v, want the holder, session, token and name", data)
 			}
 			got := w.Get(path).OK()
 			if nodetest.Field(got, "lock", "claims", "0", "holder") != "curl" || nodetest.Field(got, "lock", "claims", "0", "held") != true || nodetest.Field(got, "lock", "claims", "0", "mode") != "EXCLUSIVE" || nodetest.Field(got, "read", "role") != "LEADER" {
-				t.Errorf("got: %v", got)
+				t.Errorf("get: got %v, want curl's exclusive claim, from the leader", got)
 			}
 			if list := w.Get("/v1/sessions?pageSize=1000").OK(); nodetest.Field(list, "sessions", "0", "holder") != "curl" || nodetest.Field(list, "sessions", "1") != nil {
-				t.Errorf("the sessions that failed to get the lock are there still: %v", list)
+				t.Errorf("got sessions %v, want only that of the holder", list)
 			}
 			if r := w.Do("POST", path+":renew", `{"session":"`+session+`"}`).OK(); r["ttl"] != "20s" || r["token"] != token {
-				t.Errorf("renewed: %v", r)
+				t.Errorf("renewed: got %v, want the same TTL and token", r)
 			}
 			w.Do("POST", "/v1/sessions/"+session+":keep", "{}").OK()
 			b := w.Do("POST", path+":break", "{}").OK()
 			if b["changed"] != true || nodetest.Field(b, "lock", "claims", "0", "lost") != "BROKEN" || b["freeIn"] == nil {
-				t.Errorf("broken: %v", b)
+				t.Errorf("broken: got %v, want a change, a BROKEN claim and freeIn", b)
 			}
 			if k := w.Do("POST", "/v1/sessions/"+session+":keep", "{}").OK(); nodetest.Field(k, "lost", "0", "name") != name || nodetest.Field(k, "lost", "0", "token") != token {
-				t.Errorf("kept: %v", k)
+				t.Errorf("kept: got %v, want the broken lock as lost", k)
 			}
 			w.Do("POST", path+":renew", `{"session":"`+session+`"}`).WantError(409, apiv1.ReasonLockLost)
 			w.Do("POST", path+":acquire", `{"session":"`+session+`"}`).WantError(409, apiv1.ReasonLockLost)
@@ -78,7 +78,7 @@ func TestHTTP_LockWaitWithoutDeadline(t *testing.T) {
 				begin := time.Now()
 				w.Do("POST", "/v1/locks/one:acquire", fmt.Sprintf(`{"holder":"second","wait":"%ds"}`, wait/time.Second)).WantError(400, apiv1.ReasonLockHeld)
 				if took := time.Since(begin); took < wait || took > wait+time.Second {
-					t.Errorf("%s gave up after %v, not %v", s.Name, took, wait)
+					t.Errorf("%s timed out after %v, want %v", s.Name, took, wait)
 				}
 			}
 			w.Do("DELETE", fmt.Sprint("/v1/sessions/", first["session"]), "").OK()

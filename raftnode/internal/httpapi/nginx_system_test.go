@@ -65,6 +65,6 @@ func TestNginx(t *testing.T) {
 		}
 	}
 	if a := w.Get("/v1/snapshot"); a.Status != http.StatusOK || len(a.Body) == 0 || a.Header.Get("Cache-Control") != "no-store" {
-		t.Errorf("snapshot: %d, %d bytes, %v", a.Status, len(a.Body), a.Header)
+		t.Errorf("snapshot: got %d, %d bytes, %v, want 200, a body and no-store", a.Status, len(a.Body), a.Header)
 	}
 }

@@ -60,7 +60,7 @@ func TestHTTP_Hosts(t *testing.T) {
 				client := &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
 				for host := range strings.FieldsSeq(tt.served) {
 					if a := nodetest.NewHTTPClient(t, client, "http://"+host).Get("/metrics"); a.Status != http.StatusOK {
-						t.Errorf("%s: %s", host, a.Body)
+						t.Errorf("%s: got %s, want status 200", host, a.Body)
 					}
 				}
 				for host := range strings.FieldsSeq(tt.refused) {
@@ -68,7 +68,7 @@ func TestHTTP_Hosts(t *testing.T) {
 						a := nodetest.NewHTTPClient(t, client, "http://"+host).Get(path)
 						message, _ := a.WantError(http.StatusForbidden, apiv1.ReasonPermissionDenied)
 						if !strings.Contains(message, "--allowed-hosts") || a.Header.Get("Berth-Served-By") != "" {
-							t.Errorf("%s%s: %s, %v", host, path, message, a.Header)
+							t.Errorf("%s%s: got %s, %v, want a hint about --allowed-hosts and no server name", host, path, message, a.Header)
 						}
 					}
 				}

@@ -99,7 +99,7 @@ func AwaitConvergence(t *testing.T, c *raftnodetest.Cluster, servers int) {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	t.Fatal("the servers do not agree")
+	t.Fatalf("the status does not show %d servers with the same index and digest", servers)
 }
 
 // Status returns the cluster's status, which it requests from s.
@@ -109,7 +109,7 @@ func Status(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) *apiv
 	defer cancel()
 	resp, err := apiv1.NewClusterClient(c.Dial("client", s)).Status(ctx, &apiv1.StatusRequest{})
 	if err != nil {
-		t.Fatalf("status by %s: %v", s.Name, err)
+		t.Fatalf("status from %s: %v", s.Name, err)
 	}
 	return resp
 }

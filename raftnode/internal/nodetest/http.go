@@ -56,7 +56,7 @@ func (w *HTTPClient) WantRead(a Response, servedBy, role, level string) {
 	w.t.Helper()
 	r := Field(a.JSON(), "read")
 	if Field(r, "servedBy") != servedBy || Field(r, "role") != role || Field(r, "level") != level || !IsPositive(Field(r, "term")) || !IsPositive(Field(r, "index")) {
-		w.t.Errorf("%s: proof %v, want %s, %s, %s and numbers above zero as strings", a.Request, r, servedBy, role, level)
+		w.t.Errorf("%s: got read info %v, want %s, %s, %s and numbers above zero as strings", a.Request, r, servedBy, role, level)
 	}
 }
 
@@ -99,7 +99,7 @@ type Response struct {
 func (a Response) OK() map[string]any {
 	a.t.Helper()
 	if a.Status != http.StatusOK {
-		a.t.Errorf("%s: status %d: %s", a.Request, a.Status, a.Body)
+		a.t.Errorf("%s: status %d: got %s, want 200", a.Request, a.Status, a.Body)
 	}
 	return a.JSON()
 }
@@ -114,7 +114,7 @@ func (a Response) JSON() map[string]any {
 		a.t.Errorf("%s: %q is not JSON: %v", a.Request, a.Body, err)
 	}
 	if got := a.Header.Get("Content-Type"); got != "application/json" {
-		a.t.Errorf("%s: content type %q", a.Request, got)
+		a.t.Errorf("%s: content type %q, want application/json", a.Request, got)
 	}
 	return out
 }

@@ -17,7 +17,7 @@ func Scrape(t *testing.T, w *HTTPClient) (values map[string]float64, types map[s
 	t.Helper()
 	a := w.Get("/metrics")
 	if a.Status != 200 || !strings.HasPrefix(a.Header.Get("Content-Type"), "text/plain") {
-		t.Fatalf("metrics: %d, %v", a.Status, a.Header)
+		t.Fatalf("metrics: got %d, %v, want 200 and text/plain", a.Status, a.Header)
 	}
 	values, types = map[string]float64{}, map[string]string{}
 	help := map[string]bool{}
@@ -36,7 +36,7 @@ func Scrape(t *testing.T, w *HTTPClient) (values map[string]float64, types map[s
 		}
 		m := metricSample.FindStringSubmatch(line)
 		if m == nil {
-			t.Errorf("metrics: %q is no sample", line)
+			t.Errorf("metrics: cannot parse %q", line)
 			continue
 		}
 		v, err := strconv.ParseFloat(m[3], 64)
