@@ -189,7 +189,7 @@ func leasedCluster(b *testing.B, n int) (follower, leader *raftnode.Node) {
 	for begin := time.Now(); time.Since(begin) < 2*time.Minute; time.Sleep(10 * time.Millisecond) {
 		leader, follower = nil, nil
 		for _, node := range nodes {
-			if node.Leads() {
+			if node.IsLeader() {
 				leader = node
 			} else if e, ok := node.LeasedLookup(last); ok && e.Phase == placement.Settled {
 				follower = node

@@ -40,7 +40,7 @@ func benchWatch(b *testing.B, watchers int) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer func() { _ = n.Close(context.Background()) }()
-	for !n.Leads() {
+	for !n.IsLeader() {
 		time.Sleep(10 * time.Millisecond)
 	}
 	propose := func(bodies ...fsm.Body) {

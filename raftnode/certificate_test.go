@@ -45,18 +45,6 @@ func withUsages(t *testing.T, f mtls.Files, usages ...x509.ExtKeyUsage) mtls.Fil
 	return f
 }
 
-func reloadFailures(t *testing.T, n *raftnode.Node) float64 {
-	t.Helper()
-	families, err := n.Metrics().Gather()
-	for _, f := range families {
-		if f.GetName() == "berth_tls_reload_failures_total" {
-			return f.Metric[0].Counter.GetValue()
-		}
-	}
-	t.Fatalf("no such metric: %v", err)
-	return 0
-}
-
 // Servers without an extended key usage form a cluster. A holder of such a certificate for another
 // host cannot join it, unless it has the role server.
 func TestTLS_NoExtendedKeyUsage(t *testing.T) {
@@ -127,7 +115,7 @@ func TestTLS_ReportsUnusableFiles(t *testing.T) {
 			if a := nodetest.HTTPProbe(t, c, s).Get("/readyz?verbose"); a.Status != step.status || !strings.Contains(string(a.Body), step.cause) {
 				t.Errorf("%s: status %d: got %s, want %d with %q", step.name, a.Status, a.Body, step.status, step.cause)
 			}
-			if errs, failures := log.Count("[ERROR]"), reloadFailures(t, s.Node); errs != step.errors || failures != float64(step.failures) || log.Count(step.cause) == 0 {
+			if errs, failures := log.Count("[ERROR]"), metricSum(t, s.Node, "berth_tls_reload_failures_total"); errs != step.errors || failures != float64(step.failures) || log.Count(step.cause) == 0 {
 				t.Errorf("%s: got %d errors, %v failures, %d times %q, want %d errors, %d failures and the cause", step.name, errs, failures, log.Count(step.cause), step.cause, step.errors, step.failures)
 			}
 		}

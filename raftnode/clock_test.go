@@ -322,7 +322,7 @@ func TestClock_LongerOldLeasesAreAwaitedOnce(t *testing.T) {
 			l := c.Leader(nil)
 			r, err := l.Node.Group().Propose(t.Context(), join)
 			if err != nil || !r.Verdict.OK() {
-				t.Fatal(r, err)
+				t.Fatalf("Join: got %v, %v, want it applied", r, err)
 			}
 			begin := time.Now()
 			l.Kill()

@@ -99,11 +99,7 @@ func TestDataDir_RejectsCopyOfRunningServer(t *testing.T) {
 			refusal(t, second, raftnode.ErrDataDir, "under a new --name")
 			second.Stop()
 			time.Sleep(10 * time.Second)
-			select {
-			case <-first.Node.Done():
-				t.Errorf("moved %t: the first one ended as well: %v", moved, first.Node.Wait())
-			default:
-			}
+			wantRunning(t, first)
 			nodetest.AwaitConvergence(t, c, 3)
 		})
 	}

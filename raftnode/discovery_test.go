@@ -12,7 +12,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/raftnode/internal/nodetest"
 	"github.com/berth/berth/raftnode/internal/port"
@@ -46,9 +45,7 @@ func TestHandshake_RejectionReasons(t *testing.T) {
 		self := greet(t, c, out, nodetest.KindHello, map[string]any{"server": "client", "incarnation": "x", "address": "client:1"})
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		if _, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: out.Name}); err != nil {
-			t.Fatal(err)
-		}
+		removeServer(t, c, l, out.Name)
 		late := c.Add("s4")
 		config := late.Config()
 		config.Join = []string{"nowhere:1"}

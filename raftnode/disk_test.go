@@ -71,7 +71,7 @@ func startDamaged(t *testing.T, what, dir string, n int) (refused error) {
 				continue
 			default:
 			}
-			if s.Node.Leads() {
+			if s.Node.IsLeader() {
 				break
 			}
 			if time.Since(begin) > time.Minute {

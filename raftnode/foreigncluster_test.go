@@ -30,12 +30,8 @@ func TestForeignCluster_AtRemovedServersAddresses(t *testing.T) {
 		nodetest.AwaitConvergence(t, c, 3)
 		time.Sleep(5 * time.Second) // all servers have registered
 		l := c.Leader(nil)
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
 		for i, gone := range c.Others(l) {
-			if _, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: gone.Name}); err != nil {
-				t.Fatal(err)
-			}
+			removeServer(t, c, l, gone.Name)
 			gone.Stop()
 			other := c.Add([]string{"x", "y"}[i])
 			if other.Host = gone.Host; i == 0 {
@@ -47,11 +43,7 @@ func TestForeignCluster_AtRemovedServersAddresses(t *testing.T) {
 		if x, y := c.Servers[3].Node.Cluster(), c.Servers[4].Node.Cluster(); x != y || x == l.Node.Cluster() {
 			t.Fatalf("x and y are in the clusters %q and %q, want the same new one", x, y)
 		}
-		select {
-		case <-l.Node.Done():
-			t.Errorf("the leader has ended: %v", l.Node.Wait())
-		default:
-		}
+		wantRunning(t, l)
 	})
 }
 
@@ -68,11 +60,7 @@ func TestForeignCluster_AtJoinAddressOfSingleServer(t *testing.T) {
 		l := c.Leader(nil)
 		c.Add("x").Start()
 		time.Sleep(time.Minute)
-		select {
-		case <-l.Node.Done():
-			t.Errorf("the leader has ended: %v", l.Node.Wait())
-		default:
-		}
+		wantRunning(t, l)
 	})
 }
 
@@ -94,7 +82,7 @@ func TestForeignCluster_ProbesReusedAddress(t *testing.T) {
 		x.Start()
 		c.Leader(nil)
 		time.Sleep(10 * time.Second)
-		if !x.Node.Leads() {
+		if !x.Node.IsLeader() {
 			t.Fatal("the single server is not the leader")
 		}
 		if _, err := apiv1.NewSessionsClient(c.Dial("client", x)).OpenSession(context.Background(), &apiv1.OpenSessionRequest{Holder: "somebody"}); err != nil {
@@ -107,11 +95,7 @@ func TestForeignCluster_ProbesReusedAddress(t *testing.T) {
 		x.Host = first.Host
 		x.Start()
 		time.Sleep(2 * time.Minute)
-		select {
-		case <-x.Node.Done():
-			t.Errorf("it has ended: %v", x.Node.Wait())
-		default:
-		}
+		wantRunning(t, x)
 	})
 }
 
@@ -189,11 +173,7 @@ func TestForeignCluster_HeardFirstAfterPartition(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		s.Isolate(false)
 		time.Sleep(20 * time.Second)
-		select {
-		case <-s.Node.Done():
-			t.Fatalf("%s ended: %v", s.Name, s.Node.Wait())
-		default:
-		}
+		wantRunning(t, s)
 		nodetest.AwaitConvergence(t, c, 3)
 	})
 }
@@ -224,7 +204,7 @@ func TestForeignCluster_ProbesItsOldAddress(t *testing.T) {
 			time.Sleep(10 * time.Second)
 		}
 		time.Sleep(time.Minute)
-		if c.Leader(x); !x.Node.Leads() {
+		if c.Leader(x); !x.Node.IsLeader() {
 			t.Error("the new cluster has no leader")
 		}
 	})

@@ -44,8 +44,7 @@ func TestLimits_ByteBudget(t *testing.T) {
 		large := func() apiv1.Reason {
 			ids := slices.Repeat([]*apiv1.Identity{{Kind: "file", Key: "a"}}, 1000)
 			_, err := apiv1.NewPlacementsClient(c.Servers[0].Node.Gateway()).BatchLookup(t.Context(), &apiv1.BatchLookupRequest{Identities: ids})
-			reason, _, _ := apiv1.ReasonOf(err)
-			return reason
+			return nodetest.Reason(err)
 		}
 		hog := func(host string) {
 			conn := nodetest.DialHTTP(t, c, host)

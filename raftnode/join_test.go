@@ -135,7 +135,7 @@ func TestJoin_IgnoresUnlistedCluster(t *testing.T) {
 		c.Network.Cut("x", "y", false)
 		c.Network.Cut("y", "x", false)
 		time.Sleep(5 * time.Second)
-		if !x.Node.Leads() && !y.Node.Leads() {
+		if !x.Node.IsLeader() && !y.Node.IsLeader() {
 			t.Error("neither x nor y is a leader")
 		}
 		if x.Node.Cluster() != y.Node.Cluster() || x.Node.Cluster() == other {

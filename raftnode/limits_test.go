@@ -152,13 +152,7 @@ func TestListMembers_LargeResponse(t *testing.T) {
 		}
 		const members = 80
 		for i := range members {
-			join, err := fsm.Encode(fsm.Command{Body: &fsm.Join{Member: placement.Member{ID: placement.MemberID(fmt.Sprint("large-", i)), Address: "a:1", Kinds: kinds}}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if r, err := c.Leader(nil).Node.Group().Propose(t.Context(), join); err != nil || !r.Verdict.OK() {
-				t.Fatal(r.Verdict, err)
-			}
+			mustApply(t, c.Leader(nil), &fsm.Join{Member: placement.Member{ID: placement.MemberID(fmt.Sprint("large-", i)), Address: "a:1", Kinds: kinds}})
 		}
 		resp, err := apiv1.NewMembersClient(client.Conn()).ListMembers(t.Context(), &apiv1.ListMembersRequest{})
 		if err != nil || len(resp.Members) < members {

@@ -82,18 +82,12 @@ func TestDeposedLeader_DoesNotReportUnknown(t *testing.T) {
 		}
 		former.Isolate(true)
 		l := c.Leader(former)
-		join, err := fsm.Encode(fsm.Command{Body: &fsm.Join{Member: placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"file"}}}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if r, err := l.Node.Group().Propose(ctx, join); err != nil || !r.Verdict.OK() {
-			t.Fatal(r, err)
-		}
+		mustApply(t, l, &fsm.Join{Member: placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"file"}}})
 		late.Start()
 		if _, err := l.Node.Group().Await(ctx, func(v *snapshot.View) bool { _, ok := v.Server(late.Name); return ok }); err != nil {
 			t.Fatal(err)
 		}
-		if !former.Node.Leads() {
+		if !former.Node.IsLeader() {
 			t.Fatal("the deposed leader stepped down before the test could call it")
 		}
 		within, end := context.WithTimeout(ctx, 5*time.Second)
@@ -121,13 +115,7 @@ func TestDrainMember_RetryAfterRejoin(t *testing.T) {
 	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		join := func() {
-			b, err := fsm.Encode(fsm.Command{Body: &fsm.Join{Member: placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"file"}}}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if r, err := l.Node.Group().Propose(t.Context(), b); err != nil || !r.Verdict.OK() {
-				t.Fatal(r, err)
-			}
+			mustApply(t, l, &fsm.Join{Member: placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"file"}}})
 		}
 		api := apiv1.NewMembersClient(c.Dial("client", l))
 		req := &apiv1.DrainMemberRequest{Name: "m1", Retry: &apiv1.Retry{RequestId: "01JD3VXK5N8Y2T3B4C5D6E7F8G"}}
@@ -148,4 +136,13 @@ func TestDrainMember_RetryAfterRejoin(t *testing.T) {
 			t.Errorf("the new incarnation is %v, want live", m.State)
 		}
 	})
+}
+
+// mustApply commits a command on the leader, and checks that the state machine accepts it.
+func mustApply(t *testing.T, leader *raftnodetest.Server, body fsm.Body) {
+	t.Helper()
+	r, err := leader.Node.Group().Propose(t.Context(), nodetest.Must(fsm.Encode(fsm.Command{Body: body})))
+	if err != nil || !r.Verdict.OK() {
+		t.Fatalf("%T: got %v, %v, want it applied", body, r.Verdict, err)
+	}
 }

@@ -134,11 +134,7 @@ func TestRestart_AfterReplacingAllServers(t *testing.T) {
 		for i, old := range c.Servers[:3] {
 			c.Add(fmt.Sprint("s", i+4)).Start()
 			time.Sleep(3 * time.Second) // it has been promoted
-			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-			if _, err := apiv1.NewClusterClient(c.Dial("client", c.Leader(nil))).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: old.Name}); err != nil {
-				t.Fatal(err)
-			}
-			cancel()
+			removeServer(t, c, c.Leader(nil), old.Name)
 			old.Stop()
 		}
 		time.Sleep(5 * time.Second)
@@ -239,4 +235,14 @@ func TestTransferLeadership_DeadlineIsUnknownOutcome(t *testing.T) {
 			t.Error("no deadline passed during a transfer")
 		}
 	})
+}
+
+// wantRunning checks that a server has not stopped by itself.
+func wantRunning(t *testing.T, s *raftnodetest.Server) {
+	t.Helper()
+	select {
+	case <-s.Node.Done():
+		t.Fatalf("%s stopped with %v, want it running", s.Name, s.Node.Wait())
+	default:
+	}
 }

@@ -348,17 +348,13 @@ func TestReadLease_LaggingHolderIsNotRenewed(t *testing.T) {
 		if limit := lease.Grace + lease.Stretch(raftnode.ReadLeaseDefault) + 500*time.Millisecond; took < time.Second || took > limit {
 			t.Errorf("the removal took %v, want between 1s and %v", took, limit)
 		}
-		if next := removeFileAgain(t, atLeader); next > 300*time.Millisecond {
+		placeFile(t, atLeader, "b")
+		if next := removeFile(t, atLeader, "b"); next > 300*time.Millisecond {
 			t.Errorf("the next removal took %v, want at most 300ms because the lagging server has no lease", next)
 		}
 		close(stop)
 		reads.Wait()
 	})
-}
-
-func removeFileAgain(t *testing.T, api apiv1.PlacementsClient) time.Duration {
-	placeFile(t, api, "b")
-	return removeFile(t, api, "b")
 }
 
 // Leases from the previous leader stay valid during the election, so lookups are not interrupted.
@@ -387,7 +383,6 @@ func TestReadLease_SurvivesFailover(t *testing.T) {
 		// The new leader does not know which leases were granted, so its removals wait for any that
 		// may have been.
 		next := c.Leader(l)
-		atNext := apiv1.NewPlacementsClient(c.Dial("client", next))
 		next.Kill()
 		l.Start()
 		third := c.Leader(next)
@@ -395,7 +390,6 @@ func TestReadLease_SurvivesFailover(t *testing.T) {
 		if s.Hold.GetFormer().AsDuration() <= 0 {
 			t.Errorf("the new leader reports %v, want a wait for its predecessor's leases", s.Hold)
 		}
-		_ = atNext
 	})
 }
 

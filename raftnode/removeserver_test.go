@@ -77,11 +77,7 @@ func TestRemovedServer_StopsWhenRejected(t *testing.T) {
 		out := c.Others(l)[0]
 		out.Kill()
 		on.Store(true)
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		if _, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: out.Name}); err != nil {
-			t.Fatal(err)
-		}
+		removeServer(t, c, l, out.Name)
 		out.Start()
 		refusal(t, out, raftnode.ErrRemoved, "under a new --name")
 		if err := out.Node.Wait(); !strings.Contains(fmt.Sprint(err), "according to s") {
@@ -103,11 +99,7 @@ func TestRemovedServer_StopsOnHello(t *testing.T) {
 		}
 		hello("another")
 		time.Sleep(time.Minute)
-		select {
-		case <-s.Node.Done():
-			t.Fatalf("another cluster's removal ended it: %v", s.Node.Wait())
-		default:
-		}
+		wantRunning(t, s)
 		hello(s.Node.Cluster())
 		refusal(t, s, raftnode.ErrRemoved, "under a new --name")
 	})
@@ -141,11 +133,7 @@ func TestRemovedServer_IsNotDialed(t *testing.T) {
 		c.Servers[3].Kill()
 		l := c.Leader(nil)
 		nodetest.Status(t, c, l) // this dials the server that is down
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		if _, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: "s4"}); err != nil {
-			t.Fatal(err)
-		}
+		removeServer(t, c, l, "s4")
 		time.Sleep(2 * time.Minute)
 		n.Store(0)
 		time.Sleep(time.Minute)
@@ -182,11 +170,7 @@ func TestRemovedServer_IsNotDialedFromOldState(t *testing.T) {
 			}
 		}
 		c.Servers[3].Kill()
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		if _, err := apiv1.NewClusterClient(c.Dial("client", c.Leader(nil))).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: "s4"}); err != nil {
-			t.Fatal(err)
-		}
+		removeServer(t, c, c.Leader(nil), "s4")
 		time.Sleep(5 * time.Second)
 		for _, s := range left {
 			s.Kill()
@@ -242,9 +226,7 @@ func TestRemovedServer_StopsAndCannotRejoin(t *testing.T) {
 		out := c.Others(l)[0]
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		if _, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: out.Name}); err != nil {
-			t.Fatal(err)
-		}
+		removeServer(t, c, l, out.Name)
 		refusal(t, out, raftnode.ErrRemoved, "under a new --name")
 		out.Stop()
 		out.Start()
@@ -335,7 +317,7 @@ func TestRemoveServer_PreservesQuorum(t *testing.T) {
 			t.Errorf("removal that would lose the quorum: got %v, want INVALID_ARGUMENT", r)
 		}
 		time.Sleep(10 * time.Second)
-		if !l.Node.Leads() {
+		if !l.Node.IsLeader() {
 			t.Fatal("no leader")
 		}
 		for _, s := range []*raftnodetest.Server{down, other} { // in this order both can be removed
@@ -373,11 +355,7 @@ func TestRemoveServer_Leader(t *testing.T) {
 	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		nodetest.AwaitConvergence(t, c, 3)
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		if _, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: l.Name}); err != nil {
-			t.Fatal(err)
-		}
+		removeServer(t, c, l, l.Name)
 		refusal(t, l, raftnode.ErrRemoved, "")
 		l.Stop()
 		c.Leader(l)
@@ -409,5 +387,15 @@ func TestRemoveServer_DeadlineIsUnknownOutcome(t *testing.T) {
 	}
 	if unknown == 0 {
 		t.Error("no deadline passed during a removal")
+	}
+}
+
+// removeServer removes the named server with a call to s.
+func removeServer(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, name string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	if _, err := apiv1.NewClusterClient(c.Dial("client", s)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: name}); err != nil {
+		t.Fatalf("remove %s: %v", name, err)
 	}
 }

@@ -436,7 +436,7 @@ func TestRestore_WhileOldClusterRuns(t *testing.T) {
 		}
 		first.Start()
 		time.Sleep(time.Minute)
-		if c.Leader(first); !first.Node.Leads() {
+		if c.Leader(first); !first.Node.IsLeader() {
 			t.Error("the restored cluster has no leader")
 		}
 	})

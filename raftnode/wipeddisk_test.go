@@ -1,13 +1,11 @@
 package raftnode_test
 
 import (
-	"context"
 	"os"
 	"testing"
 	"time"
 
 	"github.com/berth/berth/fsm"
-	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode"
 	"github.com/berth/berth/raftnode/internal/nodetest"
@@ -20,10 +18,7 @@ func TestWipedDisk_IsRejected(t *testing.T) {
 		nodetest.AwaitConvergence(t, c, 3)
 		time.Sleep(2 * time.Second) // all servers have registered
 		wiped := c.Others(l)[0]
-		wiped.Kill()
-		if err := os.RemoveAll(wiped.Dir); err != nil {
-			t.Fatal(err)
-		}
+		wipe(t, wiped)
 		wiped.Start()
 		refusal(t, wiped, raftnode.ErrOtherDisk, "berth server remove "+wiped.Name)
 		wiped.Stop()
@@ -31,12 +26,8 @@ func TestWipedDisk_IsRejected(t *testing.T) {
 		// Follow the hint: start under a new name, then remove the old one.
 		fresh := c.Add("s2-new")
 		fresh.Start()
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
 		time.Sleep(5 * time.Second)
-		if _, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: wiped.Name}); err != nil {
-			t.Fatal(err)
-		}
+		removeServer(t, c, l, wiped.Name)
 		nodetest.AwaitConvergence(t, c, 3)
 	})
 }
@@ -44,12 +35,7 @@ func TestWipedDisk_IsRejected(t *testing.T) {
 func TestWipedDisk_AllServersFormNewCluster(t *testing.T) {
 	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		cluster := c.Leader(nil).Node.Cluster()
-		for _, s := range c.Servers {
-			s.Kill()
-			if err := os.RemoveAll(s.Dir); err != nil {
-				t.Fatal(err)
-			}
-		}
+		wipe(t, c.Servers...)
 		for _, s := range c.Servers {
 			s.Start()
 		}
@@ -76,11 +62,7 @@ func TestWipedDisk_DoesNotVoteBeforeDetection(t *testing.T) {
 		time.Sleep(5 * time.Second) // it has been promoted
 		l := c.Leader(nil)
 		behind, out := c.Others(l, wiped)[0], c.Others(l, wiped)[1]
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		if _, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: out.Name}); err != nil {
-			t.Fatal(err)
-		}
+		removeServer(t, c, l, out.Name)
 		refusal(t, out, raftnode.ErrRemoved, "")
 		out.Stop()
 		nodetest.AwaitConvergence(t, c, 3)
@@ -98,7 +80,7 @@ func TestWipedDisk_DoesNotVoteBeforeDetection(t *testing.T) {
 		wiped.Start()
 		behind.Start()
 		time.Sleep(30 * time.Second)
-		if behind.Node.Leads() {
+		if behind.Node.IsLeader() {
 			t.Errorf("%s leads by the vote of an empty disk", behind.Name)
 		}
 		l.Start()
@@ -121,10 +103,7 @@ func TestWipedDisk_FirstServerIsRejected(t *testing.T) {
 		nodetest.AwaitConvergence(t, c, 3)
 		time.Sleep(5 * time.Second) // all servers are voters
 		first := c.Servers[0]
-		first.Kill()
-		if err := os.RemoveAll(first.Dir); err != nil {
-			t.Fatal(err)
-		}
+		wipe(t, first)
 		first.Start()
 		refusal(t, first, raftnode.ErrOtherDisk, "with --join")
 	})
@@ -148,12 +127,7 @@ func TestWipedDisk_BootstrapServersFormNoNewCluster(t *testing.T) {
 			time.Sleep(5 * time.Second) // all servers are voters
 			cluster := c.Leader(nil).Node.Cluster()
 			founders := c.Servers[:2]
-			for _, s := range founders {
-				s.Kill()
-				if err := os.RemoveAll(s.Dir); err != nil {
-					t.Fatal(err)
-				}
-			}
+			wipe(t, founders...)
 			c.Leader(nil)
 			time.Sleep(10*time.Second + after)
 			for _, s := range founders {
@@ -166,7 +140,7 @@ func TestWipedDisk_BootstrapServersFormNoNewCluster(t *testing.T) {
 					t.Logf("%v: %s ended: %v", after, s.Name, s.Node.Wait())
 				default:
 					if got := s.Node.Cluster(); got != cluster {
-						t.Errorf("%v: %s is in cluster %q (leader: %v), want %s", after, s.Name, got, s.Node.Leads(), cluster)
+						t.Errorf("%v: %s is in cluster %q (leader: %v), want %s", after, s.Name, got, s.Node.IsLeader(), cluster)
 					}
 				}
 			}
@@ -189,25 +163,16 @@ func TestWipedDisk_LastCopyKeepsRunning(t *testing.T) {
 		}, func(t *testing.T, c *raftnodetest.Cluster) {
 			nodetest.AwaitConvergence(t, c, 3)
 			time.Sleep(5 * time.Second) // all servers are voters
-			for _, s := range c.Servers[:2] {
-				s.Kill()
-				if err := os.RemoveAll(s.Dir); err != nil {
-					t.Fatal(err)
-				}
-			}
+			wipe(t, c.Servers[:2]...)
 			time.Sleep(10*time.Second + after)
 			for _, s := range c.Servers[:2] {
 				s.Start()
 			}
 			time.Sleep(30 * time.Second)
-			select {
-			case <-c.Servers[2].Node.Done():
-				t.Errorf("the third server has ended: %v", c.Servers[2].Node.Wait())
-			default:
-			}
+			wantRunning(t, c.Servers[2])
 			for _, s := range c.Servers[:2] {
 				if s.Node.Cluster() != "" {
-					t.Errorf("%s has formed an empty cluster (leader: %v)", s.Name, s.Node.Leads())
+					t.Errorf("%s has formed an empty cluster (leader: %v)", s.Name, s.Node.IsLeader())
 				}
 			}
 		})
@@ -244,22 +209,14 @@ func TestWipedDisk_FirstServerStartsFirst(t *testing.T) {
 			if servers == 3 {
 				refusal(t, first, raftnode.ErrOtherDisk, "berth server remove s1")
 				first.Stop()
-				ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-				defer cancel()
-				if _, err := apiv1.NewClusterClient(c.Dial("client", c.Leader(nil))).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: first.Name}); err != nil {
-					t.Fatal(err)
-				}
+				removeServer(t, c, c.Leader(nil), first.Name)
 				first.Start() // unchanged: the other cluster no longer probes it
 			}
 			// With two servers, the other one has the last copy but is not a leader, so nothing
 			// shows which cluster is right.
 			time.Sleep(time.Minute)
 			for _, s := range c.Servers {
-				select {
-				case <-s.Node.Done():
-					t.Errorf("of %d servers %s has ended: %v", servers, s.Name, s.Node.Wait())
-				default:
-				}
+				wantRunning(t, s)
 			}
 		})
 	}

@@ -27,10 +27,10 @@ func TestTransferLeadership_ToNamedServer(t *testing.T) {
 		if err != nil || resp.Leader != to.Name {
 			t.Fatalf("transfer: got %v, %v, want the leader %s", resp, err, to.Name)
 		}
-		for !to.Node.Leads() {
+		for !to.Node.IsLeader() {
 			time.Sleep(time.Millisecond)
 		}
-		if resp, err := client.TransferLeadership(ctx, &apiv1.TransferLeadershipRequest{To: to.Name}); err != nil || resp.Leader != to.Name || !to.Node.Leads() {
+		if resp, err := client.TransferLeadership(ctx, &apiv1.TransferLeadershipRequest{To: to.Name}); err != nil || resp.Leader != to.Name || !to.Node.IsLeader() {
 			t.Errorf("transfer to the current leader: got %v, %v, want no change", resp, err)
 		}
 		if _, err := client.TransferLeadership(ctx, &apiv1.TransferLeadershipRequest{To: "nobody"}); status.Code(err) != codes.InvalidArgument {
