@@ -100,7 +100,8 @@ func benchWatch(b *testing.B, watchers int) {
 	}
 	worked := processorTime(b)
 	for i := 0; b.Loop(); i++ {
-		if place(500); i%4 == 3 { // so that no watcher falls behind the retained events
+		place(500)
+		if i%4 == 3 { // so that no watcher falls behind the retained events
 			caughtUp()
 		}
 	}

@@ -188,7 +188,8 @@ func TestBootstrap_AtOtherClustersOldAddress(t *testing.T) {
 func TestBootstrap_ProbedByStrayServer(t *testing.T) {
 	for _, name := range []string{"x", "s1"} {
 		nodetest.WithCluster(t, 2, func(c *raftnode.Config) {
-			if c.Join, c.Expect = nil, 1; c.Name == "s2" {
+			c.Join, c.Expect = nil, 1
+			if c.Name == "s2" {
 				c.Join, c.Expect = []string{"s1:7421"}, 0
 			}
 		}, func(t *testing.T, c *raftnodetest.Cluster) {
@@ -214,7 +215,8 @@ func TestBootstrap_ProbedByStrayServer(t *testing.T) {
 func TestBootstrap_ExcludesJoinOnlyServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, func(c *raftnode.Config) {
-			if c.Expect = 2; c.Name == "late" {
+			c.Expect = 2
+			if c.Name == "late" {
 				c.Expect = 0
 			}
 		})
@@ -237,7 +239,8 @@ func TestBootstrap_LearnsClusterFromJoiner(t *testing.T) {
 	for _, late := range []time.Duration{0, 60 * time.Millisecond, 120 * time.Millisecond, 240 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
 			c := raftnodetest.NewCluster(t, 0, func(c *raftnode.Config) {
-				if c.Expect = 2; c.Name == "joins" {
+				c.Expect = 2
+				if c.Name == "joins" {
 					c.Expect = 0
 				}
 			})
@@ -377,7 +380,8 @@ func TestBootstrap_ServerKilledWhileForming(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, func(c *raftnode.Config) {
 			c.Join = []string{"joins:7421", "s1:7421", "s2:7421", "s3:7421"}
-			if c.Expect = 3; c.Name == "joins" {
+			c.Expect = 3
+			if c.Name == "joins" {
 				c.Expect = 0
 			}
 		})

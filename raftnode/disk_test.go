@@ -442,7 +442,8 @@ func (d *brokenDisk) change(config *raftnode.Config) {
 func (d *brokenDisk) damage(server string, hangs bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.server = server; hangs {
+	d.server = server
+	if hangs {
 		d.hang = make(chan struct{})
 	} else {
 		d.fail = errInput

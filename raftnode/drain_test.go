@@ -38,7 +38,8 @@ func wantQuickStop(t *testing.T, s *raftnodetest.Server) {
 	t.Helper()
 	synctest.Wait()
 	begin := time.Now()
-	if s.Stop(); time.Since(begin) > 500*time.Millisecond {
+	s.Stop()
+	if time.Since(begin) > 500*time.Millisecond {
 		t.Errorf("the server took %v to stop, want at most 500ms", time.Since(begin))
 	}
 }

@@ -34,7 +34,8 @@ func TestForeignCluster_AtRemovedServersAddresses(t *testing.T) {
 			removeServer(t, c, l, gone.Name)
 			gone.Stop()
 			other := c.Add([]string{"x", "y"}[i])
-			if other.Host = gone.Host; i == 0 {
+			other.Host = gone.Host
+			if i == 0 {
 				first = gone.Host + ":7421"
 			}
 			other.Start()
@@ -51,7 +52,8 @@ func TestForeignCluster_AtRemovedServersAddresses(t *testing.T) {
 // reserved for its second server.
 func TestForeignCluster_AtJoinAddressOfSingleServer(t *testing.T) {
 	nodetest.WithCluster(t, 1, func(c *raftnode.Config) {
-		if c.Expect = 1; c.Name == "x" {
+		c.Expect = 1
+		if c.Name == "x" {
 			c.Join = nil
 		} else {
 			c.Join = []string{"s1:7421", "x:7421"}
@@ -204,7 +206,8 @@ func TestForeignCluster_ProbesItsOldAddress(t *testing.T) {
 			time.Sleep(10 * time.Second)
 		}
 		time.Sleep(time.Minute)
-		if c.Leader(x); !x.Node.IsLeader() {
+		c.Leader(x)
+		if !x.Node.IsLeader() {
 			t.Error("the new cluster has no leader")
 		}
 	})

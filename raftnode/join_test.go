@@ -148,7 +148,8 @@ func TestJoinCluster(t *testing.T) {
 	const other = "aaaaaaaaaaaaaaaaaaaa"
 	want := other
 	nodetest.WithCluster(t, 1, func(c *raftnode.Config) {
-		if c.Expect = 1; c.Name == "s2" {
+		c.Expect = 1
+		if c.Name == "s2" {
 			c.JoinCluster = want
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {

@@ -136,7 +136,8 @@ func TestLevel_Finalize(t *testing.T) {
 
 		for _, want := range []*apiv1.FinalizeUpgradeResponse{{PreviousFeatureLevel: 1, Enabled: all}, {PreviousFeatureLevel: fsm.FeatureLevel}} {
 			got, err := c.finalize()
-			if want.FeatureLevel, want.Read = fsm.FeatureLevel, got.GetRead(); err != nil || !proto.Equal(got, want) {
+			want.FeatureLevel, want.Read = fsm.FeatureLevel, got.GetRead()
+			if err != nil || !proto.Equal(got, want) {
 				t.Errorf("got %v, %v, want %v", got, err, want)
 			}
 		}

@@ -62,7 +62,8 @@ func TestDeposedLeader_DoesNotReportUnknown(t *testing.T) {
 	// The deposed leader has longer timeouts than the others. Its heartbeats are up to 400 ms apart,
 	// so followers with the profile "local" would replace it before the test isolates it.
 	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
-		if c.Timing = "lan"; c.Name == "s1" {
+		c.Timing = "lan"
+		if c.Name == "s1" {
 			c.Timing = "wan"
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {

@@ -152,14 +152,16 @@ func TestReads_PendingIsUnsettled(t *testing.T) {
 			}
 			api := apiv1.NewPlacementsClient(c.Dial("client", s))
 			got, err := api.Lookup(ctx, &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key})
-			if told("lookup by "+s.Name, err); got != nil {
+			told("lookup by "+s.Name, err)
+			if got != nil {
 				t.Errorf("lookup by %s: got %v, want no response", s.Name, got)
 			}
 			// A later caller gets the age of the placement, not the age of its own call.
 			short, end := context.WithTimeout(ctx, time.Second)
 			made, err := api.Place(short, &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key})
 			end()
-			if told("place by "+s.Name, err); made != nil {
+			told("place by "+s.Name, err)
+			if made != nil {
 				t.Errorf("place by %s: got %v, want no response", s.Name, made)
 			}
 			all, err := api.BatchLookup(ctx, &apiv1.BatchLookupRequest{Identities: []*apiv1.Identity{{Kind: id.Kind, Key: id.Key}}})

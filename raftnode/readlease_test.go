@@ -205,7 +205,8 @@ func TestReadLease_DrainWaitsForHolders(t *testing.T) {
 			if m := list.Members[0]; m.Settled+m.Pending > 0 {
 				continue
 			}
-			if released = cmp.Or(released, list.Read.Index); list.CompleteIndex < released {
+			released = cmp.Or(released, list.Read.Index)
+			if list.CompleteIndex < released {
 				waited++
 				continue
 			}

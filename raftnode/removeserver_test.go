@@ -157,7 +157,8 @@ func TestRemovedServer_IsNotDialedFromOldState(t *testing.T) {
 	var n atomic.Int64
 	nodetest.WithCluster(t, 4, func(c *raftnode.Config) {
 		c.Seams.Network = dials{c.Seams.Network, "s4", &n}
-		if c.Join = []string{"s1:7421", "s2:7421", "s3:7421"}; c.Name == "s5" {
+		c.Join = []string{"s1:7421", "s2:7421", "s3:7421"}
+		if c.Name == "s5" {
 			c.Expect = 0
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {

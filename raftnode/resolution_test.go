@@ -34,7 +34,8 @@ func (c connWithIP) RemoteAddr() net.Addr { return c.remote }
 func (n flakyDNS) Dial(ctx context.Context, address string) (net.Conn, error) {
 	rest, isIP := strings.CutPrefix(address, "10.0.0.")
 	if !isIP {
-		if rest = strings.TrimPrefix(address, "s"); n.down.Load() {
+		rest = strings.TrimPrefix(address, "s")
+		if n.down.Load() {
 			if n.hangs {
 				<-ctx.Done()
 			}

@@ -421,7 +421,8 @@ func TestRolesRestoreWait(t *testing.T) {
 // restore is deliberate, so the restored server keeps running.
 func TestRestore_WhileOldClusterRuns(t *testing.T) {
 	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
-		if c.Join, c.Expect = nil, 1; c.Name != "s1" {
+		c.Join, c.Expect = nil, 1
+		if c.Name != "s1" {
 			c.Join, c.Expect = []string{"s1:7421"}, 0
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
@@ -436,7 +437,8 @@ func TestRestore_WhileOldClusterRuns(t *testing.T) {
 		}
 		first.Start()
 		time.Sleep(time.Minute)
-		if c.Leader(first); !first.Node.IsLeader() {
+		c.Leader(first)
+		if !first.Node.IsLeader() {
 			t.Error("the restored cluster has no leader")
 		}
 	})

@@ -124,7 +124,8 @@ func TestSlot_LostMajority(t *testing.T) {
 // The cluster grew from one server, whose settings still describe a cluster of one.
 func TestSlot_FounderDoesNotStartOver(t *testing.T) {
 	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
-		if c.Join, c.Expect = []string{"s1:7421"}, 0; c.Name == "s1" {
+		c.Join, c.Expect = []string{"s1:7421"}, 0
+		if c.Name == "s1" {
 			c.Expect = 1
 		}
 		inSlot(c)
@@ -141,7 +142,8 @@ func TestSlot_FounderDoesNotStartOver(t *testing.T) {
 
 func TestSlot_RunningServerIsNotReplaced(t *testing.T) {
 	nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
-		if inSlot(c); c.Slot == "twin" {
+		inSlot(c)
+		if c.Slot == "twin" {
 			c.Slot, c.Expect = "s3", 0
 		}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {

@@ -119,7 +119,8 @@ func TestWipedDisk_BootstrapServersFormNoNewCluster(t *testing.T) {
 	for _, after := range []time.Duration{0, 300 * time.Millisecond, 700 * time.Millisecond, 1100 * time.Millisecond, 1500 * time.Millisecond} {
 		nodetest.WithCluster(t, 5, func(c *raftnode.Config) {
 			c.Join = []string{"s1:7421", "s2:7421"}
-			if c.Expect = 0; c.Name == "s1" || c.Name == "s2" {
+			c.Expect = 0
+			if c.Name == "s1" || c.Name == "s2" {
 				c.Expect = 2
 			}
 		}, func(t *testing.T, c *raftnodetest.Cluster) {
@@ -157,7 +158,8 @@ func TestWipedDisk_LastCopyKeepsRunning(t *testing.T) {
 	for _, after := range []time.Duration{0, 500 * time.Millisecond, 1000 * time.Millisecond, 1500 * time.Millisecond} {
 		nodetest.WithCluster(t, 3, func(c *raftnode.Config) {
 			c.Join = []string{"s1:7421", "s2:7421"}
-			if c.Expect = 2; c.Name == "s3" {
+			c.Expect = 2
+			if c.Name == "s3" {
 				c.Expect = 0
 			}
 		}, func(t *testing.T, c *raftnodetest.Cluster) {
@@ -188,7 +190,8 @@ func TestWipedDisk_FirstServerStartsFirst(t *testing.T) {
 	}
 	for _, servers := range []int{2, 3} {
 		nodetest.WithCluster(t, servers, func(c *raftnode.Config) {
-			if c.Join, c.Expect = nil, 1; c.Name != "s1" {
+			c.Join, c.Expect = nil, 1
+			if c.Name != "s1" {
 				c.Join, c.Expect = []string{"s1:7421"}, 0
 			}
 		}, func(t *testing.T, c *raftnodetest.Cluster) {

@@ -158,7 +158,8 @@ func TestOwnership_Session(t *testing.T) {
 			_, err := apiv1.NewLocksClient(conn).RenewLock(c.ctx, &apiv1.RenewLockRequest{Name: "job", Session: id})
 			c.check(err)
 			list, err := apiv1.NewSessionsClient(conn).ListSessions(c.ctx, &apiv1.ListSessionsRequest{})
-			if c.check(err); list.Sessions[0].Caller != "ann" || list.Sessions[0].Claims != 1 {
+			c.check(err)
+			if list.Sessions[0].Caller != "ann" || list.Sessions[0].Claims != 1 {
 				t.Errorf("%s: sessions %v, want ann's, with one claim", when, list.Sessions)
 			}
 		}
@@ -248,7 +249,8 @@ func TestOwnership_MemberAndEvents(t *testing.T) {
 		_, err = c.join(bob)
 		c.denied("join", err)
 		list, err := members.ListMembers(c.ctx, &apiv1.ListMembersRequest{})
-		if c.check(err); len(list.Members) != 1 || list.Members[0].Caller != "ann" {
+		c.check(err)
+		if len(list.Members) != 1 || list.Members[0].Caller != "ann" {
 			t.Fatalf("members %v, want one, of the caller ann", list.Members)
 		}
 		stream, err := apiv1.NewMembersClient(bob.Conn()).Session(c.ctx)
@@ -262,7 +264,8 @@ func TestOwnership_MemberAndEvents(t *testing.T) {
 		}
 
 		block, err := apiv1.NewBlocksClient(ops.Conn()).Block(c.ctx, &apiv1.BlockRequest{Member: "m2", By: "a note"})
-		if c.check(err); block.Block.Caller != "ops" || block.Block.By != "a note" {
+		c.check(err)
+		if block.Block.Caller != "ops" || block.Block.By != "a note" {
 			t.Errorf("block %v, want the caller ops and the note", block.Block)
 		}
 		m.Close()
@@ -273,7 +276,8 @@ func TestOwnership_MemberAndEvents(t *testing.T) {
 		defer next.Close()
 
 		history, err := apiv1.NewPlacementsClient(ops.Conn()).History(c.ctx, &apiv1.HistoryRequest{Kind: "file", Key: nodetest.Files(0, 1)[0].Key})
-		if c.check(err); history.Events[0].Caller != "bob" {
+		c.check(err)
+		if history.Events[0].Caller != "bob" {
 			t.Errorf("history %v, want the caller bob", history.Events)
 		}
 		time.Sleep(time.Second)

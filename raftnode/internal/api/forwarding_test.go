@@ -110,7 +110,8 @@ func TestForward_ListPagesFromAnyServer(t *testing.T) {
 				}
 				found[p.Key] = true
 			}
-			if req.PageToken = resp.NextPageToken; req.PageToken == "" {
+			req.PageToken = resp.NextPageToken
+			if req.PageToken == "" {
 				break
 			}
 			// Later placements do not appear on later pages.

@@ -64,7 +64,8 @@ func TestLocks_ListPaging(t *testing.T) {
 					t.Errorf("got %v, want one holder with time left, and a waiter on every second lock", x)
 				}
 			}
-			if req.PageToken = l.NextPageToken; req.PageToken == "" {
+			req.PageToken = l.NextPageToken
+			if req.PageToken == "" {
 				break
 			}
 		}
@@ -80,7 +81,8 @@ func TestLocks_ListPaging(t *testing.T) {
 			for _, x := range l.Sessions {
 				seen = append(seen, x.Id)
 			}
-			if req.PageToken = l.NextPageToken; req.PageToken == "" {
+			req.PageToken = l.NextPageToken
+			if req.PageToken == "" {
 				break
 			}
 		}
@@ -849,7 +851,8 @@ func TestListLocks_Prefix(t *testing.T) {
 			if err != nil || len(page.Locks) != 1 || page.Locks[0].Claims[0].Claimed == nil {
 				t.Fatalf("got %v, %v; want one lock with the time of its claim", page, err)
 			}
-			if got, req.PageToken = append(got, page.Locks[0].Name), page.NextPageToken; req.PageToken == "" {
+			got, req.PageToken = append(got, page.Locks[0].Name), page.NextPageToken
+			if req.PageToken == "" {
 				break
 			}
 		}

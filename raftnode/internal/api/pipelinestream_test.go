@@ -139,7 +139,8 @@ func TestPipeline_ServerStops(t *testing.T) {
 		if _, err := busy.Recv(); err != io.EOF {
 			t.Errorf("busy stream: got %v, want EOF", err)
 		}
-		if <-stopped; time.Since(begin) > 2*time.Second {
+		<-stopped
+		if time.Since(begin) > 2*time.Second {
 			t.Errorf("stopping took %v, want at most 2s", time.Since(begin))
 		}
 	})

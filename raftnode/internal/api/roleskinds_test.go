@@ -117,7 +117,8 @@ func TestRolesKindsFiltered(t *testing.T) {
 		check("kept", must(apiv1.NewPlacementsClient(one).ListKept(ctx, &apiv1.ListKeptRequest{})))
 		check("blocks", must(apiv1.NewBlocksClient(one).ListBlocks(ctx, &apiv1.ListBlocksRequest{})))
 		first, err := apiv1.NewPlacementsClient(one).List(ctx, &apiv1.ListRequest{PageSize: 1, CountMore: true})
-		if check("first page", must(first, err)); first.More != 2 {
+		check("first page", must(first, err))
+		if first.More != 2 {
 			t.Errorf("%d more placements, want 2", first.More)
 		}
 		check("forwarded page", must(apiv1.NewPlacementsClient(other).List(ctx, &apiv1.ListRequest{PageToken: first.NextPageToken})))

@@ -114,7 +114,8 @@ func TestHTTP_ItemLimits(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _ = resp.Body.Close(); resp.StatusCode != want {
+			_ = resp.Body.Close()
+			if resp.StatusCode != want {
 				t.Errorf("%d bytes of unknown length: got %s, want %d", size, resp.Status, want)
 			}
 		}

@@ -314,14 +314,17 @@ func TestHTTP_Kinds(t *testing.T) {
 		if k := nodetest.Field(a.OK(), "kind"); nodetest.Field(k, "strategy") != "prefer-local" || nodetest.Field(k, "attempts") != json.Number("5") {
 			t.Errorf("set: got %s, want still prefer-local and 5 attempts", a.Body)
 		}
-		if a = w.Do("PATCH", "/v1/kinds/file", `{"attempts":5,"strategy":"prefer-local"}`); nodetest.Field(a.OK(), "changed") != nil {
+		a = w.Do("PATCH", "/v1/kinds/file", `{"attempts":5,"strategy":"prefer-local"}`)
+		if nodetest.Field(a.OK(), "changed") != nil {
 			t.Errorf("set again: got %s, want no change", a.Body)
 		}
 		retry := `{"strategy":"least-loaded","retry":{"requestId":"01JD3VXK5N8Y2T3B4C5D6E7F8G"}}`
-		if a = w.Do("PATCH", "/v1/kinds/later", retry); nodetest.Field(a.OK(), "changed") != true {
+		a = w.Do("PATCH", "/v1/kinds/later", retry)
+		if nodetest.Field(a.OK(), "changed") != true {
 			t.Errorf("set: got %s, want a change", a.Body)
 		}
-		if a = w.Do("PATCH", "/v1/kinds/later", retry); nodetest.Field(a.OK(), "changed") != true {
+		a = w.Do("PATCH", "/v1/kinds/later", retry)
+		if nodetest.Field(a.OK(), "changed") != true {
 			t.Errorf("the same request again: got %s, want the first result", a.Body)
 		}
 		w.Do("PATCH", "/v1/kinds/other", retry).WantError(400, apiv1.ReasonInvalidArgument)
@@ -338,7 +341,8 @@ func TestHTTP_Kinds(t *testing.T) {
 			for _, k := range list {
 				names = append(names, fmt.Sprint(nodetest.Field(k, "name"), " ", nodetest.Field(k, "strategy"), " ", nodetest.Field(k, "attempts")))
 			}
-			if token, _ = nodetest.Field(a.JSON(), "nextPageToken").(string); len(list) > 1 || page > 9 {
+			token, _ = nodetest.Field(a.JSON(), "nextPageToken").(string)
+			if len(list) > 1 || page > 9 {
 				t.Fatalf("page %d: got %s, want one kind on each of a few pages", page, a.Body)
 			}
 		}
@@ -365,7 +369,8 @@ func TestHTTP_BlocksDrainsMoves(t *testing.T) {
 			t.Errorf("block: got %s, want the new block and a draining placement", a.Body)
 		}
 		for range 100 {
-			if a = w.Get("/v1/placements/file/a"); a.Status == 404 {
+			a = w.Get("/v1/placements/file/a")
+			if a.Status == 404 {
 				break
 			}
 			time.Sleep(50 * time.Millisecond)
@@ -377,26 +382,32 @@ func TestHTTP_BlocksDrainsMoves(t *testing.T) {
 		if nodetest.Field(a.OK(), "blocks", "0", "member") != "m7" || nodetest.Field(a.JSON(), "nextPageToken") == nil {
 			t.Errorf("blocks: got %s, want m7 and a next page", a.Body)
 		}
-		if a = w.Do("POST", "/v1/blocks:remove", `{"kind":"file","key":"a"}`); nodetest.Field(a.OK(), "changed") != true {
+		a = w.Do("POST", "/v1/blocks:remove", `{"kind":"file","key":"a"}`)
+		if nodetest.Field(a.OK(), "changed") != true {
 			t.Errorf("unblock: got %s, want a change", a.Body)
 		}
 		w.Do("POST", "/v1/placements/file/a:place", "{}").OK()
 
-		if a = w.Do("POST", "/v1/members/m1:drain", "{}"); nodetest.Field(a.OK(), "member", "state") != "DRAINING" || nodetest.Field(a.JSON(), "changed") != true {
+		a = w.Do("POST", "/v1/members/m1:drain", "{}")
+		if nodetest.Field(a.OK(), "member", "state") != "DRAINING" || nodetest.Field(a.JSON(), "changed") != true {
 			t.Errorf("drain: got %s, want a change to DRAINING", a.Body)
 		}
 		w.Do("POST", "/v1/placements/file/b:place", "{}").WantError(400, apiv1.ReasonNoEligibleMember)
-		if a = w.Do("POST", "/v1/members/m1:drain", `{"off":true}`); nodetest.Field(a.OK(), "member", "state") != "LIVE" {
+		a = w.Do("POST", "/v1/members/m1:drain", `{"off":true}`)
+		if nodetest.Field(a.OK(), "member", "state") != "LIVE" {
 			t.Errorf("undrain: got %s, want LIVE", a.Body)
 		}
-		if a = w.Do("POST", "/v1/members/m1:expire", `{"wait":"10s"}`); nodetest.Field(a.OK(), "done") != true || nodetest.Field(a.JSON(), "incarnations", "0") == nil {
+		a = w.Do("POST", "/v1/members/m1:expire", `{"wait":"10s"}`)
+		if nodetest.Field(a.OK(), "done") != true || nodetest.Field(a.JSON(), "incarnations", "0") == nil {
 			t.Errorf("expire: got %s, want done and the incarnation", a.Body)
 		}
-		if a = w.Do("PATCH", "/v1/kinds/file", `{"settle":"on-place","require":{"zone":"a"},"memberCapacity":7,"confirmWithin":"2s"}`); nodetest.Field(a.OK(), "kind", "settle") != "on-place" ||
+		a = w.Do("PATCH", "/v1/kinds/file", `{"settle":"on-place","require":{"zone":"a"},"memberCapacity":7,"confirmWithin":"2s"}`)
+		if nodetest.Field(a.OK(), "kind", "settle") != "on-place" ||
 			nodetest.Field(a.JSON(), "kind", "require", "zone") != "a" || nodetest.Field(a.JSON(), "kind", "memberCapacity") != json.Number("7") || nodetest.Field(a.JSON(), "kind", "confirmWithin") != "2s" {
 			t.Errorf("set: got %s, want the given settings", a.Body)
 		}
-		if a = w.Do("PATCH", "/v1/kinds/file", `{"noRequire":true,"memberCapacity":0,"confirmWithin":"0s"}`); nodetest.Field(a.OK(), "kind", "require") != nil ||
+		a = w.Do("PATCH", "/v1/kinds/file", `{"noRequire":true,"memberCapacity":0,"confirmWithin":"0s"}`)
+		if nodetest.Field(a.OK(), "kind", "require") != nil ||
 			nodetest.Field(a.JSON(), "kind", "memberCapacity") != nil || nodetest.Field(a.JSON(), "kind", "confirmWithin") != nil || nodetest.Field(a.JSON(), "kind", "settle") != "on-place" {
 			t.Errorf("unset: got %s, want only settle to remain", a.Body)
 		}
@@ -522,7 +533,8 @@ func TestHTTP_WatchSendsJSONLines(t *testing.T) {
 				if !lines.Scan() {
 					t.Fatalf("the stream ended before %s: %v", want, lines.Err())
 				}
-				if line = lines.Text(); line == "" {
+				line = lines.Text()
+				if line == "" {
 					t.Fatal("the stream has an empty line")
 				}
 			}

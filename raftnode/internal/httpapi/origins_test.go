@@ -29,7 +29,8 @@ func TestHTTP_CrossOriginChangesNothing(t *testing.T) {
 				w.Do(method, path, "{}", headers...).WantError(http.StatusForbidden, apiv1.ReasonPermissionDenied)
 			}
 			a := w.Do("GET", "/v1/placements/file/a", "", headers...)
-			if a.OK(); a.Header.Get("Access-Control-Allow-Origin") != "" {
+			a.OK()
+			if a.Header.Get("Access-Control-Allow-Origin") != "" {
 				t.Error("another origin may read the response")
 			}
 		}
