@@ -22,8 +22,8 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// noise returns n pseudorandom bytes.
-func noise(n int) []byte {
+// randomBytes returns n pseudorandom bytes.
+func randomBytes(n int) []byte {
 	r := rand.New(rand.NewPCG(1, 2))
 	b := make([]byte, n)
 	for i := range b {
@@ -33,13 +33,13 @@ func noise(n int) []byte {
 }
 
 // clientHello is the start of a TLS handshake.
-var clientHello = append([]byte("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"), noise(506)...)
+var clientHello = append([]byte("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"), randomBytes(506)...)
 
 const http2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
-// send connects to an address, sends b, and waits up to an hour for the server to close the
-// connection. It returns the reply and the time taken.
-func send(t *testing.T, c *raftnodetest.Cluster, address string, b []byte) (reply []byte, took time.Duration, err error) {
+// sendUntilClosed connects to an address, sends b, and waits up to an hour for the server to close
+// the connection. It returns the reply and the time taken.
+func sendUntilClosed(t *testing.T, c *raftnodetest.Cluster, address string, b []byte) (reply []byte, took time.Duration, err error) {
 	t.Helper()
 	conn, err := c.Network.Host("client").Dial(context.Background(), address)
 	if err != nil {
@@ -67,8 +67,8 @@ func allocated() uint64 {
 	return m.TotalAlloc
 }
 
-// serves checks that the cluster still serves requests.
-func serves(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client, key string) {
+// wantServing checks that the cluster still serves requests.
+func wantServing(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client, key string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -98,10 +98,10 @@ func TestBadInput_ClosesConnection(t *testing.T) {
 		half := func(b []byte) []byte { return b[:len(b)/2] }
 		raft := func(b string) []byte { return append(nodetest.Handshake(1, nodetest.KindRaft, good), b...) }
 		const (
-			greetingBound = 5*time.Second + time.Second
-			headerBound   = 5*time.Second + time.Second
-			bodyBound     = 30*time.Second + time.Second
-			prefaceBound  = 5*time.Second + time.Second
+			handshakeBound = 5*time.Second + time.Second
+			headerBound    = 5*time.Second + time.Second
+			bodyBound      = 30*time.Second + time.Second
+			prefaceBound   = 5*time.Second + time.Second
 		)
 		for _, tt := range []struct {
 			port, name string
@@ -109,8 +109,8 @@ func TestBadInput_ClosesConnection(t *testing.T) {
 			bound      time.Duration
 			reply      string // a substring of the reply
 		}{
-			{"7421", "nothing", nil, greetingBound, ""},
-			{"7421", "noise", noise(64 << 10), 0, ""},
+			{"7421", "nothing", nil, handshakeBound, ""},
+			{"7421", "noise", randomBytes(64 << 10), 0, ""},
 			{"7421", "TLS", clientHello, 0, ""},
 			{"7421", "HTTP", []byte("GET / HTTP/1.1\r\nHost: s1\r\n\r\n"), 0, ""},
 			{"7421", "HTTP/2", []byte(http2Preface), 0, ""},
@@ -118,9 +118,9 @@ func TestBadInput_ClosesConnection(t *testing.T) {
 			{"7421", "kind 0", nodetest.Handshake(1, 0, good), 0, ""},
 			{"7421", "kind 4", nodetest.Handshake(1, 4, good), 0, ""},
 			{"7421", "the largest length", []byte("BRTH\x01\x01\xff\xff\xff\xff{"), 0, ""},
-			{"7421", "a length and silence", []byte("BRTH\x01\x01\x00\x00\x70\x00{"), greetingBound, ""},
-			{"7421", "half a header", []byte("BRTH\x01"), greetingBound, ""},
-			{"7421", "half a greeting", half(nodetest.Handshake(1, nodetest.KindRaft, good)), greetingBound, ""},
+			{"7421", "a length and silence", []byte("BRTH\x01\x01\x00\x00\x70\x00{"), handshakeBound, ""},
+			{"7421", "half a header", []byte("BRTH\x01"), handshakeBound, ""},
+			{"7421", "half a handshake", half(nodetest.Handshake(1, nodetest.KindRaft, good)), handshakeBound, ""},
 			{"7421", "no JSON", []byte("BRTH\x01\x01\x00\x00\x00\x04nope"), 0, ""},
 			{"7421", "a JSON list", []byte("BRTH\x01\x01\x00\x00\x00\x02[]"), 0, ""},
 			{"7421", "a deep list", fmt.Appendf([]byte("BRTH\x01\x03\x00\x00\x4e\x20"), "%s", strings.Repeat("[", 20_000)), 0, ""},
@@ -129,40 +129,40 @@ func TestBadInput_ClosesConnection(t *testing.T) {
 			{"7421", "another cluster's call", nodetest.Handshake(1, nodetest.KindPeer, with("cluster", "x")), 0, "other cluster"},
 			{"7421", "another server", nodetest.Handshake(1, nodetest.KindRaft, with("to", "x")), 0, "other server"},
 			{"7421", "another disk", nodetest.Handshake(1, nodetest.KindRaft, with("server", c.Others(l)[0].Name)), 0, "other disk"},
-			{"7421", "a hello that is none", nodetest.Handshake(1, nodetest.KindHello, map[string]any{"server": "x", "hello": []int{1}}), 0, l.Node.Cluster()},
-			{"7421", "noise for Raft", raft(string(noise(64 << 10))), 0, ""},
+			{"7421", "a malformed hello", nodetest.Handshake(1, nodetest.KindHello, map[string]any{"server": "x", "hello": []int{1}}), 0, l.Node.Cluster()},
+			{"7421", "noise for Raft", raft(string(randomBytes(64 << 10))), 0, ""},
 			{"7421", "an unknown message for Raft", raft("\xff"), 0, ""},
 			{"7421", "text for Raft", raft("\x00GET / HTTP/1.1\r\n\r\n"), 0, ""},
-			{"7421", "noise for gRPC", append(nodetest.Handshake(1, nodetest.KindPeer, good), noise(64<<10)...), 0, ""},
+			{"7421", "noise for gRPC", append(nodetest.Handshake(1, nodetest.KindPeer, good), randomBytes(64<<10)...), 0, ""},
 			{"7421", "silence for gRPC", nodetest.Handshake(1, nodetest.KindPeer, good), prefaceBound, ""},
 
 			{"7420", "nothing", nil, prefaceBound, ""},
-			{"7420", "noise", noise(64 << 10), 0, ""},
+			{"7420", "noise", randomBytes(64 << 10), 0, ""},
 			{"7420", "TLS", clientHello, 0, ""},
 			{"7420", "HTTP", []byte("GET /v1/cluster HTTP/1.1\r\nHost: s1\r\n\r\n"), 0, ""},
-			{"7420", "a greeting", nodetest.Handshake(1, nodetest.KindRaft, good), 0, ""},
+			{"7420", "a handshake", nodetest.Handshake(1, nodetest.KindRaft, good), 0, ""},
 			{"7420", "half a preface", []byte(http2Preface[:9]), prefaceBound, ""},
 			{"7420", "a preface and silence", []byte(http2Preface), prefaceBound, ""},
-			{"7420", "a preface and noise", append([]byte(http2Preface), noise(64<<10)...), 0, ""},
+			{"7420", "a preface and noise", append([]byte(http2Preface), randomBytes(64<<10)...), 0, ""},
 			{"7420", "the largest frame", []byte(http2Preface + "\x00\x00\x00\x04\x00\x00\x00\x00\x00" + "\xff\xff\xff\x00\x00\x00\x00\x00\x01"), 0, ""},
 			{"7420", "settings and silence", []byte(http2Preface + "\x00\x00\x00\x04\x00\x00\x00\x00\x00"), 16 * time.Second, ""}, // keepalive timeout
 
 			{"7422", "nothing", nil, headerBound, ""},
 			// the server rejects it without reading all of it, so the reply may be lost
-			{"7422", "noise", noise(64 << 10), 0, ""},
+			{"7422", "noise", randomBytes(64 << 10), 0, ""},
 			{"7422", "TLS", clientHello, headerBound, ""},
-			{"7422", "a greeting", nodetest.Handshake(1, nodetest.KindRaft, good), headerBound, ""},
+			{"7422", "a handshake", nodetest.Handshake(1, nodetest.KindRaft, good), headerBound, ""},
 			{"7422", "HTTP/2", []byte(http2Preface), 0, ""},
 			{"7422", "half a header", []byte("GET / HTT"), headerBound, ""},
-			{"7422", "a header without end", []byte("GET / HTTP/1.1\r\nHost: s1\r\nX: " + strings.Repeat("x", 1<<20)), headerBound, "431 Request Header Fields Too Large"},
+			{"7422", "an endless header", []byte("GET / HTTP/1.1\r\nHost: s1\r\nX: " + strings.Repeat("x", 1<<20)), headerBound, "431 Request Header Fields Too Large"},
 			{"7422", "a negative length", []byte("POST / HTTP/1.1\r\nHost: s1\r\nContent-Length: -1\r\n\r\n"), 0, "400 Bad Request"},
 			{"7422", "a huge length and silence", []byte("POST /v1/placements:batchPlace HTTP/1.1\r\nHost: s1\r\nContent-Length: 9223372036854775807\r\n\r\n{"), 0, "413 Request Entity Too Large"},
-			{"7422", "a body without end", []byte("POST /livez HTTP/1.1\r\nHost: s1\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n"), bodyBound, "408 Request Timeout"},
-			{"7422", "chunks that are none", []byte("POST /v1/placements:batchPlace HTTP/1.1\r\nHost: s1\r\nTransfer-Encoding: chunked\r\n\r\nnonsense\r\n"), bodyBound, "400 Bad Request"},
+			{"7422", "an endless body", []byte("POST /livez HTTP/1.1\r\nHost: s1\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n"), bodyBound, "408 Request Timeout"},
+			{"7422", "malformed chunks", []byte("POST /v1/placements:batchPlace HTTP/1.1\r\nHost: s1\r\nTransfer-Encoding: chunked\r\n\r\nnonsense\r\n"), bodyBound, "400 Bad Request"},
 			{"7422", "a huge chunk", []byte("POST /v1/placements:batchPlace HTTP/1.1\r\nHost: s1\r\nTransfer-Encoding: chunked\r\n\r\n7fffffffffffffff\r\n"), bodyBound, "408 Request Timeout"},
 		} {
 			before := allocated()
-			reply, took, err := send(t, c, l.Host+":"+tt.port, tt.bytes)
+			reply, took, err := sendUntilClosed(t, c, l.Host+":"+tt.port, tt.bytes)
 			if err != nil || took > tt.bound+time.Second {
 				t.Errorf("port %s, %s: after %v: %v, want a close within %v", tt.port, tt.name, took, err, tt.bound)
 			}
@@ -174,7 +174,7 @@ func TestBadInput_ClosesConnection(t *testing.T) {
 				t.Errorf("port %s, %s: %d MiB were allocated, want at most 64 MiB and 1 MiB a second", tt.port, tt.name, used>>20)
 			}
 		}
-		serves(t, c, client, "the garbage")
+		wantServing(t, c, client, "the garbage")
 		if got := c.Leader(nil); got != l {
 			t.Errorf("got leader %s, want %s", got.Name, l.Name)
 		}
@@ -217,7 +217,7 @@ func TestBadInput_HugeRaftMessageLength(t *testing.T) {
 			}
 			_ = conn.Close()
 		}
-		serves(t, c, client, "the huge lengths")
+		wantServing(t, c, client, "the huge lengths")
 	})
 }
 
@@ -225,10 +225,10 @@ func TestBadInput_HugeRaftMessageLength(t *testing.T) {
 func TestBadInput_ManyIdleConnections(t *testing.T) {
 	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		l := c.Leader(nil)
-		const strangers, listened = 300, 256
+		const connections, handshakesMax = 300, 256
 		begin := time.Now()
-		ended := make(chan time.Duration, strangers)
-		for range strangers {
+		ended := make(chan time.Duration, connections)
+		for range connections {
 			conn, err := c.Network.Host("client").Dial(context.Background(), l.Host+":7421")
 			if err != nil {
 				t.Fatal(err)
@@ -239,19 +239,19 @@ func TestBadInput_ManyIdleConnections(t *testing.T) {
 				ended <- time.Since(begin)
 			}()
 		}
-		serves(t, c, client, "the silence")
-		atOnce := 0
-		for range strangers {
+		wantServing(t, c, client, "the silence")
+		rejected := 0
+		for range connections {
 			switch took := <-ended; {
 			case took < time.Second:
-				atOnce++
+				rejected++
 			case took > 6*time.Second:
 				t.Errorf("an idle connection stayed open for %v, want at most 6s", took)
 			}
 		}
 		// The servers' own hellos use slots too.
-		if atOnce < strangers-listened || atOnce > strangers-listened+8 {
-			t.Errorf("%d of %d connections were closed immediately, want those over %d", atOnce, strangers, listened)
+		if rejected < connections-handshakesMax || rejected > connections-handshakesMax+8 {
+			t.Errorf("%d of %d connections were closed immediately, want those over %d", rejected, connections, handshakesMax)
 		}
 		if got := c.Leader(nil); got != l {
 			t.Errorf("got leader %s, want %s", got.Name, l.Name)
@@ -276,7 +276,7 @@ func TestBadInput_HellosWithManyNames(t *testing.T) {
 		before, tasks := live(), runtime.NumGoroutine()
 		for i := range longtest.Rounds(2000, 300) {
 			g := map[string]any{"cluster": l.Node.Cluster(), "server": fmt.Sprint("x", i), "incarnation": "x", "address": fmt.Sprintf("nowhere:%d", i), "hello": hello}
-			if _, _, err := send(t, c, l.Host+":7421", nodetest.Handshake(1, nodetest.KindHello, g)); err != nil {
+			if _, _, err := sendUntilClosed(t, c, l.Host+":7421", nodetest.Handshake(1, nodetest.KindHello, g)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -289,7 +289,7 @@ func TestBadInput_HellosWithManyNames(t *testing.T) {
 			t.Errorf("the heap has grown by %d MiB, want at most 16", (after-before)>>20)
 		}
 		c.Network.Cut(l.Host, "nowhere", false)
-		serves(t, c, client, "the hellos")
+		wantServing(t, c, client, "the hellos")
 	})
 }
 
@@ -305,7 +305,7 @@ func TestBadInput_PageTokensOfUnknownServers(t *testing.T) {
 				t.Errorf("a page of x%d: got %v, want INDEX_COMPACTED", i, err)
 			}
 		}
-		if n := s.Node.Acquaintances(); n != 0 {
+		if n := s.Node.PeerConnections(); n != 0 {
 			t.Errorf("got %d connections to unknown servers, want 0", n)
 		}
 	})

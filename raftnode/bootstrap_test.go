@@ -65,7 +65,7 @@ func TestBootstrap_OneJoinAddress(t *testing.T) {
 }
 
 // One server may form the cluster and announce it before the others have seen that they could. They
-// must still become founders.
+// must still become bootstrap servers.
 func TestBootstrap_CrossingHellos(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -104,7 +104,7 @@ func TestBootstrap_HelloOverridesHandshake(t *testing.T) {
 			if tt.hello != "" {
 				g["hello"] = map[string]any{"cluster": tt.hello, "servers": map[string]string{"s2": "x"}}
 			}
-			if _, _, err := send(t, c, "s1:7421", nodetest.Handshake(1, nodetest.KindHello, g)); err != nil {
+			if _, _, err := sendUntilClosed(t, c, "s1:7421", nodetest.Handshake(1, nodetest.KindHello, g)); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Second)
@@ -125,9 +125,9 @@ func TestBootstrap_RejectsDuplicateName(t *testing.T) {
 		b.Start()
 		select {
 		case <-a.Node.Done():
-			refusal(t, a, raftnode.ErrForming, "its own --name")
+			wantRefusal(t, a, raftnode.ErrForming, "its own --name")
 		case <-b.Node.Done():
-			refusal(t, b, raftnode.ErrForming, "its own --name")
+			wantRefusal(t, b, raftnode.ErrForming, "its own --name")
 		}
 	})
 }
@@ -150,7 +150,7 @@ func TestBootstrap_MoreServersThanExpected(t *testing.T) {
 		for _, s := range nodes {
 			select {
 			case <-s.Node.Done():
-				refusal(t, s, raftnode.ErrForming, "--expect")
+				wantRefusal(t, s, raftnode.ErrForming, "--expect")
 				ended++
 			default:
 			}
@@ -183,8 +183,8 @@ func TestBootstrap_AtOtherClustersOldAddress(t *testing.T) {
 }
 
 // Only one server of a cluster is left. It joined later, has no quorum, and has restarted. It keeps
-// probing the founder's address. A server with another name at that address ignores it, but the
-// founder with an empty disk is rejected.
+// probing the bootstrap server's address. A server with another name at that address ignores it,
+// but the bootstrap server with an empty disk is rejected.
 func TestBootstrap_ProbedByStrayServer(t *testing.T) {
 	for _, name := range []string{"x", "s1"} {
 		nodetest.WithCluster(t, 2, func(c *raftnode.Config) {
@@ -203,7 +203,7 @@ func TestBootstrap_ProbedByStrayServer(t *testing.T) {
 			x.Host = first.Host
 			x.Start()
 			if name == first.Name {
-				refusal(t, x, raftnode.ErrOtherDisk, "with --join")
+				wantRefusal(t, x, raftnode.ErrOtherDisk, "with --join")
 			} else if c.Leader(nil) != x {
 				t.Error("the stray server is the leader, want x")
 			}
@@ -211,7 +211,7 @@ func TestBootstrap_ProbedByStrayServer(t *testing.T) {
 	}
 }
 
-// A server that only joins does not become a founder, even if it starts first.
+// A server that only joins does not become a bootstrap server, even if it starts first.
 func TestBootstrap_ExcludesJoinOnlyServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, func(c *raftnode.Config) {
@@ -233,8 +233,8 @@ func TestBootstrap_ExcludesJoinOnlyServer(t *testing.T) {
 	})
 }
 
-// A founder may first hear of its cluster from a server that has just joined and does not know the
-// cluster's servers yet.
+// A bootstrap server may first hear of its cluster from a server that has just joined and does not
+// know the cluster's servers yet.
 func TestBootstrap_LearnsClusterFromJoiner(t *testing.T) {
 	for _, late := range []time.Duration{0, 60 * time.Millisecond, 120 * time.Millisecond, 240 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
@@ -282,7 +282,7 @@ func (l lateListener) Addr() net.Addr {
 }
 
 // A server that is contacted as soon as it listens, before it knows its own address, still becomes
-// a founder with that address.
+// a bootstrap server with that address.
 func TestBootstrap_ContactedWhileOpening(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, func(config *raftnode.Config) {
@@ -305,7 +305,7 @@ func TestBootstrap_ContactedWhileOpening(t *testing.T) {
 	})
 }
 
-func founder(name string) map[string]any {
+func bootstrapFields(name string) map[string]any {
 	return map[string]any{"server": name, "incarnation": "disk-" + name, "address": name + ":7421"}
 }
 
@@ -315,14 +315,14 @@ func TestBootstrap_FormsFromHellos(t *testing.T) {
 	const cluster = "abcdefghijklmnopqrst"
 	for _, tt := range []struct {
 		name string
-		// say sends the hellos. all lists the founders, including s1 with its real incarnation.
+		// say sends the hellos. all lists the bootstrap servers, including s1 with its real incarnation.
 		say     func(hello func(server, greeting string, hello map[string]any), all []any)
 		cluster string // "" for none yet, or "formed" for the ID that the three servers derive
 	}{
-		{"the greeting has a cluster and the hello has none", func(hello func(string, string, map[string]any), all []any) {
+		{"only the handshake has a cluster", func(hello func(string, string, map[string]any), all []any) {
 			hello("s2", cluster, map[string]any{"sees": all[:2]})
 		}, ""},
-		{"the hello has a cluster and the greeting has none", func(hello func(string, string, map[string]any), all []any) {
+		{"only the hello has a cluster", func(hello func(string, string, map[string]any), all []any) {
 			hello("s2", "", map[string]any{"cluster": cluster, "founders": all, "servers": map[string]any{}})
 		}, cluster},
 		{"both have a cluster", func(hello func(string, string, map[string]any), all []any) {
@@ -347,14 +347,14 @@ func TestBootstrap_FormsFromHellos(t *testing.T) {
 			s := c.Add("s1")
 			s.Start()
 			hello := func(server, cluster string, hello map[string]any) {
-				fields := founder(server)
+				fields := bootstrapFields(server)
 				fields["cluster"], fields["hello"] = cluster, hello
-				greet(t, c, s, nodetest.KindHello, fields)
+				exchangeHandshake(t, c, s, nodetest.KindHello, fields)
 			}
 			time.Sleep(2 * time.Second) // no cluster has probed it
-			self := founder("s1")
-			self["incarnation"] = greet(t, c, s, nodetest.KindHello, map[string]any{"server": "client", "incarnation": "x", "address": "client:1"})["incarnation"]
-			tt.say(hello, []any{self, founder("s2"), founder("s3")})
+			self := bootstrapFields("s1")
+			self["incarnation"] = exchangeHandshake(t, c, s, nodetest.KindHello, map[string]any{"server": "client", "incarnation": "x", "address": "client:1"})["incarnation"]
+			tt.say(hello, []any{self, bootstrapFields("s2"), bootstrapFields("s3")})
 			time.Sleep(500 * time.Millisecond)
 			got := s.Node.Cluster()
 			if tt.cluster == "formed" && got == cluster || tt.cluster != "formed" && got != tt.cluster || tt.cluster != "" && got == "" {
@@ -366,7 +366,8 @@ func TestBootstrap_FormsFromHellos(t *testing.T) {
 			if names := s.Node.Founders(); !slices.Equal(names, []string{"s1", "s2", "s3"}) {
 				t.Errorf("%s: got bootstrap servers %v, want s1 to s3", tt.name, names)
 			}
-			// A founder's Raft configuration has all founders, even if the others never start.
+			// A bootstrap server's Raft configuration has all bootstrap servers, even if the others
+			// never start.
 			if g := s.Node.Group(); g == nil || len(g.Servers()) != 3 {
 				t.Errorf("%s: the Raft configuration does not have the three bootstrap servers", tt.name)
 			}
@@ -374,8 +375,8 @@ func TestBootstrap_FormsFromHellos(t *testing.T) {
 	}
 }
 
-// A founder is killed before it learns that the cluster has formed. When it restarts, a server that
-// joined later responds first, and does not have the founder in its state.
+// A bootstrap server is killed before it learns that the cluster has formed. When it restarts, a
+// server that joined later responds first, and does not have the bootstrap server in its state.
 func TestBootstrap_ServerKilledWhileForming(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, func(c *raftnode.Config) {

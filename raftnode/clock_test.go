@@ -22,20 +22,20 @@ import (
 
 // clocks holds lease clocks that can jump independently.
 type clocks struct {
-	mu   sync.Mutex
-	skip map[string]*atomic.Int64
+	mu      sync.Mutex
+	offsets map[string]*atomic.Int64
 }
 
 func (c *clocks) of(name string) *atomic.Int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.skip == nil {
-		c.skip = map[string]*atomic.Int64{}
+	if c.offsets == nil {
+		c.offsets = map[string]*atomic.Int64{}
 	}
-	if c.skip[name] == nil {
-		c.skip[name] = &atomic.Int64{}
+	if c.offsets[name] == nil {
+		c.offsets[name] = &atomic.Int64{}
 	}
-	return c.skip[name]
+	return c.offsets[name]
 }
 
 // change installs a server's clock.
@@ -46,36 +46,36 @@ func (c *clocks) change(config *raftnode.Config) {
 
 // owners tracks the active owner of each identity, and fails the test if there are two.
 type owners struct {
-	t   *testing.T
-	mu  sync.Mutex
-	who map[placement.Identity]string
+	t      *testing.T
+	mu     sync.Mutex
+	active map[placement.Identity]string
 }
 
 func (o *owners) kind(name string) lookupclient.Kind {
 	return lookupclient.Kind{Run: func(a *lookupclient.Activation) {
 		o.mu.Lock()
-		if other := o.who[a.Identity]; other != "" {
+		if other := o.active[a.Identity]; other != "" {
 			o.t.Errorf("%v is active on both %s and %s", a.Identity, other, name)
 		}
-		o.who[a.Identity] = name
+		o.active[a.Identity] = name
 		o.mu.Unlock()
 		<-a.Context().Done()
 		o.mu.Lock()
-		delete(o.who, a.Identity)
+		delete(o.active, a.Identity)
 		o.mu.Unlock()
 	}}
 }
 
-// clockSite runs f with three servers whose clocks can jump, and two members, a and b, that host
-// the kind file.
-func clockSite(t *testing.T, f func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member)) {
+// withJumpingClocks runs f with three servers whose clocks can jump, and two members, a and b, that
+// host the kind file.
+func withJumpingClocks(t *testing.T, f func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		clocks := &clocks{}
 		c := raftnodetest.NewCluster(t, 3, clocks.change)
 		defer c.Close()
 		c.Leader(nil)
-		who := &owners{t: t, who: map[placement.Identity]string{}}
+		who := &owners{t: t, active: map[placement.Identity]string{}}
 		members := map[string]*lookupclient.Member{}
 		dialer := func(host string) *lookupclient.Client {
 			client, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420", "s2:7420", "s3:7420"}, Timeout: 20 * time.Second, Dial: c.Network.Host(host).Dial})
@@ -104,7 +104,7 @@ func clockSite(t *testing.T, f func(t *testing.T, c *raftnodetest.Cluster, clock
 	})
 }
 
-func placeAll(t *testing.T, client *lookupclient.Client, n int) []lookupclient.Placement {
+func placeFiles(t *testing.T, client *lookupclient.Client, n int) []lookupclient.Placement {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -126,8 +126,8 @@ func placeAll(t *testing.T, client *lookupclient.Client, n int) []lookupclient.P
 	return out
 }
 
-// kept checks that every acknowledged placement is unchanged.
-func kept(t *testing.T, when string, client *lookupclient.Client, want []lookupclient.Placement) {
+// wantUnchanged checks that every acknowledged placement is unchanged.
+func wantUnchanged(t *testing.T, when string, client *lookupclient.Client, want []lookupclient.Placement) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -142,13 +142,13 @@ func kept(t *testing.T, when string, client *lookupclient.Client, want []lookupc
 // A jump of a follower's clock has no effect.
 func TestClock_FollowerJumpIsHarmless(t *testing.T) {
 	for _, jump := range []time.Duration{time.Hour, -time.Hour} {
-		clockSite(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, _ map[string]*lookupclient.Member) {
-			placed := placeAll(t, client, 20)
+		withJumpingClocks(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, _ map[string]*lookupclient.Member) {
+			placed := placeFiles(t, client, 20)
 			for _, s := range c.Others(c.Leader(nil)) {
 				clocks.of(s.Name).Store(int64(jump))
 			}
 			time.Sleep(20 * time.Second)
-			kept(t, fmt.Sprint("after ", jump), client, placed)
+			wantUnchanged(t, fmt.Sprint("after ", jump), client, placed)
 		})
 	}
 }
@@ -158,8 +158,8 @@ func TestClock_FollowerJumpIsHarmless(t *testing.T) {
 // immediately. New placements have larger epochs, no acknowledged change is undone, and an expired
 // member gets no further activations.
 func TestClock_LeaderJumpExpiresMembers(t *testing.T) {
-	clockSite(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member) {
-		placed := placeAll(t, client, 20)
+	withJumpingClocks(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member) {
+		placed := placeFiles(t, client, 20)
 		before := map[string]placement.Incarnation{"a": members["a"].State().Incarnation, "b": members["b"].State().Incarnation}
 		l := c.Leader(nil)
 		clocks.of(l.Name).Store(int64(time.Hour))
@@ -172,14 +172,14 @@ func TestClock_LeaderJumpExpiresMembers(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 			}
 		}
-		again := placeAll(t, client, 20)
+		again := placeFiles(t, client, 20)
 		for i := range again {
 			if again[i].Epoch <= placed[i].Epoch {
 				t.Errorf("%v: got epoch %d, want more than %d", again[i].Identity, again[i].Epoch, placed[i].Epoch)
 			}
 		}
 		time.Sleep(20 * time.Second)
-		kept(t, "afterwards", client, again)
+		wantUnchanged(t, "afterwards", client, again)
 		if got := c.Leader(nil); got != l {
 			t.Errorf("got leader %s, want %s", got.Name, l.Name)
 		}
@@ -189,8 +189,8 @@ func TestClock_LeaderJumpExpiresMembers(t *testing.T) {
 // A partitioned member stops by its own clock. When the leader's clock then jumps, the member's
 // identities can be placed again immediately.
 func TestClock_LeaderJumpWithPartitionedMember(t *testing.T) {
-	clockSite(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member) {
-		placed := placeAll(t, client, 20)
+	withJumpingClocks(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member) {
+		placed := placeFiles(t, client, 20)
 		// wait until the members know their placements
 		for members["a"].State().Held+members["b"].State().Held != 20 {
 			time.Sleep(10 * time.Millisecond)
@@ -207,7 +207,7 @@ func TestClock_LeaderJumpWithPartitionedMember(t *testing.T) {
 		}
 		clocks.of(c.Leader(nil).Name).Store(int64(time.Hour))
 		time.Sleep(time.Second) // the leader reads its clock
-		again := placeAll(t, client, 20)
+		again := placeFiles(t, client, 20)
 		for i := range again {
 			if again[i].Member != "b" || again[i].Epoch <= placed[i].Epoch {
 				t.Errorf("%v: got owner %s at epoch %d, want b at an epoch above %d", again[i].Identity, again[i].Member, again[i].Epoch, placed[i].Epoch)
@@ -217,18 +217,18 @@ func TestClock_LeaderJumpWithPartitionedMember(t *testing.T) {
 			c.Network.Isolate("a", false, s.Host)
 		}
 		time.Sleep(10 * time.Second)
-		kept(t, "when a is back", client, again)
+		wantUnchanged(t, "when a is back", client, again)
 	})
 }
 
 // The real lease clock never goes backwards. If the leader's does, leases only get longer.
 func TestClock_LeaderJumpBackKeepsPlacements(t *testing.T) {
-	clockSite(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member) {
-		placed := placeAll(t, client, 20)
+	withJumpingClocks(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member) {
+		placed := placeFiles(t, client, 20)
 		l := c.Leader(nil)
 		clocks.of(l.Name).Store(-int64(time.Hour))
 		time.Sleep(20 * time.Second)
-		kept(t, "after the jump", client, placed)
+		wantUnchanged(t, "after the jump", client, placed)
 		// Calls still succeed, including those that wait for the barrier.
 		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 		defer cancel()
@@ -242,14 +242,14 @@ func TestClock_LeaderJumpBackKeepsPlacements(t *testing.T) {
 		l.Kill()
 		c.Leader(l)
 		time.Sleep(20 * time.Second)
-		kept(t, "under the next leader", client, placed[1:])
+		wantUnchanged(t, "under the next leader", client, placed[1:])
 	})
 }
 
 // A member whose clock jumps ahead stops by itself, before any other member owns its identities.
 func TestClock_MemberJumpEndsItsLease(t *testing.T) {
-	clockSite(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member) {
-		placed := placeAll(t, client, 20)
+	withJumpingClocks(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, members map[string]*lookupclient.Member) {
+		placed := placeFiles(t, client, 20)
 		clocks.of("a").Store(int64(time.Hour))
 		begin := time.Now()
 		for members["a"].State().Lost == 0 {
@@ -271,9 +271,9 @@ func TestClock_MemberJumpEndsItsLease(t *testing.T) {
 
 // All clocks jump repeatedly while leaders change. Nothing hangs, and the servers converge.
 func TestClock_ServersConvergeAfterJumps(t *testing.T) {
-	clockSite(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, _ map[string]*lookupclient.Member) {
+	withJumpingClocks(t, func(t *testing.T, c *raftnodetest.Cluster, clocks *clocks, client *lookupclient.Client, _ map[string]*lookupclient.Member) {
 		for round, jump := range []time.Duration{time.Hour, -time.Hour, 6 * time.Second, -6 * time.Second, 100 * time.Hour} {
-			placeAll(t, client, 10)
+			placeFiles(t, client, 10)
 			for i, s := range c.Servers {
 				clocks.of(s.Name).Add(int64(jump) * int64(i+1))
 			}
@@ -286,9 +286,9 @@ func TestClock_ServersConvergeAfterJumps(t *testing.T) {
 			c.Leader(nil)
 			time.Sleep(10 * time.Second)
 		}
-		placed := placeAll(t, client, 10)
+		placed := placeFiles(t, client, 10)
 		nodetest.AwaitConvergence(t, c, 3)
-		kept(t, "in the end", client, placed)
+		wantUnchanged(t, "in the end", client, placed)
 	})
 }
 

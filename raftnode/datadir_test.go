@@ -30,7 +30,7 @@ func TestDataDir_RejectsOtherCluster(t *testing.T) {
 		a.Servers[0].Kill()
 		s.Dir, s.Host = dir, "elsewhere"
 		s.Start()
-		refusal(t, s, raftnode.ErrForeignCluster, "--data-dir")
+		wantRefusal(t, s, raftnode.ErrForeignCluster, "--data-dir")
 	})
 }
 
@@ -96,7 +96,7 @@ func TestDataDir_RejectsCopyOfRunningServer(t *testing.T) {
 			first.Start()
 			time.Sleep(10 * time.Second)
 			second.Start()
-			refusal(t, second, raftnode.ErrDataDir, "under a new --name")
+			wantRefusal(t, second, raftnode.ErrDataDir, "under a new --name")
 			second.Stop()
 			time.Sleep(10 * time.Second)
 			wantRunning(t, first)
@@ -109,13 +109,13 @@ func TestDataDir_RejectsTruncatedLog(t *testing.T) {
 	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		nodetest.AwaitConvergence(t, c, 3)
-		hurt := c.Others(l)[0]
-		hurt.Kill()
-		if err := os.Truncate(filepath.Join(hurt.Dir, "log.db"), 10_000); err != nil {
+		victim := c.Others(l)[0]
+		victim.Kill()
+		if err := os.Truncate(filepath.Join(victim.Dir, "log.db"), 10_000); err != nil {
 			t.Fatal(err)
 		}
-		hurt.Start()
-		refusal(t, hurt, raftnode.ErrDataDir, "under a new --name")
+		victim.Start()
+		wantRefusal(t, victim, raftnode.ErrDataDir, "under a new --name")
 	})
 }
 
@@ -136,7 +136,7 @@ func TestDataDir_RejectsUnusablePath(t *testing.T) {
 	if err := os.WriteFile(file, []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	inTheWay := func(name string) string {
+	withDirectory := func(name string) string {
 		dir := filepath.Join(temp, "with-"+name)
 		if err := os.MkdirAll(filepath.Join(dir, name), 0o700); err != nil {
 			t.Fatal(err)
@@ -144,16 +144,16 @@ func TestDataDir_RejectsUnusablePath(t *testing.T) {
 		return dir
 	}
 	dirs := map[string]string{
-		"a file":                  file,
-		"below a file":            filepath.Join(file, "data"),
-		"with a NUL":              filepath.Join(temp, "a\x00b"),
-		"too long":                filepath.Join(temp, strings.Repeat("x", 300)),
-		"the lock in the way":     inTheWay("LOCK"),
-		"the identity in the way": inTheWay("server.json"),
+		"a file":                     file,
+		"below a file":               filepath.Join(file, "data"),
+		"with a NUL":                 filepath.Join(temp, "a\x00b"),
+		"too long":                   filepath.Join(temp, strings.Repeat("x", 300)),
+		"LOCK is a directory":        withDirectory("LOCK"),
+		"server.json is a directory": withDirectory("server.json"),
 	}
 	if runtime.GOOS == "linux" { // not even root can write there
-		dirs["in the kernel's files"] = "/proc/self/berth"
-		dirs["in the devices' files"] = "/sys/berth"
+		dirs["below /proc"] = "/proc/self/berth"
+		dirs["below /sys"] = "/sys/berth"
 	}
 	for name, dir := range dirs {
 		synctest.Test(t, func(t *testing.T) {
@@ -192,7 +192,7 @@ func TestDataDir_RejectsWrongFileType(t *testing.T) {
 				}
 				return
 			}
-			refusal(t, s, raftnode.ErrDataDir, "--data-dir")
+			wantRefusal(t, s, raftnode.ErrDataDir, "--data-dir")
 		})
 	}
 }

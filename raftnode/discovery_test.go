@@ -18,8 +18,8 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// greet sends a handshake to a server's Raft port and returns the reply.
-func greet(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, kind byte, fields map[string]any) map[string]any {
+// exchangeHandshake sends a handshake to a server's Raft port and returns the reply.
+func exchangeHandshake(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, kind byte, fields map[string]any) map[string]any {
 	t.Helper()
 	conn, err := c.Network.Host("client").Dial(context.Background(), s.Host+":7421")
 	if err != nil {
@@ -42,7 +42,7 @@ func TestHandshake_RejectionReasons(t *testing.T) {
 		l := c.Leader(nil)
 		nodetest.AwaitConvergence(t, c, 3)
 		out := c.Others(l)[0]
-		self := greet(t, c, out, nodetest.KindHello, map[string]any{"server": "client", "incarnation": "x", "address": "client:1"})
+		self := exchangeHandshake(t, c, out, nodetest.KindHello, map[string]any{"server": "client", "incarnation": "x", "address": "client:1"})
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		removeServer(t, c, l, out.Name)
@@ -71,7 +71,7 @@ func TestHandshake_RejectionReasons(t *testing.T) {
 			{l, out.Name, "x", l.Name, cluster, "removed"},
 		} {
 			for _, kind := range []byte{nodetest.KindRaft, nodetest.KindPeer} {
-				reply := greet(t, c, tt.at, kind, map[string]any{"cluster": tt.of, "server": tt.server, "incarnation": tt.disk, "address": "client:1", "to": tt.to})
+				reply := exchangeHandshake(t, c, tt.at, kind, map[string]any{"cluster": tt.of, "server": tt.server, "incarnation": tt.disk, "address": "client:1", "to": tt.to})
 				if r := nodetest.Field(reply, "refused"); nodetest.Field(r, "reason") != tt.want || nodetest.Field(r, "by") != tt.at.Name {
 					t.Errorf("%s, kind %d: %v, want %q", tt.server, kind, reply, tt.want)
 				}
@@ -80,13 +80,13 @@ func TestHandshake_RejectionReasons(t *testing.T) {
 	})
 }
 
-// nameless is a network on which one host name does not resolve.
-type nameless struct {
+// unresolvableNetwork is a network on which one host name does not resolve.
+type unresolvableNetwork struct {
 	port.Network
 	host string
 }
 
-func (n nameless) Dial(ctx context.Context, address string) (net.Conn, error) {
+func (n unresolvableNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if strings.HasPrefix(address, n.host+":") {
 		return nil, &net.DNSError{Err: "no such host", Name: n.host, IsNotFound: true}
 	}
@@ -99,7 +99,7 @@ func TestDiscovery_ThrottlesUnknownHostWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		c := raftnodetest.NewCluster(t, 0, func(config *raftnode.Config) {
-			config.Seams.Network = nameless{config.Seams.Network, "s2"}
+			config.Seams.Network = unresolvableNetwork{config.Seams.Network, "s2"}
 			config.Join, config.Expect = []string{"s2:7421"}, 2
 			config.Logger = hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Warn})
 		})
@@ -120,7 +120,7 @@ func TestDiscovery_HintsAtUnresolvableAdvertise(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, func(config *raftnode.Config) {
 			config.Join, config.Expect = []string{"s1:7421", "s2:7421"}, 2
 			if config.Name == "s1" {
-				config.Seams.Network = nameless{config.Seams.Network, "vm2"}
+				config.Seams.Network = unresolvableNetwork{config.Seams.Network, "vm2"}
 				config.Logger = hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Warn})
 			} else {
 				config.Advertise = "vm2"

@@ -54,9 +54,9 @@ func filledDir(t *testing.T, n int) string {
 	return whole
 }
 
-// startDamaged starts a server on a corrupt directory. The server must either fail with a hint,
-// which startDamaged returns, or have every acknowledged write.
-func startDamaged(t *testing.T, what, dir string, n int) (refused error) {
+// startCorrupt starts a server on a corrupt directory. The server must either fail with a hint,
+// which startCorrupt returns, or have every acknowledged write.
+func startCorrupt(t *testing.T, what, dir string, n int) (refused error) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 0, nil)
@@ -100,7 +100,7 @@ func startDamaged(t *testing.T, what, dir string, n int) (refused error) {
 func TestDisk_CorruptFile(t *testing.T) {
 	const placed = 5
 	whole := filledDir(t, placed)
-	if err := startDamaged(t, "nothing", copyDir(t, whole), placed); err != nil {
+	if err := startCorrupt(t, "nothing", copyDir(t, whole), placed); err != nil {
 		t.Fatalf("undamaged: %v", err)
 	}
 	write := func(name, text string) func(dir string) error {
@@ -145,17 +145,17 @@ func TestDisk_CorruptFile(t *testing.T) {
 		}, true},
 		{"no lock", remove("LOCK"), false},
 		{"something in the lock", write("LOCK", "not a number"), false},
-		{"the rest of an identity that was being written", write("server.json.tmp", "{"), false},
+		{"leftover temporary identity", write("server.json.tmp", "{"), false},
 		{"no snapshots", remove("snapshots"), false},
 		{"a file among the snapshots", write("snapshots/README", "x"), false},
-		{"a snapshot without anything", func(dir string) error { return os.MkdirAll(filepath.Join(dir, "snapshots", "9-99-1"), 0o700) }, false},
+		{"an empty snapshot directory", func(dir string) error { return os.MkdirAll(filepath.Join(dir, "snapshots", "9-99-1"), 0o700) }, false},
 		{"something else", write("core", "x"), false},
 	} {
 		dir := copyDir(t, whole)
 		if err := tt.damage(dir); err != nil {
 			t.Fatalf("%s: %v", tt.name, err)
 		}
-		if err := startDamaged(t, tt.name, dir, placed); (err != nil) != tt.refused {
+		if err := startCorrupt(t, tt.name, dir, placed); (err != nil) != tt.refused {
 			t.Errorf("%s: got %v, want an error: %t", tt.name, err, tt.refused)
 		}
 	}
@@ -191,7 +191,7 @@ func TestDisk_FlippedByte(t *testing.T) {
 				t.Fatal(err)
 			}
 			flips++
-			if startDamaged(t, fmt.Sprintf("%s, byte %d", name, at), dir, placed) != nil {
+			if startCorrupt(t, fmt.Sprintf("%s, byte %d", name, at), dir, placed) != nil {
 				refused++
 			}
 		}
@@ -264,14 +264,14 @@ func TestDisk_CorruptSnapshot(t *testing.T) {
 		if err := damage.do(); err != nil {
 			t.Fatalf("%s: %v", damage.name, err)
 		}
-		if err := startDamaged(t, damage.name, dir, placed); err != nil {
+		if err := startCorrupt(t, damage.name, dir, placed); err != nil {
 			t.Errorf("%s: %v", damage.name, err)
 		}
 	}
 }
 
-// stores opens Raft's stores in a directory.
-func stores(t *testing.T, dir string) (*storage.Stores, func()) {
+// openStores opens Raft's stores in a directory.
+func openStores(t *testing.T, dir string) (*storage.Stores, func()) {
 	t.Helper()
 	d, err := storage.OpenDir(dir)
 	if err != nil {
@@ -288,15 +288,15 @@ func stores(t *testing.T, dir string) (*storage.Stores, func()) {
 	}
 }
 
-// ofANewerVersion adds an intact snapshot in the format of a newer version.
-func ofANewerVersion(t *testing.T, dir, newest string) {
+// addNewerSnapshot adds an intact snapshot in the format of a newer version.
+func addNewerSnapshot(t *testing.T, dir, newest string) {
 	t.Helper()
 	state, err := os.ReadFile(filepath.Join(newest, "state.bin"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	state[8]++ // the format version, after the magic number
-	s, done := stores(t, dir)
+	s, done := openStores(t, dir)
 	defer done()
 	list, err := s.Snapshots.List()
 	if err != nil {
@@ -320,10 +320,10 @@ func ofANewerVersion(t *testing.T, dir, newest string) {
 	}
 }
 
-// forget deletes the log up to the newest snapshot.
-func forget(t *testing.T, dir string) {
+// compactLog deletes the log up to the newest snapshot.
+func compactLog(t *testing.T, dir string) {
 	t.Helper()
-	s, done := stores(t, dir)
+	s, done := openStores(t, dir)
 	defer done()
 	list, err := s.Snapshots.List()
 	if err != nil {
@@ -384,17 +384,17 @@ func TestDisk_FallsBackToOlderSnapshot(t *testing.T) {
 		{"record cut", truncate("meta.json", 2), "empty --data-dir"},
 		{"record flipped", flip("meta.json"), "empty --data-dir"},
 		{"seal flipped", flip("meta.crc"), "empty --data-dir"},
-		{"of a newer version", func(t *testing.T, dir string) { ofANewerVersion(t, dir, newest(dir)) }, "the version of berth that wrote"},
+		{"newer version", func(t *testing.T, dir string) { addNewerSnapshot(t, dir, newest(dir)) }, "the version of berth that wrote"},
 	} {
 		dir := copyDir(t, whole)
 		tt.damage(t, dir)
-		if err := startDamaged(t, tt.name, dir, placed); err != nil {
+		if err := startCorrupt(t, tt.name, dir, placed); err != nil {
 			t.Errorf("%s: %v", tt.name, err)
 		}
 
 		dir = copyDir(t, whole)
-		forget(t, dir)
-		if err := startDamaged(t, tt.name+", before", dir, placed); err != nil {
+		compactLog(t, dir)
+		if err := startCorrupt(t, tt.name+", before", dir, placed); err != nil {
 			t.Fatalf("%s: before the damage: %v", tt.name, err)
 		}
 		tt.damage(t, dir)
@@ -405,7 +405,7 @@ func TestDisk_FallsBackToOlderSnapshot(t *testing.T) {
 				}
 			}
 		}
-		err := startDamaged(t, tt.name, dir, placed)
+		err := startCorrupt(t, tt.name, dir, placed)
 		var r *raftnode.RefusedError
 		if !errors.As(err, &r) || !strings.Contains(r.Next, tt.says) || !strings.Contains(err.Error(), "no intact snapshot reaches it") {
 			t.Errorf("%s, with a log that does not reach back: %v, want the hint %q", tt.name, err, tt.says)
@@ -421,7 +421,7 @@ type brokenDisk struct {
 	hang   chan struct{} // closed to end the stall
 }
 
-var errInput = errors.New("input/output error")
+var errIO = errors.New("input/output error")
 
 func (d *brokenDisk) change(config *raftnode.Config) {
 	config.Seams.KeepProcess = false
@@ -439,18 +439,18 @@ func (d *brokenDisk) change(config *raftnode.Config) {
 	}
 }
 
-func (d *brokenDisk) damage(server string, hangs bool) {
+func (d *brokenDisk) inject(server string, hangs bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.server = server
 	if hangs {
 		d.hang = make(chan struct{})
 	} else {
-		d.fail = errInput
+		d.fail = errIO
 	}
 }
 
-func (d *brokenDisk) mend() {
+func (d *brokenDisk) repair() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.hang != nil {
@@ -471,26 +471,26 @@ func TestDiskFailure_ExitsProcess(t *testing.T) {
 		leads, hangs  bool
 		after, within time.Duration
 	}{
-		{"a follower's fails", false, false, 0, 0},
-		{"the leader's fails", true, false, 0, 0},
-		{"a follower's hangs", false, true, 5 * time.Second, 5 * time.Second},
-		{"the leader's hangs", true, true, 5 * time.Second, 5 * time.Second},
+		{"follower's disk fails", false, false, 0, 0},
+		{"leader's disk fails", true, false, 0, 0},
+		{"follower's disk stalls", false, true, 5 * time.Second, 5 * time.Second},
+		{"leader's disk stalls", true, true, 5 * time.Second, 5 * time.Second},
 	} {
 		d := &brokenDisk{}
 		nodetest.WithCluster(t, 3, d.change, func(t *testing.T, c *raftnodetest.Cluster) {
 			l := c.Leader(nil)
 			nodetest.AwaitConvergence(t, c, 3)
-			hurt := l
+			victim := l
 			if !tt.leads {
-				hurt = c.Others(l)[0]
+				victim = c.Others(l)[0]
 			}
 			ends := make(chan end, 10)
 			defer raftnode.SetExit(func(code int) {
 				ends <- end{code, time.Now()}
-				c.Network.Reset(hurt.Host) // as a process exit would
+				c.Network.Reset(victim.Host) // as a process exit would
 			})()
-			defer d.mend()
-			d.damage(hurt.Name, tt.hangs)
+			defer d.repair()
+			d.inject(victim.Name, tt.hangs)
 			begin := time.Now()
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
@@ -505,16 +505,16 @@ func TestDiskFailure_ExitsProcess(t *testing.T) {
 			if took := e.at.Sub(begin); e.code != 70 || took < tt.after || took > tt.within+time.Second {
 				t.Errorf("%s: exit status %d after %v, want 70 after %v", tt.name, e.code, took, tt.after)
 			}
-			d.mend()
-			hurt.Kill()
+			d.repair()
+			victim.Kill()
 			if err := <-written; err != nil && !tt.leads {
 				t.Errorf("%s: read on the healthy leader: %v", tt.name, err)
 			}
-			nodetest.Status(t, c, c.Leader(hurt))
+			nodetest.Status(t, c, c.Leader(victim))
 			if len(ends) != 0 {
 				t.Errorf("%s: exit was called more than once", tt.name)
 			}
-			hurt.Start()
+			victim.Start()
 			nodetest.AwaitConvergence(t, c, 3)
 		})
 	}
@@ -527,16 +527,16 @@ func TestDiskFailure_KeepProcessReturnsError(t *testing.T) {
 	nodetest.WithCluster(t, 3, keep, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		nodetest.AwaitConvergence(t, c, 3)
-		defer d.mend()
-		d.damage(l.Name, false)
+		defer d.repair()
+		d.inject(l.Name, false)
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		_, _ = l.Node.FreshView(ctx) // a read writes a log entry
-		refusal(t, l, raftnode.ErrDataDir, "check the disk of "+l.Dir)
-		if err := l.Node.Wait(); !errors.Is(err, errInput) {
+		wantRefusal(t, l, raftnode.ErrDataDir, "check the disk of "+l.Dir)
+		if err := l.Node.Wait(); !errors.Is(err, errIO) {
 			t.Errorf("Wait: got %v, want the disk's error", err)
 		}
-		d.mend()
+		d.repair()
 		l.Stop()
 		nodetest.Status(t, c, c.Leader(l))
 	})

@@ -14,8 +14,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// why requests an explanation from a server.
-func why(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, id placement.Identity) (*apiv1.Placement, *apiv1.Explanation) {
+// explain requests an explanation from a server.
+func explain(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, id placement.Identity) (*apiv1.Placement, *apiv1.Explanation) {
 	t.Helper()
 	resp, err := apiv1.NewPlacementsClient(c.Dial("client", s)).Lookup(t.Context(), &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key, Explain: true})
 	if err != nil {
@@ -70,7 +70,7 @@ func TestExplain_AgeAndCandidates(t *testing.T) {
 			}
 		}
 		for _, s := range c.Servers {
-			got, x := why(t, c, s, id)
+			got, x := explain(t, c, s, id)
 			between(s.Name, x, 0)
 			if got.Epoch != uint64(p.Epoch) || x.SettledIndex <= x.PlacedIndex || x.Settled.AsTime().Before(x.PlacedFrom.AsTime()) || x.OwnerState != "live" || x.Strategy != "rendezvous" {
 				t.Errorf("%s: got %v, %v, want a settled placement with a live owner, by rendezvous", s.Name, got, x)
@@ -86,7 +86,7 @@ func TestExplain_AgeAndCandidates(t *testing.T) {
 		s.Stop()
 		s.Start()
 		nodetest.AwaitReady(t, c, s)
-		_, x := why(t, c, s, id)
+		_, x := explain(t, c, s, id)
 		between("from a snapshot", x, 3*time.Second)
 		if x.SettledIndex != 0 || x.PlacedIndex == 0 {
 			t.Errorf("from a snapshot: got %v, want only the index of the placement", x)
@@ -109,7 +109,7 @@ func TestExplain_AgeAndCandidates(t *testing.T) {
 		propose(t, c, &fsm.Block{Subject: snapshot.Subject{Member: "bad"}})
 		join("free", ssd)
 		propose(t, c, &fsm.Block{Subject: snapshot.Subject{Identity: room}, Reason: "poison"})
-		got, x := why(t, c, c.Servers[0], placement.Identity{Kind: "room", Key: "2"})
+		got, x := explain(t, c, c.Servers[0], placement.Identity{Kind: "room", Key: "2"})
 		if got.Phase != apiv1.Placement_ABSENT || x.PlacedIndex != 0 || x.OwnerState != "" {
 			t.Errorf("absent identity: got %v, %v, want no placement and no owner", got, x)
 		}
@@ -127,7 +127,7 @@ func TestExplain_AgeAndCandidates(t *testing.T) {
 				t.Errorf("%s: %q, want %q", member, got, want)
 			}
 		}
-		if _, x := why(t, c, c.Servers[0], room); x.Blocked != "poison" || x.OwnerState != "live" {
+		if _, x := explain(t, c, c.Servers[0], room); x.Blocked != "poison" || x.OwnerState != "live" {
 			t.Errorf("a blocked identity: got %v, want the reason poison and a live owner", x)
 		}
 	})

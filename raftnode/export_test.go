@@ -18,8 +18,8 @@ func SetExit(f func(code int)) (reset func()) {
 	return func() { exit = os.Exit }
 }
 
-// EndedError exposes offlineReadError.
-var EndedError = offlineReadError
+// OfflineReadError exposes offlineReadError.
+var OfflineReadError = offlineReadError
 
 // Group returns the Raft group, or nil if it is not open yet.
 func (n *Node) Group() *group.Group { return n.group() }
@@ -77,8 +77,8 @@ func (n *Node) HasSession(inc placement.Incarnation) bool {
 	return d != nil && d.Attached(inc)
 }
 
-// Acquaintances returns the number of connections to other servers, including idle ones.
-func (n *Node) Acquaintances() int { return n.peers.Len() }
+// PeerConnections returns the number of connections to other servers, including idle ones.
+func (n *Node) PeerConnections() int { return n.peers.Len() }
 
 // Gateway returns the connection over which the HTTP port calls the API.
 func (n *Node) Gateway() grpc.ClientConnInterface { return n.servers.gateway }

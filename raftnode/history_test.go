@@ -14,8 +14,8 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// told returns an identity's history from one server, as strings.
-func told(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, key string) (events []string, h *apiv1.HistoryResponse) {
+// history returns an identity's history from one server, as strings.
+func history(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, key string) (events []string, h *apiv1.HistoryResponse) {
 	t.Helper()
 	h, err := apiv1.NewPlacementsClient(c.Dial("client", s)).History(t.Context(), &apiv1.HistoryRequest{Kind: "file", Key: key})
 	if err != nil {
@@ -48,9 +48,9 @@ func TestHistory_SameOnEveryServer(t *testing.T) {
 				t.Fatal(err)
 			}
 			epochs = append(epochs, uint64(p.Epoch))
-			first, h := told(t, c, c.Servers[round], id.Key)
+			first, h := history(t, c, c.Servers[round], id.Key)
 			for _, s := range c.Servers {
-				if events, _ := told(t, c, s, id.Key); !slices.Equal(events, first) {
+				if events, _ := history(t, c, s, id.Key); !slices.Equal(events, first) {
 					t.Errorf("%s returns %q, but %s returns %q", s.Name, events, c.Servers[round].Name, first)
 				}
 			}
@@ -71,7 +71,7 @@ func TestHistory_SameOnEveryServer(t *testing.T) {
 		}
 
 		s := c.Others(c.Leader(nil))[0]
-		told(t, c, s, id.Key) // wait until it has the removal
+		history(t, c, s, id.Key) // wait until it has the removal
 		at := s.Node.Group().View().Index
 		if err := s.Node.Group().TakeSnapshot(); err != nil {
 			t.Fatal(err)
@@ -79,14 +79,14 @@ func TestHistory_SameOnEveryServer(t *testing.T) {
 		s.Stop()
 		s.Start()
 		nodetest.AwaitReady(t, c, s)
-		events, h := told(t, c, s, id.Key)
+		events, h := history(t, c, s, id.Key)
 		if h.AfterIndex < at || len(events) != 0 {
 			t.Errorf("after a start from a snapshot at %d: got %q after %d, want no events, and at least that index", at, events, h.AfterIndex)
 		}
 		if _, _, err := client.Place(ctx, id); err != nil {
 			t.Fatal(err)
 		}
-		if events, again := told(t, c, s, id.Key); again.AfterIndex != h.AfterIndex || len(events) != 2 {
+		if events, again := history(t, c, s, id.Key); again.AfterIndex != h.AfterIndex || len(events) != 2 {
 			t.Errorf("after another placement: got %q after index %d, want two events after %d", events, again.AfterIndex, h.AfterIndex)
 		}
 	})

@@ -238,9 +238,9 @@ func TestLevel_OldLeader(t *testing.T) {
 	})
 }
 
-// isolateFounder partitions s3 from the others after they have formed the cluster with it, but before
-// their first election. It returns the leader.
-func isolateFounder(c *raftnodetest.Cluster) *raftnodetest.Server {
+// isolateBeforeElection partitions s3 from the others after they have formed the cluster with it,
+// but before their first election. It returns the leader.
+func isolateBeforeElection(c *raftnodetest.Cluster) *raftnodetest.Server {
 	for c.Servers[0].Node.Cluster() == "" || c.Servers[1].Node.Cluster() == "" {
 		time.Sleep(time.Millisecond)
 	}
@@ -251,7 +251,7 @@ func isolateFounder(c *raftnodetest.Cluster) *raftnodetest.Server {
 func TestLevel_FirstOwners(t *testing.T) {
 	nodetest.WithRolesForming(t, 3, nil, func(t *testing.T, c *nodetest.RoleCluster) {
 		shop := mtls.Profile{Role: role.Member}
-		leader := c.Caller(isolateFounder(c.Cluster), c.Issue("shop", shop))
+		leader := c.Caller(isolateBeforeElection(c.Cluster), c.Issue("shop", shop))
 		nodetest.WantReason(t, "a session", leader.Call(t.Context(), apiv1.Sessions_OpenSession_FullMethodName, &apiv1.OpenSessionRequest{Holder: "h"}),
 			apiv1.ReasonNoLeader, "Start or remove: s3")
 		nodetest.WantReason(t, "a lock", leader.Call(t.Context(), apiv1.Locks_AcquireLock_FullMethodName, &apiv1.AcquireLockRequest{Name: "job", Holder: "h"}),
@@ -268,11 +268,12 @@ func TestLevel_FirstOwners(t *testing.T) {
 	})
 }
 
-// The cluster was formed by an old version, and one founder first registers after the upgrade.
+// The cluster was formed by an old version, and one bootstrap server first registers after the
+// upgrade.
 func TestLevel_LateFounder(t *testing.T) {
 	level := uint32(1)
 	nodetest.WithCluster(t, 3, func(c *raftnode.Config) { c.Seams.FeatureLevel = level }, func(t *testing.T, c *raftnodetest.Cluster) {
-		isolateFounder(c)
+		isolateBeforeElection(c)
 		time.Sleep(3 * time.Second)
 		level = fsm.FeatureLevel
 		for _, s := range c.Servers {

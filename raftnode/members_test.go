@@ -18,25 +18,27 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// leaving is the stream of a member that joins and disconnects before the response.
-type leaving struct {
+// disconnectingStream is the stream of a member that joins and disconnects before the response.
+type disconnectingStream struct {
 	grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]
-	ctx   context.Context
-	asked bool
+	ctx    context.Context
+	joined bool
 }
 
-func (s *leaving) Context() context.Context { return s.ctx }
+func (s *disconnectingStream) Context() context.Context { return s.ctx }
 
-func (s *leaving) Recv() (*apiv1.FromMember, error) {
-	if s.asked {
+func (s *disconnectingStream) Recv() (*apiv1.FromMember, error) {
+	if s.joined {
 		<-s.ctx.Done()
 		return nil, s.ctx.Err()
 	}
-	s.asked = true
+	s.joined = true
 	return &apiv1.FromMember{Message: &apiv1.FromMember_Join{Join: &apiv1.Join{Member: &apiv1.Member{Name: "m1", Address: "h:1", Kinds: []string{"file"}}}}}, nil
 }
 
-func (s *leaving) Send(*apiv1.ToMember) error { return errors.New("the transport is closing") }
+func (s *disconnectingStream) Send(*apiv1.ToMember) error {
+	return errors.New("the transport is closing")
+}
 
 // A member that disconnects before its welcome message is not left attached.
 func TestMemberStream_DisconnectBeforeWelcome(t *testing.T) {
@@ -44,7 +46,7 @@ func TestMemberStream_DisconnectBeforeWelcome(t *testing.T) {
 		s := c.Leader(nil)
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
-		if err := s.Node.ServeMember(&leaving{ctx: ctx}); err == nil {
+		if err := s.Node.ServeMember(&disconnectingStream{ctx: ctx}); err == nil {
 			t.Fatal("the stream succeeded although its welcome message failed")
 		}
 		m := s.Node.Group().View().Roster.Find("m1")

@@ -126,7 +126,7 @@ func TestLog_ThrottledWhilePeersAreDown(t *testing.T) {
 	}
 }
 
-// None of the servers is a founder or at a Join address.
+// None of the servers is a bootstrap server or at a Join address.
 func TestRestart_AfterReplacingAllServers(t *testing.T) {
 	join := func(c *raftnode.Config) { c.Join, c.Expect = []string{"s1:7421", "s2:7421", "s3:7421"}, 3 }
 	nodetest.WithCluster(t, 3, join, func(t *testing.T, c *raftnodetest.Cluster) {
@@ -204,8 +204,8 @@ func TestClose_TransferSkipsDeadServers(t *testing.T) {
 	})
 }
 
-// refused reports whether an error guarantees that nothing changed.
-func refused(err error) bool {
+// claimsNoChange reports whether an error guarantees that nothing changed.
+func claimsNoChange(err error) bool {
 	return nodetest.Reason(err) != "" && nodetest.Reason(err) != apiv1.ReasonOutcomeUnknown
 }
 
@@ -227,7 +227,7 @@ func TestTransferLeadership_DeadlineIsUnknownOutcome(t *testing.T) {
 				unknown++
 			}
 			time.Sleep(5 * time.Second)
-			if next := c.Leader(nil); refused(err) && next != l {
+			if next := c.Leader(nil); claimsNoChange(err) && next != l {
 				t.Errorf("timeout %v: %v claims no change, but %s has replaced %s", limit, err, next.Name, l.Name)
 			}
 		}

@@ -17,15 +17,15 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// held blocks Raft's entries to one server, from any sender. Heartbeats pass.
-type held struct {
+// appendBlocker blocks Raft's entries to one server, from any sender. Heartbeats pass.
+type appendBlocker struct {
 	mu   sync.Mutex
 	to   string        // empty for none
 	free chan struct{} // closed to release the entries
 }
 
 // change installs the interceptor on a server.
-func (h *held) change(config *raftnode.Config) {
+func (h *appendBlocker) change(config *raftnode.Config) {
 	config.Seams.Intercept = func(to, message string, answered bool) error {
 		h.mu.Lock()
 		wait := h.free
@@ -40,13 +40,13 @@ func (h *held) change(config *raftnode.Config) {
 	}
 }
 
-func (h *held) hold(to string) {
+func (h *appendBlocker) hold(to string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.to, h.free = to, make(chan struct{})
 }
 
-func (h *held) release() {
+func (h *appendBlocker) release() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.to != "" {
@@ -58,7 +58,7 @@ func (h *held) release() {
 // A lagging follower does not serve a lookup from its stale state. It waits for all writes
 // acknowledged before the lookup.
 func TestReads_LaggingFollowerWaits(t *testing.T) {
-	h := &held{}
+	h := &appendBlocker{}
 	nodetest.WithMember(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		defer h.release()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -243,7 +243,7 @@ func TestReads_SettledOnlyIsLocalUnderLease(t *testing.T) {
 // A read at a log index that does not exist fails quickly, regardless of the caller's deadline and
 // with or without a leader. A read at an index that is still being replicated waits for it.
 func TestReads_FutureIndexFailsFast(t *testing.T) {
-	h := &held{}
+	h := &appendBlocker{}
 	nodetest.WithMember(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		defer h.release()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

@@ -26,18 +26,19 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// looks looks up a file on one server.
-func looks(ctx context.Context, api apiv1.PlacementsClient, key string) (*apiv1.LookupResponse, error) {
+// lookupFile looks up a file on one server.
+func lookupFile(ctx context.Context, api apiv1.PlacementsClient, key string) (*apiv1.LookupResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer cancel()
 	return api.Lookup(ctx, &apiv1.LookupRequest{Kind: "file", Key: key})
 }
 
-// leased waits until a server serves a lookup under its read lease, and returns the response.
-func leased(t *testing.T, api apiv1.PlacementsClient, key string) *apiv1.LookupResponse {
+// awaitLeasedLookup waits until a server serves a lookup under its read lease, and returns the
+// response.
+func awaitLeasedLookup(t *testing.T, api apiv1.PlacementsClient, key string) *apiv1.LookupResponse {
 	t.Helper()
 	for range 100 {
-		if r, err := looks(t.Context(), api, key); err == nil && r.Read.Level == apiv1.Level_LEASED {
+		if r, err := lookupFile(t.Context(), api, key); err == nil && r.Read.Level == apiv1.Level_LEASED {
 			return r
 		}
 		time.Sleep(50 * time.Millisecond)
@@ -73,7 +74,7 @@ func TestReadLease_ServesInPartitionUntilExpiry(t *testing.T) {
 		f := c.Others(l)[0]
 		api := apiv1.NewPlacementsClient(c.Dial("client", f))
 		epoch := placeFile(t, api, "a")
-		r := leased(t, api, "a")
+		r := awaitLeasedLookup(t, api, "a")
 		if r.Read.ServedBy != f.Name || r.Read.Role != apiv1.Role_FOLLOWER || r.Read.GrantedBy != l.Name || r.Read.GrantedTerm != r.Read.Term ||
 			r.Read.Floor == 0 || r.Read.Floor > r.Read.Index || r.Read.LeaseLeft.AsDuration() <= 0 || r.Placement.Epoch != epoch {
 			t.Errorf("got %v, want epoch %d under a lease from %s", r, epoch, l.Name)
@@ -82,7 +83,7 @@ func TestReadLease_ServesInPartitionUntilExpiry(t *testing.T) {
 		cut := time.Now()
 		last := time.Time{}
 		for time.Since(cut) < 5*time.Second {
-			r, err := looks(t.Context(), api, "a")
+			r, err := lookupFile(t.Context(), api, "a")
 			switch {
 			case err == nil && r.Read.Level != apiv1.Level_LEASED:
 				t.Fatalf("partitioned %s served %v, want a leased read", f.Name, r.Read)
@@ -101,8 +102,8 @@ func TestReadLease_ServesInPartitionUntilExpiry(t *testing.T) {
 		}
 		// Only settled placements are served under a lease.
 		f.Isolate(false)
-		leased(t, api, "a")
-		if r, err := looks(t.Context(), api, "other"); nodetest.Reason(err) != apiv1.ReasonNotPlaced {
+		awaitLeasedLookup(t, api, "a")
+		if r, err := lookupFile(t.Context(), api, "other"); nodetest.Reason(err) != apiv1.ReasonNotPlaced {
 			t.Errorf("absent identity: got %v, %v, want NOT_PLACED", r, err)
 		}
 	})
@@ -123,10 +124,10 @@ func TestReadLease_MeasuredFromRequest(t *testing.T) {
 		time.Sleep(2 * raftnode.ReadLeaseDefault) // leases from before the delay have expired
 		for _, s := range c.Others() {
 			api := apiv1.NewPlacementsClient(c.Dial("client", s))
-			leased(t, api, "a")
+			awaitLeasedLookup(t, api, "a")
 			answers, longest := 0, time.Duration(0)
 			for range 500 {
-				if r, err := looks(t.Context(), api, "a"); err == nil && r.Read.Level == apiv1.Level_LEASED {
+				if r, err := lookupFile(t.Context(), api, "a"); err == nil && r.Read.Level == apiv1.Level_LEASED {
 					answers, longest = answers+1, max(longest, r.Read.LeaseLeft.AsDuration())
 				}
 				time.Sleep(10 * time.Millisecond)
@@ -169,7 +170,7 @@ func TestReadLease_GrantedOverWANDuringWrites(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		leased := 0
 		for range 50 {
-			if r, err := looks(t.Context(), api, "a"); err == nil && r.Read.Level == apiv1.Level_LEASED {
+			if r, err := lookupFile(t.Context(), api, "a"); err == nil && r.Read.Level == apiv1.Level_LEASED {
 				leased++
 			}
 			time.Sleep(50 * time.Millisecond)
@@ -189,7 +190,7 @@ func TestReadLease_DrainWaitsForHolders(t *testing.T) {
 		f := c.Others(l)[0]
 		api := apiv1.NewPlacementsClient(c.Dial("client", f))
 		placeFile(t, api, "a")
-		leased(t, api, "a")
+		awaitLeasedLookup(t, api, "a")
 		f.Isolate(true)
 		members := apiv1.NewMembersClient(c.Dial("client", l))
 		if _, err := members.DrainMember(t.Context(), &apiv1.DrainMemberRequest{Name: "m1"}); err != nil {
@@ -210,7 +211,7 @@ func TestReadLease_DrainWaitsForHolders(t *testing.T) {
 				waited++
 				continue
 			}
-			if r, err := looks(t.Context(), api, "a"); err == nil {
+			if r, err := lookupFile(t.Context(), api, "a"); err == nil {
 				t.Errorf("%s returns %v (%v) after the drain completed, want an error", f.Name, r.Placement, r.Read)
 			}
 			if waited == 0 {
@@ -233,20 +234,20 @@ func TestReadLease_RemovalWaitsForHolders(t *testing.T) {
 		for _, s := range c.Others(l) {
 			api := apiv1.NewPlacementsClient(c.Dial("client", s))
 			placeFile(t, api, "a")
-			leased(t, api, "a")
+			awaitLeasedLookup(t, api, "a")
 		}
 		// messages take no time here, so no removal may wait for a heartbeat (every 10 to 20 ms)
 		for i := range 10 {
 			if i > 0 {
 				placeFile(t, atLeader, "a")
-				leased(t, atFollower, "a")
+				awaitLeasedLookup(t, atFollower, "a")
 			}
 			if took := removeFile(t, atLeader, "a"); took > 5*time.Millisecond {
 				t.Errorf("with all holders reachable, a removal took %v, want at most 5ms", took)
 			}
 		}
 		old := placeFile(t, atLeader, "a")
-		leased(t, atFollower, "a")
+		awaitLeasedLookup(t, atFollower, "a")
 		f.Isolate(true)
 		cut := time.Now()
 		removed := make(chan error, 1)
@@ -258,11 +259,11 @@ func TestReadLease_RemovalWaitsForHolders(t *testing.T) {
 			removed <- err
 		}()
 		time.Sleep(time.Second)
-		r, err := looks(t.Context(), atFollower, "a")
+		r, err := lookupFile(t.Context(), atFollower, "a")
 		if err != nil || r.Placement.Epoch != old || r.Read.Level != apiv1.Level_LEASED {
 			t.Errorf("partitioned holder: got %v, %v, want the old epoch under its lease", r, err)
 		}
-		if r, err := looks(t.Context(), atLeader, "a"); nodetest.Reason(err) != apiv1.ReasonUnsettled {
+		if r, err := lookupFile(t.Context(), atLeader, "a"); nodetest.Reason(err) != apiv1.ReasonUnsettled {
 			t.Errorf("lookup on the leader during the removal: got %v, %v, want UNSETTLED", r, err)
 		}
 		list, err := atLeader.List(t.Context(), &apiv1.ListRequest{Unsettled: true})
@@ -275,7 +276,7 @@ func TestReadLease_RemovalWaitsForHolders(t *testing.T) {
 		if took := time.Since(cut); took < time.Second || time.Since(cut) > lease.Stretch(raftnode.ReadLeaseDefault)+200*time.Millisecond {
 			t.Errorf("the removal took %v, want between 1s and one lease", took)
 		}
-		if r, err := looks(t.Context(), atFollower, "a"); err == nil {
+		if r, err := lookupFile(t.Context(), atFollower, "a"); err == nil {
 			t.Errorf("the holder returns %v after the removal completed, want an error", r)
 		}
 	})
@@ -292,7 +293,7 @@ func TestReadLease_WaitingRemovalsBlockNothing(t *testing.T) {
 		for i := range removals {
 			placeFile(t, atLeader, fmt.Sprint(i))
 		}
-		leased(t, atFollower, "0")
+		awaitLeasedLookup(t, atFollower, "0")
 		f.Isolate(true)
 		cut := time.Now()
 		for i := range removals { // one at a time, so that each is a separate message from the member
@@ -306,7 +307,7 @@ func TestReadLease_WaitingRemovalsBlockNothing(t *testing.T) {
 		if took := time.Since(begin); took > 100*time.Millisecond {
 			t.Errorf("a placement took %v while removals waited, want at most 100ms", took)
 		}
-		if r, err := looks(t.Context(), atLeader, "0"); nodetest.Reason(err) != apiv1.ReasonUnsettled {
+		if r, err := lookupFile(t.Context(), atLeader, "0"); nodetest.Reason(err) != apiv1.ReasonUnsettled {
 			t.Errorf("lookup on the leader during the removal: got %v, %v, want UNSETTLED", r, err)
 		}
 		// The member is notified as soon as the removals complete, and can own the identities
@@ -323,7 +324,7 @@ func TestReadLease_WaitingRemovalsBlockNothing(t *testing.T) {
 // A server that keeps lagging gets no renewal, so it delays removals only until its current lease
 // expires.
 func TestReadLease_LaggingHolderIsNotRenewed(t *testing.T) {
-	h := &held{}
+	h := &appendBlocker{}
 	nodetest.WithMember(t, 3, h.change, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		defer h.release()
 		l := c.Leader(nil)
@@ -331,7 +332,7 @@ func TestReadLease_LaggingHolderIsNotRenewed(t *testing.T) {
 		f := c.Others(l)[0]
 		atLeader, atFollower := apiv1.NewPlacementsClient(c.Dial("client", l)), apiv1.NewPlacementsClient(c.Dial("client", f))
 		placeFile(t, atFollower, "a")
-		leased(t, atFollower, "a")
+		awaitLeasedLookup(t, atFollower, "a")
 		h.hold(f.Name)
 		stop := make(chan struct{})
 		var reads sync.WaitGroup
@@ -341,7 +342,7 @@ func TestReadLease_LaggingHolderIsNotRenewed(t *testing.T) {
 				case <-stop:
 					return
 				case <-time.After(20 * time.Millisecond):
-					_, _ = looks(context.Background(), atFollower, "a")
+					_, _ = lookupFile(context.Background(), atFollower, "a")
 				}
 			}
 		})
@@ -365,14 +366,14 @@ func TestReadLease_SurvivesFailover(t *testing.T) {
 		f := c.Others(l)[0]
 		api := apiv1.NewPlacementsClient(c.Dial("client", f))
 		placeFile(t, api, "a")
-		leased(t, api, "a")
+		awaitLeasedLookup(t, api, "a")
 		time.Sleep(5 * time.Second) // let the lease go through some renewals
-		leased(t, api, "a")
+		awaitLeasedLookup(t, api, "a")
 		l.Kill()
 		begin, slowest := time.Now(), time.Duration(0)
 		for time.Since(begin) < 6*time.Second {
 			at := time.Now()
-			if r, err := looks(t.Context(), api, "a"); err != nil {
+			if r, err := lookupFile(t.Context(), api, "a"); err != nil {
 				t.Fatalf("%v after the leader was killed: %v, %v", time.Since(begin), r, err)
 			}
 			slowest = max(slowest, time.Since(at))
@@ -401,11 +402,11 @@ func TestReadLease_RestartedServerIsNewHolder(t *testing.T) {
 		f := c.Others(l)[0]
 		placeFile(t, apiv1.NewPlacementsClient(c.Dial("client", l)), "a")
 		holders := func() int { return l.Node.Group().Tenure().Hold(l.Node.Group().View()).Holders }
-		leased(t, apiv1.NewPlacementsClient(c.Dial("client", f)), "a")
+		awaitLeasedLookup(t, apiv1.NewPlacementsClient(c.Dial("client", f)), "a")
 		before := holders()
 		f.Kill()
 		f.Start()
-		leased(t, apiv1.NewPlacementsClient(c.Dial("client", f)), "a")
+		awaitLeasedLookup(t, apiv1.NewPlacementsClient(c.Dial("client", f)), "a")
 		if after := holders(); before != 1 || after != 2 {
 			t.Errorf("got %d lease holders before the restart and %d after it, want 1 and 2", before, after)
 		}
@@ -421,7 +422,7 @@ func TestReadLease_Disabled(t *testing.T) {
 		api := apiv1.NewPlacementsClient(c.Dial("client", f))
 		placeFile(t, api, "a")
 		for range 20 {
-			if r, err := looks(t.Context(), api, "a"); err != nil || r.Read.Level != apiv1.Level_LEADER {
+			if r, err := lookupFile(t.Context(), api, "a"); err != nil || r.Read.Level != apiv1.Level_LEADER {
 				t.Fatalf("without leases: got %v, %v, want the level LEADER", r, err)
 			}
 			time.Sleep(50 * time.Millisecond)
@@ -430,41 +431,41 @@ func TestReadLease_Disabled(t *testing.T) {
 			t.Errorf("a removal took %v, want at most 100ms", took)
 		}
 		f.Isolate(true)
-		if r, err := looks(t.Context(), api, "a"); err == nil {
+		if r, err := lookupFile(t.Context(), api, "a"); err == nil {
 			t.Errorf("the partitioned follower returns %v, want an error", r)
 		}
 	})
 }
 
-// slowAnswers is a network that delays the responses to a server's peer calls, but not Raft's
+// slowPeerNetwork is a network that delays the responses to a server's peer calls, but not Raft's
 // messages.
-type slowAnswers struct {
+type slowPeerNetwork struct {
 	port.Network
-	late time.Duration
+	delay time.Duration
 }
 
-func (n slowAnswers) Dial(ctx context.Context, address string) (net.Conn, error) {
+func (n slowPeerNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
 	c, err := n.Network.Dial(ctx, address)
-	return &slowAnswersConn{Conn: c, late: n.late}, err
+	return &slowPeerConn{Conn: c, delay: n.delay}, err
 }
 
-type slowAnswersConn struct {
+type slowPeerConn struct {
 	net.Conn
-	late time.Duration
-	kind atomic.Uint32 // of the connection, known after its handshake
+	delay time.Duration
+	kind  atomic.Uint32 // of the connection, known after its handshake
 }
 
-func (c *slowAnswersConn) Write(b []byte) (int, error) {
+func (c *slowPeerConn) Write(b []byte) (int, error) {
 	if c.kind.Load() == 0 {
 		c.kind.Store(uint32(b[5]))
 	}
 	return c.Conn.Write(b)
 }
 
-func (c *slowAnswersConn) Read(b []byte) (int, error) {
+func (c *slowPeerConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if port.Kind(c.kind.Load()) == port.KindPeer {
-		time.Sleep(c.late)
+		time.Sleep(c.delay)
 	}
 	return n, err
 }
@@ -473,13 +474,13 @@ func (c *slowAnswersConn) Read(b []byte) (int, error) {
 // for that lease to arrive, not for the next renewal.
 func TestReadLease_RemovalDuringFirstGrant(t *testing.T) {
 	const late = 20 * time.Millisecond
-	nodetest.WithMember(t, 3, func(c *raftnode.Config) { c.Seams.Network = slowAnswers{c.Seams.Network, late} }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
+	nodetest.WithMember(t, 3, func(c *raftnode.Config) { c.Seams.Network = slowPeerNetwork{c.Seams.Network, late} }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 		l := c.Leader(nil)
 		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault)) // previous leaders' leases have expired
 		f := c.Others(l)[0]
 		atLeader, atFollower := apiv1.NewPlacementsClient(c.Dial("client", l)), apiv1.NewPlacementsClient(c.Dial("client", f))
 		placeFile(t, atLeader, "a")
-		go func() { _, _ = looks(context.Background(), atFollower, "a") }()
+		go func() { _, _ = lookupFile(context.Background(), atFollower, "a") }()
 		for l.Node.Group().Tenure().Hold(l.Node.Group().View()).Holders == 0 {
 			time.Sleep(time.Millisecond)
 		}
@@ -503,7 +504,7 @@ func TestReadLease_RemovalJustAfterExpiry(t *testing.T) {
 		f := c.Others(l)[0]
 		atLeader, atFollower := apiv1.NewPlacementsClient(c.Dial("client", l)), apiv1.NewPlacementsClient(c.Dial("client", f))
 		placeFile(t, atLeader, "a")
-		leased(t, atFollower, "a")
+		awaitLeasedLookup(t, atFollower, "a")
 		for f.Node.Group().LeaseLeft() > 0 { // no more reads
 			time.Sleep(10 * time.Millisecond)
 		}
@@ -521,7 +522,7 @@ func TestReadLease_IdleClusterWritesNothing(t *testing.T) {
 	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		api := apiv1.NewPlacementsClient(c.Dial("client", c.Others(l)[0]))
-		_, _ = looks(t.Context(), api, "a")
+		_, _ = lookupFile(t.Context(), api, "a")
 		time.Sleep(3 * time.Minute)
 		before := l.Node.Group().View().Index
 		idle := time.Duration(longtest.Rounds(10, 1)) * time.Minute
@@ -549,7 +550,7 @@ func TestReads_StaleAgeAndBounds(t *testing.T) {
 			}
 			return api.Lookup(ctx, req)
 		}
-		leased(t, api, "a")
+		awaitLeasedLookup(t, api, "a")
 		// The server gets a leadership confirmation if it needs one to bound the age.
 		r, err := stale(100*time.Millisecond, 0)
 		if err != nil || r.Read.Level != apiv1.Level_STALE || r.Read.Age == nil || r.Read.Age.AsDuration() > 100*time.Millisecond {
@@ -570,7 +571,7 @@ func TestReads_StaleAgeAndBounds(t *testing.T) {
 		// The other servers make progress.
 		other := apiv1.NewPlacementsClient(c.Dial("client", l))
 		placeFile(t, other, "b")
-		seen, err := looks(t.Context(), other, "b")
+		seen, err := lookupFile(t.Context(), other, "b")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -601,13 +602,13 @@ func TestReads_StaleAgeAndBounds(t *testing.T) {
 // returned.
 func TestReadLease_LinearizableUnderFaults(t *testing.T) {
 	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
-		(&turmoil{t: t, c: c, random: rand.New(rand.NewPCG(0, 1))}).run(client)
+		(&faultRun{t: t, c: c, random: rand.New(rand.NewPCG(0, 1))}).run(client)
 	})
 }
 
-// turmoil is one run of the test. Its identity gets a new epoch after each removal, so the oldest
+// faultRun is one run of the test. Its identity gets a new epoch after each removal, so the oldest
 // epoch that a lookup may return only grows.
-type turmoil struct {
+type faultRun struct {
 	t      *testing.T
 	c      *raftnodetest.Cluster
 	random *rand.Rand
@@ -619,7 +620,7 @@ type turmoil struct {
 	removed int
 }
 
-func (u *turmoil) run(client *lookupclient.Client) {
+func (u *faultRun) run(client *lookupclient.Client) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var tasks sync.WaitGroup
 	for _, s := range u.c.Servers {
@@ -627,7 +628,7 @@ func (u *turmoil) run(client *lookupclient.Client) {
 	}
 	tasks.Go(func() { u.write(ctx, client) })
 	for range longtest.Rounds(12, 4) {
-		u.strike()
+		u.injectFault()
 	}
 	cancel()
 	tasks.Wait()
@@ -636,8 +637,8 @@ func (u *turmoil) run(client *lookupclient.Client) {
 	}
 }
 
-// strike injects one fault for a while.
-func (u *turmoil) strike() {
+// injectFault injects one fault for a while.
+func (u *faultRun) injectFault() {
 	s := u.c.Servers[u.random.IntN(3)]
 	o := u.c.Servers[(u.random.IntN(2)+1)%3]
 	wait := func(most int) { time.Sleep(time.Duration(u.random.IntN(most)) * time.Millisecond) }
@@ -662,12 +663,12 @@ func (u *turmoil) strike() {
 	wait(3000)
 }
 
-func (u *turmoil) write(ctx context.Context, client *lookupclient.Client) {
+func (u *faultRun) write(ctx context.Context, client *lookupclient.Client) {
 	for ctx.Err() == nil {
 		step, cancel := context.WithTimeout(ctx, 10*time.Second)
 		p, _, err := client.Place(step, nodetest.File("x"))
 		if err == nil {
-			u.note(uint64(p.Epoch), 0, 0, 0)
+			u.checkEpoch(uint64(p.Epoch), 0, 0, 0)
 			time.Sleep(time.Duration(rand.IntN(200)) * time.Millisecond) // a removal may take no time
 			if err = client.Remove(step, nodetest.File("x"), p.Epoch, nil); err == nil {
 				u.mu.Lock()
@@ -681,9 +682,9 @@ func (u *turmoil) write(ctx context.Context, client *lookupclient.Client) {
 	}
 }
 
-// note checks and records an epoch that a call returned. seen and gone are the values from when the
-// call began.
-func (u *turmoil) note(epoch, seen, gone uint64, by apiv1.Level_Name) {
+// checkEpoch checks and records an epoch that a call returned. seen and gone are the values from
+// when the call began.
+func (u *faultRun) checkEpoch(epoch, seen, gone uint64, by apiv1.Level_Name) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if epoch < seen || epoch <= gone {
@@ -695,22 +696,22 @@ func (u *turmoil) note(epoch, seen, gone uint64, by apiv1.Level_Name) {
 	}
 }
 
-func (u *turmoil) read(ctx context.Context, s *raftnodetest.Server) {
+func (u *faultRun) read(ctx context.Context, s *raftnodetest.Server) {
 	conn := u.c.Dial("client-"+s.Name, s)
 	api := apiv1.NewPlacementsClient(conn)
 	for ctx.Err() == nil {
 		u.mu.Lock()
 		seen, gone := u.seen, u.gone
 		u.mu.Unlock()
-		if r, err := looks(ctx, api, "x"); err == nil {
-			u.note(r.Placement.Epoch, seen, gone, r.Read.Level)
+		if r, err := lookupFile(ctx, api, "x"); err == nil {
+			u.checkEpoch(r.Placement.Epoch, seen, gone, r.Read.Level)
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
 }
 
-// ownsRoom returns a member that owns room/1.
-func ownsRoom(t *testing.T, c *raftnodetest.Cluster, leader *raftnodetest.Server, client *lookupclient.Client) *lookupclient.Member {
+// joinRoomOwner returns a member that owns room/1.
+func joinRoomOwner(t *testing.T, c *raftnodetest.Cluster, leader *raftnodetest.Server, client *lookupclient.Client) *lookupclient.Member {
 	t.Helper()
 	m, err := client.Join(t.Context(), lookupclient.MemberConfig{
 		Name: "m2", Address: "m2:1", Now: nodetest.MemberNow,
@@ -725,9 +726,9 @@ func ownsRoom(t *testing.T, c *raftnodetest.Cluster, leader *raftnodetest.Server
 	return m
 }
 
-// cutOffWithALease partitions a follower that serves room/1 under its read lease. The returned
+// partitionLeaseHolder partitions a follower that serves room/1 under its read lease. The returned
 // function looks up room/1 there.
-func cutOffWithALease(t *testing.T, c *raftnodetest.Cluster, follower *raftnodetest.Server) (room func() (*apiv1.LookupResponse, error)) {
+func partitionLeaseHolder(t *testing.T, c *raftnodetest.Cluster, follower *raftnodetest.Server) (room func() (*apiv1.LookupResponse, error)) {
 	t.Helper()
 	api := apiv1.NewPlacementsClient(c.Dial("client", follower))
 	room = func() (*apiv1.LookupResponse, error) {
@@ -752,9 +753,9 @@ func TestReadLease_LeaveWaitsForHolders(t *testing.T) {
 		l := c.Leader(nil)
 		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault))
 		f := c.Others(l)[0]
-		m := ownsRoom(t, c, l, client)
+		m := joinRoomOwner(t, c, l, client)
 		defer m.Close()
-		room := cutOffWithALease(t, c, f)
+		room := partitionLeaseHolder(t, c, f)
 		left := make(chan error, 1)
 		go func() {
 			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
@@ -835,7 +836,7 @@ func TestReadLease_ReleaseWaitsForHolders(t *testing.T) {
 		}
 		send(&apiv1.FromMember{Message: &apiv1.FromMember_Confirm{Confirm: &apiv1.Confirm{Held: held}}})
 		outcome("confirm")
-		room := cutOffWithALease(t, c, f)
+		room := partitionLeaseHolder(t, c, f)
 		if _, err := room(); err != nil {
 			t.Fatalf("the follower has no lease, so the test proves nothing: %v", err)
 		}
@@ -855,9 +856,9 @@ func TestReadLease_LeaveWithoutActivationWaits(t *testing.T) {
 		propose(t, c, &fsm.SetKind{Kind: "room", Settings: placement.KindSettings{Settle: placement.SettleOnPlace}})
 		time.Sleep(lease.Stretch(raftnode.ReadLeaseDefault))
 		f := c.Others(l)[0]
-		m := ownsRoom(t, c, l, client)
+		m := joinRoomOwner(t, c, l, client)
 		defer m.Close()
-		room := cutOffWithALease(t, c, f)
+		room := partitionLeaseHolder(t, c, f)
 		begin := time.Now()
 		if err := m.Leave(t.Context()); err != nil {
 			t.Fatal(err)

@@ -30,7 +30,7 @@ func TestReadState_RecoversFromLastDisk(t *testing.T) {
 	nodetest.WithCluster(t, 3, func(c *raftnode.Config) { c.Seams.SnapshotEntries = 8 }, func(t *testing.T, c *raftnodetest.Cluster) {
 		c.Leader(nil)
 		time.Sleep(time.Second) // all servers register, which sets the feature level
-		client, leave := hosted(t, c)
+		client, leave := joinHost(t, c)
 		var before []lookupclient.Result
 		for i := range 20 {
 			before = append(before, nodetest.PlaceAll(t, client, nodetest.Files(i, i+1))...)
@@ -58,7 +58,7 @@ func TestReadState_RecoversFromLastDisk(t *testing.T) {
 		}
 		c.Restore(v)
 		c.Leader(nil)
-		client, leave = hosted(t, c)
+		client, leave = joinHost(t, c)
 		defer leave()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -96,7 +96,7 @@ func TestReadState_NewerVersion(t *testing.T) {
 	whole := twoSnapshots(t, 3)
 	for name, change := range map[string]func(dir string){
 		"a command": func(dir string) {
-			s, done := stores(t, dir)
+			s, done := openStores(t, dir)
 			defer done()
 			last, err := s.Log.LastIndex()
 			if err != nil {
@@ -108,12 +108,12 @@ func TestReadState_NewerVersion(t *testing.T) {
 			}
 		},
 		"a snapshot": func(dir string) {
-			forget(t, dir)
+			compactLog(t, dir)
 			made, err := filepath.Glob(filepath.Join(dir, "snapshots", "*-*-*"))
 			if err != nil {
 				t.Fatal(err)
 			}
-			ofANewerVersion(t, dir, made[1])
+			addNewerSnapshot(t, dir, made[1])
 			for _, older := range made {
 				if err := os.RemoveAll(older); err != nil {
 					t.Fatal(err)
@@ -163,7 +163,7 @@ func TestReadState_CorruptLogNamesSnapshots(t *testing.T) {
 func TestReadState_ReadOnlyDisk(t *testing.T) {
 	for _, cause := range []error{syscall.EROFS, syscall.EACCES} {
 		var r *raftnode.RefusedError
-		if err := raftnode.EndedError("/mnt/s1", fmt.Errorf("open data directory: %w", cause)); !errors.As(err, &r) || !strings.Contains(r.Next, "read a copy of /mnt/s1") {
+		if err := raftnode.OfflineReadError("/mnt/s1", fmt.Errorf("open data directory: %w", cause)); !errors.As(err, &r) || !strings.Contains(r.Next, "read a copy of /mnt/s1") {
 			t.Errorf("got %v, want a hint to read a copy", err)
 		}
 	}

@@ -22,8 +22,8 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// tell sends a handshake without expecting a reply, because it may make the server stop.
-func tell(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, kind byte, fields map[string]any) {
+// sendHandshake sends a handshake without expecting a reply, because it may make the server stop.
+func sendHandshake(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, kind byte, fields map[string]any) {
 	t.Helper()
 	conn, err := c.Network.Host("client").Dial(context.Background(), s.Host+":7421")
 	if err != nil {
@@ -38,8 +38,8 @@ func tell(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server, kind by
 	}
 }
 
-// noHellos is a network that fails outgoing hellos while on is set.
-type noHellos struct {
+// helloDroppingNetwork is a network that fails outgoing hellos while on is set.
+type helloDroppingNetwork struct {
 	raftnode.Network
 	on *atomic.Bool
 }
@@ -47,21 +47,21 @@ type noHellos struct {
 var errNoHello = errors.New("hello dropped")
 
 // Dial returns a connection that fails hellos.
-func (n noHellos) Dial(ctx context.Context, address string) (net.Conn, error) {
+func (n helloDroppingNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := n.Network.Dial(ctx, address)
 	if err != nil {
 		return nil, err
 	}
-	return noHelloConn{conn, n.on}, nil
+	return helloDroppingConn{conn, n.on}, nil
 }
 
-type noHelloConn struct {
+type helloDroppingConn struct {
 	net.Conn
 	on *atomic.Bool
 }
 
 // Write passes on everything except a hello.
-func (c noHelloConn) Write(b []byte) (int, error) {
+func (c helloDroppingConn) Write(b []byte) (int, error) {
 	if c.on.Load() && bytes.HasPrefix(b, []byte("BRTH")) && len(b) > 5 && b[5] == nodetest.KindHello {
 		return 0, errNoHello
 	}
@@ -71,7 +71,7 @@ func (c noHelloConn) Write(b []byte) (int, error) {
 // A removed server that gets no hellos stops at the latest when its connections are rejected.
 func TestRemovedServer_StopsWhenRejected(t *testing.T) {
 	var on atomic.Bool
-	nodetest.WithCluster(t, 3, func(c *raftnode.Config) { c.Seams.Network = noHellos{c.Seams.Network, &on} }, func(t *testing.T, c *raftnodetest.Cluster) {
+	nodetest.WithCluster(t, 3, func(c *raftnode.Config) { c.Seams.Network = helloDroppingNetwork{c.Seams.Network, &on} }, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
 		nodetest.AwaitConvergence(t, c, 3)
 		out := c.Others(l)[0]
@@ -79,7 +79,7 @@ func TestRemovedServer_StopsWhenRejected(t *testing.T) {
 		on.Store(true)
 		removeServer(t, c, l, out.Name)
 		out.Start()
-		refusal(t, out, raftnode.ErrRemoved, "under a new --name")
+		wantRefusal(t, out, raftnode.ErrRemoved, "under a new --name")
 		if err := out.Node.Wait(); !strings.Contains(fmt.Sprint(err), "according to s") {
 			t.Errorf("got %v, want the name of the server that reported the removal", err)
 		}
@@ -93,26 +93,26 @@ func TestRemovedServer_StopsOnHello(t *testing.T) {
 	nodetest.WithCluster(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		s := c.Leader(nil)
 		hello := func(cluster string) {
-			fields := founder("s9")
+			fields := bootstrapFields("s9")
 			fields["cluster"], fields["hello"] = cluster, map[string]any{"cluster": cluster, "removed": []string{"s8", s.Name}}
-			tell(t, c, s, nodetest.KindHello, fields)
+			sendHandshake(t, c, s, nodetest.KindHello, fields)
 		}
 		hello("another")
 		time.Sleep(time.Minute)
 		wantRunning(t, s)
 		hello(s.Node.Cluster())
-		refusal(t, s, raftnode.ErrRemoved, "under a new --name")
+		wantRefusal(t, s, raftnode.ErrRemoved, "under a new --name")
 	})
 }
 
-// dials is a network that counts the dials to one host.
-type dials struct {
+// dialCountingNetwork is a network that counts the dials to one host.
+type dialCountingNetwork struct {
 	port.Network
 	host string
 	n    *atomic.Int64
 }
 
-func (d dials) Dial(ctx context.Context, address string) (net.Conn, error) {
+func (d dialCountingNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if strings.HasPrefix(address, d.host+":") {
 		d.n.Add(1)
 	}
@@ -126,7 +126,7 @@ func TestRemovedServer_IsNotDialed(t *testing.T) {
 	}
 	var n atomic.Int64
 	nodetest.WithCluster(t, 4, func(c *raftnode.Config) {
-		c.Seams.Network = dials{c.Seams.Network, "s4", &n}
+		c.Seams.Network = dialCountingNetwork{c.Seams.Network, "s4", &n}
 		c.Join = []string{"s1:7421", "s2:7421", "s3:7421"}
 	}, func(t *testing.T, c *raftnodetest.Cluster) {
 		nodetest.AwaitConvergence(t, c, 4)
@@ -151,12 +151,12 @@ func TestRemovedServer_IsNotDialed(t *testing.T) {
 	})
 }
 
-// A joining server gets the list of all founders, and a restarted server has the state of its last
-// snapshot until there is a leader. Both may include a removed server.
+// A joining server gets the list of all bootstrap servers, and a restarted server has the state of
+// its last snapshot until there is a leader. Both may include a removed server.
 func TestRemovedServer_IsNotDialedFromOldState(t *testing.T) {
 	var n atomic.Int64
 	nodetest.WithCluster(t, 4, func(c *raftnode.Config) {
-		c.Seams.Network = dials{c.Seams.Network, "s4", &n}
+		c.Seams.Network = dialCountingNetwork{c.Seams.Network, "s4", &n}
 		c.Join = []string{"s1:7421", "s2:7421", "s3:7421"}
 		if c.Name == "s5" {
 			c.Expect = 0
@@ -205,8 +205,8 @@ func TestRemovedServer_IsNotDialedFromOldState(t *testing.T) {
 	})
 }
 
-// refusal waits until a server stops by itself, and checks the reason and the hint.
-func refusal(t *testing.T, s *raftnodetest.Server, want error, next string) {
+// wantRefusal waits until a server stops by itself, and checks the reason and the hint.
+func wantRefusal(t *testing.T, s *raftnodetest.Server, want error, next string) {
 	t.Helper()
 	select {
 	case <-s.Node.Done():
@@ -228,10 +228,10 @@ func TestRemovedServer_StopsAndCannotRejoin(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		removeServer(t, c, l, out.Name)
-		refusal(t, out, raftnode.ErrRemoved, "under a new --name")
+		wantRefusal(t, out, raftnode.ErrRemoved, "under a new --name")
 		out.Stop()
 		out.Start()
-		refusal(t, out, raftnode.ErrRemoved, "under a new --name")
+		wantRefusal(t, out, raftnode.ErrRemoved, "under a new --name")
 		_, err := apiv1.NewClusterClient(c.Dial("client", l)).RemoveServer(ctx, &apiv1.RemoveServerRequest{Name: "nobody"})
 		if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonInvalidArgument {
 			t.Errorf("removal of an unknown server: got %v, want INVALID_ARGUMENT", err)
@@ -239,9 +239,9 @@ func TestRemovedServer_StopsAndCannotRejoin(t *testing.T) {
 	})
 }
 
-// If a founder is removed before it has registered, the state has no incarnation for its name. It
-// must still get ErrRemoved and not ErrOtherDisk, whether it learns of the removal from its own
-// state or from a hello before it has a cluster.
+// If a bootstrap server is removed before it has registered, the state has no incarnation for its
+// name. It must still get ErrRemoved and not ErrOtherDisk, whether it learns of the removal from
+// its own state or from a hello before it has a cluster.
 func TestRemovedServer_BeforeRegistration(t *testing.T) {
 	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		l := c.Leader(nil)
@@ -253,11 +253,11 @@ func TestRemovedServer_BeforeRegistration(t *testing.T) {
 		if _, err := l.Node.Group().Propose(t.Context(), bar); err != nil {
 			t.Fatal(err)
 		}
-		refusal(t, out, raftnode.ErrRemoved, "under a new --name")
+		wantRefusal(t, out, raftnode.ErrRemoved, "under a new --name")
 		out.Stop()
 		out.Dir = t.TempDir()
 		out.Start()
-		refusal(t, out, raftnode.ErrRemoved, "under a new --name")
+		wantRefusal(t, out, raftnode.ErrRemoved, "under a new --name")
 	})
 }
 
@@ -265,7 +265,7 @@ func TestRemovedServer_BeforeRegistration(t *testing.T) {
 // retired. The leader finishes the removal, and the server does not undo it, whether it is running
 // or restarts later.
 func TestRemoveServer_FinishesAfterInterruption(t *testing.T) {
-	for name, tt := range map[string]struct{ joined, down bool }{"a founder": {}, "one that joined later": {joined: true}, "one that is down": {down: true}} {
+	for name, tt := range map[string]struct{ joined, down bool }{"bootstrap server": {}, "joined server": {joined: true}, "stopped server": {down: true}} {
 		t.Run(name, func(t *testing.T) {
 			nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 				nodetest.AwaitConvergence(t, c, 3)
@@ -287,11 +287,11 @@ func TestRemoveServer_FinishesAfterInterruption(t *testing.T) {
 				if tt.down {
 					time.Sleep(time.Second)
 				} else {
-					refusal(t, out, raftnode.ErrRemoved, "under a new --name")
+					wantRefusal(t, out, raftnode.ErrRemoved, "under a new --name")
 					out.Stop()
 				}
 				out.Start()
-				refusal(t, out, raftnode.ErrRemoved, "under a new --name")
+				wantRefusal(t, out, raftnode.ErrRemoved, "under a new --name")
 				if s := l.Node.Group().Servers(); slices.ContainsFunc(s, func(x group.Server) bool { return x.Name == out.Name }) {
 					t.Errorf("got Raft servers %v, want them without %s", s, out.Name)
 				}
@@ -357,7 +357,7 @@ func TestRemoveServer_Leader(t *testing.T) {
 		l := c.Leader(nil)
 		nodetest.AwaitConvergence(t, c, 3)
 		removeServer(t, c, l, l.Name)
-		refusal(t, l, raftnode.ErrRemoved, "")
+		wantRefusal(t, l, raftnode.ErrRemoved, "")
 		l.Stop()
 		c.Leader(l)
 		nodetest.AwaitConvergence(t, c, 2)
@@ -381,7 +381,7 @@ func TestRemoveServer_DeadlineIsUnknownOutcome(t *testing.T) {
 			if nodetest.Reason(err) == apiv1.ReasonOutcomeUnknown {
 				unknown++
 			}
-			if left := len(l.Node.Group().Servers()); refused(err) && left < 3 {
+			if left := len(l.Node.Group().Servers()); claimsNoChange(err) && left < 3 {
 				t.Errorf("timeout %v: %v claims no change, but %d of 3 servers are left", limit, err, left)
 			}
 		})

@@ -73,8 +73,8 @@ func TestDNSOutage_ServersElect(t *testing.T) {
 	}
 }
 
-// boundTo is a network whose listeners report one IP address.
-type boundTo struct {
+// fixedIPNetwork is a network whose listeners report one IP address.
+type fixedIPNetwork struct {
 	raftnode.Network
 	ip string
 }
@@ -86,7 +86,7 @@ type listenerWithIP struct {
 
 func (l listenerWithIP) Addr() net.Addr { return &net.TCPAddr{IP: net.ParseIP(l.ip), Port: 7421} }
 
-func (n boundTo) Listen(address string) (net.Listener, error) {
+func (n fixedIPNetwork) Listen(address string) (net.Listener, error) {
 	l, err := n.Network.Listen(strings.Replace(address, "127.0.0.1", "s1", 1))
 	return listenerWithIP{l, n.ip}, err
 }
@@ -101,7 +101,7 @@ func TestLoopback_IsReported(t *testing.T) {
 		var log nodetest.Log
 		nodetest.WithCluster(t, 1, func(c *raftnode.Config) {
 			c.RaftAddress, c.Join, c.Expect = tt.listen, []string{"s2:7421"}, 2
-			c.Logger, c.Seams.Network = hclog.New(&hclog.LoggerOptions{Output: &log}), boundTo{c.Seams.Network, tt.own}
+			c.Logger, c.Seams.Network = hclog.New(&hclog.LoggerOptions{Output: &log}), fixedIPNetwork{c.Seams.Network, tt.own}
 			appears := time.Now().Add(time.Second)
 			c.Seams.LookupHost = func(context.Context, string) ([]string, error) {
 				if time.Now().Before(appears) {

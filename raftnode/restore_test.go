@@ -27,8 +27,8 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// hosted returns a client of the cluster and joins a member m1.
-func hosted(t *testing.T, c *raftnodetest.Cluster) (*lookupclient.Client, func()) {
+// joinHost returns a client of the cluster and joins a member m1.
+func joinHost(t *testing.T, c *raftnodetest.Cluster) (*lookupclient.Client, func()) {
 	t.Helper()
 	var servers []string
 	for _, s := range c.Servers {
@@ -44,7 +44,7 @@ func hosted(t *testing.T, c *raftnodetest.Cluster) (*lookupclient.Client, func()
 func TestRestore_StartsNewCluster(t *testing.T) {
 	nodetest.WithCluster(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster) {
 		old := c.Leader(nil).Node.Cluster()
-		client, leave := hosted(t, c)
+		client, leave := joinHost(t, c)
 		before := nodetest.PlaceAll(t, client, nodetest.Files(0, 20))
 		v := c.Save()
 		after := nodetest.PlaceAll(t, client, nodetest.Files(20, 40)) // these are not in the snapshot
@@ -67,7 +67,7 @@ func TestRestore_StartsNewCluster(t *testing.T) {
 			t.Errorf("%s leads cluster %s, want s1 and another cluster than %s", l.Name, l.Node.Cluster(), old)
 		}
 		led := time.Now()
-		client, leave = hosted(t, c)
+		client, leave = joinHost(t, c)
 		defer leave()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
@@ -197,7 +197,7 @@ func TestRestore_RejectsOldServer(t *testing.T) {
 		back.Stop()
 		back.Dir = disk
 		back.Start()
-		refusal(t, back, raftnode.ErrForeignCluster, "--data-dir")
+		wantRefusal(t, back, raftnode.ErrForeignCluster, "--data-dir")
 	})
 }
 
@@ -218,9 +218,9 @@ func TestRestore_Refusals(t *testing.T) {
 		c    raftnode.RestoreConfig
 		want error
 	}{
-		{"a directory with something in it", raftnode.RestoreConfig{Name: "s1", DataDir: full, View: good}, raftnode.ErrNotEmpty},
+		{"a nonempty directory", raftnode.RestoreConfig{Name: "s1", DataDir: full, View: good}, raftnode.ErrNotEmpty},
 		{"a file", raftnode.RestoreConfig{Name: "s1", DataDir: filepath.Join(full, "x"), View: good}, raftnode.ErrDataDir},
-		{"generations used up", raftnode.RestoreConfig{Name: "s1", DataDir: filepath.Join(full, "a"), View: at(snapshot.Cluster{ID: "C", Generation: fsm.GenerationMax})}, fsm.ErrGenerations},
+		{"generations exhausted", raftnode.RestoreConfig{Name: "s1", DataDir: filepath.Join(full, "a"), View: at(snapshot.Cluster{ID: "C", Generation: fsm.GenerationMax})}, fsm.ErrGenerations},
 		{"no state", raftnode.RestoreConfig{Name: "s1", DataDir: filepath.Join(full, "b"), View: snapshot.Empty()}, fsm.ErrNoState},
 	} {
 		for _, dry := range []bool{true, false} {

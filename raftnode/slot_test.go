@@ -162,7 +162,7 @@ func TestSlot_RunningServerIsNotReplaced(t *testing.T) {
 		c.Servers[2].Kill()
 		wantOnlyRunningVoters(t, c, cluster)
 		c.Servers[2].Start()
-		refusal(t, c.Servers[2], raftnode.ErrRemoved, "empty --data-dir")
+		wantRefusal(t, c.Servers[2], raftnode.ErrRemoved, "empty --data-dir")
 	})
 }
 

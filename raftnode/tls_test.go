@@ -83,7 +83,7 @@ func TestTLS_RejectsWrongCertificates(t *testing.T) {
 	nodetest.WithTLS(t, func(t *testing.T, c *raftnodetest.Cluster, issue func(name string, hosts ...string) mtls.Files) {
 		c.Leader(nil)
 		dial := c.Network.Host("m1").Dial
-		for name, files := range map[string]mtls.Files{"none": {}, "a stranger's": nodetest.NewIssuer(t, time.Hour)("shop"), "": issue("shop")} {
+		for name, files := range map[string]mtls.Files{"none": {}, "from another CA": nodetest.NewIssuer(t, time.Hour)("shop"), "": issue("shop")} {
 			client, err := lookupclient.Open(lookupclient.Config{Servers: []string{"s1:7420"}, TLS: files, GiveUpAfter: time.Second, Dial: dial})
 			if err != nil {
 				t.Fatal(err)
@@ -98,8 +98,8 @@ func TestTLS_RejectsWrongCertificates(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		believed := x509.NewCertPool()
-		believed.AppendCertsFromPEM(authorities)
+		roots := x509.NewCertPool()
+		roots.AppendCertsFromPEM(authorities)
 		own, err := tls.LoadX509KeyPair(issue("shop").Cert, issue("shop").Key)
 		if err != nil {
 			t.Fatal(err)
@@ -114,7 +114,7 @@ func TestTLS_RejectsWrongCertificates(t *testing.T) {
 		} {
 			web := &http.Client{Transport: &http.Transport{
 				DialContext:     func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) },
-				TLSClientConfig: &tls.Config{RootCAs: believed, Certificates: tt.shown}, DisableKeepAlives: true,
+				TLSClientConfig: &tls.Config{RootCAs: roots, Certificates: tt.shown}, DisableKeepAlives: true,
 			}}
 			r, err := web.Get("https://s1:7422" + tt.path)
 			if err != nil {
@@ -182,7 +182,7 @@ func TestRolesRaftPort(t *testing.T) {
 			} {
 				conn, err := c.Dialer(c.Issue("peer", mtls.Profile{Hosts: []string{tt.host}, Role: tt.role, Kinds: tt.kinds}))(t.Context(), "s1:7421")
 				if err == nil {
-					_, err = conn.Read(make([]byte, 1)) // an admitted peer times out on its greeting
+					_, err = conn.Read(make([]byte, 1)) // an admitted peer times out on its handshake
 					_ = conn.Close()
 				}
 				if mtls.Failed(err) == tt.want {

@@ -83,18 +83,18 @@ func TestWatch_CompactedIndex(t *testing.T) {
 	})
 }
 
-// paused is the stream of a watcher that stops reading for a while.
-type paused struct {
+// pausedStream is the stream of a watcher that stops reading for a while.
+type pausedStream struct {
 	grpc.ServerStreamingServer[apiv1.WatchResponse]
 	ctx  context.Context
 	busy chan struct{} // has free capacity while the watcher reads
 }
 
-func (s *paused) Context() context.Context { return s.ctx }
+func (s *pausedStream) Context() context.Context { return s.ctx }
 
-func (s *paused) Send(*apiv1.WatchResponse) error { return s.SendMsg(nil) }
+func (s *pausedStream) Send(*apiv1.WatchResponse) error { return s.SendMsg(nil) }
 
-func (s *paused) SendMsg(any) error {
+func (s *pausedStream) SendMsg(any) error {
 	s.busy <- struct{}{}
 	<-s.busy
 	return nil
@@ -107,7 +107,7 @@ func TestWatch_SlowReaderSurvivesElection(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
-		stream, ended := &paused{ctx: ctx, busy: make(chan struct{}, 1)}, make(chan error, 1)
+		stream, ended := &pausedStream{ctx: ctx, busy: make(chan struct{}, 1)}, make(chan error, 1)
 		go func() { ended <- s.Node.ServeWatch(&apiv1.WatchRequest{Snapshot: true}, stream) }()
 		time.Sleep(time.Second)
 		stream.busy <- struct{}{}

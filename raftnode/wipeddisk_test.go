@@ -20,7 +20,7 @@ func TestWipedDisk_IsRejected(t *testing.T) {
 		wiped := c.Others(l)[0]
 		wipe(t, wiped)
 		wiped.Start()
-		refusal(t, wiped, raftnode.ErrOtherDisk, "berth server remove "+wiped.Name)
+		wantRefusal(t, wiped, raftnode.ErrOtherDisk, "berth server remove "+wiped.Name)
 		wiped.Stop()
 
 		// Follow the hint: start under a new name, then remove the old one.
@@ -63,7 +63,7 @@ func TestWipedDisk_DoesNotVoteBeforeDetection(t *testing.T) {
 		l := c.Leader(nil)
 		behind, out := c.Others(l, wiped)[0], c.Others(l, wiped)[1]
 		removeServer(t, c, l, out.Name)
-		refusal(t, out, raftnode.ErrRemoved, "")
+		wantRefusal(t, out, raftnode.ErrRemoved, "")
 		out.Stop()
 		nodetest.AwaitConvergence(t, c, 3)
 
@@ -87,7 +87,7 @@ func TestWipedDisk_DoesNotVoteBeforeDetection(t *testing.T) {
 		if c.Leader(nil).Node.Group().View().Roster.Find("m1") == nil {
 			t.Error("an acknowledged Join is lost")
 		}
-		refusal(t, wiped, raftnode.ErrOtherDisk, "berth server remove s4")
+		wantRefusal(t, wiped, raftnode.ErrOtherDisk, "berth server remove s4")
 	})
 }
 
@@ -105,13 +105,13 @@ func TestWipedDisk_FirstServerIsRejected(t *testing.T) {
 		first := c.Servers[0]
 		wipe(t, first)
 		first.Start()
-		refusal(t, first, raftnode.ErrOtherDisk, "with --join")
+		wantRefusal(t, first, raftnode.ErrOtherDisk, "with --join")
 	})
 }
 
-// Two servers formed the cluster, and three joined later. Both founders lose their disks at the
-// same time, which five servers tolerate. They restart with their usual command lines, whose --join
-// names only the two, while the others keep running.
+// Two servers formed the cluster, and three joined later. Both bootstrap servers lose their disks
+// at the same time, which five servers tolerate. They restart with their usual command lines, whose
+// --join names only the two, while the others keep running.
 func TestWipedDisk_BootstrapServersFormNoNewCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -149,8 +149,9 @@ func TestWipedDisk_BootstrapServersFormNoNewCluster(t *testing.T) {
 	}
 }
 
-// The same with three servers, two of which are founders. The quorum is lost, and the third server
-// has the only copy of the state. It must not be told to discard that for an empty cluster.
+// The same with three servers, two of which are bootstrap servers. The quorum is lost, and the
+// third server has the only copy of the state. It must not be told to discard that for an empty
+// cluster.
 func TestWipedDisk_LastCopyKeepsRunning(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -210,7 +211,7 @@ func TestWipedDisk_FirstServerStartsFirst(t *testing.T) {
 				s.Start()
 			}
 			if servers == 3 {
-				refusal(t, first, raftnode.ErrOtherDisk, "berth server remove s1")
+				wantRefusal(t, first, raftnode.ErrOtherDisk, "berth server remove s1")
 				first.Stop()
 				removeServer(t, c, c.Leader(nil), first.Name)
 				first.Start() // unchanged: the other cluster no longer probes it

@@ -89,8 +89,8 @@ func (c *ownerCluster) check(err error) {
 	}
 }
 
-// denied checks that err rejects bob at the first attempt, and names ann as the owner.
-func (c *ownerCluster) denied(what string, err error) {
+// wantDenied checks that err rejects bob at the first attempt, and names ann as the owner.
+func (c *ownerCluster) wantDenied(what string, err error) {
 	c.t.Helper()
 	var e *lookupclient.Error
 	if !errors.Is(err, lookupclient.ErrPermissionDenied) || !errors.As(err, &e) || e.Attempts > 1 || !strings.Contains(e.Message, `belongs to "ann", not to "bob"`) {
@@ -143,15 +143,15 @@ func TestOwnership_Session(t *testing.T) {
 				conn := c.as("bob", s).Conn()
 				locks, sessions := apiv1.NewLocksClient(conn), apiv1.NewSessionsClient(conn)
 				_, err := sessions.KeepSession(c.ctx, &apiv1.KeepSessionRequest{Session: id})
-				c.denied(when+": keep", err)
+				c.wantDenied(when+": keep", err)
 				_, err = locks.RenewLock(c.ctx, &apiv1.RenewLockRequest{Name: "job", Session: id})
-				c.denied(when+": renew", err)
+				c.wantDenied(when+": renew", err)
 				_, err = locks.ReleaseLock(c.ctx, &apiv1.ReleaseLockRequest{Name: "job", Session: id, Close: true})
-				c.denied(when+": release and close", err)
+				c.wantDenied(when+": release and close", err)
 				_, err = sessions.CloseSession(c.ctx, &apiv1.CloseSessionRequest{Session: id})
-				c.denied(when+": close", err)
+				c.wantDenied(when+": close", err)
 				_, err = locks.AcquireLock(c.ctx, &apiv1.AcquireLockRequest{Name: "other", Session: id})
-				c.denied(when+": acquire", err)
+				c.wantDenied(when+": acquire", err)
 			}
 			// A renewed certificate has another key, and the same name.
 			conn := c.as("ann", c.Others(c.Leader(nil))[0]).Conn()
@@ -247,7 +247,7 @@ func TestOwnership_MemberAndEvents(t *testing.T) {
 		defer m.Close()
 		nodetest.PlaceAll(t, bob, nodetest.Files(0, 1))
 		_, err = c.join(bob)
-		c.denied("join", err)
+		c.wantDenied("join", err)
 		list, err := members.ListMembers(c.ctx, &apiv1.ListMembersRequest{})
 		c.check(err)
 		if len(list.Members) != 1 || list.Members[0].Caller != "ann" {

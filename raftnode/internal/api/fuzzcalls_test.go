@@ -50,8 +50,8 @@ func unaryMethods() (list []protoreflect.MethodDescriptor) {
 	return list
 }
 
-// typed reports whether an error has a known reason and the matching status code.
-func typed(err error) bool {
+// hasKnownReason reports whether an error has a known reason and the matching status code.
+func hasKnownReason(err error) bool {
 	r, _, _ := apiv1.ReasonOf(err)
 	info, ok := r.Info()
 	return ok && info.Code == status.Code(err) && r != apiv1.ReasonInternal
@@ -120,7 +120,7 @@ func FuzzRequests(f *testing.F) {
 			if err := proto.Unmarshal(answer, output.New().Interface()); err != nil {
 				t.Errorf("%s: malformed response: %v", name, err)
 			}
-		case !typed(err):
+		case !hasKnownReason(err):
 			t.Errorf("%s %v: %v has no reason", name, in, err)
 		}
 	})
@@ -172,7 +172,7 @@ func FuzzSession(f *testing.F) {
 			}
 		}
 		badMessage := proto.Unmarshal(message, &apiv1.FromMember{}) != nil
-		if errors.Is(err, io.EOF) || typed(err) || badMessage && status.Code(err) == codes.Internal {
+		if errors.Is(err, io.EOF) || hasKnownReason(err) || badMessage && status.Code(err) == codes.Internal {
 			return
 		}
 		t.Errorf("%q: %v has no reason", message, err)

@@ -99,10 +99,10 @@ func TestBadInput_Requests(t *testing.T) {
 			{"long kind", lookup(strings.Repeat("k", 65), "a"), apiv1.ReasonInvalidArgument, "the kind has 65 bytes, at most 64"},
 			{"bad kind", place("a b", "a", nil), apiv1.ReasonInvalidArgument, "the kind has ' ' at byte 1"},
 			{"kind with a slash", place("a/b", "a", nil), apiv1.ReasonInvalidArgument, "the kind has '/' at byte 1"},
-			{"kind in letters of elsewhere", place("ключ", "a", nil), apiv1.ReasonInvalidArgument, "at byte 0"},
+			{"non-ASCII kind", place("ключ", "a", nil), apiv1.ReasonInvalidArgument, "at byte 0"},
 			{"long key", place("file", strings.Repeat("k", 513), nil), apiv1.ReasonInvalidArgument, "the key has 513 bytes, at most 512"},
 			{"NUL in the key", place("file", "a\x00", nil), apiv1.ReasonInvalidArgument, "the control character U+0000 at byte 1"},
-			{"line in the key", remove(&apiv1.RemoveRequest{Kind: "file", Key: "a\n"}), apiv1.ReasonInvalidArgument, "the control character U+000A at byte 1"},
+			{"newline in the key", remove(&apiv1.RemoveRequest{Kind: "file", Key: "a\n"}), apiv1.ReasonInvalidArgument, "the control character U+000A at byte 1"},
 			{"level", func() error {
 				_, err := api.Lookup(ctx, &apiv1.LookupRequest{Kind: "file", Key: "a", Level: 9})
 				return err
@@ -112,29 +112,29 @@ func TestBadInput_Requests(t *testing.T) {
 			{"epoch", remove(&apiv1.RemoveRequest{Kind: "file", Key: "a", Epoch: placed.Placement.Epoch + 1}), apiv1.ReasonEpochMismatch, fmt.Sprint("under epoch ", placed.Placement.Epoch)},
 			{"largest epoch", remove(&apiv1.RemoveRequest{Kind: "file", Key: "a", Epoch: math.MaxUint64}), apiv1.ReasonEpochMismatch, fmt.Sprint("under epoch ", placed.Placement.Epoch)},
 			{"long wait", remove(&apiv1.RemoveRequest{Kind: "file", Key: "a", Wait: durationpb.New(10*time.Second + 1)}), apiv1.ReasonInvalidArgument, "0 to 10s"},
-			{"wait beyond all", remove(&apiv1.RemoveRequest{Kind: "file", Key: "a", Wait: &durationpb.Duration{Seconds: math.MaxInt64, Nanos: math.MaxInt32}}), apiv1.ReasonInvalidArgument, "0 to 10s"},
-			{"wait before all", remove(&apiv1.RemoveRequest{Kind: "file", Key: "a", Wait: &durationpb.Duration{Seconds: math.MinInt64}}), apiv1.ReasonInvalidArgument, "0 to 10s"},
+			{"maximum wait", remove(&apiv1.RemoveRequest{Kind: "file", Key: "a", Wait: &durationpb.Duration{Seconds: math.MaxInt64, Nanos: math.MaxInt32}}), apiv1.ReasonInvalidArgument, "0 to 10s"},
+			{"minimum wait", remove(&apiv1.RemoveRequest{Kind: "file", Key: "a", Wait: &durationpb.Duration{Seconds: math.MinInt64}}), apiv1.ReasonInvalidArgument, "0 to 10s"},
 			{"phase", list(&apiv1.ListRequest{Phase: 9}), apiv1.ReasonInvalidArgument, "phase 9"},
 			{"page token", list(&apiv1.ListRequest{PageToken: "nonsense"}), apiv1.ReasonInvalidArgument, "page token"},
 			{"page token of a list that is not kept", list(&apiv1.ListRequest{PageToken: strings.Repeat("A", 38)}), apiv1.ReasonIndexCompacted, "restart from the first page"},
 			{"long page token", list(&apiv1.ListRequest{PageToken: strings.Repeat("A", 1<<20)}), apiv1.ReasonInvalidArgument, "page token"},
 			{"request id", place("file", "b", &apiv1.Retry{RequestId: "x"}), apiv1.ReasonInvalidArgument, "nonzero ULID"},
-			{"request id in other letters", place("file", "b", &apiv1.Retry{RequestId: "01JD3VXK5N8Y2T3B4C5D6E7F8U"}), apiv1.ReasonInvalidArgument, "nonzero ULID"},
+			{"request id with an invalid letter", place("file", "b", &apiv1.Retry{RequestId: "01JD3VXK5N8Y2T3B4C5D6E7F8U"}), apiv1.ReasonInvalidArgument, "nonzero ULID"},
 			{"request id that is too large", place("file", "b", &apiv1.Retry{RequestId: "8ZZZZZZZZZZZZZZZZZZZZZZZZZ"}), apiv1.ReasonInvalidArgument, "nonzero ULID"},
 			{"request id of zeros", place("file", "b", &apiv1.Retry{RequestId: strings.Repeat("0", 26)}), apiv1.ReasonInvalidArgument, "nonzero ULID"},
-			{"request id of something else", remove(&apiv1.RemoveRequest{Kind: "file", Key: "a", Retry: &apiv1.Retry{RequestId: id}}), apiv1.ReasonInvalidArgument, "already used"},
-			{"an index beyond all", place("file", "b", &apiv1.Retry{RequestId: "01JD3VXK5N8Y2T3B4C5D6E7F8H", Again: true, KnownIndex: math.MaxUint64}), apiv1.ReasonInvalidArgument, "known index"},
-			{"move to nobody", move(&apiv1.MoveRequest{Kind: "file", Key: "a", To: "nobody"}), apiv1.ReasonMemberUnknown, `unknown member "nobody"`},
-			{"move to no name", move(&apiv1.MoveRequest{Kind: "file", Key: "a", To: "\x00"}), apiv1.ReasonInvalidArgument, "name: "},
-			{"move of nothing", move(&apiv1.MoveRequest{Kind: "file", Key: "none", To: "m1"}), apiv1.ReasonNotPlaced, "is not placed"},
+			{"reused request id", remove(&apiv1.RemoveRequest{Kind: "file", Key: "a", Retry: &apiv1.Retry{RequestId: id}}), apiv1.ReasonInvalidArgument, "already used"},
+			{"maximum known index", place("file", "b", &apiv1.Retry{RequestId: "01JD3VXK5N8Y2T3B4C5D6E7F8H", Again: true, KnownIndex: math.MaxUint64}), apiv1.ReasonInvalidArgument, "known index"},
+			{"move to an unknown member", move(&apiv1.MoveRequest{Kind: "file", Key: "a", To: "nobody"}), apiv1.ReasonMemberUnknown, `unknown member "nobody"`},
+			{"move to an invalid name", move(&apiv1.MoveRequest{Kind: "file", Key: "a", To: "\x00"}), apiv1.ReasonInvalidArgument, "name: "},
+			{"move of an absent identity", move(&apiv1.MoveRequest{Kind: "file", Key: "none", To: "m1"}), apiv1.ReasonNotPlaced, "is not placed"},
 			{"move of another epoch", move(&apiv1.MoveRequest{Kind: "file", Key: "a", To: "m1", Epoch: math.MaxUint64}), apiv1.ReasonEpochMismatch, fmt.Sprint("under epoch ", placed.Placement.Epoch)},
 			{"move with a long wait", move(&apiv1.MoveRequest{Kind: "file", Key: "a", To: "m1", Wait: durationpb.New(time.Minute)}), apiv1.ReasonInvalidArgument, "0 to 10s"},
-			{"drain of no name", func() error { _, err := members.DrainMember(ctx, &apiv1.DrainMemberRequest{Name: "a/b"}); return err }, apiv1.ReasonInvalidArgument, "'/' at byte 1"},
-			{"drain of nobody", func() error {
+			{"drain of an invalid name", func() error { _, err := members.DrainMember(ctx, &apiv1.DrainMemberRequest{Name: "a/b"}); return err }, apiv1.ReasonInvalidArgument, "'/' at byte 1"},
+			{"drain of an unknown member", func() error {
 				_, err := members.DrainMember(ctx, &apiv1.DrainMemberRequest{Name: "nobody"})
 				return err
 			}, apiv1.ReasonMemberUnknown, `unknown member "nobody"`},
-			{"expiry of nobody", func() error {
+			{"expiry of an unknown member", func() error {
 				_, err := members.ExpireMember(ctx, &apiv1.ExpireMemberRequest{Name: "nobody"})
 				return err
 			}, apiv1.ReasonMemberUnknown, `unknown member "nobody"`},
@@ -142,13 +142,13 @@ func TestBadInput_Requests(t *testing.T) {
 				_, err := members.ExpireMember(ctx, &apiv1.ExpireMemberRequest{Name: "m1", Incarnations: make([]uint64, 1001)})
 				return err
 			}, apiv1.ReasonInvalidArgument, "1001 incarnations, at most 1000"},
-			{"block of nothing", block(&apiv1.BlockRequest{}), apiv1.ReasonInvalidArgument, "neither a member nor an identity"},
+			{"block without a subject", block(&apiv1.BlockRequest{}), apiv1.ReasonInvalidArgument, "neither a member nor an identity"},
 			{"block of two things", block(&apiv1.BlockRequest{Member: "m1", Kind: "file", Key: "a"}), apiv1.ReasonInvalidArgument, "both a member and an identity"},
 			{"block with a long reason", block(&apiv1.BlockRequest{Member: "m9", Reason: strings.Repeat("r", 256)}), apiv1.ReasonInvalidArgument, "block reason: 256 bytes"},
 			{"block by a control character", block(&apiv1.BlockRequest{Member: "m9", By: "a\x1b[2J"}), apiv1.ReasonInvalidArgument, "block author (by): "},
 			{"block for no time", block(&apiv1.BlockRequest{Member: "m9", Lasts: durationpb.New(0)}), apiv1.ReasonInvalidArgument, "lasts 0s"},
-			{"block for ever and longer", block(&apiv1.BlockRequest{Member: "m9", Lasts: &durationpb.Duration{Seconds: math.MaxInt64}}), apiv1.ReasonInvalidArgument, "lasts "},
-			{"unblock of nothing", func() error { _, err := blocks.Unblock(ctx, &apiv1.UnblockRequest{Kind: "file"}); return err }, apiv1.ReasonInvalidArgument, "the key is empty"},
+			{"block with the maximum duration", block(&apiv1.BlockRequest{Member: "m9", Lasts: &durationpb.Duration{Seconds: math.MaxInt64}}), apiv1.ReasonInvalidArgument, "lasts "},
+			{"unblock without a key", func() error { _, err := blocks.Unblock(ctx, &apiv1.UnblockRequest{Kind: "file"}); return err }, apiv1.ReasonInvalidArgument, "the key is empty"},
 			{"page of blocks", func() error { _, err := blocks.ListBlocks(ctx, &apiv1.ListBlocksRequest{PageToken: "%"}); return err }, apiv1.ReasonInvalidArgument, "page token"},
 			{"kind with no such mode", kind(&apiv1.SetKindRequest{Name: "file", Settle: "\x00"}), apiv1.ReasonInvalidArgument, "on-confirm or on-place"},
 			{"kind with many labels", kind(&apiv1.SetKindRequest{Name: "file", Require: map[string]string{"a": "", "b": "", "c": "", "d": "", "e": ""}}), apiv1.ReasonInvalidArgument, "5 labels, at most 4"},
@@ -264,18 +264,18 @@ func TestBadInput_MemberStream(t *testing.T) {
 			{"a bad name", []*apiv1.FromMember{join(&apiv1.Member{Name: "a b", Address: "x:1", Kinds: []string{"x"}})}, apiv1.ReasonInvalidArgument, "' ' at byte 1"},
 			{"no kinds", []*apiv1.FromMember{join(&apiv1.Member{Name: "x", Address: "x:1"})}, apiv1.ReasonInvalidArgument, "kind"},
 			{"a bad request id", []*apiv1.FromMember{{Message: &apiv1.FromMember_Join{Join: &apiv1.Join{Retry: &apiv1.Retry{RequestId: "x"}}}}}, apiv1.ReasonInvalidArgument, "nonzero ULID"},
-			{"an incarnation that never was", []*apiv1.FromMember{{Message: &apiv1.FromMember_Resume{Resume: &apiv1.Resume{Incarnation: math.MaxUint64, Cluster: cluster}}}}, apiv1.ReasonMemberExpired, "the incarnation has ended"},
+			{"an unknown incarnation", []*apiv1.FromMember{{Message: &apiv1.FromMember_Resume{Resume: &apiv1.Resume{Incarnation: math.MaxUint64, Cluster: cluster}}}}, apiv1.ReasonMemberExpired, "the incarnation has ended"},
 			{"incarnation 0", []*apiv1.FromMember{{Message: &apiv1.FromMember_Resume{Resume: &apiv1.Resume{Cluster: cluster}}}}, apiv1.ReasonMemberExpired, "the incarnation has ended"},
 			{"an incarnation without its cluster", []*apiv1.FromMember{{Message: &apiv1.FromMember_Resume{Resume: &apiv1.Resume{Incarnation: 1}}}}, apiv1.ReasonClusterMismatch, "belongs to cluster " + cluster},
-			{"another cluster's", []*apiv1.FromMember{{Message: &apiv1.FromMember_Resume{Resume: &apiv1.Resume{Incarnation: 1, Cluster: "x"}}}}, apiv1.ReasonClusterMismatch, "belongs to cluster " + cluster},
+			{"another cluster's incarnation", []*apiv1.FromMember{{Message: &apiv1.FromMember_Resume{Resume: &apiv1.Resume{Incarnation: 1, Cluster: "x"}}}}, apiv1.ReasonClusterMismatch, "belongs to cluster " + cluster},
 			{"1001 confirmations", []*apiv1.FromMember{good, confirm(held...)}, apiv1.ReasonInvalidArgument, "1001 activations"},
-			{"confirmation of nothing", []*apiv1.FromMember{good, confirm(nil)}, apiv1.ReasonInvalidArgument, "the kind is empty"},
+			{"empty confirmation", []*apiv1.FromMember{good, confirm(nil)}, apiv1.ReasonInvalidArgument, "the kind is empty"},
 			{"confirmation of epoch 0", []*apiv1.FromMember{good, confirm(&apiv1.Held{Kind: "file", Key: "a"})}, apiv1.ReasonInvalidArgument, "the epoch is zero"},
-			{"failure of nothing", []*apiv1.FromMember{good, {Message: &apiv1.FromMember_Failed{Failed: &apiv1.Failed{Failures: []*apiv1.Failure{{}}}}}}, apiv1.ReasonInvalidArgument, "the kind is empty"},
-			{"1001 that have stopped", []*apiv1.FromMember{good, {Message: &apiv1.FromMember_Released{Released: &apiv1.Released{Held: held[:501], Crashed: make([]*apiv1.Failure, 500)}}}}, apiv1.ReasonInvalidArgument, "1001 activations"},
-			{"a crash of nothing", []*apiv1.FromMember{good, {Message: &apiv1.FromMember_Released{Released: &apiv1.Released{Crashed: []*apiv1.Failure{{}}}}}}, apiv1.ReasonInvalidArgument, "the kind is empty"},
-			{"1001 that start", []*apiv1.FromMember{good, {Message: &apiv1.FromMember_Starting{Starting: &apiv1.Starting{Held: held}}}}, apiv1.ReasonInvalidArgument, "1001 activations"},
-			{"a start of nothing", []*apiv1.FromMember{good, {Message: &apiv1.FromMember_Starting{Starting: &apiv1.Starting{Held: []*apiv1.Held{nil}}}}}, apiv1.ReasonInvalidArgument, "the kind is empty"},
+			{"empty failure", []*apiv1.FromMember{good, {Message: &apiv1.FromMember_Failed{Failed: &apiv1.Failed{Failures: []*apiv1.Failure{{}}}}}}, apiv1.ReasonInvalidArgument, "the kind is empty"},
+			{"1001 releases", []*apiv1.FromMember{good, {Message: &apiv1.FromMember_Released{Released: &apiv1.Released{Held: held[:501], Crashed: make([]*apiv1.Failure, 500)}}}}, apiv1.ReasonInvalidArgument, "1001 activations"},
+			{"empty crash", []*apiv1.FromMember{good, {Message: &apiv1.FromMember_Released{Released: &apiv1.Released{Crashed: []*apiv1.Failure{{}}}}}}, apiv1.ReasonInvalidArgument, "the kind is empty"},
+			{"1001 starts", []*apiv1.FromMember{good, {Message: &apiv1.FromMember_Starting{Starting: &apiv1.Starting{Held: held}}}}, apiv1.ReasonInvalidArgument, "1001 activations"},
+			{"empty start", []*apiv1.FromMember{good, {Message: &apiv1.FromMember_Starting{Starting: &apiv1.Starting{Held: []*apiv1.Held{nil}}}}}, apiv1.ReasonInvalidArgument, "the kind is empty"},
 			{"1001 failures", []*apiv1.FromMember{good, {Message: &apiv1.FromMember_Failed{Failed: &apiv1.Failed{Failures: make([]*apiv1.Failure, 1001)}}}}, apiv1.ReasonInvalidArgument, "1001 failures"},
 		} {
 			call, cancel := context.WithCancel(ctx)
@@ -333,13 +333,13 @@ func TestBadInput_MemberStream(t *testing.T) {
 		if q, err := client.Lookup(ctx, nodetest.File("a")); err != nil || q.Epoch != p.Epoch || q.Member != "m1" {
 			t.Errorf("afterwards: got %+v, %v, want the placement unchanged", q, err)
 		}
-		failOthers(ctx, t, c, stream)
+		reportForeignFailure(ctx, t, c, stream)
 	})
 }
 
-// failOthers reports, on a member's stream, that another member's activation has failed, and checks
-// that this has no effect.
-func failOthers(ctx context.Context, t *testing.T, c *raftnodetest.Cluster, stream grpc.BidiStreamingClient[apiv1.FromMember, apiv1.ToMember]) {
+// reportForeignFailure reports, on a member's stream, that another member's activation has failed,
+// and checks that this has no effect.
+func reportForeignFailure(ctx context.Context, t *testing.T, c *raftnodetest.Cluster, stream grpc.BidiStreamingClient[apiv1.FromMember, apiv1.ToMember]) {
 	t.Helper()
 	api := apiv1.NewMembersClient(c.Dial("client", c.Leader(nil)))
 	slow, err := api.Session(ctx)

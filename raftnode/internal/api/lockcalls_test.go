@@ -149,7 +149,7 @@ func TestLocks_WaitSurvivesFailover(t *testing.T) {
 // A waiter that loses its connection and retries keeps its place. One that does not retry soon
 // loses it.
 func TestLocks_WaitSurvivesReconnect(t *testing.T) {
-	for name, opened := range map[string]bool{"session of its own": true, "session for the lock": false} {
+	for name, opened := range map[string]bool{"explicit session": true, "implicit session": false} {
 		t.Run(name, func(t *testing.T) {
 			nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 				ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -182,10 +182,10 @@ func TestLocks_WaitSurvivesReconnect(t *testing.T) {
 					waits <- got{resp, err}
 				}()
 				time.Sleep(time.Second)
-				going, goes := context.WithCancel(ctx)
+				callCtx, disconnect := context.WithCancel(ctx)
 				gone := make(chan error, 1)
 				go func() {
-					_, err := ask(going, "third", 40*time.Second)
+					_, err := ask(callCtx, "third", 40*time.Second)
 					gone <- err
 				}()
 				time.Sleep(time.Second)
@@ -196,7 +196,7 @@ func TestLocks_WaitSurvivesReconnect(t *testing.T) {
 				if v := c.Save(); v.ClaimCount() != 3 {
 					t.Errorf("%d claims, want 3", v.ClaimCount())
 				}
-				goes()
+				disconnect()
 				if err := <-gone; !errors.Is(err, context.Canceled) && status.Code(err) != codes.Canceled {
 					t.Errorf("third waiter: got %v, want Canceled", err)
 				}
@@ -264,13 +264,13 @@ func TestLocks_DisconnectLeavesNoClaim(t *testing.T) {
 		after          time.Duration // when the claims are counted
 		claims         int
 	}{
-		"its deadline comes":           {deadline: 1500 * time.Millisecond, after: 500 * time.Millisecond, claims: 1},
-		"it waits":                     {deadline: time.Minute, after: 1100 * time.Millisecond, claims: 1},
-		"it is granted the lock":       {deadline: time.Minute, release: 300 * time.Millisecond, after: 1100 * time.Millisecond, claims: 0},
-		"it asks again and has it":     {deadline: time.Minute, release: 300 * time.Millisecond, again: 600 * time.Millisecond, after: 5 * time.Second, claims: 1},
-		"it asks again and is granted": {deadline: time.Minute, release: 600 * time.Millisecond, again: 300 * time.Millisecond, after: 5 * time.Second, claims: 1},
-		"it asks again, for a moment":  {deadline: time.Minute, again: 300 * time.Millisecond, wait: 200 * time.Millisecond, after: 1100 * time.Millisecond, claims: 1},
-		"it asks again and waits":      {deadline: time.Minute, release: 4 * time.Second, again: 300 * time.Millisecond, after: 5 * time.Second, claims: 1},
+		"deadline passes":              {deadline: 1500 * time.Millisecond, after: 500 * time.Millisecond, claims: 1},
+		"still waiting":                {deadline: time.Minute, after: 1100 * time.Millisecond, claims: 1},
+		"granted after the disconnect": {deadline: time.Minute, release: 300 * time.Millisecond, after: 1100 * time.Millisecond, claims: 0},
+		"retry after the grant":        {deadline: time.Minute, release: 300 * time.Millisecond, again: 600 * time.Millisecond, after: 5 * time.Second, claims: 1},
+		"retry before the grant":       {deadline: time.Minute, release: 600 * time.Millisecond, again: 300 * time.Millisecond, after: 5 * time.Second, claims: 1},
+		"retry times out":              {deadline: time.Minute, again: 300 * time.Millisecond, wait: 200 * time.Millisecond, after: 1100 * time.Millisecond, claims: 1},
+		"retry waits long":             {deadline: time.Minute, release: 4 * time.Second, again: 300 * time.Millisecond, after: 5 * time.Second, claims: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			nodetest.WithMember(t, 1, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
@@ -287,14 +287,14 @@ func TestLocks_DisconnectLeavesNoClaim(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				going, goes := context.WithTimeout(ctx, tt.deadline)
+				callCtx, disconnect := context.WithTimeout(ctx, tt.deadline)
 				gone := make(chan error, 1)
 				go func() {
-					_, err := ask(going, 40*time.Second, false)
+					_, err := ask(callCtx, 40*time.Second, false)
 					gone <- err
 				}()
 				time.Sleep(time.Second)
-				goes()
+				disconnect()
 				if err := <-gone; status.Code(err) != codes.Canceled {
 					t.Errorf("canceled call: got %v, want Canceled", err)
 				}
@@ -344,11 +344,11 @@ func TestLocks_OverlappingRetryKeepsLock(t *testing.T) {
 				Retry: &apiv1.Retry{RequestId: "01JD3VXK5N8Y2T3B4C5D6E7F8G", Again: again},
 			})
 		}
-		going, goes := context.WithCancel(ctx)
+		callCtx, disconnect := context.WithCancel(ctx)
 		var gone sync.WaitGroup
-		gone.Go(func() { _, _ = ask(going, false) })
+		gone.Go(func() { _, _ = ask(callCtx, false) })
 		time.Sleep(time.Second)
-		time.AfterFunc(time.Second, goes)
+		time.AfterFunc(time.Second, disconnect)
 		time.AfterFunc(1500*time.Millisecond, func() {
 			if _, err := sessions.CloseSession(ctx, &apiv1.CloseSessionRequest{Session: first.Session}); err != nil {
 				t.Error(err)
@@ -545,21 +545,21 @@ func TestLocks_InvalidRequests(t *testing.T) {
 			{"TTL of zero", open(&apiv1.OpenSessionRequest{Holder: "h", Ttl: d(0)}), apiv1.ReasonInvalidArgument, "ttl: 0s: 1s to 5m0s is allowed"},
 			{"TTL below a round trip", open(&apiv1.OpenSessionRequest{Holder: "h", Ttl: d(time.Millisecond)}), apiv1.ReasonInvalidArgument, "1s to 5m0s"},
 			{"TTL of a year", open(&apiv1.OpenSessionRequest{Holder: "h", Ttl: d(365 * 24 * time.Hour)}), apiv1.ReasonInvalidArgument, "1s to 5m0s"},
-			{"TTL beyond all", open(&apiv1.OpenSessionRequest{Holder: "h", Ttl: far}), apiv1.ReasonInvalidArgument, "1s to 5m0s"},
-			{"TTL before all", open(&apiv1.OpenSessionRequest{Holder: "h", Ttl: before}), apiv1.ReasonInvalidArgument, "1s to 5m0s"},
+			{"maximum TTL", open(&apiv1.OpenSessionRequest{Holder: "h", Ttl: far}), apiv1.ReasonInvalidArgument, "1s to 5m0s"},
+			{"minimum TTL", open(&apiv1.OpenSessionRequest{Holder: "h", Ttl: before}), apiv1.ReasonInvalidArgument, "1s to 5m0s"},
 			{"no holder", open(&apiv1.OpenSessionRequest{}), apiv1.ReasonInvalidArgument, "holder: the name is empty"},
 			{"long holder", open(&apiv1.OpenSessionRequest{Holder: strings.Repeat("h", 129)}), apiv1.ReasonInvalidArgument, "129 bytes, at most 128"},
-			{"holder that rings", open(&apiv1.OpenSessionRequest{Holder: "a\a"}), apiv1.ReasonInvalidArgument, "control character U+0007"},
+			{"control character in the holder", open(&apiv1.OpenSessionRequest{Holder: "a\a"}), apiv1.ReasonInvalidArgument, "control character U+0007"},
 			{"long owner", open(&apiv1.OpenSessionRequest{Holder: "h", Owner: strings.Repeat("h", 256)}), apiv1.ReasonInvalidArgument, "256 bytes, at most 255"},
 			{"no name", acquire(&apiv1.AcquireLockRequest{Session: 1}), apiv1.ReasonInvalidArgument, "name: the name is empty"},
 			{"long name", acquire(&apiv1.AcquireLockRequest{Name: strings.Repeat("n", 513), Session: 1}), apiv1.ReasonInvalidArgument, "513 bytes, at most 512"},
 			{"mode", acquire(&apiv1.AcquireLockRequest{Name: "n", Session: 1, Mode: 9}), apiv1.ReasonInvalidArgument, "mode"},
-			{"mode below all", acquire(&apiv1.AcquireLockRequest{Name: "n", Session: 1, Mode: math.MinInt32}), apiv1.ReasonInvalidArgument, "mode"},
+			{"negative mode", acquire(&apiv1.AcquireLockRequest{Name: "n", Session: 1, Mode: math.MinInt32}), apiv1.ReasonInvalidArgument, "mode"},
 			{"no permits", acquire(&apiv1.AcquireLockRequest{Name: "n", Session: 1, Mode: apiv1.LockMode_SEMAPHORE}), apiv1.ReasonInvalidArgument, "permits"},
 			{"permits", acquire(&apiv1.AcquireLockRequest{Name: "n", Session: 1, Mode: apiv1.LockMode_SEMAPHORE, Permits: math.MaxUint32}), apiv1.ReasonInvalidArgument, "1 to 32768"},
 			{"permits of no semaphore", acquire(&apiv1.AcquireLockRequest{Name: "n", Session: 1, Permits: 1}), apiv1.ReasonInvalidArgument, "only a semaphore"},
 			{"wait", acquire(&apiv1.AcquireLockRequest{Name: "n", Session: 1, Wait: d(61 * time.Second)}), apiv1.ReasonInvalidArgument, "0 to 1m0s"},
-			{"wait before all", acquire(&apiv1.AcquireLockRequest{Name: "n", Session: 1, Wait: before}), apiv1.ReasonInvalidArgument, "0 to 1m0s"},
+			{"minimum wait", acquire(&apiv1.AcquireLockRequest{Name: "n", Session: 1, Wait: before}), apiv1.ReasonInvalidArgument, "0 to 1m0s"},
 			{"delay", acquire(&apiv1.AcquireLockRequest{Name: "n", Session: 1, Delay: far}), apiv1.ReasonInvalidArgument, "0 to 5m0s"},
 			{"stay without a session", acquire(&apiv1.AcquireLockRequest{Name: "n", Holder: "h", Stay: true}), apiv1.ReasonInvalidArgument, "stay"},
 			{"no holder of a session for the lock", acquire(&apiv1.AcquireLockRequest{Name: "n"}), apiv1.ReasonInvalidArgument, "holder"},
@@ -567,7 +567,7 @@ func TestLocks_InvalidRequests(t *testing.T) {
 			{"keep of no session", func() error { _, err := sessions.KeepSession(ctx, &apiv1.KeepSessionRequest{}); return err }, apiv1.ReasonLockLost, "session 0 has ended"},
 			{"close of session zero", func() error { _, err := sessions.CloseSession(ctx, &apiv1.CloseSessionRequest{}); return err }, apiv1.ReasonInvalidArgument, "the session is zero"},
 			{"release of no session", func() error { _, err := locks.ReleaseLock(ctx, &apiv1.ReleaseLockRequest{Name: "n"}); return err }, apiv1.ReasonInvalidArgument, "the session is zero"},
-			{"release of nothing", func() error {
+			{"release of an unknown lock", func() error {
 				_, err := locks.ReleaseLock(ctx, &apiv1.ReleaseLockRequest{Name: "n", Session: 9})
 				return err
 			}, apiv1.ReasonLockNotFound, `"n"`},
@@ -575,8 +575,8 @@ func TestLocks_InvalidRequests(t *testing.T) {
 				_, err := locks.ReleaseLock(ctx, &apiv1.ReleaseLockRequest{Name: "n", Session: 9, Cancels: "x"})
 				return err
 			}, apiv1.ReasonInvalidArgument, "must be a nonzero ULID"},
-			{"break of nothing", func() error { _, err := locks.BreakLock(ctx, &apiv1.BreakLockRequest{Name: "n"}); return err }, apiv1.ReasonLockNotFound, `"n"`},
-			{"renewal of nothing", func() error {
+			{"break of an unknown lock", func() error { _, err := locks.BreakLock(ctx, &apiv1.BreakLockRequest{Name: "n"}); return err }, apiv1.ReasonLockNotFound, `"n"`},
+			{"renewal in an unknown session", func() error {
 				_, err := locks.RenewLock(ctx, &apiv1.RenewLockRequest{Name: "n", Session: 9})
 				return err
 			}, apiv1.ReasonLockLost, "session 9 has ended"},
@@ -747,7 +747,7 @@ func TestLocks_LeaderPartitionedDuringWait(t *testing.T) {
 	for name, tt := range map[string]struct {
 		waits bool // the claim already exists
 		want  apiv1.Reason
-	}{"the claim is made": {false, apiv1.ReasonOutcomeUnknown}, "the claim is there": {true, apiv1.ReasonNoQuorum}} {
+	}{"new claim": {false, apiv1.ReasonOutcomeUnknown}, "existing claim": {true, apiv1.ReasonNoQuorum}} {
 		t.Run(name, func(t *testing.T) {
 			nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) {
 				l := c.Leader(nil)

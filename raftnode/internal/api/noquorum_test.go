@@ -94,8 +94,8 @@ func TestReads_ResumeSoonAfterPartition(t *testing.T) {
 			leader := c.Leader(nil)
 			follower := c.Others(leader)[0]
 			api := apiv1.NewPlacementsClient(c.Dial("client", follower))
-			lookup := func(patience time.Duration) error {
-				ctx, cancel := context.WithTimeout(context.Background(), patience)
+			lookup := func(timeout time.Duration) error {
+				ctx, cancel := context.WithTimeout(context.Background(), timeout)
 				defer cancel()
 				_, err := api.Lookup(ctx, &apiv1.LookupRequest{Kind: "file", Key: "a", Level: apiv1.Level_LEADER})
 				return err

@@ -24,19 +24,19 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// recording collects the spans of several processes, each labeled with its process's name.
-type recording struct{ *tracetest.SpanRecorder }
+// spanRecorder collects the spans of several processes, each labeled with its process's name.
+type spanRecorder struct{ *tracetest.SpanRecorder }
 
-func newRecording() recording { return recording{tracetest.NewSpanRecorder()} }
+func newSpanRecorder() spanRecorder { return spanRecorder{tracetest.NewSpanRecorder()} }
 
 // provider returns the tracer provider for the named process.
-func (r recording) provider(name string) trace.TracerProvider {
+func (r spanRecorder) provider(name string) trace.TracerProvider {
 	return sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(r.SpanRecorder), sdktrace.WithResource(resource.NewSchemaless(attribute.String("process", name))))
 }
 
 // trace renders the trace of a root span, with one line per span. Children follow their parent,
 // ordered by start time.
-func (r recording) trace(t *testing.T, root string) string {
+func (r spanRecorder) trace(t *testing.T, root string) string {
 	t.Helper()
 	all := r.Ended()
 	at := slices.IndexFunc(all, func(s sdktrace.ReadOnlySpan) bool { return s.Name() == root })
@@ -74,7 +74,7 @@ func (r recording) trace(t *testing.T, root string) string {
 }
 
 // of returns the attributes of a process's latest span with the given name and kind.
-func (r recording) of(t *testing.T, process, name string, kind trace.SpanKind) map[attribute.Key]string {
+func (r spanRecorder) of(t *testing.T, process, name string, kind trace.SpanKind) map[attribute.Key]string {
 	t.Helper()
 	for _, s := range slices.Backward(r.Ended()) {
 		if p, _ := s.Resource().Set().Value("process"); p.AsString() != process || s.Name() != name || s.SpanKind() != kind {
@@ -91,7 +91,7 @@ func (r recording) of(t *testing.T, process, name string, kind trace.SpanKind) m
 }
 
 // client returns a traced client of one server.
-func (r recording) client(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) *lookupclient.Client {
+func (r spanRecorder) client(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest.Server) *lookupclient.Client {
 	t.Helper()
 	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{s.Node.GRPCAddr()}, TracerProvider: r.provider("client"),
 		Dial: func(ctx context.Context, a string) (net.Conn, error) { return c.Network.Host("client").Dial(ctx, a) }})
@@ -101,14 +101,14 @@ func (r recording) client(t *testing.T, c *raftnodetest.Cluster, s *raftnodetest
 	return client
 }
 
-// traced runs f with a traced cluster.
-func traced(t *testing.T, f func(*testing.T, *raftnodetest.Cluster, recording)) {
-	r := newRecording()
+// withTracing runs f with a traced cluster.
+func withTracing(t *testing.T, f func(*testing.T, *raftnodetest.Cluster, spanRecorder)) {
+	r := newSpanRecorder()
 	nodetest.WithMember(t, 3, func(c *raftnode.Config) { c.TracerProvider = r.provider(c.Name) }, func(t *testing.T, c *raftnodetest.Cluster, _ *lookupclient.Client) { f(t, c, r) })
 }
 
 func TestTracing_ForwardedPlaceIsOneTrace(t *testing.T) {
-	traced(t, func(t *testing.T, c *raftnodetest.Cluster, r recording) {
+	withTracing(t, func(t *testing.T, c *raftnodetest.Cluster, r spanRecorder) {
 		l := c.Leader(nil)
 		f := c.Others(l)[0]
 		term := nodetest.Status(t, c, l).Term
@@ -167,7 +167,7 @@ func TestTracing_ForwardedPlaceIsOneTrace(t *testing.T) {
 
 // A lookup's span records the server, the read level, and why no lease was used.
 func TestTracing_LookupAttributes(t *testing.T) {
-	traced(t, func(t *testing.T, c *raftnodetest.Cluster, r recording) {
+	withTracing(t, func(t *testing.T, c *raftnodetest.Cluster, r spanRecorder) {
 		f := c.Others(c.Leader(nil))[0]
 		client := r.client(t, c, f)
 		defer client.Close()
@@ -205,7 +205,7 @@ func TestTracing_LookupAttributes(t *testing.T) {
 
 // An HTTP request continues the trace in its header.
 func TestTracing_HTTPContinuesTrace(t *testing.T) {
-	traced(t, func(t *testing.T, c *raftnodetest.Cluster, r recording) {
+	withTracing(t, func(t *testing.T, c *raftnodetest.Cluster, r spanRecorder) {
 		const id = "0af7651916cd43dd8448eb211c80319c"
 		w := nodetest.HTTP(t, c, c.Leader(nil))
 		w.Do("POST", "/v1/placements/file/a:place", "", "traceparent", "00-"+id+"-b7ad6b7169203331-01").OK()
@@ -230,7 +230,7 @@ func TestTracing_NoSpansWhenIdle(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	traced(t, func(t *testing.T, c *raftnodetest.Cluster, r recording) {
+	withTracing(t, func(t *testing.T, c *raftnodetest.Cluster, r spanRecorder) {
 		client := r.client(t, c, c.Leader(nil))
 		defer client.Close()
 		if _, _, err := client.Place(t.Context(), placement.Identity{Kind: "file", Key: "a"}); err != nil {
@@ -261,7 +261,7 @@ func TestTracing_NoSpansWhenIdle(t *testing.T) {
 func TestTracing_NoSpansWithoutProvider(t *testing.T) {
 	before := otel.GetTracerProvider()
 	defer otel.SetTracerProvider(before)
-	r := newRecording()
+	r := newSpanRecorder()
 	otel.SetTracerProvider(r.provider("anybody"))
 	nodetest.WithMember(t, 3, nil, func(t *testing.T, c *raftnodetest.Cluster, client *lookupclient.Client) {
 		within, span := r.provider("caller").Tracer("test").Start(t.Context(), "the caller's own")
@@ -283,7 +283,7 @@ func TestTracing_NoSpansWithoutProvider(t *testing.T) {
 
 // A call whose trace is not sampled creates no spans, on any server.
 func TestTracing_NoSpansIfNotSampled(t *testing.T) {
-	traced(t, func(t *testing.T, c *raftnodetest.Cluster, r recording) {
+	withTracing(t, func(t *testing.T, c *raftnodetest.Cluster, r spanRecorder) {
 		l := c.Leader(nil)
 		never := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(r.SpanRecorder), sdktrace.WithSampler(sdktrace.NeverSample()))
 		client, err := lookupclient.Open(lookupclient.Config{Servers: []string{c.Others(l)[0].Node.GRPCAddr()}, TracerProvider: never,

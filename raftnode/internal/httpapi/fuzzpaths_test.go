@@ -33,7 +33,7 @@ func FuzzPaths(f *testing.F) {
 		if err != nil {
 			f.Fatal(err)
 		}
-		if status, err := request(conn, "GET /readyz HTTP/1.1\r\nHost: s1\r\nConnection: close\r\n\r\n", "GET"); err == nil && status == http.StatusOK {
+		if status, err := roundTrip(conn, "GET /readyz HTTP/1.1\r\nHost: s1\r\nConnection: close\r\n\r\n", "GET"); err == nil && status == http.StatusOK {
 			break
 		}
 		if time.Now().After(deadline) {
@@ -59,15 +59,15 @@ func FuzzPaths(f *testing.F) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		status, err := request(conn, fmt.Sprintf("%s %s HTTP/1.1\r\nHost: s1\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s", method, path, len(body), body), method)
+		status, err := roundTrip(conn, fmt.Sprintf("%s %s HTTP/1.1\r\nHost: s1\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s", method, path, len(body), body), method)
 		if err != nil || status >= 500 {
 			t.Errorf("%q %q %q: got %d, %v, want a status below 500", method, path, body, status, err)
 		}
 	})
 }
 
-// request sends one request and returns the status of the response.
-func request(conn net.Conn, text, method string) (int, error) {
+// roundTrip sends one request and returns the status of the response.
+func roundTrip(conn net.Conn, text, method string) (int, error) {
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)

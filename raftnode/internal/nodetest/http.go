@@ -119,8 +119,8 @@ func (a Response) JSON() map[string]any {
 	return out
 }
 
-// WantError checks the status, and the reason in both body and header. It returns the message and the
-// metadata.
+// WantError checks the status, and the reason in both body and header. It returns the message and
+// the metadata.
 func (a Response) WantError(status int, reason apiv1.Reason) (message string, metadata map[string]any) {
 	a.t.Helper()
 	out := a.JSON()
