@@ -122,7 +122,13 @@ func lacksMembers(err error) bool {
 // resolve implements Resolve. It ignores a cached placement unless its epoch is larger than after.
 // own is the epoch of the last placement that the caller created, and resolve updates it.
 func (c *Client) resolve(ctx context.Context, id placement.Identity, after placement.Epoch, own *placement.Epoch) (p Placement, err error) {
-	begin, created := time.Now(), false
+	hooks := &c.conn.config.Hooks
+	observed := c.metrics != nil || hooks.Lookup != nil || hooks.Place != nil
+	var begin time.Time
+	if observed { // reading the clock costs as much as a cache hit
+		begin = time.Now()
+	}
+	created := false
 	fetch := func(ctx context.Context) (p Placement, err error) {
 		if p, created, err = c.lookUpOrPlace(ctx, id, *own); created {
 			*own = p.Epoch
@@ -134,8 +140,10 @@ func (c *Client) resolve(ctx context.Context, id placement.Identity, after place
 	} else {
 		p, err = fetch(ctx)
 	}
+	if !observed {
+		return p, err
+	}
 	c.metrics.resolved(ctx, begin, p.Cached, created, err)
-	hooks := &c.conn.config.Hooks
 	wasAbsent := created || errors.Is(err, ErrNoMember) || errors.Is(err, ErrBlocked) || errors.Is(err, ErrLimit)
 	if hooks.Lookup != nil && wasAbsent {
 		hooks.Lookup(Placement{}, &Error{Reason: apiv1.ReasonNotPlaced, Message: id.String() + " is not placed"}, time.Since(begin))

@@ -3,15 +3,14 @@ package route
 import (
 	"context"
 	"errors"
-	"maps"
 	"net"
 	"sync"
 	"time"
 )
 
 const (
-	// trustTime is how long a connection is known to lead to a member. It is limited because a
-	// proxy may be in between.
+	// trustTime is the longest that a connection is known to lead to a member. It is limited because
+	// a proxy may be in between.
 	trustTime = time.Minute
 	// A member may take reconnectTime to find a new leader. It is checked every verifyInterval.
 	reconnectTime, verifyInterval = 2 * time.Second, 100 * time.Millisecond
@@ -40,16 +39,14 @@ type Conns struct {
 	cluster Cluster
 
 	mu      sync.RWMutex
-	expiry  map[Conn]time.Time
-	sweepAt int // the size at which expired entries are deleted
+	trusted map[Conn]bool // discarded trustTime after its first entry, so that requests read no clock
 }
 
 // Trusted reports whether c is known to lead to a member.
 func (s *Conns) Trusted(c Conn) bool {
 	s.mu.RLock()
-	expiry, ok := s.expiry[c]
-	s.mu.RUnlock()
-	return ok && time.Until(expiry) > 0
+	defer s.mu.RUnlock()
+	return s.trusted[c]
 }
 
 // Verify decides whether a response on c, which is not trusted, came from the target's member. If
@@ -71,16 +68,18 @@ func (s *Conns) Verify(ctx context.Context, t Target, c Conn, marked bool) error
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := time.Now()
-	if s.expiry == nil {
-		s.expiry = map[Conn]time.Time{}
+	if s.trusted == nil {
+		s.trusted = map[Conn]bool{}
+		time.AfterFunc(trustTime, s.expire)
 	}
-	if len(s.expiry) >= s.sweepAt {
-		maps.DeleteFunc(s.expiry, func(_ Conn, expiry time.Time) bool { return expiry.Before(now) })
-		s.sweepAt = 2*len(s.expiry) + 64
-	}
-	s.expiry[c] = now.Add(trustTime)
+	s.trusted[c] = true
 	return nil
+}
+
+func (s *Conns) expire() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.trusted = nil
 }
 
 // absent does not use the request's context, whose end would read as a cluster that cannot tell.
