@@ -11,7 +11,7 @@ func groupMutants() []Mutant {
 		},
 		{
 			Name: "index-not-awaited", About: "a follower serves a read before it has applied the read index", Checkers: staleRead,
-			patches: []patch{{"raftnode/internal/group/group.go", "return g.Await(ctx, func(v *snapshot.View) bool { return v.Index >= index })", "return g.View(), nil"}},
+			patches: []patch{{"raftnode/internal/read/readindex.go", "AwaitIndex(ctx, index)", "AwaitIndex(ctx, min(index, 0))"}},
 		},
 		{
 			Name: "leader-believed", About: "hashicorp/raft's VerifyLeader replaces the pulse (S2)", Checkers: append([]string{"owner", "lock", "fence"}, staleRead...),
