@@ -18,7 +18,7 @@ ROOMS    := lookupclient/examples/rooms
 # make lint runs go vet.
 JOBS     := $(shell expr $$(getconf _NPROCESSORS_ONLN) + 2)
 ATONCE   := -p $(JOBS) -parallel $(JOBS) -vet=off
-LONGEST  := $(addprefix github.com/berth/berth/,cmd/berth lookupclient raftnode jepsen-lite/runner raftnode/internal/storage fsm raftnode/lease lookupclient/lookuptest)
+LONGEST  := $(addprefix github.com/berth/berth/,cmd/berth lookupclient raftnode raftnode/internal/api jepsen-lite/runner raftnode/internal/storage fsm raftnode/lease lookupclient/lookuptest)
 ALL      = $(LONGEST) $(filter-out $(LONGEST),$(shell $(GO) list ./...))
 
 # Randomized tests take their seed from the commit, so one commit always runs the same cases. See internal/testseed.
@@ -153,6 +153,12 @@ MEMORY = $(shell df -Pk /dev/shm 2>/dev/null | awk '$$6 == "/dev/shm" && $$4 > 2
 # It runs only the one test in which readers and the writer share the index.
 ALONE := $(addprefix github.com/berth/berth/,cmd/internal/houserules fsm placement raftnode/lease snapshot)
 
+# The tests that start whole clusters take most of the race run, and most races show in many of them.
+# With PARTS=n, the commit chooses one in n of those tests.
+CLUSTERS := cmd/berth lookupclient raftnode raftnode/internal/api raftnode/internal/httpapi jepsen-lite/runner jepsen-lite/sim
+OTHER_PARTS = $(shell sed -n 's/^func \(Test[A-Za-z0-9_]*\).t \*testing\.T.*/\1/p' $(addsuffix /*_test.go,$(CLUSTERS)) | \
+	awk '(NR + $(TEST_SEED)) % $(or $(PARTS),1)' | paste -s -d '|' -)
+
 # Race tests run with -cpu 1. In go1.26, synctest runs all timers of a bubble in one race detector
 # context, which sometimes crashes with two processors (SIGSEGV, or "CHECK failed: tsan_rtl.cpp").
 # The detector checks happens-before order, so it finds the same races with one processor.
@@ -162,12 +168,12 @@ race race-full: export GORACE := atexit_sleep_ms=10
 race: RACE := -race -short -timeout 20m
 race-full: RACE := -race -timeout 2h
 race-full: export TEST_LONG := 1
-race: ## run the short tests with the race detector
+race: ## run the short tests with the race detector; PARTS=n runs one in n of those that start clusters
 race-full: ## run all tests of `make test-long` with the race detector
 race race-full:
 	@scratch=$$(mktemp -d $(addsuffix /berth.XXXXXX,$(MEMORY))) || exit 1; trap 'rm -rf "$$scratch"' EXIT; trap 'exit 1' INT TERM; \
-	export GOTMPDIR=$${TMPDIR:-/tmp} TMPDIR=$$scratch; set -x; \
-	$(GO) test -count=1 $(ATONCE) $(RACE) -cpu 1 $(filter-out $(ALONE),$(ALL))
+	export GOTMPDIR=$${TMPDIR:-/tmp} TMPDIR=$$scratch; echo "go test $(RACE)"; \
+	$(GO) test -count=1 $(ATONCE) $(RACE) -cpu 1 -skip '^($(OTHER_PARTS))$$' $(filter-out $(ALONE),$(ALL))
 	@$(GO) test -list '^TestView_ReadWhileItIsEdited$$' ./snapshot | grep -q ^TestView || { echo "TestView_ReadWhileItIsEdited is missing from ./snapshot"; exit 1; }
 	$(GO) test -count=1 -race -run '^TestView_ReadWhileItIsEdited$$' ./snapshot
 
