@@ -5,3 +5,8 @@ package apiv1
 // caller expects: a server of another cluster rejects the call with CLUSTER_MISMATCH without
 // executing it.
 const ClusterHeader = "berth-cluster"
+
+// RelayHeader is the gRPC metadata key with which a member that cannot reach the leader requests a
+// relay of its Session stream. Its value is the leader's name, from the Redirect. A follower relays
+// the stream if that server is still the leader, and otherwise sends another Redirect.
+const RelayHeader = "berth-relay-to"
