@@ -342,84 +342,48 @@ func (c *Client) placeBatch(ctx context.Context, ids []placement.Identity, o Pla
 	return results, nil
 }
 
-// pollWaitMax is the longest that one Remove or Move call waits on the server before the client
-// polls again.
-const pollWaitMax = time.Second
+// Level is the consistency level of a lookup.
+type Level uint8
 
-// pollWait returns how long one Remove or Move call may wait on the server. It is short enough for
-// the server to report what it is waiting for before ctx expires.
-func pollWait(ctx context.Context) time.Duration {
-	deadline, ok := ctx.Deadline()
-	if !ok {
-		return pollWaitMax
-	}
-	return max(50*time.Millisecond, min(pollWaitMax, time.Until(deadline)/2))
+const (
+	// Leased is linearizable, and is the default. A server that holds a read lease serves settled
+	// placements locally, and checks everything else with the leader.
+	Leased Level = iota
+	// Leader is linearizable. The leader confirms its leadership after it receives the request.
+	Leader
+	// Stale reads the server's local state, however old, within the bounds set in [Read].
+	Stale
+)
+
+var levels = [...]apiv1.Level_Name{apiv1.Level_LEASED, apiv1.Level_LEADER, apiv1.Level_STALE}
+
+// Read holds the consistency options of a lookup. The zero value is what [Client.Lookup] uses.
+type Read struct {
+	Level Level
+	// MaxStaleness rejects a state that may be older than this. It applies only to [Stale]. Zero
+	// means no limit.
+	MaxStaleness time.Duration
+	// MinIndex requires a state that includes this log index. Pass the index of an earlier result
+	// to get monotonic reads. A server waits 300ms for the index; the client then retries on other
+	// servers until the context is done. Zero means any index.
+	MinIndex uint64
 }
 
-// pollContext returns the context for one Remove or Move call. It adds a timeout if ctx has no
-// deadline.
-func (c *Client) pollContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok {
-		return context.WithCancel(ctx)
+// LookupAt returns the settled placement of id, read with the given options. It bypasses the cache.
+// Besides the errors of [Client.Lookup], it returns [ErrUnavailable] if no server's state is recent
+// enough, and [ErrInvalid] if r is invalid.
+func (c *Client) LookupAt(ctx context.Context, id placement.Identity, r Read) (Placement, error) {
+	req := &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key, MinIndex: r.MinIndex, Level: -1}
+	if int(r.Level) < len(levels) {
+		req.Level = levels[r.Level]
 	}
-	return context.WithTimeoutCause(ctx, pollWaitMax+c.conn.config.Timeout, errCallTimeout)
-}
-
-// markOutcomeUnknown converts a "nothing was changed" error of a Remove or Move call into an
-// unknown outcome, if an earlier call has already started the operation. waitsFor is what the
-// earlier call reported, or empty if there was none.
-func markOutcomeUnknown(err error, what, waitsFor string) error {
-	var e *Error
-	if waitsFor == "" || !errors.As(err, &e) || !e.isUnavailable() && !errors.Is(e, ErrOverloaded) {
-		return err
+	if r.MaxStaleness != 0 {
+		req.MaxStaleness = durationpb.New(r.MaxStaleness)
 	}
-	unknown := *e
-	unknown.Reason = apiv1.ReasonOutcomeUnknown
-	unknown.Message = fmt.Sprintf("%s was started and was waiting for %s; its outcome is unknown because of %s", what, waitsFor, e.Reason)
-	return &unknown
-}
-
-// Remove asks the owner of id to stop and release it, and waits until the placement is no longer
-// visible on any server. If epoch is not zero, only the placement with that epoch is removed. If
-// waiting is not nil, it is called periodically with a description of what Remove is waiting for.
-//
-// Unless it returns ErrFenced, Remove also stops the cluster from keeping id (see
-// [PlaceOptions.Keep]), even if id has no owner at the moment.
-//
-// If the owner does not stop, Remove waits until ctx is done, so give ctx a deadline. If ctx is
-// done after the removal has started, the error wraps the context's cause, and the removal
-// continues in the cluster.
-//
-// Remove also returns [ErrNotPlaced], [ErrFenced], [ErrUnavailable], [ErrInvalid] or [ErrOutcomeUnknown].
-// After ErrOutcomeUnknown, the removal may have started.
-func (c *Client) Remove(ctx context.Context, id placement.Identity, epoch placement.Epoch, waiting func(what string)) error {
-	defer c.Forget(id, 0) // the invalidation from the watch may arrive later
-	waitsFor := ""
-	for first := true; ; first = false {
-		call, cancel := c.pollContext(ctx)
-		resp, err := c.api.Remove(call, &apiv1.RemoveRequest{Kind: id.Kind, Key: id.Key, Epoch: uint64(epoch), Wait: durationpb.New(pollWait(ctx))})
-		cancel()
-		if err != nil {
-			if e, ok := err.(*Error); ok && !first && (e.Is(ErrNotPlaced) || e.Is(ErrFenced)) {
-				return nil // the removal completed between two calls
-			}
-			if waitsFor != "" && ctx.Err() != nil {
-				return fmt.Errorf("removal of %v is still in progress, waiting for %s: %w", id, waitsFor, context.Cause(ctx))
-			}
-			return markOutcomeUnknown(err, fmt.Sprintf("removal of %v", id), waitsFor)
-		}
-		if resp.Done {
-			return nil
-		}
-		// Pin the epoch, so that the next call does not remove a newer placement. A released
-		// placement has no epoch; use 1 then, which no placement ever has.
-		epoch = cmp.Or(placement.Epoch(resp.Placement.GetEpoch()), epoch, 1)
-		if waiting != nil {
-			waiting(resp.WaitsFor)
-		}
-		waitsFor = resp.WaitsFor
-		if ctx.Err() != nil {
-			return fmt.Errorf("removal of %v is still in progress, waiting for %s: %w", id, resp.WaitsFor, context.Cause(ctx))
-		}
+	begin := time.Now()
+	p, err := c.lookupRemote(ctx, req)
+	if h := c.conn.config.Hooks.Lookup; h != nil {
+		h(p, err, time.Since(begin))
 	}
+	return p, err
 }

@@ -1,6 +1,7 @@
 package lookupclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,6 +68,88 @@ func (c *Client) Move(ctx context.Context, r MoveRequest) (Placement, error) {
 		}
 		if ctx.Err() != nil {
 			return Placement{}, fmt.Errorf("move of %v is still in progress, waiting for %s: %w", r.Identity, waitsFor, context.Cause(ctx))
+		}
+	}
+}
+
+// pollWaitMax is the longest that one Remove or Move call waits on the server before the client
+// polls again.
+const pollWaitMax = time.Second
+
+// pollWait returns how long one Remove or Move call may wait on the server. It is short enough for
+// the server to report what it is waiting for before ctx expires.
+func pollWait(ctx context.Context) time.Duration {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return pollWaitMax
+	}
+	return max(50*time.Millisecond, min(pollWaitMax, time.Until(deadline)/2))
+}
+
+// pollContext returns the context for one Remove or Move call. It adds a timeout if ctx has no
+// deadline.
+func (c *Client) pollContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeoutCause(ctx, pollWaitMax+c.conn.config.Timeout, errCallTimeout)
+}
+
+// markOutcomeUnknown converts a "nothing was changed" error of a Remove or Move call into an
+// unknown outcome, if an earlier call has already started the operation. waitsFor is what the
+// earlier call reported, or empty if there was none.
+func markOutcomeUnknown(err error, what, waitsFor string) error {
+	var e *Error
+	if waitsFor == "" || !errors.As(err, &e) || !e.isUnavailable() && !errors.Is(e, ErrOverloaded) {
+		return err
+	}
+	unknown := *e
+	unknown.Reason = apiv1.ReasonOutcomeUnknown
+	unknown.Message = fmt.Sprintf("%s was started and was waiting for %s; its outcome is unknown because of %s", what, waitsFor, e.Reason)
+	return &unknown
+}
+
+// Remove asks the owner of id to stop and release it, and waits until the placement is no longer
+// visible on any server. If epoch is not zero, only the placement with that epoch is removed. If
+// waiting is not nil, it is called periodically with a description of what Remove is waiting for.
+//
+// Unless it returns ErrFenced, Remove also stops the cluster from keeping id (see
+// [PlaceOptions.Keep]), even if id has no owner at the moment.
+//
+// If the owner does not stop, Remove waits until ctx is done, so give ctx a deadline. If ctx is
+// done after the removal has started, the error wraps the context's cause, and the removal
+// continues in the cluster.
+//
+// Remove also returns [ErrNotPlaced], [ErrFenced], [ErrUnavailable], [ErrInvalid] or [ErrOutcomeUnknown].
+// After ErrOutcomeUnknown, the removal may have started.
+func (c *Client) Remove(ctx context.Context, id placement.Identity, epoch placement.Epoch, waiting func(what string)) error {
+	defer c.Forget(id, 0) // the invalidation from the watch may arrive later
+	waitsFor := ""
+	for first := true; ; first = false {
+		call, cancel := c.pollContext(ctx)
+		resp, err := c.api.Remove(call, &apiv1.RemoveRequest{Kind: id.Kind, Key: id.Key, Epoch: uint64(epoch), Wait: durationpb.New(pollWait(ctx))})
+		cancel()
+		if err != nil {
+			if e, ok := err.(*Error); ok && !first && (e.Is(ErrNotPlaced) || e.Is(ErrFenced)) {
+				return nil // the removal completed between two calls
+			}
+			if waitsFor != "" && ctx.Err() != nil {
+				return fmt.Errorf("removal of %v is still in progress, waiting for %s: %w", id, waitsFor, context.Cause(ctx))
+			}
+			return markOutcomeUnknown(err, fmt.Sprintf("removal of %v", id), waitsFor)
+		}
+		if resp.Done {
+			return nil
+		}
+		// Pin the epoch, so that the next call does not remove a newer placement. A released
+		// placement has no epoch; use 1 then, which no placement ever has.
+		epoch = cmp.Or(placement.Epoch(resp.Placement.GetEpoch()), epoch, 1)
+		if waiting != nil {
+			waiting(resp.WaitsFor)
+		}
+		waitsFor = resp.WaitsFor
+		if ctx.Err() != nil {
+			return fmt.Errorf("removal of %v is still in progress, waiting for %s: %w", id, resp.WaitsFor, context.Cause(ctx))
 		}
 	}
 }

@@ -84,13 +84,6 @@ func newConn(c Config) (*Conn, error) {
 // a dynamic window with pings, which double the packets of a lone call.
 const streamWindow, connWindow = 1 << 20, 4 << 20
 
-// retainServers discards the state of all servers that are not in keep.
-func (c *Conn) retainServers(keep []string) {
-	c.dials.retain(keep)
-	c.conns.Retain(keep)
-	c.stats.Retain(keep)
-}
-
 // classify converts err to an *Error. If no server was reachable, nothing was sent, and the message
 // describes each address.
 func (c *Conn) classify(ctx context.Context, err error, isWrite bool) *Error {

@@ -2,11 +2,15 @@ package lookupclient
 
 import (
 	"context"
+	"net"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/resolver"
+	"google.golang.org/grpc/resolver/manual"
 	"google.golang.org/grpc/status"
 
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -34,4 +38,44 @@ func (c *Conn) discoverServers() (*apiv1.Servers, bool) {
 		return nil, true
 	}
 	return resp.Servers, true
+}
+
+// initEndpoints creates the set of server addresses, and returns the resolver through which gRPC
+// learns them.
+func (c *Conn) initEndpoints() resolver.Builder {
+	lookup := c.config.LookupHost
+	if lookup == nil && c.config.Dial == nil {
+		lookup = net.DefaultResolver.LookupHost
+	}
+	r := manual.NewBuilderWithScheme("berth")
+	var mu sync.Mutex // keeps an older state from overtaking a newer one
+	update := func() {
+		mu.Lock()
+		defer mu.Unlock()
+		c.retainServers(c.endpoints.All())
+		r.UpdateState(c.endpoints.ResolverState())
+	}
+	c.endpoints = balancer.NewEndpointSet(balancer.EndpointConfig{
+		Servers: c.config.Servers, ServersOnly: c.config.ServersOnly, Lookup: lookup, Discover: c.discoverServers, OnChange: update,
+	})
+	if !c.endpoints.HasNames() {
+		r.InitialState(c.endpoints.ResolverState())
+		return r
+	}
+	// gRPC builds the resolver on first use, and calls ResolveNow whenever a connection fails.
+	r.BuildCallback = func(resolver.Target, resolver.ClientConn, resolver.BuildOptions) {
+		go func() {
+			c.endpoints.AwaitNames(c.ctx)
+			update()
+		}()
+	}
+	r.ResolveNowCallback = func(resolver.ResolveNowOptions) { c.endpoints.Resolve() }
+	return r
+}
+
+// retainServers discards the state of all servers that are not in keep.
+func (c *Conn) retainServers(keep []string) {
+	c.dials.retain(keep)
+	c.conns.Retain(keep)
+	c.stats.Retain(keep)
 }

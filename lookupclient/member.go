@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/internal/advertise"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
@@ -300,29 +301,6 @@ func (e *LeaveError) Error() string {
 // Unwrap returns Err.
 func (e *LeaveError) Unwrap() error { return e.Err }
 
-// leaveOp is the state of one call to Member.Leave.
-type leaveOp struct {
-	ctx     context.Context
-	active  chan *leaveOp // receives the operation in progress: this one, or an earlier one
-	done    chan struct{} // closed when the operation has finished
-	err     error         // its result
-	start   time.Duration // by the member's clock
-	stopped int           // activations stopped so far, by the member or the cluster
-
-	queue      []*Activation        // activations that Leave has yet to stop
-	more       bool                 // the loop should stop more of them without waiting for an event
-	unreleased []placement.Identity // identities that were not released when the lease expired
-}
-
-func (x *leaveOp) finish(err error) {
-	select {
-	case <-x.done:
-	default:
-		x.err = err
-		close(x.done)
-	}
-}
-
 // post runs f on the member's loop, unless the member has stopped.
 func (m *Member) post(f func()) {
 	select {
@@ -331,4 +309,20 @@ func (m *Member) post(f func()) {
 	}
 }
 
-var errNoServer = errors.New("no server accepted the member")
+// Address returns the address that lookups return for the member. It differs from
+// [MemberConfig.Address] only if that was a wildcard.
+func (m *Member) Address() string { return m.config.Address }
+
+// replaceWildcard replaces a wildcard in config.Address, which would send each caller to its own
+// machine.
+func (c *Client) replaceWildcard(ctx context.Context, config *MemberConfig) {
+	servers := c.conn.config.Servers
+	if c.conn.config.Dial != nil {
+		servers = nil // the machine's DNS and routes say nothing about them
+	}
+	if address := advertise.ReplaceWildcard(ctx, config.Address, servers); address != config.Address {
+		c.conn.config.Logger.Warn("callers cannot dial the member's wildcard address, so it was replaced; set the address if the replacement is wrong",
+			"member", config.Name, "address", config.Address, "replacement", address)
+		config.Address = address
+	}
+}

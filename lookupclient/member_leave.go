@@ -105,3 +105,26 @@ func (l *memberLoop) finishLeave(err error) {
 	l.leaving.finish(err)
 	l.m.cancel(ErrClosed)
 }
+
+// leaveOp is the state of one call to Member.Leave.
+type leaveOp struct {
+	ctx     context.Context
+	active  chan *leaveOp // receives the operation in progress: this one, or an earlier one
+	done    chan struct{} // closed when the operation has finished
+	err     error         // its result
+	start   time.Duration // by the member's clock
+	stopped int           // activations stopped so far, by the member or the cluster
+
+	queue      []*Activation        // activations that Leave has yet to stop
+	more       bool                 // the loop should stop more of them without waiting for an event
+	unreleased []placement.Identity // identities that were not released when the lease expired
+}
+
+func (x *leaveOp) finish(err error) {
+	select {
+	case <-x.done:
+	default:
+		x.err = err
+		close(x.done)
+	}
+}

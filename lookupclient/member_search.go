@@ -241,3 +241,5 @@ func (m *Member) dialOne(search context.Context, r route, turns *semaphore.Weigh
 	d.stream = s
 	return d
 }
+
+var errNoServer = errors.New("no server accepted the member")

@@ -55,3 +55,53 @@ func (l *memberLoop) reportOverflow(a *Activation) {
 func heldOf(a *Activation) *apiv1.Held {
 	return &apiv1.Held{Kind: a.Identity.Kind, Key: a.Identity.Key, Epoch: uint64(a.Epoch)}
 }
+
+// verifyOwnership runs at the start of each stream. It asks the leader to check the member's
+// activations against the cluster's state. The leader responds with Stop for each one that it does
+// not know.
+//
+// Starting activations are checked immediately, because a stop order may have been lost with the
+// previous stream, or never sent. Active ones can be missing only if servers restarted from older
+// copies of their disks. They are checked in chunks, because there may be many, and all members
+// reconnect together after a leader change.
+func (l *memberLoop) verifyOwnership() {
+	var starting, active []*Activation
+	for _, a := range l.activations {
+		switch a.state {
+		case stateStarting:
+			starting = append(starting, a)
+			if a.started {
+				a.kind.starts.add(a)
+			}
+			if a.overflow {
+				l.reportOverflow(a)
+			}
+		case stateActive:
+			active = append(active, a)
+		}
+	}
+	l.sendOwnershipQuery(starting)
+	l.stream.unverified = slices.Collect(slices.Chunk(active, verifyChunkMin+len(active)/verifyChunks))
+	l.stream.due("acting", l.m.config.Now()) // delay the first chunk too
+}
+
+const (
+	// verifyChunks is the number of chunks in which active activations are verified. One is sent
+	// per resendInterval, so the whole check takes a minute.
+	verifyChunks = 30
+	// verifyChunkMin is the minimum size of a chunk.
+	verifyChunkMin = 20
+)
+
+// sendOwnershipQuery asks the leader to check the activations in list that are still current.
+func (l *memberLoop) sendOwnershipQuery(list []*Activation) {
+	for part := range slices.Chunk(list, reportMax) {
+		var held []*apiv1.Held
+		for _, a := range part {
+			if l.isCurrent(a) {
+				held = append(held, heldOf(a))
+			}
+		}
+		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Starting{Starting: &apiv1.Starting{Held: held}}})
+	}
+}
