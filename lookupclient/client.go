@@ -14,6 +14,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	routing "github.com/berth/berth/lookupclient/internal/route"
+	"github.com/berth/berth/lookupclient/internal/workpool"
 	"github.com/berth/berth/placement"
 )
 
@@ -261,7 +262,7 @@ func (c *Client) Place(ctx context.Context, id placement.Identity) (p Placement,
 func (c *Client) PlaceWith(ctx context.Context, id placement.Identity, o PlaceOptions) (p Placement, created bool, err error) {
 	begin := time.Now()
 	req, resp := &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: &apiv1.Retry{}, Near: nearMessage(cmp.Or(o.Near, c.locality.configured)), Keep: o.Keep}, &apiv1.PlaceResponse{}
-	notePlacing(ctx, id)
+	workpool.NotePlacing(ctx, id)
 	if err = c.conn.invokeOwned(ctx, apiv1.Placements_Place_FullMethodName, req, resp); err == nil {
 		p, created = c.addToCache(placementOf(resp.Placement, resp.Read)), resp.Created
 	}
@@ -314,7 +315,7 @@ func (c *Client) PlaceAllWith(ctx context.Context, ids []placement.Identity, o P
 // request's known index was too old; nothing was applied for those.
 func (c *Client) placeBatch(ctx context.Context, ids []placement.Identity, o PlaceOptions) (results []Result, err error) {
 	req, resp := &apiv1.BatchPlaceRequest{Identities: identities(ids), Near: nearMessage(cmp.Or(o.Near, c.locality.configured)), Keep: o.Keep}, &apiv1.BatchPlaceResponse{}
-	notePlacing(ctx, ids...)
+	workpool.NotePlacing(ctx, ids...)
 	err = c.conn.invokeOwned(ctx, apiv1.Placements_BatchPlace_FullMethodName, req, resp)
 	if err != nil {
 		return nil, err

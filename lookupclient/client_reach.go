@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/berth/berth/lookupclient/internal/lazyctx"
 	"github.com/berth/berth/placement"
 )
 
@@ -101,6 +102,6 @@ func (c *Client) withReachTimeout(ctx context.Context) (context.Context, context
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
 	}
-	timeout := newLazyTimeout(ctx, max(reachTimeout, c.conn.config.Timeout))
-	return timeout, timeout.close
+	timeout := lazyctx.WithTimeout(ctx, max(reachTimeout, c.conn.config.Timeout))
+	return timeout, timeout.Close
 }

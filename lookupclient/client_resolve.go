@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/workpool"
 	"github.com/berth/berth/placement"
 )
 
@@ -150,7 +151,7 @@ func (c *Client) resolve(ctx context.Context, id placement.Identity, after place
 
 // lookUpOrPlace makes a Place call that a server treats as a lookup if id is settled.
 func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity, own placement.Epoch) (p Placement, created bool, err error) {
-	notePlacing(ctx, id)
+	workpool.NotePlacing(ctx, id)
 	ctx = withoutMetadata(ctx)
 	for {
 		// An old index saves the round trip for a fresh one. If it is too old, the call is retried.

@@ -59,14 +59,14 @@ func (l *memberLoop) activate(h *apiv1.Held) {
 		l.onActivateReturned(a, nil)
 		return
 	}
-	ticket := kind.pool.enqueue()
-	spanCtx := context.WithValue(contextWithSpan(a.context(), a.span), ticketKey{}, ticket)
+	ticket := kind.pool.Enqueue()
+	spanCtx := ticket.Context(contextWithSpan(a.context(), a.span))
 	err := errNoReturn
 	l.m.goCallback(func() {
 		select {
-		case <-ticket.granted:
+		case <-ticket.Granted:
 			kind.starts.add(a)
-			if ticket.overflow {
+			if ticket.Overflow {
 				l.m.post(func() { l.reportOverflow(a) })
 			}
 			if err = a.callActivate(spanCtx); err != nil && spanCtx.Err() == nil && !isPanic(err) {
@@ -76,7 +76,7 @@ func (l *memberLoop) activate(h *apiv1.Held) {
 			err = a.endCause()
 		}
 	}, func() {
-		ticket.release()
+		ticket.Release()
 		l.m.post(func() { l.onActivateReturned(a, err) })
 	})
 }

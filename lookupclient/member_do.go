@@ -116,7 +116,7 @@ func (a *Activation) outlastStop(parent context.Context) (_ context.Context, rel
 // serve runs handler once the activation has admitted it.
 func (a *Activation) serve(ctx context.Context, mode requestMode, handler func(ctx context.Context, a *Activation) error) (err error) {
 	r := newRequest(ctx, a, mode)
-	defer r.close()
+	defer r.Close()
 	timer := a.kind.metrics.timeRequest(mode)
 	err = a.admit(r)
 	if timer.admitted(ctx, err); err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/workpool"
 	"github.com/berth/berth/placement"
 )
 
@@ -112,7 +113,7 @@ func checkRange[T int | time.Duration](field string, value, low, high T) error {
 type hostedKind struct {
 	Kind
 	loop   *memberLoop
-	pool   activatePool
+	pool   workpool.Pool
 	starts startList
 	recent recencyList
 	unused unusedQueue
@@ -126,7 +127,7 @@ func newHostedKind(l *memberLoop, name string, k Kind) *hostedKind {
 	k.MaxQueued = cmp.Or(k.MaxQueued, defaultMaxQueued)
 	k.QueueTimeout = cmp.Or(k.QueueTimeout, defaultQueueTimeout)
 	k.StopTimeout = cmp.Or(k.StopTimeout, defaultStopTimeout)
-	return &hostedKind{Kind: k, loop: l, pool: activatePool{kind: name, limit: k.MaxActivating}, stops: stopQueue{reserved: map[*Activation]time.Time{}}}
+	return &hostedKind{Kind: k, loop: l, pool: workpool.Pool{Kind: name, Limit: k.MaxActivating}, stops: stopQueue{reserved: map[*Activation]time.Time{}}}
 }
 
 // activationLimits returns the concurrency of each kind, for the leader.

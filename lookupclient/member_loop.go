@@ -309,7 +309,7 @@ func (l *memberLoop) tick() {
 	for _, k := range l.kinds {
 		l.passivate(k)
 		l.releaseUnused(k)
-		k.pool.checkStall()
+		k.pool.CheckStall()
 		l.reportStarts(k)
 	}
 	l.sendDeclarations()

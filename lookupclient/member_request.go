@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/berth/berth/lookupclient/internal/lazyctx"
 	routing "github.com/berth/berth/lookupclient/internal/route"
 )
 
@@ -16,9 +17,9 @@ const (
 	modeInternal                      // Activation.Do
 )
 
-// request is one run of a handler. It is also the handler's context.
+// request is one run of a handler. It is also the handler's context, and a [routing.Canceler].
 type request struct {
-	lazyContext
+	lazyctx.Context
 	activation *Activation
 	mode       requestMode
 
@@ -28,11 +29,12 @@ type request struct {
 
 func newRequest(ctx context.Context, a *Activation, mode requestMode) *request {
 	r := &request{activation: a, mode: mode}
-	r.parent, r.source = ctx, r
+	r.Parent, r.Source = ctx, r
 	return r
 }
 
-func (r *request) derive(parent context.Context) (context.Context, context.CancelCauseFunc) {
+// Derive implements [lazyctx.Source].
+func (r *request) Derive(parent context.Context) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(parent)
 	// The member's loop could be held up, so it must not be the one to report a lost lease.
 	lease := r.activation.incarnation.ctx
@@ -47,13 +49,10 @@ func (r *request) derive(parent context.Context) (context.Context, context.Cance
 func (r *request) Err() error {
 	if inc := r.activation.incarnation; inc.remaining() <= 0 {
 		inc.cancel(ErrLeaseLost)
-		r.cancel(context.Cause(inc.ctx))
+		r.Cancel(context.Cause(inc.ctx))
 	}
-	return r.current(false).Err()
+	return r.Current(false).Err()
 }
-
-// Cancel implements [routing.Canceler].
-func (r *request) Cancel(cause error) { r.cancel(cause) }
 
 // requestKey is the context key for the innermost request to an activation that takes a turn.
 type requestKey struct{ activation *Activation }
@@ -69,10 +68,10 @@ func (r *request) Value(key any) any {
 	case r.mode == modeSubscriber: // it holds no turn, and a stop cancels it
 	case key == requestKey{r.activation}:
 		return r
-	case key == routing.ChainKey{} && !r.isClosed():
-		return append(slices.Clip(routing.Chain(r.parent)), r.activation.Epoch)
+	case key == routing.ChainKey{} && !r.IsClosed():
+		return append(slices.Clip(routing.Chain(r.Parent)), r.activation.Epoch)
 	}
-	return r.lazyContext.Value(key)
+	return r.Context.Value(key)
 }
 
 // wake ends the wait of a request, if it is waiting.

@@ -59,7 +59,7 @@ func (a *Activation) admit(r *request) error {
 	if turn == nil {
 		return err
 	}
-	if o, ok := r.parent.(routing.Observer); ok {
+	if o, ok := r.Parent.(routing.Observer); ok {
 		o.Queued()
 	}
 	timeout := time.NewTimer(a.kind.QueueTimeout)
@@ -85,10 +85,10 @@ func (a *Activation) enqueue(r *request) (turn <-chan struct{}, err error) {
 	var outer *request
 	takesTurn := a.kind.Serial && r.mode != modeSubscriber
 	if takesTurn {
-		outer, _ = r.parent.Value(requestKey{a}).(*request)
+		outer, _ = r.Parent.Value(requestKey{a}).(*request)
 	}
 	// Contexts are read without the mutex, because they may belong to the application.
-	callback := a.closed.Load() != nil && slices.Contains(routing.Chain(r.parent), a.Epoch)
+	callback := a.closed.Load() != nil && slices.Contains(routing.Chain(r.Parent), a.Epoch)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch cause := a.stopCause(); {
@@ -178,7 +178,7 @@ func (a *Activation) closeGateLocked(cause error) {
 		r.wake()
 	}
 	for r := range a.gate.subscribers.all {
-		r.cancel(cause)
+		r.Cancel(cause)
 	}
 }
 
@@ -195,8 +195,8 @@ func (a *Activation) cancelRequests(cause error) {
 	defer a.mu.Unlock()
 	for _, list := range []requestList{a.gate.calls, a.gate.subscribers} {
 		for r := range list.all {
-			r.cancel(cause)
-			if o, ok := r.parent.(routing.Observer); ok {
+			r.Cancel(cause)
+			if o, ok := r.Parent.(routing.Observer); ok {
 				o.Revoked()
 			}
 		}

@@ -22,6 +22,8 @@ var mayImport = map[string][]string{
 	"lookupclient/internal/balancer": {"lookupclient/apiv1", "internal/dnsname"},
 	"lookupclient/internal/pipeline": {"lookupclient/apiv1"},
 	"lookupclient/internal/cache":    {"placement"},
+	"lookupclient/internal/workpool": {"placement"},
+	"lookupclient/internal/lazyctx":  nil,
 
 	"lookupclient/internal/route": {"placement"},
 	"lookupclient/httproute":      {"internal/relay", "placement", "lookupclient", "lookupclient/internal/route"},

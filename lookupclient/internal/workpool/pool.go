@@ -1,4 +1,6 @@
-package lookupclient
+// Package workpool limits the concurrent calls of one kind's Activate callback, and breaks the
+// deadlock in which the running calls wait for queued ones.
+package workpool
 
 import (
 	"container/list"
@@ -18,7 +20,7 @@ const (
 	stallNested = 100 * time.Millisecond
 )
 
-// activatePool limits the concurrent calls of one kind's Activate, and starts them in FIFO order.
+// Pool limits the concurrent calls of one kind's Activate, and starts them in FIFO order.
 // It separates queueing from waiting: the member's loop queues activations in order without
 // blocking, and their goroutines wait. It is safe for concurrent use.
 //
@@ -26,12 +28,12 @@ const (
 // an unrelated context. The pool cannot see that, so it reacts to the stall instead. It starts
 // overflow calls beyond its limit, and doubles their number for as long as the stall lasts. It takes
 // the newest first, because an activation is queued after the call that waits for it.
-type activatePool struct {
-	kind  string
-	limit int
+type Pool struct {
+	Kind  string // of the activations
+	Limit int    // of regular calls
 
 	mu            sync.Mutex
-	waiting       list.List // of *poolTicket, oldest first
+	waiting       list.List // of *Ticket, oldest first
 	running       int       // not counting overflow calls
 	overflow      int
 	overflowLimit int
@@ -41,52 +43,52 @@ type activatePool struct {
 	overtaken     bool      // an overflow call has finished while all regular calls were stalled
 }
 
-// poolTicket is one activation's place in the pool.
-type poolTicket struct {
-	pool     *activatePool
-	granted  chan struct{} // closed when the call may start
-	overflow bool          // set before granted is closed
+// Ticket is one activation's place in the pool.
+type Ticket struct {
+	Granted  chan struct{} // closed when the call may start
+	Overflow bool          // the call exceeds the limit; set before Granted is closed
 
+	pool              *Pool
 	place             *list.Element // nil once it is granted
 	returnsAtStart    uint64
 	reaches, released bool
 }
 
-// enqueue returns a ticket that is granted now or later. The caller must release it, even if it was
+// Enqueue returns a ticket that is granted now or later. The caller must release it, even if it was
 // never granted.
-func (p *activatePool) enqueue() *poolTicket {
+func (p *Pool) Enqueue() *Ticket {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	t := &poolTicket{pool: p, granted: make(chan struct{})}
+	t := &Ticket{pool: p, Granted: make(chan struct{})}
 	t.place = p.waiting.PushBack(t)
 	p.grantLocked()
 	return t
 }
 
 // grantLocked starts as many waiting calls as the limits allow.
-func (p *activatePool) grantLocked() {
+func (p *Pool) grantLocked() {
 	for p.waiting.Len() > 0 {
-		var t *poolTicket
+		var t *Ticket
 		switch {
-		case p.running < p.limit:
-			t = p.waiting.Remove(p.waiting.Front()).(*poolTicket)
+		case p.running < p.Limit:
+			t = p.waiting.Remove(p.waiting.Front()).(*Ticket)
 			p.running, p.progress = p.running+1, time.Now()
 		case p.overflow < p.overflowLimit:
-			t = p.waiting.Remove(p.waiting.Back()).(*poolTicket)
-			t.overflow, t.returnsAtStart = true, p.returns
+			t = p.waiting.Remove(p.waiting.Back()).(*Ticket)
+			t.Overflow, t.returnsAtStart = true, p.returns
 			p.overflow++
 		default:
 			return
 		}
 		t.place = nil
-		close(t.granted)
+		close(t.Granted)
 	}
 }
 
-func (p *activatePool) nestedLocked() bool { return p.reaching > 0 || p.overtaken }
+func (p *Pool) nestedLocked() bool { return p.reaching > 0 || p.overtaken }
 
-// release gives up the ticket's slot, or its place in the queue.
-func (t *poolTicket) release() {
+// Release gives up the ticket's slot, or its place in the queue.
+func (t *Ticket) Release() {
 	p := t.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,7 +96,7 @@ func (t *poolTicket) release() {
 	switch {
 	case t.place != nil:
 		p.waiting.Remove(t.place)
-	case t.overflow:
+	case t.Overflow:
 		p.overflow--
 		p.overtaken = p.overtaken || t.returnsAtStart == p.returns
 	default:
@@ -106,13 +108,13 @@ func (t *poolTicket) release() {
 	if t.reaches {
 		p.reaching--
 	}
-	if p.grantLocked(); p.running < p.limit {
+	if p.grantLocked(); p.running < p.Limit {
 		p.overflowLimit, p.overtaken = 0, false
 	}
 }
 
-// checkStall allows more overflow calls if the pool is stalled.
-func (p *activatePool) checkStall() {
+// CheckStall allows more overflow calls if the pool is stalled.
+func (p *Pool) CheckStall() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.waiting.Len() == 0 {
@@ -133,10 +135,15 @@ func (p *activatePool) checkStall() {
 // ticketKey is the context key for the ticket of the Activate call that a context is derived from.
 type ticketKey struct{}
 
-// notePlacing tells the pool if ctx belongs to an Activate call that places an identity of its own
+// Context returns the context for the ticket's call, in which NotePlacing finds the ticket.
+func (t *Ticket) Context(parent context.Context) context.Context {
+	return context.WithValue(parent, ticketKey{}, t)
+}
+
+// NotePlacing tells the pool if ctx belongs to an Activate call that places an identity of its own
 // kind. The pool then reacts to a stall sooner.
-func notePlacing(ctx context.Context, ids ...placement.Identity) {
-	t, _ := ctx.Value(ticketKey{}).(*poolTicket)
+func NotePlacing(ctx context.Context, ids ...placement.Identity) {
+	t, _ := ctx.Value(ticketKey{}).(*Ticket)
 	if t == nil {
 		return
 	}
@@ -144,7 +151,7 @@ func notePlacing(ctx context.Context, ids ...placement.Identity) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, id := range ids {
-		if id.Kind == p.kind && !t.reaches && !t.released {
+		if id.Kind == p.Kind && !t.reaches && !t.released {
 			t.reaches = true
 			p.reaching++
 		}

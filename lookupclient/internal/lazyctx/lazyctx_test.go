@@ -1,4 +1,4 @@
-package lookupclient
+package lazyctx
 
 import (
 	"context"
@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// A lazyTimeout ends like a context from WithTimeout, whether or not its timer was started.
-func TestLazyTimeout(t *testing.T) {
+// A Timeout ends like one from package context, whether or not its timer was started.
+func TestTimeout(t *testing.T) {
 	cause := errors.New("cause")
 	for _, started := range []bool{false, true} {
 		for _, want := range []error{context.DeadlineExceeded, context.Canceled, cause} {
 			synctest.Test(t, func(t *testing.T) {
 				parent, cancel := context.WithCancelCause(t.Context())
 				defer cancel(nil)
-				c := newLazyTimeout(parent, time.Second)
-				defer c.close()
+				c := WithTimeout(parent, time.Second)
+				defer c.Close()
 				if c.Err() != nil || context.Cause(c) != nil || c.derived != nil {
 					t.Fatalf("new context: %v; timer started: %t", c.Err(), c.derived != nil)
 				}
@@ -32,7 +32,7 @@ func TestLazyTimeout(t *testing.T) {
 					time.Sleep(time.Second)
 					synctest.Wait()
 				case context.Canceled:
-					c.close()
+					c.Close()
 				default:
 					cancel(cause)
 				}
