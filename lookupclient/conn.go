@@ -2,7 +2,6 @@ package lookupclient
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -88,12 +87,10 @@ const streamWindow, connWindow = 1 << 20, 4 << 20
 // describes each address.
 func (c *Conn) classify(ctx context.Context, err error, isWrite bool) *Error {
 	unreachable := status.Code(err) == codes.Unavailable && c.cc.GetState() != connectivity.Ready && !balancer.MaybeSent(err)
-	var e *Error
 	if r, _, _ := apiv1.ReasonOf(err); err == errForeignCluster || r == "" && (unreachable || ctx.Err() != nil && c.cc.GetState() != connectivity.Ready && !balancer.MaybeSent(err)) {
 		return &Error{Reason: apiv1.ReasonUnreachable, Message: "no server could be reached: " + c.dials.describe(c.endpoints.All()), err: err}
 	}
-	errors.As(toError(err, isWrite && balancer.MaybeSent(err)), &e)
-	return e
+	return toError(err, isWrite && balancer.MaybeSent(err))
 }
 
 func (c *Conn) knownIndex() uint64 {
@@ -144,10 +141,8 @@ func (c *Conn) freshIndex(ctx context.Context, now time.Time) uint64 {
 	return c.knownIndex()
 }
 
-var errOtherCluster = errors.New("the server belongs to another cluster")
-
 // errForeignCluster is the retryable error that skipForeignCluster returns for a skipped address.
-var errForeignCluster = status.Error(codes.Unavailable, errOtherCluster.Error())
+var errForeignCluster = status.Error(codes.Unavailable, balancer.ErrOtherCluster.Error())
 
 // Close closes the connection. Writes in flight that may have been sent fail with [ErrOutcomeUnknown]. All
 // other calls in flight, and later calls, fail with [ErrClosed]. Close is idempotent and always

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/balancer"
 )
 
 // This file keeps a connection to one cluster, even if an address comes to belong to another.
@@ -58,7 +59,7 @@ func (c *Conn) skipForeignCluster(server string, err error) error {
 	if r, _, _ := apiv1.ReasonOf(err); r != apiv1.ReasonClusterMismatch || !c.endpoints.SkipForeign(server) {
 		return err
 	}
-	c.dials.record(server, errOtherCluster)
+	c.dials.record(server, balancer.ErrOtherCluster)
 	return errForeignCluster
 }
 

@@ -198,15 +198,11 @@ func (e *Error) withContextErr(ctx context.Context) *Error {
 	return e
 }
 
-// toError converts a gRPC error to an *Error. If isWrite is true and the request may have reached a
-// server, the outcome is reported as unknown.
-func toError(err error, isWrite bool) error {
-	if err == nil {
-		return nil
-	}
-	var e *Error
-	if errors.As(err, &e) {
-		return err
+// toError converts a gRPC error, which must not be nil, to an *Error. If isWrite is true and the request
+// may have reached a server, the outcome is reported as unknown.
+func toError(err error, isWrite bool) *Error {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e
 	}
 	reason, metadata, retry := apiv1.ReasonOf(err)
 	message := status.Convert(err).Message()

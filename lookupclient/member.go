@@ -101,7 +101,6 @@ type Member struct {
 	leave      chan *leaveOp
 	events     chan func()
 	loop       *memberLoop             // its fields belong to its goroutine, except for activations
-	stopSearch atomic.Bool             // makes the current search dial no further servers
 	firstLeave atomic.Pointer[leaveOp] // nil before Leave is called
 	endLinger  atomic.Bool             // see EndLinger
 

@@ -174,7 +174,7 @@ func (l *memberLoop) onActivateReturned(a *Activation, err error) {
 	}
 	if err == nil {
 		a.ready.Store(true)
-		l.report(keyOf(a), reportReady, "")
+		l.reports.add(keyOf(a), reportReady, "")
 		return
 	}
 	cause := a.stopCause()
@@ -183,13 +183,13 @@ func (l *memberLoop) onActivateReturned(a *Activation, err error) {
 	switch {
 	case l.deferred[a.Identity] != nil: // the cluster has already abandoned this epoch
 	case errors.Is(cause, ErrStopRequested) && !errors.Is(cause, ErrStopped):
-		l.report(keyOf(a), reportReleased, "")
+		l.reports.add(keyOf(a), reportReleased, "")
 	case errors.Is(cause, ErrLeaving): // Activate was interrupted, so its error is not a failure
 		l.reject(keyOf(a), ErrLeaving)
 	default:
 		l.notifyWaiters(a.Identity, activationResult{err: err})
 		a.kind.metrics.failed()
-		l.report(keyOf(a), reportFailed, err.Error())
+		l.reports.add(keyOf(a), reportFailed, err.Error())
 	}
 	l.discard(a, ErrNotOwner)
 }
@@ -269,7 +269,7 @@ func (l *memberLoop) handleStop(h *apiv1.Held) {
 			delete(l.deferred, p.Identity)
 		}
 		if l.reports.open[p] == nil {
-			l.report(p, reportReleased, "")
+			l.reports.add(p, reportReleased, "")
 		}
 		return
 	}
@@ -286,5 +286,5 @@ func (l *memberLoop) handleStop(h *apiv1.Held) {
 // reject reports that an activation was not attempted, or was interrupted.
 func (l *memberLoop) reject(p activationKey, why error) {
 	l.notifyWaiters(p.Identity, activationResult{err: why})
-	l.report(p, reportRefused, why.Error())
+	l.reports.add(p, reportRefused, why.Error())
 }

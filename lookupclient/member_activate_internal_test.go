@@ -14,6 +14,7 @@ import (
 
 	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/leaderdial"
 	"github.com/berth/berth/placement"
 )
 
@@ -25,6 +26,8 @@ type hosting struct {
 	rng *rand.Rand
 	l   *memberLoop
 	log []string
+
+	stream int // counts the streams
 
 	// The cluster. This member is incarnation 1; incarnation 2 follows orders immediately.
 	entry    placement.Entry
@@ -48,9 +51,9 @@ type hostingOrder struct {
 }
 
 type hostingRequest struct {
-	kind    reportKind
-	held    *apiv1.Held
-	session *memberStream // the stream that gets the response
+	kind   reportKind
+	held   *apiv1.Held
+	stream int // the stream that gets the response
 }
 
 var hosted = placement.Identity{Kind: "cart", Key: "1"}
@@ -94,8 +97,8 @@ func (h *hosting) logf(format string, args ...any) {
 func (h *hosting) connect() {
 	h.turn()
 	h.orders, h.answers = nil, nil
-	h.l.stream = &memberStream{signal: make(chan struct{}, 1)}
-	h.l.requeueReports()
+	h.stream++
+	h.l.reports.requeue()
 	open := []placement.Entry{h.entry}
 	if h.rng.IntN(4) == 0 {
 		open = []placement.Entry{h.former, h.entry} // the leader sees the last change only now
@@ -121,14 +124,10 @@ func (h *hosting) turn() {
 		}
 		break
 	}
-	if h.l.stream == nil {
-		return
-	}
-	h.l.flush()
-	for _, m := range h.l.stream.outbox {
+	h.l.reports.flush(func(m *apiv1.FromMember) {
 		add := func(kind reportKind, list ...*apiv1.Held) {
 			for _, x := range list {
-				h.requests = append(h.requests, hostingRequest{kind, x, h.l.stream})
+				h.requests = append(h.requests, hostingRequest{kind, x, h.stream})
 			}
 		}
 		add(reportReady, m.GetConfirm().GetHeld()...)
@@ -139,8 +138,7 @@ func (h *hosting) turn() {
 		for _, f := range m.GetFailed().GetFailures() {
 			add(reportFailed, f.Held)
 		}
-	}
-	h.l.stream.outbox = nil
+	}, h.l.m.config.Now)
 }
 
 // change applies the next log entry, and issues the resulting orders.
@@ -193,7 +191,7 @@ func (h *hosting) carryOut(r hostingRequest, answer bool) {
 		}
 		return e.Release(1, epoch, h.index)
 	})
-	if answer && r.session == h.l.stream {
+	if answer && r.stream == h.stream {
 		o := &apiv1.HeldOutcome{Held: r.held, Ok: verdict.OK()}
 		if verdict == placement.NotPlaced {
 			o.Reason = string(apiv1.ReasonNotPlaced)
@@ -282,9 +280,9 @@ func (h *hosting) step() {
 		}
 	case x < 16:
 		h.logf("a while passes")
-		time.Sleep(resendInterval)
+		time.Sleep(leaderdial.ResendInterval)
 		if h.l.reports.overdue(h.l.m.config.Now()) {
-			h.l.requeueReports()
+			h.l.reports.requeue()
 		}
 	case x < 17:
 		h.logf("a new session")
@@ -356,8 +354,8 @@ func (h *hosting) settle() {
 		if len(h.l.reports.open) == 0 && len(h.requests)+len(h.orders)+len(h.answers) == 0 {
 			break
 		}
-		time.Sleep(resendInterval)
-		h.l.requeueReports()
+		time.Sleep(leaderdial.ResendInterval)
+		h.l.reports.requeue()
 	}
 	a, e := h.l.activations[hosted], h.entry
 	acts := a != nil && a.state == stateActive && a.endCause() == nil

@@ -171,7 +171,7 @@ func (l *memberLoop) releaseUnused(k *hostedKind) {
 		u.queue[0], u.queue = unusedPlacement{}, u.queue[1:]
 		delete(u.queued, p.activationKey)
 		if p.incarnation == l.incarnation && !l.inUse(p.Identity) && l.reports.open[p.activationKey] == nil {
-			l.report(p.activationKey, reportReleased, "")
+			l.reports.add(p.activationKey, reportReleased, "")
 		}
 	}
 }

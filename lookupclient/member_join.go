@@ -7,12 +7,29 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/leaderdial"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/lease"
 )
 
 // This file has the memberLoop methods that connect to the leader, and join or resume an
 // incarnation.
+
+// newDialer returns the dialer for the member's streams.
+func (m *Member) newDialer(stopped func() bool) *leaderdial.Dialer {
+	c := m.client.conn
+	return &leaderdial.Dialer{
+		Endpoints: c.endpoints, Now: m.config.Now, Tasks: &m.tasks, Stopped: stopped,
+		Connect: c.connectTo, WithClusterID: c.withClusterID, CheckClusterID: c.checkStreamClusterID, AwaitSuccessor: c.awaitSuccessor,
+		Classify: func(err error) (apiv1.Reason, error) {
+			e := toError(err, false)
+			return e.Reason, e
+		},
+		IsFinal: func(err error) bool {
+			return errors.Is(err, ErrInvalid) || errors.Is(err, ErrMemberBlocked) || errors.Is(err, ErrLimit) || m.mayNotJoin(err) || isForeign(err)
+		},
+	}
+}
 
 // connect starts a search for the leader in the background, unless one is in progress or the
 // backoff has not elapsed.
@@ -26,17 +43,17 @@ func (l *memberLoop) connect() {
 		return // a leaving member does not rejoin
 	}
 	l.connecting = true
-	l.m.stopSearch.Store(false)
+	l.stopSearch.Store(false)
 	first, inc, prevAddress, successor := l.firstMessage(), l.incarnation, l.prevAddress, l.successor
 	l.successor = ""
 	l.m.tasks.Go(func() {
-		s, err := l.m.dial(first, prevAddress, successor)
+		s, err := l.dialer.Dial(l.m.ctx, first, prevAddress, successor)
 		l.m.recordSearchError(err)
 		select {
 		case l.searchDone <- searchResult{s, err, inc}:
 		case <-l.m.ctx.Done(): // the loop no longer receives
 			if s != nil {
-				s.close()
+				s.Close()
 			}
 		}
 	})
@@ -45,7 +62,7 @@ func (l *memberLoop) connect() {
 // searchResult is the result of a search for the leader. incarnation is the one that the search
 // tried to resume, or nil for a Join.
 type searchResult struct {
-	stream      *memberStream
+	stream      *leaderdial.Stream
 	err         error
 	incarnation *incarnation
 }
@@ -73,7 +90,7 @@ func (l *memberLoop) firstMessage() *apiv1.FromMember {
 
 // handleSearchResult handles a new stream and the response to its first message, or the failure to
 // open one. inc is the incarnation that the message tried to resume, or nil for a Join.
-func (l *memberLoop) handleSearchResult(s *memberStream, err error, inc *incarnation) {
+func (l *memberLoop) handleSearchResult(s *leaderdial.Stream, err error, inc *incarnation) {
 	if err != nil {
 		var e *Error
 		if errors.As(err, &e) && (errors.Is(e, ErrInvalid) || errors.Is(e, ErrClusterMismatch) || l.m.mayNotJoin(e) || isForeign(e)) {
@@ -99,9 +116,9 @@ func (l *memberLoop) handleSearchResult(s *memberStream, err error, inc *incarna
 		l.retryConnect()
 		return
 	}
-	switch x := s.firstResponse.Message.(type) {
+	switch x := s.FirstResponse.Message.(type) {
 	case *apiv1.ToMember_Gone:
-		l.m.tasks.Go(s.close)
+		l.m.tasks.Go(s.Close)
 		l.join = nil // do not retry a Join that was applied long ago
 		l.handleGone()
 		l.retryConnect()
@@ -110,7 +127,7 @@ func (l *memberLoop) handleSearchResult(s *memberStream, err error, inc *incarna
 		// stopped, and their identities would stay placed on a live incarnation that does not serve
 		// them.
 		if inc != l.incarnation || !l.handleWelcome(s, x.Welcome) {
-			l.m.tasks.Go(s.close)
+			l.m.tasks.Go(s.Close)
 			l.retryConnect()
 		}
 	}
@@ -133,27 +150,27 @@ func (l *memberLoop) retryConnect() { l.connectAt = l.m.config.Now() + l.backoff
 
 // handleWelcome starts or resumes an incarnation on stream s. It returns false if the Welcome is
 // for another incarnation than the current one.
-func (l *memberLoop) handleWelcome(s *memberStream, w *apiv1.Welcome) bool {
+func (l *memberLoop) handleWelcome(s *leaderdial.Stream, w *apiv1.Welcome) bool {
 	id, ttl := placement.Incarnation(w.Incarnation), w.Ttl.AsDuration()
 	switch {
 	case l.incarnation == nil:
-		l.incarnation = newIncarnation(l.m.ctx, id, l.m.config.Now, s.requestedAt, ttl)
+		l.incarnation = newIncarnation(l.m.ctx, id, l.m.config.Now, s.RequestedAt, ttl)
 		l.fenced = l.incarnation.ctx.Done()
 		inc := l.incarnation
 		l.m.tasks.Go(inc.fence)
 		l.join, l.drained = nil, false
 	case l.incarnation.id == id:
-		l.renewLease(s.requestedAt, ttl)
+		l.renewLease(s.RequestedAt, ttl)
 		ttl = l.ttl
 	default:
 		return false // the resumed incarnation has ended in the meantime
 	}
-	if s.relayed {
-		l.m.client.conn.warnings.warn("member cannot reach the leader at its advertised address, and uses a relay", "", "member", l.m.config.Name, "leader", s.server, "relay", s.address)
+	if s.Relayed {
+		l.m.client.conn.warnings.warn("member cannot reach the leader at its advertised address, and uses a relay", "", "member", l.m.config.Name, "leader", s.Server, "relay", s.Address)
 	}
 	l.stream, l.ttl, l.successor = s, ttl, ""
-	l.watch.start(l.m, s, w)
-	l.keepalives.Began(lease.Instant(s.requestedAt))
+	l.watch.Start(l.m.ctx, l.dialer, s, w)
+	l.keepalives.Began(lease.Instant(s.RequestedAt))
 	l.backoff.Reset()
 	select {
 	case <-l.m.joined:
@@ -161,7 +178,7 @@ func (l *memberLoop) handleWelcome(s *memberStream, w *apiv1.Welcome) bool {
 		l.publish() // the caller of Join may read State immediately
 		close(l.m.joined)
 	}
-	l.requeueReports()
+	l.reports.requeue()
 	l.verifyOwnership()
 	return true
 }

@@ -78,15 +78,15 @@ func (l *memberLoop) leaveStep() bool {
 	case canceled && (l.incarnation != nil || len(l.orphans) > 0):
 		l.finishLeave(&LeaveError{l.remaining(), context.Cause(l.leaving.ctx)})
 	case l.incarnation == nil && l.connecting && !canceled:
-		l.m.stopSearch.Store(true) // a Join may be in flight: wait for it, since its incarnation must leave too
+		l.stopSearch.Store(true) // a Join may be in flight: wait for it, since its incarnation must leave too
 	case l.incarnation == nil && len(l.orphans) == 0:
 		l.finishLeave(l.leaving.leaseError()) // there is no incarnation left to leave
 	case l.stream == nil:
 		return false
 	case !l.drained:
-		l.stream.sendPeriodically("drain", l.m.config.Now(), &apiv1.FromMember{Message: &apiv1.FromMember_Drain{Drain: &apiv1.Drain{Rate: l.m.config.LeaveRate}}})
+		l.stream.SendPeriodically("drain", l.m.config.Now(), &apiv1.FromMember{Message: &apiv1.FromMember_Drain{Drain: &apiv1.Drain{Rate: l.m.config.LeaveRate}}})
 	case len(l.activations) == 0 && len(l.orphans) == 0 && len(l.reports.open) == 0:
-		l.stream.sendPeriodically("leave", l.m.config.Now(), &apiv1.FromMember{Message: &apiv1.FromMember_Leave{Leave: &apiv1.Leave{}}})
+		l.stream.SendPeriodically("leave", l.m.config.Now(), &apiv1.FromMember{Message: &apiv1.FromMember_Leave{Leave: &apiv1.Leave{}}})
 	}
 	return l.m.ctx.Err() != nil
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/leaderdial"
 )
 
 // This file implements MemberConfig.Linger.
@@ -31,7 +32,7 @@ type linger struct {
 	stopBy    time.Time
 	nextScan  time.Time // for always-on activations
 	requested time.Time // when Cordon was first sent on stream
-	stream    *memberStream
+	stream    *leaderdial.Stream
 	cordoned  bool // the cluster has acknowledged Cordon
 	warned    bool
 }
@@ -96,9 +97,9 @@ func (l *memberLoop) requestCordon(now time.Time) {
 	if g.stream != l.stream {
 		g.stream, g.requested = l.stream, now
 	}
-	l.stream.sendPeriodically("cordon", l.m.config.Now(), &apiv1.FromMember{Message: &apiv1.FromMember_Cordon{Cordon: &apiv1.Cordon{}}})
-	if now.Sub(g.requested) >= 2*resendInterval {
-		l.warnNotCordoned("leader " + l.stream.server + " does not respond to the request; it may be too old")
+	l.stream.SendPeriodically("cordon", l.m.config.Now(), &apiv1.FromMember{Message: &apiv1.FromMember_Cordon{Cordon: &apiv1.Cordon{}}})
+	if now.Sub(g.requested) >= 2*leaderdial.ResendInterval {
+		l.warnNotCordoned("leader " + l.stream.Server + " does not respond to the request; it may be too old")
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/leaderdial"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/lease"
 )
@@ -19,12 +20,15 @@ import (
 // events from the stream, the Kind callbacks and the clock.
 type memberLoop struct {
 	m           *Member
-	incarnation *incarnation  // nil while the member is not joined
-	stream      *memberStream // nil while disconnected from the leader
-	prevAddress string        // server address of the previous stream, if any
-	successor   string        // address of a leader that watch has reported and no search has tried
-	watch       followerWatch // outlasts the stream, so that it also ends the backoff of a search
+	incarnation *incarnation       // nil while the member is not joined
+	stream      *leaderdial.Stream // nil while disconnected from the leader
+	prevAddress string             // server address of the previous stream, if any
+	successor   string             // address of a leader that watch has reported and no search has tried
+	watch       leaderdial.Watch   // outlasts the stream, so that it also ends the backoff of a search
 	connecting  bool
+	dialer      *leaderdial.Dialer
+	stopSearch  atomic.Bool
+	unverified  [][]*Activation
 	searchDone  chan searchResult // unbuffered, so the sender can close a stream that is not received
 	// The loop holds activationsMu to change activations, and other goroutines to read it.
 	activationsMu sync.RWMutex
@@ -64,6 +68,7 @@ func newMemberLoop(m *Member) *memberLoop {
 		reports: newReportQueue(0), searchDone: make(chan searchResult),
 		kinds: map[string]*hostedKind{}, stopWaits: map[*Activation]*stopWait{},
 	}
+	l.dialer = m.newDialer(l.stopSearch.Load)
 	for name, kind := range m.config.Kinds {
 		l.kinds[name] = newHostedKind(l, name, kind)
 	}
@@ -76,8 +81,6 @@ const (
 	// reconnectDelayMax is the maximum delay between searches for the leader, including up to 50%
 	// jitter.
 	reconnectDelayMax = time.Second
-	// resendInterval is how long the member waits for a response before it resends a message.
-	resendInterval = 2 * time.Second
 )
 
 // alwaysReady is a closed channel.
@@ -97,7 +100,7 @@ func (l *memberLoop) run() {
 		var inbox <-chan *apiv1.ToMember
 		var down <-chan error
 		if l.stream != nil {
-			inbox, down = l.stream.inbox, l.stream.down
+			inbox, down = l.stream.Inbox, l.stream.Down
 		}
 		var more <-chan struct{}
 		if l.leaving != nil && l.leaving.more {
@@ -112,7 +115,7 @@ func (l *memberLoop) run() {
 			l.handleMessage(msg)
 		case err := <-down:
 			l.onStreamDown(err)
-		case address := <-l.watch.successor:
+		case address := <-l.watch.Successor:
 			l.onLeaderChanged(address)
 		case <-l.fenced:
 			l.onLeaseExpired()
@@ -138,7 +141,9 @@ func (l *memberLoop) run() {
 			l.close()
 			return
 		}
-		l.flush()
+		if l.stream != nil {
+			l.reports.flush(l.stream.Send, l.m.config.Now)
+		}
 	}
 }
 
@@ -164,7 +169,7 @@ func (l *memberLoop) publish() {
 		s.Incarnation = l.incarnation.id
 	}
 	if l.stream != nil {
-		s.Server = l.stream.server
+		s.Server = l.stream.Server
 	}
 	l.m.mu.Unlock()
 	if l.held != before && l.m.config.OnChange != nil {
@@ -192,7 +197,7 @@ func (l *memberLoop) onStreamDown(err error) {
 
 // onLeaderChanged resumes at the successor of the leader of the latest stream.
 func (l *memberLoop) onLeaderChanged(address string) {
-	l.watch.stop()
+	l.watch.Stop()
 	l.successor, l.connectAt = address, 0
 	l.backoff.Reset()
 	l.onStreamDown(errors.New("a follower reports a new leader"))
@@ -202,8 +207,8 @@ func (l *memberLoop) onLeaderChanged(address string) {
 // the stream's goroutines.
 func (l *memberLoop) closeStream() {
 	if l.stream != nil {
-		l.m.tasks.Go(l.stream.close)
-		l.prevAddress, l.stream = l.stream.address, nil
+		l.m.tasks.Go(l.stream.Close)
+		l.prevAddress, l.stream, l.unverified = l.stream.Address, nil, nil
 	}
 }
 
@@ -321,7 +326,7 @@ func (l *memberLoop) tick() {
 	switch {
 	case !l.keepalives.Outstanding() && now >= requestedAt+l.ttl/4:
 		nonce, _ := l.keepalives.Ask(lease.Instant(now)) // record the time before sending
-		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Keepalive{Keepalive: &apiv1.Keepalive{Nonce: nonce, Load: l.load.take()}}})
+		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Keepalive{Keepalive: &apiv1.Keepalive{Nonce: nonce, Load: l.load.take()}}})
 	case l.keepalives.Outstanding() && now >= requestedAt+l.ttl/2:
 		// This server is probably unable to confirm its leadership. Another one may be the leader
 		// now.
@@ -330,11 +335,11 @@ func (l *memberLoop) tick() {
 	}
 	l.load.start(l.m)
 	if l.reports.overdue(now) {
-		l.requeueReports()
+		l.reports.requeue()
 	}
-	if s := l.stream; len(s.unverified) > 0 && s.due("acting", now) {
-		l.sendOwnershipQuery(s.unverified[0])
-		s.unverified = s.unverified[1:]
+	if len(l.unverified) > 0 && l.stream.Due("acting", now) {
+		l.sendOwnershipQuery(l.unverified[0])
+		l.unverified = l.unverified[1:]
 	}
 }
 
@@ -345,7 +350,7 @@ func (l *memberLoop) close() {
 		l.leaving.finish(context.Cause(l.m.ctx))
 	}
 	l.closeStream()
-	l.watch.stop()
+	l.watch.Stop()
 	clear(l.waiters) // they see that the member has stopped
 	if l.incarnation != nil {
 		l.endIncarnation(context.Cause(l.m.ctx))

@@ -67,7 +67,7 @@ type declaration struct {
 	nextSend    time.Time
 }
 
-// declareInterval is how often a declaration is repeated. It is shorter than resendInterval,
+// declareInterval is how often a declaration is repeated. It is shorter than leaderdial.ResendInterval,
 // because the leader may notice a closed connection slightly after the first one arrives.
 const declareInterval = 250 * time.Millisecond
 
@@ -77,7 +77,7 @@ func (l *memberLoop) sendDeclarations() {
 	for _, d := range l.declarations {
 		if now := time.Now(); l.stream != nil && !now.Before(d.nextSend) && !l.mayStillRun(d.incarnation) {
 			d.nextSend = now.Add(declareInterval)
-			l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_DeclareStopped{DeclareStopped: &apiv1.DeclareStopped{Incarnation: uint64(d.incarnation)}}})
+			l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_DeclareStopped{DeclareStopped: &apiv1.DeclareStopped{Incarnation: uint64(d.incarnation)}}})
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/leaderdial"
 	"github.com/berth/berth/placement"
 )
 
@@ -58,14 +59,14 @@ const (
 	reportRefused                            // not attempted
 )
 
-// report queues a report, replacing any open report for the same key. The reason comes from the
+// add queues a report, replacing any open report for the same key. The reason comes from the
 // application, so it is sanitized: text that cannot be encoded would break every stream that tried
 // to carry it.
-func (l *memberLoop) report(p activationKey, kind reportKind, reason string) {
-	r := &report{activationKey: p, kind: kind, reason: placement.FitText(reason, placement.ReasonBytesMax), firstNonce: l.reports.nonce + 1}
-	l.reports.close(p)
-	l.reports.open[p] = r
-	l.reports.unsent = append(l.reports.unsent, r)
+func (r *reportQueue) add(p activationKey, kind reportKind, reason string) {
+	x := &report{activationKey: p, kind: kind, reason: placement.FitText(reason, placement.ReasonBytesMax), firstNonce: r.nonce + 1}
+	r.close(p)
+	r.open[p] = x
+	r.unsent = append(r.unsent, x)
 }
 
 // close discards the report about p.
@@ -83,9 +84,8 @@ func (r *reportQueue) close(p activationKey) {
 	}
 }
 
-// requeueReports queues the reports in flight again, ahead of those that were never sent.
-func (l *memberLoop) requeueReports() {
-	r := &l.reports
+// requeue queues the reports in flight again, ahead of those that were never sent.
+func (r *reportQueue) requeue() {
 	for _, x := range r.sent {
 		x.inFlight = false
 	}
@@ -94,7 +94,7 @@ func (l *memberLoop) requeueReports() {
 
 // overdue reports whether a report has been in flight for too long.
 func (r *reportQueue) overdue(now time.Duration) bool {
-	return len(r.sent) > 0 && now >= r.sent[0].sentAt+resendInterval
+	return len(r.sent) > 0 && now >= r.sent[0].sentAt+leaderdial.ResendInterval
 }
 
 const (
@@ -104,16 +104,15 @@ const (
 	reportWindow = 4 * reportMax
 )
 
-// flush sends the reports that fit into the window, if there is a stream. The loop calls it once
-// per iteration, so reports that arise together share a message and a log entry.
-func (l *memberLoop) flush() {
-	r := &l.reports
-	if l.stream == nil || len(r.unsent) == 0 {
+// flush sends the reports that fit into the window. The loop calls it once per iteration, so
+// reports that arise together share a message and a log entry.
+func (r *reportQueue) flush(send func(*apiv1.FromMember), clock func() time.Duration) {
+	if len(r.unsent) == 0 {
 		return
 	}
 	var confirms, releases []*apiv1.Held
 	var crashes, failures []*apiv1.Failure
-	now := l.m.config.Now()
+	now := clock()
 	for len(r.unsent) > 0 && r.inFlight < reportWindow {
 		x := r.unsent[0]
 		r.unsent[0], r.unsent = nil, r.unsent[1:]
@@ -136,15 +135,15 @@ func (l *memberLoop) flush() {
 		}
 	}
 	for part := range slices.Chunk(confirms, reportMax) {
-		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Confirm{Confirm: &apiv1.Confirm{Held: part}}})
+		send(&apiv1.FromMember{Message: &apiv1.FromMember_Confirm{Confirm: &apiv1.Confirm{Held: part}}})
 	}
 	for part := range slices.Chunk(releases, reportMax) {
-		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Released{Released: &apiv1.Released{Held: part}}})
+		send(&apiv1.FromMember{Message: &apiv1.FromMember_Released{Released: &apiv1.Released{Held: part}}})
 	}
 	for part := range slices.Chunk(crashes, reportMax) {
-		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Released{Released: &apiv1.Released{Crashed: part}}})
+		send(&apiv1.FromMember{Message: &apiv1.FromMember_Released{Released: &apiv1.Released{Crashed: part}}})
 	}
 	for part := range slices.Chunk(failures, reportMax) {
-		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Failed{Failed: &apiv1.Failed{Failures: part}}})
+		send(&apiv1.FromMember{Message: &apiv1.FromMember_Failed{Failed: &apiv1.Failed{Failures: part}}})
 	}
 }

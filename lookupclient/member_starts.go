@@ -40,7 +40,7 @@ func (l *memberLoop) reportStarts(k *hostedKind) {
 		}
 	}
 	for part := range slices.Chunk(held, reportMax) {
-		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Started{Started: &apiv1.Started{Held: part}}})
+		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Started{Started: &apiv1.Started{Held: part}}})
 	}
 }
 
@@ -48,7 +48,7 @@ func (l *memberLoop) reportStarts(k *hostedKind) {
 // needs that, because it infers the other starts.
 func (l *memberLoop) reportOverflow(a *Activation) {
 	if a.overflow = true; l.stream != nil && l.isCurrent(a) {
-		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Overflow{Overflow: &apiv1.Overflow{Held: []*apiv1.Held{heldOf(a)}}}})
+		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Overflow{Overflow: &apiv1.Overflow{Held: []*apiv1.Held{heldOf(a)}}}})
 	}
 }
 
@@ -81,13 +81,13 @@ func (l *memberLoop) verifyOwnership() {
 		}
 	}
 	l.sendOwnershipQuery(starting)
-	l.stream.unverified = slices.Collect(slices.Chunk(active, verifyChunkMin+len(active)/verifyChunks))
-	l.stream.due("acting", l.m.config.Now()) // delay the first chunk too
+	l.unverified = slices.Collect(slices.Chunk(active, verifyChunkMin+len(active)/verifyChunks))
+	l.stream.Due("acting", l.m.config.Now()) // delay the first chunk too
 }
 
 const (
 	// verifyChunks is the number of chunks in which active activations are verified. One is sent
-	// per resendInterval, so the whole check takes a minute.
+	// per leaderdial.ResendInterval, so the whole check takes a minute.
 	verifyChunks = 30
 	// verifyChunkMin is the minimum size of a chunk.
 	verifyChunkMin = 20
@@ -102,6 +102,6 @@ func (l *memberLoop) sendOwnershipQuery(list []*Activation) {
 				held = append(held, heldOf(a))
 			}
 		}
-		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Starting{Starting: &apiv1.Starting{Held: held}}})
+		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Starting{Starting: &apiv1.Starting{Held: held}}})
 	}
 }

@@ -210,11 +210,11 @@ func (l *memberLoop) onStopped(a *Activation) {
 	switch failure := a.failure.Load(); {
 	case l.deferred[a.Identity] != nil: // the cluster has already abandoned this epoch
 	case failure != nil && (a.served.Load() || ranLong):
-		l.report(keyOf(a), reportCrashedAfterWork, *failure)
+		l.reports.add(keyOf(a), reportCrashedAfterWork, *failure)
 	case failure != nil:
-		l.report(keyOf(a), reportCrashed, *failure)
+		l.reports.add(keyOf(a), reportCrashed, *failure)
 	default:
-		l.report(keyOf(a), reportReleased, "")
+		l.reports.add(keyOf(a), reportReleased, "")
 	}
 	l.drop(a)
 }

@@ -25,6 +25,8 @@ var mayImport = map[string][]string{
 	"lookupclient/internal/workpool": {"placement"},
 	"lookupclient/internal/lazyctx":  nil,
 
+	"lookupclient/internal/leaderdial": {"lookupclient/apiv1", "lookupclient/internal/balancer"},
+
 	"lookupclient/internal/route": {"placement"},
 	"lookupclient/httproute":      {"internal/relay", "placement", "lookupclient", "lookupclient/internal/route"},
 	"lookupclient/grpcroute":      {"placement", "lookupclient", "lookupclient/internal/route"},

@@ -2,6 +2,7 @@ package balancer
 
 import (
 	"context"
+	"errors"
 	"math"
 	"math/rand/v2"
 	"net"
@@ -234,6 +235,9 @@ func dialable(address string) bool {
 
 // addressBytesMax is the maximum length of a discovered address.
 const addressBytesMax = 300
+
+// ErrOtherCluster describes an address that SkipForeign has skipped.
+var ErrOtherCluster = errors.New("the server belongs to another cluster")
 
 // SkipForeign records that another cluster responded at address, and reports whether the address is
 // now skipped for a while. A configured address is skipped only if the cluster has reported that

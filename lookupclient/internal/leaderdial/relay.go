@@ -1,8 +1,7 @@
-package lookupclient
+package leaderdial
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -29,26 +28,26 @@ const (
 type route struct{ address, relayTo string }
 
 // considerRelay updates the relays to try after an attempt that yielded no stream.
-func (x *leaderSearch) considerRelay(d dialResult) {
-	if d.relayTo != "" {
-		x.relayFailedAt[d.route] = time.Now()
+func (x *leaderSearch) considerRelay(res dialResult) {
+	if res.relayTo != "" {
+		x.relayFailedAt[res.route] = time.Now()
 	}
 	// While leadership moves, a relay and its leader can name each other's leader. Following them
 	// without a pause would be a busy loop.
-	if next := (route{d.address, d.leaderName}); d.leaderName != "" && d.leaderName != d.relayTo && time.Since(x.relayFailedAt[next]) >= dialStagger {
-		x.relays = slices.DeleteFunc(x.relays, func(r route) bool { return r.address == d.address })
+	if next := (route{res.address, res.leaderName}); res.leaderName != "" && res.leaderName != res.relayTo && time.Since(x.relayFailedAt[next]) >= dialStagger {
+		x.relays = slices.DeleteFunc(x.relays, func(r route) bool { return r.address == res.address })
 		x.relays = append(x.relays, next)
 	}
 	// A leader that has not begun its tenure redirects to no server. It is reachable, and a relay that
 	// happened to arrive a moment later would stay in use.
-	if d.leader != "" {
-		x.named[d.leader] = true
-	} else if d.err == nil && d.leaderName == "" && d.relayTo == "" && x.named[d.address] {
+	if res.leader != "" {
+		x.named[res.leader] = true
+	} else if res.err == nil && res.leaderName == "" && res.relayTo == "" && x.named[res.address] {
 		x.leaderRefused = true
 	}
 	// Followers refuse a member for only these reasons. Any other comes from the leader, and a
 	// relay would merely repeat it.
-	if reason, _, _ := apiv1.ReasonOf(d.err); reason != "" && d.relayTo == "" && !errors.Is(d.err, ErrClusterMismatch) && !errors.Is(d.err, ErrPermissionDenied) {
+	if reason, _, _ := apiv1.ReasonOf(res.err); reason != "" && res.relayTo == "" && reason != apiv1.ReasonClusterMismatch && reason != apiv1.ReasonPermissionDenied {
 		x.leaderRefused = true
 	}
 }

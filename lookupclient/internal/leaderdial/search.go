@@ -1,4 +1,7 @@
-package lookupclient
+// Package leaderdial connects a member to the leader. It searches the servers, follows redirects,
+// falls back to a relay through a follower, and watches for the leader's successor. It knows nothing
+// of leases or activations.
+package leaderdial
 
 import (
 	"context"
@@ -6,9 +9,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/semaphore"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -23,6 +28,27 @@ const (
 	// Waiting for two unresponsive servers in sequence would outlast a lease.
 	dialStagger = 300 * time.Millisecond
 )
+
+// Dialer opens the streams of one member. All fields are required.
+type Dialer struct {
+	Endpoints *balancer.EndpointSet
+	Now       func() time.Duration // the member's clock
+	Tasks     *sync.WaitGroup      // runs all goroutines, except those of a Stream
+
+	// Connect returns a new connection to one server.
+	Connect func(address string) (*grpc.ClientConn, *balancer.ConnTracker, error)
+	// WithClusterID adds the expected cluster to a call, and CheckClusterID checks the response.
+	WithClusterID  func(context.Context) context.Context
+	CheckClusterID func(grpc.ClientStream) (own bool, err error)
+	// AwaitSuccessor waits until the server at cc reports a term after term. It returns nil on failure.
+	AwaitSuccessor func(ctx context.Context, cc grpc.ClientConnInterface, leader string, term uint64) *apiv1.WatchLeaderResponse
+	// Classify converts the error of a stream to a reason, and to the error for the caller.
+	Classify func(error) (apiv1.Reason, error)
+	// IsFinal reports whether every server would respond with such a converted error.
+	IsFinal func(error) bool
+	// Stopped reports whether the search must dial no further servers.
+	Stopped func() bool
+}
 
 // leaderSearch is the state of one search for the leader.
 type leaderSearch struct {
@@ -45,7 +71,8 @@ type searchAttempt struct {
 	redirected bool // it follows a redirect
 }
 
-// dial searches for the leader, and returns the first stream that a server accepts.
+// Dial searches for the leader, and returns the first stream that a server accepts. The stream
+// lasts until it is closed or member is done.
 //
 // It tries the servers in order, moving on when one has responded or after dialStagger, and follows
 // redirects. While any attempt is still in flight, it retries the other servers at doubling
@@ -55,25 +82,25 @@ type searchAttempt struct {
 //
 // If every direct attempt has failed or is overdue, it asks a follower to relay the stream.
 //
-// The error is ErrClusterMismatch only if another cluster responded and the member's own did not.
+// The error is a cluster mismatch only if another cluster responded and the member's own did not.
 // One wrong address must not stop a member whose cluster is available.
-func (m *Member) dial(first *apiv1.FromMember, prevAddress, successor string) (*memberStream, error) {
-	ctx, cancel := context.WithCancel(m.ctx)
+func (d *Dialer) Dial(member context.Context, first *apiv1.FromMember, prevAddress, successor string) (*Stream, error) {
+	ctx, cancel := context.WithCancel(member)
 	x := leaderSearch{results: make(chan dialResult), pending: map[route]searchAttempt{}, errs: map[string]error{}, relayFailedAt: map[route]time.Time{}, named: map[string]bool{}}
 	defer func() {
 		cancel()
-		m.tasks.Go(x.closeRest)
+		d.Tasks.Go(x.closeRest)
 	}()
 	turns := semaphore.NewWeighted(turnWeight)
 	try := func(r route, redirected bool) bool {
-		if _, inFlight := x.pending[r]; inFlight || r.address == "" || m.ctx.Err() != nil || m.stopSearch.Load() {
+		if _, inFlight := x.pending[r]; inFlight || r.address == "" || member.Err() != nil || d.Stopped() {
 			return false
 		}
 		x.pending[r] = searchAttempt{time.Now(), redirected}
-		m.tasks.Go(func() { x.results <- m.dialOne(ctx, r, turns, first) })
+		d.Tasks.Go(func() { x.results <- d.dialOne(member, ctx, r, turns, first) })
 		return true
 	}
-	endpoints := m.client.conn.endpoints
+	endpoints := d.Endpoints
 	endpoints.AwaitNames(ctx)
 	list, others := moveToEnd(endpoints.Configured(), prevAddress), moveToEnd(endpoints.Discovered(), prevAddress)
 	next, wait, started, begin := list, dialStagger, try(route{address: successor}, true), time.Now()
@@ -98,24 +125,24 @@ func (m *Member) dial(first *apiv1.FromMember, prevAddress, successor string) (*
 			return nil, x.err()
 		}
 		select {
-		case d := <-x.results:
-			redirected := x.pending[d.route].redirected
-			delete(x.pending, d.route)
-			if d.stream != nil {
-				return d.stream, nil
+		case res := <-x.results:
+			redirected := x.pending[res.route].redirected
+			delete(x.pending, res.route)
+			if res.stream != nil {
+				return res.stream, nil
 			}
-			if errors.Is(d.err, ErrInvalid) || errors.Is(d.err, ErrMemberBlocked) || errors.Is(d.err, ErrLimit) || m.mayNotJoin(d.err) || isForeign(d.err) {
-				return nil, d.err // every server would respond the same way
+			if d.IsFinal(res.err) {
+				return nil, res.err
 			}
-			x.record(d, endpoints)
-			if d.relayTo != "" {
+			x.record(res, endpoints)
+			if res.relayTo != "" {
 				if time.Since(begin) >= streamOpenTimeout {
 					continue // servers that disagree about the leader must not prolong the search
 				}
 				wait = dialStagger // an attempt that hangs must not delay the news of an election
 			}
-			x.considerRelay(d)
-			started = !redirected && (d.relayTo == "" || d.relayTo != d.leaderName) && try(route{address: d.leader}, true)
+			x.considerRelay(res)
+			started = !redirected && (res.relayTo == "" || res.relayTo != res.leaderName) && try(route{address: res.leader}, true)
 		case <-relayDue:
 		case <-time.After(wait):
 			if len(next) == 0 && wait < streamOpenTimeout {
@@ -126,18 +153,18 @@ func (m *Member) dial(first *apiv1.FromMember, prevAddress, successor string) (*
 }
 
 // record records the result of an attempt that yielded no stream.
-func (x *leaderSearch) record(d dialResult, endpoints *balancer.EndpointSet) {
-	delete(x.errs, d.address)
+func (x *leaderSearch) record(res dialResult, endpoints *balancer.EndpointSet) {
+	delete(x.errs, res.address)
 	switch {
-	case errors.Is(d.err, ErrClusterMismatch) && endpoints.SkipForeign(d.address):
-		x.errs[d.address] = fmt.Errorf("%s: %w", d.address, errOtherCluster) // not fatal, unlike ErrClusterMismatch
-	case errors.Is(d.err, ErrClusterMismatch):
-		x.foreignErr = fmt.Errorf("%s: %w", d.address, d.err)
-	case d.err != nil:
-		x.errs[d.address] = fmt.Errorf("%s: %w", d.address, d.err)
+	case res.reason == apiv1.ReasonClusterMismatch && endpoints.SkipForeign(res.address):
+		x.errs[res.address] = fmt.Errorf("%s: %w", res.address, balancer.ErrOtherCluster) // not fatal, unlike a mismatch
+	case res.reason == apiv1.ReasonClusterMismatch:
+		x.foreignErr = fmt.Errorf("%s: %w", res.address, res.err)
+	case res.err != nil:
+		x.errs[res.address] = fmt.Errorf("%s: %w", res.address, res.err)
 	}
-	x.sawOwnCluster = x.sawOwnCluster || d.ownCluster
-	x.reached = x.reached || d.err == nil || !isUnreachable(d.err) && !errors.Is(d.err, ErrClusterMismatch)
+	x.sawOwnCluster = x.sawOwnCluster || res.ownCluster
+	x.reached = x.reached || res.err == nil || res.reason != apiv1.ReasonUnreachable && res.reason != apiv1.ReasonClusterMismatch
 }
 
 // err returns the error of a failed search.
@@ -155,16 +182,10 @@ func (x *leaderSearch) err() error {
 // closeRest waits for the attempts that are still in flight, and closes their streams.
 func (x *leaderSearch) closeRest() {
 	for range x.pending {
-		if d := <-x.results; d.stream != nil {
-			d.stream.close()
+		if res := <-x.results; res.stream != nil {
+			res.stream.Close()
 		}
 	}
-}
-
-// isUnreachable reports whether err indicates that a server did not respond.
-func isUnreachable(err error) bool {
-	var e *Error
-	return errors.As(err, &e) && e.Reason == apiv1.ReasonUnreachable
 }
 
 // moveToEnd returns servers with last, if present, moved to the end. It does not modify servers.
@@ -180,66 +201,67 @@ func moveToEnd(servers []string, last string) []string {
 // error. ownCluster indicates that the server belongs to the member's cluster.
 type dialResult struct {
 	route
-	stream     *memberStream
+	stream     *Stream
 	leader     string // the address in a redirect
 	leaderName string
 	ownCluster bool
 	err        error
+	reason     apiv1.Reason // of err
 }
 
 // dialOne opens a stream to one server, and exchanges the first message. The search context limits
 // only this exchange, not the returned stream.
-func (m *Member) dialOne(search context.Context, r route, turns *semaphore.Weighted, first *apiv1.FromMember) (d dialResult) {
-	d.route = r
-	conn, conns, err := m.client.conn.connectTo(r.address)
+func (d *Dialer) dialOne(member, search context.Context, r route, turns *semaphore.Weighted, first *apiv1.FromMember) (res dialResult) {
+	res.route = r
+	conn, conns, err := d.Connect(r.address)
 	if err != nil {
-		d.err = err
-		return d
+		res.err = err
+		return res
 	}
-	ctx, cancel := context.WithCancel(m.ctx)
+	ctx, cancel := context.WithCancel(member)
 	if r.relayTo != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, apiv1.RelayHeader, r.relayTo)
 	}
 	search, cancelSearch := context.WithTimeout(search, streamOpenTimeout)
 	defer cancelSearch()
 	defer context.AfterFunc(search, cancel)()
-	s := &memberStream{conn: conn, conns: conns, cancel: cancel, inbox: make(chan *apiv1.ToMember), down: make(chan error, 1), signal: make(chan struct{}, 1), lastSent: map[string]time.Duration{}}
-	if s.rpc, err = apiv1.NewMembersClient(conn).Session(m.client.conn.withClusterID(ctx)); err == nil {
+	s := &Stream{conn: conn, conns: conns, cancel: cancel, Inbox: make(chan *apiv1.ToMember), Down: make(chan error, 1), signal: make(chan struct{}, 1), lastSent: map[string]time.Duration{}}
+	if s.rpc, err = apiv1.NewMembersClient(conn).Session(d.WithClusterID(ctx)); err == nil {
 		release := takeTurn(search, turns, r)
 		defer func() {
-			if d.stream == nil { // after a success, the other attempts wait until they are canceled
+			if res.stream == nil { // after a success, the other attempts wait until they are canceled
 				release()
 			}
 		}()
 		err = status.FromContextError(search.Err()).Err()
 	}
 	if err == nil {
-		s.requestedAt = m.config.Now()
+		s.RequestedAt = d.Now()
 		if err = s.rpc.Send(first); err == nil || err.Error() == "EOF" {
-			s.firstResponse, err = s.rpc.Recv()
+			s.FirstResponse, err = s.rpc.Recv()
 		}
 		if err == nil {
-			d.ownCluster, err = m.client.conn.checkStreamClusterID(s.rpc)
+			res.ownCluster, err = d.CheckClusterID(s.rpc)
 		}
 	}
 	if err != nil {
-		s.close()
-		d.err = toError(err, false)
-		return d
+		s.Close()
+		res.reason, res.err = d.Classify(err)
+		return res
 	}
-	if to := s.firstResponse.GetRedirect(); to != nil {
-		s.close()
-		d.leader, d.leaderName = to.Address, to.Server
-		return d
+	if to := s.FirstResponse.GetRedirect(); to != nil {
+		s.Close()
+		res.leader, res.leaderName = to.Address, to.Server
+		return res
 	}
-	s.server, s.address, s.relayed = r.address, r.address, r.relayTo != ""
-	if w := s.firstResponse.GetWelcome(); w != nil {
-		s.server = w.Server
+	s.Server, s.Address, s.Relayed = r.address, r.address, r.relayTo != ""
+	if w := s.FirstResponse.GetWelcome(); w != nil {
+		s.Server = w.Server
 	}
 	s.tasks.Go(func() { s.receive(ctx) })
 	s.tasks.Go(func() { s.transmit(ctx) })
-	d.stream = s
-	return d
+	res.stream = s
+	return res
 }
 
 var errNoServer = errors.New("no server accepted the member")

@@ -1,0 +1,84 @@
+package leaderdial
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/berth/berth/lookupclient/apiv1"
+)
+
+// watchRetryMin and watchRetryMax bound the delay after no follower could be watched.
+const watchRetryMin, watchRetryMax = 250 * time.Millisecond, 10 * time.Second
+
+// Watch waits at a follower for the successor of a member's leader. A leader whose machine
+// has died closes no stream, and keepalives would take seconds to show that.
+type Watch struct {
+	// Successor receives the new leader's address, which may be empty. It is nil if nothing is watched.
+	Successor chan string
+	cancel    context.CancelFunc
+}
+
+// Start replaces the watch with one for the leader that sent w on s.
+func (f *Watch) Start(ctx context.Context, d *Dialer, s *Stream, w *apiv1.Welcome) {
+	f.Stop()
+	if w.Term == 0 || s.Relayed { // a relay ends the stream when the leader changes
+		return
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	successor := make(chan string, 1)
+	f.Successor, f.cancel = successor, cancel
+	d.Tasks.Go(func() {
+		if next := d.watchFollowers(ctx, s.Address, w); next != nil {
+			successor <- next.Address
+		}
+	})
+}
+
+// Stop ends the watch, if there is one.
+func (f *Watch) Stop() {
+	if f.cancel != nil {
+		f.cancel()
+	}
+	*f = Watch{}
+}
+
+// watchFollowers watches one server after the other until one reports a successor of the leader at
+// leaderAddress. It returns nil if ctx ends first.
+func (d *Dialer) watchFollowers(ctx context.Context, leaderAddress string, w *apiv1.Welcome) *apiv1.WatchLeaderResponse {
+	for wait := watchRetryMin; ; wait = min(2*wait, watchRetryMax) {
+		for _, address := range slices.Concat(shuffled(d.Endpoints.Configured()), shuffled(d.Endpoints.Discovered())) {
+			if address == leaderAddress || ctx.Err() != nil {
+				continue
+			}
+			if next := d.watchFollower(ctx, address, w); next != nil {
+				return next
+			}
+		}
+		select {
+		case <-time.After(wait):
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// watchFollower watches one server, on a connection of its own.
+func (d *Dialer) watchFollower(ctx context.Context, address string, w *apiv1.Welcome) *apiv1.WatchLeaderResponse {
+	conn, conns, err := d.Connect(address)
+	if err != nil {
+		return nil
+	}
+	defer func() {
+		conns.CloseAll()
+		_ = conn.Close()
+	}()
+	return d.AwaitSuccessor(ctx, conn, w.Server, w.Term)
+}
+
+func shuffled(list []string) []string {
+	list = slices.Clone(list)
+	rand.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
+	return list
+}
