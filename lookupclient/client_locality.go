@@ -51,7 +51,7 @@ func (l *locality) hostOf(kind string) placement.MemberID {
 
 // hosts reports whether m is running and hosts kind.
 func (m *Member) hosts(kind string) bool {
-	return m.loop != nil && m.loop.kinds[kind] != nil && m.ctx.Err() == nil
+	return m.table != nil && m.table.kinds[kind] != nil && m.ctx.Err() == nil
 }
 
 // prefer returns a context in which near names m, if m hosts kind. That is usually ctx itself.

@@ -91,21 +91,22 @@ func (c *MemberConfig) validate() error {
 // concurrent use.
 type Member struct {
 	client     *Client
-	config     MemberConfig
-	ctx        context.Context
+	config     MemberConfig // never changes
+	loop       *memberLoop
+	table      *activationTable
+	ctx        context.Context // canceled, with the reason, when the member begins to stop
 	cancel     context.CancelCauseFunc
-	tasks      sync.WaitGroup
-	joined     chan struct{} // closed at the first Welcome
-	done       chan struct{} // closed when the loop has exited
-	eventsDone chan struct{} // closed when the loop no longer handles events
-	leave      chan *leaveOp
-	events     chan func()
-	loop       *memberLoop             // its fields belong to its goroutine, except for activations
+	tasks      sync.WaitGroup          // the goroutines that Close waits for
+	joined     chan struct{}           // closed at the first Welcome
+	done       chan struct{}           // closed when the loop has exited
+	eventsDone chan struct{}           // closed when the loop no longer handles events
+	leave      chan *leaveOp           // passes calls of Leave to the loop
+	events     chan func()             // functions to run on the loop; see post
 	firstLeave atomic.Pointer[leaveOp] // nil before Leave is called
 	endLinger  atomic.Bool             // see EndLinger
 
 	mu          sync.Mutex
-	state       MemberState
+	state       MemberState  // as the loop last published it
 	incarnation *incarnation // the incarnation that state describes, or nil
 	searchErr   error        // the error of the last failed search for the leader
 }
@@ -150,6 +151,7 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 		events: make(chan func(), 1024), eventsDone: make(chan struct{}),
 	}
 	x.ctx, x.cancel = context.WithCancelCause(context.Background())
+	x.table = newActivationTable(x)
 	x.loop = newMemberLoop(x)
 	if err := c.metrics.observeMember(x); err != nil {
 		x.cancel(ErrClosed)

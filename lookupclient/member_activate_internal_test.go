@@ -18,14 +18,14 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// hosting connects a member's loop to a model of the cluster, without a network. The test decides
+// hosting connects a member's activation table to a model of the cluster, without a network. The test decides
 // when each message is delivered, applied and answered, in any order that real servers and
 // connections allow. There is one identity.
 type hosting struct {
-	t   *testing.T
-	rng *rand.Rand
-	l   *memberLoop
-	log []string
+	t     *testing.T
+	rng   *rand.Rand
+	table *activationTable
+	log   []string
 
 	stream int // counts the streams
 
@@ -82,8 +82,8 @@ func newHosting(t *testing.T, seed uint64) *hosting {
 		config: MemberConfig{Name: "m", Kinds: map[string]Kind{"cart": kind}, Now: func() time.Duration { return time.Since(epoch) + time.Hour }},
 	}
 	m.ctx, m.cancel = context.WithCancelCause(t.Context())
-	h.l = newMemberLoop(m)
-	h.l.incarnation = newIncarnation(m.ctx, 1, m.config.Now, m.config.Now(), 1000*time.Hour)
+	h.table = newActivationTable(m)
+	h.table.incarnation = newIncarnation(m.ctx, 1, m.config.Now, m.config.Now(), 1000*time.Hour)
 	h.connect()
 	return h
 }
@@ -98,7 +98,7 @@ func (h *hosting) connect() {
 	h.turn()
 	h.orders, h.answers = nil, nil
 	h.stream++
-	h.l.reports.requeue()
+	h.table.reports.requeue()
 	open := []placement.Entry{h.entry}
 	if h.rng.IntN(4) == 0 {
 		open = []placement.Entry{h.former, h.entry} // the leader sees the last change only now
@@ -117,14 +117,14 @@ func (h *hosting) turn() {
 	for {
 		synctest.Wait()
 		select {
-		case f := <-h.l.m.events:
+		case f := <-h.table.m.events:
 			f()
 			continue
 		default:
 		}
 		break
 	}
-	h.l.reports.flush(func(m *apiv1.FromMember) {
+	h.table.reports.flush(func(m *apiv1.FromMember) {
 		add := func(kind reportKind, list ...*apiv1.Held) {
 			for _, x := range list {
 				h.requests = append(h.requests, hostingRequest{kind, x, h.stream})
@@ -138,7 +138,7 @@ func (h *hosting) turn() {
 		for _, f := range m.GetFailed().GetFailures() {
 			add(reportFailed, f.Held)
 		}
-	}, h.l.m.config.Now)
+	}, h.table.m.config.Now)
 }
 
 // change applies the next log entry, and issues the resulting orders.
@@ -220,9 +220,9 @@ func (h *hosting) arrive(inOrder bool) bool {
 			h.logf("the member is ordered %+v", o)
 			x := &apiv1.Held{Kind: hosted.Kind, Key: hosted.Key, Epoch: uint64(o.epoch)}
 			if o.stop {
-				h.l.handleStop(x)
+				h.table.handleStop(x)
 			} else {
-				h.l.activate(x)
+				h.table.activate(x)
 			}
 		})
 	}
@@ -233,7 +233,7 @@ func (h *hosting) arrive(inOrder bool) bool {
 		can = append(can, func() {
 			o := take(h, &h.answers, inOrder)
 			h.logf("the member is answered %t for %d, nonce %d", o.Ok, o.Held.Epoch, o.Held.Nonce)
-			h.l.handleOutcome(o)
+			h.table.handleOutcome(o)
 		})
 	}
 	if len(h.found) > 0 {
@@ -241,7 +241,7 @@ func (h *hosting) arrive(inOrder bool) bool {
 			p, w := take(h, &h.found, inOrder), make(chan activationResult, 1)
 			h.logf("somebody wants %d", p.Epoch)
 			h.waits = append(h.waits, w)
-			h.l.activateOnDemand(p, w)
+			h.table.activateOnDemand(p, w)
 		})
 	}
 	if len(h.activating) > 0 {
@@ -281,8 +281,8 @@ func (h *hosting) step() {
 	case x < 16:
 		h.logf("a while passes")
 		time.Sleep(leaderdial.ResendInterval)
-		if h.l.reports.overdue(h.l.m.config.Now()) {
-			h.l.reports.requeue()
+		if h.table.reports.overdue(h.table.m.config.Now()) {
+			h.table.reports.requeue()
 		}
 	case x < 17:
 		h.logf("a new session")
@@ -299,7 +299,7 @@ func (h *hosting) step() {
 
 // close makes all running callbacks return.
 func (h *hosting) close() {
-	h.l.m.cancel(ErrClosed)
+	h.table.m.cancel(ErrClosed)
 	synctest.Wait()
 	for len(h.activating) > 0 {
 		(<-h.activating) <- nil
@@ -307,14 +307,14 @@ func (h *hosting) close() {
 	for _, end := range h.running {
 		end <- nil
 	}
-	h.l.m.tasks.Wait()
+	h.table.m.tasks.Wait()
 }
 
 // endRuns makes Kind.Run return. If asked is true, it does so only for activations that were asked
 // to stop.
 func (h *hosting) endRuns(asked bool) {
 	for epoch, end := range h.running {
-		a := h.l.activations[hosted]
+		a := h.table.activations[hosted]
 		if asked && (a == nil || a.Epoch != epoch || a.endCause() == nil) {
 			continue
 		}
@@ -351,13 +351,13 @@ func (h *hosting) settle() {
 		if h.entry.Phase == placement.Tombstone {
 			h.entry = placement.Entry{}
 		}
-		if len(h.l.reports.open) == 0 && len(h.requests)+len(h.orders)+len(h.answers) == 0 {
+		if len(h.table.reports.open) == 0 && len(h.requests)+len(h.orders)+len(h.answers) == 0 {
 			break
 		}
 		time.Sleep(leaderdial.ResendInterval)
-		h.l.reports.requeue()
+		h.table.reports.requeue()
 	}
-	a, e := h.l.activations[hosted], h.entry
+	a, e := h.table.activations[hosted], h.entry
 	acts := a != nil && a.state == stateActive && a.endCause() == nil
 	switch {
 	case e.Phase == placement.Pending, e.Draining:

@@ -134,8 +134,8 @@ func (a *Activation) requestStop(cause error) {
 		return
 	}
 	a.closeGate(cause)
-	l := a.kind.loop
-	go l.m.post(func() { l.stopActivation(a, cause) })
+	t := a.kind.table
+	go t.m.post(func() { t.stopActivation(a, cause) })
 }
 
 // Stopping returns a channel that is closed when the activation begins to stop, for any reason. A
@@ -197,7 +197,7 @@ func (a *Activation) Fail(err error) {
 	}
 	text := err.Error()
 	if a.failure.CompareAndSwap(nil, &text) {
-		a.kind.loop.m.client.conn.warnings.activationFailed(a.Identity, err)
+		a.kind.table.m.client.conn.warnings.activationFailed(a.Identity, err)
 	}
 }
 

@@ -82,7 +82,7 @@ func (m *Member) Subscribe(ctx context.Context, id placement.Identity, epoch pla
 // Once the activation has begun to stop, the error wraps [ErrGone]. A graceful stop cancels a
 // subscriber's context, but not that of a handler which the subscriber has already started with it.
 func (a *Activation) Do(ctx context.Context, handler func(ctx context.Context, a *Activation) error) error {
-	if _, err := a.kind.loop.m.awaitConfirmation(ctx, a, 0); err != nil {
+	if _, err := a.kind.table.m.awaitConfirmation(ctx, a, 0); err != nil {
 		return err
 	}
 	if ctx.Value(subscriberKey{a}) != nil && ctx.Err() == nil {
@@ -151,7 +151,7 @@ func (a *Activation) crash(value any) error {
 	if !isPanic(*a.closed.Load()) {
 		a.closed.Store(&err) // Deactivate must learn of a panic during a stop
 	}
-	a.kind.loop.m.client.logPanic(a.Identity, err, stack)
+	a.kind.table.m.client.logPanic(a.Identity, err, stack)
 	return err
 }
 

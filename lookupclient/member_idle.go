@@ -101,14 +101,14 @@ func (r *recencyList) takeExcess(k *Kind, limit int) (excess []*Activation) {
 
 // passivate gives a kind's free slots to its scheduled stops, and then to activations that are idle
 // or above its maximum.
-func (l *memberLoop) passivate(k *hostedKind) {
+func (t *activationTable) passivate(k *hostedKind) {
 	k.stops.expireReservations()
-	l.beginScheduledStops(k)
+	t.beginScheduledStops(k)
 	if k.IdleTimeout == 0 && k.MaxResident == 0 {
 		return
 	}
 	for _, a := range k.recent.takeExcess(&k.Kind, k.freeSlots()) {
-		l.stopActivation(a, a.stopCause())
+		t.stopActivation(a, a.stopCause())
 	}
 }
 
@@ -129,9 +129,9 @@ type unusedPlacement struct {
 }
 
 // idleTimeouts returns the idle timeout of each kind that has one, in milliseconds, for the leader.
-func (l *memberLoop) idleTimeouts() map[string]uint64 {
+func (t *activationTable) idleTimeouts() map[string]uint64 {
 	timeouts := map[string]uint64{}
-	for name, k := range l.kinds {
+	for name, k := range t.kinds {
 		if k.IdleTimeout != 0 {
 			timeouts[name] = uint64(k.IdleTimeout.Milliseconds())
 		}
@@ -140,38 +140,38 @@ func (l *memberLoop) idleTimeouts() map[string]uint64 {
 }
 
 // inUse reports whether id has an activation, or an order or a caller that waits for one.
-func (l *memberLoop) inUse(id placement.Identity) bool {
-	return l.activations[id] != nil || l.orphans[id] != nil || l.deferred[id] != nil || l.waiters[id] != nil
+func (t *activationTable) inUse(id placement.Identity) bool {
+	return t.activations[id] != nil || t.orphans[id] != nil || t.deferred[id] != nil || t.waiters[id] != nil
 }
 
 // handleOwned starts the idle time of those placements that have no activation.
-func (l *memberLoop) handleOwned(list []*apiv1.Held) {
+func (t *activationTable) handleOwned(list []*apiv1.Held) {
 	now := time.Now()
 	for _, h := range list {
 		p := keyOfHeld(h)
-		k := l.kinds[p.Kind]
-		if k == nil || k.IdleTimeout == 0 || k.unused.queued[p] || l.inUse(p.Identity) {
+		k := t.kinds[p.Kind]
+		if k == nil || k.IdleTimeout == 0 || k.unused.queued[p] || t.inUse(p.Identity) {
 			continue
 		}
 		if k.unused.queued == nil {
 			k.unused.queued = map[activationKey]bool{}
 		}
 		k.unused.queued[p] = true
-		k.unused.queue = append(k.unused.queue, unusedPlacement{p, l.incarnation, now})
+		k.unused.queue = append(k.unused.queue, unusedPlacement{p, t.incarnation, now})
 	}
 }
 
 // releaseUnused releases the placements of a kind that still have no activation after its idle
 // timeout. If one was activated and has stopped since, its epoch has ended, and the cluster ignores
 // the release.
-func (l *memberLoop) releaseUnused(k *hostedKind) {
+func (t *activationTable) releaseUnused(k *hostedKind) {
 	u := &k.unused
 	for n := 0; n < stopsPerStep && len(u.queue) > 0 && time.Since(u.queue[0].since) >= k.IdleTimeout; n++ {
 		p := u.queue[0]
 		u.queue[0], u.queue = unusedPlacement{}, u.queue[1:]
 		delete(u.queued, p.activationKey)
-		if p.incarnation == l.incarnation && !l.inUse(p.Identity) && l.reports.open[p.activationKey] == nil {
-			l.reports.add(p.activationKey, reportReleased, "")
+		if p.incarnation == t.incarnation && !t.inUse(p.Identity) && t.reports.open[p.activationKey] == nil {
+			t.reports.add(p.activationKey, reportReleased, "")
 		}
 	}
 }

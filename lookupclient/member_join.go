@@ -72,7 +72,7 @@ func (l *memberLoop) firstMessage() *apiv1.FromMember {
 	if l.incarnation != nil {
 		return &apiv1.FromMember{Message: &apiv1.FromMember_Resume{Resume: &apiv1.Resume{
 			Incarnation: uint64(l.incarnation.id), Nonce: uint64(time.Now().UnixNano()), Cluster: l.m.client.conn.Cluster(),
-			MaxActivating: l.activationLimits(), IdleTimeoutMs: l.idleTimeouts(), ReportsStarts: true,
+			MaxActivating: l.table.activationLimits(), IdleTimeoutMs: l.table.idleTimeouts(), ReportsStarts: true,
 		}}}
 	}
 	c, d := &l.m.config, l.m.config.description()
@@ -84,7 +84,7 @@ func (l *memberLoop) firstMessage() *apiv1.FromMember {
 		Member: &apiv1.Member{Name: string(d.ID), Address: d.Address, Kinds: d.Kinds, Labels: c.Labels, Weight: c.Weight, Capacity: c.Capacity},
 		Retry:  &apiv1.Retry{RequestId: l.join.RequestId, KnownIndex: l.join.KnownIndex, Again: again},
 
-		MaxActivating: l.activationLimits(), IdleTimeoutMs: l.idleTimeouts(), ReportsStarts: true,
+		MaxActivating: l.table.activationLimits(), IdleTimeoutMs: l.table.idleTimeouts(), ReportsStarts: true,
 	}}}
 }
 
@@ -96,7 +96,7 @@ func (l *memberLoop) handleSearchResult(s *leaderdial.Stream, err error, inc *in
 		if errors.As(err, &e) && (errors.Is(e, ErrInvalid) || errors.Is(e, ErrClusterMismatch) || l.m.mayNotJoin(e) || isForeign(e)) {
 			// No server will ever accept this member. If the cluster was replaced, the member's
 			// activations mean nothing to the new one.
-			l.m.client.conn.config.Logger.Warn("member is stopping permanently", "member", l.m.config.Name, "held", l.held, "error", err)
+			l.m.client.conn.config.Logger.Warn("member is stopping permanently", "member", l.m.config.Name, "held", l.table.held, "error", err)
 			l.m.cancel(err)
 			return
 		}
@@ -156,8 +156,8 @@ func (l *memberLoop) handleWelcome(s *leaderdial.Stream, w *apiv1.Welcome) bool 
 	case l.incarnation == nil:
 		l.incarnation = newIncarnation(l.m.ctx, id, l.m.config.Now, s.RequestedAt, ttl)
 		l.fenced = l.incarnation.ctx.Done()
-		inc := l.incarnation
-		l.m.tasks.Go(inc.fence)
+		l.table.incarnation = l.incarnation
+		l.m.tasks.Go(l.incarnation.fence)
 		l.join, l.drained = nil, false
 	case l.incarnation.id == id:
 		l.renewLease(s.RequestedAt, ttl)
@@ -178,7 +178,7 @@ func (l *memberLoop) handleWelcome(s *leaderdial.Stream, w *apiv1.Welcome) bool 
 		l.publish() // the caller of Join may read State immediately
 		close(l.m.joined)
 	}
-	l.reports.requeue()
+	l.table.reports.requeue()
 	l.verifyOwnership()
 	return true
 }

@@ -112,7 +112,7 @@ func checkRange[T int | time.Duration](field string, value, low, high T) error {
 // hostedKind is a Kind with its defaults applied, and the state that its activations share.
 type hostedKind struct {
 	Kind
-	loop   *memberLoop
+	table  *activationTable
 	pool   workpool.Pool
 	starts startList
 	recent recencyList
@@ -122,18 +122,18 @@ type hostedKind struct {
 	metrics *kindMetrics // nil without Config.MeterProvider
 }
 
-func newHostedKind(l *memberLoop, name string, k Kind) *hostedKind {
+func newHostedKind(t *activationTable, name string, k Kind) *hostedKind {
 	k.MaxActivating = cmp.Or(k.MaxActivating, MaxConcurrentActivations)
 	k.MaxQueued = cmp.Or(k.MaxQueued, defaultMaxQueued)
 	k.QueueTimeout = cmp.Or(k.QueueTimeout, defaultQueueTimeout)
 	k.StopTimeout = cmp.Or(k.StopTimeout, defaultStopTimeout)
-	return &hostedKind{Kind: k, loop: l, pool: workpool.Pool{Kind: name, Limit: k.MaxActivating}, stops: stopQueue{reserved: map[*Activation]time.Time{}}}
+	return &hostedKind{Kind: k, table: t, pool: workpool.Pool{Kind: name, Limit: k.MaxActivating}, stops: stopQueue{reserved: map[*Activation]time.Time{}}}
 }
 
 // activationLimits returns the concurrency of each kind, for the leader.
-func (l *memberLoop) activationLimits() map[string]uint32 {
+func (t *activationTable) activationLimits() map[string]uint32 {
 	limits := map[string]uint32{}
-	for name, k := range l.kinds {
+	for name, k := range t.kinds {
 		limits[name] = uint32(k.MaxActivating)
 	}
 	return limits

@@ -2,7 +2,6 @@ package lookupclient
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"time"
 
@@ -20,7 +19,7 @@ func (l *memberLoop) beginLeave(x *leaveOp) {
 		return
 	}
 	x.active <- x
-	l.lingering = newLinger(x, l.m.config.Linger, l.kinds)
+	l.lingering = newLinger(x, l.m.config.Linger, l.table.kinds)
 }
 
 // enqueue replaces the activations that Leave has yet to stop, and restarts the count of LeaveRate.
@@ -36,7 +35,7 @@ const stopsPerStep = 1000
 // and sends its own stop orders within it. Each activation counts once, whichever side stops it
 // first.
 func (l *memberLoop) stopSome(x *leaveOp) {
-	budget := len(l.activations)
+	budget := len(l.table.activations)
 	if rate := l.m.config.LeaveRate; rate != 0 {
 		seconds, rest := (l.m.config.Now()-x.start)/time.Second, (l.m.config.Now()-x.start)%time.Second
 		budget = int(int64(seconds)*int64(rate)+int64(rest)*int64(rate)/int64(time.Second)) - x.stopped
@@ -44,8 +43,8 @@ func (l *memberLoop) stopSome(x *leaveOp) {
 	for n := min(budget, stopsPerStep); n > 0 && len(x.queue) > 0; {
 		a := x.queue[0]
 		x.queue[0], x.queue = nil, x.queue[1:]
-		if l.isCurrent(a) && !a.stopRequested {
-			l.scheduleStop(a, ErrLeaving)
+		if l.table.isCurrent(a) && !a.stopRequested {
+			l.table.scheduleStop(a, ErrLeaving)
 			x.stopped++
 			n--
 		}
@@ -53,39 +52,22 @@ func (l *memberLoop) stopSome(x *leaveOp) {
 	x.more = budget > stopsPerStep && len(x.queue) > 0
 }
 
-// unreleased returns the identities that the cluster may still attribute to this incarnation.
-func (l *memberLoop) unreleased() []placement.Identity {
-	ids := slices.Collect(maps.Keys(l.activations))
-	for p := range l.reports.open {
-		ids = append(ids, p.Identity)
-	}
-	return ids
-}
-
-// remaining returns, in sorted order, the identities that are unreleased or still have a callback
-// running, including callbacks of an earlier incarnation.
-func (l *memberLoop) remaining() []placement.Identity {
-	ids := slices.AppendSeq(l.unreleased(), maps.Keys(l.orphans))
-	slices.SortFunc(ids, placement.Identity.Compare)
-	return slices.Compact(ids)
-}
-
 // leaveStep advances a Leave, and reports whether the member has stopped.
 func (l *memberLoop) leaveStep() bool {
 	l.stopSome(l.leaving)
 	canceled := l.leaving.ctx.Err() != nil
 	switch {
-	case canceled && (l.incarnation != nil || len(l.orphans) > 0):
-		l.finishLeave(&LeaveError{l.remaining(), context.Cause(l.leaving.ctx)})
+	case canceled && (l.incarnation != nil || len(l.table.orphans) > 0):
+		l.finishLeave(&LeaveError{l.table.remaining(), context.Cause(l.leaving.ctx)})
 	case l.incarnation == nil && l.connecting && !canceled:
 		l.stopSearch.Store(true) // a Join may be in flight: wait for it, since its incarnation must leave too
-	case l.incarnation == nil && len(l.orphans) == 0:
+	case l.incarnation == nil && len(l.table.orphans) == 0:
 		l.finishLeave(l.leaving.leaseError()) // there is no incarnation left to leave
 	case l.stream == nil:
 		return false
 	case !l.drained:
 		l.stream.SendPeriodically("drain", l.m.config.Now(), &apiv1.FromMember{Message: &apiv1.FromMember_Drain{Drain: &apiv1.Drain{Rate: l.m.config.LeaveRate}}})
-	case len(l.activations) == 0 && len(l.orphans) == 0 && len(l.reports.open) == 0:
+	case len(l.table.activations) == 0 && len(l.table.orphans) == 0 && len(l.table.reports.open) == 0:
 		l.stream.SendPeriodically("leave", l.m.config.Now(), &apiv1.FromMember{Message: &apiv1.FromMember_Leave{Leave: &apiv1.Leave{}}})
 	}
 	return l.m.ctx.Err() != nil

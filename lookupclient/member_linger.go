@@ -63,7 +63,7 @@ func (g *linger) expired(now time.Time, n int, rate uint32) bool {
 // activations, which never finish by themselves.
 func (l *memberLoop) lingerStep() {
 	g, now := l.lingering, time.Now()
-	if len(l.activations) == 0 || g.expired(now, len(l.activations), l.m.config.LeaveRate) || g.leave.ctx.Err() != nil || l.m.endLinger.Load() {
+	if len(l.table.activations) == 0 || g.expired(now, len(l.table.activations), l.m.config.LeaveRate) || g.leave.ctx.Err() != nil || l.m.endLinger.Load() {
 		l.endLinger()
 		return
 	}
@@ -72,7 +72,7 @@ func (l *memberLoop) lingerStep() {
 	}
 	if len(g.leave.queue) == 0 && !now.Before(g.nextScan) {
 		var kept []*Activation
-		for _, a := range l.activations {
+		for _, a := range l.table.activations {
 			if a.kept && !a.stopRequested {
 				kept = append(kept, a)
 			}
@@ -86,8 +86,8 @@ func (l *memberLoop) lingerStep() {
 // endLinger makes a lingering member stop everything. It does nothing for any other member.
 func (l *memberLoop) endLinger() {
 	if g := l.lingering; g != nil {
-		l.lingering, l.leaving = nil, g.leave
-		l.leaving.enqueue(slices.Collect(maps.Values(l.activations)), l.m.config.Now()) // no activation starts from now on
+		l.lingering, l.leaving, l.table.leaving = nil, g.leave, true
+		l.leaving.enqueue(slices.Collect(maps.Values(l.table.activations)), l.m.config.Now()) // no activation starts from now on
 	}
 }
 
@@ -131,9 +131,9 @@ func (l *memberLoop) refuseOrder(h *apiv1.Held) bool {
 		return false
 	}
 	p := keyOfHeld(h)
-	if l.activations[p.Identity] != nil || l.orphans[p.Identity] != nil || l.reports.open[p] != nil {
+	if l.table.activations[p.Identity] != nil || l.table.orphans[p.Identity] != nil || l.table.reports.open[p] != nil {
 		return false // activate knows how the order relates to what the member has
 	}
-	l.reject(p, ErrLeaving)
+	l.table.reject(p, ErrLeaving)
 	return true
 }

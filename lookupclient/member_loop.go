@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,62 +15,48 @@ import (
 	"github.com/berth/berth/raftnode/lease"
 )
 
-// memberLoop is the event loop that owns a member's state. It runs on one goroutine, and receives
-// events from the stream, the Kind callbacks and the clock.
+// memberLoop is the event loop of a member. It runs on one goroutine, and receives events from the
+// stream, the Kind callbacks and the clock. It keeps the connection and the lease, and passes the
+// cluster's orders to the table. Only that goroutine uses the fields, unless noted otherwise.
 type memberLoop struct {
-	m           *Member
-	incarnation *incarnation       // nil while the member is not joined
-	stream      *leaderdial.Stream // nil while disconnected from the leader
-	prevAddress string             // server address of the previous stream, if any
-	successor   string             // address of a leader that watch has reported and no search has tried
-	watch       leaderdial.Watch   // outlasts the stream, so that it also ends the backoff of a search
-	connecting  bool
-	dialer      *leaderdial.Dialer
-	stopSearch  atomic.Bool
-	unverified  [][]*Activation
-	searchDone  chan searchResult // unbuffered, so the sender can close a stream that is not received
-	// The loop holds activationsMu to change activations, and other goroutines to read it.
-	activationsMu sync.RWMutex
-	activations   map[placement.Identity]*Activation
-	kinds         map[string]*hostedKind // never changes
-	stopWaits     map[*Activation]*stopWait
-	// of ended incarnations, or never confirmed, with a callback still running
-	orphans  map[placement.Identity]*Activation
-	deferred map[placement.Identity]*apiv1.Held               // orders that wait for a callback to return
-	waiters  map[placement.Identity][]chan<- activationResult // callers of Member.Activate
-	// of a Join in doubt; nil before the first attempt
-	join       *apiv1.Retry
-	backoff    *backoff.ExponentialBackOff
-	connectAt  time.Duration // earliest time of the next search
-	keepalives lease.Asking
-	load       loadProbe
-	ttl        time.Duration
-	reports    reportQueue
-	leaving    *leaveOp
-	lingering  *linger // a Leave that stops nothing yet; leaving is nil until that ends
-	drained    bool    // the cluster has acknowledged Drain
-	held       int
-	lost       int
-	fenced     <-chan struct{} // closed when the incarnation ends
+	m     *Member
+	table *activationTable
 
+	// The connection to the leader.
+	dialer      *leaderdial.Dialer          // never changes; searches use it too
+	stream      *leaderdial.Stream          // nil while disconnected
+	unverified  [][]*Activation             // chunks that verifyOwnership has yet to send on stream
+	watch       leaderdial.Watch            // outlasts the stream, so that it also ends the backoff of a search
+	prevAddress string                      // server address of the previous stream, if any
+	successor   string                      // address of a leader that watch has reported and no search has tried
+	connecting  bool                        // a search is in progress
+	stopSearch  atomic.Bool                 // the search reads it, and then dials no further servers
+	searchDone  chan searchResult           // unbuffered, so the sender can close a stream that is not received
+	backoff     *backoff.ExponentialBackOff // between searches
+	connectAt   time.Duration               // earliest time of the next search, by the member's clock
+	join        *apiv1.Retry                // of a Join whose outcome is unknown; nil before the first attempt
+
+	// The lease.
+	incarnation  *incarnation          // nil while the member is not joined
+	fenced       <-chan struct{}       // closed when the incarnation ends
+	ttl          time.Duration         // of the latest grant
+	keepalives   lease.Asking          // matches a response with the time of its request
+	load         loadProbe             // supplies the figure in each keepalive
+	lost         int                   // leases that were lost
 	previous     placement.Incarnation // the last incarnation that lost its lease
-	declarations []*declaration
-	abandonedAt  time.Time // when the loop last gave up on a callback of an orphan
+	declarations []*declaration        // calls of DeclareStopped that wait for the leader
+
+	// The phases of a Leave.
+	lingering *linger  // not nil while activations may finish by themselves
+	leaving   *leaveOp // not nil from then on
+	drained   bool     // the cluster has acknowledged Drain
 }
 
 func newMemberLoop(m *Member) *memberLoop {
 	b := backoff.NewExponentialBackOff()
 	b.InitialInterval, b.MaxInterval = 20*time.Millisecond, reconnectDelayMax/2
-	l := &memberLoop{
-		m: m, backoff: b, keepalives: lease.NewAsking(uint64(time.Now().UnixNano())), activations: map[placement.Identity]*Activation{}, orphans: map[placement.Identity]*Activation{},
-		deferred: map[placement.Identity]*apiv1.Held{}, waiters: map[placement.Identity][]chan<- activationResult{},
-		reports: newReportQueue(0), searchDone: make(chan searchResult),
-		kinds: map[string]*hostedKind{}, stopWaits: map[*Activation]*stopWait{},
-	}
+	l := &memberLoop{m: m, table: m.table, backoff: b, keepalives: lease.NewAsking(uint64(time.Now().UnixNano())), searchDone: make(chan searchResult)}
 	l.dialer = m.newDialer(l.stopSearch.Load)
-	for name, kind := range m.config.Kinds {
-		l.kinds[name] = newHostedKind(l, name, kind)
-	}
 	return l
 }
 
@@ -142,7 +127,7 @@ func (l *memberLoop) run() {
 			return
 		}
 		if l.stream != nil {
-			l.reports.flush(l.stream.Send, l.m.config.Now)
+			l.table.reports.flush(l.stream.Send, l.m.config.Now)
 		}
 	}
 }
@@ -163,7 +148,7 @@ func (l *memberLoop) drainEvents() {
 func (l *memberLoop) publish() {
 	l.m.mu.Lock()
 	before := l.m.state.Held
-	l.m.state, l.m.incarnation = MemberState{Held: l.held, Lost: l.lost, Previous: l.previous}, l.incarnation
+	l.m.state, l.m.incarnation = MemberState{Held: l.table.held, Lost: l.lost, Previous: l.previous}, l.incarnation
 	s := &l.m.state
 	if l.incarnation != nil {
 		s.Incarnation = l.incarnation.id
@@ -172,8 +157,8 @@ func (l *memberLoop) publish() {
 		s.Server = l.stream.Server
 	}
 	l.m.mu.Unlock()
-	if l.held != before && l.m.config.OnChange != nil {
-		l.m.config.OnChange(l.held)
+	if l.table.held != before && l.m.config.OnChange != nil {
+		l.m.config.OnChange(l.table.held)
 	}
 }
 
@@ -218,7 +203,7 @@ func (l *memberLoop) onLeaseExpired() {
 	if l.incarnation == nil || l.m.ctx.Err() != nil {
 		return
 	}
-	id, held := l.incarnation.id, l.held
+	id, held := l.incarnation.id, l.table.held
 	l.endIncarnation(ErrLeaseLost)
 	l.onLeaseLost(id)
 	l.m.client.conn.config.Logger.Warn("member lost its lease and is stopping all activations", "member", l.m.config.Name, "incarnation", id, "held", held)
@@ -238,29 +223,15 @@ func (l *memberLoop) handleGone() {
 	}
 }
 
-// endIncarnation ends the incarnation and discards its state. Activations with a running callback
-// become orphans: this process does not activate their identities again until the callback returns.
+// endIncarnation ends the incarnation and discards its state.
 func (l *memberLoop) endIncarnation(cause error) {
 	l.incarnation.cancel(cause)
 	l.endLinger()
 	if x := l.leaving; x != nil {
-		x.queue, x.unreleased = nil, append(x.unreleased, l.unreleased()...)
+		x.queue, x.unreleased = nil, append(x.unreleased, l.table.unreleased()...)
 	}
 	l.incarnation, l.fenced, l.drained = nil, nil, false
-	ended := l.activations
-	l.activationsMu.Lock()
-	l.activations = map[placement.Identity]*Activation{}
-	l.activationsMu.Unlock()
-	clear(l.deferred)
-	for _, a := range ended {
-		a.endSpan(cause)
-		l.orphan(a, cause)
-	}
-	for id := range l.waiters {
-		l.notifyWaiters(id, activationResult{err: cause})
-	}
-	l.reports = newReportQueue(l.reports.nonce)
-	l.held = 0
+	l.table.endIncarnation(cause)
 }
 
 // handleMessage handles a message from the leader.
@@ -274,20 +245,22 @@ func (l *memberLoop) handleMessage(msg *apiv1.ToMember) {
 	case *apiv1.ToMember_Activate:
 		for _, h := range x.Activate.Held {
 			if !l.refuseOrder(h) {
-				l.activate(h)
+				l.table.activate(h)
 			}
 		}
 	case *apiv1.ToMember_Cordoned:
 		l.handleCordoned(x.Cordoned)
 	case *apiv1.ToMember_Stop:
 		for _, h := range x.Stop.Held {
-			l.handleStop(h)
+			if l.table.handleStop(h) && l.leaving != nil {
+				l.leaving.stopped++
+			}
 		}
 	case *apiv1.ToMember_Owned:
-		l.handleOwned(x.Owned.GetHeld())
+		l.table.handleOwned(x.Owned.GetHeld())
 	case *apiv1.ToMember_Outcome:
 		for _, o := range x.Outcome.Outcomes {
-			l.handleOutcome(o)
+			l.table.handleOutcome(o)
 		}
 	case *apiv1.ToMember_Gone:
 		l.handleGone()
@@ -310,10 +283,10 @@ func (l *memberLoop) handleMessage(msg *apiv1.ToMember) {
 // tick enforces the kinds' limits, reconnects if necessary, sends keepalives, and resends
 // unacknowledged reports.
 func (l *memberLoop) tick() {
-	l.checkStopWaits()
-	for _, k := range l.kinds {
-		l.passivate(k)
-		l.releaseUnused(k)
+	l.table.checkStopWaits()
+	for _, k := range l.table.kinds {
+		l.table.passivate(k)
+		l.table.releaseUnused(k)
 		k.pool.CheckStall()
 		l.reportStarts(k)
 	}
@@ -334,8 +307,8 @@ func (l *memberLoop) tick() {
 		return
 	}
 	l.load.start(l.m)
-	if l.reports.overdue(now) {
-		l.reports.requeue()
+	if l.table.reports.overdue(now) {
+		l.table.reports.requeue()
 	}
 	if len(l.unverified) > 0 && l.stream.Due("acting", now) {
 		l.sendOwnershipQuery(l.unverified[0])
@@ -351,7 +324,7 @@ func (l *memberLoop) close() {
 	}
 	l.closeStream()
 	l.watch.Stop()
-	clear(l.waiters) // they see that the member has stopped
+	clear(l.table.waiters) // they see that the member has stopped
 	if l.incarnation != nil {
 		l.endIncarnation(context.Cause(l.m.ctx))
 	}

@@ -36,7 +36,7 @@ func (c *clientMetrics) observeMember(m *Member) error {
 		handlers:    b.durations("berth.member.handler.duration", "Duration of handlers, except subscribers. Attributes: member, kind, outcome (ok, error or panic)."),
 		member:      attrMember.String(string(m.config.Name)),
 	}
-	for name, hosted := range m.loop.kinds {
+	for name, hosted := range m.table.kinds {
 		k := shared
 		k.kind, k.outcomes = attrKind.String(name), map[string]metric.MeasurementOption{}
 		k.plain = withAttributes(k.member, k.kind)

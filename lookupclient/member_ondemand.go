@@ -45,12 +45,12 @@ func (m *Member) Activation(ctx context.Context, id placement.Identity, epoch pl
 
 // current returns the activation of id in the current incarnation, or nil.
 func (m *Member) current(id placement.Identity) *Activation {
-	if m.loop == nil { // the zero Member has no activations
+	if m.table == nil { // the zero Member has no activations
 		return nil
 	}
-	m.loop.activationsMu.RLock()
-	defer m.loop.activationsMu.RUnlock()
-	return m.loop.activations[id]
+	m.table.mu.RLock()
+	defer m.table.mu.RUnlock()
+	return m.table.activations[id]
 }
 
 // awaitConfirmation checks the epoch, and returns a once it is confirmed or is stopping.
@@ -124,7 +124,7 @@ func (m *Member) activateOnce(ctx context.Context, id placement.Identity) (*Acti
 // necessary.
 func (m *Member) activatePlacement(ctx context.Context, p Placement) (*Activation, error) {
 	w := make(chan activationResult, 1)
-	m.post(func() { m.loop.activateOnDemand(p, w) })
+	m.post(func() { m.table.activateOnDemand(p, w) })
 	select {
 	case x := <-w:
 		return x.activation, x.err
@@ -146,28 +146,28 @@ type activationResult struct {
 //
 // Invariant: every waiter is notified. While an identity has waiters, it also has an activation, a
 // deferred order or an unacknowledged release. Whichever of these finishes last notifies them.
-func (l *memberLoop) activateOnDemand(p Placement, w chan<- activationResult) {
-	if a := l.activations[p.Identity]; a != nil && a.Epoch >= p.Epoch && a.state == stateActive && a.stopCause() == nil {
+func (t *activationTable) activateOnDemand(p Placement, w chan<- activationResult) {
+	if a := t.activations[p.Identity]; a != nil && a.Epoch >= p.Epoch && a.state == stateActive && a.stopCause() == nil {
 		a.kind.recent.touch(a)
 		w <- activationResult{activation: a}
 		return
 	}
-	if l.m.ctx.Err() != nil {
+	if t.m.ctx.Err() != nil {
 		w <- activationResult{err: ErrClosed}
 		return
 	}
-	if l.incarnation == nil {
+	if t.incarnation == nil {
 		w <- activationResult{err: ErrLeaseLost}
 		return
 	}
-	l.waiters[p.Identity] = append(l.waiters[p.Identity], w)
-	l.activate(&apiv1.Held{Kind: p.Identity.Kind, Key: p.Identity.Key, Epoch: uint64(p.Epoch)})
+	t.waiters[p.Identity] = append(t.waiters[p.Identity], w)
+	t.activate(&apiv1.Held{Kind: p.Identity.Kind, Key: p.Identity.Key, Epoch: uint64(p.Epoch)})
 }
 
 // notifyWaiters sends x to all callers that wait for the activation of id.
-func (l *memberLoop) notifyWaiters(id placement.Identity, x activationResult) {
-	for _, w := range l.waiters[id] {
+func (t *activationTable) notifyWaiters(id placement.Identity, x activationResult) {
+	for _, w := range t.waiters[id] {
 		w <- x
 	}
-	delete(l.waiters, id)
+	delete(t.waiters, id)
 }

@@ -75,7 +75,7 @@ const declareInterval = 250 * time.Millisecond
 func (l *memberLoop) sendDeclarations() {
 	l.declarations = slices.DeleteFunc(l.declarations, func(d *declaration) bool { return d.ctx.Err() != nil })
 	for _, d := range l.declarations {
-		if now := time.Now(); l.stream != nil && !now.Before(d.nextSend) && !l.mayStillRun(d.incarnation) {
+		if now := time.Now(); l.stream != nil && !now.Before(d.nextSend) && !l.table.mayStillRun(d.incarnation, l.ttl) {
 			d.nextSend = now.Add(declareInterval)
 			l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_DeclareStopped{DeclareStopped: &apiv1.DeclareStopped{Incarnation: uint64(d.incarnation)}}})
 		}
@@ -84,13 +84,13 @@ func (l *memberLoop) sendDeclarations() {
 
 // mayStillRun reports whether a callback of an ended incarnation is running in this member, or was
 // abandoned so recently that it may rely on that incarnation's lease.
-func (l *memberLoop) mayStillRun(inc placement.Incarnation) bool {
-	for _, a := range l.orphans {
+func (t *activationTable) mayStillRun(inc placement.Incarnation, ttl time.Duration) bool {
+	for _, a := range t.orphans {
 		if a.incarnation.id == inc {
 			return true
 		}
 	}
-	return time.Since(l.abandonedAt) < l.ttl
+	return time.Since(t.abandonedAt) < ttl
 }
 
 // handleDeclared handles the leader's response to a declaration.

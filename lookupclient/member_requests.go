@@ -72,7 +72,7 @@ func (a *Activation) admit(r *request) error {
 		err = fmt.Errorf("%w: %v: the request waited for %v", ErrBusy, a.Identity, a.kind.QueueTimeout)
 	}
 	if cause := a.stopCause(); cause != nil {
-		err = a.kind.loop.m.gone(a.Identity, cause)
+		err = a.kind.table.m.gone(a.Identity, cause)
 	}
 	if err != nil {
 		a.finish(r)
@@ -93,7 +93,7 @@ func (a *Activation) enqueue(r *request) (turn <-chan struct{}, err error) {
 	defer a.mu.Unlock()
 	switch cause := a.stopCause(); {
 	case cause != nil && (!callback || a.gate.calls.first == nil || a.endCause() != nil):
-		return nil, a.kind.loop.m.gone(a.Identity, cause)
+		return nil, a.kind.table.m.gone(a.Identity, cause)
 	case cause != nil:
 		// The stop waits for a handler that waits for r, so r must not wait for the next owner.
 		if a.kind.Serial || r.mode == modeSubscriber || isPanic(cause) {
@@ -130,13 +130,13 @@ func (a *Activation) finish(r *request) {
 	unused := a.gate.unused && a.gate.empty()
 	a.gate.unused = a.gate.unused && !unused
 	a.mu.Unlock()
-	switch l := a.kind.loop; {
+	switch t := a.kind.table; {
 	case last && !abandoned:
-		l.m.post(func() { l.advanceStop(a) })
+		t.m.post(func() { t.advanceStop(a) })
 	case last && a.kind.Deactivate != nil:
 		go a.deactivate(a.context())
 	case unused: // the loop's next tick could find the next call running
-		l.m.post(func() { l.passivate(a.kind) })
+		t.m.post(func() { t.passivate(a.kind) })
 	}
 }
 

@@ -35,7 +35,7 @@ func (s *startList) take() (list []*Activation) {
 func (l *memberLoop) reportStarts(k *hostedKind) {
 	var held []*apiv1.Held
 	for _, a := range k.starts.take() {
-		if a.started = true; l.stream != nil && l.isCurrent(a) && a.state == stateStarting {
+		if a.started = true; l.stream != nil && l.table.isCurrent(a) && a.state == stateStarting {
 			held = append(held, heldOf(a))
 		}
 	}
@@ -47,7 +47,7 @@ func (l *memberLoop) reportStarts(k *hostedKind) {
 // reportOverflow reports that an activation has left the queue out of order. Only a leader of 0.2.0
 // needs that, because it infers the other starts.
 func (l *memberLoop) reportOverflow(a *Activation) {
-	if a.overflow = true; l.stream != nil && l.isCurrent(a) {
+	if a.overflow = true; l.stream != nil && l.table.isCurrent(a) {
 		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Overflow{Overflow: &apiv1.Overflow{Held: []*apiv1.Held{heldOf(a)}}}})
 	}
 }
@@ -66,7 +66,7 @@ func heldOf(a *Activation) *apiv1.Held {
 // reconnect together after a leader change.
 func (l *memberLoop) verifyOwnership() {
 	var starting, active []*Activation
-	for _, a := range l.activations {
+	for _, a := range l.table.activations {
 		switch a.state {
 		case stateStarting:
 			starting = append(starting, a)
@@ -98,7 +98,7 @@ func (l *memberLoop) sendOwnershipQuery(list []*Activation) {
 	for part := range slices.Chunk(list, reportMax) {
 		var held []*apiv1.Held
 		for _, a := range part {
-			if l.isCurrent(a) {
+			if l.table.isCurrent(a) {
 				held = append(held, heldOf(a))
 			}
 		}

@@ -50,44 +50,44 @@ type stopWait struct {
 }
 
 // stopActivation begins to stop an activation, without waiting for a slot as scheduleStop does.
-func (l *memberLoop) stopActivation(a *Activation, cause error) {
+func (t *activationTable) stopActivation(a *Activation, cause error) {
 	a.stopRequested = true
 	a.closeGate(cause)
 	if a.state == stateActive {
-		l.beginStop(a)
+		t.beginStop(a)
 	}
 	// A starting activation ends when Activate returns. A confirming one ends when the outcome
 	// arrives; if that accepts it, it becomes active and stops immediately.
 }
 
 // beginStop takes the first steps for an activation whose gate is closed.
-func (l *memberLoop) beginStop(a *Activation) {
+func (t *activationTable) beginStop(a *Activation) {
 	a.state = stateStopping
 	a.kind.recent.remove(a)
 	a.kind.reserveSlot(a)
 	if a.hasRequests() {
-		l.stopWaits[a] = &stopWait{deadline: time.Now().Add(a.kind.StopTimeout)}
+		t.stopWaits[a] = &stopWait{deadline: time.Now().Add(a.kind.StopTimeout)}
 	}
-	l.advanceStop(a)
+	t.advanceStop(a)
 }
 
 // revoke tells everything that runs for an activation that it may no longer act.
-func (l *memberLoop) revoke(a *Activation, cause error) {
+func (t *activationTable) revoke(a *Activation, cause error) {
 	a.owner.Store(false)
 	a.cancel(cause)
 	a.closeGate(cause)
 	a.cancelRequests(cause)
-	if w := l.stopWaits[a]; w != nil && w.cancel != nil {
+	if w := t.stopWaits[a]; w != nil && w.cancel != nil {
 		w.cancel(cause)
 	}
 }
 
 // advanceStop takes the next step, if the previous ones have finished.
-func (l *memberLoop) advanceStop(a *Activation) {
+func (t *activationTable) advanceStop(a *Activation) {
 	if a.state != stateStopping || a.hasRequests() {
 		return
 	}
-	delete(l.stopWaits, a)
+	delete(t.stopWaits, a)
 	a.cancel(*a.closed.Load())
 	switch {
 	case a.running:
@@ -95,39 +95,39 @@ func (l *memberLoop) advanceStop(a *Activation) {
 		a.state = stateDeactivating
 		delete(a.kind.stops.reserved, a)
 		a.kind.stops.ready = append(a.kind.stops.ready, a)
-		l.startDeactivations(a.kind)
+		t.startDeactivations(a.kind)
 	default:
-		l.onStopped(a)
+		t.onStopped(a)
 	}
 }
 
 // onRunReturned stops an activation whose Kind.Run has returned, or continues its stop.
-func (l *memberLoop) onRunReturned(a *Activation) {
+func (t *activationTable) onRunReturned(a *Activation) {
 	a.running = false
 	if a.state == stateActive {
-		l.beginStop(a)
+		t.beginStop(a)
 		return
 	}
-	l.advanceStop(a)
+	t.advanceStop(a)
 }
 
 // startDeactivations calls Kind.Deactivate for queued activations. The limit keeps a member that
 // leaves from sending all its state to a database at the same moment, and timing out.
-func (l *memberLoop) startDeactivations(k *hostedKind) {
+func (t *activationTable) startDeactivations(k *hostedKind) {
 	for q := &k.stops; len(q.ready) > 0 && q.running < k.MaxActivating; {
 		a := q.ready[0]
 		q.ready[0], q.ready = nil, q.ready[1:]
 		q.running++
 		ctx, cancel := context.WithCancelCause(a.incarnation.ctx)
-		if l.isCurrent(a) && !a.superseded {
+		if t.isCurrent(a) && !a.superseded {
 			a.deactivating.Store(true)
 			a.owner.Store(true) // a handler's timeout may have cleared it
 		} else {
 			cancel(*a.closed.Load())
 		}
-		l.stopWaits[a] = &stopWait{deadline: time.Now().Add(k.StopTimeout), cancel: cancel}
+		t.stopWaits[a] = &stopWait{deadline: time.Now().Add(k.StopTimeout), cancel: cancel}
 		go func() { // not one of the member's tasks, because Close does not wait for it for ever
-			defer l.m.post(func() { l.onDeactivated(a) })
+			defer t.m.post(func() { t.onDeactivated(a) })
 			a.deactivate(&leaseContext{ctx, a.incarnation})
 		}()
 	}
@@ -146,49 +146,49 @@ func (a *Activation) deactivate(ctx context.Context) {
 }
 
 // onDeactivated releases an activation whose Kind.Deactivate has returned or is abandoned.
-func (l *memberLoop) onDeactivated(a *Activation) {
+func (t *activationTable) onDeactivated(a *Activation) {
 	if a.state != stateDeactivating {
 		return // it was abandoned earlier
 	}
-	l.stopWaits[a].cancel(nil)
+	t.stopWaits[a].cancel(nil)
 	a.kind.stops.running--
-	l.onStopped(a)
-	l.startDeactivations(a.kind)
-	l.passivate(a.kind)
+	t.onStopped(a)
+	t.startDeactivations(a.kind)
+	t.passivate(a.kind)
 }
 
 // checkStopWaits enforces Kind.StopTimeout.
 //
 // Invariant: the member does not release an identity while a callback may believe that it can act.
 // So it first revokes the activation, and then waits for any lease that the callback has read.
-func (l *memberLoop) checkStopWaits() {
-	for a, w := range l.stopWaits {
+func (t *activationTable) checkStopWaits() {
+	for a, w := range t.stopWaits {
 		if !w.timedOut && !time.Now().Before(w.deadline) {
-			l.revoke(a, ErrStopTimeout)
+			t.revoke(a, ErrStopTimeout)
 			w.timedOut, w.leaseEnd = true, time.Duration(a.incarnation.expiry.Load())
 		}
-		if !w.timedOut || a.running || l.isCurrent(a) && l.m.config.Now() < w.leaseEnd {
+		if !w.timedOut || a.running || t.isCurrent(a) && t.m.config.Now() < w.leaseEnd {
 			continue
 		}
 		if a.state == stateDeactivating {
-			l.recordAbandoned(a, "Kind.Deactivate")
-			l.onDeactivated(a)
+			t.recordAbandoned(a, "Kind.Deactivate")
+			t.onDeactivated(a)
 		} else if a.abandonRequests() {
-			l.recordAbandoned(a, "a handler")
-			l.onStopped(a)
+			t.recordAbandoned(a, "a handler")
+			t.onStopped(a)
 		}
 	}
 }
 
 // recordAbandoned marks an activation as crashed because a callback has not returned.
-func (l *memberLoop) recordAbandoned(a *Activation, callback string) {
+func (t *activationTable) recordAbandoned(a *Activation, callback string) {
 	text := callback + " did not return within the stop timeout of " + a.kind.StopTimeout.String()
 	a.failure.CompareAndSwap(nil, &text)
-	if !l.isCurrent(a) {
-		l.abandonedAt = time.Now()
+	if !t.isCurrent(a) {
+		t.abandonedAt = time.Now()
 	}
-	l.m.tasks.Go(func() { // a slow logger must not hold up the lease
-		l.m.client.conn.warnings.warn("activation did not stop in time", "", "identity", a.Identity.String(), "error", text)
+	t.m.tasks.Go(func() { // a slow logger must not hold up the lease
+		t.m.client.conn.warnings.warn("activation did not stop in time", "", "identity", a.Identity.String(), "error", text)
 	})
 }
 
@@ -196,48 +196,48 @@ func (l *memberLoop) recordAbandoned(a *Activation, callback string) {
 const usefulRun = 10 * time.Second
 
 // onStopped releases an activation. It runs only after the activation has completely stopped.
-func (l *memberLoop) onStopped(a *Activation) {
+func (t *activationTable) onStopped(a *Activation) {
 	a.state = stateStopped
 	a.kind.metrics.stopped(a)
 	a.owner.Store(false)
-	delete(l.stopWaits, a)
-	if !l.isCurrent(a) {
-		l.drop(a)
+	delete(t.stopWaits, a)
+	if !t.isCurrent(a) {
+		t.drop(a)
 		return
 	}
-	l.held--
-	ranLong := l.m.config.Now()-a.activeSince >= usefulRun
+	t.held--
+	ranLong := t.m.config.Now()-a.activeSince >= usefulRun
 	switch failure := a.failure.Load(); {
-	case l.deferred[a.Identity] != nil: // the cluster has already abandoned this epoch
+	case t.deferred[a.Identity] != nil: // the cluster has already abandoned this epoch
 	case failure != nil && (a.served.Load() || ranLong):
-		l.reports.add(keyOf(a), reportCrashedAfterWork, *failure)
+		t.reports.add(keyOf(a), reportCrashedAfterWork, *failure)
 	case failure != nil:
-		l.reports.add(keyOf(a), reportCrashed, *failure)
+		t.reports.add(keyOf(a), reportCrashed, *failure)
 	default:
-		l.reports.add(keyOf(a), reportReleased, "")
+		t.reports.add(keyOf(a), reportReleased, "")
 	}
-	l.drop(a)
+	t.drop(a)
 }
 
 // orphan takes an activation out of the incarnation, and stops it. This process does not activate
 // the identity again until the activation's callbacks have returned. The caller must already have
-// removed it from l.activations.
-func (l *memberLoop) orphan(a *Activation, cause error) {
-	l.orphans[a.Identity] = a
-	l.revoke(a, cause)
+// removed it from t.activations.
+func (t *activationTable) orphan(a *Activation, cause error) {
+	t.orphans[a.Identity] = a
+	t.revoke(a, cause)
 	if a.state == stateConfirming || a.state == stateActive {
-		l.beginStop(a)
+		t.beginStop(a)
 	}
 }
 
 // awaitOrphans handles events until all activations of a closed member have stopped.
 func (l *memberLoop) awaitOrphans(tick <-chan time.Time) {
-	for len(l.orphans) > 0 {
+	for len(l.table.orphans) > 0 {
 		select {
 		case f := <-l.m.events:
 			f()
 		case <-tick:
-			l.checkStopWaits()
+			l.table.checkStopWaits()
 		}
 	}
 }

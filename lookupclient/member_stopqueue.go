@@ -34,24 +34,24 @@ func (k *hostedKind) freeSlots() int {
 }
 
 // scheduleStop stops an activation gracefully, once it has a slot.
-func (l *memberLoop) scheduleStop(a *Activation, cause error) {
+func (t *activationTable) scheduleStop(a *Activation, cause error) {
 	switch k := a.kind; {
 	case a.state != stateActive || k.Deactivate == nil:
-		l.stopActivation(a, cause)
+		t.stopActivation(a, cause)
 	case !a.stopRequested:
 		a.stopRequested = true
 		k.stops.scheduled = append(k.stops.scheduled, scheduledStop{a, cause})
-		l.beginScheduledStops(k)
+		t.beginScheduledStops(k)
 	}
 }
 
 // beginScheduledStops begins as many scheduled stops as there are free slots.
-func (l *memberLoop) beginScheduledStops(k *hostedKind) {
+func (t *activationTable) beginScheduledStops(k *hostedKind) {
 	for q := &k.stops; len(q.scheduled) > 0 && k.freeSlots() > 0; {
 		next := q.scheduled[0]
 		q.scheduled[0], q.scheduled = scheduledStop{}, q.scheduled[1:]
 		if next.activation.state == stateActive {
-			l.stopActivation(next.activation, next.cause)
+			t.stopActivation(next.activation, next.cause)
 		}
 	}
 }
