@@ -135,7 +135,7 @@ func (c *Conn) freshIndex(ctx context.Context, now time.Time) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	reply := &apiv1.BatchLookupResponse{}
-	if _, err := c.attempt(ctx, firstAttempt{}, false, apiv1.Placements_BatchLookup_FullMethodName, &apiv1.BatchLookupRequest{Level: apiv1.Level_STALE}, reply, nil); err == nil {
+	if _, err := c.attempt(ctx, &call{method: apiv1.Placements_BatchLookup_FullMethodName, args: &apiv1.BatchLookupRequest{Level: apiv1.Level_STALE}, reply: reply}); err == nil {
 		c.observeIndex(reply)
 	}
 	return c.knownIndex()

@@ -44,8 +44,9 @@ func (c *Conn) mayHedge(method string, args any) bool {
 }
 
 // attempt makes one attempt of a call. A lookup goes to a near server and may be hedged; other
-// calls go to any healthy server. last indicates that the call will not be retried.
-func (c *Conn) attempt(ctx context.Context, first firstAttempt, last bool, method string, args, reply any, opts []grpc.CallOption) (metadata.MD, error) {
+// calls go to any healthy server.
+func (c *Conn) attempt(ctx context.Context, rpc *call) (metadata.MD, error) {
+	first, method, args := rpc.first, rpc.method, rpc.args
 	c.prober.ProbeUnhealthy()
 	if batch, ok := args.(*apiv1.BatchPlaceRequest); ok {
 		n := int64(min(len(batch.GetIdentities()), BatchMax))
@@ -60,26 +61,27 @@ func (c *Conn) attempt(ctx context.Context, first firstAttempt, last bool, metho
 	if first.call != nil {
 		route.SentTo(first.call.Server())
 	}
-	message, ok := reply.(proto.Message)
-	if !ok || !c.mayHedge(method, args) || !onlyStaticOptions(opts) {
-		return c.invokeOnce(ctx, first, route, last, method, args, reply, opts)
+	message, ok := rpc.reply.(proto.Message)
+	if !ok || !c.mayHedge(method, args) || !onlyStaticOptions(rpc.opts) {
+		return c.invokeOnce(ctx, rpc, route)
 	}
 	c.hedgeBudget.countLookup()
 	// Get the response type now: when the hedge is sent, the first response may be being written
 	// into reply.
-	x := &hedgedCall{conn: c, method: method, args: args, reply: message, replyType: message.ProtoReflect().Type(), last: last, first: route}
-	return x.run(ctx, first, opts)
+	x := &hedgedCall{conn: c, rpc: *rpc, reply: message, replyType: message.ProtoReflect().Type(), first: route}
+	return x.run(ctx)
 }
 
 // invokeOnce sends a call to one server. If the call is slow, the server is probed. If the server
 // is then unresponsive or not ready, and another server is ready, a call that can fail over is
 // canceled with errNotReady. So is one whose server is no longer the leader.
-func (c *Conn) invokeOnce(ctx context.Context, first firstAttempt, r *balancer.Route, last bool, method string, args, reply any, opts []grpc.CallOption) (header metadata.MD, err error) {
+func (c *Conn) invokeOnce(ctx context.Context, rpc *call, r *balancer.Route) (header metadata.MD, err error) {
+	first, method, args, reply := rpc.first, rpc.method, rpc.args, rpc.reply
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	begin := time.Now().Add(-first.elapsed())
 	var failOver context.CancelFunc
-	if !last && canFailOver(method, args) { // the last attempt has nothing to gain from a failover
+	if !rpc.last && canFailOver(method, args) { // the last attempt has nothing to gain from a failover
 		failOver = cancel
 	}
 	watched := c.prober.Watch(ctx, r, failOver)
@@ -89,7 +91,7 @@ func (c *Conn) invokeOnce(ctx context.Context, first firstAttempt, r *balancer.R
 	}
 	pipelined, err := first.await(ctx, r, reply)
 	if !pipelined {
-		err = c.cc.Invoke(c.withClusterID(r.Context(ctx)), method, args, reply, append([]grpc.CallOption{grpc.Header(&header)}, opts...)...)
+		err = c.cc.Invoke(c.withClusterID(r.Context(ctx)), method, args, reply, append([]grpc.CallOption{grpc.Header(&header)}, rpc.opts...)...)
 	}
 	err = c.skipForeignCluster(r.Server(), r.WrapError(markInvalidRequest(args, err)))
 	if r.PreferLeader {

@@ -104,11 +104,9 @@ func onlyStaticOptions(opts []grpc.CallOption) bool {
 // A Place that looks up first is hedged with a plain lookup, which wins only if it succeeds.
 type hedgedCall struct {
 	conn      *Conn
-	method    string
-	args      any
-	reply     proto.Message // receives the first server's response
+	rpc       call          // a copy, so that the caller's can stay on the stack
+	reply     proto.Message // rpc.reply, which receives the first server's response
 	replyType protoreflect.MessageType
-	last      bool // the call will not be retried
 
 	first        *balancer.Route
 	firstDone    chan struct{} // closed when the first call has returned
@@ -120,18 +118,18 @@ type hedgedCall struct {
 	}
 }
 
-func (x *hedgedCall) run(ctx context.Context, started firstAttempt, opts []grpc.CallOption) (metadata.MD, error) {
+func (x *hedgedCall) run(ctx context.Context) (metadata.MD, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan struct{})
 	x.firstDone = make(chan struct{})
-	timer := time.AfterFunc(x.conn.hedgeDelay()-started.elapsed(), func() {
+	timer := time.AfterFunc(x.conn.hedgeDelay()-x.rpc.first.elapsed(), func() {
 		defer close(done)
 		if x.sendSecond(ctx); isDefinitive(x.secondResult.err) {
 			cancel() // the first call is no longer needed
 		}
 	})
-	header, err := x.conn.invokeOnce(ctx, started, x.first, x.last, x.method, x.args, x.reply, opts)
+	header, err := x.conn.invokeOnce(ctx, &x.rpc, x.first)
 	if timer.Stop() {
 		return header, err
 	}
@@ -161,7 +159,7 @@ func (x *hedgedCall) sendSecond(ctx context.Context) {
 	if slow == "" || ctx.Err() != nil {
 		return // the first call is still waiting for a connection, or is done
 	}
-	if place, ok := x.args.(*apiv1.PlaceRequest); ok {
+	if place, ok := x.rpc.args.(*apiv1.PlaceRequest); ok {
 		x.lookUpInstead(ctx, place, slow)
 		return
 	}
@@ -173,7 +171,7 @@ func (x *hedgedCall) sendSecond(ctx context.Context) {
 	c.prober.Probe(slow)
 	x.second.Stats, x.second.PreferNear, x.second.Avoid = c.stats, true, slow
 	x.secondResult.reply = x.replyType.New().Interface()
-	x.secondResult.header, x.secondResult.err = c.invokeOnce(ctx, firstAttempt{}, &x.second, x.last, x.method, x.args, x.secondResult.reply, nil)
+	x.secondResult.header, x.secondResult.err = c.invokeOnce(ctx, &call{method: x.rpc.method, args: x.rpc.args, reply: x.secondResult.reply, last: x.rpc.last}, &x.second)
 }
 
 // maybeRefund refunds a hedge that was sent at begin, if it has won quickly against a silent server.
@@ -194,7 +192,7 @@ func (x *hedgedCall) lookUpInstead(ctx context.Context, place *apiv1.PlaceReques
 	defer x.maybeRefund(slow, time.Now())
 	x.second.Stats, x.second.PreferNear, x.second.Avoid = c.stats, true, slow
 	req, found := &apiv1.LookupRequest{Kind: place.Kind, Key: place.Key}, &apiv1.LookupResponse{}
-	header, err := c.invokeOnce(ctx, firstAttempt{}, &x.second, x.last, apiv1.Placements_Lookup_FullMethodName, req, found, nil)
+	header, err := c.invokeOnce(ctx, &call{method: apiv1.Placements_Lookup_FullMethodName, args: req, reply: found, last: x.rpc.last}, &x.second)
 	if err != nil {
 		return
 	}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -30,7 +29,8 @@ type firstAttempt struct {
 }
 
 // startPipelined starts a call on a pipeline, if that is possible.
-func (c *Conn) startPipelined(ctx context.Context, now, deadline time.Time, method string, args, reply any, opts []grpc.CallOption) firstAttempt {
+func (c *Conn) startPipelined(ctx context.Context, now, deadline time.Time, rpc *call) firstAttempt {
+	method, args, reply, opts := rpc.method, rpc.args, rpc.reply, rpc.opts
 	if !pipeline.Carries(method, args, reply) || !onlyStaticOptions(opts) || ctx.Err() != nil || !now.Before(deadline) {
 		return firstAttempt{}
 	}
@@ -57,7 +57,8 @@ func (c *Conn) startPipelined(ctx context.Context, now, deadline time.Time, meth
 }
 
 // succeedsQuickly waits briefly for a pipelined call. If the call succeeds, it fills in reply.
-func (c *Conn) succeedsQuickly(ctx context.Context, first firstAttempt, method string, args, reply any) bool {
+func (c *Conn) succeedsQuickly(ctx context.Context, rpc *call) bool {
+	first, method, args, reply := rpc.first, rpc.method, rpc.args, rpc.reply
 	if !first.call.Poll(ctx, reply) {
 		return false
 	}

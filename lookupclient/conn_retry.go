@@ -62,6 +62,15 @@ var writesWithoutRequestID = map[string]bool{
 	apiv1.Cluster_TransferLeadership_FullMethodName: true,
 }
 
+// call is a unary call, and the state of its current attempt.
+type call struct {
+	method      string
+	args, reply any
+	opts        []grpc.CallOption
+	first       firstAttempt // zero for retries and hedges
+	last        bool         // the attempt will not be retried
+}
+
 // Invoke makes a unary call, with retries. If a write has no request ID, Invoke sends a copy with a
 // new one, so args can be reused. Do not modify responses: those that arrive together share memory.
 func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
@@ -73,10 +82,11 @@ func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, opts 
 
 // invokeOwned is like Invoke, but modifies the Retry field of args.
 func (c *Conn) invokeOwned(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	rpc := &call{method: method, args: args, reply: reply, opts: opts}
 	if c.tracing == nil {
-		return c.call(ctx, method, args, reply, opts)
+		return c.call(ctx, rpc)
 	}
-	return c.tracing.call(ctx, method, args, reply, func(ctx context.Context) error { return c.call(ctx, method, args, reply, opts) })
+	return c.tracing.call(ctx, method, args, reply, func(ctx context.Context) error { return c.call(ctx, rpc) })
 }
 
 // defaultTimeout returns the timeout of a request whose context has no deadline.
@@ -88,51 +98,53 @@ func (c *Conn) defaultTimeout(args any) time.Duration {
 	return c.config.Timeout
 }
 
-func (c *Conn) call(ctx context.Context, method string, args, reply any, opts []grpc.CallOption) (err error) {
+func (c *Conn) call(ctx context.Context, rpc *call) (err error) {
 	begin := time.Now()
 	deadline, ok := ctx.Deadline()
 	if !ok {
-		deadline = begin.Add(c.defaultTimeout(args))
+		deadline = begin.Add(c.defaultTimeout(rpc.args))
 	}
 	now := begin
-	if req, ok := args.(apiv1.Retried); ok && req.GetRetry().GetRequestId() == "" {
+	if req, ok := rpc.args.(apiv1.Retried); ok && req.GetRetry().GetRequestId() == "" {
 		r := apiv1.RetryOf(req)
 		r.RequestId, r.KnownIndex = ulid.Make().String(), c.freshIndex(ctx, begin)
 		now = time.Now() // freshIndex may have made a call
 	}
 	attempts := 1
-	first := c.startPipelined(ctx, now, deadline, method, args, reply, opts)
-	if first.call == nil || !c.succeedsQuickly(ctx, first, method, args, reply) {
-		attempts, err = c.callWithRetries(ctx, first, deadline, method, args, reply, opts)
+	rpc.first = c.startPipelined(ctx, now, deadline, rpc)
+	if rpc.first.call == nil || !c.succeedsQuickly(ctx, rpc) {
+		attempts, err = c.callWithRetries(ctx, deadline, rpc)
 	}
 	if err == nil { // the server that was called may itself be too old to check this
-		if ignored := apiv1.CheckIgnored(args, reply); ignored != nil {
+		if ignored := apiv1.CheckIgnored(rpc.args, rpc.reply); ignored != nil {
 			err = toError(ignored, false)
 		}
 	}
 	if h := c.config.Hooks.Call; h != nil {
-		h(Call{Method: method, Attempts: attempts, Err: err, Took: time.Since(begin)})
+		h(Call{Method: rpc.method, Attempts: attempts, Err: err, Took: time.Since(begin)})
 	}
 	return err
 }
 
-func (c *Conn) callWithRetries(ctx context.Context, first firstAttempt, deadline time.Time, method string, args, reply any, opts []grpc.CallOption) (attempts int, err error) {
+func (c *Conn) callWithRetries(ctx context.Context, deadline time.Time, rpc *call) (attempts int, err error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, deadline)
 		defer cancel()
 	}
+	method, args := rpc.method, rpc.args
 	req, hasID := args.(apiv1.Retried)
 	x := &retrier{
 		conn: c, method: method, req: req, backoff: newBackoffPolicy(),
 		idempotent: hasID || apiv1.Repeatable(args), isWrite: hasID || writesWithoutRequestID[method],
 	}
-	err = x.run(ctx, first.call != nil, func() (metadata.MD, error) {
-		defer func() { first = firstAttempt{} }()
-		return c.attempt(ctx, first, x.attempts == c.config.Attempts, method, args, reply, opts)
+	err = x.run(ctx, rpc.first.call != nil, func() (metadata.MD, error) {
+		defer func() { rpc.first = firstAttempt{} }()
+		rpc.last = x.attempts == c.config.Attempts
+		return c.attempt(ctx, rpc)
 	})
 	if err == nil {
-		c.observeIndex(reply)
+		c.observeIndex(rpc.reply)
 	}
 	return x.attempts, err
 }
