@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"sync"
@@ -237,7 +238,7 @@ func (d *Dialer) dialOne(member, search context.Context, r route, turns *semapho
 	}
 	if err == nil {
 		s.RequestedAt = d.Now()
-		if err = s.rpc.Send(first); err == nil || err.Error() == "EOF" {
+		if err = s.rpc.Send(first); err == nil || err == io.EOF { // Recv returns the reason for EOF
 			s.FirstResponse, err = s.rpc.Recv()
 		}
 		if err == nil {
