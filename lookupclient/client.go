@@ -199,9 +199,7 @@ type Result struct {
 // error with the results of the earlier calls.
 func (c *Client) LookupAll(ctx context.Context, ids []placement.Identity) ([]Result, error) {
 	results := make([]Result, 0, len(ids))
-	for len(ids) > 0 {
-		part := ids[:min(len(ids), BatchMax)]
-		ids = ids[len(part):]
+	for part := range slices.Chunk(ids, BatchMax) {
 		begin, done := time.Now(), len(results)
 		resp, err := c.api.BatchLookup(ctx, &apiv1.BatchLookupRequest{Identities: identities(part)})
 		for i, r := range resp.GetResults() {
@@ -336,7 +334,9 @@ func (c *Client) placeBatch(ctx context.Context, ids []placement.Identity, o Pla
 	}
 	placed, err := c.placeBatch(ctx, retry, o)
 	for n, i := range late {
-		if results[i].Err = err; err == nil {
+		if err != nil {
+			results[i].Err = err
+		} else {
 			results[i] = placed[n]
 		}
 	}

@@ -79,8 +79,8 @@ func (w *cacheWatcher) reset() {
 }
 
 func isCompacted(err error) bool {
-	var e *Error
-	return errors.As(err, &e) && e.Reason == apiv1.ReasonIndexCompacted
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Reason == apiv1.ReasonIndexCompacted
 }
 
 // errWatchIdle indicates that the server sent nothing, not even a progress mark.

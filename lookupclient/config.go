@@ -1,6 +1,7 @@
 package lookupclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -112,12 +113,7 @@ func (c Config) withDefaults() Config {
 	if len(c.Servers) == 0 {
 		c.Servers = []string{DefaultServer}
 	}
-	if c.Timeout == 0 {
-		c.Timeout = timeoutDefault
-	}
-	if c.HedgeAfter == 0 {
-		c.HedgeAfter = hedgeAfterDefault
-	}
+	c.Timeout, c.HedgeAfter = cmp.Or(c.Timeout, timeoutDefault), cmp.Or(c.HedgeAfter, hedgeAfterDefault)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -158,9 +158,9 @@ type retrier struct {
 	isWrite    bool
 	backoff    backoffPolicy
 
-	attempts         int
-	last             *Error    // the error to return if there is no further attempt
-	unreachableSince time.Time // zero if the last attempt reached a server
+	attempts int
+	last     *Error // the error to return if there is no further attempt
+	outage   outage
 }
 
 // run calls attempt until it succeeds or should not be retried. If inFlight is set, the first
@@ -247,25 +247,33 @@ func (x *retrier) recordFailure(ctx context.Context, e *Error) {
 		x.last = e
 	}
 	x.last.Attempts, x.last.LastReason = x.attempts, e.Reason
-	if e.Reason != apiv1.ReasonUnreachable {
-		x.unreachableSince = time.Time{}
-	} else if x.unreachableSince.IsZero() {
-		x.unreachableSince = time.Now()
-	}
+	x.outage.observe(e)
 }
 
 // shouldRetry reports whether to make another attempt after error e.
 func (x *retrier) shouldRetry(ctx context.Context, e *Error) bool {
 	c := x.conn
-	if !e.retryable(x.idempotent, x.isWrite) || ctx.Err() != nil || c.unreachableTooLong(x.unreachableSince) || c.closed.Load() {
+	if !e.retryable(x.idempotent, x.isWrite) || ctx.Err() != nil || x.outage.exceeds(c.config.GiveUpAfter) || c.closed.Load() {
 		return false
 	}
 	return c.config.Attempts == 0 || x.attempts < c.config.Attempts
 }
 
-// unreachableTooLong reports whether no server has been reachable for Config.GiveUpAfter.
-func (c *Conn) unreachableTooLong(since time.Time) bool {
-	return !since.IsZero() && c.config.GiveUpAfter > 0 && time.Since(since) >= c.config.GiveUpAfter
+// outage is a series of attempts that reached no server.
+type outage struct{ since time.Time }
+
+// observe records the error of an attempt, which may be nil.
+func (o *outage) observe(e *Error) {
+	if e == nil || e.Reason != apiv1.ReasonUnreachable {
+		o.since = time.Time{}
+	} else if o.since.IsZero() {
+		o.since = time.Now()
+	}
+}
+
+// exceeds reports whether the outage has lasted for limit. Zero means no limit.
+func (o *outage) exceeds(limit time.Duration) bool {
+	return !o.since.IsZero() && limit > 0 && time.Since(o.since) >= limit
 }
 
 func isUnknown(e *Error) bool { return e.Reason == apiv1.ReasonOutcomeUnknown }

@@ -1,6 +1,7 @@
 package lookupclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,9 +52,7 @@ type Session struct {
 // OpenSession opens a session. It returns [ErrInvalid], [ErrLimit], [ErrUnavailable],
 // [ErrOverloaded] or [ErrOutcomeUnknown], or [ErrLeaseLost] if the response took longer than the TTL.
 func (c *Client) OpenSession(ctx context.Context, config SessionConfig) (*Session, error) {
-	if config.TTL == 0 {
-		config.TTL = SessionTTLDefault
-	}
+	config.TTL = cmp.Or(config.TTL, SessionTTLDefault)
 	bootClock := config.Now == nil
 	if bootClock {
 		config.Now = BootClock

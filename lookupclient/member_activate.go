@@ -93,14 +93,17 @@ func (a *Activation) callActivate(ctx context.Context) (err error) {
 	return a.kind.Activate(ctx, a)
 }
 
-// callRun calls Kind.Run. A panic stops the activation, as a crash.
+// callRun calls Kind.Run.
 func (a *Activation) callRun() {
-	defer func() {
-		if x := recover(); x != nil {
-			_ = a.crash(x)
-		}
-	}()
+	defer a.crashOnPanic()
 	a.kind.Run(a)
+}
+
+// crashOnPanic, if it is deferred, recovers a panic and stops the activation as a crash.
+func (a *Activation) crashOnPanic() {
+	if x := recover(); x != nil {
+		_ = a.crash(x)
+	}
 }
 
 // errNoReturn is the failure of an activation whose Kind.Activate called runtime.Goexit.

@@ -135,11 +135,7 @@ func (t *activationTable) startDeactivations(k *hostedKind) {
 
 // deactivate calls Kind.Deactivate, and recovers a panic.
 func (a *Activation) deactivate(ctx context.Context) {
-	defer func() {
-		if x := recover(); x != nil {
-			_ = a.crash(x)
-		}
-	}()
+	defer a.crashOnPanic()
 	d := Deactivation{Cause: a.stopCause(), LeaseHeld: ctx.Err() == nil, ctx: ctx}
 	d.MaySave = d.LeaseHeld && !isPanic(d.Cause)
 	a.kind.Deactivate(a, d)

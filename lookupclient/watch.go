@@ -87,18 +87,17 @@ type watcher struct {
 	endsByMember bool               // a member's end event replaces those of its placements
 	backoff      *backoff.ExponentialBackOff
 
-	position         *Position // nil until the first one is known
-	newest           uint64    // the server's last applied index when it sent position
-	inSnapshot       bool      // a snapshot has started and is incomplete
-	compacted        int       // consecutive INDEX_COMPACTED errors
-	restored         bool      // the cluster has another generation than position
-	unreachableSince time.Time // zero if the last attempt reached a server
+	position   *Position // nil until the first one is known
+	newest     uint64    // the server's last applied index when it sent position
+	inSnapshot bool      // a snapshot has started and is incomplete
+	compacted  int       // consecutive INDEX_COMPACTED errors
+	restored   bool      // the cluster has another generation than position
+	outage     outage
 }
 
 // run watches until the caller's loop exits, or there is an error to yield.
 func (w *watcher) run(ctx context.Context) {
-	w.backoff = backoff.NewExponentialBackOff()
-	w.backoff.InitialInterval, w.backoff.MaxInterval = 20*time.Millisecond, 500*time.Millisecond
+	w.backoff = newBackoffPolicy().normal
 	for {
 		err := w.readStream(ctx)
 		if err == nil {
@@ -146,7 +145,7 @@ func (w *watcher) readStream(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		w.unreachableSince, w.compacted, w.restored = time.Time{}, 0, false
+		w.outage, w.compacted, w.restored = outage{}, 0, false
 		w.backoff.Reset()
 		if m.Reset_ != nil {
 			events, w.inSnapshot = nil, true
@@ -193,15 +192,11 @@ func (w *watcher) waitToRetry(ctx context.Context, err error) error {
 	case !e.isUnavailable() && !errors.Is(e, ErrOverloaded):
 		return err
 	}
-	if e == nil || e.Reason != apiv1.ReasonUnreachable {
-		w.unreachableSince = time.Time{}
-	} else if w.unreachableSince.IsZero() {
-		w.unreachableSince = time.Now()
-	}
+	w.outage.observe(e)
 	if e != nil {
 		conn.warnings.failed(apiv1.Placements_Watch_FullMethodName, e)
 	}
-	if conn.unreachableTooLong(w.unreachableSince) {
+	if w.outage.exceeds(conn.config.GiveUpAfter) {
 		return err
 	}
 	select {
