@@ -234,7 +234,8 @@ func eachResult(n int, results []Result, err error, f func(Result)) {
 func identities(ids []placement.Identity) []*apiv1.Identity {
 	out, messages := make([]*apiv1.Identity, len(ids)), make([]apiv1.Identity, len(ids))
 	for i, id := range ids {
-		if out[i] = &messages[i]; utf8.ValidString(id.Kind) && utf8.ValidString(id.Key) {
+		out[i] = &messages[i]
+		if utf8.ValidString(id.Kind) && utf8.ValidString(id.Key) {
 			out[i].Kind, out[i].Key = id.Kind, id.Key
 		}
 	}

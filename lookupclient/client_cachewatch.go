@@ -106,7 +106,8 @@ func (w *cacheWatcher) watch(ctx context.Context) error {
 		if u.Reset != 0 {
 			err = errWatchReset
 		}
-		if end = err; err != nil {
+		end = err
+		if err != nil {
 			return false
 		}
 		idle.Reset(watchIdleTimeout)

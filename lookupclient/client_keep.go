@@ -57,7 +57,8 @@ func (c *Client) Kept(ctx context.Context, kind string) (list []KeptIdentity, er
 				Near: placement.Near{Member: placement.MemberID(n.GetMember()), Label: placement.Label{Name: n.GetLabel(), Value: n.GetValue()}},
 			})
 		}
-		if req.PageToken = resp.NextPageToken; req.PageToken == "" {
+		req.PageToken = resp.NextPageToken
+		if req.PageToken == "" {
 			return list, nil
 		}
 	}

@@ -116,7 +116,8 @@ func (c *Client) Kinds(ctx context.Context) (list []KindInfo, err error) {
 		for _, k := range resp.Kinds {
 			list = append(list, kindInfoOf(k))
 		}
-		if req.PageToken = resp.NextPageToken; req.PageToken == "" {
+		req.PageToken = resp.NextPageToken
+		if req.PageToken == "" {
 			return list, nil
 		}
 	}

@@ -73,7 +73,8 @@ func (c *Client) Members(ctx context.Context, filter MemberFilter) ([]MemberInfo
 		for _, m := range resp.Members {
 			set.add(m, filter)
 		}
-		if token = resp.NextPageToken; token == "" {
+		token = resp.NextPageToken
+		if token == "" {
 			return set.alive(), nil
 		}
 	}
@@ -111,7 +112,8 @@ func (c *Client) WatchMembers(ctx context.Context, filter MemberFilter) iter.Seq
 				yield(MemberUpdate{}, err)
 				return
 			}
-			if current.apply(u, filter); u.Partial {
+			current.apply(u, filter)
+			if u.Partial {
 				continue
 			}
 			update := current.diff(reported)
@@ -120,7 +122,8 @@ func (c *Client) WatchMembers(ctx context.Context, filter MemberFilter) iter.Seq
 				continue
 			}
 			update.Members, update.Position = current.alive(), u.Position
-			if reported, first = maps.Clone(current), false; !yield(update, nil) {
+			reported, first = maps.Clone(current), false
+			if !yield(update, nil) {
 				return
 			}
 		}
@@ -182,7 +185,8 @@ func (s memberSet) diff(before memberSet) (u MemberUpdate) {
 		}
 	}
 	for _, m := range before {
-		if m.State = s[m.Incarnation].State; !m.State.Alive() {
+		m.State = s[m.Incarnation].State
+		if !m.State.Alive() {
 			u.Ended = append(u.Ended, m)
 		}
 	}

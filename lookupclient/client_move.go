@@ -63,7 +63,8 @@ func (c *Client) Move(ctx context.Context, r MoveRequest) (Placement, error) {
 		if resp.Done {
 			return placementOf(resp.Placement, resp.Read), nil
 		}
-		if waitsFor = resp.WaitsFor; r.OnWaiting != nil {
+		waitsFor = resp.WaitsFor
+		if r.OnWaiting != nil {
 			r.OnWaiting(waitsFor)
 		}
 		if ctx.Err() != nil {

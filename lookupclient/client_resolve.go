@@ -125,7 +125,8 @@ func lacksMembers(err error) bool {
 func (c *Client) resolve(ctx context.Context, id placement.Identity, after placement.Epoch, own *placement.Epoch) (p Placement, err error) {
 	begin, created := time.Now(), false
 	fetch := func(ctx context.Context) (p Placement, err error) {
-		if p, created, err = c.lookUpOrPlace(ctx, id, *own); created {
+		p, created, err = c.lookUpOrPlace(ctx, id, *own)
+		if created {
 			*own = p.Epoch
 		}
 		return p, err

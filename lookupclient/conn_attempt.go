@@ -122,7 +122,8 @@ func (c *Conn) invokeOnce(ctx context.Context, rpc *call, r *balancer.Route) (he
 func (c *Conn) observeLeader(at string, reply any, err error) {
 	if a, ok := reply.(readResponse); err == nil && ok {
 		leads := servedByLeader(a.GetRead())
-		if c.stats.SetLeader(at, leads); leads && a.GetRead().GetTerm() != 0 {
+		c.stats.SetLeader(at, leads)
+		if leads && a.GetRead().GetTerm() != 0 {
 			c.leaders.observe(at, a.GetRead())
 		}
 	}

@@ -125,7 +125,8 @@ func (x *hedgedCall) run(ctx context.Context) (metadata.MD, error) {
 	x.firstDone = make(chan struct{})
 	timer := time.AfterFunc(x.conn.hedgeDelay()-x.rpc.first.elapsed(), func() {
 		defer close(done)
-		if x.sendSecond(ctx); isDefinitive(x.secondResult.err) {
+		x.sendSecond(ctx)
+		if isDefinitive(x.secondResult.err) {
 			cancel() // the first call is no longer needed
 		}
 	})

@@ -96,7 +96,8 @@ func (w *leaderWatcher) guard(r *balancer.Route, call *balancer.WatchedCall, ela
 	timer := time.AfterFunc(watchLeaderAfter-elapsed, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if leader = w.leaders[r.Server()]; leader != nil && !finished {
+		leader = w.leaders[r.Server()]
+		if leader != nil && !finished {
 			w.addLocked(leader, call)
 		}
 	})
@@ -106,7 +107,8 @@ func (w *leaderWatcher) guard(r *balancer.Route, call *balancer.WatchedCall, ela
 		}
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if finished = true; leader != nil {
+		finished = true
+		if leader != nil {
 			delete(leader.waiting, call)
 		}
 	}

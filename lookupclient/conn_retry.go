@@ -223,7 +223,8 @@ func (c *Conn) advanceKnownIndex(req apiv1.Retried) {
 // have been applied. Until then, the request's known index may advance.
 func (x *retrier) updateRequest(e *Error) {
 	r := x.req.GetRetry()
-	if r.Again = r.Again || isUnknown(e); r.Again {
+	r.Again = r.Again || isUnknown(e)
+	if r.Again {
 		return
 	}
 	r.KnownIndex = max(r.KnownIndex, apiv1.LateIndex(e.Metadata))

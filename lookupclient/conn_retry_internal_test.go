@@ -28,20 +28,24 @@ func TestPauses_GrowAndAreDrawn(t *testing.T) {
 			p := newBackoffPolicy()
 			d := p.next(x.e)
 			seen[d] = true
-			if first += d; d < x.least {
+			first += d
+			if d < x.least {
 				t.Fatalf("%v: %v", x.e.Reason, d)
 			}
 			for range 30 {
 				d = p.next(x.e)
 			}
-			if last += d; d > x.last*3/2+1 {
+			last += d
+			if d > x.last*3/2+1 {
 				t.Fatalf("%v: %v", x.e.Reason, d)
 			}
 		}
-		if first /= many; first < x.first*9/10 || first > x.first*11/10 {
+		first /= many
+		if first < x.first*9/10 || first > x.first*11/10 {
 			t.Errorf("%v: first %v, want about %v", x.e.Reason, first, x.first)
 		}
-		if last /= many; last < x.last*9/10 || last > x.last*11/10 {
+		last /= many
+		if last < x.last*9/10 || last > x.last*11/10 {
 			t.Errorf("%v: last %v, want about %v", x.e.Reason, last, x.last)
 		}
 		if len(seen) < many/2 {

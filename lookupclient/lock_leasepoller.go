@@ -30,7 +30,8 @@ func (p *leasePoller) fence(l *incarnation, bootClock bool) {
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if delete(p.leases, l); len(p.leases) == 0 {
+	delete(p.leases, l)
+	if len(p.leases) == 0 {
 		close(p.stop)
 	}
 }

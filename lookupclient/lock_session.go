@@ -114,7 +114,8 @@ func (s *Session) keepAlive(requestedAt time.Duration) {
 		ctx, cancel := context.WithTimeout(s.lease.ctx, s.ttl/2)
 		resp, err := api.KeepSession(ctx, &apiv1.KeepSessionRequest{Session: uint64(s.id)})
 		cancel()
-		if wait = s.ttl / 4; err == nil {
+		wait = s.ttl / 4
+		if err == nil {
 			s.handleKeepalive(requestedAt, resp)
 			s.retryReleases()
 			continue

@@ -245,7 +245,8 @@ func (m *Member) Leave(ctx context.Context) error {
 	case m.leave <- x:
 		l = <-x.active
 	case <-m.ctx.Done(): // the member is stopping or has stopped
-		if l = m.firstLeave.Load(); l != nil {
+		l = m.firstLeave.Load()
+		if l != nil {
 			break
 		}
 		select {

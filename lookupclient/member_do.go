@@ -119,7 +119,8 @@ func (a *Activation) serve(ctx context.Context, mode requestMode, handler func(c
 	defer r.Close()
 	timer := a.kind.metrics.timeRequest(mode)
 	err = a.admit(r)
-	if timer.admitted(ctx, err); err != nil {
+	timer.admitted(ctx, err)
+	if err != nil {
 		return err
 	}
 	defer a.finish(r)

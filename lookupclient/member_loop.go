@@ -366,7 +366,8 @@ func callLoad(load func() float64) (figure float64, err error) {
 			err = fmt.Errorf("MemberConfig.Load panicked: %v", v)
 		}
 	}()
-	if figure = load(); figure >= 0 && figure <= placement.ReportedLoadMax { // false for NaN
+	figure = load()
+	if figure >= 0 && figure <= placement.ReportedLoadMax { // false for NaN
 		return figure, nil
 	}
 	return 0, fmt.Errorf("MemberConfig.Load returned %v: must be 0 to %g", figure, float64(placement.ReportedLoadMax))

@@ -137,7 +137,8 @@ func (t *requestTimer) admitted(ctx context.Context, err error) {
 		outcome = "gone"
 	}
 	k.queue.Record(ctx, now.Sub(t.since).Seconds(), k.outcomes[outcome])
-	if t.since = now; t.subscriber && err == nil {
+	t.since = now
+	if t.subscriber && err == nil {
 		k.subscribers.Add(ctx, 1, k.plain)
 	}
 }

@@ -76,7 +76,8 @@ func (r *reportQueue) close(p activationKey) {
 		return
 	}
 	delete(r.open, p)
-	if x.closed = true; x.inFlight {
+	x.closed = true
+	if x.inFlight {
 		r.inFlight--
 	}
 	for len(r.sent) > 0 && r.sent[0].closed {

@@ -35,7 +35,8 @@ func (s *startList) take() (list []*Activation) {
 func (l *memberLoop) reportStarts(k *hostedKind) {
 	var held []*apiv1.Held
 	for _, a := range k.starts.take() {
-		if a.started = true; l.stream != nil && l.table.isCurrent(a) && a.state == stateStarting {
+		a.started = true
+		if l.stream != nil && l.table.isCurrent(a) && a.state == stateStarting {
 			held = append(held, heldOf(a))
 		}
 	}
@@ -47,7 +48,8 @@ func (l *memberLoop) reportStarts(k *hostedKind) {
 // reportOverflow reports that an activation has left the queue out of order. Only a leader of 0.2.0
 // needs that, because it infers the other starts.
 func (l *memberLoop) reportOverflow(a *Activation) {
-	if a.overflow = true; l.stream != nil && l.table.isCurrent(a) {
+	a.overflow = true
+	if l.stream != nil && l.table.isCurrent(a) {
 		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Overflow{Overflow: &apiv1.Overflow{Held: []*apiv1.Held{heldOf(a)}}}})
 	}
 }

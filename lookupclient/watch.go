@@ -118,7 +118,8 @@ func (w *watcher) request() *apiv1.WatchRequest {
 		req.Snapshot = w.config.Snapshot || w.inSnapshot
 		return req
 	}
-	if req.Since = &w.position.Index; !w.config.AnyGeneration || w.position != w.config.Since {
+	req.Since = &w.position.Index
+	if !w.config.AnyGeneration || w.position != w.config.Since {
 		req.Generation = &w.position.Generation
 	}
 	req.Snapshot = w.config.Snapshot && w.historyLost()

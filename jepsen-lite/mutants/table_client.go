@@ -52,7 +52,7 @@ func clientMutants() []Mutant {
 					"		e := c.classify(ctx, err, x.isWrite)\n",
 					"		e := c.classify(ctx, err, x.isWrite)\n		if x.idempotent {\n			x.req.GetRetry().RequestId = ulid.Make().String()\n		}\n",
 				},
-				{"lookupclient/conn_retry.go", "if r.Again = r.Again || isUnknown(e); r.Again {", "if r.Again {"},
+				{"lookupclient/conn_retry.go", "	r.Again = r.Again || isUnknown(e)\n", ""},
 			},
 		},
 		{

@@ -37,7 +37,8 @@ func (c *Context) Current(needed bool) context.Context {
 		if !needed && !c.closed {
 			return c.Parent
 		}
-		if c.derived, c.cancelDerived = c.Source.Derive(c.Parent); c.closed {
+		c.derived, c.cancelDerived = c.Source.Derive(c.Parent)
+		if c.closed {
 			c.cancelDerived(nil)
 		}
 	}

@@ -108,7 +108,8 @@ func (t *Ticket) Release() {
 	if t.reaches {
 		p.reaching--
 	}
-	if p.grantLocked(); p.running < p.Limit {
+	p.grantLocked()
+	if p.running < p.Limit {
 		p.overflowLimit, p.overtaken = 0, false
 	}
 }
