@@ -26,11 +26,11 @@ const BatchMax = apiv1.BatchMax
 type Client struct {
 	conn   *Conn
 	api    apiv1.PlacementsClient
-	cache  *lookupCache // nil without a cache
-	leases *leasePoller
-	owners *routing.Owners
+	cache  *lookupCache    // nil without a cache
+	leases *leasePoller    // notices clock jumps for all sessions
+	owners *routing.Owners // shared by the routers that use this client
 
-	locality *locality
+	locality *locality      // supplies the hint for the prefer-local strategy
 	metrics  *clientMetrics // nil without Config.MeterProvider
 
 	hasLogger bool // Config.Logger was set

@@ -24,29 +24,28 @@ import (
 // [*Error]. Each write gets a request ID, so it is applied at most once however often it is
 // retried.
 type Conn struct {
+	config       Config        // with its defaults; never changes
 	placeTimeout time.Duration // replaces config.Timeout for calls that may place an identity
+	keys         *mtls.Keys    // nil without TLS
+	tracing      *tracing      // nil without Config.TracerProvider
+	warnings     *warnings
 
-	config  Config
-	keys    *mtls.Keys // nil without TLS
-	cc      *grpc.ClientConn
-	dials   dialResults
-	tracing *tracing
-
-	endpoints   *balancer.EndpointSet
-	conns       *balancer.ConnTracker
-	stats       *balancer.ServerStats
+	cc          *grpc.ClientConn      // balances over all servers
+	dials       dialResults           // explains why no server is reachable
+	endpoints   *balancer.EndpointSet // the configured and discovered addresses
+	conns       *balancer.ConnTracker // the network connections of cc
+	stats       *balancer.ServerStats // each server's health and latency, and which one leads
+	prober      *balancer.Prober      // checks slow and unhealthy servers
+	leaders     *leaderWatcher        // makes slow calls leave a deposed leader
+	pipelines   *pipeline.Pool        // the streams that carry first attempts
 	hedgeBudget hedgeBudget
 	batchWindow *semaphore.Weighted // identities in BatchPlace calls
-	pipelines   *pipeline.Pool
-	prober      *balancer.Prober
-	leaders     *leaderWatcher
-	warnings    *warnings
 
 	// reachPlaces is set if the latest identity that Reach resolved was new. The next is
 	// then probably new too, so its call goes to the leader instead of a near server.
 	reachPlaces atomic.Bool
 
-	closed atomic.Bool
+	closed atomic.Bool     // Close was called
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 

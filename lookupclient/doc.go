@@ -74,8 +74,12 @@
 // cluster and invalidates placements that have ended. [Client.Forget] invalidates one that the
 // application has found to be wrong.
 //
-// [Client.Reach] combines these steps. Actor frameworks that retry by themselves use
-// [Client.Resolve] and [Client.ResolveAfter] instead.
+// Of the methods that return an owner, use:
+//   - [Client.Reach] or [Client.ReachFrom] to send it a request. They place, cache and retry.
+//   - [Client.Resolve] and [Client.ResolveAfter] if you retry by yourself, as actor frameworks do.
+//   - [Client.Lookup], [Client.LookupAt] or [Client.LookupAll] if nothing must be placed.
+//   - [Client.Place], [Client.PlaceAll] or their With forms to place ahead of the first request, to
+//     pass [PlaceOptions], or to learn whether the identity was new.
 //
 // # Watching
 //

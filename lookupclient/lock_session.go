@@ -38,15 +38,15 @@ type SessionConfig struct {
 type Session struct {
 	client *Client
 	id     placement.SessionID
-	ttl    time.Duration
-	now    func() time.Duration
+	ttl    time.Duration        // as granted by the cluster
+	now    func() time.Duration // the clock of the lease
 	lease  *incarnation
-	tasks  sync.WaitGroup
-	closed atomic.Bool // the cluster has acknowledged Close
+	tasks  sync.WaitGroup // the goroutines that Close waits for
+	closed atomic.Bool    // the cluster has acknowledged Close
 
 	mu     sync.Mutex
-	claims map[string]*Lock // locks that are held or being acquired; the latter have no token
-	lost   map[placement.Epoch]bool
+	claims map[string]*Lock         // locks that are held or being acquired; the latter have no token
+	lost   map[placement.Epoch]bool // the tokens that the latest keepalive reported as lost
 }
 
 // OpenSession opens a session. It returns [ErrInvalid], [ErrLimit], [ErrUnavailable],

@@ -112,11 +112,9 @@ func (t *activationTable) passivate(k *hostedKind) {
 	}
 }
 
-// This file applies Kind.IdleTimeout to placements that were never activated. A kind that settles on
-// placement gets no activation orders, so the member learns of them only from the leader's Owned
-// messages.
-
-// unusedQueue holds the placements of one kind that have no activation. The member's loop owns it.
+// unusedQueue holds the placements of one kind that have no activation, for Kind.IdleTimeout. A kind
+// that settles on placement gets no activation orders, so the member learns of them only from the
+// leader's Owned messages. The member's loop owns it.
 type unusedQueue struct {
 	queue  []unusedPlacement // oldest first
 	queued map[activationKey]bool

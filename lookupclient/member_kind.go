@@ -113,11 +113,11 @@ func checkRange[T int | time.Duration](field string, value, low, high T) error {
 type hostedKind struct {
 	Kind
 	table  *activationTable
-	pool   workpool.Pool
-	starts startList
-	recent recencyList
-	unused unusedQueue
-	stops  stopQueue
+	pool   workpool.Pool // limits the calls of Activate
+	starts startList     // calls of Activate that the leader has yet to learn of
+	recent recencyList   // activations that may become idle or be evicted
+	unused unusedQueue   // placements without an activation
+	stops  stopQueue     // limits the calls of Deactivate
 
 	metrics *kindMetrics // nil without Config.MeterProvider
 }

@@ -8,7 +8,8 @@ import (
 )
 
 // This file tells the leader which activations have left the member's queues, so that it times them
-// from their start. The loop does that on its tick, so a quick activation costs no message.
+// from their start. The loop does that on its tick, so a quick activation costs no message. On a new
+// stream, it also has the leader verify all activations.
 
 // startList holds the activations of one kind that have started since the last tick. It is safe for
 // concurrent use.

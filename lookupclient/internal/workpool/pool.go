@@ -35,8 +35,8 @@ type Pool struct {
 	mu            sync.Mutex
 	waiting       list.List // of *Ticket, oldest first
 	running       int       // not counting overflow calls
-	overflow      int
-	overflowLimit int
+	overflow      int       // overflow calls that are running
+	overflowLimit int       // zero unless the pool has stalled
 	progress      time.Time // when a regular call last started or returned, or overflowLimit grew
 	returns       uint64    // regular calls that have returned
 	reaching      int       // running calls that have placed an identity of this kind
@@ -48,10 +48,11 @@ type Ticket struct {
 	Granted  chan struct{} // closed when the call may start
 	Overflow bool          // the call exceeds the limit; set before Granted is closed
 
-	pool              *Pool
-	place             *list.Element // nil once it is granted
-	returnsAtStart    uint64
-	reaches, released bool
+	pool           *Pool
+	place          *list.Element // nil once it is granted
+	returnsAtStart uint64        // Pool.returns when an overflow call was granted
+	reaches        bool          // counted in Pool.reaching
+	released       bool
 }
 
 // Enqueue returns a ticket that is granted now or later. The caller must release it, even if it was
