@@ -25,6 +25,6 @@ func TestMemberSet_Reset(t *testing.T) {
 	u := s.diff(before)
 	if len(u.Joined) != 1 || u.Joined[0].Incarnation != 4 || len(u.Changed) != 1 || u.Changed[0].State != placement.MemberDraining ||
 		len(u.Ended) != 1 || u.Ended[0].Incarnation != 3 || u.Ended[0].State != 0 || len(s.alive()) != 3 {
-		t.Errorf("got %+v of %+v", u, s.alive())
+		t.Errorf("got %+v with members %+v, want 4 joined, 2 draining, 3 ended, and three members", u, s.alive())
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-func TestHedges_AreFew(t *testing.T) {
+func TestHedgeBudget(t *testing.T) {
 	h := &hedgeBudget{}
 	n := 0
 	for range 1000 {
@@ -21,13 +21,13 @@ func TestHedges_AreFew(t *testing.T) {
 		}
 	}
 	if n < 100 || n > hedgeBurst+1000/hedgeEvery {
-		t.Errorf("%d of 1000 lookups were hedged", n)
+		t.Errorf("%d of 1000 lookups were hedged, want 100 plus at most a burst", n)
 	}
 }
 
 // Hedged methods are read-only: they have no request ID, and their requests state their consistency
 // requirements.
-func TestLooking_ChangesNothing(t *testing.T) {
+func TestHedge_OnlyReads(t *testing.T) {
 	services := apiv1.File_lookupclient_apiv1_berth_proto.Services()
 	found := 0
 	for i := range services.Len() {
@@ -43,10 +43,10 @@ func TestLooking_ChangesNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, isWrite := request.New().Interface().(apiv1.Retried); isWrite || writesWithoutRequestID[name] || m.IsStreamingServer() {
-				t.Errorf("%s is asked for twice, and changes something", name)
+				t.Errorf("%s is hedged, but is a write or a stream", name)
 			}
 			if m.Input().Fields().ByName("level") == nil || m.Input().Fields().ByName("min_index") == nil || m.Input().Fields().ByName("max_staleness") == nil {
-				t.Errorf("%s does not say what it may be answered from", name)
+				t.Errorf("%s is hedged, but its request lacks a consistency field", name)
 			}
 		}
 	}
@@ -55,15 +55,15 @@ func TestLooking_ChangesNothing(t *testing.T) {
 	}
 }
 
-func TestPlain_OptionsThatTellTheCaller_AreNot(t *testing.T) {
+func TestOnlyStaticOptions(t *testing.T) {
 	if !onlyStaticOptions(nil) || !onlyStaticOptions([]grpc.CallOption{grpc.StaticMethod()}) || onlyStaticOptions([]grpc.CallOption{grpc.StaticMethod(), grpc.Header(&metadata.MD{})}) {
-		t.Error("calls with options")
+		t.Error("want true for no options and for StaticMethod, and false with Header")
 	}
 }
 
 // A call that waits in a lock's queue must not fail over, because the server would cancel its
 // claim.
-func TestMayLeave(t *testing.T) {
+func TestCanFailOver(t *testing.T) {
 	for _, tt := range []struct {
 		method string
 		args   any
@@ -76,7 +76,7 @@ func TestMayLeave(t *testing.T) {
 		{apiv1.Locks_AcquireLock_FullMethodName, &apiv1.AcquireLockRequest{Stay: true}, true},
 	} {
 		if got := canFailOver(tt.method, tt.args); got != tt.want {
-			t.Errorf("%s %v: %v", tt.method, tt.args, got)
+			t.Errorf("canFailOver(%s, %v) = %t, want %t", tt.method, tt.args, got, tt.want)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 // The backoff grows up to a limit, is longer for an overloaded cluster, honors retry hints, and has
 // jitter.
-func TestPauses_GrowAndAreDrawn(t *testing.T) {
+func TestBackoffPolicy(t *testing.T) {
 	for _, x := range []struct {
 		e           *Error
 		first, last time.Duration // mean delays
@@ -30,14 +30,14 @@ func TestPauses_GrowAndAreDrawn(t *testing.T) {
 			seen[d] = true
 			first += d
 			if d < x.least {
-				t.Fatalf("%v: %v", x.e.Reason, d)
+				t.Fatalf("%v: first delay %v, want at least %v", x.e.Reason, d, x.least)
 			}
 			for range 30 {
 				d = p.next(x.e)
 			}
 			last += d
 			if d > x.last*3/2+1 {
-				t.Fatalf("%v: %v", x.e.Reason, d)
+				t.Fatalf("%v: last delay %v, want at most %v", x.e.Reason, d, x.last*3/2)
 			}
 		}
 		first /= many
@@ -49,7 +49,7 @@ func TestPauses_GrowAndAreDrawn(t *testing.T) {
 			t.Errorf("%v: last %v, want about %v", x.e.Reason, last, x.last)
 		}
 		if len(seen) < many/2 {
-			t.Errorf("%v: %d different pauses of %d", x.e.Reason, len(seen), many)
+			t.Errorf("%v: %d distinct delays of %d, want at least half", x.e.Reason, len(seen), many)
 		}
 	}
 }

@@ -26,7 +26,7 @@ func (p *parent) AfterFunc(func()) (stop func() bool) {
 }
 
 // An acquire that fails because the session already holds the lock leaks no context.
-func TestSession_TryAcquire_HeldBySession_LeavesNothing(t *testing.T) {
+func TestTryAcquire_LeaksNoContext(t *testing.T) {
 	now := func() time.Duration { return time.Second }
 	p := &parent{Context: context.Background(), done: make(chan struct{})}
 	s := &Session{now: now, lease: newIncarnation(p, 1, now, time.Second, time.Minute), claims: map[string]*Lock{"x": {}}}
@@ -34,10 +34,10 @@ func TestSession_TryAcquire_HeldBySession_LeavesNothing(t *testing.T) {
 	p.children = 0 // count only the contexts of locks
 	for range 3 {
 		if _, err := s.TryAcquire(t.Context(), "x", LockOptions{}); !errors.Is(err, ErrLockHeld) {
-			t.Fatalf("%v, want %v", err, ErrLockHeld)
+			t.Fatalf("TryAcquire: got %v, want %v", err, ErrLockHeld)
 		}
 	}
 	if p.children != 0 {
-		t.Errorf("%d contexts of locks that were not granted last as long as the session", p.children)
+		t.Errorf("%d contexts leaked, want 0", p.children)
 	}
 }

@@ -18,10 +18,10 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// hosting connects a member's activation table to a model of the cluster, without a network. The test decides
+// tableModel connects a member's activation table to a model of the cluster, without a network. The test decides
 // when each message is delivered, applied and answered, in any order that real servers and
 // connections allow. There is one identity.
-type hosting struct {
+type tableModel struct {
 	t     *testing.T
 	rng   *rand.Rand
 	table *activationTable
@@ -30,13 +30,13 @@ type hosting struct {
 	stream int // counts the streams
 
 	// The cluster. This member is incarnation 1; incarnation 2 follows orders immediately.
-	entry    placement.Entry
-	former   placement.Entry // before the last change
-	index    uint64
-	onPlace  bool
-	orders   []hostingOrder // delivered in order
-	requests []hostingRequest
-	answers  []*apiv1.HeldOutcome
+	entry     placement.Entry
+	former    placement.Entry // before the last change
+	index     uint64
+	onPlace   bool
+	orders    []modelOrder // delivered in order
+	requests  []modelRequest
+	responses []*apiv1.HeldOutcome
 
 	// The member's application.
 	activating chan chan error // supplies the results of Kind.Activate
@@ -45,12 +45,12 @@ type hosting struct {
 	waits      []chan activationResult
 }
 
-type hostingOrder struct {
+type modelOrder struct {
 	stop  bool
 	epoch placement.Epoch
 }
 
-type hostingRequest struct {
+type modelRequest struct {
 	kind   reportKind
 	held   *apiv1.Held
 	stream int // the stream that gets the response
@@ -58,8 +58,8 @@ type hostingRequest struct {
 
 var hosted = placement.Identity{Kind: "cart", Key: "1"}
 
-func newHosting(t *testing.T, seed uint64) *hosting {
-	h := &hosting{t: t, rng: rand.New(rand.NewPCG(seed, 1)), running: map[placement.Epoch]chan error{}}
+func newTableModel(t *testing.T, seed uint64) *tableModel {
+	h := &tableModel{t: t, rng: rand.New(rand.NewPCG(seed, 1)), running: map[placement.Epoch]chan error{}}
 	h.onPlace = h.rng.IntN(2) == 0
 	kind := Kind{Run: func(a *Activation) {
 		end := make(chan error)
@@ -88,15 +88,15 @@ func newHosting(t *testing.T, seed uint64) *hosting {
 	return h
 }
 
-func (h *hosting) logf(format string, args ...any) {
+func (h *tableModel) logf(format string, args ...any) {
 	h.log = append(h.log, fmt.Sprintf(format, args...))
 }
 
 // connect gives the member a new stream. Messages in flight are lost, except those that a server
 // has already received.
-func (h *hosting) connect() {
+func (h *tableModel) connect() {
 	h.turn()
-	h.orders, h.answers = nil, nil
+	h.orders, h.responses = nil, nil
 	h.stream++
 	h.table.reports.requeue()
 	open := []placement.Entry{h.entry}
@@ -105,7 +105,7 @@ func (h *hosting) connect() {
 	}
 	for _, e := range open {
 		if e.Owner == 1 && (e.Phase == placement.Pending || e.Draining) {
-			h.orders = append(h.orders, hostingOrder{e.Draining, e.Epoch})
+			h.orders = append(h.orders, modelOrder{e.Draining, e.Epoch})
 		}
 	}
 	h.turn()
@@ -113,7 +113,7 @@ func (h *hosting) connect() {
 
 // turn finishes one iteration of the loop: it runs all posted events, and collects the outgoing
 // messages.
-func (h *hosting) turn() {
+func (h *tableModel) turn() {
 	for {
 		synctest.Wait()
 		select {
@@ -127,7 +127,7 @@ func (h *hosting) turn() {
 	h.table.reports.flush(func(m *apiv1.FromMember) {
 		add := func(kind reportKind, list ...*apiv1.Held) {
 			for _, x := range list {
-				h.requests = append(h.requests, hostingRequest{kind, x, h.stream})
+				h.requests = append(h.requests, modelRequest{kind, x, h.stream})
 			}
 		}
 		add(reportReady, m.GetConfirm().GetHeld()...)
@@ -142,7 +142,7 @@ func (h *hosting) turn() {
 }
 
 // change applies the next log entry, and issues the resulting orders.
-func (h *hosting) change(what string, step func(placement.Entry) (placement.Entry, placement.Verdict)) placement.Verdict {
+func (h *tableModel) change(what string, step func(placement.Entry) (placement.Entry, placement.Verdict)) placement.Verdict {
 	h.index++
 	next, verdict := step(h.entry)
 	h.logf("%s: %v, %v %d of %d", what, verdict, next.Phase, next.Epoch, next.Owner)
@@ -152,10 +152,10 @@ func (h *hosting) change(what string, step func(placement.Entry) (placement.Entr
 	before := h.entry
 	h.former, h.entry = before, next
 	if before.Phase == placement.Pending && before.Owner == 1 && next.Epoch != before.Epoch {
-		h.orders = append(h.orders, hostingOrder{true, before.Epoch})
+		h.orders = append(h.orders, modelOrder{true, before.Epoch})
 	}
 	if next.Owner == 1 && (next.Phase == placement.Pending || next.Draining) {
-		h.orders = append(h.orders, hostingOrder{next.Draining, next.Epoch})
+		h.orders = append(h.orders, modelOrder{next.Draining, next.Epoch})
 	}
 	switch {
 	case next.Owner == 2 && next.Draining:
@@ -166,21 +166,21 @@ func (h *hosting) change(what string, step func(placement.Entry) (placement.Entr
 	return verdict
 }
 
-func (h *hosting) choose() placement.Choice {
+func (h *tableModel) choose() placement.Choice {
 	if h.rng.IntN(4) == 0 {
 		return placement.Choice{Owner: 2}
 	}
 	return placement.Choice{Owner: 1}
 }
 
-func (h *hosting) place() {
+func (h *tableModel) place() {
 	h.change("place", func(e placement.Entry) (placement.Entry, placement.Verdict) {
 		return e.Place(placement.Epoch(h.index), h.onPlace, h.choose)
 	})
 }
 
-// carryOut applies a report as the API does, and optionally responds.
-func (h *hosting) carryOut(r hostingRequest, answer bool) {
+// apply applies a report as the API does, and optionally responds.
+func (h *tableModel) apply(r modelRequest, respond bool) {
 	epoch := placement.Epoch(r.held.Epoch)
 	verdict := h.change(fmt.Sprintf("report %d of %d, nonce %d", r.kind, epoch, r.held.Nonce), func(e placement.Entry) (placement.Entry, placement.Verdict) {
 		switch {
@@ -191,17 +191,17 @@ func (h *hosting) carryOut(r hostingRequest, answer bool) {
 		}
 		return e.Release(1, epoch, h.index)
 	})
-	if answer && r.stream == h.stream {
+	if respond && r.stream == h.stream {
 		o := &apiv1.HeldOutcome{Held: r.held, Ok: verdict.OK()}
 		if verdict == placement.NotPlaced {
 			o.Reason = string(apiv1.ReasonNotPlaced)
 		}
-		h.answers = append(h.answers, o)
+		h.responses = append(h.responses, o)
 	}
 }
 
 // take removes the first item from list, or a random one if first is false.
-func take[T any](h *hosting, list *[]T, first bool) (x T) {
+func take[T any](h *tableModel, list *[]T, first bool) (x T) {
 	i := 0
 	if !first {
 		i = h.rng.IntN(len(*list))
@@ -211,13 +211,13 @@ func take[T any](h *hosting, list *[]T, first bool) (x T) {
 	return x
 }
 
-// arrive delivers one message in flight, and reports whether there was one.
-func (h *hosting) arrive(inOrder bool) bool {
-	var can []func()
+// deliver delivers one message in flight, and reports whether there was one.
+func (h *tableModel) deliver(inOrder bool) bool {
+	var choices []func()
 	if len(h.orders) > 0 {
-		can = append(can, func() {
+		choices = append(choices, func() {
 			o := take(h, &h.orders, true)
-			h.logf("the member is ordered %+v", o)
+			h.logf("order %+v", o)
 			x := &apiv1.Held{Kind: hosted.Kind, Key: hosted.Key, Epoch: uint64(o.epoch)}
 			if o.stop {
 				h.table.handleStop(x)
@@ -227,25 +227,25 @@ func (h *hosting) arrive(inOrder bool) bool {
 		})
 	}
 	if len(h.requests) > 0 {
-		can = append(can, func() { h.carryOut(take(h, &h.requests, inOrder), inOrder || h.rng.IntN(4) > 0) })
+		choices = append(choices, func() { h.apply(take(h, &h.requests, inOrder), inOrder || h.rng.IntN(4) > 0) })
 	}
-	if len(h.answers) > 0 {
-		can = append(can, func() {
-			o := take(h, &h.answers, inOrder)
-			h.logf("the member is answered %t for %d, nonce %d", o.Ok, o.Held.Epoch, o.Held.Nonce)
+	if len(h.responses) > 0 {
+		choices = append(choices, func() {
+			o := take(h, &h.responses, inOrder)
+			h.logf("response %t for %d, nonce %d", o.Ok, o.Held.Epoch, o.Held.Nonce)
 			h.table.handleOutcome(o)
 		})
 	}
 	if len(h.found) > 0 {
-		can = append(can, func() {
+		choices = append(choices, func() {
 			p, w := take(h, &h.found, inOrder), make(chan activationResult, 1)
-			h.logf("somebody wants %d", p.Epoch)
+			h.logf("request for epoch %d", p.Epoch)
 			h.waits = append(h.waits, w)
 			h.table.activateOnDemand(p, w)
 		})
 	}
 	if len(h.activating) > 0 {
-		can = append(can, func() {
+		choices = append(choices, func() {
 			var err error
 			if !inOrder && h.rng.IntN(4) == 0 {
 				err = errors.New("no disk")
@@ -254,18 +254,18 @@ func (h *hosting) arrive(inOrder bool) bool {
 			(<-h.activating) <- err
 		})
 	}
-	if len(can) == 0 {
+	if len(choices) == 0 {
 		return false
 	}
-	can[h.rng.IntN(len(can))]()
+	choices[h.rng.IntN(len(choices))]()
 	return true
 }
 
 // step performs one random action.
-func (h *hosting) step() {
+func (h *tableModel) step() {
 	switch x := h.rng.IntN(20); {
 	case x < 10:
-		h.arrive(false)
+		h.deliver(false)
 	case x < 12:
 		h.place()
 	case x < 13:
@@ -279,18 +279,18 @@ func (h *hosting) step() {
 			h.found = append(h.found, Placement{Identity: hosted, Phase: e.Phase, Epoch: e.Epoch, Member: "m"})
 		}
 	case x < 16:
-		h.logf("a while passes")
+		h.logf("resend interval passes")
 		time.Sleep(leaderdial.ResendInterval)
 		if h.table.reports.overdue(h.table.m.config.Now()) {
 			h.table.reports.requeue()
 		}
 	case x < 17:
-		h.logf("a new session")
+		h.logf("new stream")
 		h.connect()
 	case x < 18:
 		h.endRuns(false)
 	case x < 19 && h.entry.Phase == placement.Pending:
-		h.change("it takes too long", func(e placement.Entry) (placement.Entry, placement.Verdict) {
+		h.change("confirmation timeout", func(e placement.Entry) (placement.Entry, placement.Verdict) {
 			return e.Fail(e.Epoch, placement.Epoch(h.index), 3, false, func(uint8) placement.Choice { return h.choose() })
 		})
 	}
@@ -298,7 +298,7 @@ func (h *hosting) step() {
 }
 
 // close makes all running callbacks return.
-func (h *hosting) close() {
+func (h *tableModel) close() {
 	h.table.m.cancel(ErrClosed)
 	synctest.Wait()
 	for len(h.activating) > 0 {
@@ -312,7 +312,7 @@ func (h *hosting) close() {
 
 // endRuns makes Kind.Run return. If asked is true, it does so only for activations that were asked
 // to stop.
-func (h *hosting) endRuns(asked bool) {
+func (h *tableModel) endRuns(asked bool) {
 	for epoch, end := range h.running {
 		a := h.table.activations[hosted]
 		if asked && (a == nil || a.Epoch != epoch || a.endCause() == nil) {
@@ -325,7 +325,7 @@ func (h *hosting) endRuns(asked bool) {
 }
 
 // check verifies that the member owns everything that it runs.
-func (h *hosting) check() {
+func (h *tableModel) check() {
 	for epoch := range h.running {
 		if e := h.entry; e.Phase != placement.Settled || e.Owner != 1 || e.Epoch != epoch {
 			h.t.Fatalf("the member acts under epoch %d, and the cluster has %+v:\n%s", epoch, e, strings.Join(h.log, "\n"))
@@ -334,24 +334,24 @@ func (h *hosting) check() {
 }
 
 // settle delivers all messages, and then verifies that the member and the cluster agree.
-func (h *hosting) settle() {
+func (h *tableModel) settle() {
 	h.logf("no faults from now on")
 	h.connect()
 	for n := 0; ; n++ {
 		if n == 10_000 {
-			h.t.Fatalf("it does not come to an end:\n%s", strings.Join(h.log, "\n"))
+			h.t.Fatalf("messages are still in flight after 10,000 steps:\n%s", strings.Join(h.log, "\n"))
 		}
 		h.turn()
 		h.endRuns(true)
 		h.turn()
 		h.check()
-		if h.arrive(true) {
+		if h.deliver(true) {
 			continue
 		}
 		if h.entry.Phase == placement.Tombstone {
 			h.entry = placement.Entry{}
 		}
-		if len(h.table.reports.open) == 0 && len(h.requests)+len(h.orders)+len(h.answers) == 0 {
+		if len(h.table.reports.open) == 0 && len(h.requests)+len(h.orders)+len(h.responses) == 0 {
 			break
 		}
 		time.Sleep(leaderdial.ResendInterval)
@@ -361,7 +361,7 @@ func (h *hosting) settle() {
 	acts := a != nil && a.state == stateActive && a.endCause() == nil
 	switch {
 	case e.Phase == placement.Pending, e.Draining:
-		h.t.Fatalf("the cluster waits for ever: %+v\n%s", e, strings.Join(h.log, "\n"))
+		h.t.Fatalf("got %+v, want an entry that is neither pending nor draining:\n%s", e, strings.Join(h.log, "\n"))
 	case e.Owner == 1 && !acts && !h.onPlace, acts && (e.Owner != 1 || e.Epoch != a.Epoch), a != nil && !acts:
 		h.t.Fatalf("the cluster has %+v, the member %+v:\n%s", e, a, strings.Join(h.log, "\n"))
 	}
@@ -375,10 +375,10 @@ func (h *hosting) settle() {
 // Orders, confirmations, releases, failures, their responses and Activate calls interleave
 // randomly, over streams that break. The member runs only what it owns under that exact epoch, and
 // in the end agrees with the cluster.
-func TestHosting_MessagesCross_ActsOnlyOnWhatItOwns(t *testing.T) {
+func TestActivationTable_RandomOrder(t *testing.T) {
 	for seed := range uint64(longtest.Rounds(20_000, 1000)) {
 		synctest.Test(t, func(t *testing.T) {
-			h := newHosting(t, seed)
+			h := newTableModel(t, seed)
 			defer h.close()
 			h.logf("seed %d", seed)
 			for range 60 {
