@@ -1,6 +1,7 @@
 package lookupclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -115,48 +116,30 @@ func (e *Error) Unwrap() error { return e.err }
 // Is reports whether e matches one of this package's sentinel errors, or the error of the call's
 // context.
 func (e *Error) Is(target error) bool {
-	if e.ctxErr != nil && target == e.ctxErr {
-		return true
-	}
-	switch e.Reason {
-	case apiv1.ReasonNotPlaced:
-		return target == ErrNotPlaced
-	case apiv1.ReasonUnsettled:
-		return target == ErrUnsettled
-	case apiv1.ReasonNoEligibleMember:
-		return target == ErrNoMember
-	case apiv1.ReasonTooFewMembers:
-		return target == ErrTooFewMembers || target == ErrNoMember
-	case apiv1.ReasonIdentityBlocked:
-		return target == ErrBlocked
-	case apiv1.ReasonMemberBlocked:
-		return target == ErrMemberBlocked
-	case apiv1.ReasonMemberUnknown:
-		return target == ErrMemberUnknown
-	case apiv1.ReasonEpochMismatch, apiv1.ReasonMemberExpired:
-		return target == ErrFenced
-	case apiv1.ReasonLockHeld:
-		return target == ErrLockHeld
-	case apiv1.ReasonLockLost:
-		return target == ErrLockLost
-	case apiv1.ReasonLockNotFound:
-		return target == ErrLockNotFound
-	case apiv1.ReasonNoLeader, apiv1.ReasonNoQuorum, apiv1.ReasonUnreachable, apiv1.ReasonTooStale:
-		return target == ErrUnavailable
-	case apiv1.ReasonOverloaded:
-		return target == ErrOverloaded
-	case apiv1.ReasonLimitReached:
-		return target == ErrLimit
-	case apiv1.ReasonOutcomeUnknown:
-		return target == ErrOutcomeUnknown
-	case apiv1.ReasonInvalidArgument:
-		return target == ErrInvalid
-	case apiv1.ReasonClusterMismatch:
-		return target == ErrClusterMismatch
-	case apiv1.ReasonPermissionDenied:
-		return target == ErrPermissionDenied
-	}
-	return false
+	return target != nil && (target == e.ctxErr || target == sentinels[e.Reason] || target == ErrNoMember && e.Reason == apiv1.ReasonTooFewMembers)
+}
+
+// sentinels maps a reason to the error that it matches.
+var sentinels = map[apiv1.Reason]error{
+	apiv1.ReasonNotPlaced:        ErrNotPlaced,
+	apiv1.ReasonUnsettled:        ErrUnsettled,
+	apiv1.ReasonNoEligibleMember: ErrNoMember,
+	apiv1.ReasonTooFewMembers:    ErrTooFewMembers,
+	apiv1.ReasonIdentityBlocked:  ErrBlocked,
+	apiv1.ReasonMemberBlocked:    ErrMemberBlocked,
+	apiv1.ReasonMemberUnknown:    ErrMemberUnknown,
+	apiv1.ReasonEpochMismatch:    ErrFenced, apiv1.ReasonMemberExpired: ErrFenced,
+	apiv1.ReasonLockHeld:     ErrLockHeld,
+	apiv1.ReasonLockLost:     ErrLockLost,
+	apiv1.ReasonLockNotFound: ErrLockNotFound,
+	apiv1.ReasonNoLeader:     ErrUnavailable, apiv1.ReasonNoQuorum: ErrUnavailable,
+	apiv1.ReasonUnreachable: ErrUnavailable, apiv1.ReasonTooStale: ErrUnavailable,
+	apiv1.ReasonOverloaded:       ErrOverloaded,
+	apiv1.ReasonLimitReached:     ErrLimit,
+	apiv1.ReasonOutcomeUnknown:   ErrOutcomeUnknown,
+	apiv1.ReasonInvalidArgument:  ErrInvalid,
+	apiv1.ReasonClusterMismatch:  ErrClusterMismatch,
+	apiv1.ReasonPermissionDenied: ErrPermissionDenied,
 }
 
 // Epoch returns the identity's current epoch, or zero if the error does not include it.
@@ -212,20 +195,15 @@ func toError(err error, isWrite bool) *Error {
 	if isWrite && apiv1.HidesOutcome(err) {
 		return &Error{Reason: apiv1.ReasonOutcomeUnknown, Message: "no response was received: " + message, err: err}
 	}
-	switch status.Code(err) {
-	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
-		return &Error{Reason: apiv1.ReasonUnreachable, Message: message, err: err}
-	case codes.Unauthenticated:
-		return &Error{Reason: apiv1.ReasonUnauthenticated, Message: message, err: err}
-	case codes.PermissionDenied:
-		return &Error{Reason: apiv1.ReasonPermissionDenied, Message: message, err: err}
-	case codes.Unimplemented:
-		return &Error{Reason: apiv1.ReasonUnsupportedVersion, Message: message, err: err}
-	case codes.InvalidArgument, codes.OutOfRange,
-		codes.ResourceExhausted: // from gRPC itself, on either side: the message is too large
-		return &Error{Reason: apiv1.ReasonInvalidArgument, Message: message, err: err}
-	}
-	return &Error{Reason: apiv1.ReasonInternal, Message: message, err: err}
+	return &Error{Reason: cmp.Or(codeReasons[status.Code(err)], apiv1.ReasonInternal), Message: message, err: err}
+}
+
+// codeReasons has the reasons for errors that carry none. ResourceExhausted then comes from gRPC
+// itself, on either side: the message is too large.
+var codeReasons = map[codes.Code]apiv1.Reason{
+	codes.Unavailable: apiv1.ReasonUnreachable, codes.DeadlineExceeded: apiv1.ReasonUnreachable, codes.Canceled: apiv1.ReasonUnreachable,
+	codes.InvalidArgument: apiv1.ReasonInvalidArgument, codes.OutOfRange: apiv1.ReasonInvalidArgument, codes.ResourceExhausted: apiv1.ReasonInvalidArgument,
+	codes.Unauthenticated: apiv1.ReasonUnauthenticated, codes.PermissionDenied: apiv1.ReasonPermissionDenied, codes.Unimplemented: apiv1.ReasonUnsupportedVersion,
 }
 
 // itemError returns the error of one item in a batch.
