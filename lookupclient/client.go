@@ -60,8 +60,7 @@ func Open(c Config) (*Client, error) {
 	client.locality, client.metrics = &locality{configured: c.Near}, metrics
 	client.owners = routing.NewOwners(ownerChecker{client})
 	if c.Cache > 0 {
-		client.cache = newLookupCache(client, c.Cache)
-		client.cache.reportDrops(c.Hooks.Invalidate)
+		client.cache = newLookupCache(client, c.Cache, c.Hooks.Invalidate)
 	}
 	return client, nil
 }
@@ -148,10 +147,13 @@ func (c *Client) Lookup(ctx context.Context, id placement.Identity) (Placement, 
 }
 
 func (c *Client) lookup(ctx context.Context, id placement.Identity) (Placement, error) {
-	if c.cache != nil {
-		return c.cache.lookup(ctx, id)
+	fetch := func(ctx context.Context) (Placement, error) {
+		return c.lookupRemote(ctx, &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key})
 	}
-	return c.lookupRemote(ctx, &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key})
+	if c.cache != nil {
+		return c.cache.getOrFetch(ctx, id, 0, &c.cache.lookups, fetch)
+	}
+	return fetch(ctx)
 }
 
 // Forget invalidates the cached placement of id if its epoch is at most the given one. An epoch of

@@ -3,6 +3,7 @@ package lookupclient
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/cache"
@@ -27,18 +28,15 @@ type lookupCache struct {
 	done    chan struct{} // closed when the watch has ended
 }
 
-func newLookupCache(c *Client, limit int) *lookupCache {
+// newLookupCache returns a cache that calls onDrop, which may be nil, for each entry that leaves it.
+func newLookupCache(c *Client, limit int, onDrop func(Placement, Invalidation)) *lookupCache {
 	r := &lookupCache{client: c, entries: cache.New(limit), done: make(chan struct{})}
-	r.watcher = newCacheWatcher(c, r.entries)
+	if onDrop != nil {
+		r.entries.OnDrop = func(e cache.Entry, why cache.Cause) { onDrop(cachedPlacement(e), Invalidation(why)) }
+	}
+	r.watcher = &cacheWatcher{client: c, cache: r.entries, start: time.Now(), bootStart: BootClock()}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
-}
-
-// reportDrops sets the hook for entries that leave the cache. It may be nil.
-func (r *lookupCache) reportDrops(hook func(Placement, Invalidation)) {
-	if hook != nil {
-		r.entries.OnDrop = func(e cache.Entry, why cache.Cause) { hook(cachedPlacement(e), Invalidation(why)) }
-	}
 }
 
 // start starts the watch on first use.
@@ -65,13 +63,6 @@ func (r *lookupCache) close() {
 	if started {
 		<-r.done
 	}
-}
-
-// lookup returns the cached placement of id, or fetches it from a server.
-func (r *lookupCache) lookup(ctx context.Context, id placement.Identity) (Placement, error) {
-	return r.getOrFetch(ctx, id, 0, &r.lookups, func(ctx context.Context) (Placement, error) {
-		return r.client.lookupRemote(ctx, &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key})
-	})
 }
 
 // getOrFetch returns the cached placement of id if its epoch is larger than after. Otherwise it

@@ -8,7 +8,7 @@ import (
 
 // Only settled, linearizable results are cached, and a hit is marked as having no guarantee.
 func TestLookupCache_Put(t *testing.T) {
-	c := newLookupCache(&Client{}, 4)
+	c := newLookupCache(&Client{}, 4, nil)
 	c.close() // do not start the watch
 	c.entries.Reset(0)
 	settled := Placement{

@@ -39,10 +39,6 @@ type cacheWatcher struct {
 	}
 }
 
-func newCacheWatcher(c *Client, entries *cache.Cache) *cacheWatcher {
-	return &cacheWatcher{client: c, cache: entries, start: time.Now(), bootStart: BootClock()}
-}
-
 // now returns the time since the watcher was created. It includes time during which the machine was
 // suspended, because no events were received then.
 func (w *cacheWatcher) now() time.Duration { return max(time.Since(w.start), BootClock()-w.bootStart) }

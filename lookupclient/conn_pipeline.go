@@ -123,18 +123,13 @@ func (c *Conn) observeResults(address string, batch *apiv1.ResultBatch) {
 		c.observeIndex(batch)
 	} else {
 		for _, r := range batch.Results {
-			c.observeOwnIndex(r.Lookup, r.Place, r.AcquireLock, r.ReleaseLock)
+			for _, response := range [...]readResponse{r.Lookup, r.Place, r.AcquireLock, r.ReleaseLock} {
+				if response.GetRead() != nil {
+					c.observeIndex(response)
+				}
+			}
 		}
 	}
 	c.endpoints.MaybeRefresh()
 	c.prober.ProbeUnhealthy()
-}
-
-// observeOwnIndex records the log index of each response that has one.
-func (c *Conn) observeOwnIndex(responses ...readResponse) {
-	for _, r := range responses {
-		if r.GetRead() != nil {
-			c.observeIndex(r)
-		}
-	}
 }

@@ -278,9 +278,7 @@ func (l *Lock) Context() context.Context { return l.scope.context() }
 // Check returns nil if the lock is held right now, and otherwise the reason why not. It reads the
 // clock, so it is accurate even just after a process pause. Call it right before each side effect.
 // Between the check and the side effect, only the token protects the resource.
-func (l *Lock) Check() error {
-	return l.scope.endCause()
-}
+func (l *Lock) Check() error { return l.scope.endCause() }
 
 // Release cancels the lock's context and releases the lock. Call it after the protected work has
 // stopped. If ctx is already done, Release uses its own timeout of two seconds. A broken lock

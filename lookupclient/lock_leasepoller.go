@@ -26,7 +26,7 @@ func (p *leasePoller) fence(l *incarnation, bootClock bool) {
 	p.leases[l] = bootClock
 	p.mu.Unlock()
 
-	l.fenceEvery(time.Hour)
+	l.fence(time.Hour)
 
 	p.mu.Lock()
 	defer p.mu.Unlock()

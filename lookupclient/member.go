@@ -165,8 +165,8 @@ func (c *Client) Join(ctx context.Context, config MemberConfig) (*Member, error)
 	case <-ctx.Done():
 		x.cancel(ErrClosed)
 		<-x.done
-		if err := x.lastSearchError(); err != nil {
-			return nil, fmt.Errorf("join: %w: %w", context.Cause(ctx), err)
+		if x.searchErr != nil { // needs no lock: all searches have returned
+			return nil, fmt.Errorf("join: %w: %w", context.Cause(ctx), x.searchErr)
 		}
 		return nil, fmt.Errorf("join: %w", context.Cause(ctx))
 	case <-c.conn.ctx.Done(): // the client is closed
@@ -185,12 +185,6 @@ func (m *Member) recordSearchError(err error) {
 	if err != nil && (m.searchErr == nil || m.ctx.Err() == nil) {
 		m.searchErr = err
 	}
-}
-
-func (m *Member) lastSearchError() error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.searchErr
 }
 
 // State returns the member's current status. Like [Activation.Check], it reads the clock: Held is

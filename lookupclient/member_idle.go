@@ -126,17 +126,6 @@ type unusedPlacement struct {
 	since       time.Time
 }
 
-// idleTimeouts returns the idle timeout of each kind that has one, in milliseconds, for the leader.
-func (t *activationTable) idleTimeouts() map[string]uint64 {
-	timeouts := map[string]uint64{}
-	for name, k := range t.kinds {
-		if k.IdleTimeout != 0 {
-			timeouts[name] = uint64(k.IdleTimeout.Milliseconds())
-		}
-	}
-	return timeouts
-}
-
 // inUse reports whether id has an activation, or an order or a caller that waits for one.
 func (t *activationTable) inUse(id placement.Identity) bool {
 	return t.activations[id] != nil || t.orphans[id] != nil || t.deferred[id] != nil || t.waiters[id] != nil

@@ -80,11 +80,8 @@ func (c *leaseContext) Err() error {
 const fenceTick = 50 * time.Millisecond
 
 // fence cancels the incarnation when its lease expires, and returns when the incarnation has ended.
-// It depends only on the clock.
-func (l *incarnation) fence() { l.fenceEvery(fenceTick) }
-
-// fenceEvery is like fence, but reads the clock at least once per tick.
-func (l *incarnation) fenceEvery(tick time.Duration) {
+// It depends only on the clock, which it reads at least once per tick.
+func (l *incarnation) fence(tick time.Duration) {
 	for {
 		left := l.remaining()
 		if left <= 0 {

@@ -69,10 +69,11 @@ type searchResult struct {
 
 // firstMessage returns a Resume if the member has an incarnation, and otherwise a Join.
 func (l *memberLoop) firstMessage() *apiv1.FromMember {
+	activating, idleMs := l.table.limits()
 	if l.incarnation != nil {
 		return &apiv1.FromMember{Message: &apiv1.FromMember_Resume{Resume: &apiv1.Resume{
 			Incarnation: uint64(l.incarnation.id), Nonce: uint64(time.Now().UnixNano()), Cluster: l.m.client.conn.Cluster(),
-			MaxActivating: l.table.activationLimits(), IdleTimeoutMs: l.table.idleTimeouts(), ReportsStarts: true,
+			MaxActivating: activating, IdleTimeoutMs: idleMs, ReportsStarts: true,
 		}}}
 	}
 	c, d := &l.m.config, l.m.config.description()
@@ -84,7 +85,7 @@ func (l *memberLoop) firstMessage() *apiv1.FromMember {
 		Member: &apiv1.Member{Name: string(d.ID), Address: d.Address, Kinds: d.Kinds, Labels: c.Labels, Weight: c.Weight, Capacity: c.Capacity},
 		Retry:  &apiv1.Retry{RequestId: l.join.RequestId, KnownIndex: l.join.KnownIndex, Again: again},
 
-		MaxActivating: l.table.activationLimits(), IdleTimeoutMs: l.table.idleTimeouts(), ReportsStarts: true,
+		MaxActivating: activating, IdleTimeoutMs: idleMs, ReportsStarts: true,
 	}}}
 }
 
@@ -157,7 +158,8 @@ func (l *memberLoop) handleWelcome(s *leaderdial.Stream, w *apiv1.Welcome) bool 
 		l.incarnation = newIncarnation(l.m.ctx, id, l.m.config.Now, s.RequestedAt, ttl)
 		l.fenced = l.incarnation.ctx.Done()
 		l.table.incarnation = l.incarnation
-		l.m.tasks.Go(l.incarnation.fence)
+		inc := l.incarnation
+		l.m.tasks.Go(func() { inc.fence(fenceTick) })
 		l.join, l.drained = nil, false
 	case l.incarnation.id == id:
 		l.renewLease(s.RequestedAt, ttl)

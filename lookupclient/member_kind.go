@@ -130,11 +130,14 @@ func newHostedKind(t *activationTable, name string, k Kind) *hostedKind {
 	return &hostedKind{Kind: k, table: t, pool: workpool.Pool{Kind: name, Limit: k.MaxActivating}, stops: stopQueue{reserved: map[*Activation]time.Time{}}}
 }
 
-// activationLimits returns the concurrency of each kind, for the leader.
-func (t *activationTable) activationLimits() map[string]uint32 {
-	limits := map[string]uint32{}
+// limits returns, for the leader, the concurrency of each kind, and the idle timeouts that are set.
+func (t *activationTable) limits() (activating map[string]uint32, idleMs map[string]uint64) {
+	activating, idleMs = map[string]uint32{}, map[string]uint64{}
 	for name, k := range t.kinds {
-		limits[name] = uint32(k.MaxActivating)
+		activating[name] = uint32(k.MaxActivating)
+		if k.IdleTimeout != 0 {
+			idleMs[name] = uint64(k.IdleTimeout.Milliseconds())
+		}
 	}
-	return limits
+	return activating, idleMs
 }

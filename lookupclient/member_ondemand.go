@@ -94,31 +94,24 @@ func (m *Member) wrongEpoch(id placement.Identity, actual, requested placement.E
 // Deprecated: Use [Client.Reach] to place id, and [Member.Do], which starts the activation. A
 // graceful stop does not wait for the callers of Activate, so their writes can be lost.
 func (m *Member) Activate(ctx context.Context, id placement.Identity) (*Activation, error) {
-	for {
-		a, err := m.activateOnce(ctx, id)
-		if !errors.Is(err, errPlacementEnded) {
+	for m.ctx.Err() == nil {
+		p, err := m.client.ensurePlaced(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		if p.Member != m.config.Name {
+			return nil, ErrOwnedElsewhere
+		}
+		if a, err := m.activatePlacement(ctx, p); !errors.Is(err, errPlacementEnded) {
 			return a, err
 		}
 	}
+	return nil, ErrClosed
 }
 
 // errPlacementEnded indicates that the placement ended after it was looked up, so the identity can
 // be placed again.
 var errPlacementEnded = errors.New("the placement has ended")
-
-func (m *Member) activateOnce(ctx context.Context, id placement.Identity) (*Activation, error) {
-	if m.ctx.Err() != nil {
-		return nil, ErrClosed
-	}
-	p, err := m.client.ensurePlaced(ctx, id)
-	if err != nil {
-		return nil, err
-	}
-	if p.Member != m.config.Name {
-		return nil, ErrOwnedElsewhere
-	}
-	return m.activatePlacement(ctx, p)
-}
 
 // activatePlacement returns the activation for a placement that names this member, and starts it if
 // necessary.

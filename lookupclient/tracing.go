@@ -53,8 +53,7 @@ func (t *tracing) call(ctx context.Context, method string, request, response any
 		span.SetAttributes(apiv1.ResponseAttributes(response)...)
 		return nil
 	}
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		span.SetAttributes(apiv1.SpanReason.String(string(e.Reason)))
 	}
 	span.SetStatus(codes.Error, err.Error())

@@ -101,9 +101,8 @@ func (d *Dialer) Dial(member context.Context, first *apiv1.FromMember, prevAddre
 		d.Tasks.Go(func() { x.results <- d.dialOne(member, ctx, r, turns, first) })
 		return true
 	}
-	endpoints := d.Endpoints
-	endpoints.AwaitNames(ctx)
-	list, others := moveToEnd(endpoints.Configured(), prevAddress), moveToEnd(endpoints.Discovered(), prevAddress)
+	d.Endpoints.AwaitNames(ctx)
+	list, others := moveToEnd(d.Endpoints.Configured(), prevAddress), moveToEnd(d.Endpoints.Discovered(), prevAddress)
 	next, wait, started, begin := list, dialStagger, try(route{address: successor}, true), time.Now()
 	for {
 		if len(next) == 0 && !x.reached {
@@ -135,7 +134,7 @@ func (d *Dialer) Dial(member context.Context, first *apiv1.FromMember, prevAddre
 			if d.IsFinal(res.err) {
 				return nil, res.err
 			}
-			x.record(res, endpoints)
+			x.record(res, d.Endpoints)
 			if res.relayTo != "" {
 				if time.Since(begin) >= streamOpenTimeout {
 					continue // servers that disagree about the leader must not prolong the search
