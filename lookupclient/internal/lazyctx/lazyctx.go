@@ -1,5 +1,6 @@
 // Package lazyctx has contexts that are derived from their parent on first use. Timers and
 // cancellation links are a large part of the cost of routing a request, and many requests never wait.
+// The contexts of Reach and of a member's handlers are built on it.
 package lazyctx
 
 import (

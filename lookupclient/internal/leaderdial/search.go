@@ -1,6 +1,6 @@
 // Package leaderdial connects a member to the leader. It searches the servers, follows redirects,
 // falls back to a relay through a follower, and watches for the leader's successor. It knows nothing
-// of leases or activations.
+// of leases or activations: the member supplies the first message, and reads the later ones.
 package leaderdial
 
 import (

@@ -1,5 +1,6 @@
 // Package workpool limits the concurrent calls of one kind's Activate callback, and breaks the
-// deadlock in which the running calls wait for queued ones.
+// deadlock in which the running calls wait for queued ones. A member has one [Pool] for each kind.
+// The pool starts no goroutine and no timer: the member's loop calls [Pool.CheckStall] on each tick.
 package workpool
 
 import (
