@@ -14,6 +14,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	routing "github.com/berth/berth/lookupclient/internal/route"
+	"github.com/berth/berth/lookupclient/internal/workpool"
 	"github.com/berth/berth/placement"
 )
 
@@ -25,11 +26,11 @@ const BatchMax = apiv1.BatchMax
 type Client struct {
 	conn   *Conn
 	api    apiv1.PlacementsClient
-	cache  *lookupCache // nil without a cache
-	leases *leasePoller
-	owners *routing.Owners
+	cache  *lookupCache    // nil without a cache
+	leases *leasePoller    // notices clock jumps for all sessions
+	owners *routing.Owners // shared by the routers that use this client
 
-	locality *locality
+	locality *locality      // supplies the hint for the prefer-local strategy
 	metrics  *clientMetrics // nil without Config.MeterProvider
 
 	hasLogger bool // Config.Logger was set
@@ -59,8 +60,7 @@ func Open(c Config) (*Client, error) {
 	client.locality, client.metrics = &locality{configured: c.Near}, metrics
 	client.owners = routing.NewOwners(ownerChecker{client})
 	if c.Cache > 0 {
-		client.cache = newLookupCache(client, c.Cache)
-		client.cache.reportDrops(c.Hooks.Invalidate)
+		client.cache = newLookupCache(client, c.Cache, c.Hooks.Invalidate)
 	}
 	return client, nil
 }
@@ -147,10 +147,13 @@ func (c *Client) Lookup(ctx context.Context, id placement.Identity) (Placement, 
 }
 
 func (c *Client) lookup(ctx context.Context, id placement.Identity) (Placement, error) {
-	if c.cache != nil {
-		return c.cache.lookup(ctx, id)
+	fetch := func(ctx context.Context) (Placement, error) {
+		return c.lookupRemote(ctx, &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key})
 	}
-	return c.lookupRemote(ctx, &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key})
+	if c.cache != nil {
+		return c.cache.getOrFetch(ctx, id, 0, &c.cache.lookups, fetch)
+	}
+	return fetch(ctx)
 }
 
 // Forget invalidates the cached placement of id if its epoch is at most the given one. An epoch of
@@ -198,9 +201,7 @@ type Result struct {
 // error with the results of the earlier calls.
 func (c *Client) LookupAll(ctx context.Context, ids []placement.Identity) ([]Result, error) {
 	results := make([]Result, 0, len(ids))
-	for len(ids) > 0 {
-		part := ids[:min(len(ids), BatchMax)]
-		ids = ids[len(part):]
+	for part := range slices.Chunk(ids, BatchMax) {
 		begin, done := time.Now(), len(results)
 		resp, err := c.api.BatchLookup(ctx, &apiv1.BatchLookupRequest{Identities: identities(part)})
 		for i, r := range resp.GetResults() {
@@ -235,7 +236,8 @@ func eachResult(n int, results []Result, err error, f func(Result)) {
 func identities(ids []placement.Identity) []*apiv1.Identity {
 	out, messages := make([]*apiv1.Identity, len(ids)), make([]apiv1.Identity, len(ids))
 	for i, id := range ids {
-		if out[i] = &messages[i]; utf8.ValidString(id.Kind) && utf8.ValidString(id.Key) {
+		out[i] = &messages[i]
+		if utf8.ValidString(id.Kind) && utf8.ValidString(id.Key) {
 			out[i].Kind, out[i].Key = id.Kind, id.Key
 		}
 	}
@@ -261,7 +263,7 @@ func (c *Client) Place(ctx context.Context, id placement.Identity) (p Placement,
 func (c *Client) PlaceWith(ctx context.Context, id placement.Identity, o PlaceOptions) (p Placement, created bool, err error) {
 	begin := time.Now()
 	req, resp := &apiv1.PlaceRequest{Kind: id.Kind, Key: id.Key, Retry: &apiv1.Retry{}, Near: nearMessage(cmp.Or(o.Near, c.locality.configured)), Keep: o.Keep}, &apiv1.PlaceResponse{}
-	notePlacing(ctx, id)
+	workpool.NotePlacing(ctx, id)
 	if err = c.conn.invokeOwned(ctx, apiv1.Placements_Place_FullMethodName, req, resp); err == nil {
 		p, created = c.addToCache(placementOf(resp.Placement, resp.Read)), resp.Created
 	}
@@ -314,7 +316,7 @@ func (c *Client) PlaceAllWith(ctx context.Context, ids []placement.Identity, o P
 // request's known index was too old; nothing was applied for those.
 func (c *Client) placeBatch(ctx context.Context, ids []placement.Identity, o PlaceOptions) (results []Result, err error) {
 	req, resp := &apiv1.BatchPlaceRequest{Identities: identities(ids), Near: nearMessage(cmp.Or(o.Near, c.locality.configured)), Keep: o.Keep}, &apiv1.BatchPlaceResponse{}
-	notePlacing(ctx, ids...)
+	workpool.NotePlacing(ctx, ids...)
 	err = c.conn.invokeOwned(ctx, apiv1.Placements_BatchPlace_FullMethodName, req, resp)
 	if err != nil {
 		return nil, err
@@ -335,91 +337,57 @@ func (c *Client) placeBatch(ctx context.Context, ids []placement.Identity, o Pla
 	}
 	placed, err := c.placeBatch(ctx, retry, o)
 	for n, i := range late {
-		if results[i].Err = err; err == nil {
+		if err != nil {
+			results[i].Err = err
+		} else {
 			results[i] = placed[n]
 		}
 	}
 	return results, nil
 }
 
-// pollWaitMax is the longest that one Remove or Move call waits on the server before the client
-// polls again.
-const pollWaitMax = time.Second
+// Level is the consistency level of a lookup.
+type Level uint8
 
-// pollWait returns how long one Remove or Move call may wait on the server. It is short enough for
-// the server to report what it is waiting for before ctx expires.
-func pollWait(ctx context.Context) time.Duration {
-	deadline, ok := ctx.Deadline()
-	if !ok {
-		return pollWaitMax
-	}
-	return max(50*time.Millisecond, min(pollWaitMax, time.Until(deadline)/2))
+const (
+	// Leased is linearizable, and is the default. A server that holds a read lease serves settled
+	// placements locally, and checks everything else with the leader.
+	Leased Level = iota
+	// Leader is linearizable. The leader confirms its leadership after it receives the request.
+	Leader
+	// Stale reads the server's local state, however old, within the bounds set in [Read].
+	Stale
+)
+
+var levels = [...]apiv1.Level_Name{apiv1.Level_LEASED, apiv1.Level_LEADER, apiv1.Level_STALE}
+
+// Read holds the consistency options of a lookup. The zero value is what [Client.Lookup] uses.
+type Read struct {
+	Level Level
+	// MaxStaleness rejects a state that may be older than this. It applies only to [Stale]. Zero
+	// means no limit.
+	MaxStaleness time.Duration
+	// MinIndex requires a state that includes this log index. Pass the index of an earlier result
+	// to get monotonic reads. A server waits 300ms for the index; the client then retries on other
+	// servers until the context is done. Zero means any index.
+	MinIndex uint64
 }
 
-// pollContext returns the context for one Remove or Move call. It adds a timeout if ctx has no
-// deadline.
-func (c *Client) pollContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok {
-		return context.WithCancel(ctx)
+// LookupAt returns the settled placement of id, read with the given options. It bypasses the cache.
+// Besides the errors of [Client.Lookup], it returns [ErrUnavailable] if no server's state is recent
+// enough, and [ErrInvalid] if r is invalid.
+func (c *Client) LookupAt(ctx context.Context, id placement.Identity, r Read) (Placement, error) {
+	req := &apiv1.LookupRequest{Kind: id.Kind, Key: id.Key, MinIndex: r.MinIndex, Level: -1}
+	if int(r.Level) < len(levels) {
+		req.Level = levels[r.Level]
 	}
-	return context.WithTimeoutCause(ctx, pollWaitMax+c.conn.config.Timeout, errCallTimeout)
-}
-
-// markOutcomeUnknown converts a "nothing was changed" error of a Remove or Move call into an
-// unknown outcome, if an earlier call has already started the operation. waitsFor is what the
-// earlier call reported, or empty if there was none.
-func markOutcomeUnknown(err error, what, waitsFor string) error {
-	var e *Error
-	if waitsFor == "" || !errors.As(err, &e) || !e.isUnavailable() && !errors.Is(e, ErrOverloaded) {
-		return err
+	if r.MaxStaleness != 0 {
+		req.MaxStaleness = durationpb.New(r.MaxStaleness)
 	}
-	unknown := *e
-	unknown.Reason = apiv1.ReasonOutcomeUnknown
-	unknown.Message = fmt.Sprintf("%s was started and was waiting for %s; its outcome is unknown because of %s", what, waitsFor, e.Reason)
-	return &unknown
-}
-
-// Remove asks the owner of id to stop and release it, and waits until the placement is no longer
-// visible on any server. If epoch is not zero, only the placement with that epoch is removed. If
-// waiting is not nil, it is called periodically with a description of what Remove is waiting for.
-//
-// Unless it returns ErrFenced, Remove also stops the cluster from keeping id (see
-// [PlaceOptions.Keep]), even if id has no owner at the moment.
-//
-// If the owner does not stop, Remove waits until ctx is done, so give ctx a deadline. If ctx is
-// done after the removal has started, the error wraps the context's cause, and the removal
-// continues in the cluster.
-//
-// Remove also returns [ErrNotPlaced], [ErrFenced], [ErrUnavailable], [ErrInvalid] or [ErrOutcomeUnknown].
-// After ErrOutcomeUnknown, the removal may have started.
-func (c *Client) Remove(ctx context.Context, id placement.Identity, epoch placement.Epoch, waiting func(what string)) error {
-	defer c.Forget(id, 0) // the invalidation from the watch may arrive later
-	waitsFor := ""
-	for first := true; ; first = false {
-		call, cancel := c.pollContext(ctx)
-		resp, err := c.api.Remove(call, &apiv1.RemoveRequest{Kind: id.Kind, Key: id.Key, Epoch: uint64(epoch), Wait: durationpb.New(pollWait(ctx))})
-		cancel()
-		if err != nil {
-			if e, ok := err.(*Error); ok && !first && (e.Is(ErrNotPlaced) || e.Is(ErrFenced)) {
-				return nil // the removal completed between two calls
-			}
-			if waitsFor != "" && ctx.Err() != nil {
-				return fmt.Errorf("removal of %v is still in progress, waiting for %s: %w", id, waitsFor, context.Cause(ctx))
-			}
-			return markOutcomeUnknown(err, fmt.Sprintf("removal of %v", id), waitsFor)
-		}
-		if resp.Done {
-			return nil
-		}
-		// Pin the epoch, so that the next call does not remove a newer placement. A released
-		// placement has no epoch; use 1 then, which no placement ever has.
-		epoch = cmp.Or(placement.Epoch(resp.Placement.GetEpoch()), epoch, 1)
-		if waiting != nil {
-			waiting(resp.WaitsFor)
-		}
-		waitsFor = resp.WaitsFor
-		if ctx.Err() != nil {
-			return fmt.Errorf("removal of %v is still in progress, waiting for %s: %w", id, resp.WaitsFor, context.Cause(ctx))
-		}
+	begin := time.Now()
+	p, err := c.lookupRemote(ctx, req)
+	if h := c.conn.config.Hooks.Lookup; h != nil {
+		h(p, err, time.Since(begin))
 	}
+	return p, err
 }

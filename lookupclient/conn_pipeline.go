@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -30,7 +29,8 @@ type firstAttempt struct {
 }
 
 // startPipelined starts a call on a pipeline, if that is possible.
-func (c *Conn) startPipelined(ctx context.Context, now, deadline time.Time, method string, args, reply any, opts []grpc.CallOption) firstAttempt {
+func (c *Conn) startPipelined(ctx context.Context, now, deadline time.Time, rpc *call) firstAttempt {
+	method, args, reply, opts := rpc.method, rpc.args, rpc.reply, rpc.opts
 	if !pipeline.Carries(method, args, reply) || !onlyStaticOptions(opts) || ctx.Err() != nil || !now.Before(deadline) {
 		return firstAttempt{}
 	}
@@ -57,7 +57,8 @@ func (c *Conn) startPipelined(ctx context.Context, now, deadline time.Time, meth
 }
 
 // succeedsQuickly waits briefly for a pipelined call. If the call succeeds, it fills in reply.
-func (c *Conn) succeedsQuickly(ctx context.Context, first firstAttempt, method string, args, reply any) bool {
+func (c *Conn) succeedsQuickly(ctx context.Context, rpc *call) bool {
+	first, method, args, reply := rpc.first, rpc.method, rpc.args, rpc.reply
 	if !first.call.Poll(ctx, reply) {
 		return false
 	}
@@ -122,18 +123,13 @@ func (c *Conn) observeResults(address string, batch *apiv1.ResultBatch) {
 		c.observeIndex(batch)
 	} else {
 		for _, r := range batch.Results {
-			c.observeOwnIndex(r.Lookup, r.Place, r.AcquireLock, r.ReleaseLock)
+			for _, response := range [...]readResponse{r.Lookup, r.Place, r.AcquireLock, r.ReleaseLock} {
+				if response.GetRead() != nil {
+					c.observeIndex(response)
+				}
+			}
 		}
 	}
 	c.endpoints.MaybeRefresh()
 	c.prober.ProbeUnhealthy()
-}
-
-// observeOwnIndex records the log index of each response that has one.
-func (c *Conn) observeOwnIndex(responses ...readResponse) {
-	for _, r := range responses {
-		if r.GetRead() != nil {
-			c.observeIndex(r)
-		}
-	}
 }

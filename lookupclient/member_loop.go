@@ -3,68 +3,60 @@ package lookupclient
 import (
 	"context"
 	"errors"
-	"sync"
+	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/lookupclient/internal/leaderdial"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/lease"
 )
 
-// memberLoop is the event loop that owns a member's state. It runs on one goroutine, and receives
-// events from the stream, the Kind callbacks and the clock.
+// memberLoop is the event loop of a member. It runs on one goroutine, and receives events from the
+// stream, the Kind callbacks and the clock. It keeps the connection and the lease, and passes the
+// cluster's orders to the table. Only that goroutine uses the fields, unless noted otherwise.
 type memberLoop struct {
-	m           *Member
-	incarnation *incarnation  // nil while the member is not joined
-	stream      *memberStream // nil while disconnected from the leader
-	prevAddress string        // server address of the previous stream, if any
-	successor   string        // address of a leader that watch has reported and no search has tried
-	watch       followerWatch // outlasts the stream, so that it also ends the backoff of a search
-	connecting  bool
-	searchDone  chan searchResult // unbuffered, so the sender can close a stream that is not received
-	// The loop holds activationsMu to change activations, and other goroutines to read it.
-	activationsMu sync.RWMutex
-	activations   map[placement.Identity]*Activation
-	kinds         map[string]*hostedKind // never changes
-	stopWaits     map[*Activation]*stopWait
-	// of ended incarnations, or never confirmed, with a callback still running
-	orphans  map[placement.Identity]*Activation
-	deferred map[placement.Identity]*apiv1.Held               // orders that wait for a callback to return
-	waiters  map[placement.Identity][]chan<- activationResult // callers of Member.Activate
-	// of a Join in doubt; nil before the first attempt
-	join       *apiv1.Retry
-	backoff    *backoff.ExponentialBackOff
-	connectAt  time.Duration // earliest time of the next search
-	keepalives lease.Asking
-	load       loadProbe
-	ttl        time.Duration
-	reports    reportQueue
-	leaving    *leaveOp
-	lingering  *linger // a Leave that stops nothing yet; leaving is nil until that ends
-	drained    bool    // the cluster has acknowledged Drain
-	held       int
-	lost       int
-	fenced     <-chan struct{} // closed when the incarnation ends
+	m     *Member
+	table *activationTable
 
+	// The connection to the leader.
+	dialer      *leaderdial.Dialer          // never changes; searches use it too
+	stream      *leaderdial.Stream          // nil while disconnected
+	unverified  [][]*Activation             // chunks that verifyOwnership has yet to send on stream
+	watch       leaderdial.Watch            // outlasts the stream, so that it also ends the backoff of a search
+	prevAddress string                      // server address of the previous stream, if any
+	successor   string                      // address of a leader that watch has reported and no search has tried
+	connecting  bool                        // a search is in progress
+	stopSearch  atomic.Bool                 // the search reads it, and then dials no further servers
+	searchDone  chan searchResult           // unbuffered, so the sender can close a stream that is not received
+	backoff     *backoff.ExponentialBackOff // between searches
+	connectAt   time.Duration               // earliest time of the next search, by the member's clock
+	join        *apiv1.Retry                // of a Join whose outcome is unknown; nil before the first attempt
+
+	// The lease.
+	incarnation  *incarnation          // nil while the member is not joined
+	fenced       <-chan struct{}       // closed when the incarnation ends
+	ttl          time.Duration         // of the latest grant
+	keepalives   lease.Asking          // matches a response with the time of its request
+	load         loadProbe             // supplies the figure in each keepalive
+	lost         int                   // leases that were lost
 	previous     placement.Incarnation // the last incarnation that lost its lease
-	declarations []*declaration
-	abandonedAt  time.Time // when the loop last gave up on a callback of an orphan
+	declarations []*declaration        // calls of DeclareStopped that wait for the leader
+
+	// The phases of a Leave.
+	lingering *linger  // not nil while activations may finish by themselves
+	leaving   *leaveOp // not nil from then on
+	drained   bool     // the cluster has acknowledged Drain
 }
 
 func newMemberLoop(m *Member) *memberLoop {
 	b := backoff.NewExponentialBackOff()
 	b.InitialInterval, b.MaxInterval = 20*time.Millisecond, reconnectDelayMax/2
-	l := &memberLoop{
-		m: m, backoff: b, keepalives: lease.NewAsking(uint64(time.Now().UnixNano())), activations: map[placement.Identity]*Activation{}, orphans: map[placement.Identity]*Activation{},
-		deferred: map[placement.Identity]*apiv1.Held{}, waiters: map[placement.Identity][]chan<- activationResult{},
-		reports: newReportQueue(0), searchDone: make(chan searchResult),
-		kinds: map[string]*hostedKind{}, stopWaits: map[*Activation]*stopWait{},
-	}
-	for name, kind := range m.config.Kinds {
-		l.kinds[name] = newHostedKind(l, name, kind)
-	}
+	l := &memberLoop{m: m, table: m.table, backoff: b, keepalives: lease.NewAsking(uint64(time.Now().UnixNano())), searchDone: make(chan searchResult)}
+	l.dialer = m.newDialer(l.stopSearch.Load)
 	return l
 }
 
@@ -74,8 +66,6 @@ const (
 	// reconnectDelayMax is the maximum delay between searches for the leader, including up to 50%
 	// jitter.
 	reconnectDelayMax = time.Second
-	// resendInterval is how long the member waits for a response before it resends a message.
-	resendInterval = 2 * time.Second
 )
 
 // alwaysReady is a closed channel.
@@ -95,7 +85,7 @@ func (l *memberLoop) run() {
 		var inbox <-chan *apiv1.ToMember
 		var down <-chan error
 		if l.stream != nil {
-			inbox, down = l.stream.inbox, l.stream.down
+			inbox, down = l.stream.Inbox, l.stream.Down
 		}
 		var more <-chan struct{}
 		if l.leaving != nil && l.leaving.more {
@@ -110,7 +100,7 @@ func (l *memberLoop) run() {
 			l.handleMessage(msg)
 		case err := <-down:
 			l.onStreamDown(err)
-		case address := <-l.watch.successor:
+		case address := <-l.watch.Successor:
 			l.onLeaderChanged(address)
 		case <-l.fenced:
 			l.onLeaseExpired()
@@ -136,7 +126,9 @@ func (l *memberLoop) run() {
 			l.close()
 			return
 		}
-		l.flush()
+		if l.stream != nil {
+			l.table.reports.flush(l.stream.Send, l.m.config.Now)
+		}
 	}
 }
 
@@ -156,17 +148,17 @@ func (l *memberLoop) drainEvents() {
 func (l *memberLoop) publish() {
 	l.m.mu.Lock()
 	before := l.m.state.Held
-	l.m.state, l.m.incarnation = MemberState{Held: l.held, Lost: l.lost, Previous: l.previous}, l.incarnation
+	l.m.state, l.m.incarnation = MemberState{Held: l.table.held, Lost: l.lost, Previous: l.previous}, l.incarnation
 	s := &l.m.state
 	if l.incarnation != nil {
 		s.Incarnation = l.incarnation.id
 	}
 	if l.stream != nil {
-		s.Server = l.stream.server
+		s.Server = l.stream.Server
 	}
 	l.m.mu.Unlock()
-	if l.held != before && l.m.config.OnChange != nil {
-		l.m.config.OnChange(l.held)
+	if l.table.held != before && l.m.config.OnChange != nil {
+		l.m.config.OnChange(l.table.held)
 	}
 }
 
@@ -190,7 +182,7 @@ func (l *memberLoop) onStreamDown(err error) {
 
 // onLeaderChanged resumes at the successor of the leader of the latest stream.
 func (l *memberLoop) onLeaderChanged(address string) {
-	l.watch.stop()
+	l.watch.Stop()
 	l.successor, l.connectAt = address, 0
 	l.backoff.Reset()
 	l.onStreamDown(errors.New("a follower reports a new leader"))
@@ -200,8 +192,8 @@ func (l *memberLoop) onLeaderChanged(address string) {
 // the stream's goroutines.
 func (l *memberLoop) closeStream() {
 	if l.stream != nil {
-		l.m.tasks.Go(l.stream.close)
-		l.prevAddress, l.stream = l.stream.address, nil
+		l.m.tasks.Go(l.stream.Close)
+		l.prevAddress, l.stream, l.unverified = l.stream.Address, nil, nil
 	}
 }
 
@@ -211,7 +203,7 @@ func (l *memberLoop) onLeaseExpired() {
 	if l.incarnation == nil || l.m.ctx.Err() != nil {
 		return
 	}
-	id, held := l.incarnation.id, l.held
+	id, held := l.incarnation.id, l.table.held
 	l.endIncarnation(ErrLeaseLost)
 	l.onLeaseLost(id)
 	l.m.client.conn.config.Logger.Warn("member lost its lease and is stopping all activations", "member", l.m.config.Name, "incarnation", id, "held", held)
@@ -231,29 +223,15 @@ func (l *memberLoop) handleGone() {
 	}
 }
 
-// endIncarnation ends the incarnation and discards its state. Activations with a running callback
-// become orphans: this process does not activate their identities again until the callback returns.
+// endIncarnation ends the incarnation and discards its state.
 func (l *memberLoop) endIncarnation(cause error) {
 	l.incarnation.cancel(cause)
 	l.endLinger()
 	if x := l.leaving; x != nil {
-		x.queue, x.unreleased = nil, append(x.unreleased, l.unreleased()...)
+		x.queue, x.unreleased = nil, append(x.unreleased, l.table.unreleased()...)
 	}
 	l.incarnation, l.fenced, l.drained = nil, nil, false
-	ended := l.activations
-	l.activationsMu.Lock()
-	l.activations = map[placement.Identity]*Activation{}
-	l.activationsMu.Unlock()
-	clear(l.deferred)
-	for _, a := range ended {
-		a.endSpan(cause)
-		l.orphan(a, cause)
-	}
-	for id := range l.waiters {
-		l.notifyWaiters(id, activationResult{err: cause})
-	}
-	l.reports = newReportQueue(l.reports.nonce)
-	l.held = 0
+	l.table.endIncarnation(cause)
 }
 
 // handleMessage handles a message from the leader.
@@ -267,20 +245,22 @@ func (l *memberLoop) handleMessage(msg *apiv1.ToMember) {
 	case *apiv1.ToMember_Activate:
 		for _, h := range x.Activate.Held {
 			if !l.refuseOrder(h) {
-				l.activate(h)
+				l.table.activate(h)
 			}
 		}
 	case *apiv1.ToMember_Cordoned:
 		l.handleCordoned(x.Cordoned)
 	case *apiv1.ToMember_Stop:
 		for _, h := range x.Stop.Held {
-			l.handleStop(h)
+			if l.table.handleStop(h) && l.leaving != nil {
+				l.leaving.stopped++
+			}
 		}
 	case *apiv1.ToMember_Owned:
-		l.handleOwned(x.Owned.GetHeld())
+		l.table.handleOwned(x.Owned.GetHeld())
 	case *apiv1.ToMember_Outcome:
 		for _, o := range x.Outcome.Outcomes {
-			l.handleOutcome(o)
+			l.table.handleOutcome(o)
 		}
 	case *apiv1.ToMember_Gone:
 		l.handleGone()
@@ -303,11 +283,11 @@ func (l *memberLoop) handleMessage(msg *apiv1.ToMember) {
 // tick enforces the kinds' limits, reconnects if necessary, sends keepalives, and resends
 // unacknowledged reports.
 func (l *memberLoop) tick() {
-	l.checkStopWaits()
-	for _, k := range l.kinds {
-		l.passivate(k)
-		l.releaseUnused(k)
-		k.pool.checkStall()
+	l.table.checkStopWaits()
+	for _, k := range l.table.kinds {
+		l.table.passivate(k)
+		l.table.releaseUnused(k)
+		k.pool.CheckStall()
 		l.reportStarts(k)
 	}
 	l.sendDeclarations()
@@ -319,7 +299,7 @@ func (l *memberLoop) tick() {
 	switch {
 	case !l.keepalives.Outstanding() && now >= requestedAt+l.ttl/4:
 		nonce, _ := l.keepalives.Ask(lease.Instant(now)) // record the time before sending
-		l.stream.send(&apiv1.FromMember{Message: &apiv1.FromMember_Keepalive{Keepalive: &apiv1.Keepalive{Nonce: nonce, Load: l.load.take()}}})
+		l.stream.Send(&apiv1.FromMember{Message: &apiv1.FromMember_Keepalive{Keepalive: &apiv1.Keepalive{Nonce: nonce, Load: l.load.take()}}})
 	case l.keepalives.Outstanding() && now >= requestedAt+l.ttl/2:
 		// This server is probably unable to confirm its leadership. Another one may be the leader
 		// now.
@@ -327,12 +307,12 @@ func (l *memberLoop) tick() {
 		return
 	}
 	l.load.start(l.m)
-	if l.reports.overdue(now) {
-		l.requeueReports()
+	if l.table.reports.overdue(now) {
+		l.table.reports.requeue()
 	}
-	if s := l.stream; len(s.unverified) > 0 && s.due("acting", now) {
-		l.sendOwnershipQuery(s.unverified[0])
-		s.unverified = s.unverified[1:]
+	if len(l.unverified) > 0 && l.stream.Due("acting", now) {
+		l.sendOwnershipQuery(l.unverified[0])
+		l.unverified = l.unverified[1:]
 	}
 }
 
@@ -343,10 +323,52 @@ func (l *memberLoop) close() {
 		l.leaving.finish(context.Cause(l.m.ctx))
 	}
 	l.closeStream()
-	l.watch.stop()
-	clear(l.waiters) // they see that the member has stopped
+	l.watch.Stop()
+	clear(l.table.waiters) // they see that the member has stopped
 	if l.incarnation != nil {
 		l.endIncarnation(context.Cause(l.m.ctx))
 	}
 	l.publish()
+}
+
+// loadProbe calls [MemberConfig.Load] once for each keepalive, off the member's loop.
+type loadProbe struct {
+	started bool // a call has started since the last keepalive; only the loop uses it
+	running atomic.Bool
+	figure  atomic.Pointer[float64] // valid and not yet sent
+}
+
+// start begins the call for the next keepalive, unless it has begun or the previous one is running.
+func (p *loadProbe) start(m *Member) {
+	if m.config.Load == nil || p.started || !p.running.CompareAndSwap(false, true) {
+		return
+	}
+	p.started = true
+	m.tasks.Go(func() {
+		defer p.running.Store(false)
+		if figure, err := callLoad(m.config.Load); err != nil {
+			m.client.conn.warnings.warn("member's load figure is ignored", "", "member", m.config.Name, "error", err)
+		} else {
+			p.figure.Store(&figure)
+		}
+	})
+}
+
+// take returns the figure for a keepalive, or nil if there is no new one.
+func (p *loadProbe) take() *float64 {
+	p.started = false
+	return p.figure.Swap(nil)
+}
+
+func callLoad(load func() float64) (figure float64, err error) {
+	defer func() {
+		if v := recover(); v != nil {
+			err = fmt.Errorf("MemberConfig.Load panicked: %v", v)
+		}
+	}()
+	figure = load()
+	if figure >= 0 && figure <= placement.ReportedLoadMax { // false for NaN
+		return figure, nil
+	}
+	return 0, fmt.Errorf("MemberConfig.Load returned %v: must be 0 to %g", figure, float64(placement.ReportedLoadMax))
 }
