@@ -5,23 +5,23 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/berth/berth/raftnode/internal/api"
 	"github.com/berth/berth/raftnode/internal/diagnosis"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader"
+	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )
 
-// backend adapts a Node to [api.Backend].
+// backend adapts a Node to [serving.Backend].
 type backend struct{ node *Node }
 
-var _ api.Backend = backend{}
+var _ serving.Backend = backend{}
 
 // Self returns the server's static properties.
-func (b backend) Self() api.Self {
+func (b backend) Self() serving.Self {
 	n := b.node
-	return api.Self{
+	return serving.Self{
 		Name: n.config.Name, Incarnation: n.identity().Incarnation, RaftAddress: n.raftAddress, GRPCAddress: n.grpcAddress,
 		HTTPAddress: n.httpAddress, Version: n.config.Version, Started: n.started, PlacementsMax: n.config.PlacementsMax,
 	}
@@ -59,7 +59,7 @@ func (b backend) Leased() (*snapshot.View, *group.ReadLease, lease.Instant) {
 func (b backend) Monitor() *diagnosis.Monitor { return b.node.monitor }
 
 // Looked counts a lookup.
-func (b backend) Looked(p api.Path) { b.node.metrics.lookups[p].Inc() }
+func (b backend) Looked(p serving.Path) { b.node.metrics.lookups[p].Inc() }
 
 // Peer returns a connection for forwarding calls to another server.
 func (b backend) Peer(name string) (grpc.ClientConnInterface, error) {

@@ -48,7 +48,12 @@
 //	internal/events         an in-memory buffer of recent events
 //	internal/leader         the leader's work: member leases, activations, the barrier
 //	internal/api            the gRPC API
-//	internal/apimsg         conversions to the API's messages
+//	internal/apimsg         the API's messages and errors, and their size limits
+//	internal/serving        what the API's handlers share: views, the leader, time budgets
+//	internal/intake         size checks before decoding, request memory
+//	internal/forward        running a call on the leader
+//	internal/admission      fair shares of the leader, the placement quota
+//	internal/memberstream   a member's stream, its reports and its relay
 //	internal/watch          event streams
 //	internal/httpapi        the JSON API
 //	internal/gateway        generated from berth.proto

@@ -11,8 +11,8 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/api"
 	"github.com/berth/berth/raftnode/internal/bootstrap"
+	"github.com/berth/berth/raftnode/internal/serving"
 )
 
 // serveLivez succeeds as long as the process runs. It never depends on other servers, because
@@ -51,7 +51,7 @@ func (n *Node) readinessChecks(ctx context.Context, exclude func(string) bool) [
 	add("cluster", func() (bool, string) {
 		switch {
 		case g != nil && len(g.Servers()) == 0:
-			return false, api.NotTakenIn
+			return false, serving.NotTakenIn
 		case g != nil:
 			return true, n.Cluster()
 		case n.Cluster() != "":

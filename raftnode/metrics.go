@@ -14,8 +14,8 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/access"
-	"github.com/berth/berth/raftnode/internal/api"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/serving"
 )
 
 // metrics holds a server's metrics in a private registry. Metrics use base units, and no label
@@ -27,7 +27,7 @@ type metrics struct {
 	writes   *prometheus.HistogramVec
 	garbage  prometheus.Counter
 	shed     prometheus.Counter
-	lookups  [5]prometheus.Counter // by api.Path
+	lookups  [5]prometheus.Counter // by serving.Path
 }
 
 func newMetrics(n *Node) *metrics {
@@ -55,8 +55,8 @@ func newMetrics(n *Node) *metrics {
 		Name: "berth_lease_misses_total", Help: "Lookups that could not be served under a read lease, by reason: no_lease or not_settled.",
 	}, []string{"reason"})
 	m.lookups = [...]prometheus.Counter{
-		api.ByLease: lookups.WithLabelValues("lease"), api.ByLeader: lookups.WithLabelValues("leader"), api.ByStale: lookups.WithLabelValues("stale"),
-		api.NoLease: misses.WithLabelValues("no_lease"), api.NotSettled: misses.WithLabelValues("not_settled"),
+		serving.ByLease: lookups.WithLabelValues("lease"), serving.ByLeader: lookups.WithLabelValues("leader"), serving.ByStale: lookups.WithLabelValues("stale"),
+		serving.NoLease: misses.WithLabelValues("no_lease"), serving.NotSettled: misses.WithLabelValues("not_settled"),
 	}
 	m.registry.MustRegister(m.calls, m.writes, m.garbage, m.shed, lookups, misses, placementCollector{n},
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), (*stateCollector)(m))

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/stats"
 
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/api"
+	"github.com/berth/berth/raftnode/internal/serving"
 )
 
 // tracerScope is the instrumentation scope of a server's spans.
@@ -47,7 +47,7 @@ func (t tracing) serverOptions(unary ...grpc.UnaryServerInterceptor) []grpc.Serv
 	if t.tracer == nil {
 		return []grpc.ServerOption{grpc.ChainUnaryInterceptor(unary...)}
 	}
-	return []grpc.ServerOption{grpc.StatsHandler(otelgrpc.NewServerHandler(t.handlerOptions()...)), grpc.ChainUnaryInterceptor(api.Describe), grpc.ChainUnaryInterceptor(unary...)}
+	return []grpc.ServerOption{grpc.StatsHandler(otelgrpc.NewServerHandler(t.handlerOptions()...)), grpc.ChainUnaryInterceptor(serving.Describe), grpc.ChainUnaryInterceptor(unary...)}
 }
 
 // dialOptions returns the options for a connection to another server.

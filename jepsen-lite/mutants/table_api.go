@@ -14,7 +14,7 @@ func apiMutants() []Mutant {
 		{
 			Name: "revealed-early", About: "a member's release is acknowledged before all servers see it (S7)", Checkers: staleRead,
 			Package: "raftnode", Test: "TestReadLease_Released_IsAnsweredWhenAllSeeIt",
-			patches: []patch{{"raftnode/internal/api/memberreports.go", "group.Complete(m.group.View(), removed)", "true"}},
+			patches: []patch{{"raftnode/internal/memberstream/reports.go", "group.Complete(m.Group.View(), removed)", "true"}},
 			Gap:     "in the simulation, a member never passes that acknowledgment on to a client",
 		},
 		{
@@ -23,8 +23,8 @@ func apiMutants() []Mutant {
 		},
 		{
 			Name: "ack-before-commit", About: "a removal is acknowledged when it is proposed, not when it is committed", Checkers: append([]string{"order", "linearizable"}, twoOwners...),
-			patches: []patch{{"raftnode/internal/api/remove.go", "	r, err := t.propose(ctx, command)\n",
-				"	if ctx.Err() == nil {\n		go func() { _, _ = t.propose(context.WithoutCancel(ctx), command) }()\n		return &apiv1.RemoveResponse{Done: true, Read: s.readInfo(ctx, t.group.View())}, nil\n	}\n	r, err := t.propose(ctx, command)\n"}},
+			patches: []patch{{"raftnode/internal/api/remove.go", "	r, err := t.Propose(ctx, command)\n",
+				"	if ctx.Err() == nil {\n		go func() { _, _ = t.Propose(context.WithoutCancel(ctx), command) }()\n		return &apiv1.RemoveResponse{Done: true, Read: s.ReadInfo(ctx, t.Group.View())}, nil\n	}\n	r, err := t.Propose(ctx, command)\n"}},
 		},
 		{
 			Name: "session-without-pulse", About: "the leader renews lock sessions without confirming its leadership", Checkers: twoHolders,
@@ -33,11 +33,11 @@ func apiMutants() []Mutant {
 		},
 		{
 			Name: "refusal-of-what-was-done", About: "some moves are reported as rejected although they were applied", Checkers: wrongResult,
-			patches: []patch{{"raftnode/internal/api/move.go", "	return m.await(ctx, s, wait)\n", "	resp, err := m.await(ctx, s, wait)\n	if resp.GetDone() && resp.Placement.Epoch>>12%3 == 0 {\n		return nil, memberUnknown(req.To)\n	}\n	return resp, err\n"}},
+			patches: []patch{{"raftnode/internal/api/move.go", "	return m.await(ctx, s, wait)\n", "	resp, err := m.await(ctx, s, wait)\n	if resp.GetDone() && resp.Placement.Epoch>>12%3 == 0 {\n		return nil, apimsg.MemberUnknown(req.To)\n	}\n	return resp, err\n"}},
 		},
 		{
 			Name: "breaks-nothing", About: "BreakLock reports success without breaking the lock", Checkers: []string{"requests"},
-			patches: []patch{{"raftnode/internal/api/locks.go", "	r, err := t.propose(ctx, c)\n	if err != nil {\n		return nil, err\n	}\n	if err := lockError(t, req.Name, &r); err != nil {\n		return nil, err\n	}\n	v := t.group.View()\n", "	v := t.group.View()\n	r := fsm.Result{Verdict: placement.Done}\n"}},
+			patches: []patch{{"raftnode/internal/api/locks.go", "	r, err := t.Propose(ctx, c)\n	if err != nil {\n		return nil, err\n	}\n	if err := lockError(t, req.Name, &r); err != nil {\n		return nil, err\n	}\n	v := t.Group.View()\n", "	v := t.Group.View()\n	r := fsm.Result{Verdict: placement.Done}\n"}},
 		},
 		{
 			Name: "watch-skips", About: "a resumed watch skips the events of the next index", Checkers: wrongEvents,

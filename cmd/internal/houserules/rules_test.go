@@ -47,8 +47,10 @@ var mayImport = map[string][]string{
 		"snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/group", "raftnode/internal/membership", "raftnode/internal/peerv1", "raftnode/internal/port", "raftnode/internal/storage",
 		"internal/dnsname", "internal/mtls", "internal/throttle",
 	},
-	"raftnode/internal/httpapi":    {"raftnode/internal/access", "lookupclient/apiv1", "raftnode/internal/api", "raftnode/internal/gateway", "internal/safetext", "internal/typed"},
-	"raftnode/internal/membership": {"internal/throttle", "placement", "snapshot", "fsm", "raftnode/internal/api", "raftnode/internal/group", "raftnode/internal/levels", "raftnode/internal/peerv1"},
+	"raftnode/internal/httpapi": {
+		"internal/safetext", "internal/typed", "lookupclient/apiv1", "raftnode/internal/access", "raftnode/internal/api", "raftnode/internal/apimsg", "raftnode/internal/gateway", "raftnode/internal/intake",
+	},
+	"raftnode/internal/membership": {"fsm", "internal/throttle", "placement", "raftnode/internal/group", "raftnode/internal/levels", "raftnode/internal/peerv1", "snapshot"},
 	"raftnode/internal/levels":     {"snapshot", "raftnode/internal/group"},
 	"raftnode/internal/peer": {
 		"internal/protocodec", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/lease", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/membership", "raftnode/internal/peerv1",
@@ -72,13 +74,24 @@ var mayImport = map[string][]string{
 	"raftnode/internal/leader/locktimer": {"placement", "snapshot", "fsm", "raftnode/lease"},
 
 	"raftnode/internal/rebalance": {"placement", "snapshot", "fsm", "raftnode/lease"},
-	"raftnode/internal/apimsg":    {"placement", "snapshot", "lookupclient/apiv1"},
+	"raftnode/internal/apimsg":    {"fsm", "internal/safetext", "lookupclient/apiv1", "placement", "raftnode/internal/group", "raftnode/internal/leader", "snapshot"},
 	"raftnode/internal/watch":     {"raftnode/internal/access", "placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/apimsg", "raftnode/internal/events"},
 	"raftnode/internal/access":    {"lookupclient/apiv1", "internal/role", "internal/throttle"},
+	"raftnode/internal/serving": {
+		"fsm", "internal/role", "lookupclient/apiv1", "placement", "raftnode/internal/access", "raftnode/internal/apimsg", "raftnode/internal/diagnosis", "raftnode/internal/group",
+		"raftnode/internal/leader", "raftnode/internal/levels", "raftnode/lease", "snapshot",
+	},
+	"raftnode/internal/intake":    {"internal/protocodec", "lookupclient/apiv1", "placement", "raftnode/internal/apimsg", "raftnode/internal/serving", "raftnode/internal/watch"},
+	"raftnode/internal/forward":   {"fsm", "lookupclient/apiv1", "raftnode/internal/access", "raftnode/internal/apimsg", "raftnode/internal/group", "raftnode/internal/serving", "snapshot"},
+	"raftnode/internal/admission": {"fsm", "lookupclient/apiv1", "placement", "raftnode/internal/apimsg", "raftnode/internal/leader", "raftnode/internal/serving", "snapshot"},
+	"raftnode/internal/memberstream": {
+		"fsm", "lookupclient/apiv1", "placement", "raftnode/internal/access", "raftnode/internal/apimsg", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/serving",
+		"snapshot",
+	},
 	"raftnode/internal/api": {
-		"internal/protocodec", "raftnode/internal/worker", "raftnode/internal/access", "internal/role", "raftnode/internal/apimsg", "raftnode/internal/watch", "raftnode/internal/rebalance",
-		"placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/internal/events", "raftnode/internal/group", "raftnode/internal/leader", "raftnode/internal/peerv1",
-		"raftnode/internal/diagnosis", "raftnode/internal/leader/locktimer", "raftnode/internal/levels", "raftnode/lease", "internal/safetext", "internal/typed",
+		"fsm", "internal/role", "internal/safetext", "internal/typed", "lookupclient/apiv1", "placement", "raftnode/internal/access", "raftnode/internal/admission",
+		"raftnode/internal/apimsg", "raftnode/internal/events", "raftnode/internal/forward", "raftnode/internal/group", "raftnode/internal/intake", "raftnode/internal/leader/locktimer", "raftnode/internal/levels", "raftnode/internal/membership",
+		"raftnode/internal/memberstream", "raftnode/internal/peerv1", "raftnode/internal/rebalance", "raftnode/internal/serving", "raftnode/internal/watch", "raftnode/internal/worker", "raftnode/lease", "snapshot",
 	},
 	"raftnode":                  {"internal/role", "placement", "snapshot", "fsm", "lookupclient/apiv1", "raftnode/lease", "raftnode/internal/", "internal/advertise", "internal/bootclock", "internal/mtls", "internal/safetext", "internal/throttle"},
 	"raftnode/raftnodetest":     {"snapshot", "fsm", "lookupclient/apiv1", "raftnode", "raftnode/lease"},

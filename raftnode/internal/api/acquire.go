@@ -10,8 +10,10 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/leader/locktimer"
+	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -39,12 +41,12 @@ func (s *Server) AcquireLock(ctx context.Context, req *apiv1.AcquireLockRequest)
 		if open, err = openCommand(req.Ttl, req.Holder, "", req.Retry); err != nil {
 			return nil, err
 		}
-		open.Request = itemRequest(open.Request, 0)
+		open.Request = apimsg.ItemRequest(open.Request, 0)
 	}
-	if a.leaderHandle, err = s.requireLeader(); err != nil {
+	if a.Leader, err = s.RequireLeader(); err != nil {
 		return nil, err
 	}
-	if err := a.checkSession(ctx, a.body.Session); err != nil { // before any wait
+	if err := a.CheckSession(ctx, a.body.Session); err != nil { // before any wait
 		return nil, err
 	}
 	if free, err := a.awaitPreviousHolders(ctx); err != nil {
@@ -52,20 +54,20 @@ func (s *Server) AcquireLock(ctx context.Context, req *apiv1.AcquireLockRequest)
 	} else if !free {
 		return s.acquireResponse(ctx, a, false), nil
 	}
-	leaveGate, err := s.admission.admitLocks(ctx, 1)
+	leaveGate, err := s.admission.AdmitLocks(ctx, 1)
 	if err != nil {
 		return nil, err
 	}
 	defer leaveGate()
 	if req.Session == 0 {
-		session, remembered, err := a.openSession(ctx, open)
+		session, remembered, err := openSession(ctx, a.Leader, open)
 		if err != nil {
 			return nil, err
 		}
 		a.body.Session, a.ownsSession, a.ttl, a.sessionReused, a.changed = session.ID, true, session.TTL, remembered, true
-		a.driver.Locks.JoinSession(session.ID)
+		a.Driver.Locks.JoinSession(session.ID)
 	}
-	r, err := a.propose(ctx, a.command)
+	r, err := a.Propose(ctx, a.command)
 	leaveGate()
 	return s.finishAcquire(ctx, a, &r, err)
 }
@@ -77,14 +79,14 @@ func (s *Server) finishAcquire(ctx context.Context, a *acquireOp, r *fsm.Result,
 		held, err = a.await(ctx, r)
 	}
 	if err != nil && a.changed {
-		err = partialFailureError(err)
+		err = apimsg.PartialFailureError(err)
 	}
 	if err != nil {
 		if a.ownsSession {
 			reason, _, _ := apiv1.ReasonOf(err)
 			ctx, cancel := a.cleanupContext()
 			defer cancel()
-			a.driver.Locks.LeaveSession(ctx, a.body.Session, a.lateRetry || reason == apiv1.ReasonNoLeader || reason == apiv1.ReasonOutcomeUnknown)
+			a.Driver.Locks.LeaveSession(ctx, a.body.Session, a.lateRetry || reason == apiv1.ReasonNoLeader || reason == apiv1.ReasonOutcomeUnknown)
 		}
 		return nil, err
 	}
@@ -92,9 +94,9 @@ func (s *Server) finishAcquire(ctx context.Context, a *acquireOp, r *fsm.Result,
 }
 
 func (s *Server) acquireResponse(ctx context.Context, a *acquireOp, held bool) *apiv1.AcquireLockResponse {
-	v := a.group.View()
+	v := a.Group.View()
 	resp := a.response(v, held)
-	resp.Read = s.readInfo(ctx, v)
+	resp.Read = s.ReadInfo(ctx, v)
 	return resp
 }
 
@@ -108,7 +110,7 @@ func (a *acquireOp) response(v *snapshot.View, held bool) *apiv1.AcquireLockResp
 
 // acquireOp is the state of one AcquireLock call.
 type acquireOp struct {
-	leaderHandle
+	serving.Leader
 	command       fsm.Command
 	body          *fsm.AcquireLock
 	wait          time.Duration
@@ -125,19 +127,19 @@ type acquireOp struct {
 }
 
 func newAcquireOp(req *apiv1.AcquireLockRequest) (*acquireOp, error) {
-	c, err := requestOf(req.Retry)
+	c, err := apimsg.RequestOf(req.Retry)
 	if err != nil {
 		return nil, err
 	}
 	if req.Session == 0 {
-		c.Request = itemRequest(c.Request, 1)
+		c.Request = apimsg.ItemRequest(c.Request, 1)
 	}
 	a := &acquireOp{command: c, wait: req.Wait.AsDuration(), keepQueued: req.Stay}
 	if a.wait < 0 || a.wait > lockWaitMax {
-		return nil, invalid("invalid wait %v: must be 0 to %v", a.wait, lockWaitMax)
+		return nil, apimsg.Invalid("invalid wait %v: must be 0 to %v", a.wait, lockWaitMax)
 	}
 	if a.keepQueued && req.Session == 0 {
-		return nil, invalid("invalid stay: keeping a place in the queue requires an explicit session")
+		return nil, apimsg.Invalid("invalid stay: keeping a place in the queue requires an explicit session")
 	}
 	a.body = &fsm.AcquireLock{
 		Name: req.Name, Session: placement.SessionID(req.Session), Permits: req.Permits, Wait: a.wait > 0 || a.keepQueued,
@@ -152,7 +154,7 @@ func newAcquireOp(req *apiv1.AcquireLockRequest) (*acquireOp, error) {
 	checked := *a.body
 	checked.Session = max(1, checked.Session)
 	if err := checked.Validate(); err != nil {
-		return nil, invalid("%v", err)
+		return nil, apimsg.Invalid("%v", err)
 	}
 	a.command.Body = a.body
 	return a, nil
@@ -162,16 +164,16 @@ func newAcquireOp(req *apiv1.AcquireLockRequest) (*acquireOp, error) {
 // expired, and deducts that time from a.wait. If the wait times out, it returns LOCK_HELD, or false
 // and no error if the request set Stay.
 func (a *acquireOp) awaitPreviousHolders(ctx context.Context) (free bool, err error) {
-	name, c, held := fsm.FormerHolders(a.group.View())
+	name, c, held := fsm.FormerHolders(a.Group.View())
 	if !held {
 		return true, nil
 	}
 	begun, timer := time.Now(), time.NewTimer(a.wait)
 	defer timer.Stop()
-	w := a.driver.Locks.WatchClaim(name, c.Token)
-	defer a.driver.Locks.UnwatchClaim(w)
+	w := a.Driver.Locks.WatchClaim(name, c.Token)
+	defer a.Driver.Locks.UnwatchClaim(w)
 	for timedOut := false; ; {
-		v := a.group.View() // one view for the decision and the error, because the wait may end in between
+		v := a.Group.View() // one view for the decision and the error, because the wait may end in between
 		_, _, held = fsm.FormerHolders(v)
 		switch {
 		case !held:
@@ -180,7 +182,7 @@ func (a *acquireOp) awaitPreviousHolders(ctx context.Context) (free bool, err er
 		case timedOut && a.keepQueued:
 			return false, nil
 		case timedOut:
-			return false, unclaimedLockError(a.leaderHandle, v, a.body.Name)
+			return false, unclaimedLockError(a.Leader, v, a.body.Name)
 		}
 		select {
 		case <-w.C:
@@ -188,8 +190,8 @@ func (a *acquireOp) awaitPreviousHolders(ctx context.Context) (free bool, err er
 			timedOut = true
 		case <-ctx.Done():
 			timedOut = true
-		case <-a.driver.Tenure().Context().Done():
-			return false, outcomeError(group.ErrNotLeader)
+		case <-a.Driver.Tenure().Context().Done():
+			return false, apimsg.OutcomeError(group.ErrNotLeader)
 		}
 	}
 }
@@ -197,18 +199,18 @@ func (a *acquireOp) awaitPreviousHolders(ctx context.Context) (free bool, err er
 // await waits for the claim whose command had the result r, and reports whether the lock is held.
 func (a *acquireOp) await(ctx context.Context, r *fsm.Result) (held bool, err error) {
 	if r.Verdict == placement.Denied {
-		return false, a.foreignSession(ctx, a.body.Session)
+		return false, a.ForeignSession(ctx, a.body.Session)
 	}
-	if err := lockError(a.leaderHandle, a.body.Name, r); err != nil {
+	if err := lockError(a.Leader, a.body.Name, r); err != nil {
 		return false, err
 	}
 	a.token, a.changed = r.Token, a.changed || r.Verdict == placement.Done && !r.Remembered
 	timer := time.NewTimer(a.wait)
 	defer timer.Stop()
-	w := a.driver.Locks.WatchClaim(a.body.Name, a.token)
-	defer a.driver.Locks.UnwatchClaim(w)
+	w := a.Driver.Locks.WatchClaim(a.body.Name, a.token)
+	defer a.Driver.Locks.UnwatchClaim(w)
 	if a.sessionReused { // only after WatchClaim: an attempt in awaitRetry detects a retry by its watch
-		if _, _, err := a.keepSession(ctx, a.body.Session); err != nil {
+		if _, _, err := keepSession(ctx, a.Leader, a.body.Session); err != nil {
 			return false, err
 		}
 	}
@@ -229,20 +231,20 @@ func (a *acquireOp) await(ctx context.Context, r *fsm.Result) (held bool, err er
 			continue
 		case <-keep:
 			// checkClaim detects a lost session, and the next renewal may succeed
-			_, _, _ = a.keepSession(ctx, a.body.Session)
+			_, _, _ = keepSession(ctx, a.Leader, a.body.Session)
 			continue
 		case <-timer.C:
 		case <-ctx.Done():
 			if !a.keepQueued && errors.Is(ctx.Err(), context.Canceled) {
 				return a.awaitRetry(ctx, w)
 			}
-		case <-a.driver.Tenure().Context().Done():
-			return false, outcomeError(group.ErrNotLeader)
+		case <-a.Driver.Tenure().Context().Done():
+			return false, apimsg.OutcomeError(group.ErrNotLeader)
 		}
 		if a.keepQueued {
 			return false, nil
 		}
-		if a.driver.Locks.UnwatchClaim(w) {
+		if a.Driver.Locks.UnwatchClaim(w) {
 			return false, a.yieldClaim()
 		}
 		return a.withdraw()
@@ -251,15 +253,15 @@ func (a *acquireOp) await(ctx context.Context, r *fsm.Result) (held bool, err er
 
 // yieldClaim returns LOCK_HELD for a call that leaves its claim to another attempt.
 func (a *acquireOp) yieldClaim() error {
-	l, _ := a.group.View().Lock(a.body.Name)
-	return lockHeld(a.leaderHandle, l, a.token)
+	l, _ := a.Group.View().Lock(a.body.Name)
+	return lockHeld(a.Leader, l, a.token)
 }
 
 // awaitRetry gives a retry of the canceled call time to take over the claim, and withdraws the
 // claim if none does. If this server loses leadership, it returns an error and leaves the claim to
 // the next leader.
 func (a *acquireOp) awaitRetry(ctx context.Context, w *locktimer.ClaimWatch) (held bool, err error) {
-	a.driver.Locks.LingerOnClaim(w)
+	a.Driver.Locks.LingerOnClaim(w)
 	d := retryGracePeriod
 	if at, ok := ctx.Deadline(); ok {
 		d = min(d, time.Until(at)) // a retry has the same deadline
@@ -268,10 +270,10 @@ func (a *acquireOp) awaitRetry(ctx context.Context, w *locktimer.ClaimWatch) (he
 	defer t.Stop()
 	select {
 	case <-t.C:
-	case <-a.driver.Tenure().Context().Done():
-		return false, outcomeError(group.ErrNotLeader)
+	case <-a.Driver.Tenure().Context().Done():
+		return false, apimsg.OutcomeError(group.ErrNotLeader)
 	}
-	if a.driver.Locks.UnwatchClaim(w) {
+	if a.Driver.Locks.UnwatchClaim(w) {
 		return false, a.yieldClaim()
 	}
 	if a.ownsSession {
@@ -283,13 +285,13 @@ func (a *acquireOp) awaitRetry(ctx context.Context, w *locktimer.ClaimWatch) (he
 // cleanupContext returns the context for undoing the call's changes. It is canceled when the tenure
 // ends, because in the next tenure a retry may have taken over the claim or the session.
 func (a *acquireOp) cleanupContext() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(a.driver.Tenure().Context(), withdrawBudget)
+	return context.WithTimeout(a.Driver.Tenure().Context(), withdrawBudget)
 }
 
 // checkClaim reports whether the claim holds the lock. It returns LOCK_LOST if the claim can no
 // longer get it.
 func (a *acquireOp) checkClaim() (held bool, err error) {
-	l, _ := a.group.View().Lock(a.body.Name)
+	l, _ := a.Group.View().Lock(a.body.Name)
 	c, held, ok := l.Claim(a.token)
 	switch {
 	case !ok:
@@ -305,15 +307,15 @@ func (a *acquireOp) checkClaim() (held bool, err error) {
 func (a *acquireOp) withdraw() (held bool, err error) {
 	ctx, cancel := a.cleanupContext()
 	defer cancel()
-	before, _ := a.group.View().Lock(a.body.Name)
-	r, err := a.propose(ctx, fsm.Command{Body: &fsm.ReleaseLock{Name: a.body.Name, Session: a.body.Session, Token: a.token, WaitingAlone: true}})
+	before, _ := a.Group.View().Lock(a.body.Name)
+	r, err := a.Propose(ctx, fsm.Command{Body: &fsm.ReleaseLock{Name: a.body.Name, Session: a.body.Session, Token: a.token, WaitingAlone: true}})
 	switch {
 	case err != nil:
 		return false, err
 	case r.Verdict == placement.LockGranted:
 		return a.checkClaim()
 	case r.Verdict == placement.Done:
-		return false, lockHeld(a.leaderHandle, before, a.token)
+		return false, lockHeld(a.Leader, before, a.token)
 	}
 	return false, lockLost(a.body.Name, a.token, "it was released or broken, or its session has ended")
 }

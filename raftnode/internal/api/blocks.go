@@ -10,6 +10,7 @@ import (
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -19,16 +20,16 @@ const blockDurationMax = 100 * 365 * 24 * time.Hour
 // ListBlocks returns a page of the block list. The page token is the last subject of the previous
 // page, so any server can continue the list without keeping state.
 func (s *Server) ListBlocks(ctx context.Context, req *apiv1.ListBlocksRequest) (*apiv1.ListBlocksResponse, error) {
-	size := pageSize(req.PageSize, pageMax)
+	size := apimsg.PageSize(req.PageSize, apimsg.PageMax)
 	after, err := base64.RawURLEncoding.DecodeString(req.PageToken)
 	if err != nil {
-		return nil, invalid("invalid page token: must be the next_page_token of ListBlocks")
+		return nil, apimsg.Invalid("invalid page token: must be the next_page_token of ListBlocks")
 	}
-	v, err := s.readView(ctx)
+	v, err := s.ReadView(ctx)
 	if err != nil {
-		return nil, s.readError(ctx, err)
+		return nil, s.ReadError(ctx, err)
 	}
-	resp := &apiv1.ListBlocksResponse{Read: s.readInfo(ctx, v)}
+	resp := &apiv1.ListBlocksResponse{Read: s.ReadInfo(ctx, v)}
 	last, caller := "", access.CallerOf(ctx)
 	for b := range v.BlocksAfter(string(after)) {
 		if b.Member == "" && !caller.MayUse(b.Identity.Kind) {
@@ -49,11 +50,11 @@ func (s *Server) Block(ctx context.Context, req *apiv1.BlockRequest) (*apiv1.Blo
 	if req.Lasts != nil {
 		lasts := req.Lasts.AsDuration()
 		if lasts < time.Millisecond || lasts > blockDurationMax {
-			return nil, invalid("invalid lasts %v: must be 1ms to %v", lasts, blockDurationMax)
+			return nil, apimsg.Invalid("invalid lasts %v: must be 1ms to %v", lasts, blockDurationMax)
 		}
 		body.Lasts = uint64(lasts.Milliseconds())
 	}
-	command, err := requestOf(req.Retry)
+	command, err := apimsg.RequestOf(req.Retry)
 	if err != nil {
 		return nil, err
 	}
@@ -62,20 +63,20 @@ func (s *Server) Block(ctx context.Context, req *apiv1.BlockRequest) (*apiv1.Blo
 	if err != nil {
 		return nil, err
 	}
-	v := t.group.View()
-	resp := &apiv1.BlockResponse{Changed: r.Verdict == placement.Done, Read: s.readInfo(ctx, v)}
+	v := t.Group.View()
+	resp := &apiv1.BlockResponse{Changed: r.Verdict == placement.Done, Read: s.ReadInfo(ctx, v)}
 	if b, ok := v.Block(body.Subject); ok {
 		resp.Block = apimsg.Block(&b)
 	}
 	if r.Entry.Owner != 0 {
-		resp.Placement = placementMessage(body.Identity, r.Entry, r.Owner)
+		resp.Placement = apimsg.Placement(body.Identity, r.Entry, r.Owner)
 	}
 	return resp, nil
 }
 
 // Unblock removes an entry from the block list. It is not an error if there is none.
 func (s *Server) Unblock(ctx context.Context, req *apiv1.UnblockRequest) (*apiv1.UnblockResponse, error) {
-	command, err := requestOf(req.Retry)
+	command, err := apimsg.RequestOf(req.Retry)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +85,7 @@ func (s *Server) Unblock(ctx context.Context, req *apiv1.UnblockRequest) (*apiv1
 	if err != nil {
 		return nil, err
 	}
-	return &apiv1.UnblockResponse{Changed: r.Verdict == placement.Done, Read: s.readInfo(ctx, t.group.View())}, nil
+	return &apiv1.UnblockResponse{Changed: r.Verdict == placement.Done, Read: s.ReadInfo(ctx, t.Group.View())}, nil
 }
 
 // subjectOf returns the member or identity that a request names.
@@ -97,17 +98,17 @@ func subjectOf(req interface {
 }
 
 // changeBlocks proposes a change to the block list.
-func (s *Server) changeBlocks(ctx context.Context, command fsm.Command) (leaderHandle, fsm.Result, error) {
-	t, err := s.requireLeader()
+func (s *Server) changeBlocks(ctx context.Context, command fsm.Command) (serving.Leader, fsm.Result, error) {
+	t, err := s.RequireLeader()
 	if err != nil {
 		return t, fsm.Result{}, err
 	}
-	r, err := t.propose(ctx, command)
+	r, err := t.Propose(ctx, command)
 	if err != nil {
 		return t, r, err
 	}
 	if r.Verdict == placement.NotBlocked {
 		return t, r, nil
 	}
-	return t, r, verdictError(placement.Identity{}, &r)
+	return t, r, apimsg.VerdictError(placement.Identity{}, &r)
 }

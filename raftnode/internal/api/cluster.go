@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"sync"
@@ -16,37 +15,36 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/access"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/levels"
+	"github.com/berth/berth/raftnode/internal/membership"
 	"github.com/berth/berth/raftnode/internal/peerv1"
 	"github.com/berth/berth/snapshot"
 )
 
-const (
-	// progressTimeout is how long a server may take to report its progress before it counts as
-	// unreachable.
-	progressTimeout = time.Second
-	quorumTimeout   = 500 * time.Millisecond
-)
+// progressTimeout is how long a server may take to report its progress before it counts as
+// unreachable.
+const progressTimeout = time.Second
 
 // Status returns the leader's view of the cluster.
 func (s *Server) Status(ctx context.Context, _ *apiv1.StatusRequest) (*apiv1.StatusResponse, error) {
-	t, err := s.requireLeader()
+	t, err := s.RequireLeader()
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.readView(ctx)
+	v, err := s.ReadView(ctx)
 	if err != nil {
-		return nil, s.readError(ctx, err)
+		return nil, s.ReadError(ctx, err)
 	}
 	settled, pending := v.Count()
-	servers, reported, reports := s.serverInfos(ctx, t.group, v, apiv1.Role_LEADER)
+	servers, reported, reports := s.serverInfos(ctx, t.Group, v, apiv1.Role_LEADER)
 	resp := &apiv1.StatusResponse{
-		Cluster: s.backend.Cluster(), Leader: s.backend.Self().Name, Term: t.driver.Tenure().Term,
-		Settled: uint64(settled), Pending: uint64(pending), Servers: servers, Read: s.readInfo(ctx, v),
-		Sessions: uint64(v.SessionCount()), Locks: uint64(v.LockCount()), Hold: holdMessage(t.group, v),
+		Cluster: s.Backend.Cluster(), Leader: s.Backend.Self().Name, Term: t.Driver.Tenure().Term,
+		Settled: uint64(settled), Pending: uint64(pending), Servers: servers, Read: s.ReadInfo(ctx, v),
+		Sessions: uint64(v.SessionCount()), Locks: uint64(v.LockCount()), Hold: holdMessage(t.Group, v),
 		Kept: uint32(v.KeptCount()), KeptUnsettled: uint32(v.KeptUnsettled()), KeptWaits: keptWaits(ctx, v),
-		FeatureLevel: v.Cluster.FeatureLevel, PendingUpgrade: pendingUpgrade(levels.Take(v, t.group.Servers()), v.Cluster.FeatureLevel),
+		FeatureLevel: v.Cluster.FeatureLevel, PendingUpgrade: pendingUpgrade(levels.Take(v, t.Group.Servers()), v.Cluster.FeatureLevel),
 	}
 	for m := range v.Members() {
 		switch m.State {
@@ -56,11 +54,11 @@ func (s *Server) Status(ctx context.Context, _ *apiv1.StatusRequest) (*apiv1.Sta
 			resp.MembersDraining++
 		}
 	}
-	resp.Healthy, resp.Problems = assessHealth(resp.Servers, t.group.Servers())
+	resp.Healthy, resp.Problems = assessHealth(resp.Servers, t.Group.Servers())
 	resp.Problems = append(resp.Problems, reported...)
 	resp.Generation = new(uint32(v.Cluster.Generation))
 	caller := access.CallerOf(ctx)
-	s.backend.Monitor().Assess(resp, v, reports, caller.MayUse)
+	s.Backend.Monitor().Assess(resp, v, reports, caller.MayUse)
 	return resp, nil
 }
 
@@ -83,10 +81,10 @@ func (s *Server) serverInfos(ctx context.Context, g *group.Group, v *snapshot.Vi
 			info.FeatureLevel = r.FeatureLevel
 		}
 		list = append(list, info)
-		if x.Name == s.backend.Self().Name {
+		if x.Name == s.Backend.Self().Name {
 			info.Role, info.Reachable, info.Index, info.Digest = own, true, v.Index, v.Digest().String()
 			info.ReadLease = leaseMessage(g.LeaseLeft())
-			progress[i] = &peerv1.ProgressResponse{Report: s.backend.Monitor().Report()}
+			progress[i] = &peerv1.ProgressResponse{Report: s.Backend.Monitor().Report()}
 			continue
 		}
 		tasks.Go(func() { progress[i] = s.fetchProgress(ctx, info, v.Index) })
@@ -109,7 +107,7 @@ func (s *Server) serverInfos(ctx context.Context, g *group.Group, v *snapshot.Vi
 func (s *Server) fetchProgress(ctx context.Context, info *apiv1.ServerInfo, index uint64) *peerv1.ProgressResponse {
 	ctx, cancel := context.WithTimeout(ctx, progressTimeout)
 	defer cancel()
-	conn, err := s.backend.Peer(info.Name)
+	conn, err := s.Backend.Peer(info.Name)
 	if err != nil {
 		return nil
 	}
@@ -153,12 +151,12 @@ func assessHealth(list []*apiv1.ServerInfo, servers []group.Server) (healthy boo
 
 // ServerStatus returns the status of this server.
 func (s *Server) ServerStatus(ctx context.Context, req *apiv1.ServerStatusRequest) (*apiv1.ServerStatusResponse, error) {
-	self := s.backend.Self()
+	self := s.Backend.Self()
 	resp := &apiv1.ServerStatusResponse{
-		Name: self.Name, Incarnation: self.Incarnation, Cluster: s.backend.Cluster(), Role: s.role(), Version: self.Version,
+		Name: self.Name, Incarnation: self.Incarnation, Cluster: s.Backend.Cluster(), Role: s.Role(), Version: self.Version,
 		Started: timestamppb.New(self.Started), GrpcAddress: self.GRPCAddress, HttpAddress: self.HTTPAddress, RaftAddress: self.RaftAddress,
 	}
-	if g := s.backend.Group(); g != nil {
+	if g := s.Backend.Group(); g != nil {
 		v := g.View()
 		resp.Leader, resp.Term = g.Leader()
 		setLeaderStatus(resp, g.Tenure())
@@ -202,47 +200,47 @@ func leaseMessage(left time.Duration) *durationpb.Duration {
 
 // RemoveServer removes a server from the cluster.
 func (s *Server) RemoveServer(ctx context.Context, req *apiv1.RemoveServerRequest) (*apiv1.RemoveServerResponse, error) {
-	t, v, err := s.leaderView(ctx) // a deposed leader may not know the server
+	t, v, err := s.LeaderView(ctx) // a deposed leader may not know the server
 	if err != nil {
 		return nil, err
 	}
 	_, registered := v.Server(req.Name)
-	if !registered && !slices.ContainsFunc(t.group.Servers(), func(x group.Server) bool { return x.Name == req.Name }) {
-		return nil, invalid("there is no server %.80q", req.Name)
+	if !registered && !slices.ContainsFunc(t.Group.Servers(), func(x group.Server) bool { return x.Name == req.Name }) {
+		return nil, apimsg.Invalid("there is no server %.80q", req.Name)
 	}
-	if req.Name == s.backend.Self().Name {
-		_, err := s.backend.Transfer(ctx, "")
+	if req.Name == s.Backend.Self().Name {
+		_, err := s.Backend.Transfer(ctx, "")
 		var unknown *group.UnknownError // only the transfer is in doubt: the removal has not started
 		if err != nil && !errors.As(err, &unknown) {
 			return nil, transferError(req.Name, err)
 		}
-		return nil, outcomeError(group.ErrNotLeader) // the next leader performs the removal
+		return nil, apimsg.OutcomeError(group.ErrNotLeader) // the next leader performs the removal
 	}
-	err = s.backend.RemoveServer(ctx, req.Name)
-	if errors.Is(err, ErrNeeded) {
-		return nil, invalid("cannot remove %s now: %v; start the servers that are down, or remove them first", req.Name, err)
+	err = s.Backend.RemoveServer(ctx, req.Name)
+	if errors.Is(err, membership.ErrNeeded) {
+		return nil, apimsg.Invalid("cannot remove %s now: %v; start the servers that are down, or remove them first", req.Name, err)
 	}
 	if err != nil {
-		return nil, outcomeError(err)
+		return nil, apimsg.OutcomeError(err)
 	}
-	return &apiv1.RemoveServerResponse{Read: s.readInfo(ctx, t.group.View())}, nil
+	return &apiv1.RemoveServerResponse{Read: s.ReadInfo(ctx, t.Group.View())}, nil
 }
 
 // TransferLeadership transfers leadership to another server. A transfer to the current leader
 // succeeds without effect, because the call may be a retry.
 func (s *Server) TransferLeadership(ctx context.Context, req *apiv1.TransferLeadershipRequest) (*apiv1.TransferLeadershipResponse, error) {
-	if _, err := s.requireLeader(); err != nil {
+	if _, err := s.RequireLeader(); err != nil {
 		return nil, err
 	}
-	if self := s.backend.Self().Name; req.To == self {
-		if _, _, err := s.leaderView(ctx); err != nil {
+	if self := s.Backend.Self().Name; req.To == self {
+		if _, _, err := s.LeaderView(ctx); err != nil {
 			return nil, err
 		}
 		return &apiv1.TransferLeadershipResponse{Leader: self}, nil
 	}
-	to, err := s.backend.Transfer(ctx, req.To)
+	to, err := s.Backend.Transfer(ctx, req.To)
 	if err != nil {
-		return nil, transferError(s.backend.Self().Name, err)
+		return nil, transferError(s.Backend.Self().Name, err)
 	}
 	return &apiv1.TransferLeadershipResponse{Leader: to}, nil
 }
@@ -253,14 +251,16 @@ func transferError(leader string, err error) error {
 	switch {
 	case errors.As(err, &unknown), errors.Is(err, group.ErrNotLeader), errors.Is(err, group.ErrQueueFull), errors.Is(err, group.ErrClosed),
 		errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		return outcomeError(err)
+		return apimsg.OutcomeError(err)
 	}
-	return invalid("cannot transfer leadership from %s: %v", leader, err)
+	return apimsg.Invalid("cannot transfer leadership from %s: %v", leader, err)
 }
 
-func ignoreEOF(err error) error {
-	if errors.Is(err, io.EOF) {
-		return nil
+// Discover returns the addresses of the servers, as far as this server knows them.
+func (s *Server) Discover(context.Context, *apiv1.DiscoverRequest) (*apiv1.DiscoverResponse, error) {
+	resp := &apiv1.DiscoverResponse{}
+	if g := s.Backend.Group(); g != nil {
+		resp.Servers = apimsg.Servers(g.Servers(), g.View())
 	}
-	return err
+	return resp, nil
 }

@@ -17,9 +17,9 @@ const candidatesMax = 64
 // explain returns why and when an identity got its current placement.
 func (s *Server) explain(v *snapshot.View, id placement.Identity) *apiv1.Explanation {
 	e, owner := v.Lookup(id)
-	q, settings := queryOf(v, id, e.Epoch)
+	q, settings := apimsg.QueryOf(v, id, e.Epoch)
 	x := &apiv1.Explanation{Now: apimsg.Timestamp(v.Time), Barrier: v.Barrier, RemovedIndex: e.Removed, Strategy: settings.Strategy}
-	if g := s.backend.Group(); g != nil && e.Phase == placement.Tombstone {
+	if g := s.Backend.Group(); g != nil && e.Phase == placement.Tombstone {
 		x.Hold = holdMessage(g, v)
 	}
 	if owner != nil {
@@ -43,7 +43,7 @@ func (s *Server) explain(v *snapshot.View, id placement.Identity) *apiv1.Explana
 	x.Members = uint32(len(candidates))
 	for _, c := range candidates[:min(len(candidates), candidatesMax)] {
 		x.Candidates = append(x.Candidates, &apiv1.Explanation_Candidate{
-			Member: string(c.Member.ID), Incarnation: uint64(c.Member.Incarnation), Excluded: excludedText(q, settings, c.Member, c.Excluded), Rank: uint32(c.Rank),
+			Member: string(c.Member.ID), Incarnation: uint64(c.Member.Incarnation), Excluded: apimsg.ExcludedText(q, settings, c.Member, c.Excluded), Rank: uint32(c.Rank),
 			Load: c.Load, Weight: c.Member.Weight, Score: c.Score, Distance: uint32(c.Distance),
 		})
 	}
@@ -58,11 +58,11 @@ func (s *Server) explainTimes(v *snapshot.View, id placement.Identity, e *placem
 	}
 	from, to := v.When(index)
 	x.PlacedIndex, x.PlacedFrom, x.PlacedTo = index, apimsg.Timestamp(from), apimsg.Timestamp(to)
-	g := s.backend.Group()
+	g := s.Backend.Group()
 	if g == nil {
 		return
 	}
-	for _, event := range g.Events().History(id, pageDefault, v.Index).Events {
+	for _, event := range g.Events().History(id, apimsg.PageDefault, v.Index).Events {
 		switch {
 		case event.Epoch != e.Epoch:
 		case event.Type == events.Placed:

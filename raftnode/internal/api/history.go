@@ -15,20 +15,20 @@ import (
 // History returns the events of an identity that this server retains, including every write
 // acknowledged before the call.
 func (s *Server) History(ctx context.Context, req *apiv1.HistoryRequest) (*apiv1.HistoryResponse, error) {
-	id, err := identityOf(req.Kind, req.Key)
+	id, err := apimsg.IdentityOf(req.Kind, req.Key)
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.readView(ctx)
+	v, err := s.ReadView(ctx)
 	if err != nil {
-		return nil, s.readError(ctx, err)
+		return nil, s.ReadError(ctx, err)
 	}
-	g, err := s.group()
+	g, err := s.RequireGroup()
 	if err != nil {
 		return nil, err
 	}
-	h := g.Events().History(id, pageSize(req.Limit, pageDefault), v.Index)
-	resp := &apiv1.HistoryResponse{AfterIndex: h.After, More: h.More, Read: s.readInfo(ctx, v)}
+	h := g.Events().History(id, apimsg.PageSize(req.Limit, apimsg.PageDefault), v.Index)
+	resp := &apiv1.HistoryResponse{AfterIndex: h.After, More: h.More, Read: s.ReadInfo(ctx, v)}
 	for i := range h.Events {
 		resp.Events = append(resp.Events, eventMessage(&h.Events[i]))
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -35,11 +36,11 @@ func keepStateOf(requested bool) keepState {
 }
 
 // allowKeep returns an error if keep is set and the cluster cannot keep identities.
-func (t leaderHandle) allowKeep(ctx context.Context, keep bool) error {
+func allowKeep(ctx context.Context, t serving.Leader, keep bool) error {
 	if !keep {
 		return nil
 	}
-	return t.requireLevel(ctx, fsm.LifecycleLevel, "always-on identities")
+	return t.RequireLevel(ctx, fsm.LifecycleLevel, "always-on identities")
 }
 
 // markKept adds to the error of a request with keep that the identity is kept nevertheless, if it is.
@@ -48,7 +49,7 @@ func (p *placeOp) markKept(err error) error {
 		return err
 	}
 	reason, data, retry := apiv1.ReasonOf(err)
-	if _, kept := p.group.View().Kept(p.id); !kept || reason == "" {
+	if _, kept := p.Group.View().Kept(p.id); !kept || reason == "" {
 		return err
 	}
 	if data == nil {
@@ -59,22 +60,22 @@ func (p *placeOp) markKept(err error) error {
 }
 
 func tooManyKept(id placement.Identity) error {
-	return fail(apiv1.ReasonLimitReached, identityData(id), "cannot keep %v: the limit of %d kept identities is reached; nothing was changed", id, snapshot.KeptMax)
+	return apimsg.Errorf(apiv1.ReasonLimitReached, apimsg.IdentityData(id), "cannot keep %v: the limit of %d kept identities is reached; nothing was changed", id, snapshot.KeptMax)
 }
 
 // ListKept returns a page of the kept identities. The page token is the last identity of the
 // previous page, so any server can continue the list without keeping state.
 func (s *Server) ListKept(ctx context.Context, req *apiv1.ListKeptRequest) (*apiv1.ListKeptResponse, error) {
-	size := pageSize(req.PageSize, pageMax)
+	size := apimsg.PageSize(req.PageSize, apimsg.PageMax)
 	after, err := base64.RawURLEncoding.DecodeString(req.PageToken)
 	if err != nil {
-		return nil, invalid("invalid page token: must be the next_page_token of ListKept")
+		return nil, apimsg.Invalid("invalid page token: must be the next_page_token of ListKept")
 	}
-	v, err := s.readView(ctx)
+	v, err := s.ReadView(ctx)
 	if err != nil {
-		return nil, s.readError(ctx, err)
+		return nil, s.ReadError(ctx, err)
 	}
-	resp := &apiv1.ListKeptResponse{Read: s.readInfo(ctx, v)}
+	resp := &apiv1.ListKeptResponse{Read: s.ReadInfo(ctx, v)}
 	var last placement.Identity
 	caller, describer := access.CallerOf(ctx), newKeptDescriber(v)
 	for k := range v.KeptAfter(string(after)) {
@@ -112,7 +113,7 @@ func newKeptDescriber(v *snapshot.View) keptDescriber { return keptDescriber{v, 
 
 func (d keptDescriber) message(k *snapshot.Kept) *apiv1.KeptIdentity {
 	e, owner := d.view.Lookup(k.Identity)
-	m := &apiv1.KeptIdentity{Placement: placementMessage(k.Identity, e, owner), Since: apimsg.Timestamp(k.Since)}
+	m := &apiv1.KeptIdentity{Placement: apimsg.Placement(k.Identity, e, owner), Since: apimsg.Timestamp(k.Since)}
 	if k.Near != (placement.Near{}) {
 		m.Near = &apiv1.Near{Member: string(k.Near.Member), Label: k.Near.Label.Name, Value: k.Near.Label.Value}
 	}
@@ -173,7 +174,7 @@ func keptWaits(ctx context.Context, v *snapshot.View) (list []*apiv1.KeptWait) {
 // kindWaitsFor describes why no identity of a kind can be placed, or returns "".
 func kindWaitsFor(v *snapshot.View, kind string) string {
 	eligible := v.Eligible(nil, kind)
-	q, settings := queryOf(v, placement.Identity{Kind: kind}, 0)
+	q, settings := apimsg.QueryOf(v, placement.Identity{Kind: kind}, 0)
 	if v.AwaitsMembers(kind) {
 		return fmt.Sprintf("%d eligible members; there are %d", settings.MinMembers, len(eligible))
 	}

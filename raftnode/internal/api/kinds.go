@@ -14,20 +14,21 @@ import (
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/serving"
 )
 
 // ListKinds returns a page of the kinds, sorted by name. The page token is the last name of the
 // previous page, so any server can continue the list without keeping state.
 func (s *Server) ListKinds(ctx context.Context, req *apiv1.ListKindsRequest) (*apiv1.ListKindsResponse, error) {
-	size := pageSize(req.PageSize, pageMax)
+	size := apimsg.PageSize(req.PageSize, apimsg.PageMax)
 	if req.PageToken != "" && placement.ValidateKind(req.PageToken) != nil {
-		return nil, invalid("invalid page token: must be the next_page_token of ListKinds")
+		return nil, apimsg.Invalid("invalid page token: must be the next_page_token of ListKinds")
 	}
-	v, err := s.readView(ctx)
+	v, err := s.ReadView(ctx)
 	if err != nil {
-		return nil, s.readError(ctx, err)
+		return nil, s.ReadError(ctx, err)
 	}
-	resp := &apiv1.ListKindsResponse{Read: s.readInfo(ctx, v)}
+	resp := &apiv1.ListKindsResponse{Read: s.ReadInfo(ctx, v)}
 	members, caller := apimsg.LiveMembers(v), access.CallerOf(ctx)
 	for name := range v.Kinds() {
 		if name <= req.PageToken || !caller.MayUse(name) {
@@ -45,7 +46,7 @@ func (s *Server) ListKinds(ctx context.Context, req *apiv1.ListKindsRequest) (*a
 // kindOf converts a request to a SetKind command.
 func kindOf(req *apiv1.SetKindRequest) (*fsm.SetKind, error) {
 	if req.Attempts > placement.AttemptsMax {
-		return nil, invalid("invalid attempts %d: must be 1 to %d", req.Attempts, placement.AttemptsMax)
+		return nil, apimsg.Invalid("invalid attempts %d: must be 1 to %d", req.Attempts, placement.AttemptsMax)
 	}
 	c := &fsm.SetKind{Kind: req.Name}
 	strategy, _ := typed.Enum(req.Strategy, placement.StrategyNames()...)
@@ -53,10 +54,10 @@ func kindOf(req *apiv1.SetKindRequest) (*fsm.SetKind, error) {
 	c.Settings.Strategy = cmp.Or(strategy, req.Strategy) // the state machine rejects an unknown one
 	c.Settings.Attempts, c.Settings.Settle = uint8(req.Attempts), placement.SettleModeNamed(settle)
 	if req.Settle != "" && c.Settings.Settle == 0 {
-		return nil, invalid("invalid settle %.80q: must be %v or %v", req.Settle, placement.SettleOnConfirm, placement.SettleOnPlace)
+		return nil, apimsg.Invalid("invalid settle %.80q: must be %v or %v", req.Settle, placement.SettleOnConfirm, placement.SettleOnPlace)
 	}
 	if len(req.Require) > placement.RequireMax {
-		return nil, invalid("require: %d labels, at most %d are allowed", len(req.Require), placement.RequireMax)
+		return nil, apimsg.Invalid("require: %d labels, at most %d are allowed", len(req.Require), placement.RequireMax)
 	}
 	for i, name := range slices.Sorted(maps.Keys(req.Require)) {
 		c.Settings.Require[i] = placement.Label{Name: name, Value: req.Require[name]}
@@ -67,14 +68,14 @@ func kindOf(req *apiv1.SetKindRequest) (*fsm.SetKind, error) {
 	}
 	if req.MinMembers != nil {
 		if *req.MinMembers > placement.MinMembersMax {
-			return nil, invalid("invalid min members %d: must be 0 to %d", *req.MinMembers, placement.MinMembersMax)
+			return nil, apimsg.Invalid("invalid min members %d: must be 0 to %d", *req.MinMembers, placement.MinMembersMax)
 		}
 		c.Settings.MinMembers = max(1, *req.MinMembers) // zero would leave the setting unchanged
 	}
 	if req.ConfirmWithin != nil {
 		within := req.ConfirmWithin.AsDuration()
 		if within%time.Millisecond != 0 || within < 0 || within > placement.ConfirmMsMax*time.Millisecond {
-			return nil, invalid("invalid confirm within %v: must be 0, or %dms to %v in whole milliseconds", within, placement.ConfirmMsMin, placement.ConfirmMsMax*time.Millisecond)
+			return nil, apimsg.Invalid("invalid confirm within %v: must be 0, or %dms to %v in whole milliseconds", within, placement.ConfirmMsMin, placement.ConfirmMsMax*time.Millisecond)
 		}
 		c.Settings.ConfirmMs, c.Unset.ConfirmMs = uint32(within/time.Millisecond), within == 0
 	}
@@ -90,11 +91,11 @@ func (s *Server) SetKind(ctx context.Context, req *apiv1.SetKindRequest) (*apiv1
 	if err != nil {
 		return nil, err
 	}
-	command, err := requestOf(req.Retry)
+	command, err := apimsg.RequestOf(req.Retry)
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.requireLeader()
+	t, err := s.RequireLeader()
 	if err != nil {
 		return nil, err
 	}
@@ -102,41 +103,41 @@ func (s *Server) SetKind(ctx context.Context, req *apiv1.SetKindRequest) (*apiv1
 		return resp, err
 	}
 	command.Body = body
-	r, err := t.propose(ctx, command)
+	r, err := t.Propose(ctx, command)
 	if err != nil {
 		return nil, err
 	}
 	if r.Verdict == placement.UnknownStrategy {
-		return nil, unknownStrategy(strconv.Quote(req.Strategy))
+		return nil, apimsg.UnknownStrategy(strconv.Quote(req.Strategy))
 	}
-	if err := verdictError(placement.Identity{}, &r); err != nil {
+	if err := apimsg.VerdictError(placement.Identity{}, &r); err != nil {
 		return nil, err
 	}
-	v := t.group.View()
+	v := t.Group.View()
 	return &apiv1.SetKindResponse{
-		Kind: apimsg.Kind(v, req.Name, apimsg.LiveMembers(v)[req.Name]), Changed: r.Verdict == placement.Done, Read: s.readInfo(ctx, v),
+		Kind: apimsg.Kind(v, req.Name, apimsg.LiveMembers(v)[req.Name]), Changed: r.Verdict == placement.Done, Read: s.ReadInfo(ctx, v),
 	}, nil
 }
 
 // prepareLifecycleSettings makes sure that all servers can apply what c says about the settings of
 // [fsm.LifecycleLevel]. Below that level every kind has them off, so switching one off is dropped
 // from c instead of raising the level. If that leaves nothing to do, it returns the call's response.
-func (s *Server) prepareLifecycleSettings(ctx context.Context, t leaderHandle, c *fsm.SetKind) (*apiv1.SetKindResponse, error) {
+func (s *Server) prepareLifecycleSettings(ctx context.Context, t serving.Leader, c *fsm.SetKind) (*apiv1.SetKindResponse, error) {
 	if !c.Settings.Rebalance && !c.Unset.Rebalance && c.Settings.MinMembers == 0 {
 		return nil, nil
 	}
 	if err := c.Validate(); err != nil {
-		return nil, invalid("%v", err)
+		return nil, apimsg.Invalid("%v", err)
 	}
 	if c.Settings.Rebalance {
-		return nil, t.requireLevel(ctx, fsm.LifecycleLevel, "the rebalancer")
+		return nil, t.RequireLevel(ctx, fsm.LifecycleLevel, "the rebalancer")
 	}
 	if c.Settings.MinMembers > 1 {
-		return nil, t.requireLevel(ctx, fsm.LifecycleLevel, "a minimum of members")
+		return nil, t.RequireLevel(ctx, fsm.LifecycleLevel, "a minimum of members")
 	}
-	v, err := s.readView(ctx)
+	v, err := s.ReadView(ctx)
 	if err != nil {
-		return nil, s.readError(ctx, err)
+		return nil, s.ReadError(ctx, err)
 	}
 	if v.Cluster.FeatureLevel < fsm.LifecycleLevel {
 		c.Unset.Rebalance, c.Settings.MinMembers = false, 0
@@ -144,5 +145,5 @@ func (s *Server) prepareLifecycleSettings(ctx context.Context, t leaderHandle, c
 	if *c != (fsm.SetKind{Kind: c.Kind}) {
 		return nil, nil
 	}
-	return &apiv1.SetKindResponse{Kind: apimsg.Kind(v, c.Kind, apimsg.LiveMembers(v)[c.Kind]), Read: s.readInfo(ctx, v)}, nil
+	return &apiv1.SetKindResponse{Kind: apimsg.Kind(v, c.Kind, apimsg.LiveMembers(v)[c.Kind]), Read: s.ReadInfo(ctx, v)}, nil
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/forward"
+	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -25,15 +27,15 @@ func (s *Server) List(ctx context.Context, req *apiv1.ListRequest) (*apiv1.ListR
 	if err != nil {
 		return nil, err
 	}
-	if holder := tokenServer(req.PageToken); holder != "" && holder != s.backend.Self().Name {
+	if holder := tokenServer(req.PageToken); holder != "" && holder != s.Backend.Self().Name {
 		return s.forwardList(ctx, holder, req)
 	}
 	c, err := s.openList(ctx, req, filterHash(&filter))
 	if err != nil {
 		return nil, err
 	}
-	resp := &apiv1.ListResponse{Read: s.readInfo(ctx, c.view)}
-	if g := s.backend.Group(); g != nil && req.Unsettled {
+	resp := &apiv1.ListResponse{Read: s.ReadInfo(ctx, c.view)}
+	if g := s.Backend.Group(); g != nil && req.Unsettled {
 		resp.Hold = holdMessage(g, g.View())
 	}
 	caller := access.CallerOf(ctx)
@@ -44,7 +46,7 @@ func (s *Server) List(ctx context.Context, req *apiv1.ListRequest) (*apiv1.ListR
 		if len(resp.Placements) == size {
 			return false
 		}
-		m := placementMessage(p.Identity, p.Entry, p.Owner)
+		m := apimsg.Placement(p.Identity, p.Entry, p.Owner)
 		if req.Unsettled {
 			m.Since = placementTime(c.view, p.Entry)
 		}
@@ -65,7 +67,7 @@ func (s *Server) List(ctx context.Context, req *apiv1.ListRequest) (*apiv1.ListR
 		resp.MoreAtLeast = !counted
 	}
 	c.at = next
-	if resp.NextPageToken, err = s.pins.keep(s.backend.Self().Name, c); err != nil {
+	if resp.NextPageToken, err = s.pins.keep(s.Backend.Self().Name, c); err != nil {
 		return nil, err
 	}
 	return resp, nil
@@ -87,12 +89,12 @@ func placementTime(v *snapshot.View, e placement.Entry) *timestamppb.Timestamp {
 
 // parseListRequest validates a request and returns its page size and filter.
 func parseListRequest(req *apiv1.ListRequest) (size int, f snapshot.Filter, err error) {
-	size = pageSize(req.PageSize, pageDefault)
+	size = apimsg.PageSize(req.PageSize, apimsg.PageDefault)
 	if req.Phase < apiv1.Placement_UNSPECIFIED || req.Phase > apiv1.Placement_TOMBSTONE || req.Phase == apiv1.Placement_ABSENT {
-		return 0, f, invalid("invalid phase %d: must be PENDING, SETTLED or TOMBSTONE", req.Phase)
+		return 0, f, apimsg.Invalid("invalid phase %d: must be PENDING, SETTLED or TOMBSTONE", req.Phase)
 	}
 	if len(req.Prefix) > placement.KeyBytesMax {
-		return 0, f, invalid("invalid prefix: it has %d bytes, but a key has at most %d", len(req.Prefix), placement.KeyBytesMax)
+		return 0, f, apimsg.Invalid("invalid prefix: it has %d bytes, but a key has at most %d", len(req.Prefix), placement.KeyBytesMax)
 	}
 	f = snapshot.Filter{Kind: req.Kind, Prefix: req.Prefix, Member: placement.MemberID(req.Member), Unsettled: req.Unsettled}
 	if req.Phase != apiv1.Placement_UNSPECIFIED {
@@ -125,9 +127,9 @@ type cursor struct {
 
 func (s *Server) openList(ctx context.Context, req *apiv1.ListRequest, filter uint32) (cursor, error) {
 	if req.PageToken == "" {
-		v, err := s.readView(ctx)
+		v, err := s.ReadView(ctx)
 		if err != nil {
-			return cursor{}, s.readError(ctx, err)
+			return cursor{}, s.ReadError(ctx, err)
 		}
 		return cursor{view: v, filter: filter}, nil
 	}
@@ -136,7 +138,7 @@ func (s *Server) openList(ctx context.Context, req *apiv1.ListRequest, filter ui
 		return cursor{}, err
 	}
 	if c.filter != filter {
-		return cursor{}, invalid("invalid page token: it belongs to a list with different filters")
+		return cursor{}, apimsg.Invalid("invalid page token: it belongs to a list with different filters")
 	}
 	return c, nil
 }
@@ -144,16 +146,16 @@ func (s *Server) openList(ctx context.Context, req *apiv1.ListRequest, filter ui
 // forwardList forwards a page request to the server that pins the list's view.
 func (s *Server) forwardList(ctx context.Context, holder string, req *apiv1.ListRequest) (*apiv1.ListResponse, error) {
 	gone := func(why string) error {
-		return fail(apiv1.ReasonIndexCompacted, map[string]string{"server": holder}, "cannot continue the list: it is pinned on %s, which %s; restart from the first page", holder, why)
+		return apimsg.Errorf(apiv1.ReasonIndexCompacted, map[string]string{"server": holder}, "cannot continue the list: it is pinned on %s, which %s; restart from the first page", holder, why)
 	}
-	if forwardedBy(ctx) != "" {
+	if serving.ForwardedBy(ctx) != "" {
 		return nil, gone("is not this server")
 	}
-	conn, err := s.backend.Peer(holder)
+	conn, err := s.Backend.Peer(holder)
 	if err != nil {
 		return nil, gone("cannot be reached: " + err.Error())
 	}
-	resp, _, err := s.forward(ctx, holder, conn, apiv1.Placements_List_FullMethodName, req)
+	resp, _, err := forward.Invoke(ctx, s.Base, holder, conn, apiv1.Placements_List_FullMethodName, req)
 	if err != nil {
 		if r, _, _ := apiv1.ReasonOf(err); r == "" && ctx.Err() == nil {
 			return nil, gone("does not respond: " + status.Convert(err).Message())

@@ -208,7 +208,7 @@ func (p *listPins) markFinished(number uint64) {
 func (p *listPins) find(token string) (cursor, error) {
 	b, err := base64.RawURLEncoding.DecodeString(token)
 	if err != nil || len(b) < tokenHeaderBytes || len(b) > tokenHeaderBytes && tokenServer(token) == "" {
-		return cursor{}, invalid("page token: it is none of a list's")
+		return cursor{}, apimsg.Invalid("page token: it is none of a list's")
 	}
 	number, index := binary.BigEndian.Uint64(b[0:]), binary.BigEndian.Uint64(b[8:])
 	p.mu.Lock()
@@ -217,7 +217,7 @@ func (p *listPins) find(token string) (cursor, error) {
 	if x == nil || x.view.Index != index || time.Now().After(x.expires) {
 		data := map[string]string{"index": fmt.Sprint(index), "server": tokenServer(token)}
 		if !slices.Contains(p.evicted, number) {
-			return cursor{}, fail(apiv1.ReasonIndexCompacted, data, "the list as of index %d has expired on this server; restart from the first page", index)
+			return cursor{}, apimsg.Errorf(apiv1.ReasonIndexCompacted, data, "the list as of index %d has expired on this server; restart from the first page", index)
 		}
 		data["evicted"] = "true"
 		return cursor{}, apiv1.Status(apiv1.ReasonIndexCompacted, fmt.Sprintf("the list as of index %d was evicted, because other callers "+

@@ -14,6 +14,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )
@@ -24,34 +25,34 @@ const claimsPerLock, claimsPerListedLock = 100, 10
 
 // lockError converts the rejection of a session or lock command to an API error. It returns nil if
 // the command succeeded.
-func lockError(t leaderHandle, name string, r *fsm.Result) error {
+func lockError(t serving.Leader, name string, r *fsm.Result) error {
 	switch r.Verdict {
 	case placement.LockHeld:
-		l, _ := t.group.View().Lock(name)
+		l, _ := t.Group.View().Lock(name)
 		return lockHeld(t, l, 0)
 	case placement.LockMismatch:
 		return lockMismatch(t, name, r)
 	case placement.LockNotFound:
-		return fail(apiv1.ReasonLockNotFound, map[string]string{"lock": name}, "lock %.80q has no holder and no waiter", name)
+		return apimsg.Errorf(apiv1.ReasonLockNotFound, map[string]string{"lock": name}, "lock %.80q has no holder and no waiter", name)
 	case placement.NotHolder:
 		return lockLost(name, r.Token, "there is no such claim")
 	case placement.LockLost:
 		return lockLost(name, r.Token, "it was broken; release it before acquiring it again")
 	case placement.SessionGone:
-		return fail(apiv1.ReasonLockLost, map[string]string{"lock": name}, "the session has ended: its lease expired, it was closed, or it never existed")
+		return apimsg.Errorf(apiv1.ReasonLockLost, map[string]string{"lock": name}, "the session has ended: its lease expired, it was closed, or it never existed")
 	case placement.LimitReached:
-		return fail(apiv1.ReasonLimitReached, nil, "a lock table is full: the limits are %d sessions, %d claims in total, %d per lock and %d per session",
+		return apimsg.Errorf(apiv1.ReasonLimitReached, nil, "a lock table is full: the limits are %d sessions, %d claims in total, %d per lock and %d per session",
 			snapshot.SessionsMax, snapshot.ClaimsMax, snapshot.LockClaimsMax, snapshot.SessionClaimsMax)
 	}
-	return verdictError(placement.Identity{}, r)
+	return apimsg.VerdictError(placement.Identity{}, r)
 }
 
 // lockMismatch returns the error for a lock that is in use with a different mode or size. The
 // message explains the conflict, because waiting would not resolve it. It describes the current
 // view, which may be newer than the rejection.
-func lockMismatch(t leaderHandle, name string, r *fsm.Result) error {
+func lockMismatch(t serving.Leader, name string, r *fsm.Result) error {
 	data := map[string]string{"lock": name}
-	l, ok := t.group.View().Lock(name)
+	l, ok := t.Group.View().Lock(name)
 	how := "it has since become free"
 	switch {
 	case r.Token != 0:
@@ -63,13 +64,13 @@ func lockMismatch(t leaderHandle, name string, r *fsm.Result) error {
 		how = "it is not a semaphore"
 		data["permits"] = "0"
 	}
-	return fail(apiv1.ReasonLockHeld, data, "lock %.80q is in use with a different mode or size: %s", name, how)
+	return apimsg.Errorf(apiv1.ReasonLockHeld, data, "lock %.80q is in use with a different mode or size: %s", name, how)
 }
 
 // claimMismatch returns the error for releasing a claim that the session does not have. If only the
 // token is wrong, the lock is not lost, and the error includes the correct token.
-func claimMismatch(t leaderHandle, req *apiv1.ReleaseLockRequest) error {
-	c, held, ok := t.group.View().ClaimOf(placement.SessionID(req.Session), req.Name)
+func claimMismatch(t serving.Leader, req *apiv1.ReleaseLockRequest) error {
+	c, held, ok := t.Group.View().ClaimOf(placement.SessionID(req.Session), req.Name)
 	if !ok {
 		return lockLost(req.Name, placement.Epoch(req.Token), fmt.Sprintf("session %d has no claim to it", req.Session))
 	}
@@ -77,7 +78,7 @@ func claimMismatch(t leaderHandle, req *apiv1.ReleaseLockRequest) error {
 	if !held {
 		does = "waits for"
 	}
-	return fail(apiv1.ReasonLockLost, map[string]string{"lock": req.Name, "ownToken": strconv.FormatUint(uint64(c.Token), 10)},
+	return apimsg.Errorf(apiv1.ReasonLockLost, map[string]string{"lock": req.Name, "ownToken": strconv.FormatUint(uint64(c.Token), 10)},
 		"session %d %s lock %.80q with token %d, not %d; nothing was changed", req.Session, does, req.Name, c.Token, req.Token)
 }
 
@@ -86,17 +87,17 @@ func lockLost(name string, token placement.Epoch, why string) error {
 	if token != 0 {
 		data["token"] = strconv.FormatUint(uint64(token), 10)
 	}
-	return fail(apiv1.ReasonLockLost, data, "the caller does not hold lock %.80q: %s", name, why)
+	return apimsg.Errorf(apiv1.ReasonLockLost, data, "the caller does not hold lock %.80q: %s", name, why)
 }
 
 // lockHeld returns a LOCK_HELD error that names the oldest holder. l may be newer than the
 // rejection, so it may have no holder. The caller's own claim, if any, is not counted among the
 // waiters.
-func lockHeld(t leaderHandle, l snapshot.Lock, own placement.Epoch) error {
+func lockHeld(t serving.Leader, l snapshot.Lock, own placement.Epoch) error {
 	data := map[string]string{"lock": l.Name}
 	text := "was held, but has since been released"
 	for c := range l.Claims() {
-		m := t.claimMessage(t.group.View(), l.Name, c, true)
+		m := claimMessage(t, t.Group.View(), l.Name, c, true)
 		data["token"], data["session"], data["holder"] = strconv.FormatUint(m.Token, 10), strconv.FormatUint(m.Session, 10), m.Holder
 		data["left"] = m.Left.AsDuration().Round(time.Millisecond).String()
 		text = fmt.Sprintf("is held by %q (session %d), whose lease expires in %v unless it is renewed", m.Holder, m.Session, m.Left.AsDuration().Round(100*time.Millisecond))
@@ -115,17 +116,17 @@ func lockHeld(t leaderHandle, l snapshot.Lock, own placement.Epoch) error {
 	if others > 0 {
 		text += fmt.Sprintf("; %d waiting", others)
 	}
-	return fail(apiv1.ReasonLockHeld, data, "the lock %.80q %s", l.Name, text)
+	return apimsg.Errorf(apiv1.ReasonLockHeld, data, "the lock %.80q %s", l.Name, text)
 }
 
 // unclaimedLockError returns the error for a lock without claims in v. That is LOCK_NOT_FOUND, or
 // LOCK_HELD after a restore while holders in the previous cluster may still rely on their locks.
-func unclaimedLockError(t leaderHandle, v *snapshot.View, name string) error {
+func unclaimedLockError(t serving.Leader, v *snapshot.View, name string) error {
 	former, c, held := fsm.FormerHolders(v)
 	if !held {
 		return lockError(t, name, &fsm.Result{Verdict: placement.LockNotFound})
 	}
-	left := t.claimMessage(v, former, c, true).Left.AsDuration()
+	left := claimMessage(t, v, former, c, true).Left.AsDuration()
 	if c.Lost == placement.LockKept {
 		left += lease.Stretch(c.Delay)
 	}
@@ -139,16 +140,16 @@ func (s *Server) RenewLock(ctx context.Context, req *apiv1.RenewLockRequest) (*a
 	if err := validateLockName(req.Name); err != nil {
 		return nil, err
 	}
-	t, err := s.requireLeader()
+	t, err := s.RequireLeader()
 	if err != nil {
 		return nil, err
 	}
 	id := placement.SessionID(req.Session)
-	ttl, lostLocks, err := t.keepSession(ctx, id)
+	ttl, lostLocks, err := keepSession(ctx, t, id)
 	if err != nil {
 		return nil, err
 	}
-	c, held, ok := t.group.View().ClaimOf(id, req.Name)
+	c, held, ok := t.Group.View().ClaimOf(id, req.Name)
 	switch {
 	case !ok, req.Token != 0 && uint64(c.Token) != req.Token:
 		return nil, lockLost(req.Name, placement.Epoch(req.Token), "the session has no such claim")
@@ -162,7 +163,7 @@ func (s *Server) RenewLock(ctx context.Context, req *apiv1.RenewLockRequest) (*a
 
 func validateLockName(name string) error {
 	if err := placement.ValidateLockName(name); err != nil {
-		return invalid("%v", err)
+		return apimsg.Invalid("%v", err)
 	}
 	return nil
 }
@@ -173,14 +174,14 @@ func (s *Server) ReleaseLock(ctx context.Context, req *apiv1.ReleaseLockRequest)
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.requireLeader()
+	t, err := s.RequireLeader()
 	if err != nil {
 		return nil, err
 	}
-	if err := t.checkRestoreSession(ctx, placement.SessionID(req.Session)); err != nil {
+	if err := t.CheckRestoreSession(ctx, placement.SessionID(req.Session)); err != nil {
 		return nil, err
 	}
-	r, err := t.propose(ctx, c)
+	r, err := t.Propose(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -188,11 +189,11 @@ func (s *Server) ReleaseLock(ctx context.Context, req *apiv1.ReleaseLockRequest)
 }
 
 func releaseCommand(req *apiv1.ReleaseLockRequest) (fsm.Command, error) {
-	c, err := requestOf(req.Retry)
+	c, err := apimsg.RequestOf(req.Retry)
 	if err != nil {
 		return c, err
 	}
-	cancels, err := requestOf(&apiv1.Retry{RequestId: req.Cancels})
+	cancels, err := apimsg.RequestOf(&apiv1.Retry{RequestId: req.Cancels})
 	c.Body = &fsm.ReleaseLock{
 		Name: req.Name, Session: placement.SessionID(req.Session), Token: placement.Epoch(req.Token),
 		WaitingAlone: req.WaitingAlone, Cancels: cancels.Request,
@@ -201,12 +202,12 @@ func releaseCommand(req *apiv1.ReleaseLockRequest) (fsm.Command, error) {
 }
 
 // finishRelease continues after the release was applied with the result r.
-func (s *Server) finishRelease(ctx context.Context, t leaderHandle, req *apiv1.ReleaseLockRequest, r *fsm.Result) (*apiv1.ReleaseLockResponse, error) {
+func (s *Server) finishRelease(ctx context.Context, t serving.Leader, req *apiv1.ReleaseLockRequest, r *fsm.Result) (*apiv1.ReleaseLockResponse, error) {
 	if r.Verdict == placement.Denied {
-		return nil, t.foreignSession(ctx, placement.SessionID(req.Session))
+		return nil, t.ForeignSession(ctx, placement.SessionID(req.Session))
 	}
 	if r.Verdict == placement.LockGranted {
-		return nil, fail(apiv1.ReasonLockHeld, map[string]string{"lock": req.Name}, "lock %.80q was granted in the meantime and remains held", req.Name)
+		return nil, apimsg.Errorf(apiv1.ReasonLockHeld, map[string]string{"lock": req.Name}, "lock %.80q was granted in the meantime and remains held", req.Name)
 	}
 	if r.Verdict == placement.NotHolder {
 		return nil, claimMismatch(t, req)
@@ -215,44 +216,44 @@ func (s *Server) finishRelease(ctx context.Context, t leaderHandle, req *apiv1.R
 		return nil, err // leave the session open: it may hold the lock that the caller meant
 	}
 	if req.Close {
-		if _, err := t.propose(ctx, fsm.Command{Body: &fsm.CloseSession{Session: placement.SessionID(req.Session)}}); err != nil {
-			return nil, partialFailureError(err)
+		if _, err := t.Propose(ctx, fsm.Command{Body: &fsm.CloseSession{Session: placement.SessionID(req.Session)}}); err != nil {
+			return nil, apimsg.PartialFailureError(err)
 		}
 	}
-	return &apiv1.ReleaseLockResponse{Read: s.readInfo(ctx, t.group.View())}, nil
+	return &apiv1.ReleaseLockResponse{Read: s.ReadInfo(ctx, t.Group.View())}, nil
 }
 
 // BreakLock forcibly takes a lock from its holders.
 func (s *Server) BreakLock(ctx context.Context, req *apiv1.BreakLockRequest) (*apiv1.BreakLockResponse, error) {
-	c, err := requestOf(req.Retry)
+	c, err := apimsg.RequestOf(req.Retry)
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.requireLeader()
+	t, err := s.RequireLeader()
 	if err != nil {
 		return nil, err
 	}
 	c.Body = &fsm.BreakLock{Name: req.Name, Token: placement.Epoch(req.Token)}
-	r, err := t.propose(ctx, c)
+	r, err := t.Propose(ctx, c)
 	if err != nil {
 		return nil, err
 	}
 	if err := lockError(t, req.Name, &r); err != nil {
 		return nil, err
 	}
-	v := t.group.View()
-	resp := &apiv1.BreakLockResponse{Changed: r.Verdict == placement.Done, Read: s.readInfo(ctx, v)}
+	v := t.Group.View()
+	resp := &apiv1.BreakLockResponse{Changed: r.Verdict == placement.Done, Read: s.ReadInfo(ctx, v)}
 	l, ok := v.Lock(req.Name)
 	if !ok {
 		return resp, nil
 	}
-	resp.Lock = t.lockMessage(v, l, claimsPerLock)
+	resp.Lock = lockMessage(t, v, l, claimsPerLock)
 	for c, held := range l.Claims() {
 		if !held {
 			break
 		}
 		if c.Lost != placement.LockKept {
-			left := t.claimMessage(v, l.Name, c, held).Left
+			left := claimMessage(t, v, l.Name, c, held).Left
 			if resp.FreeIn == nil || left.AsDuration() > resp.FreeIn.AsDuration() {
 				resp.FreeIn = left
 			}
@@ -266,7 +267,7 @@ func (s *Server) GetLock(ctx context.Context, req *apiv1.GetLockRequest) (*apiv1
 	if err := validateLockName(req.Name); err != nil {
 		return nil, err
 	}
-	t, v, err := s.leaderView(ctx)
+	t, v, err := s.LeaderView(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -274,25 +275,25 @@ func (s *Server) GetLock(ctx context.Context, req *apiv1.GetLockRequest) (*apiv1
 	if !ok {
 		return nil, unclaimedLockError(t, v, req.Name)
 	}
-	return &apiv1.GetLockResponse{Lock: t.lockMessage(v, l, claimsPerLock), Read: s.readInfo(ctx, v)}, nil
+	return &apiv1.GetLockResponse{Lock: lockMessage(t, v, l, claimsPerLock), Read: s.ReadInfo(ctx, v)}, nil
 }
 
 // ListLocks returns a page of the locks. The page token is the last name of the previous page.
 func (s *Server) ListLocks(ctx context.Context, req *apiv1.ListLocksRequest) (*apiv1.ListLocksResponse, error) {
-	size := pageSize(req.PageSize, pageDefault)
+	size := apimsg.PageSize(req.PageSize, apimsg.PageDefault)
 	if req.PageToken != "" && placement.ValidateLockName(req.PageToken) != nil {
-		return nil, invalid("invalid page token: must be the next_page_token of ListLocks")
+		return nil, apimsg.Invalid("invalid page token: must be the next_page_token of ListLocks")
 	}
-	t, v, err := s.leaderView(ctx)
+	t, v, err := s.LeaderView(ctx)
 	if err != nil {
 		return nil, err
 	}
-	resp := &apiv1.ListLocksResponse{Read: s.readInfo(ctx, v)}
+	resp := &apiv1.ListLocksResponse{Read: s.ReadInfo(ctx, v)}
 	after := req.PageToken
 	if req.Prefix > after { // Locks starts above its argument, so a lock with exactly this name needs a lookup
 		after = req.Prefix
 		if l, ok := v.Lock(req.Prefix); ok {
-			resp.Locks = append(resp.Locks, t.lockMessage(v, l, claimsPerListedLock))
+			resp.Locks = append(resp.Locks, lockMessage(t, v, l, claimsPerListedLock))
 		}
 	}
 	for l := range v.Locks(after) {
@@ -303,24 +304,24 @@ func (s *Server) ListLocks(ctx context.Context, req *apiv1.ListLocksRequest) (*a
 			resp.NextPageToken = resp.Locks[size-1].Name
 			break
 		}
-		resp.Locks = append(resp.Locks, t.lockMessage(v, l, claimsPerListedLock))
+		resp.Locks = append(resp.Locks, lockMessage(t, v, l, claimsPerListedLock))
 	}
 	return resp, nil
 }
 
 // lockMessage converts a lock, including at most the given number of claims.
-func (t leaderHandle) lockMessage(v *snapshot.View, l snapshot.Lock, claims int) *apiv1.Lock {
+func lockMessage(t serving.Leader, v *snapshot.View, l snapshot.Lock, claims int) *apiv1.Lock {
 	out := &apiv1.Lock{Name: l.Name, Permits: l.Use.Permits, Held: uint32(l.Use.Held), Waiting: uint32(l.Use.Waiting)}
 	for c, held := range l.Claims() {
 		if len(out.Claims) == claims {
 			break
 		}
-		out.Claims = append(out.Claims, t.claimMessage(v, l.Name, c, held))
+		out.Claims = append(out.Claims, claimMessage(t, v, l.Name, c, held))
 	}
 	return out
 }
 
-func (t leaderHandle) claimMessage(v *snapshot.View, name string, c placement.Claim, held bool) *apiv1.LockClaim {
+func claimMessage(t serving.Leader, v *snapshot.View, name string, c placement.Claim, held bool) *apiv1.LockClaim {
 	s, open := v.Session(c.Session)
 	out := &apiv1.LockClaim{
 		Token: uint64(c.Token), Session: uint64(c.Session), Holder: s.Holder, Mode: apiv1.LockMode_Name(c.Mode), Held: held,
@@ -332,9 +333,9 @@ func (t leaderHandle) claimMessage(v *snapshot.View, name string, c placement.Cl
 	}
 	switch {
 	case c.Lost != placement.LockKept:
-		out.Left = durationpb.New(t.driver.Locks.DelayLeft(name, c))
+		out.Left = durationpb.New(t.Driver.Locks.DelayLeft(name, c))
 	case open:
-		out.Left = durationpb.New(t.driver.Locks.SessionLeft(s))
+		out.Left = durationpb.New(t.Driver.Locks.SessionLeft(s))
 	}
 	return out
 }

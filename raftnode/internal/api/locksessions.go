@@ -11,7 +11,9 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/leader/locktimer"
+	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -24,23 +26,23 @@ func (s *Server) OpenSession(ctx context.Context, req *apiv1.OpenSessionRequest)
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.requireLeader()
+	t, err := s.RequireLeader()
 	if err != nil {
 		return nil, err
 	}
-	session, remembered, err := t.openSession(ctx, c)
+	session, remembered, err := openSession(ctx, t, c)
 	if err == nil && remembered {
-		_, _, err = t.keepSession(ctx, session.ID)
+		_, _, err = keepSession(ctx, t, session.ID)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return &apiv1.OpenSessionResponse{Session: t.sessionMessage(t.group.View(), session), Read: s.readInfo(ctx, t.group.View())}, nil
+	return &apiv1.OpenSessionResponse{Session: sessionMessage(t, t.Group.View(), session), Read: s.ReadInfo(ctx, t.Group.View())}, nil
 }
 
 // openCommand validates a new session and returns the command that opens it.
 func openCommand(ttl *durationpb.Duration, holder, owner string, retry *apiv1.Retry) (c fsm.Command, err error) {
-	if c, err = requestOf(retry); err != nil {
+	if c, err = apimsg.RequestOf(retry); err != nil {
 		return c, err
 	}
 	session := placement.Session{TTL: sessionTTLDefault, Holder: holder, Owner: owner}
@@ -48,7 +50,7 @@ func openCommand(ttl *durationpb.Duration, holder, owner string, retry *apiv1.Re
 		session.TTL = ttl.AsDuration()
 	}
 	if err := session.Validate(); err != nil {
-		return c, invalid("%v", err)
+		return c, apimsg.Invalid("%v", err)
 	}
 	c.Body = &fsm.OpenSession{Session: session}
 	return c, nil
@@ -57,11 +59,11 @@ func openCommand(ttl *durationpb.Duration, holder, owner string, retry *apiv1.Re
 // openSession proposes c. The command is proposed after the request arrived and commits in this
 // term, so it confirms leadership just as a keepalive does. That is not true of a deduplicated
 // result: if remembered is set, the caller must renew the session before it responds.
-func (t leaderHandle) openSession(ctx context.Context, c fsm.Command) (session placement.Session, remembered bool, err error) {
-	if err := t.awaitOwnership(ctx); err != nil {
+func openSession(ctx context.Context, t serving.Leader, c fsm.Command) (session placement.Session, remembered bool, err error) {
+	if err := t.AwaitOwnership(ctx); err != nil {
 		return placement.Session{}, false, err
 	}
-	r, err := t.propose(ctx, c)
+	r, err := t.Propose(ctx, c)
 	if err == nil {
 		err = lockError(t, "", &r)
 	}
@@ -70,43 +72,27 @@ func (t leaderHandle) openSession(ctx context.Context, c fsm.Command) (session p
 	}
 	session = c.Body.(*fsm.OpenSession).Session
 	session.ID = r.Session
-	if opened, ok := t.group.View().Session(r.Session); ok {
+	if opened, ok := t.Group.View().Session(r.Session); ok {
 		session.Caller = opened.Caller
 	}
 	return session, r.Remembered, nil
 }
 
-// propose encodes and proposes one command on behalf of the caller in ctx, if there is one.
-func (t leaderHandle) propose(ctx context.Context, c fsm.Command) (_ fsm.Result, err error) {
-	if c.Caller, err = t.commandCaller(ctx); err != nil {
-		return fsm.Result{}, outcomeError(err)
-	}
-	encoded, err := fsm.Encode(c)
-	if err != nil {
-		return fsm.Result{}, invalid("%v", err)
-	}
-	r, err := t.group.Propose(ctx, encoded)
-	if err != nil {
-		return r, outcomeError(err)
-	}
-	return r, nil
-}
-
-func (t leaderHandle) sessionMessage(v *snapshot.View, s placement.Session) *apiv1.Session {
+func sessionMessage(t serving.Leader, v *snapshot.View, s placement.Session) *apiv1.Session {
 	return &apiv1.Session{
 		Id: uint64(s.ID), Ttl: durationpb.New(s.TTL), Holder: s.Holder, Owner: s.Owner, Claims: uint32(v.SessionClaimCount(s.ID)),
-		LeaseLeft: durationpb.New(t.driver.Locks.SessionLeft(s)), Caller: s.Caller,
+		LeaseLeft: durationpb.New(t.Driver.Locks.SessionLeft(s)), Caller: s.Caller,
 	}
 }
 
 // KeepSession renews a session's lease for another TTL.
 func (s *Server) KeepSession(ctx context.Context, req *apiv1.KeepSessionRequest) (*apiv1.KeepSessionResponse, error) {
-	t, err := s.requireLeader()
+	t, err := s.RequireLeader()
 	if err != nil {
 		return nil, err
 	}
 	id := placement.SessionID(req.Session)
-	ttl, lost, err := t.keepSession(ctx, id)
+	ttl, lost, err := keepSession(ctx, t, id)
 	if err != nil {
 		return nil, err
 	}
@@ -125,45 +111,45 @@ func lostMessage(id placement.SessionID, lost []snapshot.Lock) (all []*apiv1.Los
 	return all
 }
 
-func (t leaderHandle) keepSession(ctx context.Context, id placement.SessionID) (time.Duration, []snapshot.Lock, error) {
-	if err := t.checkSession(ctx, id); err != nil {
+func keepSession(ctx context.Context, t serving.Leader, id placement.SessionID) (time.Duration, []snapshot.Lock, error) {
+	if err := t.CheckSession(ctx, id); err != nil {
 		return 0, nil, err
 	}
-	ttl, lost, err := t.driver.Locks.KeepSession(ctx, id)
+	ttl, lost, err := t.Driver.Locks.KeepSession(ctx, id)
 	if errors.Is(err, locktimer.ErrSessionOver) {
 		return 0, nil, sessionEnded(id)
 	}
 	if err != nil {
-		return 0, nil, outcomeError(err)
+		return 0, nil, apimsg.OutcomeError(err)
 	}
 	return ttl, lost, nil
 }
 
 func sessionEnded(id placement.SessionID) error {
-	return fail(apiv1.ReasonLockLost, map[string]string{"session": strconv.FormatUint(uint64(id), 10)},
+	return apimsg.Errorf(apiv1.ReasonLockLost, map[string]string{"session": strconv.FormatUint(uint64(id), 10)},
 		"session %d has ended and holds no lock: its lease expired, it was closed, or it never existed", id)
 }
 
 // CloseSession closes a lock session.
 func (s *Server) CloseSession(ctx context.Context, req *apiv1.CloseSessionRequest) (*apiv1.CloseSessionResponse, error) {
-	c, err := requestOf(req.Retry)
+	c, err := apimsg.RequestOf(req.Retry)
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.requireLeader()
+	t, err := s.RequireLeader()
 	if err != nil {
 		return nil, err
 	}
-	if err := t.checkRestoreSession(ctx, placement.SessionID(req.Session)); err != nil {
+	if err := t.CheckRestoreSession(ctx, placement.SessionID(req.Session)); err != nil {
 		return nil, err
 	}
 	c.Body = &fsm.CloseSession{Session: placement.SessionID(req.Session)}
-	r, err := t.propose(ctx, c)
+	r, err := t.Propose(ctx, c)
 	if err != nil {
 		return nil, err
 	}
 	if r.Verdict == placement.Denied {
-		return nil, t.foreignSession(ctx, placement.SessionID(req.Session))
+		return nil, t.ForeignSession(ctx, placement.SessionID(req.Session))
 	}
 	if r.Verdict == placement.SessionGone {
 		return nil, sessionEnded(placement.SessionID(req.Session))
@@ -171,45 +157,31 @@ func (s *Server) CloseSession(ctx context.Context, req *apiv1.CloseSessionReques
 	if err := lockError(t, "", &r); err != nil {
 		return nil, err
 	}
-	return &apiv1.CloseSessionResponse{Read: s.readInfo(ctx, t.group.View())}, nil
+	return &apiv1.CloseSessionResponse{Read: s.ReadInfo(ctx, t.Group.View())}, nil
 }
 
 // ListSessions returns a page of the open sessions. The page token is the last session ID of the
 // previous page.
 func (s *Server) ListSessions(ctx context.Context, req *apiv1.ListSessionsRequest) (*apiv1.ListSessionsResponse, error) {
-	size := pageSize(req.PageSize, pageDefault)
+	size := apimsg.PageSize(req.PageSize, apimsg.PageDefault)
 	var above uint64
 	if req.PageToken != "" {
 		var err error
 		if above, err = strconv.ParseUint(req.PageToken, 10, 64); err != nil {
-			return nil, invalid("invalid page token: must be the next_page_token of ListSessions")
+			return nil, apimsg.Invalid("invalid page token: must be the next_page_token of ListSessions")
 		}
 	}
-	t, v, err := s.leaderView(ctx)
+	t, v, err := s.LeaderView(ctx)
 	if err != nil {
 		return nil, err
 	}
-	resp := &apiv1.ListSessionsResponse{Read: s.readInfo(ctx, v)}
+	resp := &apiv1.ListSessionsResponse{Read: s.ReadInfo(ctx, v)}
 	for x := range v.Sessions(placement.SessionID(above)) {
 		if len(resp.Sessions) == size {
 			resp.NextPageToken = strconv.FormatUint(resp.Sessions[size-1].Id, 10)
 			break
 		}
-		resp.Sessions = append(resp.Sessions, t.sessionMessage(v, x))
+		resp.Sessions = append(resp.Sessions, sessionMessage(t, v, x))
 	}
 	return resp, nil
-}
-
-// leaderView returns the leader's handle and a view that includes every write acknowledged before
-// the call. It is for reads that need lease times, which only the leader knows.
-func (s *Server) leaderView(ctx context.Context) (leaderHandle, *snapshot.View, error) {
-	t, err := s.requireLeader()
-	if err != nil {
-		return t, nil, err
-	}
-	v, err := s.readView(ctx)
-	if err != nil {
-		return t, nil, s.readError(ctx, err)
-	}
-	return t, v, nil
 }

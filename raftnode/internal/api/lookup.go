@@ -15,7 +15,7 @@ import (
 
 // Lookup returns the placement of an identity at the requested consistency level.
 func (s *Server) Lookup(ctx context.Context, req *apiv1.LookupRequest) (*apiv1.LookupResponse, error) {
-	id, err := identityOf(req.Kind, req.Key)
+	id, err := apimsg.IdentityOf(req.Kind, req.Key)
 	if err != nil {
 		return nil, err
 	}
@@ -33,12 +33,12 @@ func (s *Server) Lookup(ctx context.Context, req *apiv1.LookupRequest) (*apiv1.L
 		return nil, err
 	}
 	if req.Explain {
-		return &apiv1.LookupResponse{Placement: placementMessage(id, e, owner), Read: s.lookupReadInfo(ctx, a), Explanation: s.explain(a.view, id)}, nil
+		return &apiv1.LookupResponse{Placement: apimsg.Placement(id, e, owner), Read: s.lookupReadInfo(ctx, a), Explanation: s.explain(a.view, id)}, nil
 	}
 	if err := s.requireSettled(a.view, id, e, owner); err != nil {
 		return nil, err
 	}
-	return &apiv1.LookupResponse{Placement: placementMessage(id, e, owner), Read: s.lookupReadInfo(ctx, a)}, nil
+	return &apiv1.LookupResponse{Placement: apimsg.Placement(id, e, owner), Read: s.lookupReadInfo(ctx, a)}, nil
 }
 
 // requireSettled returns nil if e is settled, and otherwise the error for its phase.
@@ -49,9 +49,9 @@ func (s *Server) requireSettled(v *snapshot.View, id placement.Identity, e place
 	case placement.Pending:
 		return s.pendingError(v, id, e, owner, "")
 	case placement.Tombstone:
-		return unsettled(id, e, "", time.Time{}, "its removal is not yet visible on all servers")
+		return apimsg.Unsettled(id, e, "", time.Time{}, "its removal is not yet visible on all servers")
 	}
-	return notPlaced(id)
+	return apimsg.NotPlaced(id)
 }
 
 // pendingError returns the error for an identity whose owner has not confirmed. It names the owner
@@ -61,14 +61,14 @@ func (s *Server) pendingError(v *snapshot.View, id placement.Identity, e placeme
 	if !at.IsZero() {
 		ago = fmt.Sprintf(" %v ago", max(0, time.Since(at)).Round(time.Millisecond))
 	}
-	return unsettled(id, e, owner.ID, at, fmt.Sprintf("%s was chosen%s and has not confirmed yet%s", owner.ID, ago, more))
+	return apimsg.Unsettled(id, e, owner.ID, at, fmt.Sprintf("%s was chosen%s and has not confirmed yet%s", owner.ID, ago, more))
 }
 
 // chosenAt returns when the owner of e was chosen, by the clock of the leader at that time, or the
 // zero time if that is unknown. The result is exact to the millisecond if this server retains the
 // event. Otherwise it is up to a second late, or more for an old placement.
 func (s *Server) chosenAt(v *snapshot.View, id placement.Identity, e placement.Entry) time.Time {
-	if g := s.backend.Group(); g != nil {
+	if g := s.Backend.Group(); g != nil {
 		for _, event := range g.Events().History(id, 2, v.Index).Events {
 			if event.Type == events.Placed && event.Epoch == e.Epoch {
 				return apimsg.Time(event.Time)
@@ -81,39 +81,10 @@ func (s *Server) chosenAt(v *snapshot.View, id placement.Identity, e placement.E
 	return time.Time{}
 }
 
-// readError converts the error of a read to an API error.
-func (s *Server) readError(ctx context.Context, err error) error {
-	if r, _, _ := apiv1.ReasonOf(err); r != "" {
-		return err
-	}
-	if ctx.Err() == context.Canceled {
-		return asStatus(context.Canceled)
-	}
-	return s.noLeader(ctx, err)
-}
-
-// NotTakenIn explains why a server that is waiting to be added knows no peer and no leader.
-const NotTakenIn = "this server has not been added to the cluster yet: the cluster's first server is not the leader, or was restored and is waiting for the previous cluster's leases to expire"
-
-// noLeader returns the error for a call that timed out without a leader: NO_QUORUM if a majority is
-// unreachable, and otherwise NO_LEADER.
-func (s *Server) noLeader(ctx context.Context, cause error) error {
-	ctx, cancel := diagnosticContext(ctx, quorumTimeout)
-	defer cancel()
-	g := s.backend.Group()
-	if g != nil && len(g.Servers()) == 0 {
-		return fail(apiv1.ReasonNoLeader, nil, "%s", NotTakenIn)
-	}
-	if g != nil && !s.backend.Quorum(ctx) {
-		return fail(apiv1.ReasonNoQuorum, nil, "a majority of the voting servers cannot be reached from %s: %v", s.backend.Self().Name, cause)
-	}
-	return fail(apiv1.ReasonNoLeader, nil, "%s has no known leader: %v", s.backend.Self().Name, cause)
-}
-
 // BatchLookup looks up several identities in one view.
 func (s *Server) BatchLookup(ctx context.Context, req *apiv1.BatchLookupRequest) (*apiv1.BatchLookupResponse, error) {
-	if len(req.Identities) > BatchMax {
-		return nil, invalid("%d identities, at most %d are allowed in one batch", len(req.Identities), BatchMax)
+	if len(req.Identities) > apiv1.BatchMax {
+		return nil, apimsg.Invalid("%d identities, at most %d are allowed in one batch", len(req.Identities), apiv1.BatchMax)
 	}
 	q, err := readOptionsOf(req)
 	if err != nil {
@@ -122,9 +93,9 @@ func (s *Server) BatchLookup(ctx context.Context, req *apiv1.BatchLookupRequest)
 	resp := &apiv1.BatchLookupResponse{Results: make([]*apiv1.LookupResult, len(req.Identities))}
 	found := make([]snapshot.Placement, len(req.Identities))
 	for i, x := range req.Identities {
-		id, err := identityOf(x.GetKind(), x.GetKey())
+		id, err := apimsg.IdentityOf(x.GetKind(), x.GetKey())
 		if err != nil {
-			resp.Results[i] = &apiv1.LookupResult{Error: itemError(err)}
+			resp.Results[i] = &apiv1.LookupResult{Error: apimsg.ItemError(err)}
 			continue
 		}
 		found[i].Identity = id
@@ -147,10 +118,10 @@ func (s *Server) BatchLookup(ctx context.Context, req *apiv1.BatchLookupRequest)
 
 func (s *Server) lookupItem(a readResult, p *snapshot.Placement) *apiv1.LookupResult {
 	if p.Entry.Phase != placement.Settled && a.level == apiv1.Level_LEASED {
-		return &apiv1.LookupResult{Error: itemError(fail(apiv1.ReasonUnsettled, identityData(p.Identity), "%v is not settled on %s, and the leader was not queried", p.Identity, s.backend.Self().Name))}
+		return &apiv1.LookupResult{Error: apimsg.ItemError(apimsg.Errorf(apiv1.ReasonUnsettled, apimsg.IdentityData(p.Identity), "%v is not settled on %s, and the leader was not queried", p.Identity, s.Backend.Self().Name))}
 	}
 	if err := s.requireSettled(a.view, p.Identity, p.Entry, p.Owner); err != nil {
-		return &apiv1.LookupResult{Error: itemError(err)}
+		return &apiv1.LookupResult{Error: apimsg.ItemError(err)}
 	}
-	return &apiv1.LookupResult{Placement: placementMessage(p.Identity, p.Entry, p.Owner)}
+	return &apiv1.LookupResult{Placement: apimsg.Placement(p.Identity, p.Entry, p.Owner)}
 }

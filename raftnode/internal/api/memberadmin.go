@@ -20,7 +20,7 @@ import (
 func memberIDOf(name string) (placement.MemberID, error) {
 	id := placement.MemberID(name)
 	if err := id.Validate(); err != nil {
-		return id, invalid("%v", err)
+		return id, apimsg.Invalid("%v", err)
 	}
 	return id, nil
 }
@@ -32,38 +32,38 @@ func (s *Server) DrainMember(ctx context.Context, req *apiv1.DrainMemberRequest)
 	if err != nil {
 		return nil, err
 	}
-	command, err := requestOf(req.Retry)
+	command, err := apimsg.RequestOf(req.Retry)
 	if err != nil {
 		return nil, err
 	}
-	t, v, err := s.leaderView(ctx) // a deposed leader may not know the member
+	t, v, err := s.LeaderView(ctx) // a deposed leader may not know the member
 	if err != nil {
 		return nil, err
 	}
 	m := v.Roster.Find(name)
 	if m == nil {
-		return nil, memberUnknown(req.Name)
+		return nil, apimsg.MemberUnknown(req.Name)
 	}
 	command.Body = &fsm.Drain{Incarnation: m.Incarnation, Off: req.Off, Rate: req.Rate}
-	r, err := t.propose(ctx, command)
+	r, err := t.Propose(ctx, command)
 	if err != nil {
 		return nil, err
 	}
 	if r.Verdict == placement.Barred {
-		return nil, memberBlocked(t.group.View(), name)
+		return nil, apimsg.MemberBlocked(t.Group.View(), name)
 	}
 	// an earlier attempt was applied to another incarnation
 	if r.Verdict == placement.RequestReused && command.Again {
-		return nil, fail(apiv1.ReasonMemberExpired, map[string]string{"member": req.Name}, "%s has joined again since the first attempt of this request; its new incarnation was not changed", name)
+		return nil, apimsg.Errorf(apiv1.ReasonMemberExpired, map[string]string{"member": req.Name}, "%s has joined again since the first attempt of this request; its new incarnation was not changed", name)
 	}
-	if err := verdictError(placement.Identity{}, &r); err != nil {
+	if err := apimsg.VerdictError(placement.Identity{}, &r); err != nil {
 		return nil, err
 	}
-	v = t.group.View()
-	resp := &apiv1.DrainMemberResponse{Changed: r.Verdict == placement.Done, Read: s.readInfo(ctx, v)}
+	v = t.Group.View()
+	resp := &apiv1.DrainMemberResponse{Changed: r.Verdict == placement.Done, Read: s.ReadInfo(ctx, v)}
 	if m := v.Incarnation(m.Incarnation); m != nil {
 		resp.Member = apimsg.Member(m, v.MemberLoad(m.Incarnation))
-		resp.Member.LeaseLeft = durationpb.New(t.driver.LeaseLeft(m.Incarnation))
+		resp.Member.LeaseLeft = durationpb.New(t.Driver.LeaseLeft(m.Incarnation))
 	}
 	return resp, nil
 }
@@ -80,26 +80,26 @@ func (s *Server) ExpireMember(ctx context.Context, req *apiv1.ExpireMemberReques
 	if err != nil {
 		return nil, err
 	}
-	if len(req.Incarnations) > heldMax {
-		return nil, invalid("%d incarnations, at most %d are allowed", len(req.Incarnations), heldMax)
+	if len(req.Incarnations) > apimsg.HeldMax {
+		return nil, apimsg.Invalid("%d incarnations, at most %d are allowed", len(req.Incarnations), apimsg.HeldMax)
 	}
-	t, err := s.requireLeader()
+	t, err := s.RequireLeader()
 	if err != nil {
 		return nil, err
 	}
 	// Confirm leadership first, so that the response does not describe a deposed leader's members.
-	v, err := s.readView(ctx)
+	v, err := s.ReadView(ctx)
 	if err != nil {
-		return nil, s.readError(ctx, err)
+		return nil, s.ReadError(ctx, err)
 	}
 	for _, inc := range req.Incarnations {
 		if m := v.Incarnation(placement.Incarnation(inc)); m != nil && m.ID != name {
-			return nil, invalid("incarnation %d belongs to %s, not to %s", inc, m.ID, name)
+			return nil, apimsg.Invalid("incarnation %d belongs to %s, not to %s", inc, m.ID, name)
 		}
 	}
 	list := liveIncarnations(v, name, req.Incarnations)
 	if len(list) == 0 && len(req.Incarnations) == 0 {
-		return nil, memberUnknown(req.Name)
+		return nil, apimsg.MemberUnknown(req.Name)
 	}
 	resp := &apiv1.ExpireMemberResponse{Incarnations: req.Incarnations}
 	if len(req.Incarnations) == 0 {
@@ -107,31 +107,31 @@ func (s *Server) ExpireMember(ctx context.Context, req *apiv1.ExpireMemberReques
 			resp.Incarnations = append(resp.Incarnations, uint64(inc))
 		}
 	}
-	caller, err := t.commandCaller(ctx)
+	caller, err := t.CommandCaller(ctx)
 	if err != nil {
-		return nil, outcomeError(err)
+		return nil, apimsg.OutcomeError(err)
 	}
 	for _, inc := range list {
-		_ = t.driver.End(inc, caller) // fails only if the incarnation has already ended
+		_ = t.Driver.End(inc, caller) // fails only if the incarnation has already ended
 	}
 	waiting, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	v, err = t.group.Await(waiting, func(v *snapshot.View) bool {
+	v, err = t.Group.Await(waiting, func(v *snapshot.View) bool {
 		return len(liveIncarnations(v, name, resp.Incarnations)) == 0 && group.Complete(v, lastEndIndex(v, name, resp.Incarnations))
 	})
 	if resp.Done = err == nil; !resp.Done {
-		v = t.group.View()
+		v = t.Group.View()
 		if index := lastEndIndex(v, name, resp.Incarnations); !group.Complete(v, index) && len(liveIncarnations(v, name, resp.Incarnations)) == 0 {
-			resp.WaitsFor, resp.Read = describeBarrierWait(t.driver.Tenure().Hold(v), index), s.readInfo(ctx, v)
+			resp.WaitsFor, resp.Read = describeBarrierWait(t.Driver.Tenure().Hold(v), index), s.ReadInfo(ctx, v)
 			return resp, nil
 		}
 		left := time.Duration(0)
 		for _, inc := range liveIncarnations(v, name, resp.Incarnations) {
-			left = max(left, t.driver.LeaseLeft(inc))
+			left = max(left, t.Driver.LeaseLeft(inc))
 		}
 		resp.WaitsFor = fmt.Sprintf("the lease of %s to expire, in at most %v", name, left.Round(100*time.Millisecond))
 	}
-	resp.Read = s.readInfo(ctx, v)
+	resp.Read = s.ReadInfo(ctx, v)
 	return resp, nil
 }
 
@@ -162,4 +162,49 @@ func liveIncarnations(v *snapshot.View, name placement.MemberID, of []uint64) (l
 	}
 	slices.Sort(list)
 	return slices.Compact(list)
+}
+
+// CordonMember cordons or uncordons the current incarnation of a member.
+func (s *Server) CordonMember(ctx context.Context, req *apiv1.CordonMemberRequest) (*apiv1.CordonMemberResponse, error) {
+	name, err := memberIDOf(req.Name)
+	if err != nil {
+		return nil, err
+	}
+	command, err := apimsg.RequestOf(req.Retry)
+	if err != nil {
+		return nil, err
+	}
+	t, v, err := s.LeaderView(ctx) // a deposed leader may not know the member
+	if err != nil {
+		return nil, err
+	}
+	if err := t.RequireLevel(ctx, fsm.FinalizedLevel, fsm.CordonFeature); err != nil {
+		return nil, err
+	}
+	m := v.Roster.Find(name)
+	if m == nil {
+		return nil, apimsg.MemberUnknown(req.Name)
+	}
+	rejoined := apimsg.Errorf(apiv1.ReasonMemberExpired, map[string]string{"member": req.Name}, "%s has joined again; its new incarnation was not changed", name)
+	if req.Incarnation != 0 && req.Incarnation != uint64(m.Incarnation) {
+		return nil, rejoined
+	}
+	command.Body = &fsm.Cordon{Incarnation: m.Incarnation, Off: req.Off}
+	r, err := t.Propose(ctx, command)
+	if err != nil {
+		return nil, err
+	}
+	if r.Verdict == placement.RequestReused && command.Again { // an earlier attempt named another incarnation
+		return nil, rejoined
+	}
+	if err := apimsg.VerdictError(placement.Identity{}, &r); err != nil {
+		return nil, err
+	}
+	v = t.Group.View()
+	resp := &apiv1.CordonMemberResponse{Changed: r.Verdict == placement.Done, Read: s.ReadInfo(ctx, v)}
+	if m := v.Incarnation(m.Incarnation); m != nil {
+		resp.Member = apimsg.Member(m, v.MemberLoad(m.Incarnation))
+		resp.Member.LeaseLeft = durationpb.New(t.Driver.LeaseLeft(m.Incarnation))
+	}
+	return resp, nil
 }

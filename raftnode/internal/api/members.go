@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/memberstream"
 )
 
 // ListMembers returns the members, sorted by name and incarnation, with their remaining lease times
@@ -25,7 +27,7 @@ func (s *Server) ListMembers(ctx context.Context, req *apiv1.ListMembersRequest)
 	if err != nil {
 		return nil, err
 	}
-	t, v, err := s.leaderView(ctx)
+	t, v, err := s.LeaderView(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -36,22 +38,22 @@ func (s *Server) ListMembers(ctx context.Context, req *apiv1.ListMembersRequest)
 		}
 	}
 	slices.SortFunc(members, compareMembers)
-	resp := &apiv1.ListMembersResponse{Read: s.readInfo(ctx, v), CompleteIndex: group.CompleteIndex(v), Name: req.Name}
-	paged, size, bytes := req.PageSize != 0 || req.PageToken != "", pageSize(req.PageSize, pageMax), 0
+	resp := &apiv1.ListMembersResponse{Read: s.ReadInfo(ctx, v), CompleteIndex: group.CompleteIndex(v), Name: req.Name}
+	paged, size, bytes := req.PageSize != 0 || req.PageToken != "", apimsg.PageSize(req.PageSize, apimsg.PageMax), 0
 	for i, m := range members {
 		out := apimsg.Member(m, v.MemberLoad(m.Incarnation))
 		if !group.Complete(v, m.Ended) {
 			out.State = apiv1.Member_ENDING // a server with a read lease may still report it as an owner
 		}
 		if m.State.Alive() {
-			out.LeaseLeft = durationpb.New(t.driver.LeaseLeft(m.Incarnation))
+			out.LeaseLeft = durationpb.New(t.Driver.LeaseLeft(m.Incarnation))
 		}
-		if bytes += proto.Size(out); paged && (i == size || bytes > responseBytesMax) {
+		if bytes += proto.Size(out); paged && (i == size || bytes > apimsg.ResponseBytesMax) {
 			resp.NextPageToken = fmt.Sprintf("%s~%d", members[i-1].ID, members[i-1].Incarnation)
 			break
 		}
 		resp.Members = append(resp.Members, out)
-		if req.Name != "" && m.State.Alive() && t.driver.Attached(m.Incarnation) {
+		if req.Name != "" && m.State.Alive() && t.Driver.Attached(m.Incarnation) {
 			resp.ConnectedAddresses = append(resp.ConnectedAddresses, m.Address)
 		}
 	}
@@ -68,7 +70,12 @@ func memberOfToken(token string) (*placement.Member, error) {
 	name, number, _ := strings.Cut(token, "~")
 	incarnation, err := strconv.ParseUint(number, 10, 64)
 	if token != "" && err != nil {
-		return nil, invalid("invalid page token %.80q: must be the next_page_token of ListMembers", token)
+		return nil, apimsg.Invalid("invalid page token %.80q: must be the next_page_token of ListMembers", token)
 	}
 	return &placement.Member{ID: placement.MemberID(name), Incarnation: placement.Incarnation(incarnation)}, nil
+}
+
+// Session serves the stream of one member.
+func (s *Server) Session(stream grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]) error {
+	return memberstream.Serve(s.Base, stream)
 }

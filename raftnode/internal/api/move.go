@@ -8,13 +8,14 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/snapshot"
 )
 
 // Move moves an identity to another member and waits briefly for the result: first for the old
 // owner to release it, like Remove, then for the new owner to confirm, like Place.
 func (s *Server) Move(ctx context.Context, req *apiv1.MoveRequest) (*apiv1.MoveResponse, error) {
-	id, err := identityOf(req.Kind, req.Key)
+	id, err := apimsg.IdentityOf(req.Kind, req.Key)
 	if err != nil {
 		return nil, err
 	}
@@ -22,20 +23,20 @@ func (s *Server) Move(ctx context.Context, req *apiv1.MoveRequest) (*apiv1.MoveR
 	if err != nil {
 		return nil, err
 	}
-	command, err := requestOf(req.Retry)
+	command, err := apimsg.RequestOf(req.Retry)
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.requireLeader()
+	t, err := s.RequireLeader()
 	if err != nil {
 		return nil, err
 	}
 	command.Body = &fsm.Move{Identity: id, Epoch: placement.Epoch(req.Epoch), To: placement.MemberID(req.To)}
-	r, err := t.propose(ctx, command)
+	r, err := t.Propose(ctx, command)
 	if err != nil {
 		return nil, err
 	}
-	m := moveOp{placeOp: placeOp{leaderHandle: t, server: s, id: id, applied: r.Verdict == placement.Done}, to: placement.MemberID(req.To), from: r.Entry.Epoch}
+	m := moveOp{placeOp: placeOp{Leader: t, server: s, id: id, applied: r.Verdict == placement.Done}, to: placement.MemberID(req.To), from: r.Entry.Epoch}
 	if err := m.checkResult(&r); err != nil {
 		return nil, err
 	}
@@ -52,7 +53,7 @@ type moveOp struct {
 // checkResult returns an error unless the result of the Move command means that a move is in
 // progress or done.
 func (m *moveOp) checkResult(r *fsm.Result) error {
-	v := m.group.View()
+	v := m.Group.View()
 	switch r.Verdict {
 	case placement.Unsettled, placement.NotPlaced:
 		if m.inProgress(v) {
@@ -65,19 +66,19 @@ func (m *moveOp) checkResult(r *fsm.Result) error {
 			return nil
 		}
 	case placement.MemberUnknown:
-		return memberUnknown(string(m.to))
+		return apimsg.MemberUnknown(string(m.to))
 	case placement.Blocked:
-		return identityBlocked(v, m.id)
+		return apimsg.IdentityBlocked(v, m.id)
 	case placement.NotEligible:
 		to, because := v.Roster.Find(m.to), "was excluded when the move was requested"
 		if to != nil {
-			because = exclusionReason(v, to, m.id.Kind)
+			because = apimsg.ExclusionReason(v, to, m.id.Kind)
 		}
-		data := identityData(m.id)
+		data := apimsg.IdentityData(m.id)
 		data["member."+string(m.to)] = because
-		return fail(apiv1.ReasonNoEligibleMember, data, "cannot move %v to %s: the member is not eligible: %s", m.id, m.to, because)
+		return apimsg.Errorf(apiv1.ReasonNoEligibleMember, data, "cannot move %v to %s: the member is not eligible: %s", m.id, m.to, because)
 	}
-	return verdictError(m.id, r)
+	return apimsg.VerdictError(m.id, r)
 }
 
 // inProgress reports whether v has a move of the identity to the target. A move lasts until the
@@ -92,19 +93,19 @@ func (m *moveOp) await(ctx context.Context, s *Server, wait time.Duration) (*api
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	for {
-		w := m.driver.Watches.Watch(m.id)
-		v := m.group.View()
+		w := m.Driver.Watches.Watch(m.id)
+		v := m.Group.View()
 		e, owner := v.Lookup(m.id)
 		arrived := owner != nil && (e.Epoch != m.from || owner.ID == m.to && !e.Draining)
 		if e.Phase == placement.Settled && arrived {
-			m.driver.Watches.Unwatch(w)
-			return &apiv1.MoveResponse{Done: true, Placement: placementMessage(m.id, e, owner), Read: s.readInfo(ctx, v)}, nil
+			m.Driver.Watches.Unwatch(w)
+			return &apiv1.MoveResponse{Done: true, Placement: apimsg.Placement(m.id, e, owner), Read: s.ReadInfo(ctx, v)}, nil
 		}
 		if m.applied && m.epoch == 0 && arrived && e.Phase == placement.Pending {
 			m.epoch = e.Epoch // an earlier attempt of this request placed it
 		}
 		if e.Phase == placement.Absent {
-			m.driver.Watches.Unwatch(w)
+			m.Driver.Watches.Unwatch(w)
 			if err := m.place(ctx, v); err != nil {
 				return nil, err
 			}
@@ -117,12 +118,12 @@ func (m *moveOp) await(ctx context.Context, s *Server, wait time.Duration) (*api
 			timedOut = true
 		case <-ctx.Done():
 			timedOut = true
-		case <-m.driver.Tenure().Context().Done():
+		case <-m.Driver.Tenure().Context().Done():
 			timedOut = true
 		}
-		m.driver.Watches.Unwatch(w)
+		m.Driver.Watches.Unwatch(w)
 		if timedOut {
-			return &apiv1.MoveResponse{WaitsFor: m.waitsFor(e, owner, arrived), Placement: placementMessage(m.id, e, owner), Read: s.readInfo(ctx, v)}, nil
+			return &apiv1.MoveResponse{WaitsFor: m.waitsFor(e, owner, arrived), Placement: apimsg.Placement(m.id, e, owner), Read: s.ReadInfo(ctx, v)}, nil
 		}
 	}
 }
@@ -131,8 +132,8 @@ func (m *moveOp) await(ctx context.Context, s *Server, wait time.Duration) (*api
 // leaves the identity absent if the move has ended: all candidates failed, another caller removed
 // the identity, or the target has ended.
 func (m *moveOp) place(ctx context.Context, v *snapshot.View) error {
-	if failures := m.driver.Failures(m.id); m.epoch != 0 && len(failures) > 0 {
-		return noEligible(v, m.id, failures)
+	if failures := m.Driver.Failures(m.id); m.epoch != 0 && len(failures) > 0 {
+		return apimsg.NoEligible(v, m.id, failures)
 	}
 	if m.inProgress(v) {
 		m.command.Body = m.placeCommand()
@@ -141,7 +142,7 @@ func (m *moveOp) place(ctx context.Context, v *snapshot.View) error {
 			return err
 		}
 	}
-	return fail(apiv1.ReasonEpochMismatch, identityData(m.id), "the move of %v to %s has ended, and the identity is no longer placed", m.id, m.to)
+	return apimsg.Errorf(apiv1.ReasonEpochMismatch, apimsg.IdentityData(m.id), "the move of %v to %s has ended, and the identity is no longer placed", m.id, m.to)
 }
 
 // placeCommand returns the only kind of Place command that a move proposes. The state machine
@@ -153,5 +154,5 @@ func (m *moveOp) waitsFor(e placement.Entry, owner *placement.Member, arrived bo
 	if arrived {
 		return fmt.Sprintf("%s to confirm", owner.ID)
 	}
-	return m.leaderHandle.removalWaitsFor(e, owner)
+	return removalWaitsFor(m.Leader, e, owner)
 }

@@ -12,6 +12,10 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/access"
+	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/forward"
+	"github.com/berth/berth/raftnode/internal/intake"
+	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/raftnode/internal/worker"
 	"github.com/berth/berth/snapshot"
 )
@@ -25,7 +29,7 @@ type CallObserver func(method string, err error, took time.Duration, n int)
 // RegisterPipeline adds the Pipeline service to a gRPC server for clients. Its calls bypass the
 // unary interceptors, so guard is there to log their refusals, and observe to count them.
 func (s *Server) RegisterPipeline(to grpc.ServiceRegistrar, guard *access.Guard, observe CallObserver) {
-	apiv1.RegisterPipelineServer(registrar{to, &s.memory}, &pipelineService{server: s, guard: guard, observe: observe, workers: worker.NewPool(s.stopping)})
+	apiv1.RegisterPipelineServer(intake.Registrar{ServiceRegistrar: to, Memory: &s.memory}, &pipelineService{server: s, guard: guard, observe: observe, workers: worker.NewPool(s.Stopping)})
 }
 
 type pipelineService struct {
@@ -67,9 +71,9 @@ func (s *pipelineService) Exchange(stream grpc.BidiStreamingServer[apiv1.CallBat
 	var err error
 	select {
 	case err = <-received:
-	case <-s.server.stopping:
+	case <-s.server.Stopping:
 	}
-	if err = ignoreEOF(err); err != nil {
+	if err = apimsg.IgnoreEOF(err); err != nil {
 		cancel()
 	}
 	// Invariant: the stream ends with status OK only after every started call has sent its result.
@@ -80,7 +84,7 @@ func (s *pipelineService) Exchange(stream grpc.BidiStreamingServer[apiv1.CallBat
 	p.sendMu.Lock()
 	defer p.sendMu.Unlock()
 	p.finished = true
-	return asStatus(err)
+	return apimsg.AsStatus(err)
 }
 
 // send blocks while the client does not read. That stops new calls too, at pipelineCallsMax.
@@ -95,13 +99,13 @@ func (p *pipeline) send(m *apiv1.ResultBatch) {
 func (p *pipeline) receive() error {
 	for {
 		batch := &apiv1.CallBatch{}
-		in := &inbound{message: batch}
-		if err := p.stream.RecvMsg(in); err != nil {
+		cost, err := intake.Receive(p.stream, batch)
+		if err != nil {
 			return err
 		}
 		arrived := time.Now()
 		if rest, leased := p.serveLeased(p.authorize(batch.Calls, arrived), arrived); len(rest) > 0 {
-			if err := p.start(rest, arrived, in.cost, leased); err != nil {
+			if err := p.start(rest, arrived, cost, leased); err != nil {
 				return err
 			}
 		}
@@ -140,7 +144,7 @@ func (p *pipeline) serveLeased(calls []*apiv1.Call, arrived time.Time) (rest []*
 	if len(reads) == 0 {
 		return rest, leased
 	}
-	v, l, now := p.server.backend.Leased()
+	v, l, now := p.server.Backend.Leased()
 	if l == nil {
 		return append(rest, reads...), false
 	}
@@ -154,7 +158,7 @@ func (p *pipeline) serveLeased(calls []*apiv1.Call, arrived time.Time) (rest []*
 		if settled.add(c.Id, found[i].Entry, found[i].Owner, false); c.Lookup == nil {
 			places++
 		}
-		p.server.backend.Looked(ByLease)
+		p.server.Backend.Looked(serving.ByLease)
 	}
 	if n := len(settled.message.Ids); n > 0 {
 		took := time.Since(arrived)
@@ -169,8 +173,8 @@ func (p *pipeline) serveLeased(calls []*apiv1.Call, arrived time.Time) (rest []*
 // start starts the calls of one message, whose decoded form takes cost bytes. lookedUp indicates
 // that the Place calls that look up first have done so.
 func (p *pipeline) start(messages []*apiv1.Call, arrived time.Time, cost int, lookedUp bool) error {
-	charge := &messageCharge{callReservation: callReservation{Reservation{memory: &p.server.memory}, p.ctx}}
-	overBudget := charge.growTo(cost) != nil
+	charge := &messageCharge{CallReservation: p.server.memory.ReserveCall(p.ctx)}
+	overBudget := charge.GrowTo(cost) != nil
 	charge.calls.Store(1)
 	defer charge.release()
 	calls := make([]pipelineCall, len(messages))
@@ -183,7 +187,7 @@ func (p *pipeline) start(messages []*apiv1.Call, arrived time.Time, cost int, lo
 		c := &calls[i]
 		c.init(m, arrived, charge)
 		if p.calls[m.Id] != nil {
-			err = invalid("call ID %d is already in use on this stream", m.Id)
+			err = apimsg.Invalid("call ID %d is already in use on this stream", m.Id)
 			break
 		}
 		if c.method == nil || overBudget || p.stopping || len(p.calls) >= pipelineCallsMax {
@@ -215,7 +219,7 @@ func (p *pipeline) start(messages []*apiv1.Call, arrived time.Time, cost int, lo
 
 // messageCharge is the part of the byte budget that a message holds until its last call finishes.
 type messageCharge struct {
-	callReservation
+	intake.CallReservation
 	calls atomic.Int32
 }
 
@@ -251,7 +255,7 @@ func (p *pipeline) detach(c *pipelineCall, resume attempt) {
 		ctx, cancel := p.callContext(c)
 		defer cancel()
 		resp, err := p.run(ctx, c, resume)
-		endSpan(c.span, err)
+		serving.EndSpan(c.span, err)
 		p.respond(&apiv1.ResultBatch{Results: []*apiv1.CallResult{c.result(resp, err)}}, err, c)
 	})
 }
@@ -277,23 +281,23 @@ func (p *pipeline) callContext(c *pipelineCall) (ctx context.Context, cancel con
 func (p *pipeline) run(ctx context.Context, c *pipelineCall, resume attempt) (any, error) {
 	handler := func(ctx context.Context, req any) (any, error) { return c.method.handle(p.server, ctx, req) }
 	if resume == nil {
-		return Describe(ctx, c.request, nil, func(ctx context.Context, req any) (any, error) {
+		return serving.Describe(ctx, c.request, nil, func(ctx context.Context, req any) (any, error) {
 			return p.server.route(ctx, c.method.name, req, handler)
 		})
 	}
 	// The budget counts from the call's arrival, as if it had run here from the start.
-	ctx = context.WithValue(ctx, callerDeadlineKey{}, c.arrived.Add(c.timeout))
+	ctx = serving.WithCallerDeadline(ctx, c.arrived.Add(c.timeout))
 	ctx, cancel := context.WithDeadline(ctx, c.arrived.Add(c.budget()))
 	defer cancel()
-	call := &leaderCall{server: p.server, method: c.method.name, req: c.request, handler: handler, isWrite: true}
+	call := &forward.Call{Server: p.server.Base, Method: c.method.name, Request: c.request, Handler: handler, IsWrite: true}
 	resumed := false
-	return call.retry(ctx, func(ctx context.Context) (any, error) {
+	return call.Retry(ctx, func(ctx context.Context) (any, error) {
 		if resumed {
-			return call.attempt(ctx)
+			return call.Attempt(ctx)
 		}
 		resumed = true
 		resp, err := resume(ctx)
-		return resp, asStatus(err)
+		return resp, apimsg.AsStatus(err)
 	})
 }
 
@@ -316,14 +320,14 @@ func (p *pipeline) respond(m *apiv1.ResultBatch, err error, calls ...*pipelineCa
 }
 
 // maySample reports whether the server may trace a call.
-func (p *pipeline) maySample(c *apiv1.Call) bool { return p.server.tracer != nil && !c.Untraced }
+func (p *pipeline) maySample(c *apiv1.Call) bool { return p.server.Tracer != nil && !c.Untraced }
 
 // startSpan gives a call the span that it would have as a unary call, if it is sampled.
 func (p *pipeline) startSpan(c *pipelineCall) {
 	if !p.maySample(c.message) {
 		return
 	}
-	_, span := p.server.tracer.Start(p.ctx, c.method.name[1:], trace.WithSpanKind(trace.SpanKindServer))
+	_, span := p.server.Tracer.Start(p.ctx, c.method.name[1:], trace.WithSpanKind(trace.SpanKindServer))
 	if span.IsRecording() {
 		c.span = span
 	}

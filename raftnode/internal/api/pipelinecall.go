@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/serving"
 )
 
 // pipelineMethod is a method that a pipeline carries.
@@ -44,7 +46,7 @@ type pipelineCall struct {
 
 func (c *pipelineCall) init(m *apiv1.Call, arrived time.Time, charge *messageCharge) {
 	c.message, c.arrived, c.charge = m, arrived, charge
-	c.timeout = time.Duration(min(m.TimeoutMicros, uint64(2*budgetMax/time.Microsecond))) * time.Microsecond
+	c.timeout = time.Duration(min(m.TimeoutMicros, uint64(2*serving.BudgetMax/time.Microsecond))) * time.Microsecond
 	c.method, c.request = requestIn(m)
 }
 
@@ -65,7 +67,9 @@ func requestIn(m *apiv1.Call) (*pipelineMethod, any) {
 }
 
 // budget returns how long the server works on a call that has a timeout.
-func (c *pipelineCall) budget() time.Duration { return budgetWithin(c.timeout, budgetMargin) }
+func (c *pipelineCall) budget() time.Duration {
+	return serving.BudgetWithin(c.timeout, serving.BudgetMargin)
+}
 
 // batchable reports whether the call is a first attempt of a write that usually takes one command,
 // and needs nothing filled in by the server.
@@ -92,7 +96,7 @@ func (c *pipelineCall) batchable() bool {
 func (c *pipelineCall) result(response any, err error) *apiv1.CallResult {
 	r := &apiv1.CallResult{Id: c.message.Id}
 	if err != nil {
-		r.Error, r.Code = itemError(err), uint32(status.Code(err))
+		r.Error, r.Code = apimsg.ItemError(err), uint32(status.Code(err))
 		if reason, _, _ := apiv1.ReasonOf(err); reason == "" {
 			r.Error.Reason = "" // as in a unary call: the client must treat the outcome as unknown
 		}

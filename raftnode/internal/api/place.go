@@ -9,7 +9,10 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/admission"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -17,7 +20,7 @@ import (
 func nearOf(n *apiv1.Near) (placement.Near, error) {
 	near := placement.Near{Member: placement.MemberID(n.GetMember()), Label: placement.Label{Name: n.GetLabel(), Value: n.GetValue()}}
 	if err := near.Validate(); err != nil {
-		return near, invalid("near: %v", err)
+		return near, apimsg.Invalid("near: %v", err)
 	}
 	return near, nil
 }
@@ -26,13 +29,13 @@ func nearOf(n *apiv1.Near) (placement.Near, error) {
 func (s *Server) newPlaceOp(req *apiv1.PlaceRequest) (p placeOp, err error) {
 	p.server, p.keep = s, keepStateOf(req.Keep)
 	p.createdEpoch = placement.Epoch(req.CreatedEpoch)
-	if p.id, err = identityOf(req.Kind, req.Key); err != nil {
+	if p.id, err = apimsg.IdentityOf(req.Kind, req.Key); err != nil {
 		return p, err
 	}
 	if p.near, err = nearOf(req.Near); err != nil {
 		return p, err
 	}
-	p.command, err = requestOf(req.Retry)
+	p.command, err = apimsg.RequestOf(req.Retry)
 	p.command.Body = &fsm.Place{Identity: p.id, Near: p.near, Keep: req.Keep}
 	return p, err
 }
@@ -43,37 +46,37 @@ func (s *Server) Place(ctx context.Context, req *apiv1.PlaceRequest) (*apiv1.Pla
 	if err != nil {
 		return nil, err
 	}
-	if p.leaderHandle, err = s.requireLeader(); err != nil {
+	if p.Leader, err = s.RequireLeader(); err != nil {
 		return nil, err
 	}
-	if err := p.allowKeep(ctx, req.Keep); err != nil {
+	if err := allowKeep(ctx, p.Leader, req.Keep); err != nil {
 		return nil, err
 	}
-	admitted, err := s.admission.admit(ctx, p.leaderHandle, &p)
+	admitted, err := s.admission.Admit(ctx, p.Leader, &p.command)
 	if err != nil {
 		return nil, err
 	}
-	defer admitted.done()
-	if err := s.quota(p.group.View()).check(p.id, p.command.Again); err != nil {
+	defer admitted.Done()
+	if err := admission.QuotaOf(p.Leader).Check(p.id, p.command.Again); err != nil {
 		return nil, err
 	}
 	if err := p.propose(ctx); err != nil {
 		return nil, err
 	}
-	admitted.committed(ctx)
+	admitted.Committed(ctx)
 	return p.finish(ctx)
 }
 
 // finish waits until the placement is settled and returns the response.
 func (p *placeOp) finish(ctx context.Context) (*apiv1.PlaceResponse, error) {
-	within, span := p.server.startSpan(ctx, "settle")
+	within, span := p.server.StartSpan(ctx, "settle")
 	o, err := p.settle(within)
-	endSpan(span, err)
+	serving.EndSpan(span, err)
 	if err != nil {
 		return nil, p.markKept(err)
 	}
 	return &apiv1.PlaceResponse{
-		Placement: placementMessage(p.id, o.entry, o.owner), Created: p.created(o.entry), Kept: p.keep == keepRecorded, Read: p.server.readInfo(ctx, o.view),
+		Placement: apimsg.Placement(p.id, o.entry, o.owner), Created: p.created(o.entry), Kept: p.keep == keepRecorded, Read: p.server.ReadInfo(ctx, o.view),
 	}, nil
 }
 
@@ -98,62 +101,62 @@ func (s *Server) lookUpFirst(ctx context.Context, req *apiv1.PlaceRequest) (*api
 	if err != nil || e.Phase != placement.Settled {
 		return nil, err
 	}
-	return &apiv1.PlaceResponse{Placement: placementMessage(id, e, owner), Read: s.lookupReadInfo(ctx, read)}, nil
+	return &apiv1.PlaceResponse{Placement: apimsg.Placement(id, e, owner), Read: s.lookupReadInfo(ctx, read)}, nil
 }
 
 // BatchPlace places identities and waits for all of them.
 func (s *Server) BatchPlace(ctx context.Context, req *apiv1.BatchPlaceRequest) (*apiv1.BatchPlaceResponse, error) {
-	if len(req.Identities) > BatchMax {
-		return nil, invalid("%d identities, at most %d are allowed in one batch", len(req.Identities), BatchMax)
+	if len(req.Identities) > apiv1.BatchMax {
+		return nil, apimsg.Invalid("%d identities, at most %d are allowed in one batch", len(req.Identities), apiv1.BatchMax)
 	}
 	near, err := nearOf(req.Near)
 	if err != nil {
 		return nil, err
 	}
-	base, err := requestOf(req.Retry)
+	base, err := apimsg.RequestOf(req.Retry)
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.requireLeader()
+	t, err := s.RequireLeader()
 	if err != nil {
 		return nil, err
 	}
-	if err := t.allowKeep(ctx, req.Keep); err != nil {
+	if err := allowKeep(ctx, t, req.Keep); err != nil {
 		return nil, err
 	}
-	if base.Caller, err = t.commandCaller(ctx); err != nil {
-		return nil, outcomeError(err)
+	if base.Caller, err = t.CommandCaller(ctx); err != nil {
+		return nil, apimsg.OutcomeError(err)
 	}
-	block, ops := make([]placeOp, len(req.Identities)), make([]*placeOp, len(req.Identities))
+	ops, toAdmit := make([]placeOp, len(req.Identities)), make([]*fsm.Command, len(req.Identities))
 	for i, x := range req.Identities {
 		id := placement.Identity{Kind: x.GetKind(), Key: x.GetKey()}
-		block[i] = placeOp{leaderHandle: t, server: s, id: id, near: near, keep: keepStateOf(req.Keep), command: base}
-		ops[i] = &block[i]
-		ops[i].command.Request = itemRequest(base.Request, i)
+		ops[i] = placeOp{Leader: t, server: s, id: id, near: near, keep: keepStateOf(req.Keep), command: base}
+		toAdmit[i] = &ops[i].command
+		ops[i].command.Request = apimsg.ItemRequest(base.Request, i)
 		ops[i].command.Body = &fsm.Place{Identity: id, Near: near, Keep: req.Keep}
 	}
-	admitted, err := s.admission.admit(ctx, t, ops...)
+	admitted, err := s.admission.Admit(ctx, t, toAdmit...)
 	if err != nil {
 		return nil, err
 	}
-	defer admitted.done()
-	quota := s.quota(t.group.View())
+	defer admitted.Done()
+	quota := admission.QuotaOf(t)
 	results, commands := make([]*apiv1.PlaceResult, len(ops)), make([][]byte, 0, len(ops))
 	for i := range ops {
 		encoded, err := ops[i].encodeItem(quota)
 		if err != nil {
-			results[i] = &apiv1.PlaceResult{Error: itemError(err)}
+			results[i] = &apiv1.PlaceResult{Error: apimsg.ItemError(err)}
 			continue
 		}
 		commands = append(commands, encoded)
 	}
-	outcomes, err := t.group.ProposeAll(ctx, commands)
+	outcomes, err := t.Group.ProposeAll(ctx, commands)
 	if err != nil {
-		return nil, outcomeError(err)
+		return nil, apimsg.OutcomeError(err)
 	}
-	admitted.committed(ctx)
-	within, span := s.startSpan(ctx, "settle")
-	defer endSpan(span, nil)
+	admitted.Committed(ctx)
+	within, span := s.StartSpan(ctx, "settle")
+	defer serving.EndSpan(span, nil)
 	for i := range ops {
 		if results[i] != nil {
 			continue
@@ -163,17 +166,17 @@ func (s *Server) BatchPlace(ctx context.Context, req *apiv1.BatchPlaceRequest) (
 		}
 		outcomes = outcomes[1:]
 	}
-	return &apiv1.BatchPlaceResponse{Results: results, Read: s.readInfo(ctx, t.group.View())}, nil
+	return &apiv1.BatchPlaceResponse{Results: results, Read: s.ReadInfo(ctx, t.Group.View())}, nil
 }
 
 // encodeItem validates one item of a batch and encodes its command.
-func (p *placeOp) encodeItem(quota placementQuota) ([]byte, error) {
+func (p *placeOp) encodeItem(quota admission.Quota) ([]byte, error) {
 	encoded, err := fsm.Encode(p.command) // validates the identity
 	if err != nil {
-		_, bad := identityOf(p.id.Kind, p.id.Key)
-		return nil, cmp.Or(bad, invalid("%v", err))
+		_, bad := apimsg.IdentityOf(p.id.Kind, p.id.Key)
+		return nil, cmp.Or(bad, apimsg.Invalid("%v", err))
 	}
-	return encoded, cmp.Or(p.checkOutage(), quota.check(p.id, p.command.Again))
+	return encoded, cmp.Or(p.checkOutage(), quota.Check(p.id, p.command.Again))
 }
 
 // finishItem waits for one item of a batch. It returns an error if the whole batch must be retried.
@@ -188,11 +191,11 @@ func (p *placeOp) finishItem(ctx context.Context, outcome *group.Outcome) (*apiv
 	}
 	switch {
 	case err == nil:
-		return &apiv1.PlaceResult{Placement: placementMessage(p.id, o.entry, o.owner), Created: p.created(o.entry), Kept: p.keep == keepRecorded, Index: o.view.Index}, nil
+		return &apiv1.PlaceResult{Placement: apimsg.Placement(p.id, o.entry, o.owner), Created: p.created(o.entry), Kept: p.keep == keepRecorded, Index: o.view.Index}, nil
 	case retryableAtNextLeader(err) && ctx.Err() == nil:
-		return nil, fail(apiv1.ReasonOutcomeUnknown, nil, "outcome unknown for %v and possibly other identities: %s", p.id, status.Convert(err).Message())
+		return nil, apimsg.Errorf(apiv1.ReasonOutcomeUnknown, nil, "outcome unknown for %v and possibly other identities: %s", p.id, status.Convert(err).Message())
 	}
-	return &apiv1.PlaceResult{Error: itemError(err)}, nil
+	return &apiv1.PlaceResult{Error: apimsg.ItemError(err)}, nil
 }
 
 // retryableAtNextLeader reports whether the next leader may have a definite result.

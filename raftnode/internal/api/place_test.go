@@ -9,6 +9,7 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/snapshot"
 )
@@ -141,7 +142,7 @@ func TestNoEligible_ManyMembers_IsSaidQuickly(t *testing.T) {
 		v, least := crowd(t, members), time.Hour
 		for range 50 { // take the fastest run, to exclude scheduling noise
 			begin := time.Now()
-			_ = noEligible(v, placement.Identity{Kind: "cart", Key: "42"}, nil)
+			_ = apimsg.NoEligible(v, placement.Identity{Kind: "cart", Key: "42"}, nil)
 			least = min(least, time.Since(begin))
 		}
 		return least

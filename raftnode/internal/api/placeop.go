@@ -7,7 +7,9 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -82,7 +84,7 @@ const (
 
 // placeOp is one attempt to give an identity a settled owner.
 type placeOp struct {
-	leaderHandle
+	serving.Leader
 	server  *Server
 	id      placement.Identity
 	near    placement.Near
@@ -105,14 +107,14 @@ func (p *placeOp) propose(ctx context.Context) (err error) {
 	if err := p.checkOutage(); err != nil {
 		return err
 	}
-	if p.command.Caller, err = p.commandCaller(ctx); err != nil {
+	if p.command.Caller, err = p.CommandCaller(ctx); err != nil {
 		return p.failed(err)
 	}
 	encoded, err := fsm.Encode(p.command)
 	if err != nil {
-		return invalid("%v", err)
+		return apimsg.Invalid("%v", err)
 	}
-	return p.handleResult(p.group.Propose(ctx, encoded))
+	return p.handleResult(p.Group.Propose(ctx, encoded))
 }
 
 // handleResult moves to the state for the command's result, or returns the call's error.
@@ -137,28 +139,28 @@ func (p *placeOp) handleResult(r fsm.Result, err error) error {
 		p.state = stateAfter(&r, p.command.Again)
 		return nil
 	case placement.NoEligibleMember:
-		return noEligible(p.group.View(), p.id, p.driver.Failures(p.id))
+		return apimsg.NoEligible(p.Group.View(), p.id, p.Driver.Failures(p.id))
 	case placement.Blocked:
-		return identityBlocked(p.group.View(), p.id)
+		return apimsg.IdentityBlocked(p.Group.View(), p.id)
 	case placement.TooFewMembers:
 		return p.tooFewMembers()
 	case placement.LimitReached:
 		return tooManyKept(p.id)
 	case placement.NotPlaced:
 		if p.keep == keepRecorded {
-			return fail(apiv1.ReasonEpochMismatch, identityData(p.id), "the request made %v kept, and it has been removed since", p.id)
+			return apimsg.Errorf(apiv1.ReasonEpochMismatch, apimsg.IdentityData(p.id), "the request made %v kept, and it has been removed since", p.id)
 		}
 	}
-	return verdictError(p.id, &r)
+	return apimsg.VerdictError(p.id, &r)
 }
 
 // failed returns the call's error if a proposal or a wait fails. It says that nothing was changed
 // only if neither this attempt nor an earlier one can have changed anything.
 func (p *placeOp) failed(err error) error {
 	if p.applied || p.command.Again {
-		return partialFailureError(outcomeError(err))
+		return apimsg.PartialFailureError(apimsg.OutcomeError(err))
 	}
-	return outcomeError(err)
+	return apimsg.OutcomeError(err)
 }
 
 // placementHistory answers questions about an identity's recent placements, up to a log index.
@@ -227,13 +229,13 @@ type observation struct {
 
 func (p *placeOp) observe(v *snapshot.View) observation {
 	e, owner := v.Lookup(p.id)
-	return observation{v, e, owner, p.next(e, v.Index, p.group.Events())}
+	return observation{v, e, owner, p.next(e, v.Index, p.Group.Events())}
 }
 
 // settle takes steps until the identity is settled.
 func (p *placeOp) settle(ctx context.Context) (observation, error) {
 	for {
-		o := p.observe(p.group.View())
+		o := p.observe(p.Group.View())
 		var err error
 		switch o.step {
 		case stepRespond:
@@ -243,7 +245,7 @@ func (p *placeOp) settle(ctx context.Context) (observation, error) {
 		case stepPropose:
 			err = p.proposeAgain(ctx, &o)
 		case stepFenced:
-			err = fail(apiv1.ReasonEpochMismatch, identityData(p.id), "the request placed %v under epoch %d, and that placement has ended since", p.id, p.epoch)
+			err = apimsg.Errorf(apiv1.ReasonEpochMismatch, apimsg.IdentityData(p.id), "the request placed %v under epoch %d, and that placement has ended since", p.id, p.epoch)
 		}
 		if err != nil {
 			return o, err
@@ -253,22 +255,22 @@ func (p *placeOp) settle(ctx context.Context) (observation, error) {
 
 // awaitChange waits until the identity may differ from o.
 func (p *placeOp) awaitChange(ctx context.Context, o *observation) error {
-	w := p.driver.Watches.Watch(p.id)
-	defer p.driver.Watches.Unwatch(w)
-	if e, _ := p.group.View().Lookup(p.id); e != o.entry {
+	w := p.Driver.Watches.Watch(p.id)
+	defer p.Driver.Watches.Unwatch(w)
+	if e, _ := p.Group.View().Lookup(p.id); e != o.entry {
 		return nil // it changed before the watch began
 	}
 	select {
 	case <-w.C:
 		return nil
-	case <-p.driver.Tenure().Context().Done():
+	case <-p.Driver.Tenure().Context().Done():
 		return p.failed(group.ErrNotLeader)
 	case <-ctx.Done():
 	}
 	if err := context.Cause(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		return p.failed(err)
 	}
-	if o.entry.Phase == placement.Pending && !p.driver.Attached(o.entry.Owner) {
+	if o.entry.Phase == placement.Pending && !p.Driver.Attached(o.entry.Owner) {
 		return p.server.pendingError(o.view, p.id, o.entry, o.owner, "; it is not connected to the leader")
 	}
 	return p.server.requireSettled(o.view, p.id, o.entry, o.owner)
@@ -280,8 +282,8 @@ func (p *placeOp) proposeAgain(ctx context.Context, o *observation) error {
 		return err
 	}
 	if o.entry.Phase == placement.Absent && !p.state.awaitsRemoval() {
-		if failures := p.driver.Failures(p.id); len(failures) > 0 {
-			return noEligible(o.view, p.id, failures)
+		if failures := p.Driver.Failures(p.id); len(failures) > 0 {
+			return apimsg.NoEligible(o.view, p.id, failures)
 		}
 	}
 	p.renew()

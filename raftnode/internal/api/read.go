@@ -5,30 +5,16 @@ import (
 	"errors"
 	"time"
 
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
-)
-
-// Path is how a lookup was served, or why it could not be served under a read lease.
-type Path uint8
-
-// The paths of a lookup. A lookup that is counted as NoLease or NotSettled is then also counted as
-// ByLeader.
-const (
-	// ByLease means that this server served the lookup locally, under its read lease.
-	ByLease Path = iota
-	// ByLeader means that the lookup was served after the leader confirmed its leadership.
-	ByLeader
-	// ByStale means that the lookup was served from the published view, which may be stale.
-	ByStale
-	// NoLease means that the server had no read lease valid for its view.
-	NoLease
-	// NotSettled means that the placement was not settled, so the read lease did not cover it.
-	NotSettled
 )
 
 // readOptions are the consistency requirements of a lookup.
@@ -52,14 +38,14 @@ func readOptionsOf(req readRequest) (readOptions, error) {
 		q.level = apiv1.Level_LEASED
 	case apiv1.Level_LEASED, apiv1.Level_LEADER, apiv1.Level_STALE:
 	default:
-		return q, invalid("invalid level %d: must be LEASED, LEADER or STALE", q.level)
+		return q, apimsg.Invalid("invalid level %d: must be LEASED, LEADER or STALE", q.level)
 	}
 	if d := req.GetMaxStaleness(); d != nil {
 		if q.level != apiv1.Level_STALE {
-			return q, invalid("invalid max staleness: it requires level STALE, because the other levels are never stale")
+			return q, apimsg.Invalid("invalid max staleness: it requires level STALE, because the other levels are never stale")
 		}
 		if !d.IsValid() || d.AsDuration() < 0 {
-			return q, invalid("invalid max staleness %v: must be a non-negative duration", d)
+			return q, apimsg.Invalid("invalid max staleness %v: must be a non-negative duration", d)
 		}
 		q.maxStaleness = d.AsDuration()
 	}
@@ -84,32 +70,32 @@ func (s *Server) read(ctx context.Context, q readOptions, f func(v *snapshot.Vie
 	case apiv1.Level_STALE:
 		a, err := s.readStale(ctx, q)
 		if err == nil {
-			s.backend.Looked(ByStale)
+			s.Backend.Looked(serving.ByStale)
 			f(a.view)
 		}
 		return a, err
 	case apiv1.Level_LEASED:
 		// Leased loads the view first, then the lease, then the clock.
-		v, l, now := s.backend.Leased()
+		v, l, now := s.Backend.Leased()
 		switch {
 		case l == nil:
-			s.recordLeaseMiss(ctx, NoLease, "no_lease")
+			s.recordLeaseMiss(ctx, serving.NoLease, "no_lease")
 		case v.Index < q.minIndex: // wait for the index below
 		case !f(v):
-			s.recordLeaseMiss(ctx, NotSettled, "not_settled")
+			s.recordLeaseMiss(ctx, serving.NotSettled, "not_settled")
 		default:
-			s.backend.Looked(ByLease)
+			s.Backend.Looked(serving.ByLease)
 			return readResult{view: v, level: apiv1.Level_LEASED, lease: l, now: now}, nil
 		}
 	}
-	v, err := s.readView(ctx)
+	v, err := s.ReadView(ctx)
 	if err != nil {
-		return readResult{}, s.readError(ctx, err)
+		return readResult{}, s.ReadError(ctx, err)
 	}
 	if v, err = s.awaitMinIndex(ctx, v, q.minIndex); err != nil {
 		return readResult{}, err
 	}
-	s.backend.Looked(ByLeader)
+	s.Backend.Looked(serving.ByLeader)
 	f(v)
 	return readResult{view: v, level: apiv1.Level_LEADER}, nil
 }
@@ -124,7 +110,7 @@ func (s *Server) awaitMinIndex(ctx context.Context, v *snapshot.View, index uint
 	if v.Index >= index {
 		return v, nil
 	}
-	g, err := s.group()
+	g, err := s.RequireGroup()
 	if err != nil {
 		return nil, err
 	}
@@ -135,16 +121,16 @@ func (s *Server) awaitMinIndex(ctx context.Context, v *snapshot.View, index uint
 	case err == nil:
 		return newer, nil
 	case errors.Is(err, context.DeadlineExceeded):
-		return nil, fail(apiv1.ReasonTooStale, nil, "%s is at index %d, but the request requires at least %d", s.backend.Self().Name, g.View().Index, index)
+		return nil, apimsg.Errorf(apiv1.ReasonTooStale, nil, "%s is at index %d, but the request requires at least %d", s.Backend.Self().Name, g.View().Index, index)
 	}
-	return nil, asStatus(err)
+	return nil, apimsg.AsStatus(err)
 }
 
 // readStale returns the published view and a bound on its age. If the age is unknown or exceeds the
 // limit, it queries the leader, because an idle cluster commits nothing that would show the view to
 // be fresh.
 func (s *Server) readStale(ctx context.Context, q readOptions) (readResult, error) {
-	g, err := s.group()
+	g, err := s.RequireGroup()
 	if err != nil {
 		return readResult{}, err
 	}
@@ -157,7 +143,7 @@ func (s *Server) readStale(ctx context.Context, q readOptions) (readResult, erro
 	if q.maxStaleness == 0 || a.ageKnown && a.age <= q.maxStaleness {
 		return a, nil
 	}
-	fresh, err := s.readView(ctx)
+	fresh, err := s.ReadView(ctx)
 	if err == nil {
 		if a.view, err = s.awaitMinIndex(ctx, fresh, q.minIndex); err != nil {
 			return readResult{}, err
@@ -167,18 +153,18 @@ func (s *Server) readStale(ctx context.Context, q readOptions) (readResult, erro
 		}
 	}
 	if ctx.Err() == context.Canceled {
-		return readResult{}, asStatus(context.Canceled)
+		return readResult{}, apimsg.AsStatus(context.Canceled)
 	}
 	age := "of unknown age"
 	if a.ageKnown {
 		age = a.age.Round(time.Millisecond).String() + " old"
 	}
-	return readResult{}, fail(apiv1.ReasonTooStale, nil, "the state of %s is %s, the max staleness is %v, and the leader did not confirm a newer state", s.backend.Self().Name, age, q.maxStaleness)
+	return readResult{}, apimsg.Errorf(apiv1.ReasonTooStale, nil, "the state of %s is %s, the max staleness is %v, and the leader did not confirm a newer state", s.Backend.Self().Name, age, q.maxStaleness)
 }
 
 // lookupReadInfo returns the Read field of a lookup response.
 func (s *Server) lookupReadInfo(ctx context.Context, a readResult) *apiv1.Read {
-	r := s.readInfo(ctx, a.view)
+	r := s.ReadInfo(ctx, a.view)
 	r.Level = a.level
 	if l := a.lease; l != nil {
 		r.Floor, r.GrantedBy, r.GrantedTerm, r.LeaseLeft = l.Floor, l.By, l.Term, durationpb.New(l.Left(a.now))
@@ -208,14 +194,14 @@ func holdMessage(g *group.Group, v *snapshot.View) *apiv1.Hold {
 	return m
 }
 
-// boundedReadView is like readView, but applies the call budget and returns API errors. It is for
-// streams, which have no budget of their own.
-func (s *Server) boundedReadView(ctx context.Context) (*snapshot.View, error) {
-	ctx, cancel := withBudget(ctx, budgetMargin)
-	defer cancel()
-	v, err := s.readView(ctx)
-	if err != nil {
-		return nil, s.readError(ctx, err)
+// recordLeaseMiss counts a lookup that cannot be served under a read lease, and adds the cause to
+// its span.
+func (s *Server) recordLeaseMiss(ctx context.Context, p serving.Path, why string) {
+	s.Backend.Looked(p)
+	if s.Tracer != nil {
+		trace.SpanFromContext(ctx).SetAttributes(spanMiss.String(why))
 	}
-	return v, nil
 }
+
+// spanMiss is the span attribute for why a lookup was not served under a read lease.
+const spanMiss = attribute.Key("berth.lease_miss")

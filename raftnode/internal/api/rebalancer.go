@@ -12,6 +12,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/access"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/rebalance"
 )
 
@@ -21,22 +22,22 @@ const balanceKindsMax, balanceMembersMax = 100, 100
 // GetRebalancer returns the rebalancer's settings and a page of its kinds.
 func (s *Server) GetRebalancer(ctx context.Context, req *apiv1.GetRebalancerRequest) (*apiv1.GetRebalancerResponse, error) {
 	if req.PageToken != "" && placement.ValidateKind(req.PageToken) != nil {
-		return nil, invalid("invalid page token: must be the next_page_token of GetRebalancer")
+		return nil, apimsg.Invalid("invalid page token: must be the next_page_token of GetRebalancer")
 	}
-	t, err := s.requireLeader()
+	t, err := s.RequireLeader()
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.readView(ctx)
+	v, err := s.ReadView(ctx)
 	if err != nil {
-		return nil, s.readError(ctx, err)
+		return nil, s.ReadError(ctx, err)
 	}
-	status := t.driver.RebalancerStatus()
+	status := t.Driver.RebalancerStatus()
 	resp := &apiv1.GetRebalancerResponse{
 		Settings: rebalancerSettingsMessage(status.Settings), Moving: uint32(status.Moving),
-		Started: status.Started, Arrived: status.Arrived, Failed: status.Failed, Read: s.readInfo(ctx, v),
+		Started: status.Started, Arrived: status.Arrived, Failed: status.Failed, Read: s.ReadInfo(ctx, v),
 	}
-	size, caller := min(pageSize(req.PageSize, balanceKindsMax), balanceKindsMax), access.CallerOf(ctx)
+	size, caller := min(apimsg.PageSize(req.PageSize, balanceKindsMax), balanceKindsMax), access.CallerOf(ctx)
 	for _, k := range status.Kinds {
 		if k.Name <= req.PageToken || !caller.MayUse(k.Name) {
 			continue
@@ -86,19 +87,19 @@ func rebalancerOf(req *apiv1.SetRebalancerRequest) (*fsm.SetRebalancer, error) {
 		max   int
 	}{{"rate", req.Rate, placement.RebalanceRateMax}, {"at once", req.AtOnce, placement.RebalanceAtOnceMax}, {"within", req.Within, placement.RebalanceWithinMax}} {
 		if x.value != nil && *x.value == 0 {
-			return nil, invalid("invalid %s 0: must be 1 to %d", x.name, x.max)
+			return nil, apimsg.Invalid("invalid %s 0: must be 1 to %d", x.name, x.max)
 		}
 	}
 	if req.HoldBack != nil {
 		const shortest, longest = placement.RebalanceHoldBackMsMin * time.Millisecond, placement.RebalanceHoldBackMsMax * time.Millisecond
 		d := req.HoldBack.AsDuration()
 		if d != 0 && (d < shortest || d > longest || d%time.Millisecond != 0) {
-			return nil, invalid("invalid hold back %v: must be 0, or %v to %v in whole milliseconds", d, shortest, longest)
+			return nil, apimsg.Invalid("invalid hold back %v: must be 0, or %v to %v in whole milliseconds", d, shortest, longest)
 		}
 		c.Settings.HoldBackMs, c.DefaultHoldBack = uint32(d/time.Millisecond), d == 0
 	}
 	if err := c.Validate(); err != nil {
-		return nil, invalid("%v", err)
+		return nil, apimsg.Invalid("%v", err)
 	}
 	return c, nil
 }
@@ -109,28 +110,28 @@ func (s *Server) SetRebalancer(ctx context.Context, req *apiv1.SetRebalancerRequ
 	if err != nil {
 		return nil, err
 	}
-	command, err := requestOf(req.Retry)
+	command, err := apimsg.RequestOf(req.Retry)
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.requireLeader()
+	t, err := s.RequireLeader()
 	if err != nil {
 		return nil, err
 	}
-	if err := t.requireLevel(ctx, fsm.LifecycleLevel, "the rebalancer"); err != nil {
+	if err := t.RequireLevel(ctx, fsm.LifecycleLevel, "the rebalancer"); err != nil {
 		return nil, err
 	}
 	command.Body = body
-	r, err := t.propose(ctx, command)
+	r, err := t.Propose(ctx, command)
 	if err != nil {
 		return nil, err
 	}
-	if err := verdictError(placement.Identity{}, &r); err != nil {
+	if err := apimsg.VerdictError(placement.Identity{}, &r); err != nil {
 		return nil, err
 	}
-	v := t.group.View()
+	v := t.Group.View()
 	return &apiv1.SetRebalancerResponse{
-		Settings: rebalancerSettingsMessage(rebalance.Effective(v.Cluster.Rebalancer, t.driver.MemberTTL())),
-		Changed:  r.Verdict == placement.Done, Read: s.readInfo(ctx, v),
+		Settings: rebalancerSettingsMessage(rebalance.Effective(v.Cluster.Rebalancer, t.Driver.MemberTTL())),
+		Changed:  r.Verdict == placement.Done, Read: s.ReadInfo(ctx, v),
 	}, nil
 }

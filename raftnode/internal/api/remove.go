@@ -10,7 +10,9 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -22,7 +24,7 @@ const (
 // Remove orders the owner to stop and release an identity, and waits briefly for that. Only the
 // owner may end a settled placement (F5), so if it does not respond, its lease must expire first.
 func (s *Server) Remove(ctx context.Context, req *apiv1.RemoveRequest) (*apiv1.RemoveResponse, error) {
-	id, err := identityOf(req.Kind, req.Key)
+	id, err := apimsg.IdentityOf(req.Kind, req.Key)
 	if err != nil {
 		return nil, err
 	}
@@ -30,11 +32,11 @@ func (s *Server) Remove(ctx context.Context, req *apiv1.RemoveRequest) (*apiv1.R
 	if err != nil {
 		return nil, err
 	}
-	command, err := requestOf(req.Retry)
+	command, err := apimsg.RequestOf(req.Retry)
 	if err != nil {
 		return nil, err
 	}
-	t, err := s.requireLeader()
+	t, err := s.RequireLeader()
 	if err != nil {
 		return nil, err
 	}
@@ -42,12 +44,12 @@ func (s *Server) Remove(ctx context.Context, req *apiv1.RemoveRequest) (*apiv1.R
 		return nil, err
 	}
 	command.Body = &fsm.Evict{Identity: id, Epoch: placement.Epoch(req.Epoch)}
-	r, err := t.propose(ctx, command)
+	r, err := t.Propose(ctx, command)
 	if err != nil {
 		return nil, err
 	}
 	if r.Verdict != placement.Unsettled {
-		if err := verdictError(id, &r); err != nil {
+		if err := apimsg.VerdictError(id, &r); err != nil {
 			return nil, err
 		}
 	}
@@ -57,17 +59,17 @@ func (s *Server) Remove(ctx context.Context, req *apiv1.RemoveRequest) (*apiv1.R
 // checkKeptEpoch returns EPOCH_MISMATCH if id is kept and is not placed under epoch. It stands in for
 // the state machine, which below [fsm.FinalizedLevel] ends the keeping of an identity without an
 // owner for any epoch.
-func (s *Server) checkKeptEpoch(ctx context.Context, t leaderHandle, id placement.Identity, epoch placement.Epoch) error {
-	if v := t.group.View(); epoch == 0 || v.KeptCount() == 0 || v.Cluster.FeatureLevel >= fsm.FinalizedLevel {
+func (s *Server) checkKeptEpoch(ctx context.Context, t serving.Leader, id placement.Identity, epoch placement.Epoch) error {
+	if v := t.Group.View(); epoch == 0 || v.KeptCount() == 0 || v.Cluster.FeatureLevel >= fsm.FinalizedLevel {
 		return nil
 	}
-	v, err := s.readView(ctx)
+	v, err := s.ReadView(ctx)
 	if err != nil {
-		return s.readError(ctx, err)
+		return s.ReadError(ctx, err)
 	}
 	e, owner := v.Lookup(id)
 	if _, kept := v.Kept(id); kept && e.Epoch != epoch {
-		return epochMismatch(id, &fsm.Result{Entry: e, Owner: owner})
+		return apimsg.EpochMismatch(id, &fsm.Result{Entry: e, Owner: owner})
 	}
 	return nil
 }
@@ -79,43 +81,43 @@ func waitOf(d *durationpb.Duration) (time.Duration, error) {
 	}
 	wait := d.AsDuration()
 	if wait < 0 || wait > removeWaitMax {
-		return 0, invalid("invalid wait %v: must be 0 to %v", wait, removeWaitMax)
+		return 0, apimsg.Invalid("invalid wait %v: must be 0 to %v", wait, removeWaitMax)
 	}
 	return wait, nil
 }
 
 // awaitRemoval waits until the placement with the given epoch is no longer visible on any server.
 // An epoch of zero means that the removal was already in progress.
-func (s *Server) awaitRemoval(ctx context.Context, t leaderHandle, id placement.Identity, epoch placement.Epoch, wait time.Duration) (*apiv1.RemoveResponse, error) {
+func (s *Server) awaitRemoval(ctx context.Context, t serving.Leader, id placement.Identity, epoch placement.Epoch, wait time.Duration) (*apiv1.RemoveResponse, error) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	for {
-		w := t.driver.Watches.Watch(id)
-		v := t.group.View()
+		w := t.Driver.Watches.Watch(id)
+		v := t.Group.View()
 		e, owner := v.Lookup(id)
 		if e.Phase == placement.Absent || e.Phase != placement.Tombstone && e.Epoch != epoch {
-			t.driver.Watches.Unwatch(w)
-			return &apiv1.RemoveResponse{Done: true, Read: s.readInfo(ctx, v)}, nil
+			t.Driver.Watches.Unwatch(w)
+			return &apiv1.RemoveResponse{Done: true, Read: s.ReadInfo(ctx, v)}, nil
 		}
 		select {
 		case <-w.C:
 		case <-timer.C:
-			t.driver.Watches.Unwatch(w)
+			t.Driver.Watches.Unwatch(w)
 			return s.pendingRemovalResponse(ctx, t, v, id, e, owner), nil
 		case <-ctx.Done():
-			t.driver.Watches.Unwatch(w)
+			t.Driver.Watches.Unwatch(w)
 			return s.pendingRemovalResponse(ctx, t, v, id, e, owner), nil
-		case <-t.driver.Tenure().Context().Done():
-			t.driver.Watches.Unwatch(w)
+		case <-t.Driver.Tenure().Context().Done():
+			t.Driver.Watches.Unwatch(w)
 			return s.pendingRemovalResponse(ctx, t, v, id, e, owner), nil
 		}
-		t.driver.Watches.Unwatch(w)
+		t.Driver.Watches.Unwatch(w)
 	}
 }
 
 // pendingRemovalResponse returns the response for a removal that is not complete yet.
-func (s *Server) pendingRemovalResponse(ctx context.Context, t leaderHandle, v *snapshot.View, id placement.Identity, e placement.Entry, owner *placement.Member) *apiv1.RemoveResponse {
-	return &apiv1.RemoveResponse{Placement: placementMessage(id, e, owner), WaitsFor: t.removalWaitsFor(e, owner), Read: s.readInfo(ctx, v)}
+func (s *Server) pendingRemovalResponse(ctx context.Context, t serving.Leader, v *snapshot.View, id placement.Identity, e placement.Entry, owner *placement.Member) *apiv1.RemoveResponse {
+	return &apiv1.RemoveResponse{Placement: apimsg.Placement(id, e, owner), WaitsFor: removalWaitsFor(t, e, owner), Read: s.ReadInfo(ctx, v)}
 }
 
 // describeBarrierWait describes what keeps the removal at the given index from completing.
@@ -131,12 +133,12 @@ func describeBarrierWait(h group.Hold, removed uint64) string {
 }
 
 // removalWaitsFor describes what the removal of a placement is waiting for.
-func (t *leaderHandle) removalWaitsFor(e placement.Entry, owner *placement.Member) string {
+func removalWaitsFor(t serving.Leader, e placement.Entry, owner *placement.Member) string {
 	switch {
 	case owner == nil:
-		return describeBarrierWait(t.driver.Tenure().Hold(t.group.View()), e.Removed)
-	case t.driver.Attached(e.Owner):
+		return describeBarrierWait(t.Driver.Tenure().Hold(t.Group.View()), e.Removed)
+	case t.Driver.Attached(e.Owner):
 		return fmt.Sprintf("%s to stop it and to release it", owner.ID)
 	}
-	return fmt.Sprintf("%s, which does not respond: its lease expires in at most %v", owner.ID, t.driver.LeaseLeft(e.Owner).Round(100*time.Millisecond))
+	return fmt.Sprintf("%s, which does not respond: its lease expires in at most %v", owner.ID, t.Driver.LeaseLeft(e.Owner).Round(100*time.Millisecond))
 }

@@ -3,6 +3,7 @@ package api
 import (
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 )
 
 // settledResults builds the compact form of the responses that name a settled placement. Most of
@@ -26,7 +27,7 @@ func (s *settledResults) add(call uint64, e placement.Entry, owner *placement.Me
 	index, ok := s.templates[shared]
 	if !ok {
 		index = uint32(len(m.Templates))
-		s.templates[shared], m.Templates = index, append(m.Templates, placementMessage(placement.Identity{}, shared, owner))
+		s.templates[shared], m.Templates = index, append(m.Templates, apimsg.Placement(placement.Identity{}, shared, owner))
 	}
 	m.TemplateIndexes = append(m.TemplateIndexes, index)
 }

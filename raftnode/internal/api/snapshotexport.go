@@ -11,6 +11,7 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -25,7 +26,7 @@ const (
 )
 
 // errExportIdle is returned to a reader that stalled for exportIdleTimeout.
-var errExportIdle = fail(apiv1.ReasonOverloaded, nil, "snapshot export aborted: the client read nothing for %v; request it again", exportIdleTimeout)
+var errExportIdle = apimsg.Errorf(apiv1.ReasonOverloaded, nil, "snapshot export aborted: the client read nothing for %v; request it again", exportIdleTimeout)
 
 // exportSlots is a semaphore with one slot for each export in progress.
 type exportSlots chan struct{}
@@ -38,16 +39,16 @@ func (s *Server) Export(ctx context.Context) (io.ReadCloser, error) {
 }
 
 // BackupSent records that a caller has received a whole snapshot as a backup.
-func (s *Server) BackupSent() { s.backend.Monitor().BackupSent() }
+func (s *Server) BackupSent() { s.Backend.Monitor().BackupSent() }
 
 // export is like Export for a reader that supports the given feature level.
 func (s *Server) export(ctx context.Context, level uint32) (io.ReadCloser, error) {
 	select {
 	case s.exports <- struct{}{}:
 	default:
-		return nil, fail(apiv1.ReasonOverloaded, nil, "cannot export a snapshot: this server already has the maximum of %d exports in progress", exportsMax)
+		return nil, apimsg.Errorf(apiv1.ReasonOverloaded, nil, "cannot export a snapshot: this server already has the maximum of %d exports in progress", exportsMax)
 	}
-	v, err := s.boundedReadView(ctx)
+	v, err := s.BoundedReadView(ctx)
 	if err != nil {
 		<-s.exports
 		return nil, err
@@ -106,7 +107,7 @@ func (s *Server) Save(req *apiv1.SaveRequest, stream grpc.ServerStreamingServer[
 			}
 			return nil
 		case err != nil:
-			return asStatus(err)
+			return apimsg.AsStatus(err)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )
@@ -15,7 +16,7 @@ type leaseholder struct{ holder }
 func (h *leaseholder) Leased() (*snapshot.View, *group.ReadLease, lease.Instant) {
 	return h.view, &group.ReadLease{Lease: lease.Lease{Expiry: 2}}, 1
 }
-func (h *leaseholder) Looked(Path) {}
+func (h *leaseholder) Looked(serving.Path) {}
 
 // lookupAllocations is how many allocations an untraced lookup under a read lease needs.
 const lookupAllocations = 5

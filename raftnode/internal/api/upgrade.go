@@ -6,28 +6,30 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/levels"
+	"github.com/berth/berth/raftnode/internal/serving"
 )
 
 // FinalizeUpgrade raises the cluster to the highest feature level that any server supports.
 func (s *Server) FinalizeUpgrade(ctx context.Context, _ *apiv1.FinalizeUpgradeRequest) (*apiv1.FinalizeUpgradeResponse, error) {
-	t, _, err := s.leaderView(ctx) // a deposed leader may not know of an upgraded server
+	t, _, err := s.LeaderView(ctx) // a deposed leader may not know of an upgraded server
 	if err != nil {
 		return nil, err
 	}
-	t.awaitRegistrations(ctx, t.census().Newest())
-	level := max(1, t.census().Newest())
-	previous, ok, err := s.backend.RaiseLevel(ctx, level, "berth upgrade finalize")
+	t.AwaitRegistrations(ctx, t.Census().Newest())
+	level := max(1, t.Census().Newest())
+	previous, ok, err := s.Backend.RaiseLevel(ctx, level, "berth upgrade finalize")
 	if err != nil {
-		return nil, outcomeError(err)
+		return nil, apimsg.OutcomeError(err)
 	}
 	if !ok {
-		return nil, fail(apiv1.ReasonUnsupportedVersion, levelData(level),
+		return nil, apimsg.Errorf(apiv1.ReasonUnsupportedVersion, serving.LevelData(level),
 			"cannot finalize the upgrade: not all servers are known to support feature level %d; nothing was changed. Upgrade and start, or remove: %s",
-			level, strings.Join(t.census().Below(level), ", "))
+			level, strings.Join(t.Census().Below(level), ", "))
 	}
 	return &apiv1.FinalizeUpgradeResponse{
-		FeatureLevel: max(previous, level), PreviousFeatureLevel: previous, Enabled: fsm.FeaturesBetween(previous, level), Read: s.readInfo(ctx, t.group.View()),
+		FeatureLevel: max(previous, level), PreviousFeatureLevel: previous, Enabled: fsm.FeaturesBetween(previous, level), Read: s.ReadInfo(ctx, t.Group.View()),
 	}, nil
 }
 

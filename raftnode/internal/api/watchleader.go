@@ -4,18 +4,19 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/berth/berth/lookupclient/apiv1"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
 )
 
 // WatchLeader sends the leader that this server knows, and then each later one.
 func (s *Server) WatchLeader(_ *apiv1.WatchLeaderRequest, stream grpc.ServerStreamingServer[apiv1.WatchLeaderResponse]) error {
-	g, err := s.group()
+	g, err := s.RequireGroup()
 	if err != nil {
 		return err
 	}
 	for {
 		term, outdated := g.CommittedTerm()
-		resp := &apiv1.WatchLeaderResponse{Server: s.backend.Self().Name, Term: term}
+		resp := &apiv1.WatchLeaderResponse{Server: s.Backend.Self().Name, Term: term}
 		resp.Leader, _ = g.Leader()
 		if x, ok := g.View().Server(resp.Leader); ok {
 			resp.Address = x.GRPCAddress
@@ -25,10 +26,10 @@ func (s *Server) WatchLeader(_ *apiv1.WatchLeaderRequest, stream grpc.ServerStre
 		}
 		select {
 		case <-outdated:
-		case <-s.stopping:
-			return outcomeError(group.ErrClosed)
+		case <-s.Stopping:
+			return apimsg.OutcomeError(group.ErrClosed)
 		case <-stream.Context().Done():
-			return asStatus(stream.Context().Err())
+			return apimsg.AsStatus(stream.Context().Err())
 		}
 	}
 }

@@ -8,6 +8,9 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/admission"
+	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
 
@@ -23,7 +26,7 @@ type writeBatch struct {
 	calls    []*pipelineCall
 	budget   time.Duration // the shortest
 	caller   string        // of every command
-	leaderHandle
+	serving.Leader
 }
 
 // addToBatch adds c to the batch with its method and about its budget, or to a new one.
@@ -40,13 +43,13 @@ func addToBatch(batches []*writeBatch, p *pipeline, c *pipelineCall) []*writeBat
 
 func (b *writeBatch) run() {
 	var err error
-	if b.leaderHandle, err = b.pipeline.server.requireLeader(); err != nil {
+	if b.Leader, err = b.pipeline.server.RequireLeader(); err != nil {
 		b.detachAll() // each is forwarded
 		return
 	}
 	ctx, cancel := context.WithDeadline(b.pipeline.ctx, b.calls[0].arrived.Add(b.budget))
 	defer cancel()
-	if b.caller, err = b.commandCaller(ctx); err != nil {
+	if b.caller, err = b.CommandCaller(ctx); err != nil {
 		b.detachAll() // each reports the error, or is retried
 		return
 	}
@@ -91,17 +94,17 @@ func prepare[Op any](b *writeBatch, newOp func(*apiv1.Call) (Op, error)) []batch
 }
 
 // proposeAll proposes the commands of the writes and calls applied for each one that was applied.
-// It fails the other calls. If admission is not nil, it fails all of them with that error.
+// It fails the other calls. If refusal is not nil, it fails all of them with that error.
 func proposeAll[Op any](
-	ctx context.Context, b *writeBatch, writes []batchedWrite[Op], admission error,
+	ctx context.Context, b *writeBatch, writes []batchedWrite[Op], refusal error,
 	encode func(*Op) ([]byte, error), applied func(*batchedWrite[Op], *fsm.Result),
 ) {
 	proposed, commands := make([]*batchedWrite[Op], 0, len(writes)), make([][]byte, 0, len(writes))
 	for i := range writes {
-		w, err := &writes[i], admission
+		w, err := &writes[i], refusal
 		var encoded []byte
 		if w.call.canceled.Load() {
-			err = outcomeError(context.Canceled)
+			err = apimsg.OutcomeError(context.Canceled)
 		} else if err == nil {
 			encoded, err = encode(&w.op)
 		}
@@ -111,13 +114,13 @@ func proposeAll[Op any](
 		}
 		proposed, commands = append(proposed, w), append(commands, encoded)
 	}
-	outcomes, err := b.group.ProposeAll(ctx, commands)
+	outcomes, err := b.Group.ProposeAll(ctx, commands)
 	for i, w := range proposed {
 		switch {
 		case err != nil:
-			b.fail(w.call, outcomeError(err))
+			b.fail(w.call, apimsg.OutcomeError(err))
 		case outcomes[i].Err != nil:
-			b.fail(w.call, outcomeError(outcomes[i].Err))
+			b.fail(w.call, apimsg.OutcomeError(outcomes[i].Err))
 		default:
 			applied(w, &outcomes[i].Result)
 		}
@@ -128,7 +131,7 @@ func (b *writeBatch) encodeCommand(c *fsm.Command) ([]byte, error) {
 	c.Caller = b.caller
 	encoded, err := fsm.Encode(*c)
 	if err != nil {
-		return nil, invalid("%v", err)
+		return nil, apimsg.Invalid("%v", err)
 	}
 	return encoded, nil
 }
@@ -136,14 +139,14 @@ func (b *writeBatch) encodeCommand(c *fsm.Command) ([]byte, error) {
 // respond sends the results of calls that have succeeded as of v.
 func (b *writeBatch) respond(m *apiv1.ResultBatch, v *snapshot.View, calls []*pipelineCall) {
 	if len(calls) > 0 {
-		m.Read = b.pipeline.server.readInfo(b.pipeline.ctx, v)
+		m.Read = b.pipeline.server.ReadInfo(b.pipeline.ctx, v)
 		b.pipeline.respond(m, nil, calls...)
 	}
 }
 
 func (b *writeBatch) release(ctx context.Context) {
-	if _, _, restored := fsm.FormerHolders(b.group.View()); restored {
-		b.detachAll() // each needs checkRestoreSession
+	if _, _, restored := fsm.FormerHolders(b.Group.View()); restored {
+		b.detachAll() // each needs CheckRestoreSession
 		return
 	}
 	writes := prepare(b, func(m *apiv1.Call) (fsm.Command, error) { return releaseCommand(m.ReleaseLock) })
@@ -152,31 +155,31 @@ func (b *writeBatch) release(ctx context.Context) {
 	proposeAll(ctx, b, writes, nil, b.encodeCommand, func(w *batchedWrite[fsm.Command], r *fsm.Result) {
 		if !r.Verdict.OK() {
 			b.pipeline.detach(w.call, func(ctx context.Context) (any, error) {
-				return b.pipeline.server.finishRelease(ctx, b.leaderHandle, w.call.message.ReleaseLock, r)
+				return b.pipeline.server.finishRelease(ctx, b.Leader, w.call.message.ReleaseLock, r)
 			})
 			return
 		}
 		released, results = append(released, w.call), append(results, w.call.result(empty, nil))
 	})
-	b.respond(&apiv1.ResultBatch{Results: results}, b.group.View(), released)
+	b.respond(&apiv1.ResultBatch{Results: results}, b.Group.View(), released)
 }
 
 func (b *writeBatch) acquire(ctx context.Context) {
-	if _, _, restored := fsm.FormerHolders(b.group.View()); restored {
+	if _, _, restored := fsm.FormerHolders(b.Group.View()); restored {
 		b.detachAll() // each waits for the locks of the previous cluster
 		return
 	}
 	s := b.pipeline.server
 	writes := prepare(b, func(m *apiv1.Call) (*acquireOp, error) { return newAcquireOp(m.AcquireLock) })
-	leaveGate, err := s.admission.admitLocks(ctx, len(writes))
+	leaveGate, err := s.admission.AdmitLocks(ctx, len(writes))
 	granted, results := make([]*pipelineCall, 0, len(writes)), make([]*apiv1.CallResult, 0, len(writes))
 	encode := func(a **acquireOp) ([]byte, error) { return b.encodeCommand(&(*a).command) }
 	proposeAll(ctx, b, writes, err, encode, func(w *batchedWrite[*acquireOp], r *fsm.Result) {
 		a := w.op
-		a.leaderHandle, a.token = b.leaderHandle, r.Token
+		a.Leader, a.token = b.Leader, r.Token
 		if r.Verdict == placement.Done && !r.Remembered { // so no other attempt waits for the claim
 			if held, _ := a.checkClaim(); held {
-				granted, results = append(granted, w.call), append(results, w.call.result(a.response(b.group.View(), true), nil))
+				granted, results = append(granted, w.call), append(results, w.call.result(a.response(b.Group.View(), true), nil))
 				return
 			}
 		}
@@ -185,30 +188,30 @@ func (b *writeBatch) acquire(ctx context.Context) {
 	if err == nil {
 		leaveGate()
 	}
-	b.respond(&apiv1.ResultBatch{Results: results}, b.group.View(), granted)
+	b.respond(&apiv1.ResultBatch{Results: results}, b.Group.View(), granted)
 }
 
 func (b *writeBatch) place(ctx context.Context) {
 	s := b.pipeline.server
-	admitted, unfinished := s.admission.begin(ctx, b.leaderHandle, len(b.calls))
-	defer admitted.done()
+	admitted, unfinished := s.admission.Begin(ctx, b.Leader, len(b.calls))
+	defer admitted.Done()
 	// Each call is shed or admitted as if it had arrived by itself, after the ones before it.
 	unfinished -= len(b.calls)
 	writes := prepare(b, func(m *apiv1.Call) (placeOp, error) {
 		p, err := s.newPlaceOp(m.Place)
-		if p.leaderHandle, p.command.Caller = b.leaderHandle, b.caller; err == nil {
-			err = admitted.owners.admit(saturationLimit(unfinished+1), &p)
+		if p.Leader, p.command.Caller = b.Leader, b.caller; err == nil {
+			err = admitted.ChooseOwners(unfinished+1, &p.command)
 		}
 		if err == nil {
 			unfinished++
 		}
 		return p, err
 	})
-	if admitted.finished(len(b.calls) - len(writes)); len(writes) == 0 {
+	if admitted.Finished(len(b.calls) - len(writes)); len(writes) == 0 {
 		return
 	}
-	err := admitted.enter(ctx)
-	quota := s.quota(b.group.View())
+	err := admitted.Enter(ctx)
+	quota := admission.QuotaOf(b.Leader)
 	waiting := make([]*batchedWrite[placeOp], 0, len(writes))
 	encode := func(p *placeOp) ([]byte, error) { return p.encodeItem(quota) }
 	proposeAll(ctx, b, writes, err, encode, func(w *batchedWrite[placeOp], r *fsm.Result) {
@@ -218,21 +221,21 @@ func (b *writeBatch) place(ctx context.Context) {
 			waiting = append(waiting, w)
 		}
 	})
-	if admitted.finished(len(writes) - len(waiting)); len(waiting) > 0 {
-		admitted.committed(ctx)
+	if admitted.Finished(len(writes) - len(waiting)); len(waiting) > 0 {
+		admitted.Committed(ctx)
 		b.settle(ctx, admitted, waiting)
 	}
 }
 
 // settle responds to each placement as soon as its owner has confirmed it.
-func (b *writeBatch) settle(ctx context.Context, admitted *admission, waiting []*batchedWrite[placeOp]) {
+func (b *writeBatch) settle(ctx context.Context, admitted *admission.Ticket, waiting []*batchedWrite[placeOp]) {
 	left, all := len(waiting), make([]int, len(waiting))
 	for i := range all {
 		all[i] = i
 	}
 	// advance takes one step for some placements, and returns those that are still pending.
 	advance := func(indexes []int) (pending []int) {
-		v, before := b.group.View(), left
+		v, before := b.Group.View(), left
 		var settled []*pipelineCall
 		var results settledResults
 		pending = indexes[:0]
@@ -256,7 +259,7 @@ func (b *writeBatch) settle(ctx context.Context, admitted *admission, waiting []
 			}
 			waiting[i], left = nil, left-1
 		}
-		admitted.finished(before - left)
+		admitted.Finished(before - left)
 		b.respond(&apiv1.ResultBatch{Settled: results.message}, v, settled)
 		return pending
 	}
@@ -269,7 +272,7 @@ func (b *writeBatch) settle(ctx context.Context, admitted *admission, waiting []
 	for i, w := range waiting {
 		ids[i], all[i] = w.op.id, i
 	}
-	watches := b.driver.Watches.WatchAll(ids)
+	watches := b.Driver.Watches.WatchAll(ids)
 	defer watches.Close()
 	advance(all) // finds what changed before the watches began
 	for left > 0 {
@@ -282,7 +285,7 @@ func (b *writeBatch) settle(ctx context.Context, admitted *admission, waiting []
 			advance(pending)
 			continue
 		case <-ctx.Done():
-		case <-b.driver.Tenure().Context().Done():
+		case <-b.Driver.Tenure().Context().Done():
 		}
 		for _, w := range waiting {
 			if w != nil {

@@ -1,7 +1,7 @@
 // Package apimsg builds the messages and errors of the public API (lookupclient/apiv1) from the
-// types of the replicated state. It holds only what both the unary handlers in package api and the
-// event streams in package watch need, so that a placement, member, kind or block looks the same in
-// both. Its functions have no side effects.
+// types of the replicated state. So a placement, member, kind, block or error looks the same in
+// every response and stream. It also parses the fields that many requests share, and holds the size
+// limits of messages. Its functions have no side effects.
 package apimsg
 
 import (

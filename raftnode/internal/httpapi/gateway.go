@@ -18,6 +18,7 @@ import (
 
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/api"
+	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/gateway"
 )
 
@@ -156,7 +157,7 @@ func writeError(ctx context.Context, mux *runtime.ServeMux, m runtime.Marshaler,
 		err = apiv1.Status(apiv1.ReasonInvalidArgument, status.Convert(err).Message(), nil, 0).Err()
 	}
 	setErrorHeaders(w.Header(), err)
-	if err = api.FitError(err); form != nil {
+	if err = apimsg.FitError(err); form != nil {
 		err = &runtime.HTTPStatusError{HTTPStatus: form.HTTPStatus, Err: err}
 	}
 	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)

@@ -23,8 +23,8 @@ import (
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/access"
-	"github.com/berth/berth/raftnode/internal/api"
 	"github.com/berth/berth/raftnode/internal/gateway"
+	"github.com/berth/berth/raftnode/internal/intake"
 )
 
 const (
@@ -36,7 +36,7 @@ const (
 
 // API is the part of [api.Server] that the handler calls directly instead of through gRPC.
 type API interface {
-	Reserve(client string) *api.Reservation
+	Reserve(client string) *intake.Reservation
 	CheckCluster(expected string) error
 	Export(ctx context.Context) (io.ReadCloser, error)
 	BackupSent()

@@ -23,7 +23,6 @@ import (
 
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/internal/throttle"
-	"github.com/berth/berth/raftnode/internal/api"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/peerv1"
 	"github.com/berth/berth/snapshot"
@@ -242,7 +241,7 @@ func (m *Manager) progress(ctx context.Context, name string) (*peerv1.ProgressRe
 // Remove removes a server from Raft's configuration and then retires its name. In the opposite
 // order, the server would stop while it still counted as a voter.
 //
-// Remove returns [api.ErrNeeded] if the remaining servers would have no quorum. Once the server has
+// Remove returns [ErrNeeded] if the remaining servers would have no quorum. Once the server has
 // left the configuration, any error is a [*group.UnknownError].
 func (m *Manager) Remove(ctx context.Context, g *group.Group, name string) error {
 	unlock, err := m.lock(ctx)
@@ -269,7 +268,7 @@ func (m *Manager) Remove(ctx context.Context, g *group.Group, name string) error
 	return nil
 }
 
-// checkQuorumWithout returns [api.ErrNeeded] unless a majority of the other voters responds. Raft
+// checkQuorumWithout returns [ErrNeeded] unless a majority of the other voters responds. Raft
 // uses a new configuration as soon as the leader has appended it. If too few of its voters are up,
 // no server can be elected again, under either configuration.
 func (m *Manager) checkQuorumWithout(ctx context.Context, g *group.Group, name string) error {
@@ -291,7 +290,7 @@ func (m *Manager) checkQuorumWithout(ctx context.Context, g *group.Group, name s
 		}
 	}
 	if up <= voters/2 {
-		return api.ErrNeeded
+		return ErrNeeded
 	}
 	return nil
 }
@@ -307,3 +306,6 @@ func retireName(ctx context.Context, g *group.Group, name string) error {
 	}
 	return nil
 }
+
+// ErrNeeded means that removing a server would leave no reachable majority of voters.
+var ErrNeeded = errors.New("a majority of the remaining voters is not reachable")

@@ -1,0 +1,3 @@
+// Package intake checks a request's size and item counts before it is decoded, and charges it to the
+// server's budget of request memory. A gRPC server needs both [Codec] and [Registrar].
+package intake
