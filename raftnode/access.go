@@ -4,33 +4,46 @@ import (
 	"context"
 	"crypto/tls"
 	"net"
+	"sync/atomic"
 
 	grpcpeer "google.golang.org/grpc/peer"
 
+	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/internal/role"
 	"github.com/berth/berth/raftnode/internal/access"
 )
 
+// security holds a server's certificates, and identifies its callers and peers by theirs.
+type security struct {
+	config     *Config
+	advertised *addresses // the server's certificate must be valid for these
+	keys       *mtls.Keys // nil without TLS
+	guard      *access.Guard
+
+	// certificateProblem is the result of tlsProblem.
+	certificateProblem atomic.Pointer[string]
+}
+
 // connOrigin is the [access.Source] of the gRPC port.
-func (n *Node) connOrigin(ctx context.Context) *access.Origin {
+func (sec *security) connOrigin(ctx context.Context) *access.Origin {
 	p, _ := grpcpeer.FromContext(ctx)
-	return n.originOf(p.AuthInfo.(*acceptedConn))
+	return sec.originOf(p.AuthInfo.(*acceptedConn))
 }
 
 // originOf returns the origin of the calls on a connection that has finished its handshake.
-func (n *Node) originOf(c *acceptedConn) *access.Origin {
+func (sec *security) originOf(c *acceptedConn) *access.Origin {
 	c.identified.Do(func() {
 		c.origin = &access.Origin{Address: c.conn.RemoteAddr().String()}
 		if certificates := connectionState(c.conn).PeerCertificates; len(certificates) > 0 {
-			c.origin.Caller = n.guard.Identify(certificates[0])
+			c.origin.Caller = sec.guard.Identify(certificates[0])
 		}
 	})
 	return c.origin
 }
 
 // httpOriginContext adds the origin to the context of an HTTP request.
-func (n *Node) httpOriginContext(ctx context.Context) context.Context {
-	return access.NewContext(ctx, n.originOf(ctx.Value(acceptedConnKey{}).(*acceptedConn)))
+func (sec *security) httpOriginContext(ctx context.Context) context.Context {
+	return access.NewContext(ctx, sec.originOf(ctx.Value(acceptedConnKey{}).(*acceptedConn)))
 }
 
 // connectionState returns the TLS state of a connection, or the zero value without TLS.
@@ -44,8 +57,8 @@ func connectionState(c net.Conn) tls.ConnectionState {
 	return tls.ConnectionState{}
 }
 
-// newGuard returns the guard for a valid Config.
-func newGuard(c *Config) *access.Guard {
+// newSecurity takes a valid Config. It does not load the TLS files.
+func newSecurity(c *Config, advertised *addresses) *security {
 	grants := make([]role.Grant, len(c.Grants))
 	for i, text := range c.Grants {
 		grants[i], _ = role.ParseGrant(text) // Validate has parsed it
@@ -54,7 +67,8 @@ func newGuard(c *Config) *access.Guard {
 	if c.AuditLogger != nil {
 		audit = safeLogger{c.AuditLogger}
 	}
-	return access.NewGuard(access.Config{Grants: grants, RequireRoles: c.RequireRoles, Logger: audit, LogInterval: logInterval})
+	guard := access.NewGuard(access.Config{Grants: grants, RequireRoles: c.RequireRoles, Logger: audit, LogInterval: logInterval})
+	return &security{config: c, advertised: advertised, guard: guard}
 }
 
 // accessFieldErrors returns a [FieldError] for each invalid setting of access control.
@@ -75,8 +89,8 @@ func (c *Config) accessFieldErrors() (errs []error) {
 }
 
 // warnAboutRoles logs a warning if the settings leave the cluster open.
-func (n *Node) warnAboutRoles() {
-	if n.keys != nil && !n.config.RequireRoles {
-		n.config.Logger.Warn("a certificate without a role has full access; give every certificate a role, then start the servers with --require-roles")
+func (sec *security) warnAboutRoles() {
+	if sec.keys != nil && !sec.config.RequireRoles {
+		sec.config.Logger.Warn("a certificate without a role has full access; give every certificate a role, then start the servers with --require-roles")
 	}
 }

@@ -19,22 +19,22 @@ import (
 )
 
 // openKeys loads the TLS files, if there are any.
-func (n *Node) openKeys() (err error) {
-	if n.keys, err = mtls.OpenWithCRL(n.config.TLS, n.config.CRLFile); err == nil {
-		n.keys.AdmitServers(n.admitServer)
+func (sec *security) openKeys() (err error) {
+	if sec.keys, err = mtls.OpenWithCRL(sec.config.TLS, sec.config.CRLFile); err == nil {
+		sec.keys.AdmitServers(sec.admitServer)
 	}
 	return err
 }
 
 // admitServer decides whether a verified certificate may connect to the Raft port.
-func (n *Node) admitServer(c *x509.Certificate) error {
-	if err := n.guard.AdmitServer(c); err != nil {
+func (sec *security) admitServer(c *x509.Certificate) error {
+	if err := sec.guard.AdmitServer(c); err != nil {
 		return fmt.Errorf("%w: %w; a server needs a certificate from berth certs --host, or --grant server=PATTERN", mtls.ErrNotAServer, err)
 	}
-	if mtls.AnyUsage(c) && n.guard.Identify(c).Role == role.Server {
+	if mtls.AnyUsage(c) && sec.guard.Identify(c).Role == role.Server {
 		return nil
 	}
-	return mtls.CheckServer(c, append(slices.Clip(n.config.Join), n.raftAddress)...)
+	return mtls.CheckServer(c, append(slices.Clip(sec.config.Join), sec.advertised.raftAddress)...)
 }
 
 // ReloadTLS reads the TLS files again, even if they look unchanged. The server also reloads changed
@@ -42,12 +42,14 @@ func (n *Node) admitServer(c *x509.Certificate) error {
 func (n *Node) ReloadTLS() error { return n.keys.ForceReload() }
 
 // certificateStatus verifies the server's own certificate. The server must use TLS.
-func (n *Node) certificateStatus() mtls.Status { return n.keys.Status(n.raftAddress, n.grpcAddress) }
+func (sec *security) certificateStatus() mtls.Status {
+	return sec.keys.Status(sec.advertised.raftAddress, sec.advertised.grpcAddress)
+}
 
 // checkCertificate is the "certificate" line of /readyz. Files that cannot be loaded do not fail
 // it: the previous certificate still works, and a bad renewal often reaches all servers together.
-func (n *Node) checkCertificate() (ok bool, detail string) {
-	s := n.certificateStatus()
+func (sec *security) checkCertificate() (ok bool, detail string) {
+	s := sec.certificateStatus()
 	detail = "expires at " + s.NotAfter.Format(time.RFC3339)
 	if s.Invalid != nil {
 		detail = oneLine(s.Invalid)
@@ -63,8 +65,8 @@ func (n *Node) checkCertificate() (ok bool, detail string) {
 
 // tlsProblem returns what is wrong with the TLS files, or "". It is the status that was last
 // reported, so it does not flicker during a renewal.
-func (n *Node) tlsProblem() string {
-	if problem := n.certificateProblem.Load(); problem != nil {
+func (sec *security) tlsProblem() string {
+	if problem := sec.certificateProblem.Load(); problem != nil {
 		return *problem
 	}
 	return ""

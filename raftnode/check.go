@@ -35,7 +35,7 @@ func (c Config) Check() error {
 	n.raftAddress, n.grpcAddress = advertised("RaftAddress", n.config.RaftAddress), advertised("GRPCAddress", n.config.GRPCAddress)
 	advertised("HTTPAddress", n.config.HTTPAddress)
 
-	n.guard = newGuard(&n.config)
+	n.security = newSecurity(&n.config, &n.addresses)
 	if err := n.openKeys(); err != nil {
 		return errors.Join(append(errs, tlsFieldErrors(err)...)...)
 	}

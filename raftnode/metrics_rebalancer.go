@@ -31,7 +31,7 @@ func (c rebalancerCollector) Collect(ch chan<- prometheus.Metric) {
 	if d == nil {
 		return
 	}
-	s := d.LastRebalancerStatus()
+	s := d.Rebalancer.LastStatus()
 	if s == nil {
 		return
 	}

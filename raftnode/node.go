@@ -6,12 +6,9 @@ import (
 	"fmt"
 	"os"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/berth/berth/fsm"
-	"github.com/berth/berth/internal/mtls"
-	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/api"
 	"github.com/berth/berth/raftnode/internal/bootstrap"
 	"github.com/berth/berth/raftnode/internal/diagnosis"
@@ -28,49 +25,48 @@ import (
 
 // Node is a running server. Its methods are safe for concurrent use.
 type Node struct {
-	config  Config
-	started time.Time
-	dir     *storage.Dir
-	keys    *mtls.Keys // nil without TLS
-	guard   *access.Guard
-	api     *api.Server
-	servers *servers
+	addresses
+	*security
 
-	// certificateProblem is the result of tlsProblem.
-	certificateProblem atomic.Pointer[string]
+	config  Config       // with defaults
+	started time.Time    // when Open was called
+	dir     *storage.Dir // locked until the shutdown ends
+	api     *api.Server  // handles the calls of clients and of forwarding peers
+	servers *servers     // the gRPC and HTTP servers; set by listen
 
 	metrics   *metrics
-	monitor   *diagnosis.Monitor
-	memberLog *memberLog
+	monitor   *diagnosis.Monitor // records failures and backups for the status
+	memberLog *memberLog         // logs joins, leaves, expiries and blocks
 	tracing   tracing
-	loopback  loopbackCheck
+	loopback  loopbackCheck // warns if peers cannot reach a loopback address
 
 	// openRaftPort sets these. If port is nil, so are the others, except possibly bootstrap.
-	port        *port.Port
-	bootstrap   *bootstrap.Agent
-	peers       *peer.Pool
-	membership  *membership.Manager
-	readIndex   *read.IndexBatcher
-	readLease   *read.LeaseRenewer
-	peerService *peer.Service
-
-	raftAddress, grpcAddress, httpAddress string // as advertised
+	port        *port.Port          // the Raft port, which also carries hellos and peer calls
+	bootstrap   *bootstrap.Agent    // discovers peers, and forms or joins the cluster
+	peers       *peer.Pool          // connections to the other servers
+	membership  *membership.Manager // changes the group's servers while this one leads
+	readIndex   *read.IndexBatcher  // confirms views with the leader
+	readLease   *read.LeaseRenewer  // runs unless Config.NoReadLeases is set
+	peerService *peer.Service       // handles the calls of the other servers
 
 	ctx       context.Context // canceled to begin the shutdown
 	cancel    context.CancelCauseFunc
-	tasks     sync.WaitGroup
+	tasks     sync.WaitGroup // the goroutines that the shutdown waits for
 	closeOnce sync.Once
 	done      chan struct{} // closed when the shutdown has finished
 	err       error         // set before done is closed
 
 	mu struct {
 		sync.Mutex
-		identity storage.Identity
-		stores   *storage.Stores
-		group    *group.Group
-		driver   *leader.Driver
+		identity storage.Identity // has no cluster until one is formed or joined
+		stores   *storage.Stores  // nil until Raft has started
+		group    *group.Group     // nil until Raft has started
+		driver   *leader.Driver   // nil unless this server leads
 	}
 }
+
+// addresses are those that a server advertises.
+type addresses struct{ raftAddress, grpcAddress, httpAddress string }
 
 // Open starts a server. It returns as soon as the server listens, which may be before the cluster
 // has formed.
@@ -88,7 +84,7 @@ func Open(c Config) (*Node, error) {
 	n.metrics.registry.MustRegister(hostCollector{n})
 	n.memberLog = newMemberLog(n.config.Logger, n.metrics.registry)
 	n.tracing = newTracing(c.TracerProvider)
-	n.guard = newGuard(&n.config)
+	n.security = newSecurity(&n.config, &n.addresses)
 	n.api = api.New(backend{n}, n.tracing.tracer)
 	if err := n.open(); err != nil {
 		n.cancel(err)

@@ -23,8 +23,8 @@ type fairGate struct {
 	limit       int // bound of running
 	finished    int // work released since periodStart
 	periodStart time.Time
-	running     int
-	waiting     int
+	running     int                    // work that is admitted and not released
+	waiting     int                    // work that waits for admission
 	clients     map[string]*gateClient // clients with work in progress or waiting
 	queue       gateQueue              // clients with waiting work
 	serial      uint64                 // of the newest waiter

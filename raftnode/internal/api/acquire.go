@@ -31,7 +31,7 @@ const (
 )
 
 // AcquireLock acquires a lock for a session. If the request names no session, it opens one.
-func (s *Server) AcquireLock(ctx context.Context, req *apiv1.AcquireLockRequest) (*apiv1.AcquireLockResponse, error) {
+func (s *lockService) AcquireLock(ctx context.Context, req *apiv1.AcquireLockRequest) (*apiv1.AcquireLockResponse, error) {
 	a, err := newAcquireOp(req)
 	if err != nil {
 		return nil, err
@@ -73,7 +73,7 @@ func (s *Server) AcquireLock(ctx context.Context, req *apiv1.AcquireLockRequest)
 }
 
 // finishAcquire continues after the claim was proposed, with the result r or the error err.
-func (s *Server) finishAcquire(ctx context.Context, a *acquireOp, r *fsm.Result, err error) (*apiv1.AcquireLockResponse, error) {
+func (s *lockService) finishAcquire(ctx context.Context, a *acquireOp, r *fsm.Result, err error) (*apiv1.AcquireLockResponse, error) {
 	held := false
 	if err == nil {
 		held, err = a.await(ctx, r)
@@ -93,7 +93,7 @@ func (s *Server) finishAcquire(ctx context.Context, a *acquireOp, r *fsm.Result,
 	return s.acquireResponse(ctx, a, held), nil
 }
 
-func (s *Server) acquireResponse(ctx context.Context, a *acquireOp, held bool) *apiv1.AcquireLockResponse {
+func (s *lockService) acquireResponse(ctx context.Context, a *acquireOp, held bool) *apiv1.AcquireLockResponse {
 	v := a.Group.View()
 	resp := a.response(v, held)
 	resp.Read = s.ReadInfo(ctx, v)
@@ -111,15 +111,15 @@ func (a *acquireOp) response(v *snapshot.View, held bool) *apiv1.AcquireLockResp
 // acquireOp is the state of one AcquireLock call.
 type acquireOp struct {
 	serving.Leader
-	command       fsm.Command
-	body          *fsm.AcquireLock
-	wait          time.Duration
-	keepQueued    bool
-	token         placement.Epoch
-	ownsSession   bool          // the session was opened for this lock
-	ttl           time.Duration // of that session
-	sessionReused bool          // an earlier attempt of this request opened the session
-	changed       bool          // the call opened a session or created a claim
+	command       fsm.Command      // the claim, with its request ID
+	body          *fsm.AcquireLock // of command
+	wait          time.Duration    // how long the call may still wait
+	keepQueued    bool             // the claim stays queued after the call
+	token         placement.Epoch  // of the claim; zero until it is applied
+	ownsSession   bool             // the session was opened for this lock
+	ttl           time.Duration    // of that session
+	sessionReused bool             // an earlier attempt of this request opened the session
+	changed       bool             // the call opened a session or created a claim
 	// lateRetry is set if the call is a retry whose claim has already ended. The client may still
 	// use the session, and only the leader of the earlier attempt knew that. So the session is not
 	// closed: if it is unused, its lease expires.

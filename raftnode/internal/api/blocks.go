@@ -14,12 +14,18 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
+// blockService implements the Blocks service.
+type blockService struct {
+	apiv1.UnimplementedBlocksServer
+	*serving.Base
+}
+
 // blockDurationMax is the longest duration of a block: a hundred years.
 const blockDurationMax = 100 * 365 * 24 * time.Hour
 
 // ListBlocks returns a page of the block list. The page token is the last subject of the previous
 // page, so any server can continue the list without keeping state.
-func (s *Server) ListBlocks(ctx context.Context, req *apiv1.ListBlocksRequest) (*apiv1.ListBlocksResponse, error) {
+func (s *blockService) ListBlocks(ctx context.Context, req *apiv1.ListBlocksRequest) (*apiv1.ListBlocksResponse, error) {
 	size := apimsg.PageSize(req.PageSize, apimsg.PageMax)
 	after, err := base64.RawURLEncoding.DecodeString(req.PageToken)
 	if err != nil {
@@ -45,7 +51,7 @@ func (s *Server) ListBlocks(ctx context.Context, req *apiv1.ListBlocksRequest) (
 }
 
 // Block adds a member or an identity to the block list.
-func (s *Server) Block(ctx context.Context, req *apiv1.BlockRequest) (*apiv1.BlockResponse, error) {
+func (s *blockService) Block(ctx context.Context, req *apiv1.BlockRequest) (*apiv1.BlockResponse, error) {
 	body := &fsm.Block{Subject: subjectOf(req), Reason: req.Reason, By: req.By}
 	if req.Lasts != nil {
 		lasts := req.Lasts.AsDuration()
@@ -75,7 +81,7 @@ func (s *Server) Block(ctx context.Context, req *apiv1.BlockRequest) (*apiv1.Blo
 }
 
 // Unblock removes an entry from the block list. It is not an error if there is none.
-func (s *Server) Unblock(ctx context.Context, req *apiv1.UnblockRequest) (*apiv1.UnblockResponse, error) {
+func (s *blockService) Unblock(ctx context.Context, req *apiv1.UnblockRequest) (*apiv1.UnblockResponse, error) {
 	command, err := apimsg.RequestOf(req.Retry)
 	if err != nil {
 		return nil, err
@@ -98,7 +104,7 @@ func subjectOf(req interface {
 }
 
 // changeBlocks proposes a change to the block list.
-func (s *Server) changeBlocks(ctx context.Context, command fsm.Command) (serving.Leader, fsm.Result, error) {
+func (s *blockService) changeBlocks(ctx context.Context, command fsm.Command) (serving.Leader, fsm.Result, error) {
 	t, err := s.RequireLeader()
 	if err != nil {
 		return t, fsm.Result{}, err

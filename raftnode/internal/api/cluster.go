@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -20,22 +21,25 @@ import (
 	"github.com/berth/berth/raftnode/internal/levels"
 	"github.com/berth/berth/raftnode/internal/membership"
 	"github.com/berth/berth/raftnode/internal/peerv1"
+	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
+
+// clusterService implements the Cluster service.
+type clusterService struct {
+	apiv1.UnimplementedClusterServer
+	*serving.Base
+}
 
 // progressTimeout is how long a server may take to report its progress before it counts as
 // unreachable.
 const progressTimeout = time.Second
 
 // Status returns the leader's view of the cluster.
-func (s *Server) Status(ctx context.Context, _ *apiv1.StatusRequest) (*apiv1.StatusResponse, error) {
-	t, err := s.RequireLeader()
+func (s *clusterService) Status(ctx context.Context, _ *apiv1.StatusRequest) (*apiv1.StatusResponse, error) {
+	t, v, err := s.LeaderView(ctx)
 	if err != nil {
 		return nil, err
-	}
-	v, err := s.ReadView(ctx)
-	if err != nil {
-		return nil, s.ReadError(ctx, err)
 	}
 	settled, pending := v.Count()
 	servers, reported, reports := s.serverInfos(ctx, t.Group, v, apiv1.Role_LEADER)
@@ -64,7 +68,7 @@ func (s *Server) Status(ctx context.Context, _ *apiv1.StatusRequest) (*apiv1.Sta
 
 // serverInfos queries the progress of all servers concurrently. It also returns the problems that
 // they report, and their reports by name. own is this server's role.
-func (s *Server) serverInfos(ctx context.Context, g *group.Group, v *snapshot.View, own apiv1.Role_Name) (list []*apiv1.ServerInfo, problems []string, reports map[string]*peerv1.Report) {
+func (s *clusterService) serverInfos(ctx context.Context, g *group.Group, v *snapshot.View, own apiv1.Role_Name) (list []*apiv1.ServerInfo, problems []string, reports map[string]*peerv1.Report) {
 	var tasks sync.WaitGroup
 	servers := g.Servers()
 	progress := make([]*peerv1.ProgressResponse, len(servers))
@@ -104,7 +108,7 @@ func (s *Server) serverInfos(ctx context.Context, g *group.Group, v *snapshot.Vi
 }
 
 // fetchProgress completes info from the server's response, and returns that, or nil.
-func (s *Server) fetchProgress(ctx context.Context, info *apiv1.ServerInfo, index uint64) *peerv1.ProgressResponse {
+func (s *clusterService) fetchProgress(ctx context.Context, info *apiv1.ServerInfo, index uint64) *peerv1.ProgressResponse {
 	ctx, cancel := context.WithTimeout(ctx, progressTimeout)
 	defer cancel()
 	conn, err := s.Backend.Peer(info.Name)
@@ -150,7 +154,7 @@ func assessHealth(list []*apiv1.ServerInfo, servers []group.Server) (healthy boo
 }
 
 // ServerStatus returns the status of this server.
-func (s *Server) ServerStatus(ctx context.Context, req *apiv1.ServerStatusRequest) (*apiv1.ServerStatusResponse, error) {
+func (s *clusterService) ServerStatus(ctx context.Context, req *apiv1.ServerStatusRequest) (*apiv1.ServerStatusResponse, error) {
 	self := s.Backend.Self()
 	resp := &apiv1.ServerStatusResponse{
 		Name: self.Name, Incarnation: self.Incarnation, Cluster: s.Backend.Cluster(), Role: s.Role(), Version: self.Version,
@@ -199,7 +203,7 @@ func leaseMessage(left time.Duration) *durationpb.Duration {
 }
 
 // RemoveServer removes a server from the cluster.
-func (s *Server) RemoveServer(ctx context.Context, req *apiv1.RemoveServerRequest) (*apiv1.RemoveServerResponse, error) {
+func (s *clusterService) RemoveServer(ctx context.Context, req *apiv1.RemoveServerRequest) (*apiv1.RemoveServerResponse, error) {
 	t, v, err := s.LeaderView(ctx) // a deposed leader may not know the server
 	if err != nil {
 		return nil, err
@@ -228,7 +232,7 @@ func (s *Server) RemoveServer(ctx context.Context, req *apiv1.RemoveServerReques
 
 // TransferLeadership transfers leadership to another server. A transfer to the current leader
 // succeeds without effect, because the call may be a retry.
-func (s *Server) TransferLeadership(ctx context.Context, req *apiv1.TransferLeadershipRequest) (*apiv1.TransferLeadershipResponse, error) {
+func (s *clusterService) TransferLeadership(ctx context.Context, req *apiv1.TransferLeadershipRequest) (*apiv1.TransferLeadershipResponse, error) {
 	if _, err := s.RequireLeader(); err != nil {
 		return nil, err
 	}
@@ -257,10 +261,36 @@ func transferError(leader string, err error) error {
 }
 
 // Discover returns the addresses of the servers, as far as this server knows them.
-func (s *Server) Discover(context.Context, *apiv1.DiscoverRequest) (*apiv1.DiscoverResponse, error) {
+func (s *clusterService) Discover(context.Context, *apiv1.DiscoverRequest) (*apiv1.DiscoverResponse, error) {
 	resp := &apiv1.DiscoverResponse{}
 	if g := s.Backend.Group(); g != nil {
 		resp.Servers = apimsg.Servers(g.Servers(), g.View())
 	}
 	return resp, nil
+}
+
+// WatchLeader sends the leader that this server knows, and then each later one.
+func (s *clusterService) WatchLeader(_ *apiv1.WatchLeaderRequest, stream grpc.ServerStreamingServer[apiv1.WatchLeaderResponse]) error {
+	g, err := s.RequireGroup()
+	if err != nil {
+		return err
+	}
+	for {
+		term, outdated := g.CommittedTerm()
+		resp := &apiv1.WatchLeaderResponse{Server: s.Backend.Self().Name, Term: term}
+		resp.Leader, _ = g.Leader()
+		if x, ok := g.View().Server(resp.Leader); ok {
+			resp.Address = x.GRPCAddress
+		}
+		if err := stream.Send(resp); err != nil {
+			return err
+		}
+		select {
+		case <-outdated:
+		case <-s.Stopping:
+			return apimsg.OutcomeError(group.ErrClosed)
+		case <-stream.Context().Done():
+			return apimsg.AsStatus(stream.Context().Err())
+		}
+	}
 }

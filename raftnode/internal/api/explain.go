@@ -39,7 +39,7 @@ func (s *Server) explain(v *snapshot.View, id placement.Identity) *apiv1.Explana
 		x.Crashes, x.LastCrash, x.LastCrashMember = c.Count, apimsg.Timestamp(c.Last), string(c.Member)
 	}
 	// Rank all members as the kind's strategy would for a placement under this epoch.
-	candidates := placement.Explain(placement.StrategyNamed(settings.Strategy), q, settings, sortedMembers(v))
+	candidates := placement.Explain(placement.StrategyNamed(settings.Strategy), q, settings, slices.SortedFunc(v.Members(), compareMembers))
 	x.Members = uint32(len(candidates))
 	for _, c := range candidates[:min(len(candidates), candidatesMax)] {
 		x.Candidates = append(x.Candidates, &apiv1.Explanation_Candidate{
@@ -71,15 +71,4 @@ func (s *Server) explainTimes(v *snapshot.View, id placement.Identity, e *placem
 			x.SettledIndex, x.Settled = event.Index, apimsg.Timestamp(event.Time)
 		}
 	}
-}
-
-// sortedMembers returns all members, sorted by name and incarnation.
-func sortedMembers(v *snapshot.View) (members []*placement.Member) {
-	for m := range v.Members() {
-		members = append(members, m)
-	}
-	slices.SortFunc(members, func(a, b *placement.Member) int {
-		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Incarnation, b.Incarnation))
-	})
-	return members
 }

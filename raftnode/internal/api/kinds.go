@@ -17,9 +17,15 @@ import (
 	"github.com/berth/berth/raftnode/internal/serving"
 )
 
+// kindService implements the Kinds service.
+type kindService struct {
+	apiv1.UnimplementedKindsServer
+	*serving.Base
+}
+
 // ListKinds returns a page of the kinds, sorted by name. The page token is the last name of the
 // previous page, so any server can continue the list without keeping state.
-func (s *Server) ListKinds(ctx context.Context, req *apiv1.ListKindsRequest) (*apiv1.ListKindsResponse, error) {
+func (s *kindService) ListKinds(ctx context.Context, req *apiv1.ListKindsRequest) (*apiv1.ListKindsResponse, error) {
 	size := apimsg.PageSize(req.PageSize, apimsg.PageMax)
 	if req.PageToken != "" && placement.ValidateKind(req.PageToken) != nil {
 		return nil, apimsg.Invalid("invalid page token: must be the next_page_token of ListKinds")
@@ -86,7 +92,7 @@ func kindOf(req *apiv1.SetKindRequest) (*fsm.SetKind, error) {
 }
 
 // SetKind changes the settings of a kind.
-func (s *Server) SetKind(ctx context.Context, req *apiv1.SetKindRequest) (*apiv1.SetKindResponse, error) {
+func (s *kindService) SetKind(ctx context.Context, req *apiv1.SetKindRequest) (*apiv1.SetKindResponse, error) {
 	body, err := kindOf(req)
 	if err != nil {
 		return nil, err
@@ -122,7 +128,7 @@ func (s *Server) SetKind(ctx context.Context, req *apiv1.SetKindRequest) (*apiv1
 // prepareLifecycleSettings makes sure that all servers can apply what c says about the settings of
 // [fsm.LifecycleLevel]. Below that level every kind has them off, so switching one off is dropped
 // from c instead of raising the level. If that leaves nothing to do, it returns the call's response.
-func (s *Server) prepareLifecycleSettings(ctx context.Context, t serving.Leader, c *fsm.SetKind) (*apiv1.SetKindResponse, error) {
+func (s *kindService) prepareLifecycleSettings(ctx context.Context, t serving.Leader, c *fsm.SetKind) (*apiv1.SetKindResponse, error) {
 	if !c.Settings.Rebalance && !c.Unset.Rebalance && c.Settings.MinMembers == 0 {
 		return nil, nil
 	}

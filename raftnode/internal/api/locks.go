@@ -13,11 +13,20 @@ import (
 	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
+	"github.com/berth/berth/raftnode/internal/admission"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/raftnode/lease"
 	"github.com/berth/berth/snapshot"
 )
+
+// lockService implements the Locks and Sessions services.
+type lockService struct {
+	apiv1.UnimplementedLocksServer
+	apiv1.UnimplementedSessionsServer
+	*serving.Base
+	admission *admission.Control
+}
 
 // claimsPerLock is how many claims a response about one lock includes, and claimsPerListedLock how
 // many each lock in a list includes.
@@ -136,7 +145,7 @@ func unclaimedLockError(t serving.Leader, v *snapshot.View, name string) error {
 }
 
 // RenewLock renews the session that holds a lock.
-func (s *Server) RenewLock(ctx context.Context, req *apiv1.RenewLockRequest) (*apiv1.RenewLockResponse, error) {
+func (s *lockService) RenewLock(ctx context.Context, req *apiv1.RenewLockRequest) (*apiv1.RenewLockResponse, error) {
 	if err := validateLockName(req.Name); err != nil {
 		return nil, err
 	}
@@ -169,7 +178,7 @@ func validateLockName(name string) error {
 }
 
 // ReleaseLock releases a claim, whether it holds the lock or waits for it.
-func (s *Server) ReleaseLock(ctx context.Context, req *apiv1.ReleaseLockRequest) (*apiv1.ReleaseLockResponse, error) {
+func (s *lockService) ReleaseLock(ctx context.Context, req *apiv1.ReleaseLockRequest) (*apiv1.ReleaseLockResponse, error) {
 	c, err := releaseCommand(req)
 	if err != nil {
 		return nil, err
@@ -202,7 +211,7 @@ func releaseCommand(req *apiv1.ReleaseLockRequest) (fsm.Command, error) {
 }
 
 // finishRelease continues after the release was applied with the result r.
-func (s *Server) finishRelease(ctx context.Context, t serving.Leader, req *apiv1.ReleaseLockRequest, r *fsm.Result) (*apiv1.ReleaseLockResponse, error) {
+func (s *lockService) finishRelease(ctx context.Context, t serving.Leader, req *apiv1.ReleaseLockRequest, r *fsm.Result) (*apiv1.ReleaseLockResponse, error) {
 	if r.Verdict == placement.Denied {
 		return nil, t.ForeignSession(ctx, placement.SessionID(req.Session))
 	}
@@ -224,7 +233,7 @@ func (s *Server) finishRelease(ctx context.Context, t serving.Leader, req *apiv1
 }
 
 // BreakLock forcibly takes a lock from its holders.
-func (s *Server) BreakLock(ctx context.Context, req *apiv1.BreakLockRequest) (*apiv1.BreakLockResponse, error) {
+func (s *lockService) BreakLock(ctx context.Context, req *apiv1.BreakLockRequest) (*apiv1.BreakLockResponse, error) {
 	c, err := apimsg.RequestOf(req.Retry)
 	if err != nil {
 		return nil, err
@@ -263,7 +272,7 @@ func (s *Server) BreakLock(ctx context.Context, req *apiv1.BreakLockRequest) (*a
 }
 
 // GetLock returns one lock.
-func (s *Server) GetLock(ctx context.Context, req *apiv1.GetLockRequest) (*apiv1.GetLockResponse, error) {
+func (s *lockService) GetLock(ctx context.Context, req *apiv1.GetLockRequest) (*apiv1.GetLockResponse, error) {
 	if err := validateLockName(req.Name); err != nil {
 		return nil, err
 	}
@@ -279,7 +288,7 @@ func (s *Server) GetLock(ctx context.Context, req *apiv1.GetLockRequest) (*apiv1
 }
 
 // ListLocks returns a page of the locks. The page token is the last name of the previous page.
-func (s *Server) ListLocks(ctx context.Context, req *apiv1.ListLocksRequest) (*apiv1.ListLocksResponse, error) {
+func (s *lockService) ListLocks(ctx context.Context, req *apiv1.ListLocksRequest) (*apiv1.ListLocksResponse, error) {
 	size := apimsg.PageSize(req.PageSize, apimsg.PageDefault)
 	if req.PageToken != "" && placement.ValidateLockName(req.PageToken) != nil {
 		return nil, apimsg.Invalid("invalid page token: must be the next_page_token of ListLocks")

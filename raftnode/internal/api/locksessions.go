@@ -21,7 +21,7 @@ import (
 const sessionTTLDefault = 15 * time.Second
 
 // OpenSession opens a lock session.
-func (s *Server) OpenSession(ctx context.Context, req *apiv1.OpenSessionRequest) (*apiv1.OpenSessionResponse, error) {
+func (s *lockService) OpenSession(ctx context.Context, req *apiv1.OpenSessionRequest) (*apiv1.OpenSessionResponse, error) {
 	c, err := openCommand(req.Ttl, req.Holder, req.Owner, req.Retry)
 	if err != nil {
 		return nil, err
@@ -86,7 +86,7 @@ func sessionMessage(t serving.Leader, v *snapshot.View, s placement.Session) *ap
 }
 
 // KeepSession renews a session's lease for another TTL.
-func (s *Server) KeepSession(ctx context.Context, req *apiv1.KeepSessionRequest) (*apiv1.KeepSessionResponse, error) {
+func (s *lockService) KeepSession(ctx context.Context, req *apiv1.KeepSessionRequest) (*apiv1.KeepSessionResponse, error) {
 	t, err := s.RequireLeader()
 	if err != nil {
 		return nil, err
@@ -131,7 +131,7 @@ func sessionEnded(id placement.SessionID) error {
 }
 
 // CloseSession closes a lock session.
-func (s *Server) CloseSession(ctx context.Context, req *apiv1.CloseSessionRequest) (*apiv1.CloseSessionResponse, error) {
+func (s *lockService) CloseSession(ctx context.Context, req *apiv1.CloseSessionRequest) (*apiv1.CloseSessionResponse, error) {
 	c, err := apimsg.RequestOf(req.Retry)
 	if err != nil {
 		return nil, err
@@ -162,7 +162,7 @@ func (s *Server) CloseSession(ctx context.Context, req *apiv1.CloseSessionReques
 
 // ListSessions returns a page of the open sessions. The page token is the last session ID of the
 // previous page.
-func (s *Server) ListSessions(ctx context.Context, req *apiv1.ListSessionsRequest) (*apiv1.ListSessionsResponse, error) {
+func (s *lockService) ListSessions(ctx context.Context, req *apiv1.ListSessionsRequest) (*apiv1.ListSessionsResponse, error) {
 	size := apimsg.PageSize(req.PageSize, apimsg.PageDefault)
 	var above uint64
 	if req.PageToken != "" {

@@ -27,7 +27,7 @@ func memberIDOf(name string) (placement.MemberID, error) {
 
 // DrainMember starts or stops draining the current incarnation of a member. A draining member gets
 // no new placements, and the leader's driver evicts the ones that it owns.
-func (s *Server) DrainMember(ctx context.Context, req *apiv1.DrainMemberRequest) (*apiv1.DrainMemberResponse, error) {
+func (s *memberService) DrainMember(ctx context.Context, req *apiv1.DrainMemberRequest) (*apiv1.DrainMemberResponse, error) {
 	name, err := memberIDOf(req.Name)
 	if err != nil {
 		return nil, err
@@ -71,7 +71,7 @@ func (s *Server) DrainMember(ctx context.Context, req *apiv1.DrainMemberRequest)
 // ExpireMember expires incarnations of a member. The leader stops renewing their leases, and
 // proposes their expiry once those leases have certainly expired (M3, M4). No call ends an
 // incarnation immediately.
-func (s *Server) ExpireMember(ctx context.Context, req *apiv1.ExpireMemberRequest) (*apiv1.ExpireMemberResponse, error) {
+func (s *memberService) ExpireMember(ctx context.Context, req *apiv1.ExpireMemberRequest) (*apiv1.ExpireMemberResponse, error) {
 	name, err := memberIDOf(req.Name)
 	if err != nil {
 		return nil, err
@@ -83,14 +83,10 @@ func (s *Server) ExpireMember(ctx context.Context, req *apiv1.ExpireMemberReques
 	if len(req.Incarnations) > apimsg.HeldMax {
 		return nil, apimsg.Invalid("%d incarnations, at most %d are allowed", len(req.Incarnations), apimsg.HeldMax)
 	}
-	t, err := s.RequireLeader()
+	// Confirm leadership first, so that the response does not describe a deposed leader's members.
+	t, v, err := s.LeaderView(ctx)
 	if err != nil {
 		return nil, err
-	}
-	// Confirm leadership first, so that the response does not describe a deposed leader's members.
-	v, err := s.ReadView(ctx)
-	if err != nil {
-		return nil, s.ReadError(ctx, err)
 	}
 	for _, inc := range req.Incarnations {
 		if m := v.Incarnation(placement.Incarnation(inc)); m != nil && m.ID != name {
@@ -165,7 +161,7 @@ func liveIncarnations(v *snapshot.View, name placement.MemberID, of []uint64) (l
 }
 
 // CordonMember cordons or uncordons the current incarnation of a member.
-func (s *Server) CordonMember(ctx context.Context, req *apiv1.CordonMemberRequest) (*apiv1.CordonMemberResponse, error) {
+func (s *memberService) CordonMember(ctx context.Context, req *apiv1.CordonMemberRequest) (*apiv1.CordonMemberResponse, error) {
 	name, err := memberIDOf(req.Name)
 	if err != nil {
 		return nil, err

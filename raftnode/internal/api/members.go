@@ -17,12 +17,19 @@ import (
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/memberstream"
+	"github.com/berth/berth/raftnode/internal/serving"
 )
+
+// memberService implements the Members service.
+type memberService struct {
+	apiv1.UnimplementedMembersServer
+	*serving.Base
+}
 
 // ListMembers returns the members, sorted by name and incarnation, with their remaining lease times
 // as the leader knows them. A request without a page size and a token gets all members, because its
 // client may predate paging.
-func (s *Server) ListMembers(ctx context.Context, req *apiv1.ListMembersRequest) (*apiv1.ListMembersResponse, error) {
+func (s *memberService) ListMembers(ctx context.Context, req *apiv1.ListMembersRequest) (*apiv1.ListMembersResponse, error) {
 	after, err := memberOfToken(req.PageToken)
 	if err != nil {
 		return nil, err
@@ -76,6 +83,6 @@ func memberOfToken(token string) (*placement.Member, error) {
 }
 
 // Session serves the stream of one member.
-func (s *Server) Session(stream grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]) error {
+func (s *memberService) Session(stream grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]) error {
 	return memberstream.Serve(s.Base, stream)
 }

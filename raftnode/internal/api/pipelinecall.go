@@ -19,28 +19,31 @@ type pipelineMethod struct {
 	handle func(s *Server, ctx context.Context, req any) (any, error)
 }
 
-func newPipelineMethod[Req, Resp any](name string, handle func(*Server, context.Context, Req) (Resp, error)) *pipelineMethod {
-	return &pipelineMethod{name, func(s *Server, ctx context.Context, req any) (any, error) { return handle(s, ctx, req.(Req)) }}
+func newPipelineMethod[Service, Req, Resp any](name string, service func(*Server) Service, handle func(Service, context.Context, Req) (Resp, error)) *pipelineMethod {
+	return &pipelineMethod{name, func(s *Server, ctx context.Context, req any) (any, error) { return handle(service(s), ctx, req.(Req)) }}
 }
 
+func placementsOf(s *Server) *Server { return s }
+func locksOf(s *Server) *lockService { return &s.locks }
+
 var (
-	lookupMethod  = newPipelineMethod(apiv1.Placements_Lookup_FullMethodName, (*Server).Lookup)
-	placeMethod   = newPipelineMethod(apiv1.Placements_Place_FullMethodName, (*Server).Place)
-	acquireMethod = newPipelineMethod(apiv1.Locks_AcquireLock_FullMethodName, (*Server).AcquireLock)
-	releaseMethod = newPipelineMethod(apiv1.Locks_ReleaseLock_FullMethodName, (*Server).ReleaseLock)
+	lookupMethod  = newPipelineMethod(apiv1.Placements_Lookup_FullMethodName, placementsOf, (*Server).Lookup)
+	placeMethod   = newPipelineMethod(apiv1.Placements_Place_FullMethodName, placementsOf, (*Server).Place)
+	acquireMethod = newPipelineMethod(apiv1.Locks_AcquireLock_FullMethodName, locksOf, (*lockService).AcquireLock)
+	releaseMethod = newPipelineMethod(apiv1.Locks_ReleaseLock_FullMethodName, locksOf, (*lockService).ReleaseLock)
 )
 
 // pipelineCall is a call that the server has started on a pipeline.
 type pipelineCall struct {
 	message *apiv1.Call
 	method  *pipelineMethod // nil if the server does not know the request
-	request any
-	arrived time.Time
-	timeout time.Duration // zero if the caller has no deadline
-	charge  *messageCharge
-	span    trace.Span // nil unless the call is sampled
+	request any             // the field of message that method takes
+	arrived time.Time       // timeout counts from here
+	timeout time.Duration   // zero if the caller has no deadline
+	charge  *messageCharge  // shared with the other calls of its message
+	span    trace.Span      // nil unless the call is sampled
 
-	canceled atomic.Bool
+	canceled atomic.Bool        // the client has given up
 	cancel   context.CancelFunc // set once the call has its own goroutine; guarded by pipeline.mu
 }
 

@@ -87,10 +87,10 @@ type placeOp struct {
 	serving.Leader
 	server  *Server
 	id      placement.Identity
-	near    placement.Near
-	keep    keepState
-	command fsm.Command
-	state   placeState
+	near    placement.Near  // where the request comes from
+	keep    keepState       // whether the identity is to be kept, or is
+	command fsm.Command     // the next Place command
+	state   placeState      // what the latest result has shown
 	epoch   placement.Epoch // of the placement that the request created or found
 	// createdEpoch is that of a placement that the caller created with an earlier request, or zero.
 	createdEpoch placement.Epoch

@@ -14,25 +14,28 @@ import (
 	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/rebalance"
+	"github.com/berth/berth/raftnode/internal/serving"
 )
+
+// rebalancerService implements the Rebalancer service.
+type rebalancerService struct {
+	apiv1.UnimplementedRebalancerServer
+	*serving.Base
+}
 
 // balanceKindsMax and balanceMembersMax bound a response of GetRebalancer to about a megabyte.
 const balanceKindsMax, balanceMembersMax = 100, 100
 
 // GetRebalancer returns the rebalancer's settings and a page of its kinds.
-func (s *Server) GetRebalancer(ctx context.Context, req *apiv1.GetRebalancerRequest) (*apiv1.GetRebalancerResponse, error) {
+func (s *rebalancerService) GetRebalancer(ctx context.Context, req *apiv1.GetRebalancerRequest) (*apiv1.GetRebalancerResponse, error) {
 	if req.PageToken != "" && placement.ValidateKind(req.PageToken) != nil {
 		return nil, apimsg.Invalid("invalid page token: must be the next_page_token of GetRebalancer")
 	}
-	t, err := s.RequireLeader()
+	t, v, err := s.LeaderView(ctx)
 	if err != nil {
 		return nil, err
 	}
-	v, err := s.ReadView(ctx)
-	if err != nil {
-		return nil, s.ReadError(ctx, err)
-	}
-	status := t.Driver.RebalancerStatus()
+	status := t.Driver.Rebalancer.Status()
 	resp := &apiv1.GetRebalancerResponse{
 		Settings: rebalancerSettingsMessage(status.Settings), Moving: uint32(status.Moving),
 		Started: status.Started, Arrived: status.Arrived, Failed: status.Failed, Read: s.ReadInfo(ctx, v),
@@ -105,7 +108,7 @@ func rebalancerOf(req *apiv1.SetRebalancerRequest) (*fsm.SetRebalancer, error) {
 }
 
 // SetRebalancer changes the rebalancer's settings.
-func (s *Server) SetRebalancer(ctx context.Context, req *apiv1.SetRebalancerRequest) (*apiv1.SetRebalancerResponse, error) {
+func (s *rebalancerService) SetRebalancer(ctx context.Context, req *apiv1.SetRebalancerRequest) (*apiv1.SetRebalancerResponse, error) {
 	body, err := rebalancerOf(req)
 	if err != nil {
 		return nil, err

@@ -13,7 +13,6 @@ import (
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/serving"
-	"github.com/berth/berth/snapshot"
 )
 
 const (
@@ -101,23 +100,15 @@ func (s *Server) awaitRemoval(ctx context.Context, t serving.Leader, id placemen
 		}
 		select {
 		case <-w.C:
+			t.Driver.Watches.Unwatch(w)
+			continue
 		case <-timer.C:
-			t.Driver.Watches.Unwatch(w)
-			return s.pendingRemovalResponse(ctx, t, v, id, e, owner), nil
 		case <-ctx.Done():
-			t.Driver.Watches.Unwatch(w)
-			return s.pendingRemovalResponse(ctx, t, v, id, e, owner), nil
 		case <-t.Driver.Tenure().Context().Done():
-			t.Driver.Watches.Unwatch(w)
-			return s.pendingRemovalResponse(ctx, t, v, id, e, owner), nil
 		}
 		t.Driver.Watches.Unwatch(w)
+		return &apiv1.RemoveResponse{Placement: apimsg.Placement(id, e, owner), WaitsFor: removalWaitsFor(t, e, owner), Read: s.ReadInfo(ctx, v)}, nil
 	}
-}
-
-// pendingRemovalResponse returns the response for a removal that is not complete yet.
-func (s *Server) pendingRemovalResponse(ctx context.Context, t serving.Leader, v *snapshot.View, id placement.Identity, e placement.Entry, owner *placement.Member) *apiv1.RemoveResponse {
-	return &apiv1.RemoveResponse{Placement: apimsg.Placement(id, e, owner), WaitsFor: removalWaitsFor(t, e, owner), Read: s.ReadInfo(ctx, v)}
 }
 
 // describeBarrierWait describes what keeps the removal at the given index from completing.

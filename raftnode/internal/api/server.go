@@ -13,34 +13,28 @@ import (
 	"github.com/berth/berth/raftnode/internal/watch"
 )
 
-// Server implements the API services of one server.
+// Server implements the Placements service of one server, and registers the other services.
 type Server struct {
 	apiv1.UnimplementedPlacementsServer
-	apiv1.UnimplementedMembersServer
-	apiv1.UnimplementedKindsServer
-	apiv1.UnimplementedRebalancerServer
-	apiv1.UnimplementedSessionsServer
-	apiv1.UnimplementedLocksServer
-	apiv1.UnimplementedBlocksServer
-	apiv1.UnimplementedClusterServer
-	apiv1.UnimplementedSnapshotsServer
-
 	*serving.Base
-	pins      listPins
-	watching  *watch.Service
-	exports   exportSlots
-	memory    intake.Memory
-	admission *admission.Control
+	memberService
+	snapshotService
 
-	stop func() // closes Stopping
+	locks     lockService        // also serves the lock calls of pipelines
+	pins      listPins           // the views of lists that are being read
+	watching  *watch.Service     // serves Watch
+	memory    intake.Memory      // the budget for requests in flight, over gRPC and HTTP
+	admission *admission.Control // shared with locks
+	stop      func()             // closes Stopping
 }
 
 // New returns the API server for b. t creates spans for the waits within a call, and may be nil.
 func New(b serving.Backend, t trace.Tracer) *Server {
 	stopping := make(chan struct{})
+	base, control := &serving.Base{Backend: b, Tracer: t, Stopping: stopping}, admission.New()
 	s := &Server{
-		Base: &serving.Base{Backend: b, Tracer: t, Stopping: stopping}, exports: make(exportSlots, exportsMax),
-		admission: admission.New(), stop: sync.OnceFunc(func() { close(stopping) }),
+		Base: base, memberService: memberService{Base: base}, snapshotService: snapshotService{Base: base, exports: make(exportSlots, exportsMax)},
+		locks: lockService{Base: base, admission: control}, admission: control, stop: sync.OnceFunc(func() { close(stopping) }),
 	}
 	s.watching = s.newWatchService()
 	return s
@@ -58,14 +52,14 @@ func (s *Server) Stop() {
 func (s *Server) Register(to grpc.ServiceRegistrar) {
 	g := intake.Registrar{ServiceRegistrar: to, Memory: &s.memory}
 	apiv1.RegisterPlacementsServer(g, s)
-	apiv1.RegisterMembersServer(g, s)
-	apiv1.RegisterKindsServer(g, s)
-	apiv1.RegisterRebalancerServer(g, s)
-	apiv1.RegisterSessionsServer(g, s)
-	apiv1.RegisterLocksServer(g, s)
-	apiv1.RegisterBlocksServer(g, s)
-	apiv1.RegisterClusterServer(g, s)
-	apiv1.RegisterSnapshotsServer(g, s)
+	apiv1.RegisterMembersServer(g, &s.memberService)
+	apiv1.RegisterKindsServer(g, &kindService{Base: s.Base})
+	apiv1.RegisterRebalancerServer(g, &rebalancerService{Base: s.Base})
+	apiv1.RegisterSessionsServer(g, &s.locks)
+	apiv1.RegisterLocksServer(g, &s.locks)
+	apiv1.RegisterBlocksServer(g, &blockService{Base: s.Base})
+	apiv1.RegisterClusterServer(g, &clusterService{Base: s.Base})
+	apiv1.RegisterSnapshotsServer(g, &s.snapshotService)
 }
 
 // Reserve returns an empty reservation for a request of a client.

@@ -12,8 +12,16 @@ import (
 	"github.com/berth/berth/fsm"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/apimsg"
+	"github.com/berth/berth/raftnode/internal/serving"
 	"github.com/berth/berth/snapshot"
 )
+
+// snapshotService implements the Snapshots service.
+type snapshotService struct {
+	apiv1.UnimplementedSnapshotsServer
+	*serving.Base
+	exports exportSlots
+}
 
 const (
 	// exportsMax limits concurrent snapshot exports on one server, and exportIdleTimeout is how
@@ -34,15 +42,15 @@ type exportSlots chan struct{}
 // Export returns the state in the snapshot file format, including every write acknowledged before
 // the call. The caller must close the reader. Errors are API errors: Export returns OVERLOADED if
 // too many exports are in progress, and so does a read after the reader has stalled for a minute.
-func (s *Server) Export(ctx context.Context) (io.ReadCloser, error) {
+func (s *snapshotService) Export(ctx context.Context) (io.ReadCloser, error) {
 	return s.export(ctx, fsm.FeatureLevel)
 }
 
 // BackupSent records that a caller has received a whole snapshot as a backup.
-func (s *Server) BackupSent() { s.Backend.Monitor().BackupSent() }
+func (s *snapshotService) BackupSent() { s.Backend.Monitor().BackupSent() }
 
 // export is like Export for a reader that supports the given feature level.
-func (s *Server) export(ctx context.Context, level uint32) (io.ReadCloser, error) {
+func (s *snapshotService) export(ctx context.Context, level uint32) (io.ReadCloser, error) {
 	select {
 	case s.exports <- struct{}{}:
 	default:
@@ -82,7 +90,7 @@ func (w idleTimeoutWriter) Write(b []byte) (int, error) {
 }
 
 // Save streams a snapshot of this server's state, or records that the caller has stored one.
-func (s *Server) Save(req *apiv1.SaveRequest, stream grpc.ServerStreamingServer[apiv1.SaveResponse]) error {
+func (s *snapshotService) Save(req *apiv1.SaveRequest, stream grpc.ServerStreamingServer[apiv1.SaveResponse]) error {
 	if req.GetStored() {
 		s.BackupSent()
 		return nil

@@ -12,7 +12,7 @@ import (
 )
 
 // FinalizeUpgrade raises the cluster to the highest feature level that any server supports.
-func (s *Server) FinalizeUpgrade(ctx context.Context, _ *apiv1.FinalizeUpgradeRequest) (*apiv1.FinalizeUpgradeResponse, error) {
+func (s *clusterService) FinalizeUpgrade(ctx context.Context, _ *apiv1.FinalizeUpgradeRequest) (*apiv1.FinalizeUpgradeResponse, error) {
 	t, _, err := s.LeaderView(ctx) // a deposed leader may not know of an upgraded server
 	if err != nil {
 		return nil, err

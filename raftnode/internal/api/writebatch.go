@@ -155,7 +155,7 @@ func (b *writeBatch) release(ctx context.Context) {
 	proposeAll(ctx, b, writes, nil, b.encodeCommand, func(w *batchedWrite[fsm.Command], r *fsm.Result) {
 		if !r.Verdict.OK() {
 			b.pipeline.detach(w.call, func(ctx context.Context) (any, error) {
-				return b.pipeline.server.finishRelease(ctx, b.Leader, w.call.message.ReleaseLock, r)
+				return b.pipeline.server.locks.finishRelease(ctx, b.Leader, w.call.message.ReleaseLock, r)
 			})
 			return
 		}
@@ -183,7 +183,7 @@ func (b *writeBatch) acquire(ctx context.Context) {
 				return
 			}
 		}
-		b.pipeline.detach(w.call, func(ctx context.Context) (any, error) { return s.finishAcquire(ctx, a, r, nil) })
+		b.pipeline.detach(w.call, func(ctx context.Context) (any, error) { return s.locks.finishAcquire(ctx, a, r, nil) })
 	})
 	if err == nil {
 		leaveGate()

@@ -52,35 +52,36 @@ type Driver struct {
 	Locks *locktimer.Timer
 	// Watches wakes the calls that wait for identities.
 	Watches *Watches
+	// Rebalancer moves identities from members that have more than their share.
+	Rebalancer *Rebalancer
 
 	config    Config
 	tenure    *group.Tenure
 	group     Proposer
-	startedAt lease.Instant // the wait for leases of previous leaders counts from here
-	tasks     sync.WaitGroup
+	startedAt lease.Instant  // the wait for leases of previous leaders counts from here
+	tasks     sync.WaitGroup // the goroutines that Run waits for
 
-	acked         chan struct{} // signals an acknowledgment from a read-lease holder
-	pushing       atomic.Bool   // a batch to advance the barrier is in flight
-	pushedRemoval atomic.Uint64 // index of the newest removal that has caused such a batch
-	drain         drainer
-	rebalancer    rebalancer
-	keeper        *keeper
-	record        recordUpdater
-	isolating     serialTask
-	outages       outageDetector
-	owned         ownedScanner
+	acked         chan struct{}                                                // signals an acknowledgment from a read-lease holder
+	pushing       atomic.Bool                                                  // a batch to advance the barrier is in flight
+	pushedRemoval atomic.Uint64                                                // index of the newest removal that has caused such a batch
+	drain         drainer                                                      // evicts the placements of draining and blocked members
+	keeper        *keeper                                                      // places kept identities again
+	record        recordUpdater                                                // lowers the lease durations in the cluster record
+	isolating     serialTask                                                   // proposes what faults has found
+	outages       outageDetector                                               // finds kinds whose members were all down at once
+	owned         ownedScanner                                                 // finds placements for which their owner gets no order
 	backlogs      atomic.Pointer[map[string]map[placement.Incarnation]Backlog] // by kind
 
 	mu struct {
 		sync.Mutex
-		members     *lease.Members
-		sessions    map[placement.Incarnation]*Session
-		orders      orderBook
-		faults      faultState
-		failures    map[placement.Identity][]Failure
-		proposed    map[placement.Incarnation]bool   // incarnations whose end or reinstatement is in flight
-		ended       map[placement.Incarnation]string // expired by this operator: no longer renewed
-		toReinstate []placement.Incarnation          // superseded but alive, and their successor has ended
+		members     *lease.Members                     // when each lease expires
+		sessions    map[placement.Incarnation]*Session // the members that are connected
+		orders      orderBook                          // activations that await confirmation
+		faults      faultState                         // suspect identities and unhealthy members
+		failures    map[placement.Identity][]Failure   // the candidates that have recently failed
+		proposed    map[placement.Incarnation]bool     // incarnations whose end or reinstatement is in flight
+		ended       map[placement.Incarnation]string   // expired by this operator: no longer renewed
+		toReinstate []placement.Incarnation            // superseded but alive, and their successor has ended
 	}
 }
 
@@ -101,6 +102,7 @@ func New(t *group.Tenure, g Proposer, c Config) *Driver {
 	if c.Logger == nil {
 		d.config.Logger = slog.New(slog.DiscardHandler)
 	}
+	d.Rebalancer = &Rebalancer{config: &d.config, group: g, connected: d.Attached}
 	d.Watches = newWatches(g.View)
 	d.mu.failures = map[placement.Identity][]Failure{}
 	d.mu.proposed = map[placement.Incarnation]bool{}

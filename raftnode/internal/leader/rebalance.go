@@ -20,8 +20,12 @@ const (
 	rebalanceRestMax = 2 * time.Second
 )
 
-// rebalancer runs a [rebalance.Balancer]. Neither keepalives nor the timer goroutine wait for it.
-type rebalancer struct {
+// Rebalancer runs a [rebalance.Balancer]. Neither keepalives nor the timer goroutine wait for it.
+type Rebalancer struct {
+	config    *Config
+	group     Proposer
+	connected func(placement.Incarnation) bool
+
 	running atomic.Bool  // a step is in progress
 	next    atomic.Int64 // earliest lease.Instant of the next step
 	status  atomic.Pointer[rebalance.Status]
@@ -39,12 +43,12 @@ type rebalancer struct {
 const reportsMax = 8
 
 // ReportLoad passes a member's load figure to the rebalancer.
-func (d *Driver) ReportLoad(inc placement.Incarnation, load float64) {
-	v, r := d.group.View(), &d.rebalancer
+func (r *Rebalancer) ReportLoad(inc placement.Incarnation, load float64) {
+	v := r.group.View()
 	if v.Cluster.FeatureLevel < fsm.LifecycleLevel {
 		return
 	}
-	report := rebalance.Report{Member: inc, At: d.config.Now(), Load: load, Owned: v.MemberLoad(inc).Settled}
+	report := rebalance.Report{Member: inc, At: r.config.Now(), Load: load, Owned: v.MemberLoad(inc).Settled}
 	r.reportsMu.Lock()
 	defer r.reportsMu.Unlock()
 	if r.reports == nil {
@@ -55,35 +59,33 @@ func (d *Driver) ReportLoad(inc placement.Incarnation, load float64) {
 	}
 }
 
-// rebalanceStep starts a step of the rebalancer if one is due.
-func (d *Driver) rebalanceStep(ctx context.Context, now lease.Instant) {
-	r := &d.rebalancer
-	if d.group.View().Cluster.FeatureLevel < fsm.LifecycleLevel || r.running.Load() || now < lease.Instant(r.next.Load()) {
+// step starts a step of the rebalancer if one is due.
+func (r *Rebalancer) step(ctx context.Context, tasks *sync.WaitGroup, now lease.Instant) {
+	if r.group.View().Cluster.FeatureLevel < fsm.LifecycleLevel || r.running.Load() || now < lease.Instant(r.next.Load()) {
 		return
 	}
 	r.running.Store(true)
-	d.tasks.Go(func() {
+	tasks.Go(func() {
 		defer r.running.Store(false)
 		var commands []fsm.Body
-		d.withBalancer(func(b *rebalance.Balancer, in rebalance.Input) {
+		r.withBalancer(func(b *rebalance.Balancer, in rebalance.Input) {
 			list, wait := b.Step(in)
-			end := d.config.Now()
+			end := r.config.Now()
 			r.next.Store(int64(max(now.Add(wait), end.Add(min(rebalanceRestFactor*end.Sub(in.Now), rebalanceRestMax)))))
 			commands = list
 		})
 		if len(commands) > 0 { // the next step reads their outcome from the view
-			_, _ = proposeEach(ctx, d.group, commands, func(b fsm.Body) fsm.Body { return b })
+			_, _ = proposeEach(ctx, r.group, commands, func(b fsm.Body) fsm.Body { return b })
 		}
 	})
 }
 
 // withBalancer calls f with the balancer and its current input, and returns the resulting status.
-func (d *Driver) withBalancer(f func(*rebalance.Balancer, rebalance.Input)) *rebalance.Status {
-	r := &d.rebalancer
+func (r *Rebalancer) withBalancer(f func(*rebalance.Balancer, rebalance.Input)) *rebalance.Status {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.balancer == nil {
-		r.balancer = rebalance.New(d.config.MemberTTL)
+		r.balancer = rebalance.New(r.config.MemberTTL)
 	}
 	r.reportsMu.Lock()
 	reports := r.reports
@@ -94,17 +96,17 @@ func (d *Driver) withBalancer(f func(*rebalance.Balancer, rebalance.Input)) *reb
 			r.balancer.Report(report)
 		}
 	}
-	f(r.balancer, rebalance.Input{View: d.group.View(), Now: d.config.Now(), Connected: d.Attached})
+	f(r.balancer, rebalance.Input{View: r.group.View(), Now: r.config.Now(), Connected: r.connected})
 	status := r.balancer.Status()
 	r.status.Store(status)
 	return status
 }
 
-// RebalancerStatus returns the rebalancer's state for the newest view.
-func (d *Driver) RebalancerStatus() *rebalance.Status {
-	return d.withBalancer((*rebalance.Balancer).Observe)
+// Status returns the rebalancer's state for the newest view.
+func (r *Rebalancer) Status() *rebalance.Status {
+	return r.withBalancer((*rebalance.Balancer).Observe)
 }
 
-// LastRebalancerStatus returns the rebalancer's state as of its latest step, or nil if it has taken
+// LastStatus returns the rebalancer's state as of its latest step, or nil if it has taken
 // none. It takes no lock.
-func (d *Driver) LastRebalancerStatus() *rebalance.Status { return d.rebalancer.status.Load() }
+func (r *Rebalancer) LastStatus() *rebalance.Status { return r.status.Load() }

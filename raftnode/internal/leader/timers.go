@@ -31,7 +31,7 @@ func (d *Driver) runTimers(ctx context.Context) {
 		now := d.config.Now()
 		d.pushBarrier(ctx) // a read lease that held it back may have expired
 		d.drainStep(ctx)
-		d.rebalanceStep(ctx, now)
+		d.Rebalancer.step(ctx, &d.tasks, now)
 		d.outageStep(ctx) // before the expiries that it foresees
 		d.owned.step(d.group.View(), now)
 		if d.group.View().KeptCount() > 0 {

@@ -111,20 +111,20 @@ type memberStream struct {
 	server *serving.Base
 	serving.Leader
 	stream   grpc.BidiStreamingServer[apiv1.FromMember, apiv1.ToMember]
-	ctx      context.Context
+	ctx      context.Context // canceled to end the stream
 	cancel   context.CancelFunc
-	tasks    sync.WaitGroup
-	session  *leader.Session
-	slots    chan struct{} // semaphore of size requestsInFlight
-	reports  reportQueue
-	deferred chan deferredOutcome
+	tasks    sync.WaitGroup       // the goroutines that Serve waits for
+	session  *leader.Session      // nil until the handshake has attached the member
+	slots    chan struct{}        // semaphore of size requestsInFlight
+	reports  reportQueue          // waiting to be proposed
+	deferred chan deferredOutcome // responses that wait for a removal to complete
 
 	declaring atomic.Bool // a DeclareStopped is being handled
 
 	mu     sync.Mutex // guards stream.Send and closed
 	closed bool       // the final message was sent
 
-	sentServers sentServerList
+	sentServers sentServerList // the addresses that the member knows
 }
 
 // send sends one message. If last is set, all later sends fail.
@@ -367,7 +367,7 @@ func (m *memberStream) handleMessage(msg *apiv1.FromMember) error {
 	switch x := msg.Message.(type) {
 	case *apiv1.FromMember_Keepalive:
 		if load := x.Keepalive.Load; load != nil {
-			m.Driver.ReportLoad(m.session.Incarnation, *load)
+			m.Driver.Rebalancer.ReportLoad(m.session.Incarnation, *load)
 		}
 		return m.spawn(func() { m.handleKeepalive(x.Keepalive.Nonce) })
 	case *apiv1.FromMember_Confirm:
