@@ -10,6 +10,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 )
@@ -109,7 +110,10 @@ func lacksMembers(err error) bool {
 	if !ok || !e.Is(ErrNoMember) {
 		return false
 	}
-	for key, why := range e.Metadata {
+	if code, ok := e.Metadata[rpcinfo.ExclusionKey]; ok {
+		return code == rpcinfo.ExclusionAbsent
+	}
+	for key, why := range e.Metadata { // servers up to 0.2.0 send no code
 		for _, prefix := range lastingExclusions {
 			if strings.HasPrefix(key, "member.") && strings.HasPrefix(why, prefix) {
 				return false
@@ -163,7 +167,7 @@ func (c *Client) lookUpOrPlace(ctx context.Context, id placement.Identity, own p
 		}
 		// The caller needs an owner now, whatever became of an earlier placement or attempt.
 		var e *Error
-		forgotten := errors.As(err, &e) && e.Metadata["forgotten"] != ""
+		forgotten := errors.As(err, &e) && e.Metadata[rpcinfo.ForgottenKey] != ""
 		if !forgotten && !errors.Is(err, ErrFenced) || ctx.Err() != nil {
 			return Placement{}, false, err
 		}

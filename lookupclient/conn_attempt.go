@@ -10,22 +10,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/balancer"
 )
-
-// leaderMethods are frequent calls that only the leader can serve. They go directly to the leader
-// once it is known, because forwarding by a follower adds about 50% to their cost.
-var leaderMethods = map[string]bool{
-	apiv1.Placements_Place_FullMethodName:      true,
-	apiv1.Placements_BatchPlace_FullMethodName: true,
-	apiv1.Placements_Remove_FullMethodName:     true,
-	apiv1.Placements_Move_FullMethodName:       true,
-	apiv1.Sessions_KeepSession_FullMethodName:  true,
-	apiv1.Locks_AcquireLock_FullMethodName:     true,
-	apiv1.Locks_RenewLock_FullMethodName:       true,
-	apiv1.Locks_ReleaseLock_FullMethodName:     true,
-}
 
 // looksUpFirst reports whether args is a Place request that any server can serve as a lookup.
 func looksUpFirst(args any) bool {
@@ -35,12 +23,12 @@ func looksUpFirst(args any) bool {
 
 // prefersNear reports whether a call should go to a near server.
 func (c *Conn) prefersNear(method string, args any) bool {
-	return isLookup(method) || looksUpFirst(args) && !c.reachPlaces.Load()
+	return rpcinfo.Of(method).Hedged || looksUpFirst(args) && !c.reachPlaces.Load()
 }
 
 // mayHedge reports whether a second server is queried if the first is slow.
 func (c *Conn) mayHedge(method string, args any) bool {
-	return c.config.HedgeAfter >= 0 && (isLookup(method) || looksUpFirst(args))
+	return c.config.HedgeAfter >= 0 && (rpcinfo.Of(method).Hedged || looksUpFirst(args))
 }
 
 // attempt makes one attempt of a call. A lookup goes to a near server and may be hedged; other
@@ -56,7 +44,7 @@ func (c *Conn) attempt(ctx context.Context, first firstAttempt, last bool, metho
 		c.advanceKnownIndex(batch)
 	}
 	near := c.prefersNear(method, args)
-	route := &balancer.Route{Stats: c.stats, PreferNear: near, PreferLeader: !near && leaderMethods[method], Explore: first.explore}
+	route := &balancer.Route{Stats: c.stats, PreferNear: near, PreferLeader: !near && rpcinfo.Of(method).Direct, Explore: first.explore}
 	if first.call != nil {
 		route.SentTo(first.call.Server())
 	}
@@ -139,7 +127,8 @@ func canFailOver(method string, args any) bool {
 	if lock, ok := args.(*apiv1.AcquireLockRequest); ok && !lock.Stay {
 		return false
 	}
-	return !writesWithoutRequestID[method] || apiv1.Repeatable(args)
+	info := rpcinfo.Of(method)
+	return !info.Write || info.RequestID || apiv1.Repeatable(args)
 }
 
 // servedByLeader reports whether the server that received a leader-only call is the leader. Any

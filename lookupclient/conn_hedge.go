@@ -24,12 +24,6 @@ const (
 	silentStalls = hedgeBurst / 2
 )
 
-// isLookup reports whether a call goes to a near server and may be hedged. Such a call is read-only
-// and states its own consistency requirements, so any server's response is valid.
-func isLookup(method string) bool {
-	return method == apiv1.Placements_Lookup_FullMethodName || method == apiv1.Placements_BatchLookup_FullMethodName
-}
-
 // hedgeBudget limits how many lookups are hedged, so that hedging does not overload a cluster that
 // is already slow. A hedge is refunded if the first server is silent and the second one is quick.
 // All calls that wait for a silent server can therefore leave it, one after the other.

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
@@ -34,7 +35,7 @@ func TestLooking_ChangesNothing(t *testing.T) {
 		for j := range services.Get(i).Methods().Len() {
 			m := services.Get(i).Methods().Get(j)
 			name := fmt.Sprintf("/%s/%s", services.Get(i).FullName(), m.Name())
-			if !isLookup(name) {
+			if !rpcinfo.Of(name).Hedged {
 				continue
 			}
 			found++
@@ -42,7 +43,7 @@ func TestLooking_ChangesNothing(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, isWrite := request.New().Interface().(apiv1.Retried); isWrite || writesWithoutRequestID[name] || m.IsStreamingServer() {
+			if _, isWrite := request.New().Interface().(apiv1.Retried); isWrite || rpcinfo.Of(name).Write || m.IsStreamingServer() {
 				t.Errorf("%s is asked for twice, and changes something", name)
 			}
 			if m.Input().Fields().ByName("level") == nil || m.Input().Fields().ByName("min_index") == nil || m.Input().Fields().ByName("max_staleness") == nil {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/balancer"
 	"github.com/berth/berth/lookupclient/internal/pipeline"
@@ -68,7 +69,7 @@ func (c *Conn) succeedsQuickly(ctx context.Context, first firstAttempt, method s
 	if first.call.Alone() && measuresLatency(reply) {
 		c.stats.ObserveLookup(server, max(1, time.Since(first.started)))
 	}
-	if !isLookup(method) && !servedByLeader(read) {
+	if !rpcinfo.Of(method).Hedged && !servedByLeader(read) {
 		c.stats.SetLeader(server, false)
 	}
 	first.call.Release()

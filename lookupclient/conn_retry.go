@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/balancer"
 )
@@ -53,14 +54,6 @@ func (p backoffPolicy) next(e *Error) time.Duration {
 
 // readResponse is a response that carries a log index.
 type readResponse interface{ GetRead() *apiv1.Read }
-
-// writesWithoutRequestID are the calls that change state but carry no request ID.
-var writesWithoutRequestID = map[string]bool{
-	apiv1.Members_ExpireMember_FullMethodName:       true,
-	apiv1.Cluster_FinalizeUpgrade_FullMethodName:    true,
-	apiv1.Cluster_RemoveServer_FullMethodName:       true,
-	apiv1.Cluster_TransferLeadership_FullMethodName: true,
-}
 
 // Invoke makes a unary call, with retries. If a write has no request ID, Invoke sends a copy with a
 // new one, so args can be reused. Do not modify responses: those that arrive together share memory.
@@ -125,7 +118,7 @@ func (c *Conn) callWithRetries(ctx context.Context, first firstAttempt, deadline
 	req, hasID := args.(apiv1.Retried)
 	x := &retrier{
 		conn: c, method: method, req: req, backoff: newBackoffPolicy(),
-		idempotent: hasID || apiv1.Repeatable(args), isWrite: hasID || writesWithoutRequestID[method],
+		idempotent: hasID || apiv1.Repeatable(args), isWrite: hasID || rpcinfo.Of(method).Write,
 	}
 	err = x.run(ctx, first.call != nil, func() (metadata.MD, error) {
 		defer func() { first = firstAttempt{} }()
@@ -283,7 +276,7 @@ func (e *Error) retryable(idempotent, isWrite bool) bool {
 	case e.isUnavailable(), errors.Is(e, ErrOverloaded):
 		return true
 	case isUnknown(e):
-		return idempotent && e.Metadata["forgotten"] == ""
+		return idempotent && e.Metadata[rpcinfo.ForgottenKey] == ""
 	case errors.Is(e, ErrUnsettled):
 		return !isWrite
 	}

@@ -6,46 +6,13 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/forward"
 	"github.com/berth/berth/raftnode/internal/intake"
 	"github.com/berth/berth/raftnode/internal/serving"
 )
-
-// leaderOnly lists the methods that only the leader serves. The value is true for writes.
-var leaderOnly = map[string]bool{
-	apiv1.Placements_Place_FullMethodName:           true,
-	apiv1.Placements_BatchPlace_FullMethodName:      true,
-	apiv1.Placements_Remove_FullMethodName:          true,
-	apiv1.Placements_Move_FullMethodName:            true,
-	apiv1.Members_DrainMember_FullMethodName:        true,
-	apiv1.Members_CordonMember_FullMethodName:       true,
-	apiv1.Members_ExpireMember_FullMethodName:       true,
-	apiv1.Blocks_Block_FullMethodName:               true,
-	apiv1.Blocks_Unblock_FullMethodName:             true,
-	apiv1.Members_ListMembers_FullMethodName:        false,
-	apiv1.Kinds_SetKind_FullMethodName:              true,
-	apiv1.Rebalancer_GetRebalancer_FullMethodName:   false,
-	apiv1.Rebalancer_SetRebalancer_FullMethodName:   true,
-	apiv1.Sessions_OpenSession_FullMethodName:       true,
-	apiv1.Sessions_KeepSession_FullMethodName:       false,
-	apiv1.Sessions_CloseSession_FullMethodName:      true,
-	apiv1.Sessions_ListSessions_FullMethodName:      false,
-	apiv1.Locks_AcquireLock_FullMethodName:          true,
-	apiv1.Locks_RenewLock_FullMethodName:            false,
-	apiv1.Locks_ReleaseLock_FullMethodName:          true,
-	apiv1.Locks_BreakLock_FullMethodName:            true,
-	apiv1.Locks_GetLock_FullMethodName:              false,
-	apiv1.Locks_ListLocks_FullMethodName:            false,
-	apiv1.Cluster_Status_FullMethodName:             false,
-	apiv1.Cluster_FinalizeUpgrade_FullMethodName:    true,
-	apiv1.Cluster_RemoveServer_FullMethodName:       true,
-	apiv1.Cluster_TransferLeadership_FullMethodName: true,
-}
-
-// IsWrite reports whether a unary method changes the state of the cluster.
-func IsWrite(method string) bool { return leaderOnly[method] }
 
 // Unary is the unary interceptor of the public port. It rejects callers that expect another
 // cluster, sets a timeout, and routes leader-only calls to the leader.
@@ -63,8 +30,8 @@ func (s *Server) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 func (s *Server) route(ctx context.Context, method string, req any, handler grpc.UnaryHandler) (any, error) {
 	ctx, cancel := serving.WithRequestBudget(ctx, req, serving.BudgetMargin)
 	defer cancel()
-	isWrite, ok := leaderOnly[method]
-	if !ok {
+	info := rpcinfo.Of(method)
+	if !info.LeaderOnly {
 		resp, err := handler(ctx, req)
 		return resp, apimsg.AsStatus(err)
 	}
@@ -73,7 +40,7 @@ func (s *Server) route(ctx context.Context, method string, req any, handler grpc
 			return resp, apimsg.AsStatus(err)
 		}
 	}
-	c := &forward.Call{Server: s.Base, Method: method, Request: req, Handler: handler, IsWrite: isWrite}
+	c := &forward.Call{Server: s.Base, Method: method, Request: req, Handler: handler, IsWrite: info.Write}
 	return c.Run(ctx)
 }
 

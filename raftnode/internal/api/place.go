@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/admission"
@@ -201,5 +202,5 @@ func (p *placeOp) finishItem(ctx context.Context, outcome *group.Outcome) (*apiv
 // retryableAtNextLeader reports whether the next leader may have a definite result.
 func retryableAtNextLeader(err error) bool {
 	r, data, _ := apiv1.ReasonOf(err)
-	return r == apiv1.ReasonNoLeader || r == apiv1.ReasonOutcomeUnknown && data["forgotten"] == ""
+	return r == apiv1.ReasonNoLeader || r == apiv1.ReasonOutcomeUnknown && data[rpcinfo.ForgottenKey] == ""
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/leader"
@@ -30,6 +31,9 @@ func ExclusionReason(v *snapshot.View, m *placement.Member, kind string) string 
 }
 
 // ExcludedText describes an exclusion. The text follows the member's name in a message.
+//
+// Clients up to 0.2.0 match the prefix "is full", so it must not change, and no other text may start
+// with it or with a [placement.FailureCode].
 func ExcludedText(q *placement.Query, settings *placement.KindSettings, m *placement.Member, x placement.Exclusion) string {
 	switch x {
 	case placement.ExcludedByState:
@@ -56,22 +60,28 @@ func ExcludedText(q *placement.Query, settings *placement.KindSettings, m *place
 func NoEligible(v *snapshot.View, id placement.Identity, failures []leader.Failure) error {
 	data := IdentityData(id)
 	var why []string
+	code := rpcinfo.ExclusionAbsent
 	failed := map[placement.MemberID]bool{}
 	for _, f := range failures {
 		if !failed[f.Member] {
 			why = append(why, fmt.Sprintf("%s %v", f.Member, f.Failure))
 			data[CandidatePrefix+string(f.Member)] = f.Failure.String()
+			if f.Code != placement.FailureRefused {
+				code = rpcinfo.ExclusionFailed
+			}
 		}
 		failed[f.Member] = true
 	}
 	const named = 8
 	hosts, total := 0, 0
+	q, settings := QueryOf(v, placement.Identity{Kind: id.Kind}, 0)
 	for m := range v.Members() {
 		total++
 		if failed[m.ID] || len(why) >= named && (hosts > 0 || !m.Hosts(id.Kind)) { // skip the work: there may be thousands, and the error would not change
 			continue
 		}
-		because := ExclusionReason(v, m, id.Kind)
+		x := q.Excluded(settings, m)
+		because := ExcludedText(q, settings, m, x)
 		if because == "" {
 			continue
 		}
@@ -81,8 +91,12 @@ func NoEligible(v *snapshot.View, id placement.Identity, failures []leader.Failu
 		if len(why) < named {
 			why = append(why, fmt.Sprintf("%s %s", m.ID, because))
 			data[CandidatePrefix+string(m.ID)] = because
+			if x == placement.ExcludedByCapacity && code == rpcinfo.ExclusionAbsent {
+				code = rpcinfo.ExclusionFull
+			}
 		}
 	}
+	data[rpcinfo.ExclusionKey] = code
 	switch {
 	case total == 0 && len(failed) == 0:
 		why = []string{"the cluster has no members"}

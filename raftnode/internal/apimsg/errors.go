@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/group"
@@ -65,7 +66,7 @@ func VerdictError(id placement.Identity, r *fsm.Result) error {
 	case placement.MemberGone:
 		return Errorf(apiv1.ReasonMemberExpired, nil, "the incarnation has ended")
 	case placement.Forgotten:
-		return Errorf(apiv1.ReasonOutcomeUnknown, map[string]string{"forgotten": "true"}, "outcome of the first attempt is unknown: its result is no longer retained; this retry was not applied")
+		return Errorf(apiv1.ReasonOutcomeUnknown, map[string]string{rpcinfo.ForgottenKey: "true"}, "outcome of the first attempt is unknown: its result is no longer retained; this retry was not applied")
 	case placement.Late:
 		return Errorf(apiv1.ReasonOverloaded, map[string]string{apiv1.LateKey: strconv.FormatUint(r.Index, 10)}, "the call was delayed for too long to be deduplicated: the result of another attempt may no longer be retained; nothing was changed")
 	case placement.RequestReused:

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/raftnode/internal/access"
 	"github.com/berth/berth/raftnode/internal/apimsg"
@@ -53,7 +54,7 @@ func (c *Call) Retry(ctx context.Context, try func(context.Context) (any, error)
 		}
 		r, data, _ := apiv1.ReasonOf(err)
 		late := apiv1.LateIndex(data)
-		retryable := r == apiv1.ReasonNoLeader || r == apiv1.ReasonOutcomeUnknown && c.retrySafe() && data["forgotten"] == "" || late != 0 && c.ownsRequestID
+		retryable := r == apiv1.ReasonNoLeader || r == apiv1.ReasonOutcomeUnknown && c.retrySafe() && data[rpcinfo.ForgottenKey] == "" || late != 0 && c.ownsRequestID
 		if last == nil || retryable && r != apiv1.ReasonNoLeader {
 			last = err
 		}

@@ -102,10 +102,9 @@ func TestLeaderCall_LeaderDoesNotAnswer(t *testing.T) {
 	}
 }
 
-// A forwarding server can create the response of every leader-only method.
-func TestNewResponse_EveryMethod(t *testing.T) {
-	for _, desc := range apiv1.Locks_ServiceDesc.Methods {
-		method := "/berth.v1.Locks/" + desc.MethodName
+// A forwarding server can create the response of a method from its name.
+func TestNewResponse(t *testing.T) {
+	for _, method := range []string{apiv1.Placements_Place_FullMethodName, apiv1.Cluster_Status_FullMethodName} {
 		m, err := newResponse(method)
 		if err != nil || !strings.HasSuffix(string(m.ProtoReflect().Descriptor().Name()), "Response") {
 			t.Errorf("%s: %v, %v", method, m, err)

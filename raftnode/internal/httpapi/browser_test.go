@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/berth/berth/raftnode/internal/api"
+	"github.com/berth/berth/internal/rpcinfo"
 )
 
 func TestBrowserCheck_Hosts(t *testing.T) {
@@ -40,7 +40,7 @@ func TestBrowserCheck_Hosts(t *testing.T) {
 func TestBindings_GetIsRead(t *testing.T) {
 	writes := 0
 	for _, b := range httpBindings() {
-		if api.IsWrite(fmt.Sprintf("/%s/%s", b.method.Parent().FullName(), b.method.Name())) {
+		if rpcinfo.Of(fmt.Sprintf("/%s/%s", b.method.Parent().FullName(), b.method.Name())).Write {
 			if writes++; b.verb == http.MethodGet {
 				t.Errorf("GET %s is a write", b.path)
 			}

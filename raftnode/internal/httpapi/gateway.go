@@ -16,8 +16,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/raftnode/internal/api"
 	"github.com/berth/berth/raftnode/internal/apimsg"
 	"github.com/berth/berth/raftnode/internal/gateway"
 )
@@ -195,7 +195,7 @@ type outcomeConn struct{ grpc.ClientConnInterface }
 func (c outcomeConn) Invoke(ctx context.Context, method string, req, resp any, options ...grpc.CallOption) error {
 	var server grpcpeer.Peer // set if the call was sent on a connection
 	err := c.ClientConnInterface.Invoke(ctx, method, req, resp, append(options, grpc.Peer(&server))...)
-	if server.Addr == nil || !api.IsWrite(method) || !apiv1.HidesOutcome(err) {
+	if server.Addr == nil || !rpcinfo.Of(method).Write || !apiv1.HidesOutcome(err) {
 		return err
 	}
 	message := "the write may have been applied: " + status.Convert(err).Message()
