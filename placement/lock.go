@@ -13,8 +13,12 @@ const (
 	PermitsMax = 1 << 15
 	// LockDelayMax is the maximum lock-delay.
 	LockDelayMax = 5 * time.Minute
-	// LockPatienceMax is the maximum value of Claim.Patience.
-	LockPatienceMax = 5 * time.Minute
+	// LockIdleTimeoutMax is the maximum value of Claim.Patience.
+	LockIdleTimeoutMax = 5 * time.Minute
+	// LockPatienceMax is the former name of LockIdleTimeoutMax.
+	//
+	// Deprecated: Use [LockIdleTimeoutMax].
+	LockPatienceMax = LockIdleTimeoutMax
 )
 
 // LockMode determines how a claim shares its lock. The values are stored in the log and in
@@ -104,8 +108,8 @@ func (c *Claim) Validate(permits uint32) error {
 		return &LockError{"permits", "only a semaphore has permits"}
 	case c.Delay < 0 || c.Delay > delayMax:
 		return &LockError{"delay", fmt.Sprintf("%v: 0 to %v is allowed", c.Delay, delayMax)}
-	case c.Patience < 0 || c.Patience > LockPatienceMax:
-		return &LockError{"patience", fmt.Sprintf("%v: 0 to %v is allowed", c.Patience, LockPatienceMax)}
+	case c.Patience < 0 || c.Patience > LockIdleTimeoutMax:
+		return &LockError{"patience", fmt.Sprintf("%v: 0 to %v is allowed", c.Patience, LockIdleTimeoutMax)}
 	}
 	return nil
 }

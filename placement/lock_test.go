@@ -84,14 +84,14 @@ func TestClaim_Validate(t *testing.T) {
 		permits uint32
 		field   string // empty if valid
 	}{
-		{Claim{Mode: LockExclusive}, 0, ""}, {Claim{Mode: LockShared, Delay: LockDelayMax, Patience: LockPatienceMax}, 0, ""},
+		{Claim{Mode: LockExclusive}, 0, ""}, {Claim{Mode: LockShared, Delay: LockDelayMax, Patience: LockIdleTimeoutMax}, 0, ""},
 		{Claim{Mode: LockPermit}, 1, ""}, {Claim{Mode: LockPermit}, PermitsMax, ""},
 		{Claim{}, 0, "mode"}, {Claim{Mode: 4}, 0, "mode"}, {Claim{Mode: 255}, 0, "mode"},
 		{Claim{Mode: LockPermit}, 0, "permits"}, {Claim{Mode: LockPermit}, PermitsMax + 1, "permits"}, {Claim{Mode: LockExclusive}, 1, "permits"},
 		{Claim{Mode: LockShared, Delay: -1}, 0, "delay"}, {Claim{Mode: LockShared, Delay: LockDelayMax + 1}, 0, "delay"},
 		{Claim{Mode: LockShared, Delay: LockDelayMax + SessionTTLMax, Lost: LockBroken}, 0, ""}, {Claim{Mode: LockShared, Delay: LockDelayMax + 1, Lost: LockExpired}, 0, "delay"},
 		{Claim{Mode: LockShared, Delay: LockDelayMax + SessionTTLMax + 1, Lost: LockBroken}, 0, "delay"},
-		{Claim{Mode: LockShared, Patience: -1}, 0, "patience"}, {Claim{Mode: LockShared, Patience: LockPatienceMax + 1}, 0, "patience"},
+		{Claim{Mode: LockShared, Patience: -1}, 0, "patience"}, {Claim{Mode: LockShared, Patience: LockIdleTimeoutMax + 1}, 0, "patience"},
 	} {
 		err := tt.claim.Validate(tt.permits)
 		var e *LockError

@@ -79,14 +79,19 @@ func (s MemberState) String() string {
 
 // Alive reports whether an incarnation in this state may own placements.
 func (s MemberState) Alive() bool {
-	return s.Stands() || s == MemberSuperseded || s == MemberBarred
+	return s.IsCurrent() || s == MemberSuperseded || s == MemberBarred
 }
 
-// Stands reports whether an incarnation in this state is the current incarnation of its member. A
+// IsCurrent reports whether an incarnation in this state is the current incarnation of its member. A
 // member has at most one.
-func (s MemberState) Stands() bool {
+func (s MemberState) IsCurrent() bool {
 	return s == MemberLive || s == MemberDraining || s == MemberBlocked
 }
+
+// Stands is the former name of IsCurrent.
+//
+// Deprecated: Use [MemberState.IsCurrent].
+func (s MemberState) Stands() bool { return s.IsCurrent() }
 
 // Barred reports whether an incarnation in this state is permanently blocked. It receives no
 // placements and no lease renewals.

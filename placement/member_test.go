@@ -116,7 +116,7 @@ func TestMemberState_WhatItMeans(t *testing.T) {
 		MemberBarred:     {known: true, alive: true, leaving: true, barred: true},
 		MemberBarred + 1: {},
 	} {
-		if got := (means{s.Known(), s.Alive(), s.Stands(), s.Leaving(), s.Barred()}); got != want || (s.String() == "unknown") == want.known {
+		if got := (means{s.Known(), s.Alive(), s.IsCurrent(), s.Leaving(), s.Barred()}); got != want || (s.String() == "unknown") == want.known {
 			t.Errorf("%v: %+v, want %+v", s, got, want)
 		}
 	}

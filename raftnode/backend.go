@@ -58,8 +58,8 @@ func (b backend) Leased() (*snapshot.View, *group.ReadLease, lease.Instant) {
 // Monitor returns the server's record of failures and backups.
 func (b backend) Monitor() *diagnosis.Monitor { return b.node.monitor }
 
-// Looked counts a lookup.
-func (b backend) Looked(p serving.Path) { b.node.metrics.lookups[p].Inc() }
+// CountLookup counts a lookup.
+func (b backend) CountLookup(p serving.Path) { b.node.metrics.lookups[p].Inc() }
 
 // Peer returns a connection for forwarding calls to another server.
 func (b backend) Peer(name string) (grpc.ClientConnInterface, error) {

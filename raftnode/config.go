@@ -42,7 +42,7 @@ const (
 )
 
 // ServersMax is the largest number of servers that can form a cluster, which is 9.
-const ServersMax = bootstrap.FoundersMax
+const ServersMax = bootstrap.BootstrapServersMax
 
 // Config configures a server. The zero value of each optional field selects its default.
 type Config struct {

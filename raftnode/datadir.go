@@ -54,7 +54,7 @@ func (n *Node) openDir() (isNew bool, err error) {
 
 // claimDir permanently assigns a new data directory to this server. Call it after everything else
 // that can fail the start, but before a peer can see the server: from then on, peers may count it
-// as a founder.
+// as a bootstrap server.
 func (n *Node) claimDir() error {
 	defer n.warnIfSlowToOpen()()
 	return n.saveIdentity(n.identity())
@@ -125,15 +125,15 @@ func (n *Node) openGroup() error {
 			n.config.Logger.Error("skipping a corrupt snapshot; using an older one and the log", "snapshot", id, "error", err)
 		}
 	}
-	var founders []string
-	for _, f := range id.Founders {
-		founders = append(founders, f.Server)
+	var bootstrapServers []string
+	for _, f := range id.BootstrapServers {
+		bootstrapServers = append(bootstrapServers, f.Server)
 	}
-	if !slices.Contains(founders, id.Server) {
-		founders = nil // only founders bootstrap Raft's configuration
+	if !slices.Contains(bootstrapServers, id.Server) {
+		bootstrapServers = nil // only bootstrap servers bootstrap Raft's configuration
 	}
 	g, err := group.Open(group.Config{
-		Server: n.config.Name, Cluster: id.Cluster, Seed: rand.Uint64(), Founders: founders,
+		Server: n.config.Name, Cluster: id.Cluster, Seed: rand.Uint64(), BootstrapServers: bootstrapServers,
 		Abstains: func() bool { return n.identity().Joining }, Timing: n.config.timing(),
 		FeatureLevel: n.config.Seams.FeatureLevel, MemberTTL: n.config.MemberTTL, ReadLease: n.config.readLease(),
 		Stores: stores, Stream: n.port.Raft(), CloseStreams: n.port.CloseStreams, Peers: peer.FailoverClient{Pool: n.peers},

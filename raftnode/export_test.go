@@ -29,7 +29,7 @@ func (n *Node) FreshView(ctx context.Context) (*snapshot.View, error) { return n
 
 // FounderAddresses returns the addresses that the founders had when they formed the cluster.
 func (n *Node) FounderAddresses() (list []string) {
-	for _, f := range n.identity().Founders {
+	for _, f := range n.identity().BootstrapServers {
 		list = append(list, f.Address)
 	}
 	return list
@@ -37,7 +37,7 @@ func (n *Node) FounderAddresses() (list []string) {
 
 // Founders returns the names of the servers that formed the cluster.
 func (n *Node) Founders() (names []string) {
-	for _, f := range n.identity().Founders {
+	for _, f := range n.identity().BootstrapServers {
 		names = append(names, f.Server)
 	}
 	return names

@@ -248,7 +248,7 @@ func (m *stateCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(descServers, others, "false")
 	c := g.Counters()
 	ch <- prometheus.MustNewConstMetric(descCommands, prometheus.CounterValue, float64(c.Applied))
-	ch <- prometheus.MustNewConstMetric(descBatches, prometheus.CounterValue, float64(c.Batches-c.Pulses), "commands")
-	ch <- prometheus.MustNewConstMetric(descBatches, prometheus.CounterValue, float64(c.Pulses), "pulse")
+	ch <- prometheus.MustNewConstMetric(descBatches, prometheus.CounterValue, float64(c.Batches-c.EmptyBatches), "commands")
+	ch <- prometheus.MustNewConstMetric(descBatches, prometheus.CounterValue, float64(c.EmptyBatches), "pulse")
 	gauge(descWaiting, float64(c.Waiting))
 }

@@ -300,7 +300,7 @@ func (n *Node) run() error {
 		return err
 	}
 	if id := n.identity(); !id.Stores && !id.Joining {
-		n.membership.MarkFounder()
+		n.membership.MarkBootstrapServer()
 	}
 	if err := n.openGroup(); err != nil {
 		return err
@@ -348,7 +348,7 @@ func (n *Node) onTenure(g *group.Group, t *group.Tenure, feed *group.Feed) {
 func (n *Node) runTenure(g *group.Group, t *group.Tenure, feed *group.Feed) {
 	d := leader.New(t, g, leader.Config{
 		MemberTTL: n.config.MemberTTL, ReadLease: n.config.readLease(),
-		Patience:          min(keepaliveBatchDelay, n.config.MemberTTL/8),
+		BatchDelay:        min(keepaliveBatchDelay, n.config.MemberTTL/8),
 		ActivationTimeout: n.config.ActivationTimeout, Logger: n.config.Logger,
 		Now: n.config.Seams.Now,
 	})

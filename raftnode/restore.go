@@ -78,9 +78,9 @@ func Restore(c RestoreConfig) (*snapshot.View, error) {
 	if err := storage.CheckRestore(c.DataDir); err != nil {
 		return nil, c.dirError(err)
 	}
-	self := storage.Founder{Server: c.Name, Incarnation: ulid.Make().String()}
+	self := storage.BootstrapServer{Server: c.Name, Incarnation: ulid.Make().String()}
 	id := storage.Identity{
-		Server: self.Server, Incarnation: self.Incarnation, Founders: []storage.Founder{self}, Cluster: bootstrap.ClusterID([]storage.Founder{self}),
+		Server: self.Server, Incarnation: self.Incarnation, BootstrapServers: []storage.BootstrapServer{self}, Cluster: bootstrap.ClusterID([]storage.BootstrapServer{self}),
 		FormerTTL: time.Duration(min(max(c.View.Cluster.MaxMemberTTL, c.View.Cluster.MaxReadLease, 1), math.MaxInt64/2)),
 	}
 	v, err := fsm.Restore(c.View, id.Cluster, c.AboveGeneration, c.KeepLocks)

@@ -279,7 +279,7 @@ func (d *decoder) slot(s *snapshotpb.Slot) error {
 	}
 	v.slots.edit(d.e.v.gen, v.slots.add(d.e.v.gen)).member = m
 	v.incarnations.put(incarnationKey(m.Incarnation), s.Slot)
-	if m.State.Stands() {
+	if m.State.IsCurrent() {
 		if d.names[m.ID] {
 			return d.f.corrupt("two current incarnations have the same member name", nil)
 		}

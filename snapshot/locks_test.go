@@ -378,7 +378,7 @@ func TestEncode_LargestLock_ComesBack(t *testing.T) {
 		id := placement.SessionID(1)<<62 + placement.SessionID(i)
 		e.OpenSession(placement.Session{ID: id, TTL: placement.SessionTTLMax, Holder: "h"})
 		e.AddClaim(strings.Repeat("n", placement.LockNameBytesMax), 0, placement.Claim{
-			Token: placement.Epoch(id), Session: id, Mode: placement.LockExclusive, Delay: placement.LockDelayMax, Patience: placement.LockPatienceMax,
+			Token: placement.Epoch(id), Session: id, Mode: placement.LockExclusive, Delay: placement.LockDelayMax, Patience: placement.LockIdleTimeoutMax,
 		})
 		if i == 0 {
 			letIn(e, strings.Repeat("n", placement.LockNameBytesMax))
@@ -387,7 +387,7 @@ func TestEncode_LargestLock_ComesBack(t *testing.T) {
 	for i := range claimsPerFrame - 1 { // the most locks that can share its frame
 		id, name := placement.SessionID(1)<<62+placement.SessionID(i), fmt.Sprintf("%0*d", placement.LockNameBytesMax, i)
 		e.AddClaim(name, 0, placement.Claim{
-			Token: placement.Epoch(id) + LockClaimsMax, Session: id, Mode: placement.LockExclusive, Delay: placement.LockDelayMax, Patience: placement.LockPatienceMax,
+			Token: placement.Epoch(id) + LockClaimsMax, Session: id, Mode: placement.LockExclusive, Delay: placement.LockDelayMax, Patience: placement.LockIdleTimeoutMax,
 		})
 		letIn(e, name)
 	}

@@ -45,7 +45,7 @@ func (e *Editor) mutableRoster() *placement.Roster {
 // of its name if it already was, or if the name has none. The caller must not modify m afterwards.
 func (e *Editor) SetMember(m *placement.Member) {
 	e.v.slots.edit(e.v.gen, e.slotOf(m.Incarnation)).member = m
-	if m.State.Stands() {
+	if m.State.IsCurrent() {
 		e.mutableRoster().Put(m)
 	}
 }

@@ -44,7 +44,7 @@ func (e *Editor) clearMemberCaller(m placement.Member) {
 	m.Caller = ""
 	i, _ := e.v.incarnations.get(incarnationKey(m.Incarnation))
 	e.v.slots.edit(e.v.gen, i).member = &m
-	if m.State.Stands() {
+	if m.State.IsCurrent() {
 		e.mutableRoster().Put(&m)
 	}
 }

@@ -19,7 +19,7 @@ func apiMutants() []Mutant {
 		},
 		{
 			Name: "keepalive-without-pulse", About: "the leader renews member leases without confirming its leadership (M2)", Checkers: twoOwners,
-			patches: []patch{{"raftnode/internal/leader/driver.go", "	p, err := d.group.Pulse(ctx, maxDelay)\n", "	p, err := group.Pulse{T0: d.config.Now(), Tenure: d.tenure}, error(nil)\n"}},
+			patches: []patch{{"raftnode/internal/leader/driver.go", "	p, err := d.group.CheckLeadership(ctx, maxDelay)\n", "	p, err := group.LeadershipCheck{T0: d.config.Now(), Tenure: d.tenure}, error(nil)\n"}},
 		},
 		{
 			Name: "ack-before-commit", About: "a removal is acknowledged when it is proposed, not when it is committed", Checkers: append([]string{"order", "linearizable"}, twoOwners...),
@@ -29,7 +29,7 @@ func apiMutants() []Mutant {
 		{
 			Name: "session-without-pulse", About: "the leader renews lock sessions without confirming its leadership", Checkers: twoHolders,
 			Seeds:   300, // about one seed in fifty detects it
-			patches: []patch{{"raftnode/internal/leader/locks.go", "	p, err := d.group.Pulse(ctx, d.config.Patience)\n", "	p, err := group.Pulse{T0: d.config.Now(), Tenure: d.tenure}, error(nil)\n"}},
+			patches: []patch{{"raftnode/internal/leader/locks.go", "	p, err := d.group.CheckLeadership(ctx, d.config.BatchDelay)\n", "	p, err := group.LeadershipCheck{T0: d.config.Now(), Tenure: d.tenure}, error(nil)\n"}},
 		},
 		{
 			Name: "refusal-of-what-was-done", About: "some moves are reported as rejected although they were applied", Checkers: wrongResult,

@@ -16,7 +16,7 @@ func groupMutants() []Mutant {
 		{
 			Name: "leader-believed", About: "hashicorp/raft's VerifyLeader replaces the pulse (S2)", Checkers: append([]string{"owner", "lock", "fence"}, staleRead...),
 			Package: "raftnode/internal/group", Test: "TestFaultStaleVerifyLeader",
-			patches: []patch{{"raftnode/internal/group/group.go", "	return g.batcher.pulse(ctx, delay)\n", "	t := g.Tenure()\n	if t == nil || g.raft.VerifyLeader().Error() != nil {\n		return Pulse{}, ErrNotLeader\n	}\n	return Pulse{T0: g.config.Now(), Index: g.View().Index, Tenure: t}, nil\n"}},
+			patches: []patch{{"raftnode/internal/group/group.go", "	return g.batcher.checkLeadership(ctx, delay)\n", "	t := g.Tenure()\n	if t == nil || g.raft.VerifyLeader().Error() != nil {\n		return LeadershipCheck{}, ErrNotLeader\n	}\n	return LeadershipCheck{T0: g.config.Now(), Index: g.View().Index, Tenure: t}, nil\n"}},
 			Gap:     "an acknowledgment must be delayed for longer than an election takes; the model checker detects it, as rule S2 sound",
 		},
 		{

@@ -13,7 +13,7 @@ func nodeMutants() []Mutant {
 		},
 		{
 			Name: "no-pulse-for-reads", About: "the leader serves reads without confirming its leadership", Checkers: staleRead,
-			patches: []patch{{readIndex, "		p, err := g.Pulse(ctx, 0)\n		return p.Index, err\n", "		return g.View().Index, nil\n"}},
+			patches: []patch{{readIndex, "		p, err := g.CheckLeadership(ctx, 0)\n		return p.Index, err\n", "		return g.View().Index, nil\n"}},
 		},
 		{
 			Name: "proof-reused", About: "a read uses a leadership confirmation that was requested before the read arrived (etcd#20418)", Checkers: staleRead,

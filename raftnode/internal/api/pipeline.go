@@ -158,7 +158,7 @@ func (p *pipeline) serveLeased(calls []*apiv1.Call, arrived time.Time) (rest []*
 		if settled.add(c.Id, found[i].Entry, found[i].Owner, false); c.Lookup == nil {
 			places++
 		}
-		p.server.Backend.Looked(serving.ByLease)
+		p.server.Backend.CountLookup(serving.ByLease)
 	}
 	if n := len(settled.message.Ids); n > 0 {
 		took := time.Since(arrived)

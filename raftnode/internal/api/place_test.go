@@ -212,8 +212,8 @@ func TestPlacing_TenureEndsWhileItWaits_OutcomeIsUnknown(t *testing.T) {
 // fakeHistory is a history in which each epoch is the next candidate of the one before it.
 type fakeHistory struct{ lived bool }
 
-func (fakeHistory) Became(_ placement.Identity, from, to placement.Epoch, _ uint64) bool {
+func (fakeHistory) ReplacedCandidate(_ placement.Identity, from, to placement.Epoch, _ uint64) bool {
 	return to == from+1
 }
 
-func (h fakeHistory) Lived(placement.Identity, placement.Epoch, uint64) bool { return h.lived }
+func (h fakeHistory) WasSettled(placement.Identity, placement.Epoch, uint64) bool { return h.lived }

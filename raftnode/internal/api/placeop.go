@@ -165,15 +165,15 @@ func (p *placeOp) failed(err error) error {
 
 // placementHistory answers questions about an identity's recent placements, up to a log index.
 type placementHistory interface {
-	// Became reports whether the placement with epoch to replaced a candidate with epoch from.
-	Became(id placement.Identity, from, to placement.Epoch, index uint64) bool
-	// Lived reports whether the placement with the epoch was ever settled.
-	Lived(id placement.Identity, epoch placement.Epoch, index uint64) bool
+	// ReplacedCandidate reports whether the placement with epoch to replaced a candidate with epoch from.
+	ReplacedCandidate(id placement.Identity, from, to placement.Epoch, index uint64) bool
+	// WasSettled reports whether the placement with the epoch was ever settled.
+	WasSettled(id placement.Identity, epoch placement.Epoch, index uint64) bool
 }
 
 // next returns the step to take if the identity has entry e at a log index.
 func (p *placeOp) next(e placement.Entry, index uint64, history placementHistory) placeStep {
-	if e.Epoch != p.epoch && e.Epoch != 0 && p.epoch != 0 && history.Became(p.id, p.epoch, e.Epoch, index) {
+	if e.Epoch != p.epoch && e.Epoch != 0 && p.epoch != 0 && history.ReplacedCandidate(p.id, p.epoch, e.Epoch, index) {
 		p.epoch = e.Epoch // a candidate failed, and the placement went to the next one
 	}
 	own := e.Epoch == p.epoch
@@ -183,7 +183,7 @@ func (p *placeOp) next(e placement.Entry, index uint64, history placementHistory
 		// about to. Proposing under that ID too finds its result, or keeps it from placing the
 		// identity again after a later removal.
 		if p.state == recordedRemoval ||
-			!own && p.command.Again && p.state.isCreator() && !history.Lived(p.id, p.epoch, index) {
+			!own && p.command.Again && p.state.isCreator() && !history.WasSettled(p.id, p.epoch, index) {
 			return stepPropose
 		}
 		if p.keep == keepRequested {
@@ -192,7 +192,7 @@ func (p *placeOp) next(e placement.Entry, index uint64, history placementHistory
 		return stepRespond
 	case placement.Absent:
 		// Another client may have seen the placement and removed it. It must not come back.
-		if p.state.isReplayed() || p.state.isCreator() && history.Lived(p.id, p.epoch, index) {
+		if p.state.isReplayed() || p.state.isCreator() && history.WasSettled(p.id, p.epoch, index) {
 			return stepFenced
 		}
 		return stepPropose

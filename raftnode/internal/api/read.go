@@ -70,7 +70,7 @@ func (s *Server) read(ctx context.Context, q readOptions, f func(v *snapshot.Vie
 	case apiv1.Level_STALE:
 		a, err := s.readStale(ctx, q)
 		if err == nil {
-			s.Backend.Looked(serving.ByStale)
+			s.Backend.CountLookup(serving.ByStale)
 			f(a.view)
 		}
 		return a, err
@@ -84,7 +84,7 @@ func (s *Server) read(ctx context.Context, q readOptions, f func(v *snapshot.Vie
 		case !f(v):
 			s.recordLeaseMiss(ctx, serving.NotSettled, "not_settled")
 		default:
-			s.Backend.Looked(serving.ByLease)
+			s.Backend.CountLookup(serving.ByLease)
 			return readResult{view: v, level: apiv1.Level_LEASED, lease: l, now: now}, nil
 		}
 	}
@@ -95,7 +95,7 @@ func (s *Server) read(ctx context.Context, q readOptions, f func(v *snapshot.Vie
 	if v, err = s.awaitMinIndex(ctx, v, q.minIndex); err != nil {
 		return readResult{}, err
 	}
-	s.Backend.Looked(serving.ByLeader)
+	s.Backend.CountLookup(serving.ByLeader)
 	f(v)
 	return readResult{view: v, level: apiv1.Level_LEADER}, nil
 }
@@ -197,7 +197,7 @@ func holdMessage(g *group.Group, v *snapshot.View) *apiv1.Hold {
 // recordLeaseMiss counts a lookup that cannot be served under a read lease, and adds the cause to
 // its span.
 func (s *Server) recordLeaseMiss(ctx context.Context, p serving.Path, why string) {
-	s.Backend.Looked(p)
+	s.Backend.CountLookup(p)
 	if s.Tracer != nil {
 		trace.SpanFromContext(ctx).SetAttributes(spanMiss.String(why))
 	}

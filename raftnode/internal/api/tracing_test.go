@@ -16,7 +16,7 @@ type leaseholder struct{ holder }
 func (h *leaseholder) Leased() (*snapshot.View, *group.ReadLease, lease.Instant) {
 	return h.view, &group.ReadLease{Lease: lease.Lease{Expiry: 2}}, 1
 }
-func (h *leaseholder) Looked(serving.Path) {}
+func (h *leaseholder) CountLookup(serving.Path) {}
 
 // lookupAllocations is how many allocations an untraced lookup under a read lease needs.
 const lookupAllocations = 5

@@ -12,18 +12,18 @@ import (
 // one that used to have this address, and slots repeat between clusters.
 func (a *Agent) toldToJoin(o observation) bool {
 	h := &o.hello
-	hasState := len(h.Servers) > 0 || len(h.Founders) > 0 || h.hasSlot(a.config.Slot)
+	hasState := len(h.Servers) > 0 || len(h.BootstrapServers) > 0 || h.hasSlot(a.config.Slot)
 	return hasState && (o.inJoin || h.Cluster == a.config.Cluster) || a.isFirstServerOf(h)
 }
 
 // isFirstServerOf reports whether this server's configuration once formed the sender's cluster: it
-// names no other server, and the only founder had this slot and this advertised address.
+// names no other server, and the only bootstrap server had this slot and this advertised address.
 func (a *Agent) isFirstServerOf(h *hello) bool {
 	namesOthers := slices.ContainsFunc(a.config.Join, func(address string) bool { return address != a.address })
-	return !namesOthers && len(h.Founders) == 1 && a.replaces(h.Founders[0])
+	return !namesOthers && len(h.BootstrapServers) == 1 && a.replaces(h.BootstrapServers[0])
 }
 
-func (a *Agent) replaces(f storage.Founder) bool {
+func (a *Agent) replaces(f storage.BootstrapServer) bool {
 	return membership.InSlot(f.Server, a.config.Slot) && f.Address == a.address
 }
 

@@ -8,7 +8,7 @@
 // data directory is a copy, or the directory belongs to another cluster. It then stops the server
 // with an [*Error].
 //
-// Two terms recur. A server's incarnation is the random ID of its data directory. The founders are
+// Two terms recur. A server's incarnation is the random ID of its data directory. The bootstrap servers are
 // the servers that formed the cluster.
 package bootstrap
 
@@ -26,8 +26,8 @@ import (
 	"github.com/berth/berth/raftnode/internal/storage"
 )
 
-// FoundersMax is the largest number of servers that can form a cluster.
-const FoundersMax = 9
+// BootstrapServersMax is the largest number of servers that can form a cluster.
+const BootstrapServersMax = 9
 
 // warnInterval is the minimum time between equal warnings about one address. An address is probed
 // up to ten times a second, and may stay wrong forever.

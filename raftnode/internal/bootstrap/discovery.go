@@ -52,7 +52,7 @@ func (a *Agent) Discover(ctx context.Context) {
 // servers.
 //
 // A joining server uses only --join and the addresses that peers report for themselves. Its list of
-// founders includes removed ones, and its state may be very old until it finds itself in it.
+// bootstrap servers includes removed ones, and its state may be very old until it finds itself in it.
 func (a *Agent) candidateAddresses() []string {
 	all := append([]string(nil), a.config.Join...)
 	id, removed := a.server.Identity(), map[string]bool{}
@@ -63,10 +63,10 @@ func (a *Agent) candidateAddresses() []string {
 			}
 		}
 	}
-	// Saved addresses replace those of the founders, because they omit removed servers. The state
+	// Saved addresses replace those of the bootstrap servers, because they omit removed servers. The state
 	// does not show all removals until there is a leader.
 	if a.config.SavedAddresses == nil && !id.Joining {
-		for _, f := range id.Founders {
+		for _, f := range id.BootstrapServers {
 			if !removed[f.Server] {
 				all = append(all, f.Address)
 			}

@@ -65,7 +65,7 @@ func (a *Agent) FindCluster(ctx context.Context) error {
 
 // logWaiting logs what the server is waiting for.
 func (a *Agent) logWaiting() {
-	seen := founderNames(a.formingServers())
+	seen := serverNames(a.formingServers())
 	args := []any{"join", a.config.Join}
 	if failures := a.peers.joinFailures(); len(failures) > 0 {
 		args = append(args, "silent", failures)
@@ -138,15 +138,15 @@ func (a *Agent) join(via observation, peers []observation) (done bool, err error
 			return false, a.otherDiskError(o.handshake.Server)
 		}
 	}
-	id.Founders, id.Joining = via.hello.Founders, true
-	for _, f := range id.Founders {
+	id.BootstrapServers, id.Joining = via.hello.BootstrapServers, true
+	for _, f := range id.BootstrapServers {
 		if f.Server != a.config.Name {
 			continue
 		}
 		if f.Incarnation != id.Incarnation {
 			return false, a.otherDiskError(via.handshake.Server)
 		}
-		// This server is a founder: the others formed the cluster from its hello before it saw that
+		// This server is a bootstrap server: the others formed the cluster from its hello before it saw that
 		// it could do so itself.
 		id.Joining = false
 	}
@@ -158,26 +158,26 @@ func (a *Agent) join(via observation, peers []observation) (done bool, err error
 // formWithPeers forms a new cluster if exactly the expected number of servers see each other. It
 // returns errTooManyServers if there are more.
 func (a *Agent) formWithPeers(peers []observation, delayOver bool) (done bool, err error) {
-	founders := a.formingServers()
-	if len(founders) > a.config.Expect {
-		return false, newError(fmt.Errorf("%w: found %d with empty disks (%s), expected %d", errTooManyServers, len(founders), strings.Join(founderNames(founders), ", "), a.config.Expect),
+	bootstrapServers := a.formingServers()
+	if len(bootstrapServers) > a.config.Expect {
+		return false, newError(fmt.Errorf("%w: found %d with empty disks (%s), expected %d", errTooManyServers, len(bootstrapServers), strings.Join(serverNames(bootstrapServers), ", "), a.config.Expect),
 			"set --expect to the number of servers that form the cluster, the same on all; servers that start later join automatically")
 	}
-	if len(founders) < a.config.Expect {
+	if len(bootstrapServers) < a.config.Expect {
 		return false, nil
 	}
 	// Wait while an existing cluster is, or may be, looking for this server. Its next hello shows
-	// whether this server is one of its founders or has lost its disk. All founders may have lost
+	// whether this server is one of its bootstrap servers or has lost its disk. All bootstrap servers may have lost
 	// their disks together, while servers that joined later keep running.
 	if a.probes.active() || !delayOver {
 		return false, nil
 	}
 	for _, o := range peers {
-		if o.hello.isForming() && !sameServers(o.hello.Forming, founders) {
+		if o.hello.isForming() && !sameServers(o.hello.Forming, bootstrapServers) {
 			return false, nil
 		}
 	}
-	return true, a.form(founders)
+	return true, a.form(bootstrapServers)
 }
 
 // formAlone forms a single-server cluster, regardless of servers that wait to join it. mayForm is
@@ -193,22 +193,22 @@ func (a *Agent) formAlone(mayForm bool) (done bool, err error) {
 		return false, nil
 	}
 	a.formedAlone.Store(true)
-	return true, a.form([]storage.Founder{a.asFounder()})
+	return true, a.form([]storage.BootstrapServer{a.asBootstrapServer()})
 }
 
-// form records a new cluster with these founders in the server's identity.
-func (a *Agent) form(founders []storage.Founder) error {
+// form records a new cluster with these bootstrap servers in the server's identity.
+func (a *Agent) form(bootstrapServers []storage.BootstrapServer) error {
 	id := a.server.Identity()
-	id.Cluster, id.Founders = ClusterID(founders), founders
-	a.config.Logger.Info("forming cluster", "cluster", id.Cluster, "servers", len(founders))
+	id.Cluster, id.BootstrapServers = ClusterID(bootstrapServers), bootstrapServers
+	a.config.Logger.Info("forming cluster", "cluster", id.Cluster, "servers", len(bootstrapServers))
 	return a.server.SaveIdentity(id)
 }
 
-// ClusterID derives a cluster's ID from the names and incarnations of its founders. All founders
+// ClusterID derives a cluster's ID from the names and incarnations of its bootstrap servers. All bootstrap servers
 // compute the same ID, and no other cluster has it.
-func ClusterID(founders []storage.Founder) string {
+func ClusterID(bootstrapServers []storage.BootstrapServer) string {
 	h := sha256.New()
-	for _, f := range founders {
+	for _, f := range bootstrapServers {
 		fmt.Fprintf(h, "%s\x00%s\x00", f.Server, f.Incarnation)
 	}
 	return strings.ToLower(base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString(h.Sum(nil)))[:clusterIDBytes]
@@ -223,12 +223,12 @@ func IsClusterID(s string) bool {
 
 // sameServers reports whether two lists have the same names and incarnations. It ignores addresses,
 // because a server may be known by several.
-func sameServers(a, b []storage.Founder) bool {
-	return slices.EqualFunc(a, b, func(x, y storage.Founder) bool { return x.Server == y.Server && x.Incarnation == y.Incarnation })
+func sameServers(a, b []storage.BootstrapServer) bool {
+	return slices.EqualFunc(a, b, func(x, y storage.BootstrapServer) bool { return x.Server == y.Server && x.Incarnation == y.Incarnation })
 }
 
-func founderNames(founders []storage.Founder) (names []string) {
-	for _, f := range founders {
+func serverNames(bootstrapServers []storage.BootstrapServer) (names []string) {
+	for _, f := range bootstrapServers {
 		names = append(names, f.Server)
 	}
 	return names

@@ -56,14 +56,14 @@ func (a *Agent) Greet(kind port.Kind, from *port.Greeting) port.Greeting {
 	return reply
 }
 
-// lookupServer finds a server in the replicated state or, failing that, among the founders.
+// lookupServer finds a server in the replicated state or, failing that, among the bootstrap servers.
 func (a *Agent) lookupServer(name string) (incarnation string, known, removed bool) {
 	if g := a.server.Group(); g != nil {
 		if s, ok := g.View().Server(name); ok {
 			return s.Incarnation, true, s.Removed
 		}
 	}
-	for _, f := range a.server.Identity().Founders {
+	for _, f := range a.server.Identity().BootstrapServers {
 		if f.Server == name {
 			return f.Incarnation, true, false
 		}
@@ -71,14 +71,14 @@ func (a *Agent) lookupServer(name string) (incarnation string, known, removed bo
 	return "", false, false
 }
 
-// IsKnown reports whether a server is a founder or is in the replicated state, even as removed.
+// IsKnown reports whether a server is a bootstrap server or is in the replicated state, even as removed.
 func (a *Agent) IsKnown(name string) bool {
 	_, known, _ := a.lookupServer(name)
 	return known
 }
 
 // Resolve returns a server's Raft address. It prefers the address at which the server was last
-// seen, then the one that it registered, then the one that it had as a founder.
+// seen, then the one that it registered, then the one that it had as a bootstrap server.
 func (a *Agent) Resolve(server string) (string, error) {
 	if address := a.peers.address(server); address != "" {
 		return address, nil
@@ -88,7 +88,7 @@ func (a *Agent) Resolve(server string) (string, error) {
 			return s.RaftAddress, nil
 		}
 	}
-	for _, f := range a.server.Identity().Founders {
+	for _, f := range a.server.Identity().BootstrapServers {
 		if f.Server == server {
 			return f.Address, nil
 		}

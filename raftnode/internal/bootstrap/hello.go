@@ -19,11 +19,11 @@ type hello struct {
 	// IsLeader is set if the sender leads that cluster.
 	IsLeader bool `json:"leads,omitempty"`
 	// Forming lists the servers that the sender currently sees forming a cluster, including itself.
-	Forming []storage.Founder `json:"sees,omitempty"`
+	Forming []storage.BootstrapServer `json:"sees,omitempty"`
 	// JoinOnly is set if the sender never forms a cluster, and waits for one to join.
 	JoinOnly bool `json:"joins,omitempty"`
-	// Founders lists the servers that formed the sender's cluster.
-	Founders []storage.Founder `json:"founders,omitempty"`
+	// BootstrapServers lists the servers that formed the sender's cluster.
+	BootstrapServers []storage.BootstrapServer `json:"founders,omitempty"`
 	// Servers maps the name of each server in the sender's replicated state to its incarnation.
 	Servers map[string]string `json:"servers,omitempty"`
 	// Removed lists the names in Servers that were removed from the cluster.
@@ -39,7 +39,7 @@ type hello struct {
 // hasServer reports whether the sender's cluster has, or had, a server with that name.
 func (h *hello) hasServer(name string) bool {
 	_, ok := h.Servers[name]
-	return ok || slices.ContainsFunc(h.Founders, func(f storage.Founder) bool { return f.Server == name })
+	return ok || slices.ContainsFunc(h.BootstrapServers, func(f storage.BootstrapServer) bool { return f.Server == name })
 }
 
 // hasSlot reports whether the sender's cluster has, or had, a server in slot.
@@ -49,7 +49,7 @@ func (h *hello) hasSlot(slot string) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(h.Founders, func(f storage.Founder) bool { return membership.InSlot(f.Server, slot) }) ||
+	return slices.ContainsFunc(h.BootstrapServers, func(f storage.BootstrapServer) bool { return membership.InSlot(f.Server, slot) }) ||
 		slices.ContainsFunc(h.RaftServers, func(name string) bool { return membership.InSlot(name, slot) })
 }
 
@@ -60,7 +60,7 @@ func (h *hello) isForming() bool { return h.Cluster == "" && !h.JoinOnly }
 func (a *Agent) encodeHello(toClone bool) []byte {
 	h := hello{Forming: a.formingServers(), JoinOnly: a.config.Expect == 0}
 	if id := a.server.Identity(); id.Cluster != "" {
-		h = hello{Cluster: id.Cluster, IsLeader: a.server.IsLeader(), Founders: id.Founders, Servers: map[string]string{}}
+		h = hello{Cluster: id.Cluster, IsLeader: a.server.IsLeader(), BootstrapServers: id.BootstrapServers, Servers: map[string]string{}}
 		if g := a.server.Group(); g != nil {
 			for s := range g.View().Servers() {
 				h.Servers[s.Name] = s.Incarnation
@@ -87,18 +87,20 @@ func (a *Agent) encodeHello(toClone bool) []byte {
 
 // formingServers returns this server and the peers that are currently forming a cluster, sorted by
 // name.
-func (a *Agent) formingServers() []storage.Founder {
-	list := []storage.Founder{a.asFounder()}
+func (a *Agent) formingServers() []storage.BootstrapServer {
+	list := []storage.BootstrapServer{a.asBootstrapServer()}
 	for _, o := range a.peers.recent() {
 		if o.hello.isForming() {
-			list = append(list, storage.Founder{Server: o.handshake.Server, Incarnation: o.handshake.Incarnation, Address: o.handshake.Address})
+			list = append(list, storage.BootstrapServer{Server: o.handshake.Server, Incarnation: o.handshake.Incarnation, Address: o.handshake.Address})
 		}
 	}
-	slices.SortFunc(list, func(x, y storage.Founder) int { return strings.Compare(x.Server+x.Incarnation, y.Server+y.Incarnation) })
+	slices.SortFunc(list, func(x, y storage.BootstrapServer) int {
+		return strings.Compare(x.Server+x.Incarnation, y.Server+y.Incarnation)
+	})
 	return list
 }
 
-// asFounder describes this server as a founder.
-func (a *Agent) asFounder() storage.Founder {
-	return storage.Founder{Server: a.config.Name, Incarnation: a.server.Identity().Incarnation, Address: a.address}
+// asBootstrapServer describes this server as a bootstrap server.
+func (a *Agent) asBootstrapServer() storage.BootstrapServer {
+	return storage.BootstrapServer{Server: a.config.Name, Incarnation: a.server.Identity().Incarnation, Address: a.address}
 }

@@ -113,7 +113,7 @@ func (t *peerTable) indirectAddresses() (addresses []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, o := range t.observations {
-		for _, f := range o.hello.Forming[:min(len(o.hello.Forming), FoundersMax)] {
+		for _, f := range o.hello.Forming[:min(len(o.hello.Forming), BootstrapServersMax)] {
 			addresses = append(addresses, f.Address)
 		}
 	}

@@ -49,10 +49,10 @@ func (r *Ring) History(id placement.Identity, limit int, upTo uint64) History {
 	return h
 }
 
-// Became reports whether id's placement with the epoch to succeeded the one with the epoch from
+// ReplacedCandidate reports whether id's placement with the epoch to succeeded the one with the epoch from
 // through candidate failures only. It considers events up to the log index upTo. It returns false
 // if the events in between were evicted.
-func (r *Ring) Became(id placement.Identity, from, to placement.Epoch, upTo uint64) bool {
+func (r *Ring) ReplacedCandidate(id placement.Identity, from, to placement.Epoch, upTo uint64) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	var placed *Event // the Placed event of the epoch to
@@ -75,10 +75,10 @@ func (r *Ring) Became(id placement.Identity, from, to placement.Epoch, upTo uint
 	return to == from
 }
 
-// Lived reports whether id's placement with the given epoch, or one that succeeded it through
+// WasSettled reports whether id's placement with the given epoch, or one that succeeded it through
 // candidate failures, was settled by the log index upTo. It returns true if the relevant events
 // were evicted.
-func (r *Ring) Lived(id placement.Identity, epoch placement.Epoch, upTo uint64) (lived bool) {
+func (r *Ring) WasSettled(id placement.Identity, epoch placement.Epoch, upTo uint64) (lived bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	var settled placement.Epoch // epoch of a settled placement or of its failed predecessor; zero if none

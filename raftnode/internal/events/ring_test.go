@@ -287,7 +287,7 @@ func TestRing_BegunAfterAMemberEnded_CompletionIsLost(t *testing.T) {
 	}
 }
 
-// Became is true across candidate failures, but not if the placement ended and the identity was
+// ReplacedCandidate is true across candidate failures, but not if the placement ended and the identity was
 // placed again.
 func TestRing_Became(t *testing.T) {
 	m := newMachine(t)
@@ -313,16 +313,16 @@ func TestRing_Became(t *testing.T) {
 	m.do(&fsm.Confirm{Identity: cart, Incarnation: e.Owner, Epoch: last})
 	for i, from := range epochs {
 		for j, to := range epochs {
-			if got, want := m.ring.Became(cart, from, to, m.index), i <= j && (i < 3) == (j < 3); got != want {
+			if got, want := m.ring.ReplacedCandidate(cart, from, to, m.index), i <= j && (i < 3) == (j < 3); got != want {
 				t.Errorf("placement %d became %d: %t, want %t", i, j, got, want)
 			}
 		}
 	}
-	if m.ring.Became(cart, epochs[0], epochs[1], m.index-7) {
+	if m.ring.ReplacedCandidate(cart, epochs[0], epochs[1], m.index-7) {
 		t.Error("it became that at an index at which it had not")
 	}
 	m.ring.Begin(viewAt(m.index))
-	if m.ring.Became(cart, epochs[0], epochs[1], m.index) {
+	if m.ring.ReplacedCandidate(cart, epochs[0], epochs[1], m.index) {
 		t.Error("what is forgotten is known")
 	}
 }
@@ -366,7 +366,7 @@ func TestRing_Lived(t *testing.T) {
 		{"it was settled by being placed", note, atOnce, m.index, true},
 		{"it is not known", cart, placement.Entry{Epoch: 1}, m.index, true},
 	} {
-		if got := m.ring.Lived(tt.id, tt.e.Epoch, tt.upTo); got != tt.want {
+		if got := m.ring.WasSettled(tt.id, tt.e.Epoch, tt.upTo); got != tt.want {
 			t.Errorf("%s: it lived: %t, want %t", tt.name, got, tt.want)
 		}
 	}
@@ -395,7 +395,7 @@ func TestRing_Lived_PlacedLongAgo_EndSaysIt(t *testing.T) {
 			fill(m.ring, m.index, "another")
 		}
 		m.do(x.end(e))
-		if got := m.ring.Lived(cart, e.Epoch, m.index); got != x.confirmed {
+		if got := m.ring.WasSettled(cart, e.Epoch, m.index); got != x.confirmed {
 			t.Errorf("%s: it lived: %t, want %t", name, got, x.confirmed)
 		}
 	}

@@ -27,7 +27,7 @@ func TestGroup_VoterLostItsDisk_DoesNotCount(t *testing.T) {
 		}
 	}, withConfig(func(c *group.Config) {
 		if c.Server == wiped {
-			c.Founders, c.Abstains = nil, func() bool { return true }
+			c.BootstrapServers, c.Abstains = nil, func() bool { return true }
 		}
 	}))
 }

@@ -14,12 +14,12 @@ type batch struct {
 	tenure     *Tenure
 	items      []*item
 	pulses     []*pulseWaiter
-	pulse      Pulse
+	check      LeadershipCheck
 	data       []byte
 	dequeuedAt time.Time // zero if tracing is off
 }
 
-// seal encodes the batch with the current barrier and time, and records the start of its pulse.
+// seal encodes the batch with the current barrier and time, and records the start of its leadership check.
 func (b *batcher) seal(next *batch) {
 	commands := make([][]byte, len(next.items))
 	for i, it := range next.items {
@@ -27,7 +27,7 @@ func (b *batcher) seal(next *batch) {
 	}
 	v := b.view()
 	barrier := next.tenure.Barrier(v)
-	next.pulse = Pulse{T0: b.now(), Index: b.committed(), Tenure: next.tenure}
+	next.check = LeadershipCheck{T0: b.now(), Index: b.committed(), Tenure: next.tenure}
 	next.data = fsm.AppendEntry(nil, fsm.Batch{Term: next.tenure.Term, Barrier: barrier, Time: next.tenure.Time(v)}, commands)
 }
 
@@ -49,12 +49,12 @@ func (b *batcher) proposeBatch(next *batch) {
 		b.reject(next, ErrNotLeader)
 		b.onTenureLost(next.tenure)
 	default:
-		b.onConfirmed(next.pulse)
+		b.onConfirmed(next.check)
 		for i, it := range next.items {
 			it.call.finish(it.position, Outcome{Result: out.Results[i]})
 		}
 		for _, w := range next.pulses {
-			w.ch <- pulseResult{pulse: next.pulse}
+			w.ch <- pulseResult{check: next.check}
 		}
 	}
 	b.endInFlight()
@@ -88,7 +88,7 @@ func (b *batcher) handleFailure(next *batch, err error) {
 			it.call.finish(it.position, Outcome{Err: unknown})
 		}
 		for _, w := range next.pulses {
-			w.ch <- pulseResult{err: ErrNotLeader} // a failed pulse has no effect, so its outcome is known
+			w.ch <- pulseResult{err: ErrNotLeader} // a failed leadership check has no effect, so its outcome is known
 		}
 	}
 	b.onTenureLost(next.tenure)

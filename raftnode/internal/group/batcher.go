@@ -34,9 +34,9 @@ const (
 	queueBytesMax    = 32 << 20
 )
 
-// Pulse is a leadership confirmation: a batch that was proposed at T0 has committed in the tenure's
+// LeadershipCheck is a leadership confirmation: a batch that was proposed at T0 has committed in the tenure's
 // term.
-type Pulse struct {
+type LeadershipCheck struct {
 	// T0 is the time just before the proposal.
 	T0 lease.Instant
 	// Index is this server's commit index just before the proposal. It covers every command
@@ -50,7 +50,7 @@ type Pulse struct {
 
 // batcher packs commands into log entries. A batch takes whatever is queued when a worker becomes
 // free. While a batch is in flight, a few commands wait for it to finish (see canWait). No command
-// waits for a timer; only a pulse with a delay does, to share a batch.
+// waits for a timer; only a leadership check with a delay does, to share a batch.
 // Canceling a call does not touch the other queued calls, because thousands may time out together
 // after a disk stall.
 type batcher struct {
@@ -58,9 +58,9 @@ type batcher struct {
 	view         func() *snapshot.View
 	committed    func() uint64 // returns Raft's commit index
 	now          func() lease.Instant
-	onTenureLost func(*Tenure) // called when a batch shows that its tenure has ended
-	onConfirmed  func(Pulse)   // called for each committed batch
-	tracer       trace.Tracer  // nil if tracing is off
+	onTenureLost func(*Tenure)         // called when a batch shows that its tenure has ended
+	onConfirmed  func(LeadershipCheck) // called for each committed batch
+	tracer       trace.Tracer          // nil if tracing is off
 
 	mu         sync.Mutex
 	work       chan struct{} // one token for each worker that should check the queue
@@ -85,14 +85,14 @@ type item struct {
 	element  *list.Element // in the queue; nil if it is not queued
 }
 
-// pulseWaiter is one caller that waits for a pulse.
+// pulseWaiter is one caller that waits for a leadership check.
 type pulseWaiter struct {
 	urgent bool
 	ch     chan pulseResult // buffered, size one
 }
 
 type pulseResult struct {
-	pulse Pulse
+	check LeadershipCheck
 	err   error
 }
 
@@ -166,10 +166,10 @@ func (b *batcher) withdraw(c *call, cause error) (term uint64) {
 	return term
 }
 
-// pulse waits until a batch that was proposed after this call commits. It waits up to delay, but at
+// checkLeadership waits until a batch that was proposed after this call commits. It waits up to delay, but at
 // most half of the time left in ctx, to share a batch with commands. After that it causes an empty
 // batch.
-func (b *batcher) pulse(ctx context.Context, delay time.Duration) (Pulse, error) {
+func (b *batcher) checkLeadership(ctx context.Context, delay time.Duration) (LeadershipCheck, error) {
 	if at, ok := ctx.Deadline(); ok {
 		delay = max(0, min(delay, time.Until(at)/2))
 	}
@@ -177,7 +177,7 @@ func (b *batcher) pulse(ctx context.Context, delay time.Duration) (Pulse, error)
 	b.mu.Lock()
 	if err := b.pulseErrorLocked(); err != nil {
 		b.mu.Unlock()
-		return Pulse{}, err
+		return LeadershipCheck{}, err
 	}
 	place := b.pulses.PushBack(w)
 	b.wakeLocked()
@@ -193,12 +193,12 @@ func (b *batcher) pulse(ctx context.Context, delay time.Duration) (Pulse, error)
 	}
 	select {
 	case r := <-w.ch:
-		return r.pulse, r.err
+		return r.check, r.err
 	case <-ctx.Done():
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		b.pulses.Remove(place) // a no-op if the pulse is in flight
-		return Pulse{}, context.Cause(ctx)
+		b.pulses.Remove(place) // a no-op if the leadership check is in flight
+		return LeadershipCheck{}, context.Cause(ctx)
 	}
 }
 

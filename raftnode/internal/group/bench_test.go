@@ -190,7 +190,7 @@ func newCluster3(b *testing.B, networks []port.Network) *cluster3 {
 		})
 		must(b, func() (err error) {
 			s.group, err = group.Open(group.Config{
-				Server: s.name, Cluster: "C", Seed: 1, Founders: names, Timing: group.LAN, MemberTTL: 5 * time.Second,
+				Server: s.name, Cluster: "C", Seed: 1, BootstrapServers: names, Timing: group.LAN, MemberTTL: 5 * time.Second,
 				Stores: s.stores, Stream: s.port.Raft(), CloseStreams: s.port.CloseStreams,
 				Now:      func() lease.Instant { return lease.Instant(time.Since(begin)) },
 				OnTenure: func(*group.Group, *group.Tenure, *group.Feed) {}, Stop: broken, Reopen: broken, Logger: hclog.NewNullLogger(),

@@ -110,7 +110,7 @@ func (n *node) start() {
 	}
 	n.stores.Log = storage.NewLog(n.disk, func() error { return nil }, "memory", guard)
 	config := group.Config{
-		Server: n.name, Cluster: "C", Seed: 1, Founders: n.c.names(), Timing: n.c.timing, MemberTTL: 5 * time.Second,
+		Server: n.name, Cluster: "C", Seed: 1, BootstrapServers: n.c.names(), Timing: n.c.timing, MemberTTL: 5 * time.Second,
 		Stores: n.stores, Stream: n.port.Raft(), CloseStreams: n.port.CloseStreams,
 		Now: func() lease.Instant { return lease.Instant(time.Since(epoch)) }, OnTenure: n.onTenure, Stop: n.stop, Reopen: n.onReopen,
 		Intercept: n.intercept, Logger: hclog.NewNullLogger(),

@@ -3,7 +3,7 @@
 // defects. docs/raft.md has an overview.
 //
 // [Open] starts the server's Raft instance. While the server has a [Tenure] as the leader,
-// [Group.Propose] and [Group.ProposeAll] propose commands, and [Group.Pulse] confirms that it still
+// [Group.Propose] and [Group.ProposeAll] propose commands, and [Group.CheckLeadership] confirms that it still
 // leads. [Group.View] and [Group.Await] read the published state.
 //
 // # Invariants

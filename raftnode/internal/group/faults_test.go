@@ -575,7 +575,7 @@ func TestFaultStaleVerifyLeader(t *testing.T) {
 		}()
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
-		if p, err := old.group.Pulse(ctx, 0); err == nil {
+		if p, err := old.group.CheckLeadership(ctx, 0); err == nil {
 			t.Errorf("a deposed leader got the pulse %+v", p)
 		}
 	})

@@ -30,9 +30,9 @@ type Config struct {
 	// cluster's first Start entry sets them.
 	Cluster string
 	Seed    uint64
-	// Founders, if not empty, are the bootstrap servers, including this one. They are ignored if
+	// BootstrapServers, if not empty, are the bootstrap servers, including this one. They are ignored if
 	// the log is not empty.
-	Founders []string
+	BootstrapServers []string
 	// Abstains reports whether this server must neither vote nor become a candidate. Nil means
 	// never.
 	Abstains func() bool
@@ -115,7 +115,7 @@ type Group struct {
 	removals      chan struct{}
 }
 
-// Open starts Raft. It bootstraps the group if c.Founders is set and the log is empty, and
+// Open starts Raft. It bootstraps the group if c.BootstrapServers is set and the log is empty, and
 // otherwise continues from the stored state.
 func Open(c Config) (*Group, error) {
 	g := &Group{config: c, machine: newMachine(c.Stop, cmp.Or(c.FeatureLevel, fsm.FeatureLevel)), removals: make(chan struct{}, 1)}
@@ -192,11 +192,11 @@ func (g *Group) raftConfig() *raft.Config {
 // bootstrap writes the initial configuration of a new group. All bootstrap servers write the same
 // one.
 func (g *Group) bootstrap(conf *raft.Config, logs raft.LogStore) error {
-	if len(g.config.Founders) == 0 {
+	if len(g.config.BootstrapServers) == 0 {
 		return nil
 	}
 	var first raft.Configuration
-	for _, s := range g.config.Founders {
+	for _, s := range g.config.BootstrapServers {
 		first.Servers = append(first.Servers, raft.Server{ID: raft.ServerID(s), Address: raft.ServerAddress(s)})
 	}
 	err := raft.BootstrapCluster(conf, logs, g.config.Stores.Vote, g.config.Stores.Snapshots, g.trans, first)
@@ -297,10 +297,10 @@ func (g *Group) ProposeAll(ctx context.Context, commands [][]byte) ([]Outcome, e
 	return g.batcher.proposeAll(ctx, commands)
 }
 
-// Pulse confirms that this server was the leader at some time after the call started. It waits up
+// CheckLeadership confirms that this server was the leader at some time after the call started. It waits up
 // to delay to share a batch with commands before it proposes an empty one.
-func (g *Group) Pulse(ctx context.Context, delay time.Duration) (Pulse, error) {
-	return g.batcher.pulse(ctx, delay)
+func (g *Group) CheckLeadership(ctx context.Context, delay time.Duration) (LeadershipCheck, error) {
+	return g.batcher.checkLeadership(ctx, delay)
 }
 
 // Await waits until want returns true for the published view, and returns the newest view. want is
@@ -390,9 +390,9 @@ func (g *Group) closeTransport() error {
 type Counters struct {
 	// Applied is the number of commands that were applied.
 	Applied uint64
-	// Batches is the number of log entries proposed by this server. Pulses is how many of them had
+	// Batches is the number of log entries proposed by this server. EmptyBatches is how many of them had
 	// no commands.
-	Batches, Pulses uint64
+	Batches, EmptyBatches uint64
 	// Waiting is the number of commands that are currently queued.
 	Waiting int
 }
@@ -402,5 +402,5 @@ func (g *Group) Counters() Counters {
 	g.batcher.mu.Lock()
 	waiting := g.batcher.queue.len()
 	g.batcher.mu.Unlock()
-	return Counters{Applied: g.machine.applied.Load(), Batches: g.batcher.batches.Load(), Pulses: g.batcher.emptyBatches.Load(), Waiting: waiting}
+	return Counters{Applied: g.machine.applied.Load(), Batches: g.batcher.batches.Load(), EmptyBatches: g.batcher.emptyBatches.Load(), Waiting: waiting}
 }

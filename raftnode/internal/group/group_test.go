@@ -54,7 +54,7 @@ func TestGroup_ThreeServers_Agree(t *testing.T) {
 			if _, err := n.propose(place("x")); !errors.Is(err, group.ErrNotLeader) {
 				t.Errorf("%s: propose: %v, want ErrNotLeader", n.name, err)
 			}
-			if _, err := n.group.Pulse(context.Background(), 0); !errors.Is(err, group.ErrNotLeader) {
+			if _, err := n.group.CheckLeadership(context.Background(), 0); !errors.Is(err, group.ErrNotLeader) {
 				t.Errorf("%s: pulse: %v, want ErrNotLeader", n.name, err)
 			}
 			if leader, _ := n.group.Leader(); leader != l.name {
@@ -467,7 +467,7 @@ func TestGroup_Pulse_CoversWhatWasAcknowledged(t *testing.T) {
 		l := c.leader(nil)
 		r := l.mustPropose(join("m1"))
 		before := time.Now()
-		p, err := l.group.Pulse(context.Background(), 0)
+		p, err := l.group.CheckLeadership(context.Background(), 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -476,7 +476,7 @@ func TestGroup_Pulse_CoversWhatWasAcknowledged(t *testing.T) {
 		}
 		// A pulse with a delay shares the next batch, or causes its own if there is none.
 		begin := time.Now()
-		if _, err := l.group.Pulse(context.Background(), 500*time.Millisecond); err != nil || time.Since(begin) != 500*time.Millisecond {
+		if _, err := l.group.CheckLeadership(context.Background(), 500*time.Millisecond); err != nil || time.Since(begin) != 500*time.Millisecond {
 			t.Errorf("a patient pulse came after %v, %v", time.Since(begin), err)
 		}
 		begin = time.Now()
@@ -484,7 +484,7 @@ func TestGroup_Pulse_CoversWhatWasAcknowledged(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 			l.mustPropose(place("1"))
 		}()
-		if _, err := l.group.Pulse(context.Background(), 500*time.Millisecond); err != nil || time.Since(begin) != 100*time.Millisecond {
+		if _, err := l.group.CheckLeadership(context.Background(), 500*time.Millisecond); err != nil || time.Since(begin) != 100*time.Millisecond {
 			t.Errorf("a patient pulse came after %v with a command at 100ms, %v", time.Since(begin), err)
 		}
 	})
@@ -524,7 +524,7 @@ func TestGroup_Pulse_CoversWhatFollowersShow(t *testing.T) {
 			t.Fatalf("the follower is at %d, the leader at %d, %v: nothing is shown", shown.Index, l.group.View().Index, err)
 		}
 		tasks.Go(func() {
-			if p, err := l.group.Pulse(t.Context(), 0); err != nil || p.Index < shown.Index {
+			if p, err := l.group.CheckLeadership(t.Context(), 0); err != nil || p.Index < shown.Index {
 				t.Errorf("a read that begins now is answered from index %d on, %v; a follower has shown %d", p.Index, err, shown.Index)
 			}
 		})
@@ -601,8 +601,8 @@ func TestGroup_NonVoter_CatchesUpAndIsPromoted(t *testing.T) {
 		l.mustPropose(place("after"))
 		c.agree()
 	}, withConfig(func(c *group.Config) {
-		if c.Founders = c.Founders[:3]; c.Server == "s4" {
-			c.Founders = nil
+		if c.BootstrapServers = c.BootstrapServers[:3]; c.Server == "s4" {
+			c.BootstrapServers = nil
 		}
 	}))
 }
@@ -761,7 +761,7 @@ func TestGroup_LostAndWonAtOnce_IsAnotherTenure(t *testing.T) {
 				if r, err := l.propose(join("m2")); !errors.Is(err, group.ErrNotLeader) {
 					t.Errorf("a command of the former tenure: %+v, %v", r, err)
 				}
-				if p, err := l.group.Pulse(context.Background(), 0); !errors.Is(err, group.ErrNotLeader) {
+				if p, err := l.group.CheckLeadership(context.Background(), 0); !errors.Is(err, group.ErrNotLeader) {
 					t.Errorf("a pulse of the former tenure: %+v, %v", p, err)
 				}
 			}
@@ -781,7 +781,7 @@ func TestGroup_LostAndWonAtOnce_IsAnotherTenure(t *testing.T) {
 			if !slices.Equal(begun, []uint64{old.Term, now.Term}) {
 				t.Errorf("the tenures of the terms %v have begun, want %d and %d", begun, old.Term, now.Term)
 			}
-			if p, err := l.group.Pulse(context.Background(), 0); err != nil || p.Tenure != now {
+			if p, err := l.group.CheckLeadership(context.Background(), 0); err != nil || p.Tenure != now {
 				t.Errorf("a pulse: %+v, %v", p, err)
 			}
 			l.mustPropose(place("1"))

@@ -51,8 +51,8 @@ func TestGroup_EntriesThatWereGivenUp_ComeBehindASnapshot_LeaveNoGap(t *testing.
 		}
 	}, withConfig(func(c *group.Config) {
 		c.SnapshotEntries, c.TrailingLogs = 100, 10
-		if c.Founders = c.Founders[:3]; c.Server == "s4" {
-			c.Founders = nil
+		if c.BootstrapServers = c.BootstrapServers[:3]; c.Server == "s4" {
+			c.BootstrapServers = nil
 		}
 	}))
 }

@@ -24,7 +24,7 @@ func TestBatcher_GivenUp_TakesNoLongerForOthersThatWait(t *testing.T) {
 		defer b.close()
 		for range others {
 			submit()
-			waiting.Go(func() { _, _ = b.pulse(t.Context(), 0) })
+			waiting.Go(func() { _, _ = b.checkLeadership(t.Context(), 0) })
 		}
 		for b.waiting() < others {
 			time.Sleep(time.Millisecond)
@@ -36,7 +36,7 @@ func TestBatcher_GivenUp_TakesNoLongerForOthersThatWait(t *testing.T) {
 			begin := time.Now()
 			for range 100 {
 				b.withdraw(submit(), over.Err())
-				_, _ = b.pulse(over, 0)
+				_, _ = b.checkLeadership(over, 0)
 			}
 			least = min(least, time.Since(begin))
 		}

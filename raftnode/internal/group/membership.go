@@ -131,13 +131,13 @@ func (g *Group) prepareTransfer(ctx context.Context, server string, progress fun
 	if t == nil {
 		return nil, ErrNotLeader
 	}
-	pulse, err := g.Pulse(ctx, 0) // commit an entry that the target must receive
+	check, err := g.CheckLeadership(ctx, 0) // commit an entry that the target must receive
 	if err != nil {
 		return nil, err
 	}
 	err = g.batcher.pauseAndDrain(ctx)
 	if err == nil {
-		if err = g.awaitCatchUp(ctx, max(pulse.Index, g.View().Index), progress); err != nil {
+		if err = g.awaitCatchUp(ctx, max(check.Index, g.View().Index), progress); err != nil {
 			err = fmt.Errorf("%s is not ready to lead: %w", server, err)
 		} else if !g.transfers.firstAttempt(t.Term, server) {
 			err = fmt.Errorf("a leadership transfer to %s was already attempted in this term", server)

@@ -13,7 +13,7 @@ func TestGroup_Pulse_CallerHasLittleTime_IsInTime(t *testing.T) {
 		l := c.leader(nil)
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 		defer cancel()
-		if _, err := l.group.Pulse(ctx, 500*time.Millisecond); err != nil {
+		if _, err := l.group.CheckLeadership(ctx, 500*time.Millisecond); err != nil {
 			t.Error(err)
 		}
 	})
@@ -26,7 +26,7 @@ func TestGroup_Pulse_GivenUp_IsForgotten(t *testing.T) {
 		for range 100 {
 			ctx, cancel := context.WithCancel(t.Context())
 			time.AfterFunc(10*time.Millisecond, cancel)
-			if _, err := l.group.Pulse(ctx, 500*time.Millisecond); err == nil {
+			if _, err := l.group.CheckLeadership(ctx, 500*time.Millisecond); err == nil {
 				t.Error("a pulse that was given up was proposed")
 			}
 		}

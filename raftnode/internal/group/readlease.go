@@ -67,8 +67,8 @@ func (g *Group) Hold(l *ReadLease) {
 	}
 }
 
-// handleConfirmation renews the leader's own read lease after a pulse (S8).
-func (g *Group) handleConfirmation(p Pulse) {
+// handleConfirmation renews the leader's own read lease after a leadership check (S8).
+func (g *Group) handleConfirmation(p LeadershipCheck) {
 	g.staleness.record(p.Index, p.T0)
 	own, ok := p.Tenure.ownLease(p.T0)
 	if !ok {
@@ -77,7 +77,7 @@ func (g *Group) handleConfirmation(p Pulse) {
 	next := &ReadLease{Lease: own, By: g.config.Server, Term: p.Tenure.Term, Asked: p.T0}
 	for {
 		old := g.lease.Load()
-		// pulses overlap, so they may finish out of order
+		// leadership checks overlap, so they may finish out of order
 		if old != nil && old.Asked >= p.T0 && old.Left(g.config.Now()) > 0 {
 			return
 		}

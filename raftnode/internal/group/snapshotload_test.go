@@ -33,7 +33,7 @@ func TestGroup_SnapshotTakesLongerThanUntilTheNextOne_FollowerCatchesUp(t *testi
 				case <-stop:
 					return
 				case <-time.After(10 * time.Millisecond):
-					_, _ = l.group.Pulse(context.Background(), 0)
+					_, _ = l.group.CheckLeadership(context.Background(), 0)
 				}
 			}
 		}()
@@ -77,7 +77,7 @@ func TestGroup_FollowerIsGoneBehindASnapshot_LogIsShortened(t *testing.T) {
 		victim := c.others(l)[0]
 		begins := func(seconds int) uint64 { // first log index after a snapshot every second
 			for range 20 * seconds {
-				_, _ = l.group.Pulse(context.Background(), 0)
+				_, _ = l.group.CheckLeadership(context.Background(), 0)
 				time.Sleep(50 * time.Millisecond)
 			}
 			first, _ := l.disk.FirstIndex()

@@ -17,7 +17,7 @@ import (
 )
 
 // Tenure is one uninterrupted period of this server's leadership, from its committed Start entry.
-// It may have ended without the server knowing, so every promise made in it must follow a [Pulse].
+// It may have ended without the server knowing, so every promise made in it must follow a [LeadershipCheck].
 type Tenure struct {
 	// Term is the tenure's Raft term, and Start is the log index of its Start entry.
 	Term, Start uint64
@@ -86,10 +86,10 @@ func (t *Tenure) Barrier(v *snapshot.View) uint64 {
 	return t.lease.Barrier(now, v.Index, v.Term)
 }
 
-// Grant grants a read lease. p must be a pulse of this tenure that started after the request
+// Grant grants a read lease. p must be a leadership check of this tenure that started after the request
 // arrived (S4). A holder that has not published due gets no lease, so that removals do not have to
 // wait for a lagging server.
-func (t *Tenure) Grant(r lease.Request, p Pulse, v *snapshot.View, due uint64) (lease.Grant, lease.Refusal) {
+func (t *Tenure) Grant(r lease.Request, p LeadershipCheck, v *snapshot.View, due uint64) (lease.Grant, lease.Refusal) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.clockLocked()
@@ -150,7 +150,7 @@ func (t *Tenure) Hold(v *snapshot.View) Hold {
 	return h
 }
 
-// ownLease returns the leader's own read lease after a pulse that started at t0 (S8).
+// ownLease returns the leader's own read lease after a leadership check that started at t0 (S8).
 func (t *Tenure) ownLease(t0 lease.Instant) (lease.Lease, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

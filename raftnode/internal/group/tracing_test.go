@@ -144,7 +144,7 @@ func TestTracing_NoSpan_NothingIsTraced(t *testing.T) {
 	recorded(t, func(t *testing.T, c *cluster, r *tracetest.SpanRecorder, _ trace.Tracer) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
-		if _, err := l.group.Pulse(t.Context(), 0); err != nil {
+		if _, err := l.group.CheckLeadership(t.Context(), 0); err != nil {
 			t.Fatal(err)
 		}
 		if n := len(r.Started()); n > 0 {

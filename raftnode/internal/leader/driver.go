@@ -23,8 +23,8 @@ type Config struct {
 	// MemberTTL is the lease granted by a keepalive. ReadLease is the longest read lease granted to
 	// a server, or zero for none. The tenure's Start command must have announced both.
 	MemberTTL, ReadLease time.Duration
-	// Patience is how long a keepalive waits to share another batch before it causes its own.
-	Patience time.Duration
+	// BatchDelay is how long a keepalive waits to share another batch before it causes its own.
+	BatchDelay time.Duration
 	// ActivationTimeout is how long an owner may take to confirm, unless the kind overrides it.
 	ActivationTimeout time.Duration
 	// Now reads the lease clock.
@@ -43,7 +43,7 @@ type Logger interface {
 type Proposer interface {
 	View() *snapshot.View
 	ProposeAll(ctx context.Context, commands [][]byte) ([]group.Outcome, error)
-	Pulse(ctx context.Context, delay time.Duration) (group.Pulse, error)
+	CheckLeadership(ctx context.Context, delay time.Duration) (group.LeadershipCheck, error)
 }
 
 // Driver does the leader's background work for one tenure.
@@ -331,7 +331,7 @@ func (d *Driver) endSessions() {
 // the request. A zero TTL means no extension: a blocked member gets that until it ends. Keepalive
 // returns [ErrGone] if the lease cannot be renewed, or the error of the leadership check.
 func (d *Driver) Keepalive(ctx context.Context, inc placement.Incarnation) (time.Duration, error) {
-	return d.renewLease(ctx, inc, d.config.Patience)
+	return d.renewLease(ctx, inc, d.config.BatchDelay)
 }
 
 // Resume is like Keepalive for a reconnecting member. It does not wait for a batch, because the
@@ -341,7 +341,7 @@ func (d *Driver) Resume(ctx context.Context, inc placement.Incarnation) (time.Du
 }
 
 func (d *Driver) renewLease(ctx context.Context, inc placement.Incarnation, maxDelay time.Duration) (time.Duration, error) {
-	p, err := d.group.Pulse(ctx, maxDelay)
+	p, err := d.group.CheckLeadership(ctx, maxDelay)
 	if err != nil {
 		return 0, err
 	}
@@ -443,7 +443,7 @@ func (d *Driver) pushBarrier(ctx context.Context) {
 	}
 	d.pushedRemoval.Store(newest)
 	d.tasks.Go(func() {
-		_, err := d.group.Pulse(ctx, 0)
+		_, err := d.group.CheckLeadership(ctx, 0)
 		d.pushing.Store(false)
 		if err == nil {
 			d.pushBarrier(ctx) // for removals made in the meantime

@@ -74,8 +74,8 @@ func (s *state) ProposeAll(_ context.Context, commands [][]byte) ([]group.Outcom
 	return outcomes, nil
 }
 
-func (s *state) Pulse(context.Context, time.Duration) (group.Pulse, error) {
-	return group.Pulse{T0: s.now, Index: s.index, Tenure: s.tenure}, s.pulse
+func (s *state) CheckLeadership(context.Context, time.Duration) (group.LeadershipCheck, error) {
+	return group.LeadershipCheck{T0: s.now, Index: s.index, Tenure: s.tenure}, s.pulse
 }
 
 func (s *state) do(body fsm.Body) fsm.Result {

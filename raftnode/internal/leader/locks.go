@@ -16,7 +16,7 @@ func (g lockGroup) View() *snapshot.View { return g.driver.group.View() }
 
 func (g lockGroup) ConfirmLeadership(ctx context.Context) (lease.Instant, error) {
 	d := g.driver
-	p, err := d.group.Pulse(ctx, d.config.Patience)
+	p, err := d.group.CheckLeadership(ctx, d.config.BatchDelay)
 	if err == nil && p.Tenure != d.tenure {
 		err = group.ErrNotLeader // the lease table belongs to another tenure
 	}

@@ -15,12 +15,12 @@ import (
 // The cluster's feature level never exceeds that of one of its servers. Admitting a server and
 // raising the level therefore hold the same lock, and each checks the other's result.
 
-// MarkFounder records that this process has formed the cluster with others. If it is the leader when
+// MarkBootstrapServer records that this process has formed the cluster with others. If it is the leader when
 // the last of them registers, it starts the cluster at the highest level that all of them support.
 //
 // The mark is not stored. After a restart, the cluster might as well have been formed by an older
 // version, to which its operator may want to return.
-func (m *Manager) MarkFounder() { m.founder.Store(true) }
+func (m *Manager) MarkBootstrapServer() { m.bootstrapped.Store(true) }
 
 // RaiseLevel raises the cluster's feature level, and returns the level that it had. It does nothing
 // if the cluster has the level, and returns false if a server is not known to support it. cause is
@@ -59,11 +59,11 @@ func (m *Manager) checkLevel(v *snapshot.View, s snapshot.Server) error {
 	return fmt.Errorf("server %s is too old for the cluster: %w", s.Name, err)
 }
 
-// foundingLevel returns the level at which a new cluster starts, if s is the last of its founders to
-// register. Otherwise it returns zero. Only a founder is a voter before it has registered.
+// foundingLevel returns the level at which a new cluster starts, if s is the last of its bootstrap servers to
+// register. Otherwise it returns zero. Only a bootstrap server is a voter before it has registered.
 func (m *Manager) foundingLevel(v *snapshot.View, configuration []group.Server, s snapshot.Server) uint32 {
 	_, registered := v.Server(s.Name)
-	if !m.founder.Load() || registered || !slices.Contains(configuration, group.Server{Name: s.Name, Voter: true}) {
+	if !m.bootstrapped.Load() || registered || !slices.Contains(configuration, group.Server{Name: s.Name, Voter: true}) {
 		return 0
 	}
 	census := levels.Take(v, configuration)
@@ -74,7 +74,7 @@ func (m *Manager) foundingLevel(v *snapshot.View, configuration []group.Server, 
 // currentView returns a view that includes every entry that this leader has proposed. A change that
 // timed out has released the lock, but may still be in flight.
 func currentView(ctx context.Context, g *group.Group) (*snapshot.View, error) {
-	p, err := g.Pulse(ctx, 0)
+	p, err := g.CheckLeadership(ctx, 0)
 	if err != nil {
 		return nil, err
 	}

@@ -57,10 +57,10 @@ type Config struct {
 
 // Manager admits, promotes and removes servers. It is safe for concurrent use.
 type Manager struct {
-	config   Config
-	changing chan struct{} // semaphore of size one, held during a change
-	warnings *throttle.Limiter[string]
-	founder  atomic.Bool // see MarkFounder
+	config       Config
+	changing     chan struct{} // semaphore of size one, held during a change
+	warnings     *throttle.Limiter[string]
+	bootstrapped atomic.Bool // see MarkBootstrapServer
 }
 
 // New returns a Manager.

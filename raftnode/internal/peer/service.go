@@ -66,7 +66,7 @@ func (s *Service) ReadIndex(ctx context.Context, _ *peerv1.ReadIndexRequest) (*p
 	if g == nil {
 		return nil, errNoCluster
 	}
-	p, err := g.Pulse(ctx, 0)
+	p, err := g.CheckLeadership(ctx, 0)
 	if err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
@@ -156,7 +156,7 @@ func (s *Service) Lease(ctx context.Context, req *peerv1.LeaseRequest) (*peerv1.
 	if !t.Holds(req.Holder) {
 		delay = 0 // reads are waiting for a first lease
 	}
-	p, err := g.Pulse(ctx, delay)
+	p, err := g.CheckLeadership(ctx, delay)
 	if err != nil {
 		return nil, errNotLeader
 	}

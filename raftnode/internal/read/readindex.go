@@ -132,7 +132,7 @@ func (b *IndexBatcher) readIndex(ctx context.Context) (uint64, error) {
 		return 0, errors.New("the server is not part of a cluster yet")
 	}
 	if g.Tenure() != nil {
-		p, err := g.Pulse(ctx, 0)
+		p, err := g.CheckLeadership(ctx, 0)
 		return p.Index, err
 	}
 	leader, _ := g.Leader()

@@ -31,8 +31,8 @@ type Backend interface {
 	Leased() (v *snapshot.View, l *group.ReadLease, now lease.Instant)
 	// Monitor returns the server's record of failures and backups.
 	Monitor() *diagnosis.Monitor
-	// Looked counts a lookup that took the given path.
-	Looked(Path)
+	// CountLookup counts a lookup that took the given path.
+	CountLookup(Path)
 	// Peer returns a connection to another server.
 	Peer(name string) (grpc.ClientConnInterface, error)
 	// Quorum reports whether a majority of the voters is reachable.

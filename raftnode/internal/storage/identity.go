@@ -26,9 +26,9 @@ type Identity struct {
 	// Cluster is the ID of the server's cluster. It is empty until the server has joined or
 	// bootstrapped one.
 	Cluster string `json:"cluster,omitempty"`
-	// Founders lists the servers that bootstrapped the cluster. Every server keeps the list,
+	// BootstrapServers lists the servers that bootstrapped the cluster. Every server keeps the list,
 	// because a bootstrap server that starts late may learn of the cluster from any of them.
-	Founders []Founder `json:"founders,omitempty"`
+	BootstrapServers []BootstrapServer `json:"founders,omitempty"`
 	// Joining indicates that the server joined an existing cluster with an empty disk and has not
 	// yet found itself in the replicated state. Until it does, its name may belong to an earlier
 	// disk that has voted and acknowledged entries, so the server does not vote.
@@ -55,8 +55,8 @@ func (id Identity) encode() ([]byte, error) {
 	return append(b, '\n'), err
 }
 
-// Founder is one of the servers that bootstrapped a cluster.
-type Founder struct {
+// BootstrapServer is one of the servers that bootstrapped a cluster.
+type BootstrapServer struct {
 	Server      string `json:"server"`
 	Incarnation string `json:"incarnation"`
 	// Address is the server's Raft address at the time of the bootstrap.

@@ -27,7 +27,7 @@ func checkRestored(t *testing.T, path string) {
 	}
 	defer d.Close()
 	id, ok, err := d.LoadIdentity()
-	if err != nil || !ok || !id.Stores || id.Server != testIdentity.Server || id.Cluster != testIdentity.Cluster || len(id.Founders) != 1 {
+	if err != nil || !ok || !id.Stores || id.Server != testIdentity.Server || id.Cluster != testIdentity.Cluster || len(id.BootstrapServers) != 1 {
 		t.Fatalf("identity %+v, %v, %v", id, ok, err)
 	}
 	stores, err := d.OpenStores(id, testGuard(t), hclog.NewNullLogger())

@@ -25,7 +25,7 @@ func testGuard(t *testing.T) *Guard {
 	return NewGuard(time.Minute, func(err error) { t.Errorf("the guard stopped the server: %v", err) })
 }
 
-var testIdentity = Identity{Server: "s1", Incarnation: "01J", Cluster: "C", Founders: []Founder{{"s1", "01J", "h:1"}}}
+var testIdentity = Identity{Server: "s1", Incarnation: "01J", Cluster: "C", BootstrapServers: []BootstrapServer{{"s1", "01J", "h:1"}}}
 
 // filled creates a directory with a log of n entries and a snapshot at each of the given indexes.
 func filled(t *testing.T, n uint64, snapshots ...uint64) string {
@@ -164,7 +164,7 @@ func TestIdentity_RoundTrip(t *testing.T) {
 		t.Fatal(err)
 	}
 	got, ok, err := d.LoadIdentity()
-	if !ok || err != nil || got.Server != "s1" || got.Cluster != "C" || len(got.Founders) != 1 {
+	if !ok || err != nil || got.Server != "s1" || got.Cluster != "C" || len(got.BootstrapServers) != 1 {
 		t.Errorf("read back %+v, %t, %v", got, ok, err)
 	}
 	for what, text := range map[string]string{"garbage": "{", "newer": `{"format":2,"server":"s","incarnation":"i"}`, "empty": `{"format":1}`, "cut": ""} {

@@ -247,7 +247,7 @@ func (t *Timer) TakeDue(now lease.Instant) (due Due) {
 	due.delays = t.delays.Due(now, batchMax)
 	for _, k := range t.idleTimers.Due(now, batchMax) {
 		if len(t.watches[k]) > 0 {
-			t.idleTimers.Set(k, now.Add(placement.LockPatienceMax)) // UnwatchClaim restarts the timer
+			t.idleTimers.Set(k, now.Add(placement.LockIdleTimeoutMax)) // UnwatchClaim restarts the timer
 			continue
 		}
 		due.withdrawn = append(due.withdrawn, k)
