@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"iter"
+	"math"
 	"unsafe"
 
 	"github.com/berth/berth/placement"
@@ -270,6 +271,25 @@ func (v *View) Eligible(dst []*placement.Member, kind string) []*placement.Membe
 		}
 	}
 	return kept
+}
+
+// WithRoom returns the members of [View.Eligible] that are not full, and how many more identities of
+// the kind each can take. That is math.MaxUint32 if no capacity limits it.
+func (v *View) WithRoom(kind string) (members []*placement.Member, room []uint32) {
+	kindCapacity := v.KindSettings(kind).MemberCapacity
+	for _, m := range v.Eligible(nil, kind) {
+		n := uint32(math.MaxUint32)
+		if m.Capacity != 0 {
+			n = m.Capacity - min(m.Capacity, v.Owned(m.Incarnation))
+		}
+		if kindCapacity != 0 {
+			n = min(n, kindCapacity-min(kindCapacity, v.MemberKindLoad(m.Incarnation, kind)))
+		}
+		if n > 0 {
+			members, room = append(members, m), append(room, n)
+		}
+	}
+	return members, room
 }
 
 // Incarnation returns the member with the given incarnation if it is alive or ended above the

@@ -167,7 +167,7 @@ func (c *ownerChooser) addKind(kind string, backlogs map[placement.Incarnation]l
 	k.query.Load = func(m *placement.Member) uint32 { return q.Load(m) + added[m.Incarnation] }
 	k.query.KindLoad = func(m *placement.Member) uint32 { return q.KindLoad(m) + k.added[m.Incarnation] }
 	// As in the state machine, unhealthy members count only if no other has room.
-	k.members = slices.DeleteFunc(c.view.Eligible(nil, kind), q.Full)
+	k.members, _ = c.view.WithRoom(kind)
 	unhealthy := func(m *placement.Member) bool { return m.Health(kind) == placement.Unhealthy }
 	if healthy := slices.DeleteFunc(slices.Clone(k.members), unhealthy); len(healthy) > 0 {
 		k.members = healthy

@@ -173,15 +173,14 @@ func keptWaits(ctx context.Context, v *snapshot.View) (list []*apiv1.KeptWait) {
 
 // kindWaitsFor describes why no identity of a kind can be placed, or returns "".
 func kindWaitsFor(v *snapshot.View, kind string) string {
-	eligible := v.Eligible(nil, kind)
-	q, settings := apimsg.QueryOf(v, placement.Identity{Kind: kind}, 0)
+	eligible, settings := v.Eligible(nil, kind), v.KindSettings(kind)
 	if v.AwaitsMembers(kind) {
 		return fmt.Sprintf("%d eligible members; there are %d", settings.MinMembers, len(eligible))
 	}
 	if len(eligible) == 0 {
 		return "an eligible member"
 	}
-	if !slices.ContainsFunc(eligible, func(m *placement.Member) bool { return !q.Full(m) }) {
+	if members, _ := v.WithRoom(kind); len(members) == 0 {
 		return "a member with spare capacity"
 	}
 	if len(eligible) < int(settings.MinMembers) && v.Cluster.FeatureLevel < fsm.FinalizedLevel { // only the leader knows which

@@ -208,7 +208,7 @@ func (p *listPins) markFinished(number uint64) {
 func (p *listPins) find(token string) (cursor, error) {
 	b, err := base64.RawURLEncoding.DecodeString(token)
 	if err != nil || len(b) < tokenHeaderBytes || len(b) > tokenHeaderBytes && tokenServer(token) == "" {
-		return cursor{}, apimsg.Invalid("page token: it is none of a list's")
+		return cursor{}, apimsg.Invalid("invalid page token: must be the next_page_token of List")
 	}
 	number, index := binary.BigEndian.Uint64(b[0:]), binary.BigEndian.Uint64(b[8:])
 	p.mu.Lock()

@@ -171,16 +171,9 @@ func (k *keeper) quota(v *snapshot.View, kind string) (n int) {
 	if _, outage := k.outages.waits(kind); outage || v.AwaitsMembers(kind) {
 		return 0
 	}
-	kindCapacity := v.KindSettings(kind).MemberCapacity
-	for _, m := range v.Eligible(nil, kind) {
-		room, load := keepStepMax, v.MemberLoad(m.Incarnation)
-		if m.Capacity != 0 {
-			room = min(room, int(m.Capacity)-int(load.Settled+load.Pending))
-		}
-		if kindCapacity != 0 {
-			room = min(room, int(kindCapacity)-int(v.MemberKindLoad(m.Incarnation, kind)))
-		}
-		n += max(0, room)
+	_, room := v.WithRoom(kind)
+	for _, r := range room {
+		n += int(min(r, keepStepMax))
 	}
 	return n
 }

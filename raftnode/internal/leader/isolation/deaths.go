@@ -179,14 +179,9 @@ func (d *Deaths) Separate(v *snapshot.View, id placement.Identity, e placement.E
 
 // hasNextCandidate reports whether id gets another owner if its first candidate fails.
 func hasNextCandidate(v *snapshot.View, id placement.Identity, first *placement.Member) bool {
-	settings := v.KindSettings(id.Kind)
-	q := placement.Query{
-		KindCapacity: settings.MemberCapacity,
-		Load:         func(m *placement.Member) uint32 { return v.Owned(m.Incarnation) },
-		KindLoad:     func(m *placement.Member) uint32 { return v.MemberKindLoad(m.Incarnation, id.Kind) },
-	}
-	return settings.Attempts > 1 && slices.ContainsFunc(v.Eligible(nil, id.Kind), func(m *placement.Member) bool {
-		return m.ID != first.ID && m.Health(id.Kind) == placement.Healthy && !q.Full(m)
+	members, _ := v.WithRoom(id.Kind)
+	return v.KindSettings(id.Kind).Attempts > 1 && slices.ContainsFunc(members, func(m *placement.Member) bool {
+		return m.ID != first.ID && m.Health(id.Kind) == placement.Healthy
 	})
 }
 
