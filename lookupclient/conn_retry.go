@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/berth/berth/internal/rpcinfo"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/lookupclient/internal/balancer"
 )
@@ -53,14 +54,6 @@ func (p backoffPolicy) next(e *Error) time.Duration {
 
 // readResponse is a response that carries a log index.
 type readResponse interface{ GetRead() *apiv1.Read }
-
-// writesWithoutRequestID are the calls that change state but carry no request ID.
-var writesWithoutRequestID = map[string]bool{
-	apiv1.Members_ExpireMember_FullMethodName:       true,
-	apiv1.Cluster_FinalizeUpgrade_FullMethodName:    true,
-	apiv1.Cluster_RemoveServer_FullMethodName:       true,
-	apiv1.Cluster_TransferLeadership_FullMethodName: true,
-}
 
 // call is a unary call, and the state of its current attempt.
 type call struct {
@@ -136,7 +129,7 @@ func (c *Conn) callWithRetries(ctx context.Context, deadline time.Time, rpc *cal
 	req, hasID := args.(apiv1.Retried)
 	x := &retrier{
 		conn: c, method: method, req: req, backoff: newBackoffPolicy(),
-		idempotent: hasID || apiv1.Repeatable(args), isWrite: hasID || writesWithoutRequestID[method],
+		idempotent: hasID || apiv1.Repeatable(args), isWrite: hasID || rpcinfo.Of(method).Write,
 	}
 	err = x.run(ctx, rpc.first.call != nil, func() (metadata.MD, error) {
 		defer func() { rpc.first = firstAttempt{} }()
@@ -304,7 +297,7 @@ func (e *Error) retryable(idempotent, isWrite bool) bool {
 	case e.isUnavailable(), errors.Is(e, ErrOverloaded):
 		return true
 	case isUnknown(e):
-		return idempotent && e.Metadata["forgotten"] == ""
+		return idempotent && e.Metadata[rpcinfo.ForgottenKey] == ""
 	case errors.Is(e, ErrUnsettled):
 		return !isWrite
 	}
