@@ -16,7 +16,7 @@ import (
 
 // Extreme epochs and incarnations are rejected like any other wrong value, and extreme log
 // positions are accepted.
-func TestMachine_NumbersAtTheEnds_AreRefusals(t *testing.T) {
+func TestMachine_ExtremeNumbers(t *testing.T) {
 	const most = math.MaxUint64
 	a := newApplier(t)
 	inc := a.one(Command{Body: &Join{placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"cart"}, Capacity: math.MaxUint32, Weight: placement.WeightMax}}}).Incarnation
@@ -59,7 +59,7 @@ func TestMachine_NumbersAtTheEnds_AreRefusals(t *testing.T) {
 	}
 }
 
-func TestMachine_HostileKeys_AreKeptOrRefused(t *testing.T) {
+func TestMachine_HostileKeys(t *testing.T) {
 	a := newApplier(t)
 	a.one(Command{Body: &Join{placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"cart", strings.Repeat("k", placement.KindBytesMax)}}}})
 	longest := placement.Identity{Kind: strings.Repeat("k", placement.KindBytesMax), Key: strings.Repeat("ü", placement.KeyBytesMax/2)}
@@ -87,7 +87,7 @@ func TestMachine_HostileKeys_AreKeptOrRefused(t *testing.T) {
 
 // A million members join and leave. Memory is bounded by the live members, and the cost per member
 // is constant.
-func TestMachine_AMillionMembersComeAndGo_MemoryIsBounded(t *testing.T) {
+func TestMachine_MemberChurnIsBounded(t *testing.T) {
 	a := newApplier(t)
 	lives, perEntry := longtest.Rounds(1_000_000, 100_000), 64
 	heap := func() uint64 {
@@ -140,7 +140,7 @@ func TestMachine_AMillionMembersComeAndGo_MemoryIsBounded(t *testing.T) {
 
 // A client that may place identities may also save a snapshot, which reveals the hash seed.
 // Identities chosen to collide in one bucket must not crash a server.
-func TestMachine_IdentitiesOfOneBucket_AreTaken(t *testing.T) {
+func TestMachine_HashCollisions(t *testing.T) {
 	m := New(snapshot.Empty())
 	if _, err := m.Apply(1, 1, EncodeStart(Start{ClusterID: "C", Seed: 0x1234567890abcdef})); err != nil {
 		t.Fatal(err)

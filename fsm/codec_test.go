@@ -251,7 +251,7 @@ func checkGolden(t *testing.T, file, got string) {
 }
 
 // The commands of the golden files survive a round trip.
-func TestDecode_GoldenReadsBack(t *testing.T) {
+func TestDecode_RoundTrip(t *testing.T) {
 	for _, c := range slices.Concat(oneOfEach(), oneOfEachLater(), oneOfEachCrash(), oneOfEachRate(), oneOfEachDrain(), oneOfEachMove(), oneOfEachLease()) {
 		b, err := Encode(c)
 		if err != nil {
@@ -299,7 +299,7 @@ func TestDecode_GoldenReadsBack(t *testing.T) {
 	}
 }
 
-func TestEncode_RefusesWhatIsNotValid(t *testing.T) {
+func TestEncode_RejectsInvalid(t *testing.T) {
 	id := placement.Identity{Kind: "cart", Key: "1"}
 	long := snapshot.Server{Name: "s", Incarnation: "i", Version: strings.Repeat("v", 256)}
 	for _, b := range []Body{

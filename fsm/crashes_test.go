@@ -11,7 +11,7 @@ import (
 
 // If the block list is too long, a crash adds no block and is reported only as a failure. Once
 // there is space, the next crash adds a block whose backoff reflects the full count.
-func TestMachine_CrashWithAFullBlockList_NextOneHoldsBack(t *testing.T) {
+func TestCrash_FullBlockList(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
 	for i := range crashBlocksMax {
 		if err := e.PutBlock(snapshot.Block{Subject: snapshot.Subject{Identity: placement.Identity{Kind: "room", Key: fmt.Sprint(i)}}}); err != nil {
@@ -116,7 +116,7 @@ func TestCrash_ByLevel(t *testing.T) {
 	}
 }
 
-func TestCrash_Finalized_CleanStopAndOperatorsBlock(t *testing.T) {
+func TestCrash_CleanStopAndOperatorBlock(t *testing.T) {
 	a, cart := newLifecycleApplier(t), placement.Identity{Kind: "cart", Key: "1"}
 	a.announce("s1", FinalizedLevel)
 	a.as("", 0, &SetFeatureLevel{FinalizedLevel}, placement.Done)

@@ -18,7 +18,7 @@ func (a *applier) announce(name string, level uint32) {
 }
 
 // A cluster starts at the first level, whichever version applies its first Start.
-func TestSetFeatureLevel_FirstStart_IsTheSameOnEveryVersion(t *testing.T) {
+func TestFeatureLevel_StartsAtOne(t *testing.T) {
 	var digests []snapshot.Digest
 	for _, level := range []uint32{FeatureLevel, later} {
 		m := New(snapshot.Empty())
@@ -37,7 +37,7 @@ func TestSetFeatureLevel_FirstStart_IsTheSameOnEveryVersion(t *testing.T) {
 	}
 }
 
-func TestSetFeatureLevel_Announced_IsRaisedAndStays(t *testing.T) {
+func TestFeatureLevel_NeedsAllServers(t *testing.T) {
 	a := newApplier(t)
 	a.m.Level = later
 	set := func(level uint32) placement.Verdict { return a.one(Command{Body: &SetFeatureLevel{level}}).Verdict }
@@ -68,7 +68,7 @@ func TestSetFeatureLevel_Announced_IsRaisedAndStays(t *testing.T) {
 }
 
 // A server must stop if it does not support the level that its cluster has reached.
-func TestSetFeatureLevel_NotUnderstood_StopsTheServer(t *testing.T) {
+func TestFeatureLevel_UnsupportedStops(t *testing.T) {
 	a := newApplier(t)
 	a.announce("s1", later)
 	b, err := Encode(Command{Body: &SetFeatureLevel{later}})
@@ -83,7 +83,7 @@ func TestSetFeatureLevel_NotUnderstood_StopsTheServer(t *testing.T) {
 }
 
 // Even a version that supports a command rejects it until the cluster reaches the command's level.
-func TestMachine_CommandOfALaterLevel_IsRefusedUntilItIsReached(t *testing.T) {
+func TestFeatureLevel_GatesCommands(t *testing.T) {
 	minLevels[opMove] = later
 	t.Cleanup(func() { delete(minLevels, opMove) })
 	a := newApplier(t)
@@ -100,7 +100,7 @@ func TestMachine_CommandOfALaterLevel_IsRefusedUntilItIsReached(t *testing.T) {
 }
 
 // Blocks with the same expiry end in bounded numbers per entry, in the same order on all replicas.
-func TestMachine_ManyBlocksEnd_WorkIsBounded(t *testing.T) {
+func TestMachine_BlockExpiryIsBounded(t *testing.T) {
 	a := newApplier(t)
 	const blocks = 3*blocksEndedMax + 5
 	var all []Command
@@ -126,7 +126,7 @@ func TestMachine_ManyBlocksEnd_WorkIsBounded(t *testing.T) {
 	}
 }
 
-func TestMachine_BlocksAndMovesRunOut_AreRefused(t *testing.T) {
+func TestMachine_BlockAndMoveLimits(t *testing.T) {
 	a := newApplier(t)
 	a.one(Command{Body: &Join{placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"cart"}}}})
 	a.one(Command{Body: &Join{placement.Member{ID: "m2", Address: "h:1", Kinds: []string{"cart"}}}})

@@ -272,7 +272,7 @@ func badLockBodies() []Body {
 	}
 }
 
-func TestEncode_LocksThatAreNotValid_AreRefused(t *testing.T) {
+func TestEncode_RejectsInvalidLocks(t *testing.T) {
 	for _, b := range append(badLockBodies(), &CloseSession{}, &ExpireSession{}) {
 		if _, err := Encode(Command{Body: b}); err == nil {
 			t.Errorf("%T %+v was encoded", b, b)
@@ -281,7 +281,7 @@ func TestEncode_LocksThatAreNotValid_AreRefused(t *testing.T) {
 }
 
 // All replicas reject an invalid command that reached the log through a bug in the proposer.
-func TestMachine_InvalidLockCommands_AreRefused(t *testing.T) {
+func TestMachine_RejectsInvalidLocks(t *testing.T) {
 	a := newApplier(t)
 	for _, b := range badLockBodies() {
 		a.index++

@@ -180,7 +180,7 @@ func isCommand(o op) bool {
 
 // In random logs, the holders of a lock are compatible, no admissible claim is left waiting, and
 // claims are granted in FIFO order with increasing tokens.
-func TestLocks_RandomLogs_HoldersGoTogetherAndTokensGrow(t *testing.T) {
+func TestLocks_RandomLogInvariants(t *testing.T) {
 	grants, losses := 0, 0
 	for seed := range uint64(8) {
 		m := New(snapshot.Empty())
@@ -242,7 +242,7 @@ func checkLock(t *testing.T, v *snapshot.View, lock snapshot.Lock) {
 
 // Ten thousand claims wait for one lock. Each is granted in arrival order, by the entry that
 // releases the previous one.
-func TestLocks_TenThousandWaiters_FirstComeFirstServed(t *testing.T) {
+func TestLocks_GrantsInFIFOOrder(t *testing.T) {
 	const n = 10_000
 	a := newApplier(t)
 	var opens, acquires []Command
@@ -274,7 +274,7 @@ func TestLocks_TenThousandWaiters_FirstComeFirstServed(t *testing.T) {
 
 // A release may arrive before the AcquireLock that it cancels. Neither that request nor its retry
 // is then applied. A request that was already applied keeps its result.
-func TestLocks_ReleaseCancelsARequest_ItIsNotCarriedOutLater(t *testing.T) {
+func TestLocks_ReleaseCancelsAcquire(t *testing.T) {
 	a := newApplier(t)
 	id := a.one(Command{Body: &OpenSession{placement.Session{TTL: time.Second, Holder: "h"}}}).Session
 	asks := func(request byte, since uint64) Command {
@@ -312,7 +312,7 @@ func TestLocks_ReleaseCancelsARequest_ItIsNotCarriedOutLater(t *testing.T) {
 // A waiter retries under the same request ID, with a Since that is newer than the first result.
 // Such a retry may arrive after the lock was released and the first result would have been
 // discarded.
-func TestLocks_LaterCallOfACancelledRequest_IsNotCarriedOut(t *testing.T) {
+func TestLocks_IgnoresRetryOfCanceled(t *testing.T) {
 	a := newApplier(t)
 	id := a.one(Command{Body: &OpenSession{placement.Session{TTL: time.Second, Holder: "h"}}}).Session
 	ask := Command{Request: snapshot.RequestID{1}, Since: a.index + 1, Body: &AcquireLock{Name: "one", Session: id, Mode: placement.LockExclusive, Wait: true}}
@@ -346,7 +346,7 @@ func TestLocks_LaterCallOfACancelledRequest_IsNotCarriedOut(t *testing.T) {
 }
 
 // Checks the per-session and per-lock limits.
-func TestLocks_LimitsAreReached_ClaimsAreRefused(t *testing.T) {
+func TestLocks_ClaimLimits(t *testing.T) {
 	a := newApplier(t)
 	open := Command{Body: &OpenSession{placement.Session{TTL: time.Second, Holder: "h"}}}
 	id := a.one(open).Session
@@ -390,7 +390,7 @@ func TestLocks_LimitsAreReached_ClaimsAreRefused(t *testing.T) {
 }
 
 // Checks the cluster-wide limits.
-func TestLocks_TablesAreFull_AreRefused(t *testing.T) {
+func TestLocks_TablesFull(t *testing.T) {
 	longtest.Skip(t)
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(1, 1)
@@ -426,7 +426,7 @@ func TestLocks_TablesAreFull_AreRefused(t *testing.T) {
 
 // A restored cluster has no locks unless keepLocks is set. With it, sessions and claims are
 // unchanged, and all new tokens are larger.
-func TestRestore_Locks_AreClearedOrKept(t *testing.T) {
+func TestRestore_ClearsOrKeepsLocks(t *testing.T) {
 	for seed := range uint64(4) {
 		log := randomLog(t, seed, 1200)
 		m := New(snapshot.Empty())
@@ -489,7 +489,7 @@ func TestRestore_Locks_AreClearedOrKept(t *testing.T) {
 }
 
 // The locks in a published view do not change, even if the entries' buffers are reused.
-func TestMachine_PublishedViews_KeepTheirLocks(t *testing.T) {
+func TestLocks_PublishedViewsAreImmutable(t *testing.T) {
 	m := New(snapshot.Empty())
 	type kept struct {
 		v      *snapshot.View
@@ -516,7 +516,7 @@ func TestMachine_PublishedViews_KeepTheirLocks(t *testing.T) {
 
 // Results survive as many releases as fit in a leader's queue plus two batches in flight, so a
 // retry that was queued after them is still applied.
-func TestLocks_ManyReleases_OthersAreNotForgotten(t *testing.T) {
+func TestLocks_ReleasesKeepOtherResults(t *testing.T) {
 	const queue = snapshot.ResultsMax*3/8 + 1200
 	a := newApplier(t)
 	request := func(n, i int) (r snapshot.RequestID) {

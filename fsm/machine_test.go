@@ -186,7 +186,7 @@ func randomCommand(rng *rand.Rand, lives []placement.Incarnation, last map[place
 
 // A log gives the same digests when it is applied twice, and when it is resumed from a snapshot at
 // each tenth of its length.
-func TestMachine_OneLogGivesOneState(t *testing.T) {
+func TestMachine_Deterministic(t *testing.T) {
 	for seed := range uint64(longtest.Rounds(6, 2)) {
 		log := randomLog(t, seed, 800)
 		digests := map[uint64]snapshot.Digest{}
@@ -252,7 +252,7 @@ func TestMachine_EpochsOnlyGrow(t *testing.T) {
 }
 
 // Checks F4 and F5 on random logs: only its owner's release or end removes a settled entry.
-func TestMachine_SettledEndsOnlyByItsOwner(t *testing.T) {
+func TestMachine_OnlyOwnerEndsSettled(t *testing.T) {
 	removals := 0
 	for seed := range uint64(6) {
 		m := New(snapshot.Empty())
@@ -308,7 +308,7 @@ func releasedBy(t *testing.T, l logged, p snapshot.Placement) bool {
 	return false
 }
 
-func TestMachine_GenerationEnds_NextBegins(t *testing.T) {
+func TestMachine_GenerationRollover(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(10, 1)
 	e.SetCluster(snapshot.Cluster{ID: "C", Seed: 1, Generation: 3, EpochBase: 5})
@@ -335,7 +335,7 @@ func TestMachine_GenerationEnds_NextBegins(t *testing.T) {
 	}
 }
 
-func TestMachine_LastGenerationEnds_Stops(t *testing.T) {
+func TestMachine_StopsAfterLastGeneration(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(10, 1)
 	e.SetCluster(snapshot.Cluster{ID: "C", Generation: 1<<16 - 1})
@@ -345,7 +345,7 @@ func TestMachine_LastGenerationEnds_Stops(t *testing.T) {
 	}
 }
 
-func TestMachine_BadEntries_StopTheServer(t *testing.T) {
+func TestMachine_StopsOnBadEntry(t *testing.T) {
 	place, _ := Encode(Command{Body: &Place{Identity: placement.Identity{Kind: "cart", Key: "1"}}})
 	many := make([][]byte, placement.BatchCommandsMax+1)
 	for i := range many {
@@ -390,7 +390,7 @@ func TestMachine_BadEntries_StopTheServer(t *testing.T) {
 }
 
 // The first Start sets the cluster ID and the hash seed, so no entry may precede it.
-func TestMachine_LogWithoutItsFirstStart_StopsTheServer(t *testing.T) {
+func TestMachine_StopsWithoutStart(t *testing.T) {
 	join, err := Encode(Command{Body: &Join{placement.Member{ID: "m", Address: "a:1", Kinds: []string{"cart"}}}})
 	if err != nil {
 		t.Fatal(err)
@@ -416,7 +416,7 @@ func TestMachine_LogWithoutItsFirstStart_StopsTheServer(t *testing.T) {
 }
 
 // If a bug in the proposer puts an invalid command in the log, all replicas reject it and continue.
-func TestMachine_InvalidCommands_AreRefused(t *testing.T) {
+func TestMachine_RejectsInvalidCommands(t *testing.T) {
 	m := New(snapshot.Empty())
 	if _, err := m.Apply(1, 1, EncodeStart(Start{ClusterID: "C"})); err != nil {
 		t.Fatal(err)
@@ -443,7 +443,7 @@ func TestMachine_InvalidCommands_AreRefused(t *testing.T) {
 	}
 }
 
-func TestMachine_KindsRunOut_JoinIsRefusedWhole(t *testing.T) {
+func TestJoin_KindsRunOut(t *testing.T) {
 	m := New(snapshot.Empty())
 	index := uint64(1)
 	if _, err := m.Apply(index, 1, EncodeStart(Start{ClusterID: "C"})); err != nil {
@@ -523,7 +523,7 @@ func (a *applier) one(c Command) Result { a.t.Helper(); return a.all([]Command{c
 
 // A member that starts draining refuses its pending placement. The other hosts of the kind are then
 // tried once each, up to the kind's number of attempts.
-func TestFail_CandidateLeaves_OtherMemberIsAsked(t *testing.T) {
+func TestFail_DrainingCandidate(t *testing.T) {
 	for _, strategy := range placement.StrategyNames() {
 		for _, attempts := range []uint8{1, 2, 3} {
 			a := newApplier(t)
@@ -550,7 +550,7 @@ func TestFail_CandidateLeaves_OtherMemberIsAsked(t *testing.T) {
 
 // A candidate that restarts counts as a failed attempt, so an identity that crashes every process
 // is not retried forever.
-func TestFail_CandidateRestarts_AttemptsAreUsedUp(t *testing.T) {
+func TestFail_RestartCountsAsAttempt(t *testing.T) {
 	a := newApplier(t)
 	join := Command{Body: &Join{placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"cart"}}}}
 	a.one(join)
@@ -565,7 +565,7 @@ func TestFail_CandidateRestarts_AttemptsAreUsedUp(t *testing.T) {
 }
 
 // An attempt is rejected, and not applied, exactly if its request's result may have been discarded.
-func TestMachine_RequestForgotten_AttemptIsNotCarriedOut(t *testing.T) {
+func TestMachine_RejectsRetryOfDiscarded(t *testing.T) {
 	a := newApplier(t)
 	place := func(request, key int, since uint64) Command {
 		c := Command{Body: &Place{Identity: placement.Identity{Kind: "cart", Key: fmt.Sprint(key)}}, Since: since, Again: since != 0}
@@ -630,7 +630,7 @@ func TestMachine_RequestForgotten_AttemptIsNotCarriedOut(t *testing.T) {
 
 // Join is rejected at MembersMax live incarnations and accepted once one has ended, also after a
 // snapshot.
-func TestMachine_MembersRunOut_JoinIsRefused(t *testing.T) {
+func TestJoin_MembersRunOut(t *testing.T) {
 	a := newApplier(t)
 	join := func(n int) Command {
 		return Command{Body: &Join{placement.Member{ID: placement.MemberID(fmt.Sprint("m", n)), Address: "h:1", Kinds: []string{"cart"}}}}
@@ -665,7 +665,7 @@ func TestMachine_MembersRunOut_JoinIsRefused(t *testing.T) {
 }
 
 // Whether a strategy is accepted depends on the cluster's feature level, not on the binary.
-func TestKnows_GoesByTheFeatureLevelOfTheCluster(t *testing.T) {
+func TestStrategySupported_ByLevel(t *testing.T) {
 	for _, tt := range []struct {
 		level    uint32
 		strategy string
@@ -684,7 +684,7 @@ func TestKnows_GoesByTheFeatureLevelOfTheCluster(t *testing.T) {
 	}
 }
 
-func TestMachine_KindsRunOut_SetKindIsRefused(t *testing.T) {
+func TestSetKind_KindsRunOut(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
 	e.SetPosition(1, 1)
 	e.SetCluster(snapshot.Cluster{ID: "C", FeatureLevel: 1})
@@ -710,7 +710,7 @@ func TestMachine_KindsRunOut_SetKindIsRefused(t *testing.T) {
 }
 
 // The machine must not retain a query, because its strings alias the log entry.
-func TestMachine_ChoicesKeepNothing(t *testing.T) {
+func TestMachine_RetainsNoQuery(t *testing.T) {
 	m := New(snapshot.Empty())
 	for _, l := range randomLog(t, 5, 300) {
 		if _, err := m.Apply(l.index, l.term, l.data); err != nil {
@@ -753,7 +753,7 @@ func FuzzApply(f *testing.F) {
 
 // An Evict that only cancels a move has changed the state, so its retry must not remove a later
 // placement.
-func TestEvict_EndedAMove_RetryRemovesNothingElse(t *testing.T) {
+func TestEvict_RetryAfterCanceledMove(t *testing.T) {
 	a := newApplier(t)
 	join := func(id placement.MemberID) placement.Incarnation {
 		return a.one(Command{Body: &Join{placement.Member{ID: id, Address: "h:1", Kinds: []string{"cart"}}}}).Incarnation

@@ -265,7 +265,7 @@ func ownerOf(before, v *snapshot.View, id placement.Identity) string {
 }
 
 // Predictions are exact for every identity, across random clusters and changes.
-func TestPredict_ComesTrue(t *testing.T) {
+func TestPredict_MatchesOutcome(t *testing.T) {
 	type counter struct{ checked, moved int }
 	sure := map[string]*counter{}
 	for seed := range uint64(400) {
@@ -343,7 +343,7 @@ func TestPredict_ComesTrue(t *testing.T) {
 }
 
 // A prediction must not depend on slot and bucket numbers, which differ between replicas.
-func TestPredict_AnotherReplica_SaysTheSame(t *testing.T) {
+func TestPredict_SameOnAllReplicas(t *testing.T) {
 	for seed := range uint64(50) {
 		rng := rand.New(rand.NewPCG(seed, 8))
 		v := randomCluster(t, rng, true)
@@ -362,7 +362,7 @@ func TestPredict_AnotherReplica_SaysTheSame(t *testing.T) {
 	}
 }
 
-func TestPredict_WhatCannotBe_IsRefused(t *testing.T) {
+func TestPredict_RejectsInvalid(t *testing.T) {
 	w := newWorkshop(t)
 	w.do(&Join{placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"cart"}}})
 	w.do(&Block{Subject: snapshot.Subject{Member: "m3"}})

@@ -35,7 +35,7 @@ func (w *workshop) move(id placement.Identity, epoch placement.Epoch, to placeme
 
 // Every planned move is accepted and reaches its target, and the final counts match the plan. A
 // second plan is empty, unless the first reached its limit on moves.
-func TestRebalance_ComesTrue(t *testing.T) {
+func TestRebalance_MatchesPlan(t *testing.T) {
 	made, done := 0, 0
 	for seed := range uint64(longtest.Rounds(1600, 800)) {
 		rng := rand.New(rand.NewPCG(seed, 30))
@@ -141,7 +141,7 @@ func spreadOf(t *testing.T, w *workshop, kind string, n int) {
 
 // A join moves nothing. A rebalance moves a quarter of the identities to the fourth member, and no
 // others.
-func TestRebalance_FourthMember_GetsItsShare(t *testing.T) {
+func TestRebalance_NewMember(t *testing.T) {
 	w := newWorkshop(t)
 	w.do(&SetKind{Kind: "cart", Settings: placement.KindSettings{Strategy: placement.LeastLoaded{}.Name()}})
 	for i := range 3 {
@@ -177,7 +177,7 @@ func TestRebalance_FourthMember_GetsItsShare(t *testing.T) {
 
 // Members that are draining, blocked or do not host the kind are skipped. So are blocked and
 // evicted identities, and prefer-local kinds unless they are named.
-func TestRebalance_WhoTakesNoPart(t *testing.T) {
+func TestRebalance_SkipsIneligible(t *testing.T) {
 	w := newWorkshop(t)
 	near := placement.PreferLocal{}.Name()
 	w.do(&SetKind{Kind: "near", Settings: placement.KindSettings{Strategy: near}})
@@ -210,7 +210,7 @@ func TestRebalance_WhoTakesNoPart(t *testing.T) {
 }
 
 // Removing an identity cancels its move at every stage, so the move cannot recreate it.
-func TestRebalance_RemovedOnItsWay_IsNotPlacedAnew(t *testing.T) {
+func TestRebalance_RemovalCancelsMove(t *testing.T) {
 	for _, when := range []string{"the owner stops", "the owner has released it", "the removal is complete"} {
 		t.Run(when, func(t *testing.T) {
 			w := newWorkshop(t)
@@ -245,7 +245,7 @@ func TestRebalance_RemovedOnItsWay_IsNotPlacedAnew(t *testing.T) {
 }
 
 // The move of a blocked identity cannot complete, and is ignored until the block ends.
-func TestRebalance_BlockedOnItsWay_IsLeftAlone(t *testing.T) {
+func TestRebalance_IgnoresBlockedMove(t *testing.T) {
 	w := newWorkshop(t)
 	for _, name := range []placement.MemberID{"m1", "m2"} {
 		w.do(&Join{placement.Member{ID: name, Address: "a:1", Kinds: []string{"cart"}}})
@@ -272,7 +272,7 @@ func TestRebalance_BlockedOnItsWay_IsLeftAlone(t *testing.T) {
 }
 
 // A move in progress reserves capacity on its target, whatever its kind.
-func TestRebalance_AnotherKindIsOnItsWay_ItsRoomIsLeft(t *testing.T) {
+func TestRebalance_MovesReserveCapacity(t *testing.T) {
 	w := newWorkshop(t)
 	w.do(&Join{placement.Member{ID: "m1", Address: "a:1", Kinds: []string{"cart", "job"}}})
 	spreadOf(t, w, "cart", 20)
@@ -298,7 +298,7 @@ func TestRebalance_AnotherKindIsOnItsWay_ItsRoomIsLeft(t *testing.T) {
 
 // All moves can start before any owner has released anything, and each reaches its target in any
 // order of completion.
-func TestRebalance_ManyAtOnce_EachHasRoom(t *testing.T) {
+func TestRebalance_ConcurrentMoves(t *testing.T) {
 	for _, begun := range []int{0, 10} {
 		w := newWorkshop(t)
 		w.do(&Join{placement.Member{ID: "m1", Address: "a:1", Kinds: []string{"cart", "job"}, Capacity: 20}})
@@ -326,7 +326,7 @@ func TestRebalance_ManyAtOnce_EachHasRoom(t *testing.T) {
 	}
 }
 
-func TestRebalance_BadRequests_AreRefused(t *testing.T) {
+func TestRebalance_RejectsInvalid(t *testing.T) {
 	w := newWorkshop(t)
 	v := w.m.Publish()
 	for _, bad := range []Rebalancing{{}, {Most: -1}, {Most: RebalanceMovesMax + 1}, {Most: 1, Within: RebalanceWithinMax + 1}, {Most: 1, Kind: "none"}} {
@@ -344,7 +344,7 @@ func TestRebalance_BadRequests_AreRefused(t *testing.T) {
 }
 
 // An outgoing identity counts toward the kind's per-member capacity until it is gone.
-func TestRebalance_KindIsFullWhereSomeLeave_MovesAreTaken(t *testing.T) {
+func TestRebalance_FullKindCountsOutgoing(t *testing.T) {
 	w := newWorkshop(t)
 	w.do(&SetKind{Kind: "cart", Settings: placement.KindSettings{MemberCapacity: 10}})
 	join := func(id placement.MemberID, weight uint32) placement.Incarnation {

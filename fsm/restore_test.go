@@ -143,7 +143,7 @@ func TestRestore_KeepsEverythingElse(t *testing.T) {
 }
 
 // A retry of a request that was applied before the snapshot gets the retained result.
-func TestRestore_RequestsAreRemembered(t *testing.T) {
+func TestRestore_KeepsRequestResults(t *testing.T) {
 	m := New(snapshot.Empty())
 	join := Command{Request: snapshot.RequestID{7}, Body: &Join{placement.Member{ID: "m", Address: "h:1", Kinds: []string{"cart"}}}}
 	b, err := Encode(join)
@@ -207,7 +207,7 @@ func TestRestore_Generations(t *testing.T) {
 
 // A file can be intact but forged. The next claim on such a lock would have a smaller token than
 // its holder, and crash every server.
-func TestRestore_TokenOfTheFuture_IsRefused(t *testing.T) {
+func TestRestore_RejectsFutureToken(t *testing.T) {
 	for name, forge := range map[string]func(*snapshot.Editor, placement.SessionID){
 		"lock": func(e *snapshot.Editor, id placement.SessionID) {
 			e.AddClaim("one", 0, placement.Claim{Token: placement.MakeEpoch(GenerationMax, 1, 0), Session: id, Mode: placement.LockExclusive})

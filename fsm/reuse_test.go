@@ -8,7 +8,7 @@ import (
 )
 
 // A recycled slice is reused and holds no stale changes.
-func TestMachine_Reuse_ChangesAreMadeAnew(t *testing.T) {
+func TestMachine_ReusesChanges(t *testing.T) {
 	m := New(snapshot.Empty())
 	m.Observed = true
 	plain := New(snapshot.Empty())

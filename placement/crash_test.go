@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestCrashBackoffMs_DoublesUpToItsMaximum(t *testing.T) {
+func TestCrashBackoffMs(t *testing.T) {
 	for count, want := range map[uint32]uint64{
 		0: 0, 1: 0, 2: 0, 3: 1000, 4: 2000, 5: 4000, 10: 128_000, 11: 256_000, 12: 300_000, 13: 300_000, 40: 300_000, math.MaxUint32: 300_000,
 	} {

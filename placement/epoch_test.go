@@ -2,7 +2,7 @@ package placement
 
 import "testing"
 
-func TestMakeEpoch_OrderIsGenerationOffsetPlace(t *testing.T) {
+func TestMakeEpoch_Order(t *testing.T) {
 	ordered := []Epoch{
 		MakeEpoch(0, 0, 1),
 		MakeEpoch(0, 1, 0),
@@ -23,7 +23,7 @@ func TestMakeEpoch_OrderIsGenerationOffsetPlace(t *testing.T) {
 	}
 }
 
-func TestMakeEpoch_OutOfRange_Panics(t *testing.T) {
+func TestMakeEpoch_PanicsOutOfRange(t *testing.T) {
 	for name, f := range map[string]func(){
 		"offset":   func() { MakeEpoch(0, GenerationIndexes, 0) },
 		"place":    func() { MakeEpoch(0, 0, BatchCommandsMax) },

@@ -9,7 +9,7 @@ import (
 
 // The explanation matches the decisions: for every strategy, each rank is the choice among the
 // remaining members, and the scores are monotonic in the rank.
-func TestExplain_IsWhatIsChosen(t *testing.T) {
+func TestExplain_MatchesChoose(t *testing.T) {
 	settings := KindSettings{Require: [RequireMax]Label{{Name: "ssd"}}}
 	for seed := range uint64(300) {
 		rng := rand.New(rand.NewPCG(seed, 4))

@@ -49,7 +49,7 @@ func TestParseIdentity(t *testing.T) {
 	}
 }
 
-func TestIdentityError_LongAndHostileText_IsCutAndQuoted(t *testing.T) {
+func TestIdentityError_TruncatesAndQuotes(t *testing.T) {
 	_, err := ParseIdentity("k/" + strings.Repeat("\x1b[31m", 200))
 	if err == nil || len(err.Error()) > 500 || strings.Contains(err.Error(), "\x1b") {
 		t.Errorf("error is %q, want one that is short and has no escape", err)

@@ -57,7 +57,7 @@ func require(texts ...string) (labels [RequireMax]Label) {
 	return labels
 }
 
-func TestKindSettings_Normalize_EqualSettingsAreEqualValues(t *testing.T) {
+func TestKindSettings_Normalize(t *testing.T) {
 	want := KindSettings{Require: require("arch=arm", "disk=", "zone=a")}
 	want.Normalize()
 	for _, labels := range [][RequireMax]Label{

@@ -37,7 +37,7 @@ func (k keyAlone) Choose(q *Query, candidates []*Member) Choice {
 // The kind is part of the hash, so identities that share a key do not all land on one member.
 // protoactor-go/1 ignores the kind, as protoactor-go does. The check must detect that, and
 // keyAlone.
-func TestStrategies_Kinds_LieApart(t *testing.T) {
+func TestStrategies_HashTheKind(t *testing.T) {
 	from := loopback(8)
 	for _, s := range strategies {
 		if err := apart(s, from); (err == nil) != (s != ProtoActorGo1{}) {

@@ -138,7 +138,7 @@ func TestValidateLockName(t *testing.T) {
 }
 
 // Every verdict has a distinct name.
-func TestVerdict_String_IsItsOwn(t *testing.T) {
+func TestVerdict_String(t *testing.T) {
 	seen := map[string]Verdict{}
 	for v := Verdict(1); v < 60; v++ {
 		s := v.String()

@@ -56,7 +56,7 @@ func TestMember_Validate(t *testing.T) {
 	}
 }
 
-func TestMember_Normalize_GivesEqualDescriptionsEqualValues(t *testing.T) {
+func TestMember_Normalize(t *testing.T) {
 	m := Member{ID: "m", Kinds: []string{"b", "a", "b"}, Labels: []Label{{"z", "1"}, {"a", "2"}}}
 	m.Normalize()
 	if !slices.Equal(m.Kinds, []string{"a", "b"}) || m.Labels[0].Name != "a" || m.Weight != WeightDefault {
@@ -103,7 +103,7 @@ func TestRoster(t *testing.T) {
 }
 
 // Checks the predicates of each state. A barred state is always a leaving state.
-func TestMemberState_WhatItMeans(t *testing.T) {
+func TestMemberState_Predicates(t *testing.T) {
 	type means struct{ known, alive, stands, leaving, barred bool }
 	for s, want := range map[MemberState]means{
 		0:                {},

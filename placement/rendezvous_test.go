@@ -57,7 +57,7 @@ func TestRendezvous_SharesFollowWeights(t *testing.T) {
 	}
 }
 
-func TestRendezvous_ChangeMovesOnlyThatMembersKeys(t *testing.T) {
+func TestRendezvous_MinimalDisruption(t *testing.T) {
 	const keys = 20000
 	before := loopback(7)
 	for i, m := range before {
@@ -91,7 +91,7 @@ func TestRendezvous_ChangeMovesOnlyThatMembersKeys(t *testing.T) {
 	}
 }
 
-func TestRendezvous_AttemptsWalkTheRanking(t *testing.T) {
+func TestRendezvous_AttemptsFollowRanking(t *testing.T) {
 	from := loopback(5)
 	for i := range 500 {
 		key := fmt.Sprint(i)
@@ -121,7 +121,7 @@ func TestRendezvous_AttemptsWalkTheRanking(t *testing.T) {
 	}
 }
 
-func TestRendezvous_FullMembersAreLeftOut(t *testing.T) {
+func TestRendezvous_SkipsFullMembers(t *testing.T) {
 	from := loopback(3)
 	for _, m := range from {
 		m.Capacity = 10
@@ -142,7 +142,7 @@ func TestRendezvous_FullMembersAreLeftOut(t *testing.T) {
 	}
 }
 
-func TestNegLog2_AgreesWithTheLogarithm(t *testing.T) {
+func TestNegLog2(t *testing.T) {
 	for i := range 1 << 16 {
 		u := ^(uint64(i)*uint64(i)*uint64(i)*65521 + uint64(i)) // decreases in uneven steps over the whole range
 		want := (64 - math.Log2(float64(u)+1)) * (1 << 32)

@@ -44,7 +44,7 @@ func (s *Spread) away() (n uint64) {
 
 // Shares are proportional to weight, never exceed capacity, and sum to the total if capacity
 // allows.
-func TestSpread_Shares_GoByWeightAndRoom(t *testing.T) {
+func TestSpread_SharesFollowWeights(t *testing.T) {
 	for seed := range uint64(2000) {
 		rng := rand.New(rand.NewPCG(seed, 20))
 		s, _ := randomSpread(rng, Rendezvous{})
@@ -75,7 +75,7 @@ func TestSpread_Shares_GoByWeightAndRoom(t *testing.T) {
 }
 
 // SetShares takes roughly linear time in the number of members, not quadratic.
-func TestSpread_Shares_ManyMembers(t *testing.T) {
+func TestSpread_SharesInLinearTime(t *testing.T) {
 	took := func(members int) time.Duration {
 		s := &Spread{Strategy: Rendezvous{}}
 		for i := range members {
@@ -98,7 +98,7 @@ func TestSpread_Shares_ManyMembers(t *testing.T) {
 // Even terminates and is deterministic. Each move reduces the deviation and respects capacity, and
 // balanced members are left unchanged. Unless something prevents it, all members end within the
 // tolerance.
-func TestSpread_Even_OnlyGetsBetter(t *testing.T) {
+func TestSpread_EvenConverges(t *testing.T) {
 	moved, even := 0, 0
 	for seed := range uint64(2000) {
 		rng := rand.New(rand.NewPCG(seed, 21))
@@ -200,7 +200,7 @@ func movable(s *Spread, may []OwnedIdentity, moved map[Identity]bool) bool {
 
 // Under rendezvous, a new member receives identities that it would have owned from the start, as
 // far as that balances the members.
-func TestSpread_Even_FollowsTheStrategy(t *testing.T) {
+func TestSpread_EvenFollowsStrategy(t *testing.T) {
 	s := &Spread{Strategy: Rendezvous{}, Within: 10}
 	var may []OwnedIdentity
 	for i := range 4 {
@@ -231,7 +231,7 @@ func TestSpread_Even_FollowsTheStrategy(t *testing.T) {
 }
 
 // A spread without members or without identities needs no moves.
-func TestSpread_Nothing_IsEven(t *testing.T) {
+func TestSpread_Empty(t *testing.T) {
 	s := &Spread{Strategy: LeastLoaded{}}
 	s.SetShares()
 	if moves := s.Even([]OwnedIdentity{{Identity{Kind: "a", Key: "b"}, 7, 1}}, 10); len(moves) != 0 {

@@ -91,7 +91,7 @@ func TestShares_SequentialLoopbackAddresses(t *testing.T) {
 }
 
 // If a member leaves or its weight decreases, only its own keys move.
-func TestChange_MovesOnlyThatMembersKeys(t *testing.T) {
+func TestStrategies_MinimalDisruption(t *testing.T) {
 	const keys = 10000
 	for _, s := range []Strategy{Rendezvous{}, RandomByIndex{}, ProtoActorGo1{}, PreferLocal{}} {
 		for _, n := range []int{2, 3, 7, 16} {
@@ -123,7 +123,7 @@ func TestChange_MovesOnlyThatMembersKeys(t *testing.T) {
 }
 
 // A member whose weight is halved keeps about the share that the new weight implies.
-func TestChange_HalfTheWeight_KeepsItsShare(t *testing.T) {
+func TestRendezvous_HalvedWeight(t *testing.T) {
 	const keys = 60000
 	from := loopback(4)
 	owned := func(from []*Member) (n int) {
@@ -168,7 +168,7 @@ func TestAttempts_EveryMemberOnce(t *testing.T) {
 }
 
 // If the first candidate was chosen by an operator's move, each other member is still tried once.
-func TestAttempts_FirstOneByOtherMeans_OthersFollowOnce(t *testing.T) {
+func TestAttempts_AfterOperatorMove(t *testing.T) {
 	from := loopback(5)
 	for _, s := range strategies {
 		for i := range 200 {
@@ -204,7 +204,7 @@ func TestAttempts_FailedMemberIsGone(t *testing.T) {
 	}
 }
 
-func TestStrategies_FullMembersAreLeftOut(t *testing.T) {
+func TestStrategies_SkipFullMembers(t *testing.T) {
 	from := loopback(4)
 	for _, m := range from {
 		m.Capacity = 10
@@ -318,7 +318,7 @@ func TestNear_Validate(t *testing.T) {
 }
 
 // Each log position gives an independent choice, which is the same on every replica.
-func TestRandomByIndex_DrawsAnewAtEachIndex(t *testing.T) {
+func TestRandomByIndex_Independent(t *testing.T) {
 	from := loopback(4)
 	got := map[*Member]int{}
 	for i := range 4000 {
@@ -372,7 +372,7 @@ func (v *vector) roster(members []vectorMember) (r Roster) {
 	return r
 }
 
-func TestProtoActorGo1_AgreesWithItsVectors(t *testing.T) {
+func TestProtoActorGo1_Vectors(t *testing.T) {
 	b, err := os.ReadFile("testdata/protoactor-go.json")
 	if err != nil {
 		t.Fatal(err)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestFitText_AnyBytes_AreAllowed(t *testing.T) {
+func TestFitText(t *testing.T) {
 	for text, want := range map[string]string{
 		"": "", "disk full": "disk full", "a\nb\x1b[1m": "a b [1m", "\xff\xfe!": "\uFFFD!", strings.Repeat("x", 300): strings.Repeat("x", 10),
 		"123456789ü": "123456789", "12345678ü": "12345678ü", strings.Repeat("\xff", 4) + "z": "\uFFFDz", "日本語日本語": "日本語",
@@ -19,7 +19,7 @@ func TestFitText_AnyBytes_AreAllowed(t *testing.T) {
 	}
 }
 
-func TestValidateText_Refusals(t *testing.T) {
+func TestValidateText(t *testing.T) {
 	for text, want := range map[string]string{
 		"12345678901": "11 bytes, at most 10 are allowed", "a\x00": "control character", "a\u0085": "control character", "\xff": "not valid UTF-8",
 	} {

@@ -40,7 +40,7 @@ func mixedEditor() (*Editor, []placement.Identity) {
 	return e, ids
 }
 
-func TestView_LookupBatch_IsLookupOfEach(t *testing.T) {
+func TestLookupBatch_MatchesLookup(t *testing.T) {
 	e, ids := mixedEditor()
 	for _, v := range []*View{e.Publish(), Empty()} {
 		for _, n := range []int{0, 1, 63, 64, 65, len(ids)} {
@@ -59,7 +59,7 @@ func TestView_LookupBatch_IsLookupOfEach(t *testing.T) {
 	}
 }
 
-func TestView_LookupBatch_AllocatesNothing(t *testing.T) {
+func TestLookupBatch_AllocatesNothing(t *testing.T) {
 	e, ids := mixedEditor()
 	v := e.Publish()
 	batch := make([]Placement, len(ids))
@@ -71,7 +71,7 @@ func TestView_LookupBatch_AllocatesNothing(t *testing.T) {
 	}
 }
 
-func TestEditor_Expect_ChangesNothing(t *testing.T) {
+func TestExpect_ChangesNothing(t *testing.T) {
 	e, ids := mixedEditor()
 	before := e.Publish()
 	e.Expect(ids)

@@ -16,7 +16,7 @@ func blocked(key string) Subject {
 	return Subject{Identity: placement.Identity{Kind: "cart", Key: key}}
 }
 
-func TestEditor_Blocks_EndInTheOrderOfTheirTimes(t *testing.T) {
+func TestEditor_BlocksExpireInOrder(t *testing.T) {
 	e := newTestEditor()
 	for i, until := range []uint64{300, 0, 100, 200, 100} {
 		if err := e.PutBlock(Block{Subject: blocked(fmt.Sprint(i)), Until: until}); err != nil {
@@ -71,7 +71,7 @@ func TestEditor_Blocks_EndInTheOrderOfTheirTimes(t *testing.T) {
 	}
 }
 
-func TestEditor_BlocksAndMoves_AreBounded(t *testing.T) {
+func TestEditor_BlockAndMoveLimits(t *testing.T) {
 	e := newTestEditor()
 	e.Join(member("m", 1))
 	for i := range BlocksMax {
@@ -109,7 +109,7 @@ func TestEditor_BlocksAndMoves_AreBounded(t *testing.T) {
 	}
 }
 
-func TestEditor_OlderIncarnationEnds_MovesStay(t *testing.T) {
+func TestEditor_MoveSurvivesOlderIncarnation(t *testing.T) {
 	e := newTestEditor()
 	e.Join(member("m", 1))
 	e.Join(member("m", 2))
@@ -126,7 +126,7 @@ func TestEditor_OlderIncarnationEnds_MovesStay(t *testing.T) {
 	}
 }
 
-func TestView_Eligible_LooksAtTheLabels(t *testing.T) {
+func TestEligible_RequiresLabels(t *testing.T) {
 	e := newTestEditor()
 	for i, zone := range []string{"a", "b", "a"} {
 		m := member(fmt.Sprint("m", i), placement.Incarnation(i+1))
@@ -150,7 +150,7 @@ func TestView_Eligible_LooksAtTheLabels(t *testing.T) {
 }
 
 // Decode rejects impossible content even if the checksums are valid.
-func TestDecode_BlocksAndMovesThatMakeNoSense_AreRefused(t *testing.T) {
+func TestDecode_RejectsBadBlocksAndMoves(t *testing.T) {
 	block := func(b ...*snapshotpb.Block) *snapshotpb.Blocks { return &snapshotpb.Blocks{Blocks: b} }
 	move := func(m ...*snapshotpb.Move) *snapshotpb.Moves { return &snapshotpb.Moves{Moves: m} }
 	slot := func(state placement.MemberState, drained bool) *snapshotpb.Slots {
@@ -261,7 +261,7 @@ func TestDigest_CoversEveryField(t *testing.T) {
 
 // A blocked incarnation stays blocked after its block expires, when it is superseded, and in a
 // snapshot file.
-func TestEditor_Join_FormerLifeThatWasBlocked_IsBarred(t *testing.T) {
+func TestJoin_BarsBlockedIncarnation(t *testing.T) {
 	e := newTestEditor()
 	e.Join(member("m", 1))
 	x := *e.View().Roster.Find("m")

@@ -65,7 +65,7 @@ func (c *churn) batch() {
 	c.updates += n
 }
 
-func TestEditor_Churn_MemoryStaysBounded(t *testing.T) {
+func TestEditor_ChurnIsBounded(t *testing.T) {
 	const live, updates = 30_000, 300_000
 	alive := func() float64 {
 		n, _ := heap()

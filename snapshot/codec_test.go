@@ -199,7 +199,7 @@ func bytesOf(t testing.TB, v *View) []byte {
 
 // A decoded view has the same OldestRemoval as the original, with ended members, tombstones, or
 // both.
-func TestDecode_RemovalsUnderWay_OldestIsKnown(t *testing.T) {
+func TestDecode_KeepsOldestRemoval(t *testing.T) {
 	removed := func(e *Editor, at ...uint64) {
 		for i, at := range at {
 			e.SetPosition(at, 3)
@@ -239,7 +239,7 @@ func TestDecode_RemovalsUnderWay_OldestIsKnown(t *testing.T) {
 	}
 }
 
-func TestDecode_TruncatedAtEveryByte_IsCorrupt(t *testing.T) {
+func TestDecode_RejectsTruncated(t *testing.T) {
 	whole := goldenBytes(t)
 	for n := range whole {
 		_, err := Decode(bytes.NewReader(whole[:n]))
@@ -255,7 +255,7 @@ func TestDecode_TruncatedAtEveryByte_IsCorrupt(t *testing.T) {
 	}
 }
 
-func TestDecode_EveryBitFlipped_IsRefused(t *testing.T) {
+func TestDecode_RejectsFlippedBits(t *testing.T) {
 	whole := goldenBytes(t)
 	for i := range whole {
 		for n := range longtest.Rounds(8, 1) {
@@ -271,7 +271,7 @@ func TestDecode_EveryBitFlipped_IsRefused(t *testing.T) {
 	}
 }
 
-func TestDecode_NewerFormat_IsNamed(t *testing.T) {
+func TestDecode_NewerFormat(t *testing.T) {
 	b := goldenBytes(t)
 	b[len(magic)] = 2
 	_, err := Decode(bytes.NewReader(b))
@@ -282,7 +282,7 @@ func TestDecode_NewerFormat_IsNamed(t *testing.T) {
 }
 
 // Unknown content with valid checksums is reported as a newer version, not as corruption.
-func TestDecode_OfANewerVersion_IsNamed(t *testing.T) {
+func TestDecode_NewerContent(t *testing.T) {
 	unknown := func(m proto.Message) []byte {
 		b, err := proto.Marshal(m)
 		if err != nil {
@@ -324,7 +324,7 @@ func TestDecode_OfANewerVersion_IsNamed(t *testing.T) {
 
 // Decode rejects unsupported kind settings, because a server that substituted others would diverge
 // from its peers.
-func TestDecode_SettingsOfNoKind_AreRefused(t *testing.T) {
+func TestDecode_RejectsBadKindSettings(t *testing.T) {
 	label := func(name string) *snapshotpb.Label { return &snapshotpb.Label{Name: name} }
 	for _, k := range []*snapshotpb.Kind{
 		{Name: "cart", Settle: 3}, {Name: "cart", Settle: 1 << 30}, {Name: "cart", ConfirmMs: 99}, {Name: "cart", ConfirmMs: 1 << 31},
@@ -354,7 +354,7 @@ func TestDecode_SettingsOfNoKind_AreRefused(t *testing.T) {
 
 // A few hundred compressed bytes can hold millions of empty strings and messages. Decode must not
 // allocate them.
-func TestDecode_MillionsOfEmptyParts_TakeLittleMemory(t *testing.T) {
+func TestDecode_DecompressionBomb(t *testing.T) {
 	header, err := proto.Marshal(&snapshotpb.Header{Index: 5})
 	if err != nil {
 		t.Fatal(err)
@@ -389,7 +389,7 @@ func TestDecode_MillionsOfEmptyParts_TakeLittleMemory(t *testing.T) {
 	}
 }
 
-func TestDecode_ReaderFails_ErrorIsTheReaders(t *testing.T) {
+func TestDecode_ReturnsReadError(t *testing.T) {
 	boom := errors.New("boom")
 	_, err := Decode(iotest.TimeoutReader(bytes.NewReader(goldenBytes(t))))
 	if err == nil {
@@ -413,7 +413,7 @@ func (w *failingWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestEncode_WriterFails_ErrorIsReturned(t *testing.T) {
+func TestEncode_ReturnsWriteError(t *testing.T) {
 	v := goldenBlocksView()
 	for n := 0; n < len(goldenBytes(t)); n += 97 {
 		if err := v.Encode(&failingWriter{n}); err == nil || err.Error() != "disk full" {

@@ -48,7 +48,7 @@ func crashed(key string, count uint32, last uint64) Crash {
 
 // Crash records expire on time, a few per call, in a deterministic order, and leave no trace in the
 // digest.
-func TestEditor_Crashes_AreForgotten(t *testing.T) {
+func TestEditor_CrashesExpire(t *testing.T) {
 	e := newTestEditor()
 	for i := range 10 {
 		e.PutCrash(crashed(fmt.Sprint(i), 1+uint32(i%3), uint64(i%3*500)))
@@ -74,7 +74,7 @@ func TestEditor_Crashes_AreForgotten(t *testing.T) {
 	}
 }
 
-func TestEditor_Crashes_AreBounded(t *testing.T) {
+func TestEditor_CrashesAreBounded(t *testing.T) {
 	e := newTestEditor()
 	for i := range CrashesMax {
 		e.PutCrash(crashed(fmt.Sprint(i), 1, uint64(CrashesMax-i)))
@@ -94,7 +94,7 @@ func TestEditor_Crashes_AreBounded(t *testing.T) {
 }
 
 // Every field of a crash record affects the digest.
-func TestDigest_Crashes_EveryFactCounts(t *testing.T) {
+func TestDigest_CoversCrashes(t *testing.T) {
 	seen := map[Digest]int{}
 	for i, list := range [][]Crash{
 		nil, {crashed("1", 1, 1)}, {crashed("2", 1, 1)}, {crashed("1", 2, 1)}, {crashed("1", 1, 2)}, {{placement.Identity{Kind: "room", Key: "1"}, 1, 1, ""}},
@@ -117,7 +117,7 @@ func TestDigest_Crashes_EveryFactCounts(t *testing.T) {
 }
 
 // Decode rejects impossible content even if the checksums are valid.
-func TestDecode_CrashesThatMakeNoSense_AreRefused(t *testing.T) {
+func TestDecode_RejectsBadCrashes(t *testing.T) {
 	for name, list := range map[string][]*snapshotpb.Crash{
 		"of nothing":                     {{Count: 1}},
 		"of an identity that is none":    {{Kind: "cart", Key: "\x00", Count: 1}},

@@ -21,7 +21,7 @@ func owned(v *View) map[placement.Identity]placement.Entry {
 
 // Applying the result of Diff to the first view gives the second, with no duplicate or spurious
 // changes.
-func TestDiff_GivesTheOtherView(t *testing.T) {
+func TestDiff_TransformsView(t *testing.T) {
 	seen := map[ChangeType]int{}
 	for seed := range uint64(longtest.Rounds(20, 6)) {
 		var views []*View

@@ -407,7 +407,7 @@ func (m *model) checkLoads(t *testing.T, v *View, keys []placement.Identity) {
 	}
 }
 
-func TestEditor_AgreesWithTheModel(t *testing.T) {
+func TestEditor_MatchesModel(t *testing.T) {
 	for seed := range uint64(8) {
 		run(t, seed, nil, nil)
 	}
@@ -415,7 +415,7 @@ func TestEditor_AgreesWithTheModel(t *testing.T) {
 
 // A replica that restarts or installs a snapshot has the same digest at every index as one that did
 // not.
-func TestEditor_ReopenedEditors_HaveTheSameDigests(t *testing.T) {
+func TestEditor_ReopenKeepsDigest(t *testing.T) {
 	for seed := range uint64(longtest.Rounds(8, 2)) {
 		var steady, reopened []Digest
 		run(t, seed, nil, func(v *View) { steady = append(steady, v.Digest()) })
@@ -428,7 +428,7 @@ func TestEditor_ReopenedEditors_HaveTheSameDigests(t *testing.T) {
 	}
 }
 
-func TestView_PublishedViewsDoNotChange(t *testing.T) {
+func TestView_Immutable(t *testing.T) {
 	type kept struct {
 		v      *View
 		digest Digest
@@ -473,7 +473,7 @@ func TestView_PublishedViewsDoNotChange(t *testing.T) {
 	}
 }
 
-func TestEditor_MemberDeath_CostsTheSameWhateverItOwned(t *testing.T) {
+func TestEditor_MemberEndIsLazy(t *testing.T) {
 	e := newTestEditor()
 	e.Join(member("m", 1))
 	for i := range 20000 {
@@ -512,7 +512,7 @@ func TestEditor_MemberDeath_CostsTheSameWhateverItOwned(t *testing.T) {
 }
 
 // After many members have joined and left, only the live ones take memory.
-func TestEditor_ManyMembersComeAndGo_SlotsAreUsedAgain(t *testing.T) {
+func TestEditor_ReusesMemberSlots(t *testing.T) {
 	e := newTestEditor()
 	const lives = 100_000
 	for i := range lives {
@@ -605,7 +605,7 @@ func TestEditor_Limits(t *testing.T) {
 	}
 }
 
-func TestEditor_Results_AreForgottenOldestFirst(t *testing.T) {
+func TestEditor_EvictsOldestResults(t *testing.T) {
 	e := newTestEditor()
 	id := func(i int) (r RequestID) {
 		copy(r[:], fmt.Sprintf("%016d", i))
@@ -633,7 +633,7 @@ func TestEditor_Results_AreForgottenOldestFirst(t *testing.T) {
 	}
 }
 
-func TestView_Lookup_AllocatesNothing(t *testing.T) {
+func TestLookup_AllocatesNothing(t *testing.T) {
 	e := newTestEditor()
 	e.Join(member("m", 1))
 	ids := []placement.Identity{{Kind: "cart", Key: "42"}, {Kind: "room", Key: "f81d4fae-7dec-11d0-a765-00a0c91e6bf6"}}

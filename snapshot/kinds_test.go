@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestKinds_AreFoundByTheirNames(t *testing.T) {
+func TestKinds_LookupByName(t *testing.T) {
 	names := []string{"a", "ab", "abc", "abcd", "abcdefg", "abcdefgh", "bcdefgha", "0123456789abcdef", "0123456789abcdefg", strings.Repeat("k", 64)}
 	for i := range 500 { // more than fit in the cache
 		names = append(names, fmt.Sprint("kind-", i))

@@ -233,7 +233,7 @@ func TestDecode_GoldenLocks(t *testing.T) {
 }
 
 // Every field of sessions and locks affects both the incremental and the recomputed digest.
-func TestDigest_SessionsAndLocks_EveryFactCounts(t *testing.T) {
+func TestDigest_CoversLocks(t *testing.T) {
 	base := func(session placement.Session, permits uint32, claims ...placement.Claim) *View {
 		e := NewEditor(goldenView())
 		e.OpenSession(session)
@@ -288,7 +288,7 @@ func TestDigest_SessionsAndLocks_EveryFactCounts(t *testing.T) {
 }
 
 // A new editor does not modify its source view, even if the previous editor only changed locks.
-func TestNewEditor_OfLocksAlone_LeavesTheViewAsItWas(t *testing.T) {
+func TestNewEditor_KeepsSourceLocks(t *testing.T) {
 	e := NewEditor(Empty())
 	var views []*View
 	for i := range placement.SessionID(200) {
@@ -308,7 +308,7 @@ func TestNewEditor_OfLocksAlone_LeavesTheViewAsItWas(t *testing.T) {
 }
 
 // Decode rejects lock states that an editor cannot produce.
-func TestDecode_LocksThatMakeNoSense_AreRefused(t *testing.T) {
+func TestDecode_RejectsBadLocks(t *testing.T) {
 	session := func(id uint64) *snapshotpb.Session {
 		return &snapshotpb.Session{Id: id, TtlNs: uint64(time.Minute), Holder: "h"}
 	}
@@ -372,7 +372,7 @@ func TestDecode_LocksThatMakeNoSense_AreRefused(t *testing.T) {
 }
 
 // A lock with the maximum number of claims fits in a frame.
-func TestEncode_LargestLock_ComesBack(t *testing.T) {
+func TestEncode_LargestLock(t *testing.T) {
 	e := newTestEditor()
 	for i := range LockClaimsMax {
 		id := placement.SessionID(1)<<62 + placement.SessionID(i)
@@ -398,7 +398,7 @@ func TestEncode_LargestLock_ComesBack(t *testing.T) {
 }
 
 // Applying the result of DiffLocks to the first view gives the holders of the second.
-func TestDiffLocks_GivesTheOtherView(t *testing.T) {
+func TestDiffLocks_TransformsView(t *testing.T) {
 	holders := func(v *View) map[string]string {
 		m := map[string]string{}
 		for l := range v.Locks("") {

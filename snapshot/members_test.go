@@ -27,7 +27,7 @@ func manyMembers(n int) *View {
 }
 
 // The roster is the same whether the members joined one by one or were decoded from a snapshot.
-func TestDecode_ManyMembers_AreInTheirOrder(t *testing.T) {
+func TestDecode_KeepsRosterOrder(t *testing.T) {
 	v := manyMembers(2000)
 	got := recode(t, v).Roster
 	if got.Len() != 2000 {
@@ -45,7 +45,7 @@ func TestDecode_ManyMembers_AreInTheirOrder(t *testing.T) {
 
 // After a total outage, all members end and rejoin together. The cost must not be quadratic in
 // their number, and views published in between must not change.
-func TestEditor_ManyMembersComeAndGo_TakesLittleMemory(t *testing.T) {
+func TestEditor_MemberChurnAllocatesLittle(t *testing.T) {
 	const members, change = 10_000, 1000
 	v := manyMembers(members)
 	e := NewEditor(v)

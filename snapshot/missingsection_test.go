@@ -7,7 +7,7 @@ import (
 )
 
 // Decode rejects a snapshot with a missing section, because the digest covers the whole state.
-func TestDecode_ASectionIsLeftOut_IsRefused(t *testing.T) {
+func TestDecode_RejectsMissingSection(t *testing.T) {
 	left := map[string]bool{}
 	for _, v := range []*View{goldenView(), goldenBlocksView(), goldenTimelineView(), goldenCrashesView()} {
 		var whole bytes.Buffer

@@ -20,7 +20,7 @@ func pageOf(n int, mixed bool, tag byte) *page {
 	return p
 }
 
-func TestPage_Find_TellsKeysOfOneTagApart(t *testing.T) {
+func TestPage_FindWithEqualTags(t *testing.T) {
 	for _, mixed := range []bool{false, true} {
 		for n := range 60 {
 			p := pageOf(n, mixed, 5)
@@ -50,7 +50,7 @@ func TestPage_Find_TellsKeysOfOneTagApart(t *testing.T) {
 
 // A client that knows the hash seed can choose keys that all fall into one bucket. The page becomes
 // wide, and later shrinks again.
-func TestPage_LargerThanItsOffsetsReach_KeepsEverything(t *testing.T) {
+func TestPage_Wide(t *testing.T) {
 	text := func(i int) *key { return &key{kind: 1, text: fmt.Sprintf("%0*d", 1+i%placement.KeyBytesMax, i)} }
 	packed := func(i int) *key { return &key{kind: 1, packed: true, uuid: uuid{uint64(i), 7}} }
 	for name, keyOf := range map[string]func(int) *key{"texts": text, "UUIDs": packed} {
@@ -101,7 +101,7 @@ func TestPage_LargerThanItsOffsetsReach_KeepsEverything(t *testing.T) {
 	}
 }
 
-func TestPage_Candidate_IsARecord(t *testing.T) {
+func TestPage_CandidateIsInBounds(t *testing.T) {
 	for _, mixed := range []bool{false, true} {
 		for n := 1; n < 60; n++ {
 			p := pageOf(n, mixed, 5)
@@ -116,7 +116,7 @@ func TestPage_Candidate_IsARecord(t *testing.T) {
 
 // Packed pages match the allocator's size classes, so no memory is wasted and no record straddles a
 // cache line.
-func TestPage_PackedRecords_AreAligned(t *testing.T) {
+func TestPage_PackedRecordsAreAligned(t *testing.T) {
 	for n := 1; n <= 15; n++ {
 		if p := pageOf(n, false, 1); p.size() != 32*(n+1) || packedAt(n)%32 != 0 {
 			t.Errorf("a page of %d has %d bytes, and its records begin at %d", n, p.size(), packedAt(n))

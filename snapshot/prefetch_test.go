@@ -10,7 +10,7 @@ import (
 
 // Seek returns the same entry whether the identity was passed to Expect in order, out of order,
 // twice or not at all, or was changed since.
-func TestEditor_Expect_SeekFindsTheSame(t *testing.T) {
+func TestExpect_SeekIsUnaffected(t *testing.T) {
 	e, ids := mixedEditor()
 	e.Publish()
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -51,7 +51,7 @@ func TestEditor_Expect_SeekFindsTheSame(t *testing.T) {
 }
 
 // The strings passed to Expect alias a log entry, whose buffer may be reused at the next index.
-func TestEditor_Expect_IsForgottenWithItsEntry(t *testing.T) {
+func TestExpect_ResetAtNextIndex(t *testing.T) {
 	e, ids := mixedEditor()
 	text := []byte(ids[0].Key)
 	id := placement.Identity{Kind: ids[0].Kind, Key: unsafe.String(&text[0], len(text))}

@@ -52,7 +52,7 @@ func checkScan(t *testing.T, v *View) {
 }
 
 // A scan that matches nothing still stops at its limit, and resumes from there.
-func TestScan_FilterThatWantsNothing_IsBounded(t *testing.T) {
+func TestScan_WithoutMatchesIsBounded(t *testing.T) {
 	e := newTestEditor()
 	e.Join(member("m1", 1))
 	const n = 20_000
@@ -99,7 +99,7 @@ func TestScan_FilterThatWantsNothing_IsBounded(t *testing.T) {
 
 // A client that knows the seed can put any number of identities into one bucket. A paged scan
 // returns each once, and terminates.
-func TestScan_MuchInOneBucket_SeesEachOnceAndEnds(t *testing.T) {
+func TestScan_LargeBucket(t *testing.T) {
 	const n, piece = 70_000, 7000
 	for bucket := range 2 {
 		e := newTestEditor()
@@ -138,7 +138,7 @@ func BenchmarkScan(b *testing.B) {
 }
 
 // ScanEnded returns exactly what an incarnation owned when it ended, for any limit.
-func TestScanEnded_FindsWhatItOwned(t *testing.T) {
+func TestScanEnded(t *testing.T) {
 	e := newTestEditor()
 	for i := range 3 {
 		e.Join(member(fmt.Sprint("m", i+1), placement.Incarnation(i+1)))

@@ -11,7 +11,7 @@ import (
 
 // On a CPU without the fast path, these tests check that the functions report it as unsupported.
 
-func TestHashUUID_IsPackUUIDAndHash(t *testing.T) {
+func TestHashUUID_MatchesGeneric(t *testing.T) {
 	check := func(text string, seed uint64) {
 		t.Helper()
 		want, packed := packUUID(text)
@@ -45,7 +45,7 @@ func hasFastPath() bool {
 
 // The test covers pages with few records, many records, equal tags and unpacked keys, and empty
 // buckets.
-func TestSeekUUID_FindsWhatGetFinds(t *testing.T) {
+func TestSeekUUID_MatchesGet(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	said := map[int]int{}
 	for _, c := range []struct{ buckets, keys, texts int }{{1, 1, 0}, {1, 16, 0}, {1, 17, 0}, {1, 60, 0}, {3, 30, 0}, {1, 5, 3}, {1000, 7000, 0}, {5000, 9000, 900}, {40_000, 1000, 0}} {
@@ -105,7 +105,7 @@ func TestSeekUUID_FindsWhatGetFinds(t *testing.T) {
 }
 
 // Records that match the tag but differ in one part of the key are skipped.
-func TestSeekUUID_TellsKeysOfOneTagApart(t *testing.T) {
+func TestSeekUUID_EqualTags(t *testing.T) {
 	k := key{kind: 3, packed: true, uuid: uuid{5, 6}}
 	tab := table{seed: 9}
 	tab.grow(1)
@@ -126,7 +126,7 @@ func TestSeekUUID_TellsKeysOfOneTagApart(t *testing.T) {
 }
 
 // Data after the last record is ignored, even if its tag is still there.
-func TestSeekUUID_LooksAtNoMoreThanThePageHas(t *testing.T) {
+func TestSeekUUID_StaysWithinPage(t *testing.T) {
 	k := key{kind: 3, packed: true, uuid: uuid{5, 6}}
 	tab := table{seed: 9}
 	tab.grow(1)

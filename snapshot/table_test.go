@@ -9,7 +9,7 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-func TestBucket_EveryNumberOfBucketsCoversItsRange(t *testing.T) {
+func TestBucket_RangeAndSplit(t *testing.T) {
 	for n := 1; n <= 300; n++ {
 		var tab, more table
 		tab.setBuckets(n)
@@ -39,7 +39,7 @@ func testKey(i int) key {
 
 // The table agrees with a map as it grows, changes and shrinks, and older generations stay
 // unchanged.
-func TestTable_AgreesWithAMap(t *testing.T) {
+func TestTable_MatchesModel(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	tab := table{seed: 42}
 	want := map[int]recordValue{}
@@ -125,7 +125,7 @@ func TestTable_AgreesWithAMap(t *testing.T) {
 }
 
 // The decoder splits buckets to its own target size, regardless of the writer's bucket count.
-func TestPageBuilder_FewLargeBuckets_AreSplit(t *testing.T) {
+func TestPageBuilder_SplitsLargeBuckets(t *testing.T) {
 	var from table
 	from.seed = 5
 	const keys, buckets = 5000, 20

@@ -12,7 +12,7 @@ import (
 
 // At any write rate, When returns an interval that contains the true time and is small relative to
 // its age.
-func TestTimeline_KnowsEveryMoment(t *testing.T) {
+func TestTimeline_When(t *testing.T) {
 	for name, pace := range map[string]func(*rand.Rand) uint64{
 		"busy":   func(rng *rand.Rand) uint64 { return rng.Uint64N(40) },
 		"idle":   func(*rand.Rand) uint64 { return 500 },
@@ -68,7 +68,7 @@ func TestTimeline_KnowsEveryMoment(t *testing.T) {
 }
 
 // Published views keep their marks, and two editors of one view do not overwrite each other's.
-func TestTimeline_PublishedViewsDoNotChange(t *testing.T) {
+func TestTimeline_ViewsAreImmutable(t *testing.T) {
 	e := newTestEditor()
 	type seen struct {
 		v      *View
@@ -93,7 +93,7 @@ func TestTimeline_PublishedViewsDoNotChange(t *testing.T) {
 	}
 }
 
-func TestDecode_TimelineThatMakesNoSense_IsRefused(t *testing.T) {
+func TestDecode_RejectsBadTimeline(t *testing.T) {
 	many := &snapshotpb.Timeline{}
 	for i := range uint64(MarksMax + 1) {
 		many.Indexes, many.TimesMs = append(many.Indexes, i+1), append(many.TimesMs, (i+1)*markIntervalMs)

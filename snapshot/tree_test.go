@@ -17,7 +17,7 @@ import (
 )
 
 // A tree agrees with a sorted map in every generation, and published trees do not change.
-func TestTree_AgreesWithAMap(t *testing.T) {
+func TestTree_MatchesModel(t *testing.T) {
 	type published struct {
 		tree tree[string, int]
 		want map[string]int
@@ -86,7 +86,7 @@ func (n *treeNode[K, V]) depth() int {
 }
 
 // Ascending keys, such as tokens, do not degrade the tree to a list.
-func TestTree_GrowingKeys_IsNotDeep(t *testing.T) {
+func TestTree_BalancesAscendingKeys(t *testing.T) {
 	var up tree[uint64, struct{}]
 	const n = 100_000
 	for i := uint64(1); i <= n; i++ {
@@ -105,7 +105,7 @@ func TestTree_GrowingKeys_IsNotDeep(t *testing.T) {
 
 // A client that chooses identities and lock names cannot make updates expensive, even if it knows
 // the seed from a snapshot.
-func TestEditor_ChosenNames_OneMoreChangeCopiesLittle(t *testing.T) {
+func TestEditor_HostileNamesCopyLittle(t *testing.T) {
 	const n = 1000
 	chosen := func(of func(i, j int) string, fits func(i int, name string) bool) (list []string) {
 		for j := 0; len(list) < n; j++ {

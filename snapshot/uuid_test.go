@@ -36,7 +36,7 @@ func TestPackUUID(t *testing.T) {
 	}
 }
 
-func TestUUID_Hash_IsXXH3(t *testing.T) {
+func TestUUID_HashIsXXH3(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 1000 {
 		u, seed := uuid{rng.Uint64(), rng.Uint64()}, rng.Uint64()

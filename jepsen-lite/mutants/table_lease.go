@@ -29,7 +29,7 @@ func leaseMutants() []Mutant {
 		},
 		{
 			Name: "late-grant-counts", About: "a holder accepts a grant that responds to an earlier request (H2)", Checkers: staleRead,
-			Package: "raftnode/lease", Test: "TestModel_AllRules_NothingIsViolated",
+			Package: "raftnode/lease", Test: "TestModel_NoViolation",
 			patches: []patch{{"raftnode/lease/request.go", "!a.outstanding || nonce != a.nonce", "!a.outstanding"}},
 			Gap:     "an abandoned request is canceled, so its response is never delivered",
 		},
@@ -39,7 +39,7 @@ func leaseMutants() []Mutant {
 		},
 		{
 			Name: "foreign-term", About: "a deposed leader treats its successor's removals as complete (S6)", Checkers: staleRead,
-			Package: "raftnode/lease", Test: "TestTenure_OtherTerm_BarrierStays",
+			Package: "raftnode/lease", Test: "TestTenure_BarrierStaysInOtherTerm",
 			patches: []patch{{"raftnode/lease/tenure.go", "t.waited && term == t.Term", "t.waited"}},
 			Gap:     "the tenure ends when Raft steps down, before an entry of the next leader can arrive, unless a goroutine stalls; the model check finds it (S6 own term)",
 		},
@@ -49,7 +49,7 @@ func leaseMutants() []Mutant {
 		},
 		{
 			Name: "marked-is-kept", About: "the leader still accepts keepalives from an incarnation that is marked to expire (M4)", Checkers: twoOwners,
-			Package: "raftnode/lease", Test: "TestModel_AllRules_NothingIsViolated",
+			Package: "raftnode/lease", Test: "TestModel_NoViolation",
 			patches: []patch{{"raftnode/lease/members.go", "if !alive || m.expiring[inc] {", "if !alive {"}},
 			Gap:     "an incarnation is only marked after its lease has expired, and lookupclient ignores responses from then on; the model check, whose members accept them, finds it (M4 mark)",
 		},
@@ -67,7 +67,7 @@ func leaseMutants() []Mutant {
 		},
 		{
 			Name: "marked-session-is-kept", About: "the leader still accepts keepalives from a session that is marked to expire (M4)", Checkers: twoHolders,
-			Package: "raftnode/lease", Test: "TestModel_AllRules_NothingIsViolated",
+			Package: "raftnode/lease", Test: "TestModel_NoViolation",
 			patches: []patch{{"raftnode/lease/sessions.go", "if !open || !known || s.expiring[id] {", "if !open || !known {"}},
 			Gap:     "a session is only marked after its lease has expired, and lookupclient ignores responses from then on; the model check, whose sessions accept them, finds it (M4 mark, sessions)",
 		},

@@ -9,13 +9,13 @@ func storageMutants() []Mutant {
 		},
 		{
 			Name: "vote-in-two-steps", About: "the term and the candidate of a vote are written separately (hashicorp/raft#661)", Checkers: lostCommit,
-			Package: "raftnode/internal/storage", Test: "TestVoteStore_CrashBetweenTermAndCandidate_LeavesTheOldVote",
+			Package: "raftnode/internal/storage", Test: "TestVoteStore_VoteIsAtomic",
 			patches: []patch{{"raftnode/internal/storage/vote.go", "if string(key) == voteTerm {", "if false {"}},
 			Gap:     "a server must be killed between the two writes and get another vote request in the same election",
 		},
 		{
 			Name: "vote-forgotten", About: "the vote is not written to disk", Checkers: lostCommit,
-			Package: "raftnode/internal/storage", Test: "TestVoteStore_FlippedByte_IsRefusedOrHarmless",
+			Package: "raftnode/internal/storage", Test: "TestVoteStore_FlippedByte",
 			patches: []patch{{"raftnode/internal/storage/vote.go", "	err := s.guard.write(\"write vote\", func() error {\n", "	err := s.guard.write(\"write vote\", func() error {\n		if string(key) == voteCand {\n			return nil\n		}\n"}},
 			Gap:     "a server must be killed, restart and get another vote request in the same election",
 		},
@@ -37,7 +37,7 @@ func storageMutants() []Mutant {
 		},
 		{
 			Name: "failed-sync-ignored", About: "an append ignores a failed sync of the journal", Checkers: lostWrite,
-			Package: "raftnode/internal/storage", Test: "TestJournal_DiskFails_NothingIsAcknowledged",
+			Package: "raftnode/internal/storage", Test: "TestJournal_DiskErrorFailsAppend",
 			patches: []patch{{"raftnode/internal/storage/journal.go", "err = j.file.Sync()", "_ = j.file.Sync()"}},
 			Gap:     "disks do not fail in the simulation; in bad-disks the journal is flushed to bbolt within a second, where the sync also fails and stops the server, so power would have to be lost before that",
 		},

@@ -73,7 +73,7 @@ func storing[T interface {
 }
 
 // Each bug is detected by its designated case.
-func TestCases_BrokenImplementation_IsSeen(t *testing.T) {
+func TestCases_DetectBugs(t *testing.T) {
 	for _, b := range broken {
 		t.Run(b.name, func(t *testing.T) {
 			cases := slices.Concat(StorageCases(), ActivatorCases(), ClusterCases())

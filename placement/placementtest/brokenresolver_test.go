@@ -78,7 +78,7 @@ func (p *plain) End(ctx context.Context, a placement.Activated) error {
 
 // Each resolver bug is detected by its designated case. Without a bug, only the coalescing case
 // fails.
-func TestClusterCases_BrokenResolver_IsSeen(t *testing.T) {
+func TestClusterCases_DetectResolverBugs(t *testing.T) {
 	const alone = "WhoAsksAtOnceSharesALock"
 	for _, tt := range []struct {
 		name, seenBy string
@@ -117,7 +117,7 @@ func TestClusterCases_BrokenResolver_IsSeen(t *testing.T) {
 }
 
 // A resolution stops when its last waiter leaves, and leaves no hidden activation.
-func TestResolver_NobodyWaitsAnyMore_Ends(t *testing.T) {
+func TestResolver_StopsWithoutWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // fails if a goroutine outlives the test
 		hosts, m := NewHosts(), NewMemory(10*time.Second)
 		hosts.Add("member-1", map[string]func(placement.Identity) error{"cart": func(placement.Identity) error { return nil }})

@@ -57,7 +57,7 @@ func TestResolver(t *testing.T) {
 	t.Run("calls fail", func(t *testing.T) { placementtest.Run(t, placementtest.Failing(resolving, 1)) })
 }
 
-func TestNewMemory_StaleOutOfRange_Panics(t *testing.T) {
+func TestNewMemory_PanicsOutOfRange(t *testing.T) {
 	for _, stale := range []time.Duration{0, -1, time.Minute} {
 		func() {
 			defer func() {

@@ -27,7 +27,7 @@ func (s *storeMeanwhile) Wait(ctx context.Context, id placement.Identity) (place
 
 // Wait also finds the result of a Store that lost its lock to an injected failure, and then
 // completed before Wait checked for Store calls in flight.
-func TestPersevering_StoreEndsAsNothingIsThere_ItIsWaitedFor(t *testing.T) {
+func TestRetrier_WaitSeesConcurrentStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		id, a := placement.Identity{Kind: "cart", Key: "1"}, placement.StoredActivation{Member: "member-1", Ref: "pid-1"}
 		m := NewMemory(placement.SpawnLockStaleMax)

@@ -27,7 +27,7 @@ func grant(t *testing.T, ten *Tenure, holder uint64, t0 Instant, index uint64) G
 
 // S4: a new holder's floor is the leader's published index, and Grant records the lease before it
 // returns.
-func TestGrant_NewHolder_FloorIsTheLeadersIndex(t *testing.T) {
+func TestGrant_FloorIsLeaderIndex(t *testing.T) {
 	ten := leading()
 	if g := grant(t, ten, 1, 0, 12); g != (Grant{Nonce: 100, ReadLease: readLease, Floor: 12}) {
 		t.Errorf("the grant is %+v", g)
@@ -39,7 +39,7 @@ func TestGrant_NewHolder_FloorIsTheLeadersIndex(t *testing.T) {
 
 // S4: the floor is at least the current barrier, even if the caller loaded an older index before it
 // took the lock.
-func TestGrant_BarrierPassedTheIndex_FloorIsTheBarrier(t *testing.T) {
+func TestGrant_FloorIsAtLeastBarrier(t *testing.T) {
 	ten := leading()
 	ten.Barrier(0, 15, 3)
 	if g := grant(t, ten, 1, 0, 12); g.Floor != 15 {
@@ -48,7 +48,7 @@ func TestGrant_BarrierPassedTheIndex_FloorIsTheBarrier(t *testing.T) {
 }
 
 // S4: a record lasts 1.25 times the lease, measured from before the leadership check.
-func TestGrant_Record_LastsStretchedFromThePulse(t *testing.T) {
+func TestGrant_RecordIncludesDriftMargin(t *testing.T) {
 	ten := leading()
 	g, refusal := ten.Grant(Request{Holder: 1}, 1*second, 12, 3*second)
 	if refusal != None || g.Floor != 12 {
@@ -63,7 +63,7 @@ func TestGrant_Record_LastsStretchedFromThePulse(t *testing.T) {
 }
 
 // S4: leadership checks overlap, so a grant with an older t0 must not shorten the record.
-func TestGrant_OlderPulse_RecordLastsAsLongAsBefore(t *testing.T) {
+func TestGrant_NeverShortensRecord(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 1, 2*second, 12)
 	grant(t, ten, 1, 1*second, 12)
@@ -73,7 +73,7 @@ func TestGrant_OlderPulse_RecordLastsAsLongAsBefore(t *testing.T) {
 }
 
 // S4: an expired record is replaced, not extended.
-func TestGrant_LapsedRecord_IsANewOne(t *testing.T) {
+func TestGrant_ReplacesExpiredRecord(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 1, 0, 12)
 	if g := grant(t, ten, 1, 5*second, 20); g.Floor != 20 {
@@ -85,7 +85,7 @@ func TestGrant_LapsedRecord_IsANewOne(t *testing.T) {
 }
 
 // S5: a renewal does not raise the Low of a live record, because the grant may never arrive.
-func TestGrant_Renewal_LowStays(t *testing.T) {
+func TestGrant_RenewalKeepsLow(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 1, 0, 12)
 	if g := grant(t, ten, 1, 1*second, 20); g.Floor != 12 {
@@ -97,7 +97,7 @@ func TestGrant_Renewal_LowStays(t *testing.T) {
 }
 
 // S5: an acknowledgement, standalone or in a request, advances the barrier and never lowers it.
-func TestAck_RaisesTheLow(t *testing.T) {
+func TestAck_RaisesLow(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 1, 0, 12)
 	grant(t, ten, 2, 0, 12)
@@ -119,7 +119,7 @@ func TestAck_RaisesTheLow(t *testing.T) {
 }
 
 // S5: an acknowledgement has no effect unless the same incarnation has a live record.
-func TestAck_NoLiveRecord_HasNoEffect(t *testing.T) {
+func TestAck_NeedsLiveRecord(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 1, 0, 12)
 	ten.Ack(2, 20, 0)
@@ -134,7 +134,7 @@ func TestAck_NoLiveRecord_HasNoEffect(t *testing.T) {
 
 // S6: the barrier is the minimum of the leader's index and the Low of every live record. It only
 // advances in the tenure's term.
-func TestBarrier_Holders_TheSlowestDecides(t *testing.T) {
+func TestBarrier_FollowsSlowestHolder(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 1, 0, 14)
 	grant(t, ten, 2, 1*second, 12)
@@ -150,7 +150,7 @@ func TestBarrier_Holders_TheSlowestDecides(t *testing.T) {
 }
 
 // When the slowest holder's record expires, the next slowest limits the barrier.
-func TestBarrier_SlowestLapses_TheNextDecides(t *testing.T) {
+func TestBarrier_SkipsExpiredHolder(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 1, 0, 12)
 	grant(t, ten, 2, 2*second, 14)
@@ -160,7 +160,7 @@ func TestBarrier_SlowestLapses_TheNextDecides(t *testing.T) {
 }
 
 // S3: a tenure grants leases while it waits for those of previous leaders to expire.
-func TestBarrier_DuringTheWait_GrantsGoOn(t *testing.T) {
+func TestBarrier_GrantsDuringInitialWait(t *testing.T) {
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7, FormerReadLease: readLease, MaxReadLease: readLease, ReadLease: readLease}, 0)
 	grant(t, ten, 1, 1*second, 12)
 	if got := ten.WaitLeft(2 * second); got != 3*time.Second {
@@ -181,7 +181,7 @@ func TestBarrier_DuringTheWait_GrantsGoOn(t *testing.T) {
 
 // S3: a lease is never longer than the announced length, which is all that the next leader waits
 // for.
-func TestGrant_NotAnnounced_LastsAsLongAsWhatWas(t *testing.T) {
+func TestGrant_CappedAtAnnouncedLength(t *testing.T) {
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7, MaxReadLease: time.Second, ReadLease: readLease}, 0)
 	if g := grant(t, ten, 1, 0, 12); g.ReadLease != time.Second {
 		t.Errorf("a lease of %v was granted, and %v is the longest announced", g.ReadLease, time.Second)
@@ -203,7 +203,7 @@ func TestOwn_FloorIsTheStart(t *testing.T) {
 }
 
 // With read leases disabled there are no holders, and the barrier is the published index.
-func TestGrant_Off_IsRefused(t *testing.T) {
+func TestGrant_Disabled(t *testing.T) {
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7}, 0)
 	if g, refusal := ten.Grant(Request{Holder: 1}, 0, 12, 0); refusal != NoLeases || g != (Grant{}) {
 		t.Errorf("got %+v, %v", g, refusal)
@@ -216,7 +216,7 @@ func TestGrant_Off_IsRefused(t *testing.T) {
 	}
 }
 
-func TestGrant_PulseTookLonger_IsRefused(t *testing.T) {
+func TestGrant_RejectsLate(t *testing.T) {
 	ten := leading()
 	if _, refusal := ten.Grant(Request{Holder: 1}, 1*second, 12, 6*second); refusal != Late {
 		t.Errorf("refusal %v, want %v", refusal, Late)
@@ -228,7 +228,7 @@ func TestGrant_PulseTookLonger_IsRefused(t *testing.T) {
 
 // A holder that has delayed a removal for longer than Grace is not renewed. It can get a new lease
 // after the old one has expired.
-func TestGrant_HolderLags_GetsNoRenewal(t *testing.T) {
+func TestGrant_RejectsLaggingHolder(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 1, 0, 12)
 	grant(t, ten, 2, 0, 12)
@@ -252,7 +252,7 @@ func TestGrant_HolderLags_GetsNoRenewal(t *testing.T) {
 	}
 }
 
-func TestGrant_TooManyHolders_IsRefused(t *testing.T) {
+func TestGrant_HolderLimit(t *testing.T) {
 	ten := leading()
 	for i := range uint64(HoldersMax) {
 		grant(t, ten, i+1, Instant(i), 12)
@@ -287,7 +287,7 @@ func TestHolders_HeldBy(t *testing.T) {
 	}
 }
 
-func TestOldestWait_UntilTheBarrierPasses(t *testing.T) {
+func TestOldestWait(t *testing.T) {
 	ten := leading()
 	grant(t, ten, 1, 0, 12)
 	ten.Removed(11, 0) // does not count once the barrier passes it
@@ -311,7 +311,7 @@ func TestOldestWait_UntilTheBarrierPasses(t *testing.T) {
 }
 
 // The table stays small and loses no removal, however many are pending.
-func TestRemovals_Many_AreFewMarks(t *testing.T) {
+func TestPendingRemovals_Bounded(t *testing.T) {
 	var r pendingRemovals
 	for i := range Instant(100_000) {
 		r.add(uint64(i)+1, i*second/1000)
@@ -350,7 +350,7 @@ func BenchmarkBarrier(b *testing.B) {
 }
 
 // If the clock jumps back by an hour, no lease expires early and no removal is delayed by an hour.
-func TestTenure_ClockGoesBack_WhatIsLeftStays(t *testing.T) {
+func TestTenure_ClockJumpKeepsDurations(t *testing.T) {
 	const hour = 3600 * second
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7, FormerReadLease: readLease, MaxReadLease: readLease, ReadLease: readLease}, hour)
 	grant(t, ten, 1, hour+1*second, 12) // until hour + 6 s

@@ -6,7 +6,7 @@ import (
 )
 
 // H1: the lease starts before the request was sent, and only one request is outstanding at a time.
-func TestHolder_Granted_CountsFromTheRequest(t *testing.T) {
+func TestHolder_LeaseStartsAtRequest(t *testing.T) {
 	h := NewHolder(7)
 	nonce, ok := h.Request(1 * second)
 	if !ok || nonce == 0 {
@@ -29,7 +29,7 @@ func TestHolder_Granted_CountsFromTheRequest(t *testing.T) {
 
 // H2: only the response to the outstanding request is accepted, and only once. A response to a
 // previous incarnation is rejected.
-func TestHolder_OtherNonce_IsRefused(t *testing.T) {
+func TestHolder_RejectsOtherNonce(t *testing.T) {
 	former, h := NewHolder(1000), NewHolder(2000)
 	old, _ := former.Request(0)
 	if _, ok := h.Granted(Grant{Nonce: 0, ReadLease: time.Second}); ok {
@@ -57,7 +57,7 @@ func TestHolder_OtherNonce_IsRefused(t *testing.T) {
 	}
 }
 
-func TestAsking_NonceWraps_IsNeverZero(t *testing.T) {
+func TestRequestTracker_NonceSkipsZero(t *testing.T) {
 	a := RequestTracker{nonce: ^uint64(0)}
 	if nonce, ok := a.Ask(0); !ok || nonce == 0 {
 		t.Errorf("Ask = %d, %v", nonce, ok)
@@ -65,7 +65,7 @@ func TestAsking_NonceWraps_IsNeverZero(t *testing.T) {
 }
 
 // A holder renews after a quarter of the lease has elapsed.
-func TestHolder_Due_EveryQuarter(t *testing.T) {
+func TestHolder_RenewsEveryQuarter(t *testing.T) {
 	h := NewHolder(7)
 	if !h.Due(0) {
 		t.Error("nothing was granted, and it does not ask")
@@ -99,7 +99,7 @@ func TestLease_Serves(t *testing.T) {
 }
 
 // M2: a member's lease starts before the keepalive was sent, and is never shortened.
-func TestKept_CountsFromTheKeepalive(t *testing.T) {
+func TestMemberLease_StartsAtKeepalive(t *testing.T) {
 	k := Keep(1*second, 4*time.Second)
 	for _, tt := range []struct {
 		k    MemberLease
@@ -114,7 +114,7 @@ func TestKept_CountsFromTheKeepalive(t *testing.T) {
 	}
 }
 
-func TestAsking_Began_CountsAsAnswered(t *testing.T) {
+func TestRequestTracker_BeganEndsRequest(t *testing.T) {
 	var a RequestTracker
 	nonce, _ := a.Ask(1 * second)
 	a.Began(2 * second)

@@ -18,7 +18,7 @@ func TestStretch(t *testing.T) {
 
 // S3: a new leader waits for the longest announced lease of previous leaders, plus the clock-drift
 // margin.
-func TestTenure_Wait_KeepsTheReplicatedBarrier(t *testing.T) {
+func TestTenure_WaitsForPreviousLeases(t *testing.T) {
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7, FormerReadLease: 4 * time.Second}, 100*second)
 	for _, tt := range []struct {
 		now  Instant
@@ -31,7 +31,7 @@ func TestTenure_Wait_KeepsTheReplicatedBarrier(t *testing.T) {
 }
 
 // Once the wait has finished, a backward clock jump must not delay removals again.
-func TestTenure_ClockGoesBack_WaitStaysOver(t *testing.T) {
+func TestTenure_ClockJumpAfterWait(t *testing.T) {
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7, FormerReadLease: 4 * time.Second}, 100*second)
 	if got := ten.Barrier(99*second, 20, 3); got != 7 {
 		t.Errorf("during the wait the barrier is %d, want 7", got)
@@ -44,7 +44,7 @@ func TestTenure_ClockGoesBack_WaitStaysOver(t *testing.T) {
 
 // S6: a deposed leader that applies its successor's entries does not report their removals as
 // complete.
-func TestTenure_OtherTerm_BarrierStays(t *testing.T) {
+func TestTenure_BarrierStaysInOtherTerm(t *testing.T) {
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7}, 0)
 	if got := ten.Barrier(0, 12, 3); got != 12 {
 		t.Errorf("in its own term the barrier is %d, want 12", got)
@@ -57,7 +57,7 @@ func TestTenure_OtherTerm_BarrierStays(t *testing.T) {
 	}
 }
 
-func TestMembers_NewTenure_GrantsTheFullTime(t *testing.T) {
+func TestMembers_NewTenureGrantsFullTTL(t *testing.T) {
 	m := NewMembers(100*second, 4*time.Second, 4*time.Second, []placement.Incarnation{1, 2})
 	m.Joined(3, 102*second)
 	m.Joined(1, 102*second) // already in the table
@@ -72,7 +72,7 @@ func TestMembers_NewTenure_GrantsTheFullTime(t *testing.T) {
 }
 
 // A longer TTL of a previous leader is waited for once, not every time a member dies.
-func TestMembers_FormerTTLWasLonger_CountsForFormerLeasesAlone(t *testing.T) {
+func TestMembers_PreviousTTLAppliesOnce(t *testing.T) {
 	m := NewMembers(0, 40*time.Second, 4*time.Second, []placement.Incarnation{1, 2})
 	m.Joined(3, 1*second)
 	m.Answer(2, true, 30*second)
@@ -87,7 +87,7 @@ func TestMembers_FormerTTLWasLonger_CountsForFormerLeasesAlone(t *testing.T) {
 	}
 }
 
-func TestMembers_Answer_CountsFromBeforeThePulse(t *testing.T) {
+func TestMembers_RenewalStartsBeforeCheck(t *testing.T) {
 	m := NewMembers(0, 4*time.Second, 4*time.Second, []placement.Incarnation{1})
 	if !m.Answer(1, true, 3*second) {
 		t.Fatal("a living member was refused")
@@ -107,7 +107,7 @@ func TestMembers_Answer_CountsFromBeforeThePulse(t *testing.T) {
 }
 
 // M3, M4: a member that is marked or not alive has its keepalives rejected.
-func TestMembers_MarkedOrDead_IsRefused(t *testing.T) {
+func TestMembers_RejectsMarkedOrDead(t *testing.T) {
 	m := NewMembers(0, 4*time.Second, 4*time.Second, []placement.Incarnation{1, 2})
 	if m.Answer(2, false, 1*second) {
 		t.Error("a member that is not alive was answered")

@@ -150,12 +150,12 @@ var necessary = []struct {
 	{"F5 owner alone", ownerOnly, "members", "terms=1"},
 }
 
-// TestModel_EveryRule_IsNeeded disables one rule at a time and checks that the search finds a
+// TestModel_EveryRuleIsNeeded disables one rule at a time and checks that the search finds a
 // violation. The test builds the patched binary and runs itself in it.
-func TestModel_EveryRule_IsNeeded(t *testing.T) {
+func TestModel_EveryRuleIsNeeded(t *testing.T) {
 	longtest.Skip(t)
 	if os.Getenv(editedRun) == "" {
-		cmd := exec.Command(edited(t), "-test.run", "^TestModel_EveryRule_IsNeeded$", "-test.v")
+		cmd := exec.Command(edited(t), "-test.run", "^TestModel_EveryRuleIsNeeded$", "-test.v")
 		cmd.Env = append(os.Environ(), editedRun+"=1")
 		out, err := cmd.CombinedOutput()
 		var exit *exec.ExitError

@@ -123,7 +123,7 @@ var wholeRuns = []run{
 // mostStates limits a search to less than 8 GB of memory.
 const mostStates = 100e6
 
-func TestModel_AllRules_NothingIsViolated(t *testing.T) {
+func TestModel_NoViolation(t *testing.T) {
 	runs := shortRuns
 	if *whole {
 		debug.SetMemoryLimit(7 << 30)

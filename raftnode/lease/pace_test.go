@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestPace_WhatWasPublishedLongerAgoThanGrace(t *testing.T) {
+func TestPace_Due(t *testing.T) {
 	const ms = Instant(time.Millisecond)
 	p := NewPace(200 * time.Millisecond)
 	if got := p.Due(1 << 60); got != 0 {
@@ -27,7 +27,7 @@ func TestPace_WhatWasPublishedLongerAgoThanGrace(t *testing.T) {
 
 // Due never exceeds the published index and lags by at most 1.25 grace periods, and the list of
 // marks stays short.
-func TestPace_AgreesWithAList(t *testing.T) {
+func TestPace_MatchesModel(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	const grace = 100
 	p := NewPace(grace)

@@ -52,7 +52,7 @@ func (p *plain) move(now Instant, index uint64) uint64 {
 
 // The tenure's cached bounds must not be observable: for any order of grants, acknowledgements and
 // expiries, it agrees with the reference implementation.
-func TestTenure_AgreesWithThePlainTable(t *testing.T) {
+func TestTenure_MatchesModel(t *testing.T) {
 	seed := testseed.Get(t)
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))

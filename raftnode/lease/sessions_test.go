@@ -10,7 +10,7 @@ import (
 )
 
 // Each session gets its full TTL, measured from when the tenure learned of it.
-func TestSessions_NewTenure_GrantsTheFullTime(t *testing.T) {
+func TestSessions_NewTenureGrantsFullTTL(t *testing.T) {
 	s := NewSessions()
 	s.Opened(1, 4*time.Second, 100*second)
 	s.Opened(2, 40*time.Second, 100*second)
@@ -29,7 +29,7 @@ func TestSessions_NewTenure_GrantsTheFullTime(t *testing.T) {
 	}
 }
 
-func TestSessions_Answer_CountsFromBeforeThePulse(t *testing.T) {
+func TestSessions_RenewalStartsBeforeCheck(t *testing.T) {
 	s := NewSessions()
 	s.Opened(1, 4*time.Second, 0)
 	if !s.Answer(1, true, 3*second) || !s.Answer(1, true, 2*second) { // keepalives are handled out of order
@@ -47,7 +47,7 @@ func TestSessions_Answer_CountsFromBeforeThePulse(t *testing.T) {
 }
 
 // M3, M4: a session that is marked, closed or unknown has its keepalives rejected.
-func TestSessions_MarkedOrClosed_IsRefused(t *testing.T) {
+func TestSessions_RejectsMarkedOrClosed(t *testing.T) {
 	s := NewSessions()
 	s.Opened(1, 4*time.Second, 0)
 	s.Opened(2, 4*time.Second, 0)
@@ -65,7 +65,7 @@ func TestSessions_MarkedOrClosed_IsRefused(t *testing.T) {
 	}
 }
 
-func TestSessions_Expire_AtMostSoMany(t *testing.T) {
+func TestSessions_ExpireLimit(t *testing.T) {
 	s := NewSessions()
 	for i := range placement.SessionID(10) {
 		s.Opened(i+1, time.Second, Instant(i))
@@ -82,7 +82,7 @@ func TestSessions_Expire_AtMostSoMany(t *testing.T) {
 }
 
 // Timers agrees with a plain map for any sequence of operations, and its heap stays bounded.
-func TestTimers_AgreeWithAMap(t *testing.T) {
+func TestTimers_MatchModel(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	var timers Timers[int]
 	want := map[int]Instant{}

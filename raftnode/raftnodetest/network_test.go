@@ -15,7 +15,7 @@ import (
 )
 
 // Reset leaves no connection open, not even one that was being dialed concurrently.
-func TestNetwork_Reset_LeavesNoConnection(t *testing.T) {
+func TestNetwork_ResetClosesAll(t *testing.T) {
 	for i := range 300 {
 		synctest.Test(t, func(t *testing.T) {
 			n := NewNetwork()
@@ -61,7 +61,7 @@ func TestNetwork_Reset_LeavesNoConnection(t *testing.T) {
 
 // As in TCP, a reader gets all data and then EOF after its peer closes, whether it starts reading
 // before or after the close.
-func TestNetwork_OtherEndCloses_ReadsEOF(t *testing.T) {
+func TestNetwork_EOFAfterPeerCloses(t *testing.T) {
 	for name, breaks := range map[string]bool{"closes": false, "breaks": true} {
 		for range 50 {
 			synctest.Test(t, func(t *testing.T) {
@@ -116,7 +116,7 @@ func connected(n *Network) (near, far net.Conn, err error) {
 	return near, <-accepted, errors.Join(err, l.Close())
 }
 
-func TestConn_KeepsTheContractOfNetConn(t *testing.T) {
+func TestConn_NetConnContract(t *testing.T) {
 	nettest.TestConn(t, func() (near, far net.Conn, stop func(), err error) {
 		near, far, err = connected(NewNetwork())
 		return near, far, func() { _, _ = near.Close(), far.Close() }, err
@@ -124,7 +124,7 @@ func TestConn_KeepsTheContractOfNetConn(t *testing.T) {
 }
 
 // One chunk is in flight at a time, and the close arrives after the last one.
-func TestConn_SlowLink_CarriesPieceByPiece(t *testing.T) {
+func TestConn_SlowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewNetwork()
 		near, far, err := connected(n)

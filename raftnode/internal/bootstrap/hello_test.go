@@ -14,7 +14,7 @@ import (
 )
 
 // A hello may name as many servers as the state can hold, and must still fit into a handshake.
-func TestHello_OfAllServers_FitsAGreeting(t *testing.T) {
+func TestHello_FitsInHandshake(t *testing.T) {
 	h := hello{Cluster: strings.Repeat("c", 32), Servers: map[string]string{}}
 	for i := range snapshot.ServersMax {
 		name := fmt.Sprintf("%0*d", placement.MemberIDBytesMax, i)

@@ -86,7 +86,7 @@ func readAll(t *testing.T, r *Ring, after uint64, size int) []Event {
 }
 
 // Every change produces an event with its details, and reads of any size return the same events.
-func TestRing_Read_TellsEverything(t *testing.T) {
+func TestRing_ReadAllEventTypes(t *testing.T) {
 	m := newMachine(t)
 	a := m.join("a")
 	r := m.do(&fsm.Place{Identity: cart}, &fsm.Place{Identity: placement.Identity{Kind: "cart", Key: "2"}}, &fsm.SetKind{Kind: "cart", Settings: placement.KindSettings{Settle: placement.SettleOnPlace}})
@@ -135,7 +135,7 @@ func TestRing_Read_TellsEverything(t *testing.T) {
 // A crash that triggers throttling produces three events: the failure, the block, and
 // RetryThrottled with the crashed placement. So does a crash that extends the backoff. The
 // identity's history has only the failures.
-func TestRing_Read_RetryThrottled_StandsBehindItsBlock(t *testing.T) {
+func TestRing_ReadRetryThrottled(t *testing.T) {
 	m := newMachine(t)
 	a := m.join("a")
 	boom := placement.Failure{Code: placement.FailureActivation, Text: "boom"}
@@ -169,7 +169,7 @@ func TestRing_Read_RetryThrottled_StandsBehindItsBlock(t *testing.T) {
 }
 
 // Read reports lost events if the cursor was overtaken by eviction or predates a snapshot.
-func TestRing_Read_WhatIsLostIsToldSo(t *testing.T) {
+func TestRing_ReadReportsLoss(t *testing.T) {
 	r := &Ring{}
 	at, ok := r.After(0)
 	if !ok {
@@ -216,7 +216,7 @@ func TestRing_Read_WhatIsLostIsToldSo(t *testing.T) {
 }
 
 // The ring retains only the views of the most recent member ends, and none whose event was evicted.
-func TestRing_Views_AreFew(t *testing.T) {
+func TestRing_ViewsAreBounded(t *testing.T) {
 	m := newMachine(t)
 	for i := range ViewsMax + 5 {
 		inc := m.join(fmt.Sprint("m", i))
@@ -253,7 +253,7 @@ func TestRing_Views_AreFew(t *testing.T) {
 }
 
 // Members that end in the same log entry, as after a rack failure, share one view.
-func TestRing_ManyEndAtOnce_AllHaveTheView(t *testing.T) {
+func TestRing_EndsShareOneView(t *testing.T) {
 	m := newMachine(t)
 	var ends []fsm.Body
 	for i := range 3 * ViewsMax {
@@ -276,7 +276,7 @@ func TestRing_ManyEndAtOnce_AllHaveTheView(t *testing.T) {
 }
 
 // Adding events wakes all waiting readers and never blocks.
-func TestRing_Announce_WakesAll(t *testing.T) {
+func TestRing_AnnounceWakesReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &Ring{}
 		ctx, cancel := context.WithCancel(t.Context())

@@ -91,7 +91,7 @@ var cart = placement.Identity{Kind: "cart", Key: "1"}
 
 // History returns an identity's events in log order with their causes. The end of its owner appears
 // as a removal.
-func TestRing_History_TellsALife(t *testing.T) {
+func TestRing_History(t *testing.T) {
 	m := newMachine(t)
 	a := m.join("a")
 	e := m.do(&fsm.Place{Identity: placement.Identity{Kind: "cart", Key: "2"}}, &fsm.Place{Identity: cart})[1].Entry
@@ -144,7 +144,7 @@ func TestRing_History_TellsALife(t *testing.T) {
 }
 
 // The ring matches a complete list of events from the index that it reports as its start.
-func TestRing_AgreesWithAList(t *testing.T) {
+func TestRing_MatchesModel(t *testing.T) {
 	for seed := range uint64(5) {
 		rng := rand.New(rand.NewPCG(seed, 5))
 		m := newMachine(t)
@@ -219,7 +219,7 @@ func TestRing_AgreesWithAList(t *testing.T) {
 
 // If a member ends and its pending identity is placed again in the same log entry, no view has the
 // old placement. The Placed event carries its removal in Cut.
-func TestRing_PlacedAgainAsItsOwnerEnds_EndIsTold(t *testing.T) {
+func TestRing_ReplacementCarriesRemoval(t *testing.T) {
 	m := newMachine(t)
 	a := m.join("a")
 	other := placement.Identity{Kind: "cart", Key: "2"}
@@ -257,7 +257,7 @@ func TestRing_PlacedAgainAsItsOwnerEnds_EndIsTold(t *testing.T) {
 // A server that starts from a snapshot does not know the placements of a member that ended before
 // it. When their removal completes, the event's range starts before the snapshot, which shows that
 // events were lost.
-func TestRing_BegunAfterAMemberEnded_CompletionIsLost(t *testing.T) {
+func TestRing_EndBeforeSnapshotIsLost(t *testing.T) {
 	m := newMachine(t)
 	a := m.join("a")
 	epoch := m.do(&fsm.Place{Identity: cart})[0].Entry.Epoch
@@ -289,7 +289,7 @@ func TestRing_BegunAfterAMemberEnded_CompletionIsLost(t *testing.T) {
 
 // Became is true across candidate failures, but not if the placement ended and the identity was
 // placed again.
-func TestRing_Became(t *testing.T) {
+func TestRing_ReplacedCandidate(t *testing.T) {
 	m := newMachine(t)
 	for _, name := range []string{"a", "b", "c"} {
 		m.join(name)
@@ -327,7 +327,7 @@ func TestRing_Became(t *testing.T) {
 	}
 }
 
-func TestRing_Lived(t *testing.T) {
+func TestRing_WasSettled(t *testing.T) {
 	m := newMachine(t)
 	for _, name := range []string{"a", "b", "c"} {
 		m.do(&fsm.Join{Member: placement.Member{ID: placement.MemberID(name), Address: "h:1", Kinds: []string{"cart", "note"}}})
@@ -374,7 +374,7 @@ func TestRing_Lived(t *testing.T) {
 
 // The event that ends a placement shows whether it was settled, even if its Placed event was
 // evicted.
-func TestRing_Lived_PlacedLongAgo_EndSaysIt(t *testing.T) {
+func TestRing_WasSettledAfterEviction(t *testing.T) {
 	for name, x := range map[string]struct {
 		confirmed bool
 		end       func(e placement.Entry) fsm.Body
@@ -466,7 +466,7 @@ func TestRing_IsBounded(t *testing.T) {
 var kept0 entry
 
 // Members with many kinds that rejoin repeatedly do not make the ring grow without bound.
-func TestRing_MembersHostMany_IsBounded(t *testing.T) {
+func TestRing_MemberKindsAreBounded(t *testing.T) {
 	r := &Ring{}
 	kinds := make([]string, placement.MemberKindsMax)
 	for i := range kinds {
@@ -488,7 +488,7 @@ func TestRing_MembersHostMany_IsBounded(t *testing.T) {
 }
 
 // Keys chosen to collide under the unseeded hash do not share a chain.
-func TestRing_ChosenKeys_AreApart(t *testing.T) {
+func TestRing_HashCollisions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -10,7 +10,7 @@ import (
 
 // A voter that has lost its disk, and does not know it yet, must not count toward a commit. Its old
 // disk may come back without those entries.
-func TestGroup_VoterLostItsDisk_DoesNotCount(t *testing.T) {
+func TestCommit_IgnoresWipedVoter(t *testing.T) {
 	wiped := ""
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)

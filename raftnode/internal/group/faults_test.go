@@ -114,7 +114,7 @@ func (c *cluster) sameLogs() {
 
 // Heartbeats are handled on Raft's main goroutine, so none gets a response while it waits for the
 // disk.
-func TestFault695_HeartbeatsWaitForTheDisk(t *testing.T) {
+func TestFault695_NoHeartbeatFastPath(t *testing.T) {
 	var to atomic.Pointer[string]
 	var answers atomic.Int64
 	bubble(t, 3, func(t *testing.T, c *cluster) {
@@ -188,7 +188,7 @@ func stockDiffers695(t *testing.T) (differ bool) {
 
 // hashicorp/raft#612: with pipelining, one rejected append permanently blocks replication to that
 // follower, and Shutdown with it.
-func TestFault612_RefusedAppend(t *testing.T) {
+func TestFault612_RejectedAppend(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
@@ -219,7 +219,7 @@ func TestFault612_RefusedAppend(t *testing.T) {
 
 // hashicorp/raft#696: after two leadership transfers to an unresponsive server, the leader rejects
 // every write, even after a new election.
-func TestFault696_TransferToAStuckServer(t *testing.T) {
+func TestFault696_TransferToStuckServer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -327,7 +327,7 @@ func (a *asked) of(from, to *node) int {
 
 // hashicorp/raft#697: if a follower's log has uncommitted entries at or beyond the index of a
 // snapshot that it installs, it rejects every append and is sent the snapshot again forever.
-func TestFault697_SnapshotOverALongerLog(t *testing.T) {
+func TestFault697_SnapshotOverLongerLog(t *testing.T) {
 	for _, beyond := range []uint64{15, 0} {
 		t.Run(fmt.Sprint(beyond), func(t *testing.T) { snapshotOverALongerLog(t, beyond) })
 	}
@@ -398,7 +398,7 @@ func snapshotOverALongerLog(t *testing.T, beyond uint64) {
 // A follower treats its log as committed up to the leader's commit index, including entries of an
 // earlier leader that lie beyond the request. It suffices that a new leader builds a request
 // without entries and sends it after its first entries have committed.
-func TestFaultCommitBehindTheMessage(t *testing.T) {
+func TestFault_CommitBeyondMessage(t *testing.T) {
 	for range 5 { // Raft randomizes when it sends
 		bubble(t, 3, commitBehindTheMessage)
 	}
@@ -461,7 +461,7 @@ func (s *slowReads) GetLog(index uint64, l *raft.Log) error {
 // A leader that is deposed while it builds a request may include the next leader's entries after
 // its own. A follower that does not know the next leader yet accepts them, and later leaders find
 // that the end of its log matches theirs.
-func TestFaultMessageOfTwoLeaders(t *testing.T) {
+func TestFault_MessageOfTwoLeaders(t *testing.T) {
 	logs := map[string]*slowReads{}
 	bubble(t, 5, func(t *testing.T, c *cluster) {
 		old := c.leader(nil)
@@ -511,7 +511,7 @@ func TestFaultMessageOfTwoLeaders(t *testing.T) {
 
 // VerifyLeader counts responses to requests that were sent before it was called. So it can verify a
 // deposed leader after another has acknowledged newer writes. A pulse cannot.
-func TestFaultStaleVerifyLeader(t *testing.T) {
+func TestFault_StaleVerifyLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		verified := false
 		for range 20 {
@@ -584,7 +584,7 @@ func TestFaultStaleVerifyLeader(t *testing.T) {
 // Figure 8 of the Raft paper: a new leader must not commit an entry of an earlier term just because
 // a majority has it, since another leader could still replace it. It commits with the first entry
 // of the new leader's own term.
-func TestRaft_EntryOfAFormerTerm_IsNotCommittedByItself(t *testing.T) {
+func TestRaft_CommitsOnlyOwnTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStock(t, func(c *raft.Config) { c.MaxAppendEntries = 1 })
 		defer s.close()

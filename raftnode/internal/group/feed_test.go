@@ -11,7 +11,7 @@ import (
 // A reader that has lost changes rescans the state, which takes seconds if it is large. Changes
 // that arrive meanwhile must be buffered, or it would rescan for as long as the load lasts. The
 // buffer is bounded.
-func TestFeed_ReaderLooksForSeconds_NothingIsLost(t *testing.T) {
+func TestFeed_BuffersDuringRescan(t *testing.T) {
 	v := snapshot.Empty()
 	f := newFeed(v)
 	entry := []*fsm.Output{{Changes: make([]fsm.Change, placement.BatchCommandsMax)}}

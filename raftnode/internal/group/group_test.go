@@ -38,7 +38,7 @@ func bubble(t *testing.T, n int, f func(*testing.T, *cluster), options ...option
 	})
 }
 
-func TestGroup_ThreeServers_Agree(t *testing.T) {
+func TestGroup_Replicates(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
@@ -81,7 +81,7 @@ func percentile(d []time.Duration, p int) time.Duration {
 	return d[(len(d)-1)*p/100]
 }
 
-func TestGroup_Failover_LAN(t *testing.T) {
+func TestFailover_LAN(t *testing.T) {
 	for name, how := range map[string]func(*cluster) func(*node){
 		"isolated": func(c *cluster) func(*node) { return func(n *node) { c.isolate(n, true) } },
 		"killed":   func(*cluster) func(*node) { return func(n *node) { n.kill() } },
@@ -112,7 +112,7 @@ func TestGroup_Failover_LAN(t *testing.T) {
 
 // A partitioned server, including a previous leader, catches up within a second of healing, however
 // long the outage was.
-func TestGroup_Heal_CaughtUpWithinASecond(t *testing.T) {
+func TestHeal_Partition(t *testing.T) {
 	rounds := map[time.Duration]int{time.Second: 8, 5 * time.Second: 8, 30 * time.Second: 6, 240 * time.Second: 3, 15 * time.Minute: 1}
 	if !longtest.Full() {
 		rounds = map[time.Duration]int{time.Second: 3, 5 * time.Second: 3, 30 * time.Second: 2} // longer outages exercise nothing new
@@ -145,7 +145,7 @@ func TestGroup_Heal_CaughtUpWithinASecond(t *testing.T) {
 }
 
 // The same holds after a one-way partition, after the log was compacted, and after a restart.
-func TestGroup_Heal_AnyOutage_CaughtUpWithinASecond(t *testing.T) {
+func TestHeal_OtherOutages(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -202,7 +202,7 @@ func TestGroup_Heal_AnyOutage_CaughtUpWithinASecond(t *testing.T) {
 
 // Without the transport's gate, Raft backs off for up to ten seconds. This shows that the tests
 // above can fail.
-func TestGroup_Heal_WithoutTheGate_IsSlow(t *testing.T) {
+func TestHeal_SlowWithoutGate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -226,7 +226,7 @@ func TestGroup_Heal_WithoutTheGate_IsSlow(t *testing.T) {
 	}
 }
 
-func TestGroup_Restart_KeepsEverything(t *testing.T) {
+func TestGroup_RestartKeepsState(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
@@ -249,7 +249,7 @@ func TestGroup_Restart_KeepsEverything(t *testing.T) {
 
 // hashicorp/raft writes term 1 before the initial configuration. A server that was killed in
 // between has only the term.
-func TestGroup_KilledWhileItWasFormed_IsFormed(t *testing.T) {
+func TestBootstrap_ResumesAfterCrash(t *testing.T) {
 	for _, n := range []int{1, 3} {
 		bubble(t, n, func(t *testing.T, c *cluster) {
 			c.leader(nil).mustPropose(join("m1"))
@@ -259,7 +259,7 @@ func TestGroup_KilledWhileItWasFormed_IsFormed(t *testing.T) {
 }
 
 // A server with a later term and nothing else has lost its data. It must not bootstrap again.
-func TestGroup_LaterTermAndNothingElse_IsNotFormedAgain(t *testing.T) {
+func TestBootstrap_SkipsLaterTerm(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		time.Sleep(time.Minute)
 		if c.nodes[0].group.Tenure() != nil {
@@ -278,7 +278,7 @@ func withTerm(t *testing.T, term uint64) option {
 }
 
 // Addresses are not part of Raft's configuration, so all servers may change theirs together.
-func TestGroup_RestartWithOtherAddresses_FormsAgain(t *testing.T) {
+func TestGroup_RestartWithNewAddresses(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		c.leader(nil).mustPropose(join("m1"))
 		for _, n := range c.nodes {
@@ -298,7 +298,7 @@ func TestGroup_RestartWithOtherAddresses_FormsAgain(t *testing.T) {
 	})
 }
 
-func TestGroup_SnapshotAndCompaction_FollowerIsSentTheSnapshot(t *testing.T) {
+func TestSnapshot_SentAfterCompaction(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
@@ -322,7 +322,7 @@ func TestGroup_SnapshotAndCompaction_FollowerIsSentTheSnapshot(t *testing.T) {
 	}, withConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 }))
 }
 
-func TestGroup_StalledDisk_EndsTheServer(t *testing.T) {
+func TestGroup_StopsOnStalledDisk(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.disk.Stall(true)
@@ -354,7 +354,7 @@ func TestGroup_StalledDisk_EndsTheServer(t *testing.T) {
 	})
 }
 
-func TestGroup_FailingDisk_EndsTheServer(t *testing.T) {
+func TestGroup_StopsOnDiskError(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.disk.Fail(1)
@@ -369,7 +369,7 @@ func TestGroup_FailingDisk_EndsTheServer(t *testing.T) {
 	})
 }
 
-func TestGroup_BrokenEntry_EndsTheServer(t *testing.T) {
+func TestGroup_StopsOnBadEntry(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		_, err := l.group.Propose(context.Background(), []byte{0xff})
@@ -385,7 +385,7 @@ func TestGroup_BrokenEntry_EndsTheServer(t *testing.T) {
 
 // A nearly full queue accepts a large call as readily as a small one, because the driver proposes
 // thousands of expiries in one call.
-func TestGroup_FullQueue_Refuses(t *testing.T) {
+func TestPropose_FullQueue(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
@@ -412,7 +412,7 @@ func TestGroup_FullQueue_Refuses(t *testing.T) {
 	})
 }
 
-func TestGroup_CancelledBeforeItWasProposed_IsRefused(t *testing.T) {
+func TestPropose_CanceledWhileQueued(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.disk.Slow(200 * time.Millisecond)
@@ -445,7 +445,7 @@ func TestGroup_CancelledBeforeItWasProposed_IsRefused(t *testing.T) {
 	})
 }
 
-func TestGroup_DeposedLeader_OutcomesAreUnknownOrRefused(t *testing.T) {
+func TestPropose_DeposedLeader(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
@@ -462,7 +462,7 @@ func TestGroup_DeposedLeader_OutcomesAreUnknownOrRefused(t *testing.T) {
 	})
 }
 
-func TestGroup_Pulse_CoversWhatWasAcknowledged(t *testing.T) {
+func TestLeadershipCheck_CoversCommits(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		r := l.mustPropose(join("m1"))
@@ -492,7 +492,7 @@ func TestGroup_Pulse_CoversWhatWasAcknowledged(t *testing.T) {
 
 // A follower may publish an entry before the leader has applied it. A client that read it there
 // must not get an older state from another server.
-func TestGroup_Pulse_CoversWhatFollowersShow(t *testing.T) {
+func TestLeadershipCheck_CoversFollowers(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
@@ -535,7 +535,7 @@ func TestGroup_Pulse_CoversWhatFollowersShow(t *testing.T) {
 
 // One entry from a leader whose wall clock was a minute ahead does not extend blocks by much, in
 // this tenure or the next. The replicated clock eventually matches the wall clock again.
-func TestGroup_TimeOfDayWasAhead_BlocksEndAllTheSame(t *testing.T) {
+func TestClock_RecoversFromJumpAhead(t *testing.T) {
 	for _, nextTenure := range []bool{false, true} {
 		bubble(t, 1, func(t *testing.T, c *cluster) {
 			l := c.leader(nil)
@@ -568,7 +568,7 @@ func TestGroup_TimeOfDayWasAhead_BlocksEndAllTheSame(t *testing.T) {
 	}
 }
 
-func TestGroup_NonVoter_CatchesUpAndIsPromoted(t *testing.T) {
+func TestGroup_PromotesNonVoter(t *testing.T) {
 	bubble(t, 4, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
@@ -607,7 +607,7 @@ func TestGroup_NonVoter_CatchesUpAndIsPromoted(t *testing.T) {
 	}))
 }
 
-func TestGroup_Transfer_HandsOverWithoutSilence(t *testing.T) {
+func TestTransfer_IsFast(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
@@ -629,7 +629,7 @@ func TestGroup_Transfer_HandsOverWithoutSilence(t *testing.T) {
 
 // A transfer fails if its target dies as it is told to lead. Commands wait until Raft accepts them
 // again, even if the transfer's caller has given up.
-func TestGroup_TransferFails_TenureGoesOn(t *testing.T) {
+func TestTransfer_FailureKeepsTenure(t *testing.T) {
 	for _, patience := range []time.Duration{time.Minute, 100 * time.Millisecond} {
 		var vanish func()
 		bubble(t, 3, func(t *testing.T, c *cluster) {
@@ -666,7 +666,7 @@ func TestGroup_TransferFails_TenureGoesOn(t *testing.T) {
 
 // The second of two concurrent transfers finds the first in progress. The first fails, and the
 // tenure continues.
-func TestGroup_TwoTransfersAtOnce_TenureGoesOn(t *testing.T) {
+func TestTransfer_ConcurrentKeepsTenure(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
@@ -694,7 +694,7 @@ func TestGroup_TwoTransfersAtOnce_TenureGoesOn(t *testing.T) {
 	})
 }
 
-func TestGroup_Closed_TenureIsOver(t *testing.T) {
+func TestClose_EndsTenure(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		g := l.group
@@ -706,7 +706,7 @@ func TestGroup_Closed_TenureIsOver(t *testing.T) {
 }
 
 // Writing a large snapshot is slow. Close does not wait for it to finish.
-func TestGroup_ClosedWhileItWritesASnapshot_EndsInTime(t *testing.T) {
+func TestClose_AbortsSnapshot(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.mustPropose(join("m"))
@@ -729,7 +729,7 @@ func TestGroup_ClosedWhileItWritesASnapshot_EndsInTime(t *testing.T) {
 
 // S1: leadership that was lost and regained while LeaderCh was not read is a new tenure. The
 // channel keeps only its newest value, which is true as before.
-func TestGroup_LostAndWonAtOnce_IsAnotherTenure(t *testing.T) {
+func TestTenure_LostAndRegainedUnnoticed(t *testing.T) {
 	for _, proposes := range []bool{false, true} {
 		var first atomic.Pointer[group.Tenure]
 		var free chan struct{}
@@ -805,7 +805,7 @@ func TestGroup_LostAndWonAtOnce_IsAnotherTenure(t *testing.T) {
 
 // A tenure must not retain its initial view: it may last for months, by which time nearly all of
 // the state has changed.
-func TestGroup_TenureGoesOn_FirstStateIsNotKept(t *testing.T) {
+func TestTenure_ReleasesInitialView(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		first := weak.Make(l.firstView())
@@ -821,7 +821,7 @@ func TestGroup_TenureGoesOn_FirstStateIsNotKept(t *testing.T) {
 
 // An expiry that one tenure decided must not be proposed after the server has lost and regained
 // leadership, because the member may have renewed its lease meanwhile.
-func TestGroup_DecidedInAFormerTenure_IsNotProposed(t *testing.T) {
+func TestTenure_RejectsStaleProposal(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		inc := l.mustPropose(join("m1")).Incarnation
@@ -845,7 +845,7 @@ func TestGroup_DecidedInAFormerTenure_IsNotProposed(t *testing.T) {
 
 // The same holds for a configuration change: a server that was to be promoted may have been removed
 // since.
-func TestGroup_DecidedInAFormerTenure_ServersStayAsTheyAre(t *testing.T) {
+func TestTenure_RejectsStalePromotion(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		old, others := l.group.Tenure(), c.others(l)
@@ -875,7 +875,7 @@ func TestGroup_DecidedInAFormerTenure_ServersStayAsTheyAre(t *testing.T) {
 
 // A failed transfer keeps the leader and the term, but may end the tenure. That tenure's entries
 // must precede the next tenure, or never be appended.
-func TestGroup_TwoTenuresInOneTerm_DoNotMix(t *testing.T) {
+func TestTenure_TwoInOneTerm(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		inc := l.mustPropose(join("m1")).Incarnation
@@ -962,7 +962,7 @@ var slowSnapshots = withConfig(func(c *group.Config) { c.SnapshotEntries, c.Trai
 // The follower's main goroutine reads the snapshot, and the leader's replication goroutine writes
 // it. Neither may wait for TCP retransmissions once the network has healed. An outage of 4.1 s
 // delays the first heartbeat the most.
-func TestGroup_Heal_SnapshotOnItsWay_CaughtUpWithinASecond(t *testing.T) {
+func TestHeal_DuringSnapshotTransfer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -989,7 +989,7 @@ func TestGroup_Heal_SnapshotOnItsWay_CaughtUpWithinASecond(t *testing.T) {
 }
 
 // A follower that is receiving a snapshot from a dead leader is needed for the next election.
-func TestGroup_Failover_SnapshotOnItsWay_FollowerVotes(t *testing.T) {
+func TestFailover_DuringSnapshotTransfer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -1016,7 +1016,7 @@ func TestGroup_Failover_SnapshotOnItsWay_FollowerVotes(t *testing.T) {
 // A candidate that receives the start of a snapshot is also needed for the next election.
 // hashicorp/raft would consider the sender the leader forever, and grants no vote while it knows a
 // leader.
-func TestGroup_Failover_SnapshotForACandidate_Votes(t *testing.T) {
+func TestFailover_CandidateGetsSnapshot(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		victim := c.others(l)[0]
@@ -1037,7 +1037,7 @@ func TestGroup_Failover_SnapshotForACandidate_Votes(t *testing.T) {
 
 // A transfer that makes progress is not aborted, however slow it is: heartbeats fail throughout,
 // and Raft's default deadline would have passed long ago.
-func TestGroup_SlowSnapshot_ArrivesOnce(t *testing.T) {
+func TestSnapshot_SlowTransferIsNotAborted(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -1092,7 +1092,7 @@ func (b *bottleneck) late(_, to string, bytes int) time.Duration {
 
 // A follower catches up even if its backlog exceeds what its link carries within an RPC or
 // heartbeat timeout.
-func TestGroup_FarBehindASlowLink_CatchesUp(t *testing.T) {
+func TestHeal_SlowLink(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -1148,7 +1148,7 @@ func (d *deadEnd) Write(b []byte) (int, error) {
 }
 
 // A snapshot is resent if its connection is dead while heartbeats succeed on another.
-func TestGroup_SnapshotOnADeadConnection_IsSentAgain(t *testing.T) {
+func TestSnapshot_ResentOnDeadConnection(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -1179,7 +1179,7 @@ func TestGroup_SnapshotOnADeadConnection_IsSentAgain(t *testing.T) {
 }
 
 // The leader immediately stops sending a snapshot to a partitioned peer that was removed.
-func TestGroup_PeerIsRemoved_SnapshotOnItsWay_IsLeftAlone(t *testing.T) {
+func TestSnapshot_AbortedForRemovedPeer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -1203,7 +1203,7 @@ func TestGroup_PeerIsRemoved_SnapshotOnItsWay_IsLeftAlone(t *testing.T) {
 
 // An abandoned snapshot still arrives once TCP retransmits it. By then the follower has newer
 // entries, and a majority may depend on its copy of them.
-func TestGroup_SnapshotThatWasGivenUp_ComesLate_TakesNothingBack(t *testing.T) {
+func TestSnapshot_LateArrivalIsIgnored(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.fill(4000)
@@ -1244,7 +1244,7 @@ func TestGroup_SnapshotThatWasGivenUp_ComesLate_TakesNothingBack(t *testing.T) {
 // A server installs a snapshot, becomes the leader, and appends an entry that no other server gets.
 // The next leader has a different entry at that index, and must find that the logs match at the
 // snapshot.
-func TestGroup_ConflictRightBehindAnInstalledSnapshot_IsMended(t *testing.T) {
+func TestSnapshot_ConflictAtNextIndex(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		healed := c.others(l)[0]
@@ -1294,7 +1294,7 @@ func TestGroup_ConflictRightBehindAnInstalledSnapshot_IsMended(t *testing.T) {
 
 // A server of an older version receives a snapshot that it cannot restore. Until it stops, it
 // accepts no later entries.
-func TestGroup_SnapshotCannotBeRestored_NothingBehindItIsTaken(t *testing.T) {
+func TestSnapshot_UnrestorableBlocksAppends(t *testing.T) {
 	const later = fsm.FeatureLevel + 1
 	var old string
 	bubble(t, 3, func(t *testing.T, c *cluster) {
@@ -1333,7 +1333,7 @@ func TestGroup_SnapshotCannotBeRestored_NothingBehindItIsTaken(t *testing.T) {
 }
 
 // Pooled connections to a peer break when it restarts. They must not each cost an election.
-func TestGroup_PeerWasRestarted_IsAskedForItsVote(t *testing.T) {
+func TestVote_RetriedAfterPeerRestart(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		asks, peer := c.others(l)[0], c.others(l)[1]

@@ -6,7 +6,7 @@ import (
 )
 
 // An idle group is cheap: followers get heartbeats, but not the same commit index over and over.
-func TestGroup_Idle_SaysLittle(t *testing.T) {
+func TestIdle_SendsFewMessages(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
@@ -25,7 +25,7 @@ func TestGroup_Idle_SaysLittle(t *testing.T) {
 
 // All servers soon learn the commit index even if no entry follows, including a server that has
 // restarted.
-func TestGroup_Idle_FollowersKnowWhatIsCommitted(t *testing.T) {
+func TestIdle_FollowersLearnCommitIndex(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		soon := func(n *node, index uint64, limit time.Duration) {

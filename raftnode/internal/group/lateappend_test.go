@@ -14,7 +14,7 @@ import (
 // The log's first entries are in flight to a new server when it is partitioned, and arrive after it
 // has installed a snapshot. Storing them would leave a gap in its log, and the next start would
 // reject the data directory.
-func TestGroup_EntriesThatWereGivenUp_ComeBehindASnapshot_LeaveNoGap(t *testing.T) {
+func TestAppend_LateArrivalLeavesNoGap(t *testing.T) {
 	bubble(t, 4, func(t *testing.T, c *cluster) {
 		l, late := c.leader(nil), c.nodes[3]
 		for range 20 {

@@ -14,7 +14,7 @@ import (
 // A leadership transfer is abandoned because its target is partitioned as it starts. When the
 // TimeoutNow request arrives long after the network has healed, it must not depose a healthy
 // leader.
-func TestGroup_TransferThatWasGivenUp_ComesLate_TenureGoesOn(t *testing.T) {
+func TestTimeoutNow_LateArrivalIsIgnored(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		victim := c.others(l)[0]
@@ -48,7 +48,7 @@ func TestGroup_TransferThatWasGivenUp_ComesLate_TenureGoesOn(t *testing.T) {
 
 // A server gets a TimeoutNow request while it reads its log at startup. By the time it has
 // finished, the transfer has been abandoned.
-func TestGroup_AskedToStandWhileItOpens_TenureGoesOn(t *testing.T) {
+func TestTimeoutNow_IgnoredDuringStartup(t *testing.T) {
 	var log *slowReads
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)

@@ -19,7 +19,7 @@ import (
 
 // The placements of an ended member can be found even if its entry was applied together with
 // entries that discard them and place them elsewhere.
-func TestMachine_MemberEndsAmongOthers_WhatItOwnedIsKnown(t *testing.T) {
+func TestMachine_KeepsViewOfEndedMember(t *testing.T) {
 	m := newMachine(func(err error) { t.Fatal(err) }, fsm.FeatureLevel)
 	index := uint64(0)
 	log := func(data []byte) *raft.Log {
@@ -70,7 +70,7 @@ func TestMachine_MemberEndsAmongOthers_WhatItOwnedIsKnown(t *testing.T) {
 
 // A timed machine reports when each entry was started and published, and otherwise returns the same
 // results.
-func TestMachine_Timed_SaysWhen(t *testing.T) {
+func TestMachine_RecordsTimes(t *testing.T) {
 	m := newMachine(func(err error) { t.Fatal(err) }, fsm.FeatureLevel)
 	m.timed = true
 	var logs []*raft.Log
@@ -103,7 +103,7 @@ func TestMachine_Timed_SaysWhen(t *testing.T) {
 
 // A snapshot that only a newer version can read stops the server. If it counted as corrupt, the
 // leader would resend it forever.
-func TestMachine_SnapshotOfANewerVersion_StopsTheServer(t *testing.T) {
+func TestMachine_StopsOnNewerSnapshot(t *testing.T) {
 	var stopped error
 	m := newMachine(func(err error) { stopped = err }, fsm.FeatureLevel)
 	var b bytes.Buffer

@@ -9,7 +9,7 @@ import (
 
 // After a disk stall, thousands of callers time out together. Lease renewals need the same mutex,
 // so withdrawing one call must not scan the others.
-func TestBatcher_GivenUp_TakesNoLongerForOthersThatWait(t *testing.T) {
+func TestBatcher_WithdrawInConstantTime(t *testing.T) {
 	took := func(others int) time.Duration {
 		b := &batcher{work: make(chan struct{}, batchesInFlight), tenure: &Tenure{Term: 1}, paused: true}
 		submit := func() *call {

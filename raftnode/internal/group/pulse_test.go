@@ -8,7 +8,7 @@ import (
 
 // A pulse finishes in time if there is no batch to share and its deadline is shorter than its
 // delay.
-func TestGroup_Pulse_CallerHasLittleTime_IsInTime(t *testing.T) {
+func TestLeadershipCheck_ShortDeadline(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
@@ -20,7 +20,7 @@ func TestGroup_Pulse_CallerHasLittleTime_IsInTime(t *testing.T) {
 }
 
 // A pulse that is canceled before it is proposed leaves nothing behind.
-func TestGroup_Pulse_GivenUp_IsForgotten(t *testing.T) {
+func TestLeadershipCheck_CancelLeaksNothing(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		for range 100 {

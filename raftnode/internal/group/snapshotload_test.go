@@ -14,7 +14,7 @@ import (
 // A follower that receives a snapshot under load must catch up if its link carries several times
 // the write rate. So the entries after the snapshot must still exist when it has arrived. The
 // leader's own snapshots are slow too: a hundred entries arrive during each.
-func TestGroup_SnapshotTakesLongerThanUntilTheNextOne_FollowerCatchesUp(t *testing.T) {
+func TestSnapshot_CatchUpUnderLoad(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -71,7 +71,7 @@ func TestGroup_SnapshotTakesLongerThanUntilTheNextOne_FollowerCatchesUp(t *testi
 
 // A follower dies after it was sent a snapshot. The log is retained for it for a while, but not
 // forever.
-func TestGroup_FollowerIsGoneBehindASnapshot_LogIsShortened(t *testing.T) {
+func TestSnapshot_LogRetentionExpires(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		victim := c.others(l)[0]
@@ -102,7 +102,7 @@ func TestGroup_FollowerIsGoneBehindASnapshot_LogIsShortened(t *testing.T) {
 
 // The leader's newest snapshot is corrupted while it runs, and no further writes trigger a new one.
 // A follower that needs a snapshot still gets one, because the state in memory is intact.
-func TestGroup_LeadersSnapshotIsDamaged_FollowerCatchesUp(t *testing.T) {
+func TestSnapshot_ReplacedIfCorrupt(t *testing.T) {
 	for _, name := range []string{"state.bin", "meta.json"} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, c *cluster) {

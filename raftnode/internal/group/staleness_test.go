@@ -7,7 +7,7 @@ import (
 )
 
 // An older view does not appear fresher because another caller has asked about a newer one.
-func TestFresh_NewerStateWasLookedAt_OlderOneIsNoYounger(t *testing.T) {
+func TestStaleness_OlderView(t *testing.T) {
 	const second = lease.Instant(1e9)
 	f := &stalenessTracker{}
 	f.record(100, 10*second)

@@ -42,7 +42,7 @@ func value(s sdktrace.ReadOnlySpan, key attribute.Key) int64 {
 }
 
 // The spans of a commit's stages are contiguous, from the call until the view is published.
-func TestTracing_Commit_HasItsStages(t *testing.T) {
+func TestTracing_CommitStages(t *testing.T) {
 	recorded(t, func(t *testing.T, c *cluster, r *tracetest.SpanRecorder, tracer trace.Tracer) {
 		l := c.leader(nil)
 		l.disk.Slow(20 * time.Millisecond)
@@ -80,7 +80,7 @@ func TestTracing_Commit_HasItsStages(t *testing.T) {
 }
 
 // A call that needs many batches has spans for the first ones, and records their total number.
-func TestTracing_ManyBatches_SpansAreBounded(t *testing.T) {
+func TestTracing_SpansAreBounded(t *testing.T) {
 	recorded(t, func(t *testing.T, c *cluster, r *tracetest.SpanRecorder, tracer trace.Tracer) {
 		l := c.leader(nil)
 		commands := make([][]byte, 30_000)
@@ -102,7 +102,7 @@ func TestTracing_ManyBatches_SpansAreBounded(t *testing.T) {
 }
 
 // The span of a failed commit has an error status.
-func TestTracing_CommitFails_SaysSo(t *testing.T) {
+func TestTracing_FailedCommit(t *testing.T) {
 	recorded(t, func(t *testing.T, c *cluster, r *tracetest.SpanRecorder, tracer trace.Tracer) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
@@ -140,7 +140,7 @@ func TestTracing_CommitFails_SaysSo(t *testing.T) {
 }
 
 // A call without a parent span is not traced.
-func TestTracing_NoSpan_NothingIsTraced(t *testing.T) {
+func TestTracing_NoParentSpan(t *testing.T) {
 	recorded(t, func(t *testing.T, c *cluster, r *tracetest.SpanRecorder, _ trace.Tracer) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))

@@ -58,7 +58,7 @@ func (s *state) owns(inc placement.Incarnation) (asked, all int) {
 	return asked, all
 }
 
-func TestDrain_AsksForAFewAtATime(t *testing.T) {
+func TestDrain_RespectsWindow(t *testing.T) {
 	for name, leave := range map[string]func(s *state, inc placement.Incarnation) fsm.Body{
 		"draining": func(_ *state, inc placement.Incarnation) fsm.Body { return &fsm.Drain{Incarnation: inc} },
 		"blocked":  func(*state, placement.Incarnation) fsm.Body { return blockMember("a") },
@@ -118,7 +118,7 @@ func TestDrain_AsksForAFewAtATime(t *testing.T) {
 }
 
 // A placement that is being moved still goes to its target if its owner starts to drain.
-func TestDrain_MovedMeanwhile_GoesWhereItWasTold(t *testing.T) {
+func TestDrain_KeepsMoveTarget(t *testing.T) {
 	var a placement.Incarnation
 	s, d := begun(t, func(s *state) {
 		a = s.join("a")
@@ -140,7 +140,7 @@ func TestDrain_MovedMeanwhile_GoesWhereItWasTold(t *testing.T) {
 }
 
 // A drain that is flagged right after a step has loaded its view is found by the next step.
-func TestDrain_BeginsAsAStepDoes_IsNotForgotten(t *testing.T) {
+func TestDrain_RacesStep(t *testing.T) {
 	var a placement.Incarnation
 	s, d := begun(t, func(s *state) {
 		a = s.join("a")
@@ -159,7 +159,7 @@ func TestDrain_BeginsAsAStepDoes_IsNotForgotten(t *testing.T) {
 }
 
 // The next tenure continues a drain from the replicated state.
-func TestDrain_NextTenure_GoesOn(t *testing.T) {
+func TestDrain_ResumesInNextTenure(t *testing.T) {
 	var a placement.Incarnation
 	s, d := begun(t, func(s *state) {
 		a = s.join("a")
@@ -188,7 +188,7 @@ func TestDrain_NextTenure_GoesOn(t *testing.T) {
 }
 
 // A failed proposal is retried until the drain is turned off.
-func TestDrain_ProposalFails_IsMadeAgainUntilUndrained(t *testing.T) {
+func TestDrain_RetriesFailedProposal(t *testing.T) {
 	var a placement.Incarnation
 	s, d := begun(t, func(s *state) {
 		a = s.join("a")
@@ -212,7 +212,7 @@ func TestDrain_ProposalFails_IsMadeAgainUntilUndrained(t *testing.T) {
 
 // No incarnation of a blocked member can renew its lease, whatever it owns, even after the block
 // has expired. It ends once it has released everything, or when its lease expires.
-func TestKeepalive_BlockedMember_GetsNoMoreTimeAndEnds(t *testing.T) {
+func TestBlocked_GetsNoRenewal(t *testing.T) {
 	var former, current, empty, other placement.Incarnation
 	s, d := begun(t, func(s *state) {
 		former = s.join("a")
@@ -282,7 +282,7 @@ func TestKeepalive_BlockedMember_GetsNoMoreTimeAndEnds(t *testing.T) {
 
 // The end of a blocked member is proposed again after a failure, but not while a proposal is in
 // flight.
-func TestBlocked_EndProposalFails_IsMadeAgain(t *testing.T) {
+func TestBlocked_RetriesFailedEnd(t *testing.T) {
 	var a placement.Incarnation
 	s, d := begun(t, func(s *state) {
 		a = s.join("a")
@@ -309,7 +309,7 @@ func TestBlocked_EndProposalFails_IsMadeAgain(t *testing.T) {
 
 // The pending placements of a blocked member fail immediately and may go to another member, because
 // it may no longer confirm them.
-func TestBlocked_Claims_AreTakenAway(t *testing.T) {
+func TestBlocked_FailsPendingPlacements(t *testing.T) {
 	var a, b placement.Incarnation
 	s, d := begun(t, func(s *state) {
 		a = s.join("a")
@@ -379,7 +379,7 @@ func TestEnd_WaitsForTheLease(t *testing.T) {
 	}
 }
 
-func TestOverdue_KindSaysHowLong(t *testing.T) {
+func TestOverdue_UsesKindTimeout(t *testing.T) {
 	s, d := begun(t, func(s *state) {
 		s.join("a")
 		s.do(&fsm.SetKind{Kind: "file", Settings: placement.KindSettings{ConfirmMs: 500, Attempts: 1}})
@@ -403,7 +403,7 @@ func TestOverdue_KindSaysHowLong(t *testing.T) {
 
 // A drain never exceeds its rate, even after a stall or in the next tenure. A blocked member drains
 // without a rate limit.
-func TestDrain_AtARate_AsksForSoManyASecond(t *testing.T) {
+func TestDrain_RespectsRate(t *testing.T) {
 	const rate, n = 20, 500
 	var a placement.Incarnation
 	s, d := begun(t, func(s *state) {

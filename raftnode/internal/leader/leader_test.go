@@ -134,7 +134,7 @@ func orders(t *testing.T, s *Session) []Order {
 	return list
 }
 
-func TestDriver_NewSession_IsOrderedEverythingAnew(t *testing.T) {
+func TestAttach_ResendsOrders(t *testing.T) {
 	var inc placement.Incarnation
 	var settled, pending fsm.Result
 	s, d := begun(t, func(s *state) {
@@ -181,7 +181,7 @@ func TestDriver_NewSession_IsOrderedEverythingAnew(t *testing.T) {
 	}
 }
 
-func TestDriver_MemberEnds_SessionIsGone(t *testing.T) {
+func TestSession_EndsWithMember(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) { inc = s.join("a") })
 	session, err := d.Attach(inc)
@@ -207,7 +207,7 @@ func TestDriver_MemberEnds_SessionIsGone(t *testing.T) {
 }
 
 // A resync detects a member whose end was among the lost changes.
-func TestDriver_ChangesLost_MemberEndIsFound(t *testing.T) {
+func TestResync_FindsEndedMember(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) { inc = s.join("a") })
 	session, err := d.Attach(inc)
@@ -228,7 +228,7 @@ func TestDriver_ChangesLost_MemberEndIsFound(t *testing.T) {
 	d.Watches.Unwatch(w) // allowed after the watch has fired
 }
 
-func TestDriver_Keepalive_OfThisTenureAlone(t *testing.T) {
+func TestKeepalive_NeedsOwnTenure(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) { inc = s.join("a") })
 	s.now = s.now.Add(2 * time.Second)
@@ -248,7 +248,7 @@ func TestDriver_Keepalive_OfThisTenureAlone(t *testing.T) {
 	}
 }
 
-func TestDriver_LeaseEnds_ExpiryIsProposedUntilItIsDone(t *testing.T) {
+func TestExpiry_RetriedUntilApplied(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) { inc = s.join("a") })
 	s.now = s.now.Add(full - 1)
@@ -294,7 +294,7 @@ func (s *state) between(d *Driver, do func()) {
 
 // A keepalive loads the view and renews the lease atomically. If an expiry were applied in between,
 // the lease table would have dropped the member, and would renew an ended incarnation.
-func TestDriver_MemberExpiredWhileAnswered_IsRefused(t *testing.T) {
+func TestKeepalive_RacesExpiry(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) { inc = s.join("a") })
 	s.now = s.now.Add(full)
@@ -309,7 +309,7 @@ func TestDriver_MemberExpiredWhileAnswered_IsRefused(t *testing.T) {
 }
 
 // A superseded member that is still alive gets placements again once its successor has ended.
-func TestDriver_OutlivesItsSuccessor_StandsAgain(t *testing.T) {
+func TestReinstate_AfterSuccessorEnds(t *testing.T) {
 	var old, next placement.Incarnation
 	s, d := begun(t, func(s *state) { old, next = s.join("a"), s.join("a") })
 	keep := func() placement.MemberState {
@@ -339,7 +339,7 @@ func TestDriver_OutlivesItsSuccessor_StandsAgain(t *testing.T) {
 
 // A draining member stays draining when it is reinstated, even if it renewed its lease twice before
 // that.
-func TestDriver_OutlivesItsSuccessorWhileItDrains_DrainsOn(t *testing.T) {
+func TestReinstate_KeepsDrain(t *testing.T) {
 	var old placement.Incarnation
 	s, d := begun(t, func(s *state) {
 		old = s.join("a")
@@ -364,7 +364,7 @@ func TestDriver_OutlivesItsSuccessorWhileItDrains_DrainsOn(t *testing.T) {
 	}
 }
 
-func TestDriver_OwnerDoesNotConfirm_NextCandidate(t *testing.T) {
+func TestOverdue_TriesNextCandidate(t *testing.T) {
 	s, d := begun(t, func(s *state) {
 		s.join("a")
 		s.join("b")
@@ -408,7 +408,7 @@ func TestDriver_OwnerDoesNotConfirm_NextCandidate(t *testing.T) {
 	}
 }
 
-func TestDriver_Failures_AreFewAndForgotten(t *testing.T) {
+func TestFailures_BoundedAndExpire(t *testing.T) {
 	s, d := begun(t, nil)
 	inc := s.join("a")
 	for i := range placement.AttemptsMax + 5 {
@@ -431,7 +431,7 @@ func TestDriver_Failures_AreFewAndForgotten(t *testing.T) {
 
 // Recorded failures belong to one placement. They are dropped when a placement starts, and when
 // anything but a failure ends it.
-func TestDriver_Failures_AreOfOnePlacement(t *testing.T) {
+func TestFailures_PerPlacement(t *testing.T) {
 	pending := placement.Entry{Phase: placement.Pending, Epoch: 7}
 	next := placement.Entry{Phase: placement.Pending, Epoch: 8, Attempt: 1}
 	ended := func(cause fsm.Cause) fsm.Change {
@@ -481,7 +481,7 @@ func told(w *Watch) bool {
 	}
 }
 
-func TestDriver_Watch_IsToldOnce(t *testing.T) {
+func TestWatch_FiresOnce(t *testing.T) {
 	s, d := begun(t, func(s *state) { s.join("a") })
 	one, other, same, gone := d.Watches.Watch(id(1)), d.Watches.Watch(id(2)), d.Watches.Watch(id(1)), d.Watches.Watch(id(1))
 	d.Watches.Unwatch(gone)
@@ -501,7 +501,7 @@ func TestDriver_Watch_IsToldOnce(t *testing.T) {
 
 // Completed removals wake only the calls that wait for one, not the possibly thousands that wait
 // for a confirmation.
-func TestDriver_Watch_RemovalsComplete_WhoWaitsForOneIsTold(t *testing.T) {
+func TestWatch_CompletedRemovals(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) {
 		inc = s.join("a")
@@ -542,7 +542,7 @@ func TestDriver_Watch_RemovalsComplete_WhoWaitsForOneIsTold(t *testing.T) {
 	}
 }
 
-func TestSession_OrdersWaitInTheirOrder(t *testing.T) {
+func TestSession_KeepsOrderSequence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSession(1)
 		var want []Order
@@ -575,7 +575,7 @@ func TestSession_OrdersWaitInTheirOrder(t *testing.T) {
 	})
 }
 
-func TestSession_End_StaysTheFirst(t *testing.T) {
+func TestSession_KeepsFirstError(t *testing.T) {
 	s := newSession(1)
 	s.end(ErrGone)
 	s.end(ErrReplaced)
@@ -586,7 +586,7 @@ func TestSession_End_StaysTheFirst(t *testing.T) {
 }
 
 // A member that does not take its orders loses its session, so the leader's memory stays bounded.
-func TestSession_TooManyOrders_IsOver(t *testing.T) {
+func TestSession_EndsIfTooSlow(t *testing.T) {
 	s := newSession(1)
 	s.add(make([]Order, ordersMax)...)
 	if list, err := s.Next(t.Context()); err != nil || len(list) != ordersMax {
@@ -605,7 +605,7 @@ func TestSession_TooManyOrders_IsOver(t *testing.T) {
 
 // A member runs a limited number of activations concurrently. Those that time out in its queue were
 // never attempted and do not count as crashes. The member still gets stop orders for them.
-func TestOverdue_BehindTooManyOthers_WasNotTried(t *testing.T) {
+func TestOverdue_QueuedIsNoCrash(t *testing.T) {
 	const n = placement.ActivatingMax + 10
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) {
@@ -639,7 +639,7 @@ func TestOverdue_BehindTooManyOthers_WasNotTried(t *testing.T) {
 
 // The servers once ran with --member-ttl 1h and now use a few seconds. Once all of the long leases
 // have expired, an unresponsive member expires after the TTL that it was granted.
-func TestDriver_TTLWasLongerOnce_MemberExpiresByItsOwn(t *testing.T) {
+func TestExpiry_UsesGrantedTTL(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) {
 		s.apply(fsm.EncodeStart(fsm.Start{Server: "s1", ClusterID: "c", MemberTTL: uint64(time.Hour), Time: 1}))
@@ -660,7 +660,7 @@ func TestDriver_TTLWasLongerOnce_MemberExpiresByItsOwn(t *testing.T) {
 
 // A tenure lowers the recorded lease durations once all earlier leases have expired, and not
 // before, so that later tenures need not wait for them.
-func TestDriver_LeasesWereLongerOnce_AreWaitedForOnce(t *testing.T) {
+func TestDriver_LowersRecordedLeases(t *testing.T) {
 	for _, former := range []fsm.Start{
 		{ClusterID: "c", MemberTTL: uint64(time.Hour), ReadLease: uint64(time.Minute)},
 		{ClusterID: "c", MemberTTL: uint64(time.Second), ReadLease: uint64(time.Hour)},

@@ -11,7 +11,7 @@ import (
 
 // A resync of a large state is slow and works on the view from its start. Members that join and
 // renew their leases meanwhile must stay alive.
-func TestDriver_MemberJoinsWhileTheStateIsLookedAt_IsKept(t *testing.T) {
+func TestResync_KeepsNewMember(t *testing.T) {
 	s, d := begun(t, nil)
 	before := s.view
 	inc := s.join("a")
@@ -34,7 +34,7 @@ func TestDriver_MemberJoinsWhileTheStateIsLookedAt_IsKept(t *testing.T) {
 
 // An expiry in flight still blocks renewals, even if its subject is newer than the view of the
 // resync.
-func TestDriver_ExpiryIsOnItsWayWhileTheStateIsLookedAt_NobodyIsKept(t *testing.T) {
+func TestResync_KeepsExpiryInFlight(t *testing.T) {
 	s, d := begun(t, nil)
 	before := s.view
 	inc, id := s.join("a"), s.open(4*time.Second)
@@ -62,7 +62,7 @@ func TestDriver_ExpiryIsOnItsWayWhileTheStateIsLookedAt_NobodyIsKept(t *testing.
 
 // A resync sends its orders when it finishes, and it may take longer than the confirmation timeout.
 // That timeout must start with the order.
-func TestDriver_LookTakesLongerThanAnActivation_OwnerHasItsTime(t *testing.T) {
+func TestResync_TimeoutStartsWithOrder(t *testing.T) {
 	s, d := begun(t, nil)
 	session, err := d.Attach(s.join("a"))
 	if err != nil {

@@ -31,7 +31,7 @@ func (s *state) doAll(n int, body func(i int) fsm.Body) {
 }
 
 // A reconnecting member may have more pending orders than its queue normally holds.
-func TestDriver_Attach_MoreToDoThanMayWait_IsOrdered(t *testing.T) {
+func TestAttach_MoreOrdersThanLimit(t *testing.T) {
 	var inc placement.Incarnation
 	s, d := begun(t, func(s *state) {
 		inc = s.join("a")
@@ -49,7 +49,7 @@ func TestDriver_Attach_MoreToDoThanMayWait_IsOrdered(t *testing.T) {
 }
 
 // After a total outage, the leases of all members expire together.
-func TestDriver_ManyLeasesEndAtOnce_QueueHasRoom(t *testing.T) {
+func TestExpiry_SplitIntoBatches(t *testing.T) {
 	const members = placement.BatchCommandsMax + 1
 	s, d := begun(t, func(s *state) {
 		s.doAll(members, func(i int) fsm.Body {
@@ -74,7 +74,7 @@ func TestDriver_ManyLeasesEndAtOnce_QueueHasRoom(t *testing.T) {
 
 // A rack of members ends while other members have many pending placements. No lease is renewed
 // until those ends are handled, so their cost must not grow with the pending placements.
-func TestDriver_ManyMembersEnd_TakesNoLongerForWhatOthersHaveToDo(t *testing.T) {
+func TestMemberEnd_IndependentOfOtherOrders(t *testing.T) {
 	changes := make([]fsm.Change, 2000)
 	for i := range changes {
 		changes[i] = fsm.Change{Type: fsm.MemberEnded, Member: &placement.Member{Incarnation: placement.Incarnation(1<<40 + i)}}
@@ -99,7 +99,7 @@ func TestDriver_ManyMembersEnd_TakesNoLongerForWhatOthersHaveToDo(t *testing.T) 
 
 // After a leader change, all members reconnect together. The cost of each Attach must not grow with
 // the orders of other members.
-func TestDriver_Attach_TakesNoLongerForWhatOthersHaveToDo(t *testing.T) {
+func TestAttach_IndependentOfOtherOrders(t *testing.T) {
 	took := func(pending int) time.Duration {
 		var inc placement.Incarnation
 		_, d := begun(t, func(s *state) {

@@ -181,7 +181,7 @@ func pair(t *testing.T, f func(t *testing.T, n *pipes, a, b *Port, ha, hb *host)
 	})
 }
 
-func TestPort_DialByName_ReachesRaftAndPeer(t *testing.T) {
+func TestPort_DialByName(t *testing.T) {
 	pair(t, func(t *testing.T, _ *pipes, a, b *Port, _, _ *host) {
 		for name, end := range map[string]struct {
 			dial   func() (net.Conn, error)
@@ -221,7 +221,7 @@ func TestPort_DialByName_ReachesRaftAndPeer(t *testing.T) {
 	})
 }
 
-func TestPort_Dial_Fails(t *testing.T) {
+func TestPort_DialErrors(t *testing.T) {
 	pair(t, func(t *testing.T, n *pipes, a, b *Port, ha, hb *host) {
 		silent, _ := n.Listen("silent:1")
 		var tasks sync.WaitGroup
@@ -276,7 +276,7 @@ func TestPort_Dial_Fails(t *testing.T) {
 	})
 }
 
-func TestPort_Hello_IsAnsweredAndOver(t *testing.T) {
+func TestPort_Hello(t *testing.T) {
 	pair(t, func(t *testing.T, _ *pipes, a, b *Port, _, _ *host) {
 		g, err := a.Hello(t.Context(), "b:1", []byte(`{"x":1}`))
 		if err != nil || g.Server != "b" || string(g.Hello) != `{"x":1}` {
@@ -292,7 +292,7 @@ func TestPort_Hello_IsAnsweredAndOver(t *testing.T) {
 }
 
 // Connections rejected by the handshake limit are not leaked.
-func TestPort_TooManyStrangers_NothingOfThemIsKept(t *testing.T) {
+func TestPort_HandshakeLimitLeaksNothing(t *testing.T) {
 	pair(t, func(t *testing.T, n *pipes, a, b *Port, _, _ *host) {
 		for range handshakesMax + 100 {
 			c, err := n.Dial(t.Context(), "b:1")
@@ -310,7 +310,7 @@ func TestPort_TooManyStrangers_NothingOfThemIsKept(t *testing.T) {
 }
 
 // A connection that no listener accepts is closed.
-func TestPort_NobodyAccepts_ConnectionIsClosed(t *testing.T) {
+func TestPort_ClosesUnacceptedConnection(t *testing.T) {
 	pair(t, func(t *testing.T, _ *pipes, a, _ *Port, _, _ *host) {
 		c, err := a.DialPeer(t.Context(), "b")
 		if err != nil {
@@ -324,7 +324,7 @@ func TestPort_NobodyAccepts_ConnectionIsClosed(t *testing.T) {
 	})
 }
 
-func TestPort_CloseStreams_PortGoesOn(t *testing.T) {
+func TestPort_CloseStreams(t *testing.T) {
 	pair(t, func(t *testing.T, _ *pipes, a, b *Port, _, _ *host) {
 		connect := func() (net.Conn, net.Conn) {
 			ch := make(chan net.Conn, 1)
@@ -354,7 +354,7 @@ func TestPort_CloseStreams_PortGoesOn(t *testing.T) {
 	})
 }
 
-func TestPort_Close_EndsEverythingOnce(t *testing.T) {
+func TestPort_Close(t *testing.T) {
 	pair(t, func(t *testing.T, n *pipes, a, b *Port, _, hb *host) {
 		var tasks sync.WaitGroup
 		for _, accept := range []func() (net.Conn, error){b.Raft().Accept, b.Peer().Accept} {
@@ -392,7 +392,7 @@ func TestPort_Close_EndsEverythingOnce(t *testing.T) {
 }
 
 // Close aborts a dial to an unresponsive address.
-func TestPort_CloseWhileItConnects_Ends(t *testing.T) {
+func TestPort_CloseAbortsDial(t *testing.T) {
 	pair(t, func(t *testing.T, n *pipes, a, _ *Port, _, _ *host) {
 		if _, err := n.Listen("silent:1"); err != nil { // never accepts
 			t.Fatal(err)
@@ -421,7 +421,7 @@ func TestPort_CloseWhileItConnects_Ends(t *testing.T) {
 }
 
 // Closing the Raft layer leaves the peer listener open.
-func TestPort_RaftLayerClosed_PeersGoOn(t *testing.T) {
+func TestPort_CloseRaftKeepsPeerListener(t *testing.T) {
 	pair(t, func(t *testing.T, _ *pipes, a, b *Port, _, _ *host) {
 		_ = b.Raft().Close()
 		_ = b.Raft().Close()
@@ -451,7 +451,7 @@ func TestPort_RaftLayerClosed_PeersGoOn(t *testing.T) {
 }
 
 // Accept errors, such as running out of file descriptors, are retried with backoff.
-func TestPort_AcceptFails_IsTriedAgain(t *testing.T) {
+func TestPort_RetriesAccept(t *testing.T) {
 	pair(t, func(t *testing.T, n *pipes, a, _ *Port, _, _ *host) {
 		begin := time.Now()
 		for range 12 {
@@ -467,7 +467,7 @@ func TestPort_AcceptFails_IsTriedAgain(t *testing.T) {
 	})
 }
 
-func TestPort_Garbage_IsToldWithWhatItBeginsWith(t *testing.T) {
+func TestPort_ReportsGarbage(t *testing.T) {
 	pair(t, func(t *testing.T, n *pipes, _, _ *Port, _, hb *host) {
 		for _, b := range []string{"GET / HTTP/1.1\r\n", "BRTH\x02\x01\x00\x00\x00\x00"} {
 			c, err := n.Dial(t.Context(), "b:1")
@@ -485,7 +485,7 @@ func TestPort_Garbage_IsToldWithWhatItBeginsWith(t *testing.T) {
 	})
 }
 
-func TestRefusedError_SaysWhoAndWhy(t *testing.T) {
+func TestRefusedError_Message(t *testing.T) {
 	err := fmt.Errorf("dial: %w", &RefusedError{By: "s2", Reason: ReasonOtherDisk, Detail: "s1 is known with another disk"})
 	if want := "server s2 refused the connection: other disk: s1 is known with another disk"; !strings.Contains(err.Error(), want) {
 		t.Errorf("%v, want %q in it", err, want)

@@ -59,14 +59,14 @@ func bushyBolt(t *testing.T) string {
 }
 
 // An I/O error is returned as such, not as corruption.
-func TestCheckBolt_CannotBeRead_SaysWhy(t *testing.T) {
+func TestCheckBolt_ReturnsIOError(t *testing.T) {
 	var c *CorruptError
 	if _, err := checkBolt(t.TempDir()); !errors.Is(err, syscall.EISDIR) || errors.As(err, &c) {
 		t.Errorf("a directory: %v", err)
 	}
 }
 
-func TestCheckBolt_WholeFile_NamesItsBuckets(t *testing.T) {
+func TestCheckBolt_ListsBuckets(t *testing.T) {
 	buckets, err := checkBolt(bushyBolt(t))
 	if slices.Sort(buckets); err != nil || !slices.Equal(buckets, []string{"empty", "large", "small"}) {
 		t.Errorf("%q, %v", buckets, err)
@@ -78,7 +78,7 @@ func TestCheckBolt_WholeFile_NamesItsBuckets(t *testing.T) {
 
 // bbolt must be able to open and read every file that passes the check, because it has assertions
 // on its own goroutines that cannot be recovered from.
-func TestCheckBolt_FlippedBytes_BboltIsNeverAskedInVain(t *testing.T) {
+func TestCheckBolt_FlippedBytes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -142,7 +142,7 @@ func tryBolt(t *testing.T, path string, at int64, x byte, what string) {
 }
 
 // If the newer meta page is corrupt, bbolt falls back to the older one and loses the last commit.
-func TestCheckBolt_EitherMetaPageDamaged_IsRefused(t *testing.T) {
+func TestCheckBolt_RejectsCorruptMetaPage(t *testing.T) {
 	path := bushyBolt(t)
 	whole, err := os.ReadFile(path)
 	if err != nil {
@@ -160,7 +160,7 @@ func TestCheckBolt_EitherMetaPageDamaged_IsRefused(t *testing.T) {
 }
 
 // A flipped byte in the vote file is either detected or does not affect the values read.
-func TestVoteStore_FlippedByte_IsRefusedOrHarmless(t *testing.T) {
+func TestVoteStore_FlippedByte(t *testing.T) {
 	path := filepath.Join(t.TempDir(), voteFile)
 	s, err := openVoteStore(path, testGuard(t))
 	if err != nil {
@@ -206,7 +206,7 @@ func TestVoteStore_FlippedByte_IsRefusedOrHarmless(t *testing.T) {
 }
 
 // Files that were being created during a power loss were never used, and are recreated.
-func TestStores_UnfinishedFiles_AreMadeAgain(t *testing.T) {
+func TestStores_RecreatesUnfinishedFiles(t *testing.T) {
 	path := t.TempDir()
 	for _, name := range []string{logFile, voteFile} {
 		if err := os.WriteFile(filepath.Join(path, name), make([]byte, 100), 0o600); err != nil {
@@ -218,7 +218,7 @@ func TestStores_UnfinishedFiles_AreMadeAgain(t *testing.T) {
 }
 
 // A file with another store's bucket is not treated as an empty store.
-func TestStores_FilesExchanged_AreRefused(t *testing.T) {
+func TestStores_RejectsSwappedFiles(t *testing.T) {
 	path := filled(t, 3)
 	log, vote, other := filepath.Join(path, logFile), filepath.Join(path, voteFile), filepath.Join(path, "other")
 	if err := errors.Join(os.Rename(log, other), os.Rename(vote, log), os.Rename(other, vote)); err != nil {
@@ -230,7 +230,7 @@ func TestStores_FilesExchanged_AreRefused(t *testing.T) {
 	}
 }
 
-func TestIdentity_FlippedByte_IsRefused(t *testing.T) {
+func TestIdentity_RejectsFlippedByte(t *testing.T) {
 	path := filled(t, 1)
 	file := filepath.Join(path, identityFile)
 	whole, err := os.ReadFile(file)

@@ -12,7 +12,7 @@ import (
 
 // When a paused process resumes, its timers fire immediately. That must not count as a stalled
 // disk.
-func TestGuard_ProcessWasStopped_GoesOn(t *testing.T) {
+func TestGuard_SurvivesProcessPause(t *testing.T) {
 	const stall = 500 * time.Millisecond
 	if os.Getenv("BERTH_TEST_GUARD") != "" {
 		g := NewGuard(stall, func(err error) {
@@ -34,7 +34,7 @@ func TestGuard_ProcessWasStopped_GoesOn(t *testing.T) {
 		// the second barely exceeds the stall timeout
 		stopped := []time.Duration{2 * stall, stall + stall/16}[i%2]
 		tasks.Go(func() {
-			cmd := exec.Command(os.Args[0], "-test.run=^TestGuard_ProcessWasStopped_GoesOn$")
+			cmd := exec.Command(os.Args[0], "-test.run=^TestGuard_SurvivesProcessPause$")
 			cmd.Env = append(os.Environ(), "BERTH_TEST_GUARD=1")
 			pipe, err := cmd.StdoutPipe()
 			if err != nil {

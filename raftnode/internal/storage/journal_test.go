@@ -181,7 +181,7 @@ func sameLogs(a, b []raft.Log) bool {
 // After a power loss at any point, appended entries are present, deleted entries are absent, and an
 // operation in progress is applied completely or not at all. The same holds for another power loss
 // right after the restart.
-func TestJournal_PowerIsLost_NothingElseIs(t *testing.T) {
+func TestJournal_PowerLoss(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -274,7 +274,7 @@ func TestJournal_PowerIsLost_NothingElseIs(t *testing.T) {
 }
 
 // Corrupting any one block never loses entries silently.
-func TestJournal_DamagedBlock_NothingIsLost(t *testing.T) {
+func TestJournal_CorruptBlock(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -316,7 +316,7 @@ func TestJournal_DamagedBlock_NothingIsLost(t *testing.T) {
 
 // An incomplete record followed by a larger incomplete record does not prevent recovery, because
 // they only overwrite blocks that are no longer needed.
-func TestJournal_CutShortTwice_StartsAgain(t *testing.T) {
+func TestJournal_TwoTornRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for seed := range uint64(longtest.Rounds(50, 5)) {
 			r := rand.New(rand.NewPCG(seed, 7))
@@ -382,7 +382,7 @@ func (s slowBackingStore) DeleteRange(first, last uint64) error {
 
 // Time spent waiting for a flush does not count toward a write's stall timeout, so a slow disk does
 // not stop the server.
-func TestJournal_SlowDisk_EndsNoServer(t *testing.T) {
+func TestJournal_SlowDiskIsNotFatal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		guard := NewGuard(5*time.Second, func(err error) { t.Errorf("the guard stopped the server: %v", err) })
 		file := newVolatile()
@@ -473,7 +473,7 @@ func (s *failingBackingStore) StoreLogs(l []*raft.Log) error {
 }
 
 // If the disk fails at any stage of an append, the entry is not acknowledged and the server stops.
-func TestJournal_DiskFails_NothingIsAcknowledged(t *testing.T) {
+func TestJournal_DiskErrorFailsAppend(t *testing.T) {
 	for name, fail := range map[string]func(*volatileFile, *failingBackingStore){
 		"write": func(f *volatileFile, _ *failingBackingStore) { f.refuses = syscall.ENOSPC },
 		"sync":  func(f *volatileFile, _ *failingBackingStore) { f.err = syscall.EIO },

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestReadLog_OfAnEndedServer_GivesEntriesAndChangesNothing(t *testing.T) {
+func TestReadLog_ReadsWithoutModifying(t *testing.T) {
 	path := filled(t, 9)
 	before, err := os.ReadFile(filepath.Join(path, logFile))
 	if err != nil {
@@ -33,7 +33,7 @@ func TestReadLog_OfAnEndedServer_GivesEntriesAndChangesNothing(t *testing.T) {
 	}
 }
 
-func TestReadLog_BadDirectory_Refused(t *testing.T) {
+func TestReadLog_RejectsBadDirectory(t *testing.T) {
 	none := func(*raft.Log) error { return nil }
 	missing := filepath.Join(t.TempDir(), "missing")
 	if err := ReadLog(missing, none); !errors.Is(err, ErrIncomplete) {

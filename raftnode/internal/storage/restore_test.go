@@ -51,7 +51,7 @@ func checkRestored(t *testing.T, path string) {
 	}
 }
 
-func TestRestore_MakesADirectory(t *testing.T) {
+func TestRestore_CreatesDirectory(t *testing.T) {
 	for _, path := range []string{t.TempDir(), filepath.Join(t.TempDir(), "not", "there")} {
 		if err := Restore(path, testIdentity, restoredView(), Progress{}); err != nil {
 			t.Fatal(err)
@@ -65,7 +65,7 @@ func TestRestore_MakesADirectory(t *testing.T) {
 }
 
 // The root of a new file system contains lost+found, and still counts as empty.
-func TestRestore_DirectoryIsAMountPoint_IsFilled(t *testing.T) {
+func TestRestore_IgnoresLostAndFound(t *testing.T) {
 	path := t.TempDir()
 	if err := os.Mkdir(filepath.Join(path, lostAndFound), 0o700); err != nil {
 		t.Fatal(err)
@@ -80,7 +80,7 @@ func TestRestore_DirectoryIsAMountPoint_IsFilled(t *testing.T) {
 }
 
 // An interrupted restore is rejected as a data directory, and can be run again.
-func TestRestore_Unfinished_IsRefusedAndMadeAgain(t *testing.T) {
+func TestRestore_Interrupted(t *testing.T) {
 	for _, missing := range [][]string{
 		{}, {identityFile}, {identityFile, snapshotsDir}, {identityFile, snapshotsDir, voteFile}, {identityFile, snapshotsDir, voteFile, logFile},
 	} {
@@ -110,7 +110,7 @@ func TestRestore_Unfinished_IsRefusedAndMadeAgain(t *testing.T) {
 
 // A restore that is interrupted while it writes its marker counts as started, so that no server
 // bootstraps a new cluster in the directory.
-func TestRestore_EndedAsItBegins_IsRefusedAndMadeAgain(t *testing.T) {
+func TestRestore_InterruptedMarker(t *testing.T) {
 	path := t.TempDir()
 	if err := os.WriteFile(filepath.Join(path, restoringFile+".tmp"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -124,7 +124,7 @@ func TestRestore_EndedAsItBegins_IsRefusedAndMadeAgain(t *testing.T) {
 	checkRestored(t, path)
 }
 
-func TestRestore_DirectoryWithAnythingInIt_IsRefused(t *testing.T) {
+func TestRestore_RejectsNonEmpty(t *testing.T) {
 	for _, name := range []string{"notes.txt", identityFile, logFile, restoringFile + "x"} {
 		path := t.TempDir()
 		if err := os.WriteFile(filepath.Join(path, name), []byte("x"), 0o600); err != nil {
@@ -158,7 +158,7 @@ func TestRestore_DirectoryWithAnythingInIt_IsRefused(t *testing.T) {
 	checkRestored(t, path)
 }
 
-func TestRestore_InUse_IsRefused(t *testing.T) {
+func TestRestore_RejectsInUse(t *testing.T) {
 	path := t.TempDir()
 	d, err := OpenDir(path)
 	if err != nil {

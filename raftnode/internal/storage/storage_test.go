@@ -121,7 +121,7 @@ func reopen(path string) error {
 	return stores.Close()
 }
 
-func TestDir_InUse_IsRefusedWithTheHolder(t *testing.T) {
+func TestOpenDir_RejectsInUse(t *testing.T) {
 	path := t.TempDir()
 	d, err := OpenDir(path)
 	if err != nil {
@@ -141,7 +141,7 @@ func TestDir_InUse_IsRefusedWithTheHolder(t *testing.T) {
 	}
 }
 
-func TestDir_CannotBeMade_IsAnError(t *testing.T) {
+func TestOpenDir_CannotCreate(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -177,7 +177,7 @@ func TestIdentity_RoundTrip(t *testing.T) {
 	}
 }
 
-func TestStores_EverythingIsThereAgain(t *testing.T) {
+func TestStores_Reopen(t *testing.T) {
 	path := filled(t, 20, 5, 15)
 	d, stores := open(t, path, Identity{Stores: true})
 	defer d.Close()
@@ -220,7 +220,7 @@ func TestStores_EverythingIsThereAgain(t *testing.T) {
 
 // If a follower receives newer snapshots while it writes its own, it discards its own. That is not
 // a disk failure.
-func TestSnapshots_NewerOnesAreInstalledMeanwhile_IsNotKept(t *testing.T) {
+func TestSnapshots_DiscardsOutdated(t *testing.T) {
 	d, stores := open(t, t.TempDir(), testIdentity)
 	defer d.Close()
 	defer stores.Close()
@@ -241,7 +241,7 @@ func TestSnapshots_NewerOnesAreInstalledMeanwhile_IsNotKept(t *testing.T) {
 
 // A Close on a slow disk blocks another Close without stopping virtual time. With a mutex, this
 // test would hang.
-func TestSnapshots_ClosedOnASlowDisk_TimeGoesOn(t *testing.T) {
+func TestSnapshots_CloseInVirtualTime(t *testing.T) {
 	defer time.AfterFunc(time.Minute, func() { panic("virtual time has stopped") }).Stop()
 	synctest.Test(t, func(t *testing.T) {
 		d, stores := open(t, t.TempDir(), testIdentity)
@@ -264,7 +264,7 @@ func TestSnapshots_ClosedOnASlowDisk_TimeGoesOn(t *testing.T) {
 	})
 }
 
-func TestSnapshots_ClosedAtOnce_NewestIsWhole(t *testing.T) {
+func TestSnapshots_ConcurrentClose(t *testing.T) {
 	d, stores := open(t, t.TempDir(), testIdentity)
 	defer d.Close()
 	defer stores.Close()
@@ -291,7 +291,7 @@ func TestSnapshots_ClosedAtOnce_NewestIsWhole(t *testing.T) {
 
 // If a snapshot becomes corrupt while the server runs, a new one is due. If that is corrupt too,
 // the disk cannot be trusted and the server stops.
-func TestSnapshots_NewestIsDamaged_AnotherOneIsDue(t *testing.T) {
+func TestSnapshots_CorruptAtRuntime(t *testing.T) {
 	d, err := OpenDir(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -365,7 +365,7 @@ func TestSnapshots_NewestIsDamaged_AnotherOneIsDue(t *testing.T) {
 
 // A missing, truncated or corrupt file causes a typed error, and the directory is never treated as
 // new.
-func TestStores_DamagedDirectory_IsRefused(t *testing.T) {
+func TestStores_RejectsCorruptDirectory(t *testing.T) {
 	cut := func(name string, n int64) func(string) error {
 		return func(path string) error { return os.Truncate(filepath.Join(path, name), n) }
 	}
@@ -426,7 +426,7 @@ func TestStores_DamagedDirectory_IsRefused(t *testing.T) {
 	}
 }
 
-func TestStores_LogCutAnywhere_NeverFaults(t *testing.T) {
+func TestStores_TruncatedLog(t *testing.T) {
 	path := filled(t, 20)
 	whole, err := os.ReadFile(filepath.Join(path, logFile))
 	if err != nil {
@@ -443,7 +443,7 @@ func TestStores_LogCutAnywhere_NeverFaults(t *testing.T) {
 	}
 }
 
-func TestStores_DamagedSnapshot_OlderOneAndLogAreUsed(t *testing.T) {
+func TestStores_FallsBackToOlderSnapshot(t *testing.T) {
 	damage := map[string]func(dir string) error{
 		"state flipped":     func(dir string) error { return flipByte(filepath.Join(dir, "state.bin"), 40) },
 		"state cut":         func(dir string) error { return os.Truncate(filepath.Join(dir, "state.bin"), 20) },
@@ -480,7 +480,7 @@ func flipByte(path string, at int64) error {
 	return os.WriteFile(path, b, 0o600)
 }
 
-func TestStores_NoSnapshotReachesTheLog_IsRefused(t *testing.T) {
+func TestStores_RejectsGapBeforeLog(t *testing.T) {
 	path := filled(t, 20, 15)
 	d, stores := open(t, path, Identity{Stores: true})
 	if err := stores.Log.DeleteRange(1, 10); err != nil {
@@ -508,7 +508,7 @@ func TestStores_NoSnapshotReachesTheLog_IsRefused(t *testing.T) {
 
 // If the log was cleared for a snapshot whose metadata is now missing or invalid, the directory
 // must not be treated as empty.
-func TestStores_NoRecordOfTheSnapshotAndNoLog_IsRefused(t *testing.T) {
+func TestStores_RejectsLostSnapshotMetadata(t *testing.T) {
 	for name, damage := range map[string]func(meta string) error{
 		"cut":  func(meta string) error { return os.Truncate(meta, 20) },
 		"gone": os.Remove,
@@ -538,7 +538,7 @@ func TestStores_NoRecordOfTheSnapshotAndNoLog_IsRefused(t *testing.T) {
 
 // An installed snapshot becomes durable before the old log is cleared. A server that is killed in
 // between continues after the snapshot.
-func TestStores_KilledBeforeTheOldLogWasCleared_LogHasNoGap(t *testing.T) {
+func TestStores_ClearsLogBeforeSnapshot(t *testing.T) {
 	path := filled(t, 20, 50)
 	d, stores := open(t, path, Identity{Stores: true})
 	if err := stores.Log.StoreLog(&raft.Log{Index: 51, Term: 1}); err != nil { // as Raft does on the leader's next append
@@ -559,7 +559,7 @@ func TestStores_KilledBeforeTheOldLogWasCleared_LogHasNoGap(t *testing.T) {
 
 // A log is cleared if its entry at the snapshot's index has a different term. No leader's log would
 // match it, and the server would be sent the snapshot forever.
-func TestStores_KilledBeforeALogThatConflictsWasCleared_IsCleared(t *testing.T) {
+func TestStores_ClearsConflictingLog(t *testing.T) {
 	for _, last := range []uint64{20, 25} {
 		path := filled(t, last)
 		d, stores := open(t, path, Identity{Stores: true})
@@ -577,7 +577,7 @@ func TestStores_KilledBeforeALogThatConflictsWasCleared_IsCleared(t *testing.T) 
 
 // A deposed leader may have a long log when it receives a snapshot. Clearing it in one transaction
 // could exceed the stall timeout on every start.
-func TestStores_LongLogBehindTheSnapshot_IsClearedInPieces(t *testing.T) {
+func TestStores_ClearsLongLogInChunks(t *testing.T) {
 	path := filled(t, 1)
 	d, stores := open(t, path, Identity{Stores: true})
 	var entries []*raft.Log
@@ -605,7 +605,7 @@ func TestStores_LongLogBehindTheSnapshot_IsClearedInPieces(t *testing.T) {
 	_ = errors.Join(stores.Close(), d.Close())
 }
 
-func TestStores_UnfinishedSnapshot_IsRemoved(t *testing.T) {
+func TestStores_RemovesUnfinishedSnapshot(t *testing.T) {
 	path := filled(t, 3)
 	tmp := filepath.Join(path, snapshotsDir, "1-3-99.tmp")
 	if err := os.MkdirAll(tmp, 0o700); err != nil {
@@ -621,7 +621,7 @@ func TestStores_UnfinishedSnapshot_IsRemoved(t *testing.T) {
 
 // hashicorp/raft renames a snapshot into place before it is sealed. After a crash in between, it
 // must count as unfinished, not corrupt, because a new server has no log to fall back on.
-func TestStores_KilledBeforeTheSnapshotWasSealed_IsRemoved(t *testing.T) {
+func TestStores_RemovesUnsealedSnapshot(t *testing.T) {
 	for name, path := range map[string]string{"new": filled(t, 0), "with an older one": filled(t, 0, 20)} {
 		d, stores := open(t, path, Identity{Stores: true})
 		before, _ := stores.Snapshots.List()
@@ -647,7 +647,7 @@ func TestStores_KilledBeforeTheSnapshotWasSealed_IsRemoved(t *testing.T) {
 // An older snapshot is kept until a newer one is sealed. If the latest is corrupt and the server is
 // killed before it seals the next, the older one is the only copy of the compacted entries. Two
 // intact snapshots are kept, however many are corrupt.
-func TestStores_KilledBeforeTheSnapshotWasSealed_NewestWholeOneIsKept(t *testing.T) {
+func TestStores_KeepsIntactSnapshots(t *testing.T) {
 	path := filled(t, 20, 5, 15)
 	dirs, err := filepath.Glob(filepath.Join(path, snapshotsDir, "*-15-*"))
 	if err != nil || len(dirs) != 1 || flipByte(filepath.Join(dirs[0], stateFile), 40) != nil {
@@ -680,7 +680,7 @@ func TestStores_KilledBeforeTheSnapshotWasSealed_NewestWholeOneIsKept(t *testing
 
 // After a crash between the two writes of a vote, the previous vote must be intact
 // (hashicorp/raft#661).
-func TestVoteStore_CrashBetweenTermAndCandidate_LeavesTheOldVote(t *testing.T) {
+func TestVoteStore_VoteIsAtomic(t *testing.T) {
 	path := filepath.Join(t.TempDir(), voteFile)
 	vote := func() (uint64, string) {
 		s, err := openVoteStore(path, testGuard(t))
@@ -726,7 +726,7 @@ func TestVoteStore_CrashBetweenTermAndCandidate_LeavesTheOldVote(t *testing.T) {
 	}
 }
 
-func TestVoteStore_UnknownKey_HasTheTextThatRaftCompares(t *testing.T) {
+func TestVoteStore_NotFoundText(t *testing.T) {
 	s, err := openVoteStore(filepath.Join(t.TempDir(), voteFile), testGuard(t))
 	if err != nil {
 		t.Fatal(err)
@@ -761,7 +761,7 @@ func (s *slowStore) DeleteRange(a, b uint64) error {
 	return s.InmemStore.DeleteRange(a, b)
 }
 
-func TestGuard_StalledDisk_StopsTheServerOnce(t *testing.T) {
+func TestGuard_StopsOnStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type stop struct {
 			err   error
@@ -786,7 +786,7 @@ func TestGuard_StalledDisk_StopsTheServerOnce(t *testing.T) {
 	})
 }
 
-func TestGuard_FailingDisk_StopsTheServer(t *testing.T) {
+func TestGuard_StopsOnError(t *testing.T) {
 	full := errors.New("no space left on device")
 	var stopped []error
 	g := NewGuard(time.Minute, func(err error) { stopped = append(stopped, err) })
@@ -802,7 +802,7 @@ func TestGuard_FailingDisk_StopsTheServer(t *testing.T) {
 
 // A follower receives a snapshot on Raft's main goroutine. If the disk stalls there, no other write
 // starts, so the snapshot write itself must time out.
-func TestGuard_DiskFailsOrStallsUnderASnapshot_StopsTheServer(t *testing.T) {
+func TestGuard_CoversSnapshotWrites(t *testing.T) {
 	steps := []struct {
 		name string
 		do   func(*Stores, *raft.SnapshotSink) error
@@ -857,7 +857,7 @@ func TestGuard_DiskFailsOrStallsUnderASnapshot_StopsTheServer(t *testing.T) {
 
 // An unreadable page of a mapped file causes a descriptive error that stops the server, not a
 // crash. The test truncates the file, which raises the same signal.
-func TestGuard_PageOfAMappedFileIsGone_StopsTheServer(t *testing.T) {
+func TestGuard_StopsOnMmapFault(t *testing.T) {
 	for name, use := range map[string]func(*Stores) error{
 		"an entry is read": func(s *Stores) error { return s.Log.GetLog(1, new(raft.Log)) },
 		"the last index is read": func(s *Stores) error {
@@ -894,7 +894,7 @@ func TestGuard_PageOfAMappedFileIsGone_StopsTheServer(t *testing.T) {
 	}
 }
 
-func TestLog_DeleteRange_InPieces_LeavesNoGap(t *testing.T) {
+func TestLog_DeleteRangeInChunks(t *testing.T) {
 	store := &slowStore{InmemStore: raft.NewInmemStore()}
 	l := NewLog(store, func() error { return nil }, "log", testGuard(t))
 	for i := uint64(1); i <= 10_000; i++ {
@@ -915,7 +915,7 @@ func TestLog_DeleteRange_InPieces_LeavesNoGap(t *testing.T) {
 
 // StopLongWrites skips work that would delay shutdown and that the next start does not need.
 // Deleting a suffix still works, because Raft's next append replaces it.
-func TestStores_StopLongWrites_OthersGoOn(t *testing.T) {
+func TestStores_StopLongWrites(t *testing.T) {
 	path := filled(t, 10)
 	d, stores := open(t, path, Identity{Stores: true})
 	sink := beginSnapshot(t, stores, 10)
@@ -940,7 +940,7 @@ func TestStores_StopLongWrites_OthersGoOn(t *testing.T) {
 	}
 }
 
-func TestLog_OnTail_OnlyWhenTheLogReachedTheSnapshot(t *testing.T) {
+func TestLog_OnTail(t *testing.T) {
 	for _, tt := range []struct {
 		last, snapshot uint64
 		want           int
@@ -963,7 +963,7 @@ func TestLog_OnTail_OnlyWhenTheLogReachedTheSnapshot(t *testing.T) {
 
 // A killed server keeps the directory locked until its last write finishes, so its replacement
 // waits for the lock.
-func TestOpenDir_HolderIsGoing_WaitsForIt(t *testing.T) {
+func TestOpenDir_WaitsForLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := t.TempDir()
 		first, err := OpenDir(path)

@@ -94,7 +94,7 @@ func (x *endedMembers) watch(t *testing.T, s *Service, told func()) map[placemen
 }
 
 // If a rack of members ends, the state is scanned once, not once per member or per watcher.
-func TestWatcher_MembersEnd_ManyWatch_StateIsLookedThroughOnce(t *testing.T) {
+func TestEnded_ScansStateOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -122,7 +122,7 @@ func TestWatcher_MembersEnd_ManyWatch_StateIsLookedThroughOnce(t *testing.T) {
 
 // A slow watcher gets each placement exactly once, even if the cache entry is evicted or the
 // placements exceed the cache's limit.
-func TestWatcher_MembersEnd_EachPlacementIsToldOnce(t *testing.T) {
+func TestEnded_SendsEachPlacementOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -146,7 +146,7 @@ func TestWatcher_MembersEnd_EachPlacementIsToldOnce(t *testing.T) {
 
 // A watcher with EndsByMember gets every member's end after a rack failure without a scan, however
 // many placements they owned.
-func TestWatcher_RackFails_EndsByMember_AreAllTold(t *testing.T) {
+func TestEndsByMember_NeedsNoScan(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -168,7 +168,7 @@ func TestWatcher_RackFails_EndsByMember_AreAllTold(t *testing.T) {
 }
 
 // A cache entry lives while it is used, and then expires even if no other member ends.
-func TestEndings_NobodyAsksForAWhile_NothingIsKept(t *testing.T) {
+func TestEndedCache_Expires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var all endedMemberCache
 		x := endTogether(t, 1, 1, 0)
@@ -189,7 +189,7 @@ func TestEndings_NobodyAsksForAWhile_NothingIsKept(t *testing.T) {
 
 // The cache is bounded, but large entries do not evict each other. Otherwise two watchers would
 // cause a scan for every message.
-func TestEndings_MembersEndOneAfterTheOther_EachIsLookedForOnce(t *testing.T) {
+func TestEndedCache_KeepsLargeEntries(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -213,7 +213,7 @@ func TestEndings_MembersEndOneAfterTheOther_EachIsLookedForOnce(t *testing.T) {
 }
 
 // If the filter excludes a member's end, that event cannot stand for the member's placements.
-func TestWatcher_EndsByMember_FilterLeavesMembersOut_PlacementsAreTold(t *testing.T) {
+func TestEndsByMember_Filtered(t *testing.T) {
 	for _, x := range []struct {
 		request *apiv1.WatchRequest
 		told    int

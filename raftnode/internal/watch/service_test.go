@@ -26,7 +26,7 @@ type noStream struct {
 func (noStream) Context() context.Context { return context.Background() }
 
 // A watch beyond the limit is rejected with a reason and does not change the count.
-func TestWatch_TooMany_AreRefused(t *testing.T) {
+func TestWatch_Limit(t *testing.T) {
 	s := New(Config{})
 	s.count.Store(watchersMax)
 	if err := s.Watch(&apiv1.WatchRequest{}, noStream{}); reasonOf(err) != apiv1.ReasonOverloaded {
@@ -38,7 +38,7 @@ func TestWatch_TooMany_AreRefused(t *testing.T) {
 }
 
 // The cached encodings concatenate to a valid response, and each event is encoded only once.
-func TestWires_AreTheMessage(t *testing.T) {
+func TestEncodedEventCache(t *testing.T) {
 	w, ring := &encodedEventCache{}, &events.Ring{}
 	e := &events.Event{
 		Index: 7, Time: 1e12, Type: events.Placed, Now: placement.Settled, Identity: placement.Identity{Kind: "cart", Key: "1"}, Member: "m", Incarnation: 3, Epoch: 9,
@@ -115,7 +115,7 @@ func TestWatchFilter_Wants(t *testing.T) {
 
 // If one log entry ends an owner and places its identity again, the removal is sent before the new
 // placement.
-func TestWatcher_PlacedAgainAsItsOwnerEnds_EndIsToldFirst(t *testing.T) {
+func TestWatcher_RemovalBeforeReplacement(t *testing.T) {
 	id := placement.Identity{Kind: "cart", Key: "1"}
 	e := &events.Event{
 		Index: 7, Type: events.Placed, Now: placement.Pending, Identity: id, Member: "b", Incarnation: 3, Epoch: 9,

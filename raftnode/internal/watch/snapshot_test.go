@@ -34,7 +34,7 @@ func (r *restoring) AwaitIndex(_ context.Context, index uint64) (*snapshot.View,
 // A server that installs a snapshot restarts its event ring just before it publishes the new view.
 // A watcher that got the previous view could not continue after it, and would be sent it
 // repeatedly.
-func TestWatch_ServerInstallsASnapshot_FormerViewIsNotSent(t *testing.T) {
+func TestWatch_DuringSnapshotInstall(t *testing.T) {
 	m := fsm.New(snapshot.Empty())
 	if _, err := m.Apply(7, 1, fsm.EncodeStart(fsm.Start{Server: "s1", ClusterID: "C", Seed: 1})); err != nil {
 		t.Fatal(err)

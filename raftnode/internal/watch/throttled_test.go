@@ -17,7 +17,7 @@ import (
 
 // RETRY_THROTTLED matches filters for its identity or for the member of the last crash, and no
 // others. The accompanying block event has no member.
-func TestWatcher_RetryThrottled_IsToldToWhoWantsIt(t *testing.T) {
+func TestWatcher_FiltersRetryThrottled(t *testing.T) {
 	id := placement.Identity{Kind: "cart", Key: "eu/1"}
 	block := &fsm.BlockChange{Crashes: 4, Block: snapshot.Block{
 		Subject: snapshot.Subject{Identity: id}, By: fsm.BlockedByCrashes, Reason: "crash 4 in a row on m: crashed: bang", Since: 1_000_000, Until: 1_002_000,
@@ -70,7 +70,7 @@ func TestWatcher_RetryThrottled_IsToldToWhoWantsIt(t *testing.T) {
 }
 
 // In a snapshot, only the blocks created by crash loops represent throttled retries.
-func TestStateScan_BlocksOfCrashLoops_StandForWhatIsHeldBack(t *testing.T) {
+func TestStateScan_CrashLoopBlocks(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
 	put := func(by string, s snapshot.Subject) {
 		if err := e.PutBlock(snapshot.Block{Subject: s, By: by, Since: 1, Until: 2000}); err != nil {
