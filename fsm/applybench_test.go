@@ -123,7 +123,7 @@ func BenchmarkApply(b *testing.B) {
 				took := float64(time.Since(began).Nanoseconds()) / benchBatch
 				cpu += cpuTime(b) - cpuBegan
 				if err != nil || out.Results[0].Verdict != want {
-					b.Fatalf("%v, %+v", err, out)
+					b.Fatalf("Apply = %+v, %v; want %v", out, err, want)
 				}
 				began = time.Now()
 				for i, text := range texts {
@@ -172,7 +172,7 @@ func BenchmarkAlone(b *testing.B) {
 				out, err := m.Apply(v.Index+1+uint64(round), 1, data)
 				m.Publish()
 				if err != nil || out.Results[0].Verdict != placement.Done {
-					b.Fatalf("%v, %+v", err, out)
+					b.Fatalf("Apply = %+v, %v; want Done", out, err)
 				}
 			}
 			took := cpuTime(b) - began
@@ -208,7 +208,7 @@ func BenchmarkTopology(b *testing.B) {
 		m.Publish()
 		took := float64(time.Since(began).Nanoseconds())
 		if err != nil || out.Results[0].Verdict != placement.Done {
-			b.Fatalf("%v, %+v", err, out)
+			b.Fatalf("Apply = %+v, %v; want Done", out, err)
 		}
 		return took
 	}
@@ -267,7 +267,7 @@ func BenchmarkMemberDeath(b *testing.B) {
 			}
 		}
 		if settled, pending := m.Publish().Count(); settled+pending != 0 {
-			b.Fatalf("%d are left", settled+pending)
+			b.Fatalf("%d placements remain, want 0", settled+pending)
 		}
 	}
 	b.ReportMetric(median(ends), "end-ns")

@@ -38,7 +38,7 @@ func TestMachine_ExtremeNumbers(t *testing.T) {
 	}
 	retry := Command{Request: snapshot.RequestID{1}, Since: most, Again: true, Body: &Place{Identity: cart1}}
 	if r := a.one(retry); r.Verdict != placement.Already {
-		t.Errorf("a retry of the last index: %v", r.Verdict)
+		t.Errorf("retry with the largest Since: got %v, want Already", r.Verdict)
 	}
 	b, err := Encode(Command{Body: &Place{Identity: placement.Identity{Kind: "cart", Key: "2"}}})
 	if err != nil {
@@ -47,15 +47,15 @@ func TestMachine_ExtremeNumbers(t *testing.T) {
 	for _, index := range []uint64{1 << 62, most - 1, most} {
 		out, err := a.m.Apply(index, most, AppendEntry(nil, Batch{Term: most, Barrier: index - 1, Time: most}, [][]byte{b}))
 		if err != nil || !out.Results[0].Verdict.OK() {
-			t.Fatalf("index %d: %+v, %v", index, out, err)
+			t.Fatalf("Apply at index %d = %+v, %v; want success", index, out, err)
 		}
 	}
 	v := recode(t, a.m.Publish())
 	if v.Index != most || v.Time != most || v.BlockCount() != 0 || v.Digest() != v.RecomputeDigest() {
-		t.Errorf("index %d, time %d, %d blocks", v.Index, v.Time, v.BlockCount())
+		t.Errorf("got index %d, time %d and %d blocks; want MaxUint64, MaxUint64, 0 and a consistent digest", v.Index, v.Time, v.BlockCount())
 	}
 	if _, err := a.m.Apply(0, most, nil); err == nil {
-		t.Error("an index before the first was applied")
+		t.Error("Apply at index 0 succeeded, want an error")
 	}
 }
 
@@ -68,18 +68,18 @@ func TestMachine_HostileKeys(t *testing.T) {
 	} {
 		r := a.one(Command{Body: &Place{Identity: id}})
 		if e, _ := recode(t, a.m.Publish()).Lookup(id); r.Verdict != placement.Done || e != r.Entry {
-			t.Errorf("%q: %v, %+v from a file", id, r.Verdict, e)
+			t.Errorf("%q: got %v and %+v after decoding, want Done and %+v", id, r.Verdict, e, r.Entry)
 		}
 		a.one(Command{Body: &Block{Subject: snapshot.Subject{Identity: id}}})
 		if b, ok := recode(t, a.m.Publish()).Block(snapshot.Subject{Identity: id}); !ok || b.Identity != id {
-			t.Errorf("%q: its block comes back as %+v", id, b)
+			t.Errorf("got block %+v after decoding, want one of %q", b, id)
 		}
 	}
 	for _, key := range []string{"", "\x00", "a\x00b", "\xff", "a\nb", "\u0085", longest.Key + "x"} {
 		id := placement.Identity{Kind: "cart", Key: key}
 		for _, body := range []Body{&Place{Identity: id}, &Block{Subject: snapshot.Subject{Identity: id}}, &Move{Identity: id, To: "m1"}} {
 			if _, err := Encode(Command{Body: body}); err == nil {
-				t.Errorf("%T of %q was encoded", body, key)
+				t.Errorf("Encode(%T) accepted the key %q, want an error", body, key)
 			}
 		}
 	}
@@ -89,7 +89,7 @@ func TestMachine_HostileKeys(t *testing.T) {
 // is constant.
 func TestMachine_MemberChurnIsBounded(t *testing.T) {
 	a := newApplier(t)
-	lives, perEntry := longtest.Rounds(1_000_000, 100_000), 64
+	total, perEntry := longtest.Rounds(1_000_000, 100_000), 64
 	heap := func() uint64 {
 		runtime.GC()
 		var s runtime.MemStats
@@ -104,7 +104,7 @@ func TestMachine_MemberChurnIsBounded(t *testing.T) {
 		}
 	}
 	var begun uint64
-	for n := 0; n < lives; n += perEntry {
+	for n := 0; n < total; n += perEntry {
 		a.index++
 		// A Join's incarnation can be computed in advance: it is the epoch of its log position.
 		var commands [][]byte
@@ -121,7 +121,7 @@ func TestMachine_MemberChurnIsBounded(t *testing.T) {
 		}
 		for i, r := range out.Results {
 			if r.Verdict != placement.Done {
-				t.Fatalf("entry %d, command %d: %v", a.index, i, r.Verdict)
+				t.Fatalf("entry %d, command %d: got %v, want Done", a.index, i, r.Verdict)
 			}
 		}
 		a.m.Publish()
@@ -130,11 +130,11 @@ func TestMachine_MemberChurnIsBounded(t *testing.T) {
 		}
 	}
 	if end := heap(); end > begun+8<<20 {
-		t.Errorf("the heap grew from %d to %d bytes over %d members", begun, end, lives)
+		t.Errorf("the heap grew from %d to %d bytes over %d members, want at most 8 MiB more", begun, end, total)
 	}
 	v := a.m.Publish()
 	if n := v.Roster.Len(); n != 0 || a.m.aliveCount != 0 {
-		t.Errorf("%d members are in the roster, %d counted", n, a.m.aliveCount)
+		t.Errorf("got %d members in the roster and %d counted, want 0", n, a.m.aliveCount)
 	}
 }
 
@@ -160,11 +160,11 @@ func TestMachine_HashCollisions(t *testing.T) {
 	for _, v := range []*snapshot.View{v, recode(t, v)} {
 		for _, id := range ids {
 			if e, _ := v.Lookup(id); e.Phase != placement.Pending {
-				t.Fatalf("%.8s is %v", id.Key, e.Phase)
+				t.Fatalf("%.8s is %v, want Pending", id.Key, e.Phase)
 			}
 		}
 	}
 	if got := recode(t, v).Digest(); got != v.Digest() {
-		t.Errorf("the digest is %v, and behind a file %v", v.Digest(), got)
+		t.Errorf("digest after decoding = %v, want %v", got, v.Digest())
 	}
 }

@@ -43,7 +43,7 @@ func TestCaller_BeforeItsLevel(t *testing.T) {
 	a.reachCallerLevel()
 
 	if r := a.as("ann", 1, anySession(), placement.Done); !r.Remembered || r.Session != s {
-		t.Errorf("a retry after the level was raised: %+v", r)
+		t.Errorf("retry after the level was raised: got %+v, want the retained session", r)
 	}
 	a.as("bob", 0, acquireIn(s, "job"), placement.Done)
 	a.as("ann", 0, &ReleaseLock{Name: "job", Session: s, Cancels: snapshot.RequestID{2}}, placement.Done)
@@ -73,7 +73,7 @@ func TestCaller_ForeignSession(t *testing.T) {
 			t.Fatal(err)
 		}
 		if same := v.Digest() == idle.Publish().Digest(); r.Verdict != placement.Denied || !same {
-			t.Errorf("%+v: %v; state unchanged: %v", body, r.Verdict, same)
+			t.Errorf("%+v: got %v, state unchanged = %v; want Denied and true", body, r.Verdict, same)
 		}
 	}
 	a.as("bob", 0, &BreakLock{Name: "job"}, placement.Done)
@@ -119,13 +119,13 @@ func TestCaller_Invalid(t *testing.T) {
 	a.as(strings.Repeat("x", placement.CallerBytesMax), 0, anySession(), placement.Done)
 	for _, name := range []string{"a\nb", strings.Repeat("x", placement.CallerBytesMax+1)} {
 		if _, err := Encode(Command{Caller: name, Body: anySession()}); err == nil {
-			t.Errorf("Encode accepts %q", name)
+			t.Errorf("Encode accepted the caller %q, want an error", name)
 		}
 		b, _ := Encode(Command{Body: anySession()})
 		a.index++
 		out, err := a.m.Apply(a.index, 1, AppendEntry(nil, Batch{Term: 1}, [][]byte{appendText(b, 4, name)}))
 		if err != nil || out.Results[0].Verdict != placement.Invalid {
-			t.Errorf("%q in the log: %+v, %v", name, out, err)
+			t.Errorf("caller %q in the log: got %+v, %v; want Invalid", name, out, err)
 		}
 	}
 }
@@ -149,7 +149,7 @@ func TestCaller_WithoutCallers(t *testing.T) {
 		t.Errorf("digest %v, want %v", got, want)
 	}
 	if b, _ := recode(t, v).Block(snapshot.Subject{Member: "m2"}); b.Caller != "ann" || b.By != "note" || v.RecomputeDigest() != before {
-		t.Errorf("the original changed, or has the block %+v", b)
+		t.Errorf("got block %+v, want caller ann, By note and an unchanged original", b)
 	}
 
 	a := newApplier(t).reachCallerLevel()

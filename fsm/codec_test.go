@@ -120,8 +120,8 @@ func oneOfEachFirst() []Command {
 	return []Command{{Request: snapshot.RequestID{1}, Since: 7, Body: &Place{Identity: placement.Identity{Kind: "cart", Key: "42/ü"}}}}
 }
 
-// oneOfEachLater returns the commands and fields of commands-blocks.hex.
-func oneOfEachLater() []Command {
+// oneOfEachBlock returns the commands and fields of commands-blocks.hex.
+func oneOfEachBlock() []Command {
 	id := placement.Identity{Kind: "cart", Key: "42/ü"}
 	labels := [placement.RequireMax]placement.Label{{Name: "disk"}, {Name: "zone", Value: "a"}}
 	return []Command{
@@ -167,7 +167,7 @@ func oneOfEachLease() []Command {
 // Encode produces the same bytes as the generated code.
 func TestEncode_IsProtobuf(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
-	commands := append(oneOfEach(), oneOfEachLater()...)
+	commands := append(oneOfEach(), oneOfEachBlock()...)
 	last := map[placement.Identity]placement.Entry{}
 	commands = append(commands, oneOfEachLock()...)
 	commands = append(commands, oneOfEachCrash()...)
@@ -184,7 +184,7 @@ func TestEncode_IsProtobuf(t *testing.T) {
 	for _, c := range commands {
 		got, err := Encode(c)
 		if err != nil {
-			t.Fatalf("%T: %v", c.Body, err)
+			t.Fatalf("Encode(%T): %v", c.Body, err)
 		}
 		want, err := proto.MarshalOptions{Deterministic: true}.Marshal(message(c))
 		if err != nil {
@@ -197,11 +197,11 @@ func TestEncode_IsProtobuf(t *testing.T) {
 	entry := AppendEntry(nil, Batch{Term: 3, Barrier: 2, Time: 1e12}, [][]byte{{1}, {}})
 	var m commandpb.Entry
 	if err := proto.Unmarshal(AppendEntry(nil, Batch{Term: 3, Barrier: 2, Time: 1e12}, nil), &m); err != nil || m.Term != 3 || m.Barrier != 2 || m.TimeMs != 1e12 {
-		t.Errorf("entry %x reads as %v, %v", entry, &m, err)
+		t.Errorf("entry %x decodes to %v, %v; want term 3, barrier 2 and time 1e12", entry, &m, err)
 	}
 	s := Start{Server: "s1", ReadLease: 3e9, MemberTTL: 5e9, ClusterID: "C", Seed: 9, Time: 1e12}
 	if err := proto.Unmarshal(EncodeStart(s), &m); err != nil || m.Start.GetServer() != "s1" || m.Start.GetReadLeaseNs() != 3e9 || m.Start.GetMemberTtlNs() != 5e9 || m.Start.GetClusterId() != "C" || m.Start.GetSeed() != 9 || m.TimeMs != 1e12 {
-		t.Errorf("start reads as %v, %v", &m, err)
+		t.Errorf("Start decodes to %v, %v; want %+v", &m, err, s)
 	}
 }
 
@@ -219,7 +219,7 @@ func TestEncode_Golden(t *testing.T) {
 	b.WriteString(hex.EncodeToString(AppendEntry(nil, Batch{Term: 3, Barrier: 2, Time: 1e12}, [][]byte{{0x0a}, {}})) + "\n")
 	checkGolden(t, "testdata/commands.hex", b.String())
 	for file, commands := range map[string][]Command{
-		"blocks": oneOfEachLater(), "crashes": oneOfEachCrash(), "rates": oneOfEachRate(), "drains": oneOfEachDrain(), "moves": oneOfEachMove(), "firsts": oneOfEachFirst(),
+		"blocks": oneOfEachBlock(), "crashes": oneOfEachCrash(), "rates": oneOfEachRate(), "drains": oneOfEachDrain(), "moves": oneOfEachMove(), "firsts": oneOfEachFirst(),
 		"leases": oneOfEachLease(), "kept": oneOfEachKeep(),
 	} {
 		b.Reset()
@@ -252,14 +252,14 @@ func checkGolden(t *testing.T, file, got string) {
 
 // The commands of the golden files survive a round trip.
 func TestDecode_RoundTrip(t *testing.T) {
-	for _, c := range slices.Concat(oneOfEach(), oneOfEachLater(), oneOfEachCrash(), oneOfEachRate(), oneOfEachDrain(), oneOfEachMove(), oneOfEachLease()) {
+	for _, c := range slices.Concat(oneOfEach(), oneOfEachBlock(), oneOfEachCrash(), oneOfEachRate(), oneOfEachDrain(), oneOfEachMove(), oneOfEachLease()) {
 		b, err := Encode(c)
 		if err != nil {
 			t.Fatal(err)
 		}
 		read, err := decodeCommand(b)
 		if err != nil || read.op != c.Body.op() || read.request != c.Request || read.since != c.Since || read.again != c.Again {
-			t.Errorf("%T reads as %+v, %v", c.Body, read, err)
+			t.Errorf("%T decodes to %+v, %v; want %+v", c.Body, read, err, c)
 		}
 		var got any
 		switch want := c.Body.(type) {
@@ -294,7 +294,7 @@ func TestDecode_RoundTrip(t *testing.T) {
 			got = want
 		}
 		if err != nil || !reflect.DeepEqual(got, c.Body) {
-			t.Errorf("%T %+v reads as %+v, %v", c.Body, c.Body, got, err)
+			t.Errorf("%T decodes to %+v, %v; want %+v", c.Body, got, err, c.Body)
 		}
 	}
 }
@@ -321,7 +321,7 @@ func TestEncode_RejectsInvalid(t *testing.T) {
 		&SetKind{Kind: "cart", Settings: placement.KindSettings{Attempts: placement.AttemptsMax + 1}}, &SetKind{Kind: "cart", Settings: placement.KindSettings{Strategy: "a b"}},
 	} {
 		if _, err := Encode(Command{Body: b}); err == nil {
-			t.Errorf("%T %+v was encoded", b, b)
+			t.Errorf("Encode accepted %T %+v, want an error", b, b)
 		}
 	}
 	m := placement.Member{ID: "m", Address: "h:1"}
@@ -329,8 +329,8 @@ func TestEncode_RejectsInvalid(t *testing.T) {
 		m.Kinds = append(m.Kinds, strings.Repeat("k", 60)+string(rune('a'+i%26))+string(rune('a'+i/26%26))+string(rune('a'+i/676)))
 	}
 	if b, err := Encode(Command{Body: &Join{m}}); err != nil {
-		t.Errorf("the largest member: %v", err)
+		t.Errorf("Encode of the largest member: %v", err)
 	} else if len(b) > CommandBytesMax {
-		t.Errorf("the largest member has %d bytes", len(b))
+		t.Errorf("the largest member takes %d bytes, want at most %d", len(b), CommandBytesMax)
 	}
 }

@@ -69,7 +69,8 @@ func TestCordon_Stored(t *testing.T) {
 	}
 	e, uncordoned := snapshot.NewEditor(v), *v.Incarnation(old)
 	uncordoned.Cordoned = false
-	if e.SetMember(&uncordoned); e.Publish().Digest() == v.Digest() {
+	e.SetMember(&uncordoned)
+	if e.Publish().Digest() == v.Digest() {
 		t.Error("the digest ignores the cordon")
 	}
 	a.as("", 0, &Expire{old}, placement.Done)
@@ -139,10 +140,11 @@ func TestCordon_Properties(t *testing.T) {
 		for i, entry := range cordonLog(t, seed) {
 			out, err := m.Apply(entry.index, entry.term, entry.data)
 			if _, replicaErr := replica.Apply(entry.index, entry.term, entry.data); err != nil || replicaErr != nil {
-				t.Fatal(err, replicaErr)
+				t.Fatalf("Apply = %v, and %v on the replica; want nil", err, replicaErr)
 			}
 			if i%200 == 199 {
-				if replica = New(recode(t, replica.Publish())); replica.Publish().Digest() != m.Publish().Digest() {
+				replica = New(recode(t, replica.Publish()))
+				if replica.Publish().Digest() != m.Publish().Digest() {
 					t.Fatalf("seed %d, index %d: the replica has diverged", seed, entry.index)
 				}
 			}
@@ -155,7 +157,8 @@ func TestCordon_Properties(t *testing.T) {
 				case c.Cause == CauseCordon || c.Type == MemberEnded:
 					delete(cordoned, c.Member.Incarnation)
 				case c.Type == PlacementChanged && c.Entry.Owner != 0 && c.Entry.Epoch != c.Before.Epoch:
-					if placedMeanwhile += min(1, len(cordoned)); cordoned[c.Entry.Owner] {
+					placedMeanwhile += min(1, len(cordoned))
+					if cordoned[c.Entry.Owner] {
 						t.Fatalf("seed %d, index %d: %v was placed on a cordoned member", seed, entry.index, c.Identity)
 					}
 				}

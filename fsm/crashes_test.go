@@ -33,7 +33,7 @@ func TestCrash_FullBlockList(t *testing.T) {
 		index++
 		out, err := m.Apply(index, 1, AppendEntry(nil, Batch{Term: 1, Time: 1000}, [][]byte{b}))
 		if err != nil || !out.Results[0].Verdict.OK() {
-			t.Fatalf("%T: %v, %v", body, out, err)
+			t.Fatalf("%T: Apply = %v, %v; want success", body, out, err)
 		}
 		return out
 	}
@@ -52,7 +52,7 @@ func TestCrash_FullBlockList(t *testing.T) {
 	}
 	for n := range 4 {
 		if _, changes := crash(); !slices.Equal(types(changes), []ChangeType{PlacementChanged}) {
-			t.Errorf("with crash %d came %v", n+1, types(changes))
+			t.Errorf("crash %d: got changes %v, want only PlacementChanged", n+1, types(changes))
 		}
 	}
 	// Operators can still add blocks, for example for the member that causes the crashes.
@@ -62,18 +62,18 @@ func TestCrash_FullBlockList(t *testing.T) {
 	do(&Unblock{snapshot.Subject{Identity: placement.Identity{Kind: "room", Key: "7"}}})
 	placed, changes := crash()
 	if !slices.Equal(types(changes), []ChangeType{PlacementChanged, BlockAdded, RetryThrottled}) {
-		t.Fatalf("with crash 5 came %v", types(changes))
+		t.Fatalf("crash 5: got changes %v, want PlacementChanged, BlockAdded and RetryThrottled", types(changes))
 	}
 	b, c := changes[1], changes[2]
 	if b.Block.Crashes != 5 || b.Block.By != BlockedByCrashes || b.Block.Identity != cart || b.Block.Placements != 0 || b.Cause != CauseFail {
-		t.Errorf("the block is reported as %+v by %v", b.Block, b.Cause)
+		t.Errorf("got block %+v with cause %v, want one of cart/1 after 5 crashes, caused by Fail", b.Block, b.Cause)
 	}
 	if c.Identity != cart || c.Before != placed || c.Former == nil || c.Former.ID != "m" || *c.Failed != boom || c.Cause != CauseFail ||
 		c.Block.Crashes != 5 || c.Block.Until != 1000+placement.CrashBackoffMs(5) {
-		t.Errorf("the pause is reported as %+v with %+v", c, c.Block)
+		t.Errorf("got RetryThrottled %+v with block %+v, want the crashed placement and the backoff of crash 5", c, c.Block)
 	}
 	if listed, ok := m.Publish().Block(snapshot.Subject{Identity: cart}); !ok || listed != c.Block.Block {
-		t.Errorf("the block list has %+v, and told is %+v", listed, c.Block.Block)
+		t.Errorf("the block list has %+v, want the reported %+v", listed, c.Block.Block)
 	}
 }
 
@@ -105,13 +105,13 @@ func TestCrash_ByLevel(t *testing.T) {
 		}
 		v := recode(t, a.m.Publish())
 		if b, _ := v.Block(snapshot.Subject{Identity: cart}); len(owners) != tt.members || b.Until-b.Since != tt.backoffMs || v.Digest() != a.m.Publish().Digest() {
-			t.Errorf("%+v: got %d members and block %+v", tt, len(owners), b)
+			t.Errorf("got %d members and block %+v, want %+v", len(owners), b, tt)
 		}
 		if c, _ := v.AtLevel(LifecycleLevel).Crash(cart); c.Count != 7 || c.Member != "" {
 			t.Errorf("%+v: at level 3 got %+v, want 7 crashes and no member", tt, c)
 		}
 		if c := crash(placement.FailureCrashAfterWork, tt.afterWork); (c.Count == 1) != (tt.afterWork == placement.Done) {
-			t.Errorf("%+v: after useful work got %+v", tt, c)
+			t.Errorf("%+v: after useful work got %+v, want the count reset only at the finalized level", tt, c)
 		}
 	}
 }

@@ -9,10 +9,10 @@ import (
 )
 
 // atBothLevels runs f below and at FinalizedLevel, with the members m1 and m2.
-func atBothLevels(t *testing.T, f func(t *testing.T, w *workshop, finalized bool)) {
+func atBothLevels(t *testing.T, f func(t *testing.T, w *testCluster, finalized bool)) {
 	for _, level := range []uint32{LifecycleLevel, FinalizedLevel} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			w := newWorkshop(t)
+			w := newTestCluster(t)
 			w.do(&RegisterServer{snapshot.Server{Name: "s1", Incarnation: "x", FeatureLevel: level}}, &SetFeatureLevel{level})
 			for _, name := range []placement.MemberID{"m1", "m2"} {
 				w.do(&Join{placement.Member{ID: name, Address: "h:1", Kinds: []string{"cart"}}})
@@ -25,7 +25,7 @@ func atBothLevels(t *testing.T, f func(t *testing.T, w *workshop, finalized bool
 // The results below FinalizedLevel must stay as they are, or a replayed log would diverge.
 func TestEvict_OutdatedEpoch(t *testing.T) {
 	for _, phase := range []placement.Phase{placement.Tombstone, placement.Absent} {
-		atBothLevels(t, func(t *testing.T, w *workshop, finalized bool) {
+		atBothLevels(t, func(t *testing.T, w *testCluster, finalized bool) {
 			r := w.do(&Place{Identity: cart1, Keep: true})[0]
 			e, to := r.Entry, map[placement.MemberID]placement.MemberID{"m1": "m2", "m2": "m1"}[r.Owner.ID]
 			w.do(&Confirm{cart1, e.Owner, e.Epoch}, &Move{Identity: cart1, To: to}, &Release{Identity: cart1, Incarnation: e.Owner, Epoch: e.Epoch})
@@ -46,9 +46,10 @@ func TestEvict_OutdatedEpoch(t *testing.T) {
 }
 
 func TestAwaitMembers(t *testing.T) {
-	atBothLevels(t, func(t *testing.T, w *workshop, finalized bool) {
+	atBothLevels(t, func(t *testing.T, w *testCluster, finalized bool) {
 		w.do(&SetKind{Kind: "cart", Settings: placement.KindSettings{MinMembers: 2}})
-		if w.do(&AwaitMembers{"cart"}, &AwaitMembers{"unknown"}); w.m.Publish().AwaitsMembers("cart") || w.m.Publish().AwaitsMembers("unknown") {
+		w.do(&AwaitMembers{"cart"}, &AwaitMembers{"unknown"})
+		if w.m.Publish().AwaitsMembers("cart") || w.m.Publish().AwaitsMembers("unknown") {
 			t.Error("a kind waits although it has its minimum")
 		}
 		w.do(&Expire{w.m.Publish().Roster.Find("m2").Incarnation}, &Place{Identity: cart1}, &AwaitMembers{"cart"})

@@ -41,20 +41,20 @@ func (a *applier) placeMany(kind string) map[placement.Incarnation]int {
 func TestSetHealth_SkipsAndProbes(t *testing.T) {
 	a, _, sick := healthApplier(t, 0)
 	if n := a.placeMany("room")[sick]; n == 0 {
-		t.Error("it is skipped for another kind")
+		t.Error("the member got no room, want it skipped only for carts")
 	}
 	if n := a.placeMany("cart")[sick]; n != 0 {
-		t.Errorf("it got %d while unhealthy", n)
+		t.Errorf("the unhealthy member got %d carts, want 0", n)
 	}
 	a.as("", 0, &SetHealth{sick, "cart", placement.Probing}, placement.Done)
 	a.m = New(recode(t, a.m.Publish()))
 	if n := a.placeMany("cart")[sick]; n != 1 {
-		t.Errorf("it got %d as a probe", n)
+		t.Errorf("the probed member got %d carts, want 1", n)
 	}
 	a.as("", 0, &SetHealth{sick, "cart", placement.Unhealthy}, placement.Already)
 	a.as("", 0, &SetHealth{sick, "cart", placement.Healthy}, placement.Done)
 	if n := a.placeMany("cart")[sick]; n < 2 {
-		t.Errorf("it got %d while healthy", n)
+		t.Errorf("the healthy member got %d carts, want at least 2", n)
 	}
 	a.as("", 0, &SetHealth{sick, "file", placement.Unhealthy}, placement.NotEligible)
 	a.as("", 0, &SetHealth{sick + 1, "cart", placement.Unhealthy}, placement.MemberGone)
@@ -66,14 +66,14 @@ func TestSetHealth_LastResort(t *testing.T) {
 	second := a.one(Command{Body: &Fail{Identity: cart1, Epoch: first.Epoch}}).Entry
 	third := a.one(Command{Body: &Fail{Identity: cart1, Epoch: second.Epoch}}).Entry
 	if first.Owner != well || second.Owner != sick || third.Phase != placement.Absent {
-		t.Errorf("candidates: %+v, %+v, %+v", first, second, third)
+		t.Errorf("got candidates %+v, %+v, %+v; want the healthy member, the unhealthy one, then none", first, second, third)
 	}
 	if owned := a.placeMany("cart"); owned[well] != 10 || owned[sick] != 30 {
-		t.Errorf("with the healthy member full: %v", owned)
+		t.Errorf("with the healthy member full: got %v, want 10 on it and 30 on the unhealthy one", owned)
 	}
 	a.as("", 0, &SetHealth{well, "cart", placement.Unhealthy}, placement.Done)
 	if owned := a.placeMany("cart"); owned[sick] != 40 {
-		t.Errorf("with no healthy member: %v", owned)
+		t.Errorf("with no healthy member: got %v, want 40 on the unhealthy one", owned)
 	}
 }
 
@@ -85,7 +85,7 @@ func TestSetHealth_NoRebalanceTarget(t *testing.T) {
 		a.as("", 0, &SetHealth{sick, "cart", h}, placement.Done)
 		plan, err := Rebalance(a.m.Publish(), Rebalancing{Most: 100})
 		if err != nil || (len(plan.Moves) > 0) != (h == placement.Healthy) {
-			t.Errorf("health %d: %+v, %v", h, plan, err)
+			t.Errorf("health %d: got %+v, %v; want moves only if healthy", h, plan, err)
 		}
 	}
 }
@@ -94,14 +94,14 @@ func TestSetHealth_Stored(t *testing.T) {
 	a, _, sick := healthApplier(t, 0)
 	v := a.m.Publish()
 	if got := recode(t, v); got.Digest() != v.Digest() || got.Incarnation(sick).Health("cart") != placement.Unhealthy {
-		t.Errorf("read back: %+v", got.Incarnation(sick))
+		t.Errorf("after decoding: got %+v, want it unhealthy and the same digest", got.Incarnation(sick))
 	}
 	if got := recode(t, v.AtLevel(CallerLevel)).Roster.Find("sick"); len(got.Unhealthy) > 0 || len(v.Incarnation(sick).Unhealthy) != 1 {
-		t.Errorf("at level 2: %+v, from %+v", got, v.Incarnation(sick))
+		t.Errorf("at level 2: got %+v from %+v, want the mark only in the original", got, v.Incarnation(sick))
 	}
 	a.as("", 0, &Expire{sick}, placement.Done)
 	if got := recode(t, a.m.Publish()).Incarnation(sick); len(got.Unhealthy) > 0 {
-		t.Errorf("after its end: %+v", got)
+		t.Errorf("after its end: got %+v, want no health marks", got)
 	}
 }
 
@@ -114,7 +114,7 @@ func TestSetHealth_Codec(t *testing.T) {
 	}
 	for _, bad := range []*SetHealth{{0, "cart", 1}, {7, "a/b", 1}, {7, "cart", 3}} {
 		if _, err := Encode(Command{Body: bad}); err == nil {
-			t.Errorf("%+v was accepted", bad)
+			t.Errorf("Encode accepted %+v, want an error", bad)
 		}
 	}
 }

@@ -47,7 +47,7 @@ func oneOfEachKeep() []Command {
 func (s *script) kept() (lines []string) {
 	v := s.m.Publish()
 	if v.Digest() != v.RecomputeDigest() {
-		s.t.Errorf("at index %d the digest is off", v.Index)
+		s.t.Errorf("at index %d the digest differs from the recomputed one", v.Index)
 	}
 	for k := range v.KeptAfter("") {
 		lines = append(lines, fmt.Sprintf("%v is kept since %d.%d, near %q", k.Identity, k.Epoch.Offset(), k.Epoch.Place(), k.Near.Label.Value))
@@ -127,7 +127,7 @@ func TestMachine_KeptAndAwaiting(t *testing.T) {
 		}
 	}
 	if keptSeen == 0 || awaitingSeen == 0 || startedSeen == 0 {
-		t.Errorf("the logs had %d kept identities, %d waiting kinds and %d that continued below their minimum", keptSeen, awaitingSeen, startedSeen)
+		t.Errorf("the logs had %d kept identities, %d waiting kinds and %d that continued below their minimum; want some of each", keptSeen, awaitingSeen, startedSeen)
 	}
 }
 
@@ -177,9 +177,9 @@ func TestKeep_RestoreAndOlderLevel(t *testing.T) {
 		t.Fatal(err)
 	}
 	if v := recode(t, restored); v.KeptCount() != 1 || !v.AwaitsMembers("room") || v.KindSettings("room").MinMembers != 2 {
-		t.Errorf("restored: %d kept, settings %+v", v.KeptCount(), v.KindSettings("room"))
+		t.Errorf("restored: got %d kept and settings %+v, want 1 and a minimum of 2 that is awaited", v.KeptCount(), v.KindSettings("room"))
 	}
 	if v := recode(t, restored.AtLevel(CallerLevel)); v.KeptCount() != 0 || v.AwaitsMembers("room") || v.KindSettings("room") != v.KindSettings("cart") {
-		t.Errorf("at level 2: %d kept, settings %+v", v.KeptCount(), v.KindSettings("room"))
+		t.Errorf("at level 2: got %d kept and settings %+v, want 0 and the defaults", v.KeptCount(), v.KindSettings("room"))
 	}
 }

@@ -28,12 +28,12 @@ func TestFeatureLevel_StartsAtOne(t *testing.T) {
 		}
 		v := m.Publish()
 		if v.Cluster.FeatureLevel != 1 {
-			t.Errorf("a version of level %d begins with level %d", level, v.Cluster.FeatureLevel)
+			t.Errorf("a server of level %d starts at level %d, want 1", level, v.Cluster.FeatureLevel)
 		}
 		digests = append(digests, v.Digest())
 	}
 	if digests[0] != digests[1] {
-		t.Errorf("digests %v: two versions part", digests)
+		t.Errorf("got digests %v, want the same on both versions", digests)
 	}
 }
 
@@ -57,13 +57,13 @@ func TestFeatureLevel_NeedsAllServers(t *testing.T) {
 	}
 	v := recode(t, a.m.Publish())
 	if v.Cluster.FeatureLevel != later || v.Digest() != v.RecomputeDigest() {
-		t.Errorf("the level is %d", v.Cluster.FeatureLevel)
+		t.Errorf("got level %d, want %d and a consistent digest", v.Cluster.FeatureLevel, later)
 	}
 	if err := CheckLevel(v, FeatureLevel); !errors.Is(err, ErrFeatureLevel) {
-		t.Errorf("this version takes the state: %v", err)
+		t.Errorf("CheckLevel of this version = %v, want ErrFeatureLevel", err)
 	}
 	if err := CheckLevel(v, later); err != nil {
-		t.Errorf("the later version does not take it: %v", err)
+		t.Errorf("CheckLevel of the later version = %v, want nil", err)
 	}
 }
 
@@ -90,12 +90,12 @@ func TestFeatureLevel_GatesCommands(t *testing.T) {
 	a.m.Level = later
 	move := Command{Body: &Move{Identity: cart1, To: "m1"}}
 	if r := a.one(move); r.Verdict != placement.LevelNotReached {
-		t.Errorf("at level 1: %v", r.Verdict)
+		t.Errorf("at level 1: got %v, want LevelNotReached", r.Verdict)
 	}
 	a.announce("s1", later)
 	a.one(Command{Body: &SetFeatureLevel{later}})
 	if r := a.one(move); r.Verdict != placement.NotPlaced {
-		t.Errorf("at level %d: %v", later, r.Verdict)
+		t.Errorf("at level %d: got %v, want NotPlaced", later, r.Verdict)
 	}
 }
 
@@ -159,11 +159,11 @@ func TestMachine_BlockAndMoveLimits(t *testing.T) {
 	// The rejected move leaves the placement unchanged.
 	last := id(snapshot.MovesMax)
 	if e, _ := a.m.Publish().Lookup(last); e.Phase != placement.Pending {
-		t.Errorf("the placement whose move was refused is %+v", e)
+		t.Errorf("after a rejected move: got %+v, want Pending", e)
 	}
 	// Placing a moved identity frees its slot in the table.
 	a.one(Command{Body: &Place{Identity: id(0)}})
 	if r := a.one(moves[len(moves)-1]); r.Verdict != placement.Done {
-		t.Errorf("with a place free: %v", r.Verdict)
+		t.Errorf("move after a slot was freed: got %v, want Done", r.Verdict)
 	}
 }

@@ -28,8 +28,8 @@ type lockNames struct {
 	names    map[placement.SessionID]string
 	tokens   map[string]placement.Epoch // by lock and session name
 
-	lives  []placement.SessionID // for random commands
-	claims []madeClaim
+	incarnations []placement.SessionID // for random commands
+	claims       []madeClaim
 }
 
 type madeClaim struct {
@@ -135,7 +135,7 @@ func claimText(c placement.Claim) string {
 func (s *script) lockState() (lines []string) {
 	v := s.m.Publish()
 	if v.Digest() != v.RecomputeDigest() {
-		s.t.Errorf("at index %d the digest is off", v.Index)
+		s.t.Errorf("at index %d the digest differs from the recomputed one", v.Index)
 	}
 	for x := range v.Sessions(0) {
 		lines = append(lines, fmt.Sprintf("session %s, %v, %d claims", s.locks.names[x.ID], x.TTL, v.SessionClaimCount(x.ID)))
@@ -155,8 +155,8 @@ func (s *script) lockState() (lines []string) {
 // random returns a random session or lock command.
 func (l *lockNames) random(rng *rand.Rand) Body {
 	id := placement.SessionID(7)
-	if n := len(l.lives); n > 0 {
-		id = l.lives[n-1-rng.IntN(min(6, n))]
+	if n := len(l.incarnations); n > 0 {
+		id = l.incarnations[n-1-rng.IntN(min(6, n))]
 	}
 	name := fmt.Sprint("lock-", rng.IntN(6))
 	claim := madeClaim{name, id, 7}
@@ -188,7 +188,7 @@ func (l *lockNames) random(rng *rand.Rand) Body {
 // made records the session or claim that a random command created.
 func (l *lockNames) made(body Body, r Result) {
 	if r.Session != 0 {
-		l.lives = append(l.lives, r.Session)
+		l.incarnations = append(l.incarnations, r.Session)
 	}
 	if a, ok := body.(*AcquireLock); ok && r.Token != 0 {
 		l.claims = append(l.claims, madeClaim{a.Name, a.Session, r.Token})
@@ -275,7 +275,7 @@ func badLockBodies() []Body {
 func TestEncode_RejectsInvalidLocks(t *testing.T) {
 	for _, b := range append(badLockBodies(), &CloseSession{}, &ExpireSession{}) {
 		if _, err := Encode(Command{Body: b}); err == nil {
-			t.Errorf("%T %+v was encoded", b, b)
+			t.Errorf("Encode accepted %T %+v, want an error", b, b)
 		}
 	}
 }

@@ -65,7 +65,7 @@ func (l *lockTable) claim(id placement.SessionID, mode placement.LockMode) {
 func (l *lockTable) text() string {
 	v := l.m.Publish()
 	if v.Digest() != v.RecomputeDigest() {
-		l.t.Error("the digest is off")
+		l.t.Error("the digest differs from the recomputed one")
 	}
 	lock, _ := v.Lock(tableLock)
 	var words []string
@@ -164,7 +164,7 @@ func TestLocks_EveryStateAndCommand(t *testing.T) {
 	}
 	for o := opOpenSession; o <= opEndLockDelay; o++ {
 		if known := isCommand(o); known != tested[o] {
-			t.Errorf("command %d is known: %t, and in the table: %t", o, known, tested[o])
+			t.Errorf("command %d: known = %t, in the table = %t; want them equal", o, known, tested[o])
 		}
 	}
 }
@@ -195,7 +195,7 @@ func TestLocks_RandomLogInvariants(t *testing.T) {
 				switch c.Type {
 				case LockGranted:
 					if c.Lock.Claim.Token <= newest[c.Lock.Name] {
-						t.Fatalf("seed %d, index %d: %s is granted under %#x after %#x", seed, l.index, c.Lock.Name, c.Lock.Claim.Token, newest[c.Lock.Name])
+						t.Fatalf("seed %d, index %d: %s was granted with token %#x, want more than %#x", seed, l.index, c.Lock.Name, c.Lock.Claim.Token, newest[c.Lock.Name])
 					}
 					newest[c.Lock.Name] = c.Lock.Claim.Token
 					grants++
@@ -209,7 +209,7 @@ func TestLocks_RandomLogInvariants(t *testing.T) {
 		}
 	}
 	if grants < 500 || losses < 50 {
-		t.Errorf("only %d locks were granted and %d lost", grants, losses)
+		t.Errorf("got %d grants and %d losses, want at least 500 and 50", grants, losses)
 	}
 }
 
@@ -219,7 +219,7 @@ func checkLock(t *testing.T, v *snapshot.View, lock snapshot.Lock) {
 	waits := false
 	for c, held := range lock.Claims() {
 		if held && waits {
-			t.Fatalf("%s: claim %#x overtook one that waits", lock.Name, c.Token)
+			t.Fatalf("%s: claim %#x was granted before an earlier waiter", lock.Name, c.Token)
 		}
 		waits = !held
 		if held {
@@ -231,12 +231,12 @@ func checkLock(t *testing.T, v *snapshot.View, lock snapshot.Lock) {
 	}
 	switch {
 	case len(modes) == 0:
-		t.Fatalf("%s: nobody holds it", lock.Name)
+		t.Fatalf("%s has claims but no holder", lock.Name)
 	case lock.Use.Permits > 0 && len(modes) > int(lock.Use.Permits), slices.Contains(modes, placement.LockExclusive) && len(modes) > 1:
-		t.Fatalf("%s: it is held by %v", lock.Name, modes)
+		t.Fatalf("%s has incompatible holders %v", lock.Name, modes)
 	}
 	if next, ok := lock.Next(); ok && lock.Use.Admits(next.Mode) {
-		t.Fatalf("%s: held by %v, and a %v claim waits", lock.Name, modes, next.Mode)
+		t.Fatalf("%s is held in modes %v, but a compatible %v claim waits", lock.Name, modes, next.Mode)
 	}
 }
 
@@ -261,14 +261,14 @@ func TestLocks_GrantsInFIFOOrder(t *testing.T) {
 		lock, _ := a.m.Publish().Lock("one")
 		c, held, _ := a.m.Publish().ClaimOf(ids[i], "one")
 		if !held || c.Token != tokens[i].Token || lock.Use.Held != 1 || lock.Use.Waiting != n-1-i {
-			t.Fatalf("claim %d: %+v holds it: %t, of %+v", i, c, held, lock.Use)
+			t.Fatalf("waiter %d: got claim %+v, held = %t, use %+v; want it to be the only holder", i, c, held, lock.Use)
 		}
 		if r := a.one(Command{Body: &ReleaseLock{Name: "one", Session: ids[i]}}); r.Verdict != placement.Done {
-			t.Fatalf("release %d: %v", i, r.Verdict)
+			t.Fatalf("release %d: got %v, want Done", i, r.Verdict)
 		}
 	}
 	if v := a.m.Publish(); v.LockCount() != 0 || v.ClaimCount() != 0 || v.Digest() != v.RecomputeDigest() {
-		t.Errorf("%d locks and %d claims are left", v.LockCount(), v.ClaimCount())
+		t.Errorf("%d locks and %d claims remain, want none and a consistent digest", v.LockCount(), v.ClaimCount())
 	}
 }
 
@@ -277,35 +277,35 @@ func TestLocks_GrantsInFIFOOrder(t *testing.T) {
 func TestLocks_ReleaseCancelsAcquire(t *testing.T) {
 	a := newApplier(t)
 	id := a.one(Command{Body: &OpenSession{placement.Session{TTL: time.Second, Holder: "h"}}}).Session
-	asks := func(request byte, since uint64) Command {
+	acquire := func(request byte, since uint64) Command {
 		return Command{Request: snapshot.RequestID{request}, Since: since, Again: since != 0, Body: &AcquireLock{Name: "one", Session: id, Mode: placement.LockExclusive}}
 	}
-	gives := func(request byte) Command {
+	release := func(request byte) Command {
 		return Command{Body: &ReleaseLock{Name: "one", Session: id, Cancels: snapshot.RequestID{request}}}
 	}
 	for i, step := range []struct {
 		c    Command
 		want placement.Verdict
 	}{
-		{gives(1), placement.LockNotFound},
-		{asks(1, 0), placement.RequestReused},
-		{asks(1, a.index), placement.RequestReused},
-		{asks(2, 0), placement.Done},
-		{gives(2), placement.Done},
-		{gives(2), placement.LockNotFound},
-		{asks(3, 0), placement.Done},
-		{Command{Request: snapshot.RequestID{4}, Body: gives(4).Body}, placement.Done}, // cancels its own request ID
+		{release(1), placement.LockNotFound},
+		{acquire(1, 0), placement.RequestReused},
+		{acquire(1, a.index), placement.RequestReused},
+		{acquire(2, 0), placement.Done},
+		{release(2), placement.Done},
+		{release(2), placement.LockNotFound},
+		{acquire(3, 0), placement.Done},
+		{Command{Request: snapshot.RequestID{4}, Body: release(4).Body}, placement.Done}, // cancels its own request ID
 	} {
 		if r := a.one(step.c); r.Verdict != step.want {
 			t.Errorf("step %d: %v, want %v", i, r.Verdict, step.want)
 		}
 		a.m = New(recode(t, a.m.Publish()))
 	}
-	if r := a.one(asks(2, 0)); r.Verdict != placement.Done || !r.Remembered {
-		t.Errorf("applied, then released: %+v", r)
+	if r := a.one(acquire(2, 0)); r.Verdict != placement.Done || !r.Remembered {
+		t.Errorf("retry of an applied and released request: got %+v, want the retained Done", r)
 	}
 	if v := a.m.Publish(); v.ClaimCount() != 0 || v.Digest() != v.RecomputeDigest() {
-		t.Errorf("%d claims are left", v.ClaimCount())
+		t.Errorf("%d claims remain, want none and a consistent digest", v.ClaimCount())
 	}
 }
 
@@ -317,7 +317,7 @@ func TestLocks_IgnoresRetryOfCanceled(t *testing.T) {
 	id := a.one(Command{Body: &OpenSession{placement.Session{TTL: time.Second, Holder: "h"}}}).Session
 	ask := Command{Request: snapshot.RequestID{1}, Since: a.index + 1, Body: &AcquireLock{Name: "one", Session: id, Mode: placement.LockExclusive, Wait: true}}
 	others := 0
-	changeMuch := func() {
+	addResults := func() {
 		var many []Command
 		for range 1000 {
 			others++
@@ -328,20 +328,20 @@ func TestLocks_IgnoresRetryOfCanceled(t *testing.T) {
 		a.all(many)
 	}
 	if r := a.one(ask); r.Verdict != placement.Done {
-		t.Fatal(r.Verdict)
+		t.Fatalf("acquire: got %v, want Done", r.Verdict)
 	}
-	changeMuch()
+	addResults()
 	ask.Since = a.index + 1
 	if r := a.one(Command{Body: &ReleaseLock{Name: "one", Session: id, Cancels: ask.Request}}); r.Verdict != placement.Done {
-		t.Fatal(r.Verdict)
+		t.Fatalf("release: got %v, want Done", r.Verdict)
 	}
 	a.m = New(recode(t, a.m.Publish()))
 	for a.m.Publish().ForgottenIndex() == 0 {
-		changeMuch()
+		addResults()
 	}
 	r := a.one(ask)
 	if v := a.m.Publish(); v.ClaimCount() != 0 {
-		t.Errorf("%v: the session has a claim that it does not know of; forgotten up to %d, it names %d", r.Verdict, v.ForgottenIndex(), ask.Since)
+		t.Errorf("the retry (%v) created a claim, want none; results are discarded up to %d, Since is %d", r.Verdict, v.ForgottenIndex(), ask.Since)
 	}
 }
 
@@ -356,16 +356,16 @@ func TestLocks_ClaimLimits(t *testing.T) {
 	}
 	for _, r := range a.all(many) {
 		if r.Verdict != placement.Done {
-			t.Fatal(r.Verdict)
+			t.Fatalf("acquire within the limit: got %v, want Done", r.Verdict)
 		}
 	}
 	more := Command{Body: &AcquireLock{Name: "more", Session: id, Mode: placement.LockShared}}
 	if r := a.one(more); r.Verdict != placement.LimitReached {
-		t.Errorf("one lock too many for a session: %v", r.Verdict)
+		t.Errorf("over the session's limit: got %v, want LimitReached", r.Verdict)
 	}
 	a.one(Command{Body: &ReleaseLock{Name: "7", Session: id}})
 	if r := a.one(more); r.Verdict != placement.Done {
-		t.Errorf("when there is room: %v", r.Verdict)
+		t.Errorf("after a release: got %v, want Done", r.Verdict)
 	}
 	var opens, claims []Command
 	for range snapshot.LockClaimsMax {
@@ -377,15 +377,15 @@ func TestLocks_ClaimLimits(t *testing.T) {
 	a.all(claims)
 	last := Command{Body: &AcquireLock{Name: "one", Session: a.one(open).Session, Mode: placement.LockPermit, Permits: 2, Wait: true}}
 	if r := a.one(last); r.Verdict != placement.LimitReached {
-		t.Errorf("one claim too many for a lock: %v", r.Verdict)
+		t.Errorf("over the lock's limit: got %v, want LimitReached", r.Verdict)
 	}
 	a.one(Command{Body: &BreakLock{"one", 0}})
 	if r := a.one(last); r.Verdict != placement.LimitReached {
-		t.Errorf("what is broken keeps its place: %v", r.Verdict)
+		t.Errorf("after a break, which frees no claim: got %v, want LimitReached", r.Verdict)
 	}
 	a.one(Command{Body: &CloseSession{claims[0].Body.(*AcquireLock).Session}})
 	if r := a.one(last); r.Verdict != placement.Done || !r.Queued {
-		t.Errorf("when there is room: %v", r.Verdict)
+		t.Errorf("after a session closed: got %v, want Done and queued", r.Verdict)
 	}
 }
 
@@ -408,19 +408,19 @@ func TestLocks_TablesFull(t *testing.T) {
 	open := Command{Body: &OpenSession{placement.Session{TTL: time.Second, Holder: "h"}}}
 	acquire := Command{Body: &AcquireLock{Name: "more", Session: 5000, Mode: placement.LockExclusive}}
 	if r := a.one(open); r.Verdict != placement.LimitReached {
-		t.Errorf("one session too many: %v", r.Verdict)
+		t.Errorf("session over the limit: got %v, want LimitReached", r.Verdict)
 	}
 	if r := a.one(acquire); r.Verdict != placement.LimitReached {
-		t.Errorf("one claim too many: %v", r.Verdict)
+		t.Errorf("claim over the limit: got %v, want LimitReached", r.Verdict)
 	}
 	begin := time.Now()
 	a.one(Command{Body: &CloseSession{7}})
 	t.Logf("the end of a session with 1,000 locks took %v", time.Since(begin))
 	if r := a.one(open); r.Verdict != placement.Done {
-		t.Errorf("a session, when there is room: %v", r.Verdict)
+		t.Errorf("session after one closed: got %v, want Done", r.Verdict)
 	}
 	if r := a.one(acquire); r.Verdict != placement.Done {
-		t.Errorf("a claim, when there is room: %v", r.Verdict)
+		t.Errorf("claim after a session closed: got %v, want Done", r.Verdict)
 	}
 }
 
@@ -433,14 +433,14 @@ func TestRestore_ClearsOrKeepsLocks(t *testing.T) {
 		epochsOf(t, m, "C", log[:900])
 		file := m.Publish()
 		if file.LockCount() == 0 || file.SessionCount() == 0 {
-			t.Fatalf("seed %d: there is no lock", seed)
+			t.Fatalf("seed %d: the log left no lock or no session to restore", seed)
 		}
 		cleared, err := Restore(file, "D", 0, false)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if cleared.SessionCount() != 0 || cleared.LockCount() != 0 || cleared.ClaimCount() != 0 || cleared.Digest() != cleared.RecomputeDigest() {
-			t.Errorf("seed %d: %d sessions and %d locks are left", seed, cleared.SessionCount(), cleared.LockCount())
+			t.Errorf("seed %d: %d sessions and %d locks remain, want none and a consistent digest", seed, cleared.SessionCount(), cleared.LockCount())
 		}
 		kept, err := Restore(file, "D", 0, true)
 		if err != nil {
@@ -450,7 +450,7 @@ func TestRestore_ClearsOrKeepsLocks(t *testing.T) {
 			t.Errorf("seed %d: %d sessions and %d locks are kept, want %d and %d", seed, kept.SessionCount(), kept.LockCount(), file.SessionCount(), file.LockCount())
 		}
 		for c := range snapshot.DiffLocks(file, kept) {
-			t.Errorf("seed %d: %q changed: %v", seed, c.From.Name, c.Type)
+			t.Errorf("seed %d: lock %q has change %v, want none", seed, c.From.Name, c.Type)
 		}
 		var oldest placement.Epoch
 		for l := range file.Locks("") {
@@ -477,13 +477,13 @@ func TestRestore_ClearsOrKeepsLocks(t *testing.T) {
 			}
 			for _, c := range out.Changes {
 				if c.Type == LockQueued && c.Lock.Claim.Token <= oldest {
-					t.Errorf("seed %d: token %#x after %#x", seed, c.Lock.Claim.Token, oldest)
+					t.Errorf("seed %d: got new token %#x, want more than %#x", seed, c.Lock.Claim.Token, oldest)
 				}
 				given++
 			}
 		}
 		if given == 0 {
-			t.Errorf("seed %d: nothing happened", seed)
+			t.Errorf("seed %d: the rest of the log changed nothing, so no token was checked", seed)
 		}
 	}
 }
@@ -538,6 +538,6 @@ func TestLocks_ReleasesKeepOtherResults(t *testing.T) {
 	last := Command{Request: request(3, 1), Since: a.index + 1, Again: true, Body: &SetKind{Kind: "cart", Settings: placement.KindSettings{Attempts: 2}}}
 	a.all(free)
 	if r := a.one(last); !r.Verdict.OK() {
-		t.Errorf("behind %d releases: %v", queue, r.Verdict)
+		t.Errorf("retry after %d releases: got %v, want success", queue, r.Verdict)
 	}
 }

@@ -59,7 +59,8 @@ func lockMachine(b *testing.B, held int) (m *Machine, ids []placement.SessionID,
 		index++
 		apply(b, m, index, &AcquireLock{Name: fmt.Sprintf("lock-%09d", i), Session: ids[i%len(ids)], Mode: placement.LockExclusive})
 	}
-	if runtime.GC(); held > 0 {
+	runtime.GC()
+	if held > 0 {
 		runtime.ReadMemStats(&after)
 		b.ReportMetric(float64(after.HeapAlloc-before.HeapAlloc)/float64(held), "B/lock")
 	}
@@ -106,7 +107,7 @@ func benchmarkBatches(b *testing.B, m *Machine, index uint64, pair func() []Body
 		m.Publish()
 		for i, r := range out.Results {
 			if r.Verdict != placement.Done {
-				b.Fatalf("%T: %v", bodies[i], r.Verdict)
+				b.Fatalf("%T: got %v, want Done", bodies[i], r.Verdict)
 			}
 		}
 	}

@@ -40,7 +40,7 @@ func randomLog(t testing.TB, seed uint64, entries int) []logged {
 	m := New(snapshot.Empty())
 	term, index := uint64(1), uint64(0)
 	var log []logged
-	var lives []placement.Incarnation
+	var incarnations []placement.Incarnation
 	last := map[placement.Identity]placement.Entry{}
 	claims := newLockNames()
 	add := func(data []byte) *Output {
@@ -72,7 +72,7 @@ func randomLog(t testing.TB, seed uint64, entries int) []logged {
 		var ids []placement.Identity
 		var bodies []Body
 		for range rng.IntN(6) {
-			c, id := randomCommand(rng, lives, last)
+			c, id := randomCommand(rng, incarnations, last)
 			if rng.IntN(3) == 0 {
 				c.Body, id = claims.random(rng), placement.Identity{}
 				if rng.IntN(4) > 0 { // otherwise most would get RequestReused
@@ -87,7 +87,7 @@ func randomLog(t testing.TB, seed uint64, entries int) []logged {
 		}
 		for i, r := range add(AppendEntry(nil, batch, commands)).Results {
 			if r.Incarnation != 0 {
-				lives = append(lives, r.Incarnation)
+				incarnations = append(incarnations, r.Incarnation)
 			}
 			if r.Entry.Epoch != 0 {
 				last[ids[i]] = r.Entry
@@ -98,7 +98,7 @@ func randomLog(t testing.TB, seed uint64, entries int) []logged {
 	return log
 }
 
-func randomCommand(rng *rand.Rand, lives []placement.Incarnation, last map[placement.Identity]placement.Entry) (c Command, id placement.Identity) {
+func randomCommand(rng *rand.Rand, incarnations []placement.Incarnation, last map[placement.Identity]placement.Entry) (c Command, id placement.Identity) {
 	id = placement.Identity{Kind: []string{"cart", "room", "lobby"}[rng.IntN(3)], Key: fmt.Sprint(rng.IntN(40))}
 	if rng.IntN(2) == 0 {
 		c.Request[0], c.Request[1] = byte(1+rng.IntN(200)), byte(rng.IntN(10))
@@ -106,13 +106,13 @@ func randomCommand(rng *rand.Rand, lives []placement.Incarnation, last map[place
 	if rng.IntN(10) == 0 {
 		c.Since, c.Again = rng.Uint64N(500), rng.IntN(2) == 0
 	}
-	life := placement.Incarnation(7)
-	if len(lives) > 0 {
-		life = lives[len(lives)-1-rng.IntN(min(6, len(lives)))]
+	incarnation := placement.Incarnation(7)
+	if len(incarnations) > 0 {
+		incarnation = incarnations[len(incarnations)-1-rng.IntN(min(6, len(incarnations)))]
 	}
 	e := last[id]
 	if e.Epoch == 0 || rng.IntN(8) == 0 {
-		e = placement.Entry{Owner: life, Epoch: 1}
+		e = placement.Entry{Owner: incarnation, Epoch: 1}
 	}
 	name := placement.MemberID(fmt.Sprint("m", rng.IntN(5)))
 	subject := snapshot.Subject{Member: name}
@@ -126,16 +126,16 @@ func randomCommand(rng *rand.Rand, lives []placement.Incarnation, last map[place
 			ID:     name, Address: "h:1", Kinds: []string{"cart", "room"}, Capacity: uint32(rng.IntN(2) * 20),
 		}}
 	case 1:
-		c.Body = &Expire{life}
+		c.Body = &Expire{incarnation}
 		if rng.IntN(3) > 0 {
-			d := &Drain{Incarnation: life, Off: rng.IntN(2) == 0}
+			d := &Drain{Incarnation: incarnation, Off: rng.IntN(2) == 0}
 			if !d.Off {
 				d.Rate = rng.Uint32N(3)
 			}
 			c.Body = d
 		}
 	case 2:
-		c.Body = &Leave{life}
+		c.Body = &Leave{incarnation}
 		if rng.IntN(4) > 0 {
 			c.Body = &RegisterServer{snapshot.Server{Name: fmt.Sprint("s", rng.IntN(4)), Incarnation: "x", Version: fmt.Sprint(rng.IntN(3))}}
 		}
@@ -199,7 +199,7 @@ func TestMachine_Deterministic(t *testing.T) {
 			}
 			v := m.Publish()
 			if v.Digest() != v.RecomputeDigest() {
-				t.Fatalf("seed %d: the digest is off at index %d", seed, l.index)
+				t.Fatalf("seed %d: the digest differs from the recomputed one at index %d", seed, l.index)
 			}
 			digests[l.index] = v.Digest()
 			if i%10 == 0 {
@@ -240,13 +240,13 @@ func TestMachine_EpochsOnlyGrow(t *testing.T) {
 					continue
 				}
 				if made[c.Entry.Epoch] || c.Entry.Epoch <= newest[c.Identity] {
-					t.Fatalf("seed %d, index %d: %v got epoch %#x after %#x", seed, l.index, c.Identity, c.Entry.Epoch, newest[c.Identity])
+					t.Fatalf("seed %d, index %d: %v got epoch %#x, want an unused one above %#x", seed, l.index, c.Identity, c.Entry.Epoch, newest[c.Identity])
 				}
 				made[c.Entry.Epoch], newest[c.Identity] = true, c.Entry.Epoch
 			}
 		}
 		if len(made) < 100 {
-			t.Fatalf("seed %d: only %d epochs were made", seed, len(made))
+			t.Fatalf("seed %d: got %d epochs, want at least 100", seed, len(made))
 		}
 	}
 }
@@ -275,10 +275,10 @@ func TestMachine_OnlyOwnerEndsSettled(t *testing.T) {
 				}
 				removals++
 				if now != (placement.Entry{Phase: placement.Tombstone, Removed: l.index}) {
-					t.Fatalf("seed %d, index %d: settled %v became %+v at once", seed, l.index, p.Identity, now)
+					t.Fatalf("seed %d, index %d: settled %v became %+v, want a tombstone", seed, l.index, p.Identity, now)
 				}
 				if v.Incarnation(p.Entry.Owner).State.Alive() && !releasedBy(t, l, p) {
-					t.Fatalf("seed %d, index %d: %v was removed under its living owner", seed, l.index, p.Identity)
+					t.Fatalf("seed %d, index %d: %v was removed, but its owner is alive and did not release it", seed, l.index, p.Identity)
 				}
 			}
 			_ = out
@@ -286,7 +286,7 @@ func TestMachine_OnlyOwnerEndsSettled(t *testing.T) {
 		}
 	}
 	if removals == 0 {
-		t.Fatal("nothing was removed")
+		t.Fatal("the logs removed no placement, so nothing was checked")
 	}
 }
 
@@ -325,13 +325,13 @@ func TestMachine_GenerationRollover(t *testing.T) {
 		}
 		for _, r := range out.Results {
 			if r.Incarnation <= last {
-				t.Fatalf("index %d: incarnation %#x after %#x", index, r.Incarnation, last)
+				t.Fatalf("index %d: got incarnation %#x, want more than %#x", index, r.Incarnation, last)
 			}
 			last = r.Incarnation
 		}
 	}
 	if got := m.Publish().Cluster; got.Generation != 5 || got.EpochBase != 1<<60 {
-		t.Errorf("the cluster is in generation %d from %d", got.Generation, got.EpochBase)
+		t.Errorf("got generation %d with base %d, want 5 with base 1<<60", got.Generation, got.EpochBase)
 	}
 }
 
@@ -358,7 +358,7 @@ func TestMachine_StopsOnBadEntry(t *testing.T) {
 		want error
 	}{
 		{"garbage", []byte{0xff, 0xff, 0xff}, errTruncated},
-		{"cut short", AppendEntry(nil, Batch{Term: 1}, [][]byte{place})[:9], errTruncated},
+		{"truncated", AppendEntry(nil, Batch{Term: 1}, [][]byte{place})[:9], errTruncated},
 		{"unknown field", []byte{0x78, 1}, ErrUnknownCommand},
 		{"unknown command", AppendEntry(nil, Batch{Term: 1}, [][]byte{{0xfa, 0x7, 0}}), ErrUnknownCommand},
 		{"no command", AppendEntry(nil, Batch{Term: 1}, [][]byte{{}}), ErrUnknownCommand},
@@ -385,7 +385,7 @@ func TestMachine_StopsOnBadEntry(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := m.Apply(5, 1, start); err == nil {
-		t.Error("an index was applied twice")
+		t.Error("applying an index twice succeeded, want an error")
 	}
 }
 
@@ -434,7 +434,7 @@ func TestMachine_RejectsInvalidCommands(t *testing.T) {
 		&SetKind{Kind: "cart", Settings: placement.KindSettings{Attempts: 17}}, &Place{Identity: placement.Identity{Kind: "cart", Key: "1"}, Near: placement.Near{Member: "a b"}},
 	} {
 		if b.Validate() == nil {
-			t.Fatalf("%T is valid", b)
+			t.Fatalf("Validate accepted %T, want an error", b)
 		}
 		out, err := m.Apply(m.Publish().Index+1, 1, AppendEntry(nil, Batch{Term: 1}, [][]byte{raw(b)}))
 		if err != nil || out.Results[0].Verdict != placement.Invalid {
@@ -467,14 +467,14 @@ func TestJoin_KindsRunOut(t *testing.T) {
 	}
 	for from := 0; from+1000 <= snapshot.KindsMax; from += 1000 {
 		if r := join(from, 1000); r.Verdict != placement.Done {
-			t.Fatalf("join with kinds from %d: %v", from, r.Verdict)
+			t.Fatalf("join with kinds from %d: got %v, want Done", from, r.Verdict)
 		}
 	}
 	if r := join(snapshot.KindsMax-3, 5); r.Verdict != placement.LimitReached {
-		t.Errorf("two kinds too many: %v", r.Verdict)
+		t.Errorf("join with two kinds over the limit: got %v, want LimitReached", r.Verdict)
 	}
 	if r := join(7, 5); r.Verdict != placement.Done {
-		t.Errorf("kinds that are known: %v", r.Verdict)
+		t.Errorf("join with known kinds: got %v, want Done", r.Verdict)
 	}
 	if n := m.Publish().KindCount(); n != snapshot.KindsMax {
 		t.Errorf("%d kinds are known, want %d", n, snapshot.KindsMax)
@@ -537,7 +537,7 @@ func TestFail_DrainingCandidate(t *testing.T) {
 			for n := range uint8(3) {
 				e = a.one(Command{Body: &Fail{cart1, e.Epoch, placement.Failure{Code: placement.FailureRefused}}}).Entry
 				if want := n < min(attempts, 2); (e.Phase == placement.Pending) != want || asked[e.Owner] {
-					t.Errorf("%s, %d candidates: after %d others failed: %+v, asked before: %t", strategy, attempts, n, e, asked[e.Owner])
+					t.Errorf("%s, %d attempts: after %d more failures got %+v (tried before: %t), want pending = %t on an untried member", strategy, attempts, n, e, asked[e.Owner], want)
 				}
 				if e.Phase == placement.Absent {
 					break
@@ -557,7 +557,7 @@ func TestFail_RestartCountsAsAttempt(t *testing.T) {
 	e := a.one(Command{Body: &Place{Identity: cart1}}).Entry
 	for n := 1; e.Phase == placement.Pending; n++ {
 		if n > placement.AttemptsDefault {
-			t.Fatalf("it is offered for the %dth time", n)
+			t.Fatalf("got attempt %d, want at most %d", n, placement.AttemptsDefault)
 		}
 		a.one(join)
 		e = a.one(Command{Body: &Fail{cart1, e.Epoch, placement.Failure{Code: placement.FailureTimeout}}}).Entry
@@ -584,7 +584,7 @@ func TestMachine_RejectsRetryOfDiscarded(t *testing.T) {
 	first := a.index + 1 // the index of the oldest request
 	for i, r := range a.all(many) {
 		if r.Verdict != placement.Done {
-			t.Fatalf("request %d: %v", i, r.Verdict)
+			t.Fatalf("request %d: got %v, want Done", i, r.Verdict)
 		}
 	}
 	last := len(many) - 1
@@ -594,7 +594,7 @@ func TestMachine_RejectsRetryOfDiscarded(t *testing.T) {
 		}
 		forgotten := a.m.Publish().ForgottenIndex()
 		if forgotten < first || forgotten >= a.index {
-			t.Fatalf("forgotten up to %d, of %d to %d", forgotten, first, a.index)
+			t.Fatalf("ForgottenIndex = %d, want in [%d, %d)", forgotten, first, a.index)
 		}
 		before, _ := a.m.Publish().Count()
 		_, pending := a.m.Publish().Count()
@@ -603,18 +603,18 @@ func TestMachine_RejectsRetryOfDiscarded(t *testing.T) {
 			command Command
 			want    placement.Verdict
 		}{
-			{"the oldest, from the beginning", place(0, 0, 1), placement.Forgotten},
-			{"the oldest, from where it was", place(0, 0, first), placement.Forgotten},
-			{"one that was never applied, from there", place(-2, last+1, forgotten), placement.Forgotten},
-			{"one that is remembered", place(last, last, 1), placement.Done},
-			{"the first attempt of the oldest, which comes late", firstAttempt(place(0, 0, first)), placement.Late},
+			{"oldest request, since index 1", place(0, 0, 1), placement.Forgotten},
+			{"oldest request, since its own index", place(0, 0, first), placement.Forgotten},
+			{"unapplied request, since the discard point", place(-2, last+1, forgotten), placement.Forgotten},
+			{"retained request", place(last, last, 1), placement.Done},
+			{"late first attempt of the oldest request", firstAttempt(place(0, 0, first)), placement.Late},
 		} {
 			if r := a.one(tt.command); r.Verdict != tt.want || r.Remembered != (tt.want == placement.Done) {
 				t.Errorf("%s: %v, remembered %t; want %v", tt.name, r.Verdict, r.Remembered, tt.want)
 			}
 		}
 		if s, p := a.m.Publish().Count(); s != before || p != pending {
-			t.Errorf("%d and %d placements, were %d and %d: a retry was applied", s, p, before, pending)
+			t.Errorf("got %d settled and %d pending after the retries, want %d and %d", s, p, before, pending)
 		}
 		n := 0
 		if again {
@@ -622,7 +622,7 @@ func TestMachine_RejectsRetryOfDiscarded(t *testing.T) {
 		}
 		for _, c := range []Command{place(-10-n, last+10+n, 0), place(-11-n, last+11+n, forgotten+1)} {
 			if r := a.one(c); r.Verdict != placement.Done || r.Remembered {
-				t.Errorf("one that cannot have been applied before: %v, remembered %t", r.Verdict, r.Remembered)
+				t.Errorf("new request: got %v, remembered %t; want Done, false", r.Verdict, r.Remembered)
 			}
 		}
 	}
@@ -648,17 +648,18 @@ func TestJoin_MembersRunOut(t *testing.T) {
 		a.m.aliveCount += others
 		late := join(10 + round)
 		if r := a.one(late); r.Verdict != placement.LimitReached || a.m.Publish().Roster.Find(late.Body.(*Join).Member.ID) != nil {
-			t.Errorf("one more: %v", r.Verdict)
+			t.Errorf("join over the limit: got %v, want LimitReached and no new member", r.Verdict)
 		}
 		if r := a.one(Command{Body: &Leave{Incarnation: leaves}}); r.Verdict != placement.Done {
-			t.Fatalf("leave: %v", r.Verdict)
+			t.Fatalf("leave: got %v, want Done", r.Verdict)
 		}
 		r := a.one(late)
-		if leaves = r.Incarnation; r.Verdict != placement.Done {
-			t.Errorf("after one has left: %v", r.Verdict)
+		leaves = r.Incarnation
+		if r.Verdict != placement.Done {
+			t.Errorf("join after a leave: got %v, want Done", r.Verdict)
 		}
 		if r := a.one(join(20)); r.Verdict != placement.LimitReached {
-			t.Errorf("and one more: %v", r.Verdict)
+			t.Errorf("second join after a leave: got %v, want LimitReached", r.Verdict)
 		}
 		a.m = New(recode(t, a.m.Publish()))
 	}
@@ -674,12 +675,12 @@ func TestStrategySupported_ByLevel(t *testing.T) {
 		{0, "rendezvous", false}, {1, "rendezvous", true}, {1, "protoactor-go/1", true}, {1, "protoactor-go/2", false}, {2, "least-loaded", true}, {1, "", false},
 	} {
 		if got := strategySupported(tt.level, tt.strategy); got != tt.want {
-			t.Errorf("at level %d, %q is known: %t", tt.level, tt.strategy, got)
+			t.Errorf("strategySupported(%d, %q) = %t, want %t", tt.level, tt.strategy, got, tt.want)
 		}
 	}
 	for _, name := range placement.StrategyNames() {
 		if !strategySupported(FeatureLevel, name) {
-			t.Errorf("%s is not known at level %d", name, FeatureLevel)
+			t.Errorf("strategy %s is not supported at level %d", name, FeatureLevel)
 		}
 	}
 }
@@ -717,7 +718,7 @@ func TestMachine_RetainsNoQuery(t *testing.T) {
 			t.Fatal(err)
 		}
 		if q := m.query; q.Identity != (placement.Identity{}) || q.Near != (placement.Near{}) {
-			t.Fatalf("index %d: %+v is kept", l.index, q)
+			t.Fatalf("index %d: the machine retains the query %+v, want it cleared", l.index, q)
 		}
 	}
 }
@@ -739,14 +740,14 @@ func FuzzApply(f *testing.F) {
 		_, errA := a.Apply(view.Index+1, 1, data)
 		_, errB := b.Apply(view.Index+1, 1, data)
 		if (errA == nil) != (errB == nil) {
-			t.Fatalf("one replica says %v, the other %v", errA, errB)
+			t.Fatalf("got errors %v and %v, want both replicas to agree", errA, errB)
 		}
 		if errA != nil {
 			return
 		}
 		va, vb := a.Publish(), b.Publish()
 		if va.Digest() != vb.Digest() || va.Digest() != va.RecomputeDigest() {
-			t.Fatalf("digests %v, %v, anew %v", va.Digest(), vb.Digest(), va.RecomputeDigest())
+			t.Fatalf("got digests %v and %v, recomputed %v; want all equal", va.Digest(), vb.Digest(), va.RecomputeDigest())
 		}
 	})
 }
@@ -768,12 +769,12 @@ func TestEvict_RetryAfterCanceledMove(t *testing.T) {
 	known := a.m.Publish().Index
 	first := a.one(remove)
 	if _, moves := a.m.Publish().Move(cart1); moves {
-		t.Fatalf("%v, and the move continues", first.Verdict)
+		t.Fatalf("Evict (%v) left the move in place, want it canceled", first.Verdict)
 	}
 	// The response is lost. The mover learns that the identity was removed, and places it again.
 	a.one(Command{Body: &Release{Identity: cart1, Incarnation: m1, Epoch: e.Epoch}})
 	if r := a.one(Command{Body: &Place{Identity: cart1, Moving: "m2"}}); r.Verdict != placement.NotPlaced && r.Verdict != placement.Unsettled {
-		t.Fatalf("the move continues: %v", r.Verdict)
+		t.Fatalf("Place for the canceled move: got %v, want NotPlaced or Unsettled", r.Verdict)
 	}
 	a.index++
 	if _, err := a.m.Apply(a.index, 1, AppendEntry(nil, Batch{Term: 1, Barrier: a.index - 1}, nil)); err != nil {
@@ -781,13 +782,13 @@ func TestEvict_RetryAfterCanceledMove(t *testing.T) {
 	}
 	placed := a.one(Command{Body: &Place{Identity: cart1}})
 	if placed.Verdict != placement.Done {
-		t.Fatal(placed.Verdict)
+		t.Fatalf("new Place: got %v, want Done", placed.Verdict)
 	}
 	a.one(Command{Body: &Confirm{cart1, placed.Entry.Owner, placed.Entry.Epoch}})
 
 	remove.Since, remove.Again = known+1, true
 	again := a.one(remove)
 	if got, _ := a.m.Publish().Lookup(cart1); got.Draining || got.Phase != placement.Settled {
-		t.Errorf("the first try (%v) ended the move, and the retry (%v, remembered %v) removes what was placed since: %+v", first.Verdict, again.Verdict, again.Remembered, got)
+		t.Errorf("Evict (%v) and its retry (%v, remembered %v) left the later placement %+v, want it settled and not draining", first.Verdict, again.Verdict, again.Remembered, got)
 	}
 }

@@ -91,14 +91,14 @@ func newPhase(t *testing.T, name string, first ...Body) *phase {
 	p.epoch = max(p.epoch, 1)
 	for _, body := range first {
 		if r := p.one(Command{Body: body}); r.Verdict != placement.Done {
-			t.Fatalf("%s: %T: %v", name, body, r.Verdict)
+			t.Fatalf("%s: setup with %T: got %v, want Done", name, body, r.Verdict)
 		}
 	}
 	return p
 }
 
-// say returns the phase of cart/1 as the table writes it.
-func (p *phase) say() string {
+// describe returns the phase of cart/1 as the table writes it.
+func (p *phase) describe() string {
 	e, owner := p.m.Publish().Lookup(cart1)
 	word := e.Phase.String()
 	if e.Draining {
@@ -197,19 +197,20 @@ func TestPhases_EveryCommandInEveryPhase(t *testing.T) {
 		}
 		for i, cell := range cells[1:] {
 			p := newPhase(t, strings.TrimSpace(columns[i]), before(name)...)
-			was := p.say()
+			was := p.describe()
 			body := p.command(name)
 			tested[body.op()] = true
 			r := p.one(Command{Body: body})
-			got := p.say()
+			got := p.describe()
 			if got == was {
 				got = "."
 			}
-			if got = fmt.Sprintf("%v: %s", r.Verdict, got); got != strings.TrimSpace(cell) {
+			got = fmt.Sprintf("%v: %s", r.Verdict, got)
+			if got != strings.TrimSpace(cell) {
 				t.Errorf("%s, %s: %s, want %s", strings.TrimSpace(columns[i]), name, got, strings.TrimSpace(cell))
 			}
 			if v := p.m.Publish(); v.Digest() != v.RecomputeDigest() {
-				t.Errorf("%s, %s: the digest is off", strings.TrimSpace(columns[i]), name)
+				t.Errorf("%s, %s: the digest differs from the recomputed one", strings.TrimSpace(columns[i]), name)
 			}
 		}
 	}

@@ -61,7 +61,8 @@ func TestPlan_FollowsTheRoster(t *testing.T) {
 			apply(&Unblock{snapshot.Subject{Member: name}})
 		default:
 			set := &SetKind{Kind: kinds[rng.IntN(3)]}
-			if set.Unset.Require = rng.IntN(2) == 0; !set.Unset.Require {
+			set.Unset.Require = rng.IntN(2) == 0
+			if !set.Unset.Require {
 				set.Settings.Require[0] = zone(rng.IntN(2))
 			}
 			if rng.IntN(10) == 0 {
@@ -83,6 +84,6 @@ func TestPlan_FollowsTheRoster(t *testing.T) {
 		}
 	}
 	if followed < 1000 || longest < 20 {
-		t.Errorf("%d plans were followed, over %d changes at most: the test shows nothing", followed, longest)
+		t.Errorf("got %d plan updates over at most %d changes, want at least 1000 and 20", followed, longest)
 	}
 }

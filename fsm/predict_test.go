@@ -11,16 +11,16 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-// workshop applies a test's commands to a machine, entry by entry.
-type workshop struct {
+// testCluster applies a test's commands to a machine, entry by entry.
+type testCluster struct {
 	t     *testing.T
 	m     *Machine
 	index uint64
 	batch Batch
 }
 
-func newWorkshop(t *testing.T) *workshop {
-	w := &workshop{t: t, m: New(snapshot.Empty()), index: 1, batch: Batch{Term: 1}}
+func newTestCluster(t *testing.T) *testCluster {
+	w := &testCluster{t: t, m: New(snapshot.Empty()), index: 1, batch: Batch{Term: 1}}
 	if _, err := w.m.Apply(1, 1, EncodeStart(Start{Server: "s1", ClusterID: "C", Seed: 1, MemberTTL: 5e9})); err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,7 @@ func newWorkshop(t *testing.T) *workshop {
 }
 
 // do applies commands in one entry.
-func (w *workshop) do(bodies ...Body) []Result {
+func (w *testCluster) do(bodies ...Body) []Result {
 	w.t.Helper()
 	var commands [][]byte
 	for _, b := range bodies {
@@ -47,7 +47,7 @@ func (w *workshop) do(bodies ...Body) []Result {
 }
 
 // complete advances the barrier past all removals.
-func (w *workshop) complete() {
+func (w *testCluster) complete() {
 	w.batch.Barrier = w.index
 	w.do()
 }
@@ -89,7 +89,7 @@ func randomNear(rng *rand.Rand) (n placement.Near) {
 
 // randomCluster returns a state with members in every state and placements in every phase.
 func randomCluster(t *testing.T, rng *rand.Rand, capacities bool) *snapshot.View {
-	w := newWorkshop(t)
+	w := newTestCluster(t)
 	for _, s := range predictionKinds {
 		k := placement.KindSettings{Strategy: s, Attempts: 3, Settle: placement.SettleMode(1 + rng.IntN(2))}
 		if rng.IntN(4) == 0 {
@@ -100,11 +100,11 @@ func randomCluster(t *testing.T, rng *rand.Rand, capacities bool) *snapshot.View
 		}
 		w.do(&SetKind{Kind: kindOf(s), Settings: k})
 	}
-	var lives []placement.Incarnation
+	var incarnations []placement.Incarnation
 	join := func(name string) {
 		m := randomMember(rng, name, capacities)
 		if r := w.do(&Join{m})[0]; r.Verdict == placement.Done { // otherwise it is blocked
-			lives = append(lives, r.Incarnation)
+			incarnations = append(incarnations, r.Incarnation)
 		}
 	}
 	for i := range 1 + rng.IntN(6) {
@@ -135,11 +135,11 @@ func randomCluster(t *testing.T, rng *rand.Rand, capacities bool) *snapshot.View
 		}
 		switch rng.IntN(30) {
 		case 0:
-			w.do(&Drain{Incarnation: lives[rng.IntN(len(lives))]})
+			w.do(&Drain{Incarnation: incarnations[rng.IntN(len(incarnations))]})
 		case 1:
 			join(fmt.Sprint("m", rng.IntN(6)))
 		case 2:
-			w.do(&Expire{lives[rng.IntN(len(lives))]})
+			w.do(&Expire{incarnations[rng.IntN(len(incarnations))]})
 		case 3, 4:
 			w.complete()
 		case 5:
@@ -156,7 +156,8 @@ func randomCluster(t *testing.T, rng *rand.Rand, capacities bool) *snapshot.View
 func randomWhatIf(rng *rand.Rand, v *snapshot.View, capacities bool) (w WhatIf) {
 	removed := map[placement.MemberID]bool{}
 	for _, m := range v.Roster.All() {
-		if removed[m.ID] = rng.IntN(3) == 0; removed[m.ID] {
+		removed[m.ID] = rng.IntN(3) == 0
+		if removed[m.ID] {
 			w.Remove = append(w.Remove, m.ID)
 		}
 		if m.State == placement.MemberBlocked {
@@ -178,12 +179,12 @@ func randomWhatIf(rng *rand.Rand, v *snapshot.View, capacities bool) (w WhatIf) 
 	return w
 }
 
-// carryOut performs a WhatIf as real members and clients would. It returns the identities that lost
+// performWhatIf performs a WhatIf as real members and clients would. It returns the identities that lost
 // their owner, sorted, and the state after they were placed again. If positions is true, the
 // commands have different log positions than in the prediction. If order is true, the identities
 // are placed in a different order.
-func carryOut(t *testing.T, rng *rand.Rand, v *snapshot.View, what WhatIf, positions, order bool) (free []placement.Identity, after *snapshot.View) {
-	w := &workshop{t: t, m: New(v), index: v.Index, batch: Batch{Term: v.Term, Barrier: v.Barrier}}
+func performWhatIf(t *testing.T, rng *rand.Rand, v *snapshot.View, what WhatIf, positions, order bool) (free []placement.Identity, after *snapshot.View) {
+	w := &testCluster{t: t, m: New(v), index: v.Index, batch: Batch{Term: v.Term, Barrier: v.Barrier}}
 	if positions {
 		w.batch.Term++
 		if _, err := w.m.Apply(w.index+5, w.batch.Term, EncodeStart(Start{Server: "s2", ClusterID: "C", Seed: 1, MemberTTL: 5e9})); err != nil {
@@ -256,18 +257,18 @@ func carryOut(t *testing.T, rng *rand.Rand, v *snapshot.View, what WhatIf, posit
 func ownerOf(before, v *snapshot.View, id placement.Identity) string {
 	e, m := v.Lookup(id)
 	if m == nil {
-		return "nobody"
+		return "no member"
 	}
 	if before.Incarnation(m.Incarnation) != nil {
-		return fmt.Sprintf("%s of life %d (%v)", m.ID, m.Incarnation, e.Reason)
+		return fmt.Sprintf("%s of incarnation %d (%v)", m.ID, m.Incarnation, e.Reason)
 	}
-	return fmt.Sprintf("%s of a new life (%v)", m.ID, e.Reason)
+	return fmt.Sprintf("%s of a new incarnation (%v)", m.ID, e.Reason)
 }
 
 // Predictions are exact for every identity, across random clusters and changes.
 func TestPredict_MatchesOutcome(t *testing.T) {
 	type counter struct{ checked, moved int }
-	sure := map[string]*counter{}
+	counts := map[string]*counter{}
 	for seed := range uint64(400) {
 		rng := rand.New(rand.NewPCG(seed, 7))
 		capacities := seed%2 == 0
@@ -279,7 +280,7 @@ func TestPredict_MatchesOutcome(t *testing.T) {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 		if v.RecomputeDigest() != digest || p.Before != v {
-			t.Fatalf("seed %d: the view changed", seed)
+			t.Fatalf("seed %d: Predict modified its input view", seed)
 		}
 		moves := map[placement.Identity]PredictedMove{}
 		for m := range p.Moves() {
@@ -290,9 +291,9 @@ func TestPredict_MatchesOutcome(t *testing.T) {
 			positions, order bool
 			holds            Certainty // the weakest certainty that must hold
 		}{{"as predicted", false, false, Drawn}, {"elsewhere in the log", true, false, CertainInOrder}, {"in another order", true, true, CertainAlways}} {
-			free, after := carryOut(t, rng, v, what, how.positions, how.order)
+			free, after := performWhatIf(t, rng, v, what, how.positions, how.order)
 			if !slices.Equal(free, p.Ended) {
-				t.Fatalf("seed %d, %s: %v were free, predicted were %v", seed, how.name, free, p.Ended)
+				t.Fatalf("seed %d, %s: %v lost their owner, want the predicted %v", seed, how.name, free, p.Ended)
 			}
 			for _, id := range free {
 				certainty := p.Certainty(id.Kind)
@@ -301,21 +302,21 @@ func TestPredict_MatchesOutcome(t *testing.T) {
 				}
 				got, want := ownerOf(v, after, id), ownerOf(v, p.After, id)
 				if got != want {
-					t.Fatalf("seed %d, %s: %v is owned by %s, predicted was %s (%v)", seed, how.name, id, got, want, certainty)
+					t.Fatalf("seed %d, %s: %v is owned by %s, want the predicted %s (%v)", seed, how.name, id, got, want, certainty)
 				}
 				_, from := v.Lookup(id)
 				_, to := after.Lookup(id)
 				m, moved := moves[id]
 				if moved != (to == nil || to.Incarnation != from.Incarnation) || moved && (m.From != from || (m.To == nil) != (to == nil)) {
-					t.Fatalf("seed %d, %s: %v has the move %+v, and is owned by %s", seed, how.name, id, m, got)
+					t.Fatalf("seed %d, %s: %v has the predicted move %+v, but is owned by %s", seed, how.name, id, m, got)
 				}
 				name := id.Kind + " " + how.name
-				if sure[name] == nil {
-					sure[name] = &counter{}
+				if counts[name] == nil {
+					counts[name] = &counter{}
 				}
-				sure[name].checked++
+				counts[name].checked++
 				if moved {
-					sure[name].moved++
+					counts[name].moved++
 				}
 			}
 			// No other placement moves.
@@ -324,19 +325,19 @@ func TestPredict_MatchesOutcome(t *testing.T) {
 					continue
 				}
 				if e, _ := after.Lookup(x.Identity); e != x.Entry {
-					t.Fatalf("seed %d, %s: %v was %+v and is %+v", seed, how.name, x.Identity, x.Entry, e)
+					t.Fatalf("seed %d, %s: unaffected %v is %+v, want %+v", seed, how.name, x.Identity, e, x.Entry)
 				}
 			}
 		}
 	}
 	for _, s := range predictionKinds {
 		for _, how := range []string{"as predicted", "elsewhere in the log", "in another order"} {
-			n := sure[kindOf(s)+" "+how]
+			n := counts[kindOf(s)+" "+how]
 			if n == nil && (s == "random-by-index" || s == "least-loaded" && how == "in another order") {
 				continue // needs a single candidate, which may not occur
 			}
 			if n == nil || n.checked < 100 || n.moved < 50 {
-				t.Errorf("%s %s: %+v were checked: the test shows nothing", s, how, n)
+				t.Errorf("%s %s: got counts %+v, want at least 100 checked and 50 moved", s, how, n)
 			}
 		}
 	}
@@ -357,13 +358,13 @@ func TestPredict_SameOnAllReplicas(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !slices.Equal(a.Ended, b.Ended) || a.After.Digest() != b.After.Digest() {
-			t.Fatalf("seed %d: two replicas predict different things", seed)
+			t.Fatalf("seed %d: the prediction differs after decoding, want the same on all replicas", seed)
 		}
 	}
 }
 
 func TestPredict_RejectsInvalid(t *testing.T) {
-	w := newWorkshop(t)
+	w := newTestCluster(t)
 	w.do(&Join{placement.Member{ID: "m1", Address: "h:1", Kinds: []string{"cart"}}})
 	w.do(&Block{Subject: snapshot.Subject{Member: "m3"}})
 	v := w.m.Publish()
@@ -373,36 +374,36 @@ func TestPredict_RejectsInvalid(t *testing.T) {
 		what   WhatIf
 		member string // in the *WhatIfError; empty for other errors
 	}{
-		{"removes a stranger", WhatIf{Remove: []placement.MemberID{"m2"}}, "m2"},
+		{"removes an unknown member", WhatIf{Remove: []placement.MemberID{"m2"}}, "m2"},
 		{"removes twice", WhatIf{Remove: []placement.MemberID{"m1", "m1"}}, "m1"},
-		{"weighs a stranger", WhatIf{Weigh: []Weighed{{"m2", 1}}}, "m2"},
+		{"weighs an unknown member", WhatIf{Weigh: []Weighed{{"m2", 1}}}, "m2"},
 		{"no weight", WhatIf{Weigh: []Weighed{{"m1", 0}}}, "m1"},
 		{"too heavy", WhatIf{Weigh: []Weighed{{"m1", placement.WeightMax + 1}}}, "m1"},
 		{"weighs twice", WhatIf{Weigh: []Weighed{{"m1", 1}, {"m1", 2}}}, "m1"},
-		{"adds who is there", WhatIf{Add: []placement.Member{{ID: "m1", Address: "h:1", Kinds: []string{"cart"}}}}, "m1"},
+		{"adds an existing member", WhatIf{Add: []placement.Member{{ID: "m1", Address: "h:1", Kinds: []string{"cart"}}}}, "m1"},
 		{"adds twice", WhatIf{Add: []placement.Member{m2, m2}}, "m2"},
 		{"adds one that is blocked", WhatIf{Add: []placement.Member{{ID: "m3", Address: "h:1", Kinds: []string{"cart"}}}}, "m3"},
 		{"adds one without kinds", WhatIf{Add: []placement.Member{{ID: "m2", Address: "h:1"}}}, ""},
-		{"near to no name", WhatIf{Near: placement.Near{Member: "a b"}}, ""},
+		{"invalid near member", WhatIf{Near: placement.Near{Member: "a b"}}, ""},
 	} {
 		_, err := Predict(v, tt.what)
 		var we *WhatIfError
 		if err == nil || errors.As(err, &we) != (tt.member != "") || we != nil && we.Member != tt.member {
-			t.Errorf("%s: %v, want a fault of %q", tt.name, err, tt.member)
+			t.Errorf("%s: got %v, want an error for member %q", tt.name, err, tt.member)
 		}
 	}
 	if _, err := Predict(snapshot.Empty(), WhatIf{}); !errors.Is(err, ErrNoState) {
-		t.Errorf("no state: %v", err)
+		t.Errorf("empty state: got %v, want ErrNoState", err)
 	}
 	e := snapshot.NewEditor(v)
 	c := v.Cluster
 	c.FeatureLevel = FeatureLevel + 1
 	e.SetCluster(c)
 	if _, err := Predict(e.Publish(), WhatIf{}); !errors.Is(err, ErrFeatureLevel) {
-		t.Errorf("a newer cluster: %v", err)
+		t.Errorf("newer feature level: got %v, want ErrFeatureLevel", err)
 	}
 	// The only member restarts: it loses its placements, and its new incarnation gets them.
 	if p, err := Predict(v, WhatIf{Remove: []placement.MemberID{"m1"}, Weigh: []Weighed{{"m1", 7}}}); err != nil || p.After.Roster.Find("m1").Weight != 7 {
-		t.Errorf("a restart: %v", err)
+		t.Errorf("restart: got error %v, want m1 with weight 7", err)
 	}
 }

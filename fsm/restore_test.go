@@ -79,17 +79,17 @@ func TestRestore_EpochsOnlyGrow(t *testing.T) {
 			m := New(recode(t, first))
 			least, most := epochsOf(t, m, "D", log[at:1000])
 			if least <= max(before, later, largest(file)) {
-				t.Errorf("seed %d, entry %d: the restored cluster made epoch %#x, the old one %#x", seed, at, least, max(before, later))
+				t.Errorf("seed %d, entry %d: the restored cluster issued epoch %#x, want more than the old cluster's %#x", seed, at, least, max(before, later))
 			}
 			second, err := Restore(recode(t, m.Publish()), "E", 0, true)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if g := second.Cluster.Generation; g <= first.Cluster.Generation || first.Cluster.Generation <= file.Cluster.Generation {
-				t.Errorf("generations %d, %d, %d", file.Cluster.Generation, first.Cluster.Generation, g)
+				t.Errorf("got generations %d, %d and %d, want them to increase", file.Cluster.Generation, first.Cluster.Generation, g)
 			}
 			if again, _ := epochsOf(t, New(second), "E", log[1000:]); again <= most {
-				t.Errorf("seed %d, entry %d: restored again it made epoch %#x after %#x", seed, at, again, most)
+				t.Errorf("seed %d, entry %d: got epoch %#x after a second restore, want more than %#x", seed, at, again, most)
 			}
 		}
 	}
@@ -107,14 +107,14 @@ func TestRestore_KeepsEverythingElse(t *testing.T) {
 			t.Fatal(err)
 		}
 		if v.Digest() != v.RecomputeDigest() || file.Digest() != digest || file.RecomputeDigest() != digest {
-			t.Errorf("seed %d: digests %v and %v, computed anew %v and %v", seed, file.Digest(), v.Digest(), file.RecomputeDigest(), v.RecomputeDigest())
+			t.Errorf("seed %d: got digests %v and %v, want the recomputed %v and %v and an unchanged input", seed, file.Digest(), v.Digest(), file.RecomputeDigest(), v.RecomputeDigest())
 		}
 		for c := range snapshot.Diff(file, v) {
 			t.Errorf("seed %d: %v changed: %+v", seed, c.From.Identity, c)
 		}
 		for p := range file.Placements() {
 			if e, _ := v.Lookup(p.Identity); e != p.Entry {
-				t.Errorf("seed %d: %v is %+v, and was %+v", seed, p.Identity, e, p.Entry)
+				t.Errorf("seed %d: %v is %+v, want %+v", seed, p.Identity, e, p.Entry)
 			}
 		}
 		members := 0
@@ -125,13 +125,13 @@ func TestRestore_KeepsEverythingElse(t *testing.T) {
 			}
 		}
 		if members == 0 {
-			t.Errorf("seed %d: there is no member", seed)
+			t.Errorf("seed %d: the log left no member to compare", seed)
 		}
 		for s := range v.Servers() {
-			t.Errorf("seed %d: server %s is still there", seed, s.Name)
+			t.Errorf("seed %d: got server %s, want none", seed, s.Name)
 		}
 		if v.Index != file.Index || v.Term != file.Term || v.Time != file.Time || v.Barrier != file.Barrier || v.ForgottenIndex() != file.ForgottenIndex() {
-			t.Errorf("seed %d: the position changed", seed)
+			t.Errorf("seed %d: Restore changed the index, term, time, barrier or discard point", seed)
 		}
 		want := file.Cluster
 		want.ID, want.Generation, want.EpochBase = "D", 1, file.Index
@@ -167,7 +167,7 @@ func TestRestore_KeepsRequestResults(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r := again.Results[0]; !r.Remembered || r.Incarnation != first.Results[0].Incarnation {
-		t.Errorf("asked again: %+v, the first answer was %+v", r, first.Results[0])
+		t.Errorf("retry: got %+v, want the retained %+v", r, first.Results[0])
 	}
 }
 
@@ -188,7 +188,7 @@ func TestRestore_Generations(t *testing.T) {
 		{"the next", at(9, snapshot.Cluster{ID: "C", Generation: 3}), 0, 4, nil},
 		{"above a smaller one", at(9, snapshot.Cluster{ID: "C", Generation: 3}), 2, 4, nil},
 		{"above a larger one", at(9, snapshot.Cluster{ID: "C", Generation: 3}), 8, 9, nil},
-		{"the old cluster is about to take the next", at(placement.GenerationIndexes-1, snapshot.Cluster{ID: "C", Generation: 3}), 0, 5, nil},
+		{"the old cluster is about to roll over", at(placement.GenerationIndexes-1, snapshot.Cluster{ID: "C", Generation: 3}), 0, 5, nil},
 		{"counted from the base", at(placement.GenerationIndexes, snapshot.Cluster{ID: "C", Generation: 3, EpochBase: placement.GenerationIndexes - 5}), 0, 4, nil},
 		{"the last", at(9, snapshot.Cluster{ID: "C", Generation: GenerationMax - 1}), 0, GenerationMax, nil},
 		{"used up", at(9, snapshot.Cluster{ID: "C", Generation: GenerationMax}), 0, 0, ErrGenerations},
@@ -223,10 +223,10 @@ func TestRestore_RejectsFutureToken(t *testing.T) {
 		forge(e, id)
 		v := recode(t, e.Publish())
 		if _, err := Restore(v, "D", 0, true); !errors.Is(err, ErrTokens) {
-			t.Errorf("%s: %v, want ErrTokens", name, err)
+			t.Errorf("%s: got %v, want ErrTokens", name, err)
 		}
 		if _, err := Restore(v, "D", 0, false); err != nil {
-			t.Errorf("%s, and no lock is kept: %v", name, err)
+			t.Errorf("%s, without keepLocks: got %v, want nil", name, err)
 		}
 	}
 }

@@ -27,11 +27,11 @@ func TestMachine_ReusesChanges(t *testing.T) {
 		}
 		m.Reuse(got)
 		if got.Changes != nil {
-			t.Fatal("what was given back is still there")
+			t.Fatal("Reuse left Output.Changes set, want nil")
 		}
 	}
 	if len(m.spares) == 0 || len(m.spares) > sparesMax {
-		t.Errorf("%d slices are kept", len(m.spares))
+		t.Errorf("got %d spare slices, want 1 to %d", len(m.spares), sparesMax)
 	}
 }
 

@@ -64,21 +64,21 @@ func TestScripts(t *testing.T) {
 				return
 			}
 			if got != string(text) {
-				t.Errorf("%s reads differently now; got\n%s", file, got)
+				t.Errorf("%s: the output differs from the file; got\n%s", file, got)
 			}
 		})
 	}
 }
 
 type script struct {
-	t     *testing.T
-	m     *Machine
-	index uint64
-	lives map[string][]placement.Incarnation
-	names map[placement.Incarnation]string
-	epoch map[placement.Identity]placement.Epoch
-	log   []logged
-	locks lockNames
+	t            *testing.T
+	m            *Machine
+	index        uint64
+	incarnations map[string][]placement.Incarnation
+	names        map[placement.Incarnation]string
+	epoch        map[placement.Identity]placement.Epoch
+	log          []logged
+	locks        lockNames
 }
 
 type logged struct {
@@ -87,7 +87,7 @@ type logged struct {
 }
 
 func newScript(t *testing.T) *script {
-	s := &script{t: t, m: New(snapshot.Empty()), lives: map[string][]placement.Incarnation{}, names: map[placement.Incarnation]string{}, locks: newLockNames(), epoch: map[placement.Identity]placement.Epoch{}}
+	s := &script{t: t, m: New(snapshot.Empty()), incarnations: map[string][]placement.Incarnation{}, names: map[placement.Incarnation]string{}, locks: newLockNames(), epoch: map[placement.Identity]placement.Epoch{}}
 	s.m.Observed = true
 	return s
 }
@@ -161,7 +161,8 @@ func (s *script) line(line string) []string {
 		}
 		rest = after
 	}
-	if batch.Term = madeFor; madeFor == 0 {
+	batch.Term = madeFor
+	if madeFor == 0 {
 		batch.Term = term
 	}
 	s.index++
@@ -234,11 +235,11 @@ func (s *script) command(words []string) (c Command) {
 		}
 		c.Body = &Join{m}
 	case "leave":
-		c.Body = &Leave{s.life(arg(1))}
+		c.Body = &Leave{s.incarnation(arg(1))}
 	case "expire":
-		c.Body = &Expire{s.life(arg(1))}
+		c.Body = &Expire{s.incarnation(arg(1))}
 	case "drain", "undrain":
-		d := &Drain{Incarnation: s.life(arg(1)), Off: words[0] == "undrain"}
+		d := &Drain{Incarnation: s.incarnation(arg(1)), Off: words[0] == "undrain"}
 		if v, ok := strings.CutPrefix(arg(2), "rate="); ok {
 			d.Rate = uint32(s.number(v))
 		}
@@ -257,14 +258,14 @@ func (s *script) command(words []string) (c Command) {
 		}
 		c.Body = p
 	case "confirm":
-		c.Body = &Confirm{id, s.life(arg(2)), epoch(arg(3))}
+		c.Body = &Confirm{id, s.incarnation(arg(2)), epoch(arg(3))}
 	case "fail":
 		c.Body = &Fail{id, epoch(arg(2)), placement.Failure{Text: arg(3)}}
 		if arg(3) != "" {
 			c.Body.(*Fail).Failure.Code = placement.FailureActivation
 		}
 	case "release":
-		r := &Release{Identity: id, Incarnation: s.life(arg(2)), Epoch: epoch(arg(3))}
+		r := &Release{Identity: id, Incarnation: s.incarnation(arg(2)), Epoch: epoch(arg(3))}
 		if why, ok := strings.CutPrefix(arg(4), "crash="); ok {
 			r.Failure = placement.Failure{Code: placement.FailureCrash, Text: why}
 		}
@@ -322,7 +323,8 @@ func (s *script) command(words []string) (c Command) {
 		}
 		c.Body = k
 	default:
-		if c.Body = s.lockCommand(words); c.Body == nil {
+		c.Body = s.lockCommand(words)
+		if c.Body == nil {
 			s.t.Fatalf("no command %q", words[0])
 		}
 	}
@@ -337,17 +339,17 @@ func subject(text string) snapshot.Subject {
 	return snapshot.Subject{Member: placement.MemberID(text)}
 }
 
-// life resolves NAME or NAME#n to an incarnation.
-func (s *script) life(name string) placement.Incarnation {
+// incarnation resolves NAME or NAME#n to an incarnation.
+func (s *script) incarnation(name string) placement.Incarnation {
 	name, nth, numbered := strings.Cut(name, "#")
-	lives := s.lives[name]
+	incarnations := s.incarnations[name]
 	if numbered {
-		return lives[s.number(nth)-1]
+		return incarnations[s.number(nth)-1]
 	}
-	if len(lives) == 0 {
+	if len(incarnations) == 0 {
 		return 7 // an unknown incarnation
 	}
-	return lives[len(lives)-1]
+	return incarnations[len(incarnations)-1]
 }
 
 func (s *script) report(out *Output, commands []string) (lines []string) {
@@ -357,8 +359,8 @@ func (s *script) report(out *Output, commands []string) (lines []string) {
 	for i, r := range out.Results {
 		words := strings.Fields(commands[i])
 		if r.Incarnation != 0 && !r.Remembered {
-			s.lives[words[1]] = append(s.lives[words[1]], r.Incarnation)
-			s.names[r.Incarnation] = fmt.Sprintf("%s#%d", words[1], len(s.lives[words[1]]))
+			s.incarnations[words[1]] = append(s.incarnations[words[1]], r.Incarnation)
+			s.names[r.Incarnation] = fmt.Sprintf("%s#%d", words[1], len(s.incarnations[words[1]]))
 		}
 		s.locks.note(words, r)
 		if r.Entry.Epoch != 0 {
@@ -426,7 +428,7 @@ func (s *script) entry(e placement.Entry) string {
 func (s *script) kinds() (lines []string) {
 	v := s.m.Publish()
 	if v.Digest() != v.RecomputeDigest() {
-		s.t.Errorf("at index %d the digest is off", v.Index)
+		s.t.Errorf("at index %d the digest differs from the recomputed one", v.Index)
 	}
 	for kind := range v.Kinds() {
 		k := v.KindSettings(kind)
@@ -461,7 +463,7 @@ func blockSubject(s snapshot.Subject) string {
 func (s *script) blocks() (lines []string) {
 	v := s.m.Publish()
 	if v.Digest() != v.RecomputeDigest() {
-		s.t.Errorf("at index %d the digest is off", v.Index)
+		s.t.Errorf("at index %d the digest differs from the recomputed one", v.Index)
 	}
 	for b := range v.Blocks() {
 		line := string(b.Member)
@@ -483,7 +485,7 @@ func (s *script) blocks() (lines []string) {
 func (s *script) crashes() (lines []string) {
 	v := s.m.Publish()
 	if v.Digest() != v.RecomputeDigest() {
-		s.t.Errorf("at index %d the digest is off", v.Index)
+		s.t.Errorf("at index %d the digest differs from the recomputed one", v.Index)
 	}
 	for c := range v.Crashes() {
 		lines = append(lines, fmt.Sprintf("%v crashed %d times in a row, last at %d ms, count expires at %d ms", c.Identity, c.Count, c.Last, c.Forgotten()))
@@ -495,11 +497,11 @@ func (s *script) crashes() (lines []string) {
 func (s *script) state() (lines []string) {
 	v := s.m.Publish()
 	if v.Digest() != v.RecomputeDigest() {
-		s.t.Errorf("at index %d the digest is off", v.Index)
+		s.t.Errorf("at index %d the digest differs from the recomputed one", v.Index)
 	}
 	lines = append(lines, fmt.Sprintf("index %d, term %d, barrier %d", v.Index, v.Term, v.Barrier))
-	for _, name := range sortedKeys(s.lives) {
-		for _, inc := range s.lives[name] {
+	for _, name := range sortedKeys(s.incarnations) {
+		for _, inc := range s.incarnations[name] {
 			if m := v.Incarnation(inc); m != nil {
 				load := v.MemberLoad(inc)
 				line := fmt.Sprintf("%s %v, %d settled, %d pending", s.names[inc], m.State, load.Settled, load.Pending)

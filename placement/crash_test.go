@@ -20,10 +20,10 @@ func TestFailureCode_Crash(t *testing.T) {
 		FailureUnspecified: false, FailureActivation: true, FailureTimeout: true, FailureRefused: false, FailureCrash: true, FailureCrashAfterWork: true, 6: false,
 	} {
 		if got := code.Crash(); got != want {
-			t.Errorf("%v is a crash: %t, want %t", code, got, want)
+			t.Errorf("%v.Crash() = %t, want %t", code, got, want)
 		}
 		if code.Known() != (code <= FailureCrashAfterWork) {
-			t.Errorf("%d is known: %t", code, code.Known())
+			t.Errorf("FailureCode(%d).Known() = %t, want the opposite", code, code.Known())
 		}
 	}
 }

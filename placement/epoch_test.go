@@ -14,7 +14,7 @@ func TestMakeEpoch_Order(t *testing.T) {
 	}
 	for i := 1; i < len(ordered); i++ {
 		if ordered[i-1] >= ordered[i] {
-			t.Errorf("epoch %d (%#x) is not under epoch %d (%#x)", i-1, ordered[i-1], i, ordered[i])
+			t.Errorf("epoch %d (%#x) is not less than epoch %d (%#x)", i-1, ordered[i-1], i, ordered[i])
 		}
 	}
 	e := MakeEpoch(7, 123456789, 42)
@@ -32,7 +32,7 @@ func TestMakeEpoch_PanicsOutOfRange(t *testing.T) {
 		func() {
 			defer func() {
 				if recover() == nil {
-					t.Errorf("%s: no panic", name)
+					t.Errorf("%s: MakeEpoch returned, want a panic", name)
 				}
 			}()
 			f()

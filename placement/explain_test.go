@@ -41,13 +41,13 @@ func TestExplain_MatchesChoose(t *testing.T) {
 		for _, s := range strategies {
 			list := Explain(s, &q, &settings, members)
 			if len(list) != len(members) {
-				t.Fatalf("seed %d, %s: %d of %d members are explained", seed, s.Name(), len(list), len(members))
+				t.Fatalf("seed %d, %s: Explain lists %d members, want %d", seed, s.Name(), len(list), len(members))
 			}
 			left := slices.Clone(members)
-			left = slices.DeleteFunc(left, func(m *Member) bool { return expelled(m, loads[m]) != 0 })
+			left = slices.DeleteFunc(left, func(m *Member) bool { return wantExclusion(m, loads[m]) != 0 })
 			ranked := 0
 			for i, c := range list {
-				if want := expelled(c.Member, loads[c.Member]); c.Excluded != want || c.Load != loads[c.Member] {
+				if want := wantExclusion(c.Member, loads[c.Member]); c.Excluded != want || c.Load != loads[c.Member] {
 					t.Fatalf("seed %d, %s: %s is %+v, want excluded %d", seed, s.Name(), c.Member.ID, c, want)
 				}
 				if c.Excluded != 0 || c.Rank == 0 {
@@ -55,11 +55,11 @@ func TestExplain_MatchesChoose(t *testing.T) {
 				}
 				ranked++
 				if got := s.Choose(&q, left).Owner; c.Rank != i+1 || got != c.Member.Incarnation {
-					t.Fatalf("seed %d, %s: rank %d is %s, chosen is %d", seed, s.Name(), i+1, c.Member.ID, got)
+					t.Fatalf("seed %d, %s: rank %d is %s, but Choose returns incarnation %d", seed, s.Name(), i+1, c.Member.ID, got)
 				}
 				left = slices.DeleteFunc(left, func(m *Member) bool { return m == c.Member })
 				if i > 0 && !inOrder(s, &list[i-1], &c) {
-					t.Fatalf("seed %d, %s: %+v is before %+v", seed, s.Name(), list[i-1], c)
+					t.Fatalf("seed %d, %s: %+v is ranked before %+v, against their scores", seed, s.Name(), list[i-1], c)
 				}
 			}
 			if want := min(RankedMax, ranked+len(left)); ranked != want {
@@ -69,7 +69,7 @@ func TestExplain_MatchesChoose(t *testing.T) {
 	}
 }
 
-func expelled(m *Member, load uint32) Exclusion {
+func wantExclusion(m *Member, load uint32) Exclusion {
 	switch {
 	case m.State != MemberLive:
 		return ExcludedByState

@@ -69,7 +69,7 @@ func FuzzParseIdentity(f *testing.F) {
 			t.Fatalf("ParseIdentity(%q).String() = %q", s, id.String())
 		}
 		if len(id.Kind) == 0 || len(id.Kind) > KindBytesMax || len(id.Key) == 0 || len(id.Key) > KeyBytesMax {
-			t.Fatalf("ParseIdentity(%q) let a part of the wrong length pass", s)
+			t.Fatalf("ParseIdentity(%q) accepted a kind or key of invalid length", s)
 		}
 	})
 }

@@ -44,7 +44,7 @@ func TestKindSettings_Defaults(t *testing.T) {
 			t.Errorf("%+v over %+v is %+v, want %+v", tt.set, s, got, tt.want)
 		}
 		if got := (KindSettings{}).Over(tt.want); got != tt.want {
-			t.Errorf("nothing over %+v is %+v", tt.want, got)
+			t.Errorf("empty settings over %+v are %+v, want no change", tt.want, got)
 		}
 	}
 }
@@ -89,7 +89,7 @@ func TestKindSettings_Missing(t *testing.T) {
 func TestSettleModeNamed(t *testing.T) {
 	for word, want := range map[string]SettleMode{"on-confirm": SettleOnConfirm, "on-place": SettleOnPlace, "": 0, "On-Place": 0} {
 		if got := SettleModeNamed(word); got != want || want != 0 && got.String() != word {
-			t.Errorf("SettleModeNamed(%q) = %d", word, got)
+			t.Errorf("SettleModeNamed(%q) = %d, want %d", word, got, want)
 		}
 	}
 }

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// apart checks that the owners of one key in two kinds are independent: with n members, they
+// checkKindsIndependent checks that the owners of one key in two kinds are independent: with n members, they
 // coincide for one key in n.
-func apart(s Strategy, from []*Member) error {
+func checkKindsIndependent(s Strategy, from []*Member) error {
 	const keys = 4000
 	same := 0
 	for i := range keys {
@@ -25,10 +25,10 @@ func apart(s Strategy, from []*Member) error {
 	return nil
 }
 
-// keyAlone is a broken strategy that hashes only the key.
-type keyAlone struct{ Rendezvous }
+// keyOnly is a broken strategy that hashes only the key.
+type keyOnly struct{ Rendezvous }
 
-func (k keyAlone) Choose(q *Query, candidates []*Member) Choice {
+func (k keyOnly) Choose(q *Query, candidates []*Member) Choice {
 	x := *q
 	x.Identity.Kind = "any"
 	return k.Rendezvous.Choose(&x, candidates)
@@ -36,15 +36,15 @@ func (k keyAlone) Choose(q *Query, candidates []*Member) Choice {
 
 // The kind is part of the hash, so identities that share a key do not all land on one member.
 // protoactor-go/1 ignores the kind, as protoactor-go does. The check must detect that, and
-// keyAlone.
+// keyOnly.
 func TestStrategies_HashTheKind(t *testing.T) {
 	from := loopback(8)
 	for _, s := range strategies {
-		if err := apart(s, from); (err == nil) != (s != ProtoActorGo1{}) {
-			t.Errorf("%s: %v", s.Name(), err)
+		if err := checkKindsIndependent(s, from); (err == nil) != (s != ProtoActorGo1{}) {
+			t.Errorf("%s: got %v, want an error only for protoactor-go/1", s.Name(), err)
 		}
 	}
-	if apart(keyAlone{}, from) == nil {
-		t.Error("a strategy that looks at the key alone is not seen")
+	if checkKindsIndependent(keyOnly{}, from) == nil {
+		t.Error("the check accepted a strategy that hashes only the key")
 	}
 }

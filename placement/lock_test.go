@@ -29,26 +29,26 @@ func TestLockUse(t *testing.T) {
 		{"exclusive, semaphore", use(x, 0, 1, 0), p, 3, false, false, false},
 		{"shared, exclusive", use(s, 0, 2, 0), x, 0, true, false, false},
 		{"shared, shared", use(s, 0, 2, 0), s, 0, true, true, true},
-		{"shared, shared behind one that waits", use(s, 0, 2, 1), s, 0, true, true, false},
+		{"shared, shared after a waiter", use(s, 0, 2, 1), s, 0, true, true, false},
 		{"shared, semaphore", use(s, 0, 1, 0), p, 3, false, false, false},
 		{"semaphore with room", use(p, 3, 2, 0), p, 3, true, true, true},
-		{"semaphore with room, behind one that waits", use(p, 3, 2, 1), p, 3, true, true, false},
+		{"semaphore with room, after a waiter", use(p, 3, 2, 1), p, 3, true, true, false},
 		{"semaphore without room", use(p, 3, 3, 0), p, 3, true, false, false},
 		{"semaphore, another size", use(p, 3, 2, 0), p, 4, false, true, true},
 		{"semaphore, exclusive", use(p, 3, 2, 0), x, 0, false, false, false},
 		{"semaphore, shared", use(p, 3, 2, 0), s, 0, false, false, false},
 	} {
 		if got := tt.use.Fits(tt.mode, tt.permits); got != tt.fits {
-			t.Errorf("%s: it fits: %t", tt.name, got)
+			t.Errorf("%s: Fits = %t, want %t", tt.name, got, tt.fits)
 		}
 		if !tt.fits {
 			continue
 		}
 		if got := tt.use.Admits(tt.mode); got != tt.admits {
-			t.Errorf("%s: admitted: %t", tt.name, got)
+			t.Errorf("%s: Admits = %t, want %t", tt.name, got, tt.admits)
 		}
 		if got := tt.use.AdmitsAtOnce(tt.mode); got != tt.first {
-			t.Errorf("%s: admitted at once: %t", tt.name, got)
+			t.Errorf("%s: AdmitsAtOnce = %t, want %t", tt.name, got, tt.first)
 		}
 	}
 }
@@ -96,7 +96,7 @@ func TestClaim_Validate(t *testing.T) {
 		err := tt.claim.Validate(tt.permits)
 		var e *LockError
 		if got := errors.As(err, &e); got != (tt.field != "") || got && e.Field != tt.field {
-			t.Errorf("%+v of %d permits: %v, want a fault in %q", tt.claim, tt.permits, err, tt.field)
+			t.Errorf("%+v with %d permits: got %v, want an error in field %q", tt.claim, tt.permits, err, tt.field)
 		}
 	}
 }
@@ -118,7 +118,7 @@ func TestSession_Validate(t *testing.T) {
 		tt.change(&s)
 		var e *SessionError
 		if got := errors.As(s.Validate(), &e); got != (tt.field != "") || got && e.Field != tt.field {
-			t.Errorf("%+v: %v, want a fault in %q", s, s.Validate(), tt.field)
+			t.Errorf("%+v: got %v, want an error in field %q", s, s.Validate(), tt.field)
 		}
 	}
 }
@@ -126,7 +126,7 @@ func TestSession_Validate(t *testing.T) {
 func TestValidateLockName(t *testing.T) {
 	for _, name := range []string{"nightly", "jobs/日本 x", strings.Repeat("n", LockNameBytesMax)} {
 		if err := ValidateLockName(name); err != nil {
-			t.Errorf("%.40q: %v", name, err)
+			t.Errorf("ValidateLockName(%.40q) = %v, want nil", name, err)
 		}
 	}
 	for _, name := range []string{"", "a\nb", "a\x00", "\xff", "a\u0085", strings.Repeat("n", LockNameBytesMax+1)} {
@@ -143,7 +143,7 @@ func TestVerdict_String(t *testing.T) {
 	for v := Verdict(1); v < 60; v++ {
 		s := v.String()
 		if other, ok := seen[s]; ok && s != "unknown" {
-			t.Errorf("%d and %d are both %q", v, other, s)
+			t.Errorf("verdicts %d and %d are both named %q, want distinct names", v, other, s)
 		}
 		seen[s] = v
 	}
@@ -153,6 +153,6 @@ func TestVerdict_String(t *testing.T) {
 		}
 	}
 	if LockPermit.String() != "semaphore" || LockMode(9).String() != "unknown" || LockBroken.String() != "broken" || LockLoss(9).String() != "unknown" {
-		t.Error("a mode or a loss has the words of another")
+		t.Error("a LockMode or LockLoss has the wrong name, want semaphore, unknown, broken and unknown")
 	}
 }

@@ -60,10 +60,10 @@ func TestMember_Normalize(t *testing.T) {
 	m := Member{ID: "m", Kinds: []string{"b", "a", "b"}, Labels: []Label{{"z", "1"}, {"a", "2"}}}
 	m.Normalize()
 	if !slices.Equal(m.Kinds, []string{"a", "b"}) || m.Labels[0].Name != "a" || m.Weight != WeightDefault {
-		t.Errorf("Normalize made %+v", m)
+		t.Errorf("after Normalize: got %+v, want sorted unique kinds, sorted labels and the default weight", m)
 	}
 	if !m.Hosts("a") || !m.Hosts("b") || m.Hosts("c") {
-		t.Errorf("Hosts is wrong for %v", m.Kinds)
+		t.Errorf("Hosts is wrong for %v, want true only for a and b", m.Kinds)
 	}
 }
 
@@ -87,18 +87,18 @@ func TestRoster(t *testing.T) {
 		t.Fatalf("lengths are %d, %d, %d, want 0, 2, 2", r.Len(), r1.Len(), r2.Len())
 	}
 	if r1.Find("b").Incarnation != 1 || r2.Find("b").Incarnation != 3 || r2.Find("c") != nil {
-		t.Errorf("Find answers %v, %v, %v", r1.Find("b"), r2.Find("b"), r2.Find("c"))
+		t.Errorf("Find = %v, %v, %v; want incarnation 1, incarnation 3 and nil", r1.Find("b"), r2.Find("b"), r2.Find("c"))
 	}
 	if got := without(r2, "b", 1); got.Len() != 2 {
-		t.Errorf("Drop of an older incarnation removed the newer one")
+		t.Error("Drop of an older incarnation removed the newer one")
 	}
 	if got := without(r2, "b", 3); got.Len() != 1 || got.Find("b") != nil || r2.Find("b") == nil {
-		t.Errorf("Drop(b, 3) left %d members", got.Len())
+		t.Errorf("Drop(b, 3) left %d members, want 1 and an unchanged original", got.Len())
 	}
 	drained := *r2.Find("a")
 	drained.State = MemberDraining
 	if got := with(r2, &drained).Eligible(nil, "room"); len(got) != 1 || got[0].ID != "b" {
-		t.Errorf("Eligible(room) = %v, want b alone", got)
+		t.Errorf("Eligible(room) = %v, want only b", got)
 	}
 }
 

@@ -24,11 +24,11 @@ func loopback(n int) (out []*Member) {
 }
 
 func chooseID(key string, attempt uint8, from []*Member) MemberID {
-	asked := attempts(Rendezvous{}, Query{Identity: Identity{"k", key}}, from, int(attempt)+1)
-	if len(asked) <= int(attempt) {
+	tried := attempts(Rendezvous{}, Query{Identity: Identity{"k", key}}, from, int(attempt)+1)
+	if len(tried) <= int(attempt) {
 		return ""
 	}
-	return asked[attempt].ID
+	return tried[attempt].ID
 }
 
 func TestRendezvous_SharesFollowWeights(t *testing.T) {
@@ -105,7 +105,7 @@ func TestRendezvous_AttemptsFollowRanking(t *testing.T) {
 			seen[id] = true
 			// The next candidate is the best of the members not yet tried.
 			if best := chooseID(key, 0, left); best != id {
-				t.Fatalf("%s: attempt %d gives %s, the best of the rest is %s", key, attempt, id, best)
+				t.Fatalf("%s: attempt %d chose %s, want the best untried member %s", key, attempt, id, best)
 			}
 			var rest []*Member
 			for _, m := range left {
@@ -116,7 +116,7 @@ func TestRendezvous_AttemptsFollowRanking(t *testing.T) {
 			left = rest
 		}
 		if id := chooseID(key, 5, from); id != "" {
-			t.Fatalf("%s: a sixth of five members is %s", key, id)
+			t.Fatalf("%s: attempt 6 of 5 members chose %s, want none", key, id)
 		}
 	}
 }
@@ -138,7 +138,7 @@ func TestRendezvous_SkipsFullMembers(t *testing.T) {
 	}
 	c = Rendezvous{}.Choose(&Query{Identity: Identity{"k", "x"}, Load: func(*Member) uint32 { return 10 }}, from)
 	if c != (Choice{}) {
-		t.Errorf("chose %+v, want nobody", c)
+		t.Errorf("chose %+v, want no member", c)
 	}
 }
 
@@ -152,7 +152,7 @@ func TestNegLog2(t *testing.T) {
 	}
 	for _, u := range []uint64{0, 1, 2, 3, 1 << 31, 1<<63 - 1, 1 << 63, 1<<63 + 1, math.MaxUint64 - 1} {
 		if negLog2(u) < negLog2(u+1) {
-			t.Errorf("negLog2(%#x) = %d is under negLog2(%#x) = %d", u, negLog2(u), u+1, negLog2(u+1))
+			t.Errorf("negLog2(%#x) = %d, want at least negLog2(%#x) = %d", u, negLog2(u), u+1, negLog2(u+1))
 		}
 	}
 	if got := negLog2(math.MaxUint64); got > 1 {

@@ -22,20 +22,20 @@ func randomSpread(rng *rand.Rand, strategy Strategy) (*Spread, []OwnedIdentity) 
 		}
 		s.Members = append(s.Members, SpreadMember{Member: m, Load: other})
 	}
-	var may []OwnedIdentity
+	var candidates []OwnedIdentity
 	for i := range rng.IntN(300) {
 		o := &s.Members[rng.IntN(len(s.Members))]
 		o.Owned++
 		o.Load++
 		if rng.IntN(10) > 0 {
-			may = append(may, OwnedIdentity{Identity{Kind: "cart", Key: fmt.Sprint(i)}, o.Incarnation, MakeEpoch(1, uint64(i+1), 0)})
+			candidates = append(candidates, OwnedIdentity{Identity{Kind: "cart", Key: fmt.Sprint(i)}, o.Incarnation, MakeEpoch(1, uint64(i+1), 0)})
 		}
 	}
-	return s, may
+	return s, candidates
 }
 
-// away returns the total deviation of the members from their shares.
-func (s *Spread) away() (n uint64) {
+// deviation returns the total deviation of the members from their shares.
+func (s *Spread) deviation() (n uint64) {
 	for _, m := range s.Members {
 		n += uint64(max(m.Owned, m.Share) - min(m.Owned, m.Share))
 	}
@@ -54,7 +54,7 @@ func TestSpread_SharesFollowWeights(t *testing.T) {
 			m := &s.Members[i]
 			total, shared, room = total+uint64(m.Owned), shared+uint64(m.Share), room+s.capacity(m)
 			if uint64(m.Share) > s.capacity(m) {
-				t.Fatalf("seed %d: %s has room for %d, and a share of %d", seed, m.ID, s.capacity(m), m.Share)
+				t.Fatalf("seed %d: %s has capacity %d, but a share of %d", seed, m.ID, s.capacity(m), m.Share)
 			}
 			for j := range s.Members {
 				// The shares of two uncapped members are proportional to their weights, up to
@@ -63,13 +63,13 @@ func TestSpread_SharesFollowWeights(t *testing.T) {
 				if uint64(m.Share) < s.capacity(m) && uint64(o.Share) < s.capacity(o) {
 					a, b := uint64(m.Share)*uint64(o.Weight), uint64(o.Share)*uint64(m.Weight)
 					if max(a, b)-min(a, b) > uint64(m.Weight)+uint64(o.Weight) {
-						t.Fatalf("seed %d: shares %d and %d of weights %d and %d", seed, m.Share, o.Share, m.Weight, o.Weight)
+						t.Fatalf("seed %d: got shares %d and %d, want them proportional to the weights %d and %d", seed, m.Share, o.Share, m.Weight, o.Weight)
 					}
 				}
 			}
 		}
 		if shared != min(total, room) {
-			t.Fatalf("seed %d: %d are owned, there is room for %d, and the shares are %d", seed, total, room, shared)
+			t.Fatalf("seed %d: with %d owned and capacity %d the shares sum to %d, want the smaller of the two", seed, total, room, shared)
 		}
 	}
 }
@@ -91,7 +91,7 @@ func TestSpread_SharesInLinearTime(t *testing.T) {
 		return least
 	}
 	if few, many := took(1000), took(10_000); many > 40*few {
-		t.Errorf("1,000 members take %v, and 10,000 take %v", few, many)
+		t.Errorf("1,000 members take %v and 10,000 take %v, want at most 40 times as long", few, many)
 	}
 }
 
@@ -102,9 +102,9 @@ func TestSpread_EvenConverges(t *testing.T) {
 	moved, even := 0, 0
 	for seed := range uint64(2000) {
 		rng := rand.New(rand.NewPCG(seed, 21))
-		s, may := randomSpread(rng, strategies[seed%uint64(len(strategies))])
+		s, candidates := randomSpread(rng, strategies[seed%uint64(len(strategies))])
 		s.SetShares()
-		before, uneven := s.away(), s.Uneven()
+		before, uneven := s.deviation(), s.Uneven()
 		owned := map[Incarnation]uint32{}
 		for _, m := range s.Members {
 			owned[m.Incarnation] = m.Owned
@@ -112,21 +112,21 @@ func TestSpread_EvenConverges(t *testing.T) {
 		again := *s
 		again.Members = slices.Clone(s.Members)
 		most := []int{1 << 20, rng.IntN(10)}[rng.IntN(2)]
-		moves := s.Even(may, most)
+		moves := s.Even(candidates, most)
 		if len(moves) > most || uneven == 0 && len(moves) > 0 {
-			t.Fatalf("seed %d: %d moves, at most %d, %d members uneven", seed, len(moves), most, uneven)
+			t.Fatalf("seed %d: got %d moves, want at most %d, and none unless a member is uneven (%d are)", seed, len(moves), most, uneven)
 		}
-		if got, want := s.away(), before-2*uint64(len(moves)); got != want {
-			t.Fatalf("seed %d: %d moves brought %d away to %d, want %d", seed, len(moves), before, got, want)
+		if got, want := s.deviation(), before-2*uint64(len(moves)); got != want {
+			t.Fatalf("seed %d: %d moves took the deviation from %d to %d, want %d", seed, len(moves), before, got, want)
 		}
 		seen := map[Identity]bool{}
 		for _, m := range moves {
-			if seen[m.Identity] || m.Owner == m.To.Incarnation || !slices.Contains(may, m.OwnedIdentity) {
-				t.Fatalf("seed %d: %+v", seed, m)
+			if seen[m.Identity] || m.Owner == m.To.Incarnation || !slices.Contains(candidates, m.OwnedIdentity) {
+				t.Fatalf("seed %d: got move %+v, want a movable identity, moved once, to another member", seed, m)
 			}
 			seen[m.Identity] = true
 			if fillsEmpty := owned[m.To.Incarnation] == 0 && owned[m.Owner] > 1; !fillsEmpty && !again.needs(m.Owner, m.To.Incarnation, owned) {
-				t.Fatalf("seed %d: %+v, and both were close enough", seed, m)
+				t.Fatalf("seed %d: got move %+v between members within the tolerance, want none", seed, m)
 			}
 			owned[m.Owner]--
 			owned[m.To.Incarnation]++
@@ -135,36 +135,36 @@ func TestSpread_EvenConverges(t *testing.T) {
 		for i := range s.Members {
 			m := &s.Members[i]
 			if owned[m.Incarnation] != m.Owned {
-				t.Fatalf("seed %d: %s owns %d, and is said to own %d", seed, m.ID, owned[m.Incarnation], m.Owned)
+				t.Fatalf("seed %d: %s has Owned = %d, want %d", seed, m.ID, m.Owned, owned[m.Incarnation])
 			}
 			full = full || uint64(m.Owned) > s.capacity(m)
 		}
-		if slices.Compare(textOf(again.Even(may, most)), textOf(moves)) != 0 {
-			t.Fatalf("seed %d: another answer the second time", seed)
+		if slices.Compare(textOf(again.Even(candidates, most)), textOf(moves)) != 0 {
+			t.Fatalf("seed %d: a second run gave other moves, want the same", seed)
 		}
 		if rest := s.Even(nil, most); len(rest) != 0 {
-			t.Fatalf("seed %d: %v of nothing", seed, rest)
+			t.Fatalf("seed %d: Even(nil) = %v, want no moves", seed, rest)
 		}
 		moved += len(moves)
 		// Immovable identities and exhausted capacity can prevent a balanced result.
 		if len(moves) < most && !full && s.Uneven() == 0 {
 			even++
 		}
-		if len(moves) < most && s.Uneven() > 0 && !full && len(may) > 0 && movable(s, may, seen) {
-			t.Fatalf("seed %d: %d members are uneven, and there was more to move", seed, s.Uneven())
+		if len(moves) < most && s.Uneven() > 0 && !full && len(candidates) > 0 && movable(s, candidates, seen) {
+			t.Fatalf("seed %d: Even stopped with %d uneven members, although more could move", seed, s.Uneven())
 		}
 	}
 	t.Logf("%d moves; all members were balanced in %d of 2,000", moved, even)
 	if moved < 1000 || even < 500 {
-		t.Error("that shows nothing")
+		t.Errorf("got %d moves and %d balanced results, want at least 1000 and 500", moved, even)
 	}
 }
 
 // needs reports whether the source or the destination of a move is outside the tolerance.
-func (s *Spread) needs(gives, canReceive Incarnation, owned map[Incarnation]uint32) bool {
+func (s *Spread) needs(from, to Incarnation, owned map[Incarnation]uint32) bool {
 	for _, m := range s.Members {
 		m.Owned = owned[m.Incarnation]
-		if m.Incarnation == gives && s.overloaded(&m) || m.Incarnation == canReceive && s.underloaded(&m) {
+		if m.Incarnation == from && s.overloaded(&m) || m.Incarnation == to && s.underloaded(&m) {
 			return true
 		}
 	}
@@ -180,9 +180,9 @@ func textOf(moves []SpreadMove) (list []string) {
 
 // movable reports whether a movable identity remains on an overloaded member, or on a member above
 // its share while another is underloaded.
-func movable(s *Spread, may []OwnedIdentity, moved map[Identity]bool) bool {
+func movable(s *Spread, candidates []OwnedIdentity, moved map[Identity]bool) bool {
 	left := map[Incarnation]bool{}
-	for _, o := range may {
+	for _, o := range candidates {
 		if !moved[o.Identity] {
 			left[o.Owner] = true
 		}
@@ -202,7 +202,7 @@ func movable(s *Spread, may []OwnedIdentity, moved map[Identity]bool) bool {
 // far as that balances the members.
 func TestSpread_EvenFollowsStrategy(t *testing.T) {
 	s := &Spread{Strategy: Rendezvous{}, Within: 10}
-	var may []OwnedIdentity
+	var candidates []OwnedIdentity
 	for i := range 4 {
 		s.Members = append(s.Members, SpreadMember{Member: &Member{ID: MemberID(fmt.Sprint("m", i)), Incarnation: Incarnation(i + 1), Weight: 100, State: MemberLive}})
 	}
@@ -215,18 +215,18 @@ func TestSpread_EvenFollowsStrategy(t *testing.T) {
 		owner := Rendezvous{}.Choose(&Query{Identity: id}, all[:3]).Owner
 		s.Members[owner-1].Owned++
 		s.Members[owner-1].Load++
-		may = append(may, OwnedIdentity{id, owner, 1})
+		candidates = append(candidates, OwnedIdentity{id, owner, 1})
 	}
 	s.SetShares()
-	moves, preferredOnly := s.Even(may, 1<<20), 0
+	moves, preferredOnly := s.Even(candidates, 1<<20), 0
 	for _, m := range moves {
 		if (Rendezvous{}).Choose(&Query{Identity: m.Identity}, all).Owner == m.To.Incarnation {
 			preferredOnly++
 		}
 	}
-	t.Logf("%d moves, %d of them where the strategy has it", len(moves), preferredOnly)
+	t.Logf("%d moves, %d of them to the strategy's choice", len(moves), preferredOnly)
 	if len(moves) < 600 || len(moves) > 760 || preferredOnly < len(moves)*95/100 || s.Uneven() != 0 {
-		t.Errorf("%d moves, %d of them where the strategy has it, %d uneven", len(moves), preferredOnly, s.Uneven())
+		t.Errorf("got %d moves, %d of them to the strategy's choice, and %d uneven members; want 600 to 760, 95%% and 0", len(moves), preferredOnly, s.Uneven())
 	}
 }
 
@@ -235,11 +235,11 @@ func TestSpread_Empty(t *testing.T) {
 	s := &Spread{Strategy: LeastLoaded{}}
 	s.SetShares()
 	if moves := s.Even([]OwnedIdentity{{Identity{Kind: "a", Key: "b"}, 7, 1}}, 10); len(moves) != 0 {
-		t.Errorf("%v", moves)
+		t.Errorf("without members: got moves %v, want none", moves)
 	}
 	s.Members = []SpreadMember{{Member: &Member{ID: "m", Incarnation: 1, Weight: 1}}}
 	s.SetShares()
 	if moves := s.Even(nil, 10); len(moves) != 0 || s.Members[0].Share != 0 {
-		t.Errorf("%v, %+v", moves, s.Members[0])
+		t.Errorf("without identities: got moves %v and %+v, want none and a share of 0", moves, s.Members[0])
 	}
 }

@@ -136,7 +136,8 @@ func TestShareJointly_NeverMovesBack(t *testing.T) {
 			if kind < 0 {
 				break
 			}
-			if made[[3]int{kind, from, to}] = true; made[[3]int{kind, to, from}] || moves > 200 {
+			made[[3]int{kind, from, to}] = true
+			if made[[3]int{kind, to, from}] || moves > 200 {
 				t.Fatalf("seed %d: move %d takes kind %d back from %d to %d; from %s to %v", seed, moves, kind, from, to, start, owned)
 			}
 		}

@@ -23,7 +23,7 @@ func TestStoredActivation_Validate(t *testing.T) {
 		err := tt.a.Validate()
 		var e *MemberError
 		if tt.field == "" && err != nil || tt.field != "" && (!errors.As(err, &e) || e.Field != tt.field) {
-			t.Errorf("Validate(%.40q) = %v, want a fault of %q", tt.a, err, tt.field)
+			t.Errorf("Validate(%.40q) = %v, want an error in field %q", tt.a, err, tt.field)
 		}
 	}
 }

@@ -26,17 +26,17 @@ func pick(s Strategy, q Query, from []*Member) (*Member, Reason) {
 
 // attempts returns the members in the order in which they are tried if all fail. Each attempt has
 // its own epoch.
-func attempts(s Strategy, q Query, from []*Member, most int) (asked []*Member) {
+func attempts(s Strategy, q Query, from []*Member, most int) (tried []*Member) {
 	for n := range most {
 		q.Attempt = uint8(n)
 		q.Epoch += 1 << 12
 		m, _ := pick(s, q, from)
 		if m == nil {
-			return asked
+			return tried
 		}
-		asked, q.Failed = append(asked, m), m.Incarnation
+		tried, q.Failed = append(tried, m), m.Incarnation
 	}
-	return asked
+	return tried
 }
 
 func TestStrategyNamed(t *testing.T) {
@@ -46,7 +46,7 @@ func TestStrategyNamed(t *testing.T) {
 	}
 	for _, name := range want {
 		if s := StrategyNamed(name); s == nil || s.Name() != name {
-			t.Errorf("StrategyNamed(%q) = %v", name, s)
+			t.Errorf("StrategyNamed(%q) = %v, want the strategy of that name", name, s)
 		}
 	}
 	for _, name := range []string{"", "Rendezvous", "protoactor-go", "protoactor-go/2"} {
@@ -154,13 +154,13 @@ func TestAttempts_EveryMemberOnce(t *testing.T) {
 			}
 			for i := range 200 {
 				q := Query{Identity: Identity{"k", fmt.Sprint(i)}, Near: Near{Label: Label{"zone", "b"}}}
-				asked := attempts(s, q, from, AttemptsMax)
+				tried := attempts(s, q, from, AttemptsMax)
 				seen := map[*Member]bool{}
-				for _, m := range asked {
+				for _, m := range tried {
 					seen[m] = true
 				}
-				if len(asked) != n || len(seen) != n {
-					t.Fatalf("%s: of %d members %d are asked, %d of them once", s.Name(), n, len(asked), len(seen))
+				if len(tried) != n || len(seen) != n {
+					t.Fatalf("%s, %d members: got %d attempts on %d distinct members, want each member once", s.Name(), n, len(tried), len(seen))
 				}
 			}
 		}
@@ -178,7 +178,7 @@ func TestAttempts_AfterOperatorMove(t *testing.T) {
 			for ; q.Attempt < 6; q.Attempt++ {
 				m, _ := pick(s, q, from)
 				if (m == nil) != (q.Attempt == 5) || seen[m] {
-					t.Fatalf("%s, attempt %d: %v, asked before: %t", s.Name(), q.Attempt, m, seen[m])
+					t.Fatalf("%s, attempt %d: chose %v (tried before: %t), want an untried member while one remains", s.Name(), q.Attempt, m, seen[m])
 				}
 				if m != nil {
 					seen[m], q.Failed = true, m.Incarnation
@@ -230,7 +230,7 @@ func TestStrategies_SkipFullMembers(t *testing.T) {
 			t.Errorf("%s chose %s, which is full", s.Name(), m.ID)
 		}
 		if m, _ := pick(s, q, nil); m != nil {
-			t.Errorf("%s chose %s of nobody", s.Name(), m.ID)
+			t.Errorf("%s chose %s from an empty list, want none", s.Name(), m.ID)
 		}
 	}
 }
@@ -265,7 +265,7 @@ func TestLeastLoaded(t *testing.T) {
 		q := Query{Identity: Identity{"k", fmt.Sprint(i)}}
 		a, _ := pick(LeastLoaded{}, q, from)
 		if b, _ := pick(Rendezvous{}, q, from); a != b {
-			t.Fatalf("%v: least-loaded chose %s, rendezvous %s", q.Identity, a.ID, b.ID)
+			t.Fatalf("%v: least-loaded chose %s in a tie, want the rendezvous choice %s", q.Identity, a.ID, b.ID)
 		}
 	}
 }
@@ -326,13 +326,13 @@ func TestRandomByIndex_Independent(t *testing.T) {
 		m, reason := pick(RandomByIndex{}, q, from)
 		again, _ := pick(RandomByIndex{}, q, from)
 		if m != again || reason != ReasonRandom {
-			t.Fatalf("index %d: %s, then %s, %v", i, m.ID, again.ID, reason)
+			t.Fatalf("index %d: chose %s, then %s, for reason %v; want the same member and ReasonRandom", i, m.ID, again.ID, reason)
 		}
 		got[m]++
 	}
 	for _, m := range from {
 		if n := got[m]; n < 850 || n > 1150 {
-			t.Errorf("%s was drawn %d times of 4,000, want about 1,000", m.ID, n)
+			t.Errorf("%s was chosen %d times of 4,000, want about 1,000", m.ID, n)
 		}
 	}
 }
@@ -382,7 +382,7 @@ func TestProtoActorGo1_Vectors(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(all.Vectors) < 100 || len(all.EdgeVectors) < 2 {
-		t.Fatalf("there are %d vectors and %d of the edge", len(all.Vectors), len(all.EdgeVectors))
+		t.Fatalf("got %d vectors and %d edge vectors, want at least 100 and 2", len(all.Vectors), len(all.EdgeVectors))
 	}
 	for _, v := range append(all.Vectors, all.EdgeVectors...) {
 		members := v.Members
@@ -450,7 +450,7 @@ func TestChoose_AllocatesNothing(t *testing.T) {
 				Near: Near{Member: "m", Label: Label{"zone", "a"}}, Load: noLoad,
 			}
 			if n := testing.AllocsPerRun(100, func() { s.Choose(q, from) }); n != 0 {
-				t.Errorf("%s allocates %v times on attempt %d", s.Name(), n, attempt)
+				t.Errorf("%s allocates %v times on attempt %d, want 0", s.Name(), n, attempt)
 			}
 		}
 	}
@@ -486,23 +486,23 @@ func FuzzChoose(f *testing.F) {
 		for _, s := range strategies {
 			m, _ := pick(s, q, from)
 			if (m == nil) != (room == 0) || m != nil && q.Full(m) {
-				t.Fatalf("%s chose %+v, with %d that have room", s.Name(), m, room)
+				t.Fatalf("%s chose %+v with %d members below capacity, want one of them", s.Name(), m, room)
 			}
 			if again, _ := pick(s, q, from); again != m {
 				t.Fatalf("%s chose %+v, then %+v", s.Name(), m, again)
 			}
-			asked := attempts(s, q, from, AttemptsMax)
-			if len(asked) != min(room, AttemptsMax) {
-				t.Fatalf("%s asked %d of %d", s.Name(), len(asked), room)
+			tried := attempts(s, q, from, AttemptsMax)
+			if len(tried) != min(room, AttemptsMax) {
+				t.Fatalf("%s made %d attempts with %d members below capacity, want one each up to AttemptsMax", s.Name(), len(tried), room)
 			}
-			for i, m := range asked {
-				if q.Full(m) || slices.Contains(asked[:i], m) {
-					t.Fatalf("%s asked %s, which is full or was asked", s.Name(), m.ID)
+			for i, m := range tried {
+				if q.Full(m) || slices.Contains(tried[:i], m) {
+					t.Fatalf("%s tried %s, which is full or was already tried", s.Name(), m.ID)
 				}
 			}
 		}
 		if !slices.Equal(order, from) {
-			t.Fatal("the members were put into another order")
+			t.Fatal("Choose reordered its candidates")
 		}
 	})
 }

@@ -11,7 +11,7 @@ func TestFitText(t *testing.T) {
 		"123456789ü": "123456789", "12345678ü": "12345678ü", strings.Repeat("\xff", 4) + "z": "\uFFFDz", "日本語日本語": "日本語",
 	} {
 		if err := ValidateText(want, 10); err != nil {
-			t.Errorf("%q is refused: %v", want, err)
+			t.Errorf("ValidateText(%q) = %v, want nil", want, err)
 		}
 		if got := FitText(text, 10); got != want {
 			t.Errorf("FitText(%q) = %q, want %q", text, got, want)
@@ -34,7 +34,7 @@ func FuzzFitText(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string, limit int) {
 		limit = min(max(limit, 0), 1000)
 		if err := ValidateText(FitText(text, limit), limit); err != nil {
-			t.Errorf("FitText(%q, %d): %v", text, limit, err)
+			t.Errorf("FitText(%q, %d) returned invalid text: %v", text, limit, err)
 		}
 	})
 }

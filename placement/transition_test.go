@@ -15,7 +15,7 @@ func TestTransitions(t *testing.T) {
 	tomb := Entry{Phase: Tombstone, Removed: 9}
 
 	toM2 := func() Choice { return Choice{m2, ReasonRendezvous} }
-	nobody := func() Choice { return Choice{} }
+	noMember := func() Choice { return Choice{} }
 	never := func() Choice { t.Helper(); t.Error("choose was called"); return Choice{} }
 	next := func(uint8) Choice { return Choice{m2, ReasonNextCandidate} }
 	noNext := func(uint8) Choice { return Choice{} }
@@ -23,7 +23,7 @@ func TestTransitions(t *testing.T) {
 	type step func(Entry) (Entry, Verdict)
 	place := func(e Entry) (Entry, Verdict) { return e.Place(e2, false, toM2) }
 	placeOnPlace := func(e Entry) (Entry, Verdict) { return e.Place(e2, true, toM2) }
-	placeNobody := func(e Entry) (Entry, Verdict) { return e.Place(e2, false, nobody) }
+	placeNoMember := func(e Entry) (Entry, Verdict) { return e.Place(e2, false, noMember) }
 	placeIdle := func(e Entry) (Entry, Verdict) { return e.Place(e2, false, never) }
 	confirm := func(e Entry) (Entry, Verdict) { return e.Confirm(m1, e1) }
 	confirmEpoch := func(e Entry) (Entry, Verdict) { return e.Confirm(m1, e2) }
@@ -35,7 +35,7 @@ func TestTransitions(t *testing.T) {
 	failEpoch := func(e Entry) (Entry, Verdict) { return e.Fail(e2, e2, 3, false, next) }
 	failLast := func(e Entry) (Entry, Verdict) { return e.Fail(e1, e2, 1, false, next) }
 	failLeft := func(e Entry) (Entry, Verdict) { return e.Fail(e1, e2, 1, true, next) }
-	failNobody := func(e Entry) (Entry, Verdict) { return e.Fail(e1, e2, 3, false, noNext) }
+	failNoMember := func(e Entry) (Entry, Verdict) { return e.Fail(e1, e2, 3, false, noNext) }
 	evict := func(e Entry) (Entry, Verdict) { return e.Evict(0) }
 	evictAt := func(e Entry) (Entry, Verdict) { return e.Evict(e1) }
 	evictEpoch := func(e Entry) (Entry, Verdict) { return e.Evict(e2) }
@@ -53,7 +53,7 @@ func TestTransitions(t *testing.T) {
 	}{
 		{"place absent", place, absent, placed, Done},
 		{"place absent, settles at once", placeOnPlace, absent, placedSettled, Done},
-		{"place absent, nobody", placeNobody, absent, absent, NoEligibleMember},
+		{"place absent, no member", placeNoMember, absent, absent, NoEligibleMember},
 		{"place pending", placeIdle, pending, pending, Already},
 		{"place settled", placeIdle, settled, settled, Already},
 		{"place draining", placeIdle, draining, draining, Already},
@@ -83,7 +83,7 @@ func TestTransitions(t *testing.T) {
 		{"fail pending, other epoch", failEpoch, pending, pending, EpochMismatch},
 		{"fail pending, last attempt", failLast, pending, absent, Done},
 		{"fail pending, owner has left", failLeft, Entry{Phase: Pending, Owner: m1, Epoch: e1, Attempt: 2}, Entry{Phase: Pending, Owner: m2, Epoch: e2, Reason: ReasonNextCandidate}, Done},
-		{"fail pending, nobody left", failNobody, pending, absent, Done},
+		{"fail pending, no member left", failNoMember, pending, absent, Done},
 		{"fail settled", fail, settled, settled, Already},
 		{"fail tombstone", fail, tomb, tomb, Unsettled},
 

@@ -12,7 +12,7 @@ func TestAtLevel(t *testing.T) {
 		v := e.Publish()
 		got := v.AtLevel(tt.reader)
 		if got.Cluster.FeatureLevel != tt.want || v.Cluster.FeatureLevel != tt.state || got.Digest() != got.RecomputeDigest() {
-			t.Errorf("%+v: got level %d, and the original has %d", tt, got.Cluster.FeatureLevel, v.Cluster.FeatureLevel)
+			t.Errorf("%+v: got level %d and the original has %d, want the original unchanged", tt, got.Cluster.FeatureLevel, v.Cluster.FeatureLevel)
 		}
 	}
 }

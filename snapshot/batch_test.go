@@ -67,7 +67,7 @@ func TestLookupBatch_AllocatesNothing(t *testing.T) {
 		batch[i].Identity = ids[i]
 	}
 	if n := testing.AllocsPerRun(10, func() { v.LookupBatch(batch) }); n != 0 {
-		t.Errorf("LookupBatch allocates %v times", n)
+		t.Errorf("LookupBatch allocates %v times, want 0", n)
 	}
 }
 
@@ -76,7 +76,7 @@ func TestExpect_ChangesNothing(t *testing.T) {
 	before := e.Publish()
 	e.Expect(ids)
 	if e.v.table.rootGen == e.v.gen || e.Publish().RecomputeDigest() != before.Digest() {
-		t.Error("what is expected changes the state")
+		t.Error("Expect modified the state")
 	}
 	for _, id := range ids {
 		want, _ := before.Lookup(id)
@@ -85,6 +85,6 @@ func TestExpect_ChangesNothing(t *testing.T) {
 		}
 	}
 	if n := testing.AllocsPerRun(10, func() { e.Expect(ids) }); n != 0 {
-		t.Errorf("Expect allocates %v times", n)
+		t.Errorf("Expect allocates %v times, want 0", n)
 	}
 }

@@ -47,27 +47,27 @@ func TestEditor_BlocksExpireInOrder(t *testing.T) {
 		for name, e := range map[string]*Editor{"steady": e, "restarted": again} {
 			e.AdvanceTime(step.time)
 			if got := over(e); !slices.Equal(got, step.want) {
-				t.Errorf("%s, at %d ms: %q are over, want %q", name, step.time, got, step.want)
+				t.Errorf("%s, at %d ms: got expired %q, want %q", name, step.time, got, step.want)
 			}
 			if e.v.Digest() != e.v.RecomputeDigest() {
-				t.Errorf("%s, at %d ms: the digest is off", name, step.time)
+				t.Errorf("%s, at %d ms: the digest differs from the recomputed one", name, step.time)
 			}
 		}
 	}
 	if e.v.Digest() != again.v.Digest() || e.v.BlockCount() != 2 {
-		t.Errorf("%d blocks are left; digests %v and %v", e.v.BlockCount(), e.v.Digest(), again.v.Digest())
+		t.Errorf("got %d blocks and digests %v and %v, want 2 and equal digests", e.v.BlockCount(), e.v.Digest(), again.v.Digest())
 	}
 	for _, key := range []string{"1", "3"} {
 		e.DropBlock(blocked(key))
 	}
 	if e.Publish().Digest() == newTestEditor().Publish().Digest() {
-		t.Error("the time is no part of the digest")
+		t.Error("the digest does not depend on the time")
 	}
 	fresh := newTestEditor()
 	fresh.AdvanceTime(99) // as above, because the timeline is part of the state
 	fresh.AdvanceTime(1000)
 	if e.Publish().Digest() != fresh.Publish().Digest() {
-		t.Error("expired blocks leave a trace")
+		t.Error("expired blocks still affect the digest")
 	}
 }
 
@@ -91,21 +91,21 @@ func TestEditor_BlockAndMoveLimits(t *testing.T) {
 		t.Errorf("move %d: %v, want ErrLimit", MovesMax, err)
 	}
 	if err := e.PutBlock(Block{Subject: blocked("7"), Reason: "another"}); err != nil {
-		t.Errorf("a block that is there: %v", err)
+		t.Errorf("replacing a block in a full table: %v", err)
 	}
 	if err := e.PutMove(Move{blocked("7").Identity, "m"}); err != nil {
-		t.Errorf("a move that is there: %v", err)
+		t.Errorf("replacing a move in a full table: %v", err)
 	}
 	v := e.Publish()
 	got := recode(t, v)
 	if got.BlockCount() != BlocksMax || got.MoveCount() != MovesMax || got.RecomputeDigest() != v.Digest() {
-		t.Errorf("%d blocks and %d moves come back from a file", got.BlockCount(), got.MoveCount())
+		t.Errorf("got %d blocks and %d moves after decoding, want BlocksMax, MovesMax and the same digest", got.BlockCount(), got.MoveCount())
 	}
 	// Ending a member removes all moves to it.
 	e.SetPosition(9, 1)
 	e.End(1, placement.MemberLeft)
 	if e.v.MoveCount() != 0 || len(e.movesTo) != 0 || e.v.Digest() != e.v.RecomputeDigest() {
-		t.Errorf("%d moves are left", e.v.MoveCount())
+		t.Errorf("%d moves remain, want none and a consistent digest", e.v.MoveCount())
 	}
 }
 
@@ -118,7 +118,7 @@ func TestEditor_MoveSurvivesOlderIncarnation(t *testing.T) {
 	}
 	e.End(1, placement.MemberExpired)
 	if _, ok := e.v.Move(blocked("1").Identity); !ok {
-		t.Error("the end of the incarnation before took the move away")
+		t.Error("the end of the previous incarnation dropped the move")
 	}
 	e.End(2, placement.MemberExpired)
 	if _, ok := e.v.Move(blocked("1").Identity); ok {
@@ -144,7 +144,7 @@ func TestEligible_RequiresLabels(t *testing.T) {
 	}
 	for kind, want := range map[string][]string{"cart": {"m0", "m2"}, "room": {"m0", "m1", "m2"}, "lobby": nil} {
 		if got := names(kind); !slices.Equal(got, want) {
-			t.Errorf("%s may go to %q, want %q", kind, got, want)
+			t.Errorf("Eligible(%s) = %q, want %q", kind, got, want)
 		}
 	}
 }
@@ -170,12 +170,12 @@ func TestDecode_RejectsBadBlocksAndMoves(t *testing.T) {
 		blocks *snapshotpb.Blocks
 		moves  *snapshotpb.Moves
 	}{
-		{"of nothing", live, block(&snapshotpb.Block{}), nil},
-		{"of two things", live, block(&snapshotpb.Block{Member: "m2", Kind: "cart", Key: "1"}), nil},
-		{"of a name that is none", live, block(&snapshotpb.Block{Member: "a b"}), nil},
-		{"of an identity that is none", live, block(&snapshotpb.Block{Kind: "cart", Key: "\x00"}), nil},
+		{"no subject", live, block(&snapshotpb.Block{}), nil},
+		{"two subjects", live, block(&snapshotpb.Block{Member: "m2", Kind: "cart", Key: "1"}), nil},
+		{"invalid member", live, block(&snapshotpb.Block{Member: "a b"}), nil},
+		{"invalid identity", live, block(&snapshotpb.Block{Kind: "cart", Key: "\x00"}), nil},
 		{"a long reason", live, block(&snapshotpb.Block{Member: "m2", Reason: strings.Repeat("r", 256)}), nil},
-		{"a long name of who", live, block(&snapshotpb.Block{Member: "m2", By: strings.Repeat("r", 129)}), nil},
+		{"a long By", live, block(&snapshotpb.Block{Member: "m2", By: strings.Repeat("r", 129)}), nil},
 		{"twice", live, block(&snapshotpb.Block{Member: "m2"}, &snapshotpb.Block{Member: "m2"}), nil},
 		{"of a member that is live", live, block(&snapshotpb.Block{Member: "m1"}), nil},
 		{"of a member that drains", slot(placement.MemberDraining, false), block(&snapshotpb.Block{Member: "m1"}), nil},
@@ -184,7 +184,7 @@ func TestDecode_RejectsBadBlocksAndMoves(t *testing.T) {
 		{"drained without a block", slot(placement.MemberDraining, true), nil, nil},
 		{"a rate of a member that does not drain", rate(placement.MemberLive, false), nil, nil},
 		{"a rate of a blocked member that does not drain", rate(placement.MemberBlocked, false), block(&snapshotpb.Block{Member: "m1"}), nil},
-		{"a move of nothing", live, nil, move(&snapshotpb.Move{To: "m1"})},
+		{"a move without an identity", live, nil, move(&snapshotpb.Move{To: "m1"})},
 		{"a move to an unknown member", live, nil, move(&snapshotpb.Move{Kind: "cart", Key: "1", To: "m2"})},
 		{"a move twice", live, nil, move(&snapshotpb.Move{Kind: "cart", Key: "1", To: "m1"}, &snapshotpb.Move{Kind: "cart", Key: "1", To: "m1"})},
 		{"a move to one that is barred", slot(placement.MemberBarred, false), nil, move(&snapshotpb.Move{Kind: "cart", Key: "1", To: "m1"})},
@@ -250,11 +250,11 @@ func TestDigest_CoversEveryField(t *testing.T) {
 		change(e)
 		v := e.Publish()
 		if other, ok := seen[v.Digest()]; ok {
-			t.Errorf("changes %d and %d have one digest", i, other)
+			t.Errorf("changes %d and %d give the same digest, want distinct ones", i, other)
 		}
 		seen[v.Digest()] = i
 		if v.RecomputeDigest() != v.Digest() {
-			t.Errorf("change %d: the digest is off", i)
+			t.Errorf("change %d: the digest differs from the recomputed one", i)
 		}
 	}
 }
@@ -269,19 +269,19 @@ func TestJoin_BarsBlockedIncarnation(t *testing.T) {
 	e.SetMember(&x)
 	alone := recode(t, e.Publish())
 	if got := alone.Roster.Find("m"); got == nil || got.State != placement.MemberBlocked || !got.Drained || alone.RecomputeDigest() != e.v.Digest() {
-		t.Errorf("blocked, and no block: a file has %+v", got)
+		t.Errorf("got %+v after decoding, want a blocked and drained member", got)
 	}
 	e.Join(member("m", 2))
 	v := recode(t, e.Publish())
 	for _, v := range []*View{e.Publish(), v} {
-		former := v.Incarnation(1)
-		if former.State != placement.MemberBarred || former.Drained || former.DrainRate != 0 || v.Roster.Find("m").Incarnation != 2 || v.Roster.Len() != 1 {
-			t.Errorf("the former life is %+v, and %+v stands for its name", former, v.Roster.Find("m"))
+		previous := v.Incarnation(1)
+		if previous.State != placement.MemberBarred || previous.Drained || previous.DrainRate != 0 || v.Roster.Find("m").Incarnation != 2 || v.Roster.Len() != 1 {
+			t.Errorf("got previous incarnation %+v and current %+v, want barred and incarnation 2", previous, v.Roster.Find("m"))
 		}
 	}
 	e.SetPosition(9, 1)
 	e.End(2, placement.MemberLeft)
 	if v := recode(t, e.Publish()); v.Roster.Len() != 0 || v.Digest() != e.v.RecomputeDigest() {
-		t.Errorf("%d stand for a name when only a barred one is left", v.Roster.Len())
+		t.Errorf("the roster has %d members with only a barred one left, want 0", v.Roster.Len())
 	}
 }

@@ -82,7 +82,7 @@ func TestEditor_ChurnIsBounded(t *testing.T) {
 	}
 	churned := alive() - before
 	if churned > 1.2*fresh {
-		t.Errorf("%d identities take %.0f bytes after %d updates, %.0f before", live, churned, updates, fresh)
+		t.Errorf("%d identities take %.0f bytes after %d updates, want at most 1.2 times the initial %.0f", live, churned, updates, fresh)
 	}
 	if settled, _ := c.e.View().Count(); settled != live {
 		t.Errorf("%d identities are alive, want %d", settled, live)

@@ -234,7 +234,7 @@ func TestDecode_KeepsOldestRemoval(t *testing.T) {
 		}
 		got, err := Decode(&file)
 		if err != nil || got.OldestRemoval() != want.OldestRemoval() || (want.OldestRemoval() == 0) != (name == "none") {
-			t.Errorf("%s: the oldest is at %d, and was at %d (%v)", name, got.OldestRemoval(), want.OldestRemoval(), err)
+			t.Errorf("%s: OldestRemoval = %d after decoding, want %d (%v)", name, got.OldestRemoval(), want.OldestRemoval(), err)
 		}
 	}
 }
@@ -265,7 +265,7 @@ func TestDecode_RejectsFlippedBits(t *testing.T) {
 			var c *CorruptError
 			var n *NewerFormatError
 			if !errors.As(err, &c) && !errors.As(err, &n) {
-				t.Fatalf("bit %d of byte %d flipped: %v, want a typed refusal", bit, i, err)
+				t.Fatalf("bit %d of byte %d flipped: %v, want a CorruptError or NewerFormatError", bit, i, err)
 			}
 		}
 	}
@@ -277,7 +277,7 @@ func TestDecode_NewerFormat(t *testing.T) {
 	_, err := Decode(bytes.NewReader(b))
 	var n *NewerFormatError
 	if !errors.As(err, &n) || n.Format != 2 || n.Known != 1 {
-		t.Errorf("format 2: %v", err)
+		t.Errorf("format 2: got %v, want a NewerFormatError with formats 2 and 1", err)
 	}
 }
 
@@ -384,7 +384,7 @@ func TestDecode_DecompressionBomb(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		var corrupt *CorruptError
 		if n := (after.TotalAlloc - before.TotalAlloc) >> 20; n > 30 || !errors.As(err, &corrupt) {
-			t.Errorf("%s: %d bytes took %d MiB of memory: %v", name, size, n, err)
+			t.Errorf("%s: decoding %d bytes took %d MiB and returned %v, want at most 30 MiB and a CorruptError", name, size, n, err)
 		}
 	}
 }
@@ -407,7 +407,8 @@ func TestDecode_ReturnsReadError(t *testing.T) {
 type failingWriter struct{ left int }
 
 func (w *failingWriter) Write(b []byte) (int, error) {
-	if w.left -= len(b); w.left < 0 {
+	w.left -= len(b)
+	if w.left < 0 {
 		return 0, errors.New("disk full")
 	}
 	return len(b), nil
@@ -417,7 +418,7 @@ func TestEncode_ReturnsWriteError(t *testing.T) {
 	v := goldenBlocksView()
 	for n := 0; n < len(goldenBytes(t)); n += 97 {
 		if err := v.Encode(&failingWriter{n}); err == nil || err.Error() != "disk full" {
-			t.Fatalf("disk full after %d bytes: %v", n, err)
+			t.Fatalf("writer fails after %d bytes: got %v, want its error", n, err)
 		}
 	}
 }

@@ -37,7 +37,7 @@ func TestView_ReadWhileItIsEdited(t *testing.T) {
 // readAll reads everything in v, and diffs it against last unless that is nil.
 func readAll(t *testing.T, last, v *View) {
 	if v.RecomputeDigest() != v.Digest() {
-		t.Errorf("at index %d the digest is not that of what is there", v.Index)
+		t.Errorf("at index %d the digest differs from the recomputed one", v.Index)
 	}
 	if err := v.Encode(io.Discard); err != nil {
 		t.Errorf("at index %d: %v", v.Index, err)
@@ -45,7 +45,7 @@ func readAll(t *testing.T, last, v *View) {
 	var batch []Placement
 	for p := range v.Placements() {
 		if e, _ := v.Lookup(p.Identity); e != p.Entry {
-			t.Errorf("at index %d %v is %+v, and %+v among all", v.Index, p.Identity, e, p.Entry)
+			t.Errorf("at index %d: Lookup(%v) = %+v, but Placements has %+v", v.Index, p.Identity, e, p.Entry)
 		}
 		_, _ = v.Move(p.Identity)
 		_, _ = v.Crash(p.Identity)

@@ -30,11 +30,12 @@ func (m *model) checkCrashes(t *testing.T, v *View) {
 	t.Helper()
 	n := 0
 	for c := range v.Crashes() {
-		if n++; m.crashes[c.Identity] != c {
+		n++
+		if m.crashes[c.Identity] != c {
 			t.Fatalf("at index %d: the crash %+v, want %+v", v.Index, c, m.crashes[c.Identity])
 		}
 		if got, ok := v.Crash(c.Identity); !ok || got != c {
-			t.Fatalf("at index %d: Crash(%v) = %+v, %t", v.Index, c.Identity, got, ok)
+			t.Fatalf("at index %d: Crash(%v) = %+v, %t; want %+v", v.Index, c.Identity, got, ok, c)
 		}
 	}
 	if n != len(m.crashes) || v.CrashCount() != n {
@@ -70,7 +71,7 @@ func TestEditor_CrashesExpire(t *testing.T) {
 		fresh.AdvanceTime(at)
 	}
 	if e.Publish().Digest() != fresh.Publish().Digest() {
-		t.Error("crashes that are forgotten leave a trace")
+		t.Error("expired crashes still affect the digest")
 	}
 }
 
@@ -81,15 +82,15 @@ func TestEditor_CrashesAreBounded(t *testing.T) {
 	}
 	e.PutCrash(crashed("7", 2, 5)) // already present
 	if _, ok := e.v.Crash(crashed(fmt.Sprint(CrashesMax-1), 0, 0).Identity); !ok || e.v.CrashCount() != CrashesMax {
-		t.Errorf("one that is there took the place of another: %d are left", e.v.CrashCount())
+		t.Errorf("updating a record evicted another: %d remain, want CrashesMax", e.v.CrashCount())
 	}
 	e.PutCrash(crashed("one more", 1, 1))
 	if _, ok := e.v.Crash(crashed(fmt.Sprint(CrashesMax-1), 0, 0).Identity); ok || e.v.CrashCount() != CrashesMax {
-		t.Errorf("the one that would be forgotten first is there still, of %d", e.v.CrashCount())
+		t.Errorf("got %d records, want CrashesMax without the first to expire", e.v.CrashCount())
 	}
 	v := e.Publish()
 	if got := recode(t, v); got.CrashCount() != CrashesMax || got.RecomputeDigest() != v.Digest() {
-		t.Errorf("%d come back from a file", got.CrashCount())
+		t.Errorf("got %d records after decoding, want CrashesMax and the same digest", got.CrashCount())
 	}
 }
 
@@ -107,11 +108,11 @@ func TestDigest_CoversCrashes(t *testing.T) {
 		}
 		v := e.Publish()
 		if other, ok := seen[v.Digest()]; ok {
-			t.Errorf("the crashes %d and %d have one digest", i, other)
+			t.Errorf("lists %d and %d give the same digest, want distinct ones", i, other)
 		}
 		seen[v.Digest()] = i
 		if v.RecomputeDigest() != v.Digest() {
-			t.Errorf("crashes %d: the digest is off", i)
+			t.Errorf("crashes %d: the digest differs from the recomputed one", i)
 		}
 	}
 }
@@ -119,9 +120,9 @@ func TestDigest_CoversCrashes(t *testing.T) {
 // Decode rejects impossible content even if the checksums are valid.
 func TestDecode_RejectsBadCrashes(t *testing.T) {
 	for name, list := range map[string][]*snapshotpb.Crash{
-		"of nothing":                     {{Count: 1}},
-		"of an identity that is none":    {{Kind: "cart", Key: "\x00", Count: 1}},
-		"that never was":                 {{Kind: "cart", Key: "1"}},
+		"no identity":                    {{Count: 1}},
+		"invalid identity":               {{Kind: "cart", Key: "\x00", Count: 1}},
+		"zero count":                     {{Kind: "cart", Key: "1"}},
 		"twice":                          {{Kind: "cart", Key: "1", Count: 1}, {Kind: "cart", Key: "1", Count: 2}},
 		"twice, with another in between": {{Kind: "cart", Key: "1", Count: 1}, {Kind: "cart", Key: "2", Count: 1}, {Kind: "cart", Key: "1", Count: 1}},
 	} {

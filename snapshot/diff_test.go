@@ -34,7 +34,7 @@ func TestDiff_TransformsView(t *testing.T) {
 				for c := range Diff(from, to) {
 					id := c.From.Identity
 					if changed[id] || c.To.Identity != id {
-						t.Fatalf("%v is there twice, or with %v", id, c.To.Identity)
+						t.Fatalf("Diff reports %v twice, or pairs it with %v", id, c.To.Identity)
 					}
 					changed[id] = true
 					seen[c.Type]++
@@ -42,7 +42,7 @@ func TestDiff_TransformsView(t *testing.T) {
 					switch c.Type {
 					case Placed:
 						if was {
-							t.Errorf("%v was placed already", id)
+							t.Errorf("Diff reports %v as placed, but it had an owner", id)
 						}
 						state[id] = c.To.Entry
 					case Removed:
@@ -50,14 +50,14 @@ func TestDiff_TransformsView(t *testing.T) {
 					default:
 						same := c.From.Owner.ID == c.To.Owner.ID
 						if !was || before != c.From.Entry || (c.Type == Moved) == same || c.Type == Confirmed && before.Epoch != c.To.Entry.Epoch {
-							t.Errorf("%v: %v from %+v to %+v", id, c.Type, c.From, c.To)
+							t.Errorf("%v: type %v does not fit the change from %+v to %+v", id, c.Type, c.From, c.To)
 						}
 						state[id] = c.To.Entry
 					}
 				}
 				for id, e := range state {
 					if !changed[id] && e != want[id] && (e.Owner != want[id].Owner || e.Epoch != want[id].Epoch || e.Phase != want[id].Phase) {
-						t.Errorf("%v changed from %+v to %+v, and Diff did not say so", id, e, want[id])
+						t.Errorf("Diff misses that %v changed from %+v to %+v", id, e, want[id])
 					}
 					state[id] = want[id] // ignore changes that do not affect ownership, such as draining
 				}

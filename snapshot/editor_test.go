@@ -104,7 +104,7 @@ func (m *model) check(t *testing.T, v *View, keys []placement.Identity) {
 	for index := uint64(2); index <= v.Index; index += 1 + index%9 { // the time is ten times the index
 		from, to := v.When(index)
 		if from > index*10 || to < index*10 || to-from > markIntervalMs {
-			t.Fatalf("at index %d: index %d was between %d and %d", v.Index, index, from, to)
+			t.Fatalf("at index %d: When(%d) = %d, %d; want a short interval around ten times the index", v.Index, index, from, to)
 		}
 	}
 }
@@ -280,16 +280,17 @@ func (m *model) checkStates(t *testing.T, v *View) {
 		if !x.State.Alive() {
 			continue
 		}
-		if n++; m.states[x.Incarnation] != x.State || m.called[x.Incarnation] != x.ID {
-			t.Fatalf("at index %d: %s is %v in its life %d, want %v", v.Index, x.ID, x.State, x.Incarnation, m.states[x.Incarnation])
+		n++
+		if m.states[x.Incarnation] != x.State || m.called[x.Incarnation] != x.ID {
+			t.Fatalf("at index %d: %s is %v in incarnation %d, want %v", v.Index, x.ID, x.State, x.Incarnation, m.states[x.Incarnation])
 		}
 	}
 	if n != len(m.states) || v.Roster.Len() != len(m.names) {
-		t.Fatalf("at index %d: %d are alive, and %d stand for their names; want %d and %d", v.Index, n, v.Roster.Len(), len(m.states), len(m.names))
+		t.Fatalf("at index %d: got %d live incarnations and %d in the roster, want %d and %d", v.Index, n, v.Roster.Len(), len(m.states), len(m.names))
 	}
 	for name, inc := range m.names {
 		if x := v.Roster.Find(name); x == nil || x.Incarnation != inc || x.State != m.states[inc] {
-			t.Fatalf("at index %d: %+v stands for %s, want %d, which is %v", v.Index, x, name, inc, m.states[inc])
+			t.Fatalf("at index %d: the roster has %+v for %s, want incarnation %d in state %v", v.Index, x, name, inc, m.states[inc])
 		}
 	}
 }
@@ -299,13 +300,13 @@ func (m *model) stepBlocks(t *testing.T, rng *rand.Rand, e *Editor, keys []place
 	t.Helper()
 	for b, ok := e.BlockOver(); ok; b, ok = e.BlockOver() {
 		if m.blocks[b.Subject] != b || b.Until == 0 || b.Until > e.View().Time {
-			t.Fatalf("at %d ms the block %+v is said to be over, the model has %+v", e.View().Time, b, m.blocks[b.Subject])
+			t.Fatalf("at %d ms: BlockOver = %+v, want an expired block; the model has %+v", e.View().Time, b, m.blocks[b.Subject])
 		}
 		m.unblock(e, b.Subject)
 	}
 	for s, b := range m.blocks {
 		if b.Until != 0 && b.Until <= e.View().Time {
-			t.Fatalf("at %d ms the block of %v is not over, and should be: %+v", e.View().Time, s, b)
+			t.Fatalf("at %d ms: BlockOver missed the expired block of %v: %+v", e.View().Time, s, b)
 		}
 	}
 	s := Subject{Identity: keys[rng.IntN(20)]}
@@ -347,8 +348,8 @@ func (m *model) unblock(e *Editor, s Subject) {
 func (m *model) gone(inc placement.Incarnation) {
 	delete(m.states, inc)
 	delete(m.called, inc)
-	for name, standing := range m.names {
-		if standing != inc {
+	for name, current := range m.names {
+		if current != inc {
 			continue
 		}
 		delete(m.names, name)
@@ -364,11 +365,12 @@ func (m *model) checkBlocks(t *testing.T, v *View) {
 	t.Helper()
 	n := 0
 	for b := range v.Blocks() {
-		if n++; m.blocks[b.Subject] != b {
+		n++
+		if m.blocks[b.Subject] != b {
 			t.Fatalf("at index %d: the block %+v, want %+v", v.Index, b, m.blocks[b.Subject])
 		}
 		if got, ok := v.Block(b.Subject); !ok || got != b {
-			t.Fatalf("at index %d: Block(%v) = %+v, %t", v.Index, b.Subject, got, ok)
+			t.Fatalf("at index %d: Block(%v) = %+v, %t; want %+v", v.Index, b.Subject, got, ok, b)
 		}
 	}
 	if n != len(m.blocks) || v.BlockCount() != n {
@@ -376,7 +378,8 @@ func (m *model) checkBlocks(t *testing.T, v *View) {
 	}
 	n = 0
 	for x := range v.Moves() {
-		if n++; m.moves[x.Identity] != x.To {
+		n++
+		if m.moves[x.Identity] != x.To {
 			t.Fatalf("at index %d: the move %+v, want one to %q", v.Index, x, m.moves[x.Identity])
 		}
 	}
@@ -485,37 +488,37 @@ func TestEditor_MemberEndIsLazy(t *testing.T) {
 	pages := e.v.table.rootGen
 	e.End(1, placement.MemberExpired)
 	if got, _ := e.v.Lookup(placement.Identity{Kind: "cart", Key: "7"}); got != (placement.Entry{Phase: placement.Tombstone, Removed: 50}) {
-		t.Errorf("after the owner's death the entry is seen as %+v", got)
+		t.Errorf("Lookup after the owner ended = %+v, want a tombstone of index 50", got)
 	}
 	if got := e.Publish().OldestRemoval(); got != 50 {
 		t.Errorf("OldestRemoval() = %d, want 50", got)
 	}
 	e.SetBarrier(50)
 	if e.v.table.rootGen != pages {
-		t.Error("the death of a member wrote to the index")
+		t.Error("ending a member wrote to the index")
 	}
 	if got, _ := e.v.Lookup(placement.Identity{Kind: "cart", Key: "7"}); got != (placement.Entry{}) {
-		t.Errorf("behind the barrier the entry is seen as %+v", got)
+		t.Errorf("Lookup after the barrier = %+v, want no entry", got)
 	}
 	if got := e.Publish().OldestRemoval(); got != 0 {
-		t.Errorf("OldestRemoval() = %d behind the barrier", got)
+		t.Errorf("OldestRemoval() after the barrier = %d, want 0", got)
 	}
 	for range 10000 {
 		e.Collect(8)
 	}
 	if e.v.table.records != 0 || e.garbage != 0 || len(e.free) != 1 || e.v.incarnations.len() != 0 {
-		t.Errorf("after collecting, %d records, %d garbage, %d free slots, %d incarnations are left", e.v.table.records, e.garbage, len(e.free), e.v.incarnations.len())
+		t.Errorf("after Collect: got %d records, %d garbage, %d free slots and %d incarnations; want 0, 0, 1 and 0", e.v.table.records, e.garbage, len(e.free), e.v.incarnations.len())
 	}
 	if e.v.Digest() != e.v.RecomputeDigest() {
-		t.Error("the digest is off")
+		t.Error("the digest differs from the recomputed one")
 	}
 }
 
 // After many members have joined and left, only the live ones take memory.
 func TestEditor_ReusesMemberSlots(t *testing.T) {
 	e := newTestEditor()
-	const lives = 100_000
-	for i := range lives {
+	const joins = 100_000
+	for i := range joins {
 		inc := placement.Incarnation(i + 1)
 		e.SetPosition(uint64(i+2), 1)
 		e.SetBarrier(uint64(i + 1))
@@ -526,10 +529,10 @@ func TestEditor_ReusesMemberSlots(t *testing.T) {
 		e.Collect(4)
 	}
 	if e.v.slots.count > 100 || e.v.incarnations.len() > 100 {
-		t.Errorf("%d slots and %d incarnations are in memory after %d lives", e.v.slots.count, e.v.incarnations.len(), lives)
+		t.Errorf("%d slots and %d incarnations remain after %d joins, want at most 100 each", e.v.slots.count, e.v.incarnations.len(), joins)
 	}
 	if e.v.Digest() != e.v.RecomputeDigest() {
-		t.Error("the digest is off")
+		t.Error("the digest differs from the recomputed one")
 	}
 }
 
@@ -545,23 +548,23 @@ func TestEditor_SetKind(t *testing.T) {
 	}
 	after := e.Publish()
 	if got := after.KindSettings("cart"); got != set || before.KindSettings("cart") == set {
-		t.Errorf("the settings are %+v, and %+v in the view before", got, before.KindSettings("cart"))
+		t.Errorf("got settings %+v, and %+v in the earlier view; want %+v only in the later one", got, before.KindSettings("cart"), set)
 	}
 	if before.Digest() == after.Digest() {
-		t.Error("the settings are no part of the digest")
+		t.Error("the digest does not depend on the settings")
 	}
 	// A kind that is reset to the defaults is the same as one that was never configured.
 	if err := e.SetKind("cart", placement.KindSettings{}); err != nil {
 		t.Fatal(err)
 	}
 	if e.Publish().Digest() != before.Digest() {
-		t.Error("settings that are the defaults leave a trace")
+		t.Error("resetting to the defaults does not restore the digest")
 	}
 	for _, bad := range []placement.KindSettings{{Strategy: "none"}, {Attempts: 17}} {
 		func() {
 			defer func() {
 				if recover() == nil {
-					t.Errorf("%+v was taken", bad)
+					t.Errorf("SetKind accepted %+v, want a panic", bad)
 				}
 			}()
 			_ = e.SetKind("cart", bad)
@@ -577,7 +580,7 @@ func TestEditor_Limits(t *testing.T) {
 		}
 	}
 	if err := e.AddKind("k7"); err != nil {
-		t.Errorf("a kind that is known: %v", err)
+		t.Errorf("adding a known kind to a full table: %v", err)
 	}
 	if err := e.AddKind("one-more"); !errors.Is(err, ErrLimit) {
 		t.Errorf("kind %d: %v, want ErrLimit", KindsMax, err)
@@ -586,7 +589,7 @@ func TestEditor_Limits(t *testing.T) {
 		t.Errorf("the settings of kind %d: %v, want ErrLimit", KindsMax, err)
 	}
 	if err := e.SetKind("k64999", placement.KindSettings{Attempts: 1}); err != nil {
-		t.Errorf("the settings of a kind that is known: %v", err)
+		t.Errorf("configuring a known kind in a full table: %v", err)
 	}
 	for i := range ServersMax {
 		if err := e.PutServer(Server{Name: fmt.Sprint("s", i)}); err != nil {
@@ -594,14 +597,14 @@ func TestEditor_Limits(t *testing.T) {
 		}
 	}
 	if err := e.PutServer(Server{Name: "s7", Removed: true}); err != nil {
-		t.Errorf("a server that is known: %v", err)
+		t.Errorf("updating a known server in a full table: %v", err)
 	}
 	if err := e.PutServer(Server{Name: "one-more"}); !errors.Is(err, ErrLimit) {
 		t.Errorf("server %d: %v, want ErrLimit", ServersMax, err)
 	}
 	v := recode(t, e.Publish())
 	if len(v.kindNames) != KindsMax || !v.HasKind("k64999") || v.KindSettings("k64999").Attempts != 1 {
-		t.Errorf("%d kinds come back from a file", len(v.kindNames))
+		t.Errorf("got %d kinds after decoding, want KindsMax with their settings", len(v.kindNames))
 	}
 }
 
@@ -616,11 +619,11 @@ func TestEditor_EvictsOldestResults(t *testing.T) {
 		e.Remember(Result{Request: id(i), Index: uint64(i), Verdict: placement.Done})
 	}
 	if e.Recall(id(0)) != nil || e.Recall(id(n-1)) == nil || e.Recall(id(n-1)).Index != n-1 {
-		t.Error("the oldest result is remembered, or the newest is not")
+		t.Error("want the oldest result evicted and the newest retained")
 	}
 	v := recode(t, e.Publish())
 	if v.results.count > ResultsMax || v.ForgottenIndex() == 0 || v.ForgottenIndex() != e.View().ForgottenIndex() {
-		t.Errorf("%d results, forgotten up to %d", v.results.count, v.ForgottenIndex())
+		t.Errorf("got %d results and ForgottenIndex %d after decoding, want at most ResultsMax and the original's nonzero index", v.results.count, v.ForgottenIndex())
 	}
 	e2 := NewEditor(v)
 	for i := range n {
@@ -628,7 +631,7 @@ func TestEditor_EvictsOldestResults(t *testing.T) {
 			t.Fatalf("request %d: %+v before, %+v after a restart", i, a, b)
 		}
 		if remembered := uint64(i) > v.ForgottenIndex(); remembered != (e.Recall(id(i)) != nil) {
-			t.Fatalf("request %d is remembered: %t, forgotten up to %d", i, !remembered, v.ForgottenIndex())
+			t.Fatalf("request %d: retained = %t, which contradicts ForgottenIndex %d", i, !remembered, v.ForgottenIndex())
 		}
 	}
 }
@@ -644,7 +647,7 @@ func TestLookup_AllocatesNothing(t *testing.T) {
 	v := e.Publish()
 	for _, id := range append(ids, placement.Identity{Kind: "cart", Key: "43"}, placement.Identity{Kind: "none", Key: "1"}) {
 		if n := testing.AllocsPerRun(100, func() { v.Lookup(id) }); n != 0 {
-			t.Errorf("Lookup(%v) allocates %v times", id, n)
+			t.Errorf("Lookup(%v) allocates %v times, want 0", id, n)
 		}
 	}
 }

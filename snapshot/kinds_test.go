@@ -16,7 +16,7 @@ func TestKinds_LookupByName(t *testing.T) {
 	var before []*kinds
 	for i, name := range names {
 		if _, ok := table.get(name); ok {
-			t.Fatalf("%q is there before it was added", name)
+			t.Fatalf("%q is found before it was added", name)
 		}
 		before = append(before, table)
 		table = table.with(name, KindNumber(i))
@@ -26,17 +26,17 @@ func TestKinds_LookupByName(t *testing.T) {
 			t.Errorf("%q is %d, %t, want %d", name, n, ok, i)
 		}
 		if _, ok := before[i].get(name); ok {
-			t.Errorf("%q came into the table before it", name)
+			t.Errorf("adding %q modified the previous table", name)
 		}
 	}
 	for _, name := range []string{"", "abce", "0123456789abcdee", "x123456789abcdef", "abcdefg\x00", strings.Repeat("k", 63)} {
 		if n, ok := table.get(name); ok {
-			t.Errorf("%q is found as %d", name, n)
+			t.Errorf("get(%q) = %d, want not found", name, n)
 		}
 	}
 	got := slices.Collect(table.names())
 	slices.Sort(names)
 	if !slices.Equal(got, names) {
-		t.Errorf("the names are %q", got)
+		t.Errorf("got names %q, want %q", got, names)
 	}
 }

@@ -47,15 +47,16 @@ func (m *lockModel) find(name string, id placement.SessionID) int {
 
 func (m *lockModel) remove(e *Editor, name string, i int) {
 	e.RemoveClaim(name, m.locks[name][i].Token)
-	if m.locks[name] = slices.Delete(m.locks[name], i, i+1); len(m.locks[name]) == 0 {
+	m.locks[name] = slices.Delete(m.locks[name], i, i+1)
+	if len(m.locks[name]) == 0 {
 		delete(m.locks, name)
 		delete(m.permits, name)
 	}
-	letIn(e, name)
+	grantWaiters(e, name)
 }
 
-// letIn grants the lock to all waiting claims that can hold it, as the state machine does.
-func letIn(e *Editor, name string) {
+// grantWaiters grants the lock to all waiting claims that can hold it, as the state machine does.
+func grantWaiters(e *Editor, name string) {
 	for {
 		l, _ := e.View().Lock(name)
 		next, ok := l.Next()
@@ -73,7 +74,7 @@ func (m *lockModel) step(rng *rand.Rand, e *Editor, token uint64) {
 	if len(ids) < 4 || rng.IntN(30) == 0 {
 		s := placement.Session{ID: placement.SessionID(token), TTL: time.Duration(1+rng.IntN(300)) * time.Second, Holder: fmt.Sprint("h", rng.IntN(5))}
 		if rng.IntN(2) == 0 {
-			s.Owner = "somebody"
+			s.Owner = "owner"
 		}
 		e.OpenSession(s)
 		m.sessions[s.ID] = s
@@ -96,7 +97,7 @@ func (m *lockModel) step(rng *rand.Rand, e *Editor, token uint64) {
 	}
 	e.AddClaim(name, permits, c)
 	m.locks[name], m.permits[name] = append(m.locks[name], c), permits
-	letIn(e, name)
+	grantWaiters(e, name)
 }
 
 // change removes a claim, or marks a holder as lost.
@@ -150,7 +151,7 @@ func (m *lockModel) check(t *testing.T, v *View) {
 		var got []placement.Claim
 		for c, held := range l.Claims() {
 			if one, h, ok := l.Claim(c.Token); one != c || h != held || !ok || held != (len(got) < m.held(l.Name)) {
-				t.Fatalf("at index %d: claim %+v to %q holds: %t", v.Index, c, l.Name, held)
+				t.Fatalf("at index %d: claim %+v to %q has held = %t, which differs from Claim or the model", v.Index, c, l.Name, held)
 			}
 			got = append(got, c)
 			if _, open := m.sessions[c.Session]; open {
@@ -177,7 +178,7 @@ func (m *lockModel) check(t *testing.T, v *View) {
 		n := 0
 		for name := range v.SessionLocks(id) {
 			if m.find(name, id) < 0 {
-				t.Fatalf("at index %d: session %d has a claim to %q", v.Index, id, name)
+				t.Fatalf("at index %d: session %d lists the lock %q, which the model lacks", v.Index, id, name)
 			}
 			n++
 		}
@@ -195,7 +196,7 @@ func goldenLocksView() *View {
 	}
 	add := func(name string, permits uint32, c placement.Claim) {
 		e.AddClaim(name, permits, c)
-		letIn(e, name)
+		grantWaiters(e, name)
 	}
 	for i := range 40 {
 		add(fmt.Sprintf("jobs/%d", i), 0, placement.Claim{Token: placement.Epoch(3000 + i), Session: placement.SessionID(2000 + i%5), Mode: placement.LockMode(1 + i%2), Delay: time.Duration(i) * time.Second})
@@ -221,14 +222,14 @@ func TestDecode_GoldenLocks(t *testing.T) {
 	for l := range want.Locks("") {
 		other, ok := got.Lock(l.Name)
 		if a, b := slices.Collect(maps.Keys(maps.Collect(l.Claims()))), slices.Collect(maps.Keys(maps.Collect(other.Claims()))); !ok || len(a) != len(b) || other.Use != l.Use {
-			t.Errorf("lock %q comes back with %d claims, %+v; want %d, %+v", l.Name, len(b), other.Use, len(a), l.Use)
+			t.Errorf("lock %q has %d claims and %+v after decoding, want %d and %+v", l.Name, len(b), other.Use, len(a), l.Use)
 		}
 	}
 	if r := NewEditor(got).Recall(RequestID{9, 9}); r == nil || r.Token != 3104 || !r.Queued {
-		t.Errorf("the answer of then: %+v", r)
+		t.Errorf("got retained result %+v, want token 3104, queued", r)
 	}
 	if r := NewEditor(got).Recall(RequestID{9, 8}); r == nil || r.Session != 2004 {
-		t.Errorf("the answer of then: %+v", r)
+		t.Errorf("got retained result %+v, want session 2004", r)
 	}
 }
 
@@ -240,7 +241,7 @@ func TestDigest_CoversLocks(t *testing.T) {
 		e.OpenSession(placement.Session{ID: 12, TTL: time.Hour, Holder: "other"})
 		for _, c := range claims {
 			e.AddClaim("nightly", permits, c)
-			letIn(e, "nightly")
+			grantWaiters(e, "nightly")
 		}
 		return e.Publish()
 	}
@@ -266,24 +267,24 @@ func TestDigest_CoversLocks(t *testing.T) {
 	} {
 		d := v.Digest()
 		if other, ok := seen[d]; ok || d != v.RecomputeDigest() {
-			t.Errorf("%s has digest %v, anew %v; that is of %q", name, d, v.RecomputeDigest(), other)
+			t.Errorf("%s: got digest %v, recomputed %v; want them equal, and distinct from that of %q", name, d, v.RecomputeDigest(), other)
 		}
 		seen[d] = name
 	}
 	broken := base(s, 0, c)
 	broken.lockTables.sessions.edit(broken.gen, 11).claims = tree[string, placement.Epoch]{}
 	if broken.Digest() == broken.RecomputeDigest() {
-		t.Error("a session that lost sight of its claim goes unseen")
+		t.Error("RecomputeDigest missed a claim that its session lacks")
 	}
 	broken = base(s, 0, c)
 	broken.lockTables.locks.edit(broken.gen, "nightly").held = 0
 	// RecomputeDigest counts the holders and ignores the held field
 	if broken.Digest() != broken.RecomputeDigest() {
-		t.Error("the count itself is no fact")
+		t.Error("RecomputeDigest depends on the held field, want it to count the holders")
 	}
 	broken.lockTables.locks.edit(broken.gen, "nightly").granted = 0
 	if broken.Digest() == broken.RecomputeDigest() {
-		t.Error("a lock that forgot who holds it goes unseen")
+		t.Error("RecomputeDigest missed a wrong granted token")
 	}
 }
 
@@ -294,7 +295,7 @@ func TestNewEditor_KeepsSourceLocks(t *testing.T) {
 	for i := range placement.SessionID(200) {
 		e.OpenSession(placement.Session{ID: i + 1, TTL: time.Second, Holder: "h"})
 		e.AddClaim("one", 0, placement.Claim{Token: placement.Epoch(i + 1), Session: i + 1, Mode: placement.LockExclusive})
-		letIn(e, "one")
+		grantWaiters(e, "one")
 		if i%10 == 9 {
 			views = append(views, e.Publish())
 			e = NewEditor(views[len(views)-1])
@@ -302,7 +303,7 @@ func TestNewEditor_KeepsSourceLocks(t *testing.T) {
 	}
 	for i, v := range views {
 		if n := len(slices.Collect(v.Sessions(0))); n != 10*(i+1) || n != v.SessionCount() || v.Digest() != v.RecomputeDigest() {
-			t.Fatalf("view %d has %d sessions", i, n)
+			t.Fatalf("view %d has %d sessions, want %d and a consistent digest", i, n, 10*(i+1))
 		}
 	}
 }
@@ -326,7 +327,7 @@ func TestDecode_RejectsBadLocks(t *testing.T) {
 		locks    []*snapshotpb.Lock
 		want     string // substring of the error
 	}{
-		{"whole", three, []*snapshotpb.Lock{lock("a", 0, 5, claim(5, 1, 1), claim(6, 2, 2), claim(7, 3, 1))}, "digest"}, // valid except for the header's digest
+		{"valid", three, []*snapshotpb.Lock{lock("a", 0, 5, claim(5, 1, 1), claim(6, 2, 2), claim(7, 3, 1))}, "digest"}, // valid except for the header's digest
 		{"session without a name", []*snapshotpb.Session{{Id: 1, TtlNs: uint64(time.Minute)}}, nil, "invalid session"},
 		{"session of a year", []*snapshotpb.Session{{Id: 1, TtlNs: 1 << 63, Holder: "h"}}, nil, "invalid session"},
 		{"session longer than any", []*snapshotpb.Session{{Id: 1, TtlNs: uint64(2 * time.Minute), Holder: "h"}}, nil, "TTL exceeds"},
@@ -340,7 +341,7 @@ func TestDecode_RejectsBadLocks(t *testing.T) {
 		{"mode", three, []*snapshotpb.Lock{lock("a", 0, 5, claim(5, 1, 9))}, "invalid claim"},
 		{"semaphore without permits", three, []*snapshotpb.Lock{lock("a", 0, 5, claim(5, 1, 3))}, "invalid claim"},
 		{"semaphore and more", three, []*snapshotpb.Lock{lock("a", 2, 5, claim(5, 1, 3), claim(6, 2, 1))}, "incompatible"},
-		{"nobody's", three, []*snapshotpb.Lock{lock("a", 0, 5, claim(5, 4, 1))}, "not open"},
+		{"unknown session", three, []*snapshotpb.Lock{lock("a", 0, 5, claim(5, 4, 1))}, "not open"},
 		{"of no session", three, []*snapshotpb.Lock{lock("a", 0, 5, lost(claim(5, 0, 1), 1))}, "inconsistent claim"},
 		{"two of one session", three, []*snapshotpb.Lock{lock("a", 0, 9, claim(5, 1, 2), claim(6, 1, 2))}, "two claims"},
 		{"lost while it waits", three, []*snapshotpb.Lock{lock("a", 0, 5, claim(5, 1, 1), lost(claim(6, 2, 1), 2))}, "inconsistent claim"},
@@ -349,7 +350,7 @@ func TestDecode_RejectsBadLocks(t *testing.T) {
 		{"shared with exclusive", three, []*snapshotpb.Lock{lock("a", 0, 6, claim(5, 1, 2), claim(6, 2, 1))}, "exclude each other"},
 		{"too many permits", three, []*snapshotpb.Lock{lock("a", 1, 6, claim(5, 1, 3), claim(6, 2, 3))}, "exclude each other"},
 		{"no holder", three, []*snapshotpb.Lock{lock("a", 0, 4, claim(5, 1, 1))}, "should have been granted"},
-		{"one more could", three, []*snapshotpb.Lock{lock("a", 2, 5, claim(5, 1, 3), claim(6, 2, 3))}, "should have been granted"},
+		{"free permit with a waiter", three, []*snapshotpb.Lock{lock("a", 2, 5, claim(5, 1, 3), claim(6, 2, 3))}, "should have been granted"},
 	} {
 		var b bytes.Buffer
 		w, err := newFrameWriter(&b)
@@ -381,7 +382,7 @@ func TestEncode_LargestLock(t *testing.T) {
 			Token: placement.Epoch(id), Session: id, Mode: placement.LockExclusive, Delay: placement.LockDelayMax, Patience: placement.LockPatienceMax,
 		})
 		if i == 0 {
-			letIn(e, strings.Repeat("n", placement.LockNameBytesMax))
+			grantWaiters(e, strings.Repeat("n", placement.LockNameBytesMax))
 		}
 	}
 	for i := range claimsPerFrame - 1 { // the most locks that can share its frame
@@ -389,11 +390,11 @@ func TestEncode_LargestLock(t *testing.T) {
 		e.AddClaim(name, 0, placement.Claim{
 			Token: placement.Epoch(id) + LockClaimsMax, Session: id, Mode: placement.LockExclusive, Delay: placement.LockDelayMax, Patience: placement.LockPatienceMax,
 		})
-		letIn(e, name)
+		grantWaiters(e, name)
 	}
 	v := recode(t, e.Publish())
 	if v.ClaimCount() != LockClaimsMax+claimsPerFrame-1 || v.SessionCount() != LockClaimsMax {
-		t.Errorf("%d claims of %d sessions come back", v.ClaimCount(), v.SessionCount())
+		t.Errorf("got %d claims and %d sessions after decoding, want %d and %d", v.ClaimCount(), v.SessionCount(), LockClaimsMax+claimsPerFrame-1, LockClaimsMax)
 	}
 }
 
@@ -418,14 +419,15 @@ func TestDiffLocks_TransformsView(t *testing.T) {
 				last := ""
 				for c := range DiffLocks(views[i], views[j]) {
 					if c.From.Name != c.To.Name || c.From.Name <= last {
-						t.Fatalf("%q and %q after %q", c.From.Name, c.To.Name, last)
+						t.Fatalf("got a change from %q to %q after %q, want one name in ascending order", c.From.Name, c.To.Name, last)
 					}
 					last = c.From.Name
 					seen[c.Type]++
 					if _, was := state[last]; was != (c.Type != LockGranted) || state[last] == want[last] {
-						t.Errorf("%v of %q, held by %q before and by %q after", c.Type, last, state[last], want[last])
+						t.Errorf("type %v does not fit %q, held by %q before and by %q after", c.Type, last, state[last], want[last])
 					}
-					if delete(state, last); c.Type != LockReleased {
+					delete(state, last)
+					if c.Type != LockReleased {
 						state[last] = want[last]
 					}
 				}

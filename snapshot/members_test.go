@@ -31,11 +31,11 @@ func TestDecode_KeepsRosterOrder(t *testing.T) {
 	v := manyMembers(2000)
 	got := recode(t, v).Roster
 	if got.Len() != 2000 {
-		t.Fatalf("%d members", got.Len())
+		t.Fatalf("got %d members, want 2000", got.Len())
 	}
 	for i, m := range v.Roster.All() {
 		if g := got.All()[i]; g.ID != m.ID || g.Incarnation != m.Incarnation {
-			t.Fatalf("member %d is %s, was %s", i, g.ID, m.ID)
+			t.Fatalf("member %d is %s after decoding, want %s", i, g.ID, m.ID)
 		}
 		if got.Find(m.ID) == nil {
 			t.Fatalf("%s is not found", m.ID)
@@ -58,16 +58,16 @@ func TestEditor_MemberChurnAllocatesLittle(t *testing.T) {
 	}
 	runtime.ReadMemStats(&after)
 	if each := (after.TotalAlloc - before.TotalAlloc) / change; each > 10<<10 {
-		t.Errorf("%d bytes are allocated for each that ends and comes back, among %d", each, members)
+		t.Errorf("replacing a member allocates %d bytes with %d members, want at most 10 KiB", each, members)
 	}
 	next := e.Publish()
 	e.End(members+1, placement.MemberExpired)
 	for name, tt := range map[string]struct {
 		view      *View
 		old, come bool
-	}{"before": {v, true, false}, "behind": {next, false, true}} {
+	}{"before": {v, true, false}, "after": {next, false, true}} {
 		if tt.view.Roster.Len() != members || (tt.view.Roster.Find("m0000000") != nil) != tt.old || (tt.view.Roster.Find("n0000000") != nil) != tt.come {
-			t.Errorf("the view %s has changed: %d members", name, tt.view.Roster.Len())
+			t.Errorf("the view published %s the changes was modified: it has %d members", name, tt.view.Roster.Len())
 		}
 	}
 }

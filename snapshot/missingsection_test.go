@@ -41,11 +41,11 @@ func TestDecode_RejectsMissingSection(t *testing.T) {
 			left[sections[out].name] = true
 			var c *CorruptError
 			if got, err := Decode(&b); !errors.As(err, &c) {
-				t.Errorf("without its %s it is %v, %v", sections[out].name, got != nil, err)
+				t.Errorf("without the %s section: got view = %v, %v; want a CorruptError", sections[out].name, got != nil, err)
 			}
 		}
 	}
 	if len(left) != 10 {
-		t.Errorf("left out were %v", left)
+		t.Errorf("omitted the sections %v, want all 10", left)
 	}
 }

@@ -28,21 +28,21 @@ func TestPage_FindWithEqualTags(t *testing.T) {
 				k := key{kind: 1, packed: true, uuid: uuid{uint64(i), 7}}
 				at := p.find(5, &k)
 				if (at != 0) != (i < n) || at != 0 && p.value(at).number != uint64(i) {
-					t.Fatalf("key %d of %d is at %d", i, n, at)
+					t.Fatalf("find of key %d among %d = %d, want its record only if it was added", i, n, at)
 				}
 				other := k
 				other.kind = 2
 				tail := k
 				tail.uuid.hi = 8
 				if p.find(5, &other) != 0 || p.find(5, &tail) != 0 || p.find(6, &k) != 0 {
-					t.Fatalf("key %d of %d is found under another kind, with another end or by another tag", i, n)
+					t.Fatalf("key %d of %d is found with another kind, suffix or tag", i, n)
 				}
 			}
 			if at := p.find(5, &key{kind: 1, text: "text"}); (at != 0) != mixed || at != 0 && p.value(at).number != 99 {
-				t.Fatalf("the text beside %d is at %d", n, at)
+				t.Fatalf("find of the text key among %d = %d, want its record only in a mixed page", n, at)
 			}
 			if p.find(5, &key{kind: 1, text: "tex"}) != 0 || p.find(5, &key{kind: 2, text: "text"}) != 0 {
-				t.Fatal("another text is found")
+				t.Fatal("find returned a record for a text key that was not added")
 			}
 		}
 	}
@@ -59,14 +59,14 @@ func TestPage_Wide(t *testing.T) {
 			s := func(i int) recordValue {
 				return valueOf(placement.Entry{Phase: placement.Settled, Epoch: placement.Epoch(i)}, 0)
 			}
-			look := func(p *page, from, to int) {
+			check := func(p *page, from, to int) {
 				t.Helper()
 				if p.count() != to-from {
-					t.Fatalf("there are %d records, not %d", p.count(), to-from)
+					t.Fatalf("got %d records, want %d", p.count(), to-from)
 				}
 				for i := from; i < to; i += 97 {
 					if at := p.find(byte(i), keyOf(i)); at == 0 || p.value(at).number != uint64(i) {
-						t.Fatalf("record %d of %d to %d is at %d", i, from, to, at)
+						t.Fatalf("find of key %d in [%d, %d) = %d, want its record", i, from, to, at)
 					}
 				}
 			}
@@ -80,23 +80,23 @@ func TestPage_Wide(t *testing.T) {
 				f.next(byte(i), keyOf(i).size()).init(keyOf(i), s(i))
 			}
 			p := f.page.with(2, byte((n-1)%256), keyOf(n-1), s(n-1))
-			look(p, 0, n)
+			check(p, 0, n)
 			q := p.clone(3)
 			q.set(q.find(0, keyOf(0)), s(0))
-			look(q, 0, n)
+			check(q, 0, n)
 			keep := make([]bool, n)
 			for i := n - 50; i < n; i++ {
 				keep[i] = true
 			}
 			few := q.filter(4, keep)
-			look(few, n-50, n)
+			check(few, n-50, n)
 			if few.wide() || !p.wide() || !q.wide() || q.gen() != 3 || few.mixed() != (name == "texts") {
-				t.Errorf("50 of them are wide: %v, %d of them: %v", few.wide(), n, p.wide())
+				t.Errorf("wide = %v for 50 records and, for %d, %v; want false and true", few.wide(), n, p.wide())
 			}
 			for i := range keep {
 				keep[i] = !keep[i]
 			}
-			look(joinPages(5, q.filter(4, keep), few), 0, n)
+			check(joinPages(5, q.filter(4, keep), few), 0, n)
 		})
 	}
 }
@@ -107,7 +107,7 @@ func TestPage_CandidateIsInBounds(t *testing.T) {
 			p := pageOf(n, mixed, 5)
 			for _, tag := range []byte{0, 4, 5, 6, 255} {
 				if at := p.candidate(tag); at < recordsAt(p.count(), mixed) || at+recordHeaderBytes > p.size() {
-					t.Fatalf("the candidate of tag %d among %d records is at %d, the page has %d bytes", tag, n, at, p.size())
+					t.Fatalf("candidate(%d) among %d records = %d, want a record within the page's %d bytes", tag, n, at, p.size())
 				}
 			}
 		}
@@ -119,7 +119,7 @@ func TestPage_CandidateIsInBounds(t *testing.T) {
 func TestPage_PackedRecordsAreAligned(t *testing.T) {
 	for n := 1; n <= 15; n++ {
 		if p := pageOf(n, false, 1); p.size() != 32*(n+1) || packedAt(n)%32 != 0 {
-			t.Errorf("a page of %d has %d bytes, and its records begin at %d", n, p.size(), packedAt(n))
+			t.Errorf("a page of %d records has %d bytes and starts them at %d, want 32 bytes per record plus 32, aligned", n, p.size(), packedAt(n))
 		}
 	}
 }

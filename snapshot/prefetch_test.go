@@ -17,16 +17,16 @@ func TestExpect_SeekIsUnaffected(t *testing.T) {
 	changed := map[placement.Identity]placement.Entry{}
 	for round := range 200 {
 		e.SetPosition(uint64(10+round), 1)
-		var told []placement.Identity
+		var expected []placement.Identity
 		for range rng.IntN(80) {
-			told = append(told, ids[rng.IntN(len(ids))])
+			expected = append(expected, ids[rng.IntN(len(ids))])
 		}
-		e.Expect(told)
+		e.Expect(expected)
 		for range 80 {
 			id := ids[rng.IntN(len(ids))]
-			if len(told) > 0 && rng.IntN(4) > 0 {
-				id = told[0]
-				told = told[rng.IntN(2):] // seek some identities twice
+			if len(expected) > 0 && rng.IntN(4) > 0 {
+				id = expected[0]
+				expected = expected[rng.IntN(2):] // seek some identities twice
 			}
 			want, ok := changed[id]
 			if !ok {
@@ -42,11 +42,11 @@ func TestExpect_SeekIsUnaffected(t *testing.T) {
 			}
 		}
 		if v := e.Publish(); v.Digest() != v.RecomputeDigest() {
-			t.Fatalf("round %d: the digest is not that of the records", round)
+			t.Fatalf("round %d: the digest differs from the recomputed one", round)
 		}
 	}
 	if len(changed) < 500 {
-		t.Errorf("%d were changed: the test shows little", len(changed))
+		t.Errorf("changed %d identities, want at least 500", len(changed))
 	}
 }
 
@@ -59,6 +59,6 @@ func TestExpect_ResetAtNextIndex(t *testing.T) {
 	e.SetPosition(10, 1)
 	copy(text, ids[6].Key)
 	if want, _ := e.View().Lookup(ids[6]); e.Seek(id) != want || want.Epoch != 7 {
-		t.Errorf("%v is what was expected before, and not %+v", id, want)
+		t.Errorf("Seek(%v) used the key from the previous index, want %+v", id, want)
 	}
 }

@@ -17,7 +17,7 @@ func checkScan(t *testing.T, v *View) {
 	rng := rand.New(rand.NewPCG(v.Index, 3))
 	for range 3 {
 		f := Filter{
-			Kind:      []string{"", "", "cart", "room", "stranger"}[rng.IntN(5)],
+			Kind:      []string{"", "", "cart", "room", "unknown"}[rng.IntN(5)],
 			Prefix:    []string{"", "", "key-1", "f81d4fae-7dec-11d0-a765-00000000000", "f81d", "f81d4fae-7dec-11d0-a765-000000000003x", "z"}[rng.IntN(7)],
 			Member:    placement.MemberID([]string{"", "", "m1", "m2", "m9"}[rng.IntN(5)]),
 			Phase:     []placement.Phase{0, 0, placement.Pending, placement.Settled, placement.Tombstone}[rng.IntN(5)],
@@ -65,8 +65,9 @@ func TestScan_WithoutMatchesIsBounded(t *testing.T) {
 	scans := 0
 	for next, whole := Cursor(0), false; !whole; scans++ {
 		before := next
-		if next, whole = v.Scan(Filter{Member: "m2"}, next, limit, func(Placement) bool { return true }); next <= before {
-			t.Fatalf("a scan from %x ends at %x", before, next)
+		next, whole = v.Scan(Filter{Member: "m2"}, next, limit, func(Placement) bool { return true })
+		if next <= before {
+			t.Fatalf("a scan from %x returned cursor %x, want progress", before, next)
 		}
 	}
 	if least, most := n/limit, (n+v.table.buckets)/limit+v.table.buckets; scans < least || scans > most {
@@ -74,8 +75,9 @@ func TestScan_WithoutMatchesIsBounded(t *testing.T) {
 	}
 	for limit := range 40 {
 		n := 0
-		if v.Scan(Filter{}, 0, limit, func(Placement) bool { n++; return true }); n > limit {
-			t.Errorf("a scan of %d records finds %d", limit, n)
+		v.Scan(Filter{}, 0, limit, func(Placement) bool { n++; return true })
+		if n > limit {
+			t.Errorf("a scan with limit %d returned %d records", limit, n)
 		}
 	}
 	// Empty buckets count against the limit.
@@ -89,7 +91,7 @@ func TestScan_WithoutMatchesIsBounded(t *testing.T) {
 		next, whole = e.v.Scan(Filter{}, next, limit, func(Placement) bool { return true })
 	}
 	if scans != 10 && scans != 11 {
-		t.Errorf("%d scans of 1,000 buckets that are empty", scans)
+		t.Errorf("1,000 empty buckets took %d scans, want 10 or 11", scans)
 	}
 	// An arbitrary cursor from an untrusted client is harmless.
 	for _, c := range []Cursor{1 << 63, ^Cursor(0), cursorOf(0, 1<<cursorRecordBits-1), cursorOf(12345, 0)} {
@@ -116,7 +118,7 @@ func TestScan_LargeBucket(t *testing.T) {
 			next, whole = v.Scan(Filter{}, next, piece, func(p Placement) bool { seen[p.Identity.Key] = true; return true })
 		}
 		if len(seen) != n || scans != n/piece+1 {
-			t.Errorf("bucket %d: %d scans of %d see %d of %d", bucket, scans, piece, len(seen), n)
+			t.Errorf("bucket %d: %d scans with limit %d returned %d identities, want %d", bucket, scans, piece, len(seen), n)
 		}
 	}
 }
@@ -166,7 +168,8 @@ func TestScanEnded(t *testing.T) {
 		for next, whole := Cursor(0), false; !whole; {
 			n := 0
 			next, whole = v.ScanEnded(placement.Incarnation(i%2*2), next, 100+size, func(id placement.Identity, entry placement.Entry) bool {
-				if n++; n > size {
+				n++
+				if n > size {
 					return false
 				}
 				got[id] = entry
@@ -174,10 +177,10 @@ func TestScanEnded(t *testing.T) {
 			})
 		}
 		if !maps.Equal(got, want) {
-			t.Errorf("in pieces of %d: %d are found, want %d", size, len(got), len(want))
+			t.Errorf("pages of %d: got %d placements, want %d", size, len(got), len(want))
 		}
 	}
-	none := func(placement.Identity, placement.Entry) bool { t.Error("something is found"); return false }
+	none := func(placement.Identity, placement.Entry) bool { t.Error("got a placement, want none"); return false }
 	if _, whole := v.ScanEnded(9, 0, scanAll, none); !whole {
 		t.Error("a scan for an unknown incarnation did not finish")
 	}

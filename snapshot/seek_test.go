@@ -47,7 +47,7 @@ func hasFastPath() bool {
 // buckets.
 func TestSeekUUID_MatchesGet(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
-	said := map[int]int{}
+	outcomes := map[int]int{}
 	for _, c := range []struct{ buckets, keys, texts int }{{1, 1, 0}, {1, 16, 0}, {1, 17, 0}, {1, 60, 0}, {3, 30, 0}, {1, 5, 3}, {1000, 7000, 0}, {5000, 9000, 900}, {40_000, 1000, 0}} {
 		tab := table{seed: rng.Uint64()}
 		for range c.buckets {
@@ -80,7 +80,7 @@ func TestSeekUUID_MatchesGet(t *testing.T) {
 			hash := k.hash(tab.seed)
 			wantPage, want := tab.get(hash, &k)
 			p, at, u, h := seekUUID(&tab, unsafe.StringData(text), seed, k.kind)
-			said[min(at, 1)]++
+			outcomes[min(at, 1)]++
 			switch {
 			case at == seekUnsupported && !hasFastPath():
 			case at == seekInPage && p == wantPage && (p.mixed() || p.count() > 16):
@@ -89,17 +89,17 @@ func TestSeekUUID_MatchesGet(t *testing.T) {
 				t.Fatalf("%+v: %s is at %d of %p, want %d of %p", c, text, at, p, want, wantPage)
 			}
 			if at != seekUnsupported && (u != k.uuid || h != hash) {
-				t.Fatalf("%s is %x, hash %#x", text, u, h)
+				t.Fatalf("seekUUID(%s) returned %x with hash %#x, want %x and %#x", text, u, h, k.uuid, hash)
 			}
 			bad := text[:20] + "G" + text[21:]
 			if _, at, _, _ := seekUUID(&tab, unsafe.StringData(bad), seed, k.kind); at != seekUnsupported {
-				t.Fatalf("%s is at %d", bad, at)
+				t.Fatalf("seekUUID of the invalid %s = %d, want seekUnsupported", bad, at)
 			}
 		}
 	}
 	for _, at := range []int{seekInPage, 0, 1} {
-		if hasFastPath() && said[at] == 0 {
-			t.Errorf("nothing was said to be at %d", at)
+		if hasFastPath() && outcomes[at] == 0 {
+			t.Errorf("no case returned %d, so that path is untested", at)
 		}
 	}
 }
@@ -113,7 +113,7 @@ func TestSeekUUID_EqualTags(t *testing.T) {
 	for n, other := range []key{{kind: 4, uuid: k.uuid}, {kind: 3 + 256, uuid: k.uuid}, {kind: 3, uuid: uuid{4, 6}}, {kind: 3, uuid: uuid{5, 6 | 1<<63}}, k} {
 		if n == 4 && hasFastPath() {
 			if p, at, _, _ := seekUUID(&tab, unsafe.StringData(k.unpacked()), packedSeed(tab.seed, k.kind), k.kind); at != 0 || p == nil {
-				t.Errorf("a key that is not there is at %d", at)
+				t.Errorf("seekUUID of a missing key = %d, want 0", at)
 			}
 		}
 		other.packed = true

@@ -17,11 +17,11 @@ func TestBucket_RangeAndSplit(t *testing.T) {
 		for h := range uint64(2048) {
 			i := tab.bucket(h)
 			if i < 0 || i >= n {
-				t.Fatalf("hash %d is in bucket %d of %d", h, i, n)
+				t.Fatalf("hash %d is in bucket %d, want one below %d", h, i, n)
 			}
 			// After adding a bucket, a hash either stays in its bucket or moves to the new one.
 			if j := more.bucket(h); j != i && j != n {
-				t.Fatalf("bucket %d of %d becomes %d of %d", i, n, j, n+1)
+				t.Fatalf("a hash moved from bucket %d of %d to %d of %d, want the same or the new bucket", i, n, j, n+1)
 			}
 		}
 	}
@@ -66,7 +66,7 @@ func TestTable_MatchesModel(t *testing.T) {
 					n = tab.remove(gen, tab.bucket(h), func(r record) bool { return r.has(&k) })
 				}
 				if _, ok := want[i]; ok != (n == 1) {
-					t.Fatalf("remove of key %d took away %d records, want it there: %t", i, n, ok)
+					t.Fatalf("remove of key %d removed %d records, want present = %t", i, n, ok)
 				}
 				delete(want, i)
 				continue
@@ -74,7 +74,7 @@ func TestTable_MatchesModel(t *testing.T) {
 			s := valueOf(placement.Entry{Phase: placement.Settled, Epoch: placement.Epoch(rng.Uint64()), Reason: 1, Attempt: uint8(rng.IntN(16)), Draining: rng.IntN(2) == 0}, rng.Uint32N(5))
 			p, at := tab.get(h, &k)
 			if was, ok := want[i]; ok != (at != 0) || ok && was != p.value(at) {
-				t.Fatalf("key %d is there: %t, want %+v, %t", i, at != 0, was, ok)
+				t.Fatalf("key %d: present = %t, want %+v, %t", i, at != 0, was, ok)
 			}
 			switch rng.IntN(4) {
 			case 0:
@@ -84,7 +84,7 @@ func TestTable_MatchesModel(t *testing.T) {
 			}
 			p, at = tab.put(gen, h, &k, s, p, at)
 			if p != nil && (p.find(tagOf(h), &k) != at || p.value(at) != s) {
-				t.Fatalf("key %d is said to be at %d", i, at)
+				t.Fatalf("put of key %d returned offset %d, which does not hold it", i, at)
 			}
 			want[i] = s
 			seen[i].page, seen[i].at = tab.get(h, &k)
@@ -105,14 +105,14 @@ func TestTable_MatchesModel(t *testing.T) {
 			}
 		}
 		if records != len(p.want) || p.table.records != records || p.table.bytes != bytes {
-			t.Fatalf("generation %d holds %d records in %d bytes and says %d in %d, want %d", n, records, bytes, p.table.records, p.table.bytes, len(p.want))
+			t.Fatalf("generation %d holds %d records in %d bytes and counts %d in %d, want %d records", n, records, bytes, p.table.records, p.table.bytes, len(p.want))
 		}
 		for i := range keys {
 			k := testKey(i)
 			pg, at := p.table.get(k.hash(p.table.seed), &k)
 			s, ok := p.want[i]
 			if ok != (at != 0) {
-				t.Fatalf("generation %d: key %d is there: %t, want %t", n, i, at != 0, ok)
+				t.Fatalf("generation %d: key %d: present = %t, want %t", n, i, at != 0, ok)
 			}
 			if ok && pg.value(at) != s {
 				t.Fatalf("generation %d: key %d is %+v, want %+v", n, i, pg.value(at), s)
@@ -120,7 +120,7 @@ func TestTable_MatchesModel(t *testing.T) {
 		}
 	}
 	if last := past[len(past)-1].table; last.buckets >= past[5].table.buckets {
-		t.Errorf("the table has %d buckets after shrinking, %d before", last.buckets, past[5].table.buckets)
+		t.Errorf("the table has %d buckets after shrinking, want fewer than %d", last.buckets, past[5].table.buckets)
 	}
 }
 
@@ -148,12 +148,12 @@ func TestPageBuilder_SplitsLargeBuckets(t *testing.T) {
 	}
 	b.finish()
 	if from.needsSplit() || from.buckets <= buckets || from.records != keys {
-		t.Errorf("%d records in %d bytes and %d buckets", from.records, from.bytes, from.buckets)
+		t.Errorf("got %d records in %d bytes and %d buckets, want 5000 records and no split due", from.records, from.bytes, from.buckets)
 	}
 	for i := range keys {
 		k := testKey(i)
 		if p, at := from.get(k.hash(from.seed), &k); at == 0 || p.value(at).number != uint64(i) {
-			t.Fatalf("key %d is gone", i)
+			t.Fatalf("key %d is missing after the split", i)
 		}
 	}
 }

@@ -33,16 +33,16 @@ func TestTimeline_When(t *testing.T) {
 		}
 		v := e.Publish()
 		if n := len(v.timeline.marks); n > MarksMax || name != "busy" && n < MarksMax*9/10 {
-			t.Errorf("%s: %d marks", name, n)
+			t.Errorf("%s: got %d marks, want at most MarksMax, and nearly that many unless busy", name, n)
 		}
 		if v.Digest() != v.RecomputeDigest() {
-			t.Errorf("%s: the digest is off", name)
+			t.Errorf("%s: the digest differs from the recomputed one", name)
 		}
 		worst := uint64(0)
 		for index := uint64(2); index < 60_000; index++ {
 			from, to := v.When(index)
 			if from > times[index] || to < times[index] || from == 0 {
-				t.Fatalf("%s: index %d was at %d, and is said to be between %d and %d", name, index, times[index], from, to)
+				t.Fatalf("%s: index %d was at %d, but When = %d, %d", name, index, times[index], from, to)
 			}
 			step := uint64(0) // two marks may straddle an idle period, which limits the resolution
 			for i := index; i > 2 && times[index]-times[i] <= markIntervalMs; i-- {
@@ -56,14 +56,14 @@ func TestTimeline_When(t *testing.T) {
 			}
 		}
 		if worst > 25 {
-			t.Errorf("%s: a moment is known to %d ‰ of its age, want 25 at most", name, worst)
+			t.Errorf("%s: the uncertainty is %d ‰ of the age, want at most 25", name, worst)
 		}
 		if from, to := v.When(v.Index + 1); from != 0 || to != 0 {
-			t.Errorf("%s: what has not been was between %d and %d", name, from, to)
+			t.Errorf("%s: When of a future index = %d, %d; want 0, 0", name, from, to)
 		}
 	}
 	if from, to := Empty().When(0); from != 0 || to != 0 {
-		t.Errorf("nothing was between %d and %d", from, to)
+		t.Errorf("When on an empty view = %d, %d; want 0, 0", from, to)
 	}
 }
 
@@ -118,14 +118,16 @@ func TestDecode_RejectsBadTimeline(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := decoder{f: &frameReader{}, e: e}
-		if e.v.timeline = (timeline{}); d.decodeTimeline(payload) == nil {
-			t.Errorf("%s: it is taken", name)
+		e.v.timeline = timeline{}
+		if d.decodeTimeline(payload) == nil {
+			t.Errorf("%s: decodeTimeline succeeded, want an error", name)
 		}
-		if e.v.timeline = v.timeline; d.decodeTimeline(payload) == nil {
-			t.Errorf("%s: a second one is taken", name)
+		e.v.timeline = v.timeline
+		if d.decodeTimeline(payload) == nil {
+			t.Errorf("%s: a second timeline was accepted, want an error", name)
 		}
 	}
 	if _, err := Decode(bytes.NewReader(bytesOf(t, goldenTimelineView()))); err != nil {
-		t.Errorf("a good one: %v", err)
+		t.Errorf("Decode of a valid timeline: %v", err)
 	}
 }

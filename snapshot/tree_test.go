@@ -55,7 +55,7 @@ func TestTree_MatchesModel(t *testing.T) {
 			i++
 		}
 		if k, v, ok := p.tree.after(from); ok != (i < len(keys)) || ok && (k != keys[i] || *v != p.want[k]) {
-			t.Fatalf("after %q comes %q, %t", from, k, ok)
+			t.Fatalf("after(%q) = %q, %t; want the next key of the model", from, k, ok)
 		}
 		for k, v := range p.tree.from(from) {
 			if k != keys[i] || *v != p.want[k] || p.tree.get(k) != v {
@@ -64,7 +64,7 @@ func TestTree_MatchesModel(t *testing.T) {
 			i++
 		}
 		if i != len(keys) {
-			t.Fatalf("%d of %d entries are yielded", i, len(keys))
+			t.Fatalf("the iteration stopped at entry %d, want %d", i, len(keys))
 		}
 		for k := range p.tree.from("") {
 			if k != keys[0] {
@@ -73,8 +73,8 @@ func TestTree_MatchesModel(t *testing.T) {
 			break
 		}
 	}
-	if now.get("nobody") != nil {
-		t.Error("a key that is not there has a value")
+	if now.get("missing") != nil {
+		t.Error("get of a missing key returned a value, want nil")
 	}
 }
 
@@ -93,13 +93,13 @@ func TestTree_BalancesAscendingKeys(t *testing.T) {
 		up.add(1, i, struct{}{})
 	}
 	if d := up.root.depth(); d > 60 {
-		t.Errorf("%d keys are %d deep", n, d)
+		t.Errorf("%d keys give depth %d, want at most 60", n, d)
 	}
 	for i := uint64(1); i <= n; i += 2 {
 		up.remove(1, i)
 	}
 	if up.count != n/2 || up.get(2) == nil || up.get(3) != nil || up.root.depth() > 60 {
-		t.Errorf("after half was removed: %d keys, %d deep", up.count, up.root.depth())
+		t.Errorf("after removing the odd keys: got %d keys and depth %d, want 50000 and at most 60", up.count, up.root.depth())
 	}
 }
 
@@ -145,7 +145,7 @@ func TestEditor_HostileNamesCopyLittle(t *testing.T) {
 		}
 		runtime.ReadMemStats(&after)
 		if each := (after.TotalAlloc - before.TotalAlloc) / 10; each > 16<<10 {
-			t.Errorf("one more %s beside %d allocates %d bytes", what, n, each)
+			t.Errorf("one more %s among %d allocates %d bytes, want at most 16 KiB", what, n, each)
 		}
 	}
 }

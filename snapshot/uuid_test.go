@@ -30,7 +30,7 @@ func TestPackUUID(t *testing.T) {
 				t.Errorf("%q was packed: %t, want %t", other, ok, digit)
 			}
 			if ok && unpackUUID(u) != other {
-				t.Errorf("%q comes back as %q", other, unpackUUID(u))
+				t.Errorf("%q unpacks to %q, want the same", other, unpackUUID(u))
 			}
 		}
 	}

@@ -18,50 +18,50 @@ import (
 // broken lists implementations with one bug each, and the case that must detect it. Other cases may
 // detect it too.
 var broken = []struct {
-	name, seenBy string
-	open         func(m *Memory) Instance
+	name, detectedBy string
+	open             func(m *Memory) Instance
 }{
-	{"a lock is granted to every caller", "GlobalLockActivatesOnceOnly", func(m *Memory) Instance { return storing(everybodyLocks{m}) }},
+	{"a lock is granted to every caller", "GlobalLockActivatesOnceOnly", func(m *Memory) Instance { return storing(grantsEveryLock{m}) }},
 	{"each client has locks of its own", "GlobalLockActivatesOnceOnlyAcrossMultipleClients", func(m *Memory) Instance {
 		own := NewMemory(m.stale)
 		return Instance{Locker: own, Storage: m}
 	}},
-	{"what is activated can be locked", "CannotTakeLockWhenAlreadyActivated", func(m *Memory) Instance { return storing(locksActivated{m}) }},
+	{"an activated identity can be locked", "CannotTakeLockWhenAlreadyActivated", func(m *Memory) Instance { return storing(locksActivated{m}) }},
 	{"Release does nothing", "CanDeleteSpawnLocks", func(m *Memory) Instance { return storing(releasesNothing{m}) }},
-	{"Store loses what it is given", "CanStoreActivation", func(m *Memory) Instance { return storing(storesNothing{m}) }},
-	{"Store looks at no lock when something is there", "CannotStoreOverExisting", func(m *Memory) Instance { return storing(overwrites{m}) }},
-	{"Store looks at no lock", "CannotStoreWithoutLock", func(m *Memory) Instance { return storing(storesAnything{m}) }},
+	{"Store stores nothing", "CanStoreActivation", func(m *Memory) Instance { return storing(storesNothing{m}) }},
+	{"Store overwrites an activation", "CannotStoreOverExisting", func(m *Memory) Instance { return storing(overwrites{m}) }},
+	{"Store ignores the lock", "CannotStoreWithoutLock", func(m *Memory) Instance { return storing(storesAnything{m}) }},
 	{"Remove removes nothing", "CanRemoveActivation", func(m *Memory) Instance { return storing(removesNothing{m}) }},
-	{"Remove looks at the identity alone", "DoesNotRemoveIfIdDoesNotMatch", func(m *Memory) Instance { return storing(removesAnything{m}) }},
+	{"Remove compares only the identity", "DoesNotRemoveIfIdDoesNotMatch", func(m *Memory) Instance { return storing(removesAnything{m}) }},
 	{"RemoveMember removes nothing", "CanRemoveByMember", func(m *Memory) Instance { return storing(removesNoMember{m}) }},
-	{"RemoveMember goes by who was first", "WillNotRemoveCurrentActivationByPrevMember", func(m *Memory) Instance { return storing(newFirstOwners(m)) }},
+	{"RemoveMember uses the first owner", "WillNotRemoveCurrentActivationByPrevMember", func(m *Memory) Instance { return storing(newFirstOwners(m)) }},
 	{"RemoveMember removes a page", "CanRemoveMemberWithManyActivations", func(m *Memory) Instance { return storing(removesAPage{m}) }},
-	{"Wait does not wait", "CanWaitForActivation", func(m *Memory) Instance { return storing(waitsNot{m}) }},
-	{"locks last for ever", "RemovesLockIfStale", func(m *Memory) Instance { return storing(keepsLocks{m}) }},
+	{"Wait does not wait", "CanWaitForActivation", func(m *Memory) Instance { return storing(neverWaits{m}) }},
+	{"locks never expire", "RemovesLockIfStale", func(m *Memory) Instance { return storing(keepsLocks{m}) }},
 	{"Store requires a known member", "MembersExistByBeingNamed", func(m *Memory) Instance { return storing(newForgetful(m)) }},
 	{"members have locks of their own", "ConcurrentActivationsOnSameIdWorks", func(m *Memory) Instance { return Instance{Locker: NewMemory(m.stale), Storage: storesAnything{m}} }},
 	{"members have stores of their own", "HandlesLosingANode", func(m *Memory) Instance { return storing(NewMemory(m.stale)) }},
-	{"a lock that was used is a fault to release", "LockIsUsedOnce", func(m *Memory) Instance { return storing(refusesUsed{m}) }},
-	{"a lock's text is a number", "LockIDsAreOpaque", func(m *Memory) Instance { return storing(parsesLocks{m}) }},
+	{"Release of a used lock fails", "LockIsUsedOnce", func(m *Memory) Instance { return storing(refusesUsed{m}) }},
+	{"lock IDs must be numbers", "LockIDsAreOpaque", func(m *Memory) Instance { return storing(parsesLocks{m}) }},
 	{"a lock is used twice", "LockIsUsedOnce", func(m *Memory) Instance { return storing(repeatsStores{m}) }},
-	{"stores at once are all done", "StoresAtOnceOneIsDone", func(m *Memory) Instance { return storing(looksThenStores{m}) }},
-	{"Release takes what is stored along", "StoreAndReleaseAtOnceOneIsDone", func(m *Memory) Instance { return storing(releasesStored{m}) }},
+	{"concurrent Stores all succeed", "StoresAtOnceOneIsDone", func(m *Memory) Instance { return storing(checksThenStores{m}) }},
+	{"Release deletes the activation", "StoreAndReleaseAtOnceOneIsDone", func(m *Memory) Instance { return storing(releasesStored{m}) }},
 	{"a stale lock can be used", "StaleLockIsNotFound", func(m *Memory) Instance { return storing(storesStale{m}) }},
-	{"a member that was removed stores", "RemovedMemberIsBarred", func(m *Memory) Instance { return storing(barsNobody{m}) }},
-	{"RemoveMember bars when it has removed", "NothingIsStoredAfterRemoveMember", func(m *Memory) Instance { return storing(barsLater{m}) }},
+	{"a member that was removed stores", "RemovedMemberIsBarred", func(m *Memory) Instance { return storing(neverBars{m}) }},
+	{"RemoveMember bars the member too late", "NothingIsStoredAfterRemoveMember", func(m *Memory) Instance { return storing(barsLater{m}) }},
 	{"Wait sleeps until the lock is stale", "WaitEndsWithTheLock", func(m *Memory) Instance { return storing(waitsLong{m}) }},
-	{"waiters are woken one at a time", "WaitersAreToldAllTogether", func(m *Memory) Instance { return storing(&waitsInTurn{Memory: m}) }},
-	{"contexts are not looked at", "CallsEndWithTheirContext", func(m *Memory) Instance { return storing(noContext{m}) }},
-	{"identities are not looked at", "BadArgumentsAreRefused", func(m *Memory) Instance { return storing(anyIdentity{m}) }},
+	{"waiters are woken one at a time", "WaitersAreToldAllTogether", func(m *Memory) Instance { return storing(&waitsSerially{Memory: m}) }},
+	{"contexts are ignored", "CallsEndWithTheirContext", func(m *Memory) Instance { return storing(noContext{m}) }},
+	{"identities are not validated", "BadArgumentsAreRefused", func(m *Memory) Instance { return storing(anyIdentity{m}) }},
 	{"identities are compared by prefix", "IdentitiesAreApart", func(m *Memory) Instance { return storing(mixesKeys{m}) }},
-	{"an activation is begun again", "EnsureFindsWhatIsThere", func(m *Memory) Instance { return Instance{Activator: beginsAgain{m}} }},
+	{"an activation is started twice", "EnsureFindsWhatIsThere", func(m *Memory) Instance { return Instance{Activator: startsTwice{m}} }},
 	{"each client activates by itself", "EnsuredAtOnceIsActivatedOnce", func(m *Memory) Instance {
 		own := NewMemory(m.stale)
 		own.hosts = m.hosts
 		return Instance{Activator: &ownActivations{own: own, shared: m}}
 	}},
-	{"reasons are not told", "NextCandidateIsAskedAndReasonsAreTold", func(m *Memory) Instance { return Instance{Activator: noReasons{m}} }},
-	{"End looks at the identity alone", "EndIsConditional", func(m *Memory) Instance { return Instance{Activator: endsAnything{m}} }},
+	{"reasons are not reported", "NextCandidateIsAskedAndReasonsAreTold", func(m *Memory) Instance { return Instance{Activator: noReasons{m}} }},
+	{"End compares only the identity", "EndIsConditional", func(m *Memory) Instance { return Instance{Activator: endsAnything{m}} }},
 }
 
 // storing returns an Instance that uses one value as both Locker and Storage.
@@ -77,9 +77,9 @@ func TestCases_DetectBugs(t *testing.T) {
 	for _, b := range broken {
 		t.Run(b.name, func(t *testing.T) {
 			cases := slices.Concat(StorageCases(), ActivatorCases(), ClusterCases())
-			i := slices.IndexFunc(cases, func(c Case) bool { return c.Name == b.seenBy })
+			i := slices.IndexFunc(cases, func(c Case) bool { return c.Name == b.detectedBy })
 			if i < 0 {
-				t.Fatalf("there is no case %s", b.seenBy)
+				t.Fatalf("there is no case %s", b.detectedBy)
 			}
 			synctest.Test(t, func(t *testing.T) {
 				r := &recorder{TB: t}
@@ -88,9 +88,9 @@ func TestCases_DetectBugs(t *testing.T) {
 					return Place{Open: func() Instance { return b.open(m) }, Host: m.Host}
 				}})
 				if len(r.failures) == 0 {
-					t.Errorf("%s does not see it", b.seenBy)
+					t.Errorf("%s passed, want it to detect the bug", b.detectedBy)
 				}
-				t.Logf("%s: %q", b.seenBy, r.failures)
+				t.Logf("%s: %q", b.detectedBy, r.failures)
 			})
 		})
 	}
@@ -99,14 +99,15 @@ func TestCases_DetectBugs(t *testing.T) {
 // Each case fails for at least one broken implementation.
 func TestCases_EachCanFail(t *testing.T) {
 	nothing := Factory{New: func(testing.TB) Place {
-		return Place{Open: func() Instance { return Instance{deaf{}, deaf{}, deaf{}} }, Host: func(placement.MemberID, map[string]func(placement.Identity) error) {}}
+		return Place{Open: func() Instance { return Instance{noop{}, noop{}, noop{}} }, Host: func(placement.MemberID, map[string]func(placement.Identity) error) {}}
 	}}
-	nothing.Resolver = func(placement.Locker, placement.Storage, *Hosts) placement.Activator { return deaf{} }
+	nothing.Resolver = func(placement.Locker, placement.Storage, *Hosts) placement.Activator { return noop{} }
 	for _, c := range slices.Concat(StorageCases(), ActivatorCases(), ClusterCases()) {
 		synctest.Test(t, func(t *testing.T) {
 			r := &recorder{TB: t}
-			if r.run(c, nothing); len(r.failures) == 0 {
-				t.Errorf("%s is content with an implementation that does nothing", c.Name)
+			r.run(c, nothing)
+			if len(r.failures) == 0 {
+				t.Errorf("%s passed with an implementation that does nothing, want a failure", c.Name)
 			}
 		})
 	}
@@ -153,9 +154,9 @@ func (r *recorder) Fatalf(format string, args ...any) {
 
 // The broken implementations.
 
-type everybodyLocks struct{ *Memory }
+type grantsEveryLock struct{ *Memory }
 
-func (m everybodyLocks) TryAcquire(ctx context.Context, id placement.Identity) (placement.SpawnLock, error) {
+func (m grantsEveryLock) TryAcquire(ctx context.Context, id placement.Identity) (placement.SpawnLock, error) {
 	m.mu.Lock()
 	delete(m.locks, id)
 	m.mu.Unlock()
@@ -269,9 +270,9 @@ func (m removesAPage) RemoveMember(_ context.Context, member placement.MemberID)
 	return nil
 }
 
-type waitsNot struct{ *Memory }
+type neverWaits struct{ *Memory }
 
-func (m waitsNot) Wait(ctx context.Context, id placement.Identity) (placement.StoredActivation, bool, error) {
+func (m neverWaits) Wait(ctx context.Context, id placement.Identity) (placement.StoredActivation, bool, error) {
 	return m.Load(ctx, id)
 }
 
@@ -325,9 +326,9 @@ func (m repeatsStores) Store(ctx context.Context, l placement.SpawnLock, a place
 	return m.Memory.Store(ctx, l, a)
 }
 
-type looksThenStores struct{ *Memory }
+type checksThenStores struct{ *Memory }
 
-func (m looksThenStores) Store(_ context.Context, l placement.SpawnLock, a placement.StoredActivation) error {
+func (m checksThenStores) Store(_ context.Context, l placement.SpawnLock, a placement.StoredActivation) error {
 	m.mu.Lock()
 	holds := m.holdsLocked(l)
 	m.mu.Unlock()
@@ -363,9 +364,9 @@ func (m storesStale) Store(ctx context.Context, l placement.SpawnLock, a placeme
 	return m.Memory.Store(ctx, l, a)
 }
 
-type barsNobody struct{ *Memory }
+type neverBars struct{ *Memory }
 
-func (m barsNobody) RemoveMember(ctx context.Context, member placement.MemberID) error {
+func (m neverBars) RemoveMember(ctx context.Context, member placement.MemberID) error {
 	err := m.Memory.RemoveMember(ctx, member)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -394,7 +395,7 @@ func (m waitsLong) Wait(ctx context.Context, id placement.Identity) (placement.S
 	return m.Memory.Wait(ctx, id)
 }
 
-type waitsInTurn struct {
+type waitsSerially struct {
 	*Memory
 	turn atomicTurn
 }
@@ -404,7 +405,7 @@ type atomicTurn struct {
 	n time.Duration
 }
 
-func (m *waitsInTurn) Wait(ctx context.Context, id placement.Identity) (placement.StoredActivation, bool, error) {
+func (m *waitsSerially) Wait(ctx context.Context, id placement.Identity) (placement.StoredActivation, bool, error) {
 	a, ok, err := m.Memory.Wait(ctx, id)
 	m.turn.Lock()
 	m.turn.n++
@@ -442,9 +443,9 @@ func (m mixesKeys) Remove(_ context.Context, id placement.Identity, _ placement.
 	return nil
 }
 
-type beginsAgain struct{ *Memory }
+type startsTwice struct{ *Memory }
 
-func (m beginsAgain) Ensure(ctx context.Context, id placement.Identity) (placement.Activated, error) {
+func (m startsTwice) Ensure(ctx context.Context, id placement.Identity) (placement.Activated, error) {
 	m.mu.Lock()
 	delete(m.active, id)
 	m.mu.Unlock()
@@ -486,27 +487,27 @@ func (m endsAnything) End(_ context.Context, a placement.Activated) error {
 	return nil
 }
 
-// deaf does nothing and reports success.
-type deaf struct{}
+// noop does nothing and reports success.
+type noop struct{}
 
-func (deaf) TryAcquire(context.Context, placement.Identity) (placement.SpawnLock, error) {
+func (noop) TryAcquire(context.Context, placement.Identity) (placement.SpawnLock, error) {
 	return placement.SpawnLock{}, nil
 }
-func (deaf) Release(context.Context, placement.SpawnLock) error { return nil }
-func (deaf) Load(context.Context, placement.Identity) (a placement.StoredActivation, ok bool, err error) {
+func (noop) Release(context.Context, placement.SpawnLock) error { return nil }
+func (noop) Load(context.Context, placement.Identity) (a placement.StoredActivation, ok bool, err error) {
 	return a, ok, nil
 }
-func (deaf) Wait(context.Context, placement.Identity) (a placement.StoredActivation, ok bool, err error) {
+func (noop) Wait(context.Context, placement.Identity) (a placement.StoredActivation, ok bool, err error) {
 	return a, ok, nil
 }
-func (deaf) Store(context.Context, placement.SpawnLock, placement.StoredActivation) error {
+func (noop) Store(context.Context, placement.SpawnLock, placement.StoredActivation) error {
 	return nil
 }
-func (deaf) Remove(context.Context, placement.Identity, placement.StoredActivation) error {
+func (noop) Remove(context.Context, placement.Identity, placement.StoredActivation) error {
 	return nil
 }
-func (deaf) RemoveMember(context.Context, placement.MemberID) error { return nil }
-func (deaf) Ensure(context.Context, placement.Identity) (placement.Activated, error) {
+func (noop) RemoveMember(context.Context, placement.MemberID) error { return nil }
+func (noop) Ensure(context.Context, placement.Identity) (placement.Activated, error) {
 	return placement.Activated{}, nil
 }
-func (deaf) End(context.Context, placement.Activated) error { return nil }
+func (noop) End(context.Context, placement.Activated) error { return nil }

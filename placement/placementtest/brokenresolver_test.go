@@ -17,10 +17,10 @@ type plain struct {
 	placement.Storage
 	hosts *Hosts
 
-	ignoresStore bool // treats a failed Store as successful
-	adopts       bool // accepts a stored activation even if its member is dead
-	asksNobody   bool // accepts an activation on a live member without checking it
-	insists      bool // returns the error of a failed Release instead of the result
+	ignoresStore    bool // treats a failed Store as successful
+	adopts          bool // accepts a stored activation even if its member is dead
+	skipsOwnerCheck bool // accepts an activation on a live member without checking it
+	failsOnRelease  bool // returns the error of a failed Release instead of the result
 }
 
 func (p *plain) Ensure(ctx context.Context, id placement.Identity) (a placement.Activated, err error) {
@@ -41,7 +41,7 @@ func (p *plain) try(ctx context.Context, id placement.Identity) (none placement.
 	}
 	if ok {
 		there := slices.Contains(p.hosts.Members(), a.Member)
-		if p.adopts || p.asksNobody && there || p.hosts.Runs(a.Member, id, a.Ref) {
+		if p.adopts || p.skipsOwnerCheck && there || p.hosts.Runs(a.Member, id, a.Ref) {
 			return activatedOf(id, a), false, nil
 		}
 		return none, true, p.Storage.Remove(ctx, id, a)
@@ -64,7 +64,7 @@ func (p *plain) try(ctx context.Context, id placement.Identity) (none placement.
 			return none, true, errors.Join(err, p.Release(ctx, l))
 		}
 		p.hosts.Act(member, ref)
-		if err := p.Release(ctx, l); err != nil && p.insists {
+		if err := p.Release(ctx, l); err != nil && p.failsOnRelease {
 			return none, false, err
 		}
 		return activatedOf(id, a), false, nil
@@ -81,19 +81,19 @@ func (p *plain) End(ctx context.Context, a placement.Activated) error {
 func TestClusterCases_DetectResolverBugs(t *testing.T) {
 	const alone = "WhoAsksAtOnceSharesALock"
 	for _, tt := range []struct {
-		name, seenBy string
-		fault        func(*plain)
+		name, detectedBy string
+		fault            func(*plain)
 	}{
 		{"a Store that failed counts", "FailedStoreIsNoActivation", func(p *plain) { p.ignoresStore = true }},
 		{"an activation on a dead member is adopted", "WhoIsGoneIsNotAdopted", func(p *plain) { p.adopts = true }},
-		{"the owner is not asked", "OwnerIsAsked", func(p *plain) { p.asksNobody = true }},
-		{"a failed Release drops what was resolved", "FailedReleaseDropsNothing", func(p *plain) { p.insists = true }},
+		{"the owner is not checked", "OwnerIsAsked", func(p *plain) { p.skipsOwnerCheck = true }},
+		{"a failed Release drops what was resolved", "FailedReleaseDropsNothing", func(p *plain) { p.failsOnRelease = true }},
 		{"every caller tries the lock", alone, func(*plain) {}},
 		{"nothing", "", func(*plain) {}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			for _, c := range ClusterCases() {
-				if tt.seenBy != "" && c.Name != tt.seenBy || tt.seenBy == "" && c.Name == alone {
+				if tt.detectedBy != "" && c.Name != tt.detectedBy || tt.detectedBy == "" && c.Name == alone {
 					continue
 				}
 				synctest.Test(t, func(t *testing.T) {
@@ -107,8 +107,8 @@ func TestClusterCases_DetectResolverBugs(t *testing.T) {
 							return p
 						},
 					})
-					if seen := len(r.failures) > 0; seen != (tt.seenBy != "") {
-						t.Errorf("%s: %q", c.Name, r.failures)
+					if seen := len(r.failures) > 0; seen != (tt.detectedBy != "") {
+						t.Errorf("%s: got failures %q, want some only if the resolver has a bug", c.Name, r.failures)
 					}
 				})
 			}
@@ -130,15 +130,16 @@ func TestResolver_StopsWithoutWaiters(t *testing.T) {
 		go func() {
 			defer close(gaveUp)
 			if _, err := r.Ensure(soon, identity("1")); !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("Ensure that cannot succeed = %v", err)
+				t.Errorf("Ensure that cannot succeed = %v, want DeadlineExceeded", err)
 			}
 		}()
 		_, err := r.Ensure(later, identity("1"))
-		if <-gaveUp; !errors.Is(err, context.DeadlineExceeded) || hosts.Begun() < 2 {
+		<-gaveUp
+		if !errors.Is(err, context.DeadlineExceeded) || hosts.Begun() < 2 {
 			t.Errorf("Ensure after a concurrent call was canceled = %v, with %d started; want it to continue", err, hosts.Begun())
 		}
 		if acting, hidden := hosts.Of(identity("1")); acting != 0 || hidden != 0 {
-			t.Errorf("%d act and %d are hidden after the end", acting, hidden)
+			t.Errorf("got %d acting and %d hidden activations, want none", acting, hidden)
 		}
 	})
 }

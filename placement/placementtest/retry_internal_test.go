@@ -8,15 +8,15 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// storeMeanwhile is a Storage whose Wait finds nothing, but returns only after a Store has
+// concurrentStore is a Storage whose Wait finds nothing, but returns only after a Store has
 // completed.
-type storeMeanwhile struct {
+type concurrentStore struct {
 	*Memory
 	store func()
 }
 
 // Wait implements [placement.Storage].
-func (s *storeMeanwhile) Wait(ctx context.Context, id placement.Identity) (placement.StoredActivation, bool, error) {
+func (s *concurrentStore) Wait(ctx context.Context, id placement.Identity) (placement.StoredActivation, bool, error) {
 	if store := s.store; store != nil {
 		s.store = nil
 		store()
@@ -31,7 +31,7 @@ func TestRetrier_WaitSeesConcurrentStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		id, a := placement.Identity{Kind: "cart", Key: "1"}, placement.StoredActivation{Member: "member-1", Ref: "pid-1"}
 		m := NewMemory(placement.SpawnLockStaleMax)
-		inner := &storeMeanwhile{Memory: m}
+		inner := &concurrentStore{Memory: m}
 		p := retrier{locks: map[placement.SpawnLock]*heldLock{}}
 		x := p.wrap(Instance{Locker: m, Storage: inner})
 		l, err := x.TryAcquire(t.Context(), id)

@@ -30,10 +30,10 @@ func grant(t *testing.T, ten *Tenure, holder uint64, t0 Instant, index uint64) G
 func TestGrant_FloorIsLeaderIndex(t *testing.T) {
 	ten := leading()
 	if g := grant(t, ten, 1, 0, 12); g != (Grant{Nonce: 100, ReadLease: readLease, Floor: 12}) {
-		t.Errorf("the grant is %+v", g)
+		t.Errorf("Grant = %+v, want nonce 100, a lease of 4s and floor 12", g)
 	}
 	if got := ten.Barrier(0, 20, 3); got != 12 {
-		t.Errorf("right behind the grant the barrier is %d, want 12", got)
+		t.Errorf("after the grant the barrier is %d, want 12", got)
 	}
 }
 
@@ -43,7 +43,7 @@ func TestGrant_FloorIsAtLeastBarrier(t *testing.T) {
 	ten := leading()
 	ten.Barrier(0, 15, 3)
 	if g := grant(t, ten, 1, 0, 12); g.Floor != 15 {
-		t.Errorf("the floor is %d behind a barrier of 15", g.Floor)
+		t.Errorf("the floor is %d, want the barrier 15", g.Floor)
 	}
 }
 
@@ -52,13 +52,13 @@ func TestGrant_RecordIncludesDriftMargin(t *testing.T) {
 	ten := leading()
 	g, refusal := ten.Grant(Request{Holder: 1}, 1*second, 12, 3*second)
 	if refusal != None || g.Floor != 12 {
-		t.Fatalf("got %+v, %v", g, refusal)
+		t.Fatalf("Grant = %+v, %v; want floor 12", g, refusal)
 	}
 	if got := ten.Barrier(6*second-1, 20, 3); got != 12 {
-		t.Errorf("while the lease may last the barrier is %d, want 12", got)
+		t.Errorf("before the record expires the barrier is %d, want 12", got)
 	}
 	if got := ten.Barrier(6*second, 20, 3); got != 20 {
-		t.Errorf("behind it the barrier is %d, want 20", got)
+		t.Errorf("after the record expires the barrier is %d, want 20", got)
 	}
 }
 
@@ -106,7 +106,7 @@ func TestAck_RaisesLow(t *testing.T) {
 		t.Errorf("one of two acknowledged: the barrier is %d, want 12", got)
 	}
 	if g, _ := ten.Grant(Request{Holder: 2, Index: 15}, 0, 20, 0); g.Floor != 15 {
-		t.Errorf("the floor behind a request that acknowledges 15 is %d", g.Floor)
+		t.Errorf("the floor is %d, want the acknowledged 15", g.Floor)
 	}
 	ten.Ack(2, 14, 0)
 	if got := ten.Barrier(0, 20, 3); got != 15 {
@@ -128,7 +128,7 @@ func TestAck_NeedsLiveRecord(t *testing.T) {
 	}
 	ten.Ack(2, 30, 0)
 	if g := grant(t, ten, 2, 0, 12); g.Floor != 12 {
-		t.Errorf("an acknowledgement from before the record counts: floor %d", g.Floor)
+		t.Errorf("after an acknowledgement from before the record the floor is %d, want 12", g.Floor)
 	}
 }
 
@@ -175,7 +175,7 @@ func TestBarrier_GrantsDuringInitialWait(t *testing.T) {
 		}
 	}
 	if got := ten.WaitLeft(5 * second); got != 0 {
-		t.Errorf("behind the wait WaitLeft = %v", got)
+		t.Errorf("WaitLeft after the wait = %v, want 0", got)
 	}
 }
 
@@ -184,10 +184,10 @@ func TestBarrier_GrantsDuringInitialWait(t *testing.T) {
 func TestGrant_CappedAtAnnouncedLength(t *testing.T) {
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7, MaxReadLease: time.Second, ReadLease: readLease}, 0)
 	if g := grant(t, ten, 1, 0, 12); g.ReadLease != time.Second {
-		t.Errorf("a lease of %v was granted, and %v is the longest announced", g.ReadLease, time.Second)
+		t.Errorf("got a lease of %v, want the announced %v", g.ReadLease, time.Second)
 	}
 	if l, _ := ten.Own(0); l.Expiry != second {
-		t.Errorf("the own lease lasts %v", time.Duration(l.Expiry))
+		t.Errorf("the leader's own lease lasts %v, want 1s", time.Duration(l.Expiry))
 	}
 }
 
@@ -195,10 +195,10 @@ func TestGrant_CappedAtAnnouncedLength(t *testing.T) {
 func TestOwn_FloorIsTheStart(t *testing.T) {
 	ten := leading()
 	if got, ok := ten.Own(2 * second); !ok || got != (Lease{Expiry: 6 * second, Floor: 10}) {
-		t.Errorf("Own = %+v, %v", got, ok)
+		t.Errorf("Own = %+v, %v; want expiry at 6s and floor 10", got, ok)
 	}
 	if got := ten.Barrier(2*second, 20, 3); got != 20 {
-		t.Errorf("the own lease holds the barrier back: it is %d, want 20", got)
+		t.Errorf("with only the leader's own lease the barrier is %d, want 20", got)
 	}
 }
 
@@ -206,10 +206,10 @@ func TestOwn_FloorIsTheStart(t *testing.T) {
 func TestGrant_Disabled(t *testing.T) {
 	ten := Begin(Started{Term: 3, Index: 10, Barrier: 7}, 0)
 	if g, refusal := ten.Grant(Request{Holder: 1}, 0, 12, 0); refusal != NoLeases || g != (Grant{}) {
-		t.Errorf("got %+v, %v", g, refusal)
+		t.Errorf("Grant = %+v, %v; want NoLeases", g, refusal)
 	}
 	if l, ok := ten.Own(0); ok {
-		t.Errorf("Own = %+v", l)
+		t.Errorf("Own = %+v, want no lease", l)
 	}
 	if got := ten.Barrier(0, 12, 3); got != 12 {
 		t.Errorf("the barrier is %d, want 12", got)
@@ -222,7 +222,7 @@ func TestGrant_RejectsLate(t *testing.T) {
 		t.Errorf("refusal %v, want %v", refusal, Late)
 	}
 	if got := ten.Holders(1 * second); got != nil {
-		t.Errorf("the table holds %v", got)
+		t.Errorf("Holders = %v, want none", got)
 	}
 }
 
@@ -248,7 +248,7 @@ func TestGrant_RejectsLaggingHolder(t *testing.T) {
 	grant(t, ten, 1, 0, 12)
 	ten.Removed(13, 1*second)
 	if _, got := ten.Grant(Request{Holder: 1, Index: 13}, late, 14, late); got != None {
-		t.Errorf("a request that acknowledges the removal: %v", got)
+		t.Errorf("request that acknowledges the removal: got refusal %v, want none", got)
 	}
 }
 
@@ -262,7 +262,7 @@ func TestGrant_HolderLimit(t *testing.T) {
 	}
 	grant(t, ten, 1, 1*second, 12) // an existing holder can renew
 	if _, got := ten.Grant(Request{Holder: HoldersMax + 1}, 1*second, 12, 5*second+1); got != None {
-		t.Errorf("one has lapsed: %v, want none", got)
+		t.Errorf("after a record expired: got refusal %v, want none", got)
 	}
 }
 
@@ -280,10 +280,10 @@ func TestHolders_HeldBy(t *testing.T) {
 		t.Errorf("HeldBy(13) = %v, %v, want %v", got, ok, want[1])
 	}
 	if got, ok := ten.HeldBy(12, 1*second); ok {
-		t.Errorf("HeldBy(12) = %v", got)
+		t.Errorf("HeldBy(12) = %v, want none", got)
 	}
 	if got := ten.Holders(5 * second); !slices.Equal(got, want[:2]) {
-		t.Errorf("behind the end of one Holders = %v, want %v", got, want[:2])
+		t.Errorf("Holders after one expired = %v, want %v", got, want[:2])
 	}
 }
 
@@ -301,12 +301,12 @@ func TestOldestWait(t *testing.T) {
 	ten.Ack(1, 13, 3*second)
 	ten.Barrier(3*second, 14, 3)
 	if got := ten.OldestWait(3 * second); got != time.Second {
-		t.Errorf("behind the first OldestWait = %v, want 1s", got)
+		t.Errorf("OldestWait after the first removal completed = %v, want 1s", got)
 	}
 	ten.Ack(1, 14, 3*second)
 	ten.Barrier(3*second, 14, 3)
 	if got := ten.OldestWait(3 * second); got != 0 {
-		t.Errorf("when none waits OldestWait = %v", got)
+		t.Errorf("OldestWait without pending removals = %v, want 0", got)
 	}
 }
 
@@ -317,19 +317,21 @@ func TestPendingRemovals_Bounded(t *testing.T) {
 		r.add(uint64(i)+1, i*second/1000)
 	}
 	if len(r.marks) != marksMax || cap(r.marks) > 2*marksMax {
-		t.Errorf("%d marks in memory for %d", len(r.marks), cap(r.marks))
+		t.Errorf("got %d marks with capacity %d, want marksMax and at most twice that", len(r.marks), cap(r.marks))
 	}
 	if got := r.overdue(100 * second); got != 100_000 {
-		t.Errorf("the newest that is late is %d", got)
+		t.Errorf("overdue(100s) = %d, want 100000", got)
 	}
 	if got := r.overdue(3 * second); got < 2751 || got > 2800 {
-		t.Errorf("3 s after the first, of 1000 a second, the newest that is late is %d, want 2751 to 2800", got)
+		t.Errorf("overdue(3s) = %d, want 2751 to 2800", got)
 	}
-	if r.dropThrough(99_999); r.oldestWait(100*second) == 0 {
-		t.Error("the newest is forgotten")
+	r.dropThrough(99_999)
+	if r.oldestWait(100*second) == 0 {
+		t.Error("dropThrough(99999) dropped the removal at 100000")
 	}
-	if r.dropThrough(100_000); len(r.marks) != 0 {
-		t.Errorf("%v is not forgotten", r.marks)
+	r.dropThrough(100_000)
+	if len(r.marks) != 0 {
+		t.Errorf("got marks %v after dropping all, want none", r.marks)
 	}
 }
 
@@ -361,7 +363,7 @@ func TestTenure_ClockJumpKeepsDurations(t *testing.T) {
 		want uint64
 	}{{5*second - 1, 7}, {5 * second, 12}, {6*second - 1, 12}, {6 * second, 20}} {
 		if got := ten.OldestWait(tt.now); tt.want < 13 && got != tt.now.Sub(2*second) {
-			t.Errorf("at %v the removal has waited for %v", time.Duration(tt.now), got)
+			t.Errorf("OldestWait(%v) = %v, want the time since 2s", time.Duration(tt.now), got)
 		}
 		if got := ten.Barrier(tt.now, 20, 3); got != tt.want {
 			t.Errorf("at %v the barrier is %d, want %d", time.Duration(tt.now), got, tt.want)

@@ -10,57 +10,57 @@ func TestHolder_LeaseStartsAtRequest(t *testing.T) {
 	h := NewHolder(7)
 	nonce, ok := h.Request(1 * second)
 	if !ok || nonce == 0 {
-		t.Fatalf("Request = %d, %v", nonce, ok)
+		t.Fatalf("Request = %d, %v; want a nonzero nonce", nonce, ok)
 	}
 	if _, ok := h.Request(2 * second); ok {
-		t.Error("a second request while one is outstanding")
+		t.Error("a second Request succeeded while one is outstanding")
 	}
 	if got := h.Waiting(3 * second); got != 2*time.Second {
 		t.Errorf("Waiting = %v, want 2s", got)
 	}
 	l, ok := h.Granted(Grant{Nonce: nonce, ReadLease: 4 * time.Second, Floor: 12})
 	if !ok || l != (Lease{Expiry: 5 * second, Floor: 12}) {
-		t.Errorf("Granted = %+v, %v", l, ok)
+		t.Errorf("Granted = %+v, %v; want expiry at 5s and floor 12", l, ok)
 	}
 	if got := h.Waiting(3 * second); got != 0 {
-		t.Errorf("behind the answer Waiting = %v", got)
+		t.Errorf("Waiting after the response = %v, want 0", got)
 	}
 }
 
 // H2: only the response to the outstanding request is accepted, and only once. A response to a
 // previous incarnation is rejected.
 func TestHolder_RejectsOtherNonce(t *testing.T) {
-	former, h := NewHolder(1000), NewHolder(2000)
-	old, _ := former.Request(0)
+	previous, h := NewHolder(1000), NewHolder(2000)
+	old, _ := previous.Request(0)
 	if _, ok := h.Granted(Grant{Nonce: 0, ReadLease: time.Second}); ok {
-		t.Error("a grant that was not asked for was taken")
+		t.Error("accepted a grant without a request")
 	}
 	first, _ := h.Request(0)
 	h.GiveUp()
 	if _, ok := h.Granted(Grant{Nonce: first, ReadLease: time.Second}); ok {
-		t.Error("a grant for a request that was given up was taken")
+		t.Error("accepted the grant of an abandoned request")
 	}
 	second, ok := h.Request(1 * second)
 	if !ok {
-		t.Fatal("no request after one that was given up")
+		t.Fatal("Request failed after the previous one was abandoned")
 	}
 	for _, nonce := range []uint64{first, old, 0} {
 		if _, ok := h.Granted(Grant{Nonce: nonce, ReadLease: time.Second}); ok {
-			t.Errorf("the grant of another request was taken: %d", nonce)
+			t.Errorf("accepted a grant with the wrong nonce %d", nonce)
 		}
 	}
 	if _, ok := h.Granted(Grant{Nonce: second, ReadLease: time.Second}); !ok {
-		t.Error("the answer was refused")
+		t.Error("rejected the grant of the outstanding request")
 	}
 	if _, ok := h.Granted(Grant{Nonce: second, ReadLease: time.Second}); ok {
-		t.Error("the answer was taken twice")
+		t.Error("accepted the same grant twice")
 	}
 }
 
 func TestRequestTracker_NonceSkipsZero(t *testing.T) {
 	a := RequestTracker{nonce: ^uint64(0)}
 	if nonce, ok := a.Ask(0); !ok || nonce == 0 {
-		t.Errorf("Ask = %d, %v", nonce, ok)
+		t.Errorf("Ask = %d, %v; want a nonzero nonce", nonce, ok)
 	}
 }
 
@@ -68,15 +68,15 @@ func TestRequestTracker_NonceSkipsZero(t *testing.T) {
 func TestHolder_RenewsEveryQuarter(t *testing.T) {
 	h := NewHolder(7)
 	if !h.Due(0) {
-		t.Error("nothing was granted, and it does not ask")
+		t.Error("Due = false without a lease, want true")
 	}
 	nonce, _ := h.Request(1 * second)
 	if h.Due(9 * second) {
-		t.Error("it would ask twice")
+		t.Error("Due = true with a request outstanding, want false")
 	}
 	h.Granted(Grant{Nonce: nonce, ReadLease: 4 * time.Second})
 	if h.Due(2*second-1) || !h.Due(2*second) {
-		t.Error("it does not renew at a quarter")
+		t.Error("Due does not change to true at a quarter of the lease")
 	}
 }
 
@@ -94,7 +94,7 @@ func TestLease_Serves(t *testing.T) {
 		}
 	}
 	if l.Left(4*second) != time.Second || l.Left(6*second) != 0 || (*Lease)(nil).Left(0) != 0 {
-		t.Errorf("Left = %v, %v", l.Left(4*second), l.Left(6*second))
+		t.Errorf("Left = %v at 4s and %v at 6s, want 1s and 0", l.Left(4*second), l.Left(6*second))
 	}
 }
 
@@ -106,11 +106,11 @@ func TestMemberLease_StartsAtKeepalive(t *testing.T) {
 		want Instant
 	}{{k, 5 * second}, {k.Extend(3*second, 4*time.Second), 7 * second}, {k.Extend(2*second, time.Second), 5 * second}} {
 		if tt.k.Expiry != tt.want {
-			t.Errorf("it ends at %v, want %v", time.Duration(tt.k.Expiry), time.Duration(tt.want))
+			t.Errorf("Expiry = %v, want %v", time.Duration(tt.k.Expiry), time.Duration(tt.want))
 		}
 	}
 	if k.Left(4*second) != time.Second || k.Left(5*second) != 0 || k.Left(9*second) != 0 {
-		t.Errorf("Left = %v at 4 s, %v at 5 s", k.Left(4*second), k.Left(5*second))
+		t.Errorf("Left = %v at 4s and %v at 5s, want 1s and 0", k.Left(4*second), k.Left(5*second))
 	}
 }
 
@@ -119,6 +119,6 @@ func TestRequestTracker_BeganEndsRequest(t *testing.T) {
 	nonce, _ := a.Ask(1 * second)
 	a.Began(2 * second)
 	if _, ok := a.Answered(nonce); ok || a.Outstanding() || a.Asked() != 2*second {
-		t.Errorf("%+v still waits for an answer", a)
+		t.Errorf("after Began: got %+v, want no outstanding request and a start at 2s", a)
 	}
 }

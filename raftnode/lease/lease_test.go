@@ -53,7 +53,7 @@ func TestTenure_BarrierStaysInOtherTerm(t *testing.T) {
 		t.Errorf("in another term the barrier is %d, want 12", got)
 	}
 	if got := ten.Barrier(0, 5, 3); got != 12 {
-		t.Errorf("the barrier went back to %d", got)
+		t.Errorf("at an older index the barrier is %d, want 12", got)
 	}
 }
 
@@ -90,10 +90,10 @@ func TestMembers_PreviousTTLAppliesOnce(t *testing.T) {
 func TestMembers_RenewalStartsBeforeCheck(t *testing.T) {
 	m := NewMembers(0, 4*time.Second, 4*time.Second, []placement.Incarnation{1})
 	if !m.Answer(1, true, 3*second) {
-		t.Fatal("a living member was refused")
+		t.Fatal("the keepalive of a live member was rejected")
 	}
 	if !m.Answer(1, true, 2*second) { // keepalives are handled out of order
-		t.Fatal("a living member was refused")
+		t.Fatal("an older keepalive of a live member was rejected")
 	}
 	if got := m.Left(1, 4*second); got != 4*time.Second {
 		t.Errorf("Left = %v, want 4s", got)
@@ -110,18 +110,18 @@ func TestMembers_RenewalStartsBeforeCheck(t *testing.T) {
 func TestMembers_RejectsMarkedOrDead(t *testing.T) {
 	m := NewMembers(0, 4*time.Second, 4*time.Second, []placement.Incarnation{1, 2})
 	if m.Answer(2, false, 1*second) {
-		t.Error("a member that is not alive was answered")
+		t.Error("the keepalive of an ended member was accepted")
 	}
 	m.Answer(2, true, 1*second)
 	m.Expire(5 * second)
 	if m.Answer(1, true, 9*second) {
-		t.Error("a member that is marked was answered")
+		t.Error("the keepalive of an expiring member was accepted")
 	}
 	if got := m.Expiring(); !slices.Equal(got, []placement.Incarnation{1}) {
 		t.Errorf("Expiring() = %v, want [1]", got)
 	}
 	m.Ended(1)
 	if got := m.Expiring(); len(got) != 0 || m.Left(1, 0) != 0 {
-		t.Errorf("after its end the table still holds %v", got)
+		t.Errorf("after Ended: Expiring() = %v, want none and no lease", got)
 	}
 }

@@ -10,7 +10,7 @@ func TestPace_Due(t *testing.T) {
 	const ms = Instant(time.Millisecond)
 	p := NewPace(200 * time.Millisecond)
 	if got := p.Due(1 << 60); got != 0 {
-		t.Errorf("due of nothing: %d", got)
+		t.Errorf("Due without marks = %d, want 0", got)
 	}
 	p.Note(10, 0)
 	p.Note(11, 10*ms) // within grace/4 of the first
@@ -48,10 +48,10 @@ func TestPace_MatchesModel(t *testing.T) {
 			}
 		}
 		if got := p.Due(now); got > most || got < least {
-			t.Fatalf("at %d due is %d, not within %d and %d", now, got, least, most)
+			t.Fatalf("Due(%d) = %d, want %d to %d", now, got, least, most)
 		}
 		if len(p.marks) > 8 {
-			t.Fatalf("%d marks", len(p.marks))
+			t.Fatalf("got %d marks, want at most 8", len(p.marks))
 		}
 	}
 }

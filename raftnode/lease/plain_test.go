@@ -69,7 +69,7 @@ func TestTenure_MatchesModel(t *testing.T) {
 				g, refusal := ten.Grant(Request{Holder: holder, Index: ack}, t0, old, now)
 				p.ack(holder, ack, now)
 				if late := now >= t0.Add(Stretch(readLease)); late != (refusal == Late) {
-					t.Fatalf("at %d a pulse of %d: %v", now, t0, refusal)
+					t.Fatalf("at %d, with a leadership check from %d: got refusal %v, want late = %t", now, t0, refusal, late)
 				} else if !late {
 					if floor := p.grant(holder, t0, old, now); g.Floor != floor {
 						t.Fatalf("the floor is %d, want %d", g.Floor, floor)
@@ -97,7 +97,7 @@ func TestTenure_MatchesModel(t *testing.T) {
 				lowest = min(lowest, r.Low)
 			}
 			if held, ok := ten.HeldBy(index, now); ok != (lowest < index) || ok && held.Low != lowest {
-				t.Fatalf("%v holds back, %v; the lowest is %d", held, ok, lowest)
+				t.Fatalf("HeldBy = %v, %v; want the holder with Low %d", held, ok, lowest)
 			}
 		}
 	}

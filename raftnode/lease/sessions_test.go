@@ -25,7 +25,7 @@ func TestSessions_NewTenureGrantsFullTTL(t *testing.T) {
 		}
 	}
 	if got := s.All(); !slices.Equal(got, []placement.SessionID{1, 2, 3}) {
-		t.Errorf("All() = %v", got)
+		t.Errorf("All() = %v, want [1 2 3]", got)
 	}
 }
 
@@ -33,7 +33,7 @@ func TestSessions_RenewalStartsBeforeCheck(t *testing.T) {
 	s := NewSessions()
 	s.Opened(1, 4*time.Second, 0)
 	if !s.Answer(1, true, 3*second) || !s.Answer(1, true, 2*second) { // keepalives are handled out of order
-		t.Fatal("an open session was refused")
+		t.Fatal("the keepalive of an open session was rejected")
 	}
 	if got := s.Left(1, 4*second); got != 4*time.Second {
 		t.Errorf("Left = %v, want 4s", got)
@@ -52,16 +52,16 @@ func TestSessions_RejectsMarkedOrClosed(t *testing.T) {
 	s.Opened(1, 4*time.Second, 0)
 	s.Opened(2, 4*time.Second, 0)
 	if s.Answer(2, false, second) || s.Answer(3, true, second) {
-		t.Error("a session that is not open was answered")
+		t.Error("the keepalive of a closed or unknown session was accepted")
 	}
 	s.Answer(2, true, second)
 	s.Expire(5*second, 10)
 	if s.Answer(1, true, 9*second) || s.Left(1, 0) != 0 {
-		t.Error("a session that is marked was answered")
+		t.Error("the keepalive of an expiring session was accepted")
 	}
 	s.Ended(2)
 	if s.Answer(2, true, 9*second) || s.Expire(100*second, 10) != nil {
-		t.Error("a session that has ended is in the table")
+		t.Error("an ended session remains in the table")
 	}
 }
 
@@ -71,13 +71,13 @@ func TestSessions_ExpireLimit(t *testing.T) {
 		s.Opened(i+1, time.Second, Instant(i))
 	}
 	if got := s.Expire(100*second, 4); !slices.Equal(got, []placement.SessionID{1, 2, 3, 4}) {
-		t.Errorf("the first are %v", got)
+		t.Errorf("first Expire = %v, want [1 2 3 4]", got)
 	}
 	if !s.Answer(5, true, 100*second) {
 		t.Error("a session that is past its deadline but not marked was rejected")
 	}
 	if got := s.Expire(100*second, 10); !slices.Equal(got, []placement.SessionID{6, 7, 8, 9, 10}) {
-		t.Errorf("then come %v", got)
+		t.Errorf("second Expire = %v, want [6 7 8 9 10]", got)
 	}
 }
 
@@ -109,12 +109,12 @@ func TestTimers_MatchModel(t *testing.T) {
 		got := timers.Due(now, 3)
 		for _, k := range got {
 			if want[k] > now {
-				t.Fatalf("at %d: %d is due at %d", now, k, want[k])
+				t.Fatalf("Due(%d) returned %d, which is due at %d", now, k, want[k])
 			}
 			delete(want, k)
 		}
 		if len(got) != min(3, len(due)) || timers.Len() != len(want) || len(timers.heap) > 2*50+20 {
-			t.Fatalf("at %d: %d of %d are due; %d timers, %d kept", now, len(got), len(due), timers.Len(), len(timers.heap))
+			t.Fatalf("Due(%d) returned %d of %d due timers, leaving %d with a heap of %d; want up to 3 and a bounded heap", now, len(got), len(due), timers.Len(), len(timers.heap))
 		}
 	}
 }

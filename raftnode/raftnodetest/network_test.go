@@ -52,7 +52,7 @@ func TestNetwork_ResetClosesAll(t *testing.T) {
 			for len(open) > 0 {
 				c := <-open
 				if _, err := c.Write([]byte("x")); err == nil {
-					t.Fatal("a connection to a killed process is open")
+					t.Fatal("a connection survived Reset")
 				}
 			}
 		})
@@ -89,12 +89,12 @@ func TestNetwork_EOFAfterPeerCloses(t *testing.T) {
 				for _, when := range []time.Duration{0, 2 * time.Second} {
 					time.Sleep(when)
 					if _, err := c.Read(make([]byte, 1)); err != io.EOF {
-						t.Fatalf("the other end %s: after %v: %v", name, when, err)
+						t.Fatalf("the peer %s: Read after %v = %v, want EOF", name, when, err)
 					}
 				}
 				_ = c.Close()
 				if _, err := c.Read(make([]byte, 1)); err != io.ErrClosedPipe {
-					t.Fatalf("closed: %v", err)
+					t.Fatalf("Read after Close = %v, want ErrClosedPipe", err)
 				}
 			})
 		}
@@ -135,12 +135,12 @@ func TestConn_SlowLink(t *testing.T) {
 		begin, sent := time.Now(), bytes.Repeat([]byte("abc"), chunkBytes)
 		go func() {
 			if _, err := near.Write(sent); err != nil || time.Since(begin) != 2*time.Second {
-				t.Errorf("three pieces are written after %v: %v", time.Since(begin), err)
+				t.Errorf("Write of three chunks returned after %v, %v; want 2s", time.Since(begin), err)
 			}
 			_ = near.Close()
 		}()
 		if got, err := io.ReadAll(far); err != nil || !bytes.Equal(got, sent) || time.Since(begin) != 4*time.Second {
-			t.Errorf("%d of %d bytes and their end are read after %v: %v", len(got), len(sent), time.Since(begin), err)
+			t.Errorf("read %d of %d bytes after %v, %v; want all after 4s", len(got), len(sent), time.Since(begin), err)
 		}
 	})
 }

@@ -25,7 +25,8 @@ func TestEveryRPCHasARole(t *testing.T) {
 	for i := range services.Len() {
 		for s, k := services.Get(i), 0; k < s.Methods().Len(); k++ {
 			method := "/" + string(s.FullName()) + "/" + string(s.Methods().Get(k).Name())
-			if found[method] = true; needs[method] < role.Reader {
+			found[method] = true
+			if needs[method] < role.Reader {
 				t.Errorf("%s has no role in needs", method)
 			}
 		}
@@ -85,7 +86,7 @@ func TestIDsStayDistinct(t *testing.T) {
 	for _, name := range []string{"", "a?", "a\n", "a\r", "a\xff", strings.Repeat("é", 300), strings.Repeat("é", 301)} {
 		id := NewGuard(Config{}).Identify(certificate(name, "", "")).ID
 		if id == "" || seen[id] || len(id) > IDBytesMax || !utf8.ValidString(id) || strings.ContainsAny(id, "\r\n") {
-			t.Errorf("%q has ID %q", name, id)
+			t.Errorf("%q has ID %q, want a unique, bounded, valid single line", name, id)
 		}
 		seen[id] = true
 	}
@@ -106,7 +107,7 @@ func TestRelay(t *testing.T) {
 		}
 	}
 	if got := hop(&Origin{Address: "h:1"}, false); !reflect.DeepEqual(got.Caller, Caller{}) {
-		t.Errorf("without TLS: %+v", got)
+		t.Errorf("without TLS: got %+v, want no caller", got)
 	}
 }
 

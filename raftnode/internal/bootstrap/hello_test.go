@@ -26,6 +26,6 @@ func TestHello_FitsInHandshake(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(b)+4096 > port.GreetingBytesMax { // the rest of the handshake is small
-		t.Errorf("a hello of %d bytes, a greeting has %d", len(b), port.GreetingBytesMax)
+		t.Errorf("the hello takes %d bytes, want 4096 less than the handshake's limit of %d", len(b), port.GreetingBytesMax)
 	}
 }

@@ -70,7 +70,7 @@ func TestTable_Eviction(t *testing.T) {
 			c := &fakeConn{}
 			conns = append(conns, c)
 			if got, _ := table.Listener(&backlog{next: []any{c}}).Accept(); (got == nil) != c.closed {
-				t.Errorf("%s: Accept returned %v", tt.conns, got)
+				t.Errorf("%s: Accept returned %v, want nil exactly if the connection was closed", tt.conns, got)
 			}
 			return c
 		}

@@ -43,7 +43,8 @@ func BenchmarkApply(b *testing.B) {
 				if err != nil {
 					b.Fatal(err)
 				}
-				if index++; observed {
+				index++
+				if observed {
 					begin := time.Now()
 					ring.Add([]*fsm.Output{out}, nil)
 					added = append(added, time.Since(begin))
@@ -78,7 +79,8 @@ func BenchmarkApply(b *testing.B) {
 				b.StartTimer()
 				apply(data)
 			}
-			if slices.Sort(added); observed {
+			slices.Sort(added)
+			if observed {
 				b.ReportMetric(float64(added[len(added)/2].Nanoseconds())/batch, "add-ns/command")
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*batch), "ns/command")
@@ -92,7 +94,8 @@ func follow(ctx context.Context, r *Ring) {
 	for at, _ := r.After(0); ; {
 		changed := r.Changed()
 		n, _, ok := r.Read(at, buf)
-		if at += Reading(n); !ok {
+		at += Reading(n)
+		if !ok {
 			_, last := r.Span()
 			at, _ = r.After(last)
 			continue

@@ -62,24 +62,24 @@ func readAll(t *testing.T, r *Ring, after uint64, size int) []Event {
 	t.Helper()
 	at, ok := r.After(after)
 	if !ok {
-		t.Fatalf("what follows %d is lost", after)
+		t.Fatalf("After(%d) reports lost events", after)
 	}
 	var all []Event
 	for buf := make([]Event, size); ; {
 		n, through, ok := r.Read(at, buf)
 		if !ok {
-			t.Fatal("lost")
+			t.Fatal("Read reports lost events")
 		}
 		if n == 0 {
 			if _, last := r.Span(); through != last {
-				t.Errorf("at the end everything is read up to %d, want %d", through, last)
+				t.Errorf("Read at the end: through = %d, want %d", through, last)
 			}
 			return all
 		}
 		all = append(all, buf[:n]...)
 		last := buf[n-1].Index
 		if next, more := r.get(min(uint64(at)+uint64(n), r.next-1)), uint64(at)+uint64(n) < r.next; more && through != next.Index-1 || through < last && !(more && next.Index == last) {
-			t.Errorf("after one of index %d everything is read up to %d", last, through)
+			t.Errorf("Read up to an event of index %d: through = %d, want the last index that was read completely", last, through)
 		}
 		at += Reading(n)
 	}
@@ -109,7 +109,7 @@ func TestRing_ReadAllEventTypes(t *testing.T) {
 	}
 	for _, size := range []int{1, 3, 100} {
 		if got := words(readAll(t, m.ring, 0, size)); !slices.Equal(got, want) {
-			t.Fatalf("in pieces of %d:\n%s\nwant\n%s", size, strings.Join(got, "\n"), strings.Join(want, "\n"))
+			t.Fatalf("reading %d at a time: got\n%s\nwant\n%s", size, strings.Join(got, "\n"), strings.Join(want, "\n"))
 		}
 	}
 	all := readAll(t, m.ring, 0, 100)
@@ -119,7 +119,7 @@ func TestRing_ReadAllEventTypes(t *testing.T) {
 	for i := range want {
 		from := all[i].Index
 		if got := words(readAll(t, m.ring, from, 4)); !slices.Equal(got, want[len(want)-len(got):]) || len(got) > 0 && all[len(want)-len(got)].Index <= from || len(got) < len(want) && all[len(want)-len(got)-1].Index > from {
-			t.Errorf("behind %d: %q", from, got)
+			t.Errorf("after index %d: got %q, want exactly the later events", from, got)
 		}
 	}
 	var owned []string
@@ -128,7 +128,7 @@ func TestRing_ReadAllEventTypes(t *testing.T) {
 		owned = append(owned, fmt.Sprint(id, e.Phase))
 		return true
 	}); !whole || len(owned) != 2 {
-		t.Errorf("the member owned %q", owned)
+		t.Errorf("ScanEnded found %q, want 2 placements", owned)
 	}
 }
 
@@ -156,14 +156,14 @@ func TestRing_ReadRetryThrottled(t *testing.T) {
 	}
 	list := readAll(t, m.ring, 7, 10)
 	if got := words(list); !slices.Equal(got, want) {
-		t.Errorf("told is\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		t.Errorf("got events\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 	if c := list[2]; c.Identity != cart || c.Incarnation != a || c.Cause != fsm.CauseFail || c.Request == (snapshot.RequestID{}) || c.Time != 8000 {
-		t.Errorf("told is %+v", c)
+		t.Errorf("got %+v, want the crashed placement with its cause, request and time", c)
 	}
 	for _, e := range m.ring.History(cart, 100, m.index).Events {
 		if e.Type == RetryThrottled || e.Type == BlockAdded {
-			t.Errorf("the history has %v", e.Type)
+			t.Errorf("the history has a %v event, want only the failures", e.Type)
 		}
 	}
 }
@@ -173,45 +173,46 @@ func TestRing_ReadReportsLoss(t *testing.T) {
 	r := &Ring{}
 	at, ok := r.After(0)
 	if !ok {
-		t.Fatal("nothing is lost of nothing")
+		t.Fatal("After(0) on an empty ring reports lost events")
 	}
 	buf := make([]Event, 10)
 	for i := range uint64(EventsMax) {
 		fill(r, i+1, "a")
 	}
 	if n, through, ok := r.Read(at, buf); n != 10 || through != 10 || !ok {
-		t.Fatalf("%d are read up to %d, %t", n, through, ok)
+		t.Fatalf("Read = %d, %d, %t; want 10, 10, true", n, through, ok)
 	}
 	fill(r, EventsMax+1, "a")
 	if _, _, ok := r.Read(at, buf); ok {
-		t.Error("the oldest has made room, and is read")
+		t.Error("Read at an evicted event succeeded, want a loss")
 	}
 	if _, ok := r.After(0); ok {
-		t.Error("what follows 0 is lost, and After does not say so")
+		t.Error("After(0) succeeded after an eviction, want a loss")
 	}
 	if _, ok := r.After(1); !ok {
-		t.Error("what follows 1 is there, and After does not say so")
+		t.Error("After(1) reports a loss, want the retained events")
 	}
 	at, _ = r.After(1 << 40)
 	if n, through, ok := r.Read(at, buf); n != 0 || through != EventsMax+1 || !ok {
-		t.Errorf("at the end %d are read up to %d, %t", n, through, ok)
+		t.Errorf("Read at the end = %d, %d, %t; want 0, EventsMax+1, true", n, through, ok)
 	}
 	r.Begin(viewAt(1 << 30))
 	if _, _, ok := r.Read(at, buf); ok {
-		t.Error("behind a snapshot the place before it is good")
+		t.Error("Read at a cursor from before the snapshot succeeded, want a loss")
 	}
 	if _, ok := r.After(1<<30 - 1); ok {
-		t.Error("what is before a snapshot is known")
+		t.Error("After an index before the snapshot succeeded, want a loss")
 	}
-	if at, ok = r.After(1 << 30); !ok {
-		t.Error("what is behind a snapshot is not known")
+	at, ok = r.After(1 << 30)
+	if !ok {
+		t.Error("After the snapshot's index reports a loss")
 	}
 	fill(r, 1<<30+1, "b")
 	if n, through, ok := r.Read(at, buf); n != 1 || through != 1<<30+1 || !ok || buf[0].Identity.Key != "b" {
-		t.Errorf("behind a snapshot %d are read up to %d, %t", n, through, ok)
+		t.Errorf("Read after the snapshot = %d, %d, %t; want 1, 1<<30+1, true", n, through, ok)
 	}
 	if after, last := r.Span(); after != 1<<30 || last != 1<<30+1 {
-		t.Errorf("it is known from %d to %d", after, last)
+		t.Errorf("Span = %d, %d; want 1<<30, 1<<30+1", after, last)
 	}
 }
 
@@ -228,26 +229,27 @@ func TestRing_ViewsAreBounded(t *testing.T) {
 	for i, e := range readAll(t, m.ring, 0, 1000) {
 		view := m.ring.View(Reading(i))
 		if e.Type != MemberEnded && view != nil {
-			t.Errorf("%v has a view", e.Type)
+			t.Errorf("a %v event has a view, want views only for member ends", e.Type)
 		}
 		if e.Type == MemberEnded {
-			if with = append(with, view != nil); e.Detail.Owned != 1 || view != nil && view.Index != e.Index {
-				t.Errorf("%v at %d owned %d", e.Member, e.Index, e.Detail.Owned)
+			with = append(with, view != nil)
+			if e.Detail.Owned != 1 || view != nil && view.Index != e.Index {
+				t.Errorf("the end of %v at index %d owned %d, want 1 and the view of that index", e.Member, e.Index, e.Detail.Owned)
 			}
 		}
 	}
 	if !slices.Equal(with[:5], make([]bool, 5)) || slices.Contains(with[5:], false) {
-		t.Errorf("views are kept of %v", with)
+		t.Errorf("ends with a view: %v, want all but the first five", with)
 	}
 	for i := range uint64(EventsMax) {
 		fill(m.ring, 1000+i, "a")
 	}
 	if len(m.ring.views) != 0 {
-		t.Errorf("%d views are kept of what has made room", len(m.ring.views))
+		t.Errorf("%d views of evicted events remain, want 0", len(m.ring.views))
 	}
 	for i := range m.ring.slots {
 		if k := m.ring.slots[i].Load(); k != nil && k.Detail != nil {
-			t.Fatalf("a detail is kept at %d", i)
+			t.Fatalf("slot %d retains the detail of an evicted event", i)
 		}
 	}
 }
@@ -266,12 +268,13 @@ func TestRing_EndsShareOneView(t *testing.T) {
 		if e.Type != MemberEnded || e.Detail.Owned == 0 {
 			continue
 		}
-		if found++; m.ring.View(Reading(i)) == nil {
-			t.Errorf("what %s owned cannot be found", e.Member)
+		found++
+		if m.ring.View(Reading(i)) == nil {
+			t.Errorf("the end of %s has no view", e.Member)
 		}
 	}
 	if found <= ViewsMax || len(m.ring.views) != 1 {
-		t.Errorf("%d owned something; %d views are kept", found, len(m.ring.views))
+		t.Errorf("got %d ended owners and %d views, want more than ViewsMax and 1", found, len(m.ring.views))
 	}
 }
 
@@ -287,7 +290,8 @@ func TestRing_AnnounceWakesReaders(t *testing.T) {
 				for at := (Reading(0)); ; {
 					changed := r.Changed()
 					n, _, ok := r.Read(at, make([]Event, 10))
-					if at += Reading(n); n > 0 || !ok {
+					at += Reading(n)
+					if n > 0 || !ok {
 						woken <- i
 						continue
 					}
@@ -304,7 +308,7 @@ func TestRing_AnnounceWakesReaders(t *testing.T) {
 			fill(r, i+1, "a")
 			synctest.Wait()
 			if len(woken) != 3 {
-				t.Fatalf("event %d wakes %d", i, len(woken))
+				t.Fatalf("event %d woke %d readers, want 3", i, len(woken))
 			}
 			for range 3 {
 				<-woken

@@ -99,21 +99,21 @@ func TestRing_History(t *testing.T) {
 	m.do(&fsm.Evict{Identity: cart})
 	m.do(&fsm.Release{Identity: cart, Incarnation: a, Epoch: e.Epoch})
 	m.complete()
-	lives := map[string]placement.Incarnation{"a": a, "b": m.join("b")}
+	incarnations := map[string]placement.Incarnation{"a": a, "b": m.join("b")}
 	r := m.do(&fsm.Place{Identity: cart})[0]
 	first := string(r.Owner.ID)
 	failure := placement.Failure{Code: placement.FailureActivation, Text: "no room"}
 	r = m.do(&fsm.Fail{Identity: cart, Epoch: r.Entry.Epoch, Failure: failure})[0]
 	other := string(r.Owner.ID)
-	m.do(&fsm.Confirm{Identity: cart, Incarnation: lives[other], Epoch: r.Entry.Epoch})
-	m.do(&fsm.Expire{Incarnation: lives[other]})
+	m.do(&fsm.Confirm{Identity: cart, Incarnation: incarnations[other], Epoch: r.Entry.Epoch})
+	m.do(&fsm.Expire{Incarnation: incarnations[other]})
 	m.complete()
 	e = m.do(&fsm.Place{Identity: cart})[0].Entry
 	m.do(&fsm.Fail{Identity: cart, Epoch: e.Epoch}) // no candidate is left
 	m.do(&fsm.Place{Identity: cart})
 	m.do(&fsm.Evict{Identity: cart}) // a pending placement is removed immediately
 	m.do(&fsm.Place{Identity: cart})
-	m.do(&fsm.Leave{Incarnation: lives[first]})
+	m.do(&fsm.Leave{Incarnation: incarnations[first]})
 	h := m.wants(cart,
 		"3.1 placed a by place", "4.0 settled a by confirm", "5.0 stopping a by evict", "6.0 removed a by release",
 		"9.0 placed "+first+" by place", "10.0 failed "+first+" by fail", "10.0 placed "+other+" by fail",
@@ -122,24 +122,24 @@ func TestRing_History(t *testing.T) {
 		"18.0 placed "+first+" by place", "19.0 removed "+first+" by leave",
 	)
 	if h.After != 0 || h.More {
-		t.Errorf("it is complete after %d, more: %v", h.After, h.More)
+		t.Errorf("got After = %d and More = %v, want 0 and false", h.After, h.More)
 	}
 	if h.Events[5].Failure != failure {
-		t.Errorf("failed: %+v", h.Events[5])
+		t.Errorf("got event %+v, want the failure %v", h.Events[5], failure)
 	}
 	placed, settled, removed := h.Events[6], h.Events[7], h.Events[8]
-	if placed.Incarnation != lives[other] || placed.Reason != placement.ReasonNextCandidate || placed.Time != 10_000 || placed.Request != (snapshot.RequestID{10, 0, 1}) || placed.Epoch == 0 {
-		t.Errorf("placed: %+v", placed)
+	if placed.Incarnation != incarnations[other] || placed.Reason != placement.ReasonNextCandidate || placed.Time != 10_000 || placed.Request != (snapshot.RequestID{10, 0, 1}) || placed.Epoch == 0 {
+		t.Errorf("got event %+v, want a placement on the next candidate with its time, request and epoch", placed)
 	}
-	if settled.Epoch != placed.Epoch || removed.Epoch != placed.Epoch || removed.Incarnation != lives[other] || removed.Identity != cart {
+	if settled.Epoch != placed.Epoch || removed.Epoch != placed.Epoch || removed.Incarnation != incarnations[other] || removed.Identity != cart {
 		t.Errorf("settled %+v, removed %+v, want the epoch of %+v", settled, removed, placed)
 	}
 	m.wants(placement.Identity{Kind: "cart", Key: "3"})
 	if h := m.ring.History(cart, 100, 11); h.Events[len(h.Events)-1].Index != 11 {
-		t.Errorf("up to 11 it ends with %v", lines(h.Events))
+		t.Errorf("history up to index 11 = %v, want it to end there", lines(h.Events))
 	}
 	if h := m.ring.History(cart, 3, m.index); !h.More || !slices.Equal(lines(h.Events), []string{"17.0 removed " + first + " by evict", "18.0 placed " + first + " by place", "19.0 removed " + first + " by leave"}) {
-		t.Errorf("the newest three are %v, more: %v", lines(h.Events), h.More)
+		t.Errorf("history limited to 3 = %v, More = %v; want the newest three and true", lines(h.Events), h.More)
 	}
 }
 
@@ -148,10 +148,10 @@ func TestRing_MatchesModel(t *testing.T) {
 	for seed := range uint64(5) {
 		rng := rand.New(rand.NewPCG(seed, 5))
 		m := newMachine(t)
-		var lives []placement.Incarnation
+		var incarnations []placement.Incarnation
 		owned := map[placement.Incarnation]map[placement.Identity]placement.Epoch{}
 		all := map[placement.Identity][]string{}
-		tell := func(id placement.Identity, format string, args ...any) {
+		expect := func(id placement.Identity, format string, args ...any) {
 			all[id] = append(all[id], fmt.Sprintf("%d.", m.index)+fmt.Sprintf(format, args...))
 		}
 		name := func(inc placement.Incarnation) placement.MemberID { return m.m.Publish().Incarnation(inc).ID }
@@ -160,17 +160,17 @@ func TestRing_MatchesModel(t *testing.T) {
 			e, _ := m.m.Publish().Lookup(id)
 			switch rng.IntN(12) {
 			case 0:
-				lives = append(lives, m.join(fmt.Sprint("m", rng.IntN(3))))
+				incarnations = append(incarnations, m.join(fmt.Sprint("m", rng.IntN(3))))
 			case 1:
-				if len(lives) > 0 {
-					inc := lives[rng.IntN(len(lives))]
+				if len(incarnations) > 0 {
+					inc := incarnations[rng.IntN(len(incarnations))]
 					if mem := m.m.Publish().Incarnation(inc); mem == nil || !mem.State.Alive() {
 						break
 					}
 					who := name(inc)
 					m.do(&fsm.Expire{Incarnation: inc})
 					for id := range owned[inc] {
-						tell(id, "0 removed %s by expire", who)
+						expect(id, "0 removed %s by expire", who)
 					}
 					delete(owned, inc)
 				}
@@ -178,28 +178,28 @@ func TestRing_MatchesModel(t *testing.T) {
 				m.complete()
 			case 4, 5, 6:
 				if r := m.do(&fsm.Place{Identity: id})[0]; r.Verdict == placement.Done {
-					tell(id, "0 placed %s by place", name(r.Entry.Owner))
+					expect(id, "0 placed %s by place", name(r.Entry.Owner))
 					own(owned, r.Entry, id)
 				}
 			case 7, 8:
 				if e.Phase == placement.Pending {
 					m.do(&fsm.Confirm{Identity: id, Incarnation: e.Owner, Epoch: e.Epoch})
-					tell(id, "0 settled %s by confirm", name(e.Owner))
+					expect(id, "0 settled %s by confirm", name(e.Owner))
 				}
 			case 9:
 				if e.Phase == placement.Pending {
 					r := m.do(&fsm.Fail{Identity: id, Epoch: e.Epoch})[0]
-					tell(id, "0 failed %s by fail", name(e.Owner))
+					expect(id, "0 failed %s by fail", name(e.Owner))
 					delete(owned[e.Owner], id)
 					if r.Entry.Owner != 0 {
-						tell(id, "0 placed %s by fail", name(r.Entry.Owner))
+						expect(id, "0 placed %s by fail", name(r.Entry.Owner))
 						own(owned, r.Entry, id)
 					}
 				}
 			case 10, 11:
 				if e.Owner != 0 {
 					m.do(&fsm.Release{Identity: id, Incarnation: e.Owner, Epoch: e.Epoch})
-					tell(id, "0 removed %s by release", name(e.Owner))
+					expect(id, "0 removed %s by release", name(e.Owner))
 					delete(owned[e.Owner], id)
 				}
 			}
@@ -212,7 +212,7 @@ func TestRing_MatchesModel(t *testing.T) {
 			}
 		}
 		if n < 200 {
-			t.Fatalf("seed %d: only %d events", seed, n)
+			t.Fatalf("seed %d: got %d events, want at least 200", seed, n)
 		}
 	}
 }
@@ -227,28 +227,28 @@ func TestRing_ReplacementCarriesRemoval(t *testing.T) {
 	b := m.join("b")
 	next := m.do(&fsm.Expire{Incarnation: a}, &fsm.Place{Identity: cart})[1].Entry
 	if first.Owner != a || next.Owner != b {
-		t.Fatalf("placed on %d, and then on %d; a is %d and b %d", first.Owner, next.Owner, a, b)
+		t.Fatalf("got owners %d and then %d, want %d and %d", first.Owner, next.Owner, a, b)
 	}
 	var cuts []Event
 	for _, e := range readAll(t, m.ring, 0, 10) {
 		if e.Cut != nil {
 			cuts = append(cuts, *e.Cut)
 			if e.Type != Placed || e.Epoch != next.Epoch {
-				t.Errorf("%v under %d has the end of another placement", e.Type, e.Epoch)
+				t.Errorf("the %v event of epoch %d carries a Cut, want it only on the new placement", e.Type, e.Epoch)
 			}
 		}
 	}
 	if len(cuts) != 1 {
-		t.Fatalf("the ends %+v are told with placements, want that of cart/1", cuts)
+		t.Fatalf("got cuts %+v, want only that of cart/1", cuts)
 	}
 	e := cuts[0]
 	if e.Type != Removed || e.Was != placement.Pending || e.Identity != cart || e.Member != "a" || e.Incarnation != a || e.Epoch != first.Epoch || e.Cause != fsm.CauseExpire || e.Index != m.index {
-		t.Errorf("told is %+v", e)
+		t.Errorf("got cut %+v, want the removal of the pending cart/1 from a by its expiry", e)
 	}
 	m.do(&fsm.Place{Identity: other}) // its owner ended in an earlier entry, whose view has it
 	for _, e := range readAll(t, m.ring, m.index-1, 10) {
 		if e.Cut != nil {
-			t.Errorf("%+v is told twice", e.Cut)
+			t.Errorf("got cut %+v for an owner that ended earlier, want none", e.Cut)
 		}
 	}
 	m.wants(cart, "3.0 placed a by place", "5.0 removed a by expire", "5.1 placed b by place")
@@ -280,10 +280,10 @@ func TestRing_EndBeforeSnapshotIsLost(t *testing.T) {
 	m.complete()
 	list := readAll(t, m.ring, v.Index, 10)
 	if len(list) != 1 || list[0].Type != RemovalsCompleted || list[0].Detail.From >= ended {
-		t.Fatalf("the events are %+v, of which one completes what ended at %d", list, ended)
+		t.Fatalf("got events %+v, want one RemovalsCompleted that starts before %d", list, ended)
 	}
 	if _, ok := m.ring.After(list[0].Detail.From); ok {
-		t.Error("what was completed is said to be known")
+		t.Error("After the start of the completed range succeeded, want a loss")
 	}
 }
 
@@ -314,16 +314,16 @@ func TestRing_ReplacedCandidate(t *testing.T) {
 	for i, from := range epochs {
 		for j, to := range epochs {
 			if got, want := m.ring.Became(cart, from, to, m.index), i <= j && (i < 3) == (j < 3); got != want {
-				t.Errorf("placement %d became %d: %t, want %t", i, j, got, want)
+				t.Errorf("placement %d was replaced by %d: got %t, want %t", i, j, got, want)
 			}
 		}
 	}
 	if m.ring.Became(cart, epochs[0], epochs[1], m.index-7) {
-		t.Error("it became that at an index at which it had not")
+		t.Error("got a replacement at an index before it happened, want none")
 	}
 	m.ring.Begin(viewAt(m.index))
 	if m.ring.Became(cart, epochs[0], epochs[1], m.index) {
-		t.Error("what is forgotten is known")
+		t.Error("got a replacement from before the snapshot, want none")
 	}
 }
 
@@ -349,8 +349,8 @@ func TestRing_WasSettled(t *testing.T) {
 	end(cart, next)
 	after := place(cart)
 	end(cart, after)
-	atOnce := place(note)
-	end(note, atOnce)
+	settledOnPlace := place(note)
+	end(note, settledOnPlace)
 	for _, tt := range []struct {
 		name string
 		id   placement.Identity
@@ -358,16 +358,16 @@ func TestRing_WasSettled(t *testing.T) {
 		upTo uint64
 		want bool
 	}{
-		{"nobody confirmed it", cart, never, m.index, false},
+		{"never confirmed", cart, never, m.index, false},
 		{"its next candidate confirmed it", cart, first, m.index, true},
 		{"it was confirmed", cart, next, m.index, true},
 		{"it was confirmed later", cart, first, before, false},
 		{"another one was confirmed before", cart, after, m.index, false},
-		{"it was settled by being placed", note, atOnce, m.index, true},
+		{"it was settled by being placed", note, settledOnPlace, m.index, true},
 		{"it is not known", cart, placement.Entry{Epoch: 1}, m.index, true},
 	} {
 		if got := m.ring.Lived(tt.id, tt.e.Epoch, tt.upTo); got != tt.want {
-			t.Errorf("%s: it lived: %t, want %t", tt.name, got, tt.want)
+			t.Errorf("%s: settled = %t, want %t", tt.name, got, tt.want)
 		}
 	}
 }
@@ -380,7 +380,7 @@ func TestRing_WasSettledAfterEviction(t *testing.T) {
 		end       func(e placement.Entry) fsm.Body
 	}{
 		"its owner did not confirm in time": {false, func(e placement.Entry) fsm.Body { return &fsm.Fail{Identity: cart, Epoch: e.Epoch} }},
-		"somebody removed it before that":   {false, func(e placement.Entry) fsm.Body { return &fsm.Evict{Identity: cart, Epoch: e.Epoch} }},
+		"it was evicted while pending":      {false, func(e placement.Entry) fsm.Body { return &fsm.Evict{Identity: cart, Epoch: e.Epoch} }},
 		"its owner released it": {true, func(e placement.Entry) fsm.Body {
 			return &fsm.Release{Identity: cart, Incarnation: e.Owner, Epoch: e.Epoch}
 		}},
@@ -396,7 +396,7 @@ func TestRing_WasSettledAfterEviction(t *testing.T) {
 		}
 		m.do(x.end(e))
 		if got := m.ring.Lived(cart, e.Epoch, m.index); got != x.confirmed {
-			t.Errorf("%s: it lived: %t, want %t", name, got, x.confirmed)
+			t.Errorf("%s: settled = %t, want %t", name, got, x.confirmed)
 		}
 	}
 }
@@ -447,19 +447,19 @@ func TestRing_IsBounded(t *testing.T) {
 		t.Errorf("%d events with %d bytes of text are kept, want about %d", kept, r.textBytes, want)
 	}
 	if h := r.History(cart, 10, 1<<60); h.After != EventsMax-kept {
-		t.Errorf("it is whole after %d, with %d of %d events", h.After, kept, EventsMax)
+		t.Errorf("History.After = %d with %d of %d events retained, want the number evicted", h.After, kept, EventsMax)
 	}
 	// Restart from a snapshot.
 	r.Begin(viewAt(1 << 30))
 	if h := r.History(placement.Identity{Kind: "cart", Key: fmt.Sprintf("%08x%s", EventsMax-1, long)}, 10, 1<<60); h.After != 1<<30 || len(h.Events) != 0 {
-		t.Errorf("after a snapshot: %d events after %d", len(h.Events), h.After)
+		t.Errorf("at a snapshot: got %d events after %d, want 0 after 1<<30", len(h.Events), h.After)
 	}
 	fill(r, 1<<30+1, "1")
 	if h := r.History(cart, 10, 1<<60); len(h.Events) != 1 || h.After != 1<<30 {
-		t.Errorf("behind a snapshot: %d events after %d", len(h.Events), h.After)
+		t.Errorf("after a snapshot: got %d events after %d, want 1 after 1<<30", len(h.Events), h.After)
 	}
 	if size := unsafe.Sizeof(kept0); size > 192 {
-		t.Errorf("an event takes %d bytes; EventsMax thinks of 192", size)
+		t.Errorf("an event takes %d bytes, want at most the 192 that EventsMax assumes", size)
 	}
 }
 
@@ -483,7 +483,7 @@ func TestRing_MemberKindsAreBounded(t *testing.T) {
 		}
 	}
 	if bytes > TextBytesMax+placement.MemberKindsMax*placement.KindBytesMax {
-		t.Errorf("%d events have %d MiB of names", r.next-r.first, bytes>>20)
+		t.Errorf("%d events retain %d MiB of kind names, want at most TextBytesMax", r.next-r.first, bytes>>20)
 	}
 }
 
@@ -505,7 +505,7 @@ func TestRing_HashCollisions(t *testing.T) {
 		r.walkChain(identityHash(r.get(n).Identity), func(uint64, *Event) bool { seen++; return true })
 	}
 	if seen > 2*limit {
-		t.Errorf("%d events are looked at for %d identities with one each", seen, limit)
+		t.Errorf("the chains visit %d events for %d identities with one each, want at most twice as many", seen, limit)
 	}
 }
 
@@ -520,7 +520,7 @@ func TestType_String(t *testing.T) {
 		"kind changed", "block added", "block removed", "retry throttled", "leader changed", "unknown",
 	}
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("%q, want %q", got, want)
+		t.Errorf("got names %q, want %q", got, want)
 	}
 }
 

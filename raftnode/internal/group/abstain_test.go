@@ -23,7 +23,7 @@ func TestCommit_IgnoresWipedVoter(t *testing.T) {
 		l.mustPropose(place("whole"))
 		c.rules.add(&rule{from: l.name, to: whole.name, kinds: []group.Message{rafttransport.Append}, drop: true})
 		if r, err := l.propose(place("lost")); err == nil {
-			t.Errorf("committed by the leader and an empty disk: %v", r.Verdict)
+			t.Errorf("Propose = %v with only the leader and a wiped voter, want an error", r.Verdict)
 		}
 	}, withConfig(func(c *group.Config) {
 		if c.Server == wiped {

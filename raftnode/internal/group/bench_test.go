@@ -136,7 +136,8 @@ func reportPercentile(b *testing.B, took []time.Duration, p int, unit time.Durat
 		return
 	}
 	d := percentile(took, p)
-	if name = fmt.Sprintf("p%d-%s", p, name); p == 100 {
+	name = fmt.Sprintf("p%d-%s", p, name)
+	if p == 100 {
 		name = "max" + name[len("p100"):]
 	}
 	b.ReportMetric(float64(d)/float64(unit), name)

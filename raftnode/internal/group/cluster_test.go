@@ -407,7 +407,7 @@ func (c *cluster) agree() *snapshot.View {
 	for _, n := range c.others() {
 		c.t.Logf("%s is at %d", n.name, n.group.View().Index)
 	}
-	c.t.Fatal("the servers do not come to one index within a minute")
+	c.t.Fatal("the servers did not reach the same index within a minute")
 	return nil
 }
 

@@ -38,21 +38,22 @@ func deposeQuietly(r *rules, old string, to string) {
 func TestFault695_HeartbeatFastPath(t *testing.T) {
 	differ := false
 	for range 10 { // the old leader's lease check may come first
-		if differ = differ || stockDiffers695(t); differ {
+		differ = stockDiffers695(t)
+		if differ {
 			break
 		}
 	}
 	if !differ {
-		t.Error("the library's replicas never differ: the reproduction is not one")
+		t.Error("unmodified hashicorp/raft never diverged, so the test does not reproduce the defect")
 	}
 	for range 10 {
-		bubble(t, 3, deposedByAHeartbeat)
+		bubble(t, 3, deposedByHeartbeat)
 	}
 }
 
-// deposedByAHeartbeat makes a leader learn from a heartbeat that it was deposed, and write before
+// deposedByHeartbeat makes a leader learn from a heartbeat that it was deposed, and write before
 // it learns anything else.
-func deposedByAHeartbeat(t *testing.T, c *cluster) {
+func deposedByHeartbeat(t *testing.T, c *cluster) {
 	old := c.leader(nil)
 	old.mustPropose(join("m1"))
 	time.Sleep(100 * time.Millisecond)
@@ -82,12 +83,12 @@ func deposedByAHeartbeat(t *testing.T, c *cluster) {
 	synctest.Wait()
 	c.rules.clear()
 	if err := <-done; err == nil {
-		t.Error("a deposed leader's command was done")
+		t.Error("Propose on a deposed leader succeeded, want an error")
 	}
 	time.Sleep(5 * time.Second)
 	next.mustPropose(place("last"))
 	if e, _ := c.agree().Lookup(placement.Identity{Kind: "cart", Key: "BOGUS"}); e.Phase != placement.Absent {
-		t.Errorf("a refused command left %+v", e)
+		t.Errorf("the failed command left %+v, want no placement", e)
 	}
 	// The state machine rejects entries written in the wrong term, so compare the logs, not the
 	// states.
@@ -128,12 +129,12 @@ func TestFault695_NoHeartbeatFastPath(t *testing.T) {
 		to.Store(&busy.name)
 		time.Sleep(c.timing.Election * 9 / 10)
 		if n := answers.Load(); n != 0 {
-			t.Errorf("%d heartbeats were answered beside Raft's goroutine", n)
+			t.Errorf("got %d heartbeat responses while Raft's goroutine was blocked, want 0", n)
 		}
 		busy.disk.Stall(false)
 		time.Sleep(c.timing.Election * 9 / 10)
 		if answers.Load() == 0 {
-			t.Error("no heartbeat is answered when the disk has written: nothing is shown")
+			t.Error("got no heartbeat response after the disk resumed, want some")
 		}
 		c.agree()
 	}, withConfig(func(c *group.Config) {
@@ -192,10 +193,10 @@ func TestFault612_RejectedAppend(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
-		hurt := c.others(l)[0]
+		failing := c.others(l)[0]
 		// The hang is intermittent, so also check directly that Raft gets no pipeline.
-		if err := l.group.Pipeline(hurt.name); !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
-			t.Fatalf("asked for a pipeline, the transport says %v", err)
+		if err := l.group.Pipeline(failing.name); !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
+			t.Fatalf("AppendEntriesPipeline = %v, want ErrPipelineReplicationNotSupported", err)
 		}
 		for round := range 5 {
 			done := make(chan struct{})
@@ -207,11 +208,11 @@ func TestFault612_RejectedAppend(t *testing.T) {
 			}()
 			// A disk error would normally stop the server. Here it keeps running, so that
 			// replication to it can be observed.
-			hurt.disk.Fail(1)
+			failing.disk.Fail(1)
 			<-done
 			c.agree()
 		}
-		if stopped, _ := hurt.stops(); len(stopped) != 1 {
+		if stopped, _ := failing.stops(); len(stopped) != 1 {
 			t.Errorf("the disk's errors were reported %d times, want once", len(stopped))
 		}
 	})
@@ -235,14 +236,14 @@ func TestFault696_TransferToStuckServer(t *testing.T) {
 		}
 		err := l.raft.Apply([]byte("y"), 0).Error()
 		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-			t.Errorf("ten seconds after the second transfer the library says %v: the reproduction is not one", err)
+			t.Errorf("unmodified hashicorp/raft after two transfers: got %v, want ErrLeadershipTransferInProgress", err)
 		}
 		s.rules.clear()
 		time.Sleep(30 * time.Second)
 		s.close()
 	})
 
-	asked := &asked{n: map[[2]string]int{}}
+	timeoutNows := &timeoutNowCounter{n: map[[2]string]int{}}
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
@@ -252,24 +253,24 @@ func TestFault696_TransferToStuckServer(t *testing.T) {
 		for range 3 {
 			err := l.group.Transfer(context.Background(), stuck.name, stuck.progress)
 			if err == nil || !strings.Contains(err.Error(), "not ready to lead") {
-				t.Errorf("transfer to a stuck server: %v", err)
+				t.Errorf("transfer to a stuck server: got %v, want \"not ready to lead\"", err)
 			}
 		}
 		if r, err := l.propose(place("1")); err != nil || r.Verdict != placement.Done {
-			t.Errorf("after the refused transfers: %v, %v", r.Verdict, err)
+			t.Errorf("Propose after the rejected transfers = %v, %v; want Done", r.Verdict, err)
 		}
 		// A server that has caught up but never gets TimeoutNow is tried once per term.
-		deaf := c.others(l)[1]
-		c.rules.add(&rule{to: deaf.name, kinds: []group.Message{rafttransport.TimeoutNow}, drop: true})
+		unreachable := c.others(l)[1]
+		c.rules.add(&rule{to: unreachable.name, kinds: []group.Message{rafttransport.TimeoutNow}, drop: true})
 		term := l.group.Tenure().Term
 		for i := range 3 {
-			err := l.group.Transfer(context.Background(), deaf.name, deaf.progress)
+			err := l.group.Transfer(context.Background(), unreachable.name, unreachable.progress)
 			if err == nil || strings.Contains(err.Error(), "already attempted in this term") != (i > 0) {
-				t.Errorf("transfer %d to a deaf server: %v", i, err)
+				t.Errorf("transfer %d to an unreachable server: got %v, want an error, and \"already attempted\" after the first", i, err)
 			}
 		}
-		if now := l.group.Tenure(); now == nil || now.Term != term || asked.of(l, deaf) != 1 {
-			t.Errorf("in the tenure %+v the deaf server was asked %d times to lead, want once in the term %d", now, asked.of(l, deaf), term)
+		if now := l.group.Tenure(); now == nil || now.Term != term || timeoutNows.of(l, unreachable) != 1 {
+			t.Errorf("got tenure %+v and %d TimeoutNow requests, want term %d and 1", now, timeoutNows.of(l, unreachable), term)
 		}
 		// Another server can still be tried, and the same one in a later term. This time the
 		// request is lost without an error.
@@ -283,31 +284,31 @@ func TestFault696_TransferToStuckServer(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.leader(stuck)
-		c.rules.add(&rule{to: deaf.name, kinds: []group.Message{rafttransport.TimeoutNow}})
+		c.rules.add(&rule{to: unreachable.name, kinds: []group.Message{rafttransport.TimeoutNow}})
 		for i := range 3 {
 			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-			if err := l.group.Transfer(ctx, deaf.name, deaf.progress); err == nil {
-				t.Errorf("transfer %d to a deaf server succeeded", i)
+			if err := l.group.Transfer(ctx, unreachable.name, unreachable.progress); err == nil {
+				t.Errorf("transfer %d to an unreachable server succeeded, want an error", i)
 			}
 			cancel()
 		}
-		if n := asked.of(l, deaf); n != 2 {
-			t.Errorf("in two terms the deaf server was asked %d times to lead", n)
+		if n := timeoutNows.of(l, unreachable); n != 2 {
+			t.Errorf("got %d TimeoutNow requests in two terms, want 2", n)
 		}
 		c.rules.clear()
 		time.Sleep(10 * time.Second)
 		c.leader(nil).mustPropose(place("3"))
 		c.agree()
-	}, withConfig(asked.change))
+	}, withConfig(timeoutNows.change))
 }
 
-// asked counts the TimeoutNow requests between servers.
-type asked struct {
+// timeoutNowCounter counts the TimeoutNow requests between servers.
+type timeoutNowCounter struct {
 	mu sync.Mutex
 	n  map[[2]string]int
 }
 
-func (a *asked) change(c *group.Config) {
+func (a *timeoutNowCounter) change(c *group.Config) {
 	from, inner := c.Server, c.Intercept
 	c.Intercept = func(to string, m group.Message, answered bool) error {
 		if m == rafttransport.TimeoutNow && !answered {
@@ -319,7 +320,7 @@ func (a *asked) change(c *group.Config) {
 	}
 }
 
-func (a *asked) of(from, to *node) int {
+func (a *timeoutNowCounter) of(from, to *node) int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.n[[2]string{from.name, to.name}]
@@ -329,11 +330,11 @@ func (a *asked) of(from, to *node) int {
 // snapshot that it installs, it rejects every append and is sent the snapshot again forever.
 func TestFault697_SnapshotOverLongerLog(t *testing.T) {
 	for _, beyond := range []uint64{15, 0} {
-		t.Run(fmt.Sprint(beyond), func(t *testing.T) { snapshotOverALongerLog(t, beyond) })
+		t.Run(fmt.Sprint(beyond), func(t *testing.T) { snapshotOverLongerLog(t, beyond) })
 	}
 }
 
-func snapshotOverALongerLog(t *testing.T, beyond uint64) {
+func snapshotOverLongerLog(t *testing.T, beyond uint64) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		old := c.leader(nil)
 		old.mustPropose(join("m1"))
@@ -366,7 +367,7 @@ func snapshotOverALongerLog(t *testing.T, beyond uint64) {
 		first := next
 		next = third
 		if begins, _ := next.disk.FirstIndex(); begins == 0 || begins > last {
-			t.Fatalf("the old log reaches %d, the new one begins at %d: no conflict", last, begins)
+			t.Fatalf("the old log ends at %d and the new one starts at %d, want them to overlap", last, begins)
 		}
 		first.kill()
 		// so that an endless loop advances virtual time
@@ -379,7 +380,7 @@ func snapshotOverALongerLog(t *testing.T, beyond uint64) {
 			time.Sleep(time.Millisecond)
 		}
 		if _, reopen := old.stops(); len(reopen) == 0 {
-			t.Fatal("the group was not asked to open again")
+			t.Fatal("the group did not call Reopen")
 		}
 		old.kill()
 		old.start()
@@ -387,10 +388,10 @@ func snapshotOverALongerLog(t *testing.T, beyond uint64) {
 		begin := time.Now()
 		c.agree()
 		if took := time.Since(begin); took > 5*time.Second {
-			t.Errorf("healed %v after it was opened again", took)
+			t.Errorf("caught up %v after reopening, want at most 5s", took)
 		}
 		if n := c.rules.snapshots.Load(); n > 20 {
-			t.Errorf("%d snapshots were sent", n)
+			t.Errorf("%d snapshots were sent, want at most 20", n)
 		}
 	}, withConfig(func(c *group.Config) { c.TrailingLogs = 1 }))
 }
@@ -400,11 +401,11 @@ func snapshotOverALongerLog(t *testing.T, beyond uint64) {
 // without entries and sends it after its first entries have committed.
 func TestFault_CommitBeyondMessage(t *testing.T) {
 	for range 5 { // Raft randomizes when it sends
-		bubble(t, 3, commitBehindTheMessage)
+		bubble(t, 3, commitBeyondMessage)
 	}
 }
 
-func commitBehindTheMessage(t *testing.T, c *cluster) {
+func commitBeyondMessage(t *testing.T, c *cluster) {
 	old := c.leader(nil)
 	old.mustPropose(join("m1"))
 	c.agree()
@@ -434,26 +435,26 @@ func commitBehindTheMessage(t *testing.T, c *cluster) {
 	time.Sleep(190 * time.Millisecond)
 	c.rules.clear()
 	if err := <-done; err == nil {
-		t.Error("a deposed leader's command was done")
+		t.Error("Propose on a deposed leader succeeded, want an error")
 	}
 	time.Sleep(time.Second)
 	c.leader(nil).mustPropose(place("last"))
 	if e, _ := c.agree().Lookup(placement.Identity{Kind: "cart", Key: "BOGUS"}); e.Phase != placement.Absent {
-		t.Errorf("a command that was not committed left %+v", e)
+		t.Errorf("the uncommitted command left %+v, want no placement", e)
 	}
 }
 
 // slowReads is a log that blocks a reader after it has read a given entry.
 type slowReads struct {
 	raft.LogStore
-	index atomic.Uint64 // zero blocks no reader
-	goOn  chan struct{}
+	index  atomic.Uint64 // zero blocks no reader
+	resume chan struct{}
 }
 
 func (s *slowReads) GetLog(index uint64, l *raft.Log) error {
 	err := s.LogStore.GetLog(index, l)
 	if index == s.index.Load() {
-		<-s.goOn
+		<-s.resume
 	}
 	return err
 }
@@ -483,7 +484,7 @@ func TestFault_MessageOfTwoLeaders(t *testing.T) {
 		time.Sleep(30 * time.Millisecond)
 		go func() { _, _ = old.propose(join("bogus")) }() // urgent, so it does not wait for the first
 		synctest.Wait()
-		log.goOn <- struct{}{} // the next request must include this entry too
+		log.resume <- struct{}{} // the next request must include this entry too
 		time.Sleep(30 * time.Millisecond)
 		log.index.Store(0)
 		next := c.leader(old)
@@ -491,7 +492,7 @@ func TestFault_MessageOfTwoLeaders(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		time.Sleep(100 * time.Millisecond)
-		close(log.goOn)
+		close(log.resume)
 		third := c.others(old, stale, next)[0]
 		if err := next.group.Transfer(t.Context(), third.name, third.progress); err != nil {
 			t.Fatal(err)
@@ -503,14 +504,15 @@ func TestFault_MessageOfTwoLeaders(t *testing.T) {
 		c.agree()
 	}, withConfig(func(c *group.Config) {
 		c.TrailingLogs = 1
-		s := &slowReads{LogStore: c.Stores.Log, goOn: make(chan struct{})}
+		s := &slowReads{LogStore: c.Stores.Log, resume: make(chan struct{})}
 		logs[c.Server] = s
 		c.Stores.Log = storage.NewLog(s, c.Stores.Log.Close, "memory", storage.NewGuard(time.Minute, func(err error) { t.Error(err) }))
 	}))
 }
 
 // VerifyLeader counts responses to requests that were sent before it was called. So it can verify a
-// deposed leader after another has acknowledged newer writes. A pulse cannot.
+// deposed leader after another has acknowledged newer writes. The group's
+// leadership check cannot.
 func TestFault_StaleVerifyLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		verified := false
@@ -547,7 +549,7 @@ func TestFault_StaleVerifyLeader(t *testing.T) {
 				return
 			}
 		}
-		t.Error("the library never verified a deposed leader: the reproduction is not one")
+		t.Error("unmodified hashicorp/raft never verified a deposed leader, so the test does not reproduce the defect")
 	})
 
 	bubble(t, 3, func(t *testing.T, c *cluster) {
@@ -567,7 +569,7 @@ func TestFault_StaleVerifyLeader(t *testing.T) {
 		}
 		next.mustPropose(place("newer"))
 		if old.group.Tenure() == nil {
-			t.Fatal("the old leader knows already: nothing is shown")
+			t.Fatal("setup: the old leader already knows that it was deposed")
 		}
 		go func() {
 			time.Sleep(5 * time.Millisecond)
@@ -576,7 +578,7 @@ func TestFault_StaleVerifyLeader(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		if p, err := old.group.Pulse(ctx, 0); err == nil {
-			t.Errorf("a deposed leader got the pulse %+v", p)
+			t.Errorf("a deposed leader passed the leadership check %+v, want an error", p)
 		}
 	})
 }
@@ -605,7 +607,7 @@ func TestRaft_CommitsOnlyOwnTerm(t *testing.T) {
 		s.rules.add(&rule{to: old.name, drop: true})
 		s.net.Delay(third.name, next.name, 10*time.Millisecond)
 		if got := s.leader(old); got != next {
-			t.Fatalf("%s leads, whose log is shorter", got.name)
+			t.Fatalf("got leader %s, want %s, whose log is longer", got.name, next.name)
 		}
 		// The third server gets the earlier term's entry, but not yet the entries after it.
 		for last := uint64(0); last != begun+1; last, _ = third.log.LastIndex() {
@@ -614,15 +616,15 @@ func TestRaft_CommitsOnlyOwnTerm(t *testing.T) {
 		rest := s.rules.add(&rule{from: next.name, to: third.name, kinds: []group.Message{rafttransport.Append}})
 		time.Sleep(200 * time.Millisecond)
 		if last, _ := third.log.LastIndex(); last != begun+1 || next.raft.State() != raft.Leader {
-			t.Fatalf("%s is %v, and the log of %s ends at %d", next.name, next.raft.State(), third.name, last)
+			t.Fatalf("%s is %v and the log of %s ends at %d, want Leader and %d", next.name, next.raft.State(), third.name, last, begun+1)
 		}
 		if got := next.raft.CommitIndex(); got > begun {
-			t.Errorf("%d is committed, before a majority has an entry of the leader's own term", got)
+			t.Errorf("commit index = %d before a majority has an entry of the leader's term, want at most %d", got, begun)
 		}
 		s.rules.remove(rest)
 		time.Sleep(time.Second)
 		if got := next.fsm.list(); next.raft.CommitIndex() <= begun+1 || len(got) != 1 {
-			t.Errorf("%d is committed and %v carried out, when a majority has one", next.raft.CommitIndex(), got)
+			t.Errorf("got commit index %d and applied %v, want the earlier term's entry committed", next.raft.CommitIndex(), got)
 		}
 	})
 }

@@ -28,7 +28,7 @@ func TestFeed_BuffersDuringRescan(t *testing.T) {
 			want = 0
 		}
 		if err != nil || gap != tt.gap || len(changes) != want {
-			t.Errorf("of %d entries there are %d, gap %v, %v; want %d, gap %v", tt.entries, len(changes), gap, err, want, tt.gap)
+			t.Errorf("after %d entries: got %d changes, gap %v, %v; want %d, gap %v", tt.entries, len(changes), gap, err, want, tt.gap)
 		}
 	}
 }

@@ -44,21 +44,21 @@ func TestGroup_Replicates(t *testing.T) {
 		l.mustPropose(join("m1"))
 		for i := range 200 {
 			if r := l.mustPropose(place(fmt.Sprint(i))); r.Verdict != placement.Done {
-				t.Fatalf("place %d: %v", i, r.Verdict)
+				t.Fatalf("place %d: got %v, want Done", i, r.Verdict)
 			}
 		}
 		if v := c.agree(); v.Term != l.group.Tenure().Term {
-			t.Errorf("the view has term %d, the tenure %d", v.Term, l.group.Tenure().Term)
+			t.Errorf("the view has term %d, want the tenure's %d", v.Term, l.group.Tenure().Term)
 		}
 		for _, n := range c.others(l) {
 			if _, err := n.propose(place("x")); !errors.Is(err, group.ErrNotLeader) {
 				t.Errorf("%s: propose: %v, want ErrNotLeader", n.name, err)
 			}
 			if _, err := n.group.Pulse(context.Background(), 0); !errors.Is(err, group.ErrNotLeader) {
-				t.Errorf("%s: pulse: %v, want ErrNotLeader", n.name, err)
+				t.Errorf("%s: leadership check: %v, want ErrNotLeader", n.name, err)
 			}
 			if leader, _ := n.group.Leader(); leader != l.name {
-				t.Errorf("%s takes %q for the leader", n.name, leader)
+				t.Errorf("%s: Leader = %q, want %q", n.name, leader, l.name)
 			}
 		}
 	})
@@ -105,7 +105,7 @@ func TestFailover_LAN(t *testing.T) {
 			judged = p50 // ten samples are too few for a p90
 		}
 		if judged > 1500*time.Millisecond {
-			t.Errorf("%s: %v, want under 1.5s", name, judged)
+			t.Errorf("%s: failover took %v, want under 1.5s", name, judged)
 		}
 	}
 }
@@ -222,7 +222,7 @@ func TestHeal_SlowWithoutGate(t *testing.T) {
 		}
 	})
 	if limit < 2*time.Second {
-		t.Errorf("the slowest took %v: the library's backoff is not what the gate is for", limit)
+		t.Errorf("the slowest recovery took %v, want at least 2s of Raft's backoff", limit)
 	}
 }
 
@@ -263,7 +263,7 @@ func TestBootstrap_SkipsLaterTerm(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		time.Sleep(time.Minute)
 		if c.nodes[0].group.Tenure() != nil {
-			t.Error("it leads")
+			t.Error("the server bootstrapped and leads, want no leader")
 		}
 	}, withTerm(t, 2))
 }
@@ -292,7 +292,7 @@ func TestGroup_RestartWithNewAddresses(t *testing.T) {
 		}
 		r := c.leader(nil).mustPropose(place("1"))
 		if r.Verdict != placement.Done {
-			t.Errorf("place: %v", r.Verdict)
+			t.Errorf("place: got %v, want Done", r.Verdict)
 		}
 		c.agree()
 	})
@@ -309,7 +309,7 @@ func TestSnapshot_SentAfterCompaction(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		if first, _ := l.disk.FirstIndex(); first < 200 {
-			t.Fatalf("the log still begins at %d: nothing was compacted", first)
+			t.Fatalf("the log starts at %d, want it compacted to at least 200", first)
 		}
 		c.isolate(behind, false)
 		v := c.agree()
@@ -337,14 +337,14 @@ func TestGroup_StopsOnStalledDisk(t *testing.T) {
 		for {
 			if stopped, _ := l.stops(); len(stopped) > 0 {
 				if !errors.Is(stopped[0], storage.ErrStalled) {
-					t.Errorf("stopped by %v", stopped[0])
+					t.Errorf("stopped by %v, want ErrStalled", stopped[0])
 				}
 				break
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
 		if took := time.Since(begin); took > group.LAN.Stall+time.Second {
-			t.Errorf("the server was stopped after %v", took)
+			t.Errorf("the server stopped after %v, want within a second of %v", took, group.LAN.Stall)
 		}
 		// Its process would have exited by now. The others continue.
 		c.net.Reset(l.name)
@@ -375,7 +375,7 @@ func TestGroup_StopsOnBadEntry(t *testing.T) {
 		_, err := l.group.Propose(context.Background(), []byte{0xff})
 		var unknown *group.UnknownError
 		if !errors.As(err, &unknown) {
-			t.Errorf("a command that cannot be decoded: %v", err)
+			t.Errorf("undecodable command: got %v, want an UnknownError", err)
 		}
 		if stopped, _ := l.stops(); len(stopped) != 1 {
 			t.Errorf("stopped by %v, want once", stopped)
@@ -400,11 +400,11 @@ func TestPropose_FullQueue(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		if _, err := l.propose(place("1")); !errors.Is(err, group.ErrQueueFull) {
-			t.Errorf("when it is full: %v, want ErrQueueFull", err)
+			t.Errorf("Propose into a full queue = %v, want ErrQueueFull", err)
 		}
 		for range 2 {
 			if err := <-done; err != nil {
-				t.Errorf("when there is room: %v", err)
+				t.Errorf("ProposeAll into a queue with space = %v, want nil", err)
 			}
 		}
 		l.disk.Slow(0)
@@ -431,7 +431,7 @@ func TestPropose_CanceledWhileQueued(t *testing.T) {
 		_, err := l.group.Propose(ctx, encode(t, join("late")))
 		var unknown *group.UnknownError
 		if !errors.Is(err, context.DeadlineExceeded) || errors.As(err, &unknown) {
-			t.Errorf("a command that waited: %v, want the deadline alone", err)
+			t.Errorf("queued command: got %v, want DeadlineExceeded and no UnknownError", err)
 		}
 		for range 2 {
 			if err := <-results; err != nil {
@@ -440,7 +440,7 @@ func TestPropose_CanceledWhileQueued(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second)
 		if v := c.agree(); v.Roster.Find("late") != nil || v.Index == before {
-			t.Error("a refused command was carried out")
+			t.Error("want the two earlier commands applied, and not the canceled one")
 		}
 	})
 }
@@ -472,12 +472,12 @@ func TestLeadershipCheck_CoversCommits(t *testing.T) {
 			t.Fatal(err)
 		}
 		if p.Index < r.Index || p.Tenure != l.group.Tenure() || time.Duration(p.T0) < before.Sub(epoch) {
-			t.Errorf("pulse %+v after a command at %d", p, r.Index)
+			t.Errorf("got leadership check %+v, want one of this tenure that covers index %d", p, r.Index)
 		}
-		// A pulse with a delay shares the next batch, or causes its own if there is none.
+		// A delayed check shares the next batch, or causes its own if there is none.
 		begin := time.Now()
 		if _, err := l.group.Pulse(context.Background(), 500*time.Millisecond); err != nil || time.Since(begin) != 500*time.Millisecond {
-			t.Errorf("a patient pulse came after %v, %v", time.Since(begin), err)
+			t.Errorf("a delayed leadership check returned after %v, %v; want 500ms", time.Since(begin), err)
 		}
 		begin = time.Now()
 		go func() {
@@ -485,7 +485,7 @@ func TestLeadershipCheck_CoversCommits(t *testing.T) {
 			l.mustPropose(place("1"))
 		}()
 		if _, err := l.group.Pulse(context.Background(), 500*time.Millisecond); err != nil || time.Since(begin) != 100*time.Millisecond {
-			t.Errorf("a patient pulse came after %v with a command at 100ms, %v", time.Since(begin), err)
+			t.Errorf("a delayed leadership check returned after %v, %v; want it to share the batch at 100ms", time.Since(begin), err)
 		}
 	})
 }
@@ -497,10 +497,10 @@ func TestLeadershipCheck_CoversFollowers(t *testing.T) {
 		l := c.leader(nil)
 		l.mustPropose(join("m1"))
 		at, busy := c.agree().Index, make(chan struct{})
-		goOn := sync.OnceFunc(func() { close(busy) })
+		resume := sync.OnceFunc(func() { close(busy) })
 		var tasks sync.WaitGroup
 		defer tasks.Wait()
-		defer goOn()
+		defer resume()
 		tasks.Go(func() { // keep the leader from applying later entries
 			_, _ = l.group.Await(t.Context(), func(v *snapshot.View) bool {
 				if v.Index > at {
@@ -521,15 +521,15 @@ func TestLeadershipCheck_CoversFollowers(t *testing.T) {
 			return e.Phase != placement.Absent
 		})
 		if err != nil || l.group.View().Index >= shown.Index {
-			t.Fatalf("the follower is at %d, the leader at %d, %v: nothing is shown", shown.Index, l.group.View().Index, err)
+			t.Fatalf("setup: the follower is at %d and the leader at %d, %v; want the follower ahead", shown.Index, l.group.View().Index, err)
 		}
 		tasks.Go(func() {
 			if p, err := l.group.Pulse(t.Context(), 0); err != nil || p.Index < shown.Index {
-				t.Errorf("a read that begins now is answered from index %d on, %v; a follower has shown %d", p.Index, err, shown.Index)
+				t.Errorf("the leadership check returned index %d, %v; want at least the follower's %d", p.Index, err, shown.Index)
 			}
 		})
 		synctest.Wait()
-		goOn()
+		resume()
 	})
 }
 
@@ -557,12 +557,12 @@ func TestClock_RecoversFromJumpAhead(t *testing.T) {
 				l.mustPropose(place("1"))
 			}
 			if b, blocked := l.group.View().Block(m1); blocked {
-				t.Errorf("next tenure: %t: a block of one second is there after two: %+v at %d", nextTenure, b, l.group.View().Time)
+				t.Errorf("next tenure = %t: a block of 1s remains after 2s: %+v at time %d", nextTenure, b, l.group.View().Time)
 			}
 			time.Sleep(3 * time.Minute)
 			l.mustPropose(place("1"))
 			if at, now := l.group.View().Time, uint64(time.Now().UnixMilli()); at > now || at+1000 < now {
-				t.Errorf("next tenure: %t: three minutes later the replicated clock is at %d, the time of day is %d", nextTenure, at, now)
+				t.Errorf("next tenure = %t: the replicated clock is at %d after 3 min, want within 1s before the wall clock's %d", nextTenure, at, now)
 			}
 		})
 	}
@@ -601,7 +601,8 @@ func TestGroup_PromotesNonVoter(t *testing.T) {
 		l.mustPropose(place("after"))
 		c.agree()
 	}, withConfig(func(c *group.Config) {
-		if c.Founders = c.Founders[:3]; c.Server == "s4" {
+		c.Founders = c.Founders[:3]
+		if c.Server == "s4" {
 			c.Founders = nil
 		}
 	}))
@@ -620,7 +621,7 @@ func TestTransfer_IsFast(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 		if took := time.Since(begin); took > 200*time.Millisecond {
-			t.Errorf("the transfer took %v", took)
+			t.Errorf("the transfer took %v, want at most 200ms", took)
 		}
 		to.mustPropose(place("1"))
 		c.agree()
@@ -630,7 +631,7 @@ func TestTransfer_IsFast(t *testing.T) {
 // A transfer fails if its target dies as it is told to lead. Commands wait until Raft accepts them
 // again, even if the transfer's caller has given up.
 func TestTransfer_FailureKeepsTenure(t *testing.T) {
-	for _, patience := range []time.Duration{time.Minute, 100 * time.Millisecond} {
+	for _, timeout := range []time.Duration{time.Minute, 100 * time.Millisecond} {
 		var vanish func()
 		bubble(t, 3, func(t *testing.T, c *cluster) {
 			l := c.leader(nil)
@@ -638,19 +639,19 @@ func TestTransfer_FailureKeepsTenure(t *testing.T) {
 			to := c.others(l)[0]
 			vanish = func() { c.isolate(to, true) }
 			begin := time.Now()
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			if err := l.group.Transfer(ctx, to.name, to.progress); err == nil {
-				t.Error("the leadership went to a server that is cut off")
+				t.Error("Transfer to a partitioned server succeeded, want an error")
 			}
 			l.mustPropose(place("1"))
 			if took := time.Since(begin); took > c.timing.Election {
-				t.Errorf("the next command was taken after %v", took)
+				t.Errorf("the next command committed after %v, want at most %v", took, c.timing.Election)
 			}
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			if len(l.tenures) != 1 {
-				t.Errorf("the leader had tenures in the terms %v", l.tenures)
+				t.Errorf("got tenures in terms %v, want one", l.tenures)
 			}
 		}, withConfig(func(c *group.Config) {
 			inner := c.Intercept
@@ -676,7 +677,7 @@ func TestTransfer_ConcurrentKeepsTenure(t *testing.T) {
 		for range 2 {
 			tasks.Go(func() {
 				if err := l.group.Transfer(t.Context(), to.name, to.progress); err == nil {
-					t.Error("the leadership went to a server that does not hear of it")
+					t.Error("Transfer succeeded without a TimeoutNow, want an error")
 				}
 			})
 		}
@@ -689,7 +690,7 @@ func TestTransfer_ConcurrentKeepsTenure(t *testing.T) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if len(l.tenures) != 1 {
-			t.Errorf("the leader had tenures in the terms %v", l.tenures)
+			t.Errorf("got tenures in terms %v, want one", l.tenures)
 		}
 	})
 }
@@ -700,7 +701,7 @@ func TestClose_EndsTenure(t *testing.T) {
 		g := l.group
 		l.close()
 		if tenure := g.Tenure(); tenure != nil {
-			t.Errorf("after Close it has the tenure of term %d", tenure.Term)
+			t.Errorf("got a tenure of term %d after Close, want none", tenure.Term)
 		}
 	})
 }
@@ -715,7 +716,7 @@ func TestClose_AbortsSnapshot(t *testing.T) {
 		begin := time.Now()
 		l.close() // with a timeout of ten seconds
 		if took := time.Since(begin); took > 10*time.Second {
-			t.Errorf("it took %v", took)
+			t.Errorf("Close took %v, want at most 10s", took)
 		}
 	}, func(c *cluster) {
 		c.before = func(what string) error {
@@ -754,39 +755,39 @@ func TestTenure_LostAndRegainedUnnoticed(t *testing.T) {
 			}
 			synctest.Wait()
 			if l.group.Tenure() != old || old.Context().Err() != nil {
-				t.Fatal("the server has seen that it lost its leadership: nothing is shown")
+				t.Fatal("setup: the server already noticed that it lost leadership")
 			}
 			if proposes {
 				// A proposal in the old tenure detects its end and has no effect.
 				if r, err := l.propose(join("m2")); !errors.Is(err, group.ErrNotLeader) {
-					t.Errorf("a command of the former tenure: %+v, %v", r, err)
+					t.Errorf("Propose in the previous tenure = %+v, %v; want ErrNotLeader", r, err)
 				}
 				if p, err := l.group.Pulse(context.Background(), 0); !errors.Is(err, group.ErrNotLeader) {
-					t.Errorf("a pulse of the former tenure: %+v, %v", p, err)
+					t.Errorf("leadership check in the previous tenure = %+v, %v; want ErrNotLeader", p, err)
 				}
 			}
 			close(free)
 			free = nil
 			time.Sleep(time.Second)
 			if old.Context().Err() == nil {
-				t.Error("the former tenure goes on")
+				t.Error("the previous tenure's context is not canceled")
 			}
 			now := l.group.Tenure()
 			if now == nil || now == old || now.Term <= old.Term || now.Start <= old.Start || l.firstView().Roster.Find("m1") == nil {
-				t.Fatalf("proposes %t: the tenure is %+v, was %+v", proposes, now, old)
+				t.Fatalf("proposes = %t: got tenure %+v, want a later one than %+v that starts with m1", proposes, now, old)
 			}
 			l.mu.Lock()
 			begun := slices.Clone(l.tenures)
 			l.mu.Unlock()
 			if !slices.Equal(begun, []uint64{old.Term, now.Term}) {
-				t.Errorf("the tenures of the terms %v have begun, want %d and %d", begun, old.Term, now.Term)
+				t.Errorf("got tenures in terms %v, want %d and %d", begun, old.Term, now.Term)
 			}
 			if p, err := l.group.Pulse(context.Background(), 0); err != nil || p.Tenure != now {
-				t.Errorf("a pulse: %+v, %v", p, err)
+				t.Errorf("leadership check = %+v, %v; want one of the new tenure", p, err)
 			}
 			l.mustPropose(place("1"))
 			if c.agree().Roster.Find("m2") != nil {
-				t.Error("a command of the former tenure was carried out")
+				t.Error("a command of the previous tenure was applied")
 			}
 		}, withConfig(func(c *group.Config) {
 			if free == nil {
@@ -814,7 +815,7 @@ func TestTenure_ReleasesInitialView(t *testing.T) {
 		l.mustPropose(place("1"))
 		runtime.GC()
 		if v := first.Value(); v != nil {
-			t.Errorf("the state as of index %d is kept, at %d", v.Index, l.group.View().Index)
+			t.Errorf("the view of index %d is still reachable at index %d, want it collected", v.Index, l.group.View().Index)
 		}
 	})
 }
@@ -833,12 +834,12 @@ func TestTenure_RejectsStaleProposal(t *testing.T) {
 			}
 			c.leader(way[0])
 		}
-		outcomes, err := l.group.ProposeAll(hesitant{old.Context()}, [][]byte{encode(t, &fsm.Expire{Incarnation: inc})})
+		outcomes, err := l.group.ProposeAll(slowDoneContext{old.Context()}, [][]byte{encode(t, &fsm.Expire{Incarnation: inc})})
 		if err == nil {
-			t.Errorf("the outcome is %+v, and it is to be refused", outcomes)
+			t.Errorf("ProposeAll with the previous tenure's context = %+v, want an error", outcomes)
 		}
 		if m := c.agree().Incarnation(inc); !m.State.Alive() {
-			t.Error("the member has ended")
+			t.Error("the previous tenure's expiry ended the member")
 		}
 	})
 }
@@ -865,7 +866,7 @@ func TestTenure_RejectsStalePromotion(t *testing.T) {
 		}
 		c.leader(next)
 		if err := l.group.Promote(old.Context(), gone.name); err == nil {
-			t.Error("a server that was removed has a vote again")
+			t.Error("Promote with the previous tenure's context succeeded, want an error")
 		}
 		if n := len(l.group.Servers()); n != 2 {
 			t.Errorf("%d servers, want 2", n)
@@ -894,18 +895,18 @@ func TestTenure_TwoInOneTerm(t *testing.T) {
 		l = c.leader(nil)
 		now := l.group.Tenure()
 		if now == old || now.Term != old.Term {
-			t.Fatalf("the tenure is %+v, was %+v: nothing is shown", now, old)
+			t.Fatalf("setup: got tenure %+v, want a new one in the term of %+v", now, old)
 		}
 		if l.firstView().Incarnation(inc).State.Alive() && !c.agree().Incarnation(inc).State.Alive() {
-			t.Error("a member that was alive when the second tenure began was ended by the first")
+			t.Error("the first tenure expired a member that was alive when the second began")
 		}
 	})
 }
 
-// hesitant is a context whose Done method waits until all other goroutines are blocked.
-type hesitant struct{ context.Context }
+// slowDoneContext is a context whose Done method waits until all other goroutines are blocked.
+type slowDoneContext struct{ context.Context }
 
-func (h hesitant) Done() <-chan struct{} {
+func (h slowDoneContext) Done() <-chan struct{} {
 	synctest.Wait()
 	return h.Context.Done()
 }
@@ -931,9 +932,9 @@ func (n *node) fill(identities int) {
 	}
 }
 
-// snapshotOnItsWay makes the leader send a follower a snapshot, and returns both servers while the
+// startSnapshotTransfer makes the leader send a follower a snapshot, and returns both servers while the
 // transfer is in progress.
-func (c *cluster) snapshotOnItsWay() (l, victim *node) {
+func (c *cluster) startSnapshotTransfer() (l, victim *node) {
 	c.t.Helper()
 	l = c.leader(nil)
 	victim = c.others(l)[0]
@@ -952,12 +953,12 @@ func (c *cluster) snapshotOnItsWay() (l, victim *node) {
 		}
 		time.Sleep(time.Millisecond)
 	}
-	c.t.Fatal("no snapshot is sent")
+	c.t.Fatal("no snapshot transfer started within 5s")
 	return nil, nil
 }
 
-// slowSnapshots keeps logs short, so that a follower that was away needs a snapshot.
-var slowSnapshots = withConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 })
+// shortLogs keeps logs short, so that a follower that was away needs a snapshot.
+var shortLogs = withConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 })
 
 // The follower's main goroutine reads the snapshot, and the leader's replication goroutine writes
 // it. Neither may wait for TCP retransmissions once the network has healed. An outage of 4.1 s
@@ -971,7 +972,7 @@ func TestHeal_DuringSnapshotTransfer(t *testing.T) {
 		for _, outage := range []time.Duration{200 * time.Millisecond, 450 * time.Millisecond, 700 * time.Millisecond, 1300 * time.Millisecond, 4100 * time.Millisecond, 30 * time.Second} {
 			var took []time.Duration
 			for range longtest.Rounds(6, 2) {
-				l, victim := c.snapshotOnItsWay()
+				l, victim := c.startSnapshotTransfer()
 				c.isolate(victim, true)
 				c.net.Delay(hostOf(c.address[l.name]), hostOf(c.address[victim.name]), 0)
 				time.Sleep(outage)
@@ -985,7 +986,7 @@ func TestHeal_DuringSnapshotTransfer(t *testing.T) {
 				t.Errorf("outage %v: caught up after %v, want under 1s", outage, limit)
 			}
 		}
-	}, slowSnapshots)
+	}, shortLogs)
 }
 
 // A follower that is receiving a snapshot from a dead leader is needed for the next election.
@@ -997,7 +998,7 @@ func TestFailover_DuringSnapshotTransfer(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		c.leader(nil).fill(20_000)
 		for range longtest.Rounds(8, 3) {
-			l, victim := c.snapshotOnItsWay()
+			l, victim := c.startSnapshotTransfer()
 			c.isolate(l, true)
 			begin := time.Now()
 			c.leader(l).mustPropose(join("m"))
@@ -1006,10 +1007,10 @@ func TestFailover_DuringSnapshotTransfer(t *testing.T) {
 			c.isolate(l, false)
 			c.agree()
 		}
-	}, slowSnapshots)
+	}, shortLogs)
 	t.Logf("failover: %v", took)
 	if limit := percentile(took, 100); limit > 3*time.Second {
-		t.Errorf("another leader after %v, want under 3s", limit)
+		t.Errorf("the failover took %v, want under 3s", limit)
 	}
 }
 
@@ -1024,13 +1025,13 @@ func TestFailover_CandidateGetsSnapshot(t *testing.T) {
 		l.mustPropose(join("m1"))
 		time.Sleep(2 * c.timing.Election) // only the other two have learned of it
 		if err := l.group.BeginSnapshot(victim.name); err == nil {
-			t.Fatal("half a snapshot was taken")
+			t.Fatal("setup: a truncated snapshot was accepted")
 		}
 		c.isolate(l, true)
 		begin := time.Now()
 		c.leader(l).mustPropose(join("m2"))
 		if took := time.Since(begin); took > 5*time.Second {
-			t.Errorf("another leader after %v", took)
+			t.Errorf("the failover took %v, want at most 5s", took)
 		}
 	})
 }
@@ -1043,18 +1044,18 @@ func TestSnapshot_SlowTransferIsNotAborted(t *testing.T) {
 	}
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		c.leader(nil).fill(40_000)
-		l, victim := c.snapshotOnItsWay()
+		l, victim := c.startSnapshotTransfer()
 		before := c.rules.snapshots.Load()
 		c.net.Delay(hostOf(c.address[l.name]), hostOf(c.address[victim.name]), 400*time.Millisecond)
 		begin := time.Now()
 		c.agree()
 		if took := time.Since(begin); took < c.timing.Transport+time.Second {
-			t.Errorf("it took %v: not slow", took)
+			t.Errorf("setup: the transfer took %v, want longer than the transport's timeout", took)
 		}
 		if n := c.rules.snapshots.Load() - before; n != 0 {
-			t.Errorf("the snapshot was sent %d times more", n)
+			t.Errorf("the snapshot was resent %d times, want 0", n)
 		}
-	}, slowSnapshots)
+	}, shortLogs)
 }
 
 // bottleneck limits the bandwidth to one server from all others, across all connections. Excess
@@ -1115,7 +1116,7 @@ func TestHeal_SlowLink(t *testing.T) {
 				least = b.carried
 			}
 			if b.carried > 2*least {
-				t.Errorf("%d KiB/s: %d KiB were sent, and %d would have done", rate>>10, b.carried>>10, least>>10)
+				t.Errorf("%d KiB/s: %d KiB were sent, want at most twice the %d of a fast link", rate>>10, b.carried>>10, least>>10)
 			}
 		}, func(c *cluster) { c.net.Late = b.late })
 	}
@@ -1141,7 +1142,8 @@ type deadEnd struct {
 // Write discards everything from the start of a snapshot on, if this connection is to die.
 func (d *deadEnd) Write(b []byte) (int, error) {
 	const installSnapshot = 2 // the RPC type in hashicorp/raft's net_transport.go
-	if d.dead = d.dead || len(b) > 1 && b[0] == installSnapshot && d.left.Add(-1) >= 0; d.dead {
+	d.dead = d.dead || len(b) > 1 && b[0] == installSnapshot && d.left.Add(-1) >= 0
+	if d.dead {
 		return len(b), nil
 	}
 	return d.Conn.Write(b)
@@ -1167,10 +1169,10 @@ func TestSnapshot_ResentOnDeadConnection(t *testing.T) {
 		c.isolate(victim, false)
 		c.agree()
 		if took := time.Since(begin); took > c.timing.Transport+2*time.Second {
-			t.Errorf("it took %v", took)
+			t.Errorf("caught up after %v, want within 2s of the transport's timeout", took)
 		}
 		if n := c.rules.snapshots.Load() - before; left.Load() >= 1 || n < 2 {
-			t.Errorf("%d snapshots were sent", n)
+			t.Errorf("%d snapshots were sent, want one on the dead connection and at least one more", n)
 		}
 	}, withConfig(func(c *group.Config) {
 		c.SnapshotEntries, c.TrailingLogs = 100, 10
@@ -1185,7 +1187,7 @@ func TestSnapshot_AbortedForRemovedPeer(t *testing.T) {
 	}
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		c.leader(nil).fill(40_000)
-		l, victim := c.snapshotOnItsWay()
+		l, victim := c.startSnapshotTransfer()
 		c.isolate(victim, true)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -1196,9 +1198,9 @@ func TestSnapshot_AbortedForRemovedPeer(t *testing.T) {
 		before := c.rules.sentTo(victim.name)
 		time.Sleep(10 * time.Second)
 		if n := c.rules.sentTo(victim.name) - before; n > 0 {
-			t.Errorf("%d messages to it", n)
+			t.Errorf("%d messages were sent to the removed server, want 0", n)
 		}
-	}, slowSnapshots)
+	}, shortLogs)
 }
 
 // An abandoned snapshot still arrives once TCP retransmits it. By then the follower has newer
@@ -1230,7 +1232,7 @@ func TestSnapshot_LateArrivalIsIgnored(t *testing.T) {
 			t.Errorf("the follower went back from %d to %d, and its log ends at %d", r.Index, at, last)
 		}
 		if stopped, reopen := healed.stops(); len(stopped)+len(reopen) > 0 {
-			t.Errorf("it asked to be stopped for %v, to be opened again for %v", stopped, reopen)
+			t.Errorf("got Stop for %v and Reopen for %v, want neither", stopped, reopen)
 		}
 		c.isolate(third, false)
 		c.isolate(l, true)
@@ -1262,7 +1264,7 @@ func TestSnapshot_ConflictAtNextIndex(t *testing.T) {
 		c.isolate(healed, false)
 		c.agree()
 		if last, _ := healed.disk.LastIndex(); last != 0 {
-			t.Fatalf("its log reaches %d: nothing is shown", last)
+			t.Fatalf("setup: the log ends at %d, want it empty after the snapshot", last)
 		}
 
 		alone := c.rules.add(&rule{from: healed.name, kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, drop: true})
@@ -1284,10 +1286,10 @@ func TestSnapshot_ConflictAtNextIndex(t *testing.T) {
 		next.mustPropose(join("m"))
 		c.agree()
 		if took, n := time.Since(begin), c.rules.snapshots.Load()-before; took > time.Second || n > 0 {
-			t.Errorf("it took %v and %d snapshots", took, n)
+			t.Errorf("catching up took %v and %d snapshots, want at most 1s and 0", took, n)
 		}
 		if _, reopen := healed.stops(); len(reopen) > 0 {
-			t.Errorf("it is to be opened again for %v", reopen)
+			t.Errorf("got Reopen for %v, want none", reopen)
 		}
 	}, withConfig(func(c *group.Config) { c.TrailingLogs = 1 }))
 }
@@ -1304,7 +1306,7 @@ func TestSnapshot_UnrestorableBlocksAppends(t *testing.T) {
 		old = victim.name
 		l.mustPropose(&fsm.RegisterServer{Server: snapshot.Server{Name: l.name, Incarnation: l.name, FeatureLevel: later}})
 		if r := l.mustPropose(&fsm.SetFeatureLevel{Level: later}); r.Verdict != placement.Done {
-			t.Fatal(r.Verdict)
+			t.Fatalf("SetFeatureLevel: got %v, want Done", r.Verdict)
 		}
 		victim.kill()
 		victim.start()
@@ -1318,15 +1320,16 @@ func TestSnapshot_UnrestorableBlocksAppends(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		if stopped, _ := victim.stops(); len(stopped) == 0 || !errors.Is(stopped[0], fsm.ErrFeatureLevel) {
-			t.Errorf("it asked to be stopped for %v", stopped)
+			t.Errorf("stopped by %v, want ErrFeatureLevel", stopped)
 		}
 		first, _ := l.disk.FirstIndex() // it may have received the next entry before the compaction
 		if last, _ := victim.disk.LastIndex(); last >= first {
-			t.Errorf("its log goes to %d, and the leader's begins at %d", last, first)
+			t.Errorf("the follower's log ends at %d, want before the leader's first index %d", last, first)
 		}
 	}, withConfig(func(c *group.Config) {
 		c.SnapshotEntries, c.TrailingLogs = 100, 10
-		if c.FeatureLevel = later; c.Server == old {
+		c.FeatureLevel = later
+		if c.Server == old {
 			c.FeatureLevel = fsm.FeatureLevel
 		}
 	}))
@@ -1336,10 +1339,10 @@ func TestSnapshot_UnrestorableBlocksAppends(t *testing.T) {
 func TestVote_RetriedAfterPeerRestart(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
-		asks, peer := c.others(l)[0], c.others(l)[1]
+		candidate, peer := c.others(l)[0], c.others(l)[1]
 		answers := make(chan error)
 		for range 10 {
-			go func() { answers <- asks.group.PreVote(peer.name) }()
+			go func() { answers <- candidate.group.PreVote(peer.name) }()
 		}
 		for range 10 {
 			if err := <-answers; err != nil {
@@ -1349,7 +1352,7 @@ func TestVote_RetriedAfterPeerRestart(t *testing.T) {
 		peer.kill()
 		peer.start()
 		c.agree()
-		if err := asks.group.PreVote(peer.name); err != nil {
+		if err := candidate.group.PreVote(peer.name); err != nil {
 			t.Error(err)
 		}
 	})

@@ -33,7 +33,7 @@ func TestIdle_FollowersLearnCommitIndex(t *testing.T) {
 			begin := time.Now()
 			c.await(n, index)
 			if d := time.Since(begin); d > limit {
-				t.Errorf("%s learns after %v what is committed, want %v at most", n.name, d, limit)
+				t.Errorf("%s learned the commit index after %v, want at most %v", n.name, d, limit)
 			}
 		}
 		for range 20 {

@@ -46,12 +46,13 @@ func TestAppend_LateArrivalLeavesNoGap(t *testing.T) {
 		for i := first; i <= last; i++ {
 			var e raft.Log
 			if late.disk.GetLog(i, &e) != nil {
-				t.Fatalf("its log has entries %d to %d, and %d is missing", first, last, i)
+				t.Fatalf("the log spans %d to %d, but lacks entry %d", first, last, i)
 			}
 		}
 	}, withConfig(func(c *group.Config) {
 		c.SnapshotEntries, c.TrailingLogs = 100, 10
-		if c.Founders = c.Founders[:3]; c.Server == "s4" {
+		c.Founders = c.Founders[:3]
+		if c.Server == "s4" {
 			c.Founders = nil
 		}
 	}))

@@ -29,7 +29,7 @@ func TestTimeoutNow_LateArrivalIsIgnored(t *testing.T) {
 		})
 		var unknown *group.UnknownError
 		if !errors.As(err, &unknown) {
-			t.Fatalf("transfer: %v", err)
+			t.Fatalf("Transfer = %v, want an UnknownError", err)
 		}
 		time.Sleep(4 * time.Second) // TCP retransmits after 0.2, 0.6, 1.4, 3.0 and 6.2 s
 		c.isolate(victim, false)
@@ -37,11 +37,11 @@ func TestTimeoutNow_LateArrivalIsIgnored(t *testing.T) {
 		c.agree()
 		tenure := l.group.Tenure()
 		if tenure == nil {
-			t.Fatal("it does not lead")
+			t.Fatal("setup: the leader lost its tenure")
 		}
 		time.Sleep(20 * time.Second)
 		if l.group.Tenure() != tenure {
-			t.Errorf("%s led, and %s leads now", l.name, c.leader(nil).name)
+			t.Errorf("the tenure of %s ended and %s leads, want no change", l.name, c.leader(nil).name)
 		}
 	})
 }
@@ -64,15 +64,15 @@ func TestTimeoutNow_IgnoredDuringStartup(t *testing.T) {
 			}
 			c.rules.clear()
 			time.Sleep(c.timing.Election / 2)
-			close(log.goOn)
+			close(log.resume)
 		}()
 		victim.start()
 		time.Sleep(2 * time.Second)
 		if l.group.Tenure() != tenure {
-			t.Errorf("%s led, and %s leads now", l.name, c.leader(nil).name)
+			t.Errorf("the tenure of %s ended and %s leads, want no change", l.name, c.leader(nil).name)
 		}
 	}, withConfig(func(c *group.Config) {
-		log = &slowReads{LogStore: c.Stores.Log, goOn: make(chan struct{})}
+		log = &slowReads{LogStore: c.Stores.Log, resume: make(chan struct{})}
 		last, _ := log.LastIndex()
 		log.index.Store(last) // zero except after a restart
 		c.Stores.Log = storage.NewLog(log, c.Stores.Log.Close, "memory", storage.NewGuard(time.Minute, func(err error) { t.Error(err) }))

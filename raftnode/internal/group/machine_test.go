@@ -53,18 +53,18 @@ func TestMachine_KeepsViewOfEndedMember(t *testing.T) {
 	at, ok := m.events.After(4)
 	var one [1]events.Event
 	if n, _, read := m.events.Read(at, one[:]); !ok || !read || n != 1 || one[0].Type != events.MemberEnded || one[0].Detail.Owned != 100 {
-		t.Fatalf("behind 4 comes %+v", one[0])
+		t.Fatalf("got event %+v after index 4, want the end of a member that owned 100", one[0])
 	}
 	n := 0
 	if v := m.events.View(at); v == nil || v.Index != 5 {
-		t.Fatalf("the view is %v", v)
+		t.Fatalf("got view %v, want that of index 5", v)
 	}
 	m.events.View(at).ScanEnded(a, 0, 1<<30, func(placement.Identity, placement.Entry) bool { n++; return true })
 	if n != 100 {
-		t.Errorf("%d are found of 100", n)
+		t.Errorf("ScanEnded found %d placements, want 100", n)
 	}
 	if v := m.view.Load(); v.Index != index || v.Owned(a) != 0 {
-		t.Errorf("the newest view is that of %d, and a owns %d in it", v.Index, v.Owned(a))
+		t.Errorf("the newest view has index %d and a owns %d, want %d and 0", v.Index, v.Owned(a), index)
 	}
 }
 
@@ -89,15 +89,15 @@ func TestMachine_RecordsTimes(t *testing.T) {
 		out, err := outputOf(r)
 		timed, ok := r.(*timedOutput)
 		if err != nil || out.Index != uint64(i+1) || !ok {
-			t.Fatalf("entry %d: %v, %v", i, r, err)
+			t.Fatalf("entry %d: got %v, %v; want a timedOutput of that index", i, r, err)
 		}
 		if timed.began.Before(at) || !timed.published.After(timed.began) || timed.published.After(time.Now()) {
-			t.Errorf("entry %d: begun with %v, published %v", i, timed.began.Sub(before), timed.published.Sub(before))
+			t.Errorf("entry %d: started at %v and published at %v, want times in log order", i, timed.began.Sub(before), timed.published.Sub(before))
 		}
 		at = timed.began
 	}
 	if responses[3] != nil {
-		t.Errorf("what is no command has the response %v", responses[3])
+		t.Errorf("a no-op entry got the response %v, want nil", responses[3])
 	}
 }
 
@@ -112,10 +112,10 @@ func TestMachine_StopsOnNewerSnapshot(t *testing.T) {
 	}
 	b.Bytes()[len("BERTHSNP")]++ // the format version
 	if err := m.Restore(io.NopCloser(&b)); !errors.Is(err, fsm.ErrFeatureLevel) || !errors.Is(stopped, fsm.ErrFeatureLevel) {
-		t.Errorf("%v, and the server is stopped for %v", err, stopped)
+		t.Errorf("newer snapshot: got %v and stop %v, want ErrFeatureLevel for both", err, stopped)
 	}
 	stopped = nil
-	if err := m.Restore(io.NopCloser(strings.NewReader("damaged on its way"))); err == nil || stopped != nil {
-		t.Errorf("%v, and the server is stopped for %v", err, stopped)
+	if err := m.Restore(io.NopCloser(strings.NewReader("corrupted in flight"))); err == nil || stopped != nil {
+		t.Errorf("corrupt snapshot: got %v and stop %v, want an error and no stop", err, stopped)
 	}
 }

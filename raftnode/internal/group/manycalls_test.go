@@ -43,6 +43,6 @@ func TestBatcher_WithdrawInConstantTime(t *testing.T) {
 		return least
 	}
 	if none, many := took(0), took(20_000); many > 50*none {
-		t.Errorf("it takes %v, and %v when 20,000 others wait", none, many)
+		t.Errorf("withdrawing takes %v alone and %v with 20,000 waiters, want at most 50 times as long", none, many)
 	}
 }

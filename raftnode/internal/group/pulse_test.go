@@ -6,8 +6,7 @@ import (
 	"time"
 )
 
-// A pulse finishes in time if there is no batch to share and its deadline is shorter than its
-// delay.
+// A check finishes in time if it has no batch to share and its deadline is shorter than its delay.
 func TestLeadershipCheck_ShortDeadline(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -19,7 +18,7 @@ func TestLeadershipCheck_ShortDeadline(t *testing.T) {
 	})
 }
 
-// A pulse that is canceled before it is proposed leaves nothing behind.
+// A check that is canceled before it is proposed leaves nothing behind.
 func TestLeadershipCheck_CancelLeaksNothing(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -27,11 +26,11 @@ func TestLeadershipCheck_CancelLeaksNothing(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			time.AfterFunc(10*time.Millisecond, cancel)
 			if _, err := l.group.Pulse(ctx, 500*time.Millisecond); err == nil {
-				t.Error("a pulse that was given up was proposed")
+				t.Error("a canceled leadership check succeeded, want an error")
 			}
 		}
 		if n := l.group.PulsesWaiting(); n != 0 {
-			t.Errorf("%d pulses wait for which nobody does", n)
+			t.Errorf("%d canceled leadership checks remain queued, want 0", n)
 		}
 	})
 }

@@ -18,7 +18,7 @@ func TestSnapshot_CatchUpUnderLoad(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	const patience = 3 * time.Minute
+	const timeout = 3 * time.Minute
 	var b bottleneck
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.leader(nil)
@@ -42,16 +42,16 @@ func TestSnapshot_CatchUpUnderLoad(t *testing.T) {
 		b.narrow(hostOf(c.address[victim.name]), 128<<10)
 		c.isolate(victim, false)
 		begin := time.Now()
-		for time.Since(begin) < patience && victim.group.View().Index+50 < l.group.View().Index {
+		for time.Since(begin) < timeout && victim.group.View().Index+50 < l.group.View().Index {
 			time.Sleep(100 * time.Millisecond)
 		}
 		took, sent := time.Since(begin), c.rules.snapshots.Load()-before
 		b.narrow("", 1)
-		t.Logf("after %v it is behind by %d entries; snapshots that were begun: %d", took, l.group.View().Index-victim.group.View().Index, sent)
-		if took >= patience {
-			t.Error("the follower does not catch up")
+		t.Logf("after %v the follower lags by %d entries; %d snapshots were sent", took, l.group.View().Index-victim.group.View().Index, sent)
+		if took >= timeout {
+			t.Error("the follower did not catch up within 3 min")
 		} else if sent > 1 {
-			t.Errorf("it took %d snapshots", sent)
+			t.Errorf("catching up took %d snapshots, want 1", sent)
 		}
 		close(stop)
 		<-done
@@ -92,10 +92,10 @@ func TestSnapshot_LogRetentionExpires(t *testing.T) {
 		}
 		sent := l.stores.Snapshots.Newest().Load()
 		if first := begins(10); first != sent {
-			t.Errorf("the log begins at %d, and the follower was sent a snapshot up to %d", first, sent)
+			t.Errorf("the log starts at %d, want it retained from the sent snapshot at %d", first, sent)
 		}
 		if first := begins(10); first <= sent {
-			t.Errorf("twenty snapshots later the log begins at %d", first)
+			t.Errorf("twenty snapshots later the log starts at %d, want after %d", first, sent)
 		}
 	}, withConfig(func(c *group.Config) { c.SnapshotBytes, c.TrailingLogs = 1, 10 }))
 }
@@ -119,7 +119,7 @@ func TestSnapshot_ReplacedIfCorrupt(t *testing.T) {
 				}
 				files, err := filepath.Glob(filepath.Join(l.dir, "snapshots", "*", name))
 				if err != nil || len(files) != 2 {
-					t.Fatal(files, err)
+					t.Fatalf("got files %v, %v; want 2", files, err)
 				}
 				if err := os.Truncate(files[1], 20); err != nil {
 					t.Fatal(err)
@@ -127,10 +127,10 @@ func TestSnapshot_ReplacedIfCorrupt(t *testing.T) {
 				victim.start()
 				time.Sleep(5 * time.Second)
 				if at, want := victim.group.View().Index, l.group.View().Index; at != want {
-					t.Errorf("it is at %d of %d", at, want)
+					t.Errorf("the follower is at index %d, want %d", at, want)
 				}
 				if n := c.rules.snapshots.Load(); n > 5 { // each stale connection may cost one attempt
-					t.Errorf("%d snapshots were sent", n)
+					t.Errorf("%d snapshots were sent, want at most 5", n)
 				}
 			}, withConfig(func(c *group.Config) { c.TrailingLogs = 1 }))
 		})

@@ -19,7 +19,7 @@ func TestSnapshotPolicy_Thresholds(t *testing.T) {
 		{256 * mib, 1, 4 << 16, true},
 	} {
 		if got := (snapshotPolicy{}).due(snapshotState{size: tt.size, logBytes: tt.bytes, logEntries: tt.entries, servers: 1}); got != tt.want {
-			t.Errorf("%+v: due = %v", tt, got)
+			t.Errorf("%+v: due = %v, want %v", tt, got, tt.want)
 		}
 	}
 }

@@ -16,6 +16,6 @@ func TestStaleness_OlderView(t *testing.T) {
 		t.Fatalf("the newest state is %v old (%t), want 1s", age, ok)
 	}
 	if age, ok := f.age(199, 71*second); !ok || age != 61e9 {
-		t.Errorf("the one before is %v old, want 1m1s", age)
+		t.Errorf("the previous state is %v old, want 1m1s", age)
 	}
 }

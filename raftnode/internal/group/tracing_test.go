@@ -60,7 +60,7 @@ func TestTracing_CommitStages(t *testing.T) {
 		}
 		commits, end := named(r, "commit"), time.Now()
 		if len(commits) != 1 || commits[0].Parent().SpanID() != span.SpanContext().SpanID() || !commits[0].StartTime().Equal(begun) || !commits[0].EndTime().Equal(end) || commits[0].Status().Code != codes.Unset {
-			t.Fatalf("commits: %v", commits)
+			t.Fatalf("got commit spans %v, want one child of the call that covers it", commits)
 		}
 		at := begun
 		for _, name := range []string{"queue", "replicate", "apply"} {
@@ -71,10 +71,10 @@ func TestTracing_CommitStages(t *testing.T) {
 			at = list[0].EndTime()
 		}
 		if queue, replicate := named(r, "queue")[0], named(r, "replicate")[0]; queue.EndTime().Sub(queue.StartTime()) < 10*time.Millisecond || replicate.EndTime().Sub(replicate.StartTime()) < 20*time.Millisecond {
-			t.Errorf("it waited %v, and took %v to a majority", queue.EndTime().Sub(queue.StartTime()), replicate.EndTime().Sub(replicate.StartTime()))
+			t.Errorf("the queue span lasts %v and the replicate span %v, want at least 10ms and 20ms", queue.EndTime().Sub(queue.StartTime()), replicate.EndTime().Sub(replicate.StartTime()))
 		}
 		if i := value(commits[0], "berth.index"); i <= int64(before) || i > int64(l.group.View().Index) || value(commits[0], "berth.term") != int64(l.group.Tenure().Term) {
-			t.Errorf("index %d", i)
+			t.Errorf("the commit span has index %d, want that of the command, and the tenure's term", i)
 		}
 	})
 }
@@ -96,7 +96,7 @@ func TestTracing_SpansAreBounded(t *testing.T) {
 		commit := named(r, "commit")[0]
 		batches := value(commit, "berth.batches")
 		if n := len(named(r, "replicate")); n != 16 || batches <= 16 || uint64(batches) > l.group.Counters().Batches-before || value(commit, "berth.commands") != int64(len(commands)) {
-			t.Errorf("%d batches, of which %d have spans; attributes %v", batches, n, commit.Attributes())
+			t.Errorf("got %d batches, %d spans and attributes %v; want more than 16 batches and 16 spans", batches, n, commit.Attributes())
 		}
 	})
 }
@@ -116,7 +116,7 @@ func TestTracing_FailedCommit(t *testing.T) {
 			t.Fatal(err)
 		}
 		if list := named(r, "commit"); len(list) != 1 || list[0].Status().Code != codes.Error {
-			t.Errorf("its time ends: %v", list)
+			t.Errorf("after a timeout: got spans %v, want one failed commit", list)
 		}
 		r.Reset()
 		// A join does not wait for the batch in flight.
@@ -125,7 +125,7 @@ func TestTracing_FailedCommit(t *testing.T) {
 		}
 		commit, replicate := named(r, "commit"), named(r, "replicate")
 		if len(commit) != 1 || len(replicate) != 1 || commit[0].Status().Code != codes.Error || replicate[0].Status().Code != codes.Error || len(named(r, "apply")) != 0 {
-			t.Errorf("the leader is deposed: %v", r.Ended())
+			t.Errorf("after losing leadership: got spans %v, want a failed commit and replicate, and no apply", r.Ended())
 		}
 		time.Sleep(time.Millisecond) // the call returns just before the tenure ends
 		r.Reset()
@@ -133,7 +133,7 @@ func TestTracing_FailedCommit(t *testing.T) {
 			t.Fatal(err)
 		}
 		if list := named(r, "commit"); len(list) != 1 || list[0].Status().Code != codes.Error || len(r.Ended()) != 1 {
-			t.Errorf("it does not lead: %v", r.Ended())
+			t.Errorf("on a follower: got spans %v, want only a failed commit", r.Ended())
 		}
 		c.isolate(l, false)
 	})
@@ -148,7 +148,7 @@ func TestTracing_NoParentSpan(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n := len(r.Started()); n > 0 {
-			t.Errorf("%d spans were begun", n)
+			t.Errorf("%d spans were started, want 0", n)
 		}
 	})
 }

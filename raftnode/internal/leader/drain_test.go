@@ -73,7 +73,7 @@ func TestDrain_RespectsWindow(t *testing.T) {
 			})
 			s.step(d)
 			if asked, _ := s.owns(a); asked != 0 {
-				t.Fatalf("a member that is live is asked for %d", asked)
+				t.Fatalf("a live member has %d evictions, want 0", asked)
 			}
 			s.do(leave(s, a))
 			s.feed(d)
@@ -82,7 +82,7 @@ func TestDrain_RespectsWindow(t *testing.T) {
 				s.step(d) // evictions in progress count against the window
 				asked, all := s.owns(a)
 				if asked == 0 || asked > drainWindow || all != n-released {
-					t.Fatalf("after %d were released, %d of %d are asked for", released, asked, all)
+					t.Fatalf("after %d releases: %d of %d placements are being evicted, want 1 to drainWindow", released, asked, all)
 				}
 				var commands [][]byte
 				for p := range s.view.Placements() {
@@ -105,13 +105,13 @@ func TestDrain_RespectsWindow(t *testing.T) {
 			s.step(d)
 			s.step(d)
 			if s.asked != want {
-				t.Errorf("of a member that owns nothing something is asked: %d proposals, want %d", s.asked, want)
+				t.Errorf("got %d proposals once the member owns nothing, want %d", s.asked, want)
 			}
 			if m := s.view.Incarnation(a); m.State.Alive() == (name == "blocked") {
-				t.Errorf("a member that owns nothing is %v", m.State)
+				t.Errorf("the empty member is %v, want it ended only if it is blocked", m.State)
 			}
 			if e := s.do(&fsm.Place{Identity: id(n)}).Entry; e.Owner != b {
-				t.Errorf("what is placed goes to %d, want %d", e.Owner, b)
+				t.Errorf("a new placement went to %d, want %d", e.Owner, b)
 			}
 		})
 	}
@@ -135,7 +135,7 @@ func TestDrain_KeepsMoveTarget(t *testing.T) {
 		t.Fatalf("the driver made %d proposals, want 1", s.asked)
 	}
 	if m, ok := s.view.Move(id(0)); !ok || m.To != "b" {
-		t.Errorf("it is on its way to %q, want b", m.To)
+		t.Errorf("the move's target is %q, want b", m.To)
 	}
 }
 
@@ -154,7 +154,7 @@ func TestDrain_RacesStep(t *testing.T) {
 	s.step(d)
 	s.step(d)
 	if asked, _ := s.owns(a); asked != 1 {
-		t.Errorf("it is asked for %d, want 1", asked)
+		t.Errorf("got %d evictions, want 1", asked)
 	}
 }
 
@@ -183,7 +183,7 @@ func TestDrain_ResumesInNextTenure(t *testing.T) {
 	s.feed(next)
 	s.step(next)
 	if asked, all := s.owns(a); asked != drainWindow-40 || all != asked {
-		t.Errorf("%d of %d are asked for", asked, all)
+		t.Errorf("%d of %d placements are being evicted, want all %d", asked, all, drainWindow-40)
 	}
 }
 
@@ -199,23 +199,23 @@ func TestDrain_RetriesFailedProposal(t *testing.T) {
 	s.step(d)
 	s.step(d)
 	if s.asked < 2 {
-		t.Errorf("it was asked for %d times", s.asked)
+		t.Errorf("got %d proposals, want at least 2", s.asked)
 	}
 	s.refuse = nil
 	s.do(&fsm.Drain{Incarnation: a, Off: true})
 	s.feed(d)
 	s.step(d)
 	if asked, _ := s.owns(a); asked != 0 {
-		t.Errorf("a member that drains no more is asked for %d", asked)
+		t.Errorf("got %d evictions after the undrain, want 0", asked)
 	}
 }
 
 // No incarnation of a blocked member can renew its lease, whatever it owns, even after the block
 // has expired. It ends once it has released everything, or when its lease expires.
 func TestBlocked_GetsNoRenewal(t *testing.T) {
-	var former, current, empty, other placement.Incarnation
+	var previous, current, empty, other placement.Incarnation
 	s, d := begun(t, func(s *state) {
-		former = s.join("a")
+		previous = s.join("a")
 		s.settle(0, 1)
 		current = s.join("a")
 		s.settle(1, 1)
@@ -243,14 +243,14 @@ func TestBlocked_GetsNoRenewal(t *testing.T) {
 			}
 		}
 	}
-	granted(map[placement.Incarnation]time.Duration{former: 0, current: 0, empty: 0, other: ttl})
+	granted(map[placement.Incarnation]time.Duration{previous: 0, current: 0, empty: 0, other: ttl})
 	if left := d.LeaseLeft(current); left != full-time.Second {
 		t.Errorf("the lease of the blocked member lasts for %v, want %v", left, full-time.Second)
 	}
 	s.step(d)
-	for _, inc := range []placement.Incarnation{former, current} {
+	for _, inc := range []placement.Incarnation{previous, current} {
 		if asked, all := s.owns(inc); asked != all || all != 1 {
-			t.Errorf("of %d, %d of %d are asked for", inc, asked, all)
+			t.Errorf("incarnation %d: %d of %d placements are being evicted, want 1 of 1", inc, asked, all)
 		}
 	}
 	if _, err := session.Next(t.Context()); !errors.Is(err, ErrGone) {
@@ -258,7 +258,7 @@ func TestBlocked_GetsNoRenewal(t *testing.T) {
 	}
 	s.do(&fsm.Unblock{Subject: snapshot.Subject{Member: "a"}})
 	s.feed(d)
-	granted(map[placement.Incarnation]time.Duration{former: 0, current: 0, other: ttl})
+	granted(map[placement.Incarnation]time.Duration{previous: 0, current: 0, other: ttl})
 	e, _ := s.view.Lookup(id(1))
 	s.do(&fsm.Release{Identity: id(1), Incarnation: current, Epoch: e.Epoch})
 	s.feed(d)
@@ -266,17 +266,17 @@ func TestBlocked_GetsNoRenewal(t *testing.T) {
 	s.step(d)
 	for _, inc := range []placement.Incarnation{empty, current} {
 		if _, err := d.Keepalive(t.Context(), inc); !errors.Is(err, ErrGone) || s.view.Incarnation(inc).State != placement.MemberLeft {
-			t.Errorf("%d has nothing left: %v, %v", inc, err, s.view.Incarnation(inc).State)
+			t.Errorf("empty incarnation %d: got %v and state %v, want ErrGone and MemberLeft", inc, err, s.view.Incarnation(inc).State)
 		}
 	}
 	// The incarnation that releases nothing expires with its lease, never earlier.
 	s.now = s.now.Add(full - time.Second - 1)
 	if due := d.takeExpired(s.now); len(due) != 0 {
-		t.Fatalf("%v are due before their time", due)
+		t.Fatalf("%v expired early", due)
 	}
 	s.now = s.now.Add(1)
-	if due := d.takeExpired(s.now); !slices.Equal(due, []placement.Incarnation{former}) {
-		t.Errorf("due: %v, want %d", due, former)
+	if due := d.takeExpired(s.now); !slices.Equal(due, []placement.Incarnation{previous}) {
+		t.Errorf("got expired %v, want %d", due, previous)
 	}
 }
 
@@ -292,18 +292,18 @@ func TestBlocked_RetriesFailedEnd(t *testing.T) {
 	s.step(d)
 	s.step(d)
 	if s.asked != 2 {
-		t.Errorf("it was asked for %d times", s.asked)
+		t.Errorf("got %d proposals, want 2", s.asked)
 	}
 	s.lose = nil
 	d.mu.proposed[a] = true
 	s.step(d)
 	if s.asked != 2 || !s.view.Incarnation(a).State.Alive() {
-		t.Errorf("beside another proposal it is %v", s.view.Incarnation(a).State)
+		t.Errorf("with a proposal in flight: the member is %v, want it alive and no new proposal", s.view.Incarnation(a).State)
 	}
 	delete(d.mu.proposed, a)
 	s.step(d)
 	if s.view.Incarnation(a).State != placement.MemberLeft {
-		t.Errorf("it is %v", s.view.Incarnation(a).State)
+		t.Errorf("the member is %v, want MemberLeft", s.view.Incarnation(a).State)
 	}
 }
 
@@ -317,21 +317,21 @@ func TestBlocked_FailsPendingPlacements(t *testing.T) {
 		b = s.join("b")
 	})
 	if late := d.takeOverdue(s.now); len(late) != 0 {
-		t.Fatalf("%d are overdue before anything happened", len(late))
+		t.Fatalf("%d placements are overdue before the block, want 0", len(late))
 	}
 	s.do(blockMember("a"))
 	s.feed(d)
 	e, _ := s.view.Lookup(id(1))
 	if r := s.do(&fsm.Confirm{Identity: id(1), Incarnation: a, Epoch: e.Epoch}); r.Verdict != placement.Barred {
-		t.Errorf("confirmed by a blocked member: %v", r.Verdict)
+		t.Errorf("Confirm by a blocked member: got %v, want Barred", r.Verdict)
 	}
 	d.proposeFailures(t.Context(), d.takeOverdue(s.now))
 	s.feed(d)
 	if e := s.do(&fsm.Place{Identity: id(1)}).Entry; e.Owner != b || e.Phase != placement.Pending {
-		t.Errorf("it is %+v, want pending on %d", e, b)
+		t.Errorf("got %+v, want pending on %d", e, b)
 	}
 	if f := d.Failures(id(1)); len(f) != 1 || f[0].Code.Crash() || f[0].Member != "a" {
-		t.Errorf("the failures are %v", f)
+		t.Errorf("got failures %v, want one of a that is no crash", f)
 	}
 }
 
@@ -358,23 +358,23 @@ func TestEnd_WaitsForTheLease(t *testing.T) {
 		func() (time.Duration, error) { return d.Resume(t.Context(), inc) },
 	} {
 		if _, err := ask(); !errors.Is(err, ErrGone) {
-			t.Errorf("it is kept: %v", err)
+			t.Errorf("renewal after End = %v, want ErrGone", err)
 		}
 	}
 	s.now = s.now.Add(full - 1)
 	if due := d.takeExpired(s.now); len(due) != 0 {
-		t.Fatalf("%v is due before its lease must be over", due)
+		t.Fatalf("%v expired early", due)
 	}
 	s.now = s.now.Add(1)
 	due := d.takeExpired(s.now)
 	d.expire(t.Context(), due)
 	s.feed(d)
 	if m := s.view.Incarnation(inc); m != nil && m.State.Alive() || len(d.mu.ended) != 0 {
-		t.Errorf("in the end it is %+v; %d are to end", m, len(d.mu.ended))
+		t.Errorf("got member %+v and %d pending ends, want it ended and 0", m, len(d.mu.ended))
 	}
 	for _, inc := range []placement.Incarnation{inc, 7} {
 		if err := d.End(inc, ""); !errors.Is(err, ErrGone) {
-			t.Errorf("the end of %d: %v, want ErrGone", inc, err)
+			t.Errorf("End(%d) = %v, want ErrGone", inc, err)
 		}
 	}
 }
@@ -388,16 +388,16 @@ func TestOverdue_UsesKindTimeout(t *testing.T) {
 	s.feed(d)
 	s.now = s.now.Add(500*time.Millisecond - 1)
 	if late := d.takeOverdue(s.now); len(late) != 0 {
-		t.Fatalf("%v is late before its time", late)
+		t.Fatalf("%v is overdue early", late)
 	}
 	s.now = s.now.Add(1)
 	late := d.takeOverdue(s.now)
 	if len(late) != 1 {
-		t.Fatalf("late: %v", late)
+		t.Fatalf("got overdue %v, want one", late)
 	}
 	d.proposeFailures(t.Context(), late)
 	if f := s.changes[len(s.changes)-1].Failed; f == nil || f.Code != placement.FailureTimeout {
-		t.Errorf("the change says %v", f)
+		t.Errorf("got failure %v, want a timeout", f)
 	}
 }
 
@@ -423,31 +423,31 @@ func TestDrain_RespectsRate(t *testing.T) {
 	}
 	for second := range 3 {
 		if got := run(d, time.Second); got > rate || got < rate-3 {
-			t.Errorf("in second %d it is asked for %d, want %d", second+1, got, rate)
+			t.Errorf("second %d: got %d evictions, want about %d", second+1, got, rate)
 		}
 	}
 	s.now = s.now.Add(time.Hour) // no step ran in this time
 	if got := run(d, clockTick); got > rate {
-		t.Errorf("after an hour it is asked for %d at once, want %d", got, rate)
+		t.Errorf("after an hour's stall: got %d evictions in one step, want at most %d", got, rate)
 	}
 	s.now = s.now.Add(-time.Minute)
 	if got := run(d, time.Second); got > rate {
-		t.Errorf("after the clock went back it is asked for %d, want %d", got, rate)
+		t.Errorf("after the clock went back: got %d evictions, want at most %d", got, rate)
 	}
 	next := New(&group.Tenure{Term: 1}, s, d.config)
 	next.resync(s.view)
 	if got := run(next, time.Second); got > rate || got == 0 {
-		t.Errorf("the next tenure asks for %d, want %d", got, rate)
+		t.Errorf("next tenure: got %d evictions, want 1 to %d", got, rate)
 	}
 	s.do(&fsm.Drain{Incarnation: a, Rate: 2 * rate})
 	s.feed(next)
 	if got := run(next, time.Second); got > 2*rate || got <= rate {
-		t.Errorf("with another rate it is asked for %d, want %d", got, 2*rate)
+		t.Errorf("at twice the rate: got %d evictions, want about %d", got, 2*rate)
 	}
 	s.do(blockMember("a"))
 	s.feed(next)
 	asked, _ := s.owns(a)
 	if got := run(next, clockTick); got != drainWindow-asked {
-		t.Errorf("when it is blocked it is asked for %d more, want %d", got, drainWindow-asked)
+		t.Errorf("after a block: got %d evictions, want %d", got, drainWindow-asked)
 	}
 }

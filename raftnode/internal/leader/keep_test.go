@@ -83,8 +83,9 @@ func TestKeeper_BacksOff(t *testing.T) {
 	release()
 	s.apply(fsm.AppendEntry(nil, fsm.Batch{Term: 1, Barrier: s.index}, nil))
 	times, begin = nil, s.now
-	if s.keepFor(d, 500*ms, release); !slices.Equal(times, []time.Duration{0, 300 * ms}) {
-		t.Errorf("after a stable period, placed at %v", times)
+	s.keepFor(d, 500*ms, release)
+	if !slices.Equal(times, []time.Duration{0, 300 * ms}) {
+		t.Errorf("after a stable period: placed at %v, want 0s and 300ms", times)
 	}
 }
 
@@ -94,11 +95,12 @@ func TestKeeper_RetriesFailedProposal(t *testing.T) {
 	s.refuse = errors.New("queue full")
 	s.keepFor(d, clockTick, nil)
 	s.refuse = nil
-	if s.keepFor(d, time.Second, nil); s.asked != 2 {
-		t.Errorf("%d proposals", s.asked)
+	s.keepFor(d, time.Second, nil)
+	if s.asked != 2 {
+		t.Errorf("got %d proposals, want 2", s.asked)
 	}
 	if _, pending := s.view.Count(); pending != 1 {
-		t.Errorf("%d placements", pending)
+		t.Errorf("got %d placements, want 1", pending)
 	}
 }
 
@@ -133,7 +135,8 @@ func TestKeeper_PacesByKind(t *testing.T) {
 							begin = max(begin, ends[len(ends)-tt.slots])
 						}
 						ends = append(ends, begin.Add(tt.load))
-						if loaded[p.Entry.Epoch] = begin.Add(tt.load); begin.Add(tt.load) > s.now.Add(activate) {
+						loaded[p.Entry.Epoch] = begin.Add(tt.load)
+						if begin.Add(tt.load) > s.now.Add(activate) {
 							timeouts++
 						}
 					}

@@ -58,7 +58,8 @@ func (s *state) apply(data []byte) *fsm.Output {
 func (s *state) ProposeAll(_ context.Context, commands [][]byte) ([]group.Outcome, error) {
 	s.proposing.Lock()
 	defer s.proposing.Unlock()
-	if s.asked++; s.refuse != nil {
+	s.asked++
+	if s.refuse != nil {
 		return nil, s.refuse
 	}
 	outcomes := make([]group.Outcome, len(commands))
@@ -159,7 +160,7 @@ func TestAttach_ResendsOrders(t *testing.T) {
 	// A resync finds the same orders and does not send them again.
 	d.resync(s.view)
 	if got := orders(t, first); len(got) != 0 {
-		t.Errorf("orders again: %v", got)
+		t.Errorf("got orders %v after a resync, want none", got)
 	}
 	second, err := d.Attach(inc)
 	if err != nil {
@@ -169,15 +170,15 @@ func TestAttach_ResendsOrders(t *testing.T) {
 		t.Errorf("orders %v, want %v", got, want)
 	}
 	if _, err := first.Next(t.Context()); !errors.Is(err, ErrReplaced) {
-		t.Errorf("the session before: %v", err)
+		t.Errorf("the replaced session: got %v, want ErrReplaced", err)
 	}
 	d.Detach(first)
 	if !d.Attached(inc) {
-		t.Error("the end of the session before ended the next one")
+		t.Error("detaching the replaced session detached its successor")
 	}
 	d.Detach(second)
 	if d.Attached(inc) {
-		t.Error("it has a session still")
+		t.Error("Attached = true after Detach, want false")
 	}
 }
 
@@ -202,7 +203,7 @@ func TestSession_EndsWithMember(t *testing.T) {
 		t.Errorf("keepalive: %v, want ErrGone", err)
 	}
 	if len(d.mu.orders.byID) != 0 || d.LeaseLeft(inc) != 0 {
-		t.Errorf("the driver keeps %d orders of it, and a lease of %v", len(d.mu.orders.byID), d.LeaseLeft(inc))
+		t.Errorf("the driver retains %d orders and a lease of %v, want none", len(d.mu.orders.byID), d.LeaseLeft(inc))
 	}
 }
 
@@ -223,7 +224,7 @@ func TestResync_FindsEndedMember(t *testing.T) {
 	select {
 	case <-w.C:
 	default:
-		t.Error("who watches was not told")
+		t.Error("the resync did not fire the watch")
 	}
 	d.Watches.Unwatch(w) // allowed after the watch has fired
 }
@@ -233,18 +234,18 @@ func TestKeepalive_NeedsOwnTenure(t *testing.T) {
 	s, d := begun(t, func(s *state) { inc = s.join("a") })
 	s.now = s.now.Add(2 * time.Second)
 	if got, err := d.Keepalive(t.Context(), inc); err != nil || got != ttl {
-		t.Errorf("keepalive: %v, %v", got, err)
+		t.Errorf("Keepalive = %v, %v; want %v", got, err, ttl)
 	}
 	if got := d.LeaseLeft(inc); got != full {
 		t.Errorf("the lease lasts for %v, want %v", got, full)
 	}
 	s.pulse = group.ErrNotLeader
 	if _, err := d.Keepalive(t.Context(), inc); !errors.Is(err, group.ErrNotLeader) {
-		t.Errorf("without a pulse: %v", err)
+		t.Errorf("after a failed leadership check: got %v, want ErrNotLeader", err)
 	}
 	s.pulse, s.tenure = nil, &group.Tenure{Term: 2}
 	if _, err := d.Keepalive(t.Context(), inc); !errors.Is(err, group.ErrNotLeader) {
-		t.Errorf("by the pulse of another tenure: %v", err)
+		t.Errorf("after another tenure's leadership check: got %v, want ErrNotLeader", err)
 	}
 }
 
@@ -253,7 +254,7 @@ func TestExpiry_RetriedUntilApplied(t *testing.T) {
 	s, d := begun(t, func(s *state) { inc = s.join("a") })
 	s.now = s.now.Add(full - 1)
 	if due := d.takeExpired(s.now); len(due) != 0 {
-		t.Fatalf("%v is due before its time", due)
+		t.Fatalf("%v expired early", due)
 	}
 	s.now = s.now.Add(1)
 	for _, what := range []func(){
@@ -264,19 +265,19 @@ func TestExpiry_RetriedUntilApplied(t *testing.T) {
 		what()
 		due := d.takeExpired(s.now)
 		if !slices.Equal(due, []placement.Incarnation{inc}) {
-			t.Fatalf("due: %v, want %d", due, inc)
+			t.Fatalf("got expired %v, want %d", due, inc)
 		}
 		if again := d.takeExpired(s.now); len(again) != 0 {
-			t.Errorf("%v is proposed twice at once", again)
+			t.Errorf("got %v again while its expiry is in flight, want none", again)
 		}
 		if _, err := d.Keepalive(t.Context(), inc); !errors.Is(err, ErrGone) {
-			t.Errorf("a keepalive when the expiry is on its way: %v", err)
+			t.Errorf("Keepalive with the expiry in flight = %v, want ErrGone", err)
 		}
 		d.expire(t.Context(), due)
 	}
 	s.feed(d)
 	if m := s.view.Incarnation(inc); m != nil && m.State.Alive() || len(d.takeExpired(s.now)) != 0 {
-		t.Errorf("in the end it is %+v", m)
+		t.Errorf("got member %+v, want it ended and no further expiry", m)
 	}
 }
 
@@ -304,7 +305,7 @@ func TestKeepalive_RacesExpiry(t *testing.T) {
 	})
 	_, err := d.Keepalive(t.Context(), inc)
 	if m := s.view.Incarnation(inc); !m.State.Alive() && err == nil {
-		t.Error("a member that is over was kept")
+		t.Error("Keepalive renewed the lease of an ended member")
 	}
 }
 
@@ -322,18 +323,18 @@ func TestReinstate_AfterSuccessorEnds(t *testing.T) {
 		return s.view.Incarnation(old).State
 	}
 	if got := keep(); got != placement.MemberSuperseded {
-		t.Fatalf("beside its successor it is %v", got)
+		t.Fatalf("while its successor lives the member is %v, want MemberSuperseded", got)
 	}
 	s.do(&fsm.Leave{Incarnation: next})
 	s.feed(d)
 	if got := d.takeReinstatements(); got != nil {
-		t.Errorf("%v stands again, and has not said that it lives", got)
+		t.Errorf("got reinstatements %v before a keepalive, want none", got)
 	}
 	if got := keep(); got != placement.MemberLive {
-		t.Errorf("afterwards it is %v", got)
+		t.Errorf("after a keepalive the member is %v, want MemberLive", got)
 	}
 	if r := s.do(&fsm.Place{Identity: id(1)}); r.Entry.Owner != old {
-		t.Errorf("the identity is given to %v", r.Entry.Owner)
+		t.Errorf("got owner %v, want %v", r.Entry.Owner, old)
 	}
 }
 
@@ -360,7 +361,7 @@ func TestReinstate_KeepsDrain(t *testing.T) {
 	d.reinstate(t.Context(), d.takeReinstatements())
 	s.feed(d)
 	if m := s.view.Incarnation(old); m.State != placement.MemberDraining || m.DrainRate != 5 {
-		t.Errorf("it is %v, by %d a second", m.State, m.DrainRate)
+		t.Errorf("the member is %v at rate %d, want MemberDraining at 5", m.State, m.DrainRate)
 	}
 }
 
@@ -373,15 +374,15 @@ func TestOverdue_TriesNextCandidate(t *testing.T) {
 	s.feed(d)
 	s.now = s.now.Add(activate - 1)
 	if late := d.takeOverdue(s.now); len(late) != 0 {
-		t.Fatalf("%v is late before its time", late)
+		t.Fatalf("%v is overdue early", late)
 	}
 	s.now = s.now.Add(1)
 	late := d.takeOverdue(s.now)
 	if len(late) != 1 || late[0].id != id(1) {
-		t.Fatalf("late: %v", late)
+		t.Fatalf("got overdue %v, want only file/1", late)
 	}
 	if again := d.takeOverdue(s.now); len(again) != 0 {
-		t.Errorf("%v is given up twice at once", again)
+		t.Errorf("got %v again while its failure is in flight, want none", again)
 	}
 	s.refuse = group.ErrQueueFull
 	d.proposeFailures(t.Context(), late)
@@ -391,20 +392,20 @@ func TestOverdue_TriesNextCandidate(t *testing.T) {
 	s.feed(d)
 	e, owner := s.view.Lookup(id(1))
 	if e.Phase != placement.Pending || owner.Incarnation == r.Entry.Owner || e.Epoch <= r.Entry.Epoch {
-		t.Errorf("afterwards: %+v", e)
+		t.Errorf("got %+v, want it pending on the other member with a later epoch", e)
 	}
 	if f := d.Failures(id(1)); len(f) == 0 || f[0].Member != r.Owner.ID || f[0].Failure != (placement.Failure{Code: placement.FailureTimeout}) {
-		t.Errorf("failures %v", f)
+		t.Errorf("got failures %v, want a timeout of the first owner", f)
 	}
 	// The next candidate gets the full timeout.
 	s.now = s.now.Add(activate - 1)
 	if late := d.takeOverdue(s.now); len(late) != 0 {
-		t.Errorf("%v is late before its time", late)
+		t.Errorf("%v is overdue early", late)
 	}
 	s.do(&fsm.Confirm{Identity: id(1), Incarnation: e.Owner, Epoch: e.Epoch})
 	s.feed(d)
 	if f := d.Failures(id(1)); len(f) != 0 {
-		t.Errorf("failures of what is settled: %v", f)
+		t.Errorf("got failures %v after the confirmation, want none", f)
 	}
 }
 
@@ -414,18 +415,18 @@ func TestFailures_BoundedAndExpire(t *testing.T) {
 	for i := range placement.AttemptsMax + 5 {
 		d.Failed(id(1), inc, placement.Failure{Text: fmt.Sprint(i)})
 	}
-	d.Failed(id(2), 99, placement.Failure{Text: "nobody"})
+	d.Failed(id(2), 99, placement.Failure{Text: "unknown member"})
 	f := d.Failures(id(1))
 	if len(f) != placement.AttemptsMax || f[0].Text != "5" || f[0].Member != "a" {
-		t.Errorf("failures %v", f)
+		t.Errorf("got failures %v, want the latest AttemptsMax, of member a", f)
 	}
 	if f := d.Failures(id(2)); len(f) != 1 || f[0].Member != "" {
-		t.Errorf("failures of nobody: %v", f)
+		t.Errorf("got failures %v, want one without a member", f)
 	}
 	s.now = s.now.Add(failureRetention)
 	d.takeOverdue(s.now)
 	if f := d.Failures(id(1)); len(f) != 0 || len(d.mu.failures) != 0 {
-		t.Errorf("after half a minute: %v", f)
+		t.Errorf("got failures %v after the retention time, want none", f)
 	}
 }
 
@@ -444,11 +445,11 @@ func TestFailures_PerPlacement(t *testing.T) {
 		changes []fsm.Change
 		left    int
 	}{
-		"the next candidate is asked": {[]fsm.Change{is(fsm.CauseFail, next)}, 1},
-		"there is none":               {[]fsm.Change{ended(fsm.CauseFail)}, 1},
-		"somebody removed it":         {[]fsm.Change{ended(fsm.CauseEvict)}, 0},
+		"the next candidate is tried": {[]fsm.Change{is(fsm.CauseFail, next)}, 1},
+		"no candidate is left":        {[]fsm.Change{ended(fsm.CauseFail)}, 1},
+		"it is evicted":               {[]fsm.Change{ended(fsm.CauseEvict)}, 0},
 		"the next one died":           {[]fsm.Change{is(fsm.CauseFail, next), {Type: fsm.MemberEnded}}, 0},
-		"it is placed anew":           {[]fsm.Change{ended(fsm.CauseFail), is(fsm.CausePlace, pending)}, 0},
+		"it is placed again":          {[]fsm.Change{ended(fsm.CauseFail), is(fsm.CausePlace, pending)}, 0},
 		"it is settled":               {[]fsm.Change{is(fsm.CauseConfirm, placement.Entry{Phase: placement.Settled, Epoch: 8})}, 0},
 	} {
 		s, d := begun(t, nil)
@@ -472,7 +473,7 @@ func TestFailures_PerPlacement(t *testing.T) {
 	}
 }
 
-func told(w *Watch) bool {
+func fired(w *Watch) bool {
 	select {
 	case <-w.C:
 		return true
@@ -487,15 +488,15 @@ func TestWatch_FiresOnce(t *testing.T) {
 	d.Watches.Unwatch(gone)
 	s.do(&fsm.Place{Identity: id(1)})
 	s.feed(d)
-	if !told(one) || !told(same) || told(other) || told(gone) {
-		t.Errorf("told: %t %t, and of another %t, and after the end %t", told(one), told(same), told(other), told(gone))
+	if !fired(one) || !fired(same) || fired(other) || fired(gone) {
+		t.Errorf("fired: %t, %t, other identity %t, canceled %t; want true, true, false, false", fired(one), fired(same), fired(other), fired(gone))
 	}
 	s.do(&fsm.Place{Identity: id(1)})
 	s.feed(d)
 	d.Watches.Unwatch(one)
 	d.Watches.Unwatch(other)
 	if len(d.Watches.heads) != 0 {
-		t.Errorf("%d watches are left", len(d.Watches.heads))
+		t.Errorf("%d watches remain, want 0", len(d.Watches.heads))
 	}
 }
 
@@ -522,23 +523,23 @@ func TestWatch_CompletedRemovals(t *testing.T) {
 	release(2) // the driver handles this after the watch has started
 	late := d.Watches.Watch(id(2))
 	s.feed(d)
-	if told(removed) || !told(late) {
-		t.Errorf("told of removals that begin: %t, and %t of one's own", told(removed), told(late))
+	if fired(removed) || !fired(late) {
+		t.Errorf("when a removal starts: another identity's watch fired = %t, its own = %t; want false, true", fired(removed), fired(late))
 	}
 	late = d.Watches.Watch(id(2))
 	s.apply(fsm.AppendEntry(nil, fsm.Batch{Term: 1, Barrier: s.index}, nil))
 	s.feed(d)
-	if !told(removed) || !told(same) || !told(late) {
-		t.Errorf("told of removals that are complete: %t %t %t", told(removed), told(same), told(late))
+	if !fired(removed) || !fired(same) || !fired(late) {
+		t.Errorf("when removals complete: fired = %t, %t, %t; want all true", fired(removed), fired(same), fired(late))
 	}
-	if told(settled) || told(absent) || told(pending) {
-		t.Errorf("told without a reason: %t %t %t", told(settled), told(absent), told(pending))
+	if fired(settled) || fired(absent) || fired(pending) {
+		t.Errorf("unrelated watches fired = %t, %t, %t; want all false", fired(settled), fired(absent), fired(pending))
 	}
 	for _, w := range []*Watch{settled, absent, pending, removed, same, late} {
 		d.Watches.Unwatch(w)
 	}
 	if len(d.Watches.heads)+len(d.Watches.removing) != 0 {
-		t.Errorf("%d watches are left, %d of removals", len(d.Watches.heads), len(d.Watches.removing))
+		t.Errorf("%d watches and %d removal watches remain, want 0", len(d.Watches.heads), len(d.Watches.removing))
 	}
 }
 
@@ -565,12 +566,12 @@ func TestSession_KeepsOrderSequence(t *testing.T) {
 			got = append(got, list...)
 		}
 		if !slices.Equal(got, want) || time.Since(begin) != time.Second {
-			t.Errorf("got %v after %v", got, time.Since(begin))
+			t.Errorf("got %v after %v, want %v after 1s", got, time.Since(begin), want)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := s.Next(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("nothing: %v", err)
+			t.Errorf("Next without orders = %v, want DeadlineExceeded", err)
 		}
 	})
 }
@@ -590,7 +591,7 @@ func TestSession_EndsIfTooSlow(t *testing.T) {
 	s := newSession(1)
 	s.add(make([]Order, ordersMax)...)
 	if list, err := s.Next(t.Context()); err != nil || len(list) != ordersMax {
-		t.Fatalf("%d orders, %v", len(list), err)
+		t.Fatalf("got %d orders, %v; want ordersMax", len(list), err)
 	}
 	s.add(make([]Order, ordersMax)...)
 	s.add(Order{})
@@ -599,7 +600,7 @@ func TestSession_EndsIfTooSlow(t *testing.T) {
 	}
 	s.add(make([]Order, 5)...)
 	if len(s.orders) != 0 {
-		t.Errorf("%d orders wait for nobody", len(s.orders))
+		t.Errorf("an ended session retains %d orders, want 0", len(s.orders))
 	}
 }
 
@@ -629,11 +630,11 @@ func TestOverdue_QueuedIsNoCrash(t *testing.T) {
 			want = 0
 		}
 		if f := d.Failures(id(i)); crash.Count != want || len(f) != 1 || f[0].Code.Crash() != (want == 1) {
-			t.Errorf("%v: %d crashes, failures %v", id(i), crash.Count, f)
+			t.Errorf("%v: got %d crashes and failures %v, want %d crashes and one failure", id(i), crash.Count, f, want)
 		}
 	}
 	if list := orders(t, session); len(list) != n || !list[0].Stop {
-		t.Errorf("it is asked to stop %d, want %d", len(list), n)
+		t.Errorf("got %d orders, want %d stops", len(list), n)
 	}
 }
 
@@ -649,42 +650,44 @@ func TestExpiry_UsesGrantedTTL(t *testing.T) {
 	for range 3 * 60 { // it renews its lease for three hours
 		s.now = s.now.Add(time.Minute)
 		if granted, err := d.Keepalive(t.Context(), inc); err != nil || granted != ttl {
-			t.Fatal(granted, err)
+			t.Fatalf("Keepalive = %v, %v; want %v", granted, err, ttl)
 		}
 	}
 	s.now = s.now.Add(2 * full)
 	if due := d.takeExpired(s.now); !slices.Contains(due, inc) {
-		t.Errorf("it was granted %v and is silent for %v; what it owned is nobody's for %v more", ttl, 2*full, d.LeaseLeft(inc))
+		t.Errorf("a member with TTL %v has not expired after %v; its lease lasts %v more", ttl, 2*full, d.LeaseLeft(inc))
 	}
 }
 
 // A tenure lowers the recorded lease durations once all earlier leases have expired, and not
 // before, so that later tenures need not wait for them.
 func TestDriver_LowersRecordedLeases(t *testing.T) {
-	for _, former := range []fsm.Start{
+	for _, previous := range []fsm.Start{
 		{ClusterID: "c", MemberTTL: uint64(time.Hour), ReadLease: uint64(time.Minute)},
 		{ClusterID: "c", MemberTTL: uint64(time.Second), ReadLease: uint64(time.Hour)},
 	} {
-		s, d := begun(t, func(s *state) { s.apply(fsm.EncodeStart(former)) })
+		s, d := begun(t, func(s *state) { s.apply(fsm.EncodeStart(previous)) })
 		d.config.ReadLease = time.Second
-		look := func(after time.Duration) {
+		update := func(after time.Duration) {
 			s.now = d.startedAt.Add(after)
 			d.updateRecord(t.Context(), s.now)
 			d.tasks.Wait()
 		}
 		over := lease.Stretch(time.Hour)
-		if look(over - recordCheckInterval); s.asked != 0 {
-			t.Errorf("%+v: they are lowered while some may last", former)
+		update(over - recordCheckInterval)
+		if s.asked != 0 {
+			t.Errorf("%+v: the leases were lowered before the previous ones expired", previous)
 		}
 		s.refuse = group.ErrQueueFull
-		look(over)
+		update(over)
 		s.refuse = nil
-		look(over + recordCheckInterval)
+		update(over + recordCheckInterval)
 		if c := s.view.Cluster; c.MaxMemberTTL != uint64(ttl) || c.MaxReadLease != uint64(time.Second) {
-			t.Errorf("%+v: the next tenure waits for %v and %v", former, time.Duration(c.MaxMemberTTL), time.Duration(c.MaxReadLease))
+			t.Errorf("%+v: got recorded leases of %v and %v, want 4s and 1s", previous, time.Duration(c.MaxMemberTTL), time.Duration(c.MaxReadLease))
 		}
-		if look(over + 2*recordCheckInterval); s.asked != 2 {
-			t.Errorf("%+v: it was proposed %d times", former, s.asked)
+		update(over + 2*recordCheckInterval)
+		if s.asked != 2 {
+			t.Errorf("%+v: got %d proposals, want 2", previous, s.asked)
 		}
 	}
 }

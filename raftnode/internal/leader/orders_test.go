@@ -93,7 +93,7 @@ func TestSaturated(t *testing.T) {
 		s.confirm(d, placement.ActivatingMax, n)
 		d.updateBacklogs(s.now)
 		if got := d.Backlogs(id(0).Kind); len(got) != 0 {
-			t.Errorf("activations of %v: saturated with an empty queue: %v", each, got)
+			t.Errorf("activations of %v: got backlogs %v with an empty queue, want none", each, got)
 		}
 	}
 }

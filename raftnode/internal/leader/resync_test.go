@@ -24,7 +24,7 @@ func TestResync_KeepsNewMember(t *testing.T) {
 	}
 	d.resync(before)
 	if over := session.err; over != nil {
-		t.Errorf("the member's session is over: %v", over)
+		t.Errorf("the resync ended the new member's session: %v", over)
 	}
 	s.feed(d)
 	if left := d.LeaseLeft(inc); left != full {
@@ -46,17 +46,17 @@ func TestResync_KeepsExpiryInFlight(t *testing.T) {
 	}
 	s.now = s.now.Add(full)
 	if due := d.takeExpired(s.now); len(due) != 1 {
-		t.Fatalf("members that are due: %v", due)
+		t.Fatalf("got expired members %v, want one", due)
 	}
 	if due := d.Locks.TakeDue(s.now); due.Empty() {
-		t.Fatalf("sessions that are due: %v", due)
+		t.Fatalf("got expired sessions %v, want one", due)
 	}
 	d.resync(before)
 	if _, err := d.Keepalive(t.Context(), inc); !errors.Is(err, ErrGone) {
-		t.Errorf("the member is kept: %v", err)
+		t.Errorf("Keepalive = %v, want ErrGone", err)
 	}
 	if _, _, err := d.Locks.KeepSession(t.Context(), id); !errors.Is(err, locktimer.ErrSessionOver) {
-		t.Errorf("the session is kept: %v", err)
+		t.Errorf("KeepSession = %v, want ErrSessionOver", err)
 	}
 }
 
@@ -72,13 +72,13 @@ func TestResync_TimeoutStartsWithOrder(t *testing.T) {
 	s.looked = func() { s.looked, s.now = nil, s.now.Add(activate) }
 	d.resync(s.view)
 	if list := orders(t, session); len(list) != 1 {
-		t.Fatalf("orders: %v", list)
+		t.Fatalf("got orders %v, want one", list)
 	}
 	if late := d.takeOverdue(s.now); len(late) != 0 {
-		t.Errorf("what was ordered just now is late: %v", late[0].why)
+		t.Errorf("a new order is already overdue: %v", late[0].why)
 	}
 	s.now = s.now.Add(activate)
 	if late := d.takeOverdue(s.now); len(late) != 1 {
-		t.Errorf("%d are late when the time is over, want 1", len(late))
+		t.Errorf("%d orders are overdue after the timeout, want 1", len(late))
 	}
 }

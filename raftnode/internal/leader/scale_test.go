@@ -24,7 +24,7 @@ func (s *state) doAll(n int, body func(i int) fsm.Body) {
 	for part := range slices.Chunk(commands, placement.BatchCommandsMax) {
 		for _, r := range s.apply(fsm.AppendEntry(nil, fsm.Batch{Term: 1}, part)).Results {
 			if !r.Verdict.OK() {
-				s.t.Fatal(r.Verdict)
+				s.t.Fatalf("got %v, want success", r.Verdict)
 			}
 		}
 	}
@@ -60,14 +60,14 @@ func TestExpiry_SplitIntoBatches(t *testing.T) {
 	for range 2 {
 		due := d.takeExpired(s.now)
 		if len(due) == 0 || len(due) > placement.BatchCommandsMax {
-			t.Fatalf("%d are proposed to expire at once", len(due))
+			t.Fatalf("got %d expiries in one batch, want 1 to BatchCommandsMax", len(due))
 		}
 		d.expire(t.Context(), due)
 		s.feed(d)
 	}
 	for m := range s.view.Members() {
 		if m.State.Alive() {
-			t.Fatalf("%s is alive", m.ID)
+			t.Fatalf("%s is alive, want it expired", m.ID)
 		}
 	}
 }
@@ -93,7 +93,7 @@ func TestMemberEnd_IndependentOfOtherOrders(t *testing.T) {
 		return least
 	}
 	if none, many := took(0), took(10_000); many > 50*none {
-		t.Errorf("%d ends take %v, and %v when another member has 10,000 placements to confirm", len(changes), none, many)
+		t.Errorf("%d ends take %v alone and %v with 10,000 other orders, want at most 50 times as long", len(changes), none, many)
 	}
 }
 
@@ -118,6 +118,6 @@ func TestAttach_IndependentOfOtherOrders(t *testing.T) {
 		return least
 	}
 	if none, many := took(0), took(20_000); many > 50*none {
-		t.Errorf("it takes %v, and %v when another member has 20,000 placements to confirm", none, many)
+		t.Errorf("Attach takes %v alone and %v with 20,000 other orders, want at most 50 times as long", none, many)
 	}
 }

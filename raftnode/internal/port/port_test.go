@@ -39,7 +39,7 @@ func FuzzGreeting(f *testing.F) {
 		kind, g, err := readGreeting(bytes.NewReader(b))
 		if err != nil {
 			if !errors.Is(err, ErrNotBerth) && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
-				t.Errorf("%q: %v is none of the errors", b, err)
+				t.Errorf("readGreeting(%q) = %v, want ErrNotBerth or an EOF", b, err)
 			}
 			return
 		}
@@ -48,13 +48,13 @@ func FuzzGreeting(f *testing.F) {
 			// Re-encoding can exceed the size limit, because JSON writes an invalid UTF-8 byte as
 			// \ufffd.
 			if !strings.Contains(err.Error(), "at most") {
-				t.Errorf("%q: %v", b, err)
+				t.Errorf("%q: writeGreeting = %v, want nil or the size limit", b, err)
 			}
 			return
 		}
 		kind2, g2, err := readGreeting(&again)
 		if err != nil || kind2 != kind || g2.Server != g.Server || g2.Cluster != g.Cluster || g2.To != g.To || (g2.Refused == nil) != (g.Refused == nil) {
-			t.Errorf("%q: read %+v, and then %+v, %v", b, g, g2, err)
+			t.Errorf("%q: read %+v, but %+v, %v after a round trip", b, g, g2, err)
 		}
 	})
 }
@@ -212,7 +212,7 @@ func TestPort_DialByName(t *testing.T) {
 			_ = c.Close()
 			tasks.Wait()
 			if string(got) != "hello" {
-				t.Errorf("%s: got %q", name, got)
+				t.Errorf("%s: got %q, want hello", name, got)
 			}
 		}
 		if got := a.Raft().Addr().String(); got != "a" {
@@ -238,40 +238,40 @@ func TestPort_DialErrors(t *testing.T) {
 		defer silent.Close()
 
 		if _, err := a.DialPeer(t.Context(), "nobody"); err == nil || err.Error() != "not found" {
-			t.Errorf("nobody: %v", err)
+			t.Errorf("unknown server: got %v, want \"not found\"", err)
 		}
 		var refused *RefusedError
 		if _, err := a.DialPeer(t.Context(), "moved"); !errors.As(err, &refused) || refused.Reason != ReasonOtherServer || refused.By != "b" {
-			t.Errorf("another server is there: %v", err)
+			t.Errorf("wrong server at the address: got %v, want ReasonOtherServer from b", err)
 		}
 		hb.refuse = ReasonRemoved
 		if _, err := a.DialPeer(t.Context(), "b"); !errors.As(err, &refused) || refused.Reason != ReasonRemoved || refused.Detail != "of a" {
-			t.Errorf("refused: %v", err)
+			t.Errorf("rejected handshake: got %v, want ReasonRemoved with its detail", err)
 		}
 		if len(ha.refused) != 1 || ha.refused[0] != ReasonRemoved {
-			t.Errorf("the host was told %v", ha.refused)
+			t.Errorf("Host.Refused got %v, want only ReasonRemoved", ha.refused)
 		}
 		begin := time.Now()
 		if _, err := a.DialPeer(t.Context(), "silent"); err == nil || time.Since(begin) != handshakeTimeout {
-			t.Errorf("silence: %v after %v", err, time.Since(begin))
+			t.Errorf("unresponsive server: got %v after %v, want an error after %v", err, time.Since(begin), handshakeTimeout)
 		}
 		ctx, cancel := context.WithCancelCause(t.Context())
 		gone := errors.New("gone")
 		time.AfterFunc(time.Second, func() { cancel(gone) })
 		begin = time.Now()
 		if _, err := a.DialPeer(ctx, "silent"); !errors.Is(err, gone) || time.Since(begin) != time.Second {
-			t.Errorf("given up: %v after %v", err, time.Since(begin))
+			t.Errorf("canceled dial: got %v after %v, want the cause after 1s", err, time.Since(begin))
 		}
 		begin = time.Now()
 		if _, err := a.Raft().Dial("silent", 2*time.Second); !errors.Is(err, context.DeadlineExceeded) || time.Since(begin) != 2*time.Second {
-			t.Errorf("given up: %v after %v", err, time.Since(begin))
+			t.Errorf("dial with a timeout: got %v after %v, want DeadlineExceeded after 2s", err, time.Since(begin))
 		}
 		if _, err := a.Hello(t.Context(), "b:1", bytes.Repeat([]byte("1"), GreetingBytesMax)); err == nil || !strings.Contains(err.Error(), "at most") {
-			t.Errorf("a hello that is too long: %v", err)
+			t.Errorf("oversized hello: got %v, want the size limit", err)
 		}
 		_ = b.Close()
 		if _, err := a.DialPeer(t.Context(), "b"); err == nil {
-			t.Error("a closed port was reached")
+			t.Error("dialing a closed port succeeded, want an error")
 		}
 	})
 }
@@ -280,12 +280,12 @@ func TestPort_Hello(t *testing.T) {
 	pair(t, func(t *testing.T, _ *pipes, a, b *Port, _, _ *host) {
 		g, err := a.Hello(t.Context(), "b:1", []byte(`{"x":1}`))
 		if err != nil || g.Server != "b" || string(g.Hello) != `{"x":1}` {
-			t.Errorf("hello: %+v, %v", g, err)
+			t.Errorf("Hello = %+v, %v; want b's echo", g, err)
 		}
 		synctest.Wait()
 		for name, p := range map[string]*Port{"a": a, "b": b} {
 			if n := len(p.mu.conns); n != 0 {
-				t.Errorf("%s keeps %d connections", name, n)
+				t.Errorf("%s retains %d connections, want 0", name, n)
 			}
 		}
 	})
@@ -304,7 +304,7 @@ func TestPort_HandshakeLimitLeaksNothing(t *testing.T) {
 		time.Sleep(2 * handshakeTimeout)
 		synctest.Wait()
 		if n := len(b.mu.conns); n != 0 {
-			t.Errorf("%d connections are kept", n)
+			t.Errorf("the port retains %d connections, want 0", n)
 		}
 	})
 }
@@ -318,7 +318,7 @@ func TestPort_ClosesUnacceptedConnection(t *testing.T) {
 		}
 		begin := time.Now()
 		if _, err := c.Read(make([]byte, 1)); err == nil || time.Since(begin) != handshakeTimeout {
-			t.Errorf("read: %v after %v", err, time.Since(begin))
+			t.Errorf("Read = %v after %v, want an error after %v", err, time.Since(begin), handshakeTimeout)
 		}
 		_ = c.Close()
 	})
@@ -341,13 +341,13 @@ func TestPort_CloseStreams(t *testing.T) {
 		c, accepted := connect()
 		b.CloseStreams()
 		if _, err := accepted.Write([]byte("x")); err == nil {
-			t.Error("an accepted connection is open")
+			t.Error("an accepted connection survived CloseStreams")
 		}
 		_ = c.Close()
 		c, accepted = connect()
 		a.CloseStreams()
 		if _, err := c.Write([]byte("x")); err == nil {
-			t.Error("a connection that was made is open")
+			t.Error("a dialed connection survived CloseStreams")
 		}
 		_ = accepted.Close()
 		_, _ = connect()
@@ -360,11 +360,11 @@ func TestPort_Close(t *testing.T) {
 		for _, accept := range []func() (net.Conn, error){b.Raft().Accept, b.Peer().Accept} {
 			tasks.Go(func() {
 				if _, err := accept(); !errors.Is(err, net.ErrClosed) {
-					t.Errorf("accept: %v", err)
+					t.Errorf("Accept = %v, want ErrClosed", err)
 				}
 			})
 		}
-		stranger, err := n.Dial(t.Context(), "b:1")
+		unidentified, err := n.Dial(t.Context(), "b:1")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -376,17 +376,17 @@ func TestPort_Close(t *testing.T) {
 			}
 		}
 		tasks.Wait()
-		if _, err := stranger.Read(make([]byte, 1)); err == nil || time.Since(begin) != 0 {
-			t.Errorf("a stranger's connection: %v after %v", err, time.Since(begin))
+		if _, err := unidentified.Read(make([]byte, 1)); err == nil || time.Since(begin) != 0 {
+			t.Errorf("connection in the handshake: got %v after %v, want an immediate error", err, time.Since(begin))
 		}
 		if len(hb.garbage) != 0 {
-			t.Errorf("what was closed is called garbage: %v", hb.garbage)
+			t.Errorf("Close reported garbage %v, want none", hb.garbage)
 		}
 		if _, err := b.DialPeer(t.Context(), "a"); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("dial from a closed port: %v", err)
+			t.Errorf("DialPeer on a closed port = %v, want ErrClosed", err)
 		}
 		if _, err := b.Hello(t.Context(), "a:1", nil); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("hello from a closed port: %v", err)
+			t.Errorf("Hello on a closed port = %v, want ErrClosed", err)
 		}
 	})
 }
@@ -405,7 +405,7 @@ func TestPort_CloseAbortsDial(t *testing.T) {
 		} {
 			tasks.Go(func() {
 				if err := dial(); !errors.Is(err, net.ErrClosed) {
-					t.Errorf("%s: %v", what, err)
+					t.Errorf("%s: got %v, want ErrClosed", what, err)
 				}
 			})
 		}
@@ -414,8 +414,9 @@ func TestPort_CloseAbortsDial(t *testing.T) {
 		if err := a.Close(); err != nil {
 			t.Error(err)
 		}
-		if tasks.Wait(); time.Since(begin) != 0 {
-			t.Errorf("it took %v", time.Since(begin))
+		tasks.Wait()
+		if time.Since(begin) != 0 {
+			t.Errorf("the dials returned %v after Close, want immediately", time.Since(begin))
 		}
 	})
 }
@@ -426,12 +427,12 @@ func TestPort_CloseRaftKeepsPeerListener(t *testing.T) {
 		_ = b.Raft().Close()
 		_ = b.Raft().Close()
 		if _, err := b.Raft().Accept(); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("accept: %v", err)
+			t.Errorf("Accept = %v, want ErrClosed", err)
 		}
 		c, err := a.Raft().Dial("b", time.Second)
 		if err == nil {
 			if _, err = c.Read(make([]byte, 1)); err == nil {
-				t.Error("a closed layer said something")
+				t.Error("Read from a closed Raft layer succeeded, want an error")
 			}
 			_ = c.Close()
 		}
@@ -445,7 +446,7 @@ func TestPort_CloseRaftKeepsPeerListener(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := c.Read(make([]byte, 1)); err != nil {
-			t.Errorf("the other part: %v", err)
+			t.Errorf("Read from the peer listener: %v", err)
 		}
 	})
 }
@@ -459,10 +460,10 @@ func TestPort_RetriesAccept(t *testing.T) {
 		}
 		// The backoff is 1+2+4+…+512 ms, then one second per attempt.
 		if took := time.Since(begin); took < 2*time.Second || took > 3*time.Second {
-			t.Errorf("tried again within %v", took)
+			t.Errorf("12 retries took %v, want 2s to 3s", took)
 		}
 		if g, err := a.Hello(t.Context(), "b:1", nil); err != nil || g.Server != "b" {
-			t.Errorf("hello: %v, %v", g, err)
+			t.Errorf("Hello = %v, %v; want a response from b", g, err)
 		}
 	})
 }
@@ -480,7 +481,7 @@ func TestPort_ReportsGarbage(t *testing.T) {
 		}
 		synctest.Wait()
 		if len(hb.garbage) != 2 || !errors.Is(hb.garbage[0], ErrNotBerth) || !strings.Contains(hb.garbage[0].Error(), `"GET / HTTP"`) || !strings.Contains(hb.garbage[1].Error(), "version 2") {
-			t.Errorf("told %v", hb.garbage)
+			t.Errorf("got garbage %v, want one error that quotes the HTTP request and one that names version 2", hb.garbage)
 		}
 	})
 }

@@ -21,12 +21,12 @@ func TestBalancer_Weights(t *testing.T) {
 			w.join(300, "b")
 			w.wantNoMoves(14*time.Second, "within the hold-back time")
 			if n := w.run(15 * time.Second); n > 750 || n != w.owned("b", "cart") || w.owned("a", "room") != 100 {
-				t.Errorf("%d moves gave b %d carts and %d rooms", n, w.owned("b", "cart"), w.owned("b", "room"))
+				t.Errorf("%d moves gave b %d carts and %d rooms, want at most 750 moves, all of carts to b", n, w.owned("b", "cart"), w.owned("b", "room"))
 			}
 			w.wantOwned("a", 250, 262)
 			w.wantNoMoves(time.Minute, "once it is even")
 			if s := w.balancer.Status(); s.Arrived != s.Started || s.Failed != 0 || s.Moving != 0 || s.Kinds[0].State != Even {
-				t.Errorf("%+v", s)
+				t.Errorf("got status %+v, want it even with all moves arrived", s)
 			}
 		})
 	}
@@ -64,11 +64,11 @@ func TestBalancer_Budget(t *testing.T) {
 	w.join(0, "b")
 	w.do(&fsm.SetRebalancer{Settings: placement.RebalancerSettings{Rate: 20, AtOnce: 30, HoldBackMs: 100}})
 	if n := w.run(10 * time.Second); n < 190 || n > 205 || w.owned("b", "cart") < 80 || w.owned("b", "room") < 80 {
-		t.Errorf("%d moves in 10 s: %d carts and %d rooms", n, w.owned("b", "cart"), w.owned("b", "room"))
+		t.Errorf("got %d moves in 10 s, of %d carts and %d rooms; want about 200, and at least 80 of each", n, w.owned("b", "cart"), w.owned("b", "room"))
 	}
 	for _, w.stuck = range []placement.MemberID{"a", "b"} { // it does not release, or does not confirm
 		if n := w.run(time.Minute); n > 30 || w.balancer.Status().Moving > 30 || w.balancer.Status().Moving < 20 {
-			t.Errorf("%d moves while %s is stuck, %d in progress", n, w.stuck, w.balancer.Status().Moving)
+			t.Errorf("got %d moves while %s is stuck, %d in progress; want at most 30, and 20 to 30", n, w.stuck, w.balancer.Status().Moving)
 		}
 		w.stuck = ""
 		w.run(time.Second)
@@ -82,7 +82,8 @@ func TestBalancer_Holds(t *testing.T) {
 		},
 		"a to drain": func(w *world, on bool) { w.do(&fsm.Drain{Incarnation: w.incarnation("a"), Off: !on}) },
 		"c to connect": func(w *world, on bool) {
-			if w.away = ""; on {
+			w.away = ""
+			if on {
 				w.away = "c"
 			}
 		},
@@ -97,7 +98,7 @@ func TestBalancer_Holds(t *testing.T) {
 			w.wantNoMoves(time.Minute, "while it must hold")
 			settled, _ := w.view.Count()
 			if s := w.balancer.Status(); settled != 900 || s.Kinds[0].State != Holding || !strings.Contains(s.Kinds[0].WaitsFor, waitsFor) {
-				t.Errorf("%d are settled; %+v", settled, s)
+				t.Errorf("got %d settled and status %+v, want 900 and a hold for %q", settled, s, waitsFor)
 			}
 			hold(w, false)
 			w.run(time.Minute)
@@ -119,7 +120,7 @@ func TestBalancer_ExcludedMember(t *testing.T) {
 			w := uneven(t)
 			exclude(w)
 			if n := w.run(time.Minute); n != w.owned("b", "cart") {
-				t.Errorf("%d moves, %d of them to b", n, w.owned("b", "cart"))
+				t.Errorf("got %d moves, %d of them to b; want all", n, w.owned("b", "cart"))
 			}
 			w.wantOwned("b", 428, 450)
 		})
@@ -139,7 +140,7 @@ func TestBalancer_NextLeader(t *testing.T) {
 	w.wantNoMoves(10*time.Second, "right after the leader changed")
 	e, _ := w.view.Lookup(removed)
 	if settled, _ := w.view.Count(); settled != 899 || e.Phase != placement.Absent || w.view.MoveCount() != 0 {
-		t.Errorf("%d are settled, %d moves remain, the removed one is %v", settled, w.view.MoveCount(), e.Phase)
+		t.Errorf("got %d settled, %d moves and the evicted identity %v; want 899, 0 and absent", settled, w.view.MoveCount(), e.Phase)
 	}
 	w.run(time.Minute)
 	w.wantOwned("a", 299, 315)
@@ -152,7 +153,7 @@ func TestBalancer_FailingTarget(t *testing.T) {
 	w.join(0, "b")
 	w.refusing = "b"
 	if n := w.run(10 * time.Minute); n == 0 || n > 400 || !strings.Contains(w.balancer.Status().Kinds[0].WaitsFor, "backoff") {
-		t.Errorf("%d moves in 10 min; %+v", n, w.balancer.Status())
+		t.Errorf("got %d moves in 10 min and status %+v, want 1 to 400 and a backoff", n, w.balancer.Status())
 	}
 	w.wantOwned("a", 3000, 3000)
 	w.refusing = ""
@@ -187,6 +188,6 @@ func TestBalancer_SparseKind(t *testing.T) {
 	w.wantOwned("b", 4, 5)
 	// Reading a placement allocates its key.
 	if n := testing.AllocsPerRun(1, w.step); n > 100 {
-		t.Errorf("a step on an even view makes %v allocations", n)
+		t.Errorf("a step on an even view makes %v allocations, want at most 100", n)
 	}
 }

@@ -87,7 +87,7 @@ func TestLoad_WrongFigure(t *testing.T) {
 			w.wantNoMoves(10*time.Minute, "after the first round")
 			w.wantOwned("a", tt.low, tt.high)
 			if s := w.balancer.Status(); s.Kinds[0].Members[0].LoadIgnored != tt.ignored || (s.IgnoredLoads > 0) != tt.ignored {
-				t.Errorf("%+v", s)
+				t.Errorf("got status %+v, want ignored = %t", s, tt.ignored)
 			}
 		})
 	}
@@ -129,7 +129,7 @@ func TestLoad_Lag(t *testing.T) {
 	w.run(2 * time.Minute)
 	w.join(0, "d")
 	if n := w.run(10 * time.Minute); n > 900 {
-		t.Errorf("%d moves, where 750 make it even", n)
+		t.Errorf("got %d moves, want at most 900, where 750 would make it even", n)
 	}
 	w.wantOwned("d", 675, 825)
 }

@@ -166,7 +166,7 @@ func (w *world) wantOwned(name placement.MemberID, low, high int) {
 func (w *world) wantNoMoves(d time.Duration, when string) {
 	w.t.Helper()
 	if n := w.run(d); n != 0 {
-		w.t.Errorf("%d moves %s", n, when)
+		w.t.Errorf("got %d moves %s, want 0", n, when)
 	}
 }
 

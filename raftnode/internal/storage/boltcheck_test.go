@@ -14,8 +14,8 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// bushyBolt creates a bbolt file with branch pages, overflow pages, nested buckets and free pages.
-func bushyBolt(t *testing.T) string {
+// complexBolt creates a bbolt file with branch pages, overflow pages, nested buckets and free pages.
+func complexBolt(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "bolt.db")
 	db, err := bbolt.Open(path, 0o600, boltOptions())
@@ -62,17 +62,18 @@ func bushyBolt(t *testing.T) string {
 func TestCheckBolt_ReturnsIOError(t *testing.T) {
 	var c *CorruptError
 	if _, err := checkBolt(t.TempDir()); !errors.Is(err, syscall.EISDIR) || errors.As(err, &c) {
-		t.Errorf("a directory: %v", err)
+		t.Errorf("checkBolt of a directory = %v, want EISDIR and no CorruptError", err)
 	}
 }
 
 func TestCheckBolt_ListsBuckets(t *testing.T) {
-	buckets, err := checkBolt(bushyBolt(t))
-	if slices.Sort(buckets); err != nil || !slices.Equal(buckets, []string{"empty", "large", "small"}) {
-		t.Errorf("%q, %v", buckets, err)
+	buckets, err := checkBolt(complexBolt(t))
+	slices.Sort(buckets)
+	if err != nil || !slices.Equal(buckets, []string{"empty", "large", "small"}) {
+		t.Errorf("checkBolt = %q, %v; want empty, large and small", buckets, err)
 	}
 	if buckets, err := checkBolt(filepath.Join(t.TempDir(), "nothing")); buckets != nil || err != nil {
-		t.Errorf("no file: %q, %v", buckets, err)
+		t.Errorf("checkBolt of a missing file = %q, %v; want nil, nil", buckets, err)
 	}
 }
 
@@ -82,7 +83,7 @@ func TestCheckBolt_FlippedBytes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	path := bushyBolt(t)
+	path := complexBolt(t)
 	whole, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -127,7 +128,7 @@ func tryBolt(t *testing.T, path string, at int64, x byte, what string) {
 	}
 	db, err := openBolt(path, "large", func() (*bbolt.DB, error) { return bbolt.Open(path, 0o600, boltOptions()) })
 	if err != nil {
-		t.Errorf("%s: the check passed, and bbolt says %v", what, err)
+		t.Errorf("%s: the check passed, but bbolt fails to open the file: %v", what, err)
 		return
 	}
 	defer db.Close()
@@ -143,7 +144,7 @@ func tryBolt(t *testing.T, path string, at int64, x byte, what string) {
 
 // If the newer meta page is corrupt, bbolt falls back to the older one and loses the last commit.
 func TestCheckBolt_RejectsCorruptMetaPage(t *testing.T) {
-	path := bushyBolt(t)
+	path := complexBolt(t)
 	whole, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -153,7 +154,7 @@ func TestCheckBolt_RejectsCorruptMetaPage(t *testing.T) {
 			damaged := bytes.Clone(whole[:2*os.Getpagesize()])
 			damaged[at] ^= 1
 			if _, err := readBoltMeta(bytes.NewReader(damaged)); err == nil {
-				t.Errorf("byte %d: accepted", at)
+				t.Errorf("flipped byte %d was accepted, want an error", at)
 			}
 		}
 	}
@@ -179,7 +180,8 @@ func TestVoteStore_FlippedByte(t *testing.T) {
 		if x == 0 {
 			continue
 		}
-		if n++; n%3 != 0 { // only a sample, for speed
+		n++
+		if n%3 != 0 { // only a sample, for speed
 			continue
 		}
 		damaged := bytes.Clone(whole)
@@ -199,7 +201,7 @@ func TestVoteStore_FlippedByte(t *testing.T) {
 		term, err2 := s.GetUint64([]byte(voteTerm))
 		cand, err3 := s.Get([]byte(voteCand))
 		if err := errors.Join(err1, err2, err3); err != nil || current != 7 || term != 7 || string(cand) != "s2" {
-			t.Errorf("byte %d: term %d, vote %d for %q, %v", at, current, term, cand, err)
+			t.Errorf("flipped byte %d: got term %d and a vote in %d for %q, %v; want 7, 7 and s2", at, current, term, cand, err)
 		}
 		_ = s.Close()
 	}
@@ -245,7 +247,7 @@ func TestIdentity_RejectsFlippedByte(t *testing.T) {
 			}
 			whole[at] ^= bit
 			if err := reopen(path); err == nil {
-				t.Errorf("byte %d: accepted", at)
+				t.Errorf("flipped byte %d was accepted, want an error", at)
 			}
 		}
 	}
@@ -253,6 +255,6 @@ func TestIdentity_RejectsFlippedByte(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := reopen(path); err != nil {
-		t.Errorf("undamaged: %v", err)
+		t.Errorf("reopening with the intact file: %v", err)
 	}
 }

@@ -55,9 +55,9 @@ func TestGuard_SurvivesProcessPause(t *testing.T) {
 				}
 				time.Sleep(stopped)
 			}
-			said, _ := out.ReadString('\n')
+			output, _ := out.ReadString('\n')
 			if err := cmd.Wait(); err != nil {
-				t.Errorf("a server that was stopped ended: %v, %s", err, said)
+				t.Errorf("the paused process exited with %v, %s; want it to continue", err, output)
 			}
 		})
 	}

@@ -21,14 +21,14 @@ import (
 // volatileFile simulates a file on a disk that can lose power. Each unsynced sector independently
 // survives or is lost.
 type volatileFile struct {
-	mu      sync.Mutex
-	durable []byte
-	written []byte
-	dirty   [][2]int // ranges that were written but not synced
-	syncs   int
-	onSync  func() // called before each sync
-	refuses error  // returned by writes
-	err     error  // returned by syncs, which then persist nothing
+	mu       sync.Mutex
+	durable  []byte
+	written  []byte
+	dirty    [][2]int // ranges that were written but not synced
+	syncs    int
+	onSync   func() // called before each sync
+	writeErr error  // returned by writes
+	err      error  // returned by syncs, which then persist nothing
 }
 
 func newVolatile() *volatileFile {
@@ -44,8 +44,8 @@ func (v *volatileFile) ReadAt(b []byte, at int64) (int, error) {
 func (v *volatileFile) WriteAt(b []byte, at int64) (int, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.refuses != nil {
-		return 0, v.refuses
+	if v.writeErr != nil {
+		return 0, v.writeErr
 	}
 	v.dirty = append(v.dirty, [2]int{int(at), int(at) + len(b)})
 	return copy(v.written[at:], b), nil
@@ -136,7 +136,7 @@ func (s *backingStore) StoreLogs(logs []*raft.Log) error {
 	defer s.mu.Unlock()
 	for _, l := range logs {
 		if n := len(s.logs); n > 0 && s.logs[n-1].Index+1 != l.Index {
-			return fmt.Errorf("entry %d behind %d", l.Index, s.logs[n-1].Index)
+			return fmt.Errorf("entry %d does not follow %d", l.Index, s.logs[n-1].Index)
 		}
 		s.logs = append(s.logs, *l)
 	}
@@ -251,18 +251,19 @@ func TestJournal_PowerLoss(t *testing.T) {
 					t.Fatal(err)
 				}
 				if got := contents(t, store); !sameLogs(got, model) {
-					t.Fatalf("seed %d: when it was closed the store had %d entries, want %d", seed, len(got), len(model))
+					t.Fatalf("seed %d: the store has %d entries after Close, want %d", seed, len(got), len(model))
 				}
-				look, err := newJournal("journal", lostFile, lostStore, testGuard(t), true)
+				reopened, err := newJournal("journal", lostFile, lostStore, testGuard(t), true)
 				if err != nil {
-					t.Fatalf("seed %d: after a loss of power: %v", seed, err)
+					t.Fatalf("seed %d: opening after a power loss: %v", seed, err)
 				}
-				got := contents(t, look)
+				got := contents(t, reopened)
 				if !sameLogs(got, before) && !sameLogs(got, model) {
-					t.Fatalf("seed %d: after a loss of power there are %d entries, want %d, or %d", seed, len(got), len(before), len(model))
+					t.Fatalf("seed %d: got %d entries after a power loss, want %d or %d", seed, len(got), len(before), len(model))
 				}
 				file, store, model = lostFile, lostStore, got
-				if next = 1; len(got) > 0 {
+				next = 1
+				if len(got) > 0 {
 					next = got[len(got)-1].Index + 1
 				} else if n := len(before); n > 0 {
 					next = before[n-1].Index + 1
@@ -293,19 +294,19 @@ func TestJournal_CorruptBlock(t *testing.T) {
 		for at := range j.nextBlock {
 			damaged := &volatileFile{written: slices.Clone(file.written)}
 			clear(damaged.written[at*blockBytes : (at+1)*blockBytes])
-			look, err := newJournal("journal", damaged, &backingStore{}, testGuard(t), true)
+			reopened, err := newJournal("journal", damaged, &backingStore{}, testGuard(t), true)
 			if err != nil {
 				t.Fatalf("block %d: %v", at, err)
 			}
-			if !sameLogs(contents(t, look), want) {
-				t.Errorf("without block %d there are other entries", at)
+			if !sameLogs(contents(t, reopened), want) {
+				t.Errorf("without block %d: the entries differ, want all of them", at)
 			}
 			clear(damaged.written[(at+1)%journalBlocks*blockBytes : (at+2)%journalBlocks*blockBytes])
 			var corrupt *CorruptError
-			if look, err = newJournal("journal", damaged, &backingStore{}, testGuard(t), true); err == nil && !sameLogs(contents(t, look), want[:19]) && !sameLogs(contents(t, look), want) {
-				t.Errorf("without block %d and the next one there are %d entries", at, len(contents(t, look)))
+			if reopened, err = newJournal("journal", damaged, &backingStore{}, testGuard(t), true); err == nil && !sameLogs(contents(t, reopened), want[:19]) && !sameLogs(contents(t, reopened), want) {
+				t.Errorf("without block %d and the next: got %d entries, want 19 or 20", at, len(contents(t, reopened)))
 			} else if err != nil && !errors.As(err, &corrupt) {
-				t.Errorf("without block %d and the next one: %v", at, err)
+				t.Errorf("without block %d and the next: got %v, want a CorruptError", at, err)
 			}
 		}
 		if err := j.Close(); err != nil {
@@ -327,7 +328,7 @@ func TestJournal_TwoTornRecords(t *testing.T) {
 					t.Fatalf("seed %d: %v", seed, err)
 				}
 				if n := len(contents(t, j)); n < 19 && next > 19 {
-					t.Fatalf("seed %d: there are %d entries", seed, n)
+					t.Fatalf("seed %d: got %d entries, want at least 19", seed, n)
 				} else if next > 19 {
 					next = uint64(n) + 1
 				}
@@ -442,16 +443,16 @@ func TestJournal_UnreadableBlocks(t *testing.T) {
 			}
 		}
 		for at := range 12 {
-			look, err := newJournal("journal", unreadableFile{file, []int{at}}, &backingStore{}, testGuard(t), true)
+			reopened, err := newJournal("journal", unreadableFile{file, []int{at}}, &backingStore{}, testGuard(t), true)
 			if err != nil {
 				t.Fatalf("without block %d: %v", at, err)
 			}
-			if n := len(contents(t, look)); n != 3 {
-				t.Errorf("without block %d there are %d entries", at, n)
+			if n := len(contents(t, reopened)); n != 3 {
+				t.Errorf("without block %d: got %d entries, want 3", at, n)
 			}
 		}
 		if _, err := newJournal("journal", unreadableFile{file, []int{4, 5}}, &backingStore{}, testGuard(t), true); !errors.Is(err, syscall.EIO) {
-			t.Errorf("without two blocks: %v", err)
+			t.Errorf("without two blocks: got %v, want EIO", err)
 		}
 		if err := j.Close(); err != nil {
 			t.Fatal(err)
@@ -475,7 +476,7 @@ func (s *failingBackingStore) StoreLogs(l []*raft.Log) error {
 // If the disk fails at any stage of an append, the entry is not acknowledged and the server stops.
 func TestJournal_DiskErrorFailsAppend(t *testing.T) {
 	for name, fail := range map[string]func(*volatileFile, *failingBackingStore){
-		"write": func(f *volatileFile, _ *failingBackingStore) { f.refuses = syscall.ENOSPC },
+		"write": func(f *volatileFile, _ *failingBackingStore) { f.writeErr = syscall.ENOSPC },
 		"sync":  func(f *volatileFile, _ *failingBackingStore) { f.err = syscall.EIO },
 		"move":  func(_ *volatileFile, s *failingBackingStore) { s.fails.Store(true) },
 	} {
@@ -498,10 +499,10 @@ func TestJournal_DiskErrorFailsAppend(t *testing.T) {
 					time.Sleep(2 * flushDelay)
 				}
 				if err := l.StoreLog(&raft.Log{Index: 2, Term: 1}); err == nil || stopped == nil {
-					t.Errorf("it is said: %v, and the server is stopped by %v", err, stopped)
+					t.Errorf("StoreLog = %v and stop = %v, want errors for both", err, stopped)
 				}
 				if last, err := l.LastIndex(); last != 1 || err != nil {
-					t.Errorf("the log reaches %d, %v", last, err)
+					t.Errorf("LastIndex = %d, %v; want 1", last, err)
 				}
 				_ = l.Close()
 			})

@@ -22,7 +22,7 @@ func TestMakeDir_ParentSyncErrors(t *testing.T) {
 				return &fs.PathError{Op: "sync", Path: path, Err: errno}
 			})
 			if tolerated && err != nil || !tolerated && !errors.Is(err, errno) {
-				t.Errorf("%s, %v: %v", name, errno, err)
+				t.Errorf("%s, %v: got %v, want tolerated = %t", name, errno, err, tolerated)
 			}
 		}
 	}

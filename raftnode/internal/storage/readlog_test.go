@@ -21,15 +21,15 @@ func TestReadLog_ReadsWithoutModifying(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(got) != 9 || string(got[8].Data) != "command-009" || got[8].Index != 9 || got[8].Extensions != nil {
-		t.Errorf("%d entries, the last %+v", len(got), got[len(got)-1])
+		t.Errorf("got %d entries that end in %+v, want 9 that end in command-009", len(got), got[len(got)-1])
 	}
 	after, err := os.ReadFile(filepath.Join(path, logFile))
 	if err != nil || !bytes.Equal(before, after) {
-		t.Errorf("the log is another one, %v", err)
+		t.Errorf("ReadLog modified the file (read error: %v)", err)
 	}
 	enough := errors.New("enough")
 	if err := ReadLog(path, func(*raft.Log) error { return enough }); !errors.Is(err, enough) {
-		t.Errorf("the receiver's error: %v", err)
+		t.Errorf("got %v, want the callback's error", err)
 	}
 }
 
@@ -37,10 +37,10 @@ func TestReadLog_RejectsBadDirectory(t *testing.T) {
 	none := func(*raft.Log) error { return nil }
 	missing := filepath.Join(t.TempDir(), "missing")
 	if err := ReadLog(missing, none); !errors.Is(err, ErrIncomplete) {
-		t.Errorf("no directory: %v", err)
+		t.Errorf("missing directory: got %v, want ErrIncomplete", err)
 	}
 	if _, err := os.Stat(missing); err == nil {
-		t.Error("the directory was made")
+		t.Error("ReadLog created the missing directory")
 	}
 	path := filled(t, 9)
 	d, err := OpenDir(path)
@@ -48,7 +48,7 @@ func TestReadLog_RejectsBadDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := ReadLog(path, none); !errors.Is(err, ErrInUse) {
-		t.Errorf("in use: %v", err)
+		t.Errorf("locked directory: got %v, want ErrInUse", err)
 	}
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
@@ -63,6 +63,6 @@ func TestReadLog_RejectsBadDirectory(t *testing.T) {
 	}
 	var corrupt *CorruptError
 	if err := ReadLog(path, none); !errors.As(err, &corrupt) {
-		t.Errorf("a flipped bit: %v", err)
+		t.Errorf("flipped bit: got %v, want a CorruptError", err)
 	}
 }

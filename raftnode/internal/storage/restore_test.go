@@ -28,7 +28,7 @@ func checkRestored(t *testing.T, path string) {
 	defer d.Close()
 	id, ok, err := d.LoadIdentity()
 	if err != nil || !ok || !id.Stores || id.Server != testIdentity.Server || id.Cluster != testIdentity.Cluster || len(id.Founders) != 1 {
-		t.Fatalf("identity %+v, %v, %v", id, ok, err)
+		t.Fatalf("LoadIdentity = %+v, %v, %v; want %+v with stores", id, ok, err, testIdentity)
 	}
 	stores, err := d.OpenStores(id, testGuard(t), hclog.NewNullLogger())
 	if err != nil {
@@ -37,17 +37,17 @@ func checkRestored(t *testing.T, path string) {
 	defer stores.Close()
 	r, bad := stores.Snapshots.Restored()
 	if r == nil || len(bad) != 0 || r.Index != 1000 || r.Term != 7 || r.View.Digest() != restoredView().Digest() {
-		t.Fatalf("snapshot %+v, %v", r, bad)
+		t.Fatalf("Restored = %+v, %v; want the view at index 1000 and term 7", r, bad)
 	}
 	list, err := stores.Snapshots.List()
 	if err != nil || len(list) != 1 || len(list[0].Configuration.Servers) != 1 || string(list[0].Configuration.Servers[0].ID) != testIdentity.Server {
-		t.Errorf("snapshots %+v, %v", list, err)
+		t.Errorf("List = %+v, %v; want one snapshot with this server only", list, err)
 	}
 	if term, err := stores.Vote.GetUint64([]byte("CurrentTerm")); term != 7 || err != nil {
-		t.Errorf("term %d, %v", term, err)
+		t.Errorf("CurrentTerm = %d, %v; want 7", term, err)
 	}
 	if last, err := stores.Log.LastIndex(); last != 0 || err != nil {
-		t.Errorf("the log ends at %d, %v", last, err)
+		t.Errorf("LastIndex = %d, %v; want 0", last, err)
 	}
 }
 
@@ -134,7 +134,7 @@ func TestRestore_RejectsNonEmpty(t *testing.T) {
 			t.Errorf("%s: %v, want ErrNotEmpty", name, err)
 		}
 		if entries, err := os.ReadDir(path); err != nil || len(entries) != 1 {
-			t.Errorf("%s: the directory has %v, %v", name, entries, err)
+			t.Errorf("%s: the directory has %v, %v; want only that file", name, entries, err)
 		}
 	}
 	// An interrupted restore does not allow deleting files that it did not create.

@@ -69,14 +69,15 @@ func TestSnapshots_ShortageIsNotFatal(t *testing.T) {
 		for failing := 1; failing <= snapshotWrites; failing++ {
 			s, writes := storeWithSnapshot(t), 0
 			s.guard.Before = func(string) error {
-				if writes++; writes == failing {
+				writes++
+				if writes == failing {
 					return cause
 				}
 				return nil
 			}
 			err := trySnapshot(s, 20)
 			if errors.Is(err, cause) != (failing < snapshotWrites) {
-				t.Fatalf("%v in write %d: got %v", cause, failing, err)
+				t.Fatalf("%v in write %d: got %v, want that cause only if the snapshot reaches the write", cause, failing, err)
 			}
 			wantRecovery(t, s, err)
 		}
@@ -99,7 +100,8 @@ func TestSnapshots_NoDescriptors(t *testing.T) {
 	for first := 1; first <= snapshotWrites; first++ {
 		s, writes, restore := storeWithSnapshot(t), 0, func() {}
 		s.guard.Before = func(string) error {
-			if writes++; writes == first {
+			writes++
+			if writes == first {
 				restore = exhaustDescriptors(t)
 			}
 			return nil

@@ -135,7 +135,7 @@ func TestOpenDir_RejectsInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	if d, err = OpenDir(path); err != nil {
-		t.Errorf("after it was let go: %v", err)
+		t.Errorf("OpenDir after Close: %v", err)
 	} else {
 		_ = d.Close()
 	}
@@ -147,7 +147,7 @@ func TestOpenDir_CannotCreate(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := OpenDir(filepath.Join(file, "below")); err == nil {
-		t.Error("a directory below a file was made")
+		t.Error("OpenDir below a file succeeded, want an error")
 	}
 }
 
@@ -158,21 +158,21 @@ func TestIdentity_RoundTrip(t *testing.T) {
 	}
 	defer d.Close()
 	if _, ok, err := d.LoadIdentity(); ok || err != nil {
-		t.Fatalf("new directory: %t, %v", ok, err)
+		t.Fatalf("LoadIdentity in a new directory = %t, %v; want false, nil", ok, err)
 	}
 	if err := d.SaveIdentity(testIdentity); err != nil {
 		t.Fatal(err)
 	}
 	got, ok, err := d.LoadIdentity()
 	if !ok || err != nil || got.Server != "s1" || got.Cluster != "C" || len(got.Founders) != 1 {
-		t.Errorf("read back %+v, %t, %v", got, ok, err)
+		t.Errorf("LoadIdentity = %+v, %t, %v; want %+v", got, ok, err, testIdentity)
 	}
 	for what, text := range map[string]string{"garbage": "{", "newer": `{"format":2,"server":"s","incarnation":"i"}`, "empty": `{"format":1}`, "cut": ""} {
 		if err := os.WriteFile(d.file(identityFile), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if _, _, err := d.LoadIdentity(); err == nil {
-			t.Errorf("%s identity was accepted", what)
+			t.Errorf("%s identity was accepted, want an error", what)
 		}
 	}
 }
@@ -184,21 +184,21 @@ func TestStores_Reopen(t *testing.T) {
 	defer stores.Close()
 	var l raft.Log
 	if err := stores.Log.GetLog(7, &l); err != nil || string(l.Data) != "command-007" || l.Extensions != nil || l.Term != 1 {
-		t.Errorf("entry 7 is %+v, %v", l, err)
+		t.Errorf("entry 7 = %+v, %v; want command-007 of term 1", l, err)
 	}
 	if err := stores.Log.GetLog(21, &l); err != raft.ErrLogNotFound {
-		t.Errorf("entry 21: %v, want the very ErrLogNotFound", err)
+		t.Errorf("entry 21: got %v, want ErrLogNotFound unwrapped", err)
 	}
 	r, bad := stores.Snapshots.Restored()
 	if r == nil || r.Index != 15 || r.View.Index != 15 || len(bad) != 0 {
-		t.Fatalf("restored %+v, bad %v", r, bad)
+		t.Fatalf("Restored = %+v, %v; want the snapshot at 15 and no corrupt one", r, bad)
 	}
 	if n := stores.Log.AppendedBytes(); n != uint64(5*len("command-007")) {
 		// they count toward the next snapshot, even across frequent restarts
-		t.Errorf("%d bytes are behind the snapshot", n)
+		t.Errorf("AppendedBytes = %d, want the size of the 5 entries after the snapshot", n)
 	}
 	if stores.Snapshots.Newest().Load() != 15 {
-		t.Errorf("newest snapshot is %d", stores.Snapshots.Newest().Load())
+		t.Errorf("Newest = %d, want 15", stores.Snapshots.Newest().Load())
 	}
 	// The first Open returns the decoded view, and later calls return the file.
 	_, rc, err := stores.Snapshots.Open(r.ID)
@@ -206,14 +206,14 @@ func TestStores_Reopen(t *testing.T) {
 		t.Fatal(err)
 	}
 	if v, ok := rc.(View); !ok || v.View().Index != 15 {
-		t.Error("the decoded view was not handed out")
+		t.Error("the first Open did not return the decoded view at 15")
 	}
 	_, rc, err = stores.Snapshots.Open(r.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if v, err := snapshot.Decode(rc); err != nil || v.Index != 15 {
-		t.Errorf("the file decodes to %v, %v", v, err)
+		t.Errorf("the file decodes to %v, %v; want index 15", v, err)
 	}
 	_ = rc.Close()
 }
@@ -232,10 +232,10 @@ func TestSnapshots_DiscardsOutdated(t *testing.T) {
 	}
 	list, err := stores.Snapshots.List()
 	if err != nil || len(list) != 2 || list[0].Index != 30 || list[1].Index != 20 {
-		t.Errorf("there are %v, %v", list, err)
+		t.Errorf("List = %v, %v; want the snapshots at 30 and 20", list, err)
 	}
 	if entries, err := os.ReadDir(d.file(snapshotsDir)); err != nil || len(entries) != 2 {
-		t.Errorf("on the disk there are %v, %v", entries, err)
+		t.Errorf("the directory has %v, %v; want 2 snapshots", entries, err)
 	}
 }
 
@@ -259,7 +259,7 @@ func TestSnapshots_CloseInVirtualTime(t *testing.T) {
 		}
 		all.Wait()
 		if newest := stores.Snapshots.Newest().Load(); newest != 20 {
-			t.Errorf("the newest is that of %d", newest)
+			t.Errorf("Newest = %d, want 20", newest)
 		}
 	})
 }
@@ -281,7 +281,7 @@ func TestSnapshots_ConcurrentClose(t *testing.T) {
 		all.Wait()
 		list, err := stores.Snapshots.List()
 		if err != nil || len(list) == 0 || list[0].Index != at+2 {
-			t.Fatalf("after %d there are %v, %v", at+2, list, err)
+			t.Fatalf("List = %v, %v; want the snapshot at %d first", list, err, at+2)
 		}
 		if err := stores.Snapshots.checkSeal(list[0].ID); err != nil {
 			t.Fatal(err)
@@ -307,7 +307,7 @@ func TestSnapshots_CorruptAtRuntime(t *testing.T) {
 		t.Helper()
 		list, err := stores.Snapshots.List()
 		if err != nil || len(list) == 0 {
-			t.Fatal(list, err)
+			t.Fatalf("List = %v, %v; want a snapshot", list, err)
 		}
 		return list[0].ID
 	}
@@ -319,14 +319,14 @@ func TestSnapshots_CorruptAtRuntime(t *testing.T) {
 		}
 		for range 2 { // two followers request it
 			if _, _, err := stores.Snapshots.Open(id); err == nil {
-				t.Fatal("a damaged snapshot was opened")
+				t.Fatal("Open of a corrupt snapshot succeeded, want an error")
 			}
 		}
 	}
 	due := func(want bool) {
 		t.Helper()
 		if err := stores.Snapshots.Damaged(); (err != nil) != want || stopped != nil {
-			t.Errorf("damaged: %v, stopped for %v; want that another one is due: %t", err, stopped, want)
+			t.Errorf("Damaged = %v and stop = %v; want an error: %t, and no stop", err, stopped, want)
 		}
 	}
 	takeSnapshot(t, stores, 10)
@@ -335,7 +335,7 @@ func TestSnapshots_CorruptAtRuntime(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, _, err := stores.Snapshots.Open(newest()); err == nil {
-		t.Error("a snapshot was opened before it was sealed")
+		t.Error("Open of an unsealed snapshot succeeded, want an error")
 	}
 	due(false)
 	if err := os.RemoveAll(filepath.Join(d.file(snapshotsDir), newest())); err != nil {
@@ -344,12 +344,12 @@ func TestSnapshots_CorruptAtRuntime(t *testing.T) {
 	damage()
 	due(true)
 	if _, err := stores.Snapshots.List(); err == nil {
-		t.Error("the one before is offered in its place")
+		t.Error("List fell back to the older snapshot, want an error")
 	}
 	takeSnapshot(t, stores, 30)
 	due(false)
 	if list, err := stores.Snapshots.List(); err != nil || len(list) != 2 || list[1].Index != 10 {
-		t.Errorf("whole are %v, %v; want those at 30 and 10", list, err)
+		t.Errorf("List = %v, %v; want the snapshots at 30 and 10", list, err)
 	}
 	takeSnapshot(t, stores, 40)
 	damage()
@@ -359,7 +359,7 @@ func TestSnapshots_CorruptAtRuntime(t *testing.T) {
 	damage()
 	var c *CorruptError
 	if !errors.As(stopped, &c) {
-		t.Errorf("two in a row were damaged, and the server was stopped for %v", stopped)
+		t.Errorf("after two corrupt snapshots in a row: stopped by %v, want a CorruptError", stopped)
 	}
 }
 
@@ -438,7 +438,7 @@ func TestStores_TruncatedLog(t *testing.T) {
 		}
 		// Truncating the file after its last used page loses nothing.
 		if err := reopen(path); err == nil && n < 8192 {
-			t.Fatalf("cut to %d of %d bytes: accepted", n, len(whole))
+			t.Fatalf("a log truncated to %d of %d bytes was accepted, want an error", n, len(whole))
 		}
 	}
 }
@@ -456,7 +456,7 @@ func TestStores_FallsBackToOlderSnapshot(t *testing.T) {
 		path := filled(t, 20, 5, 15)
 		dirs, err := filepath.Glob(filepath.Join(path, snapshotsDir, "*-15-*"))
 		if err != nil || len(dirs) != 1 {
-			t.Fatalf("%v, %v", dirs, err)
+			t.Fatalf("got snapshot directories %v, %v; want one", dirs, err)
 		}
 		if err := f(dirs[0]); err != nil {
 			t.Fatal(err)
@@ -496,13 +496,13 @@ func TestStores_RejectsGapBeforeLog(t *testing.T) {
 	}
 	var c *CorruptError
 	if err := reopen(path); !errors.As(err, &c) || !strings.Contains(err.Error(), "the log starts at index 11") {
-		t.Errorf("damaged: %v", err)
+		t.Errorf("corrupt snapshot: got %v, want a CorruptError that names index 11", err)
 	}
 	if err := os.RemoveAll(dirs[0]); err != nil {
 		t.Fatal(err)
 	}
 	if err := reopen(path); !errors.As(err, &c) {
-		t.Errorf("snapshot gone: %v", err)
+		t.Errorf("missing snapshot: got %v, want a CorruptError", err)
 	}
 }
 
@@ -512,7 +512,7 @@ func TestStores_RejectsLostSnapshotMetadata(t *testing.T) {
 	for name, damage := range map[string]func(meta string) error{
 		"cut":  func(meta string) error { return os.Truncate(meta, 20) },
 		"gone": os.Remove,
-		"not read": func(meta string) error {
+		"unreadable": func(meta string) error {
 			return errors.Join(os.Remove(meta), os.Mkdir(meta, 0o700))
 		},
 	} {
@@ -531,7 +531,7 @@ func TestStores_RejectsLostSnapshotMetadata(t *testing.T) {
 		}
 		var c *CorruptError
 		if err := reopen(path); !errors.As(err, &c) {
-			t.Errorf("its record is %s: %v", name, err)
+			t.Errorf("metadata %s: got %v, want a CorruptError", name, err)
 		}
 	}
 }
@@ -569,7 +569,7 @@ func TestStores_ClearsConflictingLog(t *testing.T) {
 		_ = errors.Join(stores.Close(), d.Close())
 		d, stores = open(t, path, Identity{Stores: true})
 		if got, err := stores.Log.LastIndex(); got != 0 || err != nil {
-			t.Errorf("the log reaches %d, %v", got, err)
+			t.Errorf("LastIndex = %d, %v; want 0", got, err)
 		}
 		_ = errors.Join(stores.Close(), d.Close())
 	}
@@ -600,7 +600,7 @@ func TestStores_ClearsLongLogInChunks(t *testing.T) {
 		t.Fatal(err)
 	}
 	if last, err := stores.Log.LastIndex(); last != 0 || err != nil || pieces != 3 {
-		t.Errorf("the log reaches %d, %v, after %d pieces", last, err, pieces)
+		t.Errorf("LastIndex = %d, %v after %d deletions; want 0 after 3", last, err, pieces)
 	}
 	_ = errors.Join(stores.Close(), d.Close())
 }
@@ -615,7 +615,7 @@ func TestStores_RemovesUnfinishedSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(tmp); !os.IsNotExist(err) {
-		t.Errorf("%s is still there: %v", tmp, err)
+		t.Errorf("Stat(%s) = %v, want it removed", tmp, err)
 	}
 }
 
@@ -629,7 +629,7 @@ func TestStores_RemovesUnsealedSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		if list, err := stores.Snapshots.List(); err != nil || len(list) != len(before)+1 {
-			t.Fatalf("%s: %d snapshots, %v: it is not in its place", name, len(list), err)
+			t.Fatalf("%s: setup: got %d snapshots, %v; want the unsealed one listed", name, len(list), err)
 		}
 		_ = errors.Join(stores.Close(), d.Close())
 		d, stores, err := tryOpen(path, Identity{Stores: true}, testGuard(t))
@@ -638,7 +638,7 @@ func TestStores_RemovesUnsealedSnapshot(t *testing.T) {
 			continue
 		}
 		if entries, err := os.ReadDir(filepath.Join(path, snapshotsDir)); err != nil || len(entries) != len(before) {
-			t.Errorf("%s: there are %v, %v; want the %d from before", name, entries, err, len(before))
+			t.Errorf("%s: the directory has %v, %v; want the %d earlier snapshots", name, entries, err, len(before))
 		}
 		_ = errors.Join(stores.Close(), d.Close())
 	}
@@ -651,7 +651,7 @@ func TestStores_KeepsIntactSnapshots(t *testing.T) {
 	path := filled(t, 20, 5, 15)
 	dirs, err := filepath.Glob(filepath.Join(path, snapshotsDir, "*-15-*"))
 	if err != nil || len(dirs) != 1 || flipByte(filepath.Join(dirs[0], stateFile), 40) != nil {
-		t.Fatal(dirs, err)
+		t.Fatalf("setup: could not corrupt the snapshot in %v: %v", dirs, err)
 	}
 	d, stores := open(t, path, Identity{Stores: true})
 	if err := stores.Log.DeleteRange(1, 5); err != nil {
@@ -670,11 +670,11 @@ func TestStores_KeepsIntactSnapshots(t *testing.T) {
 	for _, at := range []uint64{20, 21, 22} {
 		takeSnapshot(t, stores, at)
 		if list, err := stores.Snapshots.List(); err != nil || len(list) != snapshotsRetained || list[0].Index != at {
-			t.Errorf("after the one at %d there are %v, %v", at, list, err)
+			t.Errorf("after the snapshot at %d: List = %v, %v; want it and one more", at, list, err)
 		}
 	}
 	if entries, err := os.ReadDir(filepath.Join(path, snapshotsDir)); err != nil || len(entries) != snapshotsRetained {
-		t.Errorf("on the disk there are %v, %v", entries, err)
+		t.Errorf("the directory has %v, %v; want %d snapshots", entries, err, snapshotsRetained)
 	}
 }
 
@@ -733,10 +733,10 @@ func TestVoteStore_NotFoundText(t *testing.T) {
 	}
 	defer s.Close()
 	if _, err := s.Get([]byte("x")); err == nil || err.Error() != "not found" {
-		t.Errorf("Get: %v", err)
+		t.Errorf("Get = %v, want the text \"not found\", which Raft compares", err)
 	}
 	if _, err := s.GetUint64([]byte("x")); err == nil || err.Error() != "not found" {
-		t.Errorf("GetUint64: %v", err)
+		t.Errorf("GetUint64 = %v, want the text \"not found\", which Raft compares", err)
 	}
 }
 
@@ -773,7 +773,7 @@ func TestGuard_StopsOnStall(t *testing.T) {
 		store := &slowStore{InmemStore: raft.NewInmemStore(), delay: 1999 * time.Millisecond}
 		l := NewLog(store, func() error { return nil }, "log", g)
 		if err := l.StoreLog(&raft.Log{Index: 1}); err != nil || len(stops) != 0 {
-			t.Errorf("a slow write: %v, %d stops", err, len(stops))
+			t.Errorf("write just below the timeout: got %v and %d stops, want neither", err, len(stops))
 		}
 		now := time.Now()
 		begin.Store(&now)
@@ -793,10 +793,10 @@ func TestGuard_StopsOnError(t *testing.T) {
 	store := &slowStore{InmemStore: raft.NewInmemStore(), err: full}
 	l := NewLog(store, func() error { return nil }, "log", g)
 	if err := l.StoreLog(&raft.Log{Index: 1}); !errors.Is(err, full) {
-		t.Errorf("StoreLog: %v", err)
+		t.Errorf("StoreLog = %v, want %v", err, full)
 	}
 	if len(stopped) != 1 || !errors.Is(stopped[0], full) {
-		t.Errorf("stopped by %v", stopped)
+		t.Errorf("stopped by %v, want once by %v", stopped, full)
 	}
 }
 
@@ -885,10 +885,10 @@ func TestGuard_StopsOnMmapFault(t *testing.T) {
 			}
 		}
 		if err := use(stores); !errors.Is(err, syscall.EIO) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want EIO", name, err)
 		}
 		if len(stopped) != 1 || !strings.Contains(stopped[0].Error(), "a page of the file cannot be read: input/output error") {
-			t.Errorf("%s: stopped by %v", name, stopped)
+			t.Errorf("%s: stopped by %v, want once by an unreadable page", name, stopped)
 		}
 		_ = errors.Join(stores.Close(), d.Close())
 	}
@@ -921,16 +921,16 @@ func TestStores_StopLongWrites(t *testing.T) {
 	sink := beginSnapshot(t, stores, 10)
 	stores.StopLongWrites()
 	if err := sink.Close(); !errors.Is(err, errStopping) {
-		t.Errorf("the snapshot: %v", err)
+		t.Errorf("closing a snapshot: got %v, want errStopping", err)
 	}
 	if err := sink.Cancel(); err != nil {
 		t.Error(err)
 	}
 	if err := stores.Log.DeleteRange(1, 5); !errors.Is(err, errStopping) {
-		t.Errorf("the front of the log: %v", err)
+		t.Errorf("deleting a prefix: got %v, want errStopping", err)
 	}
 	if err := stores.Log.DeleteRange(9, 10); err != nil {
-		t.Errorf("the end of the log: %v", err)
+		t.Errorf("deleting a suffix: got %v, want nil", err)
 	}
 	if err := stores.Log.StoreLog(&raft.Log{Index: 9, Term: 2}); err != nil {
 		t.Error(err)
@@ -974,11 +974,11 @@ func TestOpenDir_WaitsForLock(t *testing.T) {
 		begin := time.Now()
 		second, err := OpenDir(path)
 		if took := time.Since(begin); err != nil || took < time.Second || took > lockTimeout {
-			t.Fatalf("after %v: %v", took, err)
+			t.Fatalf("OpenDir = %v after %v, want success once the holder closes at 1s", err, took)
 		}
 		begin = time.Now()
 		if third, err := OpenDir(path); !errors.Is(err, ErrInUse) || time.Since(begin) < lockTimeout {
-			t.Errorf("after %v: %v, %v", time.Since(begin), third, err)
+			t.Errorf("OpenDir = %v, %v after %v; want ErrInUse after %v", third, err, time.Since(begin), lockTimeout)
 		}
 		if err := second.Close(); err != nil {
 			t.Error(err)

@@ -43,7 +43,8 @@ func endTogether(t *testing.T, members, each, others int) endedMembers {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if commands = append(commands, c); len(commands) == placement.BatchCommandsMax || i == n-1 {
+			commands = append(commands, c)
+			if len(commands) == placement.BatchCommandsMax || i == n-1 {
 				results = append(results, apply(fsm.AppendEntry(nil, fsm.Batch{Term: 1}, commands)).Results...)
 				commands = nil
 			}
@@ -53,7 +54,7 @@ func endTogether(t *testing.T, members, each, others int) endedMembers {
 	// one kind per member, which determines the owners
 	kind := func(i int) string { return fmt.Sprint("kind-", i) }
 	apply(fsm.EncodeStart(fsm.Start{Server: "s1", ClusterID: "C", Seed: 1}))
-	lives := do(members+1, func(i int) fsm.Body {
+	joined := do(members+1, func(i int) fsm.Body {
 		return &fsm.Join{Member: placement.Member{ID: placement.MemberID(fmt.Sprint("m", i)), Address: "h:1", Kinds: []string{kind(i)}}}
 	})
 	do(members*each, func(i int) fsm.Body {
@@ -62,18 +63,18 @@ func endTogether(t *testing.T, members, each, others int) endedMembers {
 	do(others, func(i int) fsm.Body {
 		return &fsm.Place{Identity: placement.Identity{Kind: kind(members), Key: fmt.Sprint(i)}}
 	})
-	do(members, func(i int) fsm.Body { return &fsm.Expire{Incarnation: lives[i].Incarnation} })
+	do(members, func(i int) fsm.Body { return &fsm.Expire{Incarnation: joined[i].Incarnation} })
 	x.at, _ = x.ring.After(index - 1)
 	x.ends = make([]events.Event, members)
 	if n, _, ok := x.ring.Read(x.at, x.ends); n != members || !ok || x.ends[0].Type != events.MemberEnded || x.ends[0].Detail.Owned != uint32(each) {
-		t.Fatalf("there are %+v", x.ends)
+		t.Fatalf("got events %+v, want %d member ends", x.ends, members)
 	}
 	return x
 }
 
 // watch runs an unfiltered watcher over all ends, and returns the owner of each placement that it
 // reports.
-func (x *endedMembers) watch(t *testing.T, s *Service, told func()) map[placement.Identity]placement.MemberID {
+func (x *endedMembers) watch(t *testing.T, s *Service, onEvent func()) map[placement.Identity]placement.MemberID {
 	t.Helper()
 	filter, err := watchFilterOf(&apiv1.WatchRequest{})
 	if err != nil {
@@ -83,11 +84,11 @@ func (x *endedMembers) watch(t *testing.T, s *Service, told func()) map[placemen
 	for i := range x.ends {
 		err := w.eachEnded(x.at+events.Reading(i), &x.ends[i], func(e *events.Event) error {
 			all[e.Identity] = e.Member
-			told()
+			onEvent()
 			return nil
 		})
 		if err != nil || w.lost {
-			t.Fatalf("the end of member %d of %d: lost: %t, %v", i+1, len(x.ends), w.lost, err)
+			t.Fatalf("end %d of %d: got lost = %t, %v; want no loss", i+1, len(x.ends), w.lost, err)
 		}
 	}
 	return all
@@ -104,8 +105,8 @@ func TestEnded_ScansStateOnce(t *testing.T) {
 		for range 5 { // take the fastest run, to exclude scheduling noise
 			s, begin := New(Config{}), time.Now()
 			for range watchers {
-				if told := x.watch(t, s, func() {}); len(told) != 2*members {
-					t.Fatalf("%d are told of %d", len(told), 2*members)
+				if got := x.watch(t, s, func() {}); len(got) != 2*members {
+					t.Fatalf("got %d placements, want %d", len(got), 2*members)
 				}
 			}
 			least = min(least, time.Since(begin))
@@ -115,7 +116,7 @@ func TestEnded_ScansStateOnce(t *testing.T) {
 	one := took(1, 1)
 	for _, n := range [][2]int{{1, 100}, {50, 1}} {
 		if many := took(n[0], n[1]); many > 10*one {
-			t.Errorf("one member and one watcher take %v, %d and %d take %v", one, n[0], n[1], many)
+			t.Errorf("one member and one watcher take %v, but %d and %d take %v; want at most 10 times as long", one, n[0], n[1], many)
 		}
 	}
 }
@@ -128,17 +129,18 @@ func TestEnded_SendsEachPlacementOnce(t *testing.T) {
 	}
 	for _, n := range [][2]int{{1, 3*messageItemsMax + 1}, {3, 2 * messageItemsMax}, {2, endedPlacementsMax/2 + 1}} {
 		x, s, count := endTogether(t, n[0], n[1], 100), New(Config{}), 0
-		told := x.watch(t, s, func() {
-			if count++; count%messageItemsMax == 0 {
+		got := x.watch(t, s, func() {
+			count++
+			if count%messageItemsMax == 0 {
 				s.ended.list = nil
 			}
 		})
-		if len(told) != n[0]*n[1] || count != len(told) {
-			t.Errorf("%d of %d are told, %d times", len(told), n[0]*n[1], count)
+		if len(got) != n[0]*n[1] || count != len(got) {
+			t.Errorf("got %d placements in %d events, want %d in as many", len(got), count, n[0]*n[1])
 		}
-		for id, member := range told {
+		for id, member := range got {
 			if "kind-"+string(member[1:]) != id.Kind {
-				t.Fatalf("%v was not %s's", id, member)
+				t.Fatalf("%v was reported for %s, which did not own it", id, member)
 			}
 		}
 	}
@@ -163,7 +165,7 @@ func TestEndsByMember_NeedsNoScan(t *testing.T) {
 		}
 	}
 	if w.lost || w.count != members || len(s.ended.list) != 0 {
-		t.Errorf("of %d members that ended %d events are told; lost: %t; what %d log entries ended was looked for", members, w.count, w.lost, len(s.ended.list))
+		t.Errorf("%d member ends gave %d events, lost = %t and %d scans; want one event each, no loss and no scan", members, w.count, w.lost, len(s.ended.list))
 	}
 }
 
@@ -176,13 +178,13 @@ func TestEndedCache_Expires(t *testing.T) {
 		for range 3 {
 			time.Sleep(endedCacheTTL - time.Second)
 			if all.get(x.ring, x.at, x.ends[0].Index) != found {
-				t.Fatal("it is looked for again while somebody is told of it")
+				t.Fatal("the cache dropped an entry that is in use")
 			}
 		}
 		time.Sleep(endedCacheTTL)
 		synctest.Wait()
 		if len(all.list) != 0 {
-			t.Errorf("%d entries are kept", len(all.list))
+			t.Errorf("%d entries remain after the TTL, want 0", len(all.list))
 		}
 	})
 }
@@ -203,12 +205,13 @@ func TestEndedCache_KeepsLargeEntries(t *testing.T) {
 	}
 	for i, x := range ends {
 		if all.get(x.ring, x.at, x.ends[0].Index) != found[i] {
-			t.Errorf("what member %d had is looked for again", i)
+			t.Errorf("the entry of member %d was evicted, want it cached", i)
 		}
 	}
 	x := endTogether(t, 1, 1, 0)
-	if all.get(x.ring, x.at, x.ends[0].Index); len(all.list) != events.ViewsMax {
-		t.Errorf("%d entries are kept", len(all.list))
+	all.get(x.ring, x.at, x.ends[0].Index)
+	if len(all.list) != events.ViewsMax {
+		t.Errorf("the cache has %d entries, want %d", len(all.list), events.ViewsMax)
 	}
 }
 
@@ -216,7 +219,7 @@ func TestEndedCache_KeepsLargeEntries(t *testing.T) {
 func TestEndsByMember_Filtered(t *testing.T) {
 	for _, x := range []struct {
 		request *apiv1.WatchRequest
-		told    int
+		want    int
 	}{
 		{&apiv1.WatchRequest{}, 1},
 		{&apiv1.WatchRequest{Kind: "kind-0"}, 2},
@@ -235,8 +238,8 @@ func TestEndsByMember_Filtered(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if w.count != x.told || w.lost {
-			t.Errorf("%v: %d events, want %d", x.request, w.count, x.told)
+		if w.count != x.want || w.lost {
+			t.Errorf("%v: %d events, want %d", x.request, w.count, x.want)
 		}
 	}
 }

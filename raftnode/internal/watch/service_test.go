@@ -30,10 +30,10 @@ func TestWatch_Limit(t *testing.T) {
 	s := New(Config{})
 	s.count.Store(watchersMax)
 	if err := s.Watch(&apiv1.WatchRequest{}, noStream{}); reasonOf(err) != apiv1.ReasonOverloaded {
-		t.Errorf("one more: %v", err)
+		t.Errorf("Watch over the limit = %v, want OVERLOADED", err)
 	}
 	if got := s.Stats(); got.Watchers != watchersMax {
-		t.Errorf("then there are %d", got.Watchers)
+		t.Errorf("got %d watchers, want %d", got.Watchers, watchersMax)
 	}
 }
 
@@ -47,10 +47,10 @@ func TestEncodedEventCache(t *testing.T) {
 	first, second := watchTypesOf(e)
 	x := w.get(ring, 5, e, [2]apiv1.Event_Type{first, second})
 	if w.get(ring, 5, e, [2]apiv1.Event_Type{first, second}) != x {
-		t.Error("it is encoded twice")
+		t.Error("the event was encoded again, want the cached encoding")
 	}
 	if w.get(&events.Ring{}, 5, e, [2]apiv1.Event_Type{first, second}) == x || w.get(ring, 5+encodedEventsMax, e, [2]apiv1.Event_Type{first, second}) == x {
-		t.Error("another event is taken for it")
+		t.Error("got the cached encoding for another ring or position, want a new one")
 	}
 	mark := &apiv1.WatchMark{Index: 8, Generation: 1, ServedBy: "s1"}
 	b := appendMessage(appendPartial(append(append([]byte{}, x.parts[0]...), x.parts[1]...)), fieldMark, mark)
@@ -63,7 +63,7 @@ func TestEncodedEventCache(t *testing.T) {
 		Partial: true, Mark: mark,
 	}
 	if !proto.Equal(got, want) {
-		t.Errorf("%v\nwant\n%v", got, want)
+		t.Errorf("got %v\nwant %v", got, want)
 	}
 }
 
@@ -98,17 +98,17 @@ func TestWatchFilter_Wants(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := f.wants(tt.t, tt.id, tt.m); got != tt.want {
-			t.Errorf("%v wants %v of %v on %s: %t", tt.req, tt.t, tt.id, tt.m, got)
+			t.Errorf("filter %v matches %v of %v on %s: got %t, want %t", tt.req, tt.t, tt.id, tt.m, got, tt.want)
 		}
 	}
 	for _, types := range [][]apiv1.Event_Type{{0}, {-1}, {8}, {eventTypeMax + 1}, {1 << 30}} {
 		if _, err := watchFilterOf(&apiv1.WatchRequest{Types: types}); reasonOf(err) != apiv1.ReasonInvalidArgument {
-			t.Errorf("types %v: %v", types, err)
+			t.Errorf("types %v: got %v, want INVALID_ARGUMENT", types, err)
 		}
 	}
 	for number := range apiv1.Event_Type_name {
 		if apiv1.Event_Type(number) > eventTypeMax {
-			t.Error(fmt.Sprint("eventTypeMax is not the largest: ", number))
+			t.Errorf("event type %d exceeds eventTypeMax", number)
 		}
 	}
 }
@@ -140,16 +140,16 @@ func TestWatcher_RemovalBeforeReplacement(t *testing.T) {
 			t.Fatal(err)
 		}
 		b := appendPartial(w.out)
-		said := &apiv1.WatchResponse{}
-		if err := proto.Unmarshal(b, said); err != nil {
+		resp := &apiv1.WatchResponse{}
+		if err := proto.Unmarshal(b, resp); err != nil {
 			t.Fatal(err)
 		}
 		got := ""
-		for _, x := range said.Events {
+		for _, x := range resp.Events {
 			got += fmt.Sprintf("%v %s %d ", x.Type, x.Member, x.Epoch)
 		}
-		if got != tt.want || w.count != len(said.Events) {
-			t.Errorf("%v is told %q, want %q", tt.req, got, tt.want)
+		if got != tt.want || w.count != len(resp.Events) {
+			t.Errorf("filter %v: got %q, want %q", tt.req, got, tt.want)
 		}
 	}
 }

@@ -48,7 +48,7 @@ func TestWatch_DuringSnapshotInstall(t *testing.T) {
 	}
 	defer p.release()
 	if index := p.view.Load().Index; index != g.next.Index {
-		t.Errorf("the snapshot is of index %d, and the events begin behind %d", index, g.next.Index)
+		t.Errorf("pinned the view of index %d, want %d, where the events start", index, g.next.Index)
 	}
 }
 
@@ -70,11 +70,12 @@ func TestWatch_LargestLock(t *testing.T) {
 	for len(scan.classes) > 0 {
 		m := &apiv1.WatchResponse{Records: scan.page(v)}
 		if size := proto.Size(m); size > 2*messageBytesTarget {
-			t.Fatalf("a message of %d bytes", size)
+			t.Fatalf("got a message of %d bytes, want at most %d", size, 2*messageBytesTarget)
 		}
 		for _, record := range m.Records {
 			for _, c := range record.Lock.Claims {
-				if token++; c.Token != token {
+				token++
+				if c.Token != token {
 					t.Fatalf("token %d, want %d", c.Token, token)
 				}
 				got[record.Lock.Name]++

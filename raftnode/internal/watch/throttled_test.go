@@ -54,17 +54,18 @@ func TestWatcher_FiltersRetryThrottled(t *testing.T) {
 			}
 		}
 		b := appendPartial(w.out)
-		said, got := &apiv1.WatchResponse{}, ""
-		if err := proto.Unmarshal(b, said); err != nil {
+		resp, got := &apiv1.WatchResponse{}, ""
+		if err := proto.Unmarshal(b, resp); err != nil {
 			t.Fatal(err)
 		}
-		for _, x := range said.Events {
-			if got += fmt.Sprint(x.Type, " "); x.Type == want.Type && !proto.Equal(x, want) {
-				t.Errorf("told is %v, want %v", x, want)
+		for _, x := range resp.Events {
+			got += fmt.Sprint(x.Type, " ")
+			if x.Type == want.Type && !proto.Equal(x, want) {
+				t.Errorf("got event %v, want %v", x, want)
 			}
 		}
 		if got != tt.want {
-			t.Errorf("%v is told %q, want %q", tt.req, got, tt.want)
+			t.Errorf("filter %v: got %q, want %q", tt.req, got, tt.want)
 		}
 	}
 }
@@ -109,7 +110,7 @@ func TestStateScan_CrashLoopBlocks(t *testing.T) {
 			}
 		}
 		if got != tt.want {
-			t.Errorf("%v is given %q, want %q", tt.req, got, tt.want)
+			t.Errorf("filter %v: got %q, want %q", tt.req, got, tt.want)
 		}
 	}
 }

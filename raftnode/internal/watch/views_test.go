@@ -50,12 +50,12 @@ func TestWatchViews_StalledReaders(t *testing.T) {
 			return len(views.list)
 		}
 		if n := pinned(); n != watchViewsMax {
-			t.Errorf("%d views are pinned", n)
+			t.Errorf("%d views are pinned, want %d", n, watchViewsMax)
 		}
 		time.Sleep(pinTTL)
 		synctest.Wait()
 		if n := pinned(); n != 0 {
-			t.Errorf("%d views did not expire", n)
+			t.Errorf("%d views remain after their TTL, want 0", n)
 		}
 	})
 }
@@ -82,7 +82,8 @@ func TestWatchViews_NoEviction(t *testing.T) {
 				}
 			}
 			pins[3].release()
-			if synctest.Wait(); len(done) == 0 {
+			synctest.Wait()
+			if len(done) == 0 {
 				t.Errorf("reading %v: the watcher did not take the free place", reading)
 			}
 		})

@@ -18,13 +18,15 @@ func TestPool(t *testing.T) {
 				p.Go(func() { time.Sleep(time.Second); finished.Add(1) })
 			}
 			time.Sleep(time.Second)
-			if synctest.Wait(); p.idle.Load() > idleMax || p.idle.Load() == 0 {
-				t.Errorf("%d goroutines are idle", p.idle.Load())
+			synctest.Wait()
+			if p.idle.Load() > idleMax || p.idle.Load() == 0 {
+				t.Errorf("%d goroutines are idle, want 1 to %d", p.idle.Load(), idleMax)
 			}
 		}
 		close(stop)
-		if p.Wait(); finished.Load() != 200 || time.Since(begin) != 2*time.Second {
-			t.Errorf("%d tasks finished in %v", finished.Load(), time.Since(begin))
+		p.Wait()
+		if finished.Load() != 200 || time.Since(begin) != 2*time.Second {
+			t.Errorf("%d tasks finished in %v, want 200 in 2s", finished.Load(), time.Since(begin))
 		}
 	})
 }

@@ -166,7 +166,8 @@ func TestDeaths_FatalCostsEverFewer(t *testing.T) {
 		f.poison(tt.fatal, tt.after)
 		f.run(10 * time.Minute)
 		first := f.killed
-		if f.run(10 * time.Minute); first > 20*tt.fatal || f.killed-first > 2*tt.fatal {
+		f.run(10 * time.Minute)
+		if first > 20*tt.fatal || f.killed-first > 2*tt.fatal {
 			t.Errorf("%+v: got %d deaths and then %d, want at most 20 and 2 for each fatal identity", tt, first, f.killed-first)
 		}
 		for i := tt.fatal; i < f.jobs; i++ {
@@ -182,7 +183,8 @@ func convicted(t *testing.T) *fleet {
 	f := newFleet(t, fsm.FinalizedLevel, 3, 6, time.Second)
 	f.poison(1, 0)
 	for i := 0; f.blockLeft(job(0)) < time.Minute; i++ {
-		if f.run(time.Second); i == 600 {
+		f.run(time.Second)
+		if i == 600 {
 			t.Fatal("got no long block")
 		}
 	}
@@ -219,7 +221,8 @@ func TestDeaths_NoLongBlockBeforeFinalizing(t *testing.T) {
 	f := newFleet(t, fsm.LifecycleLevel, 3, 6, time.Second)
 	f.poison(1, 0)
 	for range 200 {
-		if f.run(time.Second); f.blockLeft(job(0)) > shortBlock {
+		f.run(time.Second)
+		if f.blockLeft(job(0)) > shortBlock {
 			t.Fatalf("got a block of %v, want at most %v", f.blockLeft(job(0)), shortBlock)
 		}
 	}

@@ -24,7 +24,8 @@ func (c *cluster) host(code placement.FailureCode, broken ...placement.Incarnati
 				c.do(&fsm.Fail{Identity: job(i), Epoch: e.Epoch, Failure: failure})
 				continue
 			}
-			if c.do(&fsm.Confirm{Identity: job(i), Incarnation: e.Owner, Epoch: e.Epoch}); fails {
+			c.do(&fsm.Confirm{Identity: job(i), Incarnation: e.Owner, Epoch: e.Epoch})
+			if fails {
 				c.do(&fsm.Release{Identity: job(i), Incarnation: e.Owner, Epoch: e.Epoch, Failure: failure})
 			}
 		}

@@ -45,7 +45,7 @@ func TestKeepSession(t *testing.T) {
 	s, d := begun(t, func(s *state) { id = s.open(8 * time.Second) })
 	s.now = s.now.Add(2 * time.Second)
 	if got, lost, err := d.KeepSession(t.Context(), id); err != nil || got != 8*time.Second || len(lost) != 0 {
-		t.Errorf("keep: %v, %v, %v", got, lost, err)
+		t.Errorf("KeepSession = %v, %v, %v; want 8s and no lost claims", got, lost, err)
 	}
 	x, _ := s.view.Session(id)
 	if got := d.SessionLeft(x); got != 10*time.Second {
@@ -53,14 +53,14 @@ func TestKeepSession(t *testing.T) {
 	}
 	later := s.open(time.Second) // the driver has not handled this change yet
 	if got, _, err := d.KeepSession(t.Context(), later); err != nil || got != time.Second {
-		t.Errorf("keep of a new session: %v, %v", got, err)
+		t.Errorf("KeepSession of a new session = %v, %v; want 1s", got, err)
 	}
 	if _, _, err := d.KeepSession(t.Context(), 7); !errors.Is(err, ErrSessionOver) {
-		t.Errorf("keep of no session: %v", err)
+		t.Errorf("KeepSession of an unknown session = %v, want ErrSessionOver", err)
 	}
 	s.pulse = errRefused
 	if _, _, err := d.KeepSession(t.Context(), id); !errors.Is(err, errRefused) {
-		t.Errorf("without a pulse: %v", err)
+		t.Errorf("after a failed leadership check: got %v, want its error", err)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestExpiry_Retried(t *testing.T) {
 	})
 	s.now = s.now.Add(5*time.Second - 1)
 	if due := s.tick(d); len(due.sessions) != 0 {
-		t.Fatalf("%v is due before its time", due)
+		t.Fatalf("%v is due early", due)
 	}
 	s.now = s.now.Add(1)
 	for _, what := range []func(){
@@ -87,14 +87,14 @@ func TestExpiry_Retried(t *testing.T) {
 			t.Fatalf("due: %v, want %d", due.sessions, short)
 		}
 		if _, _, err := d.KeepSession(t.Context(), short); !errors.Is(err, ErrSessionOver) {
-			t.Errorf("a keepalive when the expiry is on its way: %v", err)
+			t.Errorf("KeepSession with the expiry in flight = %v, want ErrSessionOver", err)
 		}
 	}
 	if due := s.tick(d); len(due.sessions) != 0 || s.holder("nightly") != long {
-		t.Errorf("then %v are due, and %d holds the lock", due.sessions, s.holder("nightly"))
+		t.Errorf("after the expiry: got due %v and holder %d, want none and %d", due.sessions, s.holder("nightly"), long)
 	}
 	if _, open := s.view.Session(short); open || d.leases.Known(short) {
-		t.Error("the session is not over")
+		t.Error("the expired session is still open or has a lease")
 	}
 }
 
@@ -106,11 +106,11 @@ func TestNew_GrantsFullTTL(t *testing.T) {
 	d = New(s, d.now)
 	s.now = s.now.Add(5*time.Second - 1)
 	if due := s.tick(d); len(due.sessions) != 0 {
-		t.Errorf("%v is due before its time", due.sessions)
+		t.Errorf("%v is due early", due.sessions)
 	}
 	s.now = s.now.Add(1)
 	if due := s.tick(d); !slices.Equal(due.sessions, []placement.SessionID{id}) {
-		t.Errorf("due: %v", due.sessions)
+		t.Errorf("got due sessions %v, want %d", due.sessions, id)
 	}
 }
 
@@ -122,7 +122,7 @@ func TestKeepSession_RacesExpiry(t *testing.T) {
 	s.between(d, func() { s.tick(d) })
 	_, _, err := d.KeepSession(t.Context(), id)
 	if _, open := s.view.Session(id); !open && err == nil {
-		t.Error("a session that is over was kept")
+		t.Error("KeepSession renewed an ended session")
 	}
 }
 
@@ -139,10 +139,10 @@ func TestBrokenLock_WaitsForLease(t *testing.T) {
 	s.do(&fsm.BreakLock{Name: "nightly"})
 	s.feed(d)
 	if _, lost, err := d.KeepSession(t.Context(), holder); err != nil || len(lost) != 1 || lost[0].Name != "nightly" {
-		t.Errorf("the holder is told: %v, %v", lost, err)
+		t.Errorf("the holder got lost claims %v, %v; want nightly", lost, err)
 	}
 	if _, lost, err := d.KeepSession(t.Context(), next); err != nil || len(lost) != 0 {
-		t.Errorf("another is told: %v, %v", lost, err)
+		t.Errorf("another session got lost claims %v, %v; want none", lost, err)
 	}
 	s.now = s.now.Add(9 * time.Second)
 	l, _ := s.view.Lock("nightly")
@@ -155,13 +155,13 @@ func TestBrokenLock_WaitsForLease(t *testing.T) {
 		s.now = s.now.Add(10*time.Second/4 - 1)
 		_, _, _ = d.KeepSession(t.Context(), holder)
 		if due := s.tick(d); len(due.delays) != 0 || s.holder("nightly") != 0 {
-			t.Fatalf("%v is due, and %d holds the lock", due.delays, s.holder("nightly"))
+			t.Fatalf("got due delays %v and holder %d, want neither", due.delays, s.holder("nightly"))
 		}
 	}
 	s.now = s.now.Add(4)
 	s.refuse = errRefused
 	if due := s.tick(d); len(due.delays) != 1 {
-		t.Fatalf("due: %v", due.delays)
+		t.Fatalf("got due delays %v, want one", due.delays)
 	}
 	s.refuse = nil
 	if due := s.tick(d); len(due.delays) != 1 || s.holder("nightly") != next {
@@ -183,19 +183,20 @@ func TestLockDelay(t *testing.T) {
 	s.do(&fsm.ReleaseLock{Name: "two", Session: b})
 	s.feed(d)
 	if d.delays.Len() != 0 {
-		t.Error("a claim that was given up keeps a place")
+		t.Error("a released claim has a lock-delay, want none")
 	}
 	s.now = s.now.Add(5 * time.Second)
 	s.tick(d)
 	if s.holder("one") != 0 {
-		t.Fatal("the lock is free at once")
+		t.Fatal("the lock was granted during its delay")
 	}
 	s.now = s.now.Add(5*time.Second - 1)
 	if due := s.tick(d); len(due.delays) != 0 {
-		t.Fatalf("%v is due before its time", due.delays)
+		t.Fatalf("%v is due early", due.delays)
 	}
 	s.now = s.now.Add(1)
-	if s.tick(d); s.holder("one") != b {
+	s.tick(d)
+	if s.holder("one") != b {
 		t.Errorf("%d holds the lock, want %d", s.holder("one"), b)
 	}
 }
@@ -216,12 +217,12 @@ func TestIdleClaim_Withdrawn(t *testing.T) {
 	watched := d.WatchClaim("nightly", tokens[1])
 	s.now = s.now.Add(time.Second - 1)
 	if due := s.tick(d); len(due.withdrawn) != 0 {
-		t.Fatalf("%v is due before its time", due.withdrawn)
+		t.Fatalf("%v is due early", due.withdrawn)
 	}
 	s.now = s.now.Add(1)
 	s.refuse = errRefused
 	if due := s.tick(d); len(due.withdrawn) != 1 || due.withdrawn[0].token != tokens[2] {
-		t.Fatalf("due: %v", due.withdrawn)
+		t.Fatalf("got withdrawals %v, want the claim with token %d", due.withdrawn, tokens[2])
 	}
 	s.refuse = nil
 	s.tick(d)
@@ -230,12 +231,12 @@ func TestIdleClaim_Withdrawn(t *testing.T) {
 	}
 	s.now = s.now.Add(time.Second)
 	if due := s.tick(d); len(due.withdrawn) != 0 {
-		t.Errorf("%v is due, and is asked for", due.withdrawn)
+		t.Errorf("got withdrawals %v of a watched claim, want none", due.withdrawn)
 	}
 	d.UnwatchClaim(watched)
 	s.now = s.now.Add(time.Second - 1)
 	if due := s.tick(d); len(due.withdrawn) != 0 {
-		t.Errorf("%v is due before its time", due.withdrawn)
+		t.Errorf("%v is due early", due.withdrawn)
 	}
 	// A claim that is granted while its withdrawal is in flight keeps the lock.
 	s.now = s.now.Add(1)
@@ -256,9 +257,9 @@ func TestWatchClaim(t *testing.T) {
 	s.feed(d)
 	one, other, gone := d.WatchClaim("one", token), d.WatchClaim("two", token), d.WatchClaim("one", token)
 	if !d.UnwatchClaim(gone) {
-		t.Error("a claim that is asked for is not left")
+		t.Error("UnwatchClaim = false with another watcher, want true")
 	}
-	told := func(w *ClaimWatch) bool {
+	fired := func(w *ClaimWatch) bool {
 		select {
 		case <-w.C:
 			return true
@@ -268,15 +269,15 @@ func TestWatchClaim(t *testing.T) {
 	}
 	s.do(&fsm.CloseSession{Session: a})
 	s.feed(d)
-	if !told(one) || told(other) || told(gone) {
-		t.Errorf("told: %t, of another %t, and after the end %t", told(one), told(other), told(gone))
+	if !fired(one) || fired(other) || fired(gone) {
+		t.Errorf("fired: %t, other claim %t, canceled %t; want true, false, false", fired(one), fired(other), fired(gone))
 	}
 	d.Resync(s.view)
-	if !told(one) || !told(other) || told(other) {
-		t.Errorf("changes that were lost concern all, once")
+	if !fired(one) || !fired(other) || fired(other) {
+		t.Error("a resync must fire every watch exactly once")
 	}
 	if d.UnwatchClaim(one) || d.UnwatchClaim(other) || len(d.watches) != 0 {
-		t.Errorf("claims are left to nobody; %d watches are left", len(d.watches))
+		t.Errorf("%d watches remain, want 0, and UnwatchClaim to return false", len(d.watches))
 	}
 }
 
@@ -292,7 +293,7 @@ func TestLingerOnClaim(t *testing.T) {
 	}
 	is := func(what string, w *ClaimWatch, want bool) {
 		if left := d.UnwatchClaim(w); left != want {
-			t.Errorf("%s: it is left to others: %t", what, left)
+			t.Errorf("%s: UnwatchClaim = %t, want %t", what, left, want)
 		}
 	}
 	first, second := watch(), watch()
@@ -336,28 +337,32 @@ func TestLeaveSession(t *testing.T) {
 	}
 	d.LeaveSession(t.Context(), given, false)
 	if !isOpen(given) || !keeps(given) {
-		t.Error("a session is closed whose lock was given to the same call")
+		t.Error("the session ended although its call was granted the lock")
 	}
 	d.LeaveSession(t.Context(), both, false)
 	if !isOpen(both) {
-		t.Error("a session is closed in which the same call asks still")
+		t.Error("the session ended although its call still waits")
 	}
-	if d.LeaveSession(t.Context(), both, false); isOpen(both) {
-		t.Error("a session stays that all have left")
+	d.LeaveSession(t.Context(), both, false)
+	if isOpen(both) {
+		t.Error("the session is open after all calls left it")
 	}
-	if d.LeaveSession(t.Context(), again, true); !isOpen(again) || !keeps(again) {
-		t.Error("a session is closed for which the call comes again")
+	d.LeaveSession(t.Context(), again, true)
+	if !isOpen(again) || !keeps(again) {
+		t.Error("the session ended although its call will be retried")
 	}
 	s.refuse = errRefused
 	d.LeaveSession(t.Context(), stuck, false)
 	s.refuse = nil
 	if !isOpen(stuck) || keeps(stuck) {
-		t.Error("a session that is about to be closed is kept")
+		t.Error("want a closing session to be open and to reject keepalives")
 	}
-	if s.tick(d); isOpen(stuck) {
-		t.Error("a session stays whose end was refused once")
+	s.tick(d)
+	if isOpen(stuck) {
+		t.Error("the session is still open, want its rejected close retried")
 	}
-	if s.feed(d); len(d.joined) != 1 {
+	s.feed(d)
+	if len(d.joined) != 1 {
 		t.Errorf("calls of %d sessions are remembered, want that of the lock alone", len(d.joined))
 	}
 }
@@ -380,16 +385,16 @@ func TestResync(t *testing.T) {
 		t.Errorf("sessions %v, want %v", got, want)
 	}
 	if d.delays.Len() != 1 || d.idleTimers.Len() != 1 {
-		t.Errorf("%d delays and %d that wait", d.delays.Len(), d.idleTimers.Len())
+		t.Errorf("got %d delays and %d idle timers, want 1 and 1", d.delays.Len(), d.idleTimers.Len())
 	}
 	d.Resync(s.view) // known timers keep their deadlines
 	s.now = s.now.Add(6 * time.Second)
 	if due := d.TakeDue(s.now); !slices.Equal(due.sessions, []placement.SessionID{stays}) || len(due.withdrawn) != 1 || len(due.delays) != 0 {
-		t.Errorf("due: %+v", due)
+		t.Errorf("got due %+v, want one session, one withdrawal and no delay", due)
 	}
 	s.now = s.now.Add(4 * time.Second)
 	if due := d.TakeDue(s.now); len(due.delays) != 1 {
-		t.Errorf("due: %+v", due)
+		t.Errorf("got due %+v, want one delay", due)
 	}
 }
 
@@ -412,7 +417,7 @@ func TestExpiry_Batched(t *testing.T) {
 		}
 	}
 	if s.view.SessionCount() != 0 || len(d.leases.All()) != 0 {
-		t.Errorf("%d sessions are left", s.view.SessionCount())
+		t.Errorf("%d sessions remain, want none and no leases", s.view.SessionCount())
 	}
 }
 
@@ -429,6 +434,6 @@ func TestExpiry_RetriesBatched(t *testing.T) {
 		}
 	}
 	if n := s.view.SessionCount(); n != 0 {
-		t.Errorf("%d are open", n)
+		t.Errorf("%d sessions are open, want 0", n)
 	}
 }
