@@ -68,6 +68,11 @@ var mayImport = map[string][]string{
 	"raftnode/internal/rafttransport": {"raftnode/internal/worker"},
 	"raftnode/internal/leader":        {"placement", "snapshot", "fsm", "raftnode/lease", "raftnode/internal/group", "raftnode/internal/rebalance", "raftnode/internal/leader/"},
 
+	"raftnode/internal/grouptest": {
+		"placement", "snapshot", "fsm", "raftnode/lease", "raftnode/raftnodetest",
+		"raftnode/internal/group", "raftnode/internal/port", "raftnode/internal/rafttransport", "raftnode/internal/storage",
+	},
+
 	"raftnode/internal/leader/isolation": {"placement", "snapshot", "fsm", "raftnode/lease"},
 	"raftnode/internal/leader/locktimer": {"placement", "snapshot", "fsm", "raftnode/lease"},
 

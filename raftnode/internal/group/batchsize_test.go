@@ -9,6 +9,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/raftnode/internal/grouptest"
 )
 
 // While a batch is in flight, a few placements wait for it. Many placements do not, and neither does
@@ -16,27 +17,27 @@ import (
 func TestSecondBatch(t *testing.T) {
 	var many []fsm.Body
 	for n := range 2000 {
-		many = append(many, place(fmt.Sprint(n)))
+		many = append(many, grouptest.Place(fmt.Sprint(n)))
 	}
 	for name, tt := range map[string]struct {
 		commands []fsm.Body
 		batches  uint64
-	}{"few": {many[:10], 1}, "many": {many, 2}, "join": {[]fsm.Body{join("m2")}, 2}} {
-		recorded(t, func(t *testing.T, c *cluster, _ *tracetest.SpanRecorder, _ trace.Tracer) {
-			l := c.leader(nil)
-			l.mustPropose(join("m1"))
-			c.isolate(l, true) // nothing commits
-			defer c.isolate(l, false)
-			before := l.group.Counters().Batches
-			for _, bodies := range [][]fsm.Body{{place("first")}, tt.commands} {
+	}{"few": {many[:10], 1}, "many": {many, 2}, "join": {[]fsm.Body{grouptest.Join("m2")}, 2}} {
+		recorded(t, func(t *testing.T, c *grouptest.Cluster, _ *tracetest.SpanRecorder, _ trace.Tracer) {
+			l := c.Leader(nil)
+			l.MustPropose(grouptest.Join("m1"))
+			c.Isolate(l, true) // nothing commits
+			defer c.Isolate(l, false)
+			before := l.Group.Counters().Batches
+			for _, bodies := range [][]fsm.Body{{grouptest.Place("first")}, tt.commands} {
 				var commands [][]byte
 				for _, body := range bodies {
-					commands = append(commands, encode(t, body))
+					commands = append(commands, grouptest.Encode(t, body))
 				}
-				go func() { _, _ = l.group.ProposeAll(t.Context(), commands) }()
+				go func() { _, _ = l.Group.ProposeAll(t.Context(), commands) }()
 				time.Sleep(time.Millisecond)
 			}
-			if got := l.group.Counters().Batches - before; got != tt.batches {
+			if got := l.Group.Counters().Batches - before; got != tt.batches {
 				t.Errorf("%s: %d batches are in flight, want %d", name, got, tt.batches)
 			}
 		})

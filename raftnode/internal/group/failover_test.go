@@ -10,6 +10,7 @@ import (
 
 	detection "github.com/berth/berth/raftnode/internal/failover"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/grouptest"
 )
 
 // directPeers passes the failover calls to the other groups without a network.
@@ -29,27 +30,27 @@ func (p *directPeers) Opinion(ctx context.Context, server string, term uint64) (
 
 func (p *directPeers) ProbeDisk(context.Context, string) error { return errUnsupported }
 
-func (p *directPeers) support(nodes ...*node) {
+func (p *directPeers) support(nodes ...*grouptest.Node) {
 	for _, n := range nodes {
-		p.groups.Store(n.name, n.group)
+		p.groups.Store(n.Name, n.Group)
 	}
 }
 
-func newFailoverCluster(t *testing.T) (*cluster, *directPeers) {
+func newFailoverCluster(t *testing.T) (*grouptest.Cluster, *directPeers) {
 	peers := &directPeers{}
-	return newCluster(t, 3, withConfig(func(c *group.Config) { c.Peers = peers })), peers
+	return grouptest.NewCluster(t, 3, grouptest.WithConfig(func(c *group.Config) { c.Peers = peers })), peers
 }
 
 func TestFailover_OldServersUseTimers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newFailoverCluster(t)
-		defer c.close()
-		first := c.leader(nil)
-		first.mustPropose(join("m1"))
+		defer c.Close()
+		first := c.Leader(nil)
+		first.MustPropose(grouptest.Join("m1"))
 		begin := time.Now()
-		c.isolate(first, true)
-		c.leader(first).mustPropose(place("1"))
-		if took, limit := time.Since(begin), 10*c.timing.Election; took > limit {
+		c.Isolate(first, true)
+		c.Leader(first).MustPropose(grouptest.Place("1"))
+		if took, limit := time.Since(begin), 10*c.Timing.Election; took > limit {
 			t.Errorf("the election took %v, want at most %v", took, limit)
 		}
 	})
@@ -60,20 +61,20 @@ func TestFailover_OldServersUseTimers(t *testing.T) {
 func TestFailover_DuringPreVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, peers := newFailoverCluster(t)
-		defer c.close()
-		first := c.leader(nil)
-		first.mustPropose(join("m1"))
-		c.agree()
-		followers := c.others(first)
+		defer c.Close()
+		first := c.Leader(nil)
+		first.MustPropose(grouptest.Join("m1"))
+		c.Agree()
+		followers := c.Others(first)
 		peers.support(followers...)
-		c.rules.add(&rule{from: first.name, to: followers[0].name, drop: true})
-		c.rules.add(&rule{kinds: []group.Message{"prevote"}, drop: true}) // Raft's timers elect no leader
-		time.Sleep(4 * c.timing.Election)
-		if first.group.Tenure() == nil {
+		c.Rules.Add(&grouptest.Rule{From: first.Name, To: followers[0].Name, Drop: true})
+		c.Rules.Add(&grouptest.Rule{Kinds: []group.Message{"prevote"}, Drop: true}) // Raft's timers elect no leader
+		time.Sleep(4 * c.Timing.Election)
+		if first.Group.Tenure() == nil {
 			t.Fatal("one follower has deposed the leader")
 		}
-		c.isolate(first, true)
-		if got, want := c.leader(first).name, followers[0].name; got != want {
+		c.Isolate(first, true)
+		if got, want := c.Leader(first).Name, followers[0].Name; got != want {
 			t.Errorf("got leader %s, want %s", got, want)
 		}
 	})
@@ -83,16 +84,16 @@ func TestFailover_DuringPreVote(t *testing.T) {
 func TestFailover_BusyFollowerDoesNotSuspect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, peers := newFailoverCluster(t)
-		defer c.close()
-		first := c.leader(nil)
-		peers.support(c.nodes...)
-		busy, term := c.others(first)[0], first.group.Tenure().Term
-		c.agree()
-		busy.disk.Slow(3 * c.timing.Election)
-		first.mustPropose(join("m1"))
+		defer c.Close()
+		first := c.Leader(nil)
+		peers.support(c.Nodes...)
+		busy, term := c.Others(first)[0], first.Group.Tenure().Term
+		c.Agree()
+		busy.Disk.Slow(3 * c.Timing.Election)
+		first.MustPropose(grouptest.Join("m1"))
 		for range 40 {
-			ctx, cancel := context.WithTimeout(t.Context(), c.timing.Election/10)
-			o, err := busy.group.Failover().Opinion(ctx, term)
+			ctx, cancel := context.WithTimeout(t.Context(), c.Timing.Election/10)
+			o, err := busy.Group.Failover().Opinion(ctx, term)
 			if err == nil && o.Suspects {
 				t.Errorf("got opinion %+v, want no suspicion", o)
 			}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/grouptest"
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 	"github.com/berth/berth/raftnode/internal/storage"
 )
@@ -27,9 +28,9 @@ import (
 
 // deposeQuietly lets another server become the leader while old can learn of it only from
 // heartbeats: its own appends are blocked, and only the new leader's heartbeats reach it.
-func deposeQuietly(r *rules, old string, to string) {
-	r.add(&rule{from: old, kinds: []group.Message{rafttransport.Append}})
-	r.add(&rule{from: to, to: old, kinds: []group.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append}})
+func deposeQuietly(r *grouptest.Rules, old string, to string) {
+	r.Add(&grouptest.Rule{From: old, Kinds: []group.Message{rafttransport.Append}})
+	r.Add(&grouptest.Rule{From: to, To: old, Kinds: []group.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append}})
 }
 
 // hashicorp/raft#695: if a heartbeat of a newer term is handled concurrently with a leader's write,
@@ -47,67 +48,67 @@ func TestFault695_HeartbeatFastPath(t *testing.T) {
 		t.Error("unmodified hashicorp/raft never diverged, so the test does not reproduce the defect")
 	}
 	for range 10 {
-		bubble(t, 3, deposedByHeartbeat)
+		grouptest.Run(t, 3, deposedByHeartbeat)
 	}
 }
 
 // deposedByHeartbeat makes a leader learn from a heartbeat that it was deposed, and write before
 // it learns anything else.
-func deposedByHeartbeat(t *testing.T, c *cluster) {
-	old := c.leader(nil)
-	old.mustPropose(join("m1"))
+func deposedByHeartbeat(t *testing.T, c *grouptest.Cluster) {
+	old := c.Leader(nil)
+	old.MustPropose(grouptest.Join("m1"))
 	time.Sleep(100 * time.Millisecond)
-	next, third := c.others(old)[0], c.others(old)[1]
-	deposeQuietly(&c.rules, old.name, next.name)
-	hold := c.rules.add(&rule{from: next.name, to: old.name, kinds: []group.Message{rafttransport.Heartbeat}})
-	if err := third.group.TimeoutNow(next.name); err != nil {
+	next, third := c.Others(old)[0], c.Others(old)[1]
+	deposeQuietly(&c.Rules, old.Name, next.Name)
+	hold := c.Rules.Add(&grouptest.Rule{From: next.Name, To: old.Name, Kinds: []group.Message{rafttransport.Heartbeat}})
+	if err := third.TimeoutNow(next.Name); err != nil {
 		t.Fatal(err)
 	}
-	for next.group.Tenure() == nil {
+	for next.Group.Tenure() == nil {
 		time.Sleep(time.Millisecond)
 	}
 	synctest.Wait()
-	c.rules.remove(hold)
+	c.Rules.Remove(hold)
 	for {
-		_, was := old.group.Leader()
-		if _, is := next.group.Leader(); is == was {
+		_, was := old.Group.Leader()
+		if _, is := next.Group.Leader(); is == was {
 			break
 		}
 		time.Sleep(time.Millisecond)
 	}
 	done := make(chan error)
 	go func() {
-		_, err := old.propose(place("BOGUS"))
+		_, err := old.Propose(grouptest.Place("BOGUS"))
 		done <- err
 	}()
 	synctest.Wait()
-	c.rules.clear()
+	c.Rules.Clear()
 	if err := <-done; err == nil {
 		t.Error("Propose on a deposed leader succeeded, want an error")
 	}
 	time.Sleep(5 * time.Second)
-	next.mustPropose(place("last"))
-	if e, _ := c.agree().Lookup(placement.Identity{Kind: "cart", Key: "BOGUS"}); e.Phase != placement.Absent {
+	next.MustPropose(grouptest.Place("last"))
+	if e, _ := c.Agree().Lookup(placement.Identity{Kind: "cart", Key: "BOGUS"}); e.Phase != placement.Absent {
 		t.Errorf("the failed command left %+v, want no placement", e)
 	}
 	// The state machine rejects entries written in the wrong term, so compare the logs, not the
 	// states.
-	c.sameLogs()
+	sameLogs(t, c)
 }
 
 // sameLogs compares the entries that the servers have in common. Entries with the same index and
 // term must be equal.
-func (c *cluster) sameLogs() {
-	c.t.Helper()
-	for _, n := range c.nodes[1:] {
-		last, _ := n.disk.LastIndex()
+func sameLogs(t *testing.T, c *grouptest.Cluster) {
+	t.Helper()
+	for _, n := range c.Nodes[1:] {
+		last, _ := n.Disk.LastIndex()
 		for i := uint64(1); i <= last; i++ {
 			var a, b raft.Log
-			if c.nodes[0].disk.GetLog(i, &a) != nil || n.disk.GetLog(i, &b) != nil {
+			if c.Nodes[0].Disk.GetLog(i, &a) != nil || n.Disk.GetLog(i, &b) != nil {
 				continue
 			}
 			if a.Term == b.Term && (a.Type != b.Type || !bytes.Equal(a.Data, b.Data)) {
-				c.t.Errorf("entry %d of term %d: %s has %v %q, %s has %v %q", i, a.Term, c.nodes[0].name, a.Type, a.Data, n.name, b.Type, b.Data)
+				t.Errorf("entry %d of term %d: %s has %v %q, %s has %v %q", i, a.Term, c.Nodes[0].Name, a.Type, a.Data, n.Name, b.Type, b.Data)
 			}
 		}
 	}
@@ -118,26 +119,26 @@ func (c *cluster) sameLogs() {
 func TestFault695_NoHeartbeatFastPath(t *testing.T) {
 	var to atomic.Pointer[string]
 	var answers atomic.Int64
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		l.mustPropose(join("m1"))
-		busy := c.others(l)[0]
-		c.await(busy, l.group.View().Index)
-		busy.disk.Stall(true)
-		l.mustPropose(place("1")) // committed by the other follower
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.MustPropose(grouptest.Join("m1"))
+		busy := c.Others(l)[0]
+		c.Await(busy, l.Group.View().Index)
+		busy.Disk.Stall(true)
+		l.MustPropose(grouptest.Place("1")) // committed by the other follower
 		synctest.Wait()
-		to.Store(&busy.name)
-		time.Sleep(c.timing.Election * 9 / 10)
+		to.Store(&busy.Name)
+		time.Sleep(c.Timing.Election * 9 / 10)
 		if n := answers.Load(); n != 0 {
 			t.Errorf("got %d heartbeat responses while Raft's goroutine was blocked, want 0", n)
 		}
-		busy.disk.Stall(false)
-		time.Sleep(c.timing.Election * 9 / 10)
+		busy.Disk.Stall(false)
+		time.Sleep(c.Timing.Election * 9 / 10)
 		if answers.Load() == 0 {
 			t.Error("got no heartbeat response after the disk resumed, want some")
 		}
-		c.agree()
-	}, withConfig(func(c *group.Config) {
+		c.Agree()
+	}, grouptest.WithConfig(func(c *group.Config) {
 		inner := c.Intercept
 		c.Intercept = func(name string, m group.Message, answered bool) error {
 			if busy := to.Load(); busy != nil && name == *busy && m == rafttransport.Heartbeat && answered {
@@ -150,39 +151,39 @@ func TestFault695_NoHeartbeatFastPath(t *testing.T) {
 
 func stockDiffers695(t *testing.T) (differ bool) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newStock(t, func(c *raft.Config) { c.LeaderLeaseTimeout = time.Second })
-		defer s.close()
-		old := s.leader(nil)
-		if err := old.raft.Apply([]byte("first"), 0).Error(); err != nil {
+		s := grouptest.NewStock(t, func(c *raft.Config) { c.LeaderLeaseTimeout = time.Second })
+		defer s.Close()
+		old := s.Leader(nil)
+		if err := old.Raft.Apply([]byte("first"), 0).Error(); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(300 * time.Millisecond)
-		next := s.others(old)[0]
-		deposeQuietly(&s.rules, old.name, next.name)
+		next := s.Others(old)[0]
+		deposeQuietly(&s.Rules, old.Name, next.Name)
 		// Start the election immediately, before the old leader's lease expires.
-		hold := s.rules.add(&rule{from: next.name, to: old.name, kinds: []group.Message{rafttransport.Heartbeat}})
-		third := s.others(old, next)[0]
-		if err := third.trans.TimeoutNow(raft.ServerID(next.name), raft.ServerAddress(next.name+":1"), &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte(third.name), Addr: []byte(third.name + ":1")}}, &raft.TimeoutNowResponse{}); err != nil {
+		hold := s.Rules.Add(&grouptest.Rule{From: next.Name, To: old.Name, Kinds: []group.Message{rafttransport.Heartbeat}})
+		third := s.Others(old, next)[0]
+		if err := third.TimeoutNow(next.Name); err != nil {
 			t.Fatal(err)
 		}
-		for next.raft.State() != raft.Leader {
+		for next.Raft.State() != raft.Leader {
 			time.Sleep(time.Millisecond)
 		}
 		synctest.Wait()
-		s.rules.remove(hold)
-		for old.raft.CurrentTerm() != next.raft.CurrentTerm() {
+		s.Rules.Remove(hold)
+		for old.Raft.CurrentTerm() != next.Raft.CurrentTerm() {
 			time.Sleep(time.Millisecond)
 		}
 		// The heartbeat has changed the term; the old leader's loop still waits for work.
-		bogus := old.raft.Apply([]byte("BOGUS"), 0)
-		s.rules.clear()
+		bogus := old.Raft.Apply([]byte("BOGUS"), 0)
+		s.Rules.Clear()
 		time.Sleep(5 * time.Second)
 		_ = bogus.Error()
-		if err := next.raft.Apply([]byte("last"), 0).Error(); err != nil {
+		if err := next.Raft.Apply([]byte("last"), 0).Error(); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		differ = !slices.Equal(old.fsm.list(), next.fsm.list())
+		differ = !slices.Equal(old.FSM.Applied(), next.FSM.Applied())
 	})
 	return differ
 }
@@ -190,12 +191,12 @@ func stockDiffers695(t *testing.T) (differ bool) {
 // hashicorp/raft#612: with pipelining, one rejected append permanently blocks replication to that
 // follower, and Shutdown with it.
 func TestFault612_RejectedAppend(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		l.mustPropose(join("m1"))
-		failing := c.others(l)[0]
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.MustPropose(grouptest.Join("m1"))
+		failing := c.Others(l)[0]
 		// The hang is intermittent, so also check directly that Raft gets no pipeline.
-		if err := l.group.Pipeline(failing.name); !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
+		if _, err := raft.Transport(l.Group.Transport()).AppendEntriesPipeline(raft.ServerID(failing.Name), raft.ServerAddress(failing.Name)); !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
 			t.Fatalf("AppendEntriesPipeline = %v, want ErrPipelineReplicationNotSupported", err)
 		}
 		for round := range 5 {
@@ -203,16 +204,16 @@ func TestFault612_RejectedAppend(t *testing.T) {
 			go func() {
 				defer close(done)
 				for i := range 100 {
-					l.mustPropose(place(fmt.Sprintf("%d-%d", round, i)))
+					l.MustPropose(grouptest.Place(fmt.Sprintf("%d-%d", round, i)))
 				}
 			}()
 			// A disk error would normally stop the server. Here it keeps running, so that
 			// replication to it can be observed.
-			failing.disk.Fail(1)
+			failing.Disk.Fail(1)
 			<-done
-			c.agree()
+			c.Agree()
 		}
-		if stopped, _ := failing.stops(); len(stopped) != 1 {
+		if stopped, _ := failing.Stops(); len(stopped) != 1 {
 			t.Errorf("the disk's errors were reported %d times, want once", len(stopped))
 		}
 	})
@@ -225,69 +226,69 @@ func TestFault696_TransferToStuckServer(t *testing.T) {
 		t.Skip("slow")
 	}
 	synctest.Test(t, func(t *testing.T) {
-		s := newStock(t, func(*raft.Config) {})
-		l := s.leader(nil)
-		stuck := s.others(l)[0]
-		s.rules.add(&rule{from: l.name, to: stuck.name, kinds: []group.Message{rafttransport.Append}})
-		_ = l.raft.Apply([]byte("x"), 0).Error()
+		s := grouptest.NewStock(t, func(*raft.Config) {})
+		l := s.Leader(nil)
+		stuck := s.Others(l)[0]
+		s.Rules.Add(&grouptest.Rule{From: l.Name, To: stuck.Name, Kinds: []group.Message{rafttransport.Append}})
+		_ = l.Raft.Apply([]byte("x"), 0).Error()
 		for range 2 {
-			_ = l.raft.LeadershipTransferToServer(raft.ServerID(stuck.name), raft.ServerAddress(stuck.name+":1")).Error()
+			_ = l.Raft.LeadershipTransferToServer(raft.ServerID(stuck.Name), raft.ServerAddress(stuck.Name+":1")).Error()
 			time.Sleep(5 * time.Second)
 		}
-		err := l.raft.Apply([]byte("y"), 0).Error()
+		err := l.Raft.Apply([]byte("y"), 0).Error()
 		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 			t.Errorf("unmodified hashicorp/raft after two transfers: got %v, want ErrLeadershipTransferInProgress", err)
 		}
-		s.rules.clear()
+		s.Rules.Clear()
 		time.Sleep(30 * time.Second)
-		s.close()
+		s.Close()
 	})
 
 	timeoutNows := &timeoutNowCounter{n: map[[2]string]int{}}
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		l.mustPropose(join("m1"))
-		stuck := c.others(l)[0]
-		c.rules.add(&rule{from: l.name, to: stuck.name, kinds: []group.Message{rafttransport.Append}})
-		l.mustPropose(place("0")) // never reaches the stuck server
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.MustPropose(grouptest.Join("m1"))
+		stuck := c.Others(l)[0]
+		c.Rules.Add(&grouptest.Rule{From: l.Name, To: stuck.Name, Kinds: []group.Message{rafttransport.Append}})
+		l.MustPropose(grouptest.Place("0")) // never reaches the stuck server
 		for range 3 {
-			err := l.group.Transfer(context.Background(), stuck.name, stuck.progress)
+			err := l.Group.Transfer(context.Background(), stuck.Name, stuck.Progress)
 			if err == nil || !strings.Contains(err.Error(), "not ready to lead") {
 				t.Errorf("transfer to a stuck server: got %v, want \"not ready to lead\"", err)
 			}
 		}
-		if r, err := l.propose(place("1")); err != nil || r.Verdict != placement.Done {
+		if r, err := l.Propose(grouptest.Place("1")); err != nil || r.Verdict != placement.Done {
 			t.Errorf("Propose after the rejected transfers = %v, %v; want Done", r.Verdict, err)
 		}
 		// A server that has caught up but never gets TimeoutNow is tried once per term.
-		unreachable := c.others(l)[1]
-		c.rules.add(&rule{to: unreachable.name, kinds: []group.Message{rafttransport.TimeoutNow}, drop: true})
-		term := l.group.Tenure().Term
+		unreachable := c.Others(l)[1]
+		c.Rules.Add(&grouptest.Rule{To: unreachable.Name, Kinds: []group.Message{rafttransport.TimeoutNow}, Drop: true})
+		term := l.Group.Tenure().Term
 		for i := range 3 {
-			err := l.group.Transfer(context.Background(), unreachable.name, unreachable.progress)
+			err := l.Group.Transfer(context.Background(), unreachable.Name, unreachable.Progress)
 			if err == nil || strings.Contains(err.Error(), "already attempted in this term") != (i > 0) {
 				t.Errorf("transfer %d to an unreachable server: got %v, want an error, and \"already attempted\" after the first", i, err)
 			}
 		}
-		if now := l.group.Tenure(); now == nil || now.Term != term || timeoutNows.of(l, unreachable) != 1 {
+		if now := l.Group.Tenure(); now == nil || now.Term != term || timeoutNows.of(l, unreachable) != 1 {
 			t.Errorf("got tenure %+v and %d TimeoutNow requests, want term %d and 1", now, timeoutNows.of(l, unreachable), term)
 		}
 		// Another server can still be tried, and the same one in a later term. This time the
 		// request is lost without an error.
-		c.rules.clear()
-		c.agree()
-		if err := l.group.Transfer(context.Background(), stuck.name, stuck.progress); err != nil {
+		c.Rules.Clear()
+		c.Agree()
+		if err := l.Group.Transfer(context.Background(), stuck.Name, stuck.Progress); err != nil {
 			t.Fatal(err)
 		}
-		c.leader(l).mustPropose(place("2"))
-		if err := stuck.group.Transfer(context.Background(), l.name, l.progress); err != nil {
+		c.Leader(l).MustPropose(grouptest.Place("2"))
+		if err := stuck.Group.Transfer(context.Background(), l.Name, l.Progress); err != nil {
 			t.Fatal(err)
 		}
-		c.leader(stuck)
-		c.rules.add(&rule{to: unreachable.name, kinds: []group.Message{rafttransport.TimeoutNow}})
+		c.Leader(stuck)
+		c.Rules.Add(&grouptest.Rule{To: unreachable.Name, Kinds: []group.Message{rafttransport.TimeoutNow}})
 		for i := range 3 {
 			ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-			if err := l.group.Transfer(ctx, unreachable.name, unreachable.progress); err == nil {
+			if err := l.Group.Transfer(ctx, unreachable.Name, unreachable.Progress); err == nil {
 				t.Errorf("transfer %d to an unreachable server succeeded, want an error", i)
 			}
 			cancel()
@@ -295,11 +296,11 @@ func TestFault696_TransferToStuckServer(t *testing.T) {
 		if n := timeoutNows.of(l, unreachable); n != 2 {
 			t.Errorf("got %d TimeoutNow requests in two terms, want 2", n)
 		}
-		c.rules.clear()
+		c.Rules.Clear()
 		time.Sleep(10 * time.Second)
-		c.leader(nil).mustPropose(place("3"))
-		c.agree()
-	}, withConfig(timeoutNows.change))
+		c.Leader(nil).MustPropose(grouptest.Place("3"))
+		c.Agree()
+	}, grouptest.WithConfig(timeoutNows.change))
 }
 
 // timeoutNowCounter counts the TimeoutNow requests between servers.
@@ -320,10 +321,10 @@ func (a *timeoutNowCounter) change(c *group.Config) {
 	}
 }
 
-func (a *timeoutNowCounter) of(from, to *node) int {
+func (a *timeoutNowCounter) of(from, to *grouptest.Node) int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.n[[2]string{from.name, to.name}]
+	return a.n[[2]string{from.Name, to.Name}]
 }
 
 // hashicorp/raft#697: if a follower's log has uncommitted entries at or beyond the index of a
@@ -335,65 +336,65 @@ func TestFault697_SnapshotOverLongerLog(t *testing.T) {
 }
 
 func snapshotOverLongerLog(t *testing.T, beyond uint64) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		old := c.leader(nil)
-		old.mustPropose(join("m1"))
-		c.agree()
-		c.isolate(old, true)
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		old := c.Leader(nil)
+		old.MustPropose(grouptest.Join("m1"))
+		c.Agree()
+		c.Isolate(old, true)
 		// Add entries that cannot commit. The batcher has at most two in flight, so bypass it.
 		for range 40 {
-			old.group.ApplyRaw([]byte{})
+			old.Group.ApplyRaw([]byte{})
 		}
 		time.Sleep(3 * time.Second)
-		next := c.leader(old)
-		last, _ := old.disk.LastIndex()
-		for next.group.View().Index < last-beyond {
-			next.mustPropose(place(fmt.Sprint(next.group.View().Index)))
+		next := c.Leader(old)
+		last, _ := old.Disk.LastIndex()
+		for next.Group.View().Index < last-beyond {
+			next.MustPropose(grouptest.Place(fmt.Sprint(next.Group.View().Index)))
 		}
 		// The new leader's first append to the old one is pending and carries the conflicting
 		// entries, which would repair its log. So switch to a third leader whose log starts after
 		// them, and stop the second before the old one returns.
-		third := c.others(old, next)[0]
-		c.await(third, next.group.View().Index)
-		for _, n := range []*node{next, third} {
-			if err := n.group.TakeSnapshot(); err != nil {
+		third := c.Others(old, next)[0]
+		c.Await(third, next.Group.View().Index)
+		for _, n := range []*grouptest.Node{next, third} {
+			if err := n.Group.TakeSnapshot(); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if err := next.group.Transfer(context.Background(), third.name, third.progress); err != nil {
+		if err := next.Group.Transfer(context.Background(), third.Name, third.Progress); err != nil {
 			t.Fatal(err)
 		}
-		c.leader(old)
+		c.Leader(old)
 		first := next
 		next = third
-		if begins, _ := next.disk.FirstIndex(); begins == 0 || begins > last {
+		if begins, _ := next.Disk.FirstIndex(); begins == 0 || begins > last {
 			t.Fatalf("the old log ends at %d and the new one starts at %d, want them to overlap", last, begins)
 		}
-		first.kill()
+		first.Kill()
 		// so that an endless loop advances virtual time
-		c.net.Delay(hostOf(c.address[next.name]), hostOf(c.address[old.name]), time.Millisecond)
-		c.isolate(old, false)
+		c.Net.Delay(grouptest.HostOf(c.Address[next.Name]), grouptest.HostOf(c.Address[old.Name]), time.Millisecond)
+		c.Isolate(old, false)
 		for range 2000 {
-			if _, reopen := old.stops(); len(reopen) > 0 {
+			if _, reopen := old.Stops(); len(reopen) > 0 {
 				break
 			}
 			time.Sleep(time.Millisecond)
 		}
-		if _, reopen := old.stops(); len(reopen) == 0 {
+		if _, reopen := old.Stops(); len(reopen) == 0 {
 			t.Fatal("the group did not call Reopen")
 		}
-		old.kill()
-		old.start()
-		first.start()
+		old.Kill()
+		old.Start()
+		first.Start()
 		begin := time.Now()
-		c.agree()
+		c.Agree()
 		if took := time.Since(begin); took > 5*time.Second {
 			t.Errorf("caught up %v after reopening, want at most 5s", took)
 		}
-		if n := c.rules.snapshots.Load(); n > 20 {
+		if n := c.Rules.Snapshots.Load(); n > 20 {
 			t.Errorf("%d snapshots were sent, want at most 20", n)
 		}
-	}, withConfig(func(c *group.Config) { c.TrailingLogs = 1 }))
+	}, grouptest.WithConfig(func(c *group.Config) { c.TrailingLogs = 1 }))
 }
 
 // A follower treats its log as committed up to the leader's commit index, including entries of an
@@ -401,45 +402,45 @@ func snapshotOverLongerLog(t *testing.T, beyond uint64) {
 // without entries and sends it after its first entries have committed.
 func TestFault_CommitBeyondMessage(t *testing.T) {
 	for range 5 { // Raft randomizes when it sends
-		bubble(t, 3, commitBeyondMessage)
+		grouptest.Run(t, 3, commitBeyondMessage)
 	}
 }
 
-func commitBeyondMessage(t *testing.T, c *cluster) {
-	old := c.leader(nil)
-	old.mustPropose(join("m1"))
-	c.agree()
+func commitBeyondMessage(t *testing.T, c *grouptest.Cluster) {
+	old := c.Leader(nil)
+	old.MustPropose(grouptest.Join("m1"))
+	c.Agree()
 	// The old leader's last entry reaches no server, and it learns of the next leader only from
 	// heartbeats.
-	c.rules.add(&rule{from: old.name, drop: true})
-	c.rules.add(&rule{to: old.name, kinds: []group.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append}, drop: true})
+	c.Rules.Add(&grouptest.Rule{From: old.Name, Drop: true})
+	c.Rules.Add(&grouptest.Rule{To: old.Name, Kinds: []group.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append}, Drop: true})
 	done := make(chan error)
 	go func() {
-		_, err := old.propose(place("BOGUS"))
+		_, err := old.Propose(grouptest.Place("BOGUS"))
 		done <- err
 	}()
-	for _, n := range c.others(old) {
-		n.disk.Slow(200 * time.Millisecond)
+	for _, n := range c.Others(old) {
+		n.Disk.Slow(200 * time.Millisecond)
 	}
-	leads := func(n *node) bool {
-		name, _ := n.group.Leader()
-		return name == n.name
+	leads := func(n *grouptest.Node) bool {
+		name, _ := n.Group.Leader()
+		return name == n.Name
 	}
-	for !slices.ContainsFunc(c.others(old), leads) {
+	for !slices.ContainsFunc(c.Others(old), leads) {
 		time.Sleep(time.Millisecond)
 	}
 	time.Sleep(time.Millisecond)
-	for _, n := range c.others(old) {
-		n.disk.Slow(0) // except for the term's first entry, which is being written
+	for _, n := range c.Others(old) {
+		n.Disk.Slow(0) // except for the term's first entry, which is being written
 	}
 	time.Sleep(190 * time.Millisecond)
-	c.rules.clear()
+	c.Rules.Clear()
 	if err := <-done; err == nil {
 		t.Error("Propose on a deposed leader succeeded, want an error")
 	}
 	time.Sleep(time.Second)
-	c.leader(nil).mustPropose(place("last"))
-	if e, _ := c.agree().Lookup(placement.Identity{Kind: "cart", Key: "BOGUS"}); e.Phase != placement.Absent {
+	c.Leader(nil).MustPropose(grouptest.Place("last"))
+	if e, _ := c.Agree().Lookup(placement.Identity{Kind: "cart", Key: "BOGUS"}); e.Phase != placement.Absent {
 		t.Errorf("the uncommitted command left %+v, want no placement", e)
 	}
 }
@@ -464,45 +465,45 @@ func (s *slowReads) GetLog(index uint64, l *raft.Log) error {
 // that the end of its log matches theirs.
 func TestFault_MessageOfTwoLeaders(t *testing.T) {
 	logs := map[string]*slowReads{}
-	bubble(t, 5, func(t *testing.T, c *cluster) {
-		old := c.leader(nil)
-		old.mustPropose(join("m1"))
-		c.agree()
-		log, stale := logs[old.name], c.others(old)[0]
-		c.rules.add(&rule{from: stale.name, drop: true})
-		for _, n := range c.others(old, stale) {
-			c.rules.add(&rule{from: old.name, to: n.name, drop: true})
-			c.rules.add(&rule{from: n.name, to: stale.name, drop: true})
+	grouptest.Run(t, 5, func(t *testing.T, c *grouptest.Cluster) {
+		old := c.Leader(nil)
+		old.MustPropose(grouptest.Join("m1"))
+		c.Agree()
+		log, stale := logs[old.Name], c.Others(old)[0]
+		c.Rules.Add(&grouptest.Rule{From: stale.Name, Drop: true})
+		for _, n := range c.Others(old, stale) {
+			c.Rules.Add(&grouptest.Rule{From: old.Name, To: n.Name, Drop: true})
+			c.Rules.Add(&grouptest.Rule{From: n.Name, To: stale.Name, Drop: true})
 		}
-		go func() { _, _ = old.propose(place("BOGUS")) }() // reaches one server
+		go func() { _, _ = old.Propose(grouptest.Place("BOGUS")) }() // reaches one server
 		time.Sleep(200 * time.Millisecond)
-		last, _ := stale.disk.LastIndex()
-		if err := old.group.TakeSnapshot(); err != nil { // from now on, entries are read from the log store
+		last, _ := stale.Disk.LastIndex()
+		if err := old.Group.TakeSnapshot(); err != nil { // from now on, entries are read from the log store
 			t.Fatal(err)
 		}
 		log.index.Store(last)
 		time.Sleep(30 * time.Millisecond)
-		go func() { _, _ = old.propose(join("bogus")) }() // urgent, so it does not wait for the first
+		go func() { _, _ = old.Propose(grouptest.Join("bogus")) }() // urgent, so it does not wait for the first
 		synctest.Wait()
 		log.resume <- struct{}{} // the next request must include this entry too
 		time.Sleep(30 * time.Millisecond)
 		log.index.Store(0)
-		next := c.leader(old)
-		for name := ""; name != next.name; name, _ = old.group.Leader() {
+		next := c.Leader(old)
+		for name := ""; name != next.Name; name, _ = old.Group.Leader() {
 			time.Sleep(time.Millisecond)
 		}
 		time.Sleep(100 * time.Millisecond)
 		close(log.resume)
-		third := c.others(old, stale, next)[0]
-		if err := next.group.Transfer(t.Context(), third.name, third.progress); err != nil {
+		third := c.Others(old, stale, next)[0]
+		if err := next.Group.Transfer(t.Context(), third.Name, third.Progress); err != nil {
 			t.Fatal(err)
 		}
-		c.leader(next)
+		c.Leader(next)
 		time.Sleep(time.Second)
-		c.rules.clear()
-		third.mustPropose(place("last"))
-		c.agree()
-	}, withConfig(func(c *group.Config) {
+		c.Rules.Clear()
+		third.MustPropose(grouptest.Place("last"))
+		c.Agree()
+	}, grouptest.WithConfig(func(c *group.Config) {
 		c.TrailingLogs = 1
 		s := &slowReads{LogStore: c.Stores.Log, resume: make(chan struct{})}
 		logs[c.Server] = s
@@ -517,34 +518,34 @@ func TestFault_StaleVerifyLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		verified := false
 		for range 20 {
-			s := newStock(t, func(c *raft.Config) { c.LeaderLeaseTimeout = time.Second })
-			old := s.leader(nil)
+			s := grouptest.NewStock(t, func(c *raft.Config) { c.LeaderLeaseTimeout = time.Second })
+			old := s.Leader(nil)
 			time.Sleep(time.Second)
 			// Delay the responses to the old leader's requests, and then drop its later requests.
-			late := s.rules.add(&rule{from: old.name, kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, answers: true})
+			late := s.Rules.Add(&grouptest.Rule{From: old.Name, Kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, Answers: true})
 			time.Sleep(300 * time.Millisecond)
-			s.rules.add(&rule{from: old.name, kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, drop: true})
-			next := s.others(old)[0]
-			s.rules.add(&rule{to: old.name, kinds: []group.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append, rafttransport.Heartbeat}})
-			third := s.others(old, next)[0]
-			_ = third.trans.TimeoutNow(raft.ServerID(next.name), raft.ServerAddress(next.name+":1"), &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte(third.name), Addr: []byte(third.name + ":1")}}, &raft.TimeoutNowResponse{})
-			for next.raft.State() != raft.Leader {
+			s.Rules.Add(&grouptest.Rule{From: old.Name, Kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, Drop: true})
+			next := s.Others(old)[0]
+			s.Rules.Add(&grouptest.Rule{To: old.Name, Kinds: []group.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append, rafttransport.Heartbeat}})
+			third := s.Others(old, next)[0]
+			_ = third.TimeoutNow(next.Name)
+			for next.Raft.State() != raft.Leader {
 				time.Sleep(time.Millisecond)
 			}
-			if err := next.raft.Apply([]byte("newer"), 0).Error(); err != nil {
+			if err := next.Raft.Apply([]byte("newer"), 0).Error(); err != nil {
 				t.Fatal(err)
 			}
-			if old.raft.State() == raft.Leader {
-				f := old.raft.VerifyLeader()
+			if old.Raft.State() == raft.Leader {
+				f := old.Raft.VerifyLeader()
 				go func() {
 					time.Sleep(5 * time.Millisecond)
-					s.rules.remove(late)
+					s.Rules.Remove(late)
 				}()
-				if f.Error() == nil && len(old.fsm.list()) == 0 {
+				if f.Error() == nil && len(old.FSM.Applied()) == 0 {
 					verified = true
 				}
 			}
-			s.close()
+			s.Close()
 			if verified {
 				return
 			}
@@ -552,32 +553,32 @@ func TestFault_StaleVerifyLeader(t *testing.T) {
 		t.Error("unmodified hashicorp/raft never verified a deposed leader, so the test does not reproduce the defect")
 	})
 
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		old := c.leader(nil)
-		old.mustPropose(join("m1"))
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		old := c.Leader(nil)
+		old.MustPropose(grouptest.Join("m1"))
 		time.Sleep(time.Second)
-		late := c.rules.add(&rule{from: old.name, kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, answers: true})
+		late := c.Rules.Add(&grouptest.Rule{From: old.Name, Kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, Answers: true})
 		time.Sleep(100 * time.Millisecond)
-		c.rules.add(&rule{from: old.name, kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, drop: true})
-		next, third := c.others(old)[0], c.others(old)[1]
-		c.rules.add(&rule{to: old.name, kinds: []group.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append, rafttransport.Heartbeat}})
-		if err := third.group.TimeoutNow(next.name); err != nil {
+		c.Rules.Add(&grouptest.Rule{From: old.Name, Kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, Drop: true})
+		next, third := c.Others(old)[0], c.Others(old)[1]
+		c.Rules.Add(&grouptest.Rule{To: old.Name, Kinds: []group.Message{rafttransport.Vote, rafttransport.PreVote, rafttransport.Append, rafttransport.Heartbeat}})
+		if err := third.TimeoutNow(next.Name); err != nil {
 			t.Fatal(err)
 		}
-		for next.group.Tenure() == nil {
+		for next.Group.Tenure() == nil {
 			time.Sleep(time.Millisecond)
 		}
-		next.mustPropose(place("newer"))
-		if old.group.Tenure() == nil {
+		next.MustPropose(grouptest.Place("newer"))
+		if old.Group.Tenure() == nil {
 			t.Fatal("setup: the old leader already knows that it was deposed")
 		}
 		go func() {
 			time.Sleep(5 * time.Millisecond)
-			c.rules.remove(late)
+			c.Rules.Remove(late)
 		}()
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
-		if p, err := old.group.Pulse(ctx, 0); err == nil {
+		if p, err := old.Group.Pulse(ctx, 0); err == nil {
 			t.Errorf("a deposed leader passed the leadership check %+v, want an error", p)
 		}
 	})
@@ -588,43 +589,43 @@ func TestFault_StaleVerifyLeader(t *testing.T) {
 // of the new leader's own term.
 func TestRaft_CommitsOnlyOwnTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newStock(t, func(c *raft.Config) { c.MaxAppendEntries = 1 })
-		defer s.close()
-		old := s.leader(nil)
-		next, third := s.others(old)[0], s.others(old)[1]
+		s := grouptest.NewStock(t, func(c *raft.Config) { c.MaxAppendEntries = 1 })
+		defer s.Close()
+		old := s.Leader(nil)
+		next, third := s.Others(old)[0], s.Others(old)[1]
 		time.Sleep(time.Second)
 		// The entry reaches one follower, but the leader gets no acknowledgment.
-		s.rules.add(&rule{from: old.name, to: third.name, kinds: []group.Message{rafttransport.Append}, drop: true})
-		s.rules.add(&rule{from: old.name, to: next.name, kinds: []group.Message{rafttransport.Append}, answers: true, drop: true})
-		begun, _ := next.log.LastIndex()
-		_ = old.raft.Apply([]byte("former"), 0)
+		s.Rules.Add(&grouptest.Rule{From: old.Name, To: third.Name, Kinds: []group.Message{rafttransport.Append}, Drop: true})
+		s.Rules.Add(&grouptest.Rule{From: old.Name, To: next.Name, Kinds: []group.Message{rafttransport.Append}, Answers: true, Drop: true})
+		begun, _ := next.Log.LastIndex()
+		_ = old.Raft.Apply([]byte("former"), 0)
 		time.Sleep(100 * time.Millisecond)
-		if last, _ := next.log.LastIndex(); last != begun+1 {
-			t.Fatalf("the log of %s ends at %d, want %d", next.name, last, begun+1)
+		if last, _ := next.Log.LastIndex(); last != begun+1 {
+			t.Fatalf("the log of %s ends at %d, want %d", next.Name, last, begun+1)
 		}
-		s.rules.clear()
-		s.rules.add(&rule{from: old.name, drop: true})
-		s.rules.add(&rule{to: old.name, drop: true})
-		s.net.Delay(third.name, next.name, 10*time.Millisecond)
-		if got := s.leader(old); got != next {
-			t.Fatalf("got leader %s, want %s, whose log is longer", got.name, next.name)
+		s.Rules.Clear()
+		s.Rules.Add(&grouptest.Rule{From: old.Name, Drop: true})
+		s.Rules.Add(&grouptest.Rule{To: old.Name, Drop: true})
+		s.Net.Delay(third.Name, next.Name, 10*time.Millisecond)
+		if got := s.Leader(old); got != next {
+			t.Fatalf("got leader %s, want %s, whose log is longer", got.Name, next.Name)
 		}
 		// The third server gets the earlier term's entry, but not yet the entries after it.
-		for last := uint64(0); last != begun+1; last, _ = third.log.LastIndex() {
+		for last := uint64(0); last != begun+1; last, _ = third.Log.LastIndex() {
 			time.Sleep(time.Millisecond)
 		}
-		rest := s.rules.add(&rule{from: next.name, to: third.name, kinds: []group.Message{rafttransport.Append}})
+		rest := s.Rules.Add(&grouptest.Rule{From: next.Name, To: third.Name, Kinds: []group.Message{rafttransport.Append}})
 		time.Sleep(200 * time.Millisecond)
-		if last, _ := third.log.LastIndex(); last != begun+1 || next.raft.State() != raft.Leader {
-			t.Fatalf("%s is %v and the log of %s ends at %d, want Leader and %d", next.name, next.raft.State(), third.name, last, begun+1)
+		if last, _ := third.Log.LastIndex(); last != begun+1 || next.Raft.State() != raft.Leader {
+			t.Fatalf("%s is %v and the log of %s ends at %d, want Leader and %d", next.Name, next.Raft.State(), third.Name, last, begun+1)
 		}
-		if got := next.raft.CommitIndex(); got > begun {
+		if got := next.Raft.CommitIndex(); got > begun {
 			t.Errorf("commit index = %d before a majority has an entry of the leader's term, want at most %d", got, begun)
 		}
-		s.rules.remove(rest)
+		s.Rules.Remove(rest)
 		time.Sleep(time.Second)
-		if got := next.fsm.list(); next.raft.CommitIndex() <= begun+1 || len(got) != 1 {
-			t.Errorf("got commit index %d and applied %v, want the earlier term's entry committed", next.raft.CommitIndex(), got)
+		if got := next.FSM.Applied(); next.Raft.CommitIndex() <= begun+1 || len(got) != 1 {
+			t.Errorf("got commit index %d and applied %v, want the earlier term's entry committed", next.Raft.CommitIndex(), got)
 		}
 	})
 }

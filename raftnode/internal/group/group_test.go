@@ -7,7 +7,7 @@ import (
 	"net"
 	"runtime"
 	"slices"
-	"sort"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -21,84 +21,71 @@ import (
 	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/placement"
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/grouptest"
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 	"github.com/berth/berth/raftnode/internal/storage"
 	"github.com/berth/berth/raftnode/raftnodetest"
 	"github.com/berth/berth/snapshot"
 )
 
-// bubble runs a test with a cluster in virtual time. The bubble can end only if Close leaks no
-// goroutine and no future.
-func bubble(t *testing.T, n int, f func(*testing.T, *cluster), options ...option) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, n, options...)
-		defer c.close()
-		f(t, c)
-	})
-}
-
 func TestGroup_Replicates(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		l.mustPropose(join("m1"))
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.MustPropose(grouptest.Join("m1"))
 		for i := range 200 {
-			if r := l.mustPropose(place(fmt.Sprint(i))); r.Verdict != placement.Done {
+			if r := l.MustPropose(grouptest.Place(fmt.Sprint(i))); r.Verdict != placement.Done {
 				t.Fatalf("place %d: got %v, want Done", i, r.Verdict)
 			}
 		}
-		if v := c.agree(); v.Term != l.group.Tenure().Term {
-			t.Errorf("the view has term %d, want the tenure's %d", v.Term, l.group.Tenure().Term)
+		if v := c.Agree(); v.Term != l.Group.Tenure().Term {
+			t.Errorf("the view has term %d, want the tenure's %d", v.Term, l.Group.Tenure().Term)
 		}
-		for _, n := range c.others(l) {
-			if _, err := n.propose(place("x")); !errors.Is(err, group.ErrNotLeader) {
-				t.Errorf("%s: propose: %v, want ErrNotLeader", n.name, err)
+		for _, n := range c.Others(l) {
+			if _, err := n.Propose(grouptest.Place("x")); !errors.Is(err, group.ErrNotLeader) {
+				t.Errorf("%s: propose: %v, want ErrNotLeader", n.Name, err)
 			}
-			if _, err := n.group.Pulse(context.Background(), 0); !errors.Is(err, group.ErrNotLeader) {
-				t.Errorf("%s: leadership check: %v, want ErrNotLeader", n.name, err)
+			if _, err := n.Group.Pulse(context.Background(), 0); !errors.Is(err, group.ErrNotLeader) {
+				t.Errorf("%s: leadership check: %v, want ErrNotLeader", n.Name, err)
 			}
-			if leader, _ := n.group.Leader(); leader != l.name {
-				t.Errorf("%s: Leader = %q, want %q", n.name, leader, l.name)
+			if leader, _ := n.Group.Leader(); leader != l.Name {
+				t.Errorf("%s: Leader = %q, want %q", n.Name, leader, l.Name)
 			}
 		}
 	})
 }
 
 // failover takes out the leader and returns how long it takes until another one commits.
-func failover(t *testing.T, c *cluster, how func(*node)) time.Duration {
+func failover(t *testing.T, c *grouptest.Cluster, how func(*grouptest.Node)) time.Duration {
 	t.Helper()
-	l := c.leader(nil)
-	time.Sleep(time.Duration(len(c.nodes)) * 777 * time.Millisecond)
+	l := c.Leader(nil)
+	time.Sleep(time.Duration(len(c.Nodes)) * 777 * time.Millisecond)
 	begin := time.Now()
 	how(l)
-	next := c.leader(l)
-	next.mustPropose(join("m"))
+	next := c.Leader(l)
+	next.MustPropose(grouptest.Join("m"))
 	return time.Since(begin)
 }
 
-func percentile(d []time.Duration, p int) time.Duration {
-	sort.Slice(d, func(i, j int) bool { return d[i] < d[j] })
-	return d[(len(d)-1)*p/100]
-}
-
 func TestFailover_LAN(t *testing.T) {
-	for name, how := range map[string]func(*cluster) func(*node){
-		"isolated": func(c *cluster) func(*node) { return func(n *node) { c.isolate(n, true) } },
-		"killed":   func(*cluster) func(*node) { return func(n *node) { n.kill() } },
+	for name, how := range map[string]func(*grouptest.Cluster) func(*grouptest.Node){
+		"isolated": func(c *grouptest.Cluster) func(*grouptest.Node) {
+			return func(n *grouptest.Node) { c.Isolate(n, true) }
+		},
+		"killed": func(*grouptest.Cluster) func(*grouptest.Node) { return func(n *grouptest.Node) { n.Kill() } },
 	} {
 		var took []time.Duration
-		bubble(t, 3, func(t *testing.T, c *cluster) {
+		grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
 			for range longtest.Rounds(100, 10) {
-				l := c.leader(nil)
+				l := c.Leader(nil)
 				took = append(took, failover(t, c, how(c)))
-				if l.group == nil {
-					l.start()
+				if l.Group == nil {
+					l.Start()
 				}
-				c.isolate(l, false)
-				c.agree()
+				c.Isolate(l, false)
+				c.Agree()
 			}
 		})
-		p50, p90, limit := percentile(took, 50), percentile(took, 90), took[len(took)-1]
+		p50, p90, limit := grouptest.Percentile(took, 50), grouptest.Percentile(took, 90), took[len(took)-1]
 		t.Logf("%s: failover p50 %v, p90 %v, max %v", name, p50, p90, limit)
 		judged := p90
 		if !longtest.Full() {
@@ -120,24 +107,24 @@ func TestHeal_Partition(t *testing.T) {
 	for outage, rounds := range rounds {
 		for _, leader := range []bool{false, true} {
 			var took []time.Duration
-			bubble(t, 3, func(t *testing.T, c *cluster) {
+			grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
 				for range rounds {
-					l := c.leader(nil)
+					l := c.Leader(nil)
 					victim := l
 					if !leader {
-						victim = c.others(l)[0]
+						victim = c.Others(l)[0]
 					}
-					c.isolate(victim, true)
+					c.Isolate(victim, true)
 					time.Sleep(outage / 2)
-					c.leader(victim).mustPropose(join("m"))
+					c.Leader(victim).MustPropose(grouptest.Join("m"))
 					time.Sleep(outage / 2)
-					c.isolate(victim, false)
+					c.Isolate(victim, false)
 					begin := time.Now()
-					c.agree()
+					c.Agree()
 					took = append(took, time.Since(begin))
 				}
 			})
-			if limit := percentile(took, 100); limit > time.Second {
+			if limit := grouptest.Percentile(took, 100); limit > time.Second {
 				t.Errorf("outage %v, leader %t: caught up after %v, want under 1s", outage, leader, limit)
 			}
 		}
@@ -149,50 +136,50 @@ func TestHeal_OtherOutages(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	oneWay := func(from, to func(c *cluster, victim *node) []*node) func(*cluster, *node, bool) {
-		return func(c *cluster, victim *node, cut bool) {
+	oneWay := func(from, to func(c *grouptest.Cluster, victim *grouptest.Node) []*grouptest.Node) func(*grouptest.Cluster, *grouptest.Node, bool) {
+		return func(c *grouptest.Cluster, victim *grouptest.Node, cut bool) {
 			for _, a := range from(c, victim) {
 				for _, b := range to(c, victim) {
-					c.net.Cut(hostOf(c.address[a.name]), hostOf(c.address[b.name]), cut)
+					c.Net.Cut(grouptest.HostOf(c.Address[a.Name]), grouptest.HostOf(c.Address[b.Name]), cut)
 				}
 			}
 		}
 	}
-	itself := func(_ *cluster, victim *node) []*node { return []*node{victim} }
-	others := func(c *cluster, victim *node) []*node { return c.others(victim) }
+	itself := func(_ *grouptest.Cluster, victim *grouptest.Node) []*grouptest.Node { return []*grouptest.Node{victim} }
+	others := func(c *grouptest.Cluster, victim *grouptest.Node) []*grouptest.Node { return c.Others(victim) }
 	for name, tt := range map[string]struct {
-		cut    func(c *cluster, victim *node, cut bool)
+		cut    func(c *grouptest.Cluster, victim *grouptest.Node, cut bool)
 		writes int
 	}{
 		"hears nothing":   {oneWay(others, itself), 1},
 		"is not heard":    {oneWay(itself, others), 1},
-		"needs much":      {func(c *cluster, victim *node, cut bool) { c.isolate(victim, cut) }, 90},
-		"needs the state": {func(c *cluster, victim *node, cut bool) { c.isolate(victim, cut) }, 300},
-		"does not run": {func(_ *cluster, victim *node, cut bool) {
+		"needs much":      {func(c *grouptest.Cluster, victim *grouptest.Node, cut bool) { c.Isolate(victim, cut) }, 90},
+		"needs the state": {func(c *grouptest.Cluster, victim *grouptest.Node, cut bool) { c.Isolate(victim, cut) }, 300},
+		"does not run": {func(_ *grouptest.Cluster, victim *grouptest.Node, cut bool) {
 			if cut {
-				victim.kill()
+				victim.Kill()
 			} else {
-				victim.start()
+				victim.Start()
 			}
 		}, 1},
 	} {
 		var took []time.Duration
-		bubble(t, 3, func(t *testing.T, c *cluster) {
+		grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
 			for round := range longtest.Rounds(8, 4) {
-				victim := c.others(c.leader(nil))[0]
+				victim := c.Others(c.Leader(nil))[0]
 				tt.cut(c, victim, true)
 				time.Sleep(time.Duration(700+round*1370) * time.Millisecond)
 				for range tt.writes {
-					c.leader(victim).mustPropose(join("m"))
+					c.Leader(victim).MustPropose(grouptest.Join("m"))
 				}
 				time.Sleep(2500 * time.Millisecond)
 				tt.cut(c, victim, false)
 				begin := time.Now()
-				c.agree()
+				c.Agree()
 				took = append(took, time.Since(begin))
 			}
-		}, withConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 }))
-		p50, limit := percentile(took, 50), percentile(took, 100)
+		}, grouptest.WithConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 }))
+		p50, limit := grouptest.Percentile(took, 50), grouptest.Percentile(took, 100)
 		t.Logf("%s: caught up after %v, at most %v", name, p50, limit)
 		if limit > time.Second {
 			t.Errorf("%s: caught up after %v, want under 1s", name, limit)
@@ -207,17 +194,17 @@ func TestHeal_SlowWithoutGate(t *testing.T) {
 		t.Skip("slow")
 	}
 	var limit time.Duration
-	bubble(t, 3, func(t *testing.T, c *cluster) {
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
 		for range 6 {
-			l := c.leader(nil)
-			victim := c.others(l)[0]
+			l := c.Leader(nil)
+			victim := c.Others(l)[0]
 			// Heartbeats pass, so the gate stays open, while appends fail and Raft backs off.
-			r := c.rules.add(&rule{to: victim.name, kinds: []group.Message{rafttransport.Append}, drop: true})
+			r := c.Rules.Add(&grouptest.Rule{To: victim.Name, Kinds: []group.Message{rafttransport.Append}, Drop: true})
 			time.Sleep(65 * time.Second)
-			l.mustPropose(join("m"))
-			c.rules.remove(r)
+			l.MustPropose(grouptest.Join("m"))
+			c.Rules.Remove(r)
 			begin := time.Now()
-			c.agree()
+			c.Agree()
 			limit = max(limit, time.Since(begin))
 		}
 	})
@@ -227,20 +214,20 @@ func TestHeal_SlowWithoutGate(t *testing.T) {
 }
 
 func TestGroup_RestartKeepsState(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		l.mustPropose(join("m1"))
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.MustPropose(grouptest.Join("m1"))
 		for i := range 50 {
-			l.mustPropose(place(fmt.Sprint(i)))
+			l.MustPropose(grouptest.Place(fmt.Sprint(i)))
 		}
-		for _, n := range c.nodes {
-			n.kill()
+		for _, n := range c.Nodes {
+			n.Kill()
 		}
-		for _, n := range c.nodes {
-			n.start()
+		for _, n := range c.Nodes {
+			n.Start()
 		}
-		c.leader(nil)
-		v := c.agree()
+		c.Leader(nil)
+		v := c.Agree()
 		if _, pending := v.Count(); pending != 50 {
 			t.Errorf("%d placements are there after the restart, want 50", pending)
 		}
@@ -251,26 +238,26 @@ func TestGroup_RestartKeepsState(t *testing.T) {
 // between has only the term.
 func TestBootstrap_ResumesAfterCrash(t *testing.T) {
 	for _, n := range []int{1, 3} {
-		bubble(t, n, func(t *testing.T, c *cluster) {
-			c.leader(nil).mustPropose(join("m1"))
-			c.agree()
+		grouptest.Run(t, n, func(t *testing.T, c *grouptest.Cluster) {
+			c.Leader(nil).MustPropose(grouptest.Join("m1"))
+			c.Agree()
 		}, withTerm(t, 1))
 	}
 }
 
 // A server with a later term and nothing else has lost its data. It must not bootstrap again.
 func TestBootstrap_SkipsLaterTerm(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, c *cluster) {
+	grouptest.Run(t, 1, func(t *testing.T, c *grouptest.Cluster) {
 		time.Sleep(time.Minute)
-		if c.nodes[0].group.Tenure() != nil {
+		if c.Nodes[0].Group.Tenure() != nil {
 			t.Error("the server bootstrapped and leads, want no leader")
 		}
 	}, withTerm(t, 2))
 }
 
 // withTerm starts each server's disk with the given term.
-func withTerm(t *testing.T, term uint64) option {
-	return withConfig(func(c *group.Config) {
+func withTerm(t *testing.T, term uint64) grouptest.Option {
+	return grouptest.WithConfig(func(c *group.Config) {
 		if err := c.Stores.Vote.SetUint64([]byte("CurrentTerm"), term); err != nil {
 			t.Fatal(err)
 		}
@@ -279,63 +266,63 @@ func withTerm(t *testing.T, term uint64) option {
 
 // Addresses are not part of Raft's configuration, so all servers may change theirs together.
 func TestGroup_RestartWithNewAddresses(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		c.leader(nil).mustPropose(join("m1"))
-		for _, n := range c.nodes {
-			n.kill()
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		c.Leader(nil).MustPropose(grouptest.Join("m1"))
+		for _, n := range c.Nodes {
+			n.Kill()
 		}
-		for i, n := range c.nodes {
-			c.address[n.name] = fmt.Sprintf("elsewhere%d:9999", (i+1)%3)
+		for i, n := range c.Nodes {
+			c.Address[n.Name] = fmt.Sprintf("elsewhere%d:9999", (i+1)%3)
 		}
-		for _, n := range c.nodes {
-			n.start()
+		for _, n := range c.Nodes {
+			n.Start()
 		}
-		r := c.leader(nil).mustPropose(place("1"))
+		r := c.Leader(nil).MustPropose(grouptest.Place("1"))
 		if r.Verdict != placement.Done {
 			t.Errorf("place: got %v, want Done", r.Verdict)
 		}
-		c.agree()
+		c.Agree()
 	})
 }
 
 func TestSnapshot_SentAfterCompaction(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		l.mustPropose(join("m1"))
-		behind := c.others(l)[0]
-		c.isolate(behind, true)
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.MustPropose(grouptest.Join("m1"))
+		behind := c.Others(l)[0]
+		c.Isolate(behind, true)
 		for i := range 300 {
-			l.mustPropose(place(fmt.Sprint(i)))
+			l.MustPropose(grouptest.Place(fmt.Sprint(i)))
 		}
 		time.Sleep(5 * time.Second)
-		if first, _ := l.disk.FirstIndex(); first < 200 {
+		if first, _ := l.Disk.FirstIndex(); first < 200 {
 			t.Fatalf("the log starts at %d, want it compacted to at least 200", first)
 		}
-		c.isolate(behind, false)
-		v := c.agree()
+		c.Isolate(behind, false)
+		v := c.Agree()
 		if _, pending := v.Count(); pending != 300 {
 			t.Errorf("%d placements, want 300", pending)
 		}
-		behind.kill()
-		behind.start()
-		c.agree()
-	}, withConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 }))
+		behind.Kill()
+		behind.Start()
+		c.Agree()
+	}, grouptest.WithConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 }))
 }
 
 func TestGroup_StopsOnStalledDisk(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		l.disk.Stall(true)
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.Disk.Stall(true)
 		begin := time.Now()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		_, err := l.group.Propose(ctx, encode(t, join("m")))
+		_, err := l.Group.Propose(ctx, grouptest.Encode(t, grouptest.Join("m")))
 		var unknown *group.UnknownError
 		if !errors.As(err, &unknown) || !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("proposal into a stalled disk: %v, want an UnknownError of the deadline", err)
 		}
 		for {
-			if stopped, _ := l.stops(); len(stopped) > 0 {
+			if stopped, _ := l.Stops(); len(stopped) > 0 {
 				if !errors.Is(stopped[0], storage.ErrStalled) {
 					t.Errorf("stopped by %v, want ErrStalled", stopped[0])
 				}
@@ -347,37 +334,37 @@ func TestGroup_StopsOnStalledDisk(t *testing.T) {
 			t.Errorf("the server stopped after %v, want within a second of %v", took, group.LAN.Stall)
 		}
 		// Its process would have exited by now. The others continue.
-		c.net.Reset(l.name)
-		c.isolate(l, true)
-		c.leader(l).mustPropose(join("m"))
-		l.disk.Stall(false)
+		c.Net.Reset(l.Name)
+		c.Isolate(l, true)
+		c.Leader(l).MustPropose(grouptest.Join("m"))
+		l.Disk.Stall(false)
 	})
 }
 
 func TestGroup_StopsOnDiskError(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		l.disk.Fail(1)
-		_, err := l.propose(join("m"))
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.Disk.Fail(1)
+		_, err := l.Propose(grouptest.Join("m"))
 		var unknown *group.UnknownError
 		if !errors.As(err, &unknown) {
 			t.Errorf("proposal into a failing disk: %v, want an UnknownError", err)
 		}
-		if stopped, _ := l.stops(); len(stopped) != 1 || !errors.Is(stopped[0], raftnodetest.ErrDisk) {
+		if stopped, _ := l.Stops(); len(stopped) != 1 || !errors.Is(stopped[0], raftnodetest.ErrDisk) {
 			t.Errorf("stopped by %v, want the disk's error once", stopped)
 		}
 	})
 }
 
 func TestGroup_StopsOnBadEntry(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		_, err := l.group.Propose(context.Background(), []byte{0xff})
+	grouptest.Run(t, 1, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		_, err := l.Group.Propose(context.Background(), []byte{0xff})
 		var unknown *group.UnknownError
 		if !errors.As(err, &unknown) {
 			t.Errorf("undecodable command: got %v, want an UnknownError", err)
 		}
-		if stopped, _ := l.stops(); len(stopped) != 1 {
+		if stopped, _ := l.Stops(); len(stopped) != 1 {
 			t.Errorf("stopped by %v, want once", stopped)
 		}
 	})
@@ -386,20 +373,20 @@ func TestGroup_StopsOnBadEntry(t *testing.T) {
 // A nearly full queue accepts a large call as readily as a small one, because the driver proposes
 // thousands of expiries in one call.
 func TestPropose_FullQueue(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		l.mustPropose(join("m1"))
-		l.disk.Slow(100 * time.Millisecond)
-		full := slices.Repeat([][]byte{encode(t, place("1"))}, snapshot.ResultsMax*3/8)
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.MustPropose(grouptest.Join("m1"))
+		l.Disk.Slow(100 * time.Millisecond)
+		full := slices.Repeat([][]byte{grouptest.Encode(t, grouptest.Place("1"))}, snapshot.ResultsMax*3/8)
 		done := make(chan error)
 		for range 2 { // some of the first call's commands are in flight by then, which leaves a little room
 			go func() {
-				_, err := l.group.ProposeAll(context.Background(), full)
+				_, err := l.Group.ProposeAll(context.Background(), full)
 				done <- err
 			}()
 			time.Sleep(10 * time.Millisecond)
 		}
-		if _, err := l.propose(place("1")); !errors.Is(err, group.ErrQueueFull) {
+		if _, err := l.Propose(grouptest.Place("1")); !errors.Is(err, group.ErrQueueFull) {
 			t.Errorf("Propose into a full queue = %v, want ErrQueueFull", err)
 		}
 		for range 2 {
@@ -407,28 +394,28 @@ func TestPropose_FullQueue(t *testing.T) {
 				t.Errorf("ProposeAll into a queue with space = %v, want nil", err)
 			}
 		}
-		l.disk.Slow(0)
-		l.mustPropose(place("2"))
+		l.Disk.Slow(0)
+		l.MustPropose(grouptest.Place("2"))
 	})
 }
 
 func TestPropose_CanceledWhileQueued(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		l.disk.Slow(200 * time.Millisecond)
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.Disk.Slow(200 * time.Millisecond)
 		// Two batches are in flight, so the third has to wait.
 		results := make(chan error, 2)
 		for range 2 {
 			go func() {
-				_, err := l.propose(join("m"))
+				_, err := l.Propose(grouptest.Join("m"))
 				results <- err
 			}()
 			time.Sleep(time.Millisecond)
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Millisecond)
 		defer cancel()
-		before := l.group.View().Index
-		_, err := l.group.Propose(ctx, encode(t, join("late")))
+		before := l.Group.View().Index
+		_, err := l.Group.Propose(ctx, grouptest.Encode(t, grouptest.Join("late")))
 		var unknown *group.UnknownError
 		if !errors.Is(err, context.DeadlineExceeded) || errors.As(err, &unknown) {
 			t.Errorf("queued command: got %v, want DeadlineExceeded and no UnknownError", err)
@@ -439,52 +426,52 @@ func TestPropose_CanceledWhileQueued(t *testing.T) {
 			}
 		}
 		time.Sleep(2 * time.Second)
-		if v := c.agree(); v.Roster.Find("late") != nil || v.Index == before {
+		if v := c.Agree(); v.Roster.Find("late") != nil || v.Index == before {
 			t.Error("want the two earlier commands applied, and not the canceled one")
 		}
 	})
 }
 
 func TestPropose_DeposedLeader(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		l.mustPropose(join("m1"))
-		c.isolate(l, true)
-		_, err := l.propose(place("1"))
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.MustPropose(grouptest.Join("m1"))
+		c.Isolate(l, true)
+		_, err := l.Propose(grouptest.Place("1"))
 		var unknown *group.UnknownError
 		if !errors.As(err, &unknown) {
 			t.Errorf("a proposal of an isolated leader: %v, want an UnknownError", err)
 		}
-		if _, err := l.propose(place("2")); !errors.Is(err, group.ErrNotLeader) || errors.As(err, &unknown) {
+		if _, err := l.Propose(grouptest.Place("2")); !errors.Is(err, group.ErrNotLeader) || errors.As(err, &unknown) {
 			t.Errorf("after it stepped down: %v, want ErrNotLeader", err)
 		}
-		c.leader(l)
+		c.Leader(l)
 	})
 }
 
 func TestLeadershipCheck_CoversCommits(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		r := l.mustPropose(join("m1"))
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		r := l.MustPropose(grouptest.Join("m1"))
 		before := time.Now()
-		p, err := l.group.Pulse(context.Background(), 0)
+		p, err := l.Group.Pulse(context.Background(), 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if p.Index < r.Index || p.Tenure != l.group.Tenure() || time.Duration(p.T0) < before.Sub(epoch) {
+		if p.Index < r.Index || p.Tenure != l.Group.Tenure() || time.Duration(p.T0) < before.Sub(grouptest.ClockStart) {
 			t.Errorf("got leadership check %+v, want one of this tenure that covers index %d", p, r.Index)
 		}
 		// A delayed check shares the next batch, or causes its own if there is none.
 		begin := time.Now()
-		if _, err := l.group.Pulse(context.Background(), 500*time.Millisecond); err != nil || time.Since(begin) != 500*time.Millisecond {
+		if _, err := l.Group.Pulse(context.Background(), 500*time.Millisecond); err != nil || time.Since(begin) != 500*time.Millisecond {
 			t.Errorf("a delayed leadership check returned after %v, %v; want 500ms", time.Since(begin), err)
 		}
 		begin = time.Now()
 		go func() {
 			time.Sleep(100 * time.Millisecond)
-			l.mustPropose(place("1"))
+			l.MustPropose(grouptest.Place("1"))
 		}()
-		if _, err := l.group.Pulse(context.Background(), 500*time.Millisecond); err != nil || time.Since(begin) != 100*time.Millisecond {
+		if _, err := l.Group.Pulse(context.Background(), 500*time.Millisecond); err != nil || time.Since(begin) != 100*time.Millisecond {
 			t.Errorf("a delayed leadership check returned after %v, %v; want it to share the batch at 100ms", time.Since(begin), err)
 		}
 	})
@@ -493,16 +480,16 @@ func TestLeadershipCheck_CoversCommits(t *testing.T) {
 // A follower may publish an entry before the leader has applied it. A client that read it there
 // must not get an older state from another server.
 func TestLeadershipCheck_CoversFollowers(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		l.mustPropose(join("m1"))
-		at, busy := c.agree().Index, make(chan struct{})
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.MustPropose(grouptest.Join("m1"))
+		at, busy := c.Agree().Index, make(chan struct{})
 		resume := sync.OnceFunc(func() { close(busy) })
 		var tasks sync.WaitGroup
 		defer tasks.Wait()
 		defer resume()
 		tasks.Go(func() { // keep the leader from applying later entries
-			_, _ = l.group.Await(t.Context(), func(v *snapshot.View) bool {
+			_, _ = l.Group.Await(t.Context(), func(v *snapshot.View) bool {
 				if v.Index > at {
 					<-busy
 				}
@@ -510,21 +497,21 @@ func TestLeadershipCheck_CoversFollowers(t *testing.T) {
 			})
 		})
 		synctest.Wait()
-		l.group.ApplyRaw(fsm.AppendEntry(nil, fsm.Batch{Term: l.group.Tenure().Term}, nil))
-		for l.group.View().Index == at {
+		l.Group.ApplyRaw(fsm.AppendEntry(nil, fsm.Batch{Term: l.Group.Tenure().Term}, nil))
+		for l.Group.View().Index == at {
 			time.Sleep(time.Millisecond)
 		}
-		tasks.Go(func() { l.mustPropose(place("1")) })
-		f := c.others(l)[0]
-		shown, err := f.group.Await(t.Context(), func(v *snapshot.View) bool {
+		tasks.Go(func() { l.MustPropose(grouptest.Place("1")) })
+		f := c.Others(l)[0]
+		shown, err := f.Group.Await(t.Context(), func(v *snapshot.View) bool {
 			e, _ := v.Lookup(placement.Identity{Kind: "cart", Key: "1"})
 			return e.Phase != placement.Absent
 		})
-		if err != nil || l.group.View().Index >= shown.Index {
-			t.Fatalf("setup: the follower is at %d and the leader at %d, %v; want the follower ahead", shown.Index, l.group.View().Index, err)
+		if err != nil || l.Group.View().Index >= shown.Index {
+			t.Fatalf("setup: the follower is at %d and the leader at %d, %v; want the follower ahead", shown.Index, l.Group.View().Index, err)
 		}
 		tasks.Go(func() {
-			if p, err := l.group.Pulse(t.Context(), 0); err != nil || p.Index < shown.Index {
+			if p, err := l.Group.Pulse(t.Context(), 0); err != nil || p.Index < shown.Index {
 				t.Errorf("the leadership check returned index %d, %v; want at least the follower's %d", p.Index, err, shown.Index)
 			}
 		})
@@ -537,31 +524,31 @@ func TestLeadershipCheck_CoversFollowers(t *testing.T) {
 // this tenure or the next. The replicated clock eventually matches the wall clock again.
 func TestClock_RecoversFromJumpAhead(t *testing.T) {
 	for _, nextTenure := range []bool{false, true} {
-		bubble(t, 1, func(t *testing.T, c *cluster) {
-			l := c.leader(nil)
+		grouptest.Run(t, 1, func(t *testing.T, c *grouptest.Cluster) {
+			l := c.Leader(nil)
 			ahead := uint64(time.Now().Add(time.Minute).UnixMilli())
-			l.group.ApplyRaw(fsm.AppendEntry(nil, fsm.Batch{Term: l.group.Tenure().Term, Time: ahead}, nil))
-			l.mustPropose(place("1"))
+			l.Group.ApplyRaw(fsm.AppendEntry(nil, fsm.Batch{Term: l.Group.Tenure().Term, Time: ahead}, nil))
+			l.MustPropose(grouptest.Place("1"))
 			if nextTenure {
-				l.kill()
-				l.start()
-				l = c.leader(nil)
+				l.Kill()
+				l.Start()
+				l = c.Leader(nil)
 			}
-			if at := l.group.View().Time; at < ahead {
+			if at := l.Group.View().Time; at < ahead {
 				t.Fatalf("the replicated clock is at %d, want %d at least", at, ahead)
 			}
 			m1 := snapshot.Subject{Member: "m1"}
-			l.mustPropose(&fsm.Block{Subject: m1, Lasts: 1000})
+			l.MustPropose(&fsm.Block{Subject: m1, Lasts: 1000})
 			for range 2100 { // many entries must not slow the clock down
 				time.Sleep(time.Millisecond)
-				l.mustPropose(place("1"))
+				l.MustPropose(grouptest.Place("1"))
 			}
-			if b, blocked := l.group.View().Block(m1); blocked {
-				t.Errorf("next tenure = %t: a block of 1s remains after 2s: %+v at time %d", nextTenure, b, l.group.View().Time)
+			if b, blocked := l.Group.View().Block(m1); blocked {
+				t.Errorf("next tenure = %t: a block of 1s remains after 2s: %+v at time %d", nextTenure, b, l.Group.View().Time)
 			}
 			time.Sleep(3 * time.Minute)
-			l.mustPropose(place("1"))
-			if at, now := l.group.View().Time, uint64(time.Now().UnixMilli()); at > now || at+1000 < now {
+			l.MustPropose(grouptest.Place("1"))
+			if at, now := l.Group.View().Time, uint64(time.Now().UnixMilli()); at > now || at+1000 < now {
 				t.Errorf("next tenure = %t: the replicated clock is at %d after 3 min, want within 1s before the wall clock's %d", nextTenure, at, now)
 			}
 		})
@@ -569,23 +556,23 @@ func TestClock_RecoversFromJumpAhead(t *testing.T) {
 }
 
 func TestGroup_PromotesNonVoter(t *testing.T) {
-	bubble(t, 4, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		l.mustPropose(join("m1"))
-		late := c.nodes[3]
+	grouptest.Run(t, 4, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.MustPropose(grouptest.Join("m1"))
+		late := c.Nodes[3]
 		for i := range 20 {
-			l.mustPropose(place(fmt.Sprint(i)))
+			l.MustPropose(grouptest.Place(fmt.Sprint(i)))
 		}
 		ctx := context.Background()
-		if err := l.group.AddServer(ctx, late.name); err != nil {
+		if err := l.Group.AddServer(ctx, late.Name); err != nil {
 			t.Fatal(err)
 		}
-		c.agree()
-		if err := l.group.Promote(ctx, late.name); err != nil {
+		c.Agree()
+		if err := l.Group.Promote(ctx, late.Name); err != nil {
 			t.Fatal(err)
 		}
 		voters := 0
-		for _, s := range l.group.Servers() {
+		for _, s := range l.Group.Servers() {
 			if s.Voter {
 				voters++
 			}
@@ -593,14 +580,14 @@ func TestGroup_PromotesNonVoter(t *testing.T) {
 		if voters != 4 {
 			t.Errorf("%d voters, want 4", voters)
 		}
-		out := c.others(l, late)[0]
-		if err := l.group.RemoveServer(ctx, out.name); err != nil {
+		out := c.Others(l, late)[0]
+		if err := l.Group.RemoveServer(ctx, out.Name); err != nil {
 			t.Fatal(err)
 		}
-		out.kill()
-		l.mustPropose(place("after"))
-		c.agree()
-	}, withConfig(func(c *group.Config) {
+		out.Kill()
+		l.MustPropose(grouptest.Place("after"))
+		c.Agree()
+	}, grouptest.WithConfig(func(c *group.Config) {
 		c.Founders = c.Founders[:3]
 		if c.Server == "s4" {
 			c.Founders = nil
@@ -609,22 +596,22 @@ func TestGroup_PromotesNonVoter(t *testing.T) {
 }
 
 func TestTransfer_IsFast(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		l.mustPropose(join("m1"))
-		to := c.others(l)[0]
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.MustPropose(grouptest.Join("m1"))
+		to := c.Others(l)[0]
 		begin := time.Now()
-		if err := l.group.Transfer(context.Background(), to.name, to.progress); err != nil {
+		if err := l.Group.Transfer(context.Background(), to.Name, to.Progress); err != nil {
 			t.Fatal(err)
 		}
-		for to.group.Tenure() == nil {
+		for to.Group.Tenure() == nil {
 			time.Sleep(time.Millisecond)
 		}
 		if took := time.Since(begin); took > 200*time.Millisecond {
 			t.Errorf("the transfer took %v, want at most 200ms", took)
 		}
-		to.mustPropose(place("1"))
-		c.agree()
+		to.MustPropose(grouptest.Place("1"))
+		c.Agree()
 	})
 }
 
@@ -633,27 +620,25 @@ func TestTransfer_IsFast(t *testing.T) {
 func TestTransfer_FailureKeepsTenure(t *testing.T) {
 	for _, timeout := range []time.Duration{time.Minute, 100 * time.Millisecond} {
 		var vanish func()
-		bubble(t, 3, func(t *testing.T, c *cluster) {
-			l := c.leader(nil)
-			l.mustPropose(join("m1"))
-			to := c.others(l)[0]
-			vanish = func() { c.isolate(to, true) }
+		grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+			l := c.Leader(nil)
+			l.MustPropose(grouptest.Join("m1"))
+			to := c.Others(l)[0]
+			vanish = func() { c.Isolate(to, true) }
 			begin := time.Now()
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
-			if err := l.group.Transfer(ctx, to.name, to.progress); err == nil {
+			if err := l.Group.Transfer(ctx, to.Name, to.Progress); err == nil {
 				t.Error("Transfer to a partitioned server succeeded, want an error")
 			}
-			l.mustPropose(place("1"))
-			if took := time.Since(begin); took > c.timing.Election {
-				t.Errorf("the next command committed after %v, want at most %v", took, c.timing.Election)
+			l.MustPropose(grouptest.Place("1"))
+			if took := time.Since(begin); took > c.Timing.Election {
+				t.Errorf("the next command committed after %v, want at most %v", took, c.Timing.Election)
 			}
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			if len(l.tenures) != 1 {
-				t.Errorf("got tenures in terms %v, want one", l.tenures)
+			if terms := l.Tenures(); len(terms) != 1 {
+				t.Errorf("got tenures in terms %v, want one", terms)
 			}
-		}, withConfig(func(c *group.Config) {
+		}, grouptest.WithConfig(func(c *group.Config) {
 			inner := c.Intercept
 			c.Intercept = func(to string, m group.Message, answered bool) error {
 				if m == rafttransport.TimeoutNow && !answered {
@@ -668,38 +653,36 @@ func TestTransfer_FailureKeepsTenure(t *testing.T) {
 // The second of two concurrent transfers finds the first in progress. The first fails, and the
 // tenure continues.
 func TestTransfer_ConcurrentKeepsTenure(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		l.mustPropose(join("m1"))
-		to := c.others(l)[0]
-		c.rules.add(&rule{to: to.name, kinds: []group.Message{rafttransport.TimeoutNow}, drop: true})
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.MustPropose(grouptest.Join("m1"))
+		to := c.Others(l)[0]
+		c.Rules.Add(&grouptest.Rule{To: to.Name, Kinds: []group.Message{rafttransport.TimeoutNow}, Drop: true})
 		var tasks sync.WaitGroup
 		for range 2 {
 			tasks.Go(func() {
-				if err := l.group.Transfer(t.Context(), to.name, to.progress); err == nil {
+				if err := l.Group.Transfer(t.Context(), to.Name, to.Progress); err == nil {
 					t.Error("Transfer succeeded without a TimeoutNow, want an error")
 				}
 			})
 		}
 		for i := range 20 {
-			l.mustPropose(place(fmt.Sprint(i)))
+			l.MustPropose(grouptest.Place(fmt.Sprint(i)))
 			time.Sleep(time.Millisecond)
 		}
 		tasks.Wait()
-		l.mustPropose(place("x"))
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if len(l.tenures) != 1 {
-			t.Errorf("got tenures in terms %v, want one", l.tenures)
+		l.MustPropose(grouptest.Place("x"))
+		if terms := l.Tenures(); len(terms) != 1 {
+			t.Errorf("got tenures in terms %v, want one", terms)
 		}
 	})
 }
 
 func TestClose_EndsTenure(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		g := l.group
-		l.close()
+	grouptest.Run(t, 1, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		g := l.Group
+		l.Close()
 		if tenure := g.Tenure(); tenure != nil {
 			t.Errorf("got a tenure of term %d after Close, want none", tenure.Term)
 		}
@@ -708,18 +691,18 @@ func TestClose_EndsTenure(t *testing.T) {
 
 // Writing a large snapshot is slow. Close does not wait for it to finish.
 func TestClose_AbortsSnapshot(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		l.mustPropose(join("m"))
-		go func(g *group.Group) { _ = g.TakeSnapshot() }(l.group)
+	grouptest.Run(t, 1, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.MustPropose(grouptest.Join("m"))
+		go func(g *group.Group) { _ = g.TakeSnapshot() }(l.Group)
 		time.Sleep(time.Second)
 		begin := time.Now()
-		l.close() // with a timeout of ten seconds
+		l.Close() // with a timeout of ten seconds
 		if took := time.Since(begin); took > 10*time.Second {
 			t.Errorf("Close took %v, want at most 10s", took)
 		}
-	}, func(c *cluster) {
-		c.before = func(what string) error {
+	}, func(c *grouptest.Cluster) {
+		c.Before = func(what string) error {
 			if what == "write snapshot" { // less than the guard's stall timeout
 				time.Sleep(4 * time.Second)
 			}
@@ -734,35 +717,35 @@ func TestTenure_LostAndRegainedUnnoticed(t *testing.T) {
 	for _, proposes := range []bool{false, true} {
 		var first atomic.Pointer[group.Tenure]
 		var free chan struct{}
-		bubble(t, 3, func(t *testing.T, c *cluster) {
-			l := c.leader(nil)
+		grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+			l := c.Leader(nil)
 			defer func() {
 				if free != nil {
 					close(free)
 				}
 			}()
-			old := l.group.Tenure()
-			c.isolate(l, true)
-			next := c.leader(l)
-			next.mustPropose(join("m1"))
-			c.isolate(l, false)
-			c.agree()
-			if err := next.group.Transfer(context.Background(), l.name, l.progress); err != nil {
+			old := l.Group.Tenure()
+			c.Isolate(l, true)
+			next := c.Leader(l)
+			next.MustPropose(grouptest.Join("m1"))
+			c.Isolate(l, false)
+			c.Agree()
+			if err := next.Group.Transfer(context.Background(), l.Name, l.Progress); err != nil {
 				t.Fatal(err)
 			}
-			for name := ""; name != l.name; name, _ = next.group.Leader() {
+			for name := ""; name != l.Name; name, _ = next.Group.Leader() {
 				time.Sleep(time.Millisecond)
 			}
 			synctest.Wait()
-			if l.group.Tenure() != old || old.Context().Err() != nil {
+			if l.Group.Tenure() != old || old.Context().Err() != nil {
 				t.Fatal("setup: the server already noticed that it lost leadership")
 			}
 			if proposes {
 				// A proposal in the old tenure detects its end and has no effect.
-				if r, err := l.propose(join("m2")); !errors.Is(err, group.ErrNotLeader) {
+				if r, err := l.Propose(grouptest.Join("m2")); !errors.Is(err, group.ErrNotLeader) {
 					t.Errorf("Propose in the previous tenure = %+v, %v; want ErrNotLeader", r, err)
 				}
-				if p, err := l.group.Pulse(context.Background(), 0); !errors.Is(err, group.ErrNotLeader) {
+				if p, err := l.Group.Pulse(context.Background(), 0); !errors.Is(err, group.ErrNotLeader) {
 					t.Errorf("leadership check in the previous tenure = %+v, %v; want ErrNotLeader", p, err)
 				}
 			}
@@ -772,24 +755,21 @@ func TestTenure_LostAndRegainedUnnoticed(t *testing.T) {
 			if old.Context().Err() == nil {
 				t.Error("the previous tenure's context is not canceled")
 			}
-			now := l.group.Tenure()
-			if now == nil || now == old || now.Term <= old.Term || now.Start <= old.Start || l.firstView().Roster.Find("m1") == nil {
+			now := l.Group.Tenure()
+			if now == nil || now == old || now.Term <= old.Term || now.Start <= old.Start || l.FirstView().Roster.Find("m1") == nil {
 				t.Fatalf("proposes = %t: got tenure %+v, want a later one than %+v that starts with m1", proposes, now, old)
 			}
-			l.mu.Lock()
-			begun := slices.Clone(l.tenures)
-			l.mu.Unlock()
-			if !slices.Equal(begun, []uint64{old.Term, now.Term}) {
+			if begun := l.Tenures(); !slices.Equal(begun, []uint64{old.Term, now.Term}) {
 				t.Errorf("got tenures in terms %v, want %d and %d", begun, old.Term, now.Term)
 			}
-			if p, err := l.group.Pulse(context.Background(), 0); err != nil || p.Tenure != now {
+			if p, err := l.Group.Pulse(context.Background(), 0); err != nil || p.Tenure != now {
 				t.Errorf("leadership check = %+v, %v; want one of the new tenure", p, err)
 			}
-			l.mustPropose(place("1"))
-			if c.agree().Roster.Find("m2") != nil {
+			l.MustPropose(grouptest.Place("1"))
+			if c.Agree().Roster.Find("m2") != nil {
 				t.Error("a command of the previous tenure was applied")
 			}
-		}, withConfig(func(c *group.Config) {
+		}, grouptest.WithConfig(func(c *group.Config) {
 			if free == nil {
 				free = make(chan struct{})
 			}
@@ -807,15 +787,15 @@ func TestTenure_LostAndRegainedUnnoticed(t *testing.T) {
 // A tenure must not retain its initial view: it may last for months, by which time nearly all of
 // the state has changed.
 func TestTenure_ReleasesInitialView(t *testing.T) {
-	bubble(t, 1, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		first := weak.Make(l.firstView())
-		l.first = nil
-		l.mustPropose(join("m1"))
-		l.mustPropose(place("1"))
+	grouptest.Run(t, 1, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		first := weak.Make(l.FirstView())
+		l.First = nil
+		l.MustPropose(grouptest.Join("m1"))
+		l.MustPropose(grouptest.Place("1"))
 		runtime.GC()
 		if v := first.Value(); v != nil {
-			t.Errorf("the view of index %d is still reachable at index %d, want it collected", v.Index, l.group.View().Index)
+			t.Errorf("the view of index %d is still reachable at index %d, want it collected", v.Index, l.Group.View().Index)
 		}
 	})
 }
@@ -823,22 +803,22 @@ func TestTenure_ReleasesInitialView(t *testing.T) {
 // An expiry that one tenure decided must not be proposed after the server has lost and regained
 // leadership, because the member may have renewed its lease meanwhile.
 func TestTenure_RejectsStaleProposal(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		inc := l.mustPropose(join("m1")).Incarnation
-		old := l.group.Tenure()
-		for _, way := range [][2]*node{{l, c.others(l)[0]}, {c.others(l)[0], l}} {
-			c.agree()
-			if err := way[0].group.Transfer(t.Context(), way[1].name, way[1].progress); err != nil {
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		inc := l.MustPropose(grouptest.Join("m1")).Incarnation
+		old := l.Group.Tenure()
+		for _, way := range [][2]*grouptest.Node{{l, c.Others(l)[0]}, {c.Others(l)[0], l}} {
+			c.Agree()
+			if err := way[0].Group.Transfer(t.Context(), way[1].Name, way[1].Progress); err != nil {
 				t.Fatal(err)
 			}
-			c.leader(way[0])
+			c.Leader(way[0])
 		}
-		outcomes, err := l.group.ProposeAll(slowDoneContext{old.Context()}, [][]byte{encode(t, &fsm.Expire{Incarnation: inc})})
+		outcomes, err := l.Group.ProposeAll(slowDoneContext{old.Context()}, [][]byte{grouptest.Encode(t, &fsm.Expire{Incarnation: inc})})
 		if err == nil {
 			t.Errorf("ProposeAll with the previous tenure's context = %+v, want an error", outcomes)
 		}
-		if m := c.agree().Incarnation(inc); !m.State.Alive() {
+		if m := c.Agree().Incarnation(inc); !m.State.Alive() {
 			t.Error("the previous tenure's expiry ended the member")
 		}
 	})
@@ -847,28 +827,28 @@ func TestTenure_RejectsStaleProposal(t *testing.T) {
 // The same holds for a configuration change: a server that was to be promoted may have been removed
 // since.
 func TestTenure_RejectsStalePromotion(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		old, others := l.group.Tenure(), c.others(l)
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		old, others := l.Group.Tenure(), c.Others(l)
 		gone, next := others[0], others[1]
-		c.agree()
-		if err := l.group.Transfer(t.Context(), next.name, next.progress); err != nil {
+		c.Agree()
+		if err := l.Group.Transfer(t.Context(), next.Name, next.Progress); err != nil {
 			t.Fatal(err)
 		}
-		c.leader(l)
-		if err := next.group.RemoveServer(t.Context(), gone.name); err != nil {
+		c.Leader(l)
+		if err := next.Group.RemoveServer(t.Context(), gone.Name); err != nil {
 			t.Fatal(err)
 		}
-		gone.kill()
-		c.agree()
-		if err := next.group.Transfer(t.Context(), l.name, l.progress); err != nil {
+		gone.Kill()
+		c.Agree()
+		if err := next.Group.Transfer(t.Context(), l.Name, l.Progress); err != nil {
 			t.Fatal(err)
 		}
-		c.leader(next)
-		if err := l.group.Promote(old.Context(), gone.name); err == nil {
+		c.Leader(next)
+		if err := l.Group.Promote(old.Context(), gone.Name); err == nil {
 			t.Error("Promote with the previous tenure's context succeeded, want an error")
 		}
-		if n := len(l.group.Servers()); n != 2 {
+		if n := len(l.Group.Servers()); n != 2 {
 			t.Errorf("%d servers, want 2", n)
 		}
 	})
@@ -877,27 +857,27 @@ func TestTenure_RejectsStalePromotion(t *testing.T) {
 // A failed transfer keeps the leader and the term, but may end the tenure. That tenure's entries
 // must precede the next tenure, or never be appended.
 func TestTenure_TwoInOneTerm(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		inc := l.mustPropose(join("m1")).Incarnation
-		old := l.group.Tenure()
-		made, release := l.group.HoldNext()
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		inc := l.MustPropose(grouptest.Join("m1")).Incarnation
+		old := l.Group.Tenure()
+		made, release := l.Group.HoldNext()
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			_, _ = l.propose(&fsm.Expire{Incarnation: inc})
+			_, _ = l.Propose(&fsm.Expire{Incarnation: inc})
 		}()
 		<-made
-		l.group.Refused()
+		l.Group.Refused()
 		time.Sleep(100 * time.Millisecond)
 		release()
 		<-done
-		l = c.leader(nil)
-		now := l.group.Tenure()
+		l = c.Leader(nil)
+		now := l.Group.Tenure()
 		if now == old || now.Term != old.Term {
 			t.Fatalf("setup: got tenure %+v, want a new one in the term of %+v", now, old)
 		}
-		if l.firstView().Incarnation(inc).State.Alive() && !c.agree().Incarnation(inc).State.Alive() {
+		if l.FirstView().Incarnation(inc).State.Alive() && !c.Agree().Incarnation(inc).State.Alive() {
 			t.Error("the first tenure expired a member that was alive when the second began")
 		}
 	})
@@ -911,54 +891,33 @@ func (h slowDoneContext) Done() <-chan struct{} {
 	return h.Context.Done()
 }
 
-func (n *node) progress(context.Context) (uint64, error) { return n.group.View().Index, nil }
-
-// fill places many identities.
-func (n *node) fill(identities int) {
-	n.c.t.Helper()
-	n.mustPropose(join("m1"))
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	var commands [][]byte
-	for i := range identities {
-		commands = append(commands, encode(n.c.t, place(fmt.Sprintf("a-long-name-of-a-cart-%016x", uint64(i)*0x9E3779B97F4A7C15))))
-		if len(commands) < 1000 {
-			continue
-		}
-		if _, err := n.group.ProposeAll(ctx, commands); err != nil {
-			n.c.t.Fatal(err)
-		}
-		commands = nil
-	}
-}
-
 // startSnapshotTransfer makes the leader send a follower a snapshot, and returns both servers while the
 // transfer is in progress.
-func (c *cluster) startSnapshotTransfer() (l, victim *node) {
-	c.t.Helper()
-	l = c.leader(nil)
-	victim = c.others(l)[0]
-	c.isolate(victim, true)
+func startSnapshotTransfer(t *testing.T, c *grouptest.Cluster) (l, victim *grouptest.Node) {
+	t.Helper()
+	l = c.Leader(nil)
+	victim = c.Others(l)[0]
+	c.Isolate(victim, true)
 	for range 300 {
-		c.leader(victim).mustPropose(join("m"))
+		c.Leader(victim).MustPropose(grouptest.Join("m"))
 	}
 	time.Sleep(2500 * time.Millisecond) // snapshots are written and logs compacted
-	c.net.Delay(hostOf(c.address[l.name]), hostOf(c.address[victim.name]), 100*time.Millisecond)
-	before := c.rules.snapshots.Load()
-	c.isolate(victim, false)
+	c.Net.Delay(grouptest.HostOf(c.Address[l.Name]), grouptest.HostOf(c.Address[victim.Name]), 100*time.Millisecond)
+	before := c.Rules.Snapshots.Load()
+	c.Isolate(victim, false)
 	for range 5000 {
-		if c.rules.snapshots.Load() > before {
+		if c.Rules.Snapshots.Load() > before {
 			time.Sleep(350 * time.Millisecond) // the handshake is done and some data has arrived
 			return l, victim
 		}
 		time.Sleep(time.Millisecond)
 	}
-	c.t.Fatal("no snapshot transfer started within 5s")
+	t.Fatal("no snapshot transfer started within 5s")
 	return nil, nil
 }
 
 // shortLogs keeps logs short, so that a follower that was away needs a snapshot.
-var shortLogs = withConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 })
+var shortLogs = grouptest.WithConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 })
 
 // The follower's main goroutine reads the snapshot, and the leader's replication goroutine writes
 // it. Neither may wait for TCP retransmissions once the network has healed. An outage of 4.1 s
@@ -967,22 +926,22 @@ func TestHeal_DuringSnapshotTransfer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		c.leader(nil).fill(20_000)
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		c.Leader(nil).Fill(20_000)
 		for _, outage := range []time.Duration{200 * time.Millisecond, 450 * time.Millisecond, 700 * time.Millisecond, 1300 * time.Millisecond, 4100 * time.Millisecond, 30 * time.Second} {
 			var took []time.Duration
 			for range longtest.Rounds(6, 2) {
-				l, victim := c.startSnapshotTransfer()
-				c.isolate(victim, true)
-				c.net.Delay(hostOf(c.address[l.name]), hostOf(c.address[victim.name]), 0)
+				l, victim := startSnapshotTransfer(t, c)
+				c.Isolate(victim, true)
+				c.Net.Delay(grouptest.HostOf(c.Address[l.Name]), grouptest.HostOf(c.Address[victim.Name]), 0)
 				time.Sleep(outage)
-				c.isolate(victim, false)
+				c.Isolate(victim, false)
 				begin := time.Now()
-				c.agree()
+				c.Agree()
 				took = append(took, time.Since(begin))
 			}
 			t.Logf("outage %v: caught up after %v", outage, took)
-			if limit := percentile(took, 100); limit > time.Second {
+			if limit := grouptest.Percentile(took, 100); limit > time.Second {
 				t.Errorf("outage %v: caught up after %v, want under 1s", outage, limit)
 			}
 		}
@@ -995,21 +954,21 @@ func TestFailover_DuringSnapshotTransfer(t *testing.T) {
 		t.Skip("slow")
 	}
 	var took []time.Duration
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		c.leader(nil).fill(20_000)
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		c.Leader(nil).Fill(20_000)
 		for range longtest.Rounds(8, 3) {
-			l, victim := c.startSnapshotTransfer()
-			c.isolate(l, true)
+			l, victim := startSnapshotTransfer(t, c)
+			c.Isolate(l, true)
 			begin := time.Now()
-			c.leader(l).mustPropose(join("m"))
+			c.Leader(l).MustPropose(grouptest.Join("m"))
 			took = append(took, time.Since(begin))
-			c.net.Delay(hostOf(c.address[l.name]), hostOf(c.address[victim.name]), 0)
-			c.isolate(l, false)
-			c.agree()
+			c.Net.Delay(grouptest.HostOf(c.Address[l.Name]), grouptest.HostOf(c.Address[victim.Name]), 0)
+			c.Isolate(l, false)
+			c.Agree()
 		}
 	}, shortLogs)
 	t.Logf("failover: %v", took)
-	if limit := percentile(took, 100); limit > 3*time.Second {
+	if limit := grouptest.Percentile(took, 100); limit > 3*time.Second {
 		t.Errorf("the failover took %v, want under 3s", limit)
 	}
 }
@@ -1018,18 +977,29 @@ func TestFailover_DuringSnapshotTransfer(t *testing.T) {
 // hashicorp/raft would consider the sender the leader forever, and grants no vote while it knows a
 // leader.
 func TestFailover_CandidateGetsSnapshot(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		victim := c.others(l)[0]
-		c.rules.add(&rule{from: l.name, to: victim.name, kinds: []group.Message{rafttransport.Heartbeat, rafttransport.Append}, drop: true})
-		l.mustPropose(join("m1"))
-		time.Sleep(2 * c.timing.Election) // only the other two have learned of it
-		if err := l.group.BeginSnapshot(victim.name); err == nil {
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		victim := c.Others(l)[0]
+		c.Rules.Add(&grouptest.Rule{From: l.Name, To: victim.Name, Kinds: []group.Message{rafttransport.Heartbeat, rafttransport.Append}, Drop: true})
+		l.MustPropose(grouptest.Join("m1"))
+		time.Sleep(2 * c.Timing.Election) // only the other two have learned of it
+		// Send only the start of a snapshot, like a leader whose machine then dies.
+		var config raft.Configuration
+		for _, n := range c.Nodes {
+			config.Servers = append(config.Servers, raft.Server{ID: raft.ServerID(n.Name), Address: raft.ServerAddress(n.Name)})
+		}
+		term := l.Group.Tenure().Term
+		req := &raft.InstallSnapshotRequest{
+			RPCHeader: l.Header(), SnapshotVersion: 1, Term: term, LastLogIndex: 1 << 40, LastLogTerm: term, Size: 1 << 20,
+			Configuration: raft.EncodeConfiguration(config), ConfigurationIndex: 1,
+		}
+		raw := l.Group.Transport().NetworkTransport
+		if err := raw.InstallSnapshot(raft.ServerID(victim.Name), raft.ServerAddress(victim.Name), req, &raft.InstallSnapshotResponse{}, strings.NewReader("prefix")); err == nil {
 			t.Fatal("setup: a truncated snapshot was accepted")
 		}
-		c.isolate(l, true)
+		c.Isolate(l, true)
 		begin := time.Now()
-		c.leader(l).mustPropose(join("m2"))
+		c.Leader(l).MustPropose(grouptest.Join("m2"))
 		if took := time.Since(begin); took > 5*time.Second {
 			t.Errorf("the failover took %v, want at most 5s", took)
 		}
@@ -1042,17 +1012,17 @@ func TestSnapshot_SlowTransferIsNotAborted(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		c.leader(nil).fill(40_000)
-		l, victim := c.startSnapshotTransfer()
-		before := c.rules.snapshots.Load()
-		c.net.Delay(hostOf(c.address[l.name]), hostOf(c.address[victim.name]), 400*time.Millisecond)
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		c.Leader(nil).Fill(40_000)
+		l, victim := startSnapshotTransfer(t, c)
+		before := c.Rules.Snapshots.Load()
+		c.Net.Delay(grouptest.HostOf(c.Address[l.Name]), grouptest.HostOf(c.Address[victim.Name]), 400*time.Millisecond)
 		begin := time.Now()
-		c.agree()
-		if took := time.Since(begin); took < c.timing.Transport+time.Second {
+		c.Agree()
+		if took := time.Since(begin); took < c.Timing.Transport+time.Second {
 			t.Errorf("setup: the transfer took %v, want longer than the transport's timeout", took)
 		}
-		if n := c.rules.snapshots.Load() - before; n != 0 {
+		if n := c.Rules.Snapshots.Load() - before; n != 0 {
 			t.Errorf("the snapshot was resent %d times, want 0", n)
 		}
 	}, shortLogs)
@@ -1100,14 +1070,14 @@ func TestHeal_SlowLink(t *testing.T) {
 	least := 0 // bytes sent over a fast link
 	for _, rate := range []int{4 << 20, 320 << 10, 64 << 10} {
 		var b bottleneck
-		bubble(t, 3, func(t *testing.T, c *cluster) {
-			victim := c.others(c.leader(nil))[0]
-			c.isolate(victim, true)
-			c.leader(victim).fill(40_000)
-			b.narrow(hostOf(c.address[victim.name]), rate)
+		grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+			victim := c.Others(c.Leader(nil))[0]
+			c.Isolate(victim, true)
+			c.Leader(victim).Fill(40_000)
+			b.narrow(grouptest.HostOf(c.Address[victim.Name]), rate)
 			begin := time.Now()
-			c.isolate(victim, false)
-			c.agree()
+			c.Isolate(victim, false)
+			c.Agree()
 			took := time.Since(begin)
 			b.mu.Lock()
 			defer b.mu.Unlock()
@@ -1118,7 +1088,7 @@ func TestHeal_SlowLink(t *testing.T) {
 			if b.carried > 2*least {
 				t.Errorf("%d KiB/s: %d KiB were sent, want at most twice the %d of a fast link", rate>>10, b.carried>>10, least>>10)
 			}
-		}, func(c *cluster) { c.net.Late = b.late })
+		}, func(c *grouptest.Cluster) { c.Net.Late = b.late })
 	}
 }
 
@@ -1155,26 +1125,26 @@ func TestSnapshot_ResentOnDeadConnection(t *testing.T) {
 		t.Skip("slow")
 	}
 	var left atomic.Int64
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		c.leader(nil).fill(20_000)
-		l := c.leader(nil)
-		victim := c.others(l)[0]
-		c.isolate(victim, true)
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		c.Leader(nil).Fill(20_000)
+		l := c.Leader(nil)
+		victim := c.Others(l)[0]
+		c.Isolate(victim, true)
 		for range 300 {
-			c.leader(victim).mustPropose(join("m"))
+			c.Leader(victim).MustPropose(grouptest.Join("m"))
 		}
 		time.Sleep(2500 * time.Millisecond) // snapshots are written and logs compacted
 		left.Store(1)
-		before, begin := c.rules.snapshots.Load(), time.Now()
-		c.isolate(victim, false)
-		c.agree()
-		if took := time.Since(begin); took > c.timing.Transport+2*time.Second {
+		before, begin := c.Rules.Snapshots.Load(), time.Now()
+		c.Isolate(victim, false)
+		c.Agree()
+		if took := time.Since(begin); took > c.Timing.Transport+2*time.Second {
 			t.Errorf("caught up after %v, want within 2s of the transport's timeout", took)
 		}
-		if n := c.rules.snapshots.Load() - before; left.Load() >= 1 || n < 2 {
+		if n := c.Rules.Snapshots.Load() - before; left.Load() >= 1 || n < 2 {
 			t.Errorf("%d snapshots were sent, want one on the dead connection and at least one more", n)
 		}
-	}, withConfig(func(c *group.Config) {
+	}, grouptest.WithConfig(func(c *group.Config) {
 		c.SnapshotEntries, c.TrailingLogs = 100, 10
 		c.Stream = deadEnds{c.Stream, &left}
 	}))
@@ -1185,19 +1155,19 @@ func TestSnapshot_AbortedForRemovedPeer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		c.leader(nil).fill(40_000)
-		l, victim := c.startSnapshotTransfer()
-		c.isolate(victim, true)
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		c.Leader(nil).Fill(40_000)
+		l, victim := startSnapshotTransfer(t, c)
+		c.Isolate(victim, true)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := l.group.RemoveServer(ctx, victim.name); err != nil {
+		if err := l.Group.RemoveServer(ctx, victim.Name); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		before := c.rules.sentTo(victim.name)
+		before := c.Rules.SentTo(victim.Name)
 		time.Sleep(10 * time.Second)
-		if n := c.rules.sentTo(victim.name) - before; n > 0 {
+		if n := c.Rules.SentTo(victim.Name) - before; n > 0 {
 			t.Errorf("%d messages were sent to the removed server, want 0", n)
 		}
 	}, shortLogs)
@@ -1206,92 +1176,92 @@ func TestSnapshot_AbortedForRemovedPeer(t *testing.T) {
 // An abandoned snapshot still arrives once TCP retransmits it. By then the follower has newer
 // entries, and a majority may depend on its copy of them.
 func TestSnapshot_LateArrivalIsIgnored(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		l.fill(4000)
-		healed := c.others(l)[0]
-		third := c.others(l, healed)[0]
-		c.isolate(healed, true)
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.Fill(4000)
+		healed := c.Others(l)[0]
+		third := c.Others(l, healed)[0]
+		c.Isolate(healed, true)
 		for range 300 {
-			l.mustPropose(join("m"))
+			l.MustPropose(grouptest.Join("m"))
 		}
-		for c.rules.snapshots.Load() == 0 { // the log is compacted, and a snapshot is sent into the partition
+		for c.Rules.Snapshots.Load() == 0 { // the log is compacted, and a snapshot is sent into the partition
 			time.Sleep(time.Millisecond)
 		}
 		// TCP retransmitted after 0.2, 0.6, 1.4 and 3.0 s, and will again at 6.2 s
 		time.Sleep(3300 * time.Millisecond)
-		c.isolate(healed, false)
-		c.agree()
+		c.Isolate(healed, false)
+		c.Agree()
 
-		c.isolate(third, true)
-		r := l.mustPropose(place("acknowledged")) // by the leader and the healed follower
-		c.await(healed, r.Index)
+		c.Isolate(third, true)
+		r := l.MustPropose(grouptest.Place("acknowledged")) // by the leader and the healed follower
+		c.Await(healed, r.Index)
 		time.Sleep(3 * time.Second)
-		last, _ := healed.disk.LastIndex()
-		if at := healed.group.View().Index; at < r.Index || last < r.Index {
+		last, _ := healed.Disk.LastIndex()
+		if at := healed.Group.View().Index; at < r.Index || last < r.Index {
 			t.Errorf("the follower went back from %d to %d, and its log ends at %d", r.Index, at, last)
 		}
-		if stopped, reopen := healed.stops(); len(stopped)+len(reopen) > 0 {
+		if stopped, reopen := healed.Stops(); len(stopped)+len(reopen) > 0 {
 			t.Errorf("got Stop for %v and Reopen for %v, want neither", stopped, reopen)
 		}
-		c.isolate(third, false)
-		c.isolate(l, true)
-		next := c.leader(l)
-		if e, _ := next.group.View().Lookup(placement.Identity{Kind: "cart", Key: "acknowledged"}); e.Phase == placement.Absent {
-			t.Errorf("%s leads, and an acknowledged placement is lost", next.name)
+		c.Isolate(third, false)
+		c.Isolate(l, true)
+		next := c.Leader(l)
+		if e, _ := next.Group.View().Lookup(placement.Identity{Kind: "cart", Key: "acknowledged"}); e.Phase == placement.Absent {
+			t.Errorf("%s leads, and an acknowledged placement is lost", next.Name)
 		}
-	}, withConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 }))
+	}, grouptest.WithConfig(func(c *group.Config) { c.SnapshotEntries, c.TrailingLogs = 100, 10 }))
 }
 
 // A server installs a snapshot, becomes the leader, and appends an entry that no other server gets.
 // The next leader has a different entry at that index, and must find that the logs match at the
 // snapshot.
 func TestSnapshot_ConflictAtNextIndex(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		healed := c.others(l)[0]
-		c.isolate(healed, true)
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		healed := c.Others(l)[0]
+		c.Isolate(healed, true)
 		for range 300 {
-			l.mustPropose(join("m"))
+			l.MustPropose(grouptest.Join("m"))
 		}
-		third := c.others(l, healed)[0]
-		c.await(third, l.group.View().Index)
-		for _, n := range []*node{l, third} {
-			if err := n.group.TakeSnapshot(); err != nil {
+		third := c.Others(l, healed)[0]
+		c.Await(third, l.Group.View().Index)
+		for _, n := range []*grouptest.Node{l, third} {
+			if err := n.Group.TakeSnapshot(); err != nil {
 				t.Fatal(err)
 			}
 		}
-		c.isolate(healed, false)
-		c.agree()
-		if last, _ := healed.disk.LastIndex(); last != 0 {
+		c.Isolate(healed, false)
+		c.Agree()
+		if last, _ := healed.Disk.LastIndex(); last != 0 {
 			t.Fatalf("setup: the log ends at %d, want it empty after the snapshot", last)
 		}
 
-		alone := c.rules.add(&rule{from: healed.name, kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, drop: true})
-		if err := third.group.TimeoutNow(healed.name); err != nil {
+		alone := c.Rules.Add(&grouptest.Rule{From: healed.Name, Kinds: []group.Message{rafttransport.Append, rafttransport.Heartbeat}, Drop: true})
+		if err := third.TimeoutNow(healed.Name); err != nil {
 			t.Fatal(err)
 		}
-		for last := uint64(0); last == 0; last, _ = healed.disk.LastIndex() {
+		for last := uint64(0); last == 0; last, _ = healed.Disk.LastIndex() {
 			time.Sleep(time.Millisecond)
 		}
-		_, term := healed.group.Leader()
-		before := c.rules.snapshots.Load()
-		next := c.leader(healed)
-		for next.group.Tenure() == nil || next.group.Tenure().Term <= term {
+		_, term := healed.Group.Leader()
+		before := c.Rules.Snapshots.Load()
+		next := c.Leader(healed)
+		for next.Group.Tenure() == nil || next.Group.Tenure().Term <= term {
 			time.Sleep(time.Millisecond)
-			next = c.leader(healed)
+			next = c.Leader(healed)
 		}
-		c.rules.remove(alone)
+		c.Rules.Remove(alone)
 		begin := time.Now()
-		next.mustPropose(join("m"))
-		c.agree()
-		if took, n := time.Since(begin), c.rules.snapshots.Load()-before; took > time.Second || n > 0 {
+		next.MustPropose(grouptest.Join("m"))
+		c.Agree()
+		if took, n := time.Since(begin), c.Rules.Snapshots.Load()-before; took > time.Second || n > 0 {
 			t.Errorf("catching up took %v and %d snapshots, want at most 1s and 0", took, n)
 		}
-		if _, reopen := healed.stops(); len(reopen) > 0 {
+		if _, reopen := healed.Stops(); len(reopen) > 0 {
 			t.Errorf("got Reopen for %v, want none", reopen)
 		}
-	}, withConfig(func(c *group.Config) { c.TrailingLogs = 1 }))
+	}, grouptest.WithConfig(func(c *group.Config) { c.TrailingLogs = 1 }))
 }
 
 // A server of an older version receives a snapshot that it cannot restore. Until it stops, it
@@ -1299,34 +1269,34 @@ func TestSnapshot_ConflictAtNextIndex(t *testing.T) {
 func TestSnapshot_UnrestorableBlocksAppends(t *testing.T) {
 	const later = fsm.FeatureLevel + 1
 	var old string
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		victim := c.others(l)[0]
-		c.isolate(victim, true)
-		old = victim.name
-		l.mustPropose(&fsm.RegisterServer{Server: snapshot.Server{Name: l.name, Incarnation: l.name, FeatureLevel: later}})
-		if r := l.mustPropose(&fsm.SetFeatureLevel{Level: later}); r.Verdict != placement.Done {
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		victim := c.Others(l)[0]
+		c.Isolate(victim, true)
+		old = victim.Name
+		l.MustPropose(&fsm.RegisterServer{Server: snapshot.Server{Name: l.Name, Incarnation: l.Name, FeatureLevel: later}})
+		if r := l.MustPropose(&fsm.SetFeatureLevel{Level: later}); r.Verdict != placement.Done {
 			t.Fatalf("SetFeatureLevel: got %v, want Done", r.Verdict)
 		}
-		victim.kill()
-		victim.start()
+		victim.Kill()
+		victim.Start()
 		for range 300 {
-			l.mustPropose(join("m"))
+			l.MustPropose(grouptest.Join("m"))
 		}
 		time.Sleep(2500 * time.Millisecond) // snapshots are written and logs compacted
-		c.isolate(victim, false)
+		c.Isolate(victim, false)
 		for range 100 {
-			l.mustPropose(join("m"))
+			l.MustPropose(grouptest.Join("m"))
 			time.Sleep(10 * time.Millisecond)
 		}
-		if stopped, _ := victim.stops(); len(stopped) == 0 || !errors.Is(stopped[0], fsm.ErrFeatureLevel) {
+		if stopped, _ := victim.Stops(); len(stopped) == 0 || !errors.Is(stopped[0], fsm.ErrFeatureLevel) {
 			t.Errorf("stopped by %v, want ErrFeatureLevel", stopped)
 		}
-		first, _ := l.disk.FirstIndex() // it may have received the next entry before the compaction
-		if last, _ := victim.disk.LastIndex(); last >= first {
+		first, _ := l.Disk.FirstIndex() // it may have received the next entry before the compaction
+		if last, _ := victim.Disk.LastIndex(); last >= first {
 			t.Errorf("the follower's log ends at %d, want before the leader's first index %d", last, first)
 		}
-	}, withConfig(func(c *group.Config) {
+	}, grouptest.WithConfig(func(c *group.Config) {
 		c.SnapshotEntries, c.TrailingLogs = 100, 10
 		c.FeatureLevel = later
 		if c.Server == old {
@@ -1337,22 +1307,26 @@ func TestSnapshot_UnrestorableBlocksAppends(t *testing.T) {
 
 // Pooled connections to a peer break when it restarts. They must not each cost an election.
 func TestVote_RetriedAfterPeerRestart(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		candidate, peer := c.others(l)[0], c.others(l)[1]
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		candidate, peer := c.Others(l)[0], c.Others(l)[1]
+		preVote := func() error {
+			req := &raft.RequestPreVoteRequest{RPCHeader: candidate.Header()}
+			return candidate.Group.Transport().RequestPreVote(raft.ServerID(peer.Name), raft.ServerAddress(peer.Name), req, &raft.RequestPreVoteResponse{})
+		}
 		answers := make(chan error)
 		for range 10 {
-			go func() { answers <- candidate.group.PreVote(peer.name) }()
+			go func() { answers <- preVote() }()
 		}
 		for range 10 {
 			if err := <-answers; err != nil {
 				t.Fatal(err)
 			}
 		}
-		peer.kill()
-		peer.start()
-		c.agree()
-		if err := candidate.group.PreVote(peer.name); err != nil {
+		peer.Kill()
+		peer.Start()
+		c.Agree()
+		if err := preVote(); err != nil {
 			t.Error(err)
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/grouptest"
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 	"github.com/berth/berth/raftnode/internal/storage"
 )
@@ -15,15 +16,15 @@ import (
 // TimeoutNow request arrives long after the network has healed, it must not depose a healthy
 // leader.
 func TestTimeoutNow_LateArrivalIsIgnored(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		victim := c.others(l)[0]
-		l.mustPropose(join("m"))
-		c.agree()
-		err := l.group.Transfer(context.Background(), victim.name, func(context.Context) (uint64, error) {
-			at := victim.group.View().Index
-			if at >= l.group.View().Index {
-				c.isolate(victim, true)
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		victim := c.Others(l)[0]
+		l.MustPropose(grouptest.Join("m"))
+		c.Agree()
+		err := l.Group.Transfer(context.Background(), victim.Name, func(context.Context) (uint64, error) {
+			at := victim.Group.View().Index
+			if at >= l.Group.View().Index {
+				c.Isolate(victim, true)
 			}
 			return at, nil
 		})
@@ -32,16 +33,16 @@ func TestTimeoutNow_LateArrivalIsIgnored(t *testing.T) {
 			t.Fatalf("Transfer = %v, want an UnknownError", err)
 		}
 		time.Sleep(4 * time.Second) // TCP retransmits after 0.2, 0.6, 1.4, 3.0 and 6.2 s
-		c.isolate(victim, false)
-		l.mustPropose(join("m"))
-		c.agree()
-		tenure := l.group.Tenure()
+		c.Isolate(victim, false)
+		l.MustPropose(grouptest.Join("m"))
+		c.Agree()
+		tenure := l.Group.Tenure()
 		if tenure == nil {
 			t.Fatal("setup: the leader lost its tenure")
 		}
 		time.Sleep(20 * time.Second)
-		if l.group.Tenure() != tenure {
-			t.Errorf("the tenure of %s ended and %s leads, want no change", l.name, c.leader(nil).name)
+		if l.Group.Tenure() != tenure {
+			t.Errorf("the tenure of %s ended and %s leads, want no change", l.Name, c.Leader(nil).Name)
 		}
 	})
 }
@@ -50,28 +51,28 @@ func TestTimeoutNow_LateArrivalIsIgnored(t *testing.T) {
 // finished, the transfer has been abandoned.
 func TestTimeoutNow_IgnoredDuringStartup(t *testing.T) {
 	var log *slowReads
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		victim := c.others(l)[0]
-		c.agree()
-		tenure := l.group.Tenure()
-		victim.kill()
-		c.rules.add(&rule{to: victim.name, kinds: []group.Message{rafttransport.Heartbeat, rafttransport.Append}, drop: true}) // so that nothing else arrives first
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		victim := c.Others(l)[0]
+		c.Agree()
+		tenure := l.Group.Tenure()
+		victim.Kill()
+		c.Rules.Add(&grouptest.Rule{To: victim.Name, Kinds: []group.Message{rafttransport.Heartbeat, rafttransport.Append}, Drop: true}) // so that nothing else arrives first
 		go func() {
 			time.Sleep(time.Millisecond)
 			for range 4 { // up to three pooled connections are broken
-				_ = l.group.TimeoutNow(victim.name)
+				_ = l.TimeoutNow(victim.Name)
 			}
-			c.rules.clear()
-			time.Sleep(c.timing.Election / 2)
+			c.Rules.Clear()
+			time.Sleep(c.Timing.Election / 2)
 			close(log.resume)
 		}()
-		victim.start()
+		victim.Start()
 		time.Sleep(2 * time.Second)
-		if l.group.Tenure() != tenure {
-			t.Errorf("the tenure of %s ended and %s leads, want no change", l.name, c.leader(nil).name)
+		if l.Group.Tenure() != tenure {
+			t.Errorf("the tenure of %s ended and %s leads, want no change", l.Name, c.Leader(nil).Name)
 		}
-	}, withConfig(func(c *group.Config) {
+	}, grouptest.WithConfig(func(c *group.Config) {
 		log = &slowReads{LogStore: c.Stores.Log, resume: make(chan struct{})}
 		last, _ := log.LastIndex()
 		log.index.Store(last) // zero except after a restart

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/grouptest"
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 )
 
@@ -20,11 +21,11 @@ func TestSnapshot_CatchUpUnderLoad(t *testing.T) {
 	}
 	const timeout = 3 * time.Minute
 	var b bottleneck
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		l.fill(100_000)
-		victim := c.others(l)[0]
-		c.isolate(victim, true)
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.Fill(100_000)
+		victim := c.Others(l)[0]
+		c.Isolate(victim, true)
 		stop, done := make(chan struct{}), make(chan struct{})
 		go func() { // a hundred entries a second
 			defer close(done)
@@ -33,21 +34,21 @@ func TestSnapshot_CatchUpUnderLoad(t *testing.T) {
 				case <-stop:
 					return
 				case <-time.After(10 * time.Millisecond):
-					_, _ = l.group.Pulse(context.Background(), 0)
+					_, _ = l.Group.Pulse(context.Background(), 0)
 				}
 			}
 		}()
 		time.Sleep(15 * time.Second) // the log is compacted
-		before := c.rules.snapshots.Load()
-		b.narrow(hostOf(c.address[victim.name]), 128<<10)
-		c.isolate(victim, false)
+		before := c.Rules.Snapshots.Load()
+		b.narrow(grouptest.HostOf(c.Address[victim.Name]), 128<<10)
+		c.Isolate(victim, false)
 		begin := time.Now()
-		for time.Since(begin) < timeout && victim.group.View().Index+50 < l.group.View().Index {
+		for time.Since(begin) < timeout && victim.Group.View().Index+50 < l.Group.View().Index {
 			time.Sleep(100 * time.Millisecond)
 		}
-		took, sent := time.Since(begin), c.rules.snapshots.Load()-before
+		took, sent := time.Since(begin), c.Rules.Snapshots.Load()-before
 		b.narrow("", 1)
-		t.Logf("after %v the follower lags by %d entries; %d snapshots were sent", took, l.group.View().Index-victim.group.View().Index, sent)
+		t.Logf("after %v the follower lags by %d entries; %d snapshots were sent", took, l.Group.View().Index-victim.Group.View().Index, sent)
 		if took >= timeout {
 			t.Error("the follower did not catch up within 3 min")
 		} else if sent > 1 {
@@ -55,16 +56,16 @@ func TestSnapshot_CatchUpUnderLoad(t *testing.T) {
 		}
 		close(stop)
 		<-done
-		c.agree()
-	}, func(c *cluster) {
-		c.net.Late = b.late
-		c.before = func(what string) error {
+		c.Agree()
+	}, func(c *grouptest.Cluster) {
+		c.Net.Late = b.late
+		c.Before = func(what string) error {
 			if what == "write snapshot" { // at least four writes per snapshot
 				time.Sleep(250 * time.Millisecond)
 			}
 			return nil
 		}
-	}, withConfig(func(c *group.Config) {
+	}, grouptest.WithConfig(func(c *group.Config) {
 		c.SnapshotEntries, c.TrailingLogs = 512, 32 // 1/128 of the defaults
 	}))
 }
@@ -72,32 +73,32 @@ func TestSnapshot_CatchUpUnderLoad(t *testing.T) {
 // A follower dies after it was sent a snapshot. The log is retained for it for a while, but not
 // forever.
 func TestSnapshot_LogRetentionExpires(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
-		l := c.leader(nil)
-		victim := c.others(l)[0]
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		victim := c.Others(l)[0]
 		begins := func(seconds int) uint64 { // first log index after a snapshot every second
 			for range 20 * seconds {
-				_, _ = l.group.Pulse(context.Background(), 0)
+				_, _ = l.Group.Pulse(context.Background(), 0)
 				time.Sleep(50 * time.Millisecond)
 			}
-			first, _ := l.disk.FirstIndex()
+			first, _ := l.Disk.FirstIndex()
 			return first
 		}
-		c.isolate(victim, true)
+		c.Isolate(victim, true)
 		begins(5)
-		c.rules.add(&rule{to: victim.name, kinds: []group.Message{rafttransport.Snapshot}})
-		c.isolate(victim, false)
-		for c.rules.snapshots.Load() == 0 {
+		c.Rules.Add(&grouptest.Rule{To: victim.Name, Kinds: []group.Message{rafttransport.Snapshot}})
+		c.Isolate(victim, false)
+		for c.Rules.Snapshots.Load() == 0 {
 			time.Sleep(time.Millisecond)
 		}
-		sent := l.stores.Snapshots.Newest().Load()
+		sent := l.Stores.Snapshots.Newest().Load()
 		if first := begins(10); first != sent {
 			t.Errorf("the log starts at %d, want it retained from the sent snapshot at %d", first, sent)
 		}
 		if first := begins(10); first <= sent {
 			t.Errorf("twenty snapshots later the log starts at %d, want after %d", first, sent)
 		}
-	}, withConfig(func(c *group.Config) { c.SnapshotBytes, c.TrailingLogs = 1, 10 }))
+	}, grouptest.WithConfig(func(c *group.Config) { c.SnapshotBytes, c.TrailingLogs = 1, 10 }))
 }
 
 // The leader's newest snapshot is corrupted while it runs, and no further writes trigger a new one.
@@ -105,34 +106,34 @@ func TestSnapshot_LogRetentionExpires(t *testing.T) {
 func TestSnapshot_ReplacedIfCorrupt(t *testing.T) {
 	for _, name := range []string{"state.bin", "meta.json"} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, 3, func(t *testing.T, c *cluster) {
-				l := c.leader(nil)
-				victim := c.others(l)[0]
-				victim.kill()
+			grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+				l := c.Leader(nil)
+				victim := c.Others(l)[0]
+				victim.Kill()
 				for range 2 { // Raft skips a snapshot without metadata and falls back to the older one
 					for range 100 {
-						l.mustPropose(join("m"))
+						l.MustPropose(grouptest.Join("m"))
 					}
-					if err := l.group.TakeSnapshot(); err != nil {
+					if err := l.Group.TakeSnapshot(); err != nil {
 						t.Fatal(err)
 					}
 				}
-				files, err := filepath.Glob(filepath.Join(l.dir, "snapshots", "*", name))
+				files, err := filepath.Glob(filepath.Join(l.Dir, "snapshots", "*", name))
 				if err != nil || len(files) != 2 {
 					t.Fatalf("got files %v, %v; want 2", files, err)
 				}
 				if err := os.Truncate(files[1], 20); err != nil {
 					t.Fatal(err)
 				}
-				victim.start()
+				victim.Start()
 				time.Sleep(5 * time.Second)
-				if at, want := victim.group.View().Index, l.group.View().Index; at != want {
+				if at, want := victim.Group.View().Index, l.Group.View().Index; at != want {
 					t.Errorf("the follower is at index %d, want %d", at, want)
 				}
-				if n := c.rules.snapshots.Load(); n > 5 { // each stale connection may cost one attempt
+				if n := c.Rules.Snapshots.Load(); n > 5 { // each stale connection may cost one attempt
 					t.Errorf("%d snapshots were sent, want at most 5", n)
 				}
-			}, withConfig(func(c *group.Config) { c.TrailingLogs = 1 }))
+			}, grouptest.WithConfig(func(c *group.Config) { c.TrailingLogs = 1 }))
 		})
 	}
 }

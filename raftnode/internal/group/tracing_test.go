@@ -14,13 +14,14 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/berth/berth/raftnode/internal/group"
+	"github.com/berth/berth/raftnode/internal/grouptest"
 )
 
 // recorded runs f with servers that record spans.
-func recorded(t *testing.T, f func(*testing.T, *cluster, *tracetest.SpanRecorder, trace.Tracer)) {
+func recorded(t *testing.T, f func(*testing.T, *grouptest.Cluster, *tracetest.SpanRecorder, trace.Tracer)) {
 	r := tracetest.NewSpanRecorder()
 	tracer := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(r)).Tracer("test")
-	bubble(t, 3, func(t *testing.T, c *cluster) { f(t, c, r, tracer) }, withConfig(func(c *group.Config) { c.Tracer = tracer }))
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) { f(t, c, r, tracer) }, grouptest.WithConfig(func(c *group.Config) { c.Tracer = tracer }))
 }
 
 func named(r *tracetest.SpanRecorder, name string) (list []sdktrace.ReadOnlySpan) {
@@ -43,17 +44,17 @@ func value(s sdktrace.ReadOnlySpan, key attribute.Key) int64 {
 
 // The spans of a commit's stages are contiguous, from the call until the view is published.
 func TestTracing_CommitStages(t *testing.T) {
-	recorded(t, func(t *testing.T, c *cluster, r *tracetest.SpanRecorder, tracer trace.Tracer) {
-		l := c.leader(nil)
-		l.disk.Slow(20 * time.Millisecond)
+	recorded(t, func(t *testing.T, c *grouptest.Cluster, r *tracetest.SpanRecorder, tracer trace.Tracer) {
+		l := c.Leader(nil)
+		l.Disk.Slow(20 * time.Millisecond)
 		for range 2 { // keep both workers busy, so that the next command waits
-			go func() { _, _ = l.propose(join("m")) }()
+			go func() { _, _ = l.Propose(grouptest.Join("m")) }()
 			time.Sleep(time.Millisecond)
 		}
 		begun := time.Now()
 		within, span := tracer.Start(t.Context(), "call")
-		before := l.group.View().Index
-		_, err := l.group.Propose(within, encode(t, join("m2")))
+		before := l.Group.View().Index
+		_, err := l.Group.Propose(within, grouptest.Encode(t, grouptest.Join("m2")))
 		span.End()
 		if err != nil {
 			t.Fatal(err)
@@ -73,7 +74,7 @@ func TestTracing_CommitStages(t *testing.T) {
 		if queue, replicate := named(r, "queue")[0], named(r, "replicate")[0]; queue.EndTime().Sub(queue.StartTime()) < 10*time.Millisecond || replicate.EndTime().Sub(replicate.StartTime()) < 20*time.Millisecond {
 			t.Errorf("the queue span lasts %v and the replicate span %v, want at least 10ms and 20ms", queue.EndTime().Sub(queue.StartTime()), replicate.EndTime().Sub(replicate.StartTime()))
 		}
-		if i := value(commits[0], "berth.index"); i <= int64(before) || i > int64(l.group.View().Index) || value(commits[0], "berth.term") != int64(l.group.Tenure().Term) {
+		if i := value(commits[0], "berth.index"); i <= int64(before) || i > int64(l.Group.View().Index) || value(commits[0], "berth.term") != int64(l.Group.Tenure().Term) {
 			t.Errorf("the commit span has index %d, want that of the command, and the tenure's term", i)
 		}
 	})
@@ -81,21 +82,21 @@ func TestTracing_CommitStages(t *testing.T) {
 
 // A call that needs many batches has spans for the first ones, and records their total number.
 func TestTracing_SpansAreBounded(t *testing.T) {
-	recorded(t, func(t *testing.T, c *cluster, r *tracetest.SpanRecorder, tracer trace.Tracer) {
-		l := c.leader(nil)
+	recorded(t, func(t *testing.T, c *grouptest.Cluster, r *tracetest.SpanRecorder, tracer trace.Tracer) {
+		l := c.Leader(nil)
 		commands := make([][]byte, 30_000)
 		for i := range commands {
-			commands[i] = encode(t, place(strings.Repeat("1", 40)))
+			commands[i] = grouptest.Encode(t, grouptest.Place(strings.Repeat("1", 40)))
 		}
 		within, span := tracer.Start(t.Context(), "call")
-		before := l.group.Counters().Batches
-		if _, err := l.group.ProposeAll(within, commands); err != nil {
+		before := l.Group.Counters().Batches
+		if _, err := l.Group.ProposeAll(within, commands); err != nil {
 			t.Fatal(err)
 		}
 		span.End()
 		commit := named(r, "commit")[0]
 		batches := value(commit, "berth.batches")
-		if n := len(named(r, "replicate")); n != 16 || batches <= 16 || uint64(batches) > l.group.Counters().Batches-before || value(commit, "berth.commands") != int64(len(commands)) {
+		if n := len(named(r, "replicate")); n != 16 || batches <= 16 || uint64(batches) > l.Group.Counters().Batches-before || value(commit, "berth.commands") != int64(len(commands)) {
 			t.Errorf("got %d batches, %d spans and attributes %v; want more than 16 batches and 16 spans", batches, n, commit.Attributes())
 		}
 	})
@@ -103,16 +104,16 @@ func TestTracing_SpansAreBounded(t *testing.T) {
 
 // The span of a failed commit has an error status.
 func TestTracing_FailedCommit(t *testing.T) {
-	recorded(t, func(t *testing.T, c *cluster, r *tracetest.SpanRecorder, tracer trace.Tracer) {
-		l := c.leader(nil)
-		l.mustPropose(join("m1"))
+	recorded(t, func(t *testing.T, c *grouptest.Cluster, r *tracetest.SpanRecorder, tracer trace.Tracer) {
+		l := c.Leader(nil)
+		l.MustPropose(grouptest.Join("m1"))
 		within, span := tracer.Start(t.Context(), "call")
 		defer span.End()
-		c.isolate(l, true)
+		c.Isolate(l, true)
 		ctx, cancel := context.WithTimeout(within, 100*time.Millisecond)
 		defer cancel()
 		var unknown *group.UnknownError
-		if _, err := l.group.Propose(ctx, encode(t, place("1"))); !errors.As(err, &unknown) {
+		if _, err := l.Group.Propose(ctx, grouptest.Encode(t, grouptest.Place("1"))); !errors.As(err, &unknown) {
 			t.Fatal(err)
 		}
 		if list := named(r, "commit"); len(list) != 1 || list[0].Status().Code != codes.Error {
@@ -120,7 +121,7 @@ func TestTracing_FailedCommit(t *testing.T) {
 		}
 		r.Reset()
 		// A join does not wait for the batch in flight.
-		if _, err := l.group.Propose(within, encode(t, join("m2"))); !errors.As(err, &unknown) {
+		if _, err := l.Group.Propose(within, grouptest.Encode(t, grouptest.Join("m2"))); !errors.As(err, &unknown) {
 			t.Fatal(err)
 		}
 		commit, replicate := named(r, "commit"), named(r, "replicate")
@@ -129,22 +130,22 @@ func TestTracing_FailedCommit(t *testing.T) {
 		}
 		time.Sleep(time.Millisecond) // the call returns just before the tenure ends
 		r.Reset()
-		if _, err := l.group.Propose(within, encode(t, place("3"))); !errors.Is(err, group.ErrNotLeader) {
+		if _, err := l.Group.Propose(within, grouptest.Encode(t, grouptest.Place("3"))); !errors.Is(err, group.ErrNotLeader) {
 			t.Fatal(err)
 		}
 		if list := named(r, "commit"); len(list) != 1 || list[0].Status().Code != codes.Error || len(r.Ended()) != 1 {
 			t.Errorf("on a follower: got spans %v, want only a failed commit", r.Ended())
 		}
-		c.isolate(l, false)
+		c.Isolate(l, false)
 	})
 }
 
 // A call without a parent span is not traced.
 func TestTracing_NoParentSpan(t *testing.T) {
-	recorded(t, func(t *testing.T, c *cluster, r *tracetest.SpanRecorder, _ trace.Tracer) {
-		l := c.leader(nil)
-		l.mustPropose(join("m1"))
-		if _, err := l.group.Pulse(t.Context(), 0); err != nil {
+	recorded(t, func(t *testing.T, c *grouptest.Cluster, r *tracetest.SpanRecorder, _ trace.Tracer) {
+		l := c.Leader(nil)
+		l.MustPropose(grouptest.Join("m1"))
+		if _, err := l.Group.Pulse(t.Context(), 0); err != nil {
 			t.Fatal(err)
 		}
 		if n := len(r.Started()); n > 0 {

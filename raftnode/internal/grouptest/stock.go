@@ -1,10 +1,11 @@
-package group_test
+package grouptest
 
 import (
 	"context"
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -17,21 +18,22 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// stock is a cluster of unmodified hashicorp/raft, on the same network and under the same rules.
+// Stock is a cluster of unmodified hashicorp/raft, on the same network and under the same rules.
 // Its failures show that the tests of berth's wrappers can fail.
-type stock struct {
+type Stock struct {
 	t     *testing.T
-	net   *raftnodetest.Network
-	rules rules
-	nodes []*stockNode
+	Net   *raftnodetest.Network
+	Rules Rules
+	Nodes []*StockNode
 }
 
-type stockNode struct {
-	name  string
-	raft  *raft.Raft
+// StockNode is one server of a [Stock].
+type StockNode struct {
+	Name  string
+	Raft  *raft.Raft
 	trans *stockTransport
-	log   *raft.InmemStore
-	fsm   *stockFSM
+	Log   *raft.InmemStore
+	FSM   *stockFSM
 }
 
 type stockFSM struct {
@@ -47,7 +49,7 @@ func (f *stockFSM) Apply(l *raft.Log) any {
 }
 func (f *stockFSM) Snapshot() (raft.FSMSnapshot, error) { return stockSnapshot{}, nil }
 func (f *stockFSM) Restore(r io.ReadCloser) error       { return r.Close() }
-func (f *stockFSM) list() []string {
+func (f *stockFSM) Applied() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return append([]string(nil), f.applied...)
@@ -73,17 +75,17 @@ func (s stockStream) Dial(a raft.ServerAddress, d time.Duration) (net.Conn, erro
 type stockTransport struct {
 	*raft.NetworkTransport
 	from  string
-	rules *rules
+	Rules *Rules
 }
 
 func (t *stockTransport) call(id raft.ServerID, m group.Message, f func() error) error {
-	if err := t.rules.pass(t.from, string(id), m, false); err != nil {
+	if err := t.Rules.pass(t.from, string(id), m, false); err != nil {
 		return err
 	}
 	if err := f(); err != nil {
 		return err
 	}
-	return t.rules.pass(t.from, string(id), m, true)
+	return t.Rules.pass(t.from, string(id), m, true)
 }
 
 func (t *stockTransport) AppendEntries(id raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
@@ -110,57 +112,60 @@ func (t *stockTransport) TimeoutNow(id raft.ServerID, a raft.ServerAddress, q *r
 	return t.call(id, rafttransport.TimeoutNow, func() error { return t.NetworkTransport.TimeoutNow(id, a, q, r) })
 }
 
-func newStock(t *testing.T, change func(*raft.Config)) *stock {
+// NewStock starts three servers. change edits each one's configuration.
+func NewStock(t *testing.T, change func(*raft.Config)) *Stock {
 	t.Helper()
-	s := &stock{t: t, net: raftnodetest.NewNetwork()}
+	s := &Stock{t: t, Net: raftnodetest.NewNetwork()}
 	var first raft.Configuration
 	for i := range 3 {
 		name := fmt.Sprint("s", i+1)
 		first.Servers = append(first.Servers, raft.Server{ID: raft.ServerID(name), Address: raft.ServerAddress(name + ":1")})
 	}
 	for i := range 3 {
-		n := &stockNode{name: string(first.Servers[i].ID), log: raft.NewInmemStore(), fsm: &stockFSM{}}
-		host := s.net.Host(n.name)
-		l, err := host.Listen(n.name + ":1")
+		n := &StockNode{Name: string(first.Servers[i].ID), Log: raft.NewInmemStore(), FSM: &stockFSM{}}
+		host := s.Net.Host(n.Name)
+		l, err := host.Listen(n.Name + ":1")
 		if err != nil {
 			t.Fatal(err)
 		}
 		n.trans = &stockTransport{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: stockStream{l, host}, MaxPool: 3, Timeout: 3 * time.Second, Logger: hclog.NewNullLogger(),
-		}), n.name, &s.rules}
+		}), n.Name, &s.Rules}
 		c := raft.DefaultConfig()
-		c.LocalID, c.Logger = raft.ServerID(n.name), hclog.NewNullLogger()
+		c.LocalID, c.Logger = raft.ServerID(n.Name), hclog.NewNullLogger()
 		change(c)
 		snaps := raft.NewInmemSnapshotStore()
-		if err := raft.BootstrapCluster(c, n.log, n.log, snaps, n.trans, first); err != nil {
+		if err := raft.BootstrapCluster(c, n.Log, n.Log, snaps, n.trans, first); err != nil {
 			t.Fatal(err)
 		}
-		if n.raft, err = raft.NewRaft(c, n.fsm, n.log, n.log, snaps, n.trans); err != nil {
+		if n.Raft, err = raft.NewRaft(c, n.FSM, n.Log, n.Log, snaps, n.trans); err != nil {
 			t.Fatal(err)
 		}
-		s.nodes = append(s.nodes, n)
+		s.Nodes = append(s.Nodes, n)
 	}
 	return s
 }
 
-func (s *stock) close() {
-	s.rules.clear()
-	for _, n := range s.nodes {
-		f := n.raft.Shutdown()
+// Close shuts all servers down.
+func (s *Stock) Close() {
+	s.Rules.Clear()
+	for _, n := range s.Nodes {
+		f := n.Raft.Shutdown()
 		_ = n.trans.Close()
-		s.net.Reset(n.name)
+		s.Net.Reset(n.Name)
 		_ = f.Error()
 	}
-	for _, n := range s.nodes {
-		s.net.Reset(n.name)
+	for _, n := range s.Nodes {
+		s.Net.Reset(n.Name)
 	}
 }
 
-func (s *stock) leader(not *stockNode) *stockNode {
+// Leader waits for a leader other than the given one.
+func (s *Stock) Leader(not *StockNode) *StockNode {
 	s.t.Helper()
 	for range 60_000 {
-		for _, n := range s.nodes {
-			if n != not && n.raft.State() == raft.Leader {
+		for _, n := range s.Nodes {
+			if n != not && n.Raft.State() == raft.Leader {
 				return n
 			}
 		}
@@ -170,15 +175,13 @@ func (s *stock) leader(not *stockNode) *stockNode {
 	return nil
 }
 
-func (s *stock) others(not ...*stockNode) (out []*stockNode) {
-next:
-	for _, n := range s.nodes {
-		for _, x := range not {
-			if n == x {
-				continue next
-			}
-		}
-		out = append(out, n)
-	}
-	return out
+// Others returns the servers except the given ones.
+func (s *Stock) Others(not ...*StockNode) []*StockNode {
+	return slices.DeleteFunc(slices.Clone(s.Nodes), func(n *StockNode) bool { return slices.Contains(not, n) })
+}
+
+// TimeoutNow tells a server to start an election, as in a leadership transfer.
+func (n *StockNode) TimeoutNow(server string) error {
+	header := raft.RPCHeader{ProtocolVersion: 3, ID: []byte(n.Name), Addr: []byte(n.Name + ":1")}
+	return n.trans.TimeoutNow(raft.ServerID(server), raft.ServerAddress(server+":1"), &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
 }
