@@ -37,19 +37,19 @@ func groupMutants() []Mutant {
 		},
 		{
 			Name: "heartbeats-fast", About: "heartbeats bypass Raft's main goroutine (hashicorp/raft#695)", Checkers: lostCommit,
-			Package: "raftnode/internal/group", Test: "TestFault695_NoHeartbeatFastPath",
+			Package: "raftnode/internal/rafttransport", Test: "TestFault695_NoHeartbeatFastPath",
 			patches: []patch{{"raftnode/internal/rafttransport/transport.go", "func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}", "func (t *Transport) SetHeartbeatHandler(f func(raft.RPC)) { t.NetworkTransport.SetHeartbeatHandler(f) }"}},
 			Gap:     "the new leader's heartbeat must arrive between two steps of the old leader's main goroutine",
 		},
 		{
 			Name: "commit-behind-the-message", About: "hashicorp/raft: a follower adopts the leader's commit index even beyond the entries of the request", Checkers: lostCommit,
-			Package: "raftnode/internal/group", Test: "TestFault_CommitBeyondMessage",
+			Package: "raftnode/internal/rafttransport", Test: "TestFault_CommitBeyondMessage",
 			patches: []patch{{"raftnode/internal/rafttransport/transport.go", "	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))\n", ""}},
 			Gap:     "a deposed leader with an uncommitted entry must first receive a request that was built before the new leader's first commit and sent after it",
 		},
 		{
 			Name: "sent-when-deposed", About: "hashicorp/raft: a leader that is deposed while it reads its log sends the entries that it read", Checkers: lostCommit,
-			Package: "raftnode/internal/group", Test: "TestFault_MessageOfTwoLeaders",
+			Package: "raftnode/internal/rafttransport", Test: "TestFault_MessageOfTwoLeaders",
 			patches: []patch{{"raftnode/internal/rafttransport/transport.go", "	if !t.isLeader(req.Term) {", "	if false {"}},
 			Gap:     "the new leader must write to the log between two reads of the old leader",
 		},

@@ -1,4 +1,4 @@
-package group_test
+package rafttransport_test
 
 import (
 	"context"
@@ -6,11 +6,41 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/berth/berth/raftnode/internal/group"
 	"github.com/berth/berth/raftnode/internal/grouptest"
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 	"github.com/berth/berth/raftnode/internal/storage"
+	"github.com/berth/berth/raftnode/raftnodetest"
 )
+
+// Pooled connections to a peer break when it restarts. They must not each cost an election.
+func TestVote_RetriedAfterPeerRestart(t *testing.T) {
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		candidate, peer := c.Others(l)[0], c.Others(l)[1]
+		preVote := func() error {
+			req := &raft.RequestPreVoteRequest{RPCHeader: candidate.Header()}
+			return candidate.Group.Transport().RequestPreVote(raft.ServerID(peer.Name), raft.ServerAddress(peer.Name), req, &raft.RequestPreVoteResponse{})
+		}
+		answers := make(chan error)
+		for range 10 {
+			go func() { answers <- preVote() }()
+		}
+		for range 10 {
+			if err := <-answers; err != nil {
+				t.Fatal(err)
+			}
+		}
+		peer.Kill()
+		peer.Start()
+		c.Agree()
+		if err := preVote(); err != nil {
+			t.Error(err)
+		}
+	})
+}
 
 // A leadership transfer is abandoned because its target is partitioned as it starts. When the
 // TimeoutNow request arrives long after the network has healed, it must not depose a healthy
@@ -77,5 +107,29 @@ func TestTimeoutNow_IgnoredDuringStartup(t *testing.T) {
 		last, _ := log.LastIndex()
 		log.index.Store(last) // zero except after a restart
 		c.Stores.Log = storage.NewLog(log, c.Stores.Log.Close, "memory", storage.NewGuard(time.Minute, func(err error) { t.Error(err) }))
+	}))
+}
+
+// A voter that has lost its disk, and does not know it yet, must not count toward a commit. Its old
+// disk may come back without those entries.
+func TestCommit_IgnoresWipedVoter(t *testing.T) {
+	wiped := ""
+	grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
+		l := c.Leader(nil)
+		l.MustPropose(grouptest.Join("m1"))
+		c.Agree()
+		n, whole := c.Others(l)[0], c.Others(l)[1]
+		n.Kill()
+		wiped, n.Dir, n.Disk, n.Began = n.Name, t.TempDir(), raftnodetest.NewDisk(), false
+		n.Start()
+		l.MustPropose(grouptest.Place("whole"))
+		c.Rules.Add(&grouptest.Rule{From: l.Name, To: whole.Name, Kinds: []group.Message{rafttransport.Append}, Drop: true})
+		if r, err := l.Propose(grouptest.Place("lost")); err == nil {
+			t.Errorf("Propose = %v with only the leader and a wiped voter, want an error", r.Verdict)
+		}
+	}, grouptest.WithConfig(func(c *group.Config) {
+		if c.Server == wiped {
+			c.Founders, c.Abstains = nil, func() bool { return true }
+		}
 	}))
 }

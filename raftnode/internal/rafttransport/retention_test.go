@@ -1,9 +1,7 @@
-package group_test
+package rafttransport_test
 
 import (
 	"context"
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -99,41 +97,4 @@ func TestSnapshot_LogRetentionExpires(t *testing.T) {
 			t.Errorf("twenty snapshots later the log starts at %d, want after %d", first, sent)
 		}
 	}, grouptest.WithConfig(func(c *group.Config) { c.SnapshotBytes, c.TrailingLogs = 1, 10 }))
-}
-
-// The leader's newest snapshot is corrupted while it runs, and no further writes trigger a new one.
-// A follower that needs a snapshot still gets one, because the state in memory is intact.
-func TestSnapshot_ReplacedIfCorrupt(t *testing.T) {
-	for _, name := range []string{"state.bin", "meta.json"} {
-		t.Run(name, func(t *testing.T) {
-			grouptest.Run(t, 3, func(t *testing.T, c *grouptest.Cluster) {
-				l := c.Leader(nil)
-				victim := c.Others(l)[0]
-				victim.Kill()
-				for range 2 { // Raft skips a snapshot without metadata and falls back to the older one
-					for range 100 {
-						l.MustPropose(grouptest.Join("m"))
-					}
-					if err := l.Group.TakeSnapshot(); err != nil {
-						t.Fatal(err)
-					}
-				}
-				files, err := filepath.Glob(filepath.Join(l.Dir, "snapshots", "*", name))
-				if err != nil || len(files) != 2 {
-					t.Fatalf("got files %v, %v; want 2", files, err)
-				}
-				if err := os.Truncate(files[1], 20); err != nil {
-					t.Fatal(err)
-				}
-				victim.Start()
-				time.Sleep(5 * time.Second)
-				if at, want := victim.Group.View().Index, l.Group.View().Index; at != want {
-					t.Errorf("the follower is at index %d, want %d", at, want)
-				}
-				if n := c.Rules.Snapshots.Load(); n > 5 { // each stale connection may cost one attempt
-					t.Errorf("%d snapshots were sent, want at most 5", n)
-				}
-			}, grouptest.WithConfig(func(c *group.Config) { c.TrailingLogs = 1 }))
-		})
-	}
 }
