@@ -2,6 +2,7 @@ package placementtest_test
 
 import (
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,10 +23,25 @@ var memory = placementtest.Factory{
 
 func TestMemory(t *testing.T) { placementtest.Run(t, memory) }
 
+// Parallel subtests wait until their parent returns, so Run returns before any case has started.
 func TestMemory_Parallel(t *testing.T) {
-	f := placementtest.Failing(memory, 1)
+	var stores atomic.Int64
+	f := memory
 	f.Parallel = true
-	placementtest.Run(t, f)
+	f.New = func(t testing.TB) placementtest.Place {
+		stores.Add(1)
+		return memory.New(t)
+	}
+	placementtest.Run(t, placementtest.Failing(f, 1))
+	if n := stores.Swap(0); n != 1 {
+		t.Errorf("Run created %d stores before it returned, want only the one that it inspects", n)
+	}
+	t.Cleanup(func() {
+		want := len(placementtest.StorageCases()) + len(placementtest.ClusterCases()) + len(placementtest.ActivatorCases())
+		if n := int(stores.Load()); n != want {
+			t.Errorf("%d cases ran in parallel, want %d", n, want)
+		}
+	})
 }
 
 // The suite also passes if one call in five fails.

@@ -170,9 +170,22 @@ func TestBalancer_FailingShortRounds(t *testing.T) {
 	w.place("cart", 10)
 	w.join(0, "b")
 	w.refusing = "b"
+	rounds := map[*round]bool{}
+	for waited := time.Duration(0); waited == 0 || !strings.Contains(w.balancer.Status().Kinds[0].WaitsFor, "moves failed"); waited += tick {
+		if waited > 5*time.Minute {
+			t.Fatalf("got no backoff after %d moves in %d rounds, want one after %d failures", len(w.moves), len(rounds), creditMax)
+		}
+		w.run(tick)
+		if r := w.balancer.kinds[0].round; r != nil {
+			rounds[r] = true
+		}
+	}
+	if failed := w.balancer.Status().Failed; len(rounds) != 4 || failed < creditMax || failed > 20 {
+		t.Errorf("backed off after %d failures in %d rounds, want %d to 20 in 4 rounds of 5 moves", failed, len(rounds), creditMax)
+	}
 	w.run(20 * time.Minute)
-	if n := w.run(20 * time.Minute); n > 2*creditMax {
-		t.Errorf("%d moves in the second 20 min", n)
+	if n := w.run(20 * time.Minute); n == 0 || n > 2*creditMax {
+		t.Errorf("got %d moves in 20 min once the backoff has grown, want 1 to %d", n, 2*creditMax)
 	}
 }
 
