@@ -179,8 +179,8 @@ func randomWhatIf(rng *rand.Rand, v *snapshot.View, capacities bool) (w WhatIf) 
 	return w
 }
 
-// performWhatIf performs a WhatIf as real members and clients would. It returns the identities that lost
-// their owner, sorted, and the state after they were placed again. If positions is true, the
+// performWhatIf performs a WhatIf as real members and clients would. It returns the identities that
+// lost their owner, sorted, and the state after they were placed again. If positions is true, the
 // commands have different log positions than in the prediction. If order is true, the identities
 // are placed in a different order.
 func performWhatIf(t *testing.T, rng *rand.Rand, v *snapshot.View, what WhatIf, positions, order bool) (free []placement.Identity, after *snapshot.View) {

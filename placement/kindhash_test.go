@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// checkKindsIndependent checks that the owners of one key in two kinds are independent: with n members, they
-// coincide for one key in n.
+// checkKindsIndependent checks that the owners of one key in two kinds are independent: with n
+// members, they coincide for one key in n.
 func checkKindsIndependent(s Strategy, from []*Member) error {
 	const keys = 4000
 	same := 0

@@ -17,8 +17,8 @@ import (
 	"github.com/berth/berth/raftnode/internal/rafttransport"
 )
 
-// startSnapshotTransfer makes the leader send a follower a snapshot, and returns both servers while the
-// transfer is in progress.
+// startSnapshotTransfer makes the leader send a follower a snapshot, and returns both servers while
+// the transfer is in progress.
 func startSnapshotTransfer(t *testing.T, c *grouptest.Cluster) (l, victim *grouptest.Node) {
 	t.Helper()
 	l = c.Leader(nil)

@@ -180,8 +180,8 @@ func TestBalancer_FailingShortRounds(t *testing.T) {
 			rounds[r] = true
 		}
 	}
-	if failed := w.balancer.Status().Failed; len(rounds) != 4 || failed < creditMax || failed > 20 {
-		t.Errorf("backed off after %d failures in %d rounds, want %d to 20 in 4 rounds of 5 moves", failed, len(rounds), creditMax)
+	if failed := w.balancer.Status().Failed; len(rounds) != 4 || failed != creditMax {
+		t.Errorf("backed off after %d failures in %d rounds, want %d in 4", failed, len(rounds), creditMax)
 	}
 	w.run(20 * time.Minute)
 	if n := w.run(20 * time.Minute); n == 0 || n > 2*creditMax {
