@@ -8,7 +8,7 @@ import (
 )
 
 // A recycled slice is reused and holds no stale changes.
-func TestMachine_Reuse_ChangesAreMadeAnew(t *testing.T) {
+func TestMachine_ReusesChanges(t *testing.T) {
 	m := New(snapshot.Empty())
 	m.Observed = true
 	plain := New(snapshot.Empty())
@@ -27,11 +27,11 @@ func TestMachine_Reuse_ChangesAreMadeAnew(t *testing.T) {
 		}
 		m.Reuse(got)
 		if got.Changes != nil {
-			t.Fatal("what was given back is still there")
+			t.Fatal("Reuse left Output.Changes set, want nil")
 		}
 	}
 	if len(m.spares) == 0 || len(m.spares) > sparesMax {
-		t.Errorf("%d slices are kept", len(m.spares))
+		t.Errorf("got %d spare slices, want 1 to %d", len(m.spares), sparesMax)
 	}
 }
 

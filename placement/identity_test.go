@@ -49,7 +49,7 @@ func TestParseIdentity(t *testing.T) {
 	}
 }
 
-func TestIdentityError_LongAndHostileText_IsCutAndQuoted(t *testing.T) {
+func TestIdentityError_TruncatesAndQuotes(t *testing.T) {
 	_, err := ParseIdentity("k/" + strings.Repeat("\x1b[31m", 200))
 	if err == nil || len(err.Error()) > 500 || strings.Contains(err.Error(), "\x1b") {
 		t.Errorf("error is %q, want one that is short and has no escape", err)
@@ -69,7 +69,7 @@ func FuzzParseIdentity(f *testing.F) {
 			t.Fatalf("ParseIdentity(%q).String() = %q", s, id.String())
 		}
 		if len(id.Kind) == 0 || len(id.Kind) > KindBytesMax || len(id.Key) == 0 || len(id.Key) > KeyBytesMax {
-			t.Fatalf("ParseIdentity(%q) let a part of the wrong length pass", s)
+			t.Fatalf("ParseIdentity(%q) accepted a kind or key of invalid length", s)
 		}
 	})
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // A hello may name as many servers as the state can hold, and must still fit into a handshake.
-func TestHello_OfAllServers_FitsAGreeting(t *testing.T) {
+func TestHello_FitsInHandshake(t *testing.T) {
 	h := hello{Cluster: strings.Repeat("c", 32), Servers: map[string]string{}}
 	for i := range snapshot.ServersMax {
 		name := fmt.Sprintf("%0*d", placement.MemberIDBytesMax, i)
@@ -26,6 +26,6 @@ func TestHello_OfAllServers_FitsAGreeting(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(b)+4096 > port.GreetingBytesMax { // the rest of the handshake is small
-		t.Errorf("a hello of %d bytes, a greeting has %d", len(b), port.GreetingBytesMax)
+		t.Errorf("the hello takes %d bytes, want 4096 less than the handshake's limit of %d", len(b), port.GreetingBytesMax)
 	}
 }

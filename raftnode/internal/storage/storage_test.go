@@ -121,7 +121,7 @@ func reopen(path string) error {
 	return stores.Close()
 }
 
-func TestDir_InUse_IsRefusedWithTheHolder(t *testing.T) {
+func TestOpenDir_RejectsInUse(t *testing.T) {
 	path := t.TempDir()
 	d, err := OpenDir(path)
 	if err != nil {
@@ -135,19 +135,19 @@ func TestDir_InUse_IsRefusedWithTheHolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	if d, err = OpenDir(path); err != nil {
-		t.Errorf("after it was let go: %v", err)
+		t.Errorf("OpenDir after Close: %v", err)
 	} else {
 		_ = d.Close()
 	}
 }
 
-func TestDir_CannotBeMade_IsAnError(t *testing.T) {
+func TestOpenDir_CannotCreate(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := OpenDir(filepath.Join(file, "below")); err == nil {
-		t.Error("a directory below a file was made")
+		t.Error("OpenDir below a file succeeded, want an error")
 	}
 }
 
@@ -158,47 +158,47 @@ func TestIdentity_RoundTrip(t *testing.T) {
 	}
 	defer d.Close()
 	if _, ok, err := d.LoadIdentity(); ok || err != nil {
-		t.Fatalf("new directory: %t, %v", ok, err)
+		t.Fatalf("LoadIdentity in a new directory = %t, %v; want false, nil", ok, err)
 	}
 	if err := d.SaveIdentity(testIdentity); err != nil {
 		t.Fatal(err)
 	}
 	got, ok, err := d.LoadIdentity()
 	if !ok || err != nil || got.Server != "s1" || got.Cluster != "C" || len(got.BootstrapServers) != 1 {
-		t.Errorf("read back %+v, %t, %v", got, ok, err)
+		t.Errorf("LoadIdentity = %+v, %t, %v; want %+v", got, ok, err, testIdentity)
 	}
 	for what, text := range map[string]string{"garbage": "{", "newer": `{"format":2,"server":"s","incarnation":"i"}`, "empty": `{"format":1}`, "cut": ""} {
 		if err := os.WriteFile(d.file(identityFile), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if _, _, err := d.LoadIdentity(); err == nil {
-			t.Errorf("%s identity was accepted", what)
+			t.Errorf("%s identity was accepted, want an error", what)
 		}
 	}
 }
 
-func TestStores_EverythingIsThereAgain(t *testing.T) {
+func TestStores_Reopen(t *testing.T) {
 	path := filled(t, 20, 5, 15)
 	d, stores := open(t, path, Identity{Stores: true})
 	defer d.Close()
 	defer stores.Close()
 	var l raft.Log
 	if err := stores.Log.GetLog(7, &l); err != nil || string(l.Data) != "command-007" || l.Extensions != nil || l.Term != 1 {
-		t.Errorf("entry 7 is %+v, %v", l, err)
+		t.Errorf("entry 7 = %+v, %v; want command-007 of term 1", l, err)
 	}
 	if err := stores.Log.GetLog(21, &l); err != raft.ErrLogNotFound {
-		t.Errorf("entry 21: %v, want the very ErrLogNotFound", err)
+		t.Errorf("entry 21: got %v, want ErrLogNotFound unwrapped", err)
 	}
 	r, bad := stores.Snapshots.Restored()
 	if r == nil || r.Index != 15 || r.View.Index != 15 || len(bad) != 0 {
-		t.Fatalf("restored %+v, bad %v", r, bad)
+		t.Fatalf("Restored = %+v, %v; want the snapshot at 15 and no corrupt one", r, bad)
 	}
 	if n := stores.Log.AppendedBytes(); n != uint64(5*len("command-007")) {
 		// they count toward the next snapshot, even across frequent restarts
-		t.Errorf("%d bytes are behind the snapshot", n)
+		t.Errorf("AppendedBytes = %d, want the size of the 5 entries after the snapshot", n)
 	}
 	if stores.Snapshots.Newest().Load() != 15 {
-		t.Errorf("newest snapshot is %d", stores.Snapshots.Newest().Load())
+		t.Errorf("Newest = %d, want 15", stores.Snapshots.Newest().Load())
 	}
 	// The first Open returns the decoded view, and later calls return the file.
 	_, rc, err := stores.Snapshots.Open(r.ID)
@@ -206,21 +206,21 @@ func TestStores_EverythingIsThereAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	if v, ok := rc.(View); !ok || v.View().Index != 15 {
-		t.Error("the decoded view was not handed out")
+		t.Error("the first Open did not return the decoded view at 15")
 	}
 	_, rc, err = stores.Snapshots.Open(r.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if v, err := snapshot.Decode(rc); err != nil || v.Index != 15 {
-		t.Errorf("the file decodes to %v, %v", v, err)
+		t.Errorf("the file decodes to %v, %v; want index 15", v, err)
 	}
 	_ = rc.Close()
 }
 
 // If a follower receives newer snapshots while it writes its own, it discards its own. That is not
 // a disk failure.
-func TestSnapshots_NewerOnesAreInstalledMeanwhile_IsNotKept(t *testing.T) {
+func TestSnapshots_DiscardsOutdated(t *testing.T) {
 	d, stores := open(t, t.TempDir(), testIdentity)
 	defer d.Close()
 	defer stores.Close()
@@ -232,16 +232,16 @@ func TestSnapshots_NewerOnesAreInstalledMeanwhile_IsNotKept(t *testing.T) {
 	}
 	list, err := stores.Snapshots.List()
 	if err != nil || len(list) != 2 || list[0].Index != 30 || list[1].Index != 20 {
-		t.Errorf("there are %v, %v", list, err)
+		t.Errorf("List = %v, %v; want the snapshots at 30 and 20", list, err)
 	}
 	if entries, err := os.ReadDir(d.file(snapshotsDir)); err != nil || len(entries) != 2 {
-		t.Errorf("on the disk there are %v, %v", entries, err)
+		t.Errorf("the directory has %v, %v; want 2 snapshots", entries, err)
 	}
 }
 
 // A Close on a slow disk blocks another Close without stopping virtual time. With a mutex, this
 // test would hang.
-func TestSnapshots_ClosedOnASlowDisk_TimeGoesOn(t *testing.T) {
+func TestSnapshots_CloseInVirtualTime(t *testing.T) {
 	defer time.AfterFunc(time.Minute, func() { panic("virtual time has stopped") }).Stop()
 	synctest.Test(t, func(t *testing.T) {
 		d, stores := open(t, t.TempDir(), testIdentity)
@@ -259,12 +259,12 @@ func TestSnapshots_ClosedOnASlowDisk_TimeGoesOn(t *testing.T) {
 		}
 		all.Wait()
 		if newest := stores.Snapshots.Newest().Load(); newest != 20 {
-			t.Errorf("the newest is that of %d", newest)
+			t.Errorf("Newest = %d, want 20", newest)
 		}
 	})
 }
 
-func TestSnapshots_ClosedAtOnce_NewestIsWhole(t *testing.T) {
+func TestSnapshots_ConcurrentClose(t *testing.T) {
 	d, stores := open(t, t.TempDir(), testIdentity)
 	defer d.Close()
 	defer stores.Close()
@@ -281,7 +281,7 @@ func TestSnapshots_ClosedAtOnce_NewestIsWhole(t *testing.T) {
 		all.Wait()
 		list, err := stores.Snapshots.List()
 		if err != nil || len(list) == 0 || list[0].Index != at+2 {
-			t.Fatalf("after %d there are %v, %v", at+2, list, err)
+			t.Fatalf("List = %v, %v; want the snapshot at %d first", list, err, at+2)
 		}
 		if err := stores.Snapshots.checkSeal(list[0].ID); err != nil {
 			t.Fatal(err)
@@ -291,7 +291,7 @@ func TestSnapshots_ClosedAtOnce_NewestIsWhole(t *testing.T) {
 
 // If a snapshot becomes corrupt while the server runs, a new one is due. If that is corrupt too,
 // the disk cannot be trusted and the server stops.
-func TestSnapshots_NewestIsDamaged_AnotherOneIsDue(t *testing.T) {
+func TestSnapshots_CorruptAtRuntime(t *testing.T) {
 	d, err := OpenDir(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -307,7 +307,7 @@ func TestSnapshots_NewestIsDamaged_AnotherOneIsDue(t *testing.T) {
 		t.Helper()
 		list, err := stores.Snapshots.List()
 		if err != nil || len(list) == 0 {
-			t.Fatal(list, err)
+			t.Fatalf("List = %v, %v; want a snapshot", list, err)
 		}
 		return list[0].ID
 	}
@@ -319,14 +319,14 @@ func TestSnapshots_NewestIsDamaged_AnotherOneIsDue(t *testing.T) {
 		}
 		for range 2 { // two followers request it
 			if _, _, err := stores.Snapshots.Open(id); err == nil {
-				t.Fatal("a damaged snapshot was opened")
+				t.Fatal("Open of a corrupt snapshot succeeded, want an error")
 			}
 		}
 	}
 	due := func(want bool) {
 		t.Helper()
 		if err := stores.Snapshots.Damaged(); (err != nil) != want || stopped != nil {
-			t.Errorf("damaged: %v, stopped for %v; want that another one is due: %t", err, stopped, want)
+			t.Errorf("Damaged = %v and stop = %v; want an error: %t, and no stop", err, stopped, want)
 		}
 	}
 	takeSnapshot(t, stores, 10)
@@ -335,7 +335,7 @@ func TestSnapshots_NewestIsDamaged_AnotherOneIsDue(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, _, err := stores.Snapshots.Open(newest()); err == nil {
-		t.Error("a snapshot was opened before it was sealed")
+		t.Error("Open of an unsealed snapshot succeeded, want an error")
 	}
 	due(false)
 	if err := os.RemoveAll(filepath.Join(d.file(snapshotsDir), newest())); err != nil {
@@ -344,12 +344,12 @@ func TestSnapshots_NewestIsDamaged_AnotherOneIsDue(t *testing.T) {
 	damage()
 	due(true)
 	if _, err := stores.Snapshots.List(); err == nil {
-		t.Error("the one before is offered in its place")
+		t.Error("List fell back to the older snapshot, want an error")
 	}
 	takeSnapshot(t, stores, 30)
 	due(false)
 	if list, err := stores.Snapshots.List(); err != nil || len(list) != 2 || list[1].Index != 10 {
-		t.Errorf("whole are %v, %v; want those at 30 and 10", list, err)
+		t.Errorf("List = %v, %v; want the snapshots at 30 and 10", list, err)
 	}
 	takeSnapshot(t, stores, 40)
 	damage()
@@ -359,13 +359,13 @@ func TestSnapshots_NewestIsDamaged_AnotherOneIsDue(t *testing.T) {
 	damage()
 	var c *CorruptError
 	if !errors.As(stopped, &c) {
-		t.Errorf("two in a row were damaged, and the server was stopped for %v", stopped)
+		t.Errorf("after two corrupt snapshots in a row: stopped by %v, want a CorruptError", stopped)
 	}
 }
 
 // A missing, truncated or corrupt file causes a typed error, and the directory is never treated as
 // new.
-func TestStores_DamagedDirectory_IsRefused(t *testing.T) {
+func TestStores_RejectsCorruptDirectory(t *testing.T) {
 	cut := func(name string, n int64) func(string) error {
 		return func(path string) error { return os.Truncate(filepath.Join(path, name), n) }
 	}
@@ -426,7 +426,7 @@ func TestStores_DamagedDirectory_IsRefused(t *testing.T) {
 	}
 }
 
-func TestStores_LogCutAnywhere_NeverFaults(t *testing.T) {
+func TestStores_TruncatedLog(t *testing.T) {
 	path := filled(t, 20)
 	whole, err := os.ReadFile(filepath.Join(path, logFile))
 	if err != nil {
@@ -438,12 +438,12 @@ func TestStores_LogCutAnywhere_NeverFaults(t *testing.T) {
 		}
 		// Truncating the file after its last used page loses nothing.
 		if err := reopen(path); err == nil && n < 8192 {
-			t.Fatalf("cut to %d of %d bytes: accepted", n, len(whole))
+			t.Fatalf("a log truncated to %d of %d bytes was accepted, want an error", n, len(whole))
 		}
 	}
 }
 
-func TestStores_DamagedSnapshot_OlderOneAndLogAreUsed(t *testing.T) {
+func TestStores_FallsBackToOlderSnapshot(t *testing.T) {
 	damage := map[string]func(dir string) error{
 		"state flipped":     func(dir string) error { return flipByte(filepath.Join(dir, "state.bin"), 40) },
 		"state cut":         func(dir string) error { return os.Truncate(filepath.Join(dir, "state.bin"), 20) },
@@ -456,7 +456,7 @@ func TestStores_DamagedSnapshot_OlderOneAndLogAreUsed(t *testing.T) {
 		path := filled(t, 20, 5, 15)
 		dirs, err := filepath.Glob(filepath.Join(path, snapshotsDir, "*-15-*"))
 		if err != nil || len(dirs) != 1 {
-			t.Fatalf("%v, %v", dirs, err)
+			t.Fatalf("got snapshot directories %v, %v; want one", dirs, err)
 		}
 		if err := f(dirs[0]); err != nil {
 			t.Fatal(err)
@@ -480,7 +480,7 @@ func flipByte(path string, at int64) error {
 	return os.WriteFile(path, b, 0o600)
 }
 
-func TestStores_NoSnapshotReachesTheLog_IsRefused(t *testing.T) {
+func TestStores_RejectsGapBeforeLog(t *testing.T) {
 	path := filled(t, 20, 15)
 	d, stores := open(t, path, Identity{Stores: true})
 	if err := stores.Log.DeleteRange(1, 10); err != nil {
@@ -496,23 +496,23 @@ func TestStores_NoSnapshotReachesTheLog_IsRefused(t *testing.T) {
 	}
 	var c *CorruptError
 	if err := reopen(path); !errors.As(err, &c) || !strings.Contains(err.Error(), "the log starts at index 11") {
-		t.Errorf("damaged: %v", err)
+		t.Errorf("corrupt snapshot: got %v, want a CorruptError that names index 11", err)
 	}
 	if err := os.RemoveAll(dirs[0]); err != nil {
 		t.Fatal(err)
 	}
 	if err := reopen(path); !errors.As(err, &c) {
-		t.Errorf("snapshot gone: %v", err)
+		t.Errorf("missing snapshot: got %v, want a CorruptError", err)
 	}
 }
 
 // If the log was cleared for a snapshot whose metadata is now missing or invalid, the directory
 // must not be treated as empty.
-func TestStores_NoRecordOfTheSnapshotAndNoLog_IsRefused(t *testing.T) {
+func TestStores_RejectsLostSnapshotMetadata(t *testing.T) {
 	for name, damage := range map[string]func(meta string) error{
 		"cut":  func(meta string) error { return os.Truncate(meta, 20) },
 		"gone": os.Remove,
-		"not read": func(meta string) error {
+		"unreadable": func(meta string) error {
 			return errors.Join(os.Remove(meta), os.Mkdir(meta, 0o700))
 		},
 	} {
@@ -531,14 +531,14 @@ func TestStores_NoRecordOfTheSnapshotAndNoLog_IsRefused(t *testing.T) {
 		}
 		var c *CorruptError
 		if err := reopen(path); !errors.As(err, &c) {
-			t.Errorf("its record is %s: %v", name, err)
+			t.Errorf("metadata %s: got %v, want a CorruptError", name, err)
 		}
 	}
 }
 
 // An installed snapshot becomes durable before the old log is cleared. A server that is killed in
 // between continues after the snapshot.
-func TestStores_KilledBeforeTheOldLogWasCleared_LogHasNoGap(t *testing.T) {
+func TestStores_ClearsLogBeforeSnapshot(t *testing.T) {
 	path := filled(t, 20, 50)
 	d, stores := open(t, path, Identity{Stores: true})
 	if err := stores.Log.StoreLog(&raft.Log{Index: 51, Term: 1}); err != nil { // as Raft does on the leader's next append
@@ -559,7 +559,7 @@ func TestStores_KilledBeforeTheOldLogWasCleared_LogHasNoGap(t *testing.T) {
 
 // A log is cleared if its entry at the snapshot's index has a different term. No leader's log would
 // match it, and the server would be sent the snapshot forever.
-func TestStores_KilledBeforeALogThatConflictsWasCleared_IsCleared(t *testing.T) {
+func TestStores_ClearsConflictingLog(t *testing.T) {
 	for _, last := range []uint64{20, 25} {
 		path := filled(t, last)
 		d, stores := open(t, path, Identity{Stores: true})
@@ -569,7 +569,7 @@ func TestStores_KilledBeforeALogThatConflictsWasCleared_IsCleared(t *testing.T) 
 		_ = errors.Join(stores.Close(), d.Close())
 		d, stores = open(t, path, Identity{Stores: true})
 		if got, err := stores.Log.LastIndex(); got != 0 || err != nil {
-			t.Errorf("the log reaches %d, %v", got, err)
+			t.Errorf("LastIndex = %d, %v; want 0", got, err)
 		}
 		_ = errors.Join(stores.Close(), d.Close())
 	}
@@ -577,7 +577,7 @@ func TestStores_KilledBeforeALogThatConflictsWasCleared_IsCleared(t *testing.T) 
 
 // A deposed leader may have a long log when it receives a snapshot. Clearing it in one transaction
 // could exceed the stall timeout on every start.
-func TestStores_LongLogBehindTheSnapshot_IsClearedInPieces(t *testing.T) {
+func TestStores_ClearsLongLogInChunks(t *testing.T) {
 	path := filled(t, 1)
 	d, stores := open(t, path, Identity{Stores: true})
 	var entries []*raft.Log
@@ -600,12 +600,12 @@ func TestStores_LongLogBehindTheSnapshot_IsClearedInPieces(t *testing.T) {
 		t.Fatal(err)
 	}
 	if last, err := stores.Log.LastIndex(); last != 0 || err != nil || pieces != 3 {
-		t.Errorf("the log reaches %d, %v, after %d pieces", last, err, pieces)
+		t.Errorf("LastIndex = %d, %v after %d deletions; want 0 after 3", last, err, pieces)
 	}
 	_ = errors.Join(stores.Close(), d.Close())
 }
 
-func TestStores_UnfinishedSnapshot_IsRemoved(t *testing.T) {
+func TestStores_RemovesUnfinishedSnapshot(t *testing.T) {
 	path := filled(t, 3)
 	tmp := filepath.Join(path, snapshotsDir, "1-3-99.tmp")
 	if err := os.MkdirAll(tmp, 0o700); err != nil {
@@ -615,13 +615,13 @@ func TestStores_UnfinishedSnapshot_IsRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(tmp); !os.IsNotExist(err) {
-		t.Errorf("%s is still there: %v", tmp, err)
+		t.Errorf("Stat(%s) = %v, want it removed", tmp, err)
 	}
 }
 
 // hashicorp/raft renames a snapshot into place before it is sealed. After a crash in between, it
 // must count as unfinished, not corrupt, because a new server has no log to fall back on.
-func TestStores_KilledBeforeTheSnapshotWasSealed_IsRemoved(t *testing.T) {
+func TestStores_RemovesUnsealedSnapshot(t *testing.T) {
 	for name, path := range map[string]string{"new": filled(t, 0), "with an older one": filled(t, 0, 20)} {
 		d, stores := open(t, path, Identity{Stores: true})
 		before, _ := stores.Snapshots.List()
@@ -629,7 +629,7 @@ func TestStores_KilledBeforeTheSnapshotWasSealed_IsRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 		if list, err := stores.Snapshots.List(); err != nil || len(list) != len(before)+1 {
-			t.Fatalf("%s: %d snapshots, %v: it is not in its place", name, len(list), err)
+			t.Fatalf("%s: setup: got %d snapshots, %v; want the unsealed one listed", name, len(list), err)
 		}
 		_ = errors.Join(stores.Close(), d.Close())
 		d, stores, err := tryOpen(path, Identity{Stores: true}, testGuard(t))
@@ -638,7 +638,7 @@ func TestStores_KilledBeforeTheSnapshotWasSealed_IsRemoved(t *testing.T) {
 			continue
 		}
 		if entries, err := os.ReadDir(filepath.Join(path, snapshotsDir)); err != nil || len(entries) != len(before) {
-			t.Errorf("%s: there are %v, %v; want the %d from before", name, entries, err, len(before))
+			t.Errorf("%s: the directory has %v, %v; want the %d earlier snapshots", name, entries, err, len(before))
 		}
 		_ = errors.Join(stores.Close(), d.Close())
 	}
@@ -647,11 +647,11 @@ func TestStores_KilledBeforeTheSnapshotWasSealed_IsRemoved(t *testing.T) {
 // An older snapshot is kept until a newer one is sealed. If the latest is corrupt and the server is
 // killed before it seals the next, the older one is the only copy of the compacted entries. Two
 // intact snapshots are kept, however many are corrupt.
-func TestStores_KilledBeforeTheSnapshotWasSealed_NewestWholeOneIsKept(t *testing.T) {
+func TestStores_KeepsIntactSnapshots(t *testing.T) {
 	path := filled(t, 20, 5, 15)
 	dirs, err := filepath.Glob(filepath.Join(path, snapshotsDir, "*-15-*"))
 	if err != nil || len(dirs) != 1 || flipByte(filepath.Join(dirs[0], stateFile), 40) != nil {
-		t.Fatal(dirs, err)
+		t.Fatalf("setup: could not corrupt the snapshot in %v: %v", dirs, err)
 	}
 	d, stores := open(t, path, Identity{Stores: true})
 	if err := stores.Log.DeleteRange(1, 5); err != nil {
@@ -670,17 +670,17 @@ func TestStores_KilledBeforeTheSnapshotWasSealed_NewestWholeOneIsKept(t *testing
 	for _, at := range []uint64{20, 21, 22} {
 		takeSnapshot(t, stores, at)
 		if list, err := stores.Snapshots.List(); err != nil || len(list) != snapshotsRetained || list[0].Index != at {
-			t.Errorf("after the one at %d there are %v, %v", at, list, err)
+			t.Errorf("after the snapshot at %d: List = %v, %v; want it and one more", at, list, err)
 		}
 	}
 	if entries, err := os.ReadDir(filepath.Join(path, snapshotsDir)); err != nil || len(entries) != snapshotsRetained {
-		t.Errorf("on the disk there are %v, %v", entries, err)
+		t.Errorf("the directory has %v, %v; want %d snapshots", entries, err, snapshotsRetained)
 	}
 }
 
 // After a crash between the two writes of a vote, the previous vote must be intact
 // (hashicorp/raft#661).
-func TestVoteStore_CrashBetweenTermAndCandidate_LeavesTheOldVote(t *testing.T) {
+func TestVoteStore_VoteIsAtomic(t *testing.T) {
 	path := filepath.Join(t.TempDir(), voteFile)
 	vote := func() (uint64, string) {
 		s, err := openVoteStore(path, testGuard(t))
@@ -726,17 +726,17 @@ func TestVoteStore_CrashBetweenTermAndCandidate_LeavesTheOldVote(t *testing.T) {
 	}
 }
 
-func TestVoteStore_UnknownKey_HasTheTextThatRaftCompares(t *testing.T) {
+func TestVoteStore_NotFoundText(t *testing.T) {
 	s, err := openVoteStore(filepath.Join(t.TempDir(), voteFile), testGuard(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
 	if _, err := s.Get([]byte("x")); err == nil || err.Error() != "not found" {
-		t.Errorf("Get: %v", err)
+		t.Errorf("Get = %v, want the text \"not found\", which Raft compares", err)
 	}
 	if _, err := s.GetUint64([]byte("x")); err == nil || err.Error() != "not found" {
-		t.Errorf("GetUint64: %v", err)
+		t.Errorf("GetUint64 = %v, want the text \"not found\", which Raft compares", err)
 	}
 }
 
@@ -761,7 +761,7 @@ func (s *slowStore) DeleteRange(a, b uint64) error {
 	return s.InmemStore.DeleteRange(a, b)
 }
 
-func TestGuard_StalledDisk_StopsTheServerOnce(t *testing.T) {
+func TestGuard_StopsOnStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type stop struct {
 			err   error
@@ -773,7 +773,7 @@ func TestGuard_StalledDisk_StopsTheServerOnce(t *testing.T) {
 		store := &slowStore{InmemStore: raft.NewInmemStore(), delay: 1999 * time.Millisecond}
 		l := NewLog(store, func() error { return nil }, "log", g)
 		if err := l.StoreLog(&raft.Log{Index: 1}); err != nil || len(stops) != 0 {
-			t.Errorf("a slow write: %v, %d stops", err, len(stops))
+			t.Errorf("write just below the timeout: got %v and %d stops, want neither", err, len(stops))
 		}
 		now := time.Now()
 		begin.Store(&now)
@@ -786,23 +786,23 @@ func TestGuard_StalledDisk_StopsTheServerOnce(t *testing.T) {
 	})
 }
 
-func TestGuard_FailingDisk_StopsTheServer(t *testing.T) {
+func TestGuard_StopsOnError(t *testing.T) {
 	full := errors.New("no space left on device")
 	var stopped []error
 	g := NewGuard(time.Minute, func(err error) { stopped = append(stopped, err) })
 	store := &slowStore{InmemStore: raft.NewInmemStore(), err: full}
 	l := NewLog(store, func() error { return nil }, "log", g)
 	if err := l.StoreLog(&raft.Log{Index: 1}); !errors.Is(err, full) {
-		t.Errorf("StoreLog: %v", err)
+		t.Errorf("StoreLog = %v, want %v", err, full)
 	}
 	if len(stopped) != 1 || !errors.Is(stopped[0], full) {
-		t.Errorf("stopped by %v", stopped)
+		t.Errorf("stopped by %v, want once by %v", stopped, full)
 	}
 }
 
 // A follower receives a snapshot on Raft's main goroutine. If the disk stalls there, no other write
 // starts, so the snapshot write itself must time out.
-func TestGuard_DiskFailsOrStallsUnderASnapshot_StopsTheServer(t *testing.T) {
+func TestGuard_CoversSnapshotWrites(t *testing.T) {
 	steps := []struct {
 		name string
 		do   func(*Stores, *raft.SnapshotSink) error
@@ -857,7 +857,7 @@ func TestGuard_DiskFailsOrStallsUnderASnapshot_StopsTheServer(t *testing.T) {
 
 // An unreadable page of a mapped file causes a descriptive error that stops the server, not a
 // crash. The test truncates the file, which raises the same signal.
-func TestGuard_PageOfAMappedFileIsGone_StopsTheServer(t *testing.T) {
+func TestGuard_StopsOnMmapFault(t *testing.T) {
 	for name, use := range map[string]func(*Stores) error{
 		"an entry is read": func(s *Stores) error { return s.Log.GetLog(1, new(raft.Log)) },
 		"the last index is read": func(s *Stores) error {
@@ -885,16 +885,16 @@ func TestGuard_PageOfAMappedFileIsGone_StopsTheServer(t *testing.T) {
 			}
 		}
 		if err := use(stores); !errors.Is(err, syscall.EIO) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want EIO", name, err)
 		}
 		if len(stopped) != 1 || !strings.Contains(stopped[0].Error(), "a page of the file cannot be read: input/output error") {
-			t.Errorf("%s: stopped by %v", name, stopped)
+			t.Errorf("%s: stopped by %v, want once by an unreadable page", name, stopped)
 		}
 		_ = errors.Join(stores.Close(), d.Close())
 	}
 }
 
-func TestLog_DeleteRange_InPieces_LeavesNoGap(t *testing.T) {
+func TestLog_DeleteRangeInChunks(t *testing.T) {
 	store := &slowStore{InmemStore: raft.NewInmemStore()}
 	l := NewLog(store, func() error { return nil }, "log", testGuard(t))
 	for i := uint64(1); i <= 10_000; i++ {
@@ -915,22 +915,22 @@ func TestLog_DeleteRange_InPieces_LeavesNoGap(t *testing.T) {
 
 // StopLongWrites skips work that would delay shutdown and that the next start does not need.
 // Deleting a suffix still works, because Raft's next append replaces it.
-func TestStores_StopLongWrites_OthersGoOn(t *testing.T) {
+func TestStores_StopLongWrites(t *testing.T) {
 	path := filled(t, 10)
 	d, stores := open(t, path, Identity{Stores: true})
 	sink := beginSnapshot(t, stores, 10)
 	stores.StopLongWrites()
 	if err := sink.Close(); !errors.Is(err, errStopping) {
-		t.Errorf("the snapshot: %v", err)
+		t.Errorf("closing a snapshot: got %v, want errStopping", err)
 	}
 	if err := sink.Cancel(); err != nil {
 		t.Error(err)
 	}
 	if err := stores.Log.DeleteRange(1, 5); !errors.Is(err, errStopping) {
-		t.Errorf("the front of the log: %v", err)
+		t.Errorf("deleting a prefix: got %v, want errStopping", err)
 	}
 	if err := stores.Log.DeleteRange(9, 10); err != nil {
-		t.Errorf("the end of the log: %v", err)
+		t.Errorf("deleting a suffix: got %v, want nil", err)
 	}
 	if err := stores.Log.StoreLog(&raft.Log{Index: 9, Term: 2}); err != nil {
 		t.Error(err)
@@ -940,7 +940,7 @@ func TestStores_StopLongWrites_OthersGoOn(t *testing.T) {
 	}
 }
 
-func TestLog_OnTail_OnlyWhenTheLogReachedTheSnapshot(t *testing.T) {
+func TestLog_OnTail(t *testing.T) {
 	for _, tt := range []struct {
 		last, snapshot uint64
 		want           int
@@ -963,7 +963,7 @@ func TestLog_OnTail_OnlyWhenTheLogReachedTheSnapshot(t *testing.T) {
 
 // A killed server keeps the directory locked until its last write finishes, so its replacement
 // waits for the lock.
-func TestOpenDir_HolderIsGoing_WaitsForIt(t *testing.T) {
+func TestOpenDir_WaitsForLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := t.TempDir()
 		first, err := OpenDir(path)
@@ -974,11 +974,11 @@ func TestOpenDir_HolderIsGoing_WaitsForIt(t *testing.T) {
 		begin := time.Now()
 		second, err := OpenDir(path)
 		if took := time.Since(begin); err != nil || took < time.Second || took > lockTimeout {
-			t.Fatalf("after %v: %v", took, err)
+			t.Fatalf("OpenDir = %v after %v, want success once the holder closes at 1s", err, took)
 		}
 		begin = time.Now()
 		if third, err := OpenDir(path); !errors.Is(err, ErrInUse) || time.Since(begin) < lockTimeout {
-			t.Errorf("after %v: %v, %v", time.Since(begin), third, err)
+			t.Errorf("OpenDir = %v, %v after %v; want ErrInUse after %v", third, err, time.Since(begin), lockTimeout)
 		}
 		if err := second.Close(); err != nil {
 			t.Error(err)
