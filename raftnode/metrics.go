@@ -107,7 +107,8 @@ func (m *metrics) observe(method string, resp any, err error, took time.Duration
 	var r apiv1.Reason
 	var metadata map[string]string
 	if err != nil {
-		if r, metadata, _ = apiv1.ReasonOf(err); r != "" {
+		r, metadata, _ = apiv1.ReasonOf(err)
+		if r != "" {
 			reason = string(r)
 		} else {
 			reason = status.Code(err).String()

@@ -48,17 +48,17 @@ const (
 
 // servers holds the gRPC and HTTP servers for clients and peers.
 type servers struct {
-	public *grpc.Server
+	public *grpc.Server // serves clients
 	// forGateway serves the same API on inner. It is separate from public so that each port can
 	// drain without waiting for the other.
 	forGateway *grpc.Server
-	peer       *grpc.Server
-	http       *http.Server
-	inner      *bufconn.Listener
-	gateway    *grpc.ClientConn
-	health     *health.Server
-	calls      callCounter // calls in flight on public
-	unused     unusedConns
+	peer       *grpc.Server      // serves the other servers, on the Raft port
+	http       *http.Server      // serves the JSON API, metrics, probes and the console
+	inner      *bufconn.Listener // in memory
+	gateway    *grpc.ClientConn  // the JSON gateway's connection to inner
+	health     *health.Server    // the gRPC health service
+	calls      callCounter       // calls in flight on public
+	unused     unusedConns       // connections that have made no call
 	drained    sync.Once
 	closed     sync.Once
 }

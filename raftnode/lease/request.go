@@ -22,7 +22,8 @@ func (a *RequestTracker) Ask(now Instant) (nonce uint64, ok bool) {
 	if a.outstanding {
 		return 0, false
 	}
-	if a.nonce++; a.nonce == 0 {
+	a.nonce++
+	if a.nonce == 0 {
 		a.nonce = 1
 	}
 	a.outstanding, a.sentAt = true, now

@@ -165,7 +165,8 @@ func (e *endpoint) Read(b []byte) (int, error) {
 		w.reader.changed.Wait()
 	}
 	n := copy(b, w.unread)
-	if w.unread = w.unread[n:]; len(w.unread) == 0 {
+	w.unread = w.unread[n:]
+	if len(w.unread) == 0 {
 		w.writer.changed.Broadcast()
 		if w.writer.closed {
 			w.carrier.Signal()

@@ -56,7 +56,8 @@ func (c *Control) count(client string, n int) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n += c.unfinished[client]
-	if c.unfinished[client] = n; n == 0 {
+	c.unfinished[client] = n
+	if n == 0 {
 		delete(c.unfinished, client)
 	}
 	return n
@@ -136,7 +137,8 @@ func enterGate(ctx context.Context, gate *fairGate, client string, n int, what s
 	if deadline, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(deadline)/2) // the rest is for the work itself
 	}
-	if release = gate.enter(ctx, client, n, wait); release != nil {
+	release = gate.enter(ctx, client, n, wait)
+	if release != nil {
 		return release, nil
 	}
 	if err := ctx.Err(); err != nil {

@@ -38,8 +38,13 @@ func (s *Server) explain(v *snapshot.View, id placement.Identity) *apiv1.Explana
 	if c, ok := v.Crash(id); ok {
 		x.Crashes, x.LastCrash, x.LastCrashMember = c.Count, apimsg.Timestamp(c.Last), string(c.Member)
 	}
+	var members []*placement.Member
+	for m := range v.Members() {
+		members = append(members, m)
+	}
+	slices.SortFunc(members, compareMembers)
 	// Rank all members as the kind's strategy would for a placement under this epoch.
-	candidates := placement.Explain(placement.StrategyNamed(settings.Strategy), q, settings, slices.SortedFunc(v.Members(), compareMembers))
+	candidates := placement.Explain(placement.StrategyNamed(settings.Strategy), q, settings, members)
 	x.Members = uint32(len(candidates))
 	for _, c := range candidates[:min(len(candidates), candidatesMax)] {
 		x.Candidates = append(x.Candidates, &apiv1.Explanation_Candidate{

@@ -79,7 +79,8 @@ func placementTime(v *snapshot.View, e placement.Entry) *timestamppb.Timestamp {
 	index := e.Removed
 	if e.Phase != placement.Tombstone {
 		var ok bool
-		if index, ok = v.Cluster.IndexOf(e.Epoch); !ok {
+		index, ok = v.Cluster.IndexOf(e.Epoch)
+		if !ok {
 			return nil
 		}
 	}

@@ -181,7 +181,8 @@ func (p *listPins) expire() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.expireLocked()
-	if p.timer = nil; len(p.list) > 0 {
+	p.timer = nil
+	if len(p.list) > 0 {
 		p.timer = time.AfterFunc(pinTTL, p.expire)
 	}
 }

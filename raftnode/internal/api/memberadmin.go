@@ -115,7 +115,8 @@ func (s *memberService) ExpireMember(ctx context.Context, req *apiv1.ExpireMembe
 	v, err = t.Group.Await(waiting, func(v *snapshot.View) bool {
 		return len(liveIncarnations(v, name, resp.Incarnations)) == 0 && group.Complete(v, lastEndIndex(v, name, resp.Incarnations))
 	})
-	if resp.Done = err == nil; !resp.Done {
+	resp.Done = err == nil
+	if !resp.Done {
 		v = t.Group.View()
 		if index := lastEndIndex(v, name, resp.Incarnations); !group.Complete(v, index) && len(liveIncarnations(v, name, resp.Incarnations)) == 0 {
 			resp.WaitsFor, resp.Read = describeBarrierWait(t.Driver.Tenure().Hold(v), index), s.ReadInfo(ctx, v)

@@ -55,7 +55,8 @@ func (s *memberService) ListMembers(ctx context.Context, req *apiv1.ListMembersR
 		if m.State.Alive() {
 			out.LeaseLeft = durationpb.New(t.Driver.LeaseLeft(m.Incarnation))
 		}
-		if bytes += proto.Size(out); paged && (i == size || bytes > apimsg.ResponseBytesMax) {
+		bytes += proto.Size(out)
+		if paged && (i == size || bytes > apimsg.ResponseBytesMax) {
 			resp.NextPageToken = fmt.Sprintf("%s~%d", members[i-1].ID, members[i-1].Incarnation)
 			break
 		}

@@ -49,15 +49,15 @@ type pipelineService struct {
 type pipeline struct {
 	*pipelineService
 	stream grpc.BidiStreamingServer[apiv1.CallBatch, apiv1.ResultBatch]
-	ctx    context.Context
-	tasks  sync.WaitGroup
+	ctx    context.Context // canceled if the stream breaks
+	tasks  sync.WaitGroup  // write batches and detached calls
 
-	mu       sync.Mutex
+	mu       sync.Mutex               // guards stopping and calls
 	stopping bool                     // no more calls are started
 	calls    map[uint64]*pipelineCall // started, and the result is not sent yet
 
-	sendMu   sync.Mutex
-	finished bool // the handler has returned
+	sendMu   sync.Mutex // guards stream.Send and finished; acquired before mu
+	finished bool       // the handler has returned
 }
 
 // Exchange serves one stream.
@@ -155,7 +155,8 @@ func (p *pipeline) serveLeased(calls []*apiv1.Call, arrived time.Time) (rest []*
 			rest = append(rest, c)
 			continue
 		}
-		if settled.add(c.Id, found[i].Entry, found[i].Owner, false); c.Lookup == nil {
+		settled.add(c.Id, found[i].Entry, found[i].Owner, false)
+		if c.Lookup == nil {
 			places++
 		}
 		p.server.Backend.CountLookup(serving.ByLease)
@@ -196,7 +197,8 @@ func (p *pipeline) start(messages []*apiv1.Call, arrived time.Time, cost int, lo
 		}
 		p.calls[m.Id] = c
 		charge.calls.Add(1)
-		if p.startSpan(c); c.batchable() && (lookedUp || !looksUpFirst(m.Place)) {
+		p.startSpan(c)
+		if c.batchable() && (lookedUp || !looksUpFirst(m.Place)) {
 			batches = addToBatch(batches, p, c)
 		} else {
 			p.detach(c, nil)
@@ -262,7 +264,8 @@ func (p *pipeline) detach(c *pipelineCall, resume attempt) {
 
 // callContext returns a context like that of a unary call.
 func (p *pipeline) callContext(c *pipelineCall) (ctx context.Context, cancel context.CancelFunc) {
-	if ctx = p.ctx; c.span != nil {
+	ctx = p.ctx
+	if c.span != nil {
 		ctx = trace.ContextWithSpan(ctx, c.span)
 	}
 	if c.timeout == 0 {
@@ -272,7 +275,8 @@ func (p *pipeline) callContext(c *pipelineCall) (ctx context.Context, cancel con
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if c.cancel = cancel; c.canceled.Load() {
+	c.cancel = cancel
+	if c.canceled.Load() {
 		cancel()
 	}
 	return ctx, cancel

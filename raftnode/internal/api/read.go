@@ -148,7 +148,8 @@ func (s *Server) readStale(ctx context.Context, q readOptions) (readResult, erro
 		if a.view, err = s.awaitMinIndex(ctx, fresh, q.minIndex); err != nil {
 			return readResult{}, err
 		}
-		if a.age, a.ageKnown = g.Age(a.view); a.ageKnown && a.age <= q.maxStaleness {
+		a.age, a.ageKnown = g.Age(a.view)
+		if a.ageKnown && a.age <= q.maxStaleness {
 			return a, nil
 		}
 	}

@@ -207,7 +207,8 @@ func (b *writeBatch) place(ctx context.Context) {
 		}
 		return p, err
 	})
-	if admitted.Finished(len(b.calls) - len(writes)); len(writes) == 0 {
+	admitted.Finished(len(b.calls) - len(writes))
+	if len(writes) == 0 {
 		return
 	}
 	err := admitted.Enter(ctx)
@@ -221,7 +222,8 @@ func (b *writeBatch) place(ctx context.Context) {
 			waiting = append(waiting, w)
 		}
 	})
-	if admitted.Finished(len(writes) - len(waiting)); len(waiting) > 0 {
+	admitted.Finished(len(writes) - len(waiting))
+	if len(waiting) > 0 {
 		admitted.Committed(ctx)
 		b.settle(ctx, admitted, waiting)
 	}
@@ -263,7 +265,8 @@ func (b *writeBatch) settle(ctx context.Context, admitted *admission.Ticket, wai
 		b.respond(&apiv1.ResultBatch{Settled: results.message}, v, settled)
 		return pending
 	}
-	if all = advance(all); left == 0 {
+	all = advance(all)
+	if left == 0 {
 		return
 	}
 

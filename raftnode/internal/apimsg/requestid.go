@@ -17,13 +17,15 @@ func RequestOf(r *apiv1.Retry) (c fsm.Command, err error) {
 	if r.GetRequestId() == "" {
 		return c, nil
 	}
-	if c.Request = parseRequestID(r.RequestId); c.Request == (snapshot.RequestID{}) {
+	c.Request = parseRequestID(r.RequestId)
+	if c.Request == (snapshot.RequestID{}) {
 		return c, Invalid("invalid request ID %.48q: must be a nonzero ULID or UUID", r.RequestId)
 	}
 	if r.KnownIndex == math.MaxUint64 {
 		return c, Invalid("invalid known index %d: out of range", r.KnownIndex)
 	}
-	if c.Again = r.Again; r.Again || r.KnownIndex != 0 {
+	c.Again = r.Again
+	if r.Again || r.KnownIndex != 0 {
 		c.Since = r.KnownIndex + 1
 	}
 	return c, nil

@@ -58,7 +58,8 @@ func (a *Agent) candidateAddresses() []string {
 	id, removed := a.server.Identity(), map[string]bool{}
 	if g := a.server.Group(); g != nil {
 		for s := range g.View().Servers() {
-			if removed[s.Name] = membership.WasRemoved(g, s); !removed[s.Name] && !id.Joining {
+			removed[s.Name] = membership.WasRemoved(g, s)
+			if !removed[s.Name] && !id.Joining {
 				all = append(all, s.RaftAddress)
 			}
 		}
@@ -227,7 +228,8 @@ func (a *Agent) foreignPeer() (_ observation, found bool) {
 		if !o.inJoin || c == "" || c == own {
 			continue
 		}
-		if servers[c]++; servers[c] >= 2 && 2*servers[c] >= a.peers.joinCount(a.config.Join) {
+		servers[c]++
+		if servers[c] >= 2 && 2*servers[c] >= a.peers.joinCount(a.config.Join) {
 			return o, true
 		}
 	}

@@ -114,7 +114,8 @@ func (t *Table) admit(c net.Conn) (victims []net.Conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if full := len(t.conns) >= limit; full || len(t.conns) >= t.sweepAt {
-		if t.sweepLocked(); full {
+		t.sweepLocked()
+		if full {
 			victims = t.evictLocked(limit-1-limit/batchShare, limit/idleShare)
 		}
 	}

@@ -119,7 +119,8 @@ func (a assessment) checkRequests(requests []*peerv1.RequestCount) {
 		failed, commonest := uint64(0), ""
 		for _, reason := range slices.Sorted(maps.Keys(reasons[method])) {
 			n := reasons[method][reason]
-			if failed += n; n > reasons[method][commonest] {
+			failed += n
+			if n > reasons[method][commonest] {
 				commonest = reason
 			}
 		}

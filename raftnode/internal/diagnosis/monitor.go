@@ -127,7 +127,8 @@ func (m *Monitor) kindsInUse(v *snapshot.View, requests []*peerv1.RequestCount) 
 		}
 		for _, kind := range member.Kinds {
 			n, settings := eligible[kind], v.KindSettings(kind)
-			if q.Identity.Kind = kind; q.Excluded(&settings, member) == 0 {
+			q.Identity.Kind = kind
+			if q.Excluded(&settings, member) == 0 {
 				n++
 			}
 			eligible[kind] = n

@@ -29,7 +29,8 @@ func (r *Ring) History(id placement.Identity, limit int, upTo uint64) History {
 		if e.Detail != nil || e.Identity != id || e.Index > upTo {
 			return true
 		}
-		if found++; found > limit {
+		found++
+		if found > limit {
 			h.More = true
 			return false
 		}

@@ -84,7 +84,8 @@ func (r *Ring) Begin(v *snapshot.View) {
 	}
 	r.next++ // invalidates even the cursors that were up to date
 	r.after, r.last, r.first, r.textBytes, r.views = v.Index, v.Index, r.next, 0, nil
-	if r.barrier = v.Barrier; v.OldestRemoval() == 0 {
+	r.barrier = v.Barrier
+	if v.OldestRemoval() == 0 {
 		r.barrier = v.Index // no removal up to this index is incomplete
 	}
 	r.publishLocked()
@@ -109,7 +110,8 @@ func (r *Ring) Add(outputs []*fsm.Output, v *snapshot.View) {
 				continue
 			}
 			e := detailEvent(out, c, r.barrier, v)
-			if r.addLocked(&e); e.Type == MemberEnded && e.Detail.Owned > 0 {
+			r.addLocked(&e)
+			if e.Type == MemberEnded && e.Detail.Owned > 0 {
 				r.retainViewLocked(v)
 			}
 		}

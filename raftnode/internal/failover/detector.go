@@ -68,7 +68,8 @@ func (d *Detector) awaitFailure(ctx context.Context) (c rafttransport.Contact, c
 			// If the timer is late, this process was paused or starved, and heartbeats may be unread.
 			wait := heartbeatMax
 			if time.Since(due) <= heartbeatMax {
-				if c, wait = d.untilSilent(ctx); wait <= 0 {
+				c, wait = d.untilSilent(ctx)
+				if wait <= 0 {
 					return c, "it has sent nothing for " + d.config.Election.String()
 				}
 			}

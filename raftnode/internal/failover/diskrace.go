@@ -62,7 +62,8 @@ func (r diskRace) run(ctx context.Context) (faster []string, took time.Duration)
 			if server == r.leader {
 				return nil, 0
 			}
-			if faster = append(faster, server); len(faster) == majority(1+len(r.followers)) {
+			faster = append(faster, server)
+			if len(faster) == majority(1+len(r.followers)) {
 				took = time.Since(begin)
 				lost = time.After(max(r.least, slowFactor*took) - took)
 			}

@@ -27,7 +27,8 @@ func NewWriteTimer(election time.Duration) *WriteTimer {
 func (w *WriteTimer) Begin(now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.began = now; now.Sub(w.totalEnds) > w.gapMax {
+	w.began = now
+	if now.Sub(w.totalEnds) > w.gapMax {
 		w.total = 0
 	}
 }
@@ -36,7 +37,8 @@ func (w *WriteTimer) Begin(now time.Time) {
 func (w *WriteTimer) End(now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.last, w.began = now.Sub(w.began), (time.Time{}); w.last >= w.slow {
+	w.last, w.began = now.Sub(w.began), (time.Time{})
+	if w.last >= w.slow {
 		w.total, w.totalEnds = w.total+w.last, now
 	}
 }

@@ -14,9 +14,9 @@ type call struct {
 	priority priority
 
 	mu        sync.Mutex
-	remaining int
-	outcomes  []Outcome
-	finished  []bool
+	remaining int       // commands without an outcome
+	outcomes  []Outcome // by command
+	finished  []bool    // by command: its outcome is set
 }
 
 func newCall(n int) *call {
@@ -33,7 +33,8 @@ func (c *call) finish(at int, o Outcome) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.outcomes[at], c.finished[at] = o, true
-	if c.remaining--; c.remaining == 0 {
+	c.remaining--
+	if c.remaining == 0 {
 		close(c.done)
 	}
 }

@@ -94,25 +94,25 @@ type Group struct {
 	config  Config
 	raft    *raft.Raft
 	trans   *rafttransport.Transport
-	machine *machine
-	batcher *batcher
-	leader  *leadershipMonitor
+	machine *machine           // applies entries and publishes views
+	batcher *batcher           // combines proposals into log entries
+	leader  *leadershipMonitor // begins and ends tenures
 
-	failover *Failover
-	terms    *termFeed
+	failover *Failover // replaces a leader that has failed or is slow
+	terms    *termFeed // announces committed terms
 
-	ctx      context.Context
+	ctx      context.Context // canceled when the group closes
 	cancel   context.CancelFunc
-	tasks    sync.WaitGroup
-	once     sync.Once
-	closeErr error
+	tasks    sync.WaitGroup // the goroutines that Close waits for
+	once     sync.Once      // closes the group
+	closeErr error          // the result of Close
 
-	transfers transferGuard
+	transfers transferGuard // tracks leadership transfers
 
-	lease         atomic.Pointer[ReadLease]
-	staleness     stalenessTracker
-	newestRemoval atomic.Uint64
-	removals      chan struct{}
+	lease         atomic.Pointer[ReadLease] // this server's latest read lease, or nil
+	staleness     stalenessTracker          // bounds the age of views
+	newestRemoval atomic.Uint64             // index of the newest published removal
+	removals      chan struct{}             // signals that newestRemoval has risen
 }
 
 // Open starts Raft. It bootstraps the group if c.BootstrapServers is set and the log is empty, and

@@ -22,18 +22,18 @@ import (
 type machine struct {
 	fsm    *fsm.Machine // used only on Raft's FSM goroutine
 	broken bool         // an entry could not be applied, so no later one is
-	stop   func(error)
-	level  uint32 // the highest feature level that this server supports
-	timed  bool   // responses carry timestamps for tracing
+	stop   func(error)  // stops the server
+	level  uint32       // the highest feature level that this server supports
+	timed  bool         // responses carry timestamps for tracing
 
-	view      atomic.Pointer[snapshot.View]
-	waiters   waiters
-	feed      atomic.Pointer[Feed]
-	onRemoval func(index uint64) // called with the newest removal of each published view
-	events    events.Ring
-	applied   atomic.Uint64 // number of commands
+	view      atomic.Pointer[snapshot.View] // the newest published view
+	waiters   waiters                       // calls that wait for a view
+	feed      atomic.Pointer[Feed]          // receives the changes for the leader's driver
+	onRemoval func(index uint64)            // called with the newest removal of each published view
+	events    events.Ring                   // recent events, for watches and histories
+	applied   atomic.Uint64                 // number of commands
 
-	horizon  replayHorizon
+	horizon  replayHorizon     // tells replayed entries from new ones
 	onMember func(MemberEvent) // may be nil
 }
 

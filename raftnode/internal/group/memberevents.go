@@ -45,7 +45,8 @@ func reportMembers(out *fsm.Output, v *snapshot.View, report func(MemberEvent)) 
 			report(MemberEvent{Type: MemberJoined, Index: out.Index, Name: c.Member.ID, Member: c.Member})
 		case c.Type == fsm.MemberEnded:
 			e := MemberEvent{Type: MemberExpired, Index: out.Index, Name: c.Member.ID, Member: c.Member}
-			if e.Placements = v.Owned(c.Member.Incarnation); c.Member.State == placement.MemberLeft {
+			e.Placements = v.Owned(c.Member.Incarnation)
+			if c.Member.State == placement.MemberLeft {
 				e.Type = MemberLeft
 			}
 			report(e)

@@ -22,15 +22,15 @@ type Tenure struct {
 	// Term is the tenure's Raft term, and Start is the log index of its Start entry.
 	Term, Start uint64
 
-	ctx    context.Context
+	ctx    context.Context // canceled when the tenure ends
 	cancel context.CancelCauseFunc
-	now    func() lease.Instant
+	now    func() lease.Instant // reads the lease clock
 
-	mu        sync.Mutex
+	mu        sync.Mutex    // guards the fields below
 	last      lease.Instant // the latest clock reading
-	lease     *lease.Tenure
+	lease     *lease.Tenure // the read leases that were granted, and the barrier
 	pace      *lease.Pace
-	wallClock replicatedTime
+	wallClock replicatedTime // the time that entries carry
 
 	newestRemoval uint64 // index of the newest published removal
 }
@@ -217,7 +217,8 @@ func (l *leadershipMonitor) run(ctx context.Context) {
 				l.end(t, errTenureEnded)
 			}
 		case <-retry:
-			if leading = l.group.raft.State() == raft.Leader; leading {
+			leading = l.group.raft.State() == raft.Leader
+			if leading {
 				l.begin(ctx)
 			}
 		case <-ctx.Done():

@@ -75,7 +75,8 @@ func (b *batch) recordTraces(future raft.ApplyFuture, err error) {
 		if j == nil || j == last { // the commands of a call are adjacent
 			continue
 		}
-		if last = j; l.dequeued.IsZero() {
+		last = j
+		if l.dequeued.IsZero() {
 			l = b.trace(future, err)
 		}
 		j.add(l)
@@ -97,7 +98,8 @@ func (b *batch) trace(future raft.ApplyFuture, err error) batchTrace {
 func (j *proposalTrace) add(l batchTrace) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.count++; len(j.batches) < batchTracesMax {
+	j.count++
+	if len(j.batches) < batchTracesMax {
 		j.batches = append(j.batches, l)
 	}
 }

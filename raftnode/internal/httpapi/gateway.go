@@ -157,7 +157,8 @@ func writeError(ctx context.Context, mux *runtime.ServeMux, m runtime.Marshaler,
 		err = apiv1.Status(apiv1.ReasonInvalidArgument, status.Convert(err).Message(), nil, 0).Err()
 	}
 	setErrorHeaders(w.Header(), err)
-	if err = apimsg.FitError(err); form != nil {
+	err = apimsg.FitError(err)
+	if form != nil {
 		err = &runtime.HTTPStatusError{HTTPStatus: form.HTTPStatus, Err: err}
 	}
 	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)

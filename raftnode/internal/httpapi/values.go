@@ -57,10 +57,12 @@ func fieldAt(m protoreflect.MessageDescriptor, path string) (field protoreflect.
 		if m == nil {
 			return nil
 		}
-		if field = fieldNamed(m, name); field == nil {
+		field = fieldNamed(m, name)
+		if field == nil {
 			return nil
 		}
-		if m = field.Message(); field.Cardinality() == protoreflect.Repeated || isDuration(field) {
+		m = field.Message()
+		if field.Cardinality() == protoreflect.Repeated || isDuration(field) {
 			m = nil
 		}
 	}

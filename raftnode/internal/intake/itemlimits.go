@@ -115,7 +115,8 @@ func (s *itemScanner) count(field protoreflect.FieldDescriptor, wireType protowi
 	case kind == protoreflect.MessageKind:
 		s.bytes += messageItemBytes
 	case kind != protoreflect.StringKind && wireType == protowire.BytesType:
-		if c.runs++; c.runs > packedRunsMax {
+		c.runs++
+		if c.runs > packedRunsMax {
 			return apimsg.Invalid("%s is encoded in more than %d parts", field.Name(), packedRunsMax)
 		}
 		n = packedVarints(value)
@@ -184,7 +185,8 @@ func mapKey(entry []byte) (key []byte) {
 		if n < 0 {
 			break
 		}
-		if entry = entry[n:]; number == 1 && wireType == protowire.BytesType {
+		entry = entry[n:]
+		if number == 1 && wireType == protowire.BytesType {
 			key = value
 		}
 	}

@@ -79,7 +79,8 @@ func (r *Reservation) Release() {
 	m := r.memory
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.held[r.client] -= r.bytes; m.held[r.client] == 0 {
+	m.held[r.client] -= r.bytes
+	if m.held[r.client] == 0 {
 		delete(m.held, r.client)
 	}
 	m.used, r.bytes = m.used-r.bytes, 0

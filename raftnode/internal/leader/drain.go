@@ -201,7 +201,8 @@ func (r *drainer) nextEvictions(v *snapshot.View, now lease.Instant, stoppingOn 
 		}
 		return true
 	})
-	if r.cursor = next; complete {
+	r.cursor = next
+	if complete {
 		r.cursor = 0 // the next step starts over
 	}
 	return list

@@ -34,11 +34,11 @@ type keeper struct {
 
 	config   *Config
 	outages  *outageDetector
-	cursor   string // the last identity that was checked; empty at the start of a pass
-	attempts map[placement.Identity]keepAttempt
-	starting []placement.Identity // placed by the keeper, and not known to have settled or failed
-	windows  map[keepLane]*keepWindow
-	notices  map[placement.Identity]keepNotice
+	cursor   string                             // the last identity that was checked; empty at the start of a pass
+	attempts map[placement.Identity]keepAttempt // the latest attempts to place each identity
+	starting []placement.Identity               // placed by the keeper, and not known to have settled or failed
+	windows  map[keepLane]*keepWindow           // how many identities may be starting at once
+	notices  map[placement.Identity]keepNotice  // what was logged about each identity
 }
 
 func newKeeper(c *Config, outages *outageDetector) *keeper {
@@ -99,7 +99,8 @@ func (k *keeper) step(v *snapshot.View, now lease.Instant) (place, older []place
 		}
 	}
 	place = k.begin(v, now)
-	if k.cursor = cursor; cursor == "" {
+	k.cursor = cursor
+	if cursor == "" {
 		k.endPass(v, now)
 	}
 	return place, older

@@ -31,7 +31,8 @@ func (w *keepWindow) finish(settled, alone bool, took, timeout time.Duration) {
 	}
 	// Identities differ in size. If one is slow although so few are starting, a queue is not the cause.
 	// That does not hold after a timeout, because the abandoned load may still be in the queue.
-	if w.timedOut = w.timedOut || took >= timeout; w.timedOut {
+	w.timedOut = w.timedOut || took >= timeout
+	if w.timedOut {
 		w.unqueued = 0
 	} else if settled && alone {
 		w.unqueued = max(w.unqueued, took)

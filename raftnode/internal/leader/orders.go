@@ -207,7 +207,8 @@ func (d *Driver) DescribeQueues(inc placement.Incarnation, limits map[string]uin
 		return
 	}
 	m := d.mu.orders.member(inc)
-	if m.reportsStarts = reportsStarts; len(m.limits) > 0 || len(limits) == 0 {
+	m.reportsStarts = reportsStarts
+	if len(m.limits) > 0 || len(limits) == 0 {
 		return
 	}
 	// A new leader has orders for the member before the member has reconnected.

@@ -85,7 +85,8 @@ func (k *kindOutage) observe(livenessOf func(placement.Incarnation) liveness) (b
 	for _, inc := range k.witnesses {
 		l := livenessOf(inc)
 		k.expired = k.expired || l == expiring
-		if best = max(best, l); best == responding {
+		best = max(best, l)
+		if best == responding {
 			break
 		}
 	}

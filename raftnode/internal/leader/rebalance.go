@@ -24,14 +24,14 @@ const (
 type Rebalancer struct {
 	config    *Config
 	group     Proposer
-	connected func(placement.Incarnation) bool
+	connected func(placement.Incarnation) bool // reports whether a member has a stream
 
-	running atomic.Bool  // a step is in progress
-	next    atomic.Int64 // earliest lease.Instant of the next step
-	status  atomic.Pointer[rebalance.Status]
+	running atomic.Bool                      // a step is in progress
+	next    atomic.Int64                     // earliest lease.Instant of the next step
+	status  atomic.Pointer[rebalance.Status] // as of the latest step; nil before the first
 
-	mu       sync.Mutex // guards balancer; may be held while acquiring the driver's mutex
-	balancer *rebalance.Balancer
+	mu       sync.Mutex          // guards balancer; may be held while acquiring the driver's mutex
+	balancer *rebalance.Balancer // created on first use
 
 	reportsMu sync.Mutex
 	// reports holds the figures since the last step.

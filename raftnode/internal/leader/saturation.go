@@ -99,7 +99,8 @@ func (q *activationQueue) backlogs(now lease.Instant) iter.Seq2[string, Backlog]
 				b = Backlog{each: q.timePerActivation(now), limit: q.limit, length: new(atomic.Int64)}
 				b.Add(q.orders.Len() - q.limit)
 			}
-			if kind = o.Identity.Kind; !yield(kind, b) {
+			kind = o.Identity.Kind
+			if !yield(kind, b) {
 				return
 			}
 		}

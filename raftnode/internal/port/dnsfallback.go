@@ -67,7 +67,8 @@ func (f *dnsFallback) dial(ctx context.Context, network Network, kind Kind, addr
 		c, err := network.Dial(ctx, address)
 		_, unresolved := errors.AsType[*net.DNSError](err)
 		f.setUnresolved(address, unresolved)
-		if endpoint, use = f.pinned(address); kind == KindHello || !use || !unresolved || ctx.Err() != nil {
+		endpoint, use = f.pinned(address)
+		if kind == KindHello || !use || !unresolved || ctx.Err() != nil {
 			return c, err
 		}
 	}

@@ -63,7 +63,8 @@ func (b *logRetention) compactionLimit(last uint64, compactionsMax int) uint64 {
 	}
 	last--
 	for id, s := range b.peers {
-		if s.compactions++; s.compactions > compactionsMax || !isServer(r, id) {
+		s.compactions++
+		if s.compactions > compactionsMax || !isServer(r, id) {
 			delete(b.peers, id)
 		} else {
 			last = min(last, s.index-1)

@@ -93,7 +93,8 @@ func (b *Balancer) observeAll(in *Input) *fsm.Balance {
 	}
 	b.series = nil
 	for _, k := range b.kinds {
-		if b.observe(in, balance, k); k.round != nil {
+		b.observe(in, balance, k)
+		if k.round != nil {
 			b.series = balance
 		}
 	}
@@ -120,7 +121,8 @@ func (b *Balancer) startMoves(in *Input, balance *fsm.Balance) (commands []fsm.B
 	for seen, searches := 0, 0; seen < len(b.kinds) && searches < searchesMax && len(commands) < budget; seen++ {
 		b.turn %= len(b.kinds)
 		k := b.kinds[b.turn]
-		if b.turn++; k.round == nil {
+		b.turn++
+		if k.round == nil {
 			continue
 		}
 		slots := b.freeSlots(k)

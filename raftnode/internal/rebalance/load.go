@@ -69,7 +69,8 @@ func (f figures) add(r Report) bool {
 func (f figures) dropBefore(t lease.Instant) {
 	for inc, h := range f { // any order: each is handled alone
 		h.reports = slices.DeleteFunc(h.reports, func(r Report) bool { return r.At < t })
-		if h.ignored = h.ignored && h.ignoredAt >= t; !h.ignored && len(h.reports) == 0 {
+		h.ignored = h.ignored && h.ignoredAt >= t
+		if !h.ignored && len(h.reports) == 0 {
 			delete(f, inc)
 		}
 	}

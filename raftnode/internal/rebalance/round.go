@@ -46,7 +46,8 @@ func (b *Balancer) nextMoves(in *Input, balance *fsm.Balance, k *kind, n int) []
 	// Oldest first: an identity that has just moved, perhaps a hot one, is the last to move again.
 	slices.SortFunc(movable, func(a, b placement.OwnedIdentity) int { return cmp.Compare(a.Epoch, b.Epoch) })
 	moves := balance.Plan(name, b.roundTolerance(), movable, n)
-	if r.left -= len(moves); len(moves) > 0 {
+	r.left -= len(moves)
+	if len(moves) > 0 {
 		r.idleSweeps = 0
 	}
 	return moves
@@ -71,7 +72,8 @@ func (r *round) search(in *Input, k *kind, n int) (found []placement.OwnedIdenti
 	}
 	filter := snapshot.Filter{Kind: k.status.Name, Phase: placement.Settled}
 	var done bool
-	if r.cursor, done = in.View.Scan(filter, r.cursor, scanMax, take); done {
+	r.cursor, done = in.View.Scan(filter, r.cursor, scanMax, take)
+	if done {
 		r.idleSweeps++
 		r.cursor, _ = in.View.Scan(filter, 0, scanMax, take)
 	}

@@ -76,7 +76,8 @@ func (g *Guard) watch(what string) (finish func()) {
 	stalled := func() bool {
 		mu.Lock()
 		defer mu.Unlock()
-		if checks++; !finished && checks < stallChecks {
+		checks++
+		if !finished && checks < stallChecks {
 			timer.Reset(g.stall / stallChecks)
 			return false
 		}

@@ -47,7 +47,8 @@ func decodeEntries(b []byte) (logs []*raft.Log, ok bool) {
 			l.AppendedAt = time.Unix(0, at)
 		}
 		data, extra := uint64(binary.LittleEndian.Uint32(b[24:])), uint64(binary.LittleEndian.Uint32(b[28:]))
-		if b = b[entryBytes:]; data+extra > uint64(len(b)) {
+		b = b[entryBytes:]
+		if data+extra > uint64(len(b)) {
 			return nil, false
 		}
 		l.Data, l.Extensions, b = b[:data:data], b[data:data+extra:data+extra], b[data+extra:]

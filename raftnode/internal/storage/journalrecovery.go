@@ -57,7 +57,8 @@ func (j *journal) recover() error {
 		}
 		end := uint64(0)
 		for _, l := range logs {
-			if end = l.Index; l.Index <= last {
+			end = l.Index
+			if l.Index <= last {
 				continue
 			}
 			if last != 0 && l.Index != last+1 {

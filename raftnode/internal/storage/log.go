@@ -130,7 +130,8 @@ func (l *Log) get(index uint64, log *raft.Log) error {
 		return &CorruptError{Path: l.path, What: fmt.Sprintf("entry %d has no checksum", index)}
 	}
 	want := binary.LittleEndian.Uint32(log.Extensions[n:])
-	if log.Extensions = log.Extensions[:n:n]; n == 0 {
+	log.Extensions = log.Extensions[:n:n]
+	if n == 0 {
 		log.Extensions = nil
 	}
 	if log.Index != index || checksum(log) != want {

@@ -98,7 +98,8 @@ func (s *VoteStore) Set(key, value []byte) error {
 	if err != nil {
 		return err
 	}
-	if s.state = next; string(key) == voteCand {
+	s.state = next
+	if string(key) == voteCand {
 		s.pending = nil
 	}
 	return nil

@@ -95,7 +95,8 @@ func (e *endedMemberCache) get(ring *events.Ring, at events.Reading, index uint6
 		x.byOwner = sync.OnceValue(func() map[placement.Incarnation][]ownedPlacement { return endedPlacementsByOwner(v) })
 	}
 	x.expiry = time.AfterFunc(endedCacheTTL, func() { e.drop(x) })
-	if e.list = append(e.list, x); len(e.list) > events.ViewsMax {
+	e.list = append(e.list, x)
+	if len(e.list) > events.ViewsMax {
 		e.list[0].expiry.Stop() // the timer would keep the entry in memory
 		e.list = slices.Delete(e.list, 0, 1)
 	}

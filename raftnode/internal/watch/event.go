@@ -31,7 +31,8 @@ var memberTypes = map[placement.MemberState]apiv1.Event_Type{
 func watchTypesOf(e *events.Event) (first, second apiv1.Event_Type) {
 	switch e.Type {
 	case events.Placed:
-		if first = apiv1.Event_PLACED; e.Reason == placement.ReasonMoved {
+		first = apiv1.Event_PLACED
+		if e.Reason == placement.ReasonMoved {
 			first = apiv1.Event_MOVED
 		}
 		if e.Now == placement.Settled {

@@ -36,7 +36,8 @@ func (w *watcher) reset(ctx context.Context, why apiv1.WatchReset_Why) error {
 			return err
 		}
 		var ok bool
-		if w.at, ok = w.ring.After(w.index); complete && ok {
+		w.at, ok = w.ring.After(w.index)
+		if complete && ok {
 			return w.mark()
 		}
 		why = apiv1.WatchReset_BEHIND
@@ -53,7 +54,8 @@ func (w *watcher) sendState(p *watchPin, why apiv1.WatchReset_Why) (complete boo
 		if v == nil {
 			return false, nil
 		}
-		if w.index = v.Index; begins {
+		w.index = v.Index
+		if begins {
 			m.Reset_ = &apiv1.WatchReset{Why: why, Index: v.Index}
 		}
 		m.Records = s.page(v)
@@ -144,7 +146,8 @@ func (s *stateScan) placements(v *snapshot.View) (complete bool) {
 func (s *stateScan) members(v *snapshot.View) (complete bool) {
 	n := snapshot.Cursor(0)
 	for m, load := range v.Members() {
-		if n++; n <= s.cursor || s.filter.member != "" && m.ID != s.filter.member {
+		n++
+		if n <= s.cursor || s.filter.member != "" && m.ID != s.filter.member {
 			continue
 		}
 		if s.full() {
@@ -213,7 +216,8 @@ func (s *stateScan) locks(v *snapshot.View) (complete bool) {
 		}
 		n := snapshot.Cursor(0)
 		for c, held := range l.Claims() {
-			if n++; n <= s.cursor {
+			n++
+			if n <= s.cursor {
 				continue
 			}
 			if s.full() {

@@ -83,7 +83,8 @@ func (s *watchViews) tryPin(ring *events.Ring, current *snapshot.View, oldest ui
 	}
 	if len(s.list) >= watchViewsMax {
 		idlest := slices.MinFunc(s.list, func(a, b *watchPin) int { return a.active.Compare(b.active) })
-		if wait = pinTTL; evict {
+		wait = pinTTL
+		if evict {
 			wait = stallTimeout - time.Since(idlest.active)
 		}
 		if wait > 0 {
@@ -127,7 +128,8 @@ func (p *watchPin) touchLocked() {
 func (p *watchPin) release() {
 	p.views.mu.Lock()
 	defer p.views.mu.Unlock()
-	if p.readers--; p.readers == 0 {
+	p.readers--
+	if p.readers == 0 {
 		p.dropLocked()
 	}
 }

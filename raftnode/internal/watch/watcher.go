@@ -216,7 +216,8 @@ func (w *watcher) emitCompleted(completed *events.Event) error {
 				return err
 			}
 		}
-		if at += events.Reading(n); n == 0 {
+		at += events.Reading(n)
+		if n == 0 {
 			return nil
 		}
 	}

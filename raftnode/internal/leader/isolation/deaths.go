@@ -162,7 +162,8 @@ func (d *Deaths) Separate(v *snapshot.View, id placement.Identity, e placement.E
 		return 0, false
 	}
 	x, owner := s.separation, v.Incarnation(e.Owner)
-	if s.separation = nil; owner == nil || !x.anywhere && owner.ID != s.member {
+	s.separation = nil
+	if owner == nil || !x.anywhere && owner.ID != s.member {
 		return 0, false
 	}
 	if e.Attempt == 0 && hasNextCandidate(v, id, owner) {

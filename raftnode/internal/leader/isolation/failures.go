@@ -33,12 +33,14 @@ func (f *FailureCounter) Observe(c *fsm.Change) {
 	}
 	s := f.kinds[c.Identity.Kind]
 	if s == nil {
-		if s = new(FailureSummary); f.kinds == nil {
+		s = new(FailureSummary)
+		if f.kinds == nil {
 			f.kinds = map[string]*FailureSummary{}
 		}
 		f.kinds[strings.Clone(c.Identity.Kind)] = s
 	}
-	if s.Count++; s.Count == 1 {
+	s.Count++
+	if s.Count == 1 {
 		s.Identity, s.Failure = c.Identity, c.Failed.String()
 		if c.Former != nil {
 			s.Member = c.Former.ID

@@ -152,7 +152,8 @@ func (t *Timer) LeaveSession(ctx context.Context, id placement.SessionID, mayRet
 func (t *Timer) abandon(id placement.SessionID, mayRetry bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.joined[id]--; t.joined[id] > 0 {
+	t.joined[id]--
+	if t.joined[id] > 0 {
 		return false
 	}
 	delete(t.joined, id)
