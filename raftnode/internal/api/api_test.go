@@ -27,7 +27,7 @@ func reasonOf(err error) apiv1.Reason {
 }
 
 // A rejected retry has an unknown outcome, because an earlier attempt may have placed the identity.
-func TestPlacing_RefusedWhenMadeAgain_OutcomeIsUnknown(t *testing.T) {
+func TestPlace_RejectedRetryIsUnknown(t *testing.T) {
 	for _, err := range []error{context.DeadlineExceeded, group.ErrQueueFull, group.ErrNotLeader} {
 		first, again := placeOp{}, placeOp{command: fsm.Command{Again: true}}
 		if r := reasonOf(first.handleResult(fsm.Result{}, err)); r == apiv1.ReasonOutcomeUnknown {
@@ -56,7 +56,7 @@ func (f *follower) ReadView(ctx context.Context) (*snapshot.View, error) {
 }
 
 // A server without a cluster reports that before the caller's deadline.
-func TestServer_NoCluster_SaysSoInTime(t *testing.T) {
+func TestServer_NoClusterFailsBeforeDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(&follower{}, nil)
 		handle := func(ctx context.Context, req any) (any, error) { return s.Place(ctx, req.(*apiv1.PlaceRequest)) }
@@ -87,7 +87,7 @@ func TestServer_NoCluster_SaysSoInTime(t *testing.T) {
 	})
 }
 
-func TestUnaryPeer_KnowsWhoForwarded(t *testing.T) {
+func TestUnaryPeer_RecordsForwarder(t *testing.T) {
 	s := New(&follower{}, nil)
 	ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(serving.ForwardedHeader, "s2"))
 	got := ""
@@ -104,7 +104,7 @@ func TestUnaryPeer_KnowsWhoForwarded(t *testing.T) {
 }
 
 // Only the settled phase yields no error.
-func TestSettled_EveryPhase(t *testing.T) {
+func TestRequireSettled_EveryPhase(t *testing.T) {
 	id, owner := placement.Identity{Kind: "file", Key: "a"}, &placement.Member{ID: "m1"}
 	s := New(&follower{}, nil)
 	for phase, want := range map[placement.Phase]apiv1.Reason{

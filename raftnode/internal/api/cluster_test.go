@@ -9,7 +9,7 @@ import (
 
 // A leader that does not know yet that it was deposed reports its own term, not the later one that
 // Raft has seen.
-func TestLeading_RaftKnowsALaterTerm_TermIsTheTenures(t *testing.T) {
+func TestServerStatus_ReportsTermOfTenure(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		role   apiv1.Role_Name

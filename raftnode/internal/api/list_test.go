@@ -77,7 +77,7 @@ func all(t *testing.T, s *Server, req *apiv1.ListRequest) (keys []string, pages 
 }
 
 // Each call scans a bounded number of records, so a selective filter takes several pages.
-func TestList_FewAreWanted_EachCallIsBounded(t *testing.T) {
+func TestList_ScanIsBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -107,7 +107,7 @@ func TestList_FewAreWanted_EachCallIsBounded(t *testing.T) {
 	}
 }
 
-func TestList_CountMore_SaysHowMany(t *testing.T) {
+func TestList_CountsRemainder(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -128,7 +128,7 @@ func TestList_CountMore_SaysHowMany(t *testing.T) {
 
 // All pages show the index of the first page, despite later writes. Once that view has expired, the
 // error reports it.
-func TestList_StateMovesOn_PagesStay(t *testing.T) {
+func TestList_PagesShareOneView(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := listed(t, 300)
 		h := &holder{view: e.Publish()}
@@ -171,7 +171,7 @@ func TestList_StateMovesOn_PagesStay(t *testing.T) {
 	})
 }
 
-func TestList_BadRequests_NameTheRule(t *testing.T) {
+func TestList_InvalidRequests(t *testing.T) {
 	s := New(&holder{view: listed(t, 10).Publish()}, nil)
 	for rule, req := range map[string]*apiv1.ListRequest{
 		"phase":          {Phase: apiv1.Placement_ABSENT},

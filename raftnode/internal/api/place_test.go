@@ -16,7 +16,7 @@ import (
 
 // Exactly one request reports that it created a placement, regardless of its part in earlier
 // placements.
-func TestPlacing_Made_IsSaidToOneOfThose(t *testing.T) {
+func TestPlace_ReportsCreatorOnce(t *testing.T) {
 	done := fsm.Result{Verdict: placement.Done, Entry: placement.Entry{Epoch: 7}}
 	other := fsm.Result{Verdict: placement.Already, Entry: placement.Entry{Epoch: 9}}
 	again := fsm.Result{Verdict: placement.Done, Entry: placement.Entry{Epoch: 9}}
@@ -46,14 +46,14 @@ func TestPlacing_Made_IsSaidToOneOfThose(t *testing.T) {
 		}
 		p.next(tt.settled, 0, fakeHistory{})
 		if got := p.created(tt.settled); got != tt.want {
-			t.Errorf("%s: made is %t, want %t", tt.name, got, tt.want)
+			t.Errorf("%s: created is %t, want %t", tt.name, got, tt.want)
 		}
 	}
 }
 
 // A request does not recreate a placement that another caller ended, even if it never saw that
 // placement settled.
-func TestPlacing_Over_IsWhatWasSettledAndEnded(t *testing.T) {
+func TestPlace_FencedAfterRemoval(t *testing.T) {
 	done := fsm.Result{Verdict: placement.Done, Entry: placement.Entry{Epoch: 7}}
 	arrived := fsm.Result{Verdict: placement.Already, Entry: placement.Entry{Epoch: 7}}
 	for _, tt := range []struct {
@@ -72,7 +72,7 @@ func TestPlacing_Over_IsWhatWasSettledAndEnded(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := p.next(placement.Entry{}, 20, fakeHistory{lived: tt.lived}) == stepFenced; got != tt.want {
-			t.Errorf("%s: it is over: %t, want %t", tt.name, got, tt.want)
+			t.Errorf("%s: fenced is %t, want %t", tt.name, got, tt.want)
 		}
 	}
 }
@@ -80,7 +80,7 @@ func TestPlacing_Over_IsWhatWasSettledAndEnded(t *testing.T) {
 // A request that has placed nothing yet keeps its ID when it places the absent identity. Otherwise
 // a retry could place the identity again after another caller removed the first attempt's
 // placement.
-func TestPlacing_Renew_RequestIsCarriedOutOnce(t *testing.T) {
+func TestPlace_RenewsOnlyUsedRequestID(t *testing.T) {
 	done := fsm.Result{Verdict: placement.Done, Entry: placement.Entry{Epoch: 7}}
 	other := fsm.Result{Verdict: placement.Already, Entry: placement.Entry{Epoch: 9}}
 	removed := fsm.Result{Verdict: placement.Unsettled}
@@ -137,7 +137,7 @@ func crowd(t *testing.T, n int) *snapshot.View {
 
 // Thousands of callers may retry a kind whose hosts are still starting. Building their error must
 // be cheap however many members there are.
-func TestNoEligible_ManyMembers_IsSaidQuickly(t *testing.T) {
+func TestNoEligible_CheapWithManyMembers(t *testing.T) {
 	took := func(members int) time.Duration {
 		v, least := crowd(t, members), time.Hour
 		for range 50 { // take the fastest run, to exclude scheduling noise
@@ -154,7 +154,7 @@ func TestNoEligible_ManyMembers_IsSaidQuickly(t *testing.T) {
 
 // ExpireMember checks its condition on every state change, before the next entry is applied. That
 // must be cheap even with many members.
-func TestExpire_ManyMembers_WaitingCostsLittle(t *testing.T) {
+func TestExpire_CheapWithManyMembers(t *testing.T) {
 	took := func(members int) time.Duration {
 		v, least := crowd(t, members), time.Hour
 		of := []uint64{uint64(liveIncarnations(v, "m7", nil)[0])}
@@ -162,7 +162,7 @@ func TestExpire_ManyMembers_WaitingCostsLittle(t *testing.T) {
 			begin := time.Now()
 			for range 100 {
 				if len(liveIncarnations(v, "m7", of)) != 1 || lastEndIndex(v, "m7", of) != 0 || len(liveIncarnations(v, "m8", of)) != 0 {
-					t.Fatal("it is not alive")
+					t.Fatal("want one live incarnation of m7, and none of m8")
 				}
 			}
 			least = min(least, time.Since(begin))
@@ -176,7 +176,7 @@ func TestExpire_ManyMembers_WaitingCostsLittle(t *testing.T) {
 
 // If the tenure ends while an applied Place waits for its owner, the error must not claim that
 // nothing was changed.
-func TestPlacing_TenureEndsWhileItWaits_OutcomeIsUnknown(t *testing.T) {
+func TestPlace_UnknownAfterLostLeadership(t *testing.T) {
 	done := fsm.Result{Verdict: placement.Done, Entry: placement.Entry{Epoch: 7}}
 	arrived := fsm.Result{Verdict: placement.Already, Entry: placement.Entry{Epoch: 9}}
 	removed := fsm.Result{Verdict: placement.Unsettled}

@@ -56,7 +56,7 @@ func (m *stepped) take(p *placeOp) {
 // A call's placement fails, and its first attempt stalls before it places the identity again.
 // Meanwhile the second attempt succeeds, with its own placement or another caller's, and that
 // placement is removed. The first attempt must not bring it back.
-func TestPlacing_AttemptStandsStillBeforeItPlacesAgain_RemovedStaysRemoved(t *testing.T) {
+func TestPlace_StalledAttemptKeepsRemoval(t *testing.T) {
 	for name, others := range map[string]bool{"its own": false, "somebody else's": true} {
 		m := newStepped(t)
 		call := fsm.Command{Request: snapshot.RequestID{1}, Since: 2, Body: &fsm.Place{Identity: m.id}}
@@ -69,10 +69,10 @@ func TestPlacing_AttemptStandsStillBeforeItPlacesAgain_RemovedStaysRemoved(t *te
 			other := m.do(fsm.Command{Body: &fsm.Place{Identity: m.id}})
 			settled := placement.Entry{Phase: placement.Settled, Epoch: other.Entry.Epoch}
 			if second.next(settled, m.index, &m.ring) != stepPropose {
-				t.Errorf("%s: it is answered at once", name)
+				t.Errorf("%s: the retry does not propose again", name)
 			}
 			if second.next(placement.Entry{Phase: placement.Settled, Epoch: settled.Epoch + 2}, m.index, fakeHistory{lived: true}) != stepRespond {
-				t.Errorf("%s: it would ask again when what the call has placed was settled", name)
+				t.Errorf("%s: the retry does not respond although its placement was settled", name)
 			}
 		}
 		second.renew()
@@ -90,7 +90,7 @@ func TestPlacing_AttemptStandsStillBeforeItPlacesAgain_RemovedStaysRemoved(t *te
 
 // The second attempt of a call waits for a removal and then places the identity, but its response
 // is lost. The third attempt must report that the call created the placement.
-func TestPlacing_RemovalWasInTheWayOfALaterAttempt_NextOneSaysCreated(t *testing.T) {
+func TestPlace_RetryAfterRemovalReportsCreated(t *testing.T) {
 	m := newStepped(t)
 	id, inc, do, take := m.id, m.member, m.do, m.take
 	old := do(fsm.Command{Body: &fsm.Place{Identity: id}}).Entry.Epoch
@@ -105,7 +105,7 @@ func TestPlacing_RemovalWasInTheWayOfALaterAttempt_NextOneSaysCreated(t *testing
 	do(fsm.Command{Body: &fsm.Confirm{Identity: id, Incarnation: inc, Epoch: second.epoch}})
 	take(third)
 	if e, _ := m.Publish().Lookup(id); third.next(e, m.index, &m.ring) != stepPropose {
-		t.Fatal("it believes the answer that is remembered")
+		t.Fatal("the third attempt does not propose again after a replayed result")
 	}
 	third.renew()
 	take(third)
@@ -118,7 +118,7 @@ func TestPlacing_RemovalWasInTheWayOfALaterAttempt_NextOneSaysCreated(t *testing
 
 // A Move finds the identity absent and stalls before it proposes its Place. Meanwhile another
 // caller places the identity, and that placement is removed. The Move must not bring it back.
-func TestMoving_StandsStill_RemovedStaysRemoved(t *testing.T) {
+func TestMove_StalledCallKeepsRemoval(t *testing.T) {
 	complete := func(m *stepped) {
 		m.barrier = m.index
 		m.do(fsm.Command{Body: &fsm.Drain{Incarnation: m.member, Off: true}}) // any entry carries the barrier
@@ -159,13 +159,13 @@ func TestMoving_StandsStill_RemovedStaysRemoved(t *testing.T) {
 			f(m, x)
 		}
 		if e, _ := m.Publish().Lookup(m.id); e.Phase != placement.Absent {
-			t.Fatalf("%s: it is %v when the Move looks", name, e.Phase)
+			t.Fatalf("%s: got phase %v before the late Place, want absent", name, e.Phase)
 		}
 		late := x.placeCommand()
 		owned(m)
 		m.do(fsm.Command{Body: late})
 		if e, _ := m.Publish().Lookup(m.id); e.Phase != placement.Absent {
-			t.Errorf("%s: it is %v again", name, e.Phase)
+			t.Errorf("%s: got phase %v after the late Place, want absent", name, e.Phase)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/berth/berth/snapshot"
 )
 
-func TestExports_ReadToTheEnd_IsTheState(t *testing.T) {
+func TestExport_EncodesState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := make(exportSlots, 1)
 		x <- struct{}{}
@@ -25,13 +25,13 @@ func TestExports_ReadToTheEnd_IsTheState(t *testing.T) {
 		}
 		synctest.Wait()
 		if len(x) != 0 {
-			t.Error("his place is taken still")
+			t.Errorf("got %d slots in use after a full read, want 0", len(x))
 		}
 	})
 }
 
 // Neither a stalled reader nor a closed one retains its view.
-func TestExports_NotRead_IsGivenUp(t *testing.T) {
+func TestExport_ReleasesIdleReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := make(exportSlots, 2)
 		x <- struct{}{}
@@ -39,24 +39,24 @@ func TestExports_NotRead_IsGivenUp(t *testing.T) {
 		idle, gone := x.encode(snapshot.Empty()), x.encode(snapshot.Empty())
 		_ = gone.Close()
 		if synctest.Wait(); len(x) != 1 {
-			t.Errorf("one went away, and %d places are taken", len(x))
+			t.Errorf("got %d slots in use after a close, want 1", len(x))
 		}
 		time.Sleep(exportIdleTimeout + time.Second)
 		if len(x) != 0 {
-			t.Error("the place of one who does not read is taken still")
+			t.Errorf("got %d slots in use after the idle timeout, want 0", len(x))
 		}
 		if _, err := io.ReadAll(idle); reasonOf(err) != apiv1.ReasonOverloaded {
-			t.Errorf("one who comes back is told %v", err)
+			t.Errorf("read after the timeout: got %v, want OVERLOADED", err)
 		}
 	})
 }
 
-func TestServer_Export_TooMany_IsRefused(t *testing.T) {
+func TestExport_RefusesTooMany(t *testing.T) {
 	s := New(nil, nil)
 	for range exportsMax {
 		s.exports <- struct{}{}
 	}
 	if _, err := s.Export(context.Background()); reasonOf(err) != apiv1.ReasonOverloaded || errors.Is(err, errExportIdle) {
-		t.Errorf("one too many is told %v", err)
+		t.Errorf("export past the limit: got %v, want OVERLOADED", err)
 	}
 }

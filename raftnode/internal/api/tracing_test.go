@@ -21,7 +21,7 @@ func (h *leaseholder) CountLookup(serving.Path) {}
 // lookupAllocations is how many allocations an untraced lookup under a read lease needs.
 const lookupAllocations = 5
 
-func TestLookup_NotTraced_AllocatesNothingMore(t *testing.T) {
+func TestLookup_UntracedAllocations(t *testing.T) {
 	s := New(&leaseholder{holder{view: listed(t, 100).Publish()}}, nil)
 	req := &apiv1.LookupRequest{Kind: "cart", Key: "k1"}
 	got := testing.AllocsPerRun(1000, func() {
@@ -30,6 +30,6 @@ func TestLookup_NotTraced_AllocatesNothingMore(t *testing.T) {
 		}
 	})
 	if got > lookupAllocations {
-		t.Errorf("a look-up allocates %v times, and did %v times before", got, lookupAllocations)
+		t.Errorf("got %v allocations, want at most %v", got, lookupAllocations)
 	}
 }

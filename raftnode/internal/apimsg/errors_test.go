@@ -17,7 +17,7 @@ import (
 )
 
 // The three outcomes of a proposal map to distinct errors.
-func TestOutcomeError_UnknownIsUnknown_AndNothingElseIs(t *testing.T) {
+func TestOutcomeError_Reasons(t *testing.T) {
 	for _, tt := range []struct {
 		err  error
 		want apiv1.Reason

@@ -11,7 +11,7 @@ import (
 
 // The list has voters first, omits servers without an address or outside the configuration, and is
 // bounded.
-func TestServersMessage_VotersFirst_AtMostSoMany(t *testing.T) {
+func TestServers_OrderAndLimit(t *testing.T) {
 	e := snapshot.NewEditor(snapshot.Empty())
 	var servers []group.Server
 	for i := range 30 {

@@ -21,7 +21,7 @@ import (
 
 // A write gets a request ID before its first attempt and keeps it for retries. An unknown outcome
 // stays unknown unless the state machine returns the request's result.
-func TestLeaderCall_Attempts(t *testing.T) {
+func TestCall_Retries(t *testing.T) {
 	unknown := apimsg.Errorf(apiv1.ReasonOutcomeUnknown, nil, "x")
 	noLeader := apimsg.OutcomeError(group.ErrNotLeader)
 	for _, tt := range []struct {
@@ -77,7 +77,7 @@ func TestLeaderCall_Attempts(t *testing.T) {
 
 // A transport error means an unknown outcome for a write that was sent. For an unsent write or a
 // read, it means that nothing was changed.
-func TestLeaderCall_LeaderDoesNotAnswer(t *testing.T) {
+func TestCall_TransportErrors(t *testing.T) {
 	for _, code := range []codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.Canceled} {
 		way := status.Error(code, "x")
 		change, question := &Call{IsWrite: true}, &Call{}

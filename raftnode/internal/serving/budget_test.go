@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestBudget_LeavesTimeForTheAnswer(t *testing.T) {
+func TestBudget_ReservesMargin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, tt := range []struct{ given, want time.Duration }{
 			{0, budgetDefault}, {10 * time.Second, 10*time.Second - BudgetMargin}, {time.Hour, BudgetMax - BudgetMargin},
