@@ -299,7 +299,7 @@ soak: build ## repeat the fault scenarios on real clusters for HOURS hours, with
 
 faults: ## run SEEDS (default 200) new simulation seeds, then process and network faults: a few minutes, root, Linux
 	@$(call both,$(AGAIN) --no-print-directory sim SEEDS=$(or $(SEEDS),200) UNTIL=12s,\
-		$(GO) test -count=1 -tags system -v -run '^(TestRun_Processes_KilledAndStopped_Passes|TestRun_Hosts_CutOff_Passes)$$' ./jepsen-lite/runner)
+		$(GO) test -count=1 -tags system -v -run '^(TestRun_ProcessFaults|TestRun_Partition)$$' ./jepsen-lite/runner)
 
 # Each mutant starts with the simulation seed that detected it last time. A full run updates the file.
 MUTANT_SEEDS := jepsen-lite/mutants/seeds.json

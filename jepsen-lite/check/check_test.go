@@ -26,7 +26,7 @@ func judge(t *testing.T, w *checktest.World, events []history.Event) *Results {
 }
 
 // A run that violates a guarantee on purpose passes only if no other guarantee is violated.
-func TestRun_ExpectedToFail_NothingElseMayBeBroken(t *testing.T) {
+func TestRun_ExpectedViolationsOnly(t *testing.T) {
 	for _, x := range []struct {
 		breaks               []string
 		twoOwners, something bool
@@ -67,7 +67,7 @@ func TestRun_ExpectedToFail_NothingElseMayBeBroken(t *testing.T) {
 
 // A single ownership check during another owner's hold proves nothing, because it may have
 // succeeded long before. A second check does prove an overlap.
-func TestRun_OneLookInTheTimeOfAnother_ProvesNothing(t *testing.T) {
+func TestRun_SingleCheckIsNoOverlap(t *testing.T) {
 	for _, of := range []func(h *history.Hold){
 		func(h *history.Hold) { h.Identity = "cart/two" },
 		func(h *history.Hold) { h.Lock = "gate" },
@@ -95,7 +95,7 @@ func needsOtherWorkload(x Result) bool {
 }
 
 // Every checker accepts valid histories, with and without the log.
-func TestRun_RandomValidHistories_AllAccept(t *testing.T) {
+func TestRun_AcceptsValidHistories(t *testing.T) {
 	for seed := range uint64(24) {
 		c := checktest.Config{Seed: seed, Ops: 300 + int(seed)*10, Clients: 2 + int(seed%6), Unknown: int(seed%4) * 4, Kills: int(seed % 3)}
 		w := checktest.Make(c)

@@ -693,7 +693,7 @@ var corruptions = []struct {
 }
 
 // Each corruption of a valid history is rejected by exactly the checkers that it names.
-func TestRun_CorruptedHistory_NamedCheckersRefuse(t *testing.T) {
+func TestRun_RejectsCorruptHistories(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

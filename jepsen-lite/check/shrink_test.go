@@ -13,7 +13,7 @@ import (
 
 // A stale lookup among hundreds of operations shrinks to the three that matter: one that saw the
 // old epoch, one that saw the new one, and one that saw the old one again.
-func TestShrink_StaleLookup_ThreeOperations(t *testing.T) {
+func TestShrink_StaleLookup(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 7, Ops: 1000, Identities: 2, Clients: 6})
 	h, err := history.FromEvents(w.Events)
 	if err != nil {
@@ -56,7 +56,7 @@ func TestShrink_StaleLookup_ThreeOperations(t *testing.T) {
 
 // If two Places report creating the same epoch, the result has both, and the removal that ended the
 // epoch. This holds even if a lookup of a later epoch was invoked before the Place that created it.
-func TestShrink_OneEpochIsMadeTwice_BothPlaces(t *testing.T) {
+func TestShrink_EpochCreatedTwice(t *testing.T) {
 	events := []history.Event{{Run: &history.Run{Format: 1, Scenario: "x", Workload: []string{WorkLookup}}}}
 	add := func(op uint64, begin, end int64, f history.F, a history.Answer) {
 		a.Op = op
@@ -82,7 +82,7 @@ func TestShrink_OneEpochIsMadeTwice_BothPlaces(t *testing.T) {
 }
 
 // A search that times out does not pass.
-func TestLinearizable_SearchBrokenOff_Unknown(t *testing.T) {
+func TestLinearizable_TimeoutIsUnknown(t *testing.T) {
 	events := []history.Event{{Run: &history.Run{Format: 1, Scenario: "x", Workload: []string{WorkLookup}}}}
 	// Hundreds of concurrent lookups of twenty epochs, followed by two that contradict each other,
 	// give the search many orders to try and no valid one.

@@ -62,7 +62,7 @@ func absentAt(index uint64) history.Answer {
 }
 
 // Results in old histories have no term.
-func TestPositions_WithoutTerms_AreIdle(t *testing.T) {
+func TestPositions_IdleWithoutTerms(t *testing.T) {
 	var s small
 	s.op(1, 2, history.Call{F: history.Lookup, Identity: "cart/1"}, absentAt(5))
 	h, err := history.FromEvents(append([]history.Event{{Run: &history.Run{Format: 1, Scenario: "small"}}}, s.events...))
@@ -77,7 +77,7 @@ func TestPositions_WithoutTerms_AreIdle(t *testing.T) {
 }
 
 // Events from before a placement was created, or from after the final read, do not excuse its loss.
-func TestDurable_Lost_HasNoExcuse(t *testing.T) {
+func TestDurable_IgnoresUnrelatedEvents(t *testing.T) {
 	call := history.Call{F: history.Place, Identity: "cart/1"}
 	for name, before := range map[string]func(s *small){
 		"nothing happened": func(*small) {},
@@ -109,7 +109,7 @@ func TestDurable_Lost_HasNoExcuse(t *testing.T) {
 
 // A Remove that found nothing has removed nothing, so the placement must still exist. A Remove that
 // names an existing placement must not report that it found nothing.
-func TestRemoval_FoundNothing_HasEndedNothing(t *testing.T) {
+func TestRemove_NotFoundRemovesNothing(t *testing.T) {
 	for _, tt := range []struct {
 		checker string
 		epoch   uint64 // the epoch that the Remove names
@@ -136,7 +136,7 @@ func TestRemoval_FoundNothing_HasEndedNothing(t *testing.T) {
 
 // A call that only observed a placement does not know when it was created, so an earlier disruption
 // of its member may have ended it.
-func TestDurable_SeenAfterItsMemberWasKilled_MayBeOver(t *testing.T) {
+func TestDurable_ObservedAfterMemberKill(t *testing.T) {
 	s := &small{}
 	s.add(1, history.Event{Fault: &history.Fault{Fault: 1, Kind: "kill", Targets: []string{"m1"}}})
 	s.op(100, 200, history.Call{F: history.Lookup, Identity: "cart/1"}, settledAt(20, false))
@@ -148,7 +148,7 @@ func TestDurable_SeenAfterItsMemberWasKilled_MayBeOver(t *testing.T) {
 
 // A fault is recorded after it has been injected. Its effects may be visible from the start of the
 // injection, but no earlier.
-func TestFault_TookAWhile_CountsFromItsBeginning(t *testing.T) {
+func TestFault_CountsFromInjectionStart(t *testing.T) {
 	place := history.Call{F: history.Place, Identity: "cart/1"}
 	for _, tt := range []struct {
 		checker string
@@ -175,7 +175,7 @@ func TestFault_TookAWhile_CountsFromItsBeginning(t *testing.T) {
 
 // A lookup that returns a placement removed before its invocation is a violation, whether or not
 // the Remove reported the epoch.
-func TestOrder_SeenAfterItsRemoval_IsFound(t *testing.T) {
+func TestOrder_ReadAfterRemoval(t *testing.T) {
 	for _, epoch := range []uint64{made(20), 0} {
 		for _, checker := range []string{"order", "linearizable"} {
 			s := &small{}
@@ -193,7 +193,7 @@ func TestOrder_SeenAfterItsRemoval_IsFound(t *testing.T) {
 
 // Only one of two concurrent calls can have created a placement, even if no later operation
 // observes it.
-func TestOrder_TwoMadeOnePlacement_IsFound(t *testing.T) {
+func TestOrder_TwoCreators(t *testing.T) {
 	s := &small{}
 	s.op(100, 200, history.Call{F: history.Place, Identity: "cart/1"}, settledAt(20, true))
 	s.op(110, 210, history.Call{F: history.Place, Identity: "cart/1", Client: "d"}, settledAt(20, true))
@@ -203,7 +203,7 @@ func TestOrder_TwoMadeOnePlacement_IsFound(t *testing.T) {
 }
 
 // A fenced resource hides decreasing tokens by rejecting the writes. The holds reveal them.
-func TestLock_TokensGoDown_IsFound(t *testing.T) {
+func TestLock_DecreasingTokens(t *testing.T) {
 	s := &small{}
 	for i, token := range []uint64{made(50), made(20)} {
 		at := int64(100 * (i + 1))
@@ -215,7 +215,7 @@ func TestLock_TokensGoDown_IsFound(t *testing.T) {
 }
 
 // After healing, every process must be active again: a client by an operation, a member by a hold.
-func TestProgress_ProcessIsNotSeenAgain_IsFound(t *testing.T) {
+func TestProgress_IdleProcess(t *testing.T) {
 	for _, idle := range []string{"", "a1", "m1", "l1"} {
 		s := &small{bounds: history.Bounds{Progress: 1000}}
 		for name, kind := range map[string]string{"s1": "server", "m1": "member", "l1": "client", "a1": "client", "a10": "client"} {
@@ -244,7 +244,7 @@ func TestProgress_ProcessIsNotSeenAgain_IsFound(t *testing.T) {
 }
 
 // After healing, each goal must be reached itself. Reaching a similar goal is not enough.
-func TestProgress_OneThingWorksNoMore_IsFound(t *testing.T) {
+func TestProgress_MissedGoal(t *testing.T) {
 	for _, broken := range []string{"", "place", "remove", "holder of gate", "watch message from s1", "activation on demand"} {
 		s := &small{bounds: history.Bounds{Progress: 1000}, work: []string{WorkSummon}}
 		s.add(1, history.Event{Process: &history.Process{Name: "s2", Kind: "server", What: history.ProcessStart}})
@@ -294,7 +294,7 @@ func TestProgress_OneThingWorksNoMore_IsFound(t *testing.T) {
 
 // For a process that starts after healing, such as one of a restored cluster, the bound counts from
 // its start.
-func TestProgress_ProcessBeginsLater_HasItsTimeFromThen(t *testing.T) {
+func TestProgress_LateProcessStart(t *testing.T) {
 	for held, want := range map[int64]Valid{3800: True, 4200: False} {
 		s := &small{bounds: history.Bounds{Progress: 1000}}
 		s.add(100, history.Event{Phase: &history.Phase{Name: history.PhaseHealed}})
@@ -310,7 +310,7 @@ func TestProgress_ProcessBeginsLater_HasItsTimeFromThen(t *testing.T) {
 }
 
 // A missing lock event is detected, against the log or against another stream.
-func TestWatch_OneStreamLacksAnEventOfALock_IsFound(t *testing.T) {
+func TestWatch_MissingLockEvent(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 5, Ops: 300, Clients: 3})
 	log, err := replay.Replay(w.Log, nil, uint64(len(w.Log)))
 	if err != nil {
@@ -340,7 +340,7 @@ func TestWatch_OneStreamLacksAnEventOfALock_IsFound(t *testing.T) {
 
 // Two concurrent blocks of one identity can share a log entry and yield two events. That is not a
 // duplicate event.
-func TestWatch_BlockedTwiceInOneEntry_AreTwoEvents(t *testing.T) {
+func TestWatch_TwoBlocksInOneEntry(t *testing.T) {
 	blocked := replay.Event{Index: 7, Type: replay.BlockAdded, Identity: "cart/1"}
 	for second, want := range map[string]Valid{"R2": True, "R1": False} {
 		for _, log := range []*replay.Timeline{nil, {First: 1, Last: 9, Events: []replay.Event{blocked, blocked}}} {
@@ -358,7 +358,7 @@ func TestWatch_BlockedTwiceInOneEntry_AreTwoEvents(t *testing.T) {
 }
 
 // An identity that one log entry blocks and unblocks is not blocked, so a later placement is valid.
-func TestBlocks_AddedAndRemovedByOneEntry_IsNotBlocked(t *testing.T) {
+func TestBlocks_AddAndRemoveInOneEntry(t *testing.T) {
 	s := &small{}
 	s.add(1, history.Event{Watch: &history.Watch{Stream: 1, What: history.WatchOpen, Index: 5}})
 	for _, w := range []history.Watch{
@@ -375,7 +375,7 @@ func TestBlocks_AddedAndRemovedByOneEntry_IsNotBlocked(t *testing.T) {
 }
 
 // A member whose drain starts and stops in one log entry is not draining.
-func TestDraining_BegunAndEndedByOneEntry_DoesNotDrain(t *testing.T) {
+func TestDraining_StartAndStopInOneEntry(t *testing.T) {
 	for ended, want := range map[uint64]Valid{7: True, 10: False} {
 		s := &small{}
 		s.add(1, history.Event{Watch: &history.Watch{Stream: 1, What: history.WatchOpen, Index: 5}})
@@ -397,7 +397,7 @@ func TestDraining_BegunAndEndedByOneEntry_DoesNotDrain(t *testing.T) {
 
 // A holder must have a higher token than every earlier holder that it conflicts with, whichever of
 // them was shared.
-func TestLock_TokensGoDownBetweenModes_IsFound(t *testing.T) {
+func TestLock_DecreasingTokensAcrossModes(t *testing.T) {
 	for _, tt := range []struct {
 		before, after string
 		want          Valid
@@ -417,7 +417,7 @@ func TestLock_TokensGoDownBetweenModes_IsFound(t *testing.T) {
 }
 
 // Exactly the conflicting holders are reported, both from holds and from results alone.
-func TestLock_HoldersAtOneTime(t *testing.T) {
+func TestLock_ConcurrentHolders(t *testing.T) {
 	alone, shared, counted := history.Exclusive, history.Shared, history.Semaphore
 	for _, tt := range []struct {
 		modes []string
@@ -451,7 +451,7 @@ func TestLock_HoldersAtOneTime(t *testing.T) {
 
 // An acknowledged placement that is unsettled in the final read counts as lost, unless something
 // may have ended it.
-func TestDurable_UnsettledInTheEnd_IsLost(t *testing.T) {
+func TestDurable_UnsettledFinalRead(t *testing.T) {
 	for removed, want := range map[bool]Valid{false: False, true: True} {
 		s := &small{}
 		s.op(100, 200, history.Call{F: history.Place, Identity: "cart/1"}, settledAt(20, true))
@@ -466,7 +466,7 @@ func TestDurable_UnsettledInTheEnd_IsLost(t *testing.T) {
 }
 
 // A stream filtered by kind or prefix must not contain lock events.
-func TestWatch_LockInAStreamOfAKind_IsFound(t *testing.T) {
+func TestWatch_LockEventInFilteredStream(t *testing.T) {
 	for _, open := range []history.Watch{{Kind: "cart"}, {Prefix: "4"}} {
 		s := &small{}
 		open.Stream, open.What = 1, history.WatchOpen
@@ -479,7 +479,7 @@ func TestWatch_LockInAStreamOfAKind_IsFound(t *testing.T) {
 }
 
 // If a result reports a lock as held, the log must have that claim held at the result's index.
-func TestLog_LockIsHeldBehindItsEnd_IsFound(t *testing.T) {
+func TestLog_LockHeldAfterRelease(t *testing.T) {
 	log := &replay.Timeline{First: 1, Last: 9, Claims: map[uint64]*replay.Claim{made(3): {Lock: "gate", Token: made(3), Held: 3, Ended: 5}}}
 	for index, want := range map[uint64]Valid{2: False, 3: True, 4: True, 5: False} {
 		s := &small{}
@@ -492,7 +492,7 @@ func TestLog_LockIsHeldBehindItsEnd_IsFound(t *testing.T) {
 
 // If a server's last command is at an index where the log has no command, that server has a
 // different log.
-func TestLog_StateOfAnIndexWithoutACommand_IsFound(t *testing.T) {
+func TestLog_StateAtIndexWithoutCommand(t *testing.T) {
 	log := &replay.Timeline{First: 1, Last: 9, Digests: map[uint64]string{7: "x"}}
 	for index, want := range map[uint64]Valid{0: True, 7: True, 8: False, 10: True} {
 		s := &small{}
@@ -506,7 +506,7 @@ func TestLog_StateOfAnIndexWithoutACommand_IsFound(t *testing.T) {
 // A Place that found an existing placement may have created another one before it returned, but not
 // afterwards. An unrequested placement that appears later, after a removal, must come from a
 // delayed attempt.
-func TestLinearizable_MadeByACallThatWasAnswered_IsRefused(t *testing.T) {
+func TestLinearizable_CreatedAfterReturn(t *testing.T) {
 	place, lookup := history.Call{F: history.Place, Identity: "cart/1"}, history.Call{F: history.Lookup, Identity: "cart/1"}
 	for name, tt := range map[string]struct {
 		seen int64 // when the placement without a known creator was read

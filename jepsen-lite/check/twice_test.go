@@ -6,7 +6,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/replay"
 )
 
-func TestTwice_PlaceGoesOnAfterWhatCameToNothingAlone(t *testing.T) {
+func TestAppliedTwice(t *testing.T) {
 	settled := func(index uint64) replay.Carried { return replay.Carried{Index: index, Placed: "cart/1"} }
 	lost := func(index uint64) replay.Carried {
 		return replay.Carried{Index: index, Placed: "cart/1", Unconfirmed: true}

@@ -19,7 +19,7 @@ import (
 // The skew reaches berth's lease clock. A leader whose clock jumps ahead cannot distinguish that
 // from a suspend, so it expires the members' leases. A leader whose clock is 10% fast, which is
 // within the drift bound, expires none.
-func TestBerth_LeaderJumpsAhead_MembersJoinAgain(t *testing.T) {
+func TestBerth_ClockJumpExpiresLeases(t *testing.T) {
 	longtest.Skip(t)
 	dir := t.TempDir()
 	binary, socket := filepath.Join(dir, "berth"), filepath.Join(dir, "clock")

@@ -61,7 +61,7 @@ func TestPatch_MovedClockFile(t *testing.T) {
 	}
 }
 
-func TestSet_OutOfBounds_IsRefused(t *testing.T) {
+func TestSet_RejectsOutOfRange(t *testing.T) {
 	for _, c := range []Clock{{RatePPM: RateMin - 1}, {RatePPM: RateMax + 1}, {Step: -1}, {Step: JumpMax + 1}, {Wall: JumpMax + 1}, {Wall: -JumpMax - 1}} {
 		if err := Set("/nowhere", c); err == nil || !strings.Contains(err.Error(), "must be") {
 			t.Errorf("%+v: %v", c, err)
@@ -73,7 +73,7 @@ func TestSet_OutOfBounds_IsRefused(t *testing.T) {
 }
 
 // A Go version whose runtime source differs is detected.
-func TestBuild_OtherFiles_IsRefused(t *testing.T) {
+func TestBuild_RejectsUnknownRuntime(t *testing.T) {
 	dir, err := overlay.Runtime()
 	must(t, err)
 	for _, p := range patches {

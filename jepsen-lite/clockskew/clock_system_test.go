@@ -78,7 +78,7 @@ func (m *measure) set(c Clock) {
 }
 
 // Every kind of wait uses the skewed clock.
-func TestClock_Rate_OfEverything(t *testing.T) {
+func TestClock_RateAffectsAllWaits(t *testing.T) {
 	m := start(t, Clock{RatePPM: 1_000_000})
 	for i, rate := range []int64{1_000_000, 0, -500_000, 250_000} {
 		if i > 0 { // the process started with the first rate

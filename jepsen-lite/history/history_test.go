@@ -87,7 +87,7 @@ func decode(r io.Reader) (events []Event, torn bool, err error) {
 }
 
 // The encoding of the newest format must never differ from the golden file.
-func TestAppend_Golden_SameBytes(t *testing.T) {
+func TestAppend_Golden(t *testing.T) {
 	const golden = "testdata/history-9.jsonl"
 	got := encode(t, everything())
 	if *update {
@@ -109,7 +109,7 @@ func TestAppend_Golden_SameBytes(t *testing.T) {
 }
 
 // Every older format stays readable.
-func TestRead_OldFormats_AreRead(t *testing.T) {
+func TestRead_OldFormats(t *testing.T) {
 	for format := 1; format < Format; format++ {
 		b, err := os.ReadFile(fmt.Sprintf("testdata/history-%d.jsonl", format))
 		if err != nil {
@@ -144,7 +144,7 @@ func TestRead_OldFormats_AreRead(t *testing.T) {
 }
 
 // The golden file covers every field of every event, so that renaming a field fails a test.
-func TestEverything_EachField_IsSet(t *testing.T) {
+func TestGolden_CoversEveryField(t *testing.T) {
 	seen := map[string]bool{}
 	var walk func(path string, v reflect.Value)
 	walk = func(path string, v reflect.Value) {
@@ -182,7 +182,7 @@ func TestEverything_EachField_IsSet(t *testing.T) {
 
 const head = `{"at":0,"run":{"format":1,"scenario":"x","seed":1}}` + "\n"
 
-func TestRead_BadInput_NamesTheLine(t *testing.T) {
+func TestRead_ErrorNamesLine(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -234,7 +234,7 @@ func TestRead_BadInput_NamesTheLine(t *testing.T) {
 }
 
 // If a history is truncated anywhere in its last line, only that line is lost.
-func TestLoad_TornAnywhere_LosesTheLastLine(t *testing.T) {
+func TestLoad_TruncatedLastLine(t *testing.T) {
 	b := encode(t, everything())
 	last := bytes.LastIndexByte(b[:len(b)-1], '\n') + 1
 	for n := last; n < len(b); n++ {
@@ -245,7 +245,7 @@ func TestLoad_TornAnywhere_LosesTheLastLine(t *testing.T) {
 	}
 }
 
-func TestLoad_Operations_AreJoined(t *testing.T) {
+func TestLoad_JoinsOperations(t *testing.T) {
 	h, err := Load(bytes.NewReader(encode(t, everything())), Limits{})
 	if err != nil {
 		t.Fatal(err)
@@ -270,7 +270,7 @@ func TestLoad_Operations_AreJoined(t *testing.T) {
 	}
 }
 
-func TestRecorder_ManyAtOnce_NothingIsLost(t *testing.T) {
+func TestRecorder_Concurrent(t *testing.T) {
 	var b bytes.Buffer
 	var now atomic.Int64
 	r := NewRecorder(&b, func() int64 { return now.Add(1) })
@@ -306,7 +306,7 @@ func TestRecorder_ManyAtOnce_NothingIsLost(t *testing.T) {
 }
 
 // An event is flushed promptly even if no other event follows. This also works in virtual time.
-func TestRecorder_NothingFollows_WrittenSoon(t *testing.T) {
+func TestRecorder_FlushesWhenIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b lockedBuffer
 		start := time.Now()
@@ -326,7 +326,7 @@ func TestRecorder_NothingFollows_WrittenSoon(t *testing.T) {
 
 // Invoke returns only after the invocation is written, so a killed client leaves no request that is
 // missing from the history.
-func TestRecorder_Invoke_ReturnsWhenItIsWritten(t *testing.T) {
+func TestRecorder_InvokeWaitsForWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &slowWriter{gate: make(chan struct{})}
 		r := NewRecorder(w, func() int64 { return 0 })
@@ -355,7 +355,7 @@ func TestRecorder_Invoke_ReturnsWhenItIsWritten(t *testing.T) {
 }
 
 // Invoke does not block forever if the history cannot be written.
-func TestRecorder_Invoke_DiskIsFull_Returns(t *testing.T) {
+func TestRecorder_InvokeOnFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewRecorder(&fullDisk{}, func() int64 { return 0 })
 		for range 3 {
@@ -398,7 +398,7 @@ func (w *slowWriter) Write(p []byte) (int, error) {
 }
 
 // If the disk hangs, Record blocks and memory stays bounded.
-func TestRecorder_DiskHangs_MemoryIsBounded(t *testing.T) {
+func TestRecorder_BoundedWhileDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &slowWriter{gate: make(chan struct{})}
 		r := NewRecorder(w, func() int64 { return 0 })
@@ -437,7 +437,7 @@ func (w *fullDisk) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestRecorder_DiskIsFull_SaysSoAndDoesNotHang(t *testing.T) {
+func TestRecorder_ReportsFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewRecorder(&fullDisk{}, func() int64 { return 0 })
 		for range 10_000 {
@@ -457,7 +457,7 @@ func TestRecorder_DiskIsFull_SaysSoAndDoesNotHang(t *testing.T) {
 	})
 }
 
-func TestRecorder_BadEvent_IsAnError(t *testing.T) {
+func TestRecorder_RejectsInvalidEvent(t *testing.T) {
 	for name, record := range map[string]func(r *Recorder){
 		"no event":      func(r *Recorder) { r.Record(Event{}) },
 		"a bad one":     func(r *Recorder) { r.Invoke(Call{Client: "c", F: "cook"}) },
@@ -473,12 +473,12 @@ func TestRecorder_BadEvent_IsAnError(t *testing.T) {
 
 // A killed process leaves only whole lines, except for the last, and loses only its most recent
 // events.
-func TestRecorder_Killed_LinesAreWhole(t *testing.T) {
+func TestRecorder_KillLeavesWholeLines(t *testing.T) {
 	if child := os.Getenv("HISTORY_CHILD"); child != "" { // before t.TempDir, which the killed child would leak
 		recordForEver(child)
 	}
 	path := filepath.Join(t.TempDir(), "history.jsonl")
-	command := exec.Command(os.Args[0], "-test.run=^TestRecorder_Killed_LinesAreWhole$")
+	command := exec.Command(os.Args[0], "-test.run=^TestRecorder_KillLeavesWholeLines$")
 	command.Env = append(os.Environ(), "HISTORY_CHILD="+path)
 	out, err := command.StdoutPipe()
 	if err != nil {
@@ -522,7 +522,7 @@ func recordForEver(path string) {
 	}
 }
 
-func TestMerge_TwoWriters_OneClock(t *testing.T) {
+func TestMerge_OrdersByTime(t *testing.T) {
 	first := encode(t, everything())
 	second := encode(t, []Event{
 		{Run: &Run{Format: 1, Scenario: "x"}},

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestFinalServers_AddedAndRemoved_ThoseOfTheEnd(t *testing.T) {
+func TestFinalServers(t *testing.T) {
 	process := func(at int64, name, kind, what string) Event {
 		return Event{At: at, Process: &Process{Name: name, Kind: kind, What: what}}
 	}

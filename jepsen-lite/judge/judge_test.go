@@ -65,7 +65,7 @@ func result(t *testing.T, r *check.Results, name string) check.Result {
 	return r.Checkers[i]
 }
 
-func TestDir_ValidRun_LeavesResultsAndPage(t *testing.T) {
+func TestDir_WritesResultsAndReport(t *testing.T) {
 	d := left(t, func(*checktest.World, map[string][]replay.Entry) {})
 	j, err := Dir(d, check.Options{})
 	if err != nil || !j.Results.Passed || result(t, j.Results, "log").Valid != check.True {
@@ -88,7 +88,7 @@ func TestDir_ValidRun_LeavesResultsAndPage(t *testing.T) {
 }
 
 // A linearizability violation gets a visualization, and the report links to it.
-func TestDir_NoOrder_LeavesTheSearch(t *testing.T) {
+func TestDir_VisualizesNonLinearizable(t *testing.T) {
 	d := left(t, func(w *checktest.World, _ map[string][]replay.Entry) {
 		identities, first := map[uint64]string{}, map[string]*history.Answer{}
 		for i := range w.Events {
@@ -123,7 +123,7 @@ func TestDir_NoOrder_LeavesTheSearch(t *testing.T) {
 	}
 }
 
-func TestPath_LogsOfServers_AreHeldAgainstEachOther(t *testing.T) {
+func TestPath_ComparesServerLogs(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		change func(w *checktest.World, logs map[string][]replay.Entry)
@@ -193,7 +193,7 @@ func TestPath_LogsOfServers_AreHeldAgainstEachOther(t *testing.T) {
 	}
 }
 
-func TestPath_NoRun_IsAnError(t *testing.T) {
+func TestPath_RejectsInvalidRun(t *testing.T) {
 	if _, err := Path(t.TempDir(), check.Options{}); err == nil {
 		t.Error("an empty folder was judged")
 	}
@@ -213,7 +213,7 @@ func TestPath_NoRun_IsAnError(t *testing.T) {
 }
 
 // In a run that retains its logs, each server's disk must have every entry that the server applied.
-func TestPath_DiskLacksWhatItsServerHadApplied_IsFound(t *testing.T) {
+func TestPath_DiskLacksAppliedEntries(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		log  func(whole []replay.Entry) []replay.Entry

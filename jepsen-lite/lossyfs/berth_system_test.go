@@ -240,7 +240,7 @@ var losses = map[string]struct {
 }
 
 // Acknowledged placements survive a kill followed by a power loss.
-func TestBerth_KilledAndPowerLost_KeepsWhatItAcknowledged(t *testing.T) {
+func TestBerth_SurvivesPowerLoss(t *testing.T) {
 	binary := build(t, &overlay.Files{})
 	for name, tt := range losses {
 		t.Run(name, func(t *testing.T) {
@@ -255,7 +255,7 @@ func TestBerth_KilledAndPowerLost_KeepsWhatItAcknowledged(t *testing.T) {
 
 // The test above can fail: a server that does not sync its log and vote loses acknowledged
 // placements.
-func TestBerth_WithoutSync_IsFound(t *testing.T) {
+func TestBerth_LosesDataWithoutSync(t *testing.T) {
 	longtest.Skip(t)
 	const dir = "../../raftnode/internal/storage/"
 	var files overlay.Files

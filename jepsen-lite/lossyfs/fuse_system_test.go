@@ -77,7 +77,7 @@ func save(t *testing.T, path, contents string, sync bool) {
 	must(t, f.Close())
 }
 
-func TestDisk_PowerLoss_ProcessesSeeWhatWasSynced(t *testing.T) {
+func TestDisk_PowerLossKeepsSyncedData(t *testing.T) {
 	d := start(t)
 	in := func(name string) string { return filepath.Join(d.Dir(), name) }
 	must(t, os.Mkdir(in("dir"), 0o700))
@@ -109,7 +109,7 @@ func TestDisk_PowerLoss_ProcessesSeeWhatWasSynced(t *testing.T) {
 	}
 }
 
-func TestDisk_Faults_ProcessesSeeThem(t *testing.T) {
+func TestDisk_InjectsFaults(t *testing.T) {
 	d := start(t)
 	path := filepath.Join(d.Dir(), "f")
 	save(t, path, "x", true)
@@ -146,7 +146,7 @@ func TestDisk_Faults_ProcessesSeeThem(t *testing.T) {
 }
 
 // A power loss is rejected while a running process has a file open.
-func TestDisk_PowerLoss_FileIsOpen_IsRefused(t *testing.T) {
+func TestDisk_PowerLossRejectsOpenFiles(t *testing.T) {
 	d := start(t)
 	f, err := os.Create(filepath.Join(d.Dir(), "f"))
 	must(t, err)
@@ -176,7 +176,7 @@ func gone(t *testing.T, pid int) {
 	}
 }
 
-func TestDisk_ServerIsKilled_NothingIsLeft(t *testing.T) {
+func TestDisk_CleansUpIfServerKilled(t *testing.T) {
 	d, err := Start(server())
 	must(t, err)
 	f, err := os.Create(filepath.Join(d.Dir(), "f"))
@@ -198,7 +198,7 @@ func TestDisk_ServerIsKilled_NothingIsLeft(t *testing.T) {
 	}
 }
 
-func TestDisk_StarterIsKilled_NothingIsLeft(t *testing.T) {
+func TestDisk_CleansUpIfParentKilled(t *testing.T) {
 	c := exec.Command(os.Args[0])
 	c.Env = append(os.Environ(), role+"=starter")
 	c.Stderr = os.Stderr
@@ -216,7 +216,7 @@ func TestDisk_StarterIsKilled_NothingIsLeft(t *testing.T) {
 }
 
 // Start explains a missing privilege or a missing /dev/fuse.
-func TestStart_NotAllowed_SaysWhy(t *testing.T) {
+func TestStart_ExplainsUnavailable(t *testing.T) {
 	// Drop CAP_SYS_ADMIN, which ordinary users lack.
 	_, err := Start(append([]string{"setpriv", "--bounding-set", "-sys_admin", "--inh-caps", "-sys_admin"}, server()...))
 	if !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "permitted") {

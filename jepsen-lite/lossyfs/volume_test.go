@@ -63,7 +63,7 @@ func (d *disk) lose(l PowerLoss) {
 }
 
 // A sync that is in progress when the power is cut neither saves its data nor reports success.
-func TestVolume_PowerGoesOffDuringASync_IsNotKept(t *testing.T) {
+func TestVolume_PowerCutDuringSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDisk(t, Faults{SyncDelay: 20 * time.Millisecond})
 		a := d.make(d.root, "a", syscall.S_IFREG)
@@ -79,7 +79,7 @@ func TestVolume_PowerGoesOffDuringASync_IsNotKept(t *testing.T) {
 	})
 }
 
-func TestVolume_PowerLoss_KeepsWhatWasSynced(t *testing.T) {
+func TestVolume_PowerLossKeepsSyncedData(t *testing.T) {
 	d := newDisk(t, Faults{})
 	a := d.make(d.root, "a", syscall.S_IFREG)
 	d.ok(d.write(a, []byte("synced"), 0))
@@ -106,7 +106,7 @@ func (d *disk) at(name string) *file {
 }
 
 // A file whose directory was not synced survives in ordered mode, but not in strict mode.
-func TestVolume_DirectoryIsNotSynced_ByTheRule(t *testing.T) {
+func TestVolume_UnsyncedDirectory(t *testing.T) {
 	for strict, want := range map[bool][]string{false: {"dir/", "dir/new=1"}, true: nil} {
 		d := newDisk(t, Faults{StrictDirectories: strict})
 		dir := d.make(d.root, "dir", syscall.S_IFDIR)
@@ -131,7 +131,7 @@ func TestVolume_DirectoryIsNotSynced_ByTheRule(t *testing.T) {
 }
 
 // A removed entry reappears if the removal was not synced.
-func TestVolume_RemovedAndNotSynced_IsThereAgain(t *testing.T) {
+func TestVolume_UnsyncedRemoval(t *testing.T) {
 	d := newDisk(t, Faults{})
 	f := d.make(d.root, "f", syscall.S_IFREG)
 	d.ok(d.write(f, []byte("x"), 0))
@@ -157,7 +157,7 @@ func torn(t *testing.T, l PowerLoss) []byte {
 	return d.at("f").live
 }
 
-func TestVolume_PowerLoss_KeepsARandomPart(t *testing.T) {
+func TestVolume_PowerLossKeepsRandomSectors(t *testing.T) {
 	different := 0
 	for seed := range uint64(20) {
 		got := torn(t, PowerLoss{KeepPercent: 50, Seed: seed})
@@ -185,7 +185,7 @@ func TestVolume_PowerLoss_KeepsARandomPart(t *testing.T) {
 }
 
 // The surviving directory changes are a prefix, and a rename is atomic.
-func TestVolume_PowerLoss_KeepsTheFirstChanges(t *testing.T) {
+func TestVolume_PowerLossKeepsPrefix(t *testing.T) {
 	seen := map[string]bool{}
 	for seed := range uint64(40) {
 		d := newDisk(t, Faults{})
@@ -207,7 +207,7 @@ func TestVolume_PowerLoss_KeepsTheFirstChanges(t *testing.T) {
 }
 
 // After a failed sync the next sync succeeds, but the data of the first is lost.
-func TestVolume_SyncFails_IsForgotten(t *testing.T) {
+func TestVolume_FailedSyncLosesData(t *testing.T) {
 	d := newDisk(t, Faults{})
 	f := d.make(d.root, "f", syscall.S_IFREG)
 	d.ok(d.sync(f))
@@ -223,7 +223,7 @@ func TestVolume_SyncFails_IsForgotten(t *testing.T) {
 	d.want("after", "f=")
 }
 
-func TestVolume_Faults_OfTheNamedFiles(t *testing.T) {
+func TestVolume_FaultsByFileName(t *testing.T) {
 	d := newDisk(t, Faults{Read: syscall.EIO, Write: syscall.ENOSPC, Sync: syscall.EIO, Files: "*.db"})
 	f, g := d.make(d.root, "log.db", syscall.S_IFREG), d.make(d.root, "LOCK", syscall.S_IFREG)
 	if e := d.write(f, []byte("x"), 0); e != syscall.ENOSPC {
@@ -245,7 +245,7 @@ func TestVolume_Faults_OfTheNamedFiles(t *testing.T) {
 	}
 }
 
-func TestVolume_Capacity_NoSpaceBeyond(t *testing.T) {
+func TestVolume_Capacity(t *testing.T) {
 	d := newDisk(t, Faults{Capacity: 1000})
 	f := d.make(d.root, "f", syscall.S_IFREG)
 	d.ok(d.write(f, make([]byte, 900), 0))
@@ -263,7 +263,7 @@ func TestVolume_Capacity_NoSpaceBeyond(t *testing.T) {
 	d.ok(d.write(d.at("g"), make([]byte, 1000), 0))
 }
 
-func TestVolume_PowerLoss_WhileOpen_NothingHappens(t *testing.T) {
+func TestVolume_PowerLossRejectsOpenFiles(t *testing.T) {
 	d := newDisk(t, Faults{})
 	d.make(d.root, "f", syscall.S_IFREG)
 	d.addOpenFiles(1)
@@ -277,7 +277,7 @@ func TestVolume_PowerLoss_WhileOpen_NothingHappens(t *testing.T) {
 }
 
 // A file that is truncated and then extended has zeros in the new part, even after a power loss.
-func TestFile_CutOffAndLongAgain_HasZeros(t *testing.T) {
+func TestFile_ExtendAfterTruncate(t *testing.T) {
 	f := &file{unsynced: map[int64]struct{}{}}
 	f.resize(3 * sectorSize)
 	f.write(bytes.Repeat([]byte{1}, 3*sectorSize), 0)

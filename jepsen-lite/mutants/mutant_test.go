@@ -8,7 +8,7 @@ import (
 )
 
 // Every patch must apply. A change to the patched code must update the mutant too.
-func TestAll_Patches_FitTheTree(t *testing.T) {
+func TestAll_PatchesApply(t *testing.T) {
 	names := map[string]bool{}
 	for _, m := range All() {
 		var files overlay.Files

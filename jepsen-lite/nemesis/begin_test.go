@@ -177,7 +177,7 @@ func begin(t *testing.T, w *paperWorld, s Step) *Begun {
 	return b
 }
 
-func TestBegin_EveryKind_IsOverAfterItsEnd(t *testing.T) {
+func TestBegin_EndUndoesEveryKind(t *testing.T) {
 	kinds := []Kind{Cut, CutPeers, Mute, Deaf, Halve, Bridge, Flap, Lose, Slow, Throttle, Kill, Pause, Restart, Transfer, Replace, Damage, Block, BlockIdentity, Drain, Cordon, PowerLoss, TornLoss, FullDisk, SlowDisk, BadDisk, BadReads, Drift, WallJump, Forward, Crawl}
 	targets := []Target{Leader, Follower, Server, Minority, Servers, Member, Locker, Client, Clients, Everyone, None}
 	for _, k := range kinds {
@@ -202,7 +202,7 @@ func TestBegin_EveryKind_IsOverAfterItsEnd(t *testing.T) {
 	}
 }
 
-func TestBegin_Links_AreThoseOfTheFault(t *testing.T) {
+func TestBegin_LinkFaults(t *testing.T) {
 	for _, tt := range []struct {
 		kind   Kind
 		target Target
@@ -227,7 +227,7 @@ func TestBegin_Links_AreThoseOfTheFault(t *testing.T) {
 	}
 }
 
-func TestBegin_Halve_LeavesAMajorityTogether(t *testing.T) {
+func TestBegin_HalveKeepsMajority(t *testing.T) {
 	for draw := range uint64(100) {
 		w := newPaperWorld()
 		b := begin(t, w, Step{Fault: Fault{Kind: Halve}, Draw: draw})
@@ -250,7 +250,7 @@ func TestBegin_Halve_LeavesAMajorityTogether(t *testing.T) {
 	}
 }
 
-func TestBegin_Bridge_OneServerSeesAll(t *testing.T) {
+func TestBegin_BridgeReachesAll(t *testing.T) {
 	w := newPaperWorld()
 	b := begin(t, w, Step{Fault: Fault{Kind: Bridge}, Draw: 1})
 	if len(w.links()) != 8 {
@@ -263,7 +263,7 @@ func TestBegin_Bridge_OneServerSeesAll(t *testing.T) {
 	}
 }
 
-func TestBegin_Drift_TwoClocksStayWithinWhatLeasesAllow(t *testing.T) {
+func TestBegin_DriftStaysWithinBound(t *testing.T) {
 	for draw := range uint64(200) {
 		w := &ratesWorld{paperWorld: newPaperWorld()}
 		if _, err := Begin(t.Context(), w, Step{Fault: Fault{Kind: Drift, Target: Everyone}, Draw: draw}); err != nil {
@@ -287,7 +287,7 @@ func (w *ratesWorld) Clock(_ string, f ClockFault) (func() error, error) {
 	return func() error { return nil }, nil
 }
 
-func TestBegin_BlockIdentity_IsOneOfThose(t *testing.T) {
+func TestBegin_BlocksIdentityInUse(t *testing.T) {
 	seen := map[string]bool{}
 	for draw := range uint64(20) {
 		b := begin(t, newPaperWorld(), Step{Fault: Fault{Kind: BlockIdentity}, Draw: draw})
@@ -301,7 +301,7 @@ func TestBegin_BlockIdentity_IsOneOfThose(t *testing.T) {
 	}
 }
 
-func TestBegin_NobodyLeads_SomebodyIsTaken(t *testing.T) {
+func TestBegin_PicksServerWithoutLeader(t *testing.T) {
 	w := newPaperWorld()
 	w.leader = ""
 	if b := begin(t, w, Step{Fault: Fault{Kind: Kill, Target: Leader}}); len(b.Targets) != 1 {
@@ -310,7 +310,7 @@ func TestBegin_NobodyLeads_SomebodyIsTaken(t *testing.T) {
 }
 
 // Across draws, FullDisk and BadDisk produce each of their variants.
-func TestBegin_Disks_FailInEveryWay(t *testing.T) {
+func TestBegin_DiskFaultVariants(t *testing.T) {
 	seen := map[DiskFault]int{}
 	for draw := range uint64(40) {
 		for _, kind := range []Kind{FullDisk, BadDisk} {
@@ -345,7 +345,7 @@ func (w *diskWorld) Disk(_ string, f DiskFault) (func() error, error) {
 
 // BadReads covers all files together and each file individually, and usually restarts the server on
 // the faulty disk.
-func TestBegin_BadReads_OfEachFileAndAtTheBeginning(t *testing.T) {
+func TestBegin_BadReadVariants(t *testing.T) {
 	seen, began := map[string]bool{}, 0
 	const draws = 100
 	for draw := range uint64(draws) {
@@ -371,7 +371,7 @@ func TestBegin_BadReads_OfEachFileAndAtTheBeginning(t *testing.T) {
 
 // readFiles covers every file in a data directory except LOCK, which a server reads only to name
 // the process that holds it.
-func TestReadFiles_AreAServers(t *testing.T) {
+func TestReadFiles_MatchDataDir(t *testing.T) {
 	files := []string{""}
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 1, func(c *raftnode.Config) { c.Seams.SnapshotEntries = 4 })

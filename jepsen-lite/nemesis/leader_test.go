@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestLeaderFaults_JudgeTheLeader(t *testing.T) {
+func TestLeaderFaults_CheckLeaderChange(t *testing.T) {
 	for _, tt := range []struct {
 		fault      Fault
 		cut        map[string]bool

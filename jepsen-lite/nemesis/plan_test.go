@@ -12,7 +12,7 @@ var testMenu = []Fault{
 	{Halve, None, time.Second, time.Second},
 }
 
-func TestPlan_Seed_DecidesAll(t *testing.T) {
+func TestPlan_Deterministic(t *testing.T) {
 	a, b := Plan(testMenu, true, 7, time.Minute), Plan(testMenu, true, 7, time.Minute)
 	if !slices.Equal(a, b) {
 		t.Error("one seed gave two plans")
@@ -22,7 +22,7 @@ func TestPlan_Seed_DecidesAll(t *testing.T) {
 	}
 }
 
-func TestPlan_Steps_AreOverByTheEndAndOneAtATime(t *testing.T) {
+func TestPlan_RespectsDurationAndLanes(t *testing.T) {
 	for seed := range uint64(200) {
 		for _, together := range []bool{false, true} {
 			most := 1
@@ -51,7 +51,7 @@ func TestPlan_Steps_AreOverByTheEndAndOneAtATime(t *testing.T) {
 	}
 }
 
-func TestPlan_FirstSteps_TakeTheWholeMenu(t *testing.T) {
+func TestPlan_FirstStepsCoverMenu(t *testing.T) {
 	steps := Plan(testMenu, false, 3, time.Minute)
 	for _, f := range testMenu {
 		if !slices.ContainsFunc(steps[:len(testMenu)], func(s Step) bool { return s.Fault == f }) {
@@ -60,7 +60,7 @@ func TestPlan_FirstSteps_TakeTheWholeMenu(t *testing.T) {
 	}
 }
 
-func TestCertain_EverySeed_HasAStep(t *testing.T) {
+func TestCertain_EverySeedHasStep(t *testing.T) {
 	d, fewer := Certain(testMenu), 0
 	for seed := range uint64(5000) {
 		if len(Plan(testMenu, false, seed, d)) == 0 {
@@ -75,14 +75,14 @@ func TestCertain_EverySeed_HasAStep(t *testing.T) {
 	}
 }
 
-func TestPlan_EmptyMenu_NoSteps(t *testing.T) {
+func TestPlan_EmptyMenu(t *testing.T) {
 	if got := Plan(nil, true, 1, time.Hour); len(got) != 0 {
 		t.Errorf("got %v", got)
 	}
 }
 
 // A short run with two lanes has faults from both halves of the menu, and LeftOut returns the rest.
-func TestPlan_ShortRun_HasOfBothHalves(t *testing.T) {
+func TestPlan_ShortRunUsesBothHalves(t *testing.T) {
 	for seed := range uint64(100) {
 		steps := Plan(testMenu, true, seed, 8*time.Second)
 		half := len(testMenu) / 2

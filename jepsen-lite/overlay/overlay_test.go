@@ -22,7 +22,7 @@ func must(t *testing.T, err error) {
 }
 
 // A canceled build stops promptly, together with its compilers, and leaves no files.
-func TestFiles_Build_BrokenOff_LeavesNothing(t *testing.T) {
+func TestBuild_CancelCleansUp(t *testing.T) {
 	dir, out := t.TempDir(), t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "main.go"), []byte("package main\n\nfunc main() {}\n"), 0o600))
 	must(t, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module x\n"), 0o600))
@@ -59,7 +59,7 @@ func TestFiles_Build_BrokenOff_LeavesNothing(t *testing.T) {
 	}
 }
 
-func TestFiles_BuildHasThem_AndTheTreeDoesNot(t *testing.T) {
+func TestFiles_LeaveSourceUnchanged(t *testing.T) {
 	dir := t.TempDir()
 	main := filepath.Join(dir, "main.go")
 	const source = "package main\n\nfunc main() { print(\"one\") }\n"
@@ -81,7 +81,7 @@ func TestFiles_BuildHasThem_AndTheTreeDoesNot(t *testing.T) {
 	}
 }
 
-func TestFiles_PatternIsNotThereOnce_IsRefused(t *testing.T) {
+func TestFiles_RejectInvalidPatch(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.go")
 	must(t, os.WriteFile(path, []byte("a b a"), 0o600))
 	for pattern, found := range map[string]int{"a": 2, "c": 0} {

@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 }
 
 // A command dies with its parent, even if the parent is killed.
-func TestCombinedOutput_ItsProcessIsKilled_TheCommandEnds(t *testing.T) {
+func TestCombinedOutput_DiesWithParent(t *testing.T) {
 	pipe := t.TempDir() + "/pipe"
 	if out, err := exec.Command("mkfifo", pipe).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
@@ -52,7 +52,7 @@ func TestCombinedOutput_ItsProcessIsKilled_TheCommandEnds(t *testing.T) {
 	await(t, pid, "gone")
 }
 
-func TestCombinedOutput_SaysWhatTheCommandSays(t *testing.T) {
+func TestCombinedOutput_ReturnsOutput(t *testing.T) {
 	out, err := CombinedOutput(exec.Command("/bin/sh", "-c", "echo out; echo err >&2; exit 3"))
 	if err == nil || err.Error() != "exit status 3" || string(out) != "out\nerr\n" {
 		t.Errorf("%q, %v", out, err)

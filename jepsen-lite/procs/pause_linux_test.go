@@ -9,7 +9,7 @@ import (
 
 // A process on another processor keeps running briefly after SIGSTOP, and for longer if all
 // processors are busy.
-func TestProcess_Pause_ReturnsWhenItHasStopped(t *testing.T) {
+func TestProcess_PauseWaitsUntilStopped(t *testing.T) {
 	var done atomic.Bool
 	var busy sync.WaitGroup
 	for range 2 * runtime.GOMAXPROCS(0) {

@@ -47,7 +47,7 @@ func await(t *testing.T, pid int, want string) {
 	}
 }
 
-func TestProcess_Lives_StartKillStartStop(t *testing.T) {
+func TestProcess_Restart(t *testing.T) {
 	p := process(t, "echo life; exec sleep 60")
 	if err := p.Kill(); !errors.Is(err, ErrEnded) {
 		t.Errorf("Kill before the start: %v, want ErrEnded", err)
@@ -68,7 +68,7 @@ func TestProcess_Lives_StartKillStartStop(t *testing.T) {
 	}
 }
 
-func TestProcess_Pause_StopsAndResumes(t *testing.T) {
+func TestProcess_PauseAndResume(t *testing.T) {
 	p := process(t, "exec sleep 60")
 	start(t, p)
 	if err := p.Pause(); err != nil || !p.Stopped() || !p.Runs() {
@@ -84,7 +84,7 @@ func TestProcess_Pause_StopsAndResumes(t *testing.T) {
 	}
 }
 
-func TestProcess_DeafToSIGTERM_IsKilledAndSaidSo(t *testing.T) {
+func TestProcess_StopKillsAfterTimeout(t *testing.T) {
 	p := process(t, "trap '' TERM; echo deaf; while :; do sleep 0.05; done")
 	start(t, p)
 	for deadline := time.Now().Add(5 * time.Second); p.Tail(100) != "deaf" && time.Now().Before(deadline); {
@@ -94,7 +94,7 @@ func TestProcess_DeafToSIGTERM_IsKilledAndSaidSo(t *testing.T) {
 	}
 }
 
-func TestProcess_Crashes_AreFoundInTheLog(t *testing.T) {
+func TestProcess_Crashes(t *testing.T) {
 	p := process(t, "")
 	if found, err := p.Crashes(); err != nil || len(found) != 0 {
 		t.Errorf("without a log: %v, %v", found, err)
@@ -108,7 +108,7 @@ func TestProcess_Crashes_AreFoundInTheLog(t *testing.T) {
 	}
 }
 
-func TestMachine_Closed_ItsProcessesEnd(t *testing.T) {
+func TestMachine_CloseKillsProcesses(t *testing.T) {
 	m := OpenMachine()
 	p := &Process{Config: Config{Name: "test", Args: []string{"/bin/sleep", "60"}, Log: filepath.Join(t.TempDir(), "log"), Site: m}}
 	start(t, p)

@@ -24,7 +24,7 @@ import (
 
 // The logs on the disks of real servers agree, and replaying them yields the servers' state and
 // digest.
-func TestReplay_LogsOfRealServers_GiveTheirState(t *testing.T) {
+func TestReplay_MatchesRealServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 3, nil)
 		defer c.Close()
@@ -107,7 +107,7 @@ func TestReplay_LogsOfRealServers_GiveTheirState(t *testing.T) {
 
 // For a crash loop on a real server, the model emits the same events as a watch, in the same order:
 // each block, each throttled retry, and each unblock.
-func TestReplay_CrashLoop_IsWhatAWatchTells(t *testing.T) {
+func TestReplay_CrashLoopMatchesWatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := raftnodetest.NewCluster(t, 1, nil)
 		defer c.Close()
@@ -189,7 +189,7 @@ func TestReplay_CrashLoop_IsWhatAWatchTells(t *testing.T) {
 }
 
 // A replay that starts from an intermediate state matches the full replay from there on.
-func TestReplay_FromAStateInTheMiddle_SameFromThere(t *testing.T) {
+func TestReplay_FromIntermediateState(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 2, Ops: 400, Kills: 2})
 	all, err := replay.Replay(w.Log, nil, 1<<40)
 	if err != nil {
@@ -234,7 +234,7 @@ func stateAfter(t *testing.T, log []replay.Entry) *snapshot.View {
 	return v
 }
 
-func TestReplay_UncommittedEnd_IsLeftOut(t *testing.T) {
+func TestReplay_SkipsUncommittedEntries(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 3})
 	got, err := replay.Replay(append(slices.Clone(w.Log), replay.Entry{Index: uint64(len(w.Log) + 1), Term: 9, Command: []byte("no command")}), nil, uint64(len(w.Log)))
 	if err != nil || got.Last != uint64(len(w.Log)) {
@@ -242,7 +242,7 @@ func TestReplay_UncommittedEnd_IsLeftOut(t *testing.T) {
 	}
 }
 
-func TestAgree_OneEntryDiffers_SaysWhere(t *testing.T) {
+func TestAgree_ReportsDifferingIndex(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 3})
 	other := slices.Clone(w.Log)
 	other[50].Command = slices.Clone(other[50].Command)
@@ -259,7 +259,7 @@ func TestAgree_OneEntryDiffers_SaysWhere(t *testing.T) {
 }
 
 // Each request is applied at one position, and only a Place sets Placed.
-func TestReplay_Requests_SayWhatWasPlaced(t *testing.T) {
+func TestReplay_RecordsRequests(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 4, Ops: 400})
 	line, err := replay.Replay(w.Log, nil, 1<<40)
 	if err != nil {
@@ -296,7 +296,7 @@ func TestReplay_Requests_SayWhatWasPlaced(t *testing.T) {
 
 // A claim ends when its session expires. With a lock-delay, it stays in place until the delay has
 // passed.
-func TestReplay_SessionExpires_ClaimIsGoneBehindItsDelay(t *testing.T) {
+func TestReplay_ClaimEndsAfterLockDelay(t *testing.T) {
 	for _, delay := range []time.Duration{0, time.Second} {
 		log := []replay.Entry{{Index: 1, Term: 1, Command: fsm.EncodeStart(fsm.Start{Server: "s1", ClusterID: "c"})}}
 		epoch := func(index uint64) placement.Epoch { return placement.MakeEpoch(0, index, 0) }
@@ -327,7 +327,7 @@ func TestReplay_SessionExpires_ClaimIsGoneBehindItsDelay(t *testing.T) {
 	}
 }
 
-func TestRead_WhatWasWritten(t *testing.T) {
+func TestRead_RoundTrip(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 3, Ops: 100})
 	var b bytes.Buffer
 	if err := replay.Write(&b, w.Log); err != nil {

@@ -79,7 +79,7 @@ func spoil(events []history.Event) []history.Event {
 	return events
 }
 
-func TestWrite_ValidHistory_SaysSoOnTop(t *testing.T) {
+func TestWrite_ValidHistory(t *testing.T) {
 	page, r := pageOf(t, same)
 	if !r.Passed || !strings.Contains(page, "<h1>All checks passed</h1>") {
 		t.Errorf("passed is %t, and the page begins with %.600s", r.Passed, page)
@@ -94,7 +94,7 @@ func TestWrite_ValidHistory_SaysSoOnTop(t *testing.T) {
 	}
 }
 
-func TestWrite_Violation_ShowsItsWindow(t *testing.T) {
+func TestWrite_ViolationWindow(t *testing.T) {
 	page, r := pageOf(t, spoil)
 	if r.Valid != check.False || !strings.Contains(page, "<h1>A guarantee was violated</h1>") {
 		t.Errorf("valid is %s, and the page begins with %.600s", r.Valid, page)
@@ -119,7 +119,7 @@ func TestWrite_Violation_ShowsItsWindow(t *testing.T) {
 }
 
 // If a violation has no operations, its window shows the servers, processes and streams involved.
-func TestWrite_ViolationWithoutOperations_ShowsWhoItIsAbout(t *testing.T) {
+func TestWrite_ViolationWithoutOperations(t *testing.T) {
 	first := func(events []history.Event, want func(*history.Event) bool) int {
 		return slices.IndexFunc(events, func(e history.Event) bool { return want(&e) })
 	}
@@ -171,7 +171,7 @@ func TestWrite_ViolationWithoutOperations_ShowsWhoItIsAbout(t *testing.T) {
 }
 
 // Names are always escaped, and the page loads no external resources.
-func TestWrite_HostileNames_AreText(t *testing.T) {
+func TestWrite_EscapesNames(t *testing.T) {
 	hostile := `"><script>alert(1)</script><img src=http://x.example/>`
 	page, _ := pageOf(t, func(events []history.Event) []history.Event {
 		events[0].Run.Scenario, events[0].Run.Command = hostile, hostile
@@ -201,7 +201,7 @@ func TestWrite_HostileNames_AreText(t *testing.T) {
 }
 
 // The SVG elements must parse as XML.
-func TestWrite_Drawings_AreWellFormed(t *testing.T) {
+func TestWrite_WellFormedSVG(t *testing.T) {
 	page, _ := pageOf(t, spoil)
 	drawings := regexp.MustCompile(`(?s)<svg.*?</svg>`).FindAllString(page, -1)
 	if len(drawings) < 10 {
@@ -223,7 +223,7 @@ func TestWrite_Drawings_AreWellFormed(t *testing.T) {
 }
 
 // A history that stops after its first event still gets a report.
-func TestWrite_AlmostNothing_HasAPage(t *testing.T) {
+func TestWrite_MinimalHistory(t *testing.T) {
 	h, err := history.FromEvents([]history.Event{{Run: &history.Run{Format: 1, Scenario: "x"}}})
 	if err != nil {
 		t.Fatal(err)
@@ -235,7 +235,7 @@ func TestWrite_AlmostNothing_HasAPage(t *testing.T) {
 }
 
 // The size of the report is bounded, however long the history.
-func TestWrite_LongHistory_PageIsBounded(t *testing.T) {
+func TestWrite_SizeIsBounded(t *testing.T) {
 	events := []history.Event{{Run: &history.Run{Format: 1, Scenario: "x"}}}
 	for i := range uint64(100_000) {
 		at := int64(i) * 1000
@@ -253,7 +253,7 @@ func TestWrite_LongHistory_PageIsBounded(t *testing.T) {
 }
 
 // Fault bands and their labels do not overlap while there is room. The page has six rows for them.
-func TestBands_ManyFaults_HaveRoom(t *testing.T) {
+func TestBands_DoNotOverlap(t *testing.T) {
 	for _, n := range []int{5, 500} {
 		events := []history.Event{{Run: &history.Run{Format: 1, Scenario: "x"}}}
 		for i := range n {
@@ -293,7 +293,7 @@ func TestBands_ManyFaults_HaveRoom(t *testing.T) {
 
 // A window shows concurrent faults above the other lanes, and keeps the latest if there are too
 // many.
-func TestWindow_FaultsMeanwhile_AreThere(t *testing.T) {
+func TestWindow_ShowsConcurrentFaults(t *testing.T) {
 	events := []history.Event{{Run: &history.Run{Format: 1, Scenario: "x"}}}
 	fault := func(n uint64, from, to int64) {
 		f := history.Fault{Fault: n, Kind: "cut", Targets: []string{fmt.Sprint("s", n)}}
@@ -322,7 +322,7 @@ func TestWindow_FaultsMeanwhile_AreThere(t *testing.T) {
 }
 
 // Adjacent holds form one bar in a window.
-func TestWindow_BeliefInPieces_IsOneBar(t *testing.T) {
+func TestWindow_MergesAdjacentHolds(t *testing.T) {
 	events := []history.Event{{Run: &history.Run{Format: 1, Scenario: "x"}}}
 	hold := func(member string, epoch uint64, from, to int64) {
 		events = append(events, history.Event{At: to, Hold: &history.Hold{Identity: "cart/1", Member: member, Epoch: epoch, From: from, To: to}})
@@ -341,7 +341,7 @@ func TestWindow_BeliefInPieces_IsOneBar(t *testing.T) {
 }
 
 // A fault is recorded after its injection, but drawn from the start of the injection.
-func TestSpans_TookAWhile_BeginsBefore(t *testing.T) {
+func TestSpans_StartAtInjection(t *testing.T) {
 	h, err := history.FromEvents([]history.Event{
 		{Run: &history.Run{Format: 1, Scenario: "x"}},
 		{At: 5e9, Fault: &history.Fault{Fault: 1, Kind: "replace", Took: 4e9}},
@@ -357,7 +357,7 @@ func TestSpans_TookAWhile_BeginsBefore(t *testing.T) {
 
 // At any polling interval, a server's role is drawn from one report to the next, unless a report is
 // missing.
-func TestRoles_AskedSeldom_AreDrawnThrough(t *testing.T) {
+func TestRoles_AnyPollingInterval(t *testing.T) {
 	for _, every := range []time.Duration{100 * time.Millisecond, time.Second} {
 		var list []*history.Timed[history.Server]
 		for i := range int64(20) {
@@ -374,7 +374,7 @@ func TestRoles_AskedSeldom_AreDrawnThrough(t *testing.T) {
 
 // In a long run, the fault phase starts close to the steady phase. The steady phase's name then
 // moves to the left, or is hidden if there is no room.
-func TestPhases_CloseTogether_NamesDoNotCoverEachOther(t *testing.T) {
+func TestPhases_LabelsDoNotOverlap(t *testing.T) {
 	for _, x := range []struct {
 		steady, faults time.Duration
 		class          string

@@ -10,7 +10,7 @@ import (
 
 var noon = time.Date(2026, 11, 21, 12, 0, 0, 0, time.UTC)
 
-func TestCreate_TwiceInOneSecond_TwoFolders(t *testing.T) {
+func TestCreate_TwiceInOneSecond(t *testing.T) {
 	root := t.TempDir()
 	a, err := Create(root, "partition", 42, noon)
 	if err != nil {
@@ -29,7 +29,7 @@ func TestCreate_TwiceInOneSecond_TwoFolders(t *testing.T) {
 	}
 }
 
-func TestRemove_Run_NothingIsLeftOfIt(t *testing.T) {
+func TestRemove_CleansUp(t *testing.T) {
 	base := t.TempDir()
 	root := filepath.Join(base, "a", "b")
 	first, err := Create(root, "partition", 1, noon)
@@ -66,7 +66,7 @@ func TestRemove_Run_NothingIsLeftOfIt(t *testing.T) {
 	}
 }
 
-func TestOpen_NoHistory_ErrNoRun(t *testing.T) {
+func TestOpen_WithoutHistory(t *testing.T) {
 	d, err := Create(t.TempDir(), "partition", 1, noon)
 	if err != nil {
 		t.Fatal(err)
@@ -82,7 +82,7 @@ func TestOpen_NoHistory_ErrNoRun(t *testing.T) {
 	}
 }
 
-func TestDir_NameThatLeavesTheFolder_Refused(t *testing.T) {
+func TestDir_RejectsPathTraversal(t *testing.T) {
 	d, err := Create(t.TempDir(), "partition", 1, noon)
 	if err != nil {
 		t.Fatal(err)
@@ -101,7 +101,7 @@ func TestDir_NameThatLeavesTheFolder_Refused(t *testing.T) {
 	}
 }
 
-func TestWriteJSON_CannotBeMade_LeavesNothing(t *testing.T) {
+func TestWriteJSON_FailureLeavesNoFile(t *testing.T) {
 	dir := t.TempDir()
 	if err := WriteJSON(filepath.Join(dir, "x.json"), func() {}); err == nil {
 		t.Error("a function was written as JSON")
@@ -120,7 +120,7 @@ func TestWriteJSON_CannotBeMade_LeavesNothing(t *testing.T) {
 }
 
 // The path of a run directory may contain glob metacharacters.
-func TestGlob_FolderLooksLikeAPattern_IsTakenAsItIs(t *testing.T) {
+func TestGlob_EscapesDirectory(t *testing.T) {
 	d, err := Create(filepath.Join(t.TempDir(), "runs [1]"), "partition", 42, noon)
 	if err != nil {
 		t.Fatal(err)

@@ -28,7 +28,7 @@ import (
 
 // A process that is stopped and immediately restarted is not recorded as crashed, and its exit
 // status is recorded.
-func TestCluster_Launch_RightAfterStop_IsNoCrash(t *testing.T) {
+func TestCluster_RestartIsNoCrash(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	var b bytes.Buffer
@@ -57,7 +57,7 @@ func TestCluster_Launch_RightAfterStop_IsNoCrash(t *testing.T) {
 
 // A server that exits with an error after SIGTERM has crashed. So has a member, if the scenario has
 // only graceful faults. In other scenarios the member may be unable to leave.
-func TestCluster_Stop_PoliteOneEndsWithAnError_IsACrash(t *testing.T) {
+func TestCluster_ErrorAfterSIGTERMIsCrash(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	var b bytes.Buffer
@@ -89,7 +89,7 @@ func TestCluster_Stop_PoliteOneEndsWithAnError_IsACrash(t *testing.T) {
 }
 
 // A member that restarts after all its original servers were replaced gets the current servers.
-func TestCluster_Launch_MemberAfterChanges_IsToldWhereServersAre(t *testing.T) {
+func TestCluster_MemberGetsCurrentServers(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	rec := history.NewRecorder(io.Discard, func() int64 { return 0 })
@@ -118,7 +118,7 @@ func TestCluster_Launch_MemberAfterChanges_IsToldWhereServersAre(t *testing.T) {
 }
 
 // A process that two faults have paused resumes only after both have ended.
-func TestCluster_PausedTwice_GoesOnWhenBothAreOver(t *testing.T) {
+func TestCluster_PausesNest(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	rec := history.NewRecorder(io.Discard, func() int64 { return 0 })
@@ -142,7 +142,7 @@ func TestCluster_PausedTwice_GoesOnWhenBothAreOver(t *testing.T) {
 
 // A process that is paused while it is down restarts paused, and resumes after both faults have
 // ended.
-func TestCluster_PausedWhileItDoesNotRun_BeginsStopped(t *testing.T) {
+func TestCluster_PauseWhileDown(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	rec := history.NewRecorder(io.Discard, func() int64 { return 0 })
@@ -173,7 +173,7 @@ func TestCluster_PausedWhileItDoesNotRun_BeginsStopped(t *testing.T) {
 
 // A process that two faults have killed restarts only after both have ended. Healing its disk ends
 // neither.
-func TestCluster_KilledTwice_BeginsWhenBothAreOver(t *testing.T) {
+func TestCluster_KillsNest(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	rec := history.NewRecorder(io.Discard, func() int64 { return 0 })
@@ -207,7 +207,7 @@ func TestCluster_KilledTwice_BeginsWhenBothAreOver(t *testing.T) {
 
 // Machines boot at different times, so each process has its own clock offset. The offset survives a
 // restart and is recorded.
-func TestCluster_StartClock_IsTheProcessesOwn(t *testing.T) {
+func TestCluster_ClockOffsetPerProcess(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	var b bytes.Buffer
@@ -236,7 +236,7 @@ func TestCluster_StartClock_IsTheProcessesOwn(t *testing.T) {
 }
 
 // A process that has just started does not listen on its clock socket yet.
-func TestCluster_Clock_JustStarted(t *testing.T) {
+func TestCluster_SetClockAfterStart(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	dir := t.TempDir()
@@ -269,7 +269,7 @@ func TestCluster_Clock_JustStarted(t *testing.T) {
 }
 
 // Failing to set a clock is an error, unless the process was paused or killed in the meantime.
-func TestCluster_Clock_ProcessDoesNotAnswer_IsAnError(t *testing.T) {
+func TestCluster_SetClockTimeout(t *testing.T) {
 	for name, stops := range map[string]bool{"it runs": false, "it is stopped meanwhile": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // waits for the response timeout
@@ -305,7 +305,7 @@ func TestCluster_Clock_ProcessDoesNotAnswer_IsAnError(t *testing.T) {
 }
 
 // A server that is being removed may exit on its own, even if another fault has just restarted it.
-func TestCluster_Launch_ServerIsTakenOutMeanwhile_IsNoCrash(t *testing.T) {
+func TestCluster_ExitOnRemovalIsNoCrash(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	lives := func(leaving ...bool) string {
@@ -375,7 +375,7 @@ func (f *fakeCluster) serve(t *testing.T, address string) string {
 
 // If a removal takes effect after its request timed out, the server's exit is not a crash, and the
 // server ends up removed.
-func TestCluster_Remove_NobodyHeardOfIt_IsDoneInTheEnd(t *testing.T) {
+func TestCluster_UnconfirmedRemoval(t *testing.T) {
 	api := &fakeCluster{}
 	site := procs.OpenMachine()
 	defer site.Close()
@@ -411,7 +411,7 @@ func TestCluster_Remove_NobodyHeardOfIt_IsDoneInTheEnd(t *testing.T) {
 
 // A corrupt server that refuses to start has not crashed, even if it refuses again after its
 // replacement timed out.
-func TestCluster_Damage_NobodyTakesItsPlace_IsNoCrash(t *testing.T) {
+func TestCluster_CorruptServerNotReplaced(t *testing.T) {
 	binary := filepath.Join(t.TempDir(), "berth") // s1 refuses to start, and s2 never becomes a voter
 	if err := os.WriteFile(binary, []byte("#!/bin/sh\n[ $3 = s1 ] || exec sleep 60\nexit 1\n"), 0o700); err != nil {
 		t.Fatal(err)
@@ -457,7 +457,7 @@ func TestCluster_Damage_NobodyTakesItsPlace_IsNoCrash(t *testing.T) {
 
 // With compaction, one server keeps its log for checking the history, and every server compacts
 // with some seed.
-func TestCluster_Compact_OneServerKeepsItsLog(t *testing.T) {
+func TestCluster_OneServerKeepsLog(t *testing.T) {
 	keepers := map[string]bool{}
 	for seed := range uint64(12) {
 		for _, compact := range []bool{true, false} {

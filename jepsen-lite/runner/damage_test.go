@@ -11,7 +11,7 @@ import (
 
 // A small file is corrupted as often as a large one, in one place each time, and no other file
 // changes.
-func TestDamage_LargeAndSmallFile_BothAreHit(t *testing.T) {
+func TestDamage_IgnoresFileSize(t *testing.T) {
 	dir := t.TempDir()
 	files := map[string][]byte{"log.db": bytes.Repeat([]byte{7}, 1<<20), "snapshots/1": bytes.Repeat([]byte{7}, 100), "empty": nil}
 	if err := os.Mkdir(filepath.Join(dir, "snapshots"), 0o700); err != nil {
@@ -55,14 +55,14 @@ func TestDamage_LargeAndSmallFile_BothAreHit(t *testing.T) {
 	}
 }
 
-func TestDamage_NoFiles_IsSaid(t *testing.T) {
+func TestDamage_NoFiles(t *testing.T) {
 	if what, err := corruptFile(t.TempDir(), rand.New(rand.NewPCG(1, 1))); err != nil || !strings.HasPrefix(what, "nothing") {
 		t.Errorf("%q, %v", what, err)
 	}
 }
 
 // The damage scenario must produce snapshots, or there would be none to corrupt.
-func TestScenarios_Damage_ServersMakeSnapshots(t *testing.T) {
+func TestScenarios_DamageMakesSnapshots(t *testing.T) {
 	if s, ok := Find("damage"); !ok || !s.Compact {
 		t.Errorf("damage: %t, compact is %t", ok, s.Compact)
 	}

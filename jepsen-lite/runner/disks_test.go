@@ -12,7 +12,7 @@ import (
 )
 
 // Each disk fault maps to a file system fault, and two faults combine.
-func TestFaultsOf_Faults_AreTheFileSystems(t *testing.T) {
+func TestCombineDiskFaults(t *testing.T) {
 	type faults = nemesis.DiskFault
 	for _, x := range []struct {
 		faults []faults
@@ -40,7 +40,7 @@ func TestFaultsOf_Faults_AreTheFileSystems(t *testing.T) {
 }
 
 // A server with a failing disk may exit if it logs the disk error. Otherwise it has crashed.
-func TestWorker_EndedByItself_NamesWhatItsDiskDid(t *testing.T) {
+func TestWorker_ExitNeedsDiskError(t *testing.T) {
 	eio, enospc := diskErrorStrings(nemesis.DiskFault{BadReads: true}), diskErrorStrings(nemesis.DiskFault{Full: true})
 	for _, x := range []struct {
 		log     string
@@ -68,7 +68,7 @@ func TestWorker_EndedByItself_NamesWhatItsDiskDid(t *testing.T) {
 }
 
 // Concurrent disk faults always leave a majority of the disks healthy.
-func TestScenarios_DisksThatFail_AreAMinority(t *testing.T) {
+func TestScenarios_MostDisksStayHealthy(t *testing.T) {
 	for _, s := range Scenarios() {
 		lanes := 1
 		if s.Together {

@@ -20,19 +20,19 @@ func expected(t *testing.T, name string) Config {
 	return c
 }
 
-func TestRun_LocksUnfenced_AreFound(t *testing.T) {
+func TestRun_DetectsUnfencedLocks(t *testing.T) {
 	longtest.Skip(t)
 	passes(t, expected(t, "locks-unfenced"))
 }
 
-func TestRun_LostUpdates_AreFound(t *testing.T) {
+func TestRun_DetectsLostUpdates(t *testing.T) {
 	longtest.Skip(t)
 	c := expected(t, "updates-unclaimed")
 	c.Duration = DurationMin
 	passes(t, c)
 }
 
-func TestVerdict_NothingFoundThatHadToBe_SaysSo(t *testing.T) {
+func TestVerdict_MissingExpectedViolation(t *testing.T) {
 	for _, x := range []struct {
 		valid        check.Valid
 		passed, says bool

@@ -12,7 +12,7 @@ import (
 )
 
 // The first step takes three seconds, although the plan allows it one.
-func TestFollow_StepIsLate_NextOneWaitsWhenItIsToComeInTurn(t *testing.T) {
+func TestRunSteps_LateStep(t *testing.T) {
 	const s = time.Second
 	steps := []nemesis.Step{{At: 0}, {At: 1 * s}, {At: 5 * s}}
 	notWhole := errors.New("not whole again")

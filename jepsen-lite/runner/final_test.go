@@ -38,7 +38,7 @@ func (l *leaving) BatchLookup(_ context.Context, r *apiv1.BatchLookupRequest) (*
 }
 
 // At the end every identity must become settled or absent. The error names one that does not.
-func TestRun_Settle_IdentityIsStuck_FailsAndNamesIt(t *testing.T) {
+func TestAwaitSettled_NamesStuckIdentity(t *testing.T) {
 	api := &leaving{}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -69,7 +69,7 @@ func TestRun_Settle_IdentityIsStuck_FailsAndNamesIt(t *testing.T) {
 
 // After recovery every lock must change owner, not just one lock many times, and members must
 // activate identities by themselves.
-func TestRun_Owed_OneLockIsStuck_IsNamed(t *testing.T) {
+func TestMissingProgress_NamesStuckLock(t *testing.T) {
 	rec := history.NewRecorder(io.Discard, func() int64 { return 0 })
 	path := filepath.Join(t.TempDir(), "resource")
 	resource, err := workload.ListenResource(path, rec, false)

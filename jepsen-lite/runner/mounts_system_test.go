@@ -19,7 +19,7 @@ import (
 
 // A process or thread that is about to exit, as a thread is just after its goroutine returns, is
 // not a namespace leak.
-func TestLeaks_NamespaceIsInUse_OnlyWhatStaysIsLeft(t *testing.T) {
+func TestLeaks_IgnoresExitingProcess(t *testing.T) {
 	for _, c := range []struct {
 		seconds string
 		want    int
@@ -44,7 +44,7 @@ func TestLeaks_NamespaceIsInUse_OnlyWhatStaysIsLeft(t *testing.T) {
 }
 
 // This test needs root and /dev/fuse.
-func TestLeaks_DiskThatIsMounted_IsCounted(t *testing.T) {
+func TestLeaks_CountsMountedDisk(t *testing.T) {
 	binary, err := berth()
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +69,7 @@ func TestLeaks_DiskThatIsMounted_IsCounted(t *testing.T) {
 
 // A server may exit on a failed sync before the power loss kills it, because another disk may
 // respond slowly. That is not a crash.
-func TestCluster_PowerLoss_ServerEndsBeforeItIsKilled_IsNoCrash(t *testing.T) {
+func TestCluster_ExitInPowerLossIsNoCrash(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	dir := t.TempDir()

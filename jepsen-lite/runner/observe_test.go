@@ -9,7 +9,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-func TestSeen_Next_WhatIsNewIsRecorded(t *testing.T) {
+func TestLastStatus_RecordsChanges(t *testing.T) {
 	const second = int64(time.Second)
 	status := func(index uint64, left time.Duration) *apiv1.ServerStatusResponse {
 		r := &apiv1.ServerStatusResponse{Name: "s1", Role: apiv1.Role_FOLLOWER, Term: 3, Leader: "s2", Index: index}

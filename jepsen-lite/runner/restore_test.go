@@ -9,7 +9,7 @@ import (
 )
 
 // Kind settings and blocks that a restore loses are reported too.
-func TestDifferences_KindsAndBlocks_AreCompared(t *testing.T) {
+func TestDifferences_KindsAndBlocks(t *testing.T) {
 	with := func(id string, change func(*snapshot.Editor) error) *snapshot.View {
 		e := snapshot.NewEditor(snapshot.Empty())
 		e.SetCluster(snapshot.Cluster{ID: id})

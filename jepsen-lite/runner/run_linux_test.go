@@ -97,7 +97,7 @@ func passes(t *testing.T, c Config) *Report {
 	return report
 }
 
-func TestRun_Processes_KilledAndStopped_Passes(t *testing.T) {
+func TestRun_ProcessFaults(t *testing.T) {
 	c := short(t,
 		fault(nemesis.Kill, nemesis.Leader, 300*ms, 800*ms), fault(nemesis.Pause, nemesis.Follower, 300*ms, 800*ms), fault(nemesis.Kill, nemesis.Member, 300*ms, 800*ms))
 	c.Duration = 5500 * ms // enough for two faults, whatever the gap between them
@@ -111,7 +111,7 @@ func TestRun_Processes_KilledAndStopped_Passes(t *testing.T) {
 
 // Client processes are paused for longer than every lease, and killed. They use the same identities
 // as the other clients.
-func TestRun_Clients_StoppedAndKilled_Passes(t *testing.T) {
+func TestRun_ClientFaults(t *testing.T) {
 	longtest.Skip(t)
 	c := short(t, fault(nemesis.Pause, nemesis.Client, 2700*ms, 2800*ms), fault(nemesis.Kill, nemesis.Client, 300*ms, 800*ms))
 	c.Duration = 7500 * ms // enough for both faults, whatever the gap between them
@@ -207,7 +207,7 @@ func kept(t *testing.T, report *Report) {
 	}
 }
 
-func TestRun_ClocksWithoutTheSource_CannotBeRun(t *testing.T) {
+func TestRun_ClocksNeedSource(t *testing.T) {
 	cannot(t, short(t, fault(nemesis.Drift, nemesis.Everyone, 800*ms, 1200*ms)), "source")
 }
 
@@ -224,7 +224,7 @@ func cannot(t *testing.T, c Config, word string) {
 	}
 }
 
-func TestRun_BrokenOffAsClocksAreBuilt_LeavesNothing(t *testing.T) {
+func TestRun_CancelDuringBuild(t *testing.T) {
 	c := short(t, fault(nemesis.Drift, nemesis.Everyone, 800*ms, 1200*ms))
 	c.Source = "../.."
 	ctx, cancel := context.WithCancel(t.Context())
@@ -242,7 +242,7 @@ func TestRun_BrokenOffAsClocksAreBuilt_LeavesNothing(t *testing.T) {
 	}
 }
 
-func TestRun_BrokenOff_LeavesNothingButItsFolder(t *testing.T) {
+func TestRun_CancelCleansUp(t *testing.T) {
 	c := short(t, fault(nemesis.Pause, nemesis.Leader, 3*time.Second, 4*time.Second))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -298,7 +298,7 @@ func processesOf(t *testing.T, binary string) (found []string) {
 }
 
 // Socket paths stay short regardless of TMPDIR.
-func TestRun_LongTMPDIR_Passes(t *testing.T) {
+func TestRun_LongTMPDIR(t *testing.T) {
 	longtest.Skip(t)
 	dir := filepath.Join(t.TempDir(), strings.Repeat("deep/", 20))
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -310,7 +310,7 @@ func TestRun_LongTMPDIR_Passes(t *testing.T) {
 	passes(t, c)
 }
 
-func TestRun_NoBinary_SaysSo(t *testing.T) {
+func TestRun_MissingBinary(t *testing.T) {
 	c := short(t)
 	c.Binary = filepath.Join(t.TempDir(), "nothing")
 	if _, err := Run(t.Context(), c); !errors.Is(err, os.ErrNotExist) {
@@ -318,7 +318,7 @@ func TestRun_NoBinary_SaysSo(t *testing.T) {
 	}
 }
 
-func TestConfig_Validate_NamesEveryFault(t *testing.T) {
+func TestConfig_Validate(t *testing.T) {
 	err := Config{Duration: time.Second, Tier: 4, Members: 10, Lockers: 10, Clients: 100}.Validate()
 	for _, word := range []string{"scenario", "duration", "tier", "directory", "binary", "members", "lock holders", "clients"} {
 		if err == nil || !strings.Contains(err.Error(), word) {
@@ -343,7 +343,7 @@ func TestConfig_Validate_NamesEveryFault(t *testing.T) {
 
 // A deliberately unsafe fault lasts until another holder can get the lease, even if a new leader
 // restarts the wait for it.
-func TestScenarios_Beyond_OutlastANewLeadersWait(t *testing.T) {
+func TestScenarios_UnsafeOutlastLeases(t *testing.T) {
 	const election = time.Second
 	for _, s := range Scenarios() {
 		for _, f := range s.Faults {
@@ -356,7 +356,7 @@ func TestScenarios_Beyond_OutlastANewLeadersWait(t *testing.T) {
 
 // A paused server resumes only after the others consider its read lease expired. Before that it
 // could not serve a stale read.
-func TestScenarios_Pauses_OutlastReadLeases(t *testing.T) {
+func TestScenarios_PausesOutlastReadLeases(t *testing.T) {
 	k := &cluster{config: &Config{Tier: 2}}
 	var err error
 	if k.dir, err = rundir.Create(t.TempDir(), "test", 1, time.Now()); err != nil {
@@ -382,7 +382,7 @@ func TestScenarios_Pauses_OutlastReadLeases(t *testing.T) {
 	}
 }
 
-func TestScenarios_All_AreValid(t *testing.T) {
+func TestScenarios_Valid(t *testing.T) {
 	seen := map[string]bool{}
 	for _, s := range Scenarios() {
 		if err := (Config{Scenario: s, Root: "x", Binary: "x"}).Validate(); err != nil || s.About == "" || seen[s.Name] {
@@ -398,7 +398,7 @@ func TestScenarios_All_AreValid(t *testing.T) {
 	}
 }
 
-func TestUnknownServer_NobodyReached_IsNotThat(t *testing.T) {
+func TestUnknownServer(t *testing.T) {
 	for _, tt := range []struct {
 		reason  apiv1.Reason
 		message string
@@ -414,7 +414,7 @@ func TestUnknownServer_NobodyReached_IsNotThat(t *testing.T) {
 	}
 }
 
-func TestOpenHosts_PortsOfServers_AreDistinct(t *testing.T) {
+func TestOpenHosts_DistinctPorts(t *testing.T) {
 	h, err := openHosts(&Config{Tier: 2, Seed: 1}, hostNames(3, 1, 1, 0), 3)
 	if err != nil {
 		t.Fatal(err)

@@ -14,26 +14,26 @@ import (
 )
 
 // This test needs root and /dev/net/tun.
-func TestRun_Hosts_CutOff_Passes(t *testing.T) {
+func TestRun_Partition(t *testing.T) {
 	c := short(t, fault(nemesis.Cut, nemesis.Leader, 800*ms, 1200*ms), fault(nemesis.Cut, nemesis.Member, 2700*ms, 2800*ms))
 	c.Tier = 3
 	passes(t, c)
 }
 
 // This test needs root and a kernel with bridge, veth and nf_tables.
-func TestRun_HostsJoinedByVethPairs_CutOff_Passes(t *testing.T) {
+func TestRun_PartitionOnVeth(t *testing.T) {
 	c := short(t, fault(nemesis.Mute, nemesis.Leader, 800*ms, 1200*ms), fault(nemesis.Cut, nemesis.Member, 2700*ms, 2800*ms))
 	c.Tier, c.Network = 3, switchnet.Veth
 	passes(t, c)
 }
 
-func TestRun_LinksThatOnlyTAPDevicesMake_CannotBeRunWithout(t *testing.T) {
+func TestRun_ShapingNeedsTAP(t *testing.T) {
 	c := short(t, fault(nemesis.Cut, nemesis.Leader, 800*ms, 1200*ms), fault(nemesis.Lose, nemesis.Leader, 800*ms, 1200*ms))
 	c.Tier, c.Network = 3, switchnet.Veth
 	cannot(t, c, "/dev/net/tun")
 }
 
-func TestRun_MembersThatDoNotFence_AreFound(t *testing.T) {
+func TestRun_DetectsUnfencedMembers(t *testing.T) {
 	longtest.Skip(t)
 	c := short(t, fault(nemesis.Cut, nemesis.Member, 3600*ms, 3900*ms))
 	c.Binary = filepath.Join(built, "no-self-fence")
@@ -65,13 +65,13 @@ func TestRun_MembersThatDoNotFence_AreFound(t *testing.T) {
 }
 
 // This test needs root and either kind of network.
-func TestRun_StaleLookups_AreFound(t *testing.T) {
+func TestRun_DetectsStaleLookups(t *testing.T) {
 	longtest.Skip(t)
 	passes(t, expected(t, "stale-lookups"))
 }
 
 // These scenarios build a berth with skewable clocks.
-func TestRun_ClocksBeyond_AreFound(t *testing.T) {
+func TestRun_DetectsExcessiveSkew(t *testing.T) {
 	longtest.Skip(t)
 	for _, name := range []string{"clocks-beyond", "server-clocks-beyond"} {
 		t.Run(name, func(t *testing.T) {

@@ -30,7 +30,7 @@ func names(t *testing.T, dirs ...string) (all []string) {
 }
 
 // A directory that cannot be created causes an UnavailableError.
-func TestRun_FolderCannotBeMade_CannotBeRun(t *testing.T) {
+func TestRun_CannotCreateDirectory(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -56,7 +56,7 @@ func TestRun_FolderCannotBeMade_CannotBeRun(t *testing.T) {
 }
 
 // An incomplete history is an error if the process exited normally, but not if it was killed.
-func TestCluster_HistoryWithoutEnd_IsSaid(t *testing.T) {
+func TestCluster_IncompleteHistory(t *testing.T) {
 	m := procs.OpenMachine()
 	defer m.Close()
 	for script, cut := range map[string]bool{"exit 0": true, "kill -9 $$": false} {

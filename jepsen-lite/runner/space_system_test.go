@@ -66,7 +66,7 @@ func says(t *testing.T, err error, dir, use, next string) {
 	}
 }
 
-func TestRun_NoRoomToBegin_SaysSoAndLeavesNothing(t *testing.T) {
+func TestRun_NoSpaceAtStart(t *testing.T) {
 	for use, next := range map[string]string{storeUse: "--store", scratchUse: "TMPDIR"} {
 		t.Run(use, func(t *testing.T) {
 			c := short(t)
@@ -80,7 +80,7 @@ func TestRun_NoRoomToBegin_SaysSoAndLeavesNothing(t *testing.T) {
 	}
 }
 
-func TestRun_RoomRunsOut_IsBrokenOffAndRemoved(t *testing.T) {
+func TestRun_AbortsWithoutSpace(t *testing.T) {
 	for use, next := range map[string]string{storeUse: "--store", scratchUse: "TMPDIR"} {
 		t.Run(use, func(t *testing.T) {
 			c := short(t)
@@ -124,7 +124,7 @@ func fill(t *testing.T, path string) {
 
 // A member that cannot write its history exits immediately, and the missing end record reveals
 // that.
-func TestMember_HistoryCannotBeWritten_EndsAndItIsSeen(t *testing.T) {
+func TestMember_ExitsIfHistoryFails(t *testing.T) {
 	binary, err := berth()
 	if err != nil {
 		t.Fatal(err)

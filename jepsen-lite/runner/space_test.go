@@ -7,7 +7,7 @@ import (
 )
 
 // Delays while the test process itself was paused must not be blamed on the cluster.
-func TestStandstill_LongerThanAllowed_IsAnError(t *testing.T) {
+func TestStandstill_ExceedsLimit(t *testing.T) {
 	if err := checkStall(maxStall); err != nil {
 		t.Error(err)
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-func TestReadUsage_Metrics_AreNamedAndThere(t *testing.T) {
+func TestReadUsage(t *testing.T) {
 	const both = "# TYPE go_goroutines gauge\ngo_goroutines 97\ngo_goroutines_more 5\nprocess_open_fds 31\nprocess_max_fds 1.048576e+06\n"
 	u, err := readUsage(strings.NewReader(both))
 	if err != nil || *u != (history.Usage{Goroutines: 97, Descriptors: 31}) {

@@ -11,7 +11,7 @@ import (
 
 // Members and identities are blocked across a leader change. Watchers get the events, and
 // everything works afterwards.
-func TestRun_MembersAndIdentitiesAreBlocked_WatchersAreTold(t *testing.T) {
+func TestRun_WatchersSeeBlocks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -11,7 +11,7 @@ import (
 
 // Two servers are replaced concurrently under load. Their replacements have the whole state and
 // serve requests.
-func TestRun_ServersAreReplaced_OthersTakeTheirPlace(t *testing.T) {
+func TestRun_ReplacesServers(t *testing.T) {
 	longtest.Skip(t)
 	p := PlanOf(1) // for its clock rates
 	p.Servers, p.Length, p.SnapshotEntries, p.Patient = 3, 25*time.Second, 100, "s3"

@@ -13,7 +13,7 @@ import (
 )
 
 // A clock jumps with its host and keeps its rate. The clocks of other hosts are unaffected.
-func TestClock_HostJumps_OthersDoNot(t *testing.T) {
+func TestClock_JumpAffectsOneHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{
 			Plan:   Plan{Rates: map[string]int64{"s1": 80, "locker-s1": 90, "m1": 100}},
@@ -40,7 +40,7 @@ func TestClock_HostJumps_OthersDoNot(t *testing.T) {
 // A member and a server are partitioned for longer than their leases. If all clocks stay within the
 // drift bound, as in every seed's plan, all guarantees hold. Otherwise the checkers find the
 // violation.
-func TestRun_ClocksBeyond_AreFound(t *testing.T) {
+func TestRun_DetectsExcessiveSkew(t *testing.T) {
 	longtest.Skip(t)
 	for _, x := range []struct {
 		name  string

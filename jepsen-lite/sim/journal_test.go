@@ -7,7 +7,7 @@ import (
 )
 
 // A run that sends messages forever panics at the first message over the limit.
-func TestJournal_MessagesWithoutEnd_AreEnded(t *testing.T) {
+func TestJournal_PanicsAtMessageLimit(t *testing.T) {
 	j := newJournal()
 	j.messages = maxMessages - 1
 	j.recordMessage("s1", "s2", 10)

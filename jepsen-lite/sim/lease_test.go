@@ -7,7 +7,7 @@ import (
 )
 
 // A server reports the remaining time of its lease by its own clock.
-func TestLeaseUntil_ClockIsSlow_LastsLonger(t *testing.T) {
+func TestLeaseUntil_UsesServerClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{Plan: Plan{Rates: map[string]int64{"s1": 80, "s2": 100}}, journal: newJournal()}
 		time.Sleep(time.Second)

@@ -15,7 +15,7 @@ import (
 
 // An idle cluster keeps its leader and term for two minutes. The test logs the cost of simulating
 // idle servers.
-func TestServers_NobodyAsks_OneLeads(t *testing.T) {
+func TestServers_IdleKeepLeader(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
@@ -58,7 +58,7 @@ func TestServers_NobodyAsks_OneLeads(t *testing.T) {
 
 // Without faults, owners do not change during two minutes of lookups. The test logs the cost of the
 // simulation.
-func TestCluster_NothingFails_OwnersStay(t *testing.T) {
+func TestCluster_StableWithoutFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}

@@ -95,7 +95,7 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-func TestPlan_Until_IsItsBeginning(t *testing.T) {
+func TestUntil_KeepsPrefix(t *testing.T) {
 	for seed := range uint64(20) {
 		whole, all := PlanOf(seed), PlanOf(seed)
 		short := all.Until(20 * time.Second)
@@ -113,7 +113,7 @@ func TestPlan_Until_IsItsBeginning(t *testing.T) {
 	}
 }
 
-func TestPlanOf_IsTheSeedsAlone(t *testing.T) {
+func TestPlanOf_Deterministic(t *testing.T) {
 	kinds := map[Kind]bool{}
 	for seed := range uint64(200) {
 		a, b := PlanOf(seed), PlanOf(seed)
@@ -143,7 +143,7 @@ func TestPlanOf_IsTheSeedsAlone(t *testing.T) {
 }
 
 // A shortened plan still has its closing scene, after all other faults.
-func TestUntil_ClosingScene_ComesSooner(t *testing.T) {
+func TestUntil_KeepsClosingScene(t *testing.T) {
 	for seed := range uint64(200) {
 		whole, short := PlanOf(seed), PlanOf(seed).Until(20*time.Second)
 		var of [2][]Kind
@@ -163,7 +163,7 @@ func TestUntil_ClosingScene_ComesSooner(t *testing.T) {
 	}
 }
 
-func TestPlanOf_Opening_IsTheSeedsAndComesFirst(t *testing.T) {
+func TestPlanOf_OpeningComesFirst(t *testing.T) {
 	want := [numOpenings][]Kind{
 		openDeafLeader: {Transfer, Strand, Deaf}, openLaggingHolder: {Transfer, Lag}, openLateConfirmation: {Gather, SlowDisk, OneWay, Isolate}, openSlowHolder: {SlowDisk}, openMuteLeader: {OneWay, OneWay, Deaf},
 		openLeaderPartition: {Transfer, Gather, Partition},

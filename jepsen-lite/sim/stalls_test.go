@@ -6,7 +6,7 @@ import (
 )
 
 // About one seed in three has stalls, from the start of the run, however short the run is.
-func TestPlanOf_Stalls_InOneOfThree(t *testing.T) {
+func TestPlanOf_StallFrequency(t *testing.T) {
 	stalls := 0
 	for seed := range uint64(300) {
 		p := PlanOf(seed).Until(1)
@@ -23,7 +23,7 @@ func TestPlanOf_Stalls_InOneOfThree(t *testing.T) {
 }
 
 // Only berth's own code stalls, not its dependencies or test support.
-func TestStalled_Function_IsOurs(t *testing.T) {
+func TestIsProductCode(t *testing.T) {
 	for function, want := range map[string]bool{
 		"github.com/berth/berth/raftnode.(*Node).group":                            true,
 		"github.com/berth/berth/raftnode/internal/group.(*Group).WhileLeads.func1": true,

@@ -24,7 +24,7 @@ func sendAll(l Link, frames, bytes int) []time.Duration {
 	return list
 }
 
-func TestLink_Zero_CarriesAtOnce(t *testing.T) {
+func TestLink_ZeroValue(t *testing.T) {
 	for i, at := range sendAll(Link{}, 100, 1500) {
 		if at != time.Duration(i)*time.Millisecond {
 			t.Fatalf("frame %d arrives at %v", i, at)
@@ -32,13 +32,13 @@ func TestLink_Zero_CarriesAtOnce(t *testing.T) {
 	}
 }
 
-func TestLink_Cut_CarriesNothing(t *testing.T) {
+func TestLink_Cut(t *testing.T) {
 	if got := sendAll(Link{Cut: true, Duplicate: PartsMax}, 100, 1500); len(got) != 0 {
 		t.Errorf("%d frames arrive", len(got))
 	}
 }
 
-func TestLink_DelayAndJitter_KeepTheOrder(t *testing.T) {
+func TestLink_JitterKeepsOrder(t *testing.T) {
 	got := sendAll(Link{Delay: 20 * time.Millisecond, Jitter: 10 * time.Millisecond}, 1000, 1500)
 	if len(got) != 1000 || !slices.IsSorted(got) {
 		t.Fatalf("%d frames arrive, in order: %t", len(got), slices.IsSorted(got))
@@ -53,13 +53,13 @@ func TestLink_DelayAndJitter_KeepTheOrder(t *testing.T) {
 	}
 }
 
-func TestLink_Reorder_SomeAreOvertaken(t *testing.T) {
+func TestLink_Reorder(t *testing.T) {
 	if got := sendAll(Link{Delay: 5 * time.Millisecond, Reorder: 2000}, 1000, 100); slices.IsSorted(got) {
 		t.Error("no frame was overtaken")
 	}
 }
 
-func TestLink_LossAndDuplicate_AsOftenAsTold(t *testing.T) {
+func TestLink_LossAndDuplication(t *testing.T) {
 	if got := len(sendAll(Link{Loss: 2000}, 10_000, 100)); got < 7700 || got > 8300 {
 		t.Errorf("of 10000 frames %d arrive, want about 8000", got)
 	}
@@ -68,7 +68,7 @@ func TestLink_LossAndDuplicate_AsOftenAsTold(t *testing.T) {
 	}
 }
 
-func TestLink_Rate_IsTheOneToldAndTheBacklogIsLost(t *testing.T) {
+func TestLink_RateLimit(t *testing.T) {
 	// Offer 1.5 MB/s to a link that carries 100 kB/s.
 	got := sendAll(Link{BytesPerSecond: 100_000}, 1000, 1500)
 	if rate := float64(len(got)) * 1500 / got[len(got)-1].Seconds(); rate < 95_000 || rate > 105_000 {
@@ -79,7 +79,7 @@ func TestLink_Rate_IsTheOneToldAndTheBacklogIsLost(t *testing.T) {
 	}
 }
 
-func TestLink_Validate_NamesEveryFault(t *testing.T) {
+func TestLink_Validate(t *testing.T) {
 	err := Link{Delay: -1, Jitter: DelayMax + 1, Loss: PartsMax + 1, Duplicate: PartsMax + 1, Reorder: PartsMax + 1, BytesPerSecond: 1}.Validate()
 	for _, field := range []string{"Delay", "Jitter", "Loss", "Duplicate", "Reorder", "BytesPerSecond"} {
 		if err == nil || !strings.Contains(err.Error(), field) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestOpen_NamesThatAreWrong_AreRefused(t *testing.T) {
+func TestOpen_RejectsInvalidNames(t *testing.T) {
 	for _, names := range [][]string{nil, {"a", "a"}, make([]string, HostsMax+1)} {
 		if n, err := Open("", names, 1); err == nil {
 			t.Errorf("%d hosts: no error", len(names))

@@ -131,7 +131,7 @@ func ping(t *testing.T, h *Host, address string, timeout time.Duration) (time.Du
 
 var kinds = []Kind{TAP, Veth}
 
-func TestNetwork_Hosts_ReachEachOther(t *testing.T) {
+func TestNetwork_ConnectsHosts(t *testing.T) {
 	for _, kind := range kinds {
 		n := network(t, kind, "a", "b", "c")
 		address := echo(t, n.Host("b"))
@@ -156,7 +156,7 @@ func cut(t *testing.T, n *Network, cut bool) {
 	}
 }
 
-func TestNetwork_Cut_IsSilentAndHeals(t *testing.T) {
+func TestNetwork_CutAndHeal(t *testing.T) {
 	for _, kind := range kinds {
 		n := network(t, kind, "a", "b")
 		address := echo(t, n.Host("b"))
@@ -204,7 +204,7 @@ func arrives(t *testing.T, from, to *net.UDPConn, timeout time.Duration) bool {
 	return err == nil
 }
 
-func TestNetwork_CutOneWay_TheOtherCarries(t *testing.T) {
+func TestNetwork_CutOneWay(t *testing.T) {
 	for _, kind := range kinds {
 		n := network(t, kind, "a", "b", "c")
 		a, b, c := datagrams(t, n, "a"), datagrams(t, n, "b"), datagrams(t, n, "c")
@@ -224,7 +224,7 @@ func TestNetwork_CutOneWay_TheOtherCarries(t *testing.T) {
 }
 
 // All links of the largest possible network can be cut and healed.
-func TestNetwork_EverythingCut_Heals(t *testing.T) {
+func TestNetwork_CutAllLinks(t *testing.T) {
 	names := make([]string, HostsMax)
 	for i := range names {
 		names[i] = fmt.Sprint("h", i)
@@ -247,7 +247,7 @@ func TestNetwork_EverythingCut_Heals(t *testing.T) {
 	}
 }
 
-func TestNetwork_Veth_RefusesAllButCuts(t *testing.T) {
+func TestNetwork_VethSupportsOnlyCuts(t *testing.T) {
 	n := network(t, Veth, "a", "b")
 	if n.Shapes() {
 		t.Error("it says that it can slow links")
@@ -267,7 +267,7 @@ func TestNetwork_Veth_RefusesAllButCuts(t *testing.T) {
 	}
 }
 
-func TestOpen_NoTAPDevice_VethPairsTakeItsPlace(t *testing.T) {
+func TestOpen_FallsBackToVeth(t *testing.T) {
 	c := exec.Command(os.Args[0])
 	c.Env = append(os.Environ(), "SWITCHNET_TEST_OWNER=without")
 	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS}
@@ -280,7 +280,7 @@ func TestOpen_NoTAPDevice_VethPairsTakeItsPlace(t *testing.T) {
 	}
 }
 
-func TestNetwork_Delay_IsMeasured(t *testing.T) {
+func TestNetwork_Delay(t *testing.T) {
 	n := network(t, TAP, "a", "b")
 	address := echo(t, n.Host("b"))
 	if err := n.Change(func(_, _ string, l *Link) { l.Delay = 20 * time.Millisecond }); err != nil {
@@ -295,7 +295,7 @@ func TestNetwork_Delay_IsMeasured(t *testing.T) {
 	}
 }
 
-func TestNetwork_OwnerKilled_NothingIsLeft(t *testing.T) {
+func TestNetwork_CleansUpIfOwnerKilled(t *testing.T) {
 	owner := exec.Command(os.Args[0])
 	owner.Env = append(os.Environ(), "SWITCHNET_TEST_OWNER=own")
 	owner.Stderr = os.Stderr

@@ -54,7 +54,7 @@ func withFabric(t *testing.T, do func(f *fabric, p []*memoryPort)) {
 	})
 }
 
-func TestFabric_Frames_GoToWhomTheyAreFor(t *testing.T) {
+func TestFabric_RoutesByAddress(t *testing.T) {
 	withFabric(t, func(f *fabric, p []*memoryPort) {
 		p[0].sent <- ethernet(macAddress(1), "a")
 		p[0].sent <- ethernet(macAddress(2), "b")
@@ -72,7 +72,7 @@ func TestFabric_Frames_GoToWhomTheyAreFor(t *testing.T) {
 	})
 }
 
-func TestFabric_Change_IsOfOneDirection(t *testing.T) {
+func TestFabric_ChangeIsOneWay(t *testing.T) {
 	withFabric(t, func(f *fabric, p []*memoryPort) {
 		f.change(func(from, to int, l *Link) { l.Cut = from == 0 && to == 1 })
 		p[0].sent <- ethernet(macAddress(1), "cut")
@@ -94,7 +94,7 @@ func TestFabric_Change_IsOfOneDirection(t *testing.T) {
 	})
 }
 
-func TestFabric_Delay_IsKept(t *testing.T) {
+func TestFabric_Delay(t *testing.T) {
 	withFabric(t, func(f *fabric, p []*memoryPort) {
 		f.change(func(from, _ int, l *Link) { l.Delay = time.Duration(from+1) * 100 * time.Millisecond })
 		p[1].sent <- ethernet(macAddress(2), "second")
@@ -109,7 +109,7 @@ func TestFabric_Delay_IsKept(t *testing.T) {
 	})
 }
 
-func TestFabric_Full_FramesAreLost(t *testing.T) {
+func TestFabric_DropsWhenFull(t *testing.T) {
 	withFabric(t, func(f *fabric, p []*memoryPort) {
 		f.change(func(_, _ int, l *Link) { l.Delay = time.Second })
 		for range maxInFlight + 10 {

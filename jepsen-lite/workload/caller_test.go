@@ -42,7 +42,7 @@ func (a *answering) Remove(ctx context.Context, r *apiv1.RemoveRequest, _ ...grp
 }
 
 // The history records only what the caller can know about a removal.
-func TestCaller_Remove_RecordsWhatIsKnown(t *testing.T) {
+func TestCaller_RecordsRemoveOutcome(t *testing.T) {
 	refused := func(r apiv1.Reason) func(context.Context) (*apiv1.RemoveResponse, error) {
 		return func(context.Context) (*apiv1.RemoveResponse, error) { return nil, &lookupclient.Error{Reason: r} }
 	}
@@ -112,7 +112,7 @@ func (m *moving) Move(_ context.Context, r *apiv1.MoveRequest, _ ...grpc.CallOpt
 
 // All calls that wait for a move are one request, as in lookupclient. A second request could undo a
 // concurrent move, while the history shows only one operation.
-func TestCaller_MoveGoesOn_IsOneRequest(t *testing.T) {
+func TestCaller_MoveWaitIsOneRequest(t *testing.T) {
 	api := &moving{goesOn: 2}
 	c := &Caller{Name: "c1", API: api, Journal: &kept{}, Random: rand.New(rand.NewPCG(1, 1)), Patient: true}
 	c.Move(t.Context(), placement.Identity{Kind: "cart", Key: "1"}, "m1")
@@ -124,7 +124,7 @@ func TestCaller_MoveGoesOn_IsOneRequest(t *testing.T) {
 }
 
 // Waiting for a removal must not remove a later placement.
-func TestCaller_RemoveGoesOn_EndsNothingElse(t *testing.T) {
+func TestCaller_RemoveWaitKeepsEpoch(t *testing.T) {
 	letGo := func(context.Context) (*apiv1.RemoveResponse, error) { return &apiv1.RemoveResponse{}, nil }
 	other := func(context.Context) (*apiv1.RemoveResponse, error) {
 		return nil, &lookupclient.Error{Reason: apiv1.ReasonEpochMismatch}
@@ -138,7 +138,7 @@ func TestCaller_RemoveGoesOn_EndsNothingElse(t *testing.T) {
 }
 
 // A caller that is not Patient cancels a change and retries it with the same request ID.
-func TestCaller_Impatient_AsksForTheSameAgain(t *testing.T) {
+func TestCaller_RetryKeepsRequestID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		late := func(ctx context.Context) (*apiv1.RemoveResponse, error) {
 			select {

@@ -14,7 +14,7 @@ import (
 
 // A single-server client switches to its server's replacement. Otherwise the new server's local
 // responses would go unchecked.
-func TestClients_ServerIsReplaced_ItsSuccessorIsAskedAlone(t *testing.T) {
+func TestClients_FollowReplacedServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const replaced = 20 * time.Second
 		var out bytes.Buffer

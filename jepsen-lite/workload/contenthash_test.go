@@ -70,7 +70,7 @@ func encoded(t *testing.T, v *snapshot.View) []byte {
 
 // A server that loaded a snapshot numbers its slots differently from one that did not, but has the
 // same content hash.
-func TestContents_OneServerWasRestored_AreTheSame(t *testing.T) {
+func TestContentHash_SameAfterRestore(t *testing.T) {
 	live, want := lived(t, false, nil)
 	restored, got := lived(t, true, nil)
 	if bytes.Equal(live, restored) {
@@ -82,7 +82,7 @@ func TestContents_OneServerWasRestored_AreTheSame(t *testing.T) {
 }
 
 // Every part of the state affects the content hash.
-func TestContents_OneThingDiffers_AreOthers(t *testing.T) {
+func TestContentHash_CoversWholeState(t *testing.T) {
 	_, same := lived(t, false, nil)
 	sums := map[string]string{same: "nothing"}
 	for name, change := range map[string]func(e *snapshot.Editor){

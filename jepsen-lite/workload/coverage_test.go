@@ -16,7 +16,7 @@ func (n *numbers) Record(history.Event) {}
 
 // After Anew, each invoked type is owed until a new operation of that type succeeds and has an
 // effect. Workers favor the owed types.
-func TestCoverage_Anew_EachKindThatWasIsOwedOnceMore(t *testing.T) {
+func TestCoverage_StartRound(t *testing.T) {
 	w := &Clients{journal: NewCoverage(&numbers{})}
 	a := &worker{Clients: w, Caller: &Caller{Random: rand.New(rand.NewPCG(1, 1))}}
 	begins := func(f history.F) uint64 { return w.journal.Invoke(history.Call{F: f}) }
@@ -55,7 +55,7 @@ func TestCoverage_Anew_EachKindThatWasIsOwedOnceMore(t *testing.T) {
 
 // A rare operation type may first be invoked after healing. The progress checker requires it to
 // succeed too.
-func TestCoverage_FirstAskedForAfterAnew_IsOwed(t *testing.T) {
+func TestCoverage_TypeFirstInvokedInRound(t *testing.T) {
 	c := NewCoverage(&numbers{})
 	c.Anew()
 	c.Record(history.Event{Fail: &history.Answer{Op: c.Invoke(history.Call{F: history.Move})}})

@@ -14,7 +14,7 @@ import (
 )
 
 // After a replacement, the exporter calls the new server and not the old one.
-func TestExporter_ServerIsReplaced_ItsSuccessorIsAsked(t *testing.T) {
+func TestExporter_FollowsReplacedServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		asked, there := map[string]bool{}, []Server{{"s1", "s1:1"}}

@@ -8,7 +8,7 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-func TestWhole_NewestLife_MustHaveItsEnd(t *testing.T) {
+func TestWhole_NeedsEndInNewestFile(t *testing.T) {
 	dir := t.TempDir()
 	want := func(want bool) {
 		t.Helper()

@@ -34,7 +34,7 @@ const step = int64(10_000_000)
 
 func owner0() error { return nil }
 
-func TestBelief_Looks_ProveWhatLiesBetween(t *testing.T) {
+func TestHold_SpansChecks(t *testing.T) {
 	got := beliefs(t, func(b *holdTracker, clock *int64) {
 		for range 3 {
 			*clock += step
@@ -48,7 +48,7 @@ func TestBelief_Looks_ProveWhatLiesBetween(t *testing.T) {
 
 // If a process is paused during a check, the result may be from before the pause and the timestamp
 // from after it.
-func TestBelief_StoppedWithinALook_ProvesNothingOfThatTime(t *testing.T) {
+func TestHold_PauseDuringCheck(t *testing.T) {
 	got := beliefs(t, func(b *holdTracker, clock *int64) {
 		*clock = step
 		_ = b.observe(owner0)
@@ -66,7 +66,7 @@ func TestBelief_StoppedWithinALook_ProvesNothingOfThatTime(t *testing.T) {
 }
 
 // Checks can be far apart under CPU contention or on a slow clock.
-func TestBelief_LooksFarApart_ProveWhatLiesBetween(t *testing.T) {
+func TestHold_ChecksFarApart(t *testing.T) {
 	got := beliefs(t, func(b *holdTracker, clock *int64) {
 		for _, at := range []int64{1, 2, 1000} {
 			*clock = at * step
@@ -84,7 +84,7 @@ func TestBelief_LooksFarApart_ProveWhatLiesBetween(t *testing.T) {
 }
 
 // If an owner has lost ownership when it resumes from a pause, its hold does not include the pause.
-func TestBelief_StoppedBetweenLooks_EndsWithTheLastThatFoundAnOwner(t *testing.T) {
+func TestHold_PauseBetweenChecks(t *testing.T) {
 	got := beliefs(t, func(b *holdTracker, clock *int64) {
 		for _, at := range []int64{1, 2} {
 			*clock = at * step
@@ -99,7 +99,7 @@ func TestBelief_StoppedBetweenLooks_EndsWithTheLastThatFoundAnOwner(t *testing.T
 }
 
 // A single check may have succeeded long before it returned.
-func TestBelief_StoppedWithinTheFirstLook_ProvesNothing(t *testing.T) {
+func TestHold_PauseDuringFirstCheck(t *testing.T) {
 	got := beliefs(t, func(b *holdTracker, clock *int64) {
 		*clock = step
 		_ = b.observe(func() error {
@@ -115,7 +115,7 @@ func TestBelief_StoppedWithinTheFirstLook_ProvesNothing(t *testing.T) {
 
 // A lease can expire without an injected fault, for example on an overloaded machine. The checkers
 // rely on the hold being marked as lost then.
-func TestEnding_LeaseRanOut_IsLost(t *testing.T) {
+func TestEndReason_LeaseExpired(t *testing.T) {
 	for cause, want := range map[error]string{
 		lookupclient.ErrLeaseLost: history.Lost, fmt.Errorf("member m1: %w", lookupclient.ErrLeaseLost): history.Lost,
 		lookupclient.ErrStopRequested: lookupclient.ErrStopRequested.Error(),
@@ -126,7 +126,7 @@ func TestEnding_LeaseRanOut_IsLost(t *testing.T) {
 	}
 }
 
-func TestBelief_NoOwner_ProvesNothing(t *testing.T) {
+func TestHold_NotOwner(t *testing.T) {
 	got := beliefs(t, func(b *holdTracker, _ *int64) {
 		if err := b.observe(func() error { return errors.New("lost") }); err == nil {
 			t.Error("look is no error")

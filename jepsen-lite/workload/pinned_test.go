@@ -39,7 +39,7 @@ func (p *oneMember) Move(_ context.Context, r *apiv1.MoveRequest, _ ...grpc.Call
 	return &apiv1.MoveResponse{Done: p.mayMove.Load(), Placement: p.answer()}, nil
 }
 
-func TestKept_EachMemberOwnsWhatIsKeptThere(t *testing.T) {
+func TestKept_NeedsEveryPinnedIdentity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := history.NewRecorder(io.Discard, func() int64 { return 0 })
 		w := NewClients(ClientsConfig{Count: 1, Members: []string{"m1", "m2"}, Kind: "room", Identities: 1, Every: time.Second, Recorder: r})

@@ -27,7 +27,7 @@ func recorder(t *testing.T) (*history.Recorder, func() *history.History) {
 	}
 }
 
-func TestResource_OlderToken_IsRefused(t *testing.T) {
+func TestResource_RejectsOlderToken(t *testing.T) {
 	rec, done := recorder(t)
 	path := filepath.Join(t.TempDir(), "resource")
 	r, err := ListenResource(path, rec, false)
@@ -60,7 +60,7 @@ func TestResource_OlderToken_IsRefused(t *testing.T) {
 	}
 }
 
-func TestResource_Unfenced_AcceptsOlderTokens(t *testing.T) {
+func TestResource_UnfencedAcceptsOlderToken(t *testing.T) {
 	rec, done := recorder(t)
 	path := filepath.Join(t.TempDir(), "resource")
 	r, err := ListenResource(path, rec, true)

@@ -7,7 +7,7 @@ import (
 
 // Pools with the same clock offer the same keys at any time, replace them later, and list all past
 // keys.
-func TestCommon_TimeGoesOn_IdentitiesAreOthers(t *testing.T) {
+func TestSharedPool_RotatesKeys(t *testing.T) {
 	var now int64
 	c := sharedPool{func() int64 { return now }}
 	var all []string

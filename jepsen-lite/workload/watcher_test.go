@@ -10,7 +10,7 @@ import (
 	"github.com/berth/berth/lookupclient/apiv1"
 )
 
-func TestWatcher_SnapshotBeginsAgain_FormerRecordsAreVoid(t *testing.T) {
+func TestWatcher_DiscardsPartialSnapshot(t *testing.T) {
 	j := &kept{}
 	s := watchStream{Watcher: &Watcher{Journal: j, Random: rand.New(rand.NewPCG(1, 1))}}
 	for _, epoch := range []uint64{1, 2} {

@@ -20,7 +20,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestStart_ManyAtOnce_OneStarts(t *testing.T) {
+func TestStart_ConcurrentCallsStartOne(t *testing.T) {
 	const many = 8
 	dir := filepath.Join(t.TempDir(), "dev")
 	if err := errors.Join(os.Mkdir(dir, 0o700), (&State{Directory: dir, Servers: []Server{{Name: "s1"}}}).save()); err != nil {
@@ -45,7 +45,7 @@ func TestStart_ManyAtOnce_OneStarts(t *testing.T) {
 	}
 }
 
-func TestStart_EphemeralIsInterrupted_LeavesNothing(t *testing.T) {
+func TestStart_InterruptRemovesEphemeral(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "ephemeral")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -59,7 +59,7 @@ func TestStart_EphemeralIsInterrupted_LeavesNothing(t *testing.T) {
 
 // A process can fail to start because of a full disk or a process limit. The cluster can then still
 // be started or reset later.
-func TestStart_ProcessCannotBeStarted_DirectoryIsStillItsOwn(t *testing.T) {
+func TestStart_RecoversFromExecFailure(t *testing.T) {
 	config := Config{Dir: filepath.Join(t.TempDir(), "dev"), Servers: 1, Hosts: 1, Kinds: []string{"\x00"}, Port: PortAny} // exec rejects a NUL byte
 	if _, err := Start(t.Context(), config); err == nil {
 		t.Fatal("the member was started")
@@ -72,7 +72,7 @@ func TestStart_ProcessCannotBeStarted_DirectoryIsStillItsOwn(t *testing.T) {
 	}
 }
 
-func TestStart_ClusterThatIsThere_IsEphemeralAsAskedNow(t *testing.T) {
+func TestStart_OverridesEphemeral(t *testing.T) {
 	for _, ephemeral := range []bool{true, false} {
 		dir := t.TempDir()
 		// left by an interrupted start or a machine crash
@@ -88,7 +88,7 @@ func TestStart_ClusterThatIsThere_IsEphemeralAsAskedNow(t *testing.T) {
 
 // The next Start clears the files of a crashed ephemeral cluster, while it holds the directory
 // lock.
-func TestStart_EphemeralOneWasLeft_BeginsAnew(t *testing.T) {
+func TestStart_ClearsCrashedEphemeral(t *testing.T) {
 	dir := t.TempDir()
 	left := filepath.Join(dir, "s2")
 	if err := errors.Join(os.Mkdir(left, 0o700), (&State{Directory: dir, Servers: []Server{{Name: "s1"}, {Name: "s2"}}, Ephemeral: true}).save()); err != nil {

@@ -26,7 +26,7 @@ func startIdle(t *testing.T, dir string) (*Cluster, int) {
 
 // The other servers keep contacting a dead one. A new server with its name and port would take
 // their hello to mean that it has lost its disk, and exit.
-func TestStart_AnyPortAndAServerIsDead_KeepsItsPortsReserved(t *testing.T) {
+func TestStart_ReservesDeadServersPorts(t *testing.T) {
 	dir := t.TempDir()
 	for _, start := range []string{"first start", "restart"} {
 		c, port := startIdle(t, dir)
@@ -42,7 +42,7 @@ func TestStart_AnyPortAndAServerIsDead_KeepsItsPortsReserved(t *testing.T) {
 	}
 }
 
-func TestStart_AnyPortAndPreviousPortIsReserved_ChoosesOthers(t *testing.T) {
+func TestStart_AvoidsReservedPorts(t *testing.T) {
 	dir := t.TempDir()
 	c, previous := startIdle(t, dir)
 	c.stop()

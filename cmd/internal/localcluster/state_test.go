@@ -30,7 +30,7 @@ func load(t *testing.T, dir string) *State {
 	return s
 }
 
-func TestLoad_CopyOfACluster_IsNotTheOriginal(t *testing.T) {
+func TestLoad_CopiedDirectory(t *testing.T) {
 	original, backup := filepath.Join(t.TempDir(), "dev"), filepath.Join(t.TempDir(), "backup")
 	writeCluster(t, original)
 	if err := os.CopyFS(backup, os.DirFS(original)); err != nil {
@@ -54,7 +54,7 @@ func TestLoad_CopyOfACluster_IsNotTheOriginal(t *testing.T) {
 	}
 }
 
-func TestLoad_RelativeDirectory_IsTheSameFromElsewhere(t *testing.T) {
+func TestLoad_RelativeDirectory(t *testing.T) {
 	here, there := t.TempDir(), t.TempDir()
 	for _, dir := range []string{there, here} {
 		t.Chdir(dir)
@@ -71,7 +71,7 @@ func TestLoad_RelativeDirectory_IsTheSameFromElsewhere(t *testing.T) {
 	}
 }
 
-func TestLoad_RenamedWhileItRuns_ProcessesAreItsOwn(t *testing.T) {
+func TestLoad_RenamedDirectory(t *testing.T) {
 	dir := t.TempDir()
 	before, after := filepath.Join(dir, "before"), filepath.Join(dir, "after")
 	writeCluster(t, before)
@@ -83,7 +83,7 @@ func TestLoad_RenamedWhileItRuns_ProcessesAreItsOwn(t *testing.T) {
 	}
 }
 
-func TestRemove_DirectoryThatIsAPattern_LeavesNothing(t *testing.T) {
+func TestRemove_GlobCharactersInPath(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "berth[1]")
 	writeCluster(t, dir)
 	if err := load(t, dir).remove(); err != nil {
@@ -95,7 +95,7 @@ func TestRemove_DirectoryThatIsAPattern_LeavesNothing(t *testing.T) {
 }
 
 // `berth dev --ephemeral` and the `berth dev stop` that stops it both remove the files.
-func TestRemove_SomebodyElseHasRemovedIt_IsDone(t *testing.T) {
+func TestRemove_AlreadyRemoved(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "ephemeral")
 	writeCluster(t, dir)
 	for _, s := range []*State{load(t, dir), load(t, dir)} {

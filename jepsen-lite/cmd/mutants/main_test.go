@@ -9,7 +9,7 @@ import (
 )
 
 // A recorded seed runs first.
-func TestOrder_SeedThatIsKnown_Begins(t *testing.T) {
+func TestSeedOrder_RecordedSeedFirst(t *testing.T) {
 	for _, x := range []struct {
 		budget, known uint64
 		want          []uint64
@@ -25,7 +25,7 @@ func TestOrder_SeedThatIsKnown_Begins(t *testing.T) {
 
 // A sample contains only mutants that must be detected. It includes those that need real processes
 // only if the machine can run them.
-func TestInTurn_OfAll_AreThoseThatMustBeFound(t *testing.T) {
+func TestSample_OnlyDetectableMutants(t *testing.T) {
 	h := search{sample: 1000}
 	for _, h.processes = range []bool{false, true} {
 		some := h.sampleFor(allMutants(), time.Now())
@@ -47,7 +47,7 @@ func TestInTurn_OfAll_AreThoseThatMustBeFound(t *testing.T) {
 }
 
 // Consecutive samples cover all mutants, and so do samples taken at the same time every day.
-func TestInTurn_RunAfterRun_AllAreTried(t *testing.T) {
+func TestSample_CoversAllMutants(t *testing.T) {
 	all := len((&search{sample: 1000, processes: true}).sampleFor(allMutants(), time.Now()))
 	for _, sample := range []int{6, 3} {
 		h, parts := search{sample: sample, processes: true}, (all+sample-1)/sample
@@ -70,7 +70,7 @@ func TestInTurn_RunAfterRun_AllAreTried(t *testing.T) {
 }
 
 // An unknown name is an error, so that a typo cannot pass by testing nothing.
-func TestNamed_UnknownName_IsRefused(t *testing.T) {
+func TestSelectByName_RejectsUnknown(t *testing.T) {
 	if list, err := selectByName(allMutants(), ""); err != nil || len(list) != len(allMutants()) {
 		t.Errorf("no name: %d, %v", len(list), err)
 	}
@@ -85,7 +85,7 @@ func TestNamed_UnknownName_IsRefused(t *testing.T) {
 }
 
 // Any failure of the unmodified code counts, because it would also occur in every mutant.
-func TestSees_UnbrokenBerthStumbles_IsFound(t *testing.T) {
+func TestDetect_AnyFailureOfControl(t *testing.T) {
 	for _, out := range []string{
 		"panic: cart/0 is overwritten at barrier 7\n", "    sim_test.go:82: seed 3: log: unknown: the log is damaged\n--- FAIL: TestSeeds\n",
 		"fatal error: all goroutines are asleep - deadlock!\n",

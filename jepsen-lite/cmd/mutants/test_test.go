@@ -7,7 +7,7 @@ import (
 )
 
 // The report shows the first failure message of a test, not the lines around it.
-func TestFailed_OfATestsOutput_IsTheFirstThingThatItSays(t *testing.T) {
+func TestFirstTestFailure(t *testing.T) {
 	for out, want := range map[string]string{
 		"--- FAIL: TestA (0.00s)\n    --- FAIL: TestA/b (0.00s)\n        a_test.go:7: 3, want 4\n        a_test.go:8: 4, want 5\nFAIL\n": "a_test.go:7: 3, want 4",
 		"panic: deadlock [recovered]\n\ngoroutine 1": "panic: deadlock [recovered]",
@@ -20,7 +20,7 @@ func TestFailed_OfATestsOutput_IsTheFirstThingThatItSays(t *testing.T) {
 }
 
 // If a mutant has a Refusal, an aborted run detects it only if the output contains that text.
-func TestSees_RunThatEnds_CountsWithItsRefusal(t *testing.T) {
+func TestDetect_AbortNeedsRefusalText(t *testing.T) {
 	for _, x := range []struct {
 		refusal, out  string
 		checkers      []string

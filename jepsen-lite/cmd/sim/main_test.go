@@ -18,7 +18,7 @@ import (
 
 // A seed that is killed or runs out of space has not failed. It is not shrunk, and the error names
 // the missing resource.
-func TestAll_MachineLacksSomething_NoSeedFailed(t *testing.T) {
+func TestRunAll_MissingResource(t *testing.T) {
 	for name, c := range map[string]struct {
 		does string
 		want error
@@ -50,7 +50,7 @@ func TestAll_MachineLacksSomething_NoSeedFailed(t *testing.T) {
 }
 
 // A failing seed leaves one run directory, not one for each shrinking attempt.
-func TestAll_SeedFails_LeavesAFolder(t *testing.T) {
+func TestRunAll_SavesFailingSeedOnce(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	golden, err := filepath.Abs(filepath.Join("..", "..", "history", "testdata", fmt.Sprintf("history-%d.jsonl", history.Format)))
 	if err != nil {
@@ -78,7 +78,7 @@ func TestAll_SeedFails_LeavesAFolder(t *testing.T) {
 	}
 }
 
-func TestAll_TimeIsOver_BeginsNoOther(t *testing.T) {
+func TestRunAll_StopsAtTimeBudget(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	ran := filepath.Join(t.TempDir(), "ran")
 	r := &seedRunner{timeBudget: 1, build: func(_ context.Context, _, output string) error {
@@ -93,7 +93,7 @@ func TestAll_TimeIsOver_BeginsNoOther(t *testing.T) {
 }
 
 // An interrupted run stops promptly and removes the seeds' files.
-func TestAll_Interrupted_LeavesNothing(t *testing.T) {
+func TestRunAll_InterruptCleansUp(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
 	started := filepath.Join(t.TempDir(), "begun")

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestSmaller_FailsWithSome_ThoseAreLeft(t *testing.T) {
+func TestMinimize(t *testing.T) {
 	for _, c := range []struct {
 		need, out, want []int // out of ten faults
 		tries           int
@@ -25,7 +25,7 @@ func TestSmaller_FailsWithSome_ThoseAreLeft(t *testing.T) {
 	}
 }
 
-func TestNumbers_Lists_AreReadAndRefused(t *testing.T) {
+func TestParseIndexes(t *testing.T) {
 	for _, s := range []string{"", "3", "0,12,7"} {
 		if n, err := parseIndexes(s); err != nil || formatIndexes(n) != s {
 			t.Errorf("%q: %v, %v", s, n, err)

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestTotals_LinesOfSeeds_AreAdded(t *testing.T) {
+func TestTotals_SumsSeeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the rates depend on the time that has passed
 		total := totals{begin: time.Now().Add(-time.Minute)}
 		total.add("    sim_test.go:56: seed 3: 2m28s of 3 servers in 3.118s, 19 faults, 2188 operations, trace 9b48\n")
