@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -49,9 +50,8 @@ func (b *berth) startAll(ctx context.Context, members int) (err error) {
 	servers := strings.Join(b.servers, ",")
 	for i := range 3 {
 		name := fmt.Sprint("s", i+1)
-		err = errors.Join(err, b.start(name, binary("berth"), "serve", "--name", name, "--data-dir", name,
-			"--expect", "3", "--join", strings.Join(join, ","),
-			"--grpc-addr", b.address(i, 0), "--raft-addr", b.address(i, 1), "--http-addr", b.address(i, 2)))
+		serve := child.Server{Name: name, DataDir: name, GRPC: b.address(i, 0), Raft: b.address(i, 1), HTTP: b.address(i, 2), Join: join, Expect: 3}
+		err = errors.Join(err, b.start(name, binary("berth"), serve.Args()...))
 	}
 	for i := range members {
 		name := fmt.Sprint("m", i+1)

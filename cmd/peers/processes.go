@@ -11,20 +11,21 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/internal/freeport"
 )
 
 // processes are the child processes of one system. They die with this process.
 type processes struct {
 	dir     string
-	running map[string]*exec.Cmd // by name
+	running map[string]*child.Process // by name
 	ports   *freeport.Ports
 }
 
 // newProcesses reserves three ports for each of three servers.
 func newProcesses(dir string) (*processes, error) {
 	ports, err := freeport.Take(3 * 3)
-	return &processes{dir: dir, running: map[string]*exec.Cmd{}, ports: ports}, err
+	return &processes{dir: dir, running: map[string]*child.Process{}, ports: ports}, err
 }
 
 // Processes returns p, for the systems that embed it.
@@ -39,15 +40,10 @@ func (p *processes) port(server, port int) int { return p.ports.First + 3*server
 
 // start starts a process and writes its output to name.log.
 func (p *processes) start(name, program string, args ...string) error {
-	log, err := os.Create(filepath.Join(p.dir, name+".log"))
+	cmd := exec.Command(program, args...)
+	cmd.Dir, cmd.SysProcAttr = p.dir, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	c, err := child.StartLogged(cmd, filepath.Join(p.dir, name+".log"))
 	if err != nil {
-		return err
-	}
-	defer log.Close()
-	c := exec.Command(program, args...)
-	c.Dir, c.Stdout, c.Stderr = p.dir, log, log
-	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := c.Start(); err != nil {
 		return fmt.Errorf("%w; make peers installs what is missing", err)
 	}
 	p.running[name] = c
@@ -61,9 +57,7 @@ func (p *processes) kill(name string) error {
 		return fmt.Errorf("no process is named %q", name)
 	}
 	delete(p.running, name)
-	err := c.Process.Kill()
-	_ = c.Wait() // it reports the signal
-	return err
+	return c.Kill()
 }
 
 // pause sends SIGSTOP to a process and waits until all its threads have stopped.
@@ -72,11 +66,11 @@ func (p *processes) pause(name string) error {
 	if c == nil {
 		return fmt.Errorf("no process is named %q", name)
 	}
-	if err := c.Process.Signal(syscall.SIGSTOP); err != nil {
+	if err := c.Signal(syscall.SIGSTOP); err != nil {
 		return err
 	}
 	var status syscall.WaitStatus
-	_, err := syscall.Wait4(c.Process.Pid, &status, syscall.WUNTRACED, nil)
+	_, err := syscall.Wait4(c.PID(), &status, syscall.WUNTRACED, nil)
 	return err
 }
 
@@ -93,7 +87,7 @@ func (p *processes) cpu() time.Duration {
 	const userTime, systemTime, tick = 14, 15, 10 * time.Millisecond
 	ticks := stat(os.Getpid(), userTime, systemTime)
 	for _, c := range p.running {
-		ticks += stat(c.Process.Pid, userTime, systemTime)
+		ticks += stat(c.PID(), userTime, systemTime)
 	}
 	return time.Duration(ticks) * tick
 }
@@ -101,7 +95,7 @@ func (p *processes) cpu() time.Duration {
 // resident returns the resident memory of a process in bytes.
 func (p *processes) resident(name string) int64 {
 	const residentPages = 24
-	return stat(p.running[name].Process.Pid, residentPages) * int64(os.Getpagesize())
+	return stat(p.running[name].PID(), residentPages) * int64(os.Getpagesize())
 }
 
 // stat returns the sum of some fields of /proc/pid/stat, numbered as in proc(5). It returns zero

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/lookupclient"
@@ -26,14 +27,13 @@ func TestBerth_ClockJumpExpiresLeases(t *testing.T) {
 	must(t, Build(t.Context(), Config{Root: "../..", Package: "cmd/berth", Output: binary}))
 	address := freeport.Address(t)
 	var log bytes.Buffer
-	server := exec.Command(binary, "serve", "--name", "s1", "--data-dir", filepath.Join(dir, "s1"), "--raft-addr", "127.0.0.1:0",
-		"--grpc-addr", address, "--http-addr", "127.0.0.1:0", "--member-ttl", "10m")
-	server.Stderr = &log
-	server.Env = append(server.Environ(), Env(socket, Clock{RatePPM: 100_000})...)
-	must(t, server.Start())
+	serve := child.Server{Name: "s1", DataDir: filepath.Join(dir, "s1"), Raft: "127.0.0.1:0", GRPC: address, HTTP: "127.0.0.1:0"}
+	cmd := exec.Command(binary, serve.Args("--member-ttl", "10m")...)
+	cmd.Stderr, cmd.Env = &log, append(cmd.Environ(), Env(socket, Clock{RatePPM: 100_000})...)
+	server, err := child.Start(cmd)
+	must(t, err)
 	t.Cleanup(func() {
-		_ = server.Process.Kill()
-		_ = server.Wait()
+		_ = server.Kill()
 		if t.Failed() {
 			t.Logf("the server says\n%s", log.String())
 		}

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/internal/longtest"
 	"github.com/berth/berth/jepsen-lite/overlay"
@@ -46,8 +47,7 @@ type site struct {
 	dataDir string
 	binary  string
 	address string
-	server  *exec.Cmd
-	ended   chan error
+	server  *child.Process
 	log     bytes.Buffer
 	client  *lookupclient.Client
 
@@ -66,17 +66,15 @@ func newSite(t *testing.T, binary string) *site {
 func (s *site) open() {
 	s.t.Helper()
 	s.log.Reset()
-	s.server = exec.Command(s.binary, "serve", "--name", "s1", "--data-dir", s.dataDir, "--raft-addr", "127.0.0.1:0",
-		"--grpc-addr", s.address, "--http-addr", "127.0.0.1:0", "--member-ttl", "1h", "--timing", "local")
-	s.server.Stderr = &s.log
-	must(s.t, s.server.Start())
-	ended, c := make(chan error, 1), s.server
-	go func() { ended <- c.Wait() }()
-	s.ended = ended
+	serve := child.Server{Name: "s1", DataDir: s.dataDir, Raft: "127.0.0.1:0", GRPC: s.address, HTTP: "127.0.0.1:0"}
+	cmd := exec.Command(s.binary, serve.Args("--member-ttl", "1h", "--timing", "local")...)
+	cmd.Stderr = &s.log
+	var err error
+	s.server, err = child.Start(cmd)
+	must(s.t, err)
 	if s.client != nil {
 		return
 	}
-	var err error
 	s.client, err = lookupclient.Open(lookupclient.Config{Servers: []string{s.address}})
 	must(s.t, err)
 	s.t.Cleanup(func() { _ = s.client.Close() })
@@ -88,11 +86,7 @@ func (s *site) open() {
 }
 
 // kill sends SIGKILL to the server.
-func (s *site) kill() {
-	s.t.Helper()
-	_ = s.server.Process.Kill()
-	<-s.ended
-}
+func (s *site) kill() { _ = s.server.Kill() }
 
 // standstill returns the kernel and goroutine stacks of a stuck server, and stops it. It also makes
 // the disk's process dump its stacks to standard error and exit, because a server that is waiting
@@ -100,7 +94,7 @@ func (s *site) kill() {
 func (s *site) standstill() string {
 	s.t.Helper()
 	var kernel strings.Builder
-	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", s.server.Process.Pid))
+	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", s.server.PID()))
 	must(s.t, err)
 	for _, thread := range threads {
 		for _, name := range []string{"wchan", "syscall", "stack"} {
@@ -111,14 +105,13 @@ func (s *site) standstill() string {
 			fmt.Fprintf(&kernel, "%s/%s: %s\n", thread, name, bytes.TrimSpace(b))
 		}
 	}
-	_ = s.server.Process.Signal(syscall.SIGQUIT)
+	_ = s.server.Signal(syscall.SIGQUIT)
 	select {
-	case err := <-s.ended:
-		s.ended <- err
+	case <-s.server.Done():
 	case <-time.After(5 * time.Second): // time to dump the stacks
 	}
 	_ = syscall.Kill(s.disk.PID(), syscall.SIGQUIT)
-	s.ended <- <-s.ended
+	<-s.server.Done()
 	return fmt.Sprintf("the server's threads are\n%sand it says\n%s", kernel.String(), s.log.String())
 }
 
@@ -148,11 +141,10 @@ func (s *site) faults() []string {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	ended := s.ended // the next server gets a new channel
+	exited := s.server.Done() // the next server gets a new channel
 	go func() {
 		select {
-		case err := <-ended:
-			ended <- err
+		case <-exited:
 			cancel()
 		case <-ctx.Done():
 		}

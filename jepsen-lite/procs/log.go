@@ -8,25 +8,6 @@ import (
 	"strings"
 )
 
-// readTail reads up to the given number of bytes from the end of a file.
-func readTail(path string, bytes int64) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = f.Close() }()
-	info, err := f.Stat()
-	if err != nil {
-		return nil, err
-	}
-	if info.Size() > bytes {
-		if _, err := f.Seek(-bytes, io.SeekEnd); err != nil {
-			return nil, err
-		}
-	}
-	return io.ReadAll(f)
-}
-
 // crashPrefixes start the lines that a Go program prints when it crashes.
 var crashPrefixes = []string{"panic: ", "fatal error: ", "WARNING: DATA RACE", "unexpected fault address", "SIGSEGV", "SIGBUS"}
 

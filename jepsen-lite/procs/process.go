@@ -5,10 +5,11 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/berth/berth/internal/child"
 )
 
 // Config describes a process.
@@ -30,16 +31,10 @@ type Process struct {
 
 	mu struct {
 		sync.Mutex
-		current *execution
+		current *child.Process // the latest run
 		stopped bool
 		signals int
 	}
-}
-
-// execution is one run of a Process, from start to exit.
-type execution struct {
-	cmd  *exec.Cmd
-	done chan struct{}
 }
 
 // ErrRuns indicates that the process is already running.
@@ -56,50 +51,24 @@ func (p *Process) Start() error {
 	if p.runningLocked() {
 		return fmt.Errorf("%s: %w", p.Name, ErrRuns)
 	}
-	out, err := os.OpenFile(p.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = out.Close() }()
 	cmd := exec.Command(p.Args[0], p.Args[1:]...)
-	cmd.Stdout, cmd.Stderr = out, out
-	cmd.Env = append(Environment(), p.Env...)
-	cmd.SysProcAttr = attributes()
-	if err := p.Site.Do(cmd.Start); err != nil {
+	cmd.Env, cmd.SysProcAttr = append(Environment(), p.Env...), child.Attributes()
+	var started *child.Process
+	if err := p.Site.Do(func() (err error) {
+		started, err = child.StartLogged(cmd, p.Log)
+		return err
+	}); err != nil {
 		return fmt.Errorf("start %s: %w", p.Name, err)
 	}
-	l := &execution{cmd, make(chan struct{})}
-	p.mu.current, p.mu.stopped = l, false
-	go func() {
-		_ = cmd.Wait() // the exit status is in cmd.ProcessState
-		close(l.done)
-	}()
+	p.mu.current, p.mu.stopped = started, false
 	return nil
 }
 
 // Environment returns the current environment without the BERTH_ variables, which would set flags
 // in child processes.
-func Environment() []string {
-	var env []string
-	for _, e := range os.Environ() {
-		if !strings.HasPrefix(e, "BERTH_") {
-			env = append(env, e)
-		}
-	}
-	return env
-}
+func Environment() []string { return child.Environment() }
 
-func (p *Process) runningLocked() bool {
-	if p.mu.current == nil {
-		return false
-	}
-	select {
-	case <-p.mu.current.done:
-		return false
-	default:
-		return true
-	}
-}
+func (p *Process) runningLocked() bool { return p.mu.current != nil && !p.mu.current.Exited() }
 
 // Runs reports whether the process is running. A paused process counts as running.
 func (p *Process) Runs() bool {
@@ -130,7 +99,7 @@ func (p *Process) PID() int {
 	if p.mu.current == nil {
 		return 0
 	}
-	return p.mu.current.cmd.Process.Pid
+	return p.mu.current.PID()
 }
 
 // Done returns a channel that is closed when the latest run exits, or nil before the first Start.
@@ -140,7 +109,7 @@ func (p *Process) Done() <-chan struct{} {
 	if p.mu.current == nil {
 		return nil
 	}
-	return p.mu.current.done
+	return p.mu.current.Done()
 }
 
 // How describes how the latest run exited, such as "exit status 0" or "signal: killed". It returns
@@ -151,17 +120,17 @@ func (p *Process) How() string {
 	if p.mu.current == nil || p.runningLocked() {
 		return ""
 	}
-	return p.mu.current.cmd.ProcessState.String()
+	return p.mu.current.State().String()
 }
 
-// signal sends s to the running process and returns the execution that received it.
-func (p *Process) signal(s syscall.Signal) (*execution, error) {
+// signal sends s to the running process and returns the run that received it.
+func (p *Process) signal(s syscall.Signal) (*child.Process, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.runningLocked() {
 		return nil, fmt.Errorf("%s: %w", p.Name, ErrEnded)
 	}
-	if err := p.mu.current.cmd.Process.Signal(s); err != nil {
+	if err := p.mu.current.Signal(s); err != nil {
 		if errors.Is(err, os.ErrProcessDone) {
 			return nil, fmt.Errorf("%s: %w", p.Name, ErrEnded)
 		}
@@ -180,9 +149,9 @@ func (p *Process) signal(s syscall.Signal) (*execution, error) {
 // Kill sends SIGKILL and waits for the process to exit. It returns [ErrEnded] if the process is not
 // running.
 func (p *Process) Kill() error {
-	l, err := p.signal(syscall.SIGKILL)
+	run, err := p.signal(syscall.SIGKILL)
 	if err == nil {
-		<-l.done
+		<-run.Done()
 	}
 	return err
 }
@@ -195,11 +164,11 @@ const pauseTimeout = 10 * time.Second
 // could show a paused process acting. It returns [ErrEnded] if the process is not running or exits
 // in the meantime.
 func (p *Process) Pause() error {
-	l, err := p.signal(syscall.SIGSTOP)
+	run, err := p.signal(syscall.SIGSTOP)
 	if err != nil {
 		return err
 	}
-	for begin := time.Now(); !hasStopped(l.cmd.Process.Pid); time.Sleep(time.Millisecond) {
+	for begin := time.Now(); !run.HasStopped(); time.Sleep(time.Millisecond) {
 		switch {
 		case !p.Runs():
 			return fmt.Errorf("%s: %w", p.Name, ErrEnded)
@@ -224,19 +193,17 @@ func (p *Process) Stop(timeout time.Duration) error {
 	if _, err := p.signal(syscall.SIGCONT); errors.Is(err, ErrEnded) {
 		return nil
 	}
-	l, err := p.signal(syscall.SIGTERM)
+	run, err := p.signal(syscall.SIGTERM)
 	if errors.Is(err, ErrEnded) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	t := time.NewTimer(timeout)
-	defer t.Stop()
 	select {
-	case <-l.done:
+	case <-run.Done():
 		return nil
-	case <-t.C:
+	case <-time.After(timeout):
 	}
 	if err := p.Kill(); err != nil && !errors.Is(err, ErrEnded) {
 		return err
@@ -255,10 +222,4 @@ func (p *Process) Ask() error {
 }
 
 // Tail returns up to the given number of bytes from the end of the log.
-func (p *Process) Tail(bytes int64) string {
-	b, err := readTail(p.Log, bytes)
-	if err != nil {
-		return err.Error()
-	}
-	return strings.TrimSpace(string(b))
-}
+func (p *Process) Tail(bytes int64) string { return child.Tail(p.Log, bytes) }

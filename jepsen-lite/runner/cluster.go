@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/internal/mtls"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/lossyfs"
@@ -174,17 +175,14 @@ func (k *cluster) newServerLocked(joined []string, expect int, keepsLog bool) (*
 			return nil, errors.Join(err, s.disk.Close())
 		}
 	}
-	args := []string{k.config.Binary, "serve", "--name", name, "--data-dir", s.data, "--raft-addr", s.raft, "--grpc-addr", s.grpc, "--http-addr", s.http,
-		"--join", strings.Join(joined, ","), "--timing", "lan", "--member-ttl", memberTTL.String(), "--read-lease", cmp.Or(k.config.Scenario.ReadLease, readLease).String(),
-		"--activation-timeout", "1s"}
+	serve := child.Server{Name: name, DataDir: s.data, Raft: s.raft, GRPC: s.grpc, HTTP: s.http, Join: joined, Expect: expect}
+	args := append([]string{k.config.Binary}, serve.Args("--timing", "lan", "--member-ttl", memberTTL.String(),
+		"--read-lease", cmp.Or(k.config.Scenario.ReadLease, readLease).String(), "--activation-timeout", "1s")...)
 	security, err := k.certs.serverArgs(name, k.site(name).Address())
 	if err != nil {
 		return nil, err
 	}
 	args = append(args, security...)
-	if expect > 0 {
-		args = append(args, "--expect", fmt.Sprint(expect))
-	}
 	entries := neverSnapshot
 	if !s.keepsLog {
 		entries = 300

@@ -49,7 +49,7 @@ func (f *fleet) joinAndLeave() {
 
 	begin, m := time.Now(), f.busiest()
 	_ = m.stdin.Close()
-	<-m.exited
+	<-m.Done()
 	delete(f.members, m.address)
 	l.awaitAnswers(t)
 	l.end()
@@ -68,8 +68,8 @@ func (f *fleet) joinAndLeave() {
 	if errs := l.failures(); len(errs) > 0 {
 		t.Errorf("%d of %d requests failed, the first with: %v", len(errs), l.made, errs[0])
 	}
-	if !m.cmd.ProcessState.Success() || len(f.running(m.address)) > 0 {
-		t.Errorf("the member ended with %v and %d running grains", m.cmd.ProcessState, len(f.running(m.address)))
+	if !m.State().Success() || len(f.running(m.address)) > 0 {
+		t.Errorf("the member ended with %v and %d running grains", m.State(), len(f.running(m.address)))
 	}
 	if slices.ContainsFunc(f.history(), func(e event) bool { return !e.leased }) {
 		t.Error("a grain had no lease, although none was lost")
@@ -82,13 +82,13 @@ func (f *fleet) pause() {
 	defer l.end()
 	begin, m := time.Now(), f.busiest()
 	before := f.memberID(m.address)
-	if err := m.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+	if err := m.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
 	await(t, "the member has left the topology", func() bool { return f.memberID(m.address) == "" })
 	l.awaitAnswers(t)
 	frozen := f.running(m.address)
-	if err := m.cmd.Process.Signal(syscall.SIGCONT); err != nil {
+	if err := m.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
 	if f.lookup == onStock {
@@ -139,7 +139,7 @@ func (f *fleet) kill() {
 	t, l := f.t, f.startLoad()
 	defer l.end()
 	begin, m := time.Now(), f.busiest()
-	m.kill()
+	_ = m.Kill()
 	var orphan string
 	for _, e := range f.running(m.address) {
 		orphan = e.identity
@@ -166,7 +166,7 @@ func TestServerFaults(t *testing.T) {
 	f := startFleet(t, s, onBerth)
 	l := f.startLoad(cluster.WithTimeout(3 * memberTTL))
 	begin, leader := time.Now(), s.leader()
-	s.processes[leader].kill()
+	_ = s.processes[leader].Kill()
 	for time.Since(begin) < memberTTL*5/4 { // a lease that was not renewed would have expired by then
 		l.awaitAnswers(t)
 	}
@@ -175,7 +175,7 @@ func TestServerFaults(t *testing.T) {
 	}
 
 	l = f.startLoad()
-	s.processes[(leader+1)%3].kill()
+	_ = s.processes[(leader+1)%3].Kill()
 	outage := time.Now()
 	for address := range f.members {
 		await(t, "all grains have stopped without a majority", func() bool { return len(f.running(address)) == 0 })
@@ -215,7 +215,7 @@ func TestReplacedCluster(t *testing.T) {
 	config.OnFailure = func(err error) { failed <- err }
 	startMembers(t, 1, "replaced", config)
 	for _, p := range s.processes {
-		p.kill()
+		_ = p.Kill()
 	}
 	for i := range s.processes {
 		s.args[i] = append(s.args[i], "--data-dir", t.TempDir())

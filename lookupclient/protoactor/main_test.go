@@ -3,7 +3,6 @@
 package protoactor_test
 
 import (
-	"bufio"
 	"cmp"
 	"fmt"
 	"log/slog"
@@ -21,6 +20,7 @@ import (
 	"github.com/asynkron/protoactor-go/cluster/identitylookup/disthash"
 	"github.com/asynkron/protoactor-go/remote"
 
+	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/protoactor"
@@ -58,34 +58,18 @@ func await(t testing.TB, what string, done func() bool) {
 	}
 }
 
-// process is a child process that is killed at the end of the test.
-type process struct {
-	cmd    *exec.Cmd
-	exited chan struct{}
-}
-
-// startProcess passes each line of the output to onLine, and fails the test at a data race.
-func startProcess(t testing.TB, cmd *exec.Cmd, onLine func(string)) *process {
+// startProcess starts a process that is killed at the end of the test. It fails the test at a data
+// race.
+func startProcess(t testing.TB, cmd *exec.Cmd) *child.Process {
 	t.Helper()
 	var stderr strings.Builder
 	cmd.Stderr, cmd.SysProcAttr = &stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	stdout, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
+	p, err := child.Start(cmd)
 	if err != nil {
 		t.Fatalf("%v: run these tests with make test-protoactor", err)
 	}
-	p := &process{cmd, make(chan struct{})}
-	go func() {
-		defer close(p.exited)
-		for lines := bufio.NewScanner(stdout); lines.Scan(); {
-			onLine(lines.Text())
-		}
-		_ = cmd.Wait()
-	}()
 	t.Cleanup(func() {
-		p.kill()
+		_ = p.Kill() // it may have exited
 		if text := stderr.String(); strings.Contains(text, "DATA RACE") || strings.Contains(text, "\ngoroutine ") {
 			t.Errorf("%s reported:\n%s", cmd, text)
 		} else if t.Failed() {
@@ -95,17 +79,12 @@ func startProcess(t testing.TB, cmd *exec.Cmd, onLine func(string)) *process {
 	return p
 }
 
-func (p *process) kill() {
-	_ = p.cmd.Process.Kill() // it may have exited
-	<-p.exited
-}
-
 // servers is a berth cluster of three processes.
 type servers struct {
 	t         testing.TB
 	addresses []string
 	args      [3][]string
-	processes [3]*process
+	processes [3]*child.Process
 }
 
 func berthCommand(args ...string) *exec.Cmd {
@@ -119,11 +98,8 @@ func startServers(t testing.TB, flags ...string) *servers {
 	for i := range s.args {
 		name := fmt.Sprint("s", i)
 		s.addresses = append(s.addresses, freeport.Address(t))
-		s.args[i] = []string{
-			"serve", "--name", name, "--data-dir", filepath.Join(dir, name), "--log-level", "warn", "--expect", "3", "--join", strings.Join(raft, ","),
-			"--raft-addr", raft[i], "--grpc-addr", s.addresses[i], "--http-addr", freeport.Address(t),
-		}
-		s.args[i] = append(s.args[i], flags...)
+		serve := child.Server{Name: name, DataDir: filepath.Join(dir, name), Raft: raft[i], GRPC: s.addresses[i], HTTP: freeport.Address(t), Join: raft, Expect: 3}
+		s.args[i] = append(serve.Args("--log-level", "warn"), flags...)
 		s.start(i)
 	}
 	s.run("status", "--wait", waitLimit.String())
@@ -131,7 +107,7 @@ func startServers(t testing.TB, flags ...string) *servers {
 }
 
 func (s *servers) start(i int) {
-	s.processes[i] = startProcess(s.t, berthCommand(s.args[i]...), func(string) {})
+	s.processes[i] = startProcess(s.t, berthCommand(s.args[i]...))
 }
 
 // run runs a berth command against the servers, and returns its output.

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/protoactor"
 	"github.com/berth/berth/placement"
@@ -96,7 +97,7 @@ type fleet struct {
 }
 
 type memberProcess struct {
-	*process
+	*child.Process
 	address string
 	stdin   io.Closer
 }
@@ -118,7 +119,7 @@ func (f *fleet) addMembers(count int) {
 		if m.stdin, err = cmd.StdinPipe(); err != nil {
 			f.t.Fatal(err)
 		}
-		m.process = startProcess(f.t, cmd, func(line string) {
+		cmd.Stdout = &child.Lines{OnLine: func(line string) {
 			if address, ok := strings.CutPrefix(line, "ready "); ok {
 				m.address = address
 				ready <- m
@@ -129,7 +130,8 @@ func (f *fleet) addMembers(count int) {
 				f.t.Errorf("member printed %q: %v", line, err)
 			}
 			f.record(e)
-		})
+		}}
+		m.Process = startProcess(f.t, cmd)
 	}
 	for range count {
 		select {

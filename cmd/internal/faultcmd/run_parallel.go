@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/berth/berth/cmd/internal/localcluster"
-	"github.com/berth/berth/jepsen-lite/procs"
+	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/jepsen-lite/runner"
 )
 
@@ -91,7 +91,7 @@ func (f *runCmd) runInSubprocess(ctx context.Context, s runner.Scenario) (r runR
 	}
 	var stdout, stderr bytes.Buffer
 	p := exec.CommandContext(ctx, program, append(f.arguments(c), "--store", c.Root, "-o", "json")...)
-	p.Stdout, p.Stderr, p.SysProcAttr, p.Env = &stdout, &stderr, subprocessAttributes(), procs.Environment()
+	p.Stdout, p.Stderr, p.SysProcAttr, p.Env = &stdout, &stderr, child.Attributes(), child.Environment()
 	p.Cancel, p.WaitDelay = func() error { return p.Process.Signal(os.Interrupt) }, stopTimeout
 	runErr := p.Run()
 	var out runResults

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/lookupclient"
 )
@@ -174,9 +175,8 @@ func (c *Config) assignCommands(s *State) error {
 	}
 	for i := range s.Servers {
 		x := &s.Servers[i]
-		x.Args = append([]string{berth, "serve", "--name", x.Name, "--data-dir", filepath.Join(s.Directory, x.Name),
-			"--raft-addr", x.Raft, "--grpc-addr", x.GRPC, "--http-addr", x.HTTP,
-			"--join", strings.Join(raft, ","), "--expect", fmt.Sprint(len(s.Servers))}, sharedFlags...)
+		serve := child.Server{Name: x.Name, DataDir: filepath.Join(s.Directory, x.Name), Raft: x.Raft, GRPC: x.GRPC, HTTP: x.HTTP, Join: raft, Expect: len(s.Servers)}
+		x.Args = append([]string{berth}, serve.Args(sharedFlags...)...)
 	}
 	s.Kinds, s.Hosts = c.Kinds, nil
 	for i := range c.Hosts {

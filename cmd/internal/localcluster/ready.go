@@ -51,7 +51,7 @@ func (c *Cluster) dropRemovedServers(config *Config) error {
 	defer c.mu.Unlock()
 	before := len(c.Servers)
 	c.Servers = slices.DeleteFunc(c.Servers, func(p *Process) bool {
-		removed := p.exited() && strings.Contains(tail(p.log), removedText)
+		removed := p.Exited() && strings.Contains(tail(p.log), removedText)
 		if removed {
 			config.note("%s was removed from the cluster and will not be started again", p.Name)
 			c.state.Servers = slices.DeleteFunc(c.state.Servers, func(s Server) bool { return s.Name == p.Name })
@@ -93,7 +93,7 @@ func (c *Cluster) ready(resp *apiv1.StatusResponse, hosts int) bool {
 // checkExited returns an error if any process has exited.
 func (c *Cluster) checkExited() error {
 	for _, p := range slices.Concat(c.Servers, c.Hosts) {
-		if p.exited() {
+		if p.Exited() {
 			return p.exitError()
 		}
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/berth/berth/cmd/internal/idlist"
 	"github.com/berth/berth/cmd/internal/localcluster"
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -157,7 +158,7 @@ func (d *demoCmd) command(ctx context.Context, args ...string) *exec.Cmd {
 	d.Logf("   $ berth %s", strings.ReplaceAll(localcluster.Command(args), d.dir, "$DIR"))
 	state := d.cluster.State()
 	cmd := exec.CommandContext(ctx, d.berth, args...)
-	cmd.Env = append(localcluster.Environment(), "BERTH_SERVER="+strings.Join(state.Addresses(), ","))
+	cmd.Env = append(child.Environment(), "BERTH_SERVER="+strings.Join(state.Addresses(), ","))
 	cmd.Stderr = d.Err
 	return cmd
 }

@@ -50,7 +50,7 @@ func (d *demoCmd) killUnderLoad(ctx context.Context, leader *localcluster.Proces
 	}
 	d.Logf("   kill -9 %d  (%s, the leader)", leader.PID(), leader.Name)
 	if err := leader.Kill(); err != nil {
-		return err
+		return fmt.Errorf("kill %s: %w", leader.Name, err)
 	}
 	killed := time.Now()
 	next, err := d.awaitStatus(ctx, func(name string, reachable int) bool { return name != leader.Name && reachable >= 2 })

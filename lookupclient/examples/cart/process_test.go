@@ -3,7 +3,6 @@
 package main
 
 import (
-	"bufio"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/lookupclient/httproute"
+	"github.com/berth/berth/internal/child"
 )
 
 // TestMain lets the test binary run as the service.
@@ -33,9 +33,9 @@ func TestMain(m *testing.M) {
 
 // process is one running cart service.
 type process struct {
-	url    string
-	cmd    *exec.Cmd
-	logged chan struct{} // closed when its log has ended
+	*child.Process
+	url string
+} // closed when its log has ended
 }
 
 var readyLine = regexp.MustCompile(`serves (http://\S+)`)
@@ -43,32 +43,27 @@ var readyLine = regexp.MustCompile(`serves (http://\S+)`)
 // start starts a process on a free port, and waits until it has joined.
 func start(t *testing.T, args ...string) *process {
 	t.Helper()
-	p := &process{cmd: exec.Command(os.Args[0], append([]string{"-listen", "127.0.0.1:0"}, args...)...), logged: make(chan struct{})}
-	p.cmd.Env = append(os.Environ(), "CART_PROCESS=1")
-	if _, err := p.cmd.StdinPipe(); err != nil {
+	cmd := exec.Command(os.Args[0], append([]string{"-listen", "127.0.0.1:0"}, args...)...)
+	cmd.Env = append(os.Environ(), "CART_PROCESS=1")
+	if _, err := cmd.StdinPipe(); err != nil {
 		t.Fatal(err)
 	}
-	log, err := p.cmd.StderrPipe()
-	if err == nil {
-		err = p.cmd.Start()
-	}
+	ready := make(chan string, 1)
+	cmd.Stderr = &child.Lines{OnLine: func(line string) {
+		t.Log(line)
+		if m := readyLine.FindStringSubmatch(line); m != nil {
+			ready <- m[1]
+		}
+	}}
+	started, err := child.Start(cmd)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = p.stop(syscall.SIGKILL) })
-	ready := make(chan string, 1)
-	go func() {
-		defer close(p.logged)
-		for lines := bufio.NewScanner(log); lines.Scan(); {
-			t.Log(lines.Text())
-			if m := readyLine.FindStringSubmatch(lines.Text()); m != nil {
-				ready <- m[1]
-			}
-		}
-	}()
+	p := &process{Process: started}
+	t.Cleanup(func() { _ = p.Kill() })
 	select {
 	case p.url = <-ready:
-	case <-p.logged:
+	case <-p.Done():
 		t.Fatalf("cart %q exited before it was ready", args)
 	}
 	return p
@@ -76,11 +71,8 @@ func start(t *testing.T, args ...string) *process {
 
 // stop sends a signal, and returns how the process exited.
 func (p *process) stop(signal syscall.Signal) error {
-	if err := p.cmd.Process.Signal(signal); err != nil {
-		return err
-	}
-	<-p.logged
-	return p.cmd.Wait()
+	_ = p.Signal(signal) // it may have exited
+	return p.Wait()
 }
 
 // statusError is a response other than 200.
