@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
@@ -65,7 +66,7 @@ func (s *Stage) Load(ctx context.Context, member, job string) error {
 			return ctx.Err()
 		}
 	}
-	sleep(ctx, x.Load)
+	ctxtime.Wait(ctx, x.Load)
 	return ctx.Err()
 }
 

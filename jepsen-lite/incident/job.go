@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -48,7 +49,7 @@ func Host(member string, db Database) lookupclient.Kind {
 			return db.Load(ctx, member, a.Identity.String())
 		},
 		Run: func(a *lookupclient.Activation) {
-			for ctx := a.Context(); a.Check() == nil; sleep(ctx, writeInterval) {
+			for ctx := a.Context(); a.Check() == nil; ctxtime.Wait(ctx, writeInterval) {
 				if err := db.Write(ctx, member, a.Identity.String(), uint64(a.Epoch)); err != nil {
 					a.Fail(err)
 					return
@@ -60,14 +61,14 @@ func Host(member string, db Database) lookupclient.Kind {
 
 // demand places a job again and again until ctx is done, like the callers of an ordinary identity.
 func demand(ctx context.Context, c *lookupclient.Client, job placement.Identity) {
-	for ; ctx.Err() == nil; sleep(ctx, placeInterval) {
+	for ; ctx.Err() == nil; ctxtime.Wait(ctx, placeInterval) {
 		_, _, _ = c.Place(ctx, job) // the job's writes show the outcome
 	}
 }
 
 // keep makes jobs always on. It retries until the cluster keeps all of them, or ctx is done.
 func keep(ctx context.Context, c *lookupclient.Client, list []placement.Identity) {
-	for ; ctx.Err() == nil; sleep(ctx, placeInterval) {
+	for ; ctx.Err() == nil; ctxtime.Wait(ctx, placeInterval) {
 		results, err := c.PlaceAllWith(ctx, list, lookupclient.PlaceOptions{Keep: true})
 		if err != nil {
 			continue
@@ -82,15 +83,4 @@ func keep(ctx context.Context, c *lookupclient.Client, list []placement.Identity
 			return
 		}
 	}
-}
-
-// sleep waits for d, and reports whether ctx is still live.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/lookupclient"
 )
@@ -148,7 +149,7 @@ func (s *Stage) supervise(ctx, lasting context.Context, p Processes, i int, name
 		if err := p.Kill(name); err != nil {
 			return err
 		}
-		sleep(ctx, jittered(x.Down))
+		ctxtime.Wait(ctx, jittered(x.Down))
 		s.mu.Lock()
 		s.members[name] = &memberState{doomed: make(chan struct{})}
 		s.mu.Unlock()
@@ -158,13 +159,13 @@ func (s *Stage) supervise(ctx, lasting context.Context, p Processes, i int, name
 	case ColdStart:
 		return restart()
 	case BadRelease, RollingKill:
-		for up := time.Duration(i) * x.Stagger; sleep(lasting, up); up = jittered(x.Up) {
+		for up := time.Duration(i) * x.Stagger; ctxtime.Wait(lasting, up); up = jittered(x.Up) {
 			if err := restart(); err != nil {
 				return err
 			}
 		}
 	default:
-		for s.awaitDoom(lasting, name) && sleep(lasting, jittered(x.Up)) {
+		for s.awaitDoom(lasting, name) && ctxtime.Wait(lasting, jittered(x.Up)) {
 			if err := restart(); err != nil {
 				return err
 			}
@@ -206,7 +207,7 @@ func (s *Stage) awaitWrites(ctx context.Context) (missing int) {
 	ctx, cancel := context.WithTimeout(ctx, history.RecoveryLimit+s.incident.loading())
 	defer cancel()
 	for {
-		live := sleep(ctx, 100*time.Millisecond)
+		live := ctxtime.Wait(ctx, 100*time.Millisecond)
 		s.mu.Lock()
 		missing = len(s.waiting)
 		s.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/nemesis"
 )
@@ -35,7 +36,7 @@ func runSteps(ctx context.Context, steps []nemesis.Step, duration time.Duration,
 	var mu sync.Mutex
 	var errs []error
 	for i, s := range steps {
-		if sleep(ctx, time.Until(begin.Add(s.At))) != nil {
+		if !ctxtime.Wait(ctx, time.Until(begin.Add(s.At))) {
 			break
 		}
 		group.Go(func() {
@@ -51,7 +52,7 @@ func runSteps(ctx context.Context, steps []nemesis.Step, duration time.Duration,
 			}
 		}
 	}
-	_ = sleep(ctx, time.Until(begin.Add(duration))) // ctx is checked below
+	ctxtime.Sleep(ctx, time.Until(begin.Add(duration))) // ctx is checked below
 	group.Wait()
 	return errors.Join(append(errs, ctx.Err())...)
 }
@@ -74,7 +75,7 @@ func (r *run) step(ctx context.Context, number uint64, s nemesis.Step) error {
 	if b.Do != nil {
 		err = errors.Join(err, b.Do(ctx))
 	}
-	_ = sleep(ctx, s.Lasts-time.Since(began)) // end the fault even if ctx is canceled
+	ctxtime.Sleep(ctx, s.Lasts-time.Since(began)) // end the fault even if ctx is canceled
 	ending := time.Now()
 	err = errors.Join(err, b.End(context.WithoutCancel(ctx)))
 	record(true, time.Since(ending))

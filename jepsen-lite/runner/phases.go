@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/nemesis"
 	"github.com/berth/berth/jepsen-lite/workload"
@@ -19,8 +20,8 @@ func (r *run) runPhases(ctx context.Context) error {
 	r.phase(history.PhaseSteady)
 	for n := 0; n < steadyTries && (r.report.SteadyRate < steadyRateMin || !r.clients.Kept()); n++ {
 		_, before := r.clients.Counts()
-		if err := sleep(ctx, steadyWindow); err != nil {
-			return err
+		if !ctxtime.Wait(ctx, steadyWindow) {
+			return ctx.Err()
 		}
 		_, done := r.clients.Counts()
 		r.report.SteadyRate = float64(done-before) / steadyWindow.Seconds()
@@ -57,8 +58,8 @@ func (r *run) runPhases(ctx context.Context) error {
 	r.clients.Again()
 	r.resource.Counters.ResetWriters()
 	before := r.handovers()
-	if err := sleep(ctx, healedDuration); err != nil {
-		return err
+	if !ctxtime.Wait(ctx, healedDuration) {
+		return ctx.Err()
 	}
 	waiting, cancel := context.WithTimeout(ctx, healTimeout)
 	defer cancel()

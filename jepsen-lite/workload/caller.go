@@ -12,6 +12,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -206,7 +207,7 @@ func (c *Caller) retryUntilKnown(ctx context.Context, retry *apiv1.Retry, try fu
 			return open, err
 		}
 		open = true
-		if sleep(ctx, c.randomDuration([]time.Duration{100 * time.Millisecond, 3 * time.Second}[c.Random.IntN(2)])); ctx.Err() != nil {
+		if !ctxtime.Wait(ctx, c.randomDuration([]time.Duration{100 * time.Millisecond, 3 * time.Second}[c.Random.IntN(2)])); ctx.Err() {
 			return open, err
 		}
 		retry.Again = true

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/grpcroute"
@@ -75,7 +76,7 @@ func (c *chatClients) moveLoop(ctx context.Context, r *rand.Rand, id placement.I
 		_, _ = c.client.Move(call, lookupclient.MoveRequest{Identity: id, To: placement.MemberID(c.config.Members[r.IntN(len(c.config.Members))])})
 		for range 1 + r.IntN(int(chatMoveIntervalMax/summonIntervalMax)) {
 			_, _, _ = c.client.Place(call, id)
-			sleep(call, summonIntervalMax)
+			ctxtime.Sleep(call, summonIntervalMax)
 		}
 		cancel()
 	}
@@ -83,7 +84,7 @@ func (c *chatClients) moveLoop(ctx context.Context, r *rand.Rand, id placement.I
 
 // streamLoop keeps one stream open until ctx is done. open returns a stream that ends with its ctx.
 func (c *chatClients) streamLoop(ctx context.Context, id placement.Identity, transport string, open func(context.Context, placement.Identity) (messageConn, error)) {
-	for ; ctx.Err() == nil; sleep(ctx, messageInterval) {
+	for ; ctx.Err() == nil; ctxtime.Sleep(ctx, messageInterval) {
 		stream, cancel := context.WithCancel(ctx)
 		var sender sync.WaitGroup
 		if conn, err := open(stream, id); err == nil {
@@ -99,7 +100,7 @@ func (c *chatClients) streamLoop(ctx context.Context, id placement.Identity, tra
 // pause finds messages that are newer than its successor.
 func (c *chatClients) sendLoop(ctx context.Context, conn messageConn) {
 	for ctx.Err() == nil && conn.send(strconv.FormatInt(c.config.Recorder.Now(), 10)) == nil {
-		sleep(ctx, messageInterval)
+		ctxtime.Sleep(ctx, messageInterval)
 	}
 }
 

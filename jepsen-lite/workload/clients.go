@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/lookupclient"
 )
@@ -245,7 +246,7 @@ func (w *Clients) runOnServer(ctx context.Context, s Server, ask func(ctx contex
 		group.Go(func() { ask(callCtx, c, s.Name) })
 		now := w.config.Now()
 		for ctx.Err() == nil && slices.Contains(now, s) {
-			sleep(ctx, removalPollInterval)
+			ctxtime.Sleep(ctx, removalPollInterval)
 			now = w.config.Now()
 		}
 		leave()
@@ -261,7 +262,7 @@ func (w *Clients) runOnServer(ctx context.Context, s Server, ask func(ctx contex
 func (w *Clients) dismissLoop(ctx context.Context, c *lookupclient.Client, r *rand.Rand) {
 	for ctx.Err() == nil {
 		Dismiss(ctx, r, c, w.config.Summoned, w.config.Members)
-		sleep(ctx, time.Duration(r.Int64N(int64(summonIntervalMax))))
+		ctxtime.Sleep(ctx, time.Duration(r.Int64N(int64(summonIntervalMax))))
 	}
 }
 
@@ -269,7 +270,7 @@ func (w *Clients) dismissLoop(ctx context.Context, c *lookupclient.Client, r *ra
 func (w *Clients) shuffleLoop(ctx context.Context, c *lookupclient.Client, r *rand.Rand) {
 	for ctx.Err() == nil {
 		ShuffleCounter(ctx, r, c, w.config.Members)
-		sleep(ctx, time.Duration(r.Int64N(int64(CounterIntervalMax))))
+		ctxtime.Sleep(ctx, time.Duration(r.Int64N(int64(CounterIntervalMax))))
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/snapshot"
@@ -40,7 +41,7 @@ func (e *exporter) run(ctx context.Context) error {
 		if err := e.export(context.WithoutCancel(ctx), servers[e.rng.IntN(len(servers))]); err != nil {
 			return err
 		}
-		sleep(ctx, time.Duration(e.rng.ExpFloat64()*float64(exportInterval)))
+		ctxtime.Sleep(ctx, time.Duration(e.rng.ExpFloat64()*float64(exportInterval)))
 	}
 	return nil
 }

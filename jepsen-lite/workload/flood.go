@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -22,7 +23,7 @@ const FloodKind = "flood"
 // small history.
 func SlowKind(d time.Duration) lookupclient.Kind {
 	return lookupclient.Kind{Activate: func(ctx context.Context, _ *lookupclient.Activation) error {
-		sleep(ctx, d)
+		ctxtime.Sleep(ctx, d)
 		return ctx.Err()
 	}}
 }
@@ -109,8 +110,8 @@ func (f *Flood) flood(ctx context.Context) (err error) {
 	startCallers := func(n int, call func(*lookupclient.Client)) {
 		for i := range n {
 			wg.Go(func() {
-				sleep(floodCtx, f.Duration/2*time.Duration(i)/time.Duration(n))
-				for ; floodCtx.Err() == nil; sleep(floodCtx, f.Interval) {
+				ctxtime.Sleep(floodCtx, f.Duration/2*time.Duration(i)/time.Duration(n))
+				for ; floodCtx.Err() == nil; ctxtime.Sleep(floodCtx, f.Interval) {
 					call(clients[i%floodClients])
 				}
 			})

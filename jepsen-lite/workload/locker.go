@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -90,7 +91,7 @@ const (
 
 // breakLoop breaks [Book] or [Lanes] at random intervals until ctx is done.
 func (c *Caller) breakLoop(ctx context.Context, api apiv1.LocksClient) {
-	for sleep(ctx, c.randomDuration(breakIntervalMax)); ctx.Err() == nil; sleep(ctx, c.randomDuration(breakIntervalMax)) {
+	for ctxtime.Sleep(ctx, c.randomDuration(breakIntervalMax)); ctx.Err() == nil; ctxtime.Sleep(ctx, c.randomDuration(breakIntervalMax)) {
 		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 		c.Break(call, api, []string{Book, Lanes}[c.Random.IntN(2)])
 		cancel()
@@ -157,15 +158,5 @@ func (h *holder) useLock(ctx context.Context, l *Holding) {
 }
 
 func (h *holder) sleepBetweenLocks(ctx context.Context) {
-	sleep(ctx, h.randomDuration(50*time.Millisecond))
-}
-
-// sleep waits until d has passed or ctx is done.
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
+	ctxtime.Sleep(ctx, h.randomDuration(50*time.Millisecond))
 }

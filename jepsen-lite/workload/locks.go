@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -119,7 +120,7 @@ func (c *Contender) Run(ctx context.Context) {
 		s, err := c.Client.OpenSession(openCtx, c.Session)
 		cancel()
 		if err != nil {
-			sleep(ctx, c.randomDuration(time.Second))
+			ctxtime.Sleep(ctx, c.randomDuration(time.Second))
 			continue
 		}
 		if c.Opened != nil {

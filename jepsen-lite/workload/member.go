@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/jepsen-lite/incident"
 	"github.com/berth/berth/lookupclient"
@@ -135,7 +136,7 @@ func summonLoop(ctx context.Context, m *lookupclient.Member, kind string) {
 	r := rand.New(rand.NewPCG(uint64(m.State().Incarnation), 0))
 	for ctx.Err() == nil {
 		Summon(ctx, r, m, kind)
-		sleep(ctx, time.Duration(r.Int64N(int64(summonIntervalMax))))
+		ctxtime.Sleep(ctx, time.Duration(r.Int64N(int64(summonIntervalMax))))
 	}
 }
 
@@ -144,7 +145,7 @@ func counterLoop(ctx context.Context, m *lookupclient.Member, h *CounterHost, ca
 	r := rand.New(rand.NewPCG(uint64(m.State().Incarnation), uint64(caller+1)))
 	for ctx.Err() == nil {
 		h.Increment(ctx, r, m)
-		sleep(ctx, time.Duration(r.Int64N(int64(CounterIntervalMax))))
+		ctxtime.Sleep(ctx, time.Duration(r.Int64N(int64(CounterIntervalMax))))
 	}
 }
 

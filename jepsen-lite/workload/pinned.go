@@ -3,6 +3,8 @@ package workload
 import (
 	"context"
 	"time"
+
+	"github.com/berth/berth/internal/ctxtime"
 )
 
 // pinInterval is how often a pinned identity is placed again. It is short so that the identity gets
@@ -28,7 +30,7 @@ func (a *worker) keepPinned(ctx context.Context, member string) {
 			a.Move(op, id, member)
 			cancel()
 		}
-		sleep(ctx, pinInterval)
+		ctxtime.Sleep(ctx, pinInterval)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -38,7 +39,7 @@ func (w *Watcher) Run(ctx context.Context) {
 		s := watchStream{Watcher: w, number: w.Streams.Add(1), since: since}
 		s.run(ctx)
 		if since = s.since; s.updates == 0 {
-			sleep(ctx, watchBackoff)
+			ctxtime.Sleep(ctx, watchBackoff)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/jepsen-lite/history"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
@@ -40,7 +41,7 @@ func (a *worker) run(ctx context.Context) {
 
 // sleepBetweenOps sleeps for an exponentially distributed time.
 func (a *worker) sleepBetweenOps(ctx context.Context) {
-	sleep(ctx, time.Duration(a.Random.ExpFloat64()*float64(a.config.Every)))
+	ctxtime.Sleep(ctx, time.Duration(a.Random.ExpFloat64()*float64(a.config.Every)))
 }
 
 func (w *Clients) identity(key string) placement.Identity {

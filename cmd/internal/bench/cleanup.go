@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -114,7 +115,7 @@ func retry(ctx context.Context, f func(context.Context) error) error {
 		if last == nil || ctx.Err() == nil {
 			last = err
 		}
-		if sleep(ctx, retryInterval) != nil {
+		if !ctxtime.Wait(ctx, retryInterval) {
 			return last
 		}
 	}

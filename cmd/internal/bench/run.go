@@ -9,6 +9,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/berth/berth/internal/ctxtime"
 )
 
 const (
@@ -119,7 +121,7 @@ func (r *runner) callNext(ctx context.Context) bool {
 		// The schedule does not slip if all callers are busy, so that wait counts as latency.
 		offset := r.offset(first)
 		intended = r.start.Add(offset)
-		if offset >= r.Duration || sleep(ctx, time.Until(intended)) != nil {
+		if wait := time.Until(intended); offset >= r.Duration || wait > 0 && !ctxtime.Wait(ctx, wait) {
 			return false
 		}
 	}
@@ -159,15 +161,4 @@ func ceilDiv(a, b int64) int64 { return (a + b - 1) / b }
 // detach returns a context that expires after timeout and ignores the cancellation of ctx.
 func detach(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), timeout)
-}
-
-// sleep waits for d, or until ctx is done. It returns the error of ctx.
-func sleep(ctx context.Context, d time.Duration) error {
-	if d > 0 {
-		select {
-		case <-time.After(d):
-		case <-ctx.Done():
-		}
-	}
-	return ctx.Err()
 }

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
@@ -160,7 +161,8 @@ func TestCancelLetsCallsFinish(t *testing.T) {
 		var progress []int64
 		config := load(Config{Callers: 4, Rate: 10, Progress: func(n int64, _ time.Duration) { progress = append(progress, n) }})
 		r := Run(ctx, config, targetFunc(func(ctx context.Context, _ int64, _ int) []error {
-			return failures(sleep(ctx, 50*ms))
+			ctxtime.Sleep(ctx, 50*ms)
+			return failures(ctx.Err())
 		}))
 		if r.Succeeded != 3 || r.Failed != 0 || r.Missed != 0 || r.Elapsed != 250*ms {
 			t.Errorf("result = %+v", r)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/cmd/internal/localcluster"
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -45,8 +46,8 @@ func (d *demoCmd) kill(ctx context.Context) error {
 }
 
 func (d *demoCmd) killUnderLoad(ctx context.Context, leader *localcluster.Process) error {
-	if err := sleep(ctx, demoBefore); err != nil {
-		return err
+	if !ctxtime.Wait(ctx, demoBefore) {
+		return context.Cause(ctx)
 	}
 	d.Logf("   kill -9 %d  (%s, the leader)", leader.PID(), leader.Name)
 	if err := leader.Kill(); err != nil {
@@ -58,8 +59,8 @@ func (d *demoCmd) killUnderLoad(ctx context.Context, leader *localcluster.Proces
 		return err
 	}
 	d.Logf("   %s is the leader after %v", next, time.Since(killed).Round(time.Millisecond))
-	if err := sleep(ctx, demoAfter); err != nil {
-		return err
+	if !ctxtime.Wait(ctx, demoAfter) {
+		return context.Cause(ctx)
 	}
 	d.Logf("   restart %s with the same command line", leader.Name)
 	if err := d.cluster.Restart(leader); err != nil {
@@ -70,7 +71,8 @@ func (d *demoCmd) killUnderLoad(ctx context.Context, leader *localcluster.Proces
 		return err
 	}
 	d.Logf("   it rejoined after %v", time.Since(started).Round(time.Millisecond))
-	return sleep(ctx, demoAfter)
+	ctxtime.Sleep(ctx, demoAfter)
+	return context.Cause(ctx)
 }
 
 // awaitStatus waits until good accepts the leader and the number of reachable servers.
@@ -88,18 +90,9 @@ func (d *demoCmd) awaitStatus(ctx context.Context, good func(leader string, reac
 				return resp.Leader, nil
 			}
 		}
-		if perr := sleep(ctx, 20*time.Millisecond); perr != nil {
-			return "", errors.Join(perr, err)
+		if !ctxtime.Wait(ctx, 20*time.Millisecond) {
+			return "", errors.Join(context.Cause(ctx), err)
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
 	}
 }
 

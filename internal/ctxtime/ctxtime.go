@@ -1,0 +1,23 @@
+// Package ctxtime provides sleeps that a context can interrupt.
+package ctxtime
+
+import (
+	"context"
+	"time"
+)
+
+// Sleep returns when d has passed or ctx is done.
+func Sleep(ctx context.Context, d time.Duration) {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+	case <-ctx.Done():
+	}
+}
+
+// Wait is like [Sleep], and then reports whether ctx is still live.
+func Wait(ctx context.Context, d time.Duration) bool {
+	Sleep(ctx, d)
+	return ctx.Err() == nil
+}
