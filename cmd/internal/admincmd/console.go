@@ -39,6 +39,7 @@ The address contains a secret that is new for each run. On Linux, the command al
 connections of other users. It forwards only reads, whatever your certificate allows.`
 	c.Flags().Uint16Var(&cmd.port, "listen-port", 0, "port on 127.0.0.1 (default: a free one)")
 	c.Flags().StringSliceVar(&cmd.upstreams, "http-server", nil, "HTTP addresses of the servers, if you cannot reach the ones that they advertise")
+	cli.SetSyntax(c.Flags(), cli.Address, "http-server")
 	a.AddClientFlags(c)
 	return c
 }

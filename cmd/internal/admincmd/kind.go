@@ -55,6 +55,7 @@ applies again after all its members were down at the same time.`
   berth kind set cart --min-members 3
   berth kind set cart --require none --member-capacity 0 --confirm-within 0s`
 	set.Flags().StringVar(&req.Strategy, "strategy", "", "strategy for choosing the owner: "+strings.Join(placement.StrategyNames(), ", "))
+	cli.SetEnum(set.Flags(), "strategy", placement.StrategyNames()...)
 	set.Flags().Uint32Var(&req.Attempts, "attempts", 0, "number of candidates to try before a placement fails, 1 to 16")
 	flags.addTo(set)
 	a.AddClientFlags(list, set)

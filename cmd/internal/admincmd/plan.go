@@ -46,6 +46,7 @@ All predictions assume that nothing else changes in the meantime.`
   berth plan --snapshot before.berth --add m9 --replace-all -o jsonl`
 	f := c.Flags()
 	f.StringSliceVar(&p.remove, "remove", nil, "members that leave")
+	cli.SetSyntax(f, cli.Words, "remove")
 	f.StringSliceVar(&p.weights, "weight", nil, "members that rejoin with another weight, NAME=WEIGHT")
 	f.StringArrayVar(&p.add, "add", nil, "member that joins, NAME[,kinds=A+B][,weight=N][,capacity=N][,address=HOST:PORT][,labels=A=B+C=D]; by default it hosts all kinds")
 	f.StringVar(&p.kind, "kind", "", "only show this kind")

@@ -54,6 +54,7 @@ func (a *App) NewRoot(subcommands ...*cobra.Command) *cobra.Command {
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.PersistentFlags().VarP(&a.Printer.Format, "output", "o", "output format: "+strings.Join(output.Formats(), "|"))
+	SetEnum(root.PersistentFlags(), "output", output.Formats()...)
 	root.AddCommand(subcommands...)
 	root.InitDefaultHelpCmd()
 	help, _, _ := root.Find([]string{"help"})

@@ -35,6 +35,8 @@ type Context struct {
 // AddFlags adds the flags that set c's fields. They are also the keys of a context in the file.
 func (c *Context) AddFlags(f *pflag.FlagSet) {
 	f.StringSliceVar(&c.Servers, "server", nil, "gRPC addresses of the cluster's servers")
+	SetSyntax(f, Address, "server")
+	SetSyntax(f, Words, "server")
 	f.StringVar(&c.Cluster, "cluster", "", "expected cluster ID; any other cluster rejects the calls (default: any)")
 	f.StringVar(&c.Cert, "tls-cert", "", "TLS certificate file in PEM format; see berth certs (default: no encryption)")
 	f.StringVar(&c.Key, "tls-key", "", "private key file for --tls-cert")
@@ -144,7 +146,7 @@ func (f *ContextFile) parse() error {
 func (f *ContextFile) parseContext(name, settings *yaml.Node) error {
 	c, flags := &Context{Name: name.Value}, pflag.NewFlagSet("", pflag.ContinueOnError)
 	c.AddFlags(flags)
-	server := &lenientValue{Value: flags.Lookup("server").Value, name: "server"}
+	server := &lenientValue{Value: flags.Lookup("server").Value, flag: flags.Lookup("server")}
 	flags.Lookup("server").Value = server
 	err := visitMapping(settings, func(key, value *yaml.Node) error {
 		flag := flags.Lookup(key.Value)

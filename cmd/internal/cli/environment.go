@@ -33,6 +33,14 @@ var readOnlyCommands = setOf("lookup", "list", "get", "watch", "status", "sessio
 var ambientFlags = setOf("context", "server", "cluster", "timeout", "tls-cert", "tls-key", "tls-ca",
 	"output", "quiet", "log-level", "log-format", "otlp-endpoint", "stdin", "literal", "total", "wait")
 
+func setOf(names ...string) map[string]bool {
+	set := map[string]bool{}
+	for _, name := range names {
+		set[name] = true
+	}
+	return set
+}
+
 // prepareFlags completes and checks the flags before any command runs.
 func (a *App) prepareFlags(c *cobra.Command, _ []string) error {
 	applied, err := applyEnvironment(c.Flags())

@@ -10,63 +10,53 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/internal/typed"
 	"github.com/berth/berth/lookupclient/apiv1"
-	"github.com/berth/berth/placement"
 )
 
-// enumFlags lists the values of the enum flags, by flag name. Any other value reaches the command
-// unchanged, and the command or the server rejects it.
-var enumFlags = map[string][]string{
-	"consistency": {"leased", "leader", "stale"},
-	"log-format":  {"text", "json"},
-	"log-level":   {"trace", "debug", "info", "warn", "error"},
-	"network":     {"tap", "veth"},
-	"output":      output.Formats(),
-	"phase":       {"pending", "settled", "tombstone"},
-	"read-leases": onOff,
-	"require":     {"none"},
-	"settle":      {"on-confirm", "on-place"},
-	"strategy":    placement.StrategyNames(),
-	"timing":      {"lan", "local", "wan"},
-}
+// A Syntax is a form of a flag's value, or of its items, that the flag's Go type does not show.
+type Syntax string
 
-// onOff is the enum that also takes the spellings of a boolean.
-var onOff = []string{"on", "off"}
+// The syntaxes, which are also the names of the flags' annotations.
+const (
+	// Address is HOST:PORT, and Host is a host without a port. Both may have a URL scheme.
+	Address Syntax = "berth_address"
+	Host    Syntax = "berth_host"
+	// Words is a list whose items cannot contain spaces, so a space separates items too.
+	Words Syntax = "berth_words"
 
-// enumValues is the annotation that [SetEnum] sets.
-const enumValues = "berth_enum_values"
-
-// SetEnum sets the values of an enum flag that enumFlags cannot list, because this package must not
-// import their source.
-func SetEnum(flags *pflag.FlagSet, name string, values []string) {
-	_ = flags.SetAnnotation(name, enumValues, values) // fails only for an unknown flag
-}
-
-// addressFlags lists the flags that take HOST:PORT, and hostFlags those that take only a host.
-var (
-	addressFlags = setOf("server", "join", "raft-addr", "grpc-addr", "http-addr", "addr", "http-server")
-	hostFlags    = setOf("advertise", "host")
+	enum Syntax = "berth_enum_values" // see SetEnum
 )
 
-// wordLists names the list flags whose items cannot contain spaces, so a space separates items too.
-var wordLists = setOf("server", "join", "kinds", "only", "remove")
-
-func setOf(names ...string) map[string]bool {
-	set := map[string]bool{}
+// SetSyntax declares the syntax of the named flags.
+func SetSyntax(flags *pflag.FlagSet, syntax Syntax, names ...string) {
 	for _, name := range names {
-		set[name] = true
+		annotate(flags, name, syntax, nil)
 	}
-	return set
+}
+
+// SetEnum declares the values of an enum flag. Any other value reaches the command unchanged, and
+// the command or the server rejects it. The enum of on and off also takes a boolean.
+func SetEnum(flags *pflag.FlagSet, name string, values ...string) {
+	annotate(flags, name, enum, values)
+}
+
+func annotate(flags *pflag.FlagSet, name string, syntax Syntax, values []string) {
+	if err := flags.SetAnnotation(name, string(syntax), values); err != nil {
+		panic(err) // the flag is not declared
+	}
 }
 
 // lenientValue rewrites a value as people type it into the form that the wrapped value parses.
 type lenientValue struct {
 	pflag.Value
-	name  string
-	enum  []string
+	flag  *pflag.Flag
 	https bool // An address had the prefix https://.
+}
+
+func (v *lenientValue) has(syntax Syntax) bool {
+	_, ok := v.flag.Annotations[string(syntax)]
+	return ok
 }
 
 // AcceptTypedValues makes every flag of c and its subcommands accept values as people type them,
@@ -80,11 +70,7 @@ func AcceptTypedValues(c *cobra.Command) {
 		if f.DefValue == "0s" || f.DefValue == "[]" {
 			f.DefValue = ""
 		}
-		enum, ok := f.Annotations[enumValues]
-		if !ok {
-			enum = enumFlags[f.Name]
-		}
-		f.Value = &lenientValue{Value: f.Value, name: f.Name, enum: enum}
+		f.Value = &lenientValue{Value: f.Value, flag: f}
 	}
 	c.Flags().VisitAll(wrap)
 	c.PersistentFlags().VisitAll(wrap)
@@ -121,20 +107,21 @@ func (v *lenientValue) rewrite(s string) (string, error) {
 
 // rewriteItem rewrites a string flag, or one item of a list. It leaves free text alone.
 func (v *lenientValue) rewriteItem(s string) (string, error) {
-	if name, ok := typed.Enum(s, v.enum...); ok {
+	values := v.flag.Annotations[string(enum)]
+	if name, ok := typed.Enum(s, values...); ok {
 		return name, nil
 	}
-	if slices.Equal(v.enum, onOff) { // YAML 1.1 tools, such as Helm, rewrite off as false
+	if slices.Equal(values, []string{"on", "off"}) { // YAML 1.1 tools, such as Helm, rewrite off as false
 		if on, err := strconv.ParseBool(rewriteBool(s)); err == nil {
 			return map[bool]string{true: "on", false: "off"}[on], nil
 		}
 	}
-	if !addressFlags[v.name] && !hostFlags[v.name] {
+	if !v.has(Address) && !v.has(Host) {
 		return s, nil
 	}
 	address, secure, err := typed.ParseAddress(s)
 	v.https = v.https || secure
-	if hostFlags[v.name] && strings.HasPrefix(address, "[") && strings.HasSuffix(address, "]") {
+	if v.has(Host) && strings.HasPrefix(address, "[") && strings.HasSuffix(address, "]") {
 		address = address[1 : len(address)-1]
 	}
 	return address, err
@@ -145,7 +132,7 @@ func (v *lenientValue) rewriteList(s string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if wordLists[v.name] {
+	if v.has(Words) {
 		items = strings.Fields(strings.Join(items, " "))
 	}
 	for i := range items {

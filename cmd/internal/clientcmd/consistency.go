@@ -22,6 +22,7 @@ type readFlags struct {
 func (r *readFlags) addTo(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&r.consistency, "consistency", "leased", "consistency level: leased, leader or stale; the first two are linearizable")
+	cli.SetEnum(f, "consistency", "leased", "leader", "stale")
 	f.DurationVar(&r.maxStaleness, "max-staleness", 0, "with --consistency stale: fail if the state may be older than this")
 	f.Uint64Var(&r.minIndex, "min-index", 0, "fail if the state does not include this log index")
 }

@@ -56,6 +56,7 @@ no owner, with what each is waiting for. Each page may then come from a later st
 	c.Flags().StringVar(&l.req.Kind, "kind", "", "only this kind")
 	c.Flags().StringVar(&l.req.Member, "member", "", "only placements that this member owns")
 	c.Flags().StringVar(&phase, "phase", "", "only this phase: pending, settled, tombstone")
+	cli.SetEnum(c.Flags(), "phase", "pending", "settled", "tombstone")
 	c.Flags().StringVar(&l.req.Prefix, "prefix", "", "only keys with this prefix")
 	c.Flags().BoolVar(&l.req.Unsettled, "unsettled", false, "only placements that are not settled")
 	c.Flags().BoolVar(&kept, "kept", false, "only kept identities, including those without an owner")

@@ -36,7 +36,8 @@ Checkers: ` + strings.Join(check.Names(), ", ") + "."
   berth check berth-faults/*/*-seed* -o jsonl | jq -r 'select(.results.passed | not) | .history'
   berth check history.jsonl --only owner,fence --page history.html`
 	c.Flags().StringSliceVar(&k.only, "only", nil, "checkers to run (default: all)")
-	cli.SetEnum(c.Flags(), "only", check.Names())
+	cli.SetSyntax(c.Flags(), cli.Words, "only")
+	cli.SetEnum(c.Flags(), "only", check.Names()...)
 	c.Flags().DurationVar(&k.search, "search", 30*time.Second, "time limit of the linearizability search, per identity or lock")
 	c.Flags().StringVar(&k.page, "page", "", "write the HTML report to this file (one history only)")
 	c.Flags().BoolVar(&k.write, "write", false, "write the results and the HTML report to the run's directory")

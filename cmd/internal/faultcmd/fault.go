@@ -36,6 +36,7 @@ and runs that fill the disk, whose incomplete output is removed without being ch
 	f.Uint64Var(&run.config.Seed, "seed", 0, "seed for all random choices (default: random, and printed)")
 	f.IntVar(&run.config.Tier, "tier", 0, "2: processes on the loopback interface; 3: each process in its own network namespace (default: the lowest that the scenario supports)")
 	f.StringVar((*string)(&run.config.Network), "network", "", "tier 3 network: tap supports all link faults, veth only partitions (default: tap if /dev/net/tun exists)")
+	cli.SetEnum(f, "network", "tap", "veth")
 	f.BoolVar(&run.all, "all", false, "run every scenario")
 	f.IntVar(&run.parallel, "at-once", 1, "number of concurrent runs; each run's log is printed when it finishes")
 	cli.AddAlias(f, "at-once", "parallel")

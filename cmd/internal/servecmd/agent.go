@@ -85,6 +85,7 @@ func (g *agentCmd) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.PeerListen, "peer-listen", "", "listen address for other agents; required with TLS (default: they use --listen)")
 	f.StringVar(&c.AdminListen, "admin-listen", "", "HTTP listen address for /livez, /readyz and /metrics (default: none)")
 	f.StringVar(&c.Advertise, "advertise", "", "host to advertise to other agents (default: the listen host, or an IP address of this machine)")
+	cli.SetSyntax(f, cli.Host, "advertise")
 	f.IntVar(&c.MaxConnections, "max-connections", 10_000, "maximum open connections of --listen, and of --peer-listen")
 	f.StringToStringVar(&c.Member.Labels, "label", nil, "labels, KEY=VALUE")
 	f.Uint32Var(&c.Member.Weight, "weight", placement.WeightDefault, "share of keys, relative to other members")
@@ -100,7 +101,9 @@ func (g *agentCmd) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&c.LeaveTimeout, "leave-timeout", 30*time.Second, "time to release all keys after SIGTERM and --linger")
 	addOTLPFlag(f, &g.otlp)
 	f.StringVar(&g.level, "log-level", "info", "trace, debug, info, warn or error")
+	cli.SetEnum(f, "log-level", "trace", "debug", "info", "warn", "error")
 	f.StringVar(&g.format, "log-format", "text", "format of the agent's log on standard error: text or json")
+	cli.SetEnum(f, "log-format", "text", "json")
 }
 
 func (g *agentCmd) run(ctx context.Context, flags *pflag.FlagSet) error {

@@ -33,6 +33,7 @@ func Dev(a *cli.App) *cobra.Command {
 	f.IntVar(&d.config.Servers, "servers", 3, "number of servers")
 	f.IntVar(&d.config.Hosts, "hosts", 3, "number of demo members")
 	f.StringSliceVar(&d.config.Kinds, "kinds", devKinds, "kinds that the demo members host")
+	cli.SetSyntax(f, cli.Words, "kinds")
 	f.IntVar(&d.config.Port, "port", localcluster.PortDefault, "first port; server N uses three ports from PORT+10·(N-1) (0: any free ports); if set, a port in use is an error")
 	f.BoolVar(&d.config.Ephemeral, "ephemeral", false, "remove the data when the cluster stops")
 	addOTLPFlag(f, &d.config.OTLP)
