@@ -207,7 +207,7 @@ func (c *Caller) retryUntilKnown(ctx context.Context, retry *apiv1.Retry, try fu
 			return open, err
 		}
 		open = true
-		if !ctxtime.Wait(ctx, c.randomDuration([]time.Duration{100 * time.Millisecond, 3 * time.Second}[c.Random.IntN(2)])); ctx.Err() {
+		if !ctxtime.Wait(ctx, c.randomDuration([]time.Duration{100 * time.Millisecond, 3 * time.Second}[c.Random.IntN(2)])) {
 			return open, err
 		}
 		retry.Again = true

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/berth/berth/internal/safetext"
 	"github.com/berth/berth/internal/child"
+	"github.com/berth/berth/internal/safetext"
 )
 
 // alive reports whether a process with the given pid exists.
@@ -30,8 +30,6 @@ type Process struct {
 	log         string
 	pipe        *os.File   // reaches EOF when the parent exits; nil if the process is detached
 	reservation []*os.File // keeps the cluster's ports reserved while the process runs
-}
-	err         error
 }
 
 // logBytesMax is the size above which a log is rotated at the next start.

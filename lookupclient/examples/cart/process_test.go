@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/lookupclient/httproute"
 	"github.com/berth/berth/internal/child"
+	"github.com/berth/berth/lookupclient/httproute"
 )
 
 // TestMain lets the test binary run as the service.
@@ -35,7 +35,6 @@ func TestMain(m *testing.M) {
 type process struct {
 	*child.Process
 	url string
-} // closed when its log has ended
 }
 
 var readyLine = regexp.MustCompile(`serves (http://\S+)`)
