@@ -41,8 +41,10 @@ const (
 	WorkRestore    = "restore"
 	WorkBlock      = "block"
 	WorkDrain      = "drain"
-	// WorkSummon marks a run whose members activate identities on demand.
-	WorkSummon = "summon"
+	// WorkOnDemand marks a run whose members activate identities on demand.
+	WorkOnDemand = "summon"
+	// Deprecated: Use [WorkOnDemand].
+	WorkSummon = WorkOnDemand
 	// WorkCounter marks a run whose members host counters.
 	WorkCounter = "counter"
 	// WorkStream marks a run whose clients keep streams open to chats.

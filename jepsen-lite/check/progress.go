@@ -149,7 +149,7 @@ func checkRecovery(h *history.History, healed, bound int64, f *findings) {
 			x.reached(goal{lock: b.Lock}, max(b.From, healed))
 		}
 	}
-	if slices.Contains(h.Run.Workload, WorkSummon) {
+	if slices.Contains(h.Run.Workload, WorkOnDemand) {
 		x.want(goal{f: onDemandActivation})
 		x.observeOnDemand(h, healed)
 	}

@@ -246,7 +246,7 @@ func TestProgress_IdleProcess(t *testing.T) {
 // After healing, each goal must be reached itself. Reaching a similar goal is not enough.
 func TestProgress_MissedGoal(t *testing.T) {
 	for _, broken := range []string{"", "place", "remove", "holder of gate", "watch message from s1", "activation on demand"} {
-		s := &small{bounds: history.Bounds{Progress: 1000}, work: []string{WorkSummon}}
+		s := &small{bounds: history.Bounds{Progress: 1000}, work: []string{WorkOnDemand}}
 		s.add(1, history.Event{Process: &history.Process{Name: "s2", Kind: "server", What: history.ProcessStart}})
 		hold := func(h history.Hold) { s.add(h.To, history.Event{Hold: &h}) }
 		hold(history.Hold{Lock: "gate", Member: "l1", Epoch: made(2), From: 10, To: 50})

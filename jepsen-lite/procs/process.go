@@ -112,9 +112,9 @@ func (p *Process) Done() <-chan struct{} {
 	return p.mu.current.Done()
 }
 
-// How describes how the latest run exited, such as "exit status 0" or "signal: killed". It returns
-// "" if the process has not exited.
-func (p *Process) How() string {
+// ExitStatus describes how the latest run exited, such as "exit status 0" or "signal: killed". It
+// returns "" if the process has not exited.
+func (p *Process) ExitStatus() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.mu.current == nil || p.runningLocked() {
@@ -211,9 +211,9 @@ func (p *Process) Stop(timeout time.Duration) error {
 	return fmt.Errorf("%s did not exit within %v and was killed", p.Name, timeout)
 }
 
-// Ask sends SIGQUIT, which makes a Go process dump its goroutine stacks to its log and exit. Use it
-// to diagnose a stuck process.
-func (p *Process) Ask() error {
+// DumpStacks sends SIGQUIT, which makes a Go process dump its goroutine stacks to its log and exit.
+// Use it to diagnose a stuck process.
+func (p *Process) DumpStacks() error {
 	if _, err := p.signal(syscall.SIGCONT); err != nil {
 		return err
 	}
@@ -223,3 +223,9 @@ func (p *Process) Ask() error {
 
 // Tail returns up to the given number of bytes from the end of the log.
 func (p *Process) Tail(bytes int64) string { return child.Tail(p.Log, bytes) }
+
+// Deprecated: Use [Process.ExitStatus].
+func (p *Process) How() string { return p.ExitStatus() }
+
+// Deprecated: Use [Process.DumpStacks].
+func (p *Process) Ask() error { return p.DumpStacks() }

@@ -56,8 +56,8 @@ func TestProcess_Restart(t *testing.T) {
 	if err := p.Start(); !errors.Is(err, ErrRuns) {
 		t.Errorf("Start twice: %v, want ErrRuns", err)
 	}
-	if err := p.Kill(); err != nil || p.Runs() || p.How() != "signal: killed" {
-		t.Errorf("Kill: %v, and it runs: %t (%s)", err, p.Runs(), p.How())
+	if err := p.Kill(); err != nil || p.Runs() || p.ExitStatus() != "signal: killed" {
+		t.Errorf("Kill: %v, and it runs: %t (%s)", err, p.Runs(), p.ExitStatus())
 	}
 	start(t, p)
 	if err := p.Stop(5 * time.Second); err != nil || p.Runs() {

@@ -48,10 +48,10 @@ func (k *cluster) Cordon(ctx context.Context, name string, on bool) error {
 	})
 }
 
-// setSummonedKind makes placements of summonedKind settle as soon as they are placed.
-func (k *cluster) setSummonedKind(ctx context.Context) error {
-	return k.operate(ctx, "set kind "+summonedKind+" to settle on place", func(ctx context.Context, c *lookupclient.Client) error {
-		_, err := apiv1.NewKindsClient(c.Conn()).SetKind(ctx, &apiv1.SetKindRequest{Name: summonedKind, Settle: "on-place"})
+// setOnDemandKind makes placements of onDemandKind settle as soon as they are placed.
+func (k *cluster) setOnDemandKind(ctx context.Context) error {
+	return k.operate(ctx, "set kind "+onDemandKind+" to settle on place", func(ctx context.Context, c *lookupclient.Client) error {
+		_, err := apiv1.NewKindsClient(c.Conn()).SetKind(ctx, &apiv1.SetKindRequest{Name: onDemandKind, Settle: "on-place"})
 		return err
 	})
 }

@@ -47,8 +47,8 @@ type cluster struct {
 		// restored holds the processes of the cluster that is restored from a snapshot.
 		restored []*worker
 	}
-	members, lockers, askers []*worker
-	floods                   atomic.Int64 // calls of Overload so far
+	members, lockers, clientProcs []*worker
+	floods                        atomic.Int64 // calls of Overload so far
 	// membershipMu is held while a server is replaced or corrupted. Two such faults at the same
 	// time could leave no majority.
 	membershipMu sync.Mutex
@@ -94,13 +94,13 @@ func newCluster(r *run) (*cluster, error) {
 	for _, x := range k.mu.servers {
 		first = append(first, x.grpc)
 	}
-	kinds := identityKind + "," + summonedKind
+	kinds := identityKind + "," + onDemandKind
 	if c.Scenario.overloads() {
 		kinds += "," + workload.FloodKind
 	}
 	for i := range c.Members {
 		name := fmt.Sprintf("m%d", i+1)
-		m, err := k.newWorker(name, "member", append(slices.Concat(c.counterArgs(), k.chatArgs(name), r.jobArgs()), "--kinds", kinds, "--summons", summonedKind, "--servers", strings.Join(first, ","))...)
+		m, err := k.newWorker(name, "member", append(slices.Concat(c.counterArgs(), k.chatArgs(name), r.jobArgs()), "--kinds", kinds, "--summons", onDemandKind, "--servers", strings.Join(first, ","))...)
 		if err != nil {
 			return k, err
 		}
@@ -120,28 +120,28 @@ func newCluster(r *run) (*cluster, error) {
 		k.lockers = append(k.lockers, l)
 	}
 	for i := range c.Askers {
-		a, err := k.newWorker(fmt.Sprintf("a%d", i+1), "asker", "--kind", identityKind, "--members", strings.Join(k.Members(), ","), "--every", askerInterval.String(),
+		a, err := k.newWorker(fmt.Sprintf("a%d", i+1), "asker", "--kind", identityKind, "--members", strings.Join(k.Members(), ","), "--every", clientInterval.String(),
 			"--seed", fmt.Sprint(c.Seed+uint64(i)), "--servers", strings.Join(first, ","))
 		if err != nil {
 			return k, err
 		}
 		a.kind = "client"
-		k.askers = append(k.askers, a)
+		k.clientProcs = append(k.clientProcs, a)
 	}
 	return k, nil
 }
 
-// askerInterval is the mean delay between operations in a client process. It gives each identity a
+// clientInterval is the mean delay between operations in a client process. It gives each identity a
 // few hundred operations while it is in use.
-const askerInterval = 60 * time.Millisecond
+const clientInterval = 60 * time.Millisecond
 
 // nonServers returns the members, lock holders and client processes.
-func (k *cluster) nonServers() []*worker { return slices.Concat(k.members, k.lockers, k.askers) }
+func (k *cluster) nonServers() []*worker { return slices.Concat(k.members, k.lockers, k.clientProcs) }
 
 const identityKind = "room"
 
-// summonedKind is the kind of the identities that members activate on their own initiative.
-const summonedKind = "note"
+// onDemandKind is the kind of the identities that members activate on their own initiative.
+const onDemandKind = "note"
 
 var lockNames = []string{"nightly", "gate", "printer"}
 
@@ -243,9 +243,9 @@ func (k *cluster) launch(w *worker) error {
 		if !w.exitAllowed() {
 			what = history.ProcessCrash
 		}
-		k.rec.Record(history.Event{Process: &history.Process{Name: w.Name, Kind: w.kind, What: what, Status: w.How()}})
+		k.rec.Record(history.Event{Process: &history.Process{Name: w.Name, Kind: w.kind, What: what, Status: w.ExitStatus()}})
 		if what == history.ProcessCrash {
-			k.config.Note("%s exited unexpectedly (%s): %s", w.Name, w.How(), w.Tail(400))
+			k.config.Note("%s exited unexpectedly (%s): %s", w.Name, w.ExitStatus(), w.Tail(400))
 		}
 	})
 	return nil
@@ -352,7 +352,7 @@ func (k *cluster) recordCrashes() error {
 func (k *cluster) checkHistoriesComplete() error {
 	var errs []error
 	for _, w := range k.nonServers() {
-		if w.PID() == 0 || strings.HasPrefix(w.How(), "signal: ") {
+		if w.PID() == 0 || strings.HasPrefix(w.ExitStatus(), "signal: ") {
 			continue // it never ran or was killed
 		}
 		dir := filepath.Dir(w.Log)

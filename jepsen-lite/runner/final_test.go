@@ -96,13 +96,13 @@ func TestMissingProgress_NamesStuckLock(t *testing.T) {
 	for _, name := range lockNames[1:] {
 		writes(name, 3*minHandovers)
 	}
-	owed := fmt.Sprint(r.missingProgress(before))
-	if !strings.Contains(owed, lockNames[0]) || strings.Contains(owed, lockNames[1]) || !strings.Contains(owed, "by themselves") {
-		t.Errorf("it waits for %s", owed)
+	pending := fmt.Sprint(r.missingProgress(before))
+	if !strings.Contains(pending, lockNames[0]) || strings.Contains(pending, lockNames[1]) || !strings.Contains(pending, "by themselves") {
+		t.Errorf("it waits for %s", pending)
 	}
 	writes(lockNames[0], minHandovers)
-	writes(workload.Summoned(summonedKind)[1].String(), 1)
-	if owed := r.missingProgress(before); len(owed) > 0 {
-		t.Errorf("it still waits for %s", owed)
+	writes(workload.OnDemandIdentities(onDemandKind)[1].String(), 1)
+	if pending := r.missingProgress(before); len(pending) > 0 {
+		t.Errorf("it still waits for %s", pending)
 	}
 }

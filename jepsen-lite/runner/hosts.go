@@ -172,12 +172,12 @@ func (h *hosts) leakedNamespaces() []string {
 }
 
 // hostNames returns the names of all hosts of a run.
-func hostNames(servers, members, lockers, askers int) []string {
+func hostNames(servers, members, lockers, clientProcs int) []string {
 	var list []string
 	for _, of := range []struct {
 		prefix string
 		count  int
-	}{{"s", servers}, {"m", members}, {"l", lockers}, {"a", askers}} {
+	}{{"s", servers}, {"m", members}, {"l", lockers}, {"a", clientProcs}} {
 		for i := range of.count {
 			list = append(list, fmt.Sprintf("%s%d", of.prefix, i+1))
 		}

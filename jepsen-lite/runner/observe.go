@@ -166,7 +166,7 @@ func (k *cluster) ready(ctx context.Context) bool {
 	crashed := false
 	return k.await(ctx, func() bool {
 		for _, s := range k.currentServers() {
-			if s.How() != "" && !s.exitAllowed() {
+			if s.ExitStatus() != "" && !s.exitAllowed() {
 				crashed = true
 				return true
 			}

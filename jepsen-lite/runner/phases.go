@@ -55,7 +55,7 @@ func (r *run) runPhases(ctx context.Context) error {
 	if err := r.probe(ctx); err != nil {
 		return err
 	}
-	r.clients.Again()
+	r.clients.StartRound()
 	r.resource.Counters.ResetWriters()
 	before := r.handovers()
 	if !ctxtime.Wait(ctx, healedDuration) {
@@ -75,7 +75,7 @@ func (r *run) handovers() map[string]int {
 	for _, name := range lockNames {
 		n[name] = r.resource.Turns(name)
 	}
-	for _, id := range workload.Summoned(summonedKind) {
+	for _, id := range workload.OnDemandIdentities(onDemandKind) {
 		n[id.String()] = r.resource.Turns(id.String())
 	}
 	return n
@@ -90,7 +90,7 @@ func (r *run) missingProgress(before map[string]int) (list []string) {
 			list = append(list, "lock "+name+" changes owner")
 		}
 	}
-	if !slices.ContainsFunc(workload.Summoned(summonedKind), func(id placement.Identity) bool { return now[id.String()] > before[id.String()] }) {
+	if !slices.ContainsFunc(workload.OnDemandIdentities(onDemandKind), func(id placement.Identity) bool { return now[id.String()] > before[id.String()] }) {
 		list = append(list, "members activate identities by themselves")
 	}
 	if r.config.counters {
@@ -119,7 +119,7 @@ func (r *run) awaitReady(ctx context.Context, timeout time.Duration, what string
 	err := fmt.Errorf("%s within %v", what, timeout)
 	for _, s := range r.currentServers() {
 		if !s.Runs() {
-			err = fmt.Errorf("%w; %s exited (%s): %s", err, s.Name, s.How(), s.Tail(600))
+			err = fmt.Errorf("%w; %s exited (%s): %s", err, s.Name, s.ExitStatus(), s.Tail(600))
 		}
 	}
 	return err

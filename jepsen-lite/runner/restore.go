@@ -101,14 +101,14 @@ func (r *run) startRestored(ctx context.Context) (*server, error) {
 	case <-ctx.Done():
 		return nil, errors.Join(ctx.Err(), command.Stop(stopTimeout))
 	}
-	if command.How() != "exit status 0" {
-		return nil, fmt.Errorf("berth snapshot restore: %s: %s", command.How(), command.Tail(600))
+	if command.ExitStatus() != "exit status 0" {
+		return nil, fmt.Errorf("berth snapshot restore: %s: %s", command.ExitStatus(), command.Tail(600))
 	}
 	if err := r.launch(s.worker); err != nil {
 		return nil, err
 	}
 	if !r.await(ctx, func() bool { return !s.Runs() || r.isLeader(ctx, s) }) || !s.Runs() {
-		return nil, fmt.Errorf("%s did not become the leader: %s: %s", s.Name, s.How(), s.Tail(600))
+		return nil, fmt.Errorf("%s did not become the leader: %s: %s", s.Name, s.ExitStatus(), s.Tail(600))
 	}
 	return s, nil
 }

@@ -255,7 +255,7 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 	if err := r.awaitReady(ctx, readyTimeout, "the cluster did not form"); err != nil {
 		return err
 	}
-	if err := r.setSummonedKind(ctx); err != nil {
+	if err := r.setOnDemandKind(ctx); err != nil {
 		return err
 	}
 	if err := r.setUpCounters(ctx); err != nil {
@@ -268,7 +268,7 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 		return at
 	}
 	r.clients = workload.NewClients(workload.ClientsConfig{
-		Count: c.Clients, Servers: servers(), Now: servers, Members: r.Members(), Kind: identityKind, Identities: 6, Summoned: summonedKind, Every: c.Rest, Seed: c.Seed, Readers: c.Scenario.Readers, Stale: c.Scenario.Stale,
+		Count: c.Clients, Servers: servers(), Now: servers, Members: r.Members(), Kind: identityKind, Identities: 6, Summoned: onDemandKind, Every: c.Rest, Seed: c.Seed, Readers: c.Scenario.Readers, Stale: c.Scenario.Stale,
 		Counters: c.counters, Chats: c.Scenario.Streams, Common: history.Clock(r.start), Dial: r.dial(nemesis.ClientsHost), Recorder: r.rec,
 		TLS: r.certs.own,
 	})
@@ -291,7 +291,7 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := stopAll(slices.Concat(r.lockers, r.askers)); err != nil {
+	if err := stopAll(slices.Concat(r.lockers, r.clientProcs)); err != nil {
 		return err
 	}
 	r.phase(history.PhaseFinal)
@@ -311,7 +311,7 @@ func (r *run) runCluster(ctx context.Context) (err error) {
 func (r *run) header() *history.Run {
 	c := r.config
 	h := &history.Run{
-		Format: history.Format, Scenario: c.Scenario.Name, Workload: []string{check.WorkLookup, check.WorkActivation, check.WorkLock, check.WorkWatch, check.WorkExport, check.WorkSummon}, Seed: c.Seed, Tier: c.Tier,
+		Format: history.Format, Scenario: c.Scenario.Name, Workload: []string{check.WorkLookup, check.WorkActivation, check.WorkLock, check.WorkWatch, check.WorkExport, check.WorkOnDemand}, Seed: c.Seed, Tier: c.Tier,
 		Started: time.Now().UTC(), Version: c.Version, Commit: c.Commit, Go: runtime.Version(), Kernel: kernel(), Mutant: c.Mutant, Command: c.Again,
 		Bounds: history.Bounds{Progress: int64(healTimeout), Goroutines: goroutineSlack, Descriptors: descriptorSlack}, ExpectedToFail: len(c.Scenario.Breaks) > 0, Breaks: c.Scenario.Breaks,
 	}

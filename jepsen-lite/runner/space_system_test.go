@@ -158,8 +158,8 @@ func TestMember_ExitsIfHistoryFails(t *testing.T) {
 	for i := 0; ctx.Err() == nil && member.Runs(); i++ {
 		_, _, _ = client.Place(ctx, placement.Identity{Kind: identityKind, Key: fmt.Sprint(i % 20)})
 	}
-	if member.Runs() || member.How() == "exit status 0" || !strings.Contains(member.Tail(400), "no space left") {
-		t.Errorf("it runs: %t, it ended with %q: %s", member.Runs(), member.How(), member.Tail(400))
+	if member.Runs() || member.ExitStatus() == "exit status 0" || !strings.Contains(member.Tail(400), "no space left") {
+		t.Errorf("it runs: %t, it ended with %q: %s", member.Runs(), member.ExitStatus(), member.Tail(400))
 	}
 	if whole, err := workload.Whole(dir); err != nil || whole {
 		t.Errorf("its history is whole: %t (%v)", whole, err)

@@ -74,7 +74,7 @@ func (w *worker) isLeaving() bool {
 func (w *worker) exitAllowed() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	how := w.How()
+	how := w.ExitStatus()
 	failedExit := w.mustExitCleanly && w.stopRequested && !w.leaving && how != "exit status 0" && strings.HasPrefix(how, "exit status ")
 	if excused := w.exitExpected && !failedExit; excused || len(w.diskErrors) == 0 {
 		return excused

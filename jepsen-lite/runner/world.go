@@ -42,7 +42,7 @@ func (k *cluster) Members() []string { return namesOf(k.members) }
 func (k *cluster) Lockers() []string { return namesOf(k.lockers) }
 
 // Askers returns the names of the client processes.
-func (k *cluster) Askers() []string { return namesOf(k.askers) }
+func (k *cluster) Askers() []string { return namesOf(k.clientProcs) }
 
 // Leader returns the server that was the leader at the last status poll, or "".
 func (k *cluster) Leader() string {

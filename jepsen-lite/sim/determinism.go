@@ -124,10 +124,10 @@ const exitCannotRun = 3
 // exhaustionErrors are the messages with which the system and Go report a lack of space or memory.
 var exhaustionErrors = []string{syscall.ENOSPC.Error(), syscall.EDQUOT.Error(), syscall.ENOMEM.Error(), "out of memory"}
 
-// Lacking distinguishes a failure of the machine from a failing seed, given the output and the
+// MachineError distinguishes a failure of the machine from a failing seed, given the output and the
 // error of a binary from [Build]. It returns what the machine lacked, or nil if the seed passed or
 // failed on its own.
-func Lacking(out string, err error) error {
+func MachineError(out string, err error) error {
 	var exit *exec.ExitError
 	if err == nil || !errors.As(err, &exit) {
 		return err // nil, or the process did not start
@@ -169,3 +169,6 @@ var seeded func(on bool, seed uint64) (state uint64)
 // the locking function and returns the delay in nanoseconds; nil disables pausing. setPauses is nil
 // unless the binary was built by Build.
 var setPauses func(pauses func(function string) int64)
+
+// Deprecated: Use [MachineError].
+func Lacking(out string, err error) error { return MachineError(out, err) }

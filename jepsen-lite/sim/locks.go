@@ -27,13 +27,13 @@ const lockDelay, stopMargin = 3 * time.Second, 1100 * time.Millisecond
 const promptBreakEvery = 11
 
 // drawLock picks a random lock to acquire.
-func (c *caller) drawLock() workload.Wish {
+func (c *caller) drawLock() workload.LockRequest {
 	at := time.Duration(c.w.journal.now()) / identityLifetime
 	var exclusive []string
 	for n := range locks {
 		exclusive = append(exclusive, fmt.Sprintf("lock-%d-%d", at, n))
 	}
-	x := workload.DrawWish(c.Random, exclusive, fmt.Sprint("-", int(at)))
+	x := workload.DrawLockRequest(c.Random, exclusive, fmt.Sprint("-", int(at)))
 	if x.Name == exclusive[locks-1] {
 		x.Options.Delay = lockDelay
 	}

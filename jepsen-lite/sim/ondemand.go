@@ -6,24 +6,24 @@ import (
 	"github.com/berth/berth/jepsen-lite/workload"
 )
 
-// summon makes the current incarnation of the caller's member activate identities by itself, until
+// activateOnDemand makes the current incarnation of the caller's member activate identities by itself, until
 // ctx is done.
-func (c *caller) summon(ctx context.Context) {
+func (c *caller) activateOnDemand(ctx context.Context) {
 	for ctx.Err() == nil {
 		c.w.mu.Lock()
 		m := c.w.members[c.host]
 		c.w.mu.Unlock()
 		if m != nil {
-			workload.Summon(ctx, c.Random, m.Member, kinds[1])
+			workload.ActivateOnDemand(ctx, c.Random, m.Member, kinds[1])
 		}
 		c.think(ctx)
 	}
 }
 
-// dismiss takes the self-activated identities away from their owners, until ctx is done.
-func (c *caller) dismiss(ctx context.Context) {
+// displaceOnDemand takes the self-activated identities away from their owners, until ctx is done.
+func (c *caller) displaceOnDemand(ctx context.Context) {
 	for ctx.Err() == nil {
-		workload.Dismiss(ctx, c.Random, c.client, kinds[1], c.w.hosts("m", c.w.Members))
+		workload.DisplaceOnDemand(ctx, c.Random, c.client, kinds[1], c.w.hosts("m", c.w.Members))
 		c.think(ctx)
 	}
 }

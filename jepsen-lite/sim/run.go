@@ -75,7 +75,7 @@ func Run(t *testing.T, p Plan) *Outcome {
 	var trace func(chance uint64, mapped uintptr) string
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, p)
-		work := []string{check.WorkLookup, check.WorkActivation, check.WorkLock, check.WorkWatch, check.WorkExport, check.WorkSummon}
+		work := []string{check.WorkLookup, check.WorkActivation, check.WorkLock, check.WorkWatch, check.WorkExport, check.WorkOnDemand}
 		if p.SnapshotEntries == 0 {
 			work = append(work, check.WorkLog)
 		}
@@ -202,9 +202,9 @@ func (w *world) run() {
 	}
 	start(w.caller("watching", "c1", ""), (*caller).watchEvents)
 	for _, name := range w.hosts("m", w.Members) {
-		start(w.caller("summoning-"+name, name, ""), (*caller).summon)
+		start(w.caller("summoning-"+name, name, ""), (*caller).activateOnDemand)
 	}
-	start(w.caller("dismissing", "c1", ""), (*caller).dismiss)
+	start(w.caller("dismissing", "c1", ""), (*caller).displaceOnDemand)
 	start(w.caller("breaking", "c1", ""), (*caller).breakLocks)
 	if w.Seed%promptBreakEvery == 0 {
 		start(w.caller("breaking-promptly", "c1", ""), (*caller).breakIfCutOff)
@@ -228,14 +228,14 @@ func (w *world) run() {
 	w.phase(history.PhaseHealed)
 	w.healed.Store(true)
 	healed := time.Now()
-	w.coverage.Anew()
+	w.coverage.StartRound()
 	w.counters.ResetWriters()
 	time.Sleep(healedDuration)
 	if w.Counters {
 		w.awaitCounters(healed)
 	}
 	w.eventually(healed, "members activate identities by themselves", func(context.Context) error {
-		if !w.summoned.Load() {
+		if !w.selfActivated.Load() {
 			return errors.New("no member has done so")
 		}
 		return nil
@@ -244,8 +244,8 @@ func (w *world) run() {
 	// may not have been drawn yet. This check comes last, because a kind of operation can be
 	// attempted for the first time as long as the workload runs.
 	w.eventually(healed, "every kind of operation succeeds", func(context.Context) error {
-		if owed := w.coverage.Owed(); len(owed) > 0 {
-			return fmt.Errorf("no success yet for %v", owed)
+		if pending := w.coverage.Pending(); len(pending) > 0 {
+			return fmt.Errorf("no success yet for %v", pending)
 		}
 		return nil
 	})

@@ -33,15 +33,15 @@ type world struct {
 	links   *links
 	journal *journal
 	// coverage wraps the journal, and tracks which kinds of operation have succeeded.
-	coverage    *workload.Coverage
-	resource    *fencedResource
-	counters    *workload.CounterStore
-	stage       *incident.Stage             // nil unless the plan has an incident
-	healed      atomic.Bool                 // all faults have ended
-	delayedHold atomic.Pointer[delayedHold] // the newest one, until it ends or is broken
-	summoned    atomic.Bool                 // a member has activated an identity by itself since then
-	callers     *callerGroup
-	streams     atomic.Uint64
+	coverage      *workload.Coverage
+	resource      *fencedResource
+	counters      *workload.CounterStore
+	stage         *incident.Stage             // nil unless the plan has an incident
+	healed        atomic.Bool                 // all faults have ended
+	delayedHold   atomic.Pointer[delayedHold] // the newest one, until it ends or is broken
+	selfActivated atomic.Bool                 // a member has activated an identity by itself since then
+	callers       *callerGroup
+	streams       atomic.Uint64
 
 	mu          sync.Mutex
 	networkRand *rand.Rand
@@ -329,7 +329,7 @@ func (w *world) setActive(a *lookupclient.Activation, start bool) {
 	case start:
 		w.active[a.Identity] = a.Epoch
 		if a.Identity.Kind == kinds[1] && w.healed.Load() {
-			w.summoned.Store(true)
+			w.selfActivated.Store(true)
 		}
 	case w.active[a.Identity] == a.Epoch:
 		delete(w.active, a.Identity)

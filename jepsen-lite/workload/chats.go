@@ -74,9 +74,9 @@ func (c *chatClients) moveLoop(ctx context.Context, r *rand.Rand, id placement.I
 	for ctx.Err() == nil {
 		call, cancel := context.WithTimeout(ctx, changeTimeout)
 		_, _ = c.client.Move(call, lookupclient.MoveRequest{Identity: id, To: placement.MemberID(c.config.Members[r.IntN(len(c.config.Members))])})
-		for range 1 + r.IntN(int(chatMoveIntervalMax/summonIntervalMax)) {
+		for range 1 + r.IntN(int(chatMoveIntervalMax/onDemandIntervalMax)) {
 			_, _, _ = c.client.Place(call, id)
-			ctxtime.Sleep(call, summonIntervalMax)
+			ctxtime.Sleep(call, onDemandIntervalMax)
 		}
 		cancel()
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/berth/berth/lookupclient"
 )
 
-// AskerConfig configures a client process. Its clients behave like those of [Clients], and share
+// ClientProcessConfig configures a client process. Its clients behave like those of [Clients], and share
 // their identities with one of them (see [ClientsConfig.Common]).
-type AskerConfig struct {
+type ClientProcessConfig struct {
 	Name    string
 	Servers []string
 	TLS     lookupclient.TLSFiles
@@ -33,9 +33,9 @@ type AskerConfig struct {
 // workersPerProcess is the number of clients in a client process.
 const workersPerProcess = 2
 
-// RunAsker runs a client process, with its clients and one watcher, until ctx is done. It calls
+// RunClientProcess runs a client process, with its clients and one watcher, until ctx is done. It calls
 // ready when they start. If its history cannot be written, it returns an error immediately.
-func RunAsker(ctx context.Context, c AskerConfig, ready func()) (err error) {
+func RunClientProcess(ctx context.Context, c ClientProcessConfig, ready func()) (err error) {
 	file, err := NewFile(c.Dir, c.Name, c.Start)
 	if err != nil {
 		return err

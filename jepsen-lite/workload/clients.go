@@ -44,7 +44,7 @@ type ClientsConfig struct {
 	// Stale sets [Caller.Stale] for all clients.
 	Stale bool
 	// Common is the clock that all histories of the run share. Set it if there are separate client
-	// processes (see [RunAsker]); an additional client then uses the same identities as they do.
+	// processes (see [RunClientProcess]); an additional client then uses the same identities as they do.
 	Common func() int64
 	// Every is the mean time that a client sleeps between two operations.
 	Every time.Duration
@@ -90,12 +90,12 @@ func NewClients(c ClientsConfig) *Clients {
 // Counts returns the number of operations invoked so far, and the number that succeeded.
 func (w *Clients) Counts() (invoked, succeeded int64) { return w.journal.Counts() }
 
-// Again starts a new coverage round: the clients favor each operation type until it has succeeded
-// once more. See [Coverage.Anew].
-func (w *Clients) Again() { w.journal.Anew() }
+// StartRound starts a new coverage round: the clients favor each operation type until it has
+// succeeded once more. See [Coverage.StartRound].
+func (w *Clients) StartRound() { w.journal.StartRound() }
 
-// Covered reports whether each operation type has succeeded since the last call to Again.
-func (w *Clients) Covered() bool { return len(w.journal.Owed()) == 0 }
+// Covered reports whether each operation type has succeeded since the last call to StartRound.
+func (w *Clients) Covered() bool { return len(w.journal.Pending()) == 0 }
 
 // Kept reports whether every member owned its pinned identity at the last check.
 func (w *Clients) Kept() bool {
@@ -191,7 +191,7 @@ func (w *Clients) Run(ctx context.Context) (err error) {
 	}
 	if w.config.Summoned != "" {
 		if c := client(w.config.Servers...); c != nil {
-			all = append(all, func() { w.dismissLoop(ctx, c, w.random(6*seedStride)) })
+			all = append(all, func() { w.displaceLoop(ctx, c, w.random(6*seedStride)) })
 		}
 	}
 	if w.config.Counters {
@@ -258,11 +258,11 @@ func (w *Clients) runOnServer(ctx context.Context, s Server, ask func(ctx contex
 	}
 }
 
-// dismissLoop removes and moves on-demand identities until ctx is done.
-func (w *Clients) dismissLoop(ctx context.Context, c *lookupclient.Client, r *rand.Rand) {
+// displaceLoop removes and moves on-demand identities until ctx is done.
+func (w *Clients) displaceLoop(ctx context.Context, c *lookupclient.Client, r *rand.Rand) {
 	for ctx.Err() == nil {
-		Dismiss(ctx, r, c, w.config.Summoned, w.config.Members)
-		ctxtime.Sleep(ctx, time.Duration(r.Int64N(int64(summonIntervalMax))))
+		DisplaceOnDemand(ctx, r, c, w.config.Summoned, w.config.Members)
+		ctxtime.Sleep(ctx, time.Duration(r.Int64N(int64(onDemandIntervalMax))))
 	}
 }
 

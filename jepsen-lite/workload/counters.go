@@ -52,7 +52,7 @@ func SetUpCounters(ctx context.Context, c *lookupclient.Client, members int) err
 // ShuffleCounter places a random counter, or moves it to one of members. The call is not recorded;
 // the history has only the owners' holds and writes.
 func ShuffleCounter(ctx context.Context, r *rand.Rand, c *lookupclient.Client, members []string) {
-	ctx, cancel := context.WithTimeout(ctx, summonTimeout(r))
+	ctx, cancel := context.WithTimeout(ctx, onDemandTimeout(r))
 	defer cancel()
 	id := placement.Identity{Kind: history.CounterKind, Key: fmt.Sprint(r.IntN(counterCount) + 1)}
 	if _, created, err := c.Place(ctx, id); err == nil && !created && r.IntN(2) == 0 {

@@ -13,12 +13,12 @@ import (
 type Coverage struct {
 	next Journal
 
-	mu          sync.Mutex
-	round       int // number of calls to Anew
-	invoked     []history.F
-	owed        []history.F
-	open        map[uint64]pendingOp // by operation number
-	asked, done int64
+	mu               sync.Mutex
+	round            int // number of calls to StartRound
+	invoked          []history.F
+	pending          []history.F
+	open             map[uint64]pendingOp // by operation number
+	calls, succeeded int64
 }
 
 // pendingOp is an operation in progress, with the round in which it was invoked.
@@ -36,10 +36,10 @@ func (c *Coverage) Invoke(x history.Call) (op uint64) {
 	// read the round before forwarding: the operation must not count for a round that starts
 	// meanwhile
 	b := pendingOp{x.F, c.round}
-	c.asked++
+	c.calls++
 	if !slices.Contains(c.invoked, x.F) {
 		if c.invoked = append(c.invoked, x.F); c.round > 0 {
-			c.owed = append(c.owed, x.F)
+			c.pending = append(c.pending, x.F)
 		}
 	}
 	c.mu.Unlock()
@@ -59,8 +59,8 @@ func (c *Coverage) Record(e history.Event) {
 	switch {
 	case e.OK != nil:
 		b := c.open[e.OK.Op]
-		if c.done++; b.round == c.round && e.OK.Reason == "" && (b.f != history.Place || e.OK.Created) {
-			c.owed = slices.DeleteFunc(c.owed, func(f history.F) bool { return f == b.f })
+		if c.succeeded++; b.round == c.round && e.OK.Reason == "" && (b.f != history.Place || e.OK.Created) {
+			c.pending = slices.DeleteFunc(c.pending, func(f history.F) bool { return f == b.f })
 		}
 		delete(c.open, e.OK.Op)
 	case e.Fail != nil:
@@ -70,26 +70,26 @@ func (c *Coverage) Record(e history.Event) {
 	}
 }
 
-// Anew starts a new round. Every operation type that was or will be invoked is owed until an
-// operation of that type is invoked in this round and succeeds.
-func (c *Coverage) Anew() {
+// StartRound starts a new round. Every operation type that was or will be invoked is pending
+// until an operation of that type is invoked in this round and succeeds.
+func (c *Coverage) StartRound() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.round++
-	c.owed = slices.Clone(c.invoked)
+	c.pending = slices.Clone(c.invoked)
 }
 
-// Owed returns the operation types that have not yet succeeded in this round. The caller owns the
+// Pending returns the operation types that have not yet succeeded in this round. The caller owns the
 // slice.
-func (c *Coverage) Owed() []history.F {
+func (c *Coverage) Pending() []history.F {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.Clone(c.owed)
+	return slices.Clone(c.pending)
 }
 
 // Counts returns the number of operations invoked so far, and the number that succeeded.
 func (c *Coverage) Counts() (invoked, succeeded int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.asked, c.done
+	return c.calls, c.succeeded
 }

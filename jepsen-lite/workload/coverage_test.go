@@ -14,8 +14,8 @@ func (n *numbers) Invoke(history.Call) uint64 { n.last++; return n.last }
 
 func (n *numbers) Record(history.Event) {}
 
-// After Anew, each invoked type is owed until a new operation of that type succeeds and has an
-// effect. Workers favor the owed types.
+// After StartRound, each invoked type is pending until a new operation of that type succeeds and has an
+// effect. Workers favor the pending types.
 func TestCoverage_StartRound(t *testing.T) {
 	w := &Clients{journal: NewCoverage(&numbers{})}
 	a := &worker{Clients: w, Caller: &Caller{Random: rand.New(rand.NewPCG(1, 1))}}
@@ -26,7 +26,7 @@ func TestCoverage_StartRound(t *testing.T) {
 	if !w.Covered() {
 		t.Error("something is owed before the first round")
 	}
-	w.Again()
+	w.StartRound()
 	works(before)
 	w.journal.Record(history.Event{OK: &history.Answer{Op: begins(history.Place), Created: true}}) // a type that was not invoked before
 	works(begins(history.Lookup))
@@ -46,7 +46,7 @@ func TestCoverage_StartRound(t *testing.T) {
 	}
 	works(begins(history.Move))
 	if !w.Covered() {
-		t.Errorf("%v are owed", w.journal.Owed())
+		t.Errorf("%v are owed", w.journal.Pending())
 	}
 	if asked, done := w.Counts(); asked != 7 || done != 6 {
 		t.Errorf("%d operations were asked for, and %d ended ok", asked, done)
@@ -57,14 +57,14 @@ func TestCoverage_StartRound(t *testing.T) {
 // succeed too.
 func TestCoverage_TypeFirstInvokedInRound(t *testing.T) {
 	c := NewCoverage(&numbers{})
-	c.Anew()
+	c.StartRound()
 	c.Record(history.Event{Fail: &history.Answer{Op: c.Invoke(history.Call{F: history.Move})}})
-	if owed := c.Owed(); len(owed) != 1 || owed[0] != history.Move {
-		t.Errorf("%v are owed when the only move was refused", owed)
+	if pending := c.Pending(); len(pending) != 1 || pending[0] != history.Move {
+		t.Errorf("%v are owed when the only move was refused", pending)
 	}
 	c.Record(history.Event{OK: &history.Answer{Op: c.Invoke(history.Call{F: history.Move})}})
 	c.Invoke(history.Call{F: history.Move})
-	if owed := c.Owed(); len(owed) != 0 {
-		t.Errorf("%v are owed when one has worked", owed)
+	if pending := c.Pending(); len(pending) != 0 {
+		t.Errorf("%v are owed when one has worked", pending)
 	}
 }

@@ -10,14 +10,14 @@
 //   - One client per member pins an identity to that member, so that it always owns something.
 //   - A [Flood] overloads the cluster with placements. It checks its own results.
 //
-// All tiers share [Caller], [Contender], [Watcher], [DrawOperation], [DrawWish], [Summon],
-// [Dismiss] and [Export]. These define the requests, their retries and what is recorded. In virtual
-// time, package sim chooses the timing and the identities. It also records ownership intervals
+// All tiers share [Caller], [Contender], [Watcher], [DrawOperation], [DrawLockRequest],
+// [ActivateOnDemand], [DisplaceOnDemand] and [Export]. These define the requests, their retries and
+// what is recorded. In virtual time, package sim chooses the timing and the identities. It also records ownership intervals
 // itself, because it knows their exact bounds.
 //
 // The rest of the package is for real processes. [Clients] runs inside the test process.
-// [RunMember], [RunLocker] and [RunAsker] run in separate processes, so that they can be killed and
-// paused. Each start of such a process writes its own history (see [NewFile]), and the test merges
+// [RunMember], [RunLocker] and [RunClientProcess] run in separate processes, so that they can be
+// killed and paused. Each start of such a process writes its own history (see [NewFile]), and the test merges
 // them. [Resource] runs in the test process, where no fault affects it, and decides the order of
 // writes.
 //

@@ -71,7 +71,7 @@ func RunLocker(ctx context.Context, c LockerConfig, ready func()) (err error) {
 		h.Contender = Contender{
 			Caller: &Caller{Name: name, Journal: file.Recorder, Random: rand.New(rand.NewPCG(c.Seed, uint64(i)))},
 			Client: client, Session: lookupclient.SessionConfig{Holder: name, TTL: c.TTL}, Opened: func() { once.Do(ready) },
-			Want: h.nextWish, Use: h.useLock, Rest: h.sleepBetweenLocks,
+			Want: h.nextRequest, Use: h.useLock, Rest: h.sleepBetweenLocks,
 		}
 		group.Go(func() { h.Run(ctx) })
 	}
@@ -113,12 +113,12 @@ type holder struct {
 	keeps    bool
 }
 
-// nextWish picks the next lock to acquire.
-func (h *holder) nextWish() Wish {
+// nextRequest picks the next lock to acquire.
+func (h *holder) nextRequest() LockRequest {
 	if h.careless != "" {
-		return Wish{Name: h.careless, Mode: history.Exclusive}
+		return LockRequest{Name: h.careless, Mode: history.Exclusive}
 	}
-	return DrawWish(h.Random, h.config.Locks, "")
+	return DrawLockRequest(h.Random, h.config.Locks, "")
 }
 
 // holdContext returns a context that ends when the holder should release the lock. Most holds are

@@ -13,8 +13,8 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// Wish names a lock to acquire and the mode to acquire it in.
-type Wish struct {
+// LockRequest names a lock to acquire and the mode to acquire it in.
+type LockRequest struct {
 	Name string
 	// Mode is the mode as the history records it. Options is the same mode for the client library.
 	Mode    string
@@ -28,23 +28,24 @@ const Book, Lanes = "book", "lanes"
 // permits is the capacity of Lanes.
 const permits = 2
 
-// DrawWish picks a holder's next lock at random. Usually it is one of the given locks, in exclusive
-// mode. Otherwise it is [Book] or [Lanes], with suffix appended to the name.
-func DrawWish(r *rand.Rand, exclusive []string, suffix string) Wish {
+// DrawLockRequest picks a holder's next lock at random. Usually it is one of the given locks, in
+// exclusive mode. Otherwise it is [Book] or [Lanes], with suffix appended to the name.
+func DrawLockRequest(r *rand.Rand, exclusive []string, suffix string) LockRequest {
 	switch n := r.IntN(40); {
 	case n < 1:
-		return Wish{Name: Book + suffix, Mode: history.Exclusive}
+		return LockRequest{Name: Book + suffix, Mode: history.Exclusive}
 	case n < 4:
-		return Wish{Book + suffix, history.Shared, lookupclient.LockOptions{Mode: placement.LockShared}}
+		return LockRequest{Book + suffix, history.Shared, lookupclient.LockOptions{Mode: placement.LockShared}}
 	case n < 7:
-		return Wish{Lanes + suffix, history.Semaphore, lookupclient.LockOptions{Mode: placement.LockPermit, Permits: permits}}
+		return LockRequest{Lanes + suffix, history.Semaphore, lookupclient.LockOptions{Mode: placement.LockPermit, Permits: permits}}
 	}
-	return Wish{Name: exclusive[r.IntN(len(exclusive))], Mode: history.Exclusive}
+	return LockRequest{Name: exclusive[r.IntN(len(exclusive))], Mode: history.Exclusive}
 }
 
 // Holding is a lock that a caller has acquired.
 type Holding struct {
 	*lookupclient.Lock
+	// Wish is the [LockRequest] that acquired the lock.
 	Wish
 	// By is the client name under which the acquisition was recorded.
 	By string
@@ -53,7 +54,7 @@ type Holding struct {
 }
 
 // Acquire waits for a lock in session s until ctx is done, and records the operation.
-func (c *Caller) Acquire(ctx context.Context, s *lookupclient.Session, x Wish) (*Holding, error) {
+func (c *Caller) Acquire(ctx context.Context, s *lookupclient.Session, x LockRequest) (*Holding, error) {
 	h := &Holding{Wish: x, By: c.currentName(), session: uint64(s.ID())}
 	op := c.invoke(history.Call{F: history.Acquire, Lock: x.Name, Session: h.session, Mode: x.Mode, Permits: x.Options.Permits})
 	var err error
@@ -103,7 +104,7 @@ type Contender struct {
 	// Opened, if not nil, is called each time a session has been opened.
 	Opened func()
 	// Want returns the next lock to acquire.
-	Want func() Wish
+	Want func() LockRequest
 	// Use runs while the lock is held. ctx is the context of Run.
 	Use func(ctx context.Context, h *Holding)
 	// Rest runs between two locks.

@@ -108,7 +108,7 @@ func RunMember(ctx context.Context, c MemberConfig, joined func()) (err error) {
 	loopCtx, stop := context.WithCancel(ctx)
 	defer stop()
 	if c.Summons != "" {
-		wg.Go(func() { summonLoop(loopCtx, m, c.Summons) })
+		wg.Go(func() { activateLoop(loopCtx, m, c.Summons) })
 	}
 	for i := 0; c.Counters && i < CounterCallers(c.Unclaimed); i++ {
 		wg.Go(func() { counterLoop(loopCtx, m, counters, i) })
@@ -128,15 +128,15 @@ func RunMember(ctx context.Context, c MemberConfig, joined func()) (err error) {
 	return nil
 }
 
-// summonIntervalMax is the longest sleep between two calls to Summon, or to Dismiss.
-const summonIntervalMax = 200 * time.Millisecond
+// onDemandIntervalMax is the longest sleep between two calls to ActivateOnDemand, or to DisplaceOnDemand.
+const onDemandIntervalMax = 200 * time.Millisecond
 
-// summonLoop activates on-demand identities on m until ctx is done.
-func summonLoop(ctx context.Context, m *lookupclient.Member, kind string) {
+// activateLoop activates on-demand identities on m until ctx is done.
+func activateLoop(ctx context.Context, m *lookupclient.Member, kind string) {
 	r := rand.New(rand.NewPCG(uint64(m.State().Incarnation), 0))
 	for ctx.Err() == nil {
-		Summon(ctx, r, m, kind)
-		ctxtime.Sleep(ctx, time.Duration(r.Int64N(int64(summonIntervalMax))))
+		ActivateOnDemand(ctx, r, m, kind)
+		ctxtime.Sleep(ctx, time.Duration(r.Int64N(int64(onDemandIntervalMax))))
 	}
 }
 

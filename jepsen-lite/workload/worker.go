@@ -49,19 +49,19 @@ func (w *Clients) identity(key string) placement.Identity {
 }
 
 // nextOperation picks a random operation type. While some types have yet to succeed (see
-// [Coverage.Owed]), it picks one of those half of the time.
+// [Coverage.Pending]), it picks one of those half of the time.
 func (a *worker) nextOperation() history.F {
 	drawn := DrawOperation(a.Random)
 	if a.Random.IntN(2) == 0 {
 		return drawn
 	}
-	owed := slices.DeleteFunc(a.journal.Owed(), func(f history.F) bool {
+	pending := slices.DeleteFunc(a.journal.Pending(), func(f history.F) bool {
 		return !slices.Contains([]history.F{history.Lookup, history.Place, history.Remove, history.Move}, f) // workers do not run the other types
 	})
-	if len(owed) == 0 {
+	if len(pending) == 0 {
 		return drawn
 	}
-	return owed[a.Random.IntN(len(owed))]
+	return pending[a.Random.IntN(len(pending))]
 }
 
 // doOperation runs one operation. Canceling ctx does not interrupt it, because its outcome would

@@ -24,9 +24,9 @@ func processCommands(a *cli.App) []*cobra.Command {
 	locker := cli.NewCommand("locker", "Run a lock holder for a fault test", cobra.NoArgs, func(ctx context.Context, _ []string) error {
 		return cli.DuringShutdown(workload.RunLocker(ctx, l, func() { printJoined(a, l.Name) }))
 	})
-	var k workload.AskerConfig
-	asker := cli.NewCommand("asker", "Run clients for a fault test", cobra.NoArgs, func(ctx context.Context, _ []string) error {
-		return cli.DuringShutdown(workload.RunAsker(ctx, k, func() { printJoined(a, k.Name) }))
+	var k workload.ClientProcessConfig
+	clientProc := cli.NewCommand("asker", "Run clients for a fault test", cobra.NoArgs, func(ctx context.Context, _ []string) error {
+		return cli.DuringShutdown(workload.RunClientProcess(ctx, k, func() { printJoined(a, k.Name) }))
 	})
 	disk := cli.NewCommand("disk", "Serve a file system that simulates power loss", cobra.NoArgs, func(context.Context, []string) error {
 		return lossyfs.Serve(os.Stdin, a.Out)
@@ -39,7 +39,7 @@ func processCommands(a *cli.App) []*cobra.Command {
 		servers             *[]string
 	}{
 		{member, &m.Name, &m.Resource, &m.Dir, &m.Start, &m.Servers}, {locker, &l.Name, &l.Resource, &l.Dir, &l.Start, &l.Servers},
-		{asker, &k.Name, &unguarded, &k.Dir, &k.Start, &k.Servers},
+		{clientProc, &k.Name, &unguarded, &k.Dir, &k.Start, &k.Servers},
 	} {
 		f := x.c.Flags()
 		f.StringVar(x.name, "name", "", "name of the process")
@@ -50,7 +50,7 @@ func processCommands(a *cli.App) []*cobra.Command {
 	}
 	cli.AddTLSFlags(member.Flags(), &m.TLS)
 	cli.AddTLSFlags(locker.Flags(), &l.TLS)
-	cli.AddTLSFlags(asker.Flags(), &k.TLS)
+	cli.AddTLSFlags(clientProc.Flags(), &k.TLS)
 	member.Flags().StringSliceVar(&m.Kinds, "kinds", nil, "kinds to host")
 	cli.SetSyntax(member.Flags(), cli.Words, "kinds")
 	member.Flags().StringVar(&m.Summons, "summons", "", "kind whose identities the member activates on its own")
@@ -63,12 +63,12 @@ func processCommands(a *cli.App) []*cobra.Command {
 	f.StringSliceVar(&l.Careless, "careless", nil, "lock holders that each keep one contended lock and write without checking that they still hold it")
 	f.DurationVar(&l.TTL, "ttl", 2*time.Second, "session TTL")
 	f.Uint64Var(&l.Seed, "seed", 0, "seed for the workload")
-	f = asker.Flags()
+	f = clientProc.Flags()
 	f.StringVar(&k.Kind, "kind", "", "kind of the identities to use")
 	f.StringSliceVar(&k.Members, "members", nil, "members to move identities to")
 	f.DurationVar(&k.Every, "every", time.Second, "mean time between two operations of a client")
 	f.Uint64Var(&k.Seed, "seed", 0, "seed for the workload")
-	all := []*cobra.Command{member, locker, asker, disk}
+	all := []*cobra.Command{member, locker, clientProc, disk}
 	for _, c := range all {
 		c.Hidden = true
 	}

@@ -183,7 +183,7 @@ func (r *seedRunner) runSeed(ctx context.Context, seed uint64, drop string) (out
 	c := exec.CommandContext(ctx, r.program, sim.Arguments(seed, drop, r.until)...)
 	c.Env = append(os.Environ(), "TMPDIR="+files)
 	b, failed := procs.CombinedOutput(c)
-	if err = sim.Lacking(string(b), failed); err == nil && failed != nil {
+	if err = sim.MachineError(string(b), failed); err == nil && failed != nil {
 		err = r.checkSpace() // servers may not report a full disk
 	} else if err == nil && !summaryLine.Match(b) {
 		err = errors.New("the process exited successfully without running a seed")
