@@ -42,7 +42,8 @@ func checkPassivation(h *history.History, _ *Options, f *findings) {
 		if x.V.Why != history.Passivated {
 			continue
 		}
-		if f.checked++; strings.HasPrefix(x.V.Identity, history.AlwaysOnKind+"/") {
+		f.checked++
+		if strings.HasPrefix(x.V.Identity, history.AlwaysOnKind+"/") {
 			f.violation(x.V.Identity, x.V.From, x.At, nil, "%s passivated the always-on identity under epoch %d", x.V.Member, x.V.Epoch)
 		}
 	}

@@ -30,7 +30,8 @@ func checkFaults(h *history.History, _ *Options, f *findings) {
 			done[x.Kind]++
 		}
 	}
-	if f.checked += len(h.Faults); f.checked == 0 {
+	f.checked += len(h.Faults)
+	if f.checked == 0 {
 		f.unknown("the scenario has faults, but none was injected")
 	}
 	for _, kind := range slices.Sorted(maps.Keys(undone)) {

@@ -46,7 +46,8 @@ func checkAnswers(h *history.History, _ *Options, f *findings) {
 	}
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if f.checked++; slices.Contains(never, op.Answer.Reason) {
+		f.checked++
+		if slices.Contains(never, op.Answer.Reason) {
 			f.violation(op.Identity+op.Lock, op.Begin, op.End, opNumbers(op), "%s returned the unexpected error %s: %s", op.F, op.Answer.Reason, op.Answer.Message)
 		}
 	}

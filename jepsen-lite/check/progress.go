@@ -205,7 +205,8 @@ func (x *goalSet) wantWatchMessages(h *history.History, healed int64) {
 		if w.V.What != history.WatchEvent && w.V.What != history.WatchMark {
 			continue
 		}
-		if named = named || w.V.Server != ""; w.At >= healed {
+		named = named || w.V.Server != ""
+		if w.At >= healed {
 			x.reached(goal{f: watchMessage}, w.At)
 			x.reached(goal{f: watchMessage, server: w.V.Server}, w.At)
 		}
@@ -226,7 +227,8 @@ func (x *goalSet) observeOnDemand(h *history.History, healed int64) {
 	for i := range h.Holds { // one activation can have several consecutive holds
 		b := &h.Holds[i].V
 		if of := epochKey(b.Identity, b.Epoch); !asked[b.Identity] && !history.IsCounter(b.Identity) && !history.IsChat(b.Identity) && !known[of] {
-			if known[of] = true; b.From >= healed {
+			known[of] = true
+			if b.From >= healed {
 				x.reached(goal{f: onDemandActivation}, b.From)
 			}
 		}

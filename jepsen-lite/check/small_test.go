@@ -259,7 +259,8 @@ func TestProgress_MissedGoal(t *testing.T) {
 		s.op(200, 300, history.Call{F: history.Place, Identity: "cart/1"}, settledAt(5, false))
 		s.op(200, 300, history.Call{F: history.Place, Identity: "cart/2"}, settledAt(7, broken != "place"))
 		removed := absentAt(9)
-		if removed.Epoch = made(7); broken == "remove" {
+		removed.Epoch = made(7)
+		if broken == "remove" {
 			removed = history.Answer{Phase: history.Absent, Reason: "NOT_PLACED"}
 		}
 		s.op(400, 500, history.Call{F: history.Remove, Identity: "cart/2"}, removed)

@@ -19,7 +19,8 @@ func checkStreams(h *history.History, _ *Options, f *findings) {
 		if successor == nil {
 			continue
 		}
-		if f.checked++; r.V.Sent > successor.at {
+		f.checked++
+		if r.V.Sent > successor.at {
 			f.violation(r.V.Identity, successor.at, r.At, nil, "a %s stream outlived its activation: %s (epoch %d) replied to a message sent at %s, but %s (epoch %d) had started by %s",
 				r.V.Transport, r.V.Member, r.V.Epoch, formatTime(r.V.Sent), successor.member, successor.epoch, formatTime(successor.at))
 		}

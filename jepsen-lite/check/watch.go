@@ -208,7 +208,8 @@ func (s *segment) compareSnapshotWithLog(name string, t *replay.Timeline, f *fin
 	seen := map[string]bool{}
 	for _, e := range s.entries {
 		v := t.At(e.Identity, s.since)
-		if seen[e.Identity] = true; v.Phase != placement.Settled || v.Epoch != e.Epoch {
+		seen[e.Identity] = true
+		if v.Phase != placement.Settled || v.Epoch != e.Epoch {
 			f.violation(name, s.from, s.to, nil, "%s: the snapshot at index %d has %s, but the log has %v under epoch %d", notReliable, s.since, describeEvent(e), v.Phase, v.Epoch)
 			return
 		}

@@ -89,7 +89,8 @@ func TestClock_RateAffectsAllWaits(t *testing.T) {
 			// Load can only lengthen a wait, so one accurate attempt in ten is enough.
 			var own, truly time.Duration
 			for range 10 {
-				if own, truly, _ = m.do(what); truly < want+want/4 {
+				own, truly, _ = m.do(what)
+				if truly < want+want/4 {
 					break
 				}
 			}
@@ -111,7 +112,8 @@ func TestClock_Steps(t *testing.T) {
 	for range 10 {
 		begun := m.begin("sleep")
 		m.set(Clock{Step: time.Hour})
-		if slept, _, _ = m.end(begun); slept >= time.Hour {
+		slept, _, _ = m.end(begun)
+		if slept >= time.Hour {
 			break
 		}
 	}

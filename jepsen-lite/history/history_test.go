@@ -119,7 +119,8 @@ func TestRead_OldFormats(t *testing.T) {
 			blocks := e.Invoke != nil && e.Invoke.F == Block || e.OK != nil && e.OK.Op == 5
 			return e.Restored != nil && format < 2 || e.Usage != nil && format < 4 || blocks && format < 5 || (e.Reply != nil || e.Recovery != nil) && format < 9
 		})
-		if want[0].Run.Format = format; format < 4 {
+		want[0].Run.Format = format
+		if format < 4 {
 			want[0].Run.Bounds.Goroutines, want[0].Run.Bounds.Descriptors = 0, 0
 		}
 		if format < 3 {
@@ -431,7 +432,8 @@ type fullDisk struct{ n int }
 var errFull = errors.New("no space left")
 
 func (w *fullDisk) Write(p []byte) (int, error) {
-	if w.n++; w.n > 1 {
+	w.n++
+	if w.n > 1 {
 		return 0, errFull
 	}
 	return len(p), nil

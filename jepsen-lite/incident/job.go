@@ -79,7 +79,8 @@ func keep(ctx context.Context, c *lookupclient.Client, list []placement.Identity
 				left = append(left, list[i])
 			}
 		}
-		if list = left; len(list) == 0 {
+		list = left
+		if len(list) == 0 {
 			return
 		}
 	}

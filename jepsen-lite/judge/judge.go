@@ -179,7 +179,8 @@ func mergeLogs(logs map[string][]replay.Entry, applied map[string]uint64) (log [
 		if len(part) == 0 {
 			continue
 		}
-		if whole = part[0].Index <= next; !whole {
+		whole = part[0].Index <= next
+		if !whole {
 			break
 		}
 		// Entries that a server has not applied may be uncommitted.

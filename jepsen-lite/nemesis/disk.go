@@ -40,7 +40,8 @@ func beginDiskFault(w World, s Step, targets []string) (*Begun, error) {
 	case BadReads:
 		fault.BadReads, fault.Files = true, readFiles[rng.IntN(len(readFiles))]
 		b.Detail = fmt.Sprintf("every read of %s fails", cmp.Or(fault.Files, "all files"))
-		if restart = rng.IntN(4) > 0; restart { // a server does most of its reads at startup
+		restart = rng.IntN(4) > 0
+		if restart { // a server does most of its reads at startup
 			b.Detail += ", and the server restarts"
 		}
 	}

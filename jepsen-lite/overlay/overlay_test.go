@@ -53,7 +53,8 @@ func TestBuild_CancelCleansUp(t *testing.T) {
 	}
 	for runs := true; runs; time.Sleep(time.Millisecond) {
 		line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // empty after the process has exited
-		if runs = len(line) > 0; runs && time.Since(begin) > cancelTimeout/2 {
+		runs = len(line) > 0
+		if runs && time.Since(begin) > cancelTimeout/2 {
 			t.Fatalf("the compiler runs: %s", line)
 		}
 	}

@@ -91,7 +91,8 @@ func (m *model) applyBlock(t *Timeline, index uint64, c *fsm.Change) {
 	if b.Member == "" {
 		e.Identity = b.Identity.String()
 	}
-	if m.blocks[b.Subject] = b; c.Type == fsm.BlockRemoved {
+	m.blocks[b.Subject] = b
+	if c.Type == fsm.BlockRemoved {
 		e.Type = BlockRemoved
 		delete(m.blocks, b.Subject)
 	}
@@ -150,7 +151,8 @@ func (m *model) memberChanged(t *Timeline, index uint64, c *fsm.Change) {
 		placement.MemberBlocked: MemberBlocked, placement.MemberBarred: MemberBlocked,
 	}[c.Member.State]
 	if c.Cause == fsm.CauseCordon {
-		if what = MemberUncordoned; c.Member.Cordoned {
+		what = MemberUncordoned
+		if c.Member.Cordoned {
 			what = MemberCordoned
 		}
 	}

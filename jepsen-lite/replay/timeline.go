@@ -332,7 +332,8 @@ func (r *replayer) compare(id placement.Identity) error {
 	if got.Phase == placement.Tombstone || got.Phase == placement.Absent {
 		got.Epoch, got.Member, got.Incarnation = 0, "", 0
 	}
-	if got.From = 0; got != want {
+	got.From = 0
+	if got != want {
 		return fmt.Errorf("%w at index %d: %v is %+v in the model, and %+v in the state machine", ErrDiffer, r.view.Index, id, got, want)
 	}
 	return nil

@@ -107,7 +107,8 @@ func medianInterval(list []*history.Timed[history.Server]) int64 {
 func (r *row) addLeases(list []*history.Timed[history.Server], end int64) {
 	for i := 0; i < len(list); {
 		first := list[i]
-		if i++; first.V.LeaseUntil <= first.At {
+		i++
+		if first.V.LeaseUntil <= first.At {
 			continue
 		}
 		until := first.V.LeaseUntil

@@ -67,7 +67,8 @@ func spoil(events []history.Event) []history.Event {
 			continue
 		}
 		if old := seen["cart/5"]; old != nil && old.Epoch < a.Epoch && !a.Created {
-			if spoiled++; spoiled == 4 {
+			spoiled++
+			if spoiled == 4 {
 				op := a.Op
 				*a = *old
 				a.Op = op

@@ -60,7 +60,8 @@ func newFailure(h *history.History, r *check.Result, o Options) failure {
 	add := func(lane string, b bar, begin, end int64) {
 		b.X = x(begin)
 		b.Width = max(x(end)-b.X, 2)
-		if b.TextX, b.Anchor = b.X/windowWidth*100, "start"; b.X > windowWidth*0.7 {
+		b.TextX, b.Anchor = b.X/windowWidth*100, "start"
+		if b.X > windowWidth*0.7 {
 			b.TextX, b.Anchor = (b.X+b.Width)/windowWidth*100, "end"
 		}
 		lanes[lane] = append(lanes[lane], b)

@@ -17,7 +17,8 @@ const countersFlag = "--counters"
 // detectCounters finds out whether the binary can host counters. An older one runs without them.
 func (c *Config) detectCounters(ctx context.Context) error {
 	help, err := exec.CommandContext(ctx, c.Binary, slices.Concat(c.Command, []string{"member", "--help"})...).Output()
-	if c.counters = bytes.Contains(help, []byte(countersFlag)); c.counters || err != nil {
+	c.counters = bytes.Contains(help, []byte(countersFlag))
+	if c.counters || err != nil {
 		return nil // a binary that does not run is reported when the cluster starts
 	}
 	if c.Scenario.Unclaimed {

@@ -67,7 +67,8 @@ const maxMessages = 1_000_000
 func (j *journal) recordMessage(from, to string, bytes int) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.messages++; j.messages > maxMessages {
+	j.messages++
+	if j.messages > maxMessages {
 		panic(fmt.Sprintf("%v: the run exceeded %d messages", time.Duration(j.now()), maxMessages))
 	}
 	j.line = strconv.AppendInt(j.line[:0], j.now(), 10)

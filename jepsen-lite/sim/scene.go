@@ -179,8 +179,11 @@ func (p *Plan) isolateLeader(r *rand.Rand, at time.Duration) (list []Fault) {
 	one := Fault{Kind: Strand, At: at.Round(time.Millisecond), For: between(r, time.Second, 9*time.Second), Hosts: []string{leaderNow}}
 	if r.IntN(3) > 0 {
 		one = Fault{Kind: Partition, At: one.At, For: between(r, 5*time.Second, 14*time.Second), Side: p.leaderSide(r)}
-	} else if one.Delay = linkDelay(r, 150*time.Millisecond); r.IntN(2) == 0 {
-		one.For = between(r, 700*time.Millisecond, 2*time.Second) // it reconnects before it notices
+	} else {
+		one.Delay = linkDelay(r, 150*time.Millisecond)
+		if r.IntN(2) == 0 {
+			one.For = between(r, 700*time.Millisecond, 2*time.Second) // it reconnects before it notices
+		}
 	}
 	if r.IntN(4) == 0 {
 		return p.withLeaderChange(r, one)

@@ -152,7 +152,10 @@ func TestUntil_KeepsClosingScene(t *testing.T) {
 			for _, f := range p.Faults {
 				if !f.Closing {
 					rest = max(rest, f.At+f.duration())
-				} else if of[i] = append(of[i], f.Kind); f.At < rest {
+					continue
+				}
+				of[i] = append(of[i], f.Kind)
+				if f.At < rest {
 					t.Errorf("seed %d: %v begins before %v", seed, f, rest)
 				}
 			}

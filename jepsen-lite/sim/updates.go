@@ -24,7 +24,8 @@ func (p *Plan) addRollingUpdate(r *rand.Rand, from time.Duration) {
 			restart.At += between(r, 200*time.Millisecond, 3*time.Second)
 			p.Faults = append(p.Faults, Fault{Kind: Drain, At: at, For: endOf([]Fault{restart}) - at, Hosts: []string{host}})
 		}
-		if p.Faults, at = append(p.Faults, restart), restart.At+restart.For+between(r, 0, 2*time.Second); at >= p.Length {
+		p.Faults, at = append(p.Faults, restart), restart.At+restart.For+between(r, 0, 2*time.Second)
+		if at >= p.Length {
 			return
 		}
 	}

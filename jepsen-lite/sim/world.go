@@ -168,7 +168,8 @@ func (w *world) config(c *raftnode.Config) {
 	}
 	// An added server joins the current servers.
 	first := w.hosts("s", w.Servers)
-	if c.Join = nil; !slices.Contains(first, c.Name) {
+	c.Join = nil
+	if !slices.Contains(first, c.Name) {
 		c.Expect, first = 0, w.servers()
 	} else {
 		c.Expect = w.Servers

@@ -163,7 +163,8 @@ func (w *Clients) Run(ctx context.Context) (err error) {
 	}
 	for i := range w.config.Count {
 		a := w.newWorker(fmt.Sprintf("c%d", i+1), i)
-		if a.pool = w.pools[i/ClientsMax]; i%2 == 0 {
+		a.pool = w.pools[i/ClientsMax]
+		if i%2 == 0 {
 			onServer(w.config.Servers[i/2%len(w.config.Servers)], func(ctx context.Context, c *lookupclient.Client, server string) { a.connect(c, server).run(ctx) })
 		} else {
 			all = append(all, func() { a.connect(shared, "").run(ctx) })

@@ -88,7 +88,8 @@ func (s *CounterStore) MissingProgress(members []string) (list []string) {
 	owners := map[string]bool{}
 	for _, id := range alwaysOnCounters(len(members)) {
 		writer := s.counterLocked(id.String()).writer
-		if owners[writer] = true; writer == "" {
+		owners[writer] = true
+		if writer == "" {
 			list = append(list, fmt.Sprintf("the always-on identity %v runs", id))
 		}
 	}

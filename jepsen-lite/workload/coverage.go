@@ -38,7 +38,8 @@ func (c *Coverage) Invoke(x history.Call) (op uint64) {
 	b := pendingOp{x.F, c.round}
 	c.calls++
 	if !slices.Contains(c.invoked, x.F) {
-		if c.invoked = append(c.invoked, x.F); c.round > 0 {
+		c.invoked = append(c.invoked, x.F)
+		if c.round > 0 {
 			c.pending = append(c.pending, x.F)
 		}
 	}
@@ -59,7 +60,8 @@ func (c *Coverage) Record(e history.Event) {
 	switch {
 	case e.OK != nil:
 		b := c.open[e.OK.Op]
-		if c.succeeded++; b.round == c.round && e.OK.Reason == "" && (b.f != history.Place || e.OK.Created) {
+		c.succeeded++
+		if b.round == c.round && e.OK.Reason == "" && (b.f != history.Place || e.OK.Created) {
 			c.pending = slices.DeleteFunc(c.pending, func(f history.F) bool { return f == b.f })
 		}
 		delete(c.open, e.OK.Op)

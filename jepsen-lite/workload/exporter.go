@@ -106,7 +106,8 @@ func Save(ctx context.Context, conn grpc.ClientConnInterface) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		if file = append(file, part.Data...); len(file) > exportBytesMax {
+		file = append(file, part.Data...)
+		if len(file) > exportBytesMax {
 			return nil, fmt.Errorf("exported state exceeds %d bytes", exportBytesMax)
 		}
 	}

@@ -38,7 +38,8 @@ func (w *Watcher) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		s := watchStream{Watcher: w, number: w.Streams.Add(1), since: since}
 		s.run(ctx)
-		if since = s.since; s.updates == 0 {
+		since = s.since
+		if s.updates == 0 {
 			ctxtime.Sleep(ctx, watchBackoff)
 		}
 	}
@@ -72,7 +73,8 @@ func (s *watchStream) run(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(1+s.Random.Int64N(int64(s.For))))
 	defer cancel()
 	config := s.Config
-	if config.Since = s.since; s.since != nil {
+	config.Since = s.since
+	if s.since != nil {
 		s.recordOpen(s.since.Index)
 	}
 	for u, err := range s.Client.Watch(ctx, config) {
@@ -93,7 +95,8 @@ func (s *watchStream) update(u lookupclient.Update) {
 	if u.Reset != 0 { // a reset can also interrupt a snapshot
 		s.reset, s.records = true, nil
 	}
-	if s.records = append(s.records, u.Records...); u.Partial {
+	s.records = append(s.records, u.Records...)
+	if u.Partial {
 		return
 	}
 	switch {
@@ -127,7 +130,8 @@ func (s *watchStream) update(u lookupclient.Update) {
 func watchEntry(r *apiv1.WatchRecord, index uint64) (entry history.Watch, ok bool) {
 	entry = history.Watch{What: history.WatchEntry, Index: index}
 	if b := r.GetBlock(); b != nil {
-		if entry.Type, entry.Member = strings.ToLower(apiv1.Event_BLOCK_ADDED.String()), b.Member; b.Key != "" {
+		entry.Type, entry.Member = strings.ToLower(apiv1.Event_BLOCK_ADDED.String()), b.Member
+		if b.Key != "" {
 			entry.Identity = b.Kind + "/" + b.Key
 		}
 		return entry, true

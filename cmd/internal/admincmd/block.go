@@ -216,7 +216,8 @@ func (cmd *blockCmd) listBlocks(ctx context.Context, c *lookupclient.Client) err
 			return err
 		}
 		all.Blocks, all.Read = append(all.Blocks, resp.Blocks...), resp.Read
-		if req.PageToken = resp.NextPageToken; req.PageToken == "" {
+		req.PageToken = resp.NextPageToken
+		if req.PageToken == "" {
 			break
 		}
 	}

@@ -72,7 +72,8 @@ func (cmd *kindCmd) listKinds(ctx context.Context, c *lookupclient.Client) error
 			return err
 		}
 		all.Kinds, all.Read = append(all.Kinds, resp.Kinds...), resp.Read
-		if req.PageToken = resp.NextPageToken; req.PageToken == "" {
+		req.PageToken = resp.NextPageToken
+		if req.PageToken == "" {
 			break
 		}
 	}

@@ -72,7 +72,8 @@ func (cmd *cordonCmd) run(ctx context.Context, c *lookupclient.Client, args []st
 		return err
 	}
 	state := &apiv1.ListMembersResponse{}
-	if err = cmd.apply(ctx, c, targets, state); len(state.Members) == 0 {
+	err = cmd.apply(ctx, c, targets, state)
+	if len(state.Members) == 0 {
 		return err
 	}
 	if err == nil && cmd.wait != 0 {
@@ -160,7 +161,8 @@ func strandedKinds(ctx context.Context, c *lookupclient.Client, selected, others
 				names = append(names, k.Name)
 			}
 		}
-		if req.PageToken = page.NextPageToken; req.PageToken == "" {
+		req.PageToken = page.NextPageToken
+		if req.PageToken == "" {
 			return names, nil
 		}
 	}

@@ -84,7 +84,8 @@ func awaitEmpty(ctx context.Context, a *cli.App, c *lookupclient.Client, state *
 			released = 0
 			logWaiting(fmt.Sprintf("%s placements to be released", humanize.Comma(left)))
 		default:
-			if released = cmp.Or(released, resp.GetRead().GetIndex()); resp.CompleteIndex >= released {
+			released = cmp.Or(released, resp.GetRead().GetIndex())
+			if resp.CompleteIndex >= released {
 				for _, m := range state.Members {
 					a.Logf("%s owns nothing", m.Name)
 				}

@@ -146,7 +146,8 @@ func parseNewMember(v *snapshot.View, text string) (m placement.Member, err erro
 	name, rest, _ := strings.Cut(text, ",")
 	m.ID, m.Address = placement.MemberID(strings.TrimSpace(name)), noAddress
 	for _, part := range strings.Split(rest, ",") {
-		if part = cli.TrimPair(part); part == "" {
+		part = cli.TrimPair(part)
+		if part == "" {
 			continue
 		}
 		key, value, _ := strings.Cut(part, "=")

@@ -106,7 +106,8 @@ func (cmd rebalancerCmd) status(ctx context.Context, c *lookupclient.Client) err
 			return err
 		}
 		kinds = append(kinds, resp.Kinds...)
-		if req.PageToken = resp.NextPageToken; req.PageToken == "" {
+		req.PageToken = resp.NextPageToken
+		if req.PageToken == "" {
 			resp.Kinds = kinds
 			return cmd.Printer.Print(resp, func(r *output.Rows) { rebalancerTable(r, resp) })
 		}

@@ -88,7 +88,8 @@ func (d backupDir) prune(saved string, keep int) (left []string, _ error) {
 	saved = filepath.Base(saved)
 	for _, name := range slices.Backward(names) {
 		if name != saved && cluster(name) == cluster(saved) {
-			if keep--; keep < 1 {
+			keep--
+			if keep < 1 {
 				err = errors.Join(err, removeIfExists(filepath.Join(string(d), name)))
 				continue
 			}

@@ -54,7 +54,8 @@ func openStateStream(ctx context.Context, a *cli.App, c *lookupclient.Client, re
 		if !ok || !errors.Is(e, lookupclient.ErrUnavailable) && !errors.Is(e, lookupclient.ErrOverloaded) {
 			return nil, err
 		}
-		if last = err; e.Reason != apiv1.ReasonUnreachable {
+		last = err
+		if e.Reason != apiv1.ReasonUnreachable {
 			reached = time.Now()
 		} else if time.Since(reached) >= cli.ConnectTimeout {
 			return nil, err

@@ -105,7 +105,8 @@ func (a *Agent) listen(ctx context.Context, keys *mtls.Keys, fail func(error)) (
 		}
 		a.report.log.Info("listening", "flag", port.flag, "address", l.Addr().String())
 		if port.flag != "admin-listen" {
-			if peerAddress = l.Addr().String(); c.Advertise != "" { // Join replaces a wildcard
+			peerAddress = l.Addr().String()
+			if c.Advertise != "" { // Join replaces a wildcard
 				peerAddress = advertise.Address(c.Advertise, l.Addr())
 			}
 			l = &limitListener{TCPListener: l.(*net.TCPListener), limit: int64(c.MaxConnections), secure: port.keys != nil, report: a.report}

@@ -70,7 +70,8 @@ func normalize(segments []string) (normalized []string, dots bool) {
 		}
 		for s := range strings.FieldsFuncSeq(segment, func(c rune) bool { return c == '/' || c == '\\' }) {
 			s, _, _ = strings.Cut(s, ";") // path parameters
-			if dots = dots || isDotSegment(s); s == ".." {
+			dots = dots || isDotSegment(s)
+			if s == ".." {
 				normalized = normalized[:max(0, len(normalized)-1)]
 			} else if s != "" && s != "." {
 				normalized = append(normalized, s)

@@ -48,7 +48,8 @@ func parseRoute(text string) (*route, error) {
 	path, query, hasQuery := strings.Cut(path, "?")
 	if hasHeader {
 		name, value, _ := strings.Cut(strings.TrimSpace(header), ":")
-		if r.header = http.CanonicalHeaderKey(name); strings.TrimSpace(value) != "{key}" || !httpguts.ValidHeaderFieldName(name) {
+		r.header = http.CanonicalHeaderKey(name)
+		if strings.TrimSpace(value) != "{key}" || !httpguts.ValidHeaderFieldName(name) {
 			return nil, errors.New(routeForms)
 		}
 		if strings.HasPrefix(r.header, "Berth-") || r.header == "Host" {
@@ -56,7 +57,8 @@ func parseRoute(text string) (*route, error) {
 		}
 	}
 	if hasQuery {
-		if r.query, ok = strings.CutSuffix(query, "={key}"); !ok || !queryName.MatchString(r.query) {
+		r.query, ok = strings.CutSuffix(query, "={key}")
+		if !ok || !queryName.MatchString(r.query) {
 			return nil, errors.New(routeForms)
 		}
 	}

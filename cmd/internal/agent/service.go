@@ -112,7 +112,10 @@ func (s *service) watchHealth(ctx context.Context) {
 		}
 		if err := s.checkHealth(ctx, s.config.HealthInterval); err == nil || ctx.Err() != nil {
 			failures = 0
-		} else if failures++; failures == healthFailuresMax {
+			continue
+		}
+		failures++
+		if failures == healthFailuresMax {
 			s.fail(reasonUnhealthy, fmt.Errorf("the service failed %d health checks: %w", failures, err))
 			return
 		}

@@ -93,7 +93,8 @@ func (s *identitySet) sweep(ctx context.Context) error {
 				<-slots
 			})
 		}
-		if req.PageToken = page.NextPageToken; req.PageToken == "" {
+		req.PageToken = page.NextPageToken
+		if req.PageToken == "" {
 			break
 		}
 	}

@@ -110,7 +110,8 @@ func LoadContexts() (*ContextFile, error) {
 
 // visitMapping calls visit for each pair of a mapping, which may be empty. It rejects a repeated key.
 func visitMapping(n *yaml.Node, visit func(key, value *yaml.Node) error) error {
-	if n = resolveAlias(n); n.Kind != yaml.MappingNode && n.ShortTag() != "!!null" {
+	n = resolveAlias(n)
+	if n.Kind != yaml.MappingNode && n.ShortTag() != "!!null" {
 		return fmt.Errorf("line %d: want indented lines of KEY: VALUE", n.Line)
 	}
 	lines := map[string]int{}

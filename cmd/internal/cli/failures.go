@@ -15,7 +15,8 @@ type Failures struct {
 
 // Add counts an item that failed for the given reason.
 func (f *Failures) Add(r apiv1.Reason) {
-	if f.n++; f.n == 1 {
+	f.n++
+	if f.n == 1 {
 		f.first = r
 	}
 }

@@ -168,7 +168,8 @@ func (l *lookupCmd) printBatch(resp *apiv1.BatchLookupResponse) error {
 	case output.JSONL:
 		lines := make([]any, len(resp.Results))
 		for i, r := range resp.Results {
-			if lines[i] = r; r.Error == nil {
+			lines[i] = r
+			if r.Error == nil {
 				lines[i] = &apiv1.LookupResponse{Placement: r.Placement, Read: resp.Read}
 			}
 		}

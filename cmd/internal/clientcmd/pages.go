@@ -12,7 +12,8 @@ func paginate(limit uint32, showAll bool, next func(size uint32) (n int, more bo
 		if err != nil {
 			return err
 		}
-		if have += uint32(n); !more || !showAll && have >= limit {
+		have += uint32(n)
+		if !more || !showAll && have >= limit {
 			return nil
 		}
 	}

@@ -187,7 +187,8 @@ func (p *placeCmd) printDocument() error {
 func jsonLines(resp *apiv1.BatchPlaceResponse) []any {
 	lines := make([]any, len(resp.Results))
 	for i, r := range resp.Results {
-		if lines[i] = r; r.Error == nil {
+		lines[i] = r
+		if r.Error == nil {
 			read := proto.CloneOf(resp.Read)
 			read.Index = r.Index
 			lines[i] = &apiv1.PlaceResponse{Placement: r.Placement, Created: r.Created, Kept: r.Kept, Read: read}

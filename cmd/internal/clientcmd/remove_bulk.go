@@ -70,7 +70,8 @@ func (b *bulkRemoval) removeBatch(ctx context.Context, ids []placement.Identity)
 			defer func() { <-slots }()
 			ctx, waiting, cancel := cli.WaitContextFunc(ctx, b.wait, logOnce)
 			defer cancel()
-			if errs[i] = b.client.Remove(ctx, id, 0, waiting); stopsRemovals(errs[i]) {
+			errs[i] = b.client.Remove(ctx, id, 0, waiting)
+			if stopsRemovals(errs[i]) {
 				stopped.Store(true)
 			}
 		})

@@ -38,7 +38,8 @@ func (p *parser) skipHeader(text string) bool {
 		case c.count == 1:
 			p.header, p.plain = true, true
 		default:
-			if p.columns = c; p.plain {
+			p.columns = c
+			if p.plain {
 				p.warn("this is a CSV header, but the lines before it were read as identities; check that none was a title")
 			}
 		}

@@ -107,7 +107,8 @@ var typeNames = map[string]string{
 func flagRow(f *pflag.Flag, names ...string) []string {
 	help, value := f.Usage, ""
 	if !slices.Contains([]string{"", "0", "0s", "[]", "false"}, f.DefValue) { // as in --help
-		if value = f.DefValue; strings.HasPrefix(f.Value.Type(), "string") && f.Value.Type() != "string" {
+		value = f.DefValue
+		if strings.HasPrefix(f.Value.Type(), "string") && f.Value.Type() != "string" {
 			value = strings.Trim(value, "[]")
 		}
 		value = code(value)

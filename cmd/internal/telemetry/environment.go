@@ -124,7 +124,8 @@ func (s *settings) enumList(variable string, supported ...string) (names []strin
 // match returns the supported spelling of a value, or the empty string.
 func (s *settings) match(variable, value string, supported []string) string {
 	name, ok := typed.Enum(value, supported...)
-	if value = strings.TrimSpace(value); !ok && value != "" {
+	value = strings.TrimSpace(value)
+	if !ok && value != "" {
 		s.warn("ignoring %.80q in %s: berth supports only %s", value, variable, strings.Join(supported, " and "))
 	}
 	return name

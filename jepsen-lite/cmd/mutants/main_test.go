@@ -41,7 +41,8 @@ func TestSample_OnlyDetectableMutants(t *testing.T) {
 			t.Errorf("with real processes %t: is no-directory-sync found by anything else?", h.processes)
 		}
 	}
-	if h.sample = 0; len(h.sampleFor(allMutants(), time.Now())) != len(allMutants()) {
+	h.sample = 0
+	if len(h.sampleFor(allMutants(), time.Now())) != len(allMutants()) {
 		t.Error("some are missing of all")
 	}
 }

@@ -84,7 +84,8 @@ func (h *search) simulate(ctx context.Context, m *mutants.Mutant, binary string,
 		}
 		for i, out := range outs {
 			f.seed = seeds[i]
-			if f.checker, f.why = detect(m, out); f.checker != "" {
+			f.checker, f.why = detect(m, out)
+			if f.checker != "" {
 				return f, nil
 			}
 			if errs[i] != nil {
