@@ -25,7 +25,7 @@ const (
 
 // Result is the result of one checker.
 type Result struct {
-	Checker string `json:"checker"`
+	Checker string `json:"checker"` // one of [Names]
 	Valid   Valid  `json:"valid"`
 	// Why describes the violation, or the reason for an unknown verdict.
 	Why string `json:"why,omitempty"`
@@ -42,7 +42,7 @@ type Result struct {
 	To   int64    `json:"to,omitempty"`
 	// Looked is the number of items checked, such as operations, holds and writes.
 	Looked int           `json:"looked"`
-	Took   time.Duration `json:"took_ns"`
+	Took   time.Duration `json:"took_ns"` // the checker's running time
 }
 
 // Results holds the results of all checkers.

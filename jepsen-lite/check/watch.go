@@ -24,17 +24,17 @@ const (
 
 // segment is the part of a stream from one open or reset to the next.
 type segment struct {
-	stream uint64
-	kind   string
-	prefix string
-	since  uint64
-	from   int64
-	to     int64
-	events []*history.Watch
+	stream uint64           // the stream's number in the history
+	kind   string           // filter; empty matches everything
+	prefix string           // filter on the key
+	since  uint64           // the segment starts after this log index
+	from   int64            // time of the first record
+	to     int64            // time of the last record
+	events []*history.Watch // in the order of arrival
 	// complete is the index up to which all events have been sent, or zero.
 	complete uint64
-	entries  []*history.Watch
-	reset    bool
+	entries  []*history.Watch // the records of the snapshot, if the segment has one
+	reset    bool             // it starts with a reset
 }
 
 func checkWatch(h *history.History, o *Options, f *findings) {

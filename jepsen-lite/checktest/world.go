@@ -69,20 +69,20 @@ type world struct {
 	Config
 	*World
 	rand      *rand.Rand
-	now       int64
-	todo      taskHeap
-	scheduled int
-	machine   *fsm.Machine
+	now       int64          // simulated time, in nanoseconds
+	todo      taskHeap       // scheduled tasks, the earliest first
+	scheduled int            // number of tasks so far; orders simultaneous ones
+	machine   *fsm.Machine   // applies the log
 	view      *snapshot.View // the leader's state
-	index     uint64
+	index     uint64         // of the last log entry
 	servers   []*server
 	members   []*member
-	waiting   []waiter // tasks that wait for a condition on the state
-	calls     int      // number of operations invoked
-	op        uint64
-	session   map[string]placement.SessionID
-	streams   []*stream
-	final     bool
+	waiting   []waiter                       // tasks that wait for a condition on the state
+	calls     int                            // number of operations invoked
+	op        uint64                         // the last operation number
+	session   map[string]placement.SessionID // each client's lock session
+	streams   []*stream                      // watch streams
+	final     bool                           // the final reads have begun
 }
 
 // waiter runs then once the leader's state satisfies want.

@@ -14,25 +14,25 @@ type Event struct {
 	// At is the time of the event, in nanoseconds since the start of the run.
 	At int64 `json:"at"`
 
-	Run      *Run      `json:"run,omitempty"`
-	Invoke   *Call     `json:"invoke,omitempty"`
-	OK       *Answer   `json:"ok,omitempty"`
-	Fail     *Answer   `json:"fail,omitempty"`
-	Unknown  *Answer   `json:"unknown,omitempty"`
-	Hold     *Hold     `json:"hold,omitempty"`
-	Write    *Write    `json:"write,omitempty"`
-	Watch    *Watch    `json:"watch,omitempty"`
-	Server   *Server   `json:"server,omitempty"`
-	Digest   *Digest   `json:"digest,omitempty"`
-	Fault    *Fault    `json:"fault,omitempty"`
-	Process  *Process  `json:"process,omitempty"`
-	Phase    *Phase    `json:"phase,omitempty"`
+	Run      *Run      `json:"run,omitempty"`      // the header, and the history's first event
+	Invoke   *Call     `json:"invoke,omitempty"`   // an operation starts
+	OK       *Answer   `json:"ok,omitempty"`       // it succeeded
+	Fail     *Answer   `json:"fail,omitempty"`     // it had no effect
+	Unknown  *Answer   `json:"unknown,omitempty"`  // it may have had an effect
+	Hold     *Hold     `json:"hold,omitempty"`     // an interval of ownership
+	Write    *Write    `json:"write,omitempty"`    // a write to the fenced resource
+	Watch    *Watch    `json:"watch,omitempty"`    // a message of a watch stream
+	Server   *Server   `json:"server,omitempty"`   // a server's status
+	Digest   *Digest   `json:"digest,omitempty"`   // a server's state digest
+	Fault    *Fault    `json:"fault,omitempty"`    // a fault starts or ends
+	Process  *Process  `json:"process,omitempty"`  // a process changes state
+	Phase    *Phase    `json:"phase,omitempty"`    // the run enters a phase
 	Restored *Restored `json:"restored,omitempty"` // since format 2
 	Usage    *Usage    `json:"usage,omitempty"`    // since format 4
 	Reply    *Reply    `json:"reply,omitempty"`    // since format 9
 	Recovery *Recovery `json:"recovery,omitempty"` // since format 9
-	Leaks    *Leaks    `json:"leaks,omitempty"`
-	End      *End      `json:"end,omitempty"`
+	Leaks    *Leaks    `json:"leaks,omitempty"`    // what the run left behind
+	End      *End      `json:"end,omitempty"`      // the last event of a completed run
 }
 
 // body is the payload of an event.

@@ -20,8 +20,8 @@ type Hold struct {
 	// Epoch is the fencing token. Mode is the lock mode.
 	Epoch uint64 `json:"epoch"`
 	Mode  string `json:"mode,omitempty"`
-	From  int64  `json:"from"`
-	To    int64  `json:"to"`
+	From  int64  `json:"from"` // start of the interval, as in [Event.At]
+	To    int64  `json:"to"`   // end of the interval
 	// Ended reports whether the owner stopped holding by itself, as opposed to being killed. Why is
 	// [Released], [Lost], or a human-readable cause.
 	Ended bool   `json:"ended,omitempty"`
@@ -91,7 +91,7 @@ type Watch struct {
 	// Stream is the stream's number within the history, starting at 1. It stays the same if the
 	// watch resumes on another server.
 	Stream uint64 `json:"stream"`
-	What   string `json:"what"`
+	What   string `json:"what"` // the type of the record, such as [WatchOpen]
 	Server string `json:"server,omitempty"`
 	// Generation and Index give the position in the log. Position orders the events within one
 	// index.

@@ -57,7 +57,7 @@ type Call struct {
 	Op uint64 `json:"op"`
 	// Client names the caller. A client runs one operation at a time.
 	Client string `json:"client"`
-	F      F      `json:"f"`
+	F      F      `json:"f"` // the operation type
 	// Identity is kind/key.
 	Identity string `json:"identity,omitempty"`
 	Lock     string `json:"lock,omitempty"`
@@ -122,7 +122,7 @@ const (
 
 // Answer is the result of an operation.
 type Answer struct {
-	Op uint64 `json:"op"`
+	Op uint64 `json:"op"` // as in the [Call]
 	// Reason is the API error reason for a failed or unknown operation. For a successful one, it
 	// explains why there was nothing to do. Message is the human-readable error.
 	Reason  string `json:"reason,omitempty"`

@@ -28,9 +28,9 @@ const (
 // writes nothing more, and Err and Close return the error. The remaining events are lost, so the
 // run cannot be judged.
 type Recorder struct {
-	w     io.Writer
-	clock func() int64
-	ops   atomic.Uint64
+	w     io.Writer     // only writeLoop writes to it
+	clock func() int64  // returns the time of an event
+	ops   atomic.Uint64 // the last operation number
 
 	mu struct {
 		sync.Mutex
@@ -38,8 +38,8 @@ type Recorder struct {
 		pending []byte    // whole lines that are not yet written
 		batch   uint64    // sequence number of the batch in pending
 		written uint64    // all batches with a lower number are written
-		err     error
-		closed  bool
+		err     error     // the first failure
+		closed  bool      // Close was called
 	}
 	flush  chan struct{} // requests an immediate write; capacity 1
 	done   chan struct{} // closed when writeLoop returns

@@ -35,11 +35,11 @@ type Stage struct {
 	coldLoads chan struct{} // a semaphore
 	ended     chan struct{} // closed when the cause has ended
 
-	mu      sync.Mutex
-	begun   bool // the jobs are set up, and the cause has begun
-	members map[string]*memberState
-	epochs  map[string]uint64 // of each job's last accepted write
-	waiting map[string]bool   // jobs without a write since expectWrites
+	mu      sync.Mutex              // guards the fields below
+	begun   bool                    // the jobs are set up, and the cause has begun
+	members map[string]*memberState // by name
+	epochs  map[string]uint64       // of each job's last accepted write
+	waiting map[string]bool         // jobs without a write since expectWrites
 }
 
 // NewStage returns a stage for the named members. seed determines the jitter.

@@ -12,13 +12,13 @@ import (
 // volume is the state of the file system, independent of FUSE. Its methods are safe for concurrent
 // use, and only they may access a file. They return the errno that the calling process sees.
 type volume struct {
-	mu        sync.Mutex
-	root      *file
-	lastInode uint64 // highest inode number assigned
-	count     int    // files and directories that are linked
-	faults    Faults
+	mu        sync.Mutex // guards all fields, and all files
+	root      *file      // the top directory
+	lastInode uint64     // highest inode number assigned
+	count     int        // files and directories that are linked
+	faults    Faults     // the faults to inject
 	stats     Stats
-	open      int
+	open      int           // number of open files
 	journal   [][]dirChange // directory changes that are not yet durable
 	cutAt     time.Time     // when the power was cut; zero while it is on
 }

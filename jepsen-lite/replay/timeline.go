@@ -52,15 +52,15 @@ type Carried struct {
 
 // Event is a change as a watch reports it. The order of events within one index is not significant.
 type Event struct {
-	Index       uint64
-	Position    int
-	Type        string
-	Identity    string
+	Index       uint64 // of the log entry
+	Position    int    // orders the events of one entry
+	Type        string // the API's event type in lower case
+	Identity    string // kind/key
 	Lock        string
 	Member      string
 	Incarnation uint64
 	Epoch       uint64 // for a lock, the token
-	Session     uint64
+	Session     uint64 // for a lock
 	Kind        string // for KindChanged
 }
 

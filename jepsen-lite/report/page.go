@@ -15,20 +15,20 @@ import (
 
 // view is the data for the page template.
 type view struct {
-	Verdict, Class, Sentence string
+	Verdict, Class, Sentence string // the headline, its CSS class and its explanation
 	Title, Subtitle          string
-	Command                  string
+	Command                  string // repeats the run
 	Facts                    []fact
 	Tiles                    []fact
 	Checkers                 []checker
-	Failures                 []failure
-	End                      float64 // end of the time axis, in milliseconds
-	Ticks                    []tick
+	Failures                 []failure // one for each violation
+	End                      float64   // end of the time axis, in milliseconds
+	Ticks                    []tick    // labels of the time axis
 	Phases                   []mark
-	Bands                    []band
-	Rate                     rate
-	Latency                  latency
-	Groups                   []group
+	Bands                    []band  // faults
+	Rate                     rate    // plot of the throughput
+	Latency                  latency // plot of the latency
+	Groups                   []group // lanes of the timeline
 	Notes                    []string
 }
 

@@ -26,9 +26,9 @@ import (
 type cluster struct {
 	*hosts
 	config *Config
-	dir    rundir.Dir
-	rec    *history.Recorder
-	start  int64 // start of the run, from history.Now
+	dir    rundir.Dir        // the run directory
+	rec    *history.Recorder // the test process's own history
+	start  int64             // start of the run, from history.Now
 	certs  certificates
 	// resourceSocket is the path of the fenced resource's socket.
 	resourceSocket string
@@ -38,16 +38,16 @@ type cluster struct {
 
 	mu struct {
 		sync.Mutex
-		servers    []*server // current servers
-		removed    []*server
-		nextServer int // index of the next server
-		disks      []*lossyfs.Disk
-		leader     string
-		baseline   history.Usage // highest usage of any server before clients started
+		servers    []*server       // current servers
+		removed    []*server       // servers that have left the cluster
+		nextServer int             // index of the next server
+		disks      []*lossyfs.Disk // every lossy disk that was started
+		leader     string          // the last known leader
+		baseline   history.Usage   // highest usage of any server before clients started
 		// restored holds the processes of the cluster that is restored from a snapshot.
 		restored []*worker
 	}
-	members, lockers, clientProcs []*worker
+	members, lockers, clientProcs []*worker    // fixed after the set-up
 	floods                        atomic.Int64 // calls of Overload so far
 	// membershipMu is held while a server is replaced or corrupted. Two such faults at the same
 	// time could leave no majority.

@@ -68,19 +68,19 @@ var ErrNoLoad = errors.New("there was too little load before the first fault")
 // run is the state of one call to Run.
 type run struct {
 	config    *Config
-	dir       rundir.Dir
-	tmp       string // temporary files
-	socketDir string // tmp, or a directory with a shorter path
-	start     int64
-	rec       *history.Recorder
-	file      *os.File
+	dir       rundir.Dir        // the run directory
+	tmp       string            // temporary files
+	socketDir string            // tmp, or a directory with a shorter path
+	start     int64             // from history.Now
+	rec       *history.Recorder // the test process's own history
+	file      *os.File          // to which rec writes
 	hosts     *hosts
 	*cluster
-	resource *workload.Resource
-	stage    *incident.Stage // nil unless the scenario has an incident
-	clients  *workload.Clients
-	report   *Report
-	started  bool // the set-up has succeeded, and ROOT/latest points to the run
+	resource *workload.Resource // the fenced resource
+	stage    *incident.Stage    // nil unless the scenario has an incident
+	clients  *workload.Clients  // those in the test process
+	report   *Report            // what Run returns
+	started  bool               // the set-up has succeeded, and ROOT/latest points to the run
 }
 
 // Run runs a scenario. The report names the run directory, which holds the history even if Run

@@ -14,16 +14,16 @@ import (
 
 // journal records the history of a run, and hashes its events and messages into a trace.
 type journal struct {
-	begin time.Time
+	begin time.Time // virtual time at the start of the run
 
-	mu       sync.Mutex
+	mu       sync.Mutex // guards the fields below
 	events   []history.Event
-	ops      uint64
-	faults   uint64
-	messages uint64
-	trace    hash.Hash
-	line     []byte // reusable buffer for the trace
-	err      error  // first error in encoding an event
+	ops      uint64    // the last operation number
+	faults   uint64    // the last fault number
+	messages uint64    // network messages so far
+	trace    hash.Hash // identifies the run, for checking determinism
+	line     []byte    // reusable buffer for the trace
+	err      error     // first error in encoding an event
 }
 
 func newJournal() *journal {

@@ -30,32 +30,32 @@ type world struct {
 	Plan
 	t       *testing.T
 	cluster *raftnodetest.Cluster
-	links   *links
-	journal *journal
+	links   *links   // the state of the network
+	journal *journal // records the history
 	// coverage wraps the journal, and tracks which kinds of operation have succeeded.
 	coverage      *workload.Coverage
-	resource      *fencedResource
+	resource      *fencedResource // takes the writes of owners and lock holders
 	counters      *workload.CounterStore
 	stage         *incident.Stage             // nil unless the plan has an incident
 	healed        atomic.Bool                 // all faults have ended
 	delayedHold   atomic.Pointer[delayedHold] // the newest one, until it ends or is broken
-	selfActivated atomic.Bool                 // a member has activated an identity by itself since then
+	selfActivated atomic.Bool                 // a member has activated an identity by itself after healing
 	callers       *callerGroup
-	streams       atomic.Uint64
+	streams       atomic.Uint64 // number of watch streams opened
 
-	mu          sync.Mutex
-	networkRand *rand.Rand
-	faultRand   *rand.Rand
-	held        map[string]time.Time     // when a host's held messages are released
-	slow        map[string]time.Duration // extra latency to and from a host
-	lag         map[string]time.Duration // extra latency to a host only
-	disks       map[string]*atomic.Int64
-	jumped      map[string]*atomic.Int64 // total forward jump of a host's clock
-	members     map[string]*member
-	roster      roster
+	mu          sync.Mutex                             // guards the fields below
+	networkRand *rand.Rand                             // draws message delays
+	faultRand   *rand.Rand                             // draws the details of faults
+	held        map[string]time.Time                   // when a host's held messages are released
+	slow        map[string]time.Duration               // extra latency to and from a host
+	lag         map[string]time.Duration               // extra latency to a host only
+	disks       map[string]*atomic.Int64               // latency of a server's disk
+	jumped      map[string]*atomic.Int64               // total forward jump of a host's clock
+	members     map[string]*member                     // running members by name
+	roster      roster                                 // the membership of the Raft group
 	up          map[string]*raftnode.Node              // running servers by name
 	active      map[placement.Identity]placement.Epoch // epoch of the newest running activation
-	violations  []string
+	violations  []string                               // found during the run, without a checker
 	slowest     Wait
 }
 

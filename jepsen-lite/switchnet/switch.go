@@ -25,17 +25,17 @@ type Counts struct {
 // fabric is the in-process switch. Each port is a host's device: a Read returns one frame, and a
 // Write sends one.
 type fabric struct {
-	ports []io.ReadWriteCloser
-	wake  chan struct{}
+	ports []io.ReadWriteCloser // one for each host
+	wake  chan struct{}        // wakes the goroutine that delivers delayed frames
 	group sync.WaitGroup
 
-	carried, dropped, duplicated atomic.Uint64
+	carried, dropped, duplicated atomic.Uint64 // frames
 
 	mu struct {
 		sync.Mutex
-		wires    [][]wire
-		inFlight frameHeap
-		seq      uint64
+		wires    [][]wire  // by source and destination port
+		inFlight frameHeap // delayed frames, the earliest first
+		seq      uint64    // orders frames that are due at the same time
 		closed   bool
 	}
 }

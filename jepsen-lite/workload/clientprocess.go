@@ -14,8 +14,8 @@ import (
 // ClientProcessConfig configures a client process. Its clients behave like those of [Clients], and share
 // their identities with one of them (see [ClientsConfig.Common]).
 type ClientProcessConfig struct {
-	Name    string
-	Servers []string
+	Name    string   // of the process, in the history
+	Servers []string // gRPC addresses
 	TLS     lookupclient.TLSFiles
 	// Members lists the members to which identities are moved.
 	Members []string

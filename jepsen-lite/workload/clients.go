@@ -62,11 +62,11 @@ type Server struct{ Name, Address string }
 // Clients is the client workload of a run. Start it with [Clients.Run].
 type Clients struct {
 	config  ClientsConfig
-	pools   []keyPool
+	pools   []keyPool // one for each group of clients, and one for bursts
 	journal *Coverage
 	streams atomic.Uint64 // number of watch streams opened
 
-	mu    sync.Mutex
+	mu    sync.Mutex      // guards the fields below
 	kept  map[string]bool // by member: whether it owned its pinned identity at the last check
 	saved struct {        // the newest exported state
 		index uint64

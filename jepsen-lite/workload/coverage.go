@@ -14,11 +14,11 @@ type Coverage struct {
 	next Journal
 
 	mu               sync.Mutex
-	round            int // number of calls to StartRound
-	invoked          []history.F
-	pending          []history.F
+	round            int                  // number of calls to StartRound
+	invoked          []history.F          // operation types, in any round
+	pending          []history.F          // operation types without a success in this round
 	open             map[uint64]pendingOp // by operation number
-	calls, succeeded int64
+	calls, succeeded int64                // operations in all rounds
 }
 
 // pendingOp is an operation in progress, with the round in which it was invoked.

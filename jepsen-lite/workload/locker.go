@@ -16,8 +16,8 @@ import (
 
 // LockerConfig configures a lock holder process.
 type LockerConfig struct {
-	Name    string
-	Servers []string
+	Name    string   // of the process, in the history
+	Servers []string // gRPC addresses
 	TLS     lookupclient.TLSFiles
 	// Locks lists the locks that the process competes for. It runs one holder per entry.
 	Locks []string

@@ -18,8 +18,8 @@ import (
 
 // MemberConfig configures a member process.
 type MemberConfig struct {
-	Name    string
-	Servers []string
+	Name    string   // of the process, in the history
+	Servers []string // gRPC addresses
 	TLS     lookupclient.TLSFiles
 	Kinds   []string
 	// Summons, if set, is the one of Kinds whose identities the member activates on demand.

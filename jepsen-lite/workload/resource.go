@@ -24,15 +24,15 @@ type Resource struct {
 	Counters *CounterStore
 
 	rec      *history.Recorder
-	unfenced bool
+	unfenced bool // accept older tokens too
 	listener net.Listener
 	group    sync.WaitGroup
 
 	mu struct {
 		sync.Mutex
-		tokens map[string]uint64
-		turns  map[string]int // number of times that the token increased
-		conns  map[net.Conn]bool
+		tokens map[string]uint64 // highest token, by identity or lock
+		turns  map[string]int    // number of times that the token increased
+		conns  map[net.Conn]bool // open connections
 		closed bool
 	}
 }
