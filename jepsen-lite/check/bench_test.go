@@ -34,7 +34,7 @@ func BenchmarkRun(b *testing.B) {
 			b.Run(fmt.Sprintf("%s/%d", name, n), func(b *testing.B) {
 				for b.Loop() {
 					if r := Run(h, Options{Log: timeline, Only: only}); r.Valid != True {
-						b.Fatalf("%+v", r.Checkers)
+						b.Fatalf("results = %+v, want all valid", r.Checkers)
 					}
 				}
 				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(n), "ns/event-op")

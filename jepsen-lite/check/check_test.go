@@ -60,7 +60,7 @@ func TestRun_ExpectedViolationsOnly(t *testing.T) {
 			for _, c := range r.Checkers {
 				t.Logf("%s %s %s", c.Checker, c.Valid, c.Why)
 			}
-			t.Errorf("%+v: passed is %t", x, r.Passed)
+			t.Errorf("%+v: Passed = %t, want the opposite", x, r.Passed)
 		}
 	}
 }
@@ -82,7 +82,7 @@ func TestRun_SingleCheckIsNoOverlap(t *testing.T) {
 				events = slices.Insert(events, len(events)-1, history.Event{At: end, Hold: &holds[i]})
 			}
 			if r := judge(t, w, events); r.Passed != passed {
-				t.Errorf("%+v: passed is %t", holds, r.Passed)
+				t.Errorf("%+v: Passed = %t, want %t", holds, r.Passed, passed)
 			}
 		}
 	}
@@ -101,17 +101,17 @@ func TestRun_AcceptsValidHistories(t *testing.T) {
 		w := checktest.Make(c)
 		r := judge(t, w, w.Events)
 		if !r.Passed || r.Valid != True {
-			t.Errorf("%+v: %s", c, r.Valid)
+			t.Errorf("%+v: Valid = %s, want true", c, r.Valid)
 		}
 		for _, x := range r.Checkers {
 			if !needsOtherWorkload(x) && (x.Valid != True || x.Looked == 0) {
-				t.Errorf("%+v: %s says %s after %d: %s %v", c, x.Checker, x.Valid, x.Looked, x.Why, x.Ops)
+				t.Errorf("%+v: %s = %s after %d items (%s %v), want true after some", c, x.Checker, x.Valid, x.Looked, x.Why, x.Ops)
 			}
 		}
 		h, _ := history.FromEvents(w.Events)
 		for _, x := range Run(h, Options{}).Checkers {
 			if want := x.Checker != "log" && x.Checker != "requests" && !needsOtherWorkload(x); (x.Valid == True) != want {
-				t.Errorf("%+v, without the log: %s says %s: %s", c, x.Checker, x.Valid, x.Why)
+				t.Errorf("%+v, without the log: %s = %s (%s), want valid: %t", c, x.Checker, x.Valid, x.Why, want)
 			}
 		}
 	}

@@ -720,7 +720,7 @@ func TestRun_RejectsCorruptHistories(t *testing.T) {
 			for _, x := range r.Checkers {
 				refused := x.Valid == False || x.Valid == Unknown
 				if refused != slices.Contains(want, x.Checker) {
-					t.Errorf("%s says %s: %s %s %v", x.Checker, x.Valid, x.Subject, x.Why, x.Ops)
+					t.Errorf("%s = %s (%s %s %v), want exactly %v to reject", x.Checker, x.Valid, x.Subject, x.Why, x.Ops, want)
 				}
 				if refused {
 					seen[x.Checker] = true
@@ -728,13 +728,13 @@ func TestRun_RejectsCorruptHistories(t *testing.T) {
 				}
 			}
 			if r.Passed || r.Valid == True {
-				t.Errorf("the history passed: %s", r.Valid)
+				t.Errorf("Valid = %s, want a violation", r.Valid)
 			}
 		})
 	}
 	for _, name := range Names() {
 		if !seen[name] {
-			t.Errorf("no corrupted history is refused by %s", name)
+			t.Errorf("%s rejected no corrupt history, want at least one", name)
 		}
 	}
 }

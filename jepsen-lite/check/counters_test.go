@@ -34,7 +34,7 @@ func TestPassivation(t *testing.T) {
 		s := &small{}
 		s.add(9, history.Event{Hold: &history.Hold{Identity: tt.identity, Member: "m1", Epoch: 7, From: 1, To: 9, Ended: true, Why: tt.why}})
 		if r := s.result(t, "passivation", Options{}); r.Valid != tt.want {
-			t.Errorf("%+v: %s: %s", tt, r.Valid, r.Why)
+			t.Errorf("%+v: got %s (%s), want %s", tt, r.Valid, r.Why, tt.want)
 		}
 	}
 }

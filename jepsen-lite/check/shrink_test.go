@@ -46,11 +46,11 @@ func TestShrink_StaleLookup(t *testing.T) {
 	var b bytes.Buffer
 	shown, err := Visualize(h, r.Checkers[1].Subject, &b)
 	if err != nil || !shown || !strings.Contains(b.String(), "settled on") {
-		t.Errorf("shown is %t, %d bytes, %v", shown, b.Len(), err)
+		t.Errorf("Visualize = %t, %d bytes, %v; want a page with the placement", shown, b.Len(), err)
 	}
 	b.Reset()
 	if shown, err := Visualize(h, "cart/nowhere", &b); err != nil || shown || b.Len() > 0 {
-		t.Errorf("of nothing: shown is %t, %d bytes, %v", shown, b.Len(), err)
+		t.Errorf("Visualize of an unknown identity = %t, %d bytes, %v; want nothing", shown, b.Len(), err)
 	}
 }
 
@@ -108,6 +108,6 @@ func TestLinearizable_TimeoutIsUnknown(t *testing.T) {
 	}
 	r := Run(h, Options{Only: []string{"linearizable"}, Search: 20e6})
 	if x := r.Checkers[1]; x.Valid != Unknown || r.Valid != Unknown || r.Passed || !strings.Contains(x.Why, "timed out") {
-		t.Errorf("%+v", x)
+		t.Errorf("got %+v, want unknown after a timeout", x)
 	}
 }

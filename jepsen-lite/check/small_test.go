@@ -71,7 +71,7 @@ func TestPositions_IdleWithoutTerms(t *testing.T) {
 	}
 	for _, r := range Run(h, Options{Log: &replay.Timeline{First: 1, Last: 9, Terms: []replay.Position{{Index: 1, Term: 1}, {Index: 9, Term: 1}}}}).Checkers {
 		if r.Checker == "positions" && r.Valid != Idle {
-			t.Errorf("%s: %s", r.Valid, r.Why)
+			t.Errorf("positions = %s (%s), want idle", r.Valid, r.Why)
 		}
 	}
 }
@@ -101,7 +101,7 @@ func TestDurable_IgnoresUnrelatedEvents(t *testing.T) {
 			s.op(100, 200, call, settledAt(20, true))
 			s.op(1000, 1100, history.Call{F: history.Lookup, Identity: "cart/1", Server: "s1", Final: true}, absentAt(50))
 			if r := s.result(t, "durable", Options{}); r.Valid != False {
-				t.Errorf("durable says %s: %s", r.Valid, r.Why)
+				t.Errorf("durable = %s (%s), want false", r.Valid, r.Why)
 			}
 		})
 	}
@@ -129,7 +129,7 @@ func TestRemove_NotFoundRemovesNothing(t *testing.T) {
 		s.op(300, 400, history.Call{F: history.Remove, Identity: "cart/1", Epoch: tt.epoch}, history.Answer{Phase: history.Absent, Reason: "NOT_PLACED"})
 		s.op(1000, 1100, history.Call{F: history.Lookup, Identity: "cart/1", Server: "s1", Final: true}, tt.last)
 		if r := s.result(t, tt.checker, Options{}); r.Valid != tt.want {
-			t.Errorf("the removal names epoch %d, and in the end it is %s: %s says %s: %s", tt.epoch, tt.last.Phase, tt.checker, r.Valid, r.Why)
+			t.Errorf("removal of epoch %d, final phase %s: %s = %s (%s), want %s", tt.epoch, tt.last.Phase, tt.checker, r.Valid, r.Why, tt.want)
 		}
 	}
 }
@@ -142,7 +142,7 @@ func TestDurable_ObservedAfterMemberKill(t *testing.T) {
 	s.op(100, 200, history.Call{F: history.Lookup, Identity: "cart/1"}, settledAt(20, false))
 	s.op(1000, 1100, history.Call{F: history.Lookup, Identity: "cart/1", Server: "s1", Final: true}, absentAt(50))
 	if r := s.result(t, "durable", Options{}); r.Valid != True {
-		t.Errorf("durable says %s: %s", r.Valid, r.Why)
+		t.Errorf("durable = %s (%s), want true", r.Valid, r.Why)
 	}
 }
 
@@ -168,7 +168,7 @@ func TestFault_CountsFromInjectionStart(t *testing.T) {
 		s.add(990, history.Event{Fault: &history.Fault{Fault: 2, Kind: "kill", Targets: []string{"s1"}, Took: 1}})
 		s.add(1000, history.Event{Fault: &history.Fault{Fault: 1, Kind: "kill", Targets: []string{"m1"}, Took: tt.took}})
 		if r := s.result(t, tt.checker, Options{}); r.Valid != tt.want {
-			t.Errorf("the fault began at %d: %s says %s: %s", 1000-tt.took, tt.checker, r.Valid, r.Why)
+			t.Errorf("fault started at %d: %s = %s (%s), want %s", 1000-tt.took, tt.checker, r.Valid, r.Why, tt.want)
 		}
 	}
 }
@@ -185,7 +185,7 @@ func TestOrder_ReadAfterRemoval(t *testing.T) {
 			s.op(300, 400, history.Call{F: history.Remove, Identity: "cart/1"}, removed)
 			s.op(500, 600, history.Call{F: history.Lookup, Identity: "cart/1"}, settledAt(20, false))
 			if r := s.result(t, checker, Options{}); r.Valid != False {
-				t.Errorf("the removal names epoch %d: %s says %s", epoch, checker, r.Valid)
+				t.Errorf("removal of epoch %d: %s = %s, want false", epoch, checker, r.Valid)
 			}
 		}
 	}
@@ -198,7 +198,7 @@ func TestOrder_TwoCreators(t *testing.T) {
 	s.op(100, 200, history.Call{F: history.Place, Identity: "cart/1"}, settledAt(20, true))
 	s.op(110, 210, history.Call{F: history.Place, Identity: "cart/1", Client: "d"}, settledAt(20, true))
 	if r := s.result(t, "order", Options{}); r.Valid != False {
-		t.Errorf("order says %s", r.Valid)
+		t.Errorf("order = %s, want false", r.Valid)
 	}
 }
 
@@ -210,7 +210,7 @@ func TestLock_DecreasingTokens(t *testing.T) {
 		s.add(at+30, history.Event{Hold: &history.Hold{Lock: "gate", Member: fmt.Sprint("l", i), Epoch: token, From: at, To: at + 30, Ended: true, Why: "released"}})
 	}
 	if r := s.result(t, "lock", Options{}); r.Valid != False {
-		t.Errorf("lock says %s", r.Valid)
+		t.Errorf("lock = %s, want false", r.Valid)
 	}
 }
 
@@ -238,7 +238,7 @@ func TestProgress_IdleProcess(t *testing.T) {
 			want = True
 		}
 		if r := s.result(t, "progress", Options{}); r.Valid != want || idle != "" && !strings.Contains(r.Why, "process "+idle+" ") {
-			t.Errorf("without %q progress says %s: %s", idle, r.Valid, r.Why)
+			t.Errorf("without %q: progress = %s (%s), want %s", idle, r.Valid, r.Why, want)
 		}
 	}
 }
@@ -288,7 +288,7 @@ func TestProgress_MissedGoal(t *testing.T) {
 			want = True
 		}
 		if r := s.result(t, "progress", Options{}); r.Valid != want || !strings.Contains(r.Why, broken) {
-			t.Errorf("without %q progress says %s: %s", broken, r.Valid, r.Why)
+			t.Errorf("without %q: progress = %s (%s), want %s", broken, r.Valid, r.Why, want)
 		}
 	}
 }
@@ -305,7 +305,7 @@ func TestProgress_LateProcessStart(t *testing.T) {
 		s.add(held, history.Event{Hold: &history.Hold{Identity: "cart/1", Member: "m1", Epoch: made(7), From: held, To: held}})
 		s.add(5000, history.Event{Phase: &history.Phase{Name: history.PhaseTeardown}})
 		if r := s.result(t, "progress", Options{}); r.Valid != want {
-			t.Errorf("it holds something at %d: progress says %s: %s", held, r.Valid, r.Why)
+			t.Errorf("hold at %d: progress = %s (%s), want %s", held, r.Valid, r.Why, want)
 		}
 	}
 }
@@ -334,7 +334,7 @@ func TestWatch_MissingLockEvent(t *testing.T) {
 	}
 	for _, log := range []*replay.Timeline{nil, log} {
 		if r := s.result(t, "watch", Options{Log: log}); r.Valid != False {
-			t.Errorf("with the log (%t) watch says %s", log != nil, r.Valid)
+			t.Errorf("with log %t: watch = %s, want false", log != nil, r.Valid)
 		}
 	}
 }
@@ -371,7 +371,7 @@ func TestBlocks_AddAndRemoveInOneEntry(t *testing.T) {
 		s.add(2, history.Event{Watch: &w})
 	}
 	if r := s.result(t, "blocks", Options{}); r.Valid != True {
-		t.Errorf("blocks says %s: %s", r.Valid, r.Why)
+		t.Errorf("blocks = %s (%s), want true", r.Valid, r.Why)
 	}
 }
 
@@ -391,7 +391,7 @@ func TestDraining_StartAndStopInOneEntry(t *testing.T) {
 			s.add(2, history.Event{Watch: &w})
 		}
 		if r := s.result(t, "draining", Options{}); r.Valid != want {
-			t.Errorf("it drains no longer from index %d on: draining says %s: %s", ended, r.Valid, r.Why)
+			t.Errorf("drain stopped at index %d: draining = %s (%s), want %s", ended, r.Valid, r.Why, want)
 		}
 	}
 }
@@ -412,7 +412,7 @@ func TestLock_DecreasingTokensAcrossModes(t *testing.T) {
 		s.add(130, history.Event{Hold: &history.Hold{Lock: "book", Member: "l1", Mode: tt.before, Epoch: made(50), From: 100, To: 130}})
 		s.add(230, history.Event{Hold: &history.Hold{Lock: "book", Member: "l2", Mode: tt.after, Epoch: made(20), From: 200, To: 230}})
 		if r := s.result(t, "lock", Options{}); r.Valid != tt.want {
-			t.Errorf("%s and then %s: lock says %s: %s", tt.before, tt.after, r.Valid, r.Why)
+			t.Errorf("%s, then %s: lock = %s (%s), want %s", tt.before, tt.after, r.Valid, r.Why, tt.want)
 		}
 	}
 }
@@ -444,7 +444,7 @@ func TestLock_ConcurrentHolders(t *testing.T) {
 				}
 			}
 			if r := s.result(t, "lock", Options{}); r.Valid != tt.want {
-				t.Errorf("%v, by holds (%t): lock says %s: %s", tt.modes, believed, r.Valid, r.Why)
+				t.Errorf("%v, from holds %t: lock = %s (%s), want %s", tt.modes, believed, r.Valid, r.Why, tt.want)
 			}
 		}
 	}
@@ -461,7 +461,7 @@ func TestDurable_UnsettledFinalRead(t *testing.T) {
 		}
 		s.op(1000, 1100, history.Call{F: history.Lookup, Identity: "cart/1", Server: "s1", Final: true}, history.Answer{Phase: history.Unsettled, Read: &history.Proof{Server: "s1", Index: 50}})
 		if r := s.result(t, "durable", Options{}); r.Valid != want {
-			t.Errorf("with a removal %t: durable says %s: %s", removed, r.Valid, r.Why)
+			t.Errorf("removed %t: durable = %s (%s), want %s", removed, r.Valid, r.Why, want)
 		}
 	}
 }
@@ -474,7 +474,7 @@ func TestWatch_LockEventInFilteredStream(t *testing.T) {
 		s.add(1, history.Event{Watch: &open})
 		s.add(2, history.Event{Watch: &history.Watch{Stream: 1, What: history.WatchEvent, Index: 7, Type: "lock_granted", Lock: "gate", Epoch: 7}})
 		if r := s.result(t, "watch", Options{}); r.Valid != False {
-			t.Errorf("of %q and %q: watch says %s", open.Kind, open.Prefix, r.Valid)
+			t.Errorf("kind %q, prefix %q: watch = %s, want false", open.Kind, open.Prefix, r.Valid)
 		}
 	}
 }
@@ -486,7 +486,7 @@ func TestLog_LockHeldAfterRelease(t *testing.T) {
 		s := &small{}
 		s.op(100, 200, history.Call{F: history.Acquire, Lock: "gate"}, history.Answer{Token: made(3), Held: true, Read: &history.Proof{Server: "s1", Index: index}})
 		if r := s.result(t, "log", Options{Log: log}); r.Valid != want {
-			t.Errorf("held at index %d: log says %s: %s", index, r.Valid, r.Why)
+			t.Errorf("held at index %d: log = %s (%s), want %s", index, r.Valid, r.Why, want)
 		}
 	}
 }
@@ -499,7 +499,7 @@ func TestLog_StateAtIndexWithoutCommand(t *testing.T) {
 		s := &small{}
 		s.add(1, history.Event{Digest: &history.Digest{Server: "s1", Index: index, Digest: "x"}})
 		if r := s.result(t, "log", Options{Log: log}); r.Valid != want {
-			t.Errorf("the state is of index %d: log says %s: %s", index, r.Valid, r.Why)
+			t.Errorf("state at index %d: log = %s (%s), want %s", index, r.Valid, r.Why, want)
 		}
 	}
 }
@@ -529,7 +529,7 @@ func TestLinearizable_CreatedAfterReturn(t *testing.T) {
 				s.op(tt.seen, tt.seen+1, lookup, settledAt(20, false))
 			}
 			if r := s.result(t, "linearizable", Options{}); r.Valid != tt.want {
-				t.Errorf("linearizable says %s: %s", r.Valid, r.Why)
+				t.Errorf("linearizable = %s (%s), want %s", r.Valid, r.Why, tt.want)
 			}
 		})
 	}

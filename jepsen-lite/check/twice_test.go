@@ -21,7 +21,7 @@ func TestAppliedTwice(t *testing.T) {
 		"another change than a Place twice": {[]replay.Carried{{Index: 3}, {Index: 5}}, [2]uint64{3, 5}},
 	} {
 		if first, second, ok := appliedTwice(tt.carried); [2]uint64{first, second} != tt.want || ok != (first != 0) {
-			t.Errorf("%s: %d and %d, %t", name, first, second, ok)
+			t.Errorf("%s: appliedTwice = %d, %d, %t; want %v", name, first, second, ok, tt.want)
 		}
 	}
 }

@@ -35,7 +35,7 @@ func TestBerth_ClockJumpExpiresLeases(t *testing.T) {
 	t.Cleanup(func() {
 		_ = server.Kill()
 		if t.Failed() {
-			t.Logf("the server says\n%s", log.String())
+			t.Logf("the server's log:\n%s", log.String())
 		}
 	})
 	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{address}})
@@ -52,18 +52,18 @@ func TestBerth_ClockJumpExpiresLeases(t *testing.T) {
 	must(t, err)
 	time.Sleep(time.Second)
 	if got, err := client.Lookup(ctx, id); err != nil || got.Epoch != placed.Epoch || m.State().Incarnation != before {
-		t.Errorf("by a fast clock: %+v, %v; was %+v", got, err, placed)
+		t.Errorf("Lookup with a fast clock = %+v, %v; want %+v and the same incarnation", got, err, placed)
 	}
 	must(t, Set(socket, Clock{Step: time.Hour}))
 	for m.State().Incarnation <= before { // it is zero between the two
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-ctx.Done():
-			t.Fatal("the member is still running")
+			t.Fatal("timed out waiting for a new incarnation")
 		}
 	}
 	again, _, err := client.Place(ctx, id)
 	if err != nil || again.Epoch <= placed.Epoch {
-		t.Errorf("placed again: %+v, %v; was %+v", again, err, placed)
+		t.Errorf("second Place = %+v, %v; want a later epoch than %+v", again, err, placed)
 	}
 }

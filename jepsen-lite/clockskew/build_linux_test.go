@@ -64,11 +64,11 @@ func TestPatch_MovedClockFile(t *testing.T) {
 func TestSet_RejectsOutOfRange(t *testing.T) {
 	for _, c := range []Clock{{RatePPM: RateMin - 1}, {RatePPM: RateMax + 1}, {Step: -1}, {Step: JumpMax + 1}, {Wall: JumpMax + 1}, {Wall: -JumpMax - 1}} {
 		if err := Set("/nowhere", c); err == nil || !strings.Contains(err.Error(), "must be") {
-			t.Errorf("%+v: %v", c, err)
+			t.Errorf("Set(%+v) = %v, want a range error", c, err)
 		}
 	}
 	if err := Set(filepath.Join(t.TempDir(), "none"), Clock{}); err == nil || !strings.Contains(err.Error(), "set clock") {
-		t.Errorf("nobody listens: %v", err)
+		t.Errorf("Set without a listener = %v, want an error", err)
 	}
 }
 
@@ -82,7 +82,7 @@ func TestBuild_RejectsUnknownRuntime(t *testing.T) {
 		var e *overlay.PatternError
 		err := Build(t.Context(), Config{Root: "../..", Package: "jepsen-lite/clockskew/testdata/measure", Output: filepath.Join(t.TempDir(), "x"), Files: &f})
 		if !errors.As(err, &e) || e.Pattern != p.pattern {
-			t.Errorf("without %q: %v", p.pattern, err)
+			t.Errorf("without %q: got %v, want an error with that pattern", p.pattern, err)
 		}
 	}
 }

@@ -104,7 +104,7 @@ func TestClock_RateAffectsAllWaits(t *testing.T) {
 func TestClock_Steps(t *testing.T) {
 	m := start(t, Clock{Step: 24 * time.Hour})
 	if life, _, _ := m.do("life"); life < 24*time.Hour || life > 24*time.Hour+time.Minute {
-		t.Errorf("a process whose clock began a day ahead has lived for %v by it", life)
+		t.Errorf("uptime = %v, want about 24h", life)
 	}
 	// Under load the sleep may finish before the clock jumps. One attempt in ten must be
 	// interrupted.
@@ -118,18 +118,18 @@ func TestClock_Steps(t *testing.T) {
 		}
 	}
 	if slept < time.Hour || slept > time.Hour+time.Minute {
-		t.Errorf("a sleep in which the clock jumped took %v", slept)
+		t.Errorf("sleep across a jump took %v, want about 1h", slept)
 	}
 	m.set(Clock{Wall: -24 * time.Hour})
 	own, truly, wall := m.do("sleep")
 	if own < 198*time.Millisecond || own > time.Minute || truly > time.Minute {
-		t.Errorf("a sleep afterwards took %v, truly %v", own, truly)
+		t.Errorf("sleep after the jump took %v (%v in real time), want 200ms to 1m", own, truly)
 	}
 	if wall < -24*time.Hour-time.Second || wall > -24*time.Hour+time.Second {
-		t.Errorf("the wall clock is off by %v", wall)
+		t.Errorf("wall clock offset = %v, want -24h", wall)
 	}
 	m.set(Clock{Wall: 25 * time.Hour})
 	if _, _, wall := m.do(""); wall < time.Hour-time.Second || wall > time.Hour+time.Second {
-		t.Errorf("the wall clock is off by %v", wall)
+		t.Errorf("wall clock offset = %v, want 1h", wall)
 	}
 }

@@ -100,11 +100,11 @@ func TestAppend_Golden(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, want) {
-		t.Errorf("the bytes are\n%s\nwant\n%s", got, want)
+		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	events, torn, err := decode(bytes.NewReader(want))
 	if err != nil || torn || !reflect.DeepEqual(events, everything()) {
-		t.Errorf("read again: %v, torn %t, %v", events, torn, err)
+		t.Errorf("decode = %v, torn %t, %v; want the encoded events", events, torn, err)
 	}
 }
 
@@ -139,7 +139,7 @@ func TestRead_OldFormats(t *testing.T) {
 		}
 		events, torn, err := decode(bytes.NewReader(b))
 		if err != nil || torn || !reflect.DeepEqual(events, want) {
-			t.Errorf("format %d: %v, torn %t, %v", format, events, torn, err)
+			t.Errorf("format %d: decode = %v, torn %t, %v; want %v", format, events, torn, err, want)
 		}
 	}
 }
@@ -176,7 +176,7 @@ func TestGolden_CoversEveryField(t *testing.T) {
 			}
 		}
 		if !set && !strings.Contains(path, ".Started.") {
-			t.Errorf("%s is nowhere set", path)
+			t.Errorf("no event sets %s", path)
 		}
 	}
 }
@@ -224,13 +224,13 @@ func TestRead_ErrorNamesLine(t *testing.T) {
 		})
 	}
 	if _, err := Load(strings.NewReader(strings.Repeat(head, 3)), Limits{Events: 1}); err == nil {
-		t.Error("three runs are a history")
+		t.Error("Load of three runs succeeded, want an error")
 	}
 	if _, _, err := decode(strings.NewReader(head + strings.Repeat(`{"at":1,"end":{}}`+"\n", 99_999))); err != nil {
 		t.Errorf("as many lines as the limit: %v", err)
 	}
 	if _, _, err := decode(strings.NewReader(head + strings.Repeat(`{"at":1,"end":{}}`+"\n", 100_000))); !errors.Is(err, ErrTooManyEvents) {
-		t.Errorf("more lines than the limit: %v", err)
+		t.Errorf("decode = %v, want ErrTooManyEvents", err)
 	}
 }
 
@@ -241,7 +241,7 @@ func TestLoad_TruncatedLastLine(t *testing.T) {
 	for n := last; n < len(b); n++ {
 		h, err := Load(bytes.NewReader(b[:n]), Limits{})
 		if err != nil || h.Torn != (n > last) || h.End != nil || len(h.Leaks) != 1 {
-			t.Fatalf("cut after %d bytes of the last line: %+v, %v", n-last, h, err)
+			t.Fatalf("truncated after %d bytes of the last line: got %+v, %v; want only that line lost", n-last, h, err)
 		}
 	}
 }
@@ -252,7 +252,7 @@ func TestLoad_JoinsOperations(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(h.Ops) != 5 || h.Last != 24 || h.End == nil || h.Run.Seed != 42 {
-		t.Fatalf("%+v", h)
+		t.Fatalf("got %+v, want 5 operations, seed 42 and an end at 24", h)
 	}
 	for i, want := range []struct {
 		begin, end int64
@@ -264,10 +264,10 @@ func TestLoad_JoinsOperations(t *testing.T) {
 	}
 	open, err := FromEvents(everything()[:4])
 	if err != nil || open.Ops[0].End != Never || open.Ops[0].Outcome != OutcomeUnknown {
-		t.Errorf("without an answer: %+v, %v", open, err)
+		t.Errorf("without a result: got %+v, %v; want an unknown outcome", open, err)
 	}
 	if _, err := FromEvents(everything()[1:]); !errors.Is(err, ErrNotAHistory) {
-		t.Errorf("without a run: %v", err)
+		t.Errorf("without a run: got %v, want ErrNotAHistory", err)
 	}
 }
 
@@ -291,17 +291,17 @@ func TestRecorder_Concurrent(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := r.Close(); err != nil {
-		t.Errorf("closed again: %v", err)
+		t.Errorf("second Close: %v", err)
 	}
 	// The run event is written first. The other events may be in any order, and Load sorts them. A
 	// result never precedes its invocation, because the client records it later.
 	h, err := Load(&b, Limits{})
 	if err != nil || len(h.Ops) != clients*each {
-		t.Fatalf("%d operations, %v", len(h.Ops), err)
+		t.Fatalf("got %d operations, %v; want %d", len(h.Ops), err, clients*each)
 	}
 	for _, op := range h.Ops {
 		if op.Outcome != OutcomeOK || op.End <= op.Begin {
-			t.Fatalf("%+v", op)
+			t.Fatalf("got %+v, want ok with End after Begin", op)
 		}
 	}
 }
@@ -342,12 +342,12 @@ func TestRecorder_InvokeWaitsForWrite(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if n := asked.Load(); n != 0 {
-			t.Errorf("%d clients ask, and nothing is written", n)
+			t.Errorf("%d calls of Invoke returned before the write, want 0", n)
 		}
 		close(w.gate)
 		synctest.Wait()
 		if n := asked.Load(); n != clients {
-			t.Errorf("%d clients ask when all is written, want %d", n, clients)
+			t.Errorf("%d calls of Invoke returned after the write, want %d", n, clients)
 		}
 		if err := r.Close(); err != nil {
 			t.Error(err)
@@ -363,7 +363,7 @@ func TestRecorder_InvokeOnFullDisk(t *testing.T) {
 			r.Invoke(Call{Client: "c1", F: Lookup, Identity: "cart/1"})
 		}
 		if err := r.Close(); !errors.Is(err, errFull) {
-			t.Errorf("close: %v", err)
+			t.Errorf("Close = %v, want errFull", err)
 		}
 		r.Invoke(Call{Client: "c1", F: Lookup, Identity: "cart/1"})
 	})
@@ -417,12 +417,12 @@ func TestRecorder_BoundedWhileDiskHangs(t *testing.T) {
 		synctest.Wait()
 		// One full buffer is pending, and another is in the blocked write.
 		if got := recorded.Load() * textBytesMax; got > 2*bufferBytesMax {
-			t.Errorf("%d bytes are in memory, at most %d are wanted", got, 2*bufferBytesMax)
+			t.Errorf("%d bytes are buffered, want at most %d", got, 2*bufferBytesMax)
 		}
 		close(w.gate)
 		<-done
 		if err := r.Close(); err != nil || w.bytes.Load() < 1000*textBytesMax {
-			t.Errorf("%d bytes written, %v", w.bytes.Load(), err)
+			t.Errorf("wrote %d bytes, %v; want at least %d", w.bytes.Load(), err, 1000*textBytesMax)
 		}
 	})
 }
@@ -448,13 +448,13 @@ func TestRecorder_ReportsFullDisk(t *testing.T) {
 		select {
 		case <-r.Failed():
 		case <-time.After(time.Second):
-			t.Error("it did not say so by itself")
+			t.Error("timed out waiting for Failed")
 		}
 		if err := r.Err(); !errors.Is(err, errFull) {
-			t.Errorf("err: %v", err)
+			t.Errorf("Err = %v, want errFull", err)
 		}
 		if err := r.Close(); !errors.Is(err, errFull) {
-			t.Errorf("close: %v", err)
+			t.Errorf("Close = %v, want errFull", err)
 		}
 	})
 }
@@ -468,7 +468,7 @@ func TestRecorder_RejectsInvalidEvent(t *testing.T) {
 		r := NewRecorder(io.Discard, func() int64 { return 0 })
 		record(r)
 		if err := r.Close(); err == nil {
-			t.Errorf("%s: no error", name)
+			t.Errorf("%s: Close = nil, want an error", name)
 		}
 	}
 }
@@ -499,11 +499,11 @@ func TestRecorder_KillLeavesWholeLines(t *testing.T) {
 	_ = command.Wait()
 	h, err := Open(path)
 	if err != nil || len(h.Ops) < 5_000 || h.End != nil {
-		t.Fatalf("%d operations, %v", len(h.Ops), err)
+		t.Fatalf("got %d operations, %v; want at least 5000 and no end", len(h.Ops), err)
 	}
 	for i, op := range h.Ops {
 		if op.Op != uint64(i+1) || op.End == Never && i < len(h.Ops)-1 {
-			t.Fatalf("operation %d: %+v", i, op)
+			t.Fatalf("operation %d = %+v, want the next number and a result", i, op)
 		}
 	}
 }
@@ -540,19 +540,19 @@ func TestMerge_OrdersByTime(t *testing.T) {
 	}
 	events, _, err := decode(bytes.NewReader(b.Bytes()))
 	if err != nil || len(events) != len(everything())+4 {
-		t.Fatalf("%d events, %v", len(events), err)
+		t.Fatalf("got %d events, %v; want %d", len(events), err, len(everything())+4)
 	}
 	for i := 1; i < len(events); i++ {
 		if events[i].At < events[i-1].At {
-			t.Errorf("event %d is at %d, the one before at %d", i, events[i].At, events[i-1].At)
+			t.Errorf("event %d is at %d, want at least %d", i, events[i].At, events[i-1].At)
 		}
 	}
 	h, err := Load(&b, Limits{})
 	if err != nil || len(h.Ops) != 6 || h.Ops[1].Op != 6 || h.Ops[1].End != 7 || h.Watches[0].V.Stream != 2 || h.Faults[0].V.Fault != 2 || h.End.At != 24 {
-		t.Errorf("%+v, %v", h, err)
+		t.Errorf("got %+v, %v; want 6 operations, renumbered", h, err)
 	}
 	if err := Merge(io.Discard, Limits{}, strings.NewReader("")); !errors.Is(err, ErrEmpty) {
-		t.Errorf("of nothing: %v", err)
+		t.Errorf("Merge of empty input = %v, want ErrEmpty", err)
 	}
 }
 
@@ -569,7 +569,7 @@ func FuzzRead(f *testing.F) {
 		if err != nil {
 			var le *LineError
 			if !errors.As(err, &le) {
-				t.Fatalf("an error without a line: %v", err)
+				t.Fatalf("got %v, want a LineError", err)
 			}
 			return
 		}
@@ -583,10 +583,10 @@ func FuzzRead(f *testing.F) {
 		}
 		twice, _, err := decode(bytes.NewReader(again))
 		if err != nil || !reflect.DeepEqual(events, twice) {
-			t.Fatalf("written and read again: %v, %v", twice, err)
+			t.Fatalf("round trip = %v, %v; want %v", twice, err, events)
 		}
 		if h, err := Load(bytes.NewReader(b), Limits{}); err == nil && h.Torn != torn {
-			t.Errorf("torn is %t and %t", h.Torn, torn)
+			t.Errorf("Torn = %t, want %t", h.Torn, torn)
 		}
 	})
 }

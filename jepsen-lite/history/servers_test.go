@@ -21,6 +21,6 @@ func TestFinalServers(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := h.FinalServers(); !slices.Equal(got, []string{"s2", "s3"}) {
-		t.Errorf("got %v", got)
+		t.Errorf("FinalServers = %v, want [s2 s3]", got)
 	}
 }

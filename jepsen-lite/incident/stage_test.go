@@ -124,7 +124,7 @@ func TestRemote(t *testing.T) {
 		t.Errorf("load on the broken member: got %v, want %v", err, errUnreachable)
 	}
 	if db.Load(ctx, "m3", "job/1") == nil {
-		t.Error("load on an unknown member: got no error")
+		t.Error("load on an unknown member: got no error, want one")
 	}
 	write := func(epoch uint64) error { return db.Write(ctx, "m2", "job/1", epoch) }
 	err = errors.Join(db.Load(ctx, "m2", "job/1"), write(2), write(2), write(1))

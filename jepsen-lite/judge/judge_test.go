@@ -69,7 +69,7 @@ func TestDir_WritesResultsAndReport(t *testing.T) {
 	d := left(t, func(*checktest.World, map[string][]replay.Entry) {})
 	j, err := Dir(d, check.Options{})
 	if err != nil || !j.Results.Passed || result(t, j.Results, "log").Valid != check.True {
-		t.Fatalf("%+v, %v", j, err)
+		t.Fatalf("got %+v, %v; want a pass with a valid log", j, err)
 	}
 	b, err := os.ReadFile(d.Results())
 	if err != nil {
@@ -77,13 +77,13 @@ func TestDir_WritesResultsAndReport(t *testing.T) {
 	}
 	var r check.Results
 	if err := json.Unmarshal(b, &r); err != nil || !r.Passed || r.Valid != check.True || len(r.Checkers) != len(check.Names()) {
-		t.Errorf("%s: %v", b, err)
+		t.Errorf("results = %s, %v; want a pass of all checkers", b, err)
 	}
 	if page, err := os.ReadFile(d.Report()); err != nil || !strings.Contains(string(page), "All checks passed") {
-		t.Errorf("the page: %v", err)
+		t.Errorf("the report does not show a pass (error: %v)", err)
 	}
 	if _, err := os.Stat(d.Order(1)); err == nil {
-		t.Error("there is a search for an order although there is one")
+		t.Error("a valid run has a visualization, want none")
 	}
 }
 
@@ -108,18 +108,18 @@ func TestDir_VisualizesNonLinearizable(t *testing.T) {
 				return
 			}
 		}
-		t.Fatal("there is nothing to spoil")
+		t.Fatal("the history has no operation to corrupt")
 	})
 	j, err := Dir(d, check.Options{})
 	if err != nil || j.Results.Passed || result(t, j.Results, "linearizable").Valid != check.False {
-		t.Fatalf("%+v, %v", j.Results, err)
+		t.Fatalf("got %+v, %v; want a linearizability violation", j.Results, err)
 	}
 	search, err := os.ReadFile(d.Order(1))
 	if err != nil || len(search) < 1000 || !strings.Contains(string(search), "epoch") {
-		t.Errorf("the search has %d bytes, %v", len(search), err)
+		t.Errorf("the visualization has %d bytes, %v; want at least 1000", len(search), err)
 	}
 	if page, err := os.ReadFile(d.Report()); err != nil || !strings.Contains(string(page), `href="order-1.html"`) {
-		t.Errorf("the page does not lead there: %v", err)
+		t.Errorf("the report does not link to the visualization (error: %v)", err)
 	}
 }
 
@@ -195,20 +195,20 @@ func TestPath_ComparesServerLogs(t *testing.T) {
 
 func TestPath_RejectsInvalidRun(t *testing.T) {
 	if _, err := Path(t.TempDir(), check.Options{}); err == nil {
-		t.Error("an empty folder was judged")
+		t.Error("Path of an empty directory succeeded, want an error")
 	}
 	d := left(t, func(*checktest.World, map[string][]replay.Entry) {})
 	if err := os.WriteFile(d.Log("s1"), []byte("no log\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Path(d.Path(), check.Options{}); err == nil || !strings.Contains(err.Error(), "log.jsonl") {
-		t.Errorf("a damaged log: %v", err)
+		t.Errorf("corrupt log: got %v, want an error that names log.jsonl", err)
 	}
 	if err := os.WriteFile(d.History(), []byte("no history\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Path(d.Path(), check.Options{}); err == nil || !strings.Contains(err.Error(), "line 1") {
-		t.Errorf("a damaged history: %v", err)
+		t.Errorf("corrupt history: got %v, want an error that names line 1", err)
 	}
 }
 
@@ -230,7 +230,7 @@ func TestPath_DiskLacksAppliedEntries(t *testing.T) {
 			t.Fatal(err)
 		}
 		if x := result(t, j.Results, "log"); x.Valid != check.False || !strings.Contains(x.Why, "s3 had applied index") {
-			t.Errorf("%s: %s: %s", tt.name, x.Valid, x.Why)
+			t.Errorf("%s: log = %s (%s), want a violation by s3", tt.name, x.Valid, x.Why)
 		}
 	}
 }

@@ -112,7 +112,7 @@ func (s *site) standstill() string {
 	}
 	_ = syscall.Kill(s.disk.PID(), syscall.SIGQUIT)
 	<-s.server.Done()
-	return fmt.Sprintf("the server's threads are\n%sand it says\n%s", kernel.String(), s.log.String())
+	return fmt.Sprintf("the server's threads are\n%sand its log is\n%s", kernel.String(), s.log.String())
 }
 
 // placing places carts with unique keys until ctx is done.
@@ -159,7 +159,7 @@ func (s *site) faults() []string {
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return append(out, fmt.Sprintf("%v; %s", err, s.standstill()))
 		} else if err != nil {
-			return append(out, fmt.Sprintf("%v; the server says\n%s", err, s.log.String()))
+			return append(out, fmt.Sprintf("%v; the server's log:\n%s", err, s.log.String()))
 		}
 		for i, r := range results {
 			if r.Err != nil || r.Placement.Epoch != s.placed[chunk[i]] {
@@ -187,7 +187,7 @@ func (s *site) powerLosses(loss func(seed uint64) PowerLoss) []string {
 		// Kill at a random time, but only after some placements were acknowledged.
 		for begin := time.Now(); s.acknowledged() < before+20; time.Sleep(time.Millisecond) {
 			if time.Since(begin) > time.Minute {
-				s.t.Fatalf("round %d: nothing is placed; %s", round, s.standstill())
+				s.t.Fatalf("round %d: timed out waiting for placements; %s", round, s.standstill())
 			}
 		}
 		time.Sleep(time.Duration(random.IntN(100)) * time.Millisecond)
@@ -239,7 +239,7 @@ func TestBerth_SurvivesPowerLoss(t *testing.T) {
 			s := newSite(t, binary)
 			must(t, s.disk.SetFaults(tt.faults))
 			if faults := s.powerLosses(tt.loss); faults != nil {
-				t.Errorf("%d faults, such as %s", len(faults), faults[0])
+				t.Errorf("got %d failures, such as %s; want none", len(faults), faults[0])
 			}
 		})
 	}
@@ -261,7 +261,7 @@ func TestBerth_LosesDataWithoutSync(t *testing.T) {
 			must(t, s.disk.SetFaults(tt.faults))
 			faults := s.powerLosses(tt.loss)
 			if faults == nil {
-				t.Fatal("no fault was found")
+				t.Fatal("no placement was lost, want a loss")
 			}
 			t.Logf("%d faults, such as %s", len(faults), faults[0])
 		})

@@ -87,25 +87,25 @@ func TestDisk_PowerLossKeepsSyncedData(t *testing.T) {
 	for round := range 3 {
 		must(t, d.PowerLoss(PowerLoss{}))
 		if b, err := os.ReadFile(in("dir/kept")); round == 0 && string(b) != "one" || err != nil {
-			t.Errorf("round %d: %q, %v", round, b, err)
+			t.Errorf("round %d: synced file = %q, %v; want it kept", round, b, err)
 		}
 		if _, err := os.Stat(in("dir/lost")); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("round %d: what was not synced: %v", round, err)
+			t.Errorf("round %d: Stat of the unsynced file = %v, want ErrNotExist", round, err)
 		}
 		save(t, in("dir/kept"), fmt.Sprint("round ", round), true)
 		if b, err := os.ReadFile(in("dir/kept")); string(b) != fmt.Sprint("round ", round) || err != nil {
-			t.Errorf("round %d: %q, %v", round, b, err)
+			t.Errorf("round %d: synced file = %q, %v; want this round's text", round, b, err)
 		}
 		save(t, in("dir/lost"), "again", false)
 		save(t, in("new"), "x", false)
 		must(t, os.Rename(in("new"), in("renamed")))
 		if list, err := os.ReadDir(d.Dir()); err != nil || len(list) != 2 || list[0].Name() != "dir" || list[1].Name() != "renamed" {
-			t.Errorf("round %d: %v, %v", round, list, err)
+			t.Errorf("round %d: ReadDir = %v, %v; want dir and renamed", round, list, err)
 		}
 	}
 	s, err := d.Stats()
 	if err != nil || s.PowerLosses != 3 || s.Syncs < 4 || s.LostSectors == 0 || s.LostChanges == 0 {
-		t.Errorf("stats %+v, %v", s, err)
+		t.Errorf("Stats = %+v, %v; want 3 power losses, syncs, and lost data", s, err)
 	}
 }
 
@@ -140,7 +140,7 @@ func TestDisk_InjectsFaults(t *testing.T) {
 	begin := time.Now()
 	must(t, f.Sync())
 	if took := time.Since(begin); took < 200*time.Millisecond {
-		t.Errorf("a sync that takes 200 ms took %v", took)
+		t.Errorf("a slow sync took %v, want at least 200ms", took)
 	}
 	must(t, f.Close())
 }
@@ -151,7 +151,7 @@ func TestDisk_PowerLossRejectsOpenFiles(t *testing.T) {
 	f, err := os.Create(filepath.Join(d.Dir(), "f"))
 	must(t, err)
 	if err := d.PowerLoss(PowerLoss{}); err == nil || !strings.Contains(err.Error(), "1 files are open") {
-		t.Errorf("power loss: %v", err)
+		t.Errorf("PowerLoss = %v, want an error about the open file", err)
 	}
 	must(t, f.Close())
 	must(t, d.PowerLoss(PowerLoss{}))
@@ -166,13 +166,13 @@ func gone(t *testing.T, pid int) {
 			break
 		}
 		if time.Since(begin) > 20*time.Second {
-			t.Fatalf("process %d goes on", pid)
+			t.Fatalf("timed out waiting for process %d to exit", pid)
 		}
 	}
 	mounts, err := os.ReadFile("/proc/self/mountinfo")
 	must(t, err)
 	if bytes.Contains(mounts, []byte("lossyfs")) {
-		t.Errorf("it is mounted:\n%s", mounts)
+		t.Errorf("the file system is still mounted:\n%s", mounts)
 	}
 }
 
@@ -186,15 +186,15 @@ func TestDisk_CleansUpIfServerKilled(t *testing.T) {
 		t.Errorf("close: %v", err)
 	}
 	if _, err := f.WriteString("x"); err == nil {
-		t.Error("a write went well when the file system was gone")
+		t.Error("a write without a file system succeeded, want an error")
 	}
 	_ = f.Close()
 	gone(t, d.PID())
 	if _, err := os.Stat(d.Dir()); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("its directory: %v", err)
+		t.Errorf("Stat of the mount point = %v, want ErrNotExist", err)
 	}
 	if err := d.PowerLoss(PowerLoss{}); err == nil {
-		t.Error("a power loss of what is gone went well")
+		t.Error("PowerLoss without a file system succeeded, want an error")
 	}
 }
 
@@ -220,13 +220,13 @@ func TestStart_ExplainsUnavailable(t *testing.T) {
 	// Drop CAP_SYS_ADMIN, which ordinary users lack.
 	_, err := Start(append([]string{"setpriv", "--bounding-set", "-sys_admin", "--inh-caps", "-sys_admin"}, server()...))
 	if !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "permitted") {
-		t.Errorf("without rights: %v", err)
+		t.Errorf("without privileges: got %v, want ErrUnavailable", err)
 	}
 	_, err = Start([]string{"unshare", "--mount", "sh", "-c", "mount -t tmpfs none /dev && exec \"$@\"", "sh", "env", role + "=server", os.Args[0]})
 	if !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "/dev/fuse") {
-		t.Errorf("without FUSE: %v", err)
+		t.Errorf("without FUSE: got %v, want ErrUnavailable", err)
 	}
 	if _, err := Start([]string{"/nowhere"}); err == nil || errors.Is(err, ErrUnavailable) {
-		t.Errorf("without a program: %v", err)
+		t.Errorf("without a binary: got %v, want an error other than ErrUnavailable", err)
 	}
 }

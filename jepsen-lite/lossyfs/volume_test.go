@@ -58,7 +58,7 @@ func (d *disk) want(when string, want ...string) {
 func (d *disk) lose(l PowerLoss) {
 	d.t.Helper()
 	if open := d.losePower(l); open != 0 {
-		d.t.Fatalf("%d files are open", open)
+		d.t.Fatalf("%d files are open, want 0", open)
 	}
 }
 
@@ -71,7 +71,7 @@ func TestVolume_PowerCutDuringSync(t *testing.T) {
 		d.ok(d.write(a, []byte("never synced"), 0))
 		time.AfterFunc(10*time.Millisecond, d.cutPower)
 		if e := d.sync(a); e != syscall.EIO {
-			t.Errorf("the sync during which the power went off: %v", e)
+			t.Errorf("sync during the power cut = %v, want EIO", e)
 		}
 		d.lose(PowerLoss{})
 		d.want("after", "a=")
@@ -91,7 +91,7 @@ func TestVolume_PowerLossKeepsSyncedData(t *testing.T) {
 	d.lose(PowerLoss{})
 	d.want("after", "a=synced")
 	if s := d.currentStats(); s.PowerLosses != 1 || s.LostSectors != 1 || s.LostChanges != 1 || s.Bytes != 6 {
-		t.Errorf("counted %+v", s)
+		t.Errorf("stats = %+v, want 1 power loss, 1 lost sector, 1 lost change and 6 bytes", s)
 	}
 	d.ok(d.resize(d.at("a"), 2))
 	d.lose(PowerLoss{})
@@ -162,25 +162,25 @@ func TestVolume_PowerLossKeepsRandomSectors(t *testing.T) {
 	for seed := range uint64(20) {
 		got := torn(t, PowerLoss{KeepPercent: 50, Seed: seed})
 		if !bytes.Equal(got, torn(t, PowerLoss{KeepPercent: 50, Seed: seed})) {
-			t.Errorf("seed %d leaves this and that", seed)
+			t.Errorf("seed %d gave two results, want one", seed)
 		}
 		if !bytes.Equal(got, torn(t, PowerLoss{KeepPercent: 50, Seed: seed + 1})) {
 			different++
 		}
 		for s := 0; s < len(got)/sectorSize; s++ {
 			if part := got[s*sectorSize : (s+1)*sectorSize]; !bytes.Equal(part, bytes.Repeat(part[:1], sectorSize)) || part[0] != 1 && s < 16 || part[0] == 0 && s < 32 {
-				t.Fatalf("seed %d: sector %d is %d", seed, s, part[0])
+				t.Fatalf("seed %d: sector %d starts with %d, want a whole old or new sector", seed, s, part[0])
 			}
 		}
 	}
 	if different < 15 {
-		t.Errorf("of 20 pairs of seeds %d leave different things", different)
+		t.Errorf("%d of 20 pairs of seeds differ, want at least 15", different)
 	}
 	if got := torn(t, PowerLoss{KeepPercent: 100}); len(got) != 64*sectorSize || got[63*sectorSize] != 2 {
-		t.Error("all is to be kept, and is not")
+		t.Error("KeepPercent 100 lost data, want all kept")
 	}
 	if got := torn(t, PowerLoss{}); len(got) != 32*sectorSize || got[31*sectorSize] != 1 {
-		t.Error("nothing is to be kept, and something is")
+		t.Error("KeepPercent 0 did not leave exactly the synced data")
 	}
 }
 
@@ -197,12 +197,12 @@ func TestVolume_PowerLossKeepsPrefix(t *testing.T) {
 	}
 	for _, want := range []string{"[]", "[a=]", "[b=]", "[b= c=]"} {
 		if !seen[want] {
-			t.Errorf("never left: %s", want)
+			t.Errorf("no seed left %s", want)
 		}
 		delete(seen, want)
 	}
 	if len(seen) > 0 {
-		t.Errorf("left: %v", seen)
+		t.Errorf("unexpected states: %v", seen)
 	}
 }
 
@@ -214,7 +214,7 @@ func TestVolume_FailedSyncLosesData(t *testing.T) {
 	d.ok(d.write(f, []byte("x"), 0))
 	d.setFaults(Faults{Sync: syscall.EIO})
 	if e := d.sync(f); e != syscall.EIO {
-		t.Errorf("sync: %v", e)
+		t.Errorf("sync = %v, want EIO", e)
 	}
 	d.setFaults(Faults{})
 	d.ok(d.sync(f))
@@ -227,21 +227,21 @@ func TestVolume_FaultsByFileName(t *testing.T) {
 	d := newDisk(t, Faults{Read: syscall.EIO, Write: syscall.ENOSPC, Sync: syscall.EIO, Files: "*.db"})
 	f, g := d.make(d.root, "log.db", syscall.S_IFREG), d.make(d.root, "LOCK", syscall.S_IFREG)
 	if e := d.write(f, []byte("x"), 0); e != syscall.ENOSPC {
-		t.Errorf("write: %v", e)
+		t.Errorf("write = %v, want ENOSPC", e)
 	}
 	if _, e := d.read(f, make([]byte, 1), 0); e != syscall.EIO {
-		t.Errorf("read: %v", e)
+		t.Errorf("read = %v, want EIO", e)
 	}
 	if e := d.sync(f); e != syscall.EIO {
-		t.Errorf("sync: %v", e)
+		t.Errorf("sync = %v, want EIO", e)
 	}
 	d.ok(d.write(g, []byte("x"), 0))
 	if _, e := d.read(g, make([]byte, 1), 0); e != 0 {
-		t.Errorf("read: %v", e)
+		t.Errorf("read of another file = %v, want success", e)
 	}
 	d.ok(d.sync(g))
 	if s := d.currentStats(); s.Errors != 3 || s.Reads != 2 || s.Writes != 2 || s.Syncs != 2 {
-		t.Errorf("counted %+v", s)
+		t.Errorf("stats = %+v, want 3 errors, and 2 reads, writes and syncs", s)
 	}
 }
 
@@ -256,7 +256,7 @@ func TestVolume_Capacity(t *testing.T) {
 		"another": d.write(d.make(d.root, "g", syscall.S_IFREG), []byte{1}, 0),
 	} {
 		if e != syscall.ENOSPC {
-			t.Errorf("%s: %v", what, e)
+			t.Errorf("%s = %v, want ENOSPC", what, e)
 		}
 	}
 	d.ok(d.remove(d.root, "f"))
@@ -268,7 +268,7 @@ func TestVolume_PowerLossRejectsOpenFiles(t *testing.T) {
 	d.make(d.root, "f", syscall.S_IFREG)
 	d.addOpenFiles(1)
 	if open := d.losePower(PowerLoss{}); open != 1 {
-		t.Errorf("%d open", open)
+		t.Errorf("losePower = %d open files, want 1", open)
 	}
 	d.want("meanwhile", "f=")
 	d.addOpenFiles(-1)
@@ -287,6 +287,6 @@ func TestFile_ExtendAfterTruncate(t *testing.T) {
 	f.sync()
 	f.losePower(0, nil)
 	if !bytes.Equal(f.live, make([]byte, 2*sectorSize)) {
-		t.Errorf("it has %v …", f.live[:4])
+		t.Errorf("the file starts with %v, want zeros", f.live[:4])
 	}
 }

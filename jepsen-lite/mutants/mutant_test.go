@@ -25,7 +25,7 @@ func TestAll_PatchesApply(t *testing.T) {
 			t.Errorf("%s: %v", m.Name, err)
 		}
 		if len(m.patches)+len(m.raft) == 0 || len(m.Checkers) == 0 || (m.Package == "") != (m.Test == "") || m.About == "" || names[m.Name] {
-			t.Errorf("%s says too little, or something that another one says", m.Name)
+			t.Errorf("%s lacks a required field, or its name is not unique", m.Name)
 		}
 		names[m.Name] = true
 	}

@@ -168,7 +168,7 @@ func begin(t *testing.T, w *paperWorld, s Step) *Begun {
 	}
 	if b.Do != nil {
 		if w.noted() > 0 {
-			t.Errorf("%v was done before it was written down: %v", s, w.log)
+			t.Errorf("%v: Begin already did %v, want nothing before Do", s, w.log)
 		}
 		if err := b.Do(t.Context()); err != nil {
 			t.Fatalf("%v: %v", s, err)
@@ -195,7 +195,7 @@ func TestBegin_EndUndoesEveryKind(t *testing.T) {
 					t.Error(err)
 				}
 				if len(w.state) > 0 || len(w.links()) > 0 {
-					t.Errorf("%s %s left %v %v", k, target, w.state, w.links())
+					t.Errorf("%s %s left %v %v, want nothing", k, target, w.state, w.links())
 				}
 			})
 		}
@@ -244,7 +244,7 @@ func TestBegin_HalveKeepsMajority(t *testing.T) {
 		for link := range cut {
 			from, to, _ := strings.Cut(link, ">")
 			if slices.Contains(b.Targets, from) == slices.Contains(b.Targets, to) || !cut[to+">"+from] {
-				t.Fatalf("draw %d: %s is cut", draw, link)
+				t.Fatalf("draw %d: %s is cut, want both directions cut between the halves only", draw, link)
 			}
 		}
 	}
@@ -258,7 +258,7 @@ func TestBegin_BridgeReachesAll(t *testing.T) {
 	}
 	for link := range w.links() {
 		if strings.Contains(link, b.Targets[0]) {
-			t.Errorf("the bridge %v does not see all: %s", b.Targets, link)
+			t.Errorf("the bridge %v has the cut link %s, want none", b.Targets, link)
 		}
 	}
 }
@@ -271,7 +271,7 @@ func TestBegin_DriftStaysWithinBound(t *testing.T) {
 		}
 		fast, clockErr := float64(slices.Max(w.rates)), float64(slices.Min(w.rates))
 		if ratio := (1e6 + fast) / (1e6 + clockErr); ratio > 1.25 || len(w.rates) != 9 {
-			t.Fatalf("draw %d: the fastest of %d clocks goes %.3f times as fast as the slowest", draw, len(w.rates), ratio)
+			t.Fatalf("draw %d: %d clocks with a rate ratio of %.3f, want 9 and at most 1.25", draw, len(w.rates), ratio)
 		}
 	}
 }
@@ -292,12 +292,12 @@ func TestBegin_BlocksIdentityInUse(t *testing.T) {
 	for draw := range uint64(20) {
 		b := begin(t, newPaperWorld(), Step{Fault: Fault{Kind: BlockIdentity}, Draw: draw})
 		if len(b.Targets) != 1 {
-			t.Fatalf("done to %v", b.Targets)
+			t.Fatalf("targets = %v, want one", b.Targets)
 		}
 		seen[b.Targets[0]] = true
 	}
 	if len(seen) != 2 || !seen["room/1"] || !seen["room/2"] {
-		t.Errorf("done to %v", seen)
+		t.Errorf("targets = %v, want room/1 and room/2", seen)
 	}
 }
 
@@ -305,7 +305,7 @@ func TestBegin_PicksServerWithoutLeader(t *testing.T) {
 	w := newPaperWorld()
 	w.leader = ""
 	if b := begin(t, w, Step{Fault: Fault{Kind: Kill, Target: Leader}}); len(b.Targets) != 1 {
-		t.Errorf("done to %v", b.Targets)
+		t.Errorf("targets = %v, want one", b.Targets)
 	}
 }
 
@@ -323,12 +323,12 @@ func TestBegin_DiskFaultVariants(t *testing.T) {
 	}
 	for _, f := range []DiskFault{{Full: true}, {Full: true, Copies: true}, {BadSyncs: true}, {BadWrites: true}} {
 		if seen[f] < 8 {
-			t.Errorf("%+v %d times of 40", f, seen[f])
+			t.Errorf("%+v occurred in %d of 40 draws, want at least 8", f, seen[f])
 		}
 		delete(seen, f)
 	}
 	if len(seen) > 0 {
-		t.Errorf("there were %+v", seen)
+		t.Errorf("unexpected faults: %+v", seen)
 	}
 }
 
@@ -352,7 +352,7 @@ func TestBegin_BadReadVariants(t *testing.T) {
 		w, noted := &diskWorld{paperWorld: newPaperWorld()}, newPaperWorld()
 		b := begin(t, noted, Step{Fault: Fault{Kind: BadReads, Target: Follower}, Draw: draw})
 		if _, err := Begin(t.Context(), w, Step{Fault: Fault{Kind: BadReads, Target: Follower}, Draw: draw}); err != nil || !w.fault.BadReads {
-			t.Fatalf("draw %d: %+v, %v", draw, w.fault, err)
+			t.Fatalf("draw %d: got %+v, %v; want BadReads", draw, w.fault, err)
 		}
 		seen[w.fault.Files] = true
 		name := b.Targets[0]
@@ -361,11 +361,11 @@ func TestBegin_BadReadVariants(t *testing.T) {
 			began++
 		case "disk of " + name + " bad":
 		default:
-			t.Fatalf("draw %d: %s", draw, got)
+			t.Fatalf("draw %d: unexpected actions: %s", draw, got)
 		}
 	}
 	if len(seen) != len(readFiles) || began < draws/2 || began == draws {
-		t.Errorf("reads of %v failed; %d of %d began on such a disk", seen, began, draws)
+		t.Errorf("reads of %v failed, and %d of %d draws restarted; want all files, and most draws", seen, began, draws)
 	}
 }
 
@@ -389,7 +389,7 @@ func TestReadFiles_MatchDataDir(t *testing.T) {
 	})
 	slices.Sort(files)
 	if want := slices.Sorted(slices.Values(readFiles)); !slices.Equal(files, want) {
-		t.Errorf("a server has %q, and reads fail of %q", files, want)
+		t.Errorf("the data directory has %q, want %q", files, want)
 	}
 }
 
@@ -401,6 +401,6 @@ func TestBegin_Overload(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := b.Do(t.Context()); err != nil || b.Undone || b.Detail != "flooded for 1s" {
-		t.Errorf("got %+v, %v", b, err)
+		t.Errorf("got %+v, %v; want the flood's summary", b, err)
 	}
 }

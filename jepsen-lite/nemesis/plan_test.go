@@ -15,10 +15,10 @@ var testMenu = []Fault{
 func TestPlan_Deterministic(t *testing.T) {
 	a, b := Plan(testMenu, true, 7, time.Minute), Plan(testMenu, true, 7, time.Minute)
 	if !slices.Equal(a, b) {
-		t.Error("one seed gave two plans")
+		t.Error("one seed gave two plans, want one")
 	}
 	if c := Plan(testMenu, true, 8, time.Minute); slices.Equal(a, c) {
-		t.Error("two seeds gave one plan")
+		t.Error("two seeds gave one plan, want two")
 	}
 }
 
@@ -44,7 +44,7 @@ func TestPlan_RespectsDurationAndLanes(t *testing.T) {
 					}
 				}
 				if under > most {
-					t.Fatalf("seed %d: %d steps are in progress at %v, at most %d may be", seed, under, s.At, most)
+					t.Fatalf("seed %d: %d steps are in progress at %v, want at most %d", seed, under, s.At, most)
 				}
 			}
 		}
@@ -71,13 +71,13 @@ func TestCertain_EverySeedHasStep(t *testing.T) {
 		}
 	}
 	if fewer == 0 {
-		t.Error("half of it would do")
+		t.Error("every seed has a step in half the duration, want a tight bound")
 	}
 }
 
 func TestPlan_EmptyMenu(t *testing.T) {
 	if got := Plan(nil, true, 1, time.Hour); len(got) != 0 {
-		t.Errorf("got %v", got)
+		t.Errorf("Plan = %v, want no steps", got)
 	}
 }
 
@@ -88,12 +88,12 @@ func TestPlan_ShortRunUsesBothHalves(t *testing.T) {
 		half := len(testMenu) / 2
 		has := func(menu []Fault) bool { return len(LeftOut(menu, steps)) < len(menu) }
 		if !has(testMenu[:half]) || !has(testMenu[half:]) {
-			t.Errorf("seed %d: %v", seed, steps)
+			t.Errorf("seed %d: steps = %v, want both halves of the menu", seed, steps)
 		}
 		if out := LeftOut(testMenu, steps); slices.ContainsFunc(out, func(f Fault) bool {
 			return slices.ContainsFunc(steps, func(s Step) bool { return s.Fault == f })
 		}) {
-			t.Errorf("seed %d: %v are left out of %v", seed, out, steps)
+			t.Errorf("seed %d: LeftOut = %v, want the faults that are not in %v", seed, out, steps)
 		}
 	}
 }

@@ -40,22 +40,22 @@ func TestBuild_CancelCleansUp(t *testing.T) {
 			must(t, err)
 		}
 		if time.Since(begin) > 30*time.Second {
-			t.Fatal("nothing is compiled")
+			t.Fatal("timed out waiting for a compiler to start")
 		}
 	}
 	begin := time.Now()
 	cancel()
 	if err := <-ended; err == nil || time.Since(begin) > cancelTimeout/2 {
-		t.Errorf("it ended after %v: %v", time.Since(begin), err)
+		t.Errorf("Build returned after %v with %v, want a prompt error", time.Since(begin), err)
 	}
 	if left, err := os.ReadDir(out); err != nil || len(left) > 0 {
-		t.Errorf("it left %v (%v)", left, err)
+		t.Errorf("leftover files = %v, %v; want none", left, err)
 	}
 	for runs := true; runs; time.Sleep(time.Millisecond) {
 		line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // empty after the process has exited
 		runs = len(line) > 0
 		if runs && time.Since(begin) > cancelTimeout/2 {
-			t.Fatalf("the compiler runs: %s", line)
+			t.Fatalf("a compiler is still running: %s", line)
 		}
 	}
 }
@@ -75,10 +75,10 @@ func TestFiles_LeaveSourceUnchanged(t *testing.T) {
 	c := exec.Command("go", "run", "-overlay", path, ".")
 	c.Dir = dir
 	if out, err := c.CombinedOutput(); string(out) != "two3" || err != nil {
-		t.Errorf("%s, %v", out, err)
+		t.Errorf("output = %q, %v; want two3", out, err)
 	}
 	if b, err := os.ReadFile(main); string(b) != source || err != nil {
-		t.Errorf("the source is %s, %v", b, err)
+		t.Errorf("source = %q, %v; want it unchanged", b, err)
 	}
 }
 
@@ -89,14 +89,14 @@ func TestFiles_RejectInvalidPatch(t *testing.T) {
 		var f Files
 		var e *PatternError
 		if err := f.Patch(path, pattern, "x"); !errors.As(err, &e) || e.Found != found || e.File != path {
-			t.Errorf("%s: %v", pattern, err)
+			t.Errorf("Patch(%s) = %v, want a PatternError with %d matches", pattern, err, found)
 		}
 	}
 	var f Files
 	if err := f.Patch(path+"x", "a", "b"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("no such file: %v", err)
+		t.Errorf("Patch of a missing file = %v, want ErrNotExist", err)
 	}
 	if err := f.Add(path, "x"); !errors.Is(err, fs.ErrExist) {
-		t.Errorf("a file that is there: %v", err)
+		t.Errorf("Add of an existing file = %v, want ErrExist", err)
 	}
 }

@@ -40,10 +40,10 @@ func TestCombinedOutput_DiesWithParent(t *testing.T) {
 	line, err := bufio.NewReader(f).ReadString('\n')
 	pid, bad := strconv.Atoi(strings.TrimSpace(line))
 	if err != nil || bad != nil {
-		t.Fatalf("%q: %v, %v", line, err, bad)
+		t.Fatalf("read %q: %v, %v; want a process ID", line, err, bad)
 	}
 	if state(t, pid) == "gone" {
-		t.Fatal("the command does not run")
+		t.Fatal("the command has exited, want it running")
 	}
 	if err := parent.Process.Kill(); err != nil {
 		t.Fatal(err)
@@ -55,6 +55,6 @@ func TestCombinedOutput_DiesWithParent(t *testing.T) {
 func TestCombinedOutput_ReturnsOutput(t *testing.T) {
 	out, err := CombinedOutput(exec.Command("/bin/sh", "-c", "echo out; echo err >&2; exit 3"))
 	if err == nil || err.Error() != "exit status 3" || string(out) != "out\nerr\n" {
-		t.Errorf("%q, %v", out, err)
+		t.Errorf("CombinedOutput = %q, %v; want both lines and exit status 3", out, err)
 	}
 }

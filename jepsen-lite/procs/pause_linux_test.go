@@ -27,7 +27,7 @@ func TestProcess_PauseWaitsUntilStopped(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := state(t, p.PID()); got != "T" {
-			t.Fatalf("Pause %d has returned, and the process is %s", n, got)
+			t.Fatalf("state after Pause %d = %s, want T", n, got)
 		}
 		if err := p.Resume(); err != nil {
 			t.Fatal(err)

@@ -57,14 +57,14 @@ func TestProcess_Restart(t *testing.T) {
 		t.Errorf("Start twice: %v, want ErrRuns", err)
 	}
 	if err := p.Kill(); err != nil || p.Runs() || p.ExitStatus() != "signal: killed" {
-		t.Errorf("Kill: %v, and it runs: %t (%s)", err, p.Runs(), p.ExitStatus())
+		t.Errorf("Kill = %v, running %t (%s); want it killed", err, p.Runs(), p.ExitStatus())
 	}
 	start(t, p)
 	if err := p.Stop(5 * time.Second); err != nil || p.Runs() {
-		t.Errorf("Stop: %v, and it runs: %t", err, p.Runs())
+		t.Errorf("Stop = %v, running %t; want it stopped", err, p.Runs())
 	}
 	if err := p.Stop(time.Second); err != nil {
-		t.Errorf("Stop of one that has ended: %v", err)
+		t.Errorf("Stop after the exit: %v", err)
 	}
 }
 
@@ -72,15 +72,15 @@ func TestProcess_PauseAndResume(t *testing.T) {
 	p := process(t, "exec sleep 60")
 	start(t, p)
 	if err := p.Pause(); err != nil || !p.Stopped() || !p.Runs() {
-		t.Errorf("Pause: %v, stopped: %t, runs: %t", err, p.Stopped(), p.Runs())
+		t.Errorf("Pause = %v, paused %t, running %t; want nil, true, true", err, p.Stopped(), p.Runs())
 	}
 	await(t, p.PID(), "T")
 	if err := p.Resume(); err != nil || p.Stopped() {
-		t.Errorf("Resume: %v, stopped: %t", err, p.Stopped())
+		t.Errorf("Resume = %v, paused %t; want nil, false", err, p.Stopped())
 	}
 	await(t, p.PID(), "S")
 	if err := errors.Join(p.Pause(), p.Kill()); err != nil || p.Stopped() {
-		t.Errorf("Kill of a stopped one: %v, stopped: %t", err, p.Stopped())
+		t.Errorf("Kill while paused = %v, paused %t; want nil, false", err, p.Stopped())
 	}
 }
 
@@ -90,21 +90,21 @@ func TestProcess_StopKillsAfterTimeout(t *testing.T) {
 	for deadline := time.Now().Add(5 * time.Second); p.Tail(100) != "deaf" && time.Now().Before(deadline); {
 	}
 	if err := p.Stop(100 * time.Millisecond); err == nil || !strings.Contains(err.Error(), "was killed") || p.Runs() {
-		t.Errorf("Stop: %v, and it runs: %t", err, p.Runs())
+		t.Errorf("Stop = %v, running %t; want an error and the process killed", err, p.Runs())
 	}
 }
 
 func TestProcess_Crashes(t *testing.T) {
 	p := process(t, "")
 	if found, err := p.Crashes(); err != nil || len(found) != 0 {
-		t.Errorf("without a log: %v, %v", found, err)
+		t.Errorf("Crashes without a log = %v, %v; want none", found, err)
 	}
 	text := "all is well\n  panic: in the middle of a line is none\npanic: boom\n\ngoroutine 1\nWARNING: DATA RACE\n"
 	if err := os.WriteFile(p.Log, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if found, err := p.Crashes(); err != nil || len(found) != 2 || found[0] != "panic: boom" {
-		t.Errorf("found %q (%v)", found, err)
+		t.Errorf("Crashes = %q, %v; want two, starting with the panic", found, err)
 	}
 }
 
@@ -119,10 +119,10 @@ func TestMachine_CloseKillsProcesses(t *testing.T) {
 	select {
 	case <-p.Done():
 	case <-time.After(5 * time.Second):
-		t.Error("a stopped process outlives its site")
+		t.Error("a paused process outlived its site")
 		_ = p.Kill()
 	}
 	if err := p.Start(); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("Start on a site that is closed: %v", err)
+		t.Errorf("Start on a closed site = %v, want net.ErrClosed", err)
 	}
 }

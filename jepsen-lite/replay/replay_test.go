@@ -75,7 +75,7 @@ func TestReplay_MatchesRealServers(t *testing.T) {
 		var logs [][]replay.Entry
 		for _, s := range c.Servers {
 			if _, err := replay.FromDataDir(s.Dir); err == nil {
-				t.Errorf("the log of %s was read while it runs", s.Name)
+				t.Errorf("FromDataDir of the running %s succeeded, want an error", s.Name)
 			}
 			s.Stop()
 			log, err := replay.FromDataDir(s.Dir)
@@ -172,7 +172,7 @@ func TestReplay_CrashLoopMatchesWatch(t *testing.T) {
 			emit(&want, e)
 		}
 		if !slices.Equal(told, want) {
-			t.Errorf("told is\n%s\nand the log has\n%s", strings.Join(told, "\n"), strings.Join(want, "\n"))
+			t.Errorf("the watch sent\n%s\nwant\n%s", strings.Join(told, "\n"), strings.Join(want, "\n"))
 		}
 		for _, kind := range []string{"cart", "room"} {
 			n := 0
@@ -182,7 +182,7 @@ func TestReplay_CrashLoopMatchesWatch(t *testing.T) {
 				}
 			}
 			if n < 2 {
-				t.Errorf("of %s/1 %d retries are held back, want the third crash in a row and some behind it:\n%s", kind, n, strings.Join(told, "\n"))
+				t.Errorf("%s/1 had %d throttled retries, want one at the third crash in a row and some after it:\n%s", kind, n, strings.Join(told, "\n"))
 			}
 		}
 	})
@@ -221,7 +221,7 @@ func TestReplay_FromIntermediateState(t *testing.T) {
 		}
 	}
 	if _, err := replay.Replay(w.Log[5:], nil, 1<<40); !errors.Is(err, replay.ErrBadLog) {
-		t.Errorf("without the state before: %v", err)
+		t.Errorf("Replay without the initial state = %v, want ErrBadLog", err)
 	}
 }
 
@@ -238,7 +238,7 @@ func TestReplay_SkipsUncommittedEntries(t *testing.T) {
 	w := checktest.Make(checktest.Config{Seed: 3})
 	got, err := replay.Replay(append(slices.Clone(w.Log), replay.Entry{Index: uint64(len(w.Log) + 1), Term: 9, Command: []byte("no command")}), nil, uint64(len(w.Log)))
 	if err != nil || got.Last != uint64(len(w.Log)) {
-		t.Errorf("up to %d, %v", got.Last, err)
+		t.Errorf("Last = %d, %v; want %d", got.Last, err, len(w.Log))
 	}
 }
 
@@ -248,13 +248,13 @@ func TestAgree_ReportsDifferingIndex(t *testing.T) {
 	other[50].Command = slices.Clone(other[50].Command)
 	other[50].Command[0] ^= 1
 	if err := replay.Agree(w.Log, other[10:], 1<<40); !errors.Is(err, replay.ErrDisagree) || !strings.Contains(err.Error(), "index 51") {
-		t.Errorf("agree: %v", err)
+		t.Errorf("Agree = %v, want ErrDisagree at index 51", err)
 	}
 	if err := replay.Agree(w.Log, other[10:], 50); err != nil {
-		t.Errorf("before it: %v", err)
+		t.Errorf("Agree before the difference: %v", err)
 	}
 	if err := replay.Agree(w.Log, nil, 50); err != nil {
-		t.Errorf("with nothing: %v", err)
+		t.Errorf("Agree with an empty log: %v", err)
 	}
 }
 
@@ -277,20 +277,20 @@ func TestReplay_RecordsRequests(t *testing.T) {
 			case op.F == history.Place && c.Placed == op.Identity:
 				placed++
 				if c.Unconfirmed != (line.Settled(c) == 0) {
-					t.Errorf("%s is settled at index %d, and unconfirmed: %t", c.Placed, line.Settled(c), c.Unconfirmed)
+					t.Errorf("%s settled at index %d, Unconfirmed = %t; want the opposite", c.Placed, line.Settled(c), c.Unconfirmed)
 				}
 			case op.F != history.Place && c.Placed == "":
 				others++
 			default:
-				t.Errorf("%s of %s placed %q", op.F, op.Identity, c.Placed)
+				t.Errorf("%s of %s placed %q, want nothing", op.F, op.Identity, c.Placed)
 			}
 		}
 		if n := len(line.Requests[op.Request]); n > 1 {
-			t.Errorf("%s of %s was applied %d times", op.F, op.Identity, n)
+			t.Errorf("%s of %s was applied %d times, want at most once", op.F, op.Identity, n)
 		}
 	}
 	if placed == 0 || others == 0 {
-		t.Errorf("%d placed, %d others", placed, others)
+		t.Errorf("%d requests placed and %d did not, want some of each", placed, others)
 	}
 }
 
@@ -335,11 +335,11 @@ func TestRead_RoundTrip(t *testing.T) {
 	}
 	got, err := replay.Read(bytes.NewReader(b.Bytes()))
 	if err != nil || !reflect.DeepEqual(got, w.Log) {
-		t.Errorf("%d entries, %v", len(got), err)
+		t.Errorf("Read = %d entries, %v; want the written log", len(got), err)
 	}
 	for _, bad := range []string{"x\n", `{"index":0,"term":1}` + "\n", `{"index":1,"term":1}` + "\n" + `{"index":3,"term":1}` + "\n", `{"index":1,"term":1,"x":2}` + "\n"} {
 		if _, err := replay.Read(strings.NewReader(bad)); !errors.Is(err, replay.ErrBadLog) {
-			t.Errorf("%q: %v", bad, err)
+			t.Errorf("Read(%q) = %v, want ErrBadLog", bad, err)
 		}
 	}
 }

@@ -83,22 +83,22 @@ func spoil(events []history.Event) []history.Event {
 func TestWrite_ValidHistory(t *testing.T) {
 	page, r := pageOf(t, same)
 	if !r.Passed || !strings.Contains(page, "<h1>All checks passed</h1>") {
-		t.Errorf("passed is %t, and the page begins with %.600s", r.Passed, page)
+		t.Errorf("Passed = %t, want a page that shows a pass: %.600s", r.Passed, page)
 	}
 	for _, c := range r.Checkers {
 		if !strings.Contains(page, `data-checker="`+c.Checker+`" data-valid="`+string(c.Valid)+`"`) {
-			t.Errorf("the page does not say that %s is %s", c.Checker, c.Valid)
+			t.Errorf("the page does not show that %s is %s", c.Checker, c.Valid)
 		}
 	}
 	if strings.Contains(page, `class="failure"`) {
-		t.Error("the page shows a violation")
+		t.Error("the page shows a violation, want none")
 	}
 }
 
 func TestWrite_ViolationWindow(t *testing.T) {
 	page, r := pageOf(t, spoil)
 	if r.Valid != check.False || !strings.Contains(page, "<h1>A guarantee was violated</h1>") {
-		t.Errorf("valid is %s, and the page begins with %.600s", r.Valid, page)
+		t.Errorf("Valid = %s, want a page that shows a violation: %.600s", r.Valid, page)
 	}
 	for _, c := range r.Checkers {
 		if c.Valid != check.False {
@@ -160,12 +160,12 @@ func TestWrite_ViolationWithoutOperations(t *testing.T) {
 			section, _, _ := strings.Cut(after, "</section>")
 			for _, name := range c.lanes {
 				if !strings.Contains(section, "<span>"+name+"</span>") {
-					t.Errorf("there is no lane of %s", name)
+					t.Errorf("the window has no lane for %s", name)
 				}
 			}
 			text := regexp.MustCompile(`<span class="(start|end)"[^>]*>[^<]*` + c.named)
 			if !regexp.MustCompile(`class="bar \w+ named"`).MatchString(section) || !text.MatchString(section) {
-				t.Errorf("what shows it is not named: %.3000s", section)
+				t.Errorf("the violation's bar has no label: %.3000s", section)
 			}
 		})
 	}
@@ -189,15 +189,15 @@ func TestWrite_EscapesNames(t *testing.T) {
 		return events
 	})
 	if strings.Count(page, "<script") != 1 || strings.Contains(page, "<img") {
-		t.Error("a name became a part of the page")
+		t.Error("a name was not escaped")
 	}
 	for _, x := range regexp.MustCompile(`(src|href)="[^"]*"|url\([^)]*\)|@import`).FindAllString(page, -1) {
 		if x != `href="order-1.html"` {
-			t.Errorf("the page asks for %s", x)
+			t.Errorf("the page refers to %s, want no external resource", x)
 		}
 	}
 	if !strings.Contains(page, `default-src 'none'`) {
-		t.Error("the page does not forbid to ask")
+		t.Error("the page has no content security policy")
 	}
 }
 
@@ -206,7 +206,7 @@ func TestWrite_WellFormedSVG(t *testing.T) {
 	page, _ := pageOf(t, spoil)
 	drawings := regexp.MustCompile(`(?s)<svg.*?</svg>`).FindAllString(page, -1)
 	if len(drawings) < 10 {
-		t.Fatalf("there are %d drawings", len(drawings))
+		t.Fatalf("got %d drawings, want at least 10", len(drawings))
 	}
 	for _, s := range drawings {
 		d := xml.NewDecoder(strings.NewReader(s))
@@ -218,7 +218,7 @@ func TestWrite_WellFormedSVG(t *testing.T) {
 			}
 		}
 		if strings.Contains(s, "NaN") || strings.Contains(s, "Inf") || strings.Contains(s, "ZgotmplZ") {
-			t.Errorf("a number is none: %.300s", s)
+			t.Errorf("a drawing has an invalid number: %.300s", s)
 		}
 	}
 }
@@ -231,7 +231,7 @@ func TestWrite_MinimalHistory(t *testing.T) {
 	}
 	var b bytes.Buffer
 	if err := Write(&b, h, check.Run(h, check.Options{}), Options{}); err != nil || !strings.Contains(b.String(), "Inconclusive") || strings.Contains(b.String(), "NaN") {
-		t.Errorf("%v: %s", err, b.String())
+		t.Errorf("Write = %v, want an inconclusive page without NaN: %s", err, b.String())
 	}
 }
 
@@ -249,7 +249,7 @@ func TestWrite_SizeIsBounded(t *testing.T) {
 	}
 	var b bytes.Buffer
 	if err := Write(&b, h, check.Run(h, check.Options{Only: []string{"run"}}), Options{}); err != nil || b.Len() > 2<<20 {
-		t.Errorf("%d bytes, %v", b.Len(), err)
+		t.Errorf("wrote %d bytes, %v; want at most 2 MiB", b.Len(), err)
 	}
 }
 
@@ -273,21 +273,21 @@ func TestBands_DoNotOverlap(t *testing.T) {
 		last := map[int]band{}
 		for _, b := range p.Bands {
 			if before, ok := last[b.Row]; ok && before.From+before.Length > b.From {
-				t.Errorf("%+v covers %+v", b, before)
+				t.Errorf("%+v overlaps %+v", b, before)
 			}
 			if before := last[b.Row]; before.Kind != "" && b.From-before.From < p.End/float64(pageChars)*float64(len(before.Kind))-1 && b.Kind != "" {
-				t.Errorf("%+v covers the name of %+v", b, before)
+				t.Errorf("%+v overlaps the label of %+v", b, before)
 			}
 			if b.Kind != "" {
 				named++
 			}
 			if b.Kind != "" && b.Kind != "slow 4 hosts" || !strings.HasPrefix(b.Title, "slow s1 s2 s3 m1 from ") {
-				t.Errorf("the name is %q, the title %q", b.Kind, b.Title)
+				t.Errorf("label = %q, title = %q; want a count of the hosts, and their names", b.Kind, b.Title)
 			}
 			last[b.Row] = b
 		}
 		if len(p.Bands) != n || p.BandRows() > bandRowsMax || named < min(n, 40) {
-			t.Errorf("%d of %d faults, in %d rows, %d have a name", len(p.Bands), n, p.BandRows(), named)
+			t.Errorf("got %d bands for %d faults, in %d rows, %d labeled; want all, within the row limit, and up to 40 labeled", len(p.Bands), n, p.BandRows(), named)
 		}
 	}
 }
@@ -314,11 +314,11 @@ func TestWindow_ShowsConcurrentFaults(t *testing.T) {
 	}
 	f := newFailure(h, &check.Result{Checker: "owner", Subject: "cart/1", From: 3e9, To: 5e9}, Options{})
 	if len(f.Window) != 1 {
-		t.Errorf("a window after all faults has %+v", f.Window)
+		t.Errorf("window after all faults = %+v, want one lane", f.Window)
 	}
 	f = newFailure(h, &check.Result{Checker: "owner", Subject: "cart/1", From: 2e9, To: 5e9}, Options{})
 	if len(f.Window) != windowFaults+1 || f.Window[0].Name != "fault" || f.Window[0].Bars[0].Text != "cut s3" || f.Window[windowFaults].Name != "m1" {
-		t.Errorf("the window has %+v", f.Window)
+		t.Errorf("window = %+v, want the latest faults and then m1", f.Window)
 	}
 }
 
@@ -337,7 +337,7 @@ func TestWindow_MergesAdjacentHolds(t *testing.T) {
 	}
 	f := newFailure(h, &check.Result{Checker: "owner", Subject: "cart/1", From: 0, To: 5e9}, Options{})
 	if len(f.Window) != 2 || len(f.Window[0].Bars) != 1 || len(f.Window[1].Bars) != 1 || f.Window[0].Name != "m1" || f.Window[1].Name != "m2" {
-		t.Errorf("the window has %+v", f.Window)
+		t.Errorf("window = %+v, want one bar each for m1 and m2", f.Window)
 	}
 }
 
@@ -352,7 +352,7 @@ func TestSpans_StartAtInjection(t *testing.T) {
 		t.Fatal(err)
 	}
 	if spans := faultSpans(h, 9e9); len(spans) != 1 || spans[0].from != 1e9 || spans[0].to != 6e9 {
-		t.Errorf("it is shown as %+v", spans)
+		t.Errorf("spans = %+v, want one from 1s to 6s", spans)
 	}
 }
 
@@ -368,7 +368,7 @@ func TestRoles_AnyPollingInterval(t *testing.T) {
 		}
 		var r row
 		if r.addRoles(list, 20*int64(every)); len(r.Spans) != 2 || r.Spans[0].Length < ms(7*int64(every)) {
-			t.Errorf("asked every %v: %+v", every, r.Spans)
+			t.Errorf("polled every %v: spans = %+v, want two without gaps", every, r.Spans)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func TestRemove_CleansUp(t *testing.T) {
 		t.Error(err)
 	}
 	if latest, err := filepath.EvalSymlinks(filepath.Join(root, "latest")); err != nil || filepath.Base(latest) != filepath.Base(second.Path()) {
-		t.Errorf("without the first one, latest is %s (%v)", latest, err)
+		t.Errorf("after removing the first run, latest = %s, %v; want the second", latest, err)
 	}
 	if err := second.Remove(); err != nil {
 		t.Error(err)
@@ -52,7 +52,7 @@ func TestRemove_CleansUp(t *testing.T) {
 	// The second run did not create the parent directories, so they stay. A run that created them
 	// removes them.
 	if list, err := os.ReadDir(root); err != nil || len(list) != 1 || list[0].Name() != "partition" {
-		t.Errorf("in the root there are %v (%v), want the folder of the scenario", list, err)
+		t.Errorf("the root has %v (%v), want the directory of the scenario", list, err)
 	}
 	alone, err := Create(filepath.Join(base, "c", "d"), "partition", 3, noon)
 	if err != nil {
@@ -62,7 +62,7 @@ func TestRemove_CleansUp(t *testing.T) {
 		t.Error(err)
 	}
 	if list, err := os.ReadDir(base); err != nil || len(list) != 1 {
-		t.Errorf("there are %v (%v), want a alone", list, err)
+		t.Errorf("got %v (%v), want only a", list, err)
 	}
 }
 
@@ -89,33 +89,33 @@ func TestDir_RejectsPathTraversal(t *testing.T) {
 	}
 	for _, name := range []string{"", ".", "..", "../s1", "a/b", ".hidden", "a\x00b"} {
 		if path, err := d.Server(name); err == nil {
-			t.Errorf("server %q is in %s", name, path)
+			t.Errorf("Server(%q) = %s, want an error", name, path)
 		}
 		if _, err := Create(t.TempDir(), name, 1, noon); err == nil {
-			t.Errorf("there is a run of the scenario %q", name)
+			t.Errorf("Create with scenario %q succeeded, want an error", name)
 		}
 	}
 	path, err := d.Member("m-1.example")
 	if fi, statErr := os.Stat(path); err != nil || statErr != nil || !fi.IsDir() {
-		t.Errorf("member: %s, %v, %v", path, err, statErr)
+		t.Errorf("Member = %s, %v, %v; want a directory", path, err, statErr)
 	}
 }
 
 func TestWriteJSON_FailureLeavesNoFile(t *testing.T) {
 	dir := t.TempDir()
 	if err := WriteJSON(filepath.Join(dir, "x.json"), func() {}); err == nil {
-		t.Error("a function was written as JSON")
+		t.Error("WriteJSON of a function succeeded, want an error")
 	}
 	target := filepath.Join(dir, "taken")
 	if err := os.Mkdir(target, 0o755); err != nil {
 		t.Fatal(err)
 	}
 	if err := WriteJSON(target, 1); err == nil {
-		t.Error("a folder was written over")
+		t.Error("WriteJSON over a directory succeeded, want an error")
 	}
 	list, err := os.ReadDir(dir)
 	if err != nil || len(list) != 1 {
-		t.Errorf("there are %v, %v, want the folder alone", list, err)
+		t.Errorf("got %v, %v; want only the directory", list, err)
 	}
 }
 
@@ -131,6 +131,6 @@ func TestGlob_EscapesDirectory(t *testing.T) {
 	}
 	list, err := d.Glob("servers/*")
 	if err != nil || len(list) != 1 || list[0] != scenarioDir {
-		t.Errorf("it has %v, %v, want %s", list, err, scenarioDir)
+		t.Errorf("Glob = %v, %v; want %s", list, err, scenarioDir)
 	}
 }

@@ -51,7 +51,7 @@ func TestCluster_RestartIsNoCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := strings.Count(b.String(), `"what":"exit","status":"signal: terminated"`); n != rounds || strings.Contains(b.String(), `"what":"crash"`) {
-		t.Errorf("%d of %d lives ended as they were told to:\n%s", n, rounds, b.String())
+		t.Errorf("%d graceful exits, want %d and no crash:\n%s", n, rounds, b.String())
 	}
 }
 
@@ -71,7 +71,7 @@ func TestCluster_ErrorAfterSIGTERMIsCrash(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !k.await(t.Context(), func() bool { return w.Tail(100) == "ready" }) {
-			t.Fatal("it does not begin")
+			t.Fatal("timed out waiting for the process to start")
 		}
 		if err := stopAll([]*worker{w}); err != nil {
 			t.Fatal(err)
@@ -83,7 +83,7 @@ func TestCluster_ErrorAfterSIGTERMIsCrash(t *testing.T) {
 	}
 	for kind, what := range map[string]string{"server": history.ProcessCrash, "member": history.ProcessExit} {
 		if want := fmt.Sprintf(`"kind":"%s","what":"%s","status":"exit status 3"`, kind, what); !strings.Contains(b.String(), want) {
-			t.Errorf("there is no %s in\n%s", want, b.String())
+			t.Errorf("want %s in the history:\n%s", want, b.String())
 		}
 	}
 }
@@ -113,7 +113,7 @@ func TestCluster_MemberGetsCurrentServers(t *testing.T) {
 		t.Fatal(err)
 	}
 	if said, err := os.ReadFile(log); string(said) != "--servers a:1,b:1 --kinds room\n--servers c:1 --kinds room\n" {
-		t.Errorf("it is started with %q (%v)", said, err)
+		t.Errorf("arguments = %q, %v; want the current servers at each start", said, err)
 	}
 }
 
@@ -132,7 +132,7 @@ func TestCluster_PausesNest(t *testing.T) {
 		stopped bool
 	}{{k.Pause, true}, {k.Pause, true}, {k.Resume, true}, {k.Resume, false}, {k.Pause, true}, {k.resume, false}} {
 		if err := step.do("l1"); err != nil || w.Stopped() != step.stopped {
-			t.Errorf("step %d: stopped is %t, want %t (%v)", i, w.Stopped(), step.stopped, err)
+			t.Errorf("step %d: Stopped = %t, want %t (%v)", i, w.Stopped(), step.stopped, err)
 		}
 	}
 	if err := errors.Join(w.Process.Kill(), rec.Close()); err != nil {
@@ -193,7 +193,7 @@ func TestCluster_KillsNest(t *testing.T) {
 		{func(string) error { return w.Process.Kill() }, false}, {k.Revive, true}, {k.Kill, false}, {k.ensureRunning, true},
 	} {
 		if err := step.do("s1"); err != nil || w.Runs() != step.runs {
-			t.Errorf("step %d: it runs is %t, want %t (%v)", i, w.Runs(), step.runs, err)
+			t.Errorf("step %d: Runs = %t, want %t (%v)", i, w.Runs(), step.runs, err)
 		}
 	}
 	if err := k.Kill("s1"); err != nil {
@@ -220,7 +220,7 @@ func TestCluster_ClockOffsetPerProcess(t *testing.T) {
 		}
 		ahead := k.startClock(name).Step
 		if ahead <= 0 || started[ahead] != "" || k.startClock(name).Step != ahead {
-			t.Errorf("seed and process %s: the clock begins %v ahead, then %v; others: %v", life, ahead, k.startClock(name).Step, started)
+			t.Errorf("%s: clock offset = %v, then %v; want it positive, stable and not among %v", life, ahead, k.startClock(name).Step, started)
 		}
 		started[ahead] = life
 	}
@@ -264,7 +264,7 @@ func TestCluster_SetClockAfterStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := <-told; got != "{\"RatePPM\":50000,\"Step\":0,\"Wall\":0}\n<nil>" {
-		t.Errorf("it was told %s", got)
+		t.Errorf("clock request = %s, want a rate of 50000 ppm", got)
 	}
 }
 
@@ -298,7 +298,7 @@ func TestCluster_SetClockTimeout(t *testing.T) {
 				})
 			}
 			if _, err := k.Clock("m1", nemesis.ClockFault{RatePPM: 50_000}); errors.Is(err, os.ErrDeadlineExceeded) == stops {
-				t.Errorf("its clock was not set: %v", err)
+				t.Errorf("Clock = %v, want a timeout only if the process was not paused", err)
 			}
 		})
 	}
@@ -326,11 +326,11 @@ func TestCluster_ExitOnRemovalIsNoCrash(t *testing.T) {
 		return b.String()
 	}
 	if said := lives(true); strings.Contains(said, `"what":"crash"`) || !strings.Contains(said, `"what":"exit"`) {
-		t.Errorf("taken out: %s", said)
+		t.Errorf("removed server: want an exit and no crash in %s", said)
 	}
 	for _, stays := range [][]bool{nil, {true, false}} {
 		if said := lives(stays...); !strings.Contains(said, `"what":"crash"`) {
-			t.Errorf("it stays: %s", said)
+			t.Errorf("remaining server: want a crash in %s", said)
 		}
 	}
 }
@@ -390,7 +390,7 @@ func TestCluster_UnconfirmedRemoval(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	if k.remove(ctx, removed) {
-		t.Fatal("the removal was reported as confirmed")
+		t.Fatal("remove = true, want it unconfirmed")
 	}
 	if err := k.ensureRunning("s1"); err != nil { // as heal does
 		t.Fatal(err)
@@ -399,13 +399,13 @@ func TestCluster_UnconfirmedRemoval(t *testing.T) {
 	api.answers.Store(true)
 	k.retryRemovals(t.Context())
 	if got := k.Servers(); !slices.Equal(got, []string{"s2"}) {
-		t.Errorf("the cluster has %v", got)
+		t.Errorf("Servers = %v, want [s2]", got)
 	}
 	if err := rec.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if said := b.String(); strings.Contains(said, `"what":"crash"`) || !strings.Contains(said, `"what":"removed"`) {
-		t.Errorf("it was not taken out:\n%s", said)
+		t.Errorf("want a removal and no crash in:\n%s", said)
 	}
 }
 
@@ -441,7 +441,7 @@ func TestCluster_CorruptServerNotReplaced(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	if what, _, err := k.Damage(ctx, "s1", 1); err != nil || !strings.Contains(what, "refused to start: s2 was added but is not a voter yet") {
-		t.Fatalf("%s (%v)", what, err)
+		t.Fatalf("Damage = %q, %v; want a refusal to start and an unfinished replacement", what, err)
 	}
 	if err := errors.Join(k.ensureRunning("s1"), stopAll([]*worker{k.find("s2")})); err != nil { // as heal does
 		t.Fatal(err)
@@ -451,7 +451,7 @@ func TestCluster_CorruptServerNotReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	if said := b.String(); strings.Contains(said, `"what":"crash"`) {
-		t.Errorf("it crashed:\n%s", said)
+		t.Errorf("want no crash in:\n%s", said)
 	}
 }
 
@@ -479,11 +479,11 @@ func TestCluster_OneServerKeepsLog(t *testing.T) {
 			if compact && len(keep) == 1 {
 				keepers[keep[0]] = true
 			} else if compact || len(keep) != 3 {
-				t.Errorf("seed %d: %v keep their logs, compact is %t", seed, keep, compact)
+				t.Errorf("seed %d: %v keep their logs with Compact %t, want one if it is set and otherwise all", seed, keep, compact)
 			}
 		}
 	}
 	if len(keepers) != 3 {
-		t.Errorf("in 12 runs only %v kept their logs", keepers)
+		t.Errorf("in 12 runs %v kept their logs, want all three", keepers)
 	}
 }

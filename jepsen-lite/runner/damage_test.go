@@ -37,10 +37,10 @@ func TestDamage_IgnoresFileSize(t *testing.T) {
 			switch {
 			case bytes.Equal(now, b):
 				if named {
-					t.Errorf("%s: it is as it was", what)
+					t.Errorf("%s: the file is unchanged", what)
 				}
 			case !named:
-				t.Errorf("%s: and %s was changed", what, name)
+				t.Errorf("%s: %s changed too", what, name)
 			case len(now) < len(b):
 				cut[name]++
 			default:
@@ -50,20 +50,20 @@ func TestDamage_IgnoresFileSize(t *testing.T) {
 	}
 	for _, name := range []string{"log.db", "snapshots/1"} {
 		if cut[name] < 3 || flipped[name] < 8 {
-			t.Errorf("of 60 damages %s was cut off by %d and had a bit flipped by %d", name, cut[name], flipped[name])
+			t.Errorf("in 60 draws %s had %d truncations and %d bit flips, want at least 3 and 8", name, cut[name], flipped[name])
 		}
 	}
 }
 
 func TestDamage_NoFiles(t *testing.T) {
 	if what, err := corruptFile(t.TempDir(), rand.New(rand.NewPCG(1, 1))); err != nil || !strings.HasPrefix(what, "nothing") {
-		t.Errorf("%q, %v", what, err)
+		t.Errorf("corruptFile = %q, %v; want nothing corrupted", what, err)
 	}
 }
 
 // The damage scenario must produce snapshots, or there would be none to corrupt.
 func TestScenarios_DamageMakesSnapshots(t *testing.T) {
 	if s, ok := Find("damage"); !ok || !s.Compact {
-		t.Errorf("damage: %t, compact is %t", ok, s.Compact)
+		t.Errorf("Find(damage) = %t with Compact %t, want both true", ok, s.Compact)
 	}
 }

@@ -62,7 +62,7 @@ func TestWorker_ExitNeedsDiskError(t *testing.T) {
 		}
 		w := &worker{Process: &procs.Process{Config: procs.Config{Log: path}}, diskErrors: x.blamed, exitExpected: x.excused}
 		if got := w.exitAllowed(); got != x.want {
-			t.Errorf("it says %q, its disk did %q, excused %t: %t", x.log, x.blamed, x.excused, got)
+			t.Errorf("log %q, disk errors %q, exit expected %t: exitAllowed = %t, want %t", x.log, x.blamed, x.excused, got, x.want)
 		}
 	}
 }
@@ -77,7 +77,7 @@ func TestScenarios_MostDisksStayHealthy(t *testing.T) {
 		for _, f := range s.Faults {
 			one := f.Target == nemesis.Leader || f.Target == nemesis.Follower || f.Target == nemesis.Server
 			if f.Fails() && (!one || 2*lanes >= s.Servers) {
-				t.Errorf("%s, with %d at a time of %d servers: %v", s.Name, lanes, s.Servers, f)
+				t.Errorf("%s, with %d lanes and %d servers: %v can fail a majority of the disks", s.Name, lanes, s.Servers, f)
 			}
 		}
 	}

@@ -14,7 +14,7 @@ func expected(t *testing.T, name string) Config {
 	c := short(t)
 	s, ok := Find(name)
 	if !ok || len(s.Breaks) == 0 {
-		t.Fatalf("%s, which breaks %v: it is there: %t", name, s.Breaks, ok)
+		t.Fatalf("Find(%s) has Breaks %v, %t; want a scenario that violates a guarantee", name, s.Breaks, ok)
 	}
 	c.Scenario, c.Duration = s, nemesis.Certain(s.Faults)
 	return c
@@ -39,7 +39,7 @@ func TestVerdict_MissingExpectedViolation(t *testing.T) {
 	}{{check.True, true, false}, {check.True, false, true}, {check.False, false, true}, {check.False, true, true}} {
 		r := &check.Results{ExpectedToFail: true, Passed: x.passed, Checkers: []check.Result{{Checker: "order", Valid: x.valid}}}
 		if line := Verdict(r); (line != "") != x.says {
-			t.Errorf("%+v: %q", x, line)
+			t.Errorf("%+v: Verdict = %q, want a message: %t", x, line, x.says)
 		}
 	}
 }

@@ -62,7 +62,7 @@ func TestAwaitSettled_NamesStuckIdentity(t *testing.T) {
 		}
 		cancel()
 		if (err != nil) != stuck || stuck && !strings.Contains(err.Error(), "g1-7") {
-			t.Errorf("on its way for %d answers: %v", times, err)
+			t.Errorf("unsettled for %d lookups: got %v, want an error that names g1-7: %t", times, err, stuck)
 		}
 	}
 }
@@ -85,7 +85,7 @@ func TestMissingProgress_NamesStuckLock(t *testing.T) {
 		for range times {
 			token++
 			if accepted, err := writer.Write(name, "l1", token); err != nil || !accepted {
-				t.Fatalf("the write under token %d: %t, %v", token, accepted, err)
+				t.Fatalf("Write with token %d = %t, %v; want it accepted", token, accepted, err)
 			}
 		}
 	}
@@ -98,11 +98,11 @@ func TestMissingProgress_NamesStuckLock(t *testing.T) {
 	}
 	pending := fmt.Sprint(r.missingProgress(before))
 	if !strings.Contains(pending, lockNames[0]) || strings.Contains(pending, lockNames[1]) || !strings.Contains(pending, "by themselves") {
-		t.Errorf("it waits for %s", pending)
+		t.Errorf("missingProgress = %s, want only the first lock and the on-demand activations", pending)
 	}
 	writes(lockNames[0], minHandovers)
 	writes(workload.OnDemandIdentities(onDemandKind)[1].String(), 1)
 	if pending := r.missingProgress(before); len(pending) > 0 {
-		t.Errorf("it still waits for %s", pending)
+		t.Errorf("missingProgress = %s, want nothing", pending)
 	}
 }

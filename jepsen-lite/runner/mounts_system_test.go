@@ -57,13 +57,13 @@ func TestLeaks_CountsMountedDisk(t *testing.T) {
 	}
 	r.cluster.mu.disks = append(r.cluster.mu.disks, disk)
 	if l := before.awaitLeaks(r); l.Mounts != 1 || len(l.What) != 1 || l.What[0] != disk.Dir() {
-		t.Errorf("while it is there: %+v", l)
+		t.Errorf("leaks while mounted = %+v, want the mount", l)
 	}
 	if err := disk.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if l := before.awaitLeaks(r); l.Mounts != 0 {
-		t.Errorf("when it is closed: %+v", l)
+		t.Errorf("leaks after Close = %+v, want no mount", l)
 	}
 }
 
@@ -97,6 +97,6 @@ func TestCluster_ExitInPowerLossIsNoCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !strings.Contains(b.String(), `"what":"exit","status":"exit status 70"`) {
-		t.Errorf("it ended otherwise:\n%s", b.String())
+		t.Errorf("want an exit with status 70 in:\n%s", b.String())
 	}
 }

@@ -39,7 +39,7 @@ func TestLastStatus_RecordsChanges(t *testing.T) {
 	} {
 		s, isNew := last.next(x.now, x.status)
 		if isNew != x.isNew || s.LeaseUntil != x.leaseUntil || s.Name != "s1" || s.Role != "follower" || s.Term != 3 || s.Leader != "s2" {
-			t.Errorf("%d: %+v, %t", i, s, isNew)
+			t.Errorf("step %d: next = %+v, %t; want LeaseUntil %d, %t", i, s, isNew, x.leaseUntil, x.isNew)
 		}
 	}
 }

@@ -27,10 +27,10 @@ func TestDifferences_KindsAndBlocks(t *testing.T) {
 	} {
 		old := with("old", change)
 		if _, differs := differences(old, with("new", change)); differs != nil {
-			t.Errorf("%s is there: %q", what, differs)
+			t.Errorf("%s restored: differences = %q, want none", what, differs)
 		}
 		if _, differs := differences(old, with("new", nothing)); len(differs) != 1 || !strings.Contains(differs[0], what) {
-			t.Errorf("%s is missing: %q", what, differs)
+			t.Errorf("%s lost: differences = %q, want it named", what, differs)
 		}
 	}
 }

@@ -91,7 +91,7 @@ func passes(t *testing.T, c Config) *Report {
 	for _, x := range results.Checkers {
 		t.Logf("%s: %s, looked at %d", x.Checker, x.Valid, x.Looked)
 		if x.Valid == check.Idle && slices.Contains([]string{"terms", "positions", "log", "requests"}, x.Checker) {
-			t.Errorf("%s has nothing to look at", x.Checker)
+			t.Errorf("%s is idle, want it to check something", x.Checker)
 		}
 	}
 	return report
@@ -103,7 +103,7 @@ func TestRun_ProcessFaults(t *testing.T) {
 	c.Duration = 5500 * ms // enough for two faults, whatever the gap between them
 	report := passes(t, c)
 	if len(report.Steps) < 2 {
-		t.Errorf("there were the faults %v", report.Steps)
+		t.Errorf("faults = %v, want at least two", report.Steps)
 	}
 	kept(t, report)
 	observed(t, report)
@@ -117,7 +117,7 @@ func TestRun_ClientFaults(t *testing.T) {
 	c.Duration = 7500 * ms // enough for both faults, whatever the gap between them
 	for seed := range uint64(1000) {
 		if steps := nemesis.Plan(c.Scenario.Faults, false, seed, c.Duration); len(steps) < 2 || steps[0].Kind == steps[1].Kind {
-			t.Fatalf("seed %d: %v", seed, steps)
+			t.Fatalf("seed %d: steps = %v, want two kinds first", seed, steps)
 		}
 	}
 	report := passes(t, c)
@@ -133,7 +133,7 @@ func TestRun_ClientFaults(t *testing.T) {
 	}
 	stopped, goesOn := at[history.ProcessStop], at[history.ProcessGoOn]
 	if goesOn-stopped < int64(2700*ms) || at[history.ProcessKill] == 0 {
-		t.Fatalf("a1 was not stopped and killed: %v", at)
+		t.Fatalf("events of a1 = %v, want a pause of 2.7s and a kill", at)
 	}
 	meanwhile, later, lives, both := 0, 0, map[string]bool{}, map[string]int{}
 	for _, op := range h.Ops {
@@ -154,7 +154,7 @@ func TestRun_ClientFaults(t *testing.T) {
 		}
 	}
 	if meanwhile > 0 || later == 0 || len(lives) < 2 || !slices.Contains(slices.Collect(maps.Values(both)), 3) {
-		t.Errorf("a1 asks %d times while it is stopped, and is answered %d times when it goes on; lives with answers: %v; who is asked about by whom: %v", meanwhile, later, lives, both)
+		t.Errorf("a1 invoked %d operations while paused, and completed %d afterwards; incarnations with results: %v; callers by identity: %v; want 0, some, two and a shared identity", meanwhile, later, lives, both)
 	}
 }
 
@@ -173,7 +173,7 @@ func observed(t *testing.T, report *Report) {
 		}
 	}
 	if len(last) != len(h.Run.Servers)+1 || last[0] != last[len(last)-1] {
-		t.Errorf("final reads went to %v: none follows the last server", last)
+		t.Errorf("final reads went to %v, want each server and then the first again", last)
 	}
 	for _, name := range h.Run.Servers {
 		if !slices.ContainsFunc(h.Servers, func(s history.Timed[history.Server]) bool { return s.V.Name == name && s.V.LeaseUntil > s.At }) {
@@ -202,7 +202,7 @@ func kept(t *testing.T, report *Report) {
 	}
 	for _, m := range h.Run.Members {
 		if got := owner[identityKind+"/kept-"+m]; got != m {
-			t.Errorf("what is kept at %s is owned by %q when the faults begin", m, got)
+			t.Errorf("the identity pinned to %s is owned by %q when the faults start, want that member", m, got)
 		}
 	}
 }
@@ -220,7 +220,7 @@ func cannot(t *testing.T, c Config, word string) {
 		t.Fatalf("Run: %v, want an UnavailableError", err)
 	}
 	if left := names(t, c.Root); len(left) > 0 || report.Dir.Path() != "" || len(report.Steps) > 0 {
-		t.Errorf("it left %v, and says it has %+v", left, report)
+		t.Errorf("leftover files = %v, report = %+v; want neither", left, report)
 	}
 }
 
@@ -235,10 +235,10 @@ func TestRun_CancelDuringBuild(t *testing.T) {
 	}
 	begin := time.Now()
 	if _, err := Run(ctx, c); err == nil || ctx.Err() == nil {
-		t.Errorf("Run: %v", err)
+		t.Errorf("Run = %v, want an error after cancellation", err)
 	}
 	if left := names(t, c.Root); len(left) > 0 || time.Since(begin) > 10*time.Second {
-		t.Errorf("it left %v, after %v", left, time.Since(begin))
+		t.Errorf("leftover files = %v after %v, want none within 10s", left, time.Since(begin))
 	}
 }
 
@@ -252,29 +252,29 @@ func TestRun_CancelCleansUp(t *testing.T) {
 		}
 		if strings.HasPrefix(fmt.Sprintf(format, args...), " ") {
 			if ctx.Err() == nil && len(processesOf(t, c.Binary)) == 0 {
-				t.Error("no process is found during the run")
+				t.Error("found no process during the run, want some")
 			}
 			cancel() // while the leader is paused
 		}
 	}
 	report, err := Run(ctx, c)
 	if !errors.Is(err, context.Canceled) {
-		t.Errorf("Run: %v", err)
+		t.Errorf("Run = %v, want context.Canceled", err)
 	}
 	h, err := history.Open(report.Dir.History())
 	if err != nil {
 		t.Fatal(err)
 	}
 	if h.End == nil || h.End.V.Error == "" {
-		t.Errorf("the history ends with %+v", h.End)
+		t.Errorf("End = %+v, want an error", h.End)
 	}
 	for _, l := range h.Leaks {
 		if l.V.Goroutines+l.V.Processes+l.V.Namespaces+l.V.Files > 0 {
-			t.Errorf("it left %+v", l.V)
+			t.Errorf("leaks = %+v, want none", l.V)
 		}
 	}
 	if len(h.Leaks) == 0 {
-		t.Error("what is left was not looked at")
+		t.Error("the history has no leak check")
 	}
 	if left := processesOf(t, c.Binary); len(left) > 0 {
 		t.Errorf("still running: %q", left)
@@ -314,7 +314,7 @@ func TestRun_MissingBinary(t *testing.T) {
 	c := short(t)
 	c.Binary = filepath.Join(t.TempDir(), "nothing")
 	if _, err := Run(t.Context(), c); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("Run: %v", err)
+		t.Errorf("Run = %v, want ErrNotExist", err)
 	}
 }
 
@@ -322,21 +322,21 @@ func TestConfig_Validate(t *testing.T) {
 	err := Config{Duration: time.Second, Tier: 4, Members: 10, Lockers: 10, Clients: 100}.Validate()
 	for _, word := range []string{"scenario", "duration", "tier", "directory", "binary", "members", "lock holders", "clients"} {
 		if err == nil || !strings.Contains(err.Error(), word) {
-			t.Errorf("%s is not named in %v", word, err)
+			t.Errorf("want %s in the error %v", word, err)
 		}
 	}
 	c := Config{Scenario: Scenario{Name: "x", Servers: 3, Faults: partitions}, Tier: 2, Root: "x", Binary: "x"}
 	if err := c.Validate(); err == nil || !strings.Contains(err.Error(), "needs tier 3") {
-		t.Errorf("faults of the network in tier 2: %v", err)
+		t.Errorf("network faults in tier 2: got %v, want an error that asks for tier 3", err)
 	}
 	for name, least := range map[string]string{"clocks-beyond": "7.3s", "server-clocks-beyond": "7.3s", "locks-unfenced": "7.3s", "stale-lookups": "7.3s"} {
 		beyond, _ := Find(name)
 		c := Config{Scenario: beyond, Duration: 5 * time.Second, Lockers: 1, Root: "x", Binary: "x"}
 		if err := c.Validate(); err == nil || !strings.Contains(err.Error(), name+" needs "+least) {
-			t.Errorf("too short for what has to be found: %v", err)
+			t.Errorf("short run: got %v, want an error with the minimum duration", err)
 		}
 		if err := c.Validate(); strings.Contains(err.Error(), "needs two") != beyond.Unfenced {
-			t.Errorf("%s with one holder of locks: %v", name, err)
+			t.Errorf("%s with one lock holder: got %v, want a second one required: %t", name, err, beyond.Unfenced)
 		}
 	}
 }
@@ -348,7 +348,7 @@ func TestScenarios_UnsafeOutlastLeases(t *testing.T) {
 	for _, s := range Scenarios() {
 		for _, f := range s.Faults {
 			if wait := 2*lease.Stretch(memberTTL) + election; len(s.Breaks) > 0 && f.Least < wait {
-				t.Errorf("%s: %s of a %s lasts %v, and others may wait for %v", s.Name, f.Kind, f.Target, f.Least, wait)
+				t.Errorf("%s: %s of a %s lasts %v, want at least %v", s.Name, f.Kind, f.Target, f.Least, wait)
 			}
 		}
 	}
@@ -376,7 +376,7 @@ func TestScenarios_PausesOutlastReadLeases(t *testing.T) {
 	for _, s := range Scenarios() {
 		for _, f := range s.Faults {
 			if of := f.Target == nemesis.Leader || f.Target == nemesis.Follower; of && f.Kind == nemesis.Pause && f.Most <= lease.Stretch(lasts) {
-				t.Errorf("%s: a %s is stopped for %v at most, and its read lease is over after %v", s.Name, f.Target, f.Most, lease.Stretch(lasts))
+				t.Errorf("%s: a %s is paused for at most %v, want more than its read lease of %v", s.Name, f.Target, f.Most, lease.Stretch(lasts))
 			}
 		}
 	}
@@ -386,15 +386,15 @@ func TestScenarios_Valid(t *testing.T) {
 	seen := map[string]bool{}
 	for _, s := range Scenarios() {
 		if err := (Config{Scenario: s, Root: "x", Binary: "x"}).Validate(); err != nil || s.About == "" || seen[s.Name] {
-			t.Errorf("%s: %v, about %q", s.Name, err, s.About)
+			t.Errorf("%s: Validate = %v, About = %q; want a valid, described and unique scenario", s.Name, err, s.About)
 		}
 		seen[s.Name] = true
 		if found, ok := Find(s.Name); !ok || found.About != s.About {
-			t.Errorf("%s is not found", s.Name)
+			t.Errorf("Find(%s) did not return that scenario", s.Name)
 		}
 	}
 	if _, ok := Find("nothing"); ok {
-		t.Error("a scenario that is not there is found")
+		t.Error("Find of an unknown scenario succeeded")
 	}
 }
 
@@ -424,12 +424,12 @@ func TestOpenHosts_DistinctPorts(t *testing.T) {
 	for i := range 3 {
 		for _, a := range func() []string { g, r, w := h.addresses("s1", i); return []string{g, r, w} }() {
 			if _, _, err := net.SplitHostPort(a); err != nil || seen[a] {
-				t.Errorf("address %q (%v), twice: %t", a, err, seen[a])
+				t.Errorf("address %q: %v, duplicate %t; want it valid and unique", a, err, seen[a])
 			}
 			seen[a] = true
 		}
 	}
 	if _, err := h.Degrade(nil); err == nil {
-		t.Error("the links of this machine were changed")
+		t.Error("Degrade without a network succeeded, want an error")
 	}
 }

@@ -61,7 +61,7 @@ func TestRun_DetectsUnfencedMembers(t *testing.T) {
 			}
 		}
 	}
-	t.Error("two owners at one time were not found")
+	t.Error("found no overlapping owners, want a violation")
 }
 
 // This test needs root and either kind of network.

@@ -48,7 +48,7 @@ func TestRun_CannotCreateDirectory(t *testing.T) {
 					t.Errorf("%s is %s: %v, want an UnavailableError that names it", use, path, err)
 				}
 				if c.Root != path && len(names(t, c.Root)) > 0 {
-					t.Errorf("it left %v", names(t, c.Root))
+					t.Errorf("leftover files = %v, want none", names(t, c.Root))
 				}
 			})
 		}
@@ -75,7 +75,7 @@ func TestCluster_IncompleteHistory(t *testing.T) {
 		}
 		k := &cluster{members: []*worker{{Process: p, kind: "member"}}}
 		if err := k.checkHistoriesComplete(); (err != nil) != cut || cut && !strings.Contains(err.Error(), dir) {
-			t.Errorf("%s: %v", script, err)
+			t.Errorf("%s: got %v, want an error that names the directory: %t", script, err, cut)
 		}
 	}
 }

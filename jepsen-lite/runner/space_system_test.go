@@ -74,7 +74,7 @@ func TestRun_NoSpaceAtStart(t *testing.T) {
 			_, err := Run(t.Context(), c)
 			says(t, err, dir, use, next)
 			if left := names(t, dir, c.Root); len(left) > 0 {
-				t.Errorf("it left %v", left)
+				t.Errorf("leftover files = %v, want none", left)
 			}
 		})
 	}
@@ -96,10 +96,10 @@ func TestRun_AbortsWithoutSpace(t *testing.T) {
 			report, err := Run(t.Context(), c)
 			says(t, err, dir, use, next)
 			if took := time.Since(begin); took > 40*time.Second {
-				t.Errorf("aborted after %v", took)
+				t.Errorf("aborted after %v, want at most 40s", took)
 			}
 			if left := names(t, dir, c.Root); len(left) != 1 || left[0] != "filler" || report == nil || report.Dir.Path() != "" {
-				t.Errorf("it left %v, and says %+v", left, report)
+				t.Errorf("leftover files = %v, report = %+v; want only the filler, and no run directory", left, report)
 			}
 			if left := processesOf(t, c.Binary); len(left) > 0 {
 				t.Errorf("still running: %q", left)
@@ -159,9 +159,9 @@ func TestMember_ExitsIfHistoryFails(t *testing.T) {
 		_, _, _ = client.Place(ctx, placement.Identity{Kind: identityKind, Key: fmt.Sprint(i % 20)})
 	}
 	if member.Runs() || member.ExitStatus() == "exit status 0" || !strings.Contains(member.Tail(400), "no space left") {
-		t.Errorf("it runs: %t, it ended with %q: %s", member.Runs(), member.ExitStatus(), member.Tail(400))
+		t.Errorf("running %t, exit status %q, want a failure for lack of space: %s", member.Runs(), member.ExitStatus(), member.Tail(400))
 	}
 	if whole, err := workload.Whole(dir); err != nil || whole {
-		t.Errorf("its history is whole: %t (%v)", whole, err)
+		t.Errorf("Whole = %t, %v; want false", whole, err)
 	}
 }

@@ -29,7 +29,7 @@ func TestRun_ReplacesServers(t *testing.T) {
 	}
 	final := out.History.FinalServers()
 	if !slices.Equal(final, []string{"s3", "s4", "s5"}) {
-		t.Errorf("the servers in the end are %v", final)
+		t.Errorf("final servers = %v, want [s3 s4 s5]", final)
 	}
 	for _, s := range final {
 		if !slices.ContainsFunc(out.History.Digests, func(d history.Timed[history.Digest]) bool { return d.V.Server == s && d.V.Final }) {

@@ -28,11 +28,11 @@ func TestClock_JumpAffectsOneHost(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		for name, want := range map[string]time.Duration{"s1": 15 * time.Second, "locker-s1": 16 * time.Second, "reader-s1": 15 * time.Second, "m1": 10 * time.Second} {
 			if got := clocks[name]() - before[name]; got != want {
-				t.Errorf("the clock of %s went on by %v, want %v", name, got, want)
+				t.Errorf("the clock of %s advanced by %v, want %v", name, got, want)
 			}
 		}
 		if apart := before["m1"] - before["s1"]; apart < 365*24*time.Hour {
-			t.Errorf("two clocks are %v apart", apart)
+			t.Errorf("two clocks are %v apart, want at least a year", apart)
 		}
 	})
 }
@@ -78,7 +78,7 @@ func TestRun_DetectsExcessiveSkew(t *testing.T) {
 				}
 			}
 			if x.breaks != nil && !slices.Contains(by, x.breaks[0]) {
-				t.Errorf("%s has found nothing; others have: %v", x.breaks[0], by)
+				t.Errorf("want a violation from %s, got some from %v", x.breaks[0], by)
 			}
 		})
 	}

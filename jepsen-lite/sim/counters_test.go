@@ -24,7 +24,7 @@ func TestCounters(t *testing.T) {
 		}
 		found := Run(t, p).Found
 		if lost := len(found) == 1 && strings.Contains(found[0], "lost update"); lost != unclaimed || len(found) > 0 && !lost {
-			t.Errorf("unclaimed %t: %q", unclaimed, found)
+			t.Errorf("unclaimed %t: violations = %q, want a lost update only if unclaimed", unclaimed, found)
 		}
 	}
 }

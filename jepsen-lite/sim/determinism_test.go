@@ -46,11 +46,11 @@ func TestBuild_OneSeed_OneTrace(t *testing.T) {
 			if i == 0 {
 				one = trace
 			} else if trace != one {
-				t.Errorf("seed %d has the traces %s and %s", seed, one, trace)
+				t.Errorf("seed %d has the traces %s and %s, want one", seed, one, trace)
 			}
 		}
 		if other, ok := seen[one]; ok {
-			t.Errorf("seeds %d and %d have the trace %s", other, seed, one)
+			t.Errorf("seeds %d and %d have the trace %s, want different ones", other, seed, one)
 		}
 		seen[one] = seed
 	}

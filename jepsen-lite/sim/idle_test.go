@@ -49,7 +49,7 @@ func TestServers_IdleKeepLeader(t *testing.T) {
 		before := status(w)
 		time.Sleep(lives)
 		if after := status(w); len(before) != 1 || !maps.Equal(before, after) || w.violations != nil {
-			t.Errorf("who leads, in which term: %v, and %v later %v; %q", before, lives, after, w.violations)
+			t.Errorf("terms by leader = %v, and %v later %v, violations %q; want one leader, unchanged", before, lives, after, w.violations)
 		}
 		w.close()
 	})
@@ -86,7 +86,7 @@ func TestCluster_StableWithoutFaults(t *testing.T) {
 					t.Fatal(err)
 				}
 				if before, seen := owners[x.Identity]; seen && before != x.Epoch {
-					t.Errorf("%v was placed again", x.Identity)
+					t.Errorf("%v was placed again, want a stable epoch", x.Identity)
 				}
 				owners[x.Identity] = x.Epoch
 			}
@@ -97,7 +97,7 @@ func TestCluster_StableWithoutFaults(t *testing.T) {
 				asked++
 				x, err := c.Lookup(ctx, id)
 				if err != nil || x.Epoch != owners[id] {
-					t.Fatalf("c%d looks up %v, of epoch %d: %+v, %v", i+1, id, owners[id], x, err)
+					t.Fatalf("c%d: Lookup(%v), want epoch %d: got %+v, %v", i+1, id, owners[id], x, err)
 				}
 			}
 		}
@@ -106,7 +106,7 @@ func TestCluster_StableWithoutFaults(t *testing.T) {
 		}
 		w.close()
 		if w.violations != nil {
-			t.Errorf("%q", w.violations)
+			t.Errorf("violations = %q, want none", w.violations)
 		}
 	})
 	t.Logf("%v of the life of %d servers, %d members with %d identities, and %d clients with %d look-ups in %v",

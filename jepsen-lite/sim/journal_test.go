@@ -13,7 +13,7 @@ func TestJournal_PanicsAtMessageLimit(t *testing.T) {
 	j.recordMessage("s1", "s2", 10)
 	defer func() {
 		if why := recover(); why == nil || !strings.Contains(fmt.Sprint(why), "exceeded") {
-			t.Errorf("after one message more than %d: %v", maxMessages, why)
+			t.Errorf("after more than %d messages: recovered %v, want a panic about the limit", maxMessages, why)
 		}
 	}()
 	j.recordMessage("s1", "s2", 10)

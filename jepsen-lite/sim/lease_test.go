@@ -16,7 +16,7 @@ func TestLeaseUntil_UsesServerClock(t *testing.T) {
 			left, want time.Duration
 		}{{"s1", 2 * time.Second, 3500 * time.Millisecond}, {"s2", 2 * time.Second, 3 * time.Second}, {"s1", 0, 0}} {
 			if got := w.leaseUntil(x.server, x.left); got != int64(x.want) {
-				t.Errorf("%s, of whose lease %v is left: until %v, want %v", x.server, x.left, time.Duration(got), x.want)
+				t.Errorf("%s with %v left: leaseUntil = %v, want %v", x.server, x.left, time.Duration(got), x.want)
 			}
 		}
 	})

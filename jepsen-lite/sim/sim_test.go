@@ -100,15 +100,15 @@ func TestUntil_KeepsPrefix(t *testing.T) {
 		whole, all := PlanOf(seed), PlanOf(seed)
 		short := all.Until(20 * time.Second)
 		if len(short.Faults) == 0 || len(short.Faults) >= len(whole.Faults) || len(all.Faults) != len(whole.Faults) {
-			t.Errorf("seed %d: %d of %d faults in %v", seed, len(short.Faults), len(whole.Faults), short.Length)
+			t.Errorf("seed %d: kept %d of %d faults in %v, want some but not all", seed, len(short.Faults), len(whole.Faults), short.Length)
 		}
 		for _, f := range short.Faults {
 			if f.At >= 20*time.Second && !f.Closing {
-				t.Errorf("seed %d: %v", seed, f)
+				t.Errorf("seed %d: kept %v, want no fault after 20s", seed, f)
 			}
 		}
 		if same := all.Until(0); same.Length != whole.Length || len(same.Faults) != len(whole.Faults) {
-			t.Errorf("seed %d: %d of %d faults in %v", seed, len(same.Faults), len(whole.Faults), same.Length)
+			t.Errorf("seed %d: Until(0) kept %d of %d faults in %v, want the whole plan", seed, len(same.Faults), len(whole.Faults), same.Length)
 		}
 	}
 }
@@ -118,12 +118,12 @@ func TestPlanOf_Deterministic(t *testing.T) {
 	for seed := range uint64(200) {
 		a, b := PlanOf(seed), PlanOf(seed)
 		if len(a.Faults) == 0 || len(a.Faults) != len(b.Faults) {
-			t.Fatalf("seed %d: %d and %d faults", seed, len(a.Faults), len(b.Faults))
+			t.Fatalf("seed %d: plans have %d and %d faults, want the same positive number", seed, len(a.Faults), len(b.Faults))
 		}
 		for i, f := range a.Faults {
 			kinds[f.Kind] = true
 			if f.String() != b.Faults[i].String() {
-				t.Errorf("seed %d: %v and %v", seed, f, b.Faults[i])
+				t.Errorf("seed %d: plans have %v and %v, want the same fault", seed, f, b.Faults[i])
 			}
 		}
 		var slowest, fastest int64
@@ -134,11 +134,11 @@ func TestPlanOf_Deterministic(t *testing.T) {
 			fastest = max(fastest, r)
 		}
 		if fastest*4 > slowest*5 {
-			t.Errorf("seed %d: clocks run at %d%% and at %d%%: the bound is a quarter", seed, slowest, fastest)
+			t.Errorf("seed %d: clocks run at %d%% and %d%%, want at most a quarter apart", seed, slowest, fastest)
 		}
 	}
 	if len(kinds) != 24 {
-		t.Errorf("the kinds of faults in 200 seeds: %v", kinds)
+		t.Errorf("fault kinds in 200 seeds = %v, want 24", kinds)
 	}
 }
 
@@ -156,12 +156,12 @@ func TestUntil_KeepsClosingScene(t *testing.T) {
 				}
 				of[i] = append(of[i], f.Kind)
 				if f.At < rest {
-					t.Errorf("seed %d: %v begins before %v", seed, f, rest)
+					t.Errorf("seed %d: %v starts before %v, want it after all other faults", seed, f, rest)
 				}
 			}
 		}
 		if len(of[0]) == 0 || !slices.Equal(of[0], of[1]) || short.Length > whole.Length {
-			t.Errorf("seed %d: %v within %v, and %v within %v", seed, of[0], whole.Length, of[1], short.Length)
+			t.Errorf("seed %d: closing scenes are %v in %v and %v in %v, want the same and no later", seed, of[0], whole.Length, of[1], short.Length)
 		}
 	}
 }
@@ -183,11 +183,11 @@ func TestPlanOf_OpeningComesFirst(t *testing.T) {
 		}
 		for _, f := range p.Faults[len(kinds):] {
 			if f.At < endOf(p.Faults[:len(kinds)]) && f.Kind != Stall {
-				t.Errorf("seed %d: %v begins before the opening is over", seed, f)
+				t.Errorf("seed %d: %v starts during the opening", seed, f)
 			}
 		}
 		if short := kinds[len(kinds)-1] == Lag || kinds[0] == SlowDisk; short != (p.ReadLease > 0) {
-			t.Errorf("seed %d: read leases of %v", seed, p.ReadLease)
+			t.Errorf("seed %d: ReadLease = %v, want it set: %t", seed, p.ReadLease, short)
 		}
 	}
 }

@@ -13,12 +13,12 @@ func TestPlanOf_StallFrequency(t *testing.T) {
 		if i := slices.IndexFunc(p.Faults, func(f Fault) bool { return f.Kind == Stall }); i >= 0 {
 			stalls++
 			if f := p.Faults[i]; f.At != 0 || f.Closing {
-				t.Errorf("seed %d: %v", seed, f)
+				t.Errorf("seed %d: got %v, want a stall from the start", seed, f)
 			}
 		}
 	}
 	if stalls < 80 || stalls > 120 {
-		t.Errorf("%d of 300 seeds have it", stalls)
+		t.Errorf("%d of 300 seeds have stalls, want 80 to 120", stalls)
 	}
 }
 

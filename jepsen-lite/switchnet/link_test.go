@@ -27,21 +27,21 @@ func sendAll(l Link, frames, bytes int) []time.Duration {
 func TestLink_ZeroValue(t *testing.T) {
 	for i, at := range sendAll(Link{}, 100, 1500) {
 		if at != time.Duration(i)*time.Millisecond {
-			t.Fatalf("frame %d arrives at %v", i, at)
+			t.Fatalf("frame %d arrived at %v, want no delay", i, at)
 		}
 	}
 }
 
 func TestLink_Cut(t *testing.T) {
 	if got := sendAll(Link{Cut: true, Duplicate: PartsMax}, 100, 1500); len(got) != 0 {
-		t.Errorf("%d frames arrive", len(got))
+		t.Errorf("%d frames arrived, want 0", len(got))
 	}
 }
 
 func TestLink_JitterKeepsOrder(t *testing.T) {
 	got := sendAll(Link{Delay: 20 * time.Millisecond, Jitter: 10 * time.Millisecond}, 1000, 1500)
 	if len(got) != 1000 || !slices.IsSorted(got) {
-		t.Fatalf("%d frames arrive, in order: %t", len(got), slices.IsSorted(got))
+		t.Fatalf("%d frames arrived, in order %t; want 1000 in order", len(got), slices.IsSorted(got))
 	}
 	var least, most time.Duration = time.Hour, 0
 	for i, at := range got {
@@ -55,7 +55,7 @@ func TestLink_JitterKeepsOrder(t *testing.T) {
 
 func TestLink_Reorder(t *testing.T) {
 	if got := sendAll(Link{Delay: 5 * time.Millisecond, Reorder: 2000}, 1000, 100); slices.IsSorted(got) {
-		t.Error("no frame was overtaken")
+		t.Error("all frames arrived in order, want some reordered")
 	}
 }
 
@@ -72,10 +72,10 @@ func TestLink_RateLimit(t *testing.T) {
 	// Offer 1.5 MB/s to a link that carries 100 kB/s.
 	got := sendAll(Link{BytesPerSecond: 100_000}, 1000, 1500)
 	if rate := float64(len(got)) * 1500 / got[len(got)-1].Seconds(); rate < 95_000 || rate > 105_000 {
-		t.Errorf("%.0f bytes a second come through, want 100000", rate)
+		t.Errorf("%.0f bytes per second arrived, want 100000", rate)
 	}
 	if len(got) > 100 {
-		t.Errorf("%d frames come through: none was lost", len(got))
+		t.Errorf("%d frames arrived, want at most 100", len(got))
 	}
 }
 
@@ -83,7 +83,7 @@ func TestLink_Validate(t *testing.T) {
 	err := Link{Delay: -1, Jitter: DelayMax + 1, Loss: PartsMax + 1, Duplicate: PartsMax + 1, Reorder: PartsMax + 1, BytesPerSecond: 1}.Validate()
 	for _, field := range []string{"Delay", "Jitter", "Loss", "Duplicate", "Reorder", "BytesPerSecond"} {
 		if err == nil || !strings.Contains(err.Error(), field) {
-			t.Errorf("%s is not named in %v", field, err)
+			t.Errorf("want %s in the error %v", field, err)
 		}
 	}
 	if err := (Link{Delay: DelayMax, Loss: PartsMax, BytesPerSecond: RateMin}).Validate(); err != nil {

@@ -211,13 +211,13 @@ func TestNetwork_CutOneWay(t *testing.T) {
 		for _, so := range []bool{false, true, false, true} {
 			cut(t, n, so)
 			if so && arrives(t, a, b, 100*time.Millisecond) {
-				t.Errorf("%s: a datagram got over a cut", kind)
+				t.Errorf("%s: a datagram crossed a cut link", kind)
 			}
 			if !so && !arrives(t, a, b, 5*time.Second) {
 				t.Errorf("%s: a healthy link delivers nothing", kind)
 			}
 			if !arrives(t, b, a, 5*time.Second) || !arrives(t, a, c, 5*time.Second) || !arrives(t, c, b, 5*time.Second) {
-				t.Errorf("%s: with that cut %t, another way carries nothing", kind, so)
+				t.Errorf("%s, cut %t: an unaffected link dropped a datagram", kind, so)
 			}
 		}
 	}
@@ -242,7 +242,7 @@ func TestNetwork_CutAllLinks(t *testing.T) {
 			timeout = 200 * time.Millisecond // no datagram is expected
 		}
 		if arrives(t, first, last, timeout) == so || arrives(t, last, first, timeout) == so {
-			t.Errorf("with everything cut %t, that is not what a datagram sees", so)
+			t.Errorf("all links cut %t: delivery does not match", so)
 		}
 	}
 }
@@ -250,7 +250,7 @@ func TestNetwork_CutAllLinks(t *testing.T) {
 func TestNetwork_VethSupportsOnlyCuts(t *testing.T) {
 	n := network(t, Veth, "a", "b")
 	if n.Shapes() {
-		t.Error("it says that it can slow links")
+		t.Error("Shapes of veth = true, want false")
 	}
 	for _, l := range []Link{{Delay: time.Millisecond}, {Loss: 1}, {Cut: true, Duplicate: 1}, {BytesPerSecond: RateMin}} {
 		err := n.Change(func(_, _ string, x *Link) { *x = l })
@@ -260,10 +260,10 @@ func TestNetwork_VethSupportsOnlyCuts(t *testing.T) {
 		}
 	}
 	if _, err := ping(t, n.Host("a"), echo(t, n.Host("b")), 5*time.Second); err != nil {
-		t.Errorf("a change that was refused: %v", err)
+		t.Errorf("ping after a rejected change: %v", err)
 	}
 	if !network(t, TAP, "a", "b").Shapes() {
-		t.Error("TAP devices cannot slow links")
+		t.Error("Shapes of TAP = false, want true")
 	}
 }
 
@@ -276,7 +276,7 @@ func TestOpen_FallsBackToVeth(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	if refusal, rest, _ := strings.Cut(string(out), "\n"); !strings.Contains(refusal, "needs a TAP device") || rest != "shapes false\n" {
-		t.Errorf("it says %q", out)
+		t.Errorf("output = %q, want a rejection of TAP and a network without shaping", out)
 	}
 }
 
@@ -287,11 +287,11 @@ func TestNetwork_Delay(t *testing.T) {
 		t.Fatal(err)
 	}
 	if took, err := ping(t, n.Host("a"), address, 5*time.Second); err != nil || took < 40*time.Millisecond {
-		t.Errorf("there and back took %v (%v), want at least 40ms", took, err)
+		t.Errorf("the round trip took %v (%v), want at least 40ms", took, err)
 	}
 	err := n.Change(func(_, _ string, l *Link) { l.Delay = -1 })
 	if err == nil || !strings.Contains(err.Error(), "Delay") {
-		t.Errorf("a link that is not valid: %v", err)
+		t.Errorf("invalid link: got %v, want an error that names Delay", err)
 	}
 }
 
@@ -319,7 +319,7 @@ func TestNetwork_CleansUpIfOwnerKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	if own, err := os.Readlink("/proc/self/ns/net"); err != nil || own == namespace {
-		t.Fatalf("the process is in the namespace of the machine (%v)", err)
+		t.Fatalf("the process is in the machine's namespace (%v), want its own", err)
 	}
 	if err := owner.Process.Kill(); err != nil {
 		t.Fatal(err)

@@ -67,7 +67,7 @@ func TestFabric_RoutesByAddress(t *testing.T) {
 			t.Fatalf("the ports got %d, %d and %d frames, want 0, 1 and 1", len(p[0].got), len(p[1].got), len(p[2].got))
 		}
 		if got := <-p[2].got; string(got[14:]) != "b" {
-			t.Errorf("got %q", got)
+			t.Errorf("got %q, want the payload b", got)
 		}
 	})
 }
@@ -86,10 +86,10 @@ func TestFabric_ChangeIsOneWay(t *testing.T) {
 		p[0].sent <- ethernet(macAddress(1), "healed")
 		synctest.Wait()
 		if len(p[1].got) != 1 {
-			t.Error("nothing came after the cut was healed")
+			t.Error("no frame arrived after healing, want one")
 		}
 		if c := f.counts(); c.Carried != 3 || c.Dropped != 1 {
-			t.Errorf("counts are %+v", c)
+			t.Errorf("counts = %+v, want 3 carried and 1 dropped", c)
 		}
 	})
 }
@@ -103,7 +103,7 @@ func TestFabric_Delay(t *testing.T) {
 		for i, want := range []string{"first", "second"} {
 			got := <-p[2].got
 			if took := time.Since(begin); string(got[14:]) != want || took != time.Duration(i+1)*100*time.Millisecond {
-				t.Errorf("got %q after %v", got[14:], took)
+				t.Errorf("got %q after %v, want %q after %d00ms", got[14:], took, want, i+1)
 			}
 		}
 	})

@@ -89,10 +89,10 @@ func TestCaller_RecordsRemoveOutcome(t *testing.T) {
 				got, a = "unknown", e.Unknown
 			}
 			if got != tt.want || a.Epoch != tt.epoch || a.Reason != tt.reason || len(journal.events) != 1 || len(api.asked) != len(tt.answers) {
-				t.Errorf("%s: %s %+v after %d calls", name, got, a, len(api.asked))
+				t.Errorf("%s: recorded %s %+v after %d calls, want %s with epoch %d and reason %q", name, got, a, len(api.asked), tt.want, tt.epoch, tt.reason)
 			}
 			if c.currentName() == "c1" != (got != "unknown") {
-				t.Errorf("%s: it continues as %s", name, c.currentName())
+				t.Errorf("%s: client name = %s, want a new one only after an unknown outcome", name, c.currentName())
 			}
 		})
 	}
@@ -118,7 +118,7 @@ func TestCaller_MoveWaitIsOneRequest(t *testing.T) {
 	c.Move(t.Context(), placement.Identity{Kind: "cart", Key: "1"}, "m1")
 	for i, r := range api.asked {
 		if r.RequestId != api.asked[0].RequestId || r.Again != (i > 0) {
-			t.Errorf("call %d of %d asks for %v", i, len(api.asked), r)
+			t.Errorf("call %d of %d = %v, want a retry of the first request", i, len(api.asked), r)
 		}
 	}
 }
@@ -133,7 +133,7 @@ func TestCaller_RemoveWaitKeepsEpoch(t *testing.T) {
 	c := &Caller{Name: "c1", API: api, Journal: &kept{}, Random: rand.New(rand.NewPCG(1, 1)), Patient: true}
 	c.Remove(t.Context(), placement.Identity{Kind: "cart", Key: "1"})
 	if len(api.asked) != 2 || api.asked[1].Epoch == 0 {
-		t.Errorf("it asks for %v", api.asked)
+		t.Errorf("requests = %v, want two, the second with an epoch", api.asked)
 	}
 }
 
@@ -158,12 +158,12 @@ func TestCaller_RetryKeepsRequestID(t *testing.T) {
 			if len(api.asked) > 1 {
 				again++
 				if first, second := api.asked[0].Retry, api.asked[1].Retry; first.RequestId != second.RequestId || first.Again || !second.Again {
-					t.Errorf("it asks for %v, and then for %v", first, second)
+					t.Errorf("requests = %v and %v, want the second to retry the first", first, second)
 				}
 			}
 		}
 		if again < 3 || again > 20 {
-			t.Errorf("%d of 30 asked again", again)
+			t.Errorf("%d of 30 callers retried, want 3 to 20", again)
 		}
 	})
 }

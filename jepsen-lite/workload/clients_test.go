@@ -51,7 +51,7 @@ func TestClients_FollowReplacedServer(t *testing.T) {
 			}
 		}
 		if len(asked) != 2 || asked["first s1"] == 0 || asked["then s2"] == 0 {
-			t.Errorf("it asked %v", asked)
+			t.Errorf("calls = %v, want s1 first and then s2", asked)
 		}
 	})
 }

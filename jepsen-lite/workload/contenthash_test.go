@@ -74,10 +74,10 @@ func TestContentHash_SameAfterRestore(t *testing.T) {
 	live, want := lived(t, false, nil)
 	restored, got := lived(t, true, nil)
 	if bytes.Equal(live, restored) {
-		t.Error("the files are the same: this shows nothing")
+		t.Error("the files are equal, want them to differ for this test")
 	}
 	if got != want {
-		t.Errorf("the contents are %s and %s", got, want)
+		t.Errorf("content hash = %s, want %s", got, want)
 	}
 }
 
@@ -130,7 +130,7 @@ func TestContentHash_CoversWholeState(t *testing.T) {
 	} {
 		_, sum := lived(t, false, change)
 		if other, ok := sums[sum]; ok {
-			t.Errorf("a state with another %s has the contents of one with another %s", name, other)
+			t.Errorf("changing %s gives the same hash as changing %s", name, other)
 		}
 		sums[sum] = name
 	}

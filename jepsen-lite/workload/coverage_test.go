@@ -24,7 +24,7 @@ func TestCoverage_StartRound(t *testing.T) {
 	before := begins(history.Move)
 	works(begins(history.Lookup))
 	if !w.Covered() {
-		t.Error("something is owed before the first round")
+		t.Error("Covered before the first round = false, want true")
 	}
 	w.StartRound()
 	works(before)
@@ -33,7 +33,7 @@ func TestCoverage_StartRound(t *testing.T) {
 	w.journal.Record(history.Event{OK: &history.Answer{Op: begins(history.Move), Reason: "NOT_PLACED"}})
 	w.journal.Record(history.Event{Fail: &history.Answer{Op: begins(history.Move)}})
 	if w.Covered() {
-		t.Error("no move has begun since and ended ok")
+		t.Error("Covered without a successful move = true, want false")
 	}
 	moves := 0
 	for range 100 {
@@ -42,14 +42,14 @@ func TestCoverage_StartRound(t *testing.T) {
 		}
 	}
 	if moves < 30 {
-		t.Errorf("%d of 100 operations are what is owed", moves)
+		t.Errorf("%d of 100 operations are of the pending type, want at least 30", moves)
 	}
 	works(begins(history.Move))
 	if !w.Covered() {
-		t.Errorf("%v are owed", w.journal.Pending())
+		t.Errorf("Pending = %v, want none", w.journal.Pending())
 	}
 	if asked, done := w.Counts(); asked != 7 || done != 6 {
-		t.Errorf("%d operations were asked for, and %d ended ok", asked, done)
+		t.Errorf("Counts = %d, %d; want 7, 6", asked, done)
 	}
 }
 
@@ -60,11 +60,11 @@ func TestCoverage_TypeFirstInvokedInRound(t *testing.T) {
 	c.StartRound()
 	c.Record(history.Event{Fail: &history.Answer{Op: c.Invoke(history.Call{F: history.Move})}})
 	if pending := c.Pending(); len(pending) != 1 || pending[0] != history.Move {
-		t.Errorf("%v are owed when the only move was refused", pending)
+		t.Errorf("Pending after a rejected move = %v, want the move", pending)
 	}
 	c.Record(history.Event{OK: &history.Answer{Op: c.Invoke(history.Call{F: history.Move})}})
 	c.Invoke(history.Call{F: history.Move})
 	if pending := c.Pending(); len(pending) != 0 {
-		t.Errorf("%v are owed when one has worked", pending)
+		t.Errorf("Pending after a successful move = %v, want none", pending)
 	}
 }

@@ -40,7 +40,7 @@ func TestExporter_FollowsReplacedServer(t *testing.T) {
 			time.Sleep(20 * time.Second)
 			mu.Lock()
 			if len(asked) != 1 || !asked[address] {
-				t.Errorf("%v were asked while the server was at %s", asked, address)
+				t.Errorf("called %v, want only %s", asked, address)
 			}
 			clear(asked)
 			there = []Server{{"s2", "s2:1"}}

@@ -42,7 +42,7 @@ func TestHold_SpansChecks(t *testing.T) {
 		}
 	})
 	if len(got) != 1 || got[0].V.From != step || got[0].V.To != 3*step || !got[0].V.Ended {
-		t.Errorf("holds are %+v", got)
+		t.Errorf("holds = %+v, want one that has ended, from step 1 to 3", got)
 	}
 }
 
@@ -60,7 +60,7 @@ func TestHold_PauseDuringCheck(t *testing.T) {
 	})
 	for _, h := range got {
 		if h.V.To > 2*step && h.V.From < 1000*step {
-			t.Errorf("recorded a hold from %d to %d", h.V.From, h.V.To)
+			t.Errorf("recorded a hold from %d to %d, want none during the pause", h.V.From, h.V.To)
 		}
 	}
 }
@@ -74,11 +74,11 @@ func TestHold_ChecksFarApart(t *testing.T) {
 		}
 	})
 	if len(got) == 0 || got[0].V.From != step || got[len(got)-1].V.To != 1000*step {
-		t.Errorf("holds are %+v", got)
+		t.Errorf("holds = %+v, want them to span steps 1 to 1000", got)
 	}
 	for i := 1; i < len(got); i++ {
 		if got[i].V.From != got[i-1].V.To {
-			t.Errorf("holds are %+v", got)
+			t.Errorf("holds = %+v, want no gap", got)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func TestHold_PauseBetweenChecks(t *testing.T) {
 		_ = b.observe(func() error { return errors.New("lost") })
 	})
 	if len(got) != 1 || got[0].V.From != step || got[0].V.To != 2*step || !got[0].V.Ended {
-		t.Errorf("holds are %+v", got)
+		t.Errorf("holds = %+v, want one that has ended, from step 1 to 2", got)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestHold_PauseDuringFirstCheck(t *testing.T) {
 		_ = b.observe(func() error { return errors.New("lost") })
 	})
 	if len(got) != 1 || got[0].V.From != got[0].V.To || !got[0].V.Ended {
-		t.Errorf("holds are %+v", got)
+		t.Errorf("holds = %+v, want an empty one that has ended", got)
 	}
 }
 
@@ -129,10 +129,10 @@ func TestEndReason_LeaseExpired(t *testing.T) {
 func TestHold_NotOwner(t *testing.T) {
 	got := beliefs(t, func(b *holdTracker, _ *int64) {
 		if err := b.observe(func() error { return errors.New("lost") }); err == nil {
-			t.Error("look is no error")
+			t.Error("observe = nil, want the check's error")
 		}
 	})
 	if len(got) != 0 {
-		t.Errorf("holds are %+v", got)
+		t.Errorf("holds = %+v, want none", got)
 	}
 }

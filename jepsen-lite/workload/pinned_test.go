@@ -53,12 +53,12 @@ func TestKept_NeedsEveryPinnedIdentity(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		if w.Kept() {
-			t.Error("what is kept at m2 is at m1")
+			t.Error("Kept with the identity of m2 on m1 = true, want false")
 		}
 		fakes["m2"].mayMove.Store(true)
 		time.Sleep(10 * time.Second)
 		if !w.Kept() {
-			t.Error("each has what is kept there")
+			t.Error("Kept = false, want true")
 		}
 		cancel()
 		time.Sleep(10 * time.Second)

@@ -43,7 +43,7 @@ func TestResource_RejectsOlderToken(t *testing.T) {
 		want     bool
 	}{{a, "a", "room/1", 5, true}, {a, "a", "room/1", 5, true}, {b, "b", "room/1", 7, true}, {a, "a", "room/1", 5, false}, {a, "a", "room/2", 5, true}} {
 		if got, err := x.w.Write(x.resource, x.who, x.token); err != nil || got != x.want {
-			t.Errorf("%s writes %s under %d: %t (%v), want %t", x.who, x.resource, x.token, got, err, x.want)
+			t.Errorf("%s writes %s with token %d: accepted %t (%v), want %t", x.who, x.resource, x.token, got, err, x.want)
 		}
 	}
 	if one, two := r.Turns("room/1"), r.Turns("room/2"); one != 2 || two != 1 {
@@ -53,10 +53,10 @@ func TestResource_RejectsOlderToken(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := a.Write("room/1", "a", 9); err == nil {
-		t.Error("a resource that was closed answers")
+		t.Error("Write to a closed resource succeeded, want an error")
 	}
 	if h := done(); len(h.Writes) != 5 || h.Writes[3].V.Accepted || !h.Writes[2].V.Accepted {
-		t.Errorf("recorded %+v", h.Writes)
+		t.Errorf("writes = %+v, want five, the third accepted and the fourth rejected", h.Writes)
 	}
 }
 
@@ -70,13 +70,13 @@ func TestResource_UnfencedAcceptsOlderToken(t *testing.T) {
 	w := NewWriter(path)
 	for _, token := range []uint64{7, 5} {
 		if accepted, err := w.Write("gate", "a", token); err != nil || !accepted {
-			t.Errorf("a write under %d: %t (%v)", token, accepted, err)
+			t.Errorf("Write with token %d = %t, %v; want it accepted", token, accepted, err)
 		}
 	}
 	if err := r.Close(); err != nil {
 		t.Error(err)
 	}
 	if h := done(); len(h.Writes) != 2 || !h.Writes[1].V.Accepted || r.Turns("gate") != 1 {
-		t.Errorf("recorded %+v", h.Writes)
+		t.Errorf("writes = %+v, want two accepted and one token increase", h.Writes)
 	}
 }

@@ -25,6 +25,6 @@ func TestWatcher_DiscardsPartialSnapshot(t *testing.T) {
 		}
 	}
 	if !slices.Equal(epochs, []uint64{2}) {
-		t.Errorf("the snapshot has the epochs %v", epochs)
+		t.Errorf("epochs in the snapshot = %v, want [2]", epochs)
 	}
 }

@@ -41,7 +41,7 @@ func TestStart_ConcurrentCallsStartOne(t *testing.T) {
 		}
 	}
 	if refused != many-1 {
-		t.Errorf("%d of %d were told that the cluster runs: %v", refused, many, errors.Join(errs...))
+		t.Errorf("%d of %d calls got ErrRunning, want all but one: %v", refused, many, errors.Join(errs...))
 	}
 }
 
@@ -50,10 +50,10 @@ func TestStart_InterruptRemovesEphemeral(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := Start(ctx, Config{Dir: dir, Servers: 1, Port: PortAny, Ephemeral: true}); !errors.Is(err, context.Canceled) {
-		t.Errorf("it is interrupted, and ends with %v", err)
+		t.Errorf("Start = %v, want context.Canceled", err)
 	}
 	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the directory is still there: %v", err)
+		t.Errorf("Stat of the directory = %v, want ErrNotExist", err)
 	}
 }
 
@@ -62,7 +62,7 @@ func TestStart_InterruptRemovesEphemeral(t *testing.T) {
 func TestStart_RecoversFromExecFailure(t *testing.T) {
 	config := Config{Dir: filepath.Join(t.TempDir(), "dev"), Servers: 1, Hosts: 1, Kinds: []string{"\x00"}, Port: PortAny} // exec rejects a NUL byte
 	if _, err := Start(t.Context(), config); err == nil {
-		t.Fatal("the member was started")
+		t.Fatal("Start succeeded, want an exec error")
 	}
 	if _, err := config.prepare(); err != nil {
 		t.Errorf("the next start: %v", err)
@@ -81,7 +81,7 @@ func TestStart_OverridesEphemeral(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s, err := (&Config{Dir: dir, Servers: 1, Port: PortAny, Ephemeral: ephemeral}).prepare(); err != nil || s.Ephemeral != ephemeral {
-			t.Errorf("asked for ephemeral %v it is %+v (%v)", ephemeral, s, err)
+			t.Errorf("prepare with Ephemeral %v = %+v, %v; want that setting", ephemeral, s, err)
 		}
 	}
 }
@@ -96,9 +96,9 @@ func TestStart_ClearsCrashedEphemeral(t *testing.T) {
 	}
 	s, err := (&Config{Dir: dir, Servers: 1, Port: PortAny, Ephemeral: true}).prepare()
 	if err != nil || len(s.Servers) != 1 {
-		t.Errorf("it is %+v (%v)", s, err)
+		t.Errorf("prepare = %+v, %v; want one server", s, err)
 	}
 	if _, err := os.Stat(left); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("%s is still there: %v", left, err)
+		t.Errorf("Stat(%s) = %v, want ErrNotExist", left, err)
 	}
 }

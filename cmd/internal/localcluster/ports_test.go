@@ -36,7 +36,7 @@ func TestStart_ReservesDeadServersPorts(t *testing.T) {
 		c.ports.Close() // as when the starter of a detached cluster exits
 		if p, err := freeport.Reserve(port, 1); err == nil {
 			p.Close()
-			t.Errorf("%s: another cluster can get port %d", start, port)
+			t.Errorf("%s: port %d is free, want it reserved", start, port)
 		}
 		c.stop()
 	}
@@ -51,6 +51,6 @@ func TestStart_AvoidsReservedPorts(t *testing.T) {
 		defer p.Close()
 	}
 	if _, port := startIdle(t, dir); port == previous {
-		t.Errorf("the cluster took port %d from its holder", port)
+		t.Errorf("the cluster took the reserved port %d, want another", port)
 	}
 }

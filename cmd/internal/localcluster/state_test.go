@@ -37,17 +37,17 @@ func TestLoad_CopiedDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s := load(t, original); !s.IsRunning() {
-		t.Error("the original does not run")
+		t.Error("IsRunning of the original = false, want true")
 	}
 	s := load(t, backup)
 	if s.IsRunning() {
-		t.Error("the original's processes count as the copy's")
+		t.Error("IsRunning of the copy = true, want false")
 	}
 	if err := s.remove(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(backup); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the copy is still there: %v", err)
+		t.Errorf("Stat of the copy = %v, want ErrNotExist", err)
 	}
 	if _, err := os.Stat(filepath.Join(original, "s1", "server.json")); err != nil {
 		t.Errorf("the original's data: %v", err)
@@ -64,7 +64,7 @@ func TestLoad_RelativeDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(filepath.Join(there, "data")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the cluster that was named is still there: %v", err)
+		t.Errorf("Stat of the cluster's directory = %v, want ErrNotExist", err)
 	}
 	if _, err := os.Stat("data/s1/server.json"); err != nil {
 		t.Errorf("the data of another cluster, in the working directory: %v", err)
@@ -79,7 +79,7 @@ func TestLoad_RenamedDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s := load(t, after); !s.IsRunning() {
-		t.Error("it is no longer running")
+		t.Error("IsRunning after the rename = false, want true")
 	}
 }
 
@@ -90,7 +90,7 @@ func TestRemove_GlobCharactersInPath(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the directory is still there: %v", err)
+		t.Errorf("Stat of the directory = %v, want ErrNotExist", err)
 	}
 }
 

@@ -30,20 +30,20 @@ func TestSample_OnlyDetectableMutants(t *testing.T) {
 	for _, h.processes = range []bool{false, true} {
 		some := h.sampleFor(allMutants(), time.Now())
 		if len(some) < 40 {
-			t.Errorf("%d of %d mutants must be found", len(some), len(allMutants()))
+			t.Errorf("the sample has %d of %d mutants, want at least 40", len(some), len(allMutants()))
 		}
 		for _, m := range some {
 			if m.Test == "" && (m.Gap != "" || m.Scenario != "" && !h.processes) || m.Name == control.Name {
-				t.Errorf("%s is one of them", m.Name)
+				t.Errorf("the sample has %s, want only detectable mutants", m.Name)
 			}
 		}
 		if slices.ContainsFunc(some, func(m mutants.Mutant) bool { return m.Name == "no-directory-sync" }) != h.processes {
-			t.Errorf("with real processes %t: is no-directory-sync found by anything else?", h.processes)
+			t.Errorf("real processes %t: want no-directory-sync in the sample only with them", h.processes)
 		}
 	}
 	h.sample = 0
 	if len(h.sampleFor(allMutants(), time.Now())) != len(allMutants()) {
-		t.Error("some are missing of all")
+		t.Error("a sample of 0 omits mutants, want all")
 	}
 }
 
@@ -64,7 +64,7 @@ func TestSample_CoversAllMutants(t *testing.T) {
 				}
 			}
 			if len(tried) != all {
-				t.Errorf("%d at a time, every %v: %d runs have tried %d of %d", sample, every, parts, len(tried), all)
+				t.Errorf("sample of %d every %v: %d runs tried %d mutants, want %d", sample, every, parts, len(tried), all)
 			}
 		}
 	}
@@ -73,14 +73,14 @@ func TestSample_CoversAllMutants(t *testing.T) {
 // An unknown name is an error, so that a typo cannot pass by testing nothing.
 func TestSelectByName_RejectsUnknown(t *testing.T) {
 	if list, err := selectByName(allMutants(), ""); err != nil || len(list) != len(allMutants()) {
-		t.Errorf("no name: %d, %v", len(list), err)
+		t.Errorf("no name: got %d mutants, %v; want all", len(list), err)
 	}
 	if list, err := selectByName(allMutants(), "early-expiry,none"); err != nil || len(list) != 2 || list[0].Name != "early-expiry" || list[1].Name != control.Name {
-		t.Errorf("two names: %+v, %v", list, err)
+		t.Errorf("two names: got %+v, %v; want those two", list, err)
 	}
 	for _, names := range []string{"early", "early-expiry,,none", "none,x"} {
 		if list, err := selectByName(allMutants(), names); err == nil {
-			t.Errorf("%q: %d, and no error", names, len(list))
+			t.Errorf("%q: got %d mutants, want an error", names, len(list))
 		}
 	}
 }
@@ -92,10 +92,10 @@ func TestDetect_AnyFailureOfControl(t *testing.T) {
 		"fatal error: all goroutines are asleep - deadlock!\n",
 	} {
 		if checker, _ := detect(&control, out); checker == "" {
-			t.Errorf("nothing is found in %q", out)
+			t.Errorf("detect(%q) found nothing, want a failure", out)
 		}
 	}
 	if checker, why := detect(&control, "--- PASS: TestSeeds (1.00s)\nPASS\n"); checker != "" {
-		t.Errorf("%s finds %s", checker, why)
+		t.Errorf("detect of a passing run = %s, %s; want nothing", checker, why)
 	}
 }

@@ -35,7 +35,7 @@ func TestDetect_AbortNeedsRefusalText(t *testing.T) {
 	} {
 		checker, line := detect(&mutants.Mutant{Checkers: x.checkers, Refusal: x.refusal}, x.out)
 		if checker != x.checker || line != x.line {
-			t.Errorf("%+v: %s, %s", x, checker, line)
+			t.Errorf("%+v: detect = %q, %q; want the case's checker and line", x, checker, line)
 		}
 	}
 }

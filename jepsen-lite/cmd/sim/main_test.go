@@ -40,7 +40,7 @@ func TestRunAll_MissingResource(t *testing.T) {
 			}}
 			err := r.runAll(t.Context(), 1, 2, 1)
 			if !errors.Is(err, c.want) || errors.Is(err, errFailed) != (c.want == errFailed) {
-				t.Errorf("all: %v, want %v", err, c.want)
+				t.Errorf("runAll = %v, want %v", err, c.want)
 			}
 			if b, err := os.ReadFile(ran); err != nil || len(b) != c.runs {
 				t.Errorf("%d runs, want %d (%v)", len(b), c.runs, err)
@@ -65,15 +65,15 @@ func TestRunAll_SavesFailingSeedOnce(t *testing.T) {
 		return os.WriteFile(output, fmt.Appendf(nil, "#!/bin/sh\nmkdir $TMPDIR/sim-1 && cp %s $TMPDIR/sim-1/seed-7.jsonl\ncp %s $TMPDIR/sim-1/%s\necho no promise is kept\nexit 1\n", golden, log, sim.LogFile(7, "s2")), 0o700)
 	}}
 	if err := r.runAll(t.Context(), 7, 1, 1); !errors.Is(err, errFailed) {
-		t.Errorf("all: %v", err)
+		t.Errorf("runAll = %v, want errFailed", err)
 	}
 	dirs, err := filepath.Glob(filepath.Join(r.store, "sim", "*-seed7"))
 	if err != nil || len(dirs) != 1 {
-		t.Fatalf("the folders %v, %v", dirs, err)
+		t.Fatalf("run directories = %v, %v; want one", dirs, err)
 	}
 	for _, name := range []string{"history.jsonl", "results.json", "report.html", "output.txt", "servers/s2/log.jsonl"} {
 		if fi, err := os.Stat(filepath.Join(dirs[0], name)); err != nil || fi.Size() == 0 {
-			t.Errorf("%s: %v, %v", name, fi, err)
+			t.Errorf("Stat(%s) = %v, %v; want a file with content", name, fi, err)
 		}
 	}
 }
@@ -110,18 +110,18 @@ func TestRunAll_InterruptCleansUp(t *testing.T) {
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
-		t.Error("no seed began")
+		t.Error("timed out waiting for a seed to start")
 	}()
 	begin := time.Now()
 	if err := r.runAll(ctx, 1, 4, 2); !errors.Is(err, context.Canceled) {
-		t.Errorf("all: %v", err)
+		t.Errorf("runAll = %v, want context.Canceled", err)
 	}
 	if took := time.Since(begin); took > 30*time.Second {
-		t.Errorf("it took %v to end", took)
+		t.Errorf("runAll took %v, want at most 30s", took)
 	}
 	for _, in := range []string{dir, scratch.InMemory()} {
 		if left, err := filepath.Glob(filepath.Join(in, fmt.Sprintf("berth-sim-%d-*", os.Getpid()))); err != nil || left != nil {
-			t.Errorf("it left %v, %v", left, err)
+			t.Errorf("leftover files = %v, %v; want none", left, err)
 		}
 	}
 }

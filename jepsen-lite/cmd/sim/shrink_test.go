@@ -28,12 +28,12 @@ func TestMinimize(t *testing.T) {
 func TestParseIndexes(t *testing.T) {
 	for _, s := range []string{"", "3", "0,12,7"} {
 		if n, err := parseIndexes(s); err != nil || formatIndexes(n) != s {
-			t.Errorf("%q: %v, %v", s, n, err)
+			t.Errorf("parseIndexes(%q) = %v, %v; want a round trip", s, n, err)
 		}
 	}
 	for _, s := range []string{"x", "1,", "1 2"} {
 		if n, err := parseIndexes(s); err == nil {
-			t.Errorf("%q: %v", s, n)
+			t.Errorf("parseIndexes(%q) = %v, want an error", s, n)
 		}
 	}
 }
