@@ -19,8 +19,8 @@ func TestShrink_StaleLookup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	spoiled := uint64(0)
-	for i := 400; i < len(h.Ops) && spoiled == 0; i++ {
+	stale := uint64(0)
+	for i := 400; i < len(h.Ops) && stale == 0; i++ {
 		b := &h.Ops[i]
 		earlier := func(want func(epoch uint64) bool) *history.Op {
 			for j := range h.Ops[:i] {
@@ -34,13 +34,13 @@ func TestShrink_StaleLookup(t *testing.T) {
 			continue
 		}
 		if old := earlier(func(e uint64) bool { return e < b.Answer.Epoch }); old != nil {
-			b.Answer.Epoch, spoiled = old.Answer.Epoch, b.Op
+			b.Answer.Epoch, stale = old.Answer.Epoch, b.Op
 		}
 	}
 	r := Run(h, Options{Only: []string{"linearizable", "order"}})
 	for _, x := range r.Checkers[1:] { // skip the run checker
-		if x.Valid != False || len(x.Ops) > 3 || len(x.Ops) < 2 || x.Ops[len(x.Ops)-1] != spoiled {
-			t.Errorf("%s: %s, operations %v, want at most 3 with %d: %s", x.Checker, x.Valid, x.Ops, spoiled, x.Why)
+		if x.Valid != False || len(x.Ops) > 3 || len(x.Ops) < 2 || x.Ops[len(x.Ops)-1] != stale {
+			t.Errorf("%s: %s, operations %v, want at most 3 with %d: %s", x.Checker, x.Valid, x.Ops, stale, x.Why)
 		}
 	}
 	var b bytes.Buffer

@@ -49,12 +49,12 @@ func (s *small) result(t *testing.T, checker string, o Options) Result {
 	return r.Checkers[len(r.Checkers)-1]
 }
 
-// made returns the epoch of a placement created at a log index.
-func made(index uint64) uint64 { return uint64(placement.MakeEpoch(0, index, 0)) }
+// epochAt returns the epoch of a placement created at a log index.
+func epochAt(index uint64) uint64 { return uint64(placement.MakeEpoch(0, index, 0)) }
 
 // settledAt returns a result in which m1 owns the identity under the epoch created at a log index.
 func settledAt(index uint64, created bool) history.Answer {
-	return history.Answer{Phase: history.Settled, Member: "m1", Epoch: made(index), Created: created, Read: &history.Proof{Server: "s1", Index: index + 1}}
+	return history.Answer{Phase: history.Settled, Member: "m1", Epoch: epochAt(index), Created: created, Read: &history.Proof{Server: "s1", Index: index + 1}}
 }
 
 func absentAt(index uint64) history.Answer {
@@ -82,12 +82,12 @@ func TestDurable_IgnoresUnrelatedEvents(t *testing.T) {
 	for name, before := range map[string]func(s *small){
 		"nothing happened": func(*small) {},
 		"its owner ends in the teardown": func(s *small) {
-			s.add(2000, history.Event{Hold: &history.Hold{Identity: "cart/1", Member: "m1", Epoch: made(20), From: 210, To: 2000, Ended: true, Why: "left"}})
+			s.add(2000, history.Event{Hold: &history.Hold{Identity: "cart/1", Member: "m1", Epoch: epochAt(20), From: 210, To: 2000, Ended: true, Why: "left"}})
 		},
 		"an earlier placement was removed": func(s *small) {
 			s.op(1, 2, call, settledAt(5, true))
 			removed := absentAt(8)
-			removed.Epoch = made(5)
+			removed.Epoch = epochAt(5)
 			s.op(3, 4, history.Call{F: history.Remove, Identity: "cart/1"}, removed)
 		},
 		"its member was killed earlier": func(s *small) {
@@ -116,13 +116,13 @@ func TestRemove_NotFoundRemovesNothing(t *testing.T) {
 		last    history.Answer
 		want    Valid
 	}{
-		{"durable", made(20), absentAt(50), False},
+		{"durable", epochAt(20), absentAt(50), False},
 		{"durable", 0, absentAt(50), False},
 		{"linearizable", 0, absentAt(50), False},
-		{"order", made(20), settledAt(20, false), False},
-		{"linearizable", made(20), settledAt(20, false), False},
-		{"order", made(10), settledAt(20, false), True},
-		{"linearizable", made(10), settledAt(20, false), True},
+		{"order", epochAt(20), settledAt(20, false), False},
+		{"linearizable", epochAt(20), settledAt(20, false), False},
+		{"order", epochAt(10), settledAt(20, false), True},
+		{"linearizable", epochAt(10), settledAt(20, false), True},
 	} {
 		s := &small{}
 		s.op(100, 200, history.Call{F: history.Place, Identity: "cart/1"}, settledAt(20, true))
@@ -176,7 +176,7 @@ func TestFault_CountsFromInjectionStart(t *testing.T) {
 // A lookup that returns a placement removed before its invocation is a violation, whether or not
 // the Remove reported the epoch.
 func TestOrder_ReadAfterRemoval(t *testing.T) {
-	for _, epoch := range []uint64{made(20), 0} {
+	for _, epoch := range []uint64{epochAt(20), 0} {
 		for _, checker := range []string{"order", "linearizable"} {
 			s := &small{}
 			s.op(100, 200, history.Call{F: history.Place, Identity: "cart/1"}, settledAt(20, true))
@@ -205,7 +205,7 @@ func TestOrder_TwoCreators(t *testing.T) {
 // A fenced resource hides decreasing tokens by rejecting the writes. The holds reveal them.
 func TestLock_DecreasingTokens(t *testing.T) {
 	s := &small{}
-	for i, token := range []uint64{made(50), made(20)} {
+	for i, token := range []uint64{epochAt(50), epochAt(20)} {
 		at := int64(100 * (i + 1))
 		s.add(at+30, history.Event{Hold: &history.Hold{Lock: "gate", Member: fmt.Sprint("l", i), Epoch: token, From: at, To: at + 30, Ended: true, Why: "released"}})
 	}
@@ -229,7 +229,7 @@ func TestProgress_IdleProcess(t *testing.T) {
 		}
 		for _, name := range []string{"m1", "l1"} {
 			if name != idle {
-				s.add(300, history.Event{Hold: &history.Hold{Identity: "cart/" + name, Member: name, Epoch: made(7), From: 50, To: 300}})
+				s.add(300, history.Event{Hold: &history.Hold{Identity: "cart/" + name, Member: name, Epoch: epochAt(7), From: 50, To: 300}})
 			}
 		}
 		s.add(5000, history.Event{Phase: &history.Phase{Name: history.PhaseTeardown}})
@@ -249,33 +249,33 @@ func TestProgress_MissedGoal(t *testing.T) {
 		s := &small{bounds: history.Bounds{Progress: 1000}, work: []string{WorkOnDemand}}
 		s.add(1, history.Event{Process: &history.Process{Name: "s2", Kind: "server", What: history.ProcessStart}})
 		hold := func(h history.Hold) { s.add(h.To, history.Event{Hold: &h}) }
-		hold(history.Hold{Lock: "gate", Member: "l1", Epoch: made(2), From: 10, To: 50})
-		hold(history.Hold{Identity: "note/1", Member: "m1", Epoch: made(3), From: 10, To: 50})
+		hold(history.Hold{Lock: "gate", Member: "l1", Epoch: epochAt(2), From: 10, To: 50})
+		hold(history.Hold{Identity: "note/1", Member: "m1", Epoch: epochAt(3), From: 10, To: 50})
 		// an activation that started before healing
-		hold(history.Hold{Identity: "note/1", Member: "m1", Epoch: made(3), From: 150, To: 190})
+		hold(history.Hold{Identity: "note/1", Member: "m1", Epoch: epochAt(3), From: 150, To: 190})
 		s.add(100, history.Event{Phase: &history.Phase{Name: history.PhaseHealed}})
 		s.op(200, 300, history.Call{F: history.Lookup, Identity: "cart/1", Server: "s1"}, settledAt(5, false))
 		s.op(200, 300, history.Call{F: history.Lookup, Identity: "cart/1", Server: "s2"}, settledAt(5, false))
 		s.op(200, 300, history.Call{F: history.Place, Identity: "cart/1"}, settledAt(5, false))
 		s.op(200, 300, history.Call{F: history.Place, Identity: "cart/2"}, settledAt(7, broken != "place"))
 		removed := absentAt(9)
-		removed.Epoch = made(7)
+		removed.Epoch = epochAt(7)
 		if broken == "remove" {
 			removed = history.Answer{Phase: history.Absent, Reason: "NOT_PLACED"}
 		}
 		s.op(400, 500, history.Call{F: history.Remove, Identity: "cart/2"}, removed)
-		s.op(200, 300, history.Call{F: history.Acquire, Lock: "lanes"}, history.Answer{Held: true, Token: made(11)})
-		hold(history.Hold{Lock: "lanes", Member: "l1", Epoch: made(11), From: 300, To: 400})
+		s.op(200, 300, history.Call{F: history.Acquire, Lock: "lanes"}, history.Answer{Held: true, Token: epochAt(11)})
+		hold(history.Hold{Lock: "lanes", Member: "l1", Epoch: epochAt(11), From: 300, To: 400})
 		for i := range int64(3) { // a client keeps requesting the lock for longer than the bound
 			s.ops++
 			s.add(200+600*i, history.Event{Invoke: &history.Call{Op: s.ops, Client: "l2", F: history.Acquire, Lock: "gate"}})
 			s.add(700+600*i, history.Event{Unknown: &history.Answer{Op: s.ops}})
 		}
 		if broken != "holder of gate" {
-			hold(history.Hold{Lock: "gate", Member: "l3", Epoch: made(12), From: 700, To: 800})
+			hold(history.Hold{Lock: "gate", Member: "l3", Epoch: epochAt(12), From: 700, To: 800})
 		}
 		if broken != "activation on demand" {
-			hold(history.Hold{Identity: "note/1", Member: "m1", Epoch: made(13), From: 200, To: 300})
+			hold(history.Hold{Identity: "note/1", Member: "m1", Epoch: epochAt(13), From: 200, To: 300})
 		}
 		for i, server := range []string{"s1", "s2"} {
 			if "watch message from "+server != broken {
@@ -302,7 +302,7 @@ func TestProgress_LateProcessStart(t *testing.T) {
 		s.op(200, 300, history.Call{F: history.Lookup, Identity: "cart/1", Server: "s1"}, absentAt(5))
 		s.add(3000, history.Event{Process: &history.Process{Name: "m1", Kind: "member", What: history.ProcessStart}})
 		s.add(3000, history.Event{Process: &history.Process{Name: "s4", Kind: "restored", What: history.ProcessStart}}) // has no goal of its own
-		s.add(held, history.Event{Hold: &history.Hold{Identity: "cart/1", Member: "m1", Epoch: made(7), From: held, To: held}})
+		s.add(held, history.Event{Hold: &history.Hold{Identity: "cart/1", Member: "m1", Epoch: epochAt(7), From: held, To: held}})
 		s.add(5000, history.Event{Phase: &history.Phase{Name: history.PhaseTeardown}})
 		if r := s.result(t, "progress", Options{}); r.Valid != want {
 			t.Errorf("hold at %d: progress = %s (%s), want %s", held, r.Valid, r.Why, want)
@@ -365,7 +365,7 @@ func TestBlocks_AddAndRemoveInOneEntry(t *testing.T) {
 	for _, w := range []history.Watch{
 		{Index: 7, Position: 1, Type: replay.BlockAdded, Identity: "cart/1"},
 		{Index: 7, Position: 2, Type: replay.BlockRemoved, Identity: "cart/1"},
-		{Index: 9, Type: replay.Placed, Identity: "cart/1", Member: "m1", Epoch: made(9)},
+		{Index: 9, Type: replay.Placed, Identity: "cart/1", Member: "m1", Epoch: epochAt(9)},
 	} {
 		w.Stream, w.What = 1, history.WatchEvent
 		s.add(2, history.Event{Watch: &w})
@@ -383,7 +383,7 @@ func TestDraining_StartAndStopInOneEntry(t *testing.T) {
 		events := []history.Watch{
 			{Index: 7, Position: 1, Type: replay.MemberDraining},
 			{Index: ended, Position: 2, Type: replay.MemberLive},
-			{Index: 9, Type: replay.Placed, Identity: "cart/1", Epoch: made(9)},
+			{Index: 9, Type: replay.Placed, Identity: "cart/1", Epoch: epochAt(9)},
 		}
 		slices.SortStableFunc(events, func(a, b history.Watch) int { return cmp.Compare(a.Index, b.Index) })
 		for _, w := range events {
@@ -409,8 +409,8 @@ func TestLock_DecreasingTokensAcrossModes(t *testing.T) {
 		{history.Shared, history.Shared, True}, // they may have held it concurrently
 	} {
 		s := &small{}
-		s.add(130, history.Event{Hold: &history.Hold{Lock: "book", Member: "l1", Mode: tt.before, Epoch: made(50), From: 100, To: 130}})
-		s.add(230, history.Event{Hold: &history.Hold{Lock: "book", Member: "l2", Mode: tt.after, Epoch: made(20), From: 200, To: 230}})
+		s.add(130, history.Event{Hold: &history.Hold{Lock: "book", Member: "l1", Mode: tt.before, Epoch: epochAt(50), From: 100, To: 130}})
+		s.add(230, history.Event{Hold: &history.Hold{Lock: "book", Member: "l2", Mode: tt.after, Epoch: epochAt(20), From: 200, To: 230}})
 		if r := s.result(t, "lock", Options{}); r.Valid != tt.want {
 			t.Errorf("%s, then %s: lock = %s (%s), want %s", tt.before, tt.after, r.Valid, r.Why, tt.want)
 		}
@@ -431,20 +431,20 @@ func TestLock_ConcurrentHolders(t *testing.T) {
 		{[]string{counted, counted}, True}, // there are two permits
 		{[]string{counted, counted, counted}, False},
 	} {
-		for _, believed := range []bool{true, false} {
+		for _, fromHolds := range []bool{true, false} {
 			s := &small{}
 			for i, mode := range tt.modes {
 				at, call := int64(100*(i+1)), history.Call{F: history.Acquire, Lock: "gate", Client: fmt.Sprint("l", i), Mode: mode}
 				if mode == counted {
 					call.Permits = 2
 				}
-				s.op(at, at+10, call, history.Answer{Token: made(uint64(i + 1)), Held: !believed})
-				if believed {
-					s.add(900, history.Event{Hold: &history.Hold{Lock: "gate", Member: call.Client, Mode: mode, Epoch: made(uint64(i + 1)), From: at + 10, To: 900}})
+				s.op(at, at+10, call, history.Answer{Token: epochAt(uint64(i + 1)), Held: !fromHolds})
+				if fromHolds {
+					s.add(900, history.Event{Hold: &history.Hold{Lock: "gate", Member: call.Client, Mode: mode, Epoch: epochAt(uint64(i + 1)), From: at + 10, To: 900}})
 				}
 			}
 			if r := s.result(t, "lock", Options{}); r.Valid != tt.want {
-				t.Errorf("%v, from holds %t: lock = %s (%s), want %s", tt.modes, believed, r.Valid, r.Why, tt.want)
+				t.Errorf("%v, from holds %t: lock = %s (%s), want %s", tt.modes, fromHolds, r.Valid, r.Why, tt.want)
 			}
 		}
 	}
@@ -481,10 +481,10 @@ func TestWatch_LockEventInFilteredStream(t *testing.T) {
 
 // If a result reports a lock as held, the log must have that claim held at the result's index.
 func TestLog_LockHeldAfterRelease(t *testing.T) {
-	log := &replay.Timeline{First: 1, Last: 9, Claims: map[uint64]*replay.Claim{made(3): {Lock: "gate", Token: made(3), Held: 3, Ended: 5}}}
+	log := &replay.Timeline{First: 1, Last: 9, Claims: map[uint64]*replay.Claim{epochAt(3): {Lock: "gate", Token: epochAt(3), Held: 3, Ended: 5}}}
 	for index, want := range map[uint64]Valid{2: False, 3: True, 4: True, 5: False} {
 		s := &small{}
-		s.op(100, 200, history.Call{F: history.Acquire, Lock: "gate"}, history.Answer{Token: made(3), Held: true, Read: &history.Proof{Server: "s1", Index: index}})
+		s.op(100, 200, history.Call{F: history.Acquire, Lock: "gate"}, history.Answer{Token: epochAt(3), Held: true, Read: &history.Proof{Server: "s1", Index: index}})
 		if r := s.result(t, "log", Options{Log: log}); r.Valid != want {
 			t.Errorf("held at index %d: log = %s (%s), want %s", index, r.Valid, r.Why, want)
 		}
@@ -517,7 +517,7 @@ func TestLinearizable_CreatedAfterReturn(t *testing.T) {
 			s := &small{}
 			s.op(1, 2, place, settledAt(5, true))
 			removed := absentAt(8)
-			removed.Epoch = made(5)
+			removed.Epoch = epochAt(5)
 			if tt.seen < 200 {
 				s.op(3, 4, history.Call{F: history.Remove, Identity: "cart/1", Client: "d"}, removed)
 				s.op(100, 200, place, settledAt(20, false))

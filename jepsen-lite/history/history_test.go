@@ -331,22 +331,22 @@ func TestRecorder_InvokeWaitsForWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &slowWriter{gate: make(chan struct{})}
 		r := NewRecorder(w, func() int64 { return 0 })
-		var asked atomic.Int64
+		var returned atomic.Int64
 		const clients = 3
 		for c := range clients {
 			go func() {
 				r.Invoke(Call{Client: fmt.Sprint(c), F: Lookup, Identity: "cart/1"})
-				asked.Add(1)
+				returned.Add(1)
 			}()
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if n := asked.Load(); n != 0 {
+		if n := returned.Load(); n != 0 {
 			t.Errorf("%d calls of Invoke returned before the write, want 0", n)
 		}
 		close(w.gate)
 		synctest.Wait()
-		if n := asked.Load(); n != clients {
+		if n := returned.Load(); n != clients {
 			t.Errorf("%d calls of Invoke returned after the write, want %d", n, clients)
 		}
 		if err := r.Close(); err != nil {
@@ -477,7 +477,7 @@ func TestRecorder_RejectsInvalidEvent(t *testing.T) {
 // events.
 func TestRecorder_KillLeavesWholeLines(t *testing.T) {
 	if child := os.Getenv("HISTORY_CHILD"); child != "" { // before t.TempDir, which the killed child would leak
-		recordForEver(child)
+		recordForever(child)
 	}
 	path := filepath.Join(t.TempDir(), "history.jsonl")
 	command := exec.Command(os.Args[0], "-test.run=^TestRecorder_KillLeavesWholeLines$")
@@ -508,8 +508,8 @@ func TestRecorder_KillLeavesWholeLines(t *testing.T) {
 	}
 }
 
-// recordForEver is the body of the child process that gets killed.
-func recordForEver(path string) {
+// recordForever is the body of the child process that gets killed.
+func recordForever(path string) {
 	f, err := os.Create(path)
 	if err != nil {
 		panic(err)

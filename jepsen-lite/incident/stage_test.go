@@ -37,8 +37,8 @@ func (r *recorder) Record(e history.Event) {
 	}
 }
 
-// begun returns a stage of two members whose incident has begun. A broken member is m1.
-func begun(x Incident) (*Stage, *recorder) {
+// startedStage returns a stage of two members whose incident has begun. A broken member is m1.
+func startedStage(x Incident) (*Stage, *recorder) {
 	r := &recorder{start: time.Now()}
 	s := NewStage(x, 0, []string{"m1", "m2"}, r)
 	s.begin()
@@ -62,7 +62,7 @@ func TestStage_Rhythm(t *testing.T) {
 		{Incident{Kind: FatalIdentity, Length: 9 * s, Up: s, Down: s}, []string{"job/culprit"}, []string{"1s kill m1", "2s start m1"}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			stage, r := begun(tt.incident)
+			stage, r := startedStage(tt.incident)
 			for _, job := range tt.loads {
 				if err := stage.Load(t.Context(), "m1", job); err != nil {
 					t.Fatal(err)
@@ -79,7 +79,7 @@ func TestStage_Rhythm(t *testing.T) {
 func TestStage_BrokenMember(t *testing.T) {
 	for symptom, want := range map[Symptom]error{LoadsFail: errUnreachable, LoadsHang: context.DeadlineExceeded, LoadsSucceed: nil} {
 		synctest.Test(t, func(t *testing.T) {
-			s, _ := begun(Incident{Kind: BrokenMember, Symptom: symptom})
+			s, _ := startedStage(Incident{Kind: BrokenMember, Symptom: symptom})
 			use := func(member string) [2]error {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
@@ -99,7 +99,7 @@ func TestStage_BrokenMember(t *testing.T) {
 func TestStage_ColdStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := Draw(rand.New(rand.NewPCG(1, 1)), ColdStart, 10*time.Second, time.Second, 2)
-		s, r := begun(x)
+		s, r := startedStage(x)
 		var loads sync.WaitGroup
 		for _, job := range jobs(x.Jobs) {
 			loads.Go(func() { _ = s.Load(t.Context(), "m1", job.String()) })
@@ -112,7 +112,7 @@ func TestStage_ColdStart(t *testing.T) {
 }
 
 func TestRemote(t *testing.T) {
-	s, r := begun(Incident{Kind: BrokenMember, Symptom: LoadsFail, Jobs: 1})
+	s, r := startedStage(Incident{Kind: BrokenMember, Symptom: LoadsFail, Jobs: 1})
 	t.Chdir(t.TempDir()) // a socket's path must be short
 	const path = "jobs"
 	stop, err := s.Listen(path)

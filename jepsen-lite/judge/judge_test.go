@@ -16,8 +16,8 @@ import (
 	"github.com/berth/berth/jepsen-lite/rundir"
 )
 
-// left creates a run directory with a valid history and logs. change may modify them first.
-func left(t *testing.T, change func(w *checktest.World, logs map[string][]replay.Entry)) rundir.Dir {
+// writeRun creates a run directory with a valid history and logs. change may modify them first.
+func writeRun(t *testing.T, change func(w *checktest.World, logs map[string][]replay.Entry)) rundir.Dir {
 	t.Helper()
 	d, err := rundir.Create(t.TempDir(), "checktest", 5, time.Unix(0, 0))
 	if err != nil {
@@ -66,7 +66,7 @@ func result(t *testing.T, r *check.Results, name string) check.Result {
 }
 
 func TestDir_WritesResultsAndReport(t *testing.T) {
-	d := left(t, func(*checktest.World, map[string][]replay.Entry) {})
+	d := writeRun(t, func(*checktest.World, map[string][]replay.Entry) {})
 	j, err := Dir(d, check.Options{})
 	if err != nil || !j.Results.Passed || result(t, j.Results, "log").Valid != check.True {
 		t.Fatalf("got %+v, %v; want a pass with a valid log", j, err)
@@ -89,7 +89,7 @@ func TestDir_WritesResultsAndReport(t *testing.T) {
 
 // A linearizability violation gets a visualization, and the report links to it.
 func TestDir_VisualizesNonLinearizable(t *testing.T) {
-	d := left(t, func(w *checktest.World, _ map[string][]replay.Entry) {
+	d := writeRun(t, func(w *checktest.World, _ map[string][]replay.Entry) {
 		identities, first := map[uint64]string{}, map[string]*history.Answer{}
 		for i := range w.Events {
 			e := &w.Events[i]
@@ -182,7 +182,7 @@ func TestPath_ComparesServerLogs(t *testing.T) {
 		{"none were copied", func(w *checktest.World, logs map[string][]replay.Entry) { clear(logs) }, check.Idle},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			j, err := Path(left(t, tt.change).Path(), check.Options{})
+			j, err := Path(writeRun(t, tt.change).Path(), check.Options{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -197,7 +197,7 @@ func TestPath_RejectsInvalidRun(t *testing.T) {
 	if _, err := Path(t.TempDir(), check.Options{}); err == nil {
 		t.Error("Path of an empty directory succeeded, want an error")
 	}
-	d := left(t, func(*checktest.World, map[string][]replay.Entry) {})
+	d := writeRun(t, func(*checktest.World, map[string][]replay.Entry) {})
 	if err := os.WriteFile(d.Log("s1"), []byte("no log\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -221,7 +221,7 @@ func TestPath_DiskLacksAppliedEntries(t *testing.T) {
 		{"cut off", func(whole []replay.Entry) []replay.Entry { return whole[:len(whole)-7] }},
 		{"empty", func([]replay.Entry) []replay.Entry { return nil }},
 	} {
-		d := left(t, func(w *checktest.World, logs map[string][]replay.Entry) {
+		d := writeRun(t, func(w *checktest.World, logs map[string][]replay.Entry) {
 			w.Events[0].Run.Workload = append(w.Events[0].Run.Workload, check.WorkLog)
 			logs["s3"] = tt.log(logs["s3"])
 		})

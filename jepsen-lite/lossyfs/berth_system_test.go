@@ -88,10 +88,10 @@ func (s *site) open() {
 // kill sends SIGKILL to the server.
 func (s *site) kill() { _ = s.server.Kill() }
 
-// standstill returns the kernel and goroutine stacks of a stuck server, and stops it. It also makes
+// stacks returns the kernel and goroutine stacks of a stuck server, and stops it. It also makes
 // the disk's process dump its stacks to standard error and exit, because a server that is waiting
 // for the disk cannot exit.
-func (s *site) standstill() string {
+func (s *site) stacks() string {
 	s.t.Helper()
 	var kernel strings.Builder
 	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", s.server.PID()))
@@ -115,8 +115,8 @@ func (s *site) standstill() string {
 	return fmt.Sprintf("the server's threads are\n%sand its log is\n%s", kernel.String(), s.log.String())
 }
 
-// placing places carts with unique keys until ctx is done.
-func (s *site) placing(ctx context.Context, round int) {
+// placeLoop places carts with unique keys until ctx is done.
+func (s *site) placeLoop(ctx context.Context, round int) {
 	var callers sync.WaitGroup
 	for n := range 4 {
 		callers.Go(func() {
@@ -157,7 +157,7 @@ func (s *site) faults() []string {
 	for chunk := range slices.Chunk(ids, lookupclient.BatchMax) {
 		results, err := s.client.LookupAll(ctx, chunk)
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			return append(out, fmt.Sprintf("%v; %s", err, s.standstill()))
+			return append(out, fmt.Sprintf("%v; %s", err, s.stacks()))
 		} else if err != nil {
 			return append(out, fmt.Sprintf("%v; the server's log:\n%s", err, s.log.String()))
 		}
@@ -179,21 +179,21 @@ func (s *site) powerLosses(loss func(seed uint64) PowerLoss) []string {
 		s.open()
 		before := len(s.placed)
 		ctx, cancel := context.WithCancel(context.Background())
-		placing := make(chan struct{})
+		placeLoop := make(chan struct{})
 		go func() {
-			defer close(placing)
-			s.placing(ctx, round)
+			defer close(placeLoop)
+			s.placeLoop(ctx, round)
 		}()
 		// Kill at a random time, but only after some placements were acknowledged.
 		for begin := time.Now(); s.acknowledged() < before+20; time.Sleep(time.Millisecond) {
 			if time.Since(begin) > time.Minute {
-				s.t.Fatalf("round %d: timed out waiting for placements; %s", round, s.standstill())
+				s.t.Fatalf("round %d: timed out waiting for placements; %s", round, s.stacks())
 			}
 		}
 		time.Sleep(time.Duration(random.IntN(100)) * time.Millisecond)
 		s.kill()
 		cancel()
-		<-placing
+		<-placeLoop
 		if err := s.disk.PowerLoss(loss(uint64(round))); err != nil {
 			s.t.Fatal(err)
 		}

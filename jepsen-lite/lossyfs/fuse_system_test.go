@@ -157,8 +157,8 @@ func TestDisk_PowerLossRejectsOpenFiles(t *testing.T) {
 	must(t, d.PowerLoss(PowerLoss{}))
 }
 
-// gone waits for a process to exit, and checks that its file system is not mounted here.
-func gone(t *testing.T, pid int) {
+// awaitExit waits for a process to exit, and checks that its file system is not mounted here.
+func awaitExit(t *testing.T, pid int) {
 	t.Helper()
 	for begin := time.Now(); ; time.Sleep(10 * time.Millisecond) {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -189,7 +189,7 @@ func TestDisk_CleansUpIfServerKilled(t *testing.T) {
 		t.Error("a write without a file system succeeded, want an error")
 	}
 	_ = f.Close()
-	gone(t, d.PID())
+	awaitExit(t, d.PID())
 	if _, err := os.Stat(d.Dir()); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("Stat of the mount point = %v, want ErrNotExist", err)
 	}
@@ -212,7 +212,7 @@ func TestDisk_CleansUpIfParentKilled(t *testing.T) {
 	must(t, err)
 	must(t, c.Process.Kill())
 	_ = c.Wait()
-	gone(t, pid)
+	awaitExit(t, pid)
 }
 
 // Start explains a missing privilege or a missing /dev/fuse.

@@ -17,9 +17,9 @@ import (
 	"github.com/berth/berth/raftnode/raftnodetest"
 )
 
-// paperWorld is a fake World that only tracks state. It maps each name to a state, where "" means
+// fakeWorld is a fake World that only tracks state. It maps each name to a state, where "" means
 // running.
-type paperWorld struct {
+type fakeWorld struct {
 	mu      sync.Mutex
 	servers []string
 	leader  string
@@ -28,17 +28,17 @@ type paperWorld struct {
 	log     []string
 }
 
-func newPaperWorld() *paperWorld {
-	return &paperWorld{servers: []string{"s1", "s2", "s3", "s4", "s5"}, leader: "s2", state: map[string]string{}}
+func newFakeWorld() *fakeWorld {
+	return &fakeWorld{servers: []string{"s1", "s2", "s3", "s4", "s5"}, leader: "s2", state: map[string]string{}}
 }
 
-func (w *paperWorld) Servers() []string { return slices.Clone(w.servers) }
-func (w *paperWorld) Members() []string { return []string{"m1", "m2"} }
-func (w *paperWorld) Lockers() []string { return []string{"l1"} }
-func (w *paperWorld) Askers() []string  { return []string{"a1"} }
-func (w *paperWorld) Leader() string    { return w.leader }
+func (w *fakeWorld) Servers() []string { return slices.Clone(w.servers) }
+func (w *fakeWorld) Members() []string { return []string{"m1", "m2"} }
+func (w *fakeWorld) Lockers() []string { return []string{"l1"} }
+func (w *fakeWorld) Askers() []string  { return []string{"a1"} }
+func (w *fakeWorld) Leader() string    { return w.leader }
 
-func (w *paperWorld) Degrade(change func(from, to string, l *switchnet.Link)) (func() error, error) {
+func (w *fakeWorld) Degrade(change func(from, to string, l *switchnet.Link)) (func() error, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.changes = append(w.changes, &change)
@@ -51,7 +51,7 @@ func (w *paperWorld) Degrade(change func(from, to string, l *switchnet.Link)) (f
 }
 
 // links returns the faulty links: "a>b" if cut, and "a~b" if otherwise degraded.
-func (w *paperWorld) links() map[string]bool {
+func (w *fakeWorld) links() map[string]bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	found := map[string]bool{}
@@ -74,20 +74,20 @@ func (w *paperWorld) links() map[string]bool {
 	return found
 }
 
-func (w *paperWorld) note(what string) {
+func (w *fakeWorld) note(what string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.log = append(w.log, what)
 }
 
 // noted returns the number of recorded actions.
-func (w *paperWorld) noted() int {
+func (w *fakeWorld) noted() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.log)
 }
 
-func (w *paperWorld) set(name, state string) error {
+func (w *fakeWorld) set(name, state string) error {
 	w.note(name + " " + state)
 	w.state[name] = state
 	if state == "" {
@@ -96,71 +96,71 @@ func (w *paperWorld) set(name, state string) error {
 	return nil
 }
 
-func (w *paperWorld) Kill(name string) error   { return w.set(name, "killed") }
-func (w *paperWorld) Pause(name string) error  { return w.set(name, "stopped") }
-func (w *paperWorld) Resume(name string) error { return w.set(name, "") }
-func (w *paperWorld) Stop(name string) error   { return w.set(name, "ended") }
-func (w *paperWorld) Start(name string) error  { return w.set(name, "") }
-func (w *paperWorld) Revive(name string) error { return w.set(name, "") }
+func (w *fakeWorld) Kill(name string) error   { return w.set(name, "killed") }
+func (w *fakeWorld) Pause(name string) error  { return w.set(name, "stopped") }
+func (w *fakeWorld) Resume(name string) error { return w.set(name, "") }
+func (w *fakeWorld) Stop(name string) error   { return w.set(name, "ended") }
+func (w *fakeWorld) Start(name string) error  { return w.set(name, "") }
+func (w *fakeWorld) Revive(name string) error { return w.set(name, "") }
 
-func (w *paperWorld) Transfer(context.Context) error {
+func (w *fakeWorld) Transfer(context.Context) error {
 	w.note("transfer")
 	return nil
 }
 
-func (w *paperWorld) Replace(_ context.Context, name string) (string, bool, error) {
+func (w *fakeWorld) Replace(_ context.Context, name string) (string, bool, error) {
 	w.note("replace " + name)
 	return "s9", true, nil
 }
 
-func (w *paperWorld) Damage(_ context.Context, name string, _ uint64) (string, bool, error) {
+func (w *fakeWorld) Damage(_ context.Context, name string, _ uint64) (string, bool, error) {
 	w.note("damage " + name)
 	return "bits", true, nil
 }
 
-func (w *paperWorld) Identities() []string { return []string{"room/1", "room/2"} }
+func (w *fakeWorld) Identities() []string { return []string{"room/1", "room/2"} }
 
-func (w *paperWorld) Block(_ context.Context, name string, on bool) error {
+func (w *fakeWorld) Block(_ context.Context, name string, on bool) error {
 	if on {
 		return w.set(name, "blocked")
 	}
 	return w.set(name, "")
 }
 
-func (w *paperWorld) Overload(_ context.Context, d time.Duration) (string, bool, error) {
+func (w *fakeWorld) Overload(_ context.Context, d time.Duration) (string, bool, error) {
 	return "flooded for " + d.String(), true, nil
 }
 
-func (w *paperWorld) Cordon(_ context.Context, name string, on bool) error {
+func (w *fakeWorld) Cordon(_ context.Context, name string, on bool) error {
 	if on {
 		return w.set(name, "cordoned")
 	}
 	return w.set(name, "")
 }
 
-func (w *paperWorld) Drain(_ context.Context, name string, on bool) error {
+func (w *fakeWorld) Drain(_ context.Context, name string, on bool) error {
 	if on {
 		return w.set(name, "drained")
 	}
 	return w.set(name, "")
 }
 
-func (w *paperWorld) PowerLoss(names []string, keep int, _ uint64) error {
+func (w *fakeWorld) PowerLoss(names []string, keep int, _ uint64) error {
 	for _, n := range names {
 		_ = w.set(n, "dark")
 	}
 	return nil
 }
 
-func (w *paperWorld) Disk(name string, _ DiskFault) (func() error, error) {
+func (w *fakeWorld) Disk(name string, _ DiskFault) (func() error, error) {
 	return func() error { return w.set("disk of "+name, "") }, w.set("disk of "+name, "bad")
 }
 
-func (w *paperWorld) Clock(name string, _ ClockFault) (func() error, error) {
+func (w *fakeWorld) Clock(name string, _ ClockFault) (func() error, error) {
 	return func() error { return w.set(name, "") }, w.set(name, "skewed")
 }
 
-func begin(t *testing.T, w *paperWorld, s Step) *Begun {
+func begin(t *testing.T, w *fakeWorld, s Step) *Begun {
 	t.Helper()
 	b, err := Begin(t.Context(), w, s)
 	if err != nil {
@@ -183,7 +183,7 @@ func TestBegin_EndUndoesEveryKind(t *testing.T) {
 	for _, k := range kinds {
 		for _, target := range targets {
 			synctest.Test(t, func(t *testing.T) {
-				w := newPaperWorld()
+				w := newFakeWorld()
 				b := begin(t, w, Step{Fault: Fault{Kind: k, Target: target}, Draw: uint64(len(k)) * uint64(len(target))})
 				synctest.Wait()
 				did := len(w.links()) + w.noted()
@@ -217,7 +217,7 @@ func TestBegin_LinkFaults(t *testing.T) {
 		{Mute, Leader, []string{"s2>s1", "s2>s3", "s2>s4", "s2>s5", "s2>m1", "s2>m2", "s2>l1", "s2>a1", "s2>clients"}},
 		{Deaf, Locker, []string{"s1>l1", "s2>l1", "s3>l1", "s4>l1", "s5>l1", "m1>l1", "m2>l1", "a1>l1", "clients>l1"}},
 	} {
-		w := newPaperWorld()
+		w := newFakeWorld()
 		begin(t, w, Step{Fault: Fault{Kind: tt.kind, Target: tt.target}})
 		got := slices.Sorted(maps.Keys(w.links()))
 		slices.Sort(tt.want)
@@ -229,7 +229,7 @@ func TestBegin_LinkFaults(t *testing.T) {
 
 func TestBegin_HalveKeepsMajority(t *testing.T) {
 	for draw := range uint64(100) {
-		w := newPaperWorld()
+		w := newFakeWorld()
 		b := begin(t, w, Step{Fault: Fault{Kind: Halve}, Draw: draw})
 		cut := w.links()
 		minority := 0
@@ -251,7 +251,7 @@ func TestBegin_HalveKeepsMajority(t *testing.T) {
 }
 
 func TestBegin_BridgeReachesAll(t *testing.T) {
-	w := newPaperWorld()
+	w := newFakeWorld()
 	b := begin(t, w, Step{Fault: Fault{Kind: Bridge}, Draw: 1})
 	if len(w.links()) != 8 {
 		t.Errorf("%d links are cut, want both directions of 4", len(w.links()))
@@ -265,7 +265,7 @@ func TestBegin_BridgeReachesAll(t *testing.T) {
 
 func TestBegin_DriftStaysWithinBound(t *testing.T) {
 	for draw := range uint64(200) {
-		w := &ratesWorld{paperWorld: newPaperWorld()}
+		w := &ratesWorld{fakeWorld: newFakeWorld()}
 		if _, err := Begin(t.Context(), w, Step{Fault: Fault{Kind: Drift, Target: Everyone}, Draw: draw}); err != nil {
 			t.Fatal(err)
 		}
@@ -278,7 +278,7 @@ func TestBegin_DriftStaysWithinBound(t *testing.T) {
 
 // ratesWorld records the requested clock rates.
 type ratesWorld struct {
-	*paperWorld
+	*fakeWorld
 	rates []int64
 }
 
@@ -290,7 +290,7 @@ func (w *ratesWorld) Clock(_ string, f ClockFault) (func() error, error) {
 func TestBegin_BlocksIdentityInUse(t *testing.T) {
 	seen := map[string]bool{}
 	for draw := range uint64(20) {
-		b := begin(t, newPaperWorld(), Step{Fault: Fault{Kind: BlockIdentity}, Draw: draw})
+		b := begin(t, newFakeWorld(), Step{Fault: Fault{Kind: BlockIdentity}, Draw: draw})
 		if len(b.Targets) != 1 {
 			t.Fatalf("targets = %v, want one", b.Targets)
 		}
@@ -302,7 +302,7 @@ func TestBegin_BlocksIdentityInUse(t *testing.T) {
 }
 
 func TestBegin_PicksServerWithoutLeader(t *testing.T) {
-	w := newPaperWorld()
+	w := newFakeWorld()
 	w.leader = ""
 	if b := begin(t, w, Step{Fault: Fault{Kind: Kill, Target: Leader}}); len(b.Targets) != 1 {
 		t.Errorf("targets = %v, want one", b.Targets)
@@ -314,7 +314,7 @@ func TestBegin_DiskFaultVariants(t *testing.T) {
 	seen := map[DiskFault]int{}
 	for draw := range uint64(40) {
 		for _, kind := range []Kind{FullDisk, BadDisk} {
-			w := &diskWorld{paperWorld: newPaperWorld()}
+			w := &diskWorld{fakeWorld: newFakeWorld()}
 			if _, err := Begin(t.Context(), w, Step{Fault: Fault{Kind: kind, Target: Leader}, Draw: draw}); err != nil {
 				t.Fatal(err)
 			}
@@ -334,7 +334,7 @@ func TestBegin_DiskFaultVariants(t *testing.T) {
 
 // diskWorld records the requested disk fault.
 type diskWorld struct {
-	*paperWorld
+	*fakeWorld
 	fault DiskFault
 }
 
@@ -349,7 +349,7 @@ func TestBegin_BadReadVariants(t *testing.T) {
 	seen, began := map[string]bool{}, 0
 	const draws = 100
 	for draw := range uint64(draws) {
-		w, noted := &diskWorld{paperWorld: newPaperWorld()}, newPaperWorld()
+		w, noted := &diskWorld{fakeWorld: newFakeWorld()}, newFakeWorld()
 		b := begin(t, noted, Step{Fault: Fault{Kind: BadReads, Target: Follower}, Draw: draw})
 		if _, err := Begin(t.Context(), w, Step{Fault: Fault{Kind: BadReads, Target: Follower}, Draw: draw}); err != nil || !w.fault.BadReads {
 			t.Fatalf("draw %d: got %+v, %v; want BadReads", draw, w.fault, err)
@@ -396,7 +396,7 @@ func TestReadFiles_MatchDataDir(t *testing.T) {
 // The flood runs in Do, so that the history shows the fault's start before it, and its summary
 // after.
 func TestBegin_Overload(t *testing.T) {
-	b, err := Begin(t.Context(), &paperWorld{servers: []string{"s1"}}, Step{Fault: Fault{Kind: Overload}, Lasts: time.Second})
+	b, err := Begin(t.Context(), &fakeWorld{servers: []string{"s1"}}, Step{Fault: Fault{Kind: Overload}, Lasts: time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ func TestLeaderFaults_CheckLeaderChange(t *testing.T) {
 		{Fault{Kind: OneWayLink, Target: Follower}, map[string]bool{"s1>s2": true}, false},
 	} {
 		for _, changes := range []bool{false, true} {
-			w := newPaperWorld()
+			w := newFakeWorld()
 			b := begin(t, w, Step{Fault: tt.fault})
 			if got := w.links(); !maps.Equal(got, tt.cut) {
 				t.Errorf("%v: got links %v, want %v", tt.fault, got, tt.cut)

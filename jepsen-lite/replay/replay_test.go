@@ -140,7 +140,7 @@ func TestReplay_CrashLoopMatchesWatch(t *testing.T) {
 		leader := c.Leader(nil)
 		v := c.Save()
 		types := []string{replay.Failed, replay.Unsettled, replay.BlockAdded, replay.RetryThrottled, replay.BlockRemoved}
-		var told, want []string
+		var watched, want []string
 		emit := func(list *[]string, e replay.Event) {
 			if slices.Contains(types, e.Type) {
 				*list = append(*list, fmt.Sprintf("%d %s %s %s %d %d", e.Index, e.Type, e.Identity, e.Member, e.Incarnation, e.Epoch))
@@ -152,7 +152,7 @@ func TestReplay_CrashLoopMatchesWatch(t *testing.T) {
 			}
 			for _, e := range u.Events {
 				if e.Index <= v.Index {
-					emit(&told, replay.Event{Index: e.Index, Type: strings.ToLower(e.Type.String()), Identity: e.Kind + "/" + e.Key, Member: e.Member, Incarnation: e.Incarnation, Epoch: e.Epoch})
+					emit(&watched, replay.Event{Index: e.Index, Type: strings.ToLower(e.Type.String()), Identity: e.Kind + "/" + e.Key, Member: e.Member, Incarnation: e.Incarnation, Epoch: e.Epoch})
 				}
 			}
 			if u.Position.Index >= v.Index {
@@ -171,18 +171,18 @@ func TestReplay_CrashLoopMatchesWatch(t *testing.T) {
 		for _, e := range all.Events {
 			emit(&want, e)
 		}
-		if !slices.Equal(told, want) {
-			t.Errorf("the watch sent\n%s\nwant\n%s", strings.Join(told, "\n"), strings.Join(want, "\n"))
+		if !slices.Equal(watched, want) {
+			t.Errorf("the watch sent\n%s\nwant\n%s", strings.Join(watched, "\n"), strings.Join(want, "\n"))
 		}
 		for _, kind := range []string{"cart", "room"} {
 			n := 0
-			for _, line := range told {
+			for _, line := range watched {
 				if strings.Contains(line, replay.RetryThrottled+" "+kind+"/1 m ") {
 					n++
 				}
 			}
 			if n < 2 {
-				t.Errorf("%s/1 had %d throttled retries, want one at the third crash in a row and some after it:\n%s", kind, n, strings.Join(told, "\n"))
+				t.Errorf("%s/1 had %d throttled retries, want one at the third crash in a row and some after it:\n%s", kind, n, strings.Join(watched, "\n"))
 			}
 		}
 	})

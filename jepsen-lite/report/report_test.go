@@ -41,8 +41,8 @@ func pageOf(t *testing.T, change func(events []history.Event) []history.Event) (
 
 func same(events []history.Event) []history.Event { return events }
 
-// spoil makes one hold overlap the next, and makes one lookup return a stale placement.
-func spoil(events []history.Event) []history.Event {
+// corrupt makes one hold overlap the next, and makes one lookup return a stale placement.
+func corrupt(events []history.Event) []history.Event {
 	var last *history.Hold
 	for i := range events {
 		x := events[i].Hold
@@ -57,7 +57,7 @@ func spoil(events []history.Event) []history.Event {
 	}
 	seen := map[string]*history.Answer{}
 	identities := map[uint64]string{}
-	spoiled := 0
+	corrupted := 0
 	for i := range events {
 		if c := events[i].Invoke; c != nil {
 			identities[c.Op] = c.Identity
@@ -67,8 +67,8 @@ func spoil(events []history.Event) []history.Event {
 			continue
 		}
 		if old := seen["cart/5"]; old != nil && old.Epoch < a.Epoch && !a.Created {
-			spoiled++
-			if spoiled == 4 {
+			corrupted++
+			if corrupted == 4 {
 				op := a.Op
 				*a = *old
 				a.Op = op
@@ -96,7 +96,7 @@ func TestWrite_ValidHistory(t *testing.T) {
 }
 
 func TestWrite_ViolationWindow(t *testing.T) {
-	page, r := pageOf(t, spoil)
+	page, r := pageOf(t, corrupt)
 	if r.Valid != check.False || !strings.Contains(page, "<h1>A guarantee was violated</h1>") {
 		t.Errorf("Valid = %s, want a page that shows a violation: %.600s", r.Valid, page)
 	}
@@ -126,7 +126,7 @@ func TestWrite_ViolationWithoutOperations(t *testing.T) {
 	}
 	for _, c := range []struct {
 		checker string
-		spoil   func(events []history.Event) []history.Event
+		corrupt func(events []history.Event) []history.Event
 		lanes   []string
 		named   string // the label of the bar that shows the violation
 	}{
@@ -155,7 +155,7 @@ func TestWrite_ViolationWithoutOperations(t *testing.T) {
 		}, []string{"stream 1"}, " at index "},
 	} {
 		t.Run(c.checker, func(t *testing.T) {
-			page, _ := pageOf(t, c.spoil)
+			page, _ := pageOf(t, c.corrupt)
 			_, after, _ := strings.Cut(page, `<section class="failure" data-checker="`+c.checker+`">`)
 			section, _, _ := strings.Cut(after, "</section>")
 			for _, name := range c.lanes {
@@ -203,7 +203,7 @@ func TestWrite_EscapesNames(t *testing.T) {
 
 // The SVG elements must parse as XML.
 func TestWrite_WellFormedSVG(t *testing.T) {
-	page, _ := pageOf(t, spoil)
+	page, _ := pageOf(t, corrupt)
 	drawings := regexp.MustCompile(`(?s)<svg.*?</svg>`).FindAllString(page, -1)
 	if len(drawings) < 10 {
 		t.Fatalf("got %d drawings, want at least 10", len(drawings))

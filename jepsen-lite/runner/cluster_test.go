@@ -34,22 +34,14 @@ func TestCluster_RestartIsNoCrash(t *testing.T) {
 	var b bytes.Buffer
 	rec := history.NewRecorder(&b, func() int64 { return 0 })
 	k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
-	w := &worker{kind: "server", Process: &procs.Process{Config: procs.Config{
-		Name: "s1", Args: []string{"sleep", "60"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site,
-	}}}
+	w := &worker{kind: "server", Process: newProcess(t, site, "s1", "sleep", "60")}
 	const rounds = 50
 	for range rounds {
-		if err := k.launch(w); err != nil {
-			t.Fatal(err)
-		}
-		if err := stopAll([]*worker{w}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, k.launch(w))
+		must(t, stopAll([]*worker{w}))
 	}
 	k.exitWatchers.Wait()
-	if err := rec.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, rec.Close())
 	if n := strings.Count(b.String(), `"what":"exit","status":"signal: terminated"`); n != rounds || strings.Contains(b.String(), `"what":"crash"`) {
 		t.Errorf("%d graceful exits, want %d and no crash:\n%s", n, rounds, b.String())
 	}
@@ -64,23 +56,15 @@ func TestCluster_ErrorAfterSIGTERMIsCrash(t *testing.T) {
 	rec := history.NewRecorder(&b, func() int64 { return 0 })
 	k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
 	for _, kind := range []string{"server", "member"} {
-		w := &worker{kind: kind, mustExitCleanly: kind == "server", Process: &procs.Process{Config: procs.Config{
-			Name: kind, Args: []string{"sh", "-c", "trap 'exit 3' TERM; echo ready; while :; do sleep 0.01; done"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site,
-		}}}
-		if err := k.launch(w); err != nil {
-			t.Fatal(err)
-		}
+		w := &worker{kind: kind, mustExitCleanly: kind == "server", Process: newProcess(t, site, kind, "sh", "-c", "trap 'exit 3' TERM; echo ready; while :; do sleep 0.01; done")}
+		must(t, k.launch(w))
 		if !k.await(t.Context(), func() bool { return w.Tail(100) == "ready" }) {
 			t.Fatal("timed out waiting for the process to start")
 		}
-		if err := stopAll([]*worker{w}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, stopAll([]*worker{w}))
 	}
 	k.exitWatchers.Wait()
-	if err := rec.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, rec.Close())
 	for kind, what := range map[string]string{"server": history.ProcessCrash, "member": history.ProcessExit} {
 		if want := fmt.Sprintf(`"kind":"%s","what":"%s","status":"exit status 3"`, kind, what); !strings.Contains(b.String(), want) {
 			t.Errorf("want %s in the history:\n%s", want, b.String())
@@ -103,17 +87,13 @@ func TestCluster_MemberGetsCurrentServers(t *testing.T) {
 		for _, s := range servers {
 			k.mu.servers = append(k.mu.servers, &server{grpc: s})
 		}
-		if err := k.launch(w); err != nil {
-			t.Fatal(err)
-		}
+		must(t, k.launch(w))
 		<-w.Done()
 	}
 	k.exitWatchers.Wait()
-	if err := rec.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if said, err := os.ReadFile(log); string(said) != "--servers a:1,b:1 --kinds room\n--servers c:1 --kinds room\n" {
-		t.Errorf("arguments = %q, %v; want the current servers at each start", said, err)
+	must(t, rec.Close())
+	if output, err := os.ReadFile(log); string(output) != "--servers a:1,b:1 --kinds room\n--servers c:1 --kinds room\n" {
+		t.Errorf("arguments = %q, %v; want the current servers at each start", output, err)
 	}
 }
 
@@ -122,11 +102,9 @@ func TestCluster_PausesNest(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	rec := history.NewRecorder(io.Discard, func() int64 { return 0 })
-	w := &worker{kind: "client", Process: &procs.Process{Config: procs.Config{Name: "l1", Args: []string{"sleep", "60"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site}}}
+	w := &worker{kind: "client", Process: newProcess(t, site, "l1", "sleep", "60")}
 	k := &cluster{config: &Config{}, rec: rec, lockers: []*worker{w}}
-	if err := w.Process.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, w.Process.Start())
 	for i, step := range []struct {
 		do      func(string) error
 		stopped bool
@@ -146,12 +124,10 @@ func TestCluster_PauseWhileDown(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	rec := history.NewRecorder(io.Discard, func() int64 { return 0 })
-	w := &worker{kind: "server", Process: &procs.Process{Config: procs.Config{Name: "s1", Args: []string{"sleep", "60"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site}}}
+	w := &worker{kind: "server", Process: newProcess(t, site, "s1", "sleep", "60")}
 	k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
 	k.mu.servers = []*server{{worker: w}}
-	if err := k.launch(w); err != nil {
-		t.Fatal(err)
-	}
+	must(t, k.launch(w))
 	for i, step := range []struct {
 		do            func(string) error
 		runs, stopped bool
@@ -177,12 +153,10 @@ func TestCluster_KillsNest(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
 	rec := history.NewRecorder(io.Discard, func() int64 { return 0 })
-	w := &worker{kind: "server", Process: &procs.Process{Config: procs.Config{Name: "s1", Args: []string{"sleep", "60"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site}}}
+	w := &worker{kind: "server", Process: newProcess(t, site, "s1", "sleep", "60")}
 	k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
 	k.mu.servers = []*server{{worker: w}}
-	if err := k.launch(w); err != nil {
-		t.Fatal(err)
-	}
+	must(t, k.launch(w))
 	lose := func(name string) error { return k.PowerLoss([]string{name}, 0, 1) }
 	for i, step := range []struct {
 		do   func(string) error
@@ -224,12 +198,10 @@ func TestCluster_ClockOffsetPerProcess(t *testing.T) {
 		}
 		started[ahead] = life
 	}
-	w := &worker{kind: "server", leaving: true, Process: &procs.Process{Config: procs.Config{Name: "s1", Args: []string{"true"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site}}}
+	w := &worker{kind: "server", leaving: true, Process: newProcess(t, site, "s1", "true")}
 	err := k.launch(w)
 	k.exitWatchers.Wait()
-	if err := errors.Join(err, k.rec.Close()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(err, k.rec.Close()))
 	if says := fmt.Sprintf(`"status":"its clock is %v ahead"`, k.startClock("s1").Step.Round(time.Second)); !strings.Contains(b.String(), says) {
 		t.Errorf("want %s:\n%s", says, b.String())
 	}
@@ -242,10 +214,8 @@ func TestCluster_SetClockAfterStart(t *testing.T) {
 	dir := t.TempDir()
 	k := &cluster{config: &Config{Scenario: Scenario{Faults: clocks}}, resourceSocket: filepath.Join(dir, "resource")}
 	k.members = []*worker{{kind: "member", Process: &procs.Process{Config: procs.Config{Name: "m1", Args: []string{"sleep", "60"}, Log: filepath.Join(dir, "stdout.log"), Site: site}}}}
-	if err := k.members[0].Process.Start(); err != nil {
-		t.Fatal(err)
-	}
-	told := make(chan string, 1)
+	must(t, k.members[0].Process.Start())
+	received := make(chan string, 1)
 	time.AfterFunc(300*time.Millisecond, func() {
 		var line string
 		l, err := net.Listen("unix", filepath.Join(dir, "m1.clock"))
@@ -258,12 +228,12 @@ func TestCluster_SetClockAfterStart(t *testing.T) {
 			}
 			err = errors.Join(err, l.Close())
 		}
-		told <- fmt.Sprint(line, err)
+		received <- fmt.Sprint(line, err)
 	})
 	if _, err := k.Clock("m1", nemesis.ClockFault{RatePPM: 50_000}); err != nil {
 		t.Fatal(err)
 	}
-	if got := <-told; got != "{\"RatePPM\":50000,\"Step\":0,\"Wall\":0}\n<nil>" {
+	if got := <-received; got != "{\"RatePPM\":50000,\"Step\":0,\"Wall\":0}\n<nil>" {
 		t.Errorf("clock request = %s, want a rate of 50000 ppm", got)
 	}
 }
@@ -276,19 +246,13 @@ func TestCluster_SetClockTimeout(t *testing.T) {
 			site := procs.OpenMachine()
 			defer site.Close()
 			dir, err := shortDir(t.TempDir())
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			defer func() { _ = os.RemoveAll(dir) }()
 			m := procs.Process{Config: procs.Config{Name: "m1", Args: []string{"sleep", "60"}, Log: filepath.Join(dir, "stdout.log"), Site: site}}
 			k := &cluster{config: &Config{Scenario: Scenario{Faults: []nemesis.Fault{{Kind: nemesis.Drift}}}}, resourceSocket: filepath.Join(dir, "guarded"), members: []*worker{{kind: "member", Process: &m}}}
-			if err := m.Start(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, m.Start())
 			l, err := net.Listen("unix", filepath.Join(dir, "m1.clock"))
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			defer func() { _ = l.Close() }()
 			if stops {
 				time.AfterFunc(100*time.Millisecond, func() {
@@ -308,29 +272,25 @@ func TestCluster_SetClockTimeout(t *testing.T) {
 func TestCluster_ExitOnRemovalIsNoCrash(t *testing.T) {
 	site := procs.OpenMachine()
 	defer site.Close()
-	lives := func(leaving ...bool) string {
+	historyOf := func(leaving ...bool) string {
 		var b bytes.Buffer
 		rec := history.NewRecorder(&b, func() int64 { return 0 })
 		k := &cluster{config: &Config{Note: t.Logf}, rec: rec}
-		w := &worker{kind: "server", Process: &procs.Process{Config: procs.Config{Name: "s1", Args: []string{"false"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site}}}
+		w := &worker{kind: "server", Process: newProcess(t, site, "s1", "false")}
 		for _, yes := range leaving {
 			w.setLeaving(yes)
 		}
-		if err := k.launch(w); err != nil {
-			t.Fatal(err)
-		}
+		must(t, k.launch(w))
 		k.exitWatchers.Wait()
-		if err := rec.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, rec.Close())
 		return b.String()
 	}
-	if said := lives(true); strings.Contains(said, `"what":"crash"`) || !strings.Contains(said, `"what":"exit"`) {
-		t.Errorf("removed server: want an exit and no crash in %s", said)
+	if output := historyOf(true); strings.Contains(output, `"what":"crash"`) || !strings.Contains(output, `"what":"exit"`) {
+		t.Errorf("removed server: want an exit and no crash in %s", output)
 	}
 	for _, stays := range [][]bool{nil, {true, false}} {
-		if said := lives(stays...); !strings.Contains(said, `"what":"crash"`) {
-			t.Errorf("remaining server: want a crash in %s", said)
+		if output := historyOf(stays...); !strings.Contains(output, `"what":"crash"`) {
+			t.Errorf("remaining server: want a crash in %s", output)
 		}
 	}
 }
@@ -363,9 +323,7 @@ func (f *fakeCluster) RemoveServer(ctx context.Context, _ *apiv1.RemoveServerReq
 func (f *fakeCluster) serve(t *testing.T, address string) string {
 	t.Helper()
 	l, err := net.Listen("tcp", address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s := grpc.NewServer()
 	apiv1.RegisterClusterServer(s, f)
 	go func() { _ = s.Serve(l) }()
@@ -383,7 +341,7 @@ func TestCluster_UnconfirmedRemoval(t *testing.T) {
 	rec := history.NewRecorder(&b, func() int64 { return 0 })
 	k := &cluster{hosts: &hosts{machine: site}, config: &Config{Note: t.Logf}, rec: rec}
 	process := func(name string) *worker {
-		return &worker{kind: "server", mustExitCleanly: true, Process: &procs.Process{Config: procs.Config{Name: name, Args: []string{"false"}, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site}}}
+		return &worker{kind: "server", mustExitCleanly: true, Process: newProcess(t, site, name, "false")}
 	}
 	removed, stays := &server{worker: process("s1")}, &server{worker: process("s2"), grpc: api.serve(t, "127.0.0.1:0")}
 	k.mu.servers = []*server{removed, stays}
@@ -392,20 +350,16 @@ func TestCluster_UnconfirmedRemoval(t *testing.T) {
 	if k.remove(ctx, removed) {
 		t.Fatal("remove = true, want it unconfirmed")
 	}
-	if err := k.ensureRunning("s1"); err != nil { // as heal does
-		t.Fatal(err)
-	}
+	must(t, k.ensureRunning("s1")) // as heal does
 	k.exitWatchers.Wait()
 	api.answers.Store(true)
 	k.retryRemovals(t.Context())
 	if got := k.Servers(); !slices.Equal(got, []string{"s2"}) {
 		t.Errorf("Servers = %v, want [s2]", got)
 	}
-	if err := rec.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if said := b.String(); strings.Contains(said, `"what":"crash"`) || !strings.Contains(said, `"what":"removed"`) {
-		t.Errorf("want a removal and no crash in:\n%s", said)
+	must(t, rec.Close())
+	if output := b.String(); strings.Contains(output, `"what":"crash"`) || !strings.Contains(output, `"what":"removed"`) {
+		t.Errorf("want a removal and no crash in:\n%s", output)
 	}
 }
 
@@ -413,9 +367,7 @@ func TestCluster_UnconfirmedRemoval(t *testing.T) {
 // replacement timed out.
 func TestCluster_CorruptServerNotReplaced(t *testing.T) {
 	binary := filepath.Join(t.TempDir(), "berth") // s1 refuses to start, and s2 never becomes a voter
-	if err := os.WriteFile(binary, []byte("#!/bin/sh\n[ $3 = s1 ] || exec sleep 60\nexit 1\n"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(binary, []byte("#!/bin/sh\n[ $3 = s1 ] || exec sleep 60\nexit 1\n"), 0o700))
 	var b bytes.Buffer
 	k := &cluster{rec: history.NewRecorder(&b, func() int64 { return 0 }), config: &Config{
 		Binary: binary, Note: t.Logf, Tier: 2, Scenario: Scenario{Servers: 1, Faults: []nemesis.Fault{{Kind: nemesis.Damage}}},
@@ -429,13 +381,9 @@ func TestCluster_CorruptServerNotReplaced(t *testing.T) {
 	}
 	defer func() { _ = k.hosts.close() }()
 	s1, err := k.newServerLocked(nil, 1, false)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s1.data = t.TempDir()
-	if err := os.WriteFile(filepath.Join(s1.data, "log.db"), []byte("log"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(filepath.Join(s1.data, "log.db"), []byte("log"), 0o600))
 	k.mu.servers = []*server{s1}
 	(&fakeCluster{once: true}).serve(t, s1.grpc) // until it is corrupted
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -443,15 +391,11 @@ func TestCluster_CorruptServerNotReplaced(t *testing.T) {
 	if what, _, err := k.Damage(ctx, "s1", 1); err != nil || !strings.Contains(what, "refused to start: s2 was added but is not a voter yet") {
 		t.Fatalf("Damage = %q, %v; want a refusal to start and an unfinished replacement", what, err)
 	}
-	if err := errors.Join(k.ensureRunning("s1"), stopAll([]*worker{k.find("s2")})); err != nil { // as heal does
-		t.Fatal(err)
-	}
+	must(t, errors.Join(k.ensureRunning("s1"), stopAll([]*worker{k.find("s2")}))) // as heal does
 	k.exitWatchers.Wait()
-	if err := k.rec.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if said := b.String(); strings.Contains(said, `"what":"crash"`) {
-		t.Errorf("want no crash in:\n%s", said)
+	must(t, k.rec.Close())
+	if output := b.String(); strings.Contains(output, `"what":"crash"`) {
+		t.Errorf("want no crash in:\n%s", output)
 	}
 }
 
@@ -467,9 +411,7 @@ func TestCluster_OneServerKeepsLog(t *testing.T) {
 				t.Fatal(err)
 			}
 			k, err := newCluster(r)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			var keep []string
 			for _, s := range k.currentServers() {
 				if s.Args[slices.Index(s.Args, "--snapshot-entries")+1] == fmt.Sprint(neverSnapshot) {
@@ -486,4 +428,15 @@ func TestCluster_OneServerKeepsLog(t *testing.T) {
 	if len(keepers) != 3 {
 		t.Errorf("in 12 runs %v kept their logs, want all three", keepers)
 	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func newProcess(t *testing.T, site procs.Site, name string, args ...string) *procs.Process {
+	return &procs.Process{Config: procs.Config{Name: name, Args: args, Log: filepath.Join(t.TempDir(), "stdout.log"), Site: site}}
 }

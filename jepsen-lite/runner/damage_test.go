@@ -14,25 +14,17 @@ import (
 func TestDamage_IgnoresFileSize(t *testing.T) {
 	dir := t.TempDir()
 	files := map[string][]byte{"log.db": bytes.Repeat([]byte{7}, 1<<20), "snapshots/1": bytes.Repeat([]byte{7}, 100), "empty": nil}
-	if err := os.Mkdir(filepath.Join(dir, "snapshots"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Mkdir(filepath.Join(dir, "snapshots"), 0o700))
 	cut, flipped := map[string]int{}, map[string]int{}
 	for seed := range uint64(60) {
 		for name, b := range files {
-			if err := os.WriteFile(filepath.Join(dir, name), b, 0o600); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.WriteFile(filepath.Join(dir, name), b, 0o600))
 		}
 		what, err := corruptFile(dir, rand.New(rand.NewPCG(seed, 1)))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for name, b := range files {
 			now, err := os.ReadFile(filepath.Join(dir, name))
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			named := strings.HasPrefix(what, name)
 			switch {
 			case bytes.Equal(now, b):

@@ -57,9 +57,7 @@ func TestWorker_ExitNeedsDiskError(t *testing.T) {
 		{"", eio, true, true},
 	} {
 		path := filepath.Join(t.TempDir(), "log")
-		if err := os.WriteFile(path, []byte(x.log), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(path, []byte(x.log), 0o600))
 		w := &worker{Process: &procs.Process{Config: procs.Config{Log: path}}, diskErrors: x.blamed, exitExpected: x.excused}
 		if got := w.exitAllowed(); got != x.want {
 			t.Errorf("log %q, disk errors %q, exit expected %t: exitAllowed = %t, want %t", x.log, x.blamed, x.excused, got, x.want)

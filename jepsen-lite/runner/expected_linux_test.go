@@ -22,14 +22,14 @@ func expected(t *testing.T, name string) Config {
 
 func TestRun_DetectsUnfencedLocks(t *testing.T) {
 	longtest.Skip(t)
-	passes(t, expected(t, "locks-unfenced"))
+	checkPasses(t, expected(t, "locks-unfenced"))
 }
 
 func TestRun_DetectsLostUpdates(t *testing.T) {
 	longtest.Skip(t)
 	c := expected(t, "updates-unclaimed")
 	c.Duration = DurationMin
-	passes(t, c)
+	checkPasses(t, c)
 }
 
 func TestVerdict_MissingExpectedViolation(t *testing.T) {

@@ -13,9 +13,7 @@ func TestDifferences_KindsAndBlocks(t *testing.T) {
 	with := func(id string, change func(*snapshot.Editor) error) *snapshot.View {
 		e := snapshot.NewEditor(snapshot.Empty())
 		e.SetCluster(snapshot.Cluster{ID: id})
-		if err := change(e); err != nil {
-			t.Fatal(err)
-		}
+		must(t, change(e))
 		return e.Publish()
 	}
 	nothing := func(*snapshot.Editor) error { return nil }

@@ -56,9 +56,7 @@ func TestMain(m *testing.M) {
 func short(t *testing.T, faults ...nemesis.Fault) Config {
 	t.Helper()
 	binary, err := berth()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	root := t.TempDir()
 	t.Cleanup(func() {
 		if t.Failed() { // keep the run directory
@@ -73,18 +71,14 @@ func short(t *testing.T, faults ...nemesis.Fault) Config {
 	}
 }
 
-// passes runs and checks c. It also fails if the history silently lacks data that a checker needs.
-func passes(t *testing.T, c Config) *Report {
+// checkPasses runs and checks c. It also fails if the history silently lacks data that a checker needs.
+func checkPasses(t *testing.T, c Config) *Report {
 	t.Helper()
 	t.Logf("seed %d", c.Seed)
 	report, err := Run(t.Context(), c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	results, err := Judge(report.Dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if !results.Passed {
 		t.Errorf("%s", Verdict(results))
 	}
@@ -101,12 +95,12 @@ func TestRun_ProcessFaults(t *testing.T) {
 	c := short(t,
 		fault(nemesis.Kill, nemesis.Leader, 300*ms, 800*ms), fault(nemesis.Pause, nemesis.Follower, 300*ms, 800*ms), fault(nemesis.Kill, nemesis.Member, 300*ms, 800*ms))
 	c.Duration = 5500 * ms // enough for two faults, whatever the gap between them
-	report := passes(t, c)
+	report := checkPasses(t, c)
 	if len(report.Steps) < 2 {
 		t.Errorf("faults = %v, want at least two", report.Steps)
 	}
-	kept(t, report)
-	observed(t, report)
+	checkPinned(t, report)
+	checkObserved(t, report)
 }
 
 // Client processes are paused for longer than every lease, and killed. They use the same identities
@@ -120,52 +114,48 @@ func TestRun_ClientFaults(t *testing.T) {
 			t.Fatalf("seed %d: steps = %v, want two kinds first", seed, steps)
 		}
 	}
-	report := passes(t, c)
+	report := checkPasses(t, c)
 	h, err := history.Open(report.Dir.History())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	at := map[string]int64{} // time of the first event of each kind
 	for _, p := range h.Processes {
 		if p.V.Name == "a1" && at[p.V.What] == 0 {
 			at[p.V.What] = p.At
 		}
 	}
-	stopped, goesOn := at[history.ProcessStop], at[history.ProcessGoOn]
-	if goesOn-stopped < int64(2700*ms) || at[history.ProcessKill] == 0 {
+	stopped, resumed := at[history.ProcessStop], at[history.ProcessGoOn]
+	if resumed-stopped < int64(2700*ms) || at[history.ProcessKill] == 0 {
 		t.Fatalf("events of a1 = %v, want a pause of 2.7s and a kill", at)
 	}
-	meanwhile, later, lives, both := 0, 0, map[string]bool{}, map[string]int{}
+	meanwhile, later, incarnations, both := 0, 0, map[string]bool{}, map[string]int{}
 	for _, op := range h.Ops {
 		life, ofA1 := strings.CutPrefix(op.Client, "a1.")
 		if ofA1 && op.Outcome == history.OutcomeOK {
 			life, _, _ = strings.Cut(life, ".")
-			lives[life] = true
+			incarnations[life] = true
 			both[op.Identity] |= 1
 		} else if op.Client == "common" && op.Outcome == history.OutcomeOK {
 			both[op.Identity] |= 2
 		}
 		switch {
 		case !ofA1 || op.Begin <= stopped: // the signal was sent before it was recorded
-		case op.Begin < goesOn-int64(100*ms):
+		case op.Begin < resumed-int64(100*ms):
 			meanwhile++
-		case op.Begin > goesOn && op.Outcome == history.OutcomeOK:
+		case op.Begin > resumed && op.Outcome == history.OutcomeOK:
 			later++
 		}
 	}
-	if meanwhile > 0 || later == 0 || len(lives) < 2 || !slices.Contains(slices.Collect(maps.Values(both)), 3) {
-		t.Errorf("a1 invoked %d operations while paused, and completed %d afterwards; incarnations with results: %v; callers by identity: %v; want 0, some, two and a shared identity", meanwhile, later, lives, both)
+	if meanwhile > 0 || later == 0 || len(incarnations) < 2 || !slices.Contains(slices.Collect(maps.Values(both)), 3) {
+		t.Errorf("a1 invoked %d operations while paused, and completed %d afterwards; incarnations with results: %v; callers by identity: %v; want 0, some, two and a shared identity", meanwhile, later, incarnations, both)
 	}
 }
 
-// observed checks that each server was seen with a valid read lease and with a recomputed digest,
+// checkObserved checks that each server was seen with a valid read lease and with a recomputed digest,
 // and that its final reads were followed by reads from another server.
-func observed(t *testing.T, report *Report) {
+func checkObserved(t *testing.T, report *Report) {
 	t.Helper()
 	h, err := history.Open(report.Dir.History())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	var last []string // the servers of the final reads, in order
 	for _, op := range h.Ops {
 		if op.Final && (len(last) == 0 || last[len(last)-1] != op.Server) {
@@ -185,14 +175,12 @@ func observed(t *testing.T, report *Report) {
 	}
 }
 
-// kept checks that each member owned its pinned identity when the faults began, so that a
+// checkPinned checks that each member owned its pinned identity when the faults began, so that a
 // partitioned member has something to lose.
-func kept(t *testing.T, report *Report) {
+func checkPinned(t *testing.T, report *Report) {
 	t.Helper()
 	h, err := history.Open(report.Dir.History())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	i := slices.IndexFunc(h.Phases, func(p history.Timed[history.Phase]) bool { return p.V.Name == history.PhaseFaults })
 	owner := map[string]string{}
 	for _, op := range h.Ops { // sorted by Begin
@@ -208,11 +196,11 @@ func kept(t *testing.T, report *Report) {
 }
 
 func TestRun_ClocksNeedSource(t *testing.T) {
-	cannot(t, short(t, fault(nemesis.Drift, nemesis.Everyone, 800*ms, 1200*ms)), "source")
+	checkUnavailable(t, short(t, fault(nemesis.Drift, nemesis.Everyone, 800*ms, 1200*ms)), "source")
 }
 
-// cannot checks that a run with an unmet requirement names it and leaves nothing behind.
-func cannot(t *testing.T, c Config, word string) {
+// checkUnavailable checks that a run with an unmet requirement names it and leaves nothing behind.
+func checkUnavailable(t *testing.T, c Config, word string) {
 	t.Helper()
 	report, err := Run(t.Context(), c)
 	var missing *UnavailableError
@@ -262,9 +250,7 @@ func TestRun_CancelCleansUp(t *testing.T) {
 		t.Errorf("Run = %v, want context.Canceled", err)
 	}
 	h, err := history.Open(report.Dir.History())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if h.End == nil || h.End.V.Error == "" {
 		t.Errorf("End = %+v, want an error", h.End)
 	}
@@ -301,13 +287,11 @@ func processesOf(t *testing.T, binary string) (found []string) {
 func TestRun_LongTMPDIR(t *testing.T) {
 	longtest.Skip(t)
 	dir := filepath.Join(t.TempDir(), strings.Repeat("deep/", 20))
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.MkdirAll(dir, 0o700))
 	t.Setenv("TMPDIR", dir)
 	c := short(t)
 	c.Duration = 2 * time.Second
-	passes(t, c)
+	checkPasses(t, c)
 }
 
 func TestRun_MissingBinary(t *testing.T) {
@@ -366,9 +350,7 @@ func TestScenarios_PausesOutlastReadLeases(t *testing.T) {
 		t.Fatal(err)
 	}
 	server, err := k.newServerLocked(nil, 1, false)
-	if err := errors.Join(err, k.hosts.close()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(err, k.hosts.close()))
 	lasts := raftnode.ReadLeaseDefault
 	if i := slices.Index(server.Args, "--read-lease"); i >= 0 {
 		lasts, _ = time.ParseDuration(server.Args[i+1])
@@ -416,9 +398,7 @@ func TestUnknownServer(t *testing.T) {
 
 func TestOpenHosts_DistinctPorts(t *testing.T) {
 	h, err := openHosts(&Config{Tier: 2, Seed: 1}, hostNames(3, 1, 1, 0), 3)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer func() { _ = h.close() }()
 	seen := map[string]bool{}
 	for i := range 3 {

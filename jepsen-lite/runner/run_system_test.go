@@ -17,20 +17,20 @@ import (
 func TestRun_Partition(t *testing.T) {
 	c := short(t, fault(nemesis.Cut, nemesis.Leader, 800*ms, 1200*ms), fault(nemesis.Cut, nemesis.Member, 2700*ms, 2800*ms))
 	c.Tier = 3
-	passes(t, c)
+	checkPasses(t, c)
 }
 
 // This test needs root and a kernel with bridge, veth and nf_tables.
 func TestRun_PartitionOnVeth(t *testing.T) {
 	c := short(t, fault(nemesis.Mute, nemesis.Leader, 800*ms, 1200*ms), fault(nemesis.Cut, nemesis.Member, 2700*ms, 2800*ms))
 	c.Tier, c.Network = 3, switchnet.Veth
-	passes(t, c)
+	checkPasses(t, c)
 }
 
 func TestRun_ShapingNeedsTAP(t *testing.T) {
 	c := short(t, fault(nemesis.Cut, nemesis.Leader, 800*ms, 1200*ms), fault(nemesis.Lose, nemesis.Leader, 800*ms, 1200*ms))
 	c.Tier, c.Network = 3, switchnet.Veth
-	cannot(t, c, "/dev/net/tun")
+	checkUnavailable(t, c, "/dev/net/tun")
 }
 
 func TestRun_DetectsUnfencedMembers(t *testing.T) {
@@ -40,20 +40,14 @@ func TestRun_DetectsUnfencedMembers(t *testing.T) {
 	c.Mutant = "no-self-fence"
 	for _, m := range mutants.All() {
 		if m.Name == c.Mutant {
-			if err := m.Build(t.Context(), "../..", c.Binary); err != nil {
-				t.Fatal(err)
-			}
+			must(t, m.Build(t.Context(), "../..", c.Binary))
 		}
 	}
 	for c.Seed = 1; c.Seed <= 6; c.Seed++ {
 		report, err := Run(t.Context(), c)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		results, err := Judge(report.Dir)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, x := range results.Checkers {
 			if x.Checker == "owner" && x.Valid == check.False {
 				t.Logf("seed %d: %s", c.Seed, x.Why)
@@ -67,7 +61,7 @@ func TestRun_DetectsUnfencedMembers(t *testing.T) {
 // This test needs root and either kind of network.
 func TestRun_DetectsStaleLookups(t *testing.T) {
 	longtest.Skip(t)
-	passes(t, expected(t, "stale-lookups"))
+	checkPasses(t, expected(t, "stale-lookups"))
 }
 
 // These scenarios build a berth with skewable clocks.
@@ -77,7 +71,7 @@ func TestRun_DetectsExcessiveSkew(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := expected(t, name)
 			c.Source = "../.."
-			passes(t, c)
+			checkPasses(t, c)
 		})
 	}
 }

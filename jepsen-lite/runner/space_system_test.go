@@ -31,9 +31,7 @@ func disk(t *testing.T, size string) string {
 	c := exec.Command("unshare", "--mount", "sh", "-c", "mount -t tmpfs -o size="+size+" berth-test /mnt && echo ready && read end")
 	in, noIn := c.StdinPipe()
 	out, noOut := c.StdoutPipe()
-	if err := errors.Join(noIn, noOut, c.Start()); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(noIn, noOut, c.Start()))
 	t.Cleanup(func() {
 		_ = in.Close()
 		_ = c.Wait()
@@ -57,8 +55,8 @@ func onDisk(t *testing.T, c *Config, use, size string) (dir string) {
 	return dir
 }
 
-// says checks the error of a run that ran out of space.
-func says(t *testing.T, err error, dir, use, next string) {
+// checkSpaceError checks the error of a run that ran out of space.
+func checkSpaceError(t *testing.T, err error, dir, use, next string) {
 	t.Helper()
 	var space *SpaceError
 	if !errors.As(err, &space) || space.Path != dir || space.Use != use || !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), next) {
@@ -72,7 +70,7 @@ func TestRun_NoSpaceAtStart(t *testing.T) {
 			c := short(t)
 			dir := onDisk(t, &c, use, "1m")
 			_, err := Run(t.Context(), c)
-			says(t, err, dir, use, next)
+			checkSpaceError(t, err, dir, use, next)
 			if left := names(t, dir, c.Root); len(left) > 0 {
 				t.Errorf("leftover files = %v, want none", left)
 			}
@@ -94,7 +92,7 @@ func TestRun_AbortsWithoutSpace(t *testing.T) {
 			}
 			begin := time.Now()
 			report, err := Run(t.Context(), c)
-			says(t, err, dir, use, next)
+			checkSpaceError(t, err, dir, use, next)
 			if took := time.Since(begin); took > 40*time.Second {
 				t.Errorf("aborted after %v, want at most 40s", took)
 			}
@@ -126,32 +124,24 @@ func fill(t *testing.T, path string) {
 // that.
 func TestMember_ExitsIfHistoryFails(t *testing.T) {
 	binary, err := berth()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	m := procs.OpenMachine()
 	defer m.Close()
 	ports, err := freeport.Take(portsEach)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer ports.Close()
 	logs, dir := t.TempDir(), disk(t, "8k")
 	at := func(i int) string { return net.JoinHostPort("127.0.0.1", fmt.Sprint(ports.First+i)) }
 	process := func(name string, args ...string) *procs.Process {
 		p := &procs.Process{Config: procs.Config{Name: name, Args: append([]string{binary}, args...), Log: filepath.Join(logs, name), Site: m}}
-		if err := p.Start(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, p.Start())
 		t.Cleanup(func() { _ = p.Stop(stopTimeout) })
 		return p
 	}
 	process("s1", "serve", "--name", "s1", "--data-dir", t.TempDir(), "--grpc-addr", at(0), "--raft-addr", at(1), "--http-addr", at(2), "--expect", "1", "--insecure")
 	member := process("m1", "fault", "member", "--name", "m1", "--resource", filepath.Join(logs, "nothing"), "--dir", dir, "--start", fmt.Sprint(history.Now()), "--kinds", identityKind, "--servers", at(0))
 	client, err := lookupclient.Open(lookupclient.Config{Servers: []string{at(0)}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer func() { _ = client.Close() }()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()

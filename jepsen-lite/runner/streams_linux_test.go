@@ -12,5 +12,5 @@ func TestRun_Streams(t *testing.T) {
 	c := short(t)
 	c.Scenario, c.Duration = streamsScenario(), 2*DurationMin
 	c.Scenario.Faults = nil
-	passes(t, c)
+	checkPasses(t, c)
 }

@@ -27,13 +27,13 @@ func TestRun_WatchersSeeBlocks(t *testing.T) {
 	for _, f := range out.Found {
 		t.Error(f)
 	}
-	told := func(kind, subject string) bool {
+	watched := func(kind, subject string) bool {
 		return slices.ContainsFunc(out.History.Watches, func(x history.Timed[history.Watch]) bool {
 			return x.V.Type == kind && (x.V.Member == subject || subject == "" && x.V.Identity != "")
 		})
 	}
 	for _, subject := range []string{"m1", "m2", ""} {
-		if !told(replay.BlockAdded, subject) || !told(replay.BlockRemoved, subject) {
+		if !watched(replay.BlockAdded, subject) || !watched(replay.BlockRemoved, subject) {
 			t.Errorf("no watcher saw %q blocked and unblocked", subject)
 		}
 	}

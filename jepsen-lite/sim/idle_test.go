@@ -19,7 +19,7 @@ func TestServers_IdleKeepLeader(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	const lives = 2 * time.Minute
+	const duration = 2 * time.Minute
 	p := Plan{Seed: 1, Servers: 3, Latency: time.Millisecond, Tail: 1, Rates: map[string]int64{}}
 	for _, s := range p.hosts("s", p.Servers) {
 		p.Rates[s] = 100
@@ -47,13 +47,13 @@ func TestServers_IdleKeepLeader(t *testing.T) {
 		w := newWorld(t, p)
 		w.setKinds()
 		before := status(w)
-		time.Sleep(lives)
+		time.Sleep(duration)
 		if after := status(w); len(before) != 1 || !maps.Equal(before, after) || w.violations != nil {
-			t.Errorf("terms by leader = %v, and %v later %v, violations %q; want one leader, unchanged", before, lives, after, w.violations)
+			t.Errorf("terms by leader = %v, and %v later %v, violations %q; want one leader, unchanged", before, duration, after, w.violations)
 		}
 		w.close()
 	})
-	t.Logf("%v of the life of %d servers in %v", lives, p.Servers, time.Since(begin).Round(time.Millisecond))
+	t.Logf("%v of the life of %d servers in %v", duration, p.Servers, time.Since(begin).Round(time.Millisecond))
 }
 
 // Without faults, owners do not change during two minutes of lookups. The test logs the cost of the
@@ -62,12 +62,12 @@ func TestCluster_StableWithoutFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	const lives = 2 * time.Minute
-	p := Plan{Seed: 1, Servers: 3, Members: 2, Clients: 2, Length: lives, Latency: time.Millisecond, Tail: 1, Rates: map[string]int64{}}
+	const duration = 2 * time.Minute
+	p := Plan{Seed: 1, Servers: 3, Members: 2, Clients: 2, Length: duration, Latency: time.Millisecond, Tail: 1, Rates: map[string]int64{}}
 	for _, h := range p.allHosts() {
 		p.Rates[h] = 100
 	}
-	begin, asked := time.Now(), 0 // real time, outside the bubble
+	begin, lookups := time.Now(), 0 // real time, outside the bubble
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, p)
 		w.setKinds()
@@ -91,10 +91,10 @@ func TestCluster_StableWithoutFaults(t *testing.T) {
 				owners[x.Identity] = x.Epoch
 			}
 		}
-		for until := time.Now().Add(lives); time.Now().Before(until); time.Sleep(time.Second) {
+		for until := time.Now().Add(duration); time.Now().Before(until); time.Sleep(time.Second) {
 			for i, c := range clients {
-				id := identity(0, asked%identities)
-				asked++
+				id := identity(0, lookups%identities)
+				lookups++
 				x, err := c.Lookup(ctx, id)
 				if err != nil || x.Epoch != owners[id] {
 					t.Fatalf("c%d: Lookup(%v), want epoch %d: got %+v, %v", i+1, id, owners[id], x, err)
@@ -110,5 +110,5 @@ func TestCluster_StableWithoutFaults(t *testing.T) {
 		}
 	})
 	t.Logf("%v of the life of %d servers, %d members with %d identities, and %d clients with %d look-ups in %v",
-		lives, p.Servers, p.Members, identities, p.Clients, asked, time.Since(begin).Round(time.Millisecond))
+		duration, p.Servers, p.Members, identities, p.Clients, lookups, time.Since(begin).Round(time.Millisecond))
 }

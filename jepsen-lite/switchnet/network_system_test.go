@@ -208,16 +208,16 @@ func TestNetwork_CutOneWay(t *testing.T) {
 	for _, kind := range kinds {
 		n := network(t, kind, "a", "b", "c")
 		a, b, c := datagrams(t, n, "a"), datagrams(t, n, "b"), datagrams(t, n, "c")
-		for _, so := range []bool{false, true, false, true} {
-			cut(t, n, so)
-			if so && arrives(t, a, b, 100*time.Millisecond) {
+		for _, isCut := range []bool{false, true, false, true} {
+			cut(t, n, isCut)
+			if isCut && arrives(t, a, b, 100*time.Millisecond) {
 				t.Errorf("%s: a datagram crossed a cut link", kind)
 			}
-			if !so && !arrives(t, a, b, 5*time.Second) {
+			if !isCut && !arrives(t, a, b, 5*time.Second) {
 				t.Errorf("%s: a healthy link delivers nothing", kind)
 			}
 			if !arrives(t, b, a, 5*time.Second) || !arrives(t, a, c, 5*time.Second) || !arrives(t, c, b, 5*time.Second) {
-				t.Errorf("%s, cut %t: an unaffected link dropped a datagram", kind, so)
+				t.Errorf("%s, cut %t: an unaffected link dropped a datagram", kind, isCut)
 			}
 		}
 	}
@@ -231,18 +231,18 @@ func TestNetwork_CutAllLinks(t *testing.T) {
 	}
 	n := network(t, Veth, names...)
 	first, last := datagrams(t, n, names[0]), datagrams(t, n, names[HostsMax-1])
-	for _, so := range []bool{true, false} {
+	for _, isCut := range []bool{true, false} {
 		begin := time.Now()
-		if err := n.Change(func(_, _ string, l *Link) { l.Cut = so }); err != nil {
+		if err := n.Change(func(_, _ string, l *Link) { l.Cut = isCut }); err != nil {
 			t.Fatal(err)
 		}
 		t.Logf("%d ways took %v", HostsMax*(HostsMax-1), time.Since(begin))
 		timeout := 5 * time.Second
-		if so {
+		if isCut {
 			timeout = 200 * time.Millisecond // no datagram is expected
 		}
-		if arrives(t, first, last, timeout) == so || arrives(t, last, first, timeout) == so {
-			t.Errorf("all links cut %t: delivery does not match", so)
+		if arrives(t, first, last, timeout) == isCut || arrives(t, last, first, timeout) == isCut {
+			t.Errorf("all links cut %t: delivery does not match", isCut)
 		}
 	}
 }

@@ -15,30 +15,30 @@ import (
 	"github.com/berth/berth/placement"
 )
 
-// kept is a Journal that retains all calls and events.
-type kept struct {
+// memoryJournal is a Journal that retains all calls and events.
+type memoryJournal struct {
 	numbers
 	calls  []history.Call
 	events []history.Event
 }
 
-func (k *kept) Invoke(c history.Call) uint64 {
+func (k *memoryJournal) Invoke(c history.Call) uint64 {
 	k.calls = append(k.calls, c)
 	return k.numbers.Invoke(c)
 }
 
-func (k *kept) Record(e history.Event) { k.events = append(k.events, e) }
+func (k *memoryJournal) Record(e history.Event) { k.events = append(k.events, e) }
 
-// answering returns a scripted response to each Remove call.
-type answering struct {
+// scriptedAPI returns a scripted response to each Remove call.
+type scriptedAPI struct {
 	apiv1.PlacementsClient
-	answers []func(context.Context) (*apiv1.RemoveResponse, error)
-	asked   []*apiv1.RemoveRequest
+	answers  []func(context.Context) (*apiv1.RemoveResponse, error)
+	requests []*apiv1.RemoveRequest
 }
 
-func (a *answering) Remove(ctx context.Context, r *apiv1.RemoveRequest, _ ...grpc.CallOption) (*apiv1.RemoveResponse, error) {
-	a.asked = append(a.asked, &apiv1.RemoveRequest{Epoch: r.Epoch, Retry: &apiv1.Retry{RequestId: r.Retry.RequestId, Again: r.Retry.Again}})
-	return a.answers[len(a.asked)-1](ctx)
+func (a *scriptedAPI) Remove(ctx context.Context, r *apiv1.RemoveRequest, _ ...grpc.CallOption) (*apiv1.RemoveResponse, error) {
+	a.requests = append(a.requests, &apiv1.RemoveRequest{Epoch: r.Epoch, Retry: &apiv1.Retry{RequestId: r.Retry.RequestId, Again: r.Retry.Again}})
+	return a.answers[len(a.requests)-1](ctx)
 }
 
 // The history records only what the caller can know about a removal.
@@ -50,7 +50,7 @@ func TestCaller_RecordsRemoveOutcome(t *testing.T) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	goesOn := func(context.Context) (*apiv1.RemoveResponse, error) {
+	inProgress := func(context.Context) (*apiv1.RemoveResponse, error) {
 		return &apiv1.RemoveResponse{Placement: &apiv1.Placement{Epoch: 9}}, nil
 	}
 	done := func(context.Context) (*apiv1.RemoveResponse, error) { return &apiv1.RemoveResponse{Done: true}, nil }
@@ -62,17 +62,17 @@ func TestCaller_RecordsRemoveOutcome(t *testing.T) {
 		reason  string
 	}{
 		"it is removed":                          {script{done}, "ok", 0, ""},
-		"after a while":                          {script{goesOn, done}, "ok", 9, ""},
-		"between two calls":                      {script{goesOn, refused(apiv1.ReasonNotPlaced)}, "ok", 9, ""},
+		"after a while":                          {script{inProgress, done}, "ok", 9, ""},
+		"between two calls":                      {script{inProgress, refused(apiv1.ReasonNotPlaced)}, "ok", 9, ""},
 		"there is nothing to remove":             {script{refused(apiv1.ReasonNotPlaced)}, "ok", 0, "NOT_PLACED"},
 		"it is refused":                          {script{refused(apiv1.ReasonNoQuorum)}, "fail", 0, "NO_QUORUM"},
 		"it is refused after an unknown outcome": {script{refused(apiv1.ReasonOutcomeUnknown), refused(apiv1.ReasonNoQuorum)}, "unknown", 0, "NO_QUORUM"},
 		"it is done after an unknown outcome":    {script{refused(apiv1.ReasonOutcomeUnknown), done}, "ok", 0, ""},
 		"nobody answers":                         {script{silent}, "unknown", 0, ""},
-		"it is asked for, and then refused":      {script{goesOn, refused(apiv1.ReasonNoQuorum)}, "unknown", 0, "NO_QUORUM"},
+		"it is asked for, and then refused":      {script{inProgress, refused(apiv1.ReasonNoQuorum)}, "unknown", 0, "NO_QUORUM"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			journal, api := &kept{}, &answering{answers: tt.answers}
+			journal, api := &memoryJournal{}, &scriptedAPI{answers: tt.answers}
 			c := &Caller{Name: "c1", API: api, Journal: journal, Random: rand.New(rand.NewPCG(1, 1)), Patient: true}
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
@@ -88,8 +88,8 @@ func TestCaller_RecordsRemoveOutcome(t *testing.T) {
 			case e.Unknown != nil:
 				got, a = "unknown", e.Unknown
 			}
-			if got != tt.want || a.Epoch != tt.epoch || a.Reason != tt.reason || len(journal.events) != 1 || len(api.asked) != len(tt.answers) {
-				t.Errorf("%s: recorded %s %+v after %d calls, want %s with epoch %d and reason %q", name, got, a, len(api.asked), tt.want, tt.epoch, tt.reason)
+			if got != tt.want || a.Epoch != tt.epoch || a.Reason != tt.reason || len(journal.events) != 1 || len(api.requests) != len(tt.answers) {
+				t.Errorf("%s: recorded %s %+v after %d calls, want %s with epoch %d and reason %q", name, got, a, len(api.requests), tt.want, tt.epoch, tt.reason)
 			}
 			if c.currentName() == "c1" != (got != "unknown") {
 				t.Errorf("%s: client name = %s, want a new one only after an unknown outcome", name, c.currentName())
@@ -98,27 +98,27 @@ func TestCaller_RecordsRemoveOutcome(t *testing.T) {
 	}
 }
 
-// moving reports the first goesOn Move calls as still in progress.
-type moving struct {
+// slowMoveAPI reports the first inProgress Move calls as still in progress.
+type slowMoveAPI struct {
 	apiv1.PlacementsClient
-	goesOn int
-	asked  []*apiv1.Retry
+	inProgress int
+	requests   []*apiv1.Retry
 }
 
-func (m *moving) Move(_ context.Context, r *apiv1.MoveRequest, _ ...grpc.CallOption) (*apiv1.MoveResponse, error) {
-	m.asked = append(m.asked, &apiv1.Retry{RequestId: r.Retry.RequestId, Again: r.Retry.Again})
-	return &apiv1.MoveResponse{Done: len(m.asked) > m.goesOn}, nil
+func (m *slowMoveAPI) Move(_ context.Context, r *apiv1.MoveRequest, _ ...grpc.CallOption) (*apiv1.MoveResponse, error) {
+	m.requests = append(m.requests, &apiv1.Retry{RequestId: r.Retry.RequestId, Again: r.Retry.Again})
+	return &apiv1.MoveResponse{Done: len(m.requests) > m.inProgress}, nil
 }
 
 // All calls that wait for a move are one request, as in lookupclient. A second request could undo a
 // concurrent move, while the history shows only one operation.
 func TestCaller_MoveWaitIsOneRequest(t *testing.T) {
-	api := &moving{goesOn: 2}
-	c := &Caller{Name: "c1", API: api, Journal: &kept{}, Random: rand.New(rand.NewPCG(1, 1)), Patient: true}
+	api := &slowMoveAPI{inProgress: 2}
+	c := &Caller{Name: "c1", API: api, Journal: &memoryJournal{}, Random: rand.New(rand.NewPCG(1, 1)), Patient: true}
 	c.Move(t.Context(), placement.Identity{Kind: "cart", Key: "1"}, "m1")
-	for i, r := range api.asked {
-		if r.RequestId != api.asked[0].RequestId || r.Again != (i > 0) {
-			t.Errorf("call %d of %d = %v, want a retry of the first request", i, len(api.asked), r)
+	for i, r := range api.requests {
+		if r.RequestId != api.requests[0].RequestId || r.Again != (i > 0) {
+			t.Errorf("call %d of %d = %v, want a retry of the first request", i, len(api.requests), r)
 		}
 	}
 }
@@ -129,11 +129,11 @@ func TestCaller_RemoveWaitKeepsEpoch(t *testing.T) {
 	other := func(context.Context) (*apiv1.RemoveResponse, error) {
 		return nil, &lookupclient.Error{Reason: apiv1.ReasonEpochMismatch}
 	}
-	api := &answering{answers: []func(context.Context) (*apiv1.RemoveResponse, error){letGo, other}}
-	c := &Caller{Name: "c1", API: api, Journal: &kept{}, Random: rand.New(rand.NewPCG(1, 1)), Patient: true}
+	api := &scriptedAPI{answers: []func(context.Context) (*apiv1.RemoveResponse, error){letGo, other}}
+	c := &Caller{Name: "c1", API: api, Journal: &memoryJournal{}, Random: rand.New(rand.NewPCG(1, 1)), Patient: true}
 	c.Remove(t.Context(), placement.Identity{Kind: "cart", Key: "1"})
-	if len(api.asked) != 2 || api.asked[1].Epoch == 0 {
-		t.Errorf("requests = %v, want two, the second with an epoch", api.asked)
+	if len(api.requests) != 2 || api.requests[1].Epoch == 0 {
+		t.Errorf("requests = %v, want two, the second with an epoch", api.requests)
 	}
 }
 
@@ -150,14 +150,14 @@ func TestCaller_RetryKeepsRequestID(t *testing.T) {
 		}
 		again := 0
 		for seed := range uint64(30) {
-			api := &answering{answers: []func(context.Context) (*apiv1.RemoveResponse, error){late, late, late, late, late, late, late, late, late, late, late, late}}
-			c := &Caller{Name: "c1", API: api, Journal: &kept{}, Random: rand.New(rand.NewPCG(seed, 1))}
+			api := &scriptedAPI{answers: []func(context.Context) (*apiv1.RemoveResponse, error){late, late, late, late, late, late, late, late, late, late, late, late}}
+			c := &Caller{Name: "c1", API: api, Journal: &memoryJournal{}, Random: rand.New(rand.NewPCG(seed, 1))}
 			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
 			c.Remove(ctx, placement.Identity{Kind: "cart", Key: "1"})
 			cancel()
-			if len(api.asked) > 1 {
+			if len(api.requests) > 1 {
 				again++
-				if first, second := api.asked[0].Retry, api.asked[1].Retry; first.RequestId != second.RequestId || first.Again || !second.Again {
+				if first, second := api.requests[0].Retry, api.requests[1].Retry; first.RequestId != second.RequestId || first.Again || !second.Again {
 					t.Errorf("requests = %v and %v, want the second to retry the first", first, second)
 				}
 			}

@@ -33,25 +33,21 @@ func TestClients_FollowReplacedServer(t *testing.T) {
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), 3*replaced)
 		defer cancel()
-		if err := errors.Join(w.Run(ctx), r.Close()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(w.Run(ctx), r.Close()))
 		h, err := history.Load(&out, history.Limits{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		asked := map[string]int{}
+		must(t, err)
+		called := map[string]int{}
 		for _, op := range h.Ops {
 			switch at := time.Duration(op.Begin); {
 			case op.Client != "c1":
 			case at < replaced:
-				asked["first "+op.Server]++
+				called["first "+op.Server]++
 			case at > replaced+changeTimeout: // its last call to the old server may take this long
-				asked["then "+op.Server]++
+				called["then "+op.Server]++
 			}
 		}
-		if len(asked) != 2 || asked["first s1"] == 0 || asked["then s2"] == 0 {
-			t.Errorf("calls = %v, want s1 first and then s2", asked)
+		if len(called) != 2 || called["first s1"] == 0 || called["then s2"] == 0 {
+			t.Errorf("calls = %v, want s1 first and then s2", called)
 		}
 	})
 }

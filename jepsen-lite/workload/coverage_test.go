@@ -7,31 +7,31 @@ import (
 	"github.com/berth/berth/jepsen-lite/history"
 )
 
-// numbers is a Journal that only assigns operation numbers.
-type numbers struct{ last uint64 }
+// numberingJournal is a Journal that only assigns operation numbers.
+type numberingJournal struct{ last uint64 }
 
-func (n *numbers) Invoke(history.Call) uint64 { n.last++; return n.last }
+func (n *numberingJournal) Invoke(history.Call) uint64 { n.last++; return n.last }
 
-func (n *numbers) Record(history.Event) {}
+func (n *numberingJournal) Record(history.Event) {}
 
 // After StartRound, each invoked type is pending until a new operation of that type succeeds and has an
 // effect. Workers favor the pending types.
 func TestCoverage_StartRound(t *testing.T) {
-	w := &Clients{journal: NewCoverage(&numbers{})}
+	w := &Clients{journal: NewCoverage(&numberingJournal{})}
 	a := &worker{Clients: w, Caller: &Caller{Random: rand.New(rand.NewPCG(1, 1))}}
-	begins := func(f history.F) uint64 { return w.journal.Invoke(history.Call{F: f}) }
-	works := func(op uint64) { w.journal.Record(history.Event{OK: &history.Answer{Op: op}}) }
-	before := begins(history.Move)
-	works(begins(history.Lookup))
+	invoke := func(f history.F) uint64 { return w.journal.Invoke(history.Call{F: f}) }
+	succeed := func(op uint64) { w.journal.Record(history.Event{OK: &history.Answer{Op: op}}) }
+	before := invoke(history.Move)
+	succeed(invoke(history.Lookup))
 	if !w.Covered() {
 		t.Error("Covered before the first round = false, want true")
 	}
 	w.StartRound()
-	works(before)
-	w.journal.Record(history.Event{OK: &history.Answer{Op: begins(history.Place), Created: true}}) // a type that was not invoked before
-	works(begins(history.Lookup))
-	w.journal.Record(history.Event{OK: &history.Answer{Op: begins(history.Move), Reason: "NOT_PLACED"}})
-	w.journal.Record(history.Event{Fail: &history.Answer{Op: begins(history.Move)}})
+	succeed(before)
+	w.journal.Record(history.Event{OK: &history.Answer{Op: invoke(history.Place), Created: true}}) // a type that was not invoked before
+	succeed(invoke(history.Lookup))
+	w.journal.Record(history.Event{OK: &history.Answer{Op: invoke(history.Move), Reason: "NOT_PLACED"}})
+	w.journal.Record(history.Event{Fail: &history.Answer{Op: invoke(history.Move)}})
 	if w.Covered() {
 		t.Error("Covered without a successful move = true, want false")
 	}
@@ -44,19 +44,19 @@ func TestCoverage_StartRound(t *testing.T) {
 	if moves < 30 {
 		t.Errorf("%d of 100 operations are of the pending type, want at least 30", moves)
 	}
-	works(begins(history.Move))
+	succeed(invoke(history.Move))
 	if !w.Covered() {
 		t.Errorf("Pending = %v, want none", w.journal.Pending())
 	}
-	if asked, done := w.Counts(); asked != 7 || done != 6 {
-		t.Errorf("Counts = %d, %d; want 7, 6", asked, done)
+	if invoked, done := w.Counts(); invoked != 7 || done != 6 {
+		t.Errorf("Counts = %d, %d; want 7, 6", invoked, done)
 	}
 }
 
 // A rare operation type may first be invoked after healing. The progress checker requires it to
 // succeed too.
 func TestCoverage_TypeFirstInvokedInRound(t *testing.T) {
-	c := NewCoverage(&numbers{})
+	c := NewCoverage(&numberingJournal{})
 	c.StartRound()
 	c.Record(history.Event{Fail: &history.Answer{Op: c.Invoke(history.Call{F: history.Move})}})
 	if pending := c.Pending(); len(pending) != 1 || pending[0] != history.Move {

@@ -17,7 +17,7 @@ import (
 func TestExporter_FollowsReplacedServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
-		asked, there := map[string]bool{}, []Server{{"s1", "s1:1"}}
+		called, there := map[string]bool{}, []Server{{"s1", "s1:1"}}
 		r := history.NewRecorder(io.Discard, func() int64 { return 0 })
 		w := NewClients(ClientsConfig{
 			Servers: there, Recorder: r,
@@ -29,7 +29,7 @@ func TestExporter_FollowsReplacedServer(t *testing.T) {
 			Dial: func(_ context.Context, _, address string) (net.Conn, error) {
 				mu.Lock()
 				defer mu.Unlock()
-				asked[address] = true
+				called[address] = true
 				return nil, errors.New("nobody is there")
 			},
 		})
@@ -39,10 +39,10 @@ func TestExporter_FollowsReplacedServer(t *testing.T) {
 		for _, address := range []string{"s1:1", "s2:1"} {
 			time.Sleep(20 * time.Second)
 			mu.Lock()
-			if len(asked) != 1 || !asked[address] {
-				t.Errorf("called %v, want only %s", asked, address)
+			if len(called) != 1 || !called[address] {
+				t.Errorf("called %v, want only %s", called, address)
 			}
-			clear(asked)
+			clear(called)
 			there = []Server{{"s2", "s2:1"}}
 			mu.Unlock()
 		}

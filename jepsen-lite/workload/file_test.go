@@ -19,32 +19,20 @@ func TestWhole_NeedsEndInNewestFile(t *testing.T) {
 	want(true)
 	life := func() *File {
 		f, err := NewFile(dir, "m1", history.Now())
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		f.Record(history.Event{Hold: &history.Hold{Identity: "room/1", Member: "m1", Epoch: 3}})
 		return f
 	}
-	if err := life().Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, life().Close())
 	want(true)
 	second := life()
-	if err := second.Recorder.Close(); err != nil { // truncated between two lines
-		t.Fatal(err)
-	}
+	must(t, second.Recorder.Close()) // truncated between two lines
 	want(false)
 	path := filepath.Join(dir, "history-2.jsonl")
 	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(path, b[:len(b)-5], 0o600); err != nil { // truncated within a line
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, os.WriteFile(path, b[:len(b)-5], 0o600)) // truncated within a line
 	want(false)
-	if err := life().Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, life().Close())
 	want(true)
 }

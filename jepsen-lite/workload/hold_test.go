@@ -10,35 +10,31 @@ import (
 	"github.com/berth/berth/lookupclient"
 )
 
-// beliefs runs looks against a fake clock, which looks advances, and returns the recorded holds.
-func beliefs(t *testing.T, looks func(b *holdTracker, clock *int64)) []history.Timed[history.Hold] {
+// recordHolds runs checks against a fake clock, which checks advances, and returns the recorded holds.
+func recordHolds(t *testing.T, checks func(b *holdTracker, clock *int64)) []history.Timed[history.Hold] {
 	t.Helper()
 	var out bytes.Buffer
 	clock := new(int64)
 	r := history.NewRecorder(&out, func() int64 { return *clock })
 	r.Record(history.Event{Run: &history.Run{Format: history.Format, Scenario: "test"}})
 	b := &holdTracker{rec: r, hold: history.Hold{Identity: "room/1", Member: "m1", Epoch: 3}}
-	looks(b, clock)
+	checks(b, clock)
 	b.end("lost")
-	if err := r.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, r.Close())
 	h, err := history.Load(&out, history.Limits{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return h.Holds
 }
 
 const step = int64(10_000_000)
 
-func owner0() error { return nil }
+func isOwner() error { return nil }
 
 func TestHold_SpansChecks(t *testing.T) {
-	got := beliefs(t, func(b *holdTracker, clock *int64) {
+	got := recordHolds(t, func(b *holdTracker, clock *int64) {
 		for range 3 {
 			*clock += step
-			_ = b.observe(owner0)
+			_ = b.observe(isOwner)
 		}
 	})
 	if len(got) != 1 || got[0].V.From != step || got[0].V.To != 3*step || !got[0].V.Ended {
@@ -49,9 +45,9 @@ func TestHold_SpansChecks(t *testing.T) {
 // If a process is paused during a check, the result may be from before the pause and the timestamp
 // from after it.
 func TestHold_PauseDuringCheck(t *testing.T) {
-	got := beliefs(t, func(b *holdTracker, clock *int64) {
+	got := recordHolds(t, func(b *holdTracker, clock *int64) {
 		*clock = step
-		_ = b.observe(owner0)
+		_ = b.observe(isOwner)
 		*clock = 2 * step
 		_ = b.observe(func() error {
 			*clock += 1000 * step // paused here
@@ -67,10 +63,10 @@ func TestHold_PauseDuringCheck(t *testing.T) {
 
 // Checks can be far apart under CPU contention or on a slow clock.
 func TestHold_ChecksFarApart(t *testing.T) {
-	got := beliefs(t, func(b *holdTracker, clock *int64) {
+	got := recordHolds(t, func(b *holdTracker, clock *int64) {
 		for _, at := range []int64{1, 2, 1000} {
 			*clock = at * step
-			_ = b.observe(owner0)
+			_ = b.observe(isOwner)
 		}
 	})
 	if len(got) == 0 || got[0].V.From != step || got[len(got)-1].V.To != 1000*step {
@@ -85,10 +81,10 @@ func TestHold_ChecksFarApart(t *testing.T) {
 
 // If an owner has lost ownership when it resumes from a pause, its hold does not include the pause.
 func TestHold_PauseBetweenChecks(t *testing.T) {
-	got := beliefs(t, func(b *holdTracker, clock *int64) {
+	got := recordHolds(t, func(b *holdTracker, clock *int64) {
 		for _, at := range []int64{1, 2} {
 			*clock = at * step
-			_ = b.observe(owner0)
+			_ = b.observe(isOwner)
 		}
 		*clock = 1000 * step
 		_ = b.observe(func() error { return errors.New("lost") })
@@ -100,7 +96,7 @@ func TestHold_PauseBetweenChecks(t *testing.T) {
 
 // A single check may have succeeded long before it returned.
 func TestHold_PauseDuringFirstCheck(t *testing.T) {
-	got := beliefs(t, func(b *holdTracker, clock *int64) {
+	got := recordHolds(t, func(b *holdTracker, clock *int64) {
 		*clock = step
 		_ = b.observe(func() error {
 			*clock += 1000 * step // paused here
@@ -127,7 +123,7 @@ func TestEndReason_LeaseExpired(t *testing.T) {
 }
 
 func TestHold_NotOwner(t *testing.T) {
-	got := beliefs(t, func(b *holdTracker, _ *int64) {
+	got := recordHolds(t, func(b *holdTracker, _ *int64) {
 		if err := b.observe(func() error { return errors.New("lost") }); err == nil {
 			t.Error("observe = nil, want the check's error")
 		}

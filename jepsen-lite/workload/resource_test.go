@@ -16,13 +16,9 @@ func recorder(t *testing.T) (*history.Recorder, func() *history.History) {
 	r.Record(history.Event{Run: &history.Run{Format: history.Format, Scenario: "test"}})
 	return r, func() *history.History {
 		t.Helper()
-		if err := r.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, r.Close())
 		h, err := history.Load(&b, history.Limits{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return h
 	}
 }
@@ -31,9 +27,7 @@ func TestResource_RejectsOlderToken(t *testing.T) {
 	rec, done := recorder(t)
 	path := filepath.Join(t.TempDir(), "resource")
 	r, err := ListenResource(path, rec, false)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	a, b := NewWriter(path), NewWriter(path)
 	for _, x := range []struct {
 		w        *Writer
@@ -64,9 +58,7 @@ func TestResource_UnfencedAcceptsOlderToken(t *testing.T) {
 	rec, done := recorder(t)
 	path := filepath.Join(t.TempDir(), "resource")
 	r, err := ListenResource(path, rec, true)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	w := NewWriter(path)
 	for _, token := range []uint64{7, 5} {
 		if accepted, err := w.Write("gate", "a", token); err != nil || !accepted {
