@@ -110,7 +110,8 @@ func (s *service) watchHealth(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		if err := s.checkHealth(ctx, s.config.HealthInterval); err == nil || ctx.Err() != nil {
+		err := s.checkHealth(ctx, s.config.HealthInterval)
+		if err == nil || ctx.Err() != nil {
 			failures = 0
 			continue
 		}
