@@ -14,7 +14,7 @@ func TestDraining_Cordon(t *testing.T) {
 		for _, w := range []history.Watch{
 			{Index: 7, Type: replay.MemberCordoned},
 			{Index: 8, Type: between},
-			{Index: 9, Type: replay.Placed, Identity: "cart/1", Epoch: made(9)},
+			{Index: 9, Type: replay.Placed, Identity: "cart/1", Epoch: epochAt(9)},
 		} {
 			w.Stream, w.What, w.Member, w.Incarnation = 1, history.WatchEvent, "m1", 3
 			s.add(2, history.Event{Watch: &w})

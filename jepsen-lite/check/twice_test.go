@@ -15,10 +15,10 @@ func TestAppliedTwice(t *testing.T) {
 		carried []replay.Carried
 		want    [2]uint64
 	}{
-		"once":                              {carried: []replay.Carried{settled(3)}},
-		"after two that came to nothing":    {carried: []replay.Carried{settled(9), lost(3), lost(5)}},
-		"after one that was settled":        {[]replay.Carried{lost(9), settled(5), lost(3)}, [2]uint64{5, 9}},
-		"another change than a Place twice": {[]replay.Carried{{Index: 3}, {Index: 5}}, [2]uint64{3, 5}},
+		"once":                     {carried: []replay.Carried{settled(3)}},
+		"after two without effect": {carried: []replay.Carried{settled(9), lost(3), lost(5)}},
+		"after a settled one":      {[]replay.Carried{lost(9), settled(5), lost(3)}, [2]uint64{5, 9}},
+		"another request twice":    {[]replay.Carried{{Index: 3}, {Index: 5}}, [2]uint64{3, 5}},
 	} {
 		if first, second, ok := appliedTwice(tt.carried); [2]uint64{first, second} != tt.want || ok != (first != 0) {
 			t.Errorf("%s: appliedTwice = %d, %d, %t; want %v", name, first, second, ok, tt.want)

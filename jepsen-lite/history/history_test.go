@@ -201,19 +201,19 @@ func TestRead_ErrorNamesLine(t *testing.T) {
 		{"a torn line in the middle", head + head[:20] + "\n" + head, 2, ErrBadLine},
 		{"an unknown field", head + `{"at":0,"phase":{"name":"final","x":1}}` + "\n", 2, ErrBadLine},
 		{"an unknown event", head + `{"at":0,"what":{}}` + "\n", 2, ErrBadLine},
-		{"two things", head + `{"at":0,"phase":{"name":"final"},"end":{}}` + "\n", 2, ErrBadLine},
+		{"two values", head + `{"at":0,"phase":{"name":"final"},"end":{}}` + "\n", 2, ErrBadLine},
 		{"two events", head + `{"at":0,"end":{}}{"at":0,"end":{}}` + "\n", 2, ErrBadLine},
-		{"before the beginning", head + `{"at":-1,"end":{}}` + "\n", 2, ErrBadLine},
+		{"negative time", head + `{"at":-1,"end":{}}` + "\n", 2, ErrBadLine},
 		{"too long", head + `{"at":0,"end":{"error":"` + strings.Repeat("x", LineBytesMax) + `"}}` + "\n", 2, ErrLineTooLong},
 		{"a long text", head + `{"at":0,"end":{"error":"` + strings.Repeat("x", textBytesMax+1) + `"}}` + "\n", 2, ErrBadLine},
 		{"an unknown operation", head + `{"at":0,"invoke":{"op":1,"client":"c","f":"cook"}}` + "\n", 2, ErrBadLine},
-		{"a lock's operation on an identity", head + `{"at":0,"invoke":{"op":1,"client":"c","f":"acquire","identity":"a/b"}}` + "\n", 2, ErrBadLine},
-		{"settled under no epoch", head + `{"at":0,"ok":{"op":1,"phase":"settled","member":"m"}}` + "\n", 2, ErrBadLine},
+		{"a lock operation on an identity", head + `{"at":0,"invoke":{"op":1,"client":"c","f":"acquire","identity":"a/b"}}` + "\n", 2, ErrBadLine},
+		{"settled without an epoch", head + `{"at":0,"ok":{"op":1,"phase":"settled","member":"m"}}` + "\n", 2, ErrBadLine},
 		{"a hold that ends before it begins", head + `{"at":0,"hold":{"identity":"a/b","member":"m","epoch":1,"from":5,"to":4}}` + "\n", 2, ErrBadLine},
-		{"an answer to nothing", head + `{"at":0,"ok":{"op":1}}` + "\n", 2, ErrOrder},
-		{"begun twice", head + strings.Repeat(`{"at":0,"invoke":{"op":1,"client":"c","f":"export"}}`+"\n", 2), 3, ErrOrder},
-		{"answered twice", head + `{"at":0,"invoke":{"op":1,"client":"c","f":"export"}}` + "\n" + strings.Repeat(`{"at":1,"ok":{"op":1}}`+"\n", 2), 4, ErrOrder},
-		{"answered before", head + `{"at":5,"invoke":{"op":1,"client":"c","f":"export"}}` + "\n" + `{"at":4,"ok":{"op":1}}` + "\n", 3, ErrOrder},
+		{"a result without a call", head + `{"at":0,"ok":{"op":1}}` + "\n", 2, ErrOrder},
+		{"invoked twice", head + strings.Repeat(`{"at":0,"invoke":{"op":1,"client":"c","f":"export"}}`+"\n", 2), 3, ErrOrder},
+		{"two results", head + `{"at":0,"invoke":{"op":1,"client":"c","f":"export"}}` + "\n" + strings.Repeat(`{"at":1,"ok":{"op":1}}`+"\n", 2), 4, ErrOrder},
+		{"a result before its call", head + `{"at":5,"invoke":{"op":1,"client":"c","f":"export"}}` + "\n" + `{"at":4,"ok":{"op":1}}` + "\n", 3, ErrOrder},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := Load(strings.NewReader(tt.text), Limits{})
@@ -461,9 +461,9 @@ func TestRecorder_ReportsFullDisk(t *testing.T) {
 
 func TestRecorder_RejectsInvalidEvent(t *testing.T) {
 	for name, record := range map[string]func(r *Recorder){
-		"no event":      func(r *Recorder) { r.Record(Event{}) },
-		"a bad one":     func(r *Recorder) { r.Invoke(Call{Client: "c", F: "cook"}) },
-		"after the end": func(r *Recorder) { _ = r.Close(); r.Record(Event{End: &End{}}) },
+		"no event":         func(r *Recorder) { r.Record(Event{}) },
+		"an invalid event": func(r *Recorder) { r.Invoke(Call{Client: "c", F: "cook"}) },
+		"after the end":    func(r *Recorder) { _ = r.Close(); r.Record(Event{End: &End{}}) },
 	} {
 		r := NewRecorder(io.Discard, func() int64 { return 0 })
 		record(r)

@@ -149,7 +149,7 @@ func TestPath_ComparesServerLogs(t *testing.T) {
 				logs[name] = logs[name][:50]
 			}
 		}, check.Unknown},
-		{"one has entries that were given up", func(w *checktest.World, logs map[string][]replay.Entry) {
+		{"one has overwritten entries", func(w *checktest.World, logs map[string][]replay.Entry) {
 			// s3 was partitioned after it had applied less than half of the log.
 			for i := range w.Events {
 				e := &w.Events[i]
@@ -167,13 +167,13 @@ func TestPath_ComparesServerLogs(t *testing.T) {
 			logs["s3"][50].Term, logs["s3"][50].Command = 9, []byte("given up")
 		}, check.True},
 		{"one begins late", func(w *checktest.World, logs map[string][]replay.Entry) { logs["s1"] = logs["s1"][9:] }, check.True},
-		{"one was taken out, and has what the others have no more", func(_ *checktest.World, logs map[string][]replay.Entry) {
+		{"a removed server has compacted entries", func(_ *checktest.World, logs map[string][]replay.Entry) {
 			logs["s1"], logs["s2"], logs["s3"] = logs["s1"][:60], logs["s2"][50:], logs["s3"][70:]
 		}, check.True},
 		{"all logs lack some middle entries", func(_ *checktest.World, logs map[string][]replay.Entry) {
 			logs["s1"], logs["s2"], logs["s3"] = logs["s1"][:60], logs["s2"][61:], logs["s3"][70:]
 		}, check.Idle},
-		{"all begin late, and should not", func(w *checktest.World, logs map[string][]replay.Entry) {
+		{"all are compacted unexpectedly", func(w *checktest.World, logs map[string][]replay.Entry) {
 			w.Events[0].Run.Workload = append(w.Events[0].Run.Workload, check.WorkLog)
 			for name := range logs {
 				logs[name] = logs[name][9:]

@@ -226,9 +226,9 @@ var losses = map[string]struct {
 	faults Faults
 	loss   func(seed uint64) PowerLoss
 }{
-	"all that was not synced":                  {Faults{}, func(uint64) PowerLoss { return PowerLoss{} }},
-	"half of what was not synced":              {Faults{}, func(seed uint64) PowerLoss { return PowerLoss{KeepPercent: 50, Seed: seed} }},
-	"directories that were not synced as well": {Faults{StrictDirectories: true}, func(uint64) PowerLoss { return PowerLoss{} }},
+	"all unsynced data":         {Faults{}, func(uint64) PowerLoss { return PowerLoss{} }},
+	"half of the unsynced data": {Faults{}, func(seed uint64) PowerLoss { return PowerLoss{KeepPercent: 50, Seed: seed} }},
+	"unsynced directories too":  {Faults{StrictDirectories: true}, func(uint64) PowerLoss { return PowerLoss{} }},
 }
 
 // Acknowledged placements survive a kill followed by a power loss.

@@ -21,9 +21,9 @@ func TestRunSteps_LateStep(t *testing.T) {
 		first  error
 		want   []time.Duration
 	}{
-		"by the clock":                 {false, nil, []time.Duration{0, 1 * s, 5 * s}},
-		"in turn":                      {true, nil, []time.Duration{0, 3 * s, 5 * s}},
-		"in turn, and the first fails": {true, notWhole, []time.Duration{0}},
+		"on schedule":             {false, nil, []time.Duration{0, 1 * s, 5 * s}},
+		"sequential":              {true, nil, []time.Duration{0, 3 * s, 5 * s}},
+		"sequential, first fails": {true, notWhole, []time.Duration{0}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			begin := time.Now()

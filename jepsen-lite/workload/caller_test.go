@@ -17,14 +17,14 @@ import (
 
 // memoryJournal is a Journal that retains all calls and events.
 type memoryJournal struct {
-	numbers
+	numberingJournal
 	calls  []history.Call
 	events []history.Event
 }
 
 func (k *memoryJournal) Invoke(c history.Call) uint64 {
 	k.calls = append(k.calls, c)
-	return k.numbers.Invoke(c)
+	return k.numberingJournal.Invoke(c)
 }
 
 func (k *memoryJournal) Record(e history.Event) { k.events = append(k.events, e) }
@@ -61,15 +61,15 @@ func TestCaller_RecordsRemoveOutcome(t *testing.T) {
 		epoch   uint64
 		reason  string
 	}{
-		"it is removed":                          {script{done}, "ok", 0, ""},
-		"after a while":                          {script{inProgress, done}, "ok", 9, ""},
-		"between two calls":                      {script{inProgress, refused(apiv1.ReasonNotPlaced)}, "ok", 9, ""},
-		"there is nothing to remove":             {script{refused(apiv1.ReasonNotPlaced)}, "ok", 0, "NOT_PLACED"},
-		"it is refused":                          {script{refused(apiv1.ReasonNoQuorum)}, "fail", 0, "NO_QUORUM"},
-		"it is refused after an unknown outcome": {script{refused(apiv1.ReasonOutcomeUnknown), refused(apiv1.ReasonNoQuorum)}, "unknown", 0, "NO_QUORUM"},
-		"it is done after an unknown outcome":    {script{refused(apiv1.ReasonOutcomeUnknown), done}, "ok", 0, ""},
-		"nobody answers":                         {script{silent}, "unknown", 0, ""},
-		"it is asked for, and then refused":      {script{inProgress, refused(apiv1.ReasonNoQuorum)}, "unknown", 0, "NO_QUORUM"},
+		"removed":                           {script{done}, "ok", 0, ""},
+		"after a while":                     {script{inProgress, done}, "ok", 9, ""},
+		"between two calls":                 {script{inProgress, refused(apiv1.ReasonNotPlaced)}, "ok", 9, ""},
+		"not placed":                        {script{refused(apiv1.ReasonNotPlaced)}, "ok", 0, "NOT_PLACED"},
+		"rejected":                          {script{refused(apiv1.ReasonNoQuorum)}, "fail", 0, "NO_QUORUM"},
+		"rejected after an unknown outcome": {script{refused(apiv1.ReasonOutcomeUnknown), refused(apiv1.ReasonNoQuorum)}, "unknown", 0, "NO_QUORUM"},
+		"done after an unknown outcome":     {script{refused(apiv1.ReasonOutcomeUnknown), done}, "ok", 0, ""},
+		"no response":                       {script{silent}, "unknown", 0, ""},
+		"started, then rejected":            {script{inProgress, refused(apiv1.ReasonNoQuorum)}, "unknown", 0, "NO_QUORUM"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			journal, api := &memoryJournal{}, &scriptedAPI{answers: tt.answers}

@@ -24,13 +24,13 @@ func TestRunAll_MissingResource(t *testing.T) {
 		want error
 		runs int // two, or more if seeds are shrunk
 	}{
-		"killed":                 {"kill -KILL $$", errCannotRun, 2},
-		"no room":                {"echo 'start s1: write LOCK: no space left on device'; exit 1", errCannotRun, 2},
-		"no memory":              {"echo 'fatal error: out of memory'; exit 2", errCannotRun, 2},
-		"no folder":              {"echo 'sim: no seed can be run here'; exit 3", errCannotRun, 2},
-		"its folder is gone":     {`test -e "$TMPDIR" && rm -r "$(dirname "$TMPDIR")"; echo FAIL; exit 1`, errCannotRun, 1},
-		"no seed in the program": {"echo 'testing: warning: no tests to run'", errCannotRun, 2},
-		"nothing, and it failed": {"echo FAIL; exit 1", errFailed, 4},
+		"killed":            {"kill -KILL $$", errCannotRun, 2},
+		"no space":          {"echo 'start s1: write LOCK: no space left on device'; exit 1", errCannotRun, 2},
+		"no memory":         {"echo 'fatal error: out of memory'; exit 2", errCannotRun, 2},
+		"no directory":      {"echo 'sim: no seed can be run here'; exit 3", errCannotRun, 2},
+		"directory removed": {`test -e "$TMPDIR" && rm -r "$(dirname "$TMPDIR")"; echo FAIL; exit 1`, errCannotRun, 1},
+		"no seed ran":       {"echo 'testing: warning: no tests to run'", errCannotRun, 2},
+		"seed failed":       {"echo FAIL; exit 1", errFailed, 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv("TMPDIR", t.TempDir())
