@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/berth/berth/cmd/internal/localcluster"
+	"github.com/berth/berth/internal/child"
 	"github.com/berth/berth/internal/freeport"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
@@ -120,7 +120,7 @@ func (l *agentLab) command(name string, args ...string) *labProcess {
 	l.must(err)
 	l.t.Cleanup(func() { _ = log.Close() })
 	p := &labProcess{Cmd: exec.Command(args[0], args[1:]...), lab: l, name: name, exited: make(chan struct{})}
-	p.Dir, p.Env, p.Stdout, p.Stderr = l.dir, append(localcluster.Environment(), l.mark), log, log
+	p.Dir, p.Env, p.Stdout, p.Stderr = l.dir, append(child.Environment(), l.mark), log, log
 	return p
 }
 

@@ -11,7 +11,7 @@ import (
 )
 
 func TestWatcher_DiscardsPartialSnapshot(t *testing.T) {
-	j := &kept{}
+	j := &memoryJournal{}
 	s := watchStream{Watcher: &Watcher{Journal: j, Random: rand.New(rand.NewPCG(1, 1))}}
 	for _, epoch := range []uint64{1, 2} {
 		p := &apiv1.Placement{Kind: "cart", Key: "1", Phase: apiv1.Placement_SETTLED, Member: "m1", Epoch: epoch}

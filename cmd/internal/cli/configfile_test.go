@@ -33,6 +33,8 @@ func runWithConfig(t *testing.T, content string, args ...string) string {
 	f.String("data-dir", "", "")
 	f.String("tls-cert", "", "")
 	f.StringSlice("join", nil, "")
+	SetSyntax(f, Address, "join")
+	SetSyntax(f, Words, "join")
 	f.Int("expect", 0, "")
 	AddAlias(f, "expect", "bootstrap-expect")
 	f.Duration("member-ttl", 0, "")
