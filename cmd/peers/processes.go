@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/berth/berth/internal/child"
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/freeport"
 )
 
@@ -137,9 +138,7 @@ func awaitReady(ctx context.Context, check func(context.Context) error) error {
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		if !ctxtime.Wait(ctx, 100*time.Millisecond) {
 			return fmt.Errorf("not ready after a minute: %w", err)
 		}
 	}

@@ -1,4 +1,7 @@
-// Package ctxtime provides sleeps that a context can interrupt.
+// Package ctxtime provides sleeps that a context can interrupt, for polling loops and backoff.
+//
+// Use [Wait] if the caller must stop when the context is done. [Sleep] does not call the context's
+// Err method, which can have effects: on an activation's context it checks the lease.
 package ctxtime
 
 import (

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/berth/berth/cmd/internal/cli"
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
@@ -93,9 +94,7 @@ func awaitEmpty(ctx context.Context, a *cli.App, c *lookupclient.Client, state *
 			}
 			logWaiting("a server that may still return the released placements")
 		}
-		select {
-		case <-time.After(memberPollInterval):
-		case <-ctx.Done():
+		if !ctxtime.Wait(ctx, memberPollInterval) {
 			return &cli.ExitError{Status: cli.ExitUnsettled, Err: fmt.Errorf("timed out after %v: %s still owns placements and %s", wait, owner, goal.timeout), Hint: goal.timeoutHint}
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
@@ -79,10 +80,7 @@ func (r *rebalanceCmd) dispatch(ctx context.Context, work chan<- plannedMove, mo
 	for i, m := range moves {
 		if r.rate > 0 {
 			due := begin.Add(time.Duration(i) * time.Second / time.Duration(r.rate))
-			select {
-			case <-time.After(time.Until(due)):
-			case <-ctx.Done():
-			}
+			ctxtime.Sleep(ctx, time.Until(due))
 		}
 		if ctx.Err() != nil {
 			return

@@ -10,6 +10,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/cmd/internal/output"
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
@@ -66,9 +67,7 @@ func removeServer(ctx context.Context, c apiv1.ClusterClient, name string) (*api
 		if !errors.Is(err, lookupclient.ErrOutcomeUnknown) {
 			return resp, err
 		}
-		select {
-		case <-time.After(200 * time.Millisecond):
-		case <-ctx.Done():
+		if !ctxtime.Wait(ctx, 200*time.Millisecond) {
 			return nil, err
 		}
 	}

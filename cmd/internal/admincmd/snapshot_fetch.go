@@ -11,6 +11,7 @@ import (
 
 	"github.com/berth/berth/cmd/internal/cli"
 	"github.com/berth/berth/fsm"
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/snapshot"
@@ -60,9 +61,7 @@ func openStateStream(ctx context.Context, a *cli.App, c *lookupclient.Client, re
 		} else if time.Since(reached) >= cli.ConnectTimeout {
 			return nil, err
 		}
-		select {
-		case <-time.After(stateRetryInterval):
-		case <-ctx.Done():
+		if !ctxtime.Wait(ctx, stateRetryInterval) {
 			return nil, err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/placement"
 )
@@ -51,9 +52,7 @@ func (s *supervisor) supervise(ctx context.Context) error {
 		}
 		delay := delays.NextBackOff()
 		s.report.restart(failure, delay)
-		select {
-		case <-time.After(delay):
-		case <-ctx.Done():
+		if !ctxtime.Wait(ctx, delay) {
 			return nil
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 )
@@ -28,9 +29,7 @@ func (c *Cluster) awaitReady(ctx context.Context, config *Config) error {
 		if err == nil && c.ready(resp, config.Hosts) {
 			return c.saveRoles(resp)
 		}
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-ctx.Done():
+		if !ctxtime.Wait(ctx, 50*time.Millisecond) {
 			return context.Cause(ctx)
 		}
 		if err := c.dropRemovedServers(config); err != nil {

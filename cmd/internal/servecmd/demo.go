@@ -24,6 +24,7 @@ import (
 	"github.com/berth/berth/cmd/internal/localcluster"
 	"github.com/berth/berth/cmd/internal/output"
 	"github.com/berth/berth/internal/child"
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/lookupclient"
 	"github.com/berth/berth/lookupclient/apiv1"
 	"github.com/berth/berth/placement"
@@ -250,9 +251,7 @@ func (d *demoCmd) compareDigests(ctx context.Context) error {
 			d.result.Index, d.result.Digest = resp.Servers[0].Index, resp.Servers[0].Digest
 			return nil
 		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		if !ctxtime.Wait(ctx, 100*time.Millisecond) {
 			return err
 		}
 	}

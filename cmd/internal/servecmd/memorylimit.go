@@ -11,6 +11,8 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/dustin/go-humanize"
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/berth/berth/internal/ctxtime"
 )
 
 // cgroupInterval is how often a server reads its cgroup's memory limit, which can change while it
@@ -37,9 +39,7 @@ func followCgroup(ctx context.Context, read func() (uint64, error), floorBytes i
 			debug.SetMemoryLimit(int64(limit/10*9) + int64(floorBytes))
 			logger.Info("the Go memory limit follows the cgroup", "cgroup", humanize.IBytes(limit), "limit", humanize.IBytes(limit/10*9))
 		}
-		select {
-		case <-time.After(cgroupInterval):
-		case <-ctx.Done():
+		if !ctxtime.Wait(ctx, cgroupInterval) {
 			return
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/internal/safetext"
 )
 
@@ -74,9 +75,7 @@ func (n notifier) reportStart(ctx context.Context, server readiness) {
 			n.send(message)
 			reported = message
 		}
-		select {
-		case <-time.After(readyInterval):
-		case <-ctx.Done():
+		if !ctxtime.Wait(ctx, readyInterval) {
 			return
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/berth/berth/internal/ctxtime"
 	"github.com/berth/berth/raftnode"
 )
 
@@ -36,9 +37,7 @@ func openNode(ctx context.Context, c raftnode.Config) (*raftnode.Node, error) {
 			c.Logger.Warn("a listen address does not resolve yet; retrying", "error", err)
 			logged = time.Now()
 		}
-		select {
-		case <-time.After(resolveInterval):
-		case <-ctx.Done():
+		if !ctxtime.Wait(ctx, resolveInterval) {
 			return nil, ctx.Err()
 		}
 	}
